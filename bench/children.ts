@@ -26,7 +26,7 @@ export class Children {
   }
 
   /** Registers a directory for removal by `close`. */
-  keepFolder(folder: string): void {
+  removeOnClose(folder: string): void {
     this.#folders.push(folder)
   }
 
@@ -61,11 +61,11 @@ export class Children {
 
 /** Polls `condition` until it is true or the timeout expires, and returns the outcome. */
 export async function eventually(
-  holds: () => Promise<boolean> | boolean,
+  condition: () => Promise<boolean> | boolean,
   { withinMs, everyMs }: { readonly withinMs: number; readonly everyMs: number },
 ): Promise<boolean> {
   for (const endMs = performance.now() + withinMs; performance.now() < endMs; await sleep(everyMs)) {
-    if (await holds()) return true
+    if (await condition()) return true
   }
   return false
 }

@@ -6,7 +6,7 @@ import type { NodeProcess } from '../src/tools/launcher/node-process.ts'
 import { systemClock } from '../src/lib/clock.ts'
 import { distDir } from '../testkit/paths.ts'
 import { type LoadRun, ownLoad, runLoad } from './load/load-process.ts'
-import { type LoadFigures, quickWorkload, type Workload } from './load/workload.ts'
+import { type LoadResult, quickWorkload, type Workload } from './load/workload.ts'
 import type { Bench } from './scenario.ts'
 
 export const TOPIC = 'RaftmqBench'
@@ -33,7 +33,7 @@ export function runWorkloads(
   { children, isQuick }: Bench,
   cluster: ProcessCluster,
   run: Pick<LoadRun, 'workloads' | 'onBegin' | 'onEnd'> & { readonly topic?: string },
-): Promise<ReadonlyMap<string, LoadFigures>> {
+): Promise<ReadonlyMap<string, LoadResult>> {
   return runLoad({
     topic: TOPIC,
     ...run,
@@ -50,11 +50,11 @@ export async function runWorkload(
   cluster: ProcessCluster,
   workload: Workload,
   topic = TOPIC,
-): Promise<LoadFigures & { readonly rate: number }> {
+): Promise<LoadResult & { readonly rate: number }> {
   const result = (await runWorkloads(bench, cluster, { workloads: [workload], topic })).get(workload.name)
   if (result === undefined) throw new Error(`the load generator reported no result for ${workload.name}`)
   const rate = result.messages / result.seconds
-  bench.say(`${workload.title}: ${Math.round(rate)}/s, p99 ${result.p99} ms, ${result.failed} failed`)
+  bench.log(`${workload.title}: ${Math.round(rate)}/s, p99 ${result.p99} ms, ${result.failed} failed`)
   return { ...result, rate }
 }
 

@@ -26,13 +26,13 @@ async function main(available: readonly Scenario[], args: readonly string[]): Pr
   const baseline = options.compare === undefined ? [] : parseResults(readFileSync(options.compare, 'utf8'))
   const children = Children.untilInterrupted()
   const dir = mkdtempSync(join(resolve(options.dir ?? tmpdir()), 'raftmq-bench-'))
-  children.keepFolder(dir)
+  children.removeOnClose(dir)
   const { quick: isQuick, rounds, minutes: soakMinutes } = options
   const results: Result[] = []
   let hasFailed = false
   try {
     for (const scenario of available.filter(({ name }) => options.only.includes(name))) {
-      const result = await run(scenario, { dir: join(dir, scenario.name), isQuick, rounds, soakMinutes, children, say })
+      const result = await run(scenario, { dir: join(dir, scenario.name), isQuick, rounds, soakMinutes, children, log })
       results.push(result)
       console.log(`\n${resultText(result)}\n`)
       const before = baseline.find((old) => old.scenario === scenario.name)
@@ -50,7 +50,7 @@ async function main(available: readonly Scenario[], args: readonly string[]): Pr
   return hasFailed ? 1 : 0
 }
 
-const say = (line: string): void => console.error(`  ${line}`)
+const log = (line: string): void => console.error(`  ${line}`)
 
 async function run(scenario: Scenario, bench: Bench): Promise<Result> {
   const { name, title } = scenario

@@ -48,7 +48,7 @@ export class PingSampler {
   }
 
   async #watch({ name, address }: Pinged): Promise<void> {
-    const { code, everyMs, together } = this.#pings
+    const { code, everyMs, together: samplesPerPoint } = this.#pings
     const points: [number, number][] = []
     this.#tracks.set(name, points)
     let sumMs = 0
@@ -58,8 +58,8 @@ export class PingSampler {
         () => performance.now() - begunMs,
         () => TIMEOUT_MS,
       )
-      if (count % together === 0) {
-        points.push([(begunMs - this.#startMs) / 1_000, sumMs / together])
+      if (count % samplesPerPoint === 0) {
+        points.push([(begunMs - this.#startMs) / 1_000, sumMs / samplesPerPoint])
         sumMs = 0
       }
       await sleep(everyMs)

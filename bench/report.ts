@@ -1,5 +1,5 @@
 /** Renders the results of a run as a self-contained HTML page. */
-import { drawFigure, page, escape } from '../src/tools/report/page.ts'
+import { renderFigure, page, escapeHtml } from '../src/tools/report/page.ts'
 import { spreadText } from '../src/tools/report/text.ts'
 import { environmentText, type Result } from './results.ts'
 
@@ -11,11 +11,13 @@ export function reportPage(results: readonly Result[]): string {
 
 function section(result: Result): string {
   const { scenario, title, takenAt, metrics, notes, plots = [] } = result
-  const rows = metrics.map((metric) => `<tr><td>${escape(metric.name)}</td><td>${escape(spreadText(metric))}</td></tr>`)
-  return `<h2>${escape(scenario)}</h2>
-<p>${escape(title)}</p>
-<p class="where">${takenAt}; ${escape(environmentText(result))}</p>
-<div class="plots">${plots.map(drawFigure).join('')}</div>
+  const rows = metrics.map(
+    (metric) => `<tr><td>${escapeHtml(metric.name)}</td><td>${escapeHtml(spreadText(metric))}</td></tr>`,
+  )
+  return `<h2>${escapeHtml(scenario)}</h2>
+<p>${escapeHtml(title)}</p>
+<p class="where">${takenAt}; ${escapeHtml(environmentText(result))}</p>
+<div class="plots">${plots.map(renderFigure).join('')}</div>
 <div class="wide"><table>${rows.join('')}</table></div>
-${notes.map((note) => `<p>${escape(note)}</p>`).join('')}`
+${notes.map((note) => `<p>${escapeHtml(note)}</p>`).join('')}`
 }

@@ -1,7 +1,7 @@
 /** Benchmark results: terminal output and comparison with an earlier run. */
 import { machineText } from '../src/tools/report/machine.ts'
 import { median } from '../src/tools/report/statistics.ts'
-import { figure, spreadText } from '../src/tools/report/text.ts'
+import { formatNumber, spreadText } from '../src/tools/report/text.ts'
 import type { Environment } from './environment.ts'
 import type { Measured } from './scenario.ts'
 
@@ -66,7 +66,7 @@ export function compareResults(before: Result, after: Result): { text: string; r
       unit.endsWith('/s') ? value * REGRESSION_FACTOR < old : unit === 'ns' && value > old * REGRESSION_FACTOR
     const hasRegressed = isComparable && values.every(isSlower)
     if (hasRegressed) regressions.push(name)
-    const change = `${figure(old)} → ${figure(median(values))} ${unit} (${(median(values) / old).toFixed(2)}×)`
+    const change = `${formatNumber(old)} → ${formatNumber(median(values))} ${unit} (${(median(values) / old).toFixed(2)}×)`
     return [[name, hasRegressed ? `${change} REGRESSION` : change] as const]
   })
   const caveat = isComparable ? '' : '; the CPU, Node.js version or --quick differs, so regressions are not checked'

@@ -1,5 +1,5 @@
 /** The interface between the benchmark runner and its scenarios. */
-import type { Plot } from '../src/tools/report/chart.ts'
+import type { Chart } from '../src/tools/report/chart.ts'
 import type { Children } from './children.ts'
 
 export interface Metric {
@@ -13,7 +13,7 @@ export interface Measured {
   readonly metrics: readonly Metric[]
   /** Conditions and failures that the metrics do not show. */
   readonly notes: readonly string[]
-  readonly plots?: readonly Plot[]
+  readonly plots?: readonly Chart[]
 }
 
 export interface Skipped {
@@ -29,7 +29,7 @@ export interface Bench {
   /** How often to repeat each measurement. */
   readonly rounds: number
   /** Prints a progress line. */
-  readonly say: (line: string) => void
+  readonly log: (line: string) => void
   readonly children: Children
   readonly soakMinutes: number
 }

@@ -1,21 +1,21 @@
 /** Counts elections by the leader's term. */
 import { present } from '../src/lib/assert.ts'
-import type { Heal, Scene } from './scenario.ts'
+import type { Heal, FaultContext } from './scenario.ts'
 
 /** Acknowledgements to wait for after healing, so that any election caused by the healing has happened. */
 const SETTLED_AFTER_ACKS = 500
 
-interface Led {
+interface LeaderSource {
   waitForLeader(): Promise<{ readonly status: { readonly term: number } | undefined }>
 }
 
-export async function termOf(cluster: Led): Promise<number> {
+export async function termOf(cluster: LeaderSource): Promise<number> {
   return present((await cluster.waitForLeader()).status, "the leader's status").term
 }
 
 /** Wraps a fault so that it fails if the term rises by more than `maxElections` before traffic has recovered. */
-export function electing<S extends Pick<Scene, 'acknowledged'> & { readonly cluster: Led }>(
-  most: number,
+export function limitElections<S extends Pick<FaultContext, 'acknowledged'> & { readonly cluster: LeaderSource }>(
+  maxElections: number,
   fault: (scene: S) => Promise<Heal>,
 ): (scene: S) => Promise<Heal> {
   return async (scene) => {
@@ -25,7 +25,7 @@ export function electing<S extends Pick<Scene, 'acknowledged'> & { readonly clus
       await heal()
       await scene.acknowledged(SETTLED_AFTER_ACKS)
       const now = await termOf(scene.cluster)
-      if (now > before + most) throw new Error(`the term rose from ${before} to ${now}`)
+      if (now > before + maxElections) throw new Error(`the term rose from ${before} to ${now}`)
     }
   }
 }

@@ -3,8 +3,8 @@ import { Admin } from '../src/client/index.ts'
 import { sleep, systemClock } from '../src/lib/clock.ts'
 import { seededRandom } from '../src/lib/prng.ts'
 import { type HistoryWriter, historyWriter } from '../src/tools/load/history.ts'
-import { soMany } from '../src/tools/load/load-record.ts'
-import { untilAnswered } from '../src/tools/load/retry-until.ts'
+import { waitForCount } from '../src/tools/load/load-record.ts'
+import { retryUntilSuccess } from '../src/tools/load/retry-until.ts'
 import { readTopic } from '../src/tools/load/read-topic.ts'
 import { checkStoredOnce } from '../testkit/checkers/stored-once.ts'
 import { Violation } from '../testkit/checkers/violation.ts'
@@ -25,13 +25,13 @@ interface Running {
   readonly feature: Feature
   readonly guard: (check: () => void) => void
   /** The first violations. */
-  readonly faults: readonly string[]
+  readonly violations: readonly string[]
 }
 
 const QUEUES = 2
 const LOOK_EVERY_MS = 50
 /** Further violations appear only in the history. */
-const MOST_FAULTS = 2
+const MAX_VIOLATIONS = 2
 
 export class FeatureLoad {
   readonly #request: FeatureLoadRequest
@@ -43,33 +43,38 @@ export class FeatureLoad {
     const { names, namesrv, brokerName, seed, historyPath } = request
     this.#request = request
     this.#history = historyWriter(historyPath)
-    const tell = (text: string): void => this.#history.append({ type: 'note', atMs: systemClock.monotonicMs(), text })
+    const note = (text: string): void => this.#history.append({ type: 'note', atMs: systemClock.monotonicMs(), text })
     this.#running = names.map((name, at) => {
-      const faults: string[] = []
+      const violations: string[] = []
       const guard = (check: () => void): void => {
         try {
           check()
         } catch (error) {
           if (!(error instanceof Violation)) throw error
-          tell(`violation: ${error.message}`)
-          if (faults.length < MOST_FAULTS) faults.push(`${name}: ${error.message}`)
+          note(`violation: ${error.message}`)
+          if (violations.length < MAX_VIOLATIONS) violations.push(`${name}: ${error.message}`)
         }
       }
       const random = seededRandom(seed + at)
-      return { name, guard, faults, feature: features[name].make({ namesrv, brokerName, random, tell, guard }) }
+      return {
+        name,
+        guard,
+        violations,
+        feature: features[name].create({ namesrv, brokerName, random, tell: note, guard }),
+      }
     })
   }
 
   /** The violations found so far. */
-  get faults(): readonly string[] {
-    return this.#running.flatMap(({ faults }) => faults)
+  get violations(): readonly string[] {
+    return this.#running.flatMap(({ violations }) => violations)
   }
 
   async start(): Promise<void> {
     const admin = new Admin({ namesrv: this.#request.namesrv })
     try {
       const started = this.#running.map(async ({ feature }) => {
-        await untilAnswered(systemClock, () => admin.createTopic({ topic: feature.topic, queues: QUEUES }))
+        await retryUntilSuccess(systemClock, () => admin.createTopic({ topic: feature.topic, queues: QUEUES }))
         await feature.start()
         feature.sends.start()
       })
@@ -82,7 +87,7 @@ export class FeatureLoad {
   /** Resolves once each feature has finished `count` more messages. */
   async more(count: number, withinMs: number): Promise<void> {
     const enough = this.#running.map(({ name, feature: { sends } }) =>
-      soMany({ clock: systemClock, count, withinMs, done: `through (${name})`, now: () => sends.endedCount }),
+      waitForCount({ clock: systemClock, count, withinMs, done: `through (${name})`, now: () => sends.finishedCount }),
     )
     await Promise.all(enough)
   }
@@ -93,7 +98,7 @@ export class FeatureLoad {
     const endMs = systemClock.monotonicMs() + withinMs
     const isWaiting = (): boolean => this.#running.some(({ feature }) => feature.sends.waiting.length > 0)
     while (isWaiting() && systemClock.monotonicMs() < endMs) await sleep(systemClock, LOOK_EVERY_MS)
-    await Promise.all(this.#running.map((one) => this.#judge(one)))
+    await Promise.all(this.#running.map((one) => this.#verify(one)))
     await this.close()
   }
 
@@ -109,7 +114,7 @@ export class FeatureLoad {
     this.#history.close()
   }
 
-  async #judge({ feature, guard }: Running): Promise<void> {
+  async #verify({ feature, guard }: Running): Promise<void> {
     const { topic, sends } = feature
     const { waiting } = sends
     guard(() => {
@@ -127,8 +132,8 @@ export class FeatureLoad {
       group: `${topic}_readers`,
       onMessage: ({ body }) => void stored.push(body.toString()),
     })
-    const isWanted = (id: string): boolean => feature.isWanted?.(id) ?? true
-    guard(() => checkStoredOnce({ where: topic, stored, sent: sends.all, isWanted }))
+    const isExpected = (id: string): boolean => feature.isExpected?.(id) ?? true
+    guard(() => checkStoredOnce({ where: topic, stored, sent: sends.all, isWanted: isExpected }))
     guard(() => feature.check?.())
   }
 }

@@ -13,7 +13,7 @@ const READY_WITHIN_MS = 60_000
 /** Every send completes within the client's 3 s timeout, retries included. */
 const STOPPED_WITHIN_MS = 30_000
 const CLOSED_WITHIN_MS = 10_000
-const LAST_WORDS = 4_096
+const STDERR_TAIL_CHARS = 4_096
 
 /** Compiles the program if necessary and returns its class path. Rejects if Maven cannot resolve the client. */
 export const javaProgram = (): Promise<string> =>
@@ -27,7 +27,7 @@ export class JavaTraffic implements Traffic {
   /** The offset from the program's clock to ours. Undefined before its first line. */
   #shiftMs: number | undefined
   #lastMs = 0
-  #said = ''
+  #stderr = ''
 
   /** `pullRetryMs` overrides the consumer's `pullTimeDelayMillsWhenException`. */
   constructor(request: TrafficRequest, pullRetryMs?: number) {
@@ -45,18 +45,21 @@ export class JavaTraffic implements Traffic {
       properties: { 'rocketmq.client.logUseSlf4j': 'false' },
     })
     this.#child = child
-    child.stderr?.on('data', (chunk: Buffer) => (this.#said = (this.#said + chunk.toString()).slice(-LAST_WORDS)))
+    child.stderr?.on(
+      'data',
+      (chunk: Buffer) => (this.#stderr = (this.#stderr + chunk.toString()).slice(-STDERR_TAIL_CHARS)),
+    )
     child.stdin?.on('error', () => {})
     linesOf(child, (line) => {
       const event = parseJavaEvent(line, topic)
-      if (event !== undefined) this.#take(event)
+      if (event !== undefined) this.#onEvent(event)
     })
-    await this.#told('ready', READY_WITHIN_MS)
+    await this.#waitFor('ready', READY_WITHIN_MS)
   }
 
   async stopSends(): Promise<void> {
     if (this.#child === undefined) return
-    const stopped = this.#told('stopped', STOPPED_WITHIN_MS)
+    const stopped = this.#waitFor('stopped', STOPPED_WITHIN_MS)
     this.#child.stdin?.write('stop\n')
     await stopped
   }
@@ -71,24 +74,27 @@ export class JavaTraffic implements Traffic {
     timer.cancel()
   }
 
-  #take(event: JavaEvent): void {
+  #onEvent(event: JavaEvent): void {
     this.#shiftMs ??= systemClock.monotonicMs() - event.atMs
     const atMs = Math.max(this.#lastMs, event.atMs + this.#shiftMs)
     this.#lastMs = atMs
     if (event.type === 'ready' || event.type === 'stopped') return this.#waiting.get(event.type)?.()
     const { history, record, deliveries } = this.#request
     history.append({ ...event, atMs })
-    if (event.type === 'acknowledged') record.took(atMs)
-    if (event.type === 'received') deliveries.took(event.queue, event.queueOffset, atMs)
+    if (event.type === 'acknowledged') record.recordAck(atMs)
+    if (event.type === 'received') deliveries.record(event.queue, event.queueOffset, atMs)
   }
 
   /** Resolves when the program reports the state. Rejects if it exits or times out. */
-  #told(what: 'ready' | 'stopped', withinMs: number): Promise<void> {
+  #waitFor(state: 'ready' | 'stopped', withinMs: number): Promise<void> {
     return new Promise((resolve, reject) => {
-      const late = (): void => reject(new Error(`the Java client is not ${what} after ${withinMs} ms\n${this.#said}`))
-      const timer = systemClock.after(withinMs, late)
-      this.#child?.once('exit', (code) => reject(new Error(`the Java client exited with code ${code}\n${this.#said}`)))
-      this.#waiting.set(what, () => {
+      const onTimeout = (): void =>
+        reject(new Error(`the Java client is not ${state} after ${withinMs} ms\n${this.#stderr}`))
+      const timer = systemClock.after(withinMs, onTimeout)
+      this.#child?.once('exit', (code) =>
+        reject(new Error(`the Java client exited with code ${code}\n${this.#stderr}`)),
+      )
+      this.#waiting.set(state, () => {
         timer.cancel()
         resolve()
       })

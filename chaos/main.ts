@@ -1,13 +1,13 @@
 /** Entry point of `npm run chaos`: runs scenarios and reports the results. See `README.md`. */
 import { writeFileSync } from 'node:fs'
 import { errorMessage } from '../src/lib/errors.ts'
-import { isFull } from './busy-share.ts'
+import { isBusy } from './cpu-load.ts'
 import { withFeatures } from './features/index.ts'
 import { gapText } from './gap-text.ts'
 import { type Options, readOptions, USAGE } from './options.ts'
 import { page } from './report.ts'
 import { runScenario, type Result, type RunRequest } from './run-scenario.ts'
-import { runSealed } from './run-sealed.ts'
+import { runIsolated } from './run-isolated.ts'
 import type { Scenario } from './scenario.ts'
 import { scenarios } from './scenarios/index.ts'
 import { addToTally } from './tally.ts'
@@ -15,34 +15,37 @@ import { addToTally } from './tally.ts'
 const MINUTE_MS = 60_000
 
 function chosen({ scenarios: named, families, long }: Options): readonly Scenario[] {
-  const isAll = named.length === 0 && families.length === 0
-  const asked = scenarios.filter(({ name, family }) => isAll || named.includes(name) || families.includes(family))
-  const now = asked.filter(({ name, isLong = false }) => !isLong || long || named.includes(name))
-  for (const { name } of asked) {
-    if (!now.some((one) => one.name === name)) console.log(`not run: ${name} takes more than ten minutes; use --long`)
+  const areAllAcknowledged = named.length === 0 && families.length === 0
+  const selected = scenarios.filter(
+    ({ name, family }) => areAllAcknowledged || named.includes(name) || families.includes(family),
+  )
+  const runnable = selected.filter(({ name, isLong = false }) => !isLong || long || named.includes(name))
+  for (const { name } of selected) {
+    if (!runnable.some((one) => one.name === name))
+      console.log(`not run: ${name} takes more than ten minutes; use --long`)
   }
-  return now
+  return runnable
 }
 
 const isTerminal = process.stdout.isTTY
 const CLEAR_LINE = '\r\u001B[K'
 
-function look(line: string): void {
+function showProgress(line: string): void {
   if (isTerminal) process.stdout.write(`${CLEAR_LINE}${line.slice(0, process.stdout.columns - 1)}`)
 }
 
-function say(result: Result): void {
+function printResult(result: Result): void {
   if (isTerminal) process.stdout.write(CLEAR_LINE)
   const { scenario, outcome, rounds, acknowledged, undecided, lost, reasons, seconds, busyBefore } = result
   const sends = gapText(rounds.map(({ gapMs }) => gapMs))
   const deliveries = gapText(rounds.map(({ deliveryGapMs }) => deliveryGapMs))
   const counts = `${rounds.length} rounds, ${acknowledged} acknowledged, ${undecided} with unknown outcome, ${lost} lost`
-  const figures = `${counts}, longest gap in sends ${sends} ms, in deliveries ${deliveries} ms (p50 / p99 / worst), ${seconds} s`
-  const told = outcome === 'skipped' ? [] : [figures]
-  const busy = isFull(busyBefore)
+  const summary = `${counts}, longest gap in sends ${sends} ms, in deliveries ${deliveries} ms (p50 / p99 / worst), ${seconds} s`
+  const parts = outcome === 'skipped' ? [] : [summary]
+  const busy = isBusy(busyBefore)
     ? [`background load was ${Math.round(busyBefore * 100)}%, so the gaps are unreliable`]
     : []
-  console.log(`${outcome}: ${scenario}: ${[...told, ...busy, ...reasons].join('; ')}`)
+  console.log(`${outcome}: ${scenario}: ${[...parts, ...busy, ...reasons].join('; ')}`)
 }
 
 async function run(options: Options): Promise<readonly Result[]> {
@@ -61,11 +64,11 @@ async function run(options: Options): Promise<readonly Result[]> {
       ratePerSecond,
       acks,
       keep,
-      look,
+      look: showProgress,
     }
-    const isSealed = scenario.ownNamespaces === true && !options.sealed && scenario.cannot?.() === undefined
-    const result = isSealed ? await runSealed(request) : await runScenario(request)
-    say(result)
+    const isSealed = scenario.ownNamespaces === true && !options.sealed && scenario.skipReason?.() === undefined
+    const result = isSealed ? await runIsolated(request) : await runScenario(request)
+    printResult(result)
     results.push(result)
     writeFileSync(`${out}.json`, `${JSON.stringify(results, null, 1)}\n`)
     writeFileSync(`${out}.html`, page(results))

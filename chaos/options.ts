@@ -44,7 +44,7 @@ export interface Options {
   readonly out: string
   readonly keep: boolean
   readonly record: boolean
-  /** Set by `runSealed` for the child process inside the namespaces. */
+  /** Set by `runIsolated` for the child process inside the namespaces. */
   readonly sealed: boolean
 }
 
@@ -87,7 +87,7 @@ export function readOptions(args: readonly string[]): Options | 'help' {
     families: values.family.map((name) => oneOf('family', name, families)),
     long,
     list,
-    rounds: whole('rounds', values.rounds, 1),
+    rounds: parseInteger('rounds', values.rounds, 1),
     minutes: values.minutes === undefined ? undefined : minutesOf(values.minutes),
     mode: {
       flush: oneOf('flush', values.flush, modes),
@@ -95,9 +95,9 @@ export function readOptions(args: readonly string[]): Options | 'help' {
     },
     workload: oneOf('workload', values.workload, Object.keys(workloads).filter(isWorkload)),
     features,
-    seed: values.seed === undefined ? undefined : whole('seed', values.seed, 0),
-    ratePerSecond: whole('rate', values.rate, 1),
-    acks: whole('acks', values.acks, 0),
+    seed: values.seed === undefined ? undefined : parseInteger('seed', values.seed, 0),
+    ratePerSecond: parseInteger('rate', values.rate, 1),
+    acks: parseInteger('acks', values.acks, 0),
     out,
     keep,
     record,
@@ -111,10 +111,10 @@ function oneOf<T extends string>(name: string, value: string, known: readonly T[
   return found
 }
 
-function whole(name: string, text: string, least: number): number {
+function parseInteger(name: string, text: string, min: number): number {
   const value = Number(text)
-  if (text !== '' && Number.isSafeInteger(value) && value >= least) return value
-  throw new Error(`--${name} must be an integer of at least ${least}, got ${text}`)
+  if (text !== '' && Number.isSafeInteger(value) && value >= min) return value
+  throw new Error(`--${name} must be an integer of at least ${min}, got ${text}`)
 }
 
 function minutesOf(text: string): number {

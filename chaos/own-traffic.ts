@@ -28,7 +28,7 @@ export class OwnTraffic implements Traffic {
       if (!workload.received(LIVE_READER, message)) return
       const { storedTopic, brokerName, queueId, queueOffset } = message
       const queue = queueKey({ topic: storedTopic, brokerName, queueId })
-      deliveries.took(queue, queueOffset, systemClock.monotonicMs())
+      deliveries.record(queue, queueOffset, systemClock.monotonicMs())
     })
     await this.#sends.start()
   }

@@ -60,22 +60,22 @@ export class Proxies {
   }
 
   /** Disables the link between two nodes in both directions. */
-  cut(one: string, other: string): Promise<void> {
+  disconnect(one: string, other: string): Promise<void> {
     return this.#setLink(one, other, false)
   }
 
   /** Re-enables a link that was disabled by `disconnect`. */
-  join(one: string, other: string): Promise<void> {
+  reconnect(one: string, other: string): Promise<void> {
     return this.#setLink(one, other, true)
   }
 
   /** Makes the node unreachable for clients. */
-  cutClients(id: string): Promise<void> {
+  disconnectClients(id: string): Promise<void> {
     return this.#enable(clientName(id), false)
   }
 
   /** Adds a toxic to the connections from `from` to `to`. `from` may be `clients`. */
-  async poison(from: string, to: string, toxic: Toxic): Promise<void> {
+  async addToxic(from: string, to: string, toxic: Toxic): Promise<void> {
     const proxy = await this.#client.get(from === 'clients' ? clientName(to) : peerName(from, to))
     const streams = toxic.stream === undefined ? (['upstream', 'downstream'] as const) : [toxic.stream]
     for (const stream of streams) {
@@ -105,8 +105,8 @@ export class Proxies {
   }
 
   async #make(name: string, port: number): Promise<void> {
-    const place = { listen: `${HOST}:${this.#port(name)}`, upstream: `${HOST}:${port}` }
-    await this.#client.createProxy({ name, ...place, enabled: true })
+    const addresses = { listen: `${HOST}:${this.#port(name)}`, upstream: `${HOST}:${port}` }
+    await this.#client.createProxy({ name, ...addresses, enabled: true })
   }
 
   #port(name: string): number {

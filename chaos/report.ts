@@ -1,6 +1,6 @@
 /** Renders the results of a run as a self-contained HTML page. */
-import { drawFigure, page as pageOf, escape } from '../src/tools/report/page.ts'
-import type { Plot } from '../src/tools/report/chart.ts'
+import { renderFigure, page as pageOf, escapeHtml } from '../src/tools/report/page.ts'
+import type { Chart } from '../src/tools/report/chart.ts'
 import { gapText } from './gap-text.ts'
 import type { Result } from './run-scenario.ts'
 
@@ -56,7 +56,7 @@ function row({
   const modes = `${mode.flush} × ${mode.replication}`
   const counts = [rounds.length, acknowledged, undecided, lost, ...gaps, seed]
   const cells = [scenario, family, outcome, modes, ...counts, reasons.join('; ')]
-  return `<tr class="${outcome}">${cells.map((cell) => `<td>${escape(String(cell))}</td>`).join('')}</tr>`
+  return `<tr class="${outcome}">${cells.map((cell) => `<td>${escapeHtml(String(cell))}</td>`).join('')}</tr>`
 }
 
 /** A histogram of loss per round, in tenths of the loss bound. Empty if the mode allows no loss. */
@@ -67,26 +67,26 @@ function losses({ scenario, rounds, mayLoseMs }: Result): string {
     const tenth = lost === 0 ? 0 : Math.min(TENTHS, Math.max(1, Math.ceil((lostMs * TENTHS) / mayLoseMs)))
     tenths[tenth] = (tenths[tenth] ?? 0) + 1
   }
-  const plot: Plot = {
+  const plot: Chart = {
     title: `${scenario}: acknowledged messages lost per round (bound: ${mayLoseMs} ms)`,
     kind: 'bars',
     x: { label: 'loss window, up to', unit: 'ms' },
-    y: { label: 'rounds', unit: '', isWhole: true },
+    y: { label: 'rounds', unit: '', isInteger: true },
     categories: tenths.map((_, tenth) => String(Math.round((tenth * mayLoseMs) / TENTHS))),
     series: [{ name: '', points: tenths.map((count, at) => [at, count] as const) }],
   }
-  return drawFigure(plot)
+  return renderFigure(plot)
 }
 
 function section(result: Result): string {
   const { scenario, timeline, notes } = result
-  const plot: Plot = {
+  const plot: Chart = {
     title: `${scenario}: acknowledgements per 100 ms`,
     kind: 'lines',
     x: { label: 'time', unit: 's' },
     y: { label: 'acknowledged', unit: 'per 100 ms' },
     series: [{ name: '', points: timeline.map((count, at) => [at / 10, count] as const) }],
   }
-  const lines = notes.map(({ atMs, text }) => `<li>${(atMs / 1000).toFixed(1)} s: ${escape(text)}</li>`)
-  return `<section><div class="plots">${drawFigure(plot)}${losses(result)}</div><ol>${lines.join('')}</ol></section>`
+  const lines = notes.map(({ atMs, text }) => `<li>${(atMs / 1000).toFixed(1)} s: ${escapeHtml(text)}</li>`)
+  return `<section><div class="plots">${renderFigure(plot)}${losses(result)}</div><ol>${lines.join('')}</ol></section>`
 }

@@ -7,7 +7,7 @@ import { durability } from '../src/broker/config/options-durability.ts'
 import type { LossStatus } from '../src/client/admin/loss-status.ts'
 import type { HistoryEvent } from '../src/tools/load/history.ts'
 import { BODY_BYTES } from '../src/tools/load/recorded-load.ts'
-import type { MessageName } from '../src/tools/load/workload.ts'
+import type { WorkloadMessageId } from '../src/tools/load/workload.ts'
 import type { Mode } from './scenario.ts'
 
 /** The maximum size of one tail. Zero if the mode allows no loss. */
@@ -16,7 +16,7 @@ export interface LossBound {
   readonly bytes: number
 }
 
-export interface RoundSeen {
+export interface RoundBoundary {
   /** On the history's clock. */
   readonly startMs: number
   /** The group's term at the end of the round. Later elections belong to later rounds. */
@@ -36,7 +36,7 @@ export interface RoundLoss {
 }
 
 interface Tail {
-  readonly places: ReadonlySet<string>
+  readonly positions: ReadonlySet<string>
   readonly firstMs: number
   readonly lastMs: number
   readonly lastSentMs: number
@@ -57,8 +57,8 @@ export function lossBound({ flush, replication }: Mode, isPowerCut: boolean): Lo
 /** Reads the history once. A tail belongs to the round in which its last message was acknowledged. */
 export async function roundLosses(deps: {
   readonly events: AsyncIterable<HistoryEvent> | Iterable<HistoryEvent>
-  readonly lost: readonly MessageName[]
-  readonly rounds: readonly RoundSeen[]
+  readonly lost: readonly WorkloadMessageId[]
+  readonly rounds: readonly RoundBoundary[]
   readonly declared: readonly LossStatus[]
 }): Promise<readonly RoundLoss[]> {
   const { rounds, declared } = deps
@@ -70,12 +70,12 @@ export async function roundLosses(deps: {
     const termBefore = rounds[at - 1]?.lastTerm ?? 0
     const isLast = at === rounds.length - 1
     const elections = declared.filter(({ term }) => term > termBefore && (term <= lastTerm || isLast))
-    const most = (of: (tail: Tail) => number): number => own.reduce((high, tail) => Math.max(high, of(tail)), 0)
+    const maxOf = (of: (tail: Tail) => number): number => own.reduce((high, tail) => Math.max(high, of(tail)), 0)
     return {
-      lost: own.reduce((sum, { places }) => sum + places.size, 0),
-      lostMs: Math.round(most((tail) => tail.lastSentMs - tail.firstMs)),
-      lostBytes: most(({ places }) => places.size * BODY_BYTES),
-      declared: elections.reduce((sum, election) => sum + mostMessages(election), 0),
+      lost: own.reduce((sum, { positions }) => sum + positions.size, 0),
+      lostMs: Math.round(maxOf((tail) => tail.lastSentMs - tail.firstMs)),
+      lostBytes: maxOf(({ positions }) => positions.size * BODY_BYTES),
+      declared: elections.reduce((sum, election) => sum + maxMessages(election), 0),
     }
   })
 }
@@ -98,19 +98,19 @@ export function beyondBound(bound: LossBound, losses: readonly RoundLoss[]): rea
  */
 async function tailsOf(
   events: AsyncIterable<HistoryEvent> | Iterable<HistoryEvent>,
-  lost: readonly MessageName[],
+  lost: readonly WorkloadMessageId[],
 ): Promise<readonly Tail[]> {
   const missing = new Set(lost.map(nameOf))
   const tails: Tail[] = []
   if (missing.size === 0) return tails
-  let places = new Set<string>()
+  let positions = new Set<string>()
   /** queue → the last lost queueOffset. */
   const ends = new Map<string, number>()
   const sentMs = new Map<string, number>()
   let [firstMs, lastMs, lastSentMs] = [0, 0, 0]
   const end = (): void => {
-    if (places.size > 0) tails.push({ places, firstMs, lastMs, lastSentMs })
-    places = new Set()
+    if (positions.size > 0) tails.push({ positions, firstMs, lastMs, lastSentMs })
+    positions = new Set()
     ends.clear()
     lastSentMs = 0
   }
@@ -118,14 +118,14 @@ async function tailsOf(
     if (event.type === 'sent' && missing.has(nameOf(event))) sentMs.set(nameOf(event), event.atMs)
     if (event.type !== 'acknowledged') continue
     const { atMs, queue, queueOffset } = event
-    const place = `${queue}:${queueOffset}`
+    const position = `${queue}:${queueOffset}`
     const isLost = missing.has(nameOf(event))
-    if (isLost ? places.has(place) : queueOffset >= (ends.get(queue) ?? Infinity)) end()
+    if (isLost ? positions.has(position) : queueOffset >= (ends.get(queue) ?? Infinity)) end()
     if (!isLost) continue
-    if (places.size === 0) firstMs = atMs
+    if (positions.size === 0) firstMs = atMs
     lastMs = atMs
     lastSentMs = Math.max(lastSentMs, sentMs.get(nameOf(event)) ?? atMs)
-    places.add(place)
+    positions.add(position)
     ends.set(queue, Math.max(queueOffset, ends.get(queue) ?? 0))
   }
   end()
@@ -133,9 +133,9 @@ async function tailsOf(
 }
 
 /** Messages lost in a power failure are in no log and cannot be counted, so only the bound is known. */
-function mostMessages({ inDoubt, maxBytes, found }: LossStatus): number {
+function maxMessages({ inDoubt, maxBytes, found }: LossStatus): number {
   if (inDoubt || found === null) return Math.floor(maxBytes / BODY_BYTES)
   return found.messages + Math.ceil(found.unrecoverableBytes / BODY_BYTES)
 }
 
-const nameOf = ({ producer, sequence }: MessageName): string => `${producer}/${sequence}`
+const nameOf = ({ producer, sequence }: WorkloadMessageId): string => `${producer}/${sequence}`

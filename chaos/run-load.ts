@@ -1,11 +1,11 @@
 /** A scenario's plain load: recorded sends, a consumer, and checks that offsets and topics are never rolled back. */
-import { lossesOf, type LossStatus } from '../src/client/admin/loss-status.ts'
+import { parseLosses, type LossStatus } from '../src/client/admin/loss-status.ts'
 import { Admin } from '../src/client/index.ts'
 import { queueKey } from '../src/client/core/message-queue.ts'
 import { sleep, systemClock } from '../src/lib/clock.ts'
 import { type HistoryWriter, historyWriter } from '../src/tools/load/history.ts'
-import { LoadRecord, type Note, soMany } from '../src/tools/load/load-record.ts'
-import { untilAnswered } from '../src/tools/load/retry-until.ts'
+import { LoadRecord, type Note, waitForCount } from '../src/tools/load/load-record.ts'
+import { retryUntilSuccess } from '../src/tools/load/retry-until.ts'
 import { readTopic } from '../src/tools/load/read-topic.ts'
 import { BODY_BYTES } from '../src/tools/load/recorded-load.ts'
 import { Workload } from '../src/tools/load/workload.ts'
@@ -26,7 +26,7 @@ const QUEUES = 4
 export const BROKER = 'broker-a'
 const LOOK_EVERY_MS = 50
 /** Per round. */
-const MOST_TOPICS = 20
+const MAX_TOPICS = 20
 const TOPIC_EVERY_MS = 200
 const LIVE_GROUP = 'chaos_live'
 /** The leader batches one-way offset commits and logs them every 200 ms. */
@@ -85,7 +85,7 @@ export class RunLoad {
   }
 
   async start(): Promise<void> {
-    await this.#ask((admin) => admin.createTopic({ topic: TOPIC, queues: QUEUES }))
+    await this.#callAdmin((admin) => admin.createTopic({ topic: TOPIC, queues: QUEUES }))
     await this.#traffic.start()
   }
 
@@ -106,18 +106,18 @@ export class RunLoad {
 
   /** See `LoadRecord.more`. */
   more(count: number, withinMs: number): Promise<void> {
-    return this.#record.more(count, withinMs)
+    return this.#record.waitForAcks(count, withinMs)
   }
 
   /** Like `more`, for deliveries. */
   moreDelivered(count: number, withinMs: number): Promise<void> {
-    return soMany({ clock: systemClock, count, withinMs, done: 'delivered', now: () => this.delivered })
+    return waitForCount({ clock: systemClock, count, withinMs, done: 'delivered', now: () => this.delivered })
   }
 
   /** Creates a topic and records the current offsets, for `rolledBack` to check later. */
-  async remember(): Promise<void> {
+  async recordBaseline(): Promise<void> {
     const topic = `chaos_${this.#topics.length}`
-    await this.#ask((admin) => admin.createTopic({ topic, queues: 1 }))
+    await this.#callAdmin((admin) => admin.createTopic({ topic, queues: 1 }))
     this.#topics.push(topic)
     const shown = await this.#shownOffsets()
     // The leader may report offsets that are not in the log yet.
@@ -126,9 +126,9 @@ export class RunLoad {
   }
 
   /** Creates topics during a fault. Each acknowledged one must exist at the end. */
-  async makeTopics(isOver: () => boolean): Promise<void> {
-    for (let asked = 0; asked < MOST_TOPICS && !isOver(); asked++) {
-      const topic = `chaos_meanwhile_${this.#topics.length}_${asked}`
+  async createTopics(isExpired: () => boolean): Promise<void> {
+    for (let attempt = 0; attempt < MAX_TOPICS && !isExpired(); attempt++) {
+      const topic = `chaos_meanwhile_${this.#topics.length}_${attempt}`
       const isMade = await this.#admin.createTopic({ topic, queues: 1 }).then(
         () => true,
         () => false,
@@ -145,16 +145,16 @@ export class RunLoad {
       const offset = shown.get(key) ?? 0
       return offset < before ? [`the offset of ${key} went back from ${before} to ${offset}`] : []
     })
-    const topics = new Set(await this.#ask((admin) => admin.topics()))
+    const topics = new Set(await this.#callAdmin((admin) => admin.topics()))
     return [...found, ...this.#topics.filter((topic) => !topics.has(topic)).map((topic) => `${topic} is gone`)]
   }
 
-  #ask<T>(question: (admin: Admin) => Promise<T>): Promise<T> {
-    return untilAnswered(systemClock, () => question(this.#admin))
+  #callAdmin<T>(call: (admin: Admin) => Promise<T>): Promise<T> {
+    return retryUntilSuccess(systemClock, () => call(this.#admin))
   }
 
   async #shownOffsets(): Promise<ReadonlyMap<string, number>> {
-    const rows = await this.#ask((admin) => admin.groupStats(LIVE_GROUP))
+    const rows = await this.#callAdmin((admin) => admin.groupStats(LIVE_GROUP))
     return new Map(rows.map(({ queue, consumerOffset }) => [queueKey(queue), consumerOffset]))
   }
 
@@ -165,16 +165,16 @@ export class RunLoad {
     const endMs = systemClock.monotonicMs() + withinMs
     for (;;) {
       // A removed node stays registered for a while but does not respond.
-      const alive = (await this.#ask((admin) => admin.nodes())).flatMap(({ runtime }) =>
+      const alive = (await this.#callAdmin((admin) => admin.nodes())).flatMap(({ runtime }) =>
         runtime === undefined ? [] : [runtime],
       )
-      const places = alive.map((runtime) => ['lastIndex', 'commitIndex'].map((name) => runtime.get(`raftmq.${name}`)))
+      const indexes = alive.map((runtime) => ['lastIndex', 'commitIndex'].map((name) => runtime.get(`raftmq.${name}`)))
       const damaged = alive.filter((runtime) => runtime.get('raftmq.badRanges') !== '0').length
-      const [first] = places.flat()
-      const isSame = places.length === count && first !== undefined && places.flat().every((place) => place === first)
+      const [first] = indexes.flat()
+      const isSame = indexes.length === count && first !== undefined && indexes.flat().every((index) => index === first)
       if (isSame && damaged === 0) return
       if (systemClock.monotonicMs() > endMs) {
-        const text = `${JSON.stringify(places)}, ${damaged} with corrupt ranges`
+        const text = `${JSON.stringify(indexes)}, ${damaged} with corrupt ranges`
         throw new Error(`the nodes have different logs ${withinMs} ms later: ${text}`)
       }
       await sleep(systemClock, LOOK_EVERY_MS)
@@ -183,8 +183,8 @@ export class RunLoad {
 
   /** The losses that the group has declared. It keeps only the newest, so call this after every round. */
   async losses(): Promise<readonly LossStatus[]> {
-    const nodes = await this.#ask((admin) => admin.nodes())
-    for (const loss of nodes.flatMap(({ runtime }) => lossesOf(runtime?.get('raftmq.losses') ?? null))) {
+    const nodes = await this.#callAdmin((admin) => admin.nodes())
+    for (const loss of nodes.flatMap(({ runtime }) => parseLosses(runtime?.get('raftmq.losses') ?? null))) {
       this.#losses.set(loss.term, loss)
     }
     return [...this.#losses.values()]
@@ -206,7 +206,7 @@ export class RunLoad {
   async #drained(withinMs: number): Promise<void> {
     const endMs = systemClock.monotonicMs() + withinMs
     for (;;) {
-      const ends = await this.#ask((admin) => admin.topicStats(TOPIC))
+      const ends = await this.#callAdmin((admin) => admin.topicStats(TOPIC))
       const missing = ends.reduce((sum, { minOffset, maxOffset }) => sum + maxOffset - minOffset, 0) - this.delivered
       if (missing <= 0) return
       if (systemClock.monotonicMs() > endMs) {

@@ -8,17 +8,17 @@ import { sleep, systemClock } from '../src/lib/clock.ts'
 import { errorMessage } from '../src/lib/errors.ts'
 import { seededRandom } from '../src/lib/prng.ts'
 import { ProcessCluster } from '../src/tools/launcher/process-cluster.ts'
-import { busyShare } from './busy-share.ts'
+import { cpuUtilization } from './cpu-load.ts'
 import { termOf } from './elections.ts'
 import { FeatureLoad } from './feature-load.ts'
 import { features } from './features/index.ts'
 import { Proxies } from './proxies.ts'
 import { whyNoToxiproxy } from './toxiproxy-server.ts'
-import { lossBound, type RoundSeen } from './round-losses.ts'
+import { lossBound, type RoundBoundary } from './round-losses.ts'
 import { BROKER, RunLoad } from './run-load.ts'
-import type { Mode, Scenario, Scene } from './scenario.ts'
+import type { Mode, Scenario, FaultContext } from './scenario.ts'
 import type { WorkloadName } from './traffic.ts'
-import { isPowerCut, judge } from './verdict.ts'
+import { isPowerCut, verify } from './verdict.ts'
 import { workloads } from './workloads.ts'
 
 export interface RunRequest {
@@ -78,15 +78,15 @@ const FIRST_ACKS = 100
 /** Messages that each feature must finish before and after each fault. */
 const FEATURE_MESSAGES = 20
 
-type Pace = Omit<Round, 'lost' | 'lostMs'>
+type RoundTiming = Omit<Round, 'lost' | 'lostMs'>
 
 export async function runScenario(request: RunRequest): Promise<Result> {
   const { scenario } = request
   const why =
-    scenario.cannot?.() ??
+    scenario.skipReason?.() ??
     (scenario.usesProxies === true ? whyNoToxiproxy() : undefined) ??
-    (await workloads[request.workload].cannot())
-  if (why !== undefined) return nothing(request, 'skipped', [why])
+    (await workloads[request.workload].skipReason())
+  if (why !== undefined) return emptyResult(request, 'skipped', [why])
   const dir = mkdtempSync(join(tmpdir(), `raftmq-chaos-${scenario.name}-`))
   const interrupted = (): void => {
     console.log(`\ninterrupted; kept: ${dir}`)
@@ -101,7 +101,7 @@ export async function runScenario(request: RunRequest): Promise<Result> {
     return result
   } catch (error) {
     console.log(`kept: ${dir}`)
-    return nothing(request, 'failed', [`aborted: ${errorMessage(error)}`])
+    return emptyResult(request, 'failed', [`aborted: ${errorMessage(error)}`])
   } finally {
     process.off('SIGINT', interrupted)
     await proxies?.stop()
@@ -110,7 +110,7 @@ export async function runScenario(request: RunRequest): Promise<Result> {
 
 async function runIn(dir: string, request: RunRequest, proxies: Proxies | undefined): Promise<Result> {
   const { scenario, workload, mode, seed, ratePerSecond } = request
-  const busyBefore = await busyShare()
+  const busyBefore = await cpuUtilization()
   const beganMs = systemClock.monotonicMs()
   const run = `${seed.toString(36)}${systemClock.nowMs().toString(36)}`
   const historyPath = join(dir, 'history.ndjson')
@@ -118,8 +118,14 @@ async function runIn(dir: string, request: RunRequest, proxies: Proxies | undefi
   const { namesrv } = cluster
   const { features: names = [] } = scenario
   const load = new RunLoad({ namesrv, run, ratePerSecond, workload, historyPath })
-  const beside = new FeatureLoad({ names, namesrv, brokerName: BROKER, seed, historyPath: `${historyPath}.features` })
-  const scene: Scene = {
+  const featureLoad = new FeatureLoad({
+    names,
+    namesrv,
+    brokerName: BROKER,
+    seed,
+    historyPath: `${historyPath}.features`,
+  })
+  const context: FaultContext = {
     cluster,
     proxies,
     random: seededRandom(seed),
@@ -129,13 +135,13 @@ async function runIn(dir: string, request: RunRequest, proxies: Proxies | undefi
     acknowledged: (count) => load.more(count, scenario.recoverWithinMs),
   }
   const untilMs = beganMs + request.ms
-  const played = await play(request, scene, { load, beside, historyPath, untilMs })
+  const outcome = await runRounds(request, context, { load, featureLoad, historyPath, untilMs })
   await cluster.stop()
-  const { rounds, seen, isRead, declared } = played
-  const judged = await judge({ scenario, workload, mode, historyPath, run, cluster, isRead, rounds: seen, declared })
-  const reasons = [...played.reasons, ...tooLong(request, rounds), ...judged.reasons]
+  const { rounds, seen, isRead, declared } = outcome
+  const judged = await verify({ scenario, workload, mode, historyPath, run, cluster, isRead, rounds: seen, declared })
+  const reasons = [...outcome.reasons, ...tooLong(request, rounds), ...judged.reasons]
   return {
-    ...nothing(request, reasons.length === 0 ? 'passed' : 'failed', reasons),
+    ...emptyResult(request, reasons.length === 0 ? 'passed' : 'failed', reasons),
     rounds: rounds.map((round, at) => {
       const { lost = 0, lostMs = 0 } = judged.losses[at] ?? {}
       return { ...round, lost, lostMs }
@@ -176,12 +182,12 @@ function startCluster(
 
 interface Loads {
   readonly load: RunLoad
-  readonly beside: FeatureLoad
+  readonly featureLoad: FeatureLoad
 }
 
-interface Played {
-  readonly rounds: Pace[]
-  readonly seen: RoundSeen[]
+interface RunOutcome {
+  readonly rounds: RoundTiming[]
+  readonly seen: RoundBoundary[]
   /** Violations found during the rounds. */
   readonly reasons: string[]
   /** Whether the final read of the topic completed. */
@@ -191,79 +197,83 @@ interface Played {
 }
 
 /** Runs rounds until one fails or the time is up, then stops the load and reads the whole topic. */
-async function play(
+async function runRounds(
   request: RunRequest,
-  scene: Scene,
-  { load, beside, historyPath, untilMs }: Loads & { readonly historyPath: string; readonly untilMs: number },
-): Promise<Played> {
-  const { scenario, maxRounds, look } = request
-  const { cluster } = scene
-  const played: Played = { rounds: [], seen: [], reasons: [], isRead: false, declared: [] }
-  const { rounds, seen, reasons } = played
+  context: FaultContext,
+  { load, featureLoad, historyPath, untilMs }: Loads & { readonly historyPath: string; readonly untilMs: number },
+): Promise<RunOutcome> {
+  const { scenario, maxRounds, look: onProgress } = request
+  const { cluster } = context
+  const outcome: RunOutcome = { rounds: [], seen: [], reasons: [], isRead: false, declared: [] }
+  const { rounds, seen, reasons } = outcome
   const live = systemClock.every(LOOK_EVERY_MS, () =>
-    look(
+    onProgress(
       `${scenario.name} round ${rounds.length + 1}: ${load.acknowledged} acknowledged, ${load.delivered} delivered, ` +
         `gap ${load.gaps.sendsMs} ms`,
     ),
   )
   try {
     await load.start()
-    await beside.start()
+    await featureLoad.start()
     do {
       const startMs = systemClock.monotonicMs()
-      rounds.push(await round(request, scene, { load, beside }))
+      rounds.push(await round(request, context, { load, featureLoad }))
       reasons.push(...(await load.rolledBack()))
       await load.losses()
       seen.push({ startMs, lastTerm: await termOf(cluster) })
     } while (reasons.length === 0 && rounds.length < maxRounds && systemClock.monotonicMs() < untilMs)
-    await beside.stop(scenario.recoverWithinMs)
+    await featureLoad.stop(scenario.recoverWithinMs)
     await load.stop(scenario.recoverWithinMs)
     reasons.push(...(await load.rolledBack()))
     await load.readAll(`${historyPath}.consumer`)
     await load.converged(cluster.nodes.filter(({ isRemoved }) => !isRemoved).length, scenario.recoverWithinMs)
-    played.declared = await load.losses()
-    played.isRead = true
+    outcome.declared = await load.losses()
+    outcome.isRead = true
   } catch (error) {
     reasons.push(errorMessage(error))
     await load.stop(0).catch(() => undefined)
   } finally {
     live.cancel()
-    await beside.close()
-    reasons.push(...beside.faults)
+    await featureLoad.close()
+    reasons.push(...featureLoad.violations)
     load.close()
   }
-  return played
+  return outcome
 }
 
-async function round({ scenario, acks }: RunRequest, scene: Scene, { load, beside }: Loads): Promise<Pace> {
+async function round(
+  { scenario, acks }: RunRequest,
+  context: FaultContext,
+  { load, featureLoad }: Loads,
+): Promise<RoundTiming> {
   // Allow one extra millisecond per acknowledgement.
   const withinMs = scenario.recoverWithinMs + acks
   await load.more(acks, withinMs)
   // Wait for a delivery, so that the consumer has an offset to resume from.
   await load.moreDelivered(1, scenario.recoverWithinMs)
-  await beside.more(FEATURE_MESSAGES, withinMs)
-  await load.remember()
+  await featureLoad.more(FEATURE_MESSAGES, withinMs)
+  await load.recordBaseline()
   // A power failure may lose commits within the flush window, so let the recorded state age beyond it.
-  if (scene.mode.flush === 'async') await scene.sleep(2 * durability.maxUnflushedMs.default)
+  if (context.mode.flush === 'async') await context.sleep(2 * durability.maxUnflushedMs.default)
   load.resetGaps()
   // It may also lose topics created within the flush window, so create none.
-  let isOver = isPowerCut(scenario) && scene.mode.flush === 'async'
-  const topicsMade = load.makeTopics(() => isOver)
+  let isExpired = isPowerCut(scenario) && context.mode.flush === 'async'
+  const topicsMade = load.createTopics(() => isExpired)
   try {
-    const heal = await scenario.fault(scene)
-    if (scenario.holdMs > 0) await scene.sleep(scenario.holdMs)
+    const heal = await scenario.fault(context)
+    if (scenario.holdMs > 0) await context.sleep(scenario.holdMs)
     await heal()
   } finally {
-    isOver = true
+    isExpired = true
   }
   load.note('healed')
   const healedMs = systemClock.monotonicMs()
   await load.more(Math.min(acks, FIRST_ACKS), scenario.recoverWithinMs)
   const recoveryMs = Math.round(systemClock.monotonicMs() - healedMs)
   await load.moreDelivered(Math.min(acks, FIRST_ACKS), scenario.recoverWithinMs)
-  await scene.cluster.waitUntilServing(scenario.recoverWithinMs)
+  await context.cluster.waitUntilServing(scenario.recoverWithinMs)
   await load.more(acks, withinMs)
-  await beside.more(FEATURE_MESSAGES, withinMs)
+  await featureLoad.more(FEATURE_MESSAGES, withinMs)
   await topicsMade
   const { sendsMs, deliveriesMs } = load.gaps
   return { gapMs: sendsMs, deliveryGapMs: deliveriesMs, recoveryMs }
@@ -272,7 +282,7 @@ async function round({ scenario, acks }: RunRequest, scene: Scene, { load, besid
 /** Reports rounds in which clients stalled for longer than the scenario allows. */
 function tooLong(
   { scenario: { maxGapMs = Infinity }, workload }: RunRequest,
-  rounds: readonly Pace[],
+  rounds: readonly RoundTiming[],
 ): readonly string[] {
   return rounds.flatMap(({ gapMs, deliveryGapMs }, at) => [
     ...(gapMs > maxGapMs ? [`no acknowledgement for ${gapMs} ms in round ${at + 1}, more than ${maxGapMs}`] : []),
@@ -283,7 +293,7 @@ function tooLong(
   ])
 }
 
-function nothing(
+function emptyResult(
   { scenario, workload, mode, seed }: RunRequest,
   outcome: Result['outcome'],
   reasons: readonly string[],

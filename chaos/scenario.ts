@@ -23,7 +23,7 @@ export interface Mode {
 }
 
 /** The resources available to a fault. */
-export interface Scene {
+export interface FaultContext {
   readonly cluster: ProcessCluster
   /** Undefined unless the scenario sets `usesProxies`. */
   readonly proxies: Proxies | undefined
@@ -46,7 +46,7 @@ export interface Scenario {
   readonly number: string
   readonly hypothesis: string
   /** Injects the fault. An exception fails the scenario. */
-  readonly fault: (scene: Scene) => Promise<Heal>
+  readonly fault: (context: FaultContext) => Promise<Heal>
   /** Feature workloads to run alongside the plain traffic. Default: none. */
   readonly features?: readonly FeatureName[]
   /**
@@ -67,7 +67,7 @@ export interface Scenario {
    */
   readonly maxGapMs?: number
   /** Every send of our client must be acknowledged. */
-  readonly answersAll?: boolean
+  readonly acknowledgesAll?: boolean
   /** Default: 3. */
   readonly nodes?: number
   /** Nodes hold unsynced writes in memory, so `kill -9` simulates a power failure. */
@@ -83,5 +83,5 @@ export interface Scenario {
   /** Run in private network and mount namespaces, so that changes to links and mounts do not outlive the run. */
   readonly ownNamespaces?: boolean
   /** Returns the reason why the scenario cannot run on this machine, or undefined. */
-  readonly cannot?: () => string | undefined
+  readonly skipReason?: () => string | undefined
 }

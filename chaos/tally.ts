@@ -3,7 +3,7 @@
  * relative to the checkout.
  */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
-import { isFull } from './busy-share.ts'
+import { isBusy } from './cpu-load.ts'
 import { gapText } from './gap-text.ts'
 import type { Result } from './run-scenario.ts'
 import { workloads } from './workloads.ts'
@@ -77,7 +77,7 @@ export function added(before: Tally, results: readonly Result[]): Tally {
     if (mayLoseMs > 0) {
       row.lostOfRounds = [...row.lostOfRounds, ...rounds.map((round) => round.lost)].slice(-MAX_GAPS)
     }
-    if (isFull(result.busyBefore)) continue
+    if (isBusy(result.busyBefore)) continue
     row.gapsMs = [...row.gapsMs, ...rounds.map(({ gapMs }) => gapMs)].slice(-MAX_GAPS)
     row.deliveryGapsMs = [...row.deliveryGapsMs, ...rounds.map((round) => round.deliveryGapMs)].slice(-MAX_GAPS)
   }

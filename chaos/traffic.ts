@@ -34,7 +34,7 @@ export const LIVE_READER = 'the live consumer'
 
 /** Tracks the distinct queue positions delivered to the live consumer, and the longest gap between deliveries. */
 export class Deliveries {
-  readonly #places = new Map<string, Set<number>>()
+  readonly #positions = new Map<string, Set<number>>()
   readonly #gap = new GapMeter()
   #count = 0
 
@@ -44,12 +44,12 @@ export class Deliveries {
   }
 
   /** Records a delivery. `atMs` must not decrease. */
-  took(queue: string, queueOffset: number, atMs: number): void {
+  record(queue: string, queueOffset: number, atMs: number): void {
     this.#gap.mark(atMs)
-    const places = this.#places.get(queue) ?? new Set()
-    this.#places.set(queue, places)
-    if (places.has(queueOffset)) return
-    places.add(queueOffset)
+    const positions = this.#positions.get(queue) ?? new Set()
+    this.#positions.set(queue, positions)
+    if (positions.has(queueOffset)) return
+    positions.add(queueOffset)
     this.#count += 1
   }
 

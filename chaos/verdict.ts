@@ -5,7 +5,7 @@ import { checkHistory, type FindingKind, type Report } from '../src/tools/load/c
 import { readHistory, type HistoryEvent } from '../src/tools/load/history.ts'
 import { wasOrdered } from '../src/tools/load/recorded-load.ts'
 import { differences, receivedBy, type ReplicaLog } from './replica-logs.ts'
-import { beyondBound, lossBound, roundLosses, type RoundLoss, type RoundSeen } from './round-losses.ts'
+import { beyondBound, lossBound, roundLosses, type RoundLoss, type RoundBoundary } from './round-losses.ts'
 import type { Mode, Scenario } from './scenario.ts'
 import { LIVE_READER, type WorkloadName } from './traffic.ts'
 
@@ -19,15 +19,15 @@ export interface Verdict {
   readonly losses: readonly RoundLoss[]
 }
 
-export async function judge(deps: {
-  readonly scenario: Pick<Scenario, 'discardUnsynced' | 'skipsLogs' | 'dropsOld' | 'answersAll'>
+export async function verify(deps: {
+  readonly scenario: Pick<Scenario, 'discardUnsynced' | 'skipsLogs' | 'dropsOld' | 'acknowledgesAll'>
   readonly workload: WorkloadName
   readonly mode: Mode
   readonly historyPath: string
   readonly run: string
   readonly cluster: Pick<ProcessCluster, 'nodes'>
   readonly isRead: boolean
-  readonly rounds: readonly RoundSeen[]
+  readonly rounds: readonly RoundBoundary[]
   /** The losses that the group declared. */
   readonly declared: readonly LossStatus[]
 }): Promise<Verdict> {
@@ -43,7 +43,7 @@ export async function judge(deps: {
   const report = await checkHistory(everything({ historyPath, logs: compared, run, skipsLive }), {
     isOrdered: wasOrdered,
     isComplete: true,
-    beginsLate: scenario.dropsOld === true,
+    hasRetention: scenario.dropsOld === true,
   })
   const losses = await roundLosses({ events: readHistory(historyPath), lost: report.lost, rounds, declared })
   const bound = lossBound(mode, isPowerCut(scenario))
@@ -51,7 +51,7 @@ export async function judge(deps: {
   const broken = report.findings.filter(({ kind }) => isBroken(kind))
   const unanswered = report.failed + report.undecided
   const reasons = [
-    ...(scenario.answersAll === true && workload === 'own' && unanswered > 0
+    ...(scenario.acknowledgesAll === true && workload === 'own' && unanswered > 0
       ? [`${unanswered} sends failed or had an unknown outcome`]
       : []),
     ...(bound.ms === 0 ? [] : beyondBound(bound, losses)),

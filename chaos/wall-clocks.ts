@@ -9,17 +9,17 @@ import type { NodePlan } from '../src/cluster/cluster-plan.ts'
 const FOLDERS = ['/usr/lib', '/usr/lib64']
 
 function findLibrary(): string | undefined {
-  const places = FOLDERS.filter((folder) => existsSync(folder)).flatMap((folder) => [
+  const directories = FOLDERS.filter((folder) => existsSync(folder)).flatMap((folder) => [
     folder,
     ...readdirSync(folder).map((name) => join(folder, name)),
   ])
-  return places.map((place) => join(place, 'faketime/libfaketimeMT.so.1')).find((path) => existsSync(path))
+  return directories.map((directory) => join(directory, 'faketime/libfaketimeMT.so.1')).find((path) => existsSync(path))
 }
 
 const library = findLibrary()
 
 /** The reason why clocks cannot be skewed on this machine, or undefined. */
-export function whyNoWrongClocks(): string | undefined {
+export function whyNoClockSkew(): string | undefined {
   return library === undefined ? 'libfaketime is not installed (Debian: apt-get install libfaketime)' : undefined
 }
 
@@ -38,6 +38,6 @@ export function wallClockEnvironment(plan: NodePlan): Readonly<Record<string, st
   }
 }
 
-export function setWallClock(plan: NodePlan, wrongBySeconds: number): void {
-  writeFileSync(fileOf(plan), `${wrongBySeconds < 0 ? '' : '+'}${wrongBySeconds}\n`)
+export function setWallClock(plan: NodePlan, offsetSeconds: number): void {
+  writeFileSync(fileOf(plan), `${offsetSeconds < 0 ? '' : '+'}${offsetSeconds}\n`)
 }

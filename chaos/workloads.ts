@@ -16,7 +16,7 @@ export interface WorkloadKind {
   /** Additional broker settings. */
   readonly properties?: readonly (readonly [key: string, value: string])[]
   /** Returns the reason why the workload cannot run on this machine, or undefined. */
-  cannot(): Promise<string | undefined>
+  skipReason(): Promise<string | undefined>
 }
 
 /** The client's default is 1,000. */
@@ -26,19 +26,19 @@ export const workloads: Readonly<Record<WorkloadName, WorkloadKind>> = {
   own: {
     title: 'own client',
     traffic: (request) => new OwnTraffic(request),
-    cannot: () => Promise.resolve(undefined),
+    skipReason: () => Promise.resolve(undefined),
   },
-  java: { title: 'Java client', traffic: (request) => new JavaTraffic(request), cannot: whyNoJava },
+  java: { title: 'Java client', traffic: (request) => new JavaTraffic(request), skipReason: whyNoJava },
   'java-quick-pulls': {
     title: 'Java client, quick pulls',
     traffic: (request) => new JavaTraffic(request, QUICK_PULL_RETRY_MS),
-    cannot: whyNoJava,
+    skipReason: whyNoJava,
   },
   'java-from-follower': {
     title: 'Java client, from a follower',
     traffic: (request) => servedByFollower(request, new JavaTraffic(request)),
     properties: [['slaveReadEnable', 'true']],
-    cannot: whyNoJava,
+    skipReason: whyNoJava,
   },
 }
 
@@ -47,8 +47,8 @@ function servedByFollower({ namesrv, group }: TrafficRequest, traffic: Traffic):
   return {
     async start() {
       await new Admin({ namesrv }).createGroup(group)
-      const at = new AdminConnection({ namesrv, clock: systemClock })
-      await new GroupSettings(at).change(group, { brokerId: '1' }).finally(() => at.close())
+      const connection = new AdminConnection({ namesrv, clock: systemClock })
+      await new GroupSettings(connection).change(group, { brokerId: '1' }).finally(() => connection.close())
       await traffic.start()
     },
     stopSends: () => traffic.stopSends(),

@@ -13,7 +13,7 @@ export interface Shrinking {
 export async function shrink(shrinking: Shrinking): Promise<ReadonlySet<number>> {
   const search = new Search(shrinking)
   // Big pieces first; pieces of one until nothing goes.
-  for (let size = Math.ceil(shrinking.failed.steps / 2); size > 0 && !search.isOver; size = Math.ceil(size / 2)) {
+  for (let size = Math.ceil(shrinking.failed.steps / 2); size > 0 && !search.isExpired; size = Math.ceil(size / 2)) {
     const hasShrunk = await search.leaveOut(size)
     if (size === 1 && !hasShrunk) break
   }
@@ -36,14 +36,14 @@ class Search {
     return this.#without
   }
 
-  get isOver(): boolean {
+  get isExpired(): boolean {
     return this.#runs >= this.#deps.runsMax
   }
 
   /** Tries to do without each piece of `size` steps, from the end on. */
   async leaveOut(size: number): Promise<boolean> {
     const before = this.#kept.length
-    for (let end = this.#kept.length; end > 0 && !this.isOver; end -= size) {
+    for (let end = this.#kept.length; end > 0 && !this.isExpired; end -= size) {
       const piece = this.#kept.slice(Math.max(0, end - size), end)
       const candidate = new Set([...this.#without, ...piece])
       if (!(await this.#stillFails(candidate))) continue

@@ -1,7 +1,7 @@
 import { parseJson } from './json.ts'
 
 /** A captured frame. It is decoded independently, so that the golden files do not depend on the code they test. */
-export interface SeenFrame {
+export interface CapturedFrame {
   readonly serialize: 'json' | 'rocketmq'
   readonly code: number
   readonly language: string | number
@@ -20,7 +20,7 @@ function textAt(header: Buffer, at: number, lengthBytes: 2 | 4): { text: string;
   return { text: header.toString('utf8', begin, end), end }
 }
 
-function decodeBinary(header: Buffer): Omit<SeenFrame, 'serialize' | 'body'> {
+function decodeBinary(header: Buffer): Omit<CapturedFrame, 'serialize' | 'body'> {
   const { text: remark, end: fields } = textAt(header, 13, 4)
   const end = fields + 4 + header.readUInt32BE(fields)
   const extFields: Record<string, string> = {}
@@ -42,14 +42,14 @@ function decodeBinary(header: Buffer): Omit<SeenFrame, 'serialize' | 'body'> {
 }
 
 /** Decodes one complete frame, including its length prefix. */
-export function decodeFrame(frame: Buffer): SeenFrame {
+export function decodeFrame(frame: Buffer): CapturedFrame {
   const word = frame.readUInt32BE(4)
   const end = 8 + (word & 0xffffff)
   const header = frame.subarray(8, end)
   const body = frame.subarray(end)
   if (word >>> 24 === 1) return { serialize: 'rocketmq', body, ...decodeBinary(header) }
   // The JSON header of RocketMQ's RemotingCommand.
-  const parsed = parseJson<Partial<SeenFrame>>(header.toString())
+  const parsed = parseJson<Partial<CapturedFrame>>(header.toString())
   return {
     serialize: 'json',
     code: parsed.code ?? 0,
@@ -64,13 +64,13 @@ export function decodeFrame(frame: Buffer): SeenFrame {
 }
 
 /** Splits a byte stream into frames, each including its length prefix. */
-export function frameCutter(take: (frame: Buffer) => void): (chunk: Buffer) => void {
+export function frameSplitter(onFrame: (frame: Buffer) => void): (chunk: Buffer) => void {
   let rest: Buffer = Buffer.alloc(0)
   return (chunk) => {
     rest = rest.length === 0 ? chunk : Buffer.concat([rest, chunk])
     while (rest.length >= 4 && rest.length >= 4 + rest.readUInt32BE(0)) {
       const end = 4 + rest.readUInt32BE(0)
-      take(Buffer.from(rest.subarray(0, end)))
+      onFrame(Buffer.from(rest.subarray(0, end)))
       rest = rest.subarray(end)
     }
   }

@@ -3,7 +3,7 @@ import type { Invoke } from '../src/client/core/broker-client.ts'
 import { subscriptionOf } from '../src/client/core/subscription.ts'
 import { acknowledge, changeInvisible, pop, type Popped } from '../src/client/pop/pop-requests.ts'
 import type { Random } from '../src/lib/prng.ts'
-import type { Hold, PopChecker } from './checkers/pop.ts'
+import type { InvisiblePeriod, PopChecker } from './checkers/pop.ts'
 
 const POLL_MS = 300
 
@@ -42,25 +42,25 @@ export class PopClient {
       ordered: isOrdered,
       bornMs: nowMs(),
     }
-    return known(pop(invoke, address(), request, { timeoutMs: 1000 + POLL_MS }))
+    return orUndefined(pop(invoke, address(), request, { timeoutMs: 1000 + POLL_MS }))
   }
 
   /** Restarts the invisibility period. Resolves with undefined if the request fails. */
   async extend(popped: Popped): Promise<Popped | undefined> {
     const { invoke, address, group, invisibleMs } = this.#deps
-    return known(changeInvisible(invoke, address(), { group, popped, invisibleMs }))
+    return orUndefined(changeInvisible(invoke, address(), { group, popped, invisibleMs }))
   }
 
   /** Resolves with whether the request succeeded. */
   async acknowledge(popped: Popped): Promise<boolean> {
     const { invoke, address, group } = this.#deps
-    const answer = acknowledge(invoke, address(), group, popped).then(() => true)
-    return (await known(answer)) === true
+    const response = acknowledge(invoke, address(), group, popped).then(() => true)
+    return (await orUndefined(response)) === true
   }
 }
 
-function known<T>(answer: Promise<T>): Promise<T | undefined> {
-  return answer.catch(() => undefined)
+function orUndefined<T>(response: Promise<T>): Promise<T | undefined> {
+  return response.catch(() => undefined)
 }
 
 export interface PopWorker {
@@ -78,7 +78,12 @@ export interface PopWorker {
  * Acts as an unreliable consumer: drops the message, extends its invisibility, or acknowledges it early or late.
  * Resolves to true if the broker confirmed an acknowledgement.
  */
-export async function processPopped(worker: PopWorker, id: string, popped: Popped, firstHold: Hold): Promise<boolean> {
+export async function processPopped(
+  worker: PopWorker,
+  id: string,
+  popped: Popped,
+  firstHold: InvisiblePeriod,
+): Promise<boolean> {
   const { client, checker, random, nowMs, sleep, isDraining } = worker
   const invisibleMs = firstHold.untilMs - firstHold.fromMs
   let receipt = popped

@@ -1,13 +1,13 @@
 import { connect } from 'node:net'
-import { decodeFrame, frameCutter, type SeenFrame } from './frames.ts'
+import { decodeFrame, frameSplitter, type CapturedFrame } from './frames.ts'
 
 /** Sends one raw request on a new connection, for cases that no stock client covers. Times out after five seconds. */
-export async function ask(
+export async function sendRaw(
   address: string,
   code: number,
   extFields: Readonly<Record<string, string>> = {},
   body: string | Buffer = '',
-): Promise<SeenFrame> {
+): Promise<CapturedFrame> {
   const at = address.lastIndexOf(':')
   const header = Buffer.from(
     JSON.stringify({
@@ -35,7 +35,7 @@ export async function ask(
     }
     socket.on(
       'data',
-      frameCutter((bytes) => {
+      frameSplitter((bytes) => {
         resolve(decodeFrame(bytes))
         done()
       }),

@@ -3,7 +3,7 @@ import type { ChildProcess, SpawnOptions } from 'node:child_process'
 import { createInterface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
 import { errorMessage } from '../../src/lib/errors.ts'
-import { type LoadFigures, readLoadLine, type Workload, workloadArgument } from './workload.ts'
+import { type LoadResult, readLoadLine, type Workload, workloadArgument } from './workload.ts'
 
 /** The command line of a load generator. The address, topic and workloads are appended. */
 export interface LoadCommand {
@@ -30,26 +30,26 @@ export interface LoadRun {
   readonly untilWarm?: (name: string, pid: number) => Promise<void>
   /** Called when the measured phase of a workload begins. */
   readonly onBegin?: (name: string, pid: number) => void
-  readonly onEnd?: (name: string, figures: LoadFigures, pid: number) => void
+  readonly onEnd?: (name: string, figures: LoadResult, pid: number) => void
 }
 
 /** A generator that prints nothing for this long beyond a workload's duration is considered hung. */
-const SILENT_MS = 300_000
-const LAST_WORDS = 4_096
+const HANG_TIMEOUT_MS = 300_000
+const STDERR_TAIL_CHARS = 4_096
 
 /**
  * Resolves with the results by workload name. Rejects with the generator's stderr if it fails, hangs or omits a result.
  */
-export async function runLoad(run: LoadRun): Promise<ReadonlyMap<string, LoadFigures>> {
+export async function runLoad(run: LoadRun): Promise<ReadonlyMap<string, LoadResult>> {
   const { program, address, topic, workloads } = run
   const args = [...program.args, address, topic, ...workloads.map(workloadArgument)]
   const child = run.spawn(program.command, args, { stdio: ['pipe', 'pipe', 'pipe'] })
-  const results = new Map<string, LoadFigures>()
+  const results = new Map<string, LoadResult>()
   const longestMs = Math.max(0, ...workloads.map(({ seconds, warmSeconds }) => (seconds + warmSeconds) * 1_000))
-  const watch = (): NodeJS.Timeout => setTimeout(() => child.kill('SIGKILL'), SILENT_MS + longestMs).unref()
+  const watch = (): NodeJS.Timeout => setTimeout(() => child.kill('SIGKILL'), HANG_TIMEOUT_MS + longestMs).unref()
   let timer = watch()
-  let said = ''
-  child.stderr?.on('data', (chunk: Buffer) => (said = (said + chunk.toString()).slice(-LAST_WORDS)))
+  let stderr = ''
+  child.stderr?.on('data', (chunk: Buffer) => (stderr = (stderr + chunk.toString()).slice(-STDERR_TAIL_CHARS)))
   // The exit handler reports why the generator stopped reading.
   child.stdin?.on('error', () => undefined)
   const beginWhenWarm = async (name: string): Promise<void> => {
@@ -59,7 +59,7 @@ export async function runLoad(run: LoadRun): Promise<ReadonlyMap<string, LoadFig
       timer = watch()
       child.stdin?.write('\n')
     } catch (error) {
-      said += errorMessage(error)
+      stderr += errorMessage(error)
       child.kill('SIGKILL')
     }
   }
@@ -71,8 +71,8 @@ export async function runLoad(run: LoadRun): Promise<ReadonlyMap<string, LoadFig
     if (line?.event === 'warmed') void beginWhenWarm(line.name)
     if (line?.event === 'begin') run.onBegin?.(line.name, child.pid ?? 0)
     if (line?.event !== 'end') return
-    results.set(line.name, line.figures)
-    run.onEnd?.(line.name, line.figures, child.pid ?? 0)
+    results.set(line.name, line.stats)
+    run.onEnd?.(line.name, line.stats, child.pid ?? 0)
   })
   const code = await new Promise<number | null>((resolve, reject) => {
     child.once('error', reject)
@@ -80,6 +80,6 @@ export async function runLoad(run: LoadRun): Promise<ReadonlyMap<string, LoadFig
   }).finally(() => clearTimeout(timer))
   const missing = workloads.find(({ name }) => !results.has(name))
   if (code !== 0 || missing !== undefined)
-    throw new Error(`the load generator exited with code ${code}: ${said.trim()}`)
+    throw new Error(`the load generator exited with code ${code}: ${stderr.trim()}`)
   return results
 }

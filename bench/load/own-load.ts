@@ -9,7 +9,7 @@ import { topicNames } from './topic-names.ts'
 import { readWorkloadArgument, type Workload } from './workload.ts'
 
 /** Producers that are started concurrently. */
-const STARTING = 50
+const START_CONCURRENCY = 50
 
 const [namesrv = '', topic = '', ...workloads] = process.argv.slice(2)
 const messages = topicNames(topic)
@@ -32,7 +32,7 @@ async function measure({
   if (consume !== undefined) throw new Error(`${name}: this program only sends`)
   // Clients that share a connection share a producer, so their in-flight limits add up.
   const inFlight = Math.ceil((inFlightOfClient * clients) / connections)
-  await haveProducers(connections, inFlight)
+  await ensureProducers(connections, inFlight)
   const body = Buffer.alloc(bodyBytes, 'x')
   const all = messages.map((one) => ({ topic: one, body }))
   const [first = { topic, body }] = all
@@ -42,20 +42,20 @@ async function measure({
   await sleep(clock, time.warmSeconds * 1_000)
   // A saturating load keeps running: restarting it would measure the ramp-up without counting the sends still in flight
   // at the end. A fixed-rate load restarts, to drop the backlog from its warm-up.
-  if (ratePerSecond === undefined) load.measureAnew()
+  if (ratePerSecond === undefined) load.resetStats()
   else {
     await load.stop()
     load = begin()
   }
-  say({ begin: name })
+  print({ begin: name })
   await sleep(clock, time.seconds * 1_000)
   const { acknowledged, failed, undecided, seconds, latencyMs } = load.report()
-  say({ end: name, messages: acknowledged, failed: failed + undecided, seconds, ...latencyMs })
+  print({ end: name, messages: acknowledged, failed: failed + undecided, seconds, ...latencyMs })
   await load.stop()
 }
 
 /** Reuses the previous workload's producers if they match. Otherwise creates new ones and warms up their routes. */
-async function haveProducers(clients: number, inFlight: number): Promise<void> {
+async function ensureProducers(clients: number, inFlight: number): Promise<void> {
   if (producers.length === clients && inFlightEach === inFlight) return
   await closeAll()
   inFlightEach = inFlight
@@ -72,9 +72,9 @@ async function haveProducers(clients: number, inFlight: number): Promise<void> {
       }),
   )
   const body = Buffer.from('first')
-  for (let at = 0; at < producers.length; at += STARTING) {
+  for (let at = 0; at < producers.length; at += START_CONCURRENCY) {
     await Promise.all(
-      producers.slice(at, at + STARTING).map(async (producer) => {
+      producers.slice(at, at + START_CONCURRENCY).map(async (producer) => {
         await producer.start()
         for (const one of messages) await producer.send({ topic: one, body })
       }),
@@ -86,6 +86,6 @@ async function closeAll(): Promise<void> {
   await Promise.all(producers.map((producer) => producer.close()))
 }
 
-function say(line: object): void {
+function print(line: object): void {
   process.stdout.write(`${JSON.stringify(line)}\n`)
 }

@@ -78,7 +78,7 @@ export class RawSends {
           body,
         }
         this.#clients[sequence % connections]?.invokeCallback(address, request, TIMEOUT_MS, (error, answer) => {
-          this.#answered(answer?.code, error, dueMs)
+          this.#onResponse(answer?.code, error, dueMs)
           done()
         })
       },
@@ -111,7 +111,7 @@ export class RawSends {
     return report
   }
 
-  #answered(code: number | undefined, error: Error | undefined, dueMs: number): void {
+  #onResponse(code: number | undefined, error: Error | undefined, dueMs: number): void {
     const nowMs = systemClock.monotonicMs()
     if (code === ResponseCode.SUCCESS) {
       this.#stored++
@@ -121,8 +121,8 @@ export class RawSends {
       this.#busy++
       this.#busyMs.record(nowMs - dueMs)
     } else {
-      const what = code === undefined ? (error?.message ?? 'no response').slice(0, 60) : `code ${code}`
-      this.#other.set(what, (this.#other.get(what) ?? 0) + 1)
+      const outcome = code === undefined ? (error?.message ?? 'no response').slice(0, 60) : `code ${code}`
+      this.#other.set(outcome, (this.#other.get(outcome) ?? 0) + 1)
     }
   }
 }

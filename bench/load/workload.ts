@@ -66,7 +66,7 @@ export function quickWorkload(workload: Workload): Workload {
 }
 
 /** The result that a load generator reports for one workload. */
-export interface LoadFigures {
+export interface LoadResult {
   readonly messages: number
   readonly failed: number
   readonly seconds: number
@@ -81,9 +81,9 @@ export type LoadLine =
   /** The generator keeps warming up until it reads a line on stdin. */
   | { readonly event: 'warmed'; readonly name: string }
   | { readonly event: 'begin'; readonly name: string }
-  | { readonly event: 'end'; readonly name: string; readonly figures: LoadFigures }
+  | { readonly event: 'end'; readonly name: string; readonly stats: LoadResult }
 
-const FIGURES = ['messages', 'failed', 'seconds', 'p50', 'p99', 'p999', 'max'] as const
+const RESULT_FIELDS = ['messages', 'failed', 'seconds', 'p50', 'p99', 'p999', 'max'] as const
 
 /** Parses a generator's output line. Returns undefined for unrelated output, such as library logs. */
 export function readLoadLine(line: string): LoadLine | undefined {
@@ -100,12 +100,12 @@ export function readLoadLine(line: string): LoadLine | undefined {
     if (typeof found !== 'number') throw new Error(`the load generator's result lacks "${name}": ${line}`)
     return found
   }
-  const [messages, failed, seconds, p50, p99, p999, max] = FIGURES.map(number)
-  const figures = { messages, failed, seconds, p50, p99, p999, max }
-  return { event: 'end', name: end, figures: allNumbers(figures) }
+  const [messages, failed, seconds, p50, p99, p999, max] = RESULT_FIELDS.map(number)
+  const stats = { messages, failed, seconds, p50, p99, p999, max }
+  return { event: 'end', name: end, stats: allNumbers(stats) }
 }
 
-function allNumbers(figures: Readonly<Record<keyof LoadFigures, number | undefined>>): LoadFigures {
-  const { messages = 0, failed = 0, seconds = 0, p50 = 0, p99 = 0, p999 = 0, max = 0 } = figures
+function allNumbers(stats: Readonly<Record<keyof LoadResult, number | undefined>>): LoadResult {
+  const { messages = 0, failed = 0, seconds = 0, p50 = 0, p99 = 0, p999 = 0, max = 0 } = stats
   return { messages, failed, seconds, p50, p99, p999, max }
 }

@@ -6,7 +6,7 @@ import { systemClock } from '../../src/lib/clock.ts'
 import type { EntryDraft } from '../../src/message/entry-frame.ts'
 import type { RecordDraft } from '../../src/message/record.ts'
 import type { CommitLog } from '../../src/store/commitlog/commit-log.ts'
-import { DataFolder } from '../../src/store/directory/data-directory.ts'
+import { DataDirectory } from '../../src/store/directory/data-directory.ts'
 import type { FlushMode } from '../../src/store/commitlog/group-commit.ts'
 import { nodeFileSystem } from '../../src/store/fs/node-file-system.ts'
 import { type CommitLogOptions, DEFAULT_COMMIT_LOG_OPTIONS, openCommitLog } from '../../src/store/recovery/open-log.ts'
@@ -102,15 +102,15 @@ export async function benchOpen(path: string, isClean: boolean): Promise<{ openM
 async function openAt(
   path: string,
   options: Partial<CommitLogOptions>,
-): Promise<{ log: CommitLog; folder: DataFolder }> {
+): Promise<{ log: CommitLog; folder: DataDirectory }> {
   const owner = { nodeId: 'n0', group: 'bench' }
-  const folder = await DataFolder.open({
+  const directory = await DataDirectory.open({
     fileSystem: nodeFileSystem,
     path,
     owner,
   })
   const log = await openCommitLog({
-    folder,
+    directory,
     clock: systemClock,
     options: { ...DEFAULT_COMMIT_LOG_OPTIONS, ...options },
     hooks: {
@@ -118,12 +118,12 @@ async function openAt(
       onFailed(error) {
         throw error
       },
-      onRot() {},
-      installReset: () => Promise.resolve(),
+      onCorruption() {},
+      installSnapshot: () => Promise.resolve(),
     },
   })
-  if (folder.isNew) await folder.begun()
-  return { log, folder }
+  if (directory.isNew) await directory.markInitialized()
+  return { log, folder: directory }
 }
 
 function draftOf(count: number): EntryDraft {

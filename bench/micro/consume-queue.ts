@@ -26,11 +26,11 @@ export async function benchConsumeQueue(deps: {
   queues: number
   entries: number
 }): Promise<ConsumeQueueResult> {
-  const { folder, queues, entries } = deps
+  const { folder: directory, queues, entries } = deps
   const frames = makeFrames(queues, entries)
   const store = await MessageStore.open({
     fileSystem: nodeFileSystem,
-    folder,
+    directory,
     log: logOf(frames),
     clock: systemClock,
     logger: silentLog,

@@ -9,7 +9,7 @@ import { raftConfig } from '../../src/raft/protocol/config.ts'
 import type { EntryBytes, Envelope, LogStore, StableStore } from '../../src/raft/protocol/ports.ts'
 import { Replica } from '../../src/raft/driver/replica.ts'
 import { emptyHardState } from '../../src/raft/protocol/types.ts'
-import type { MicroFigure } from './micro-figure.ts'
+import type { MicroResult } from './micro-result.ts'
 
 const ENTRIES = 20_000
 const WARM_UPS = 2
@@ -55,7 +55,7 @@ function store(): LogStore<number> & StableStore {
     append() {},
     appendEmpty() {},
     appendMembership() {},
-    framesFault: () => undefined,
+    validateFrames: () => undefined,
     appendFrames() {},
     truncateAfter: () => true,
     stable: () => done,
@@ -63,8 +63,8 @@ function store(): LogStore<number> & StableStore {
     durableIndex: () => Infinity,
     read: (first, last): EntryBytes => ({ first, last, bytes: payload }),
     byteLength: (first, last) => (last - first + 1) * 4096,
-    openReset: () => Promise.reject(new Error('snapshots are not supported here')),
-    applyReset: () => Promise.reject(new Error('snapshots are not supported here')),
+    openSnapshot: () => Promise.reject(new Error('snapshots are not supported here')),
+    installSnapshot: () => Promise.reject(new Error('snapshots are not supported here')),
   }
 }
 
@@ -92,7 +92,7 @@ async function group(): Promise<{ loop: Loop; leader: Replica<number>; committed
           },
           roleChanged() {},
           truncated() {},
-          reset() {},
+          snapshotInstalled() {},
           fatal: (error) => {
             throw error
           },
@@ -109,8 +109,8 @@ async function group(): Promise<{ loop: Loop; leader: Replica<number>; committed
 }
 
 /** CPU nanoseconds per entry, for several numbers of proposals per event loop iteration. */
-export async function benchRaftCore(deps: { readonly samples: number }): Promise<readonly MicroFigure[]> {
-  const figures: MicroFigure[] = []
+export async function benchRaftCore(deps: { readonly samples: number }): Promise<readonly MicroResult[]> {
+  const results: MicroResult[] = []
   for (const perTurn of [1, 8, 32]) {
     const { loop, leader, committed } = await group()
     const values: number[] = []
@@ -126,7 +126,7 @@ export async function benchRaftCore(deps: { readonly samples: number }): Promise
       const { user, system } = process.cpuUsage(started)
       if (sample >= 0) values.push(((user + system) * 1000) / (turns * perTurn))
     }
-    figures.push({ name: `raft: one entry on three replicas, ${perTurn} per iteration`, nanoseconds: values })
+    results.push({ name: `raft: one entry on three replicas, ${perTurn} per iteration`, nanoseconds: values })
   }
-  return figures
+  return results
 }

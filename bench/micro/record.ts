@@ -1,7 +1,7 @@
 /** Micro-benchmark of encoding a record in place and decoding it. */
 import { decodeRecord, type RecordDraft } from '../../src/message/record.ts'
 import { recordLength, writeRecord } from '../../src/message/record-writer.ts'
-import type { MicroFigure } from './micro-figure.ts'
+import type { MicroResult } from './micro-result.ts'
 
 const ROUNDS = 100_000
 const WARM_UPS = 2
@@ -23,18 +23,18 @@ const draft: RecordDraft = {
 }
 
 /** Repeatedly writes a record with a 128-byte body into a buffer and reads it back. */
-export function benchRecord({ samples }: { readonly samples: number }): readonly MicroFigure[] {
+export function benchRecord({ samples }: { readonly samples: number }): readonly MicroResult[] {
   const arena = Buffer.alloc(ARENA_BYTES)
   const length = recordLength(draft)
-  const places = Math.floor(arena.length / length)
+  const slots = Math.floor(arena.length / length)
   const stamp = { queueOffset: 123_456_789, offset: 9_876_543_210, storeTimestampMs: 1_700_000_000_001 }
-  const write = (round: number): number => writeRecord(draft, arena, (round % places) * length, stamp)
-  for (let place = 0; place < places; place++) write(place)
+  const write = (round: number): number => writeRecord(draft, arena, (round % slots) * length, stamp)
+  for (let slot = 0; slot < slots; slot++) write(slot)
   return [
     { name: 'record: encode, 128 B', nanoseconds: measure(samples, write) },
     {
       name: 'record: decode, 128 B',
-      nanoseconds: measure(samples, (round) => decodeRecord(arena, (round % places) * length).size),
+      nanoseconds: measure(samples, (round) => decodeRecord(arena, (round % slots) * length).size),
     },
   ]
 }

@@ -7,7 +7,7 @@ import { encodeFrame, FrameWriter } from '../../src/remoting/frame-writer.ts'
 import { FrameSplitter } from '../../src/net/frame.ts'
 import { PullMessageRequestHeader } from '../../src/remoting/headers/pull.ts'
 import { SendMessageRequestHeader } from '../../src/remoting/headers/send.ts'
-import type { MicroFigure } from './micro-figure.ts'
+import type { MicroResult } from './micro-result.ts'
 
 const ROUNDS = 200_000
 const WARM_UPS = 2
@@ -28,14 +28,14 @@ function measure(samples: number, run: (i: number) => unknown): readonly number[
 }
 
 /** Cycles through 64 prepared values, because a constant input is unrealistically cheap. */
-function inTurn<T>(make: (i: number) => T): (i: number) => T {
-  const made = Array.from({ length: 64 }, (_, i) => make(i))
-  return (i) => present(made[i % made.length], 'a prepared value')
+function cycle<T>(make: (i: number) => T): (i: number) => T {
+  const values = Array.from({ length: 64 }, (_, i) => make(i))
+  return (i) => present(values[i % values.length], 'a prepared value')
 }
 
 const { short } = SendMessageRequestHeader
 const fieldsOf = (frame: Buffer): Fields => decodeCommand(frame.subarray(4)).fields
-const idOf = inTurn((i) => `AC110001000118B4AAC212345678${1000 + i}`)
+const idOf = cycle((i) => `AC110001000118B4AAC212345678${1000 + i}`)
 const sendOf = (i: number): SendMessageRequestHeader => ({
   producerGroup: 'benchmark_producer',
   topic: 'BenchmarkTest',
@@ -72,7 +72,7 @@ const head = { code: 310, language: 0, version: 479, opaque: 77, flag: 0 }
  * Exposes the writer to every V8 string representation (cons, sliced, one-byte, two-byte), as in a real broker. Code
  * that has seen only constants would be unrealistically fast.
  */
-function meetAllKindsOfText(form: SerializeType): void {
+function warmUpStringKinds(form: SerializeType): void {
   const writer = new FrameWriter()
   for (let i = 0; i < ROUNDS / 100; i++) {
     const decoded = Buffer.from(`${i % 2 === 0 ? 'a' : '€'} text decoded from the wire`).toString()
@@ -83,21 +83,21 @@ function meetAllKindsOfText(form: SerializeType): void {
 }
 
 /** Measures reading, writing and splitting in both header formats. */
-export function benchRemoting({ samples }: { readonly samples: number }): readonly MicroFigure[] {
+export function benchRemoting({ samples }: { readonly samples: number }): readonly MicroResult[] {
   return Object.entries(SerializeType).flatMap(([form, value]) => {
-    const figure = (name: string, run: (i: number) => unknown): MicroFigure => ({
+    const result = (name: string, run: (i: number) => unknown): MicroResult => ({
       name: `remoting ${form}: ${name}`,
       nanoseconds: measure(samples, run),
     })
     const framesOf = (header: (i: number) => HeaderRecord, content?: Buffer): ((i: number) => Buffer) =>
-      inTurn((i) => encodeFrame({ ...head, form: value, opaque: 1000 + i }, { header: header(i), body: content }))
-    const sends = inTurn(sendOf)
+      cycle((i) => encodeFrame({ ...head, form: value, opaque: 1000 + i }, { header: header(i), body: content }))
+    const sends = cycle(sendOf)
     const sent = framesOf((i) => short.encode(sends(i)), body)
-    const unlike = framesOf((i) => short.encode({ ...sends(i), queueId: 9 + (i % 2) }), body)
+    const alternating = framesOf((i) => short.encode({ ...sends(i), queueId: 9 + (i % 2) }), body)
     const pulled = framesOf((i) =>
       PullMessageRequestHeader.encode({ ...pull, queueId: i % 4, queueOffset: pull.queueOffset + i }),
     )
-    meetAllKindsOfText(value)
+    warmUpStringKinds(value)
     const writer = new FrameWriter()
     const answer = (i: number, code: number): number => {
       const header = {
@@ -113,18 +113,18 @@ export function benchRemoting({ samples }: { readonly samples: number }): readon
       return i
     }
     return [
-      figure('read a send, command only', (i) => fieldsOf(sent(i))),
-      figure('read a send, command and V2 header', (i) => short.decode(fieldsOf(sent(i)))),
-      figure('read sends of alternating length', (i) => short.decode(fieldsOf(unlike(i)))),
-      figure('read a pull, command and header', (i) => PullMessageRequestHeader.decode(fieldsOf(pulled(i)))),
-      figure('write a send', (i) => {
+      result('read a send, command only', (i) => fieldsOf(sent(i))),
+      result('read a send, command and V2 header', (i) => short.decode(fieldsOf(sent(i)))),
+      result('read sends of alternating length', (i) => short.decode(fieldsOf(alternating(i)))),
+      result('read a pull, command and header', (i) => PullMessageRequestHeader.decode(fieldsOf(pulled(i)))),
+      result('write a send', (i) => {
         const sendHead = { form: value, code: 310, language: 0, version: 479, opaque: i, flag: 0 }
         writer.write(sendHead, short.encode(sends(i)), undefined, body)
         if ((i & 255) === 0) writer.take()
         return i
       }),
-      figure('write a send response', (i) => answer(i, 0)),
-      figure('write responses with alternating codes', (i) => answer(i, i % 2)),
+      result('write a send response', (i) => answer(i, 0)),
+      result('write responses with alternating codes', (i) => answer(i, i % 2)),
       { name: `remoting ${form}: split, per frame`, nanoseconds: splitFrames(samples, sent(0)) },
     ]
   })

@@ -6,7 +6,7 @@ import { quickWorkload } from '../load/workload.ts'
 import type { Bench, Scenario } from '../scenario.ts'
 import { comparisons, type Entrant, wantsWarmJvms } from './comparisons.ts'
 import { outcomeOf, type Round } from './outcome.ts'
-import { takeTurn, type TurnResult } from './turn.ts'
+import { runContender, type RunResult } from './run-contender.ts'
 
 export const peerScenarios = comparisons.map(
   (comparison): Scenario => ({
@@ -27,16 +27,16 @@ export const peerScenarios = comparisons.map(
   }),
 )
 
-async function runEntrant(bench: Bench, { key, contender, workloads }: Entrant): Promise<TurnResult> {
+async function runEntrant(bench: Bench, { key, contender, workloads }: Entrant): Promise<RunResult> {
   const dir = mkdtempSync(join(bench.dir, 'run-'))
   try {
     const loads = bench.isQuick
       ? { workloads: workloads.map(quickWorkload), waitsForCompilers: () => false }
       : { workloads, waitsForCompilers: wantsWarmJvms }
-    const result = await takeTurn(contender, loads, { dir, children: bench.children })
+    const result = await runContender(contender, loads, { dir, children: bench.children })
     for (const [name, { figures }] of result.workloads) {
       const { messages, seconds, p99, failed } = figures
-      bench.say(`${key}, ${name}: ${Math.round(messages / seconds)}/s, p99 ${p99} ms, ${failed} failed`)
+      bench.log(`${key}, ${name}: ${Math.round(messages / seconds)}/s, p99 ${p99} ms, ${failed} failed`)
     }
     return result
   } finally {

@@ -8,7 +8,7 @@ import type { Thread } from '../process-usage.ts'
 /** HotSpot's compiler thread names, which Linux truncates to 15 characters. */
 const COMPILER = /^C[12] CompilerThre/
 const WARM_BELOW_PERCENT = 5
-const LOOK_MS = 5_000
+const POLL_MS = 5_000
 const WAIT_MS_MAX = 600_000
 
 /**
@@ -18,21 +18,21 @@ const WAIT_MS_MAX = 600_000
 export function compilingFromNow(threads: () => readonly Thread[]): () => number | undefined {
   // Track each thread separately, because a thread's count disappears when it exits.
   const before = new Map(threads().map(({ id, ticks }) => [id, ticks]))
-  const taken = (some: readonly Thread[]): number =>
+  const ticksSince = (some: readonly Thread[]): number =>
     some.reduce((sum, { id, ticks }) => sum + ticks - (before.get(id) ?? 0), 0)
   return () => {
     const all = threads()
     const compilers = all.filter(({ name }) => COMPILER.test(name))
-    if (compilers.length === 0 || taken(all) === 0) return undefined
-    return Math.round((1_000 * taken(compilers)) / taken(all)) / 10
+    if (compilers.length === 0 || ticksSince(all) === 0) return undefined
+    return Math.round((1_000 * ticksSince(compilers)) / ticksSince(all)) / 10
   }
 }
 
 /** Resolves once the compilers use less than 5% of the CPU time. Rejects after ten minutes. */
 export async function untilCompiled(threads: () => readonly Thread[], clock: Clock): Promise<void> {
-  for (let waitedMs = 0; waitedMs < WAIT_MS_MAX; waitedMs += LOOK_MS) {
+  for (let waitedMs = 0; waitedMs < WAIT_MS_MAX; waitedMs += POLL_MS) {
     const compiling = compilingFromNow(threads)
-    await sleep(clock, LOOK_MS)
+    await sleep(clock, POLL_MS)
     if ((compiling() ?? 0) < WARM_BELOW_PERCENT) return
   }
   throw new Error(`the JVMs are not warm after ${WAIT_MS_MAX / 1_000} s of additional load`)

@@ -9,12 +9,12 @@ export interface Running {
   /** The broker processes with their current roles. */
   nodes(): Promise<readonly NamedProcess[]>
   /** Recent server output, for error messages. */
-  said(): string
+  output(): string
   close(): Promise<void>
 }
 
 /** The resources of one run. */
-export interface Turn {
+export interface RunContext {
   readonly dir: string
   readonly children: Children
 }
@@ -22,7 +22,7 @@ export interface Turn {
 export interface Contender {
   readonly title: string
   /** Resolves when the system is ready. On failure, stops everything and rejects with the servers' output. */
-  start(turn: Turn): Promise<Running>
+  start(run: RunContext): Promise<Running>
   /** Downloads and compiles the load generator. Rejects if it is unavailable. */
   load(): Promise<LoadCommand>
 }

@@ -5,24 +5,24 @@ import { connect } from 'node:net'
 import { join } from 'node:path'
 import { classPath } from '../../testkit/java/maven.ts'
 import { eventually } from '../children.ts'
-import type { Turn } from './contender.ts'
+import type { RunContext } from './contender.ts'
 
 /** Java 17 encapsulates these packages; RocketMQ's launch scripts open them in the same way. */
 const OPENS = ['java.base/java.nio', 'java.base/sun.nio.ch', 'java.base/java.lang', 'java.base/java.util'].flatMap(
   (name) => ['--add-opens', `${name}=ALL-UNNAMED`],
 )
-const LAST_WORDS = 8_192
+const OUTPUT_TAIL_CHARS = 8_192
 const WITHIN_MS = 180_000
 const EVERY_MS = 100
 
 export interface JavaServer {
   readonly child: ChildProcess
-  said(): string
+  output(): string
 }
 
 /** Runs `main -c FILE` with these properties, using `dir/name` as its home directory. */
 export async function startJavaServer(
-  { dir, children }: Turn,
+  { dir, children }: RunContext,
   server: {
     readonly name: string
     readonly main: string
@@ -47,28 +47,28 @@ export async function startJavaServer(
     env: { ...process.env, ROCKETMQ_HOME: home, NAMESRV_ADDR: '' },
     stdio: ['ignore', 'pipe', 'pipe'],
   })
-  let said = ''
+  let output = ''
   for (const stream of [child.stdout, child.stderr]) {
     stream?.on('data', (chunk: Buffer) => {
       // Drop Logback's status lines, which contain `|-`.
-      said = (said + chunk.toString()).slice(-LAST_WORDS).replaceAll(/^.*\|-.*\n/gm, '')
+      output = (output + chunk.toString()).slice(-OUTPUT_TAIL_CHARS).replaceAll(/^.*\|-.*\n/gm, '')
     })
   }
-  return { child, said: () => said }
+  return { child, output: () => output }
 }
 
 /** Resolves when `isReady` returns true. Rejects with the servers' output if one exits or the timeout expires. */
-export async function whenThere(servers: readonly JavaServer[], isThere: () => Promise<boolean>): Promise<void> {
+export async function waitUntilReady(servers: readonly JavaServer[], isReady: () => Promise<boolean>): Promise<void> {
   const ended = (): boolean => servers.some(({ child }) => child.exitCode !== null)
-  const holds = async (): Promise<boolean> => ended() || (await isThere())
-  const isInTime = await eventually(holds, { withinMs: WITHIN_MS, everyMs: EVERY_MS })
+  const isDone = async (): Promise<boolean> => ended() || (await isReady())
+  const isInTime = await eventually(isDone, { withinMs: WITHIN_MS, everyMs: EVERY_MS })
   if (isInTime && !ended()) return
   throw new Error(
-    `the servers did not start within ${WITHIN_MS / 1_000} s: ${servers.map((server) => server.said()).join('\n')}`,
+    `the servers did not start within ${WITHIN_MS / 1_000} s: ${servers.map((server) => server.output()).join('\n')}`,
   )
 }
 
-export function takesConnections(port: number): Promise<boolean> {
+export function acceptsConnections(port: number): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = connect({ host: '127.0.0.1', port })
     socket.once('connect', () => resolve(true)).once('error', () => resolve(false))

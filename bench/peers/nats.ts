@@ -7,8 +7,8 @@ import { freePorts } from '../../testkit/ports.ts'
 import { eventually } from '../children.ts'
 import { checkout } from '../../testkit/paths.ts'
 import type { LoadCommand } from '../load/load-process.ts'
-import type { Contender, Turn } from './contender.ts'
-import { takesConnections } from './java-server.ts'
+import type { Contender, RunContext } from './contender.ts'
+import { acceptsConnections } from './java-server.ts'
 
 const run = promisify(execFile)
 
@@ -16,7 +16,7 @@ const SERVER = 'github.com/nats-io/nats-server/v2@v2.15.3'
 const NODES = 3
 const WITHIN_MS = 30_000
 const EVERY_MS = 50
-const LAST_WORDS = 8_192
+const OUTPUT_TAIL_CHARS = 8_192
 const bin = join(checkout, 'node_modules/.cache/raftmq/bench/nats')
 let built: Promise<{ readonly server: string; readonly load: string }> | undefined
 
@@ -47,12 +47,12 @@ async function build(): Promise<{ readonly server: string; readonly load: string
   return { server: join(bin, 'nats-server'), load }
 }
 
-async function start({ dir, children }: Turn, syncInterval: string | undefined): ReturnType<Contender['start']> {
+async function start({ dir, children }: RunContext, syncInterval: string | undefined): ReturnType<Contender['start']> {
   const { server } = await programs()
   const first = await freePorts(2 * NODES)
   const client = (n: number): number => first + n
   const route = (n: number): string => `127.0.0.1:${first + NODES + n}`
-  let said = ''
+  let output = ''
   const nodes = Array.from({ length: NODES }, (_, n) => {
     mkdirSync(join(dir, `n${n}`), { recursive: true })
     const file = join(dir, `n${n}`, 'server.conf')
@@ -66,23 +66,23 @@ async function start({ dir, children }: Turn, syncInterval: string | undefined):
     ]
     writeFileSync(file, `${lines.join('\n')}\n`)
     const child = children.start(server, ['-c', file], { stdio: ['ignore', 'ignore', 'pipe'] })
-    child.stderr?.on('data', (chunk: Buffer) => (said = (said + chunk.toString()).slice(-LAST_WORDS)))
+    child.stderr?.on('data', (chunk: Buffer) => (output = (output + chunk.toString()).slice(-OUTPUT_TAIL_CHARS)))
     return child
   })
   const close = async (): Promise<void> => {
     await Promise.all(nodes.map((child) => children.stop(child)))
   }
-  const areThere = async (): Promise<boolean> =>
-    (await Promise.all(nodes.map((_, n) => takesConnections(client(n))))).every(Boolean)
+  const allListening = async (): Promise<boolean> =>
+    (await Promise.all(nodes.map((_, n) => acceptsConnections(client(n))))).every(Boolean)
   // The load generator waits for a JetStream leader when it creates its stream.
-  if (!(await eventually(areThere, { withinMs: WITHIN_MS, everyMs: EVERY_MS }))) {
+  if (!(await eventually(allListening, { withinMs: WITHIN_MS, everyMs: EVERY_MS }))) {
     await close()
-    throw new Error(`nats-server did not start: ${said}`)
+    throw new Error(`nats-server did not start: ${output}`)
   }
   return {
     address: nodes.map((_, n) => `nats://127.0.0.1:${client(n)}`).join(','),
     nodes: () => Promise.resolve(nodes.map(({ pid = 0 }) => ({ role: 'node', pid }))),
-    said: () => said,
+    output: () => output,
     close,
   }
 }

@@ -1,14 +1,14 @@
 /** Turns the rounds of a comparison into metrics. */
-import type { Plot } from '../../src/tools/report/chart.ts'
+import type { Chart } from '../../src/tools/report/chart.ts'
 import { median } from '../../src/tools/report/statistics.ts'
 import { meanOfRole } from '../load/cpu-per-message.ts'
-import type { LoadFigures, Workload } from '../load/workload.ts'
+import type { LoadResult, Workload } from '../load/workload.ts'
 import { type Measured, Samples } from '../scenario.ts'
 import type { Comparison } from './comparisons.ts'
-import type { TurnResult } from './turn.ts'
+import type { RunResult } from './run-contender.ts'
 
 /** One result per entrant, in the order of `Comparison.entrants`. */
-export type Round = readonly [TurnResult, TurnResult]
+export type Round = readonly [RunResult, RunResult]
 
 /** Ratios are taken within a round, so a machine that drifts between rounds affects both sides alike. */
 export function outcomeOf({ entrants }: Comparison, rounds: readonly Round[]): Measured {
@@ -50,7 +50,7 @@ export function outcomeOf({ entrants }: Comparison, rounds: readonly Round[]): M
     }
   }
   const categories = ours.workloads.filter(({ ratePerSecond }) => ratePerSecond === undefined).map(({ title }) => title)
-  const plot: Plot = {
+  const plot: Chart = {
     title: 'Throughput',
     kind: 'bars',
     categories,
@@ -64,7 +64,7 @@ export function outcomeOf({ entrants }: Comparison, rounds: readonly Round[]): M
   return { metrics: [...ratios.metrics, ...details.metrics], notes, plots: [plot] }
 }
 
-type Statistic = readonly [name: string, unit: string, read: (figures: LoadFigures) => number]
+type Statistic = readonly [name: string, unit: string, read: (figures: LoadResult) => number]
 
 const THROUGHPUT: Statistic = ['throughput', '/s', ({ messages, seconds }) => messages / seconds]
 const LATENCIES: readonly Statistic[] = [

@@ -20,7 +20,7 @@ function raftmq(flush: Flush, load: Contender['load']): Contender {
         address: cluster.namesrv,
         nodes: async () =>
           (await cluster.status()).flatMap(({ pid, role = '' }) => (typeof pid === 'number' ? [{ pid, role }] : [])),
-        said: () => cluster.stderr(),
+        output: () => cluster.stderr(),
         close: () => cluster.stop(),
       }
     },

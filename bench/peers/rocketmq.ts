@@ -1,10 +1,10 @@
 /** RocketMQ 5.5 in four topologies: single broker, master and slave, DLedger and controller mode. */
 import { join } from 'node:path'
-import { ask } from '../../testkit/raw-request.ts'
+import { sendRaw } from '../../testkit/raw-request.ts'
 import { freePorts } from '../../testkit/ports.ts'
-import type { Contender, Turn } from './contender.ts'
+import type { Contender, RunContext } from './contender.ts'
 import { javaLoad } from './java-load.ts'
-import { type JavaServer, startJavaServer, takesConnections, whenThere } from './java-server.ts'
+import { type JavaServer, startJavaServer, acceptsConnections, waitUntilReady } from './java-server.ts'
 
 const HEAP_MEGABYTES = 1_024
 const NAMESRV_HEAP_MEGABYTES = 256
@@ -89,7 +89,7 @@ export function rocketmq(name: keyof typeof kinds): Contender {
   return { title: kind.title, load: javaLoad, start: (turn) => start(turn, kind) }
 }
 
-async function start(turn: Turn, kind: Kind): Promise<Awaited<ReturnType<Contender['start']>>> {
+async function start(turn: RunContext, kind: Kind): Promise<Awaited<ReturnType<Contender['start']>>> {
   const first = await freePorts(2 + PORTS_OF_A_BROKER * kind.brokers)
   const ports: Ports = {
     namesrv: first,
@@ -112,7 +112,7 @@ async function start(turn: Turn, kind: Kind): Promise<Awaited<ReturnType<Contend
       properties: { listenPort: ports.namesrv, ...kind.namesrv?.(ports, turn.dir) },
     })
     servers.push(namesrv)
-    await whenThere([namesrv], () => takesConnections(ports.namesrv))
+    await waitUntilReady([namesrv], () => acceptsConnections(ports.namesrv))
     for (let n = 0; n < kind.brokers; n++) {
       servers.push(
         await startJavaServer(turn, {
@@ -123,7 +123,7 @@ async function start(turn: Turn, kind: Kind): Promise<Awaited<ReturnType<Contend
         }),
       )
     }
-    await whenThere(servers, async () => (await registered(ports.namesrv)).size === kind.brokers)
+    await waitUntilReady(servers, async () => (await registered(ports.namesrv)).size === kind.brokers)
     return {
       address: `127.0.0.1:${ports.namesrv}`,
       async nodes() {
@@ -133,7 +133,7 @@ async function start(turn: Turn, kind: Kind): Promise<Awaited<ReturnType<Contend
           pid: child.pid ?? 0,
         }))
       },
-      said: () => servers.map((server) => server.said()).join('\n'),
+      output: () => servers.map((server) => server.output()).join('\n'),
       close,
     }
   } catch (error) {
@@ -166,7 +166,7 @@ function common(n: number, ports: Ports, dir: string): Properties {
 /** The addresses of `broker-a` by broker id, from the name server. Empty until a broker has registered. */
 async function registered(namesrvPort: number): Promise<ReadonlyMap<string, string>> {
   const request = { topic: 'TBW102', acceptStandardJsonOnly: 'true' }
-  const answer = await ask(`127.0.0.1:${namesrvPort}`, GET_ROUTEINFO_BY_TOPIC, request).catch(() => undefined)
+  const answer = await sendRaw(`127.0.0.1:${namesrvPort}`, GET_ROUTEINFO_BY_TOPIC, request).catch(() => undefined)
   if (answer?.code !== 0) return new Map()
   const route: unknown = JSON.parse(answer.body.toString())
   return brokerAddresses(route)

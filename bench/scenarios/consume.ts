@@ -13,7 +13,7 @@ export const consume: Scenario = {
       let stored = 0
       while (stored < (bench.isQuick ? 10_000 : 1_000_000)) {
         stored += numberAt(await benchSend(namesrv, bench.isQuick ? 1 : 5), 'acknowledged')
-        bench.say(`${stored} messages stored`)
+        bench.log(`${stored} messages stored`)
       }
       const samples = new Samples()
       for (let round = 0; round < bench.rounds; round++) {

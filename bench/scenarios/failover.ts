@@ -29,19 +29,19 @@ async function measure(bench: Bench): Promise<Measured> {
   }
 }
 
-function chaos(args: readonly string[], { dir, say }: Bench): Promise<readonly string[]> {
+function chaos(args: readonly string[], { dir, log }: Bench): Promise<readonly string[]> {
   const main = fileURLToPath(new URL('../../chaos/main.js', import.meta.url))
   const child = spawn(process.execPath, [main, ...args], {
     stdio: ['ignore', 'pipe', 'inherit'],
     env: { ...process.env, TMPDIR: dir, TEMP: dir },
   })
   let text = ''
-  let told = 0
+  let printed = 0
   child.stdout.on('data', (chunk: Buffer) => {
     text += chunk.toString()
-    for (let end = text.indexOf('\n', told); end !== -1; end = text.indexOf('\n', told)) {
-      say(text.slice(told, end))
-      told = end + 1
+    for (let end = text.indexOf('\n', printed); end !== -1; end = text.indexOf('\n', printed)) {
+      log(text.slice(printed, end))
+      printed = end + 1
     }
   })
   return new Promise((resolve, reject) => {

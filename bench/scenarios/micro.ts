@@ -2,7 +2,7 @@
 import { join } from 'node:path'
 import { benchAppend, benchOpen, benchRead, type CommitLogResult } from '../micro/commit-log.ts'
 import { benchConsumeQueue, type ConsumeQueueResult } from '../micro/consume-queue.ts'
-import type { MicroFigure } from '../micro/micro-figure.ts'
+import type { MicroResult } from '../micro/micro-result.ts'
 import { benchRaftCore } from '../micro/raft-core.ts'
 import { benchRecord } from '../micro/record.ts'
 import { benchRemoting } from '../micro/remoting.ts'
@@ -23,13 +23,13 @@ export const micro: Scenario = {
 async function measure(bench: Bench): Promise<Measured> {
   const samples = bench.isQuick ? QUICK_SAMPLES : SAMPLES
   const raft = await benchRaftCore({ samples })
-  bench.say('Raft measured')
+  bench.log('Raft measured')
   const remoting = benchRemoting({ samples })
-  bench.say('headers and frames measured')
+  bench.log('headers and frames measured')
   const records = benchRecord({ samples })
-  bench.say('records measured')
+  bench.log('records measured')
   const queues = await consumeQueues(bench)
-  bench.say('consume queues measured')
+  bench.log('consume queues measured')
   const log = await commitLog(bench)
   return {
     metrics: [...[...raft, ...remoting, ...records, ...queues].map(metricOf), ...log, ...(await groupCommit(bench))],
@@ -37,26 +37,26 @@ async function measure(bench: Bench): Promise<Measured> {
   }
 }
 
-const metricOf = ({ name, nanoseconds }: MicroFigure): Metric => ({ name, unit: 'ns', values: nanoseconds })
+const metricOf = ({ name, nanoseconds }: MicroResult): Metric => ({ name, unit: 'ns', values: nanoseconds })
 
-async function consumeQueues(bench: Bench): Promise<readonly MicroFigure[]> {
+async function consumeQueues(bench: Bench): Promise<readonly MicroResult[]> {
   const entries = bench.isQuick ? 500 : 4_000
-  const figures: MicroFigure[] = []
+  const costs: MicroResult[] = []
   for (const queues of [1, 1_000]) {
     const results: ConsumeQueueResult[] = []
     for (let sample = 0; sample < DISK_SAMPLES; sample++) {
       results.push(await benchConsumeQueue({ folder: join(bench.dir, `queues-${queues}-${sample}`), queues, entries }))
     }
-    const of = (name: string, rate: (result: ConsumeQueueResult) => number): MicroFigure => ({
+    const of = (name: string, rate: (result: ConsumeQueueResult) => number): MicroResult => ({
       name: `consume queues (${queues}): ${name}`,
       nanoseconds: results.map((result) => 1e9 / rate(result)),
     })
-    figures.push(
+    costs.push(
       of('dispatch a record', (result) => result.dispatchesPerSecond),
       of('pull a record, 32 at a time', (result) => result.pulledPerSecond),
     )
   }
-  return figures
+  return costs
 }
 
 async function commitLog(bench: Bench): Promise<readonly Metric[]> {
@@ -68,7 +68,7 @@ async function commitLog(bench: Bench): Promise<readonly Metric[]> {
     for (let sample = 0; sample < DISK_SAMPLES; sample++) {
       const append = { mode, entries, recordsPerEntry: RECORDS_PER_ENTRY, ahead: 8 }
       results.push(await benchAppend({ ...append, folder: path(sample) }))
-      bench.say(`CommitLog, ${mode} flush: ${results.at(-1)?.recordsPerSecond} records/s`)
+      bench.log(`CommitLog, ${mode} flush: ${results.at(-1)?.recordsPerSecond} records/s`)
     }
     const of = (name: string, unit: string, value: (result: CommitLogResult) => number): Metric => ({
       name: `CommitLog, ${mode} flush: ${name}`,

@@ -1,5 +1,5 @@
 /** The cost of each combination of flush and replication mode. */
-import type { Plot } from '../../src/tools/report/chart.ts'
+import type { Chart } from '../../src/tools/report/chart.ts'
 import { median } from '../../src/tools/report/statistics.ts'
 import { maxOfNodes, processesOf, runWorkloads, withGroup } from '../group.ts'
 import { CpuPerMessage, meanOfRole } from '../load/cpu-per-message.ts'
@@ -25,7 +25,7 @@ async function measure(bench: Bench): Promise<Measured> {
   const samples = new Samples()
   for (let round = 1; round <= bench.rounds; round++) {
     for (const { name, ...mode } of MODES) {
-      bench.say(`round ${round}: ${name}`)
+      bench.log(`round ${round}: ${name}`)
       await withGroup(bench, mode, async (cluster) => {
         const cpu = new CpuPerMessage(processesOf(cluster))
         await runWorkloads(bench, cluster, {
@@ -47,7 +47,7 @@ async function measure(bench: Bench): Promise<Measured> {
       })
     }
   }
-  const plot = (label: string, unit: string): Plot => ({
+  const plot = (label: string, unit: string): Chart => ({
     title: `${label} by mode`,
     kind: 'bars',
     categories: MODES.map(({ flush, replication }) => `${flush} × ${replication}`),

@@ -45,8 +45,8 @@ async function measure(bench: Bench): Promise<Measured> {
     const raw = (ratePerSecond: number): RawSends =>
       new RawSends({ address, topic: TOPIC, queues: 4, bodyBytes: BODY_BYTES, ratePerSecond })
 
-    const cap = await capOf(producer, bench.isQuick ? 4 : CAP_SECONDS)
-    bench.say(`disk capacity: ${Math.round(cap)} sends/s`)
+    const capacity = await measureCapacity(producer, bench.isQuick ? 4 : CAP_SECONDS)
+    bench.log(`disk capacity: ${Math.round(capacity)} sends/s`)
     const before = await light(raw(LIGHT_PER_SECOND), LIGHT_SECONDS)
 
     const peaks = new Map(cluster.nodes.map(({ id }) => [id, 0]))
@@ -63,7 +63,7 @@ async function measure(bench: Bench): Promise<Measured> {
       for (const { id, pid } of cluster.nodes) {
         peaks.set(id, Math.max(peaks.get(id) ?? 0, (pid === undefined ? undefined : rssMegabytesOf(pid)) ?? 0))
       }
-      if (second % 10 === 0) bench.say(`${second} s: ${stock.report().stored + own.report().acknowledged} stored`)
+      if (second % 10 === 0) bench.log(`${second} s: ${stock.report().stored + own.report().acknowledged} stored`)
     }
     const [ownReport, stockReport] = [own.report(), stock.report()]
     const ended = Promise.all([own.stop(), stock.stop()])
@@ -75,11 +75,11 @@ async function measure(bench: Bench): Promise<Measured> {
     const stored = ownReport.acknowledged + stockReport.stored
     return {
       metrics: [
-        { name: 'disk capacity', unit: '/s', values: [cap] },
+        { name: 'disk capacity', unit: '/s', values: [capacity] },
         {
           name: 'goodput relative to disk capacity',
           unit: '%',
-          values: [(stored * 100) / stockReport.seconds / cap],
+          values: [(stored * 100) / stockReport.seconds / capacity],
         },
         {
           name: 'stock sends: time to a busy response, p99',
@@ -114,7 +114,7 @@ async function measure(bench: Bench): Promise<Measured> {
 }
 
 /** The acknowledgement rate with enough sends in flight to saturate the disks without causing rejections. */
-async function capOf(producer: Producer, seconds: number): Promise<number> {
+async function measureCapacity(producer: Producer, seconds: number): Promise<number> {
   const load = new SendLoad({ clock: systemClock, producers: [producer], inFlight: 800, message: ownMessage })
   await sleep(systemClock, seconds * 1_000)
   const { acksPerSecond } = load.report()

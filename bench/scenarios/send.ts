@@ -33,7 +33,7 @@ export const send: Scenario = {
           samples.add(`${flush} flush: p99`, 'ms', value('latencyMs', 'p99'))
           samples.add(`${flush} flush: leader CPU per message`, 'µs', ...meanOfRole(micros, /^leader$/))
           samples.add(`${flush} flush: follower CPU per message`, 'µs', ...meanOfRole(micros, /^follower$/))
-          bench.say(`round ${round}, ${flush} flush: ${Math.round(value('acksPerSecond'))}/s`)
+          bench.log(`round ${round}, ${flush} flush: ${Math.round(value('acksPerSecond'))}/s`)
         } finally {
           await cluster.stop()
         }

@@ -2,8 +2,8 @@
 import { PushConsumer } from '../../src/client/index.ts'
 import { HOST } from '../../src/cluster/cluster-plan.ts'
 import type { ProcessCluster } from '../../src/tools/launcher/process-cluster.ts'
-import { type Plot, type Series } from '../../src/tools/report/chart.ts'
-import { slopeOf, thinned } from '../../src/tools/report/statistics.ts'
+import { type Chart, type Series } from '../../src/tools/report/chart.ts'
+import { slope, downsample } from '../../src/tools/report/statistics.ts'
 import { processesOf, runWorkload, runWorkloads, TOPIC, withGroup } from '../group.ts'
 import { paced, saturating } from '../load/loads.ts'
 import { PingSampler, UNKNOWN_CODE } from '../ping-sampler.ts'
@@ -50,7 +50,7 @@ async function measure(bench: Bench, cluster: ProcessCluster): Promise<Measured>
       onEnd(name, { messages, seconds, p99 }) {
         samples.add('throughput per interval', '/s', messages / seconds)
         samples.add('p99 per interval', 'ms', p99)
-        bench.say(`${name} of ${intervals}: ${Math.round(messages / seconds)}/s, p99 ${p99} ms`)
+        bench.log(`${name} of ${intervals}: ${Math.round(messages / seconds)}/s, p99 ${p99} ms`)
       },
     })
     const { cpu, rssMegabytes, openFiles } = usage.stop()
@@ -60,9 +60,9 @@ async function measure(bench: Bench, cluster: ProcessCluster): Promise<Measured>
       ['event loop delay', 'ms', pings.stop()],
       ['CPU', '%', cpu],
     ] as const
-    const plots = timelines.map(([label, unit, series]): Plot => {
+    const plots = timelines.map(([label, unit, series]): Chart => {
       samples.add(`growth of ${label}, worst node`, `${unit}/h`, Math.max(...series.map(growthPerHour)))
-      const lines = series.map(({ name, points }) => ({ name, points: thinned(points, PLOT_POINTS) }))
+      const lines = series.map(({ name, points }) => ({ name, points: downsample(points, PLOT_POINTS) }))
       return {
         title: `${label} over time`,
         kind: 'lines',
@@ -80,4 +80,4 @@ async function measure(bench: Bench, cluster: ProcessCluster): Promise<Measured>
 }
 
 /** Skips the first quarter of the run, during which caches fill and the JIT compiles. */
-const growthPerHour = ({ points }: Series): number => slopeOf(points.slice(Math.floor(points.length / 4))) * 3_600
+const growthPerHour = ({ points }: Series): number => slope(points.slice(Math.floor(points.length / 4))) * 3_600

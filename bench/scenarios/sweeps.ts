@@ -1,6 +1,6 @@
 /** Scenarios that vary one parameter: offered rate, body size, topic count or connection count. */
 import { Admin } from '../../src/client/index.ts'
-import type { Axis, Plot } from '../../src/tools/report/chart.ts'
+import type { Axis, Chart } from '../../src/tools/report/chart.ts'
 import { median } from '../../src/tools/report/statistics.ts'
 import { maxOfNodes, runWorkload, timeRestart, TOPIC, withGroup } from '../group.ts'
 import { IN_FLIGHT, paced, saturating } from '../load/loads.ts'
@@ -34,7 +34,7 @@ async function sweep(bench: Bench, { x, points: all, measure }: Sweep): Promise<
       })
     }
   }
-  const plots = [...new Set(units.values())].map((unit): Plot => {
+  const plots = [...new Set(units.values())].map((unit): Chart => {
     const names = [...units.keys()].filter((metric) => units.get(metric) === unit)
     const series = names.map((name) => ({
       name,

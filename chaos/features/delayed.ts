@@ -41,7 +41,7 @@ export class Delayed implements Feature {
 
   async start(): Promise<void> {
     await this.#producer.start()
-    await this.#consumer.subscribe(this.topic).run(({ body }) => this.#arrived(body.toString()))
+    await this.#consumer.subscribe(this.topic).run(({ body }) => this.#onDelivery(body.toString()))
   }
 
   async close(): Promise<void> {
@@ -51,16 +51,16 @@ export class Delayed implements Feature {
   #send(id: string): ReturnType<Producer['send']> {
     const { random } = this.#deps
     const delayMs = random.integer(DELAY_MS.shortest, DELAY_MS.longest)
-    const say = present(delays[random.integer(0, delays.length - 1)], 'a delay kind')
-    const { delay, dueMs } = say(delayMs, systemClock.nowMs())
+    const schedule = present(delays[random.integer(0, delays.length - 1)], 'a delay kind')
+    const { delay, dueMs } = schedule(delayMs, systemClock.nowMs())
     this.#dueTimes.schedule(id, dueMs)
     return this.#producer.send({ topic: this.topic, body: id, ...delay })
   }
 
-  #arrived(id: string): void {
+  #onDelivery(id: string): void {
     const { tell, guard } = this.#deps
     tell(`${id} was delivered`)
     guard(() => this.#dueTimes.checkDelivery(id, systemClock.nowMs()))
-    this.sends.ended(id)
+    this.sends.markFinished(id)
   }
 }

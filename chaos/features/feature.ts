@@ -21,7 +21,7 @@ export interface Feature {
   /** Resolves when the producer and consumers are running. */
   start(): Promise<void>
   /** Whether the message should be delivered. Defaults to true. */
-  isWanted?(id: string): boolean
+  isExpected?(id: string): boolean
   /** Checks the complete history at the end of the run. Throws a `Violation`. */
   check?(): void
   close(): Promise<void>

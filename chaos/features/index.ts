@@ -4,21 +4,21 @@ import { Delayed } from './delayed.ts'
 import type { Feature, FeatureDeps } from './feature.ts'
 import { Pops } from './pops.ts'
 import { Retries } from './retries.ts'
-import { Stories } from './stories.ts'
+import { Ordered } from './ordered.ts'
 import { Transactions } from './transactions.ts'
 
 export type FeatureName = 'delayed' | 'transactions' | 'pops' | 'retries' | 'ordered'
 
 export interface FeatureKind {
-  readonly make: (deps: FeatureDeps) => Feature
+  readonly create: (deps: FeatureDeps) => Feature
   /** Broker settings that shorten the feature's timers. */
   readonly properties?: readonly (readonly [key: string, value: string])[]
 }
 
 export const features: Readonly<Record<FeatureName, FeatureKind>> = {
-  delayed: { make: (deps) => new Delayed(deps) },
+  delayed: { create: (deps) => new Delayed(deps) },
   transactions: {
-    make: (deps) => new Transactions(deps),
+    create: (deps) => new Transactions(deps),
     properties: [
       ['transactionTimeOut', '300'],
       ['transactionCheckInterval', '300'],
@@ -26,9 +26,9 @@ export const features: Readonly<Record<FeatureName, FeatureKind>> = {
       ['transactionCheckMax', '1000'],
     ],
   },
-  pops: { make: (deps) => new Pops(deps) },
-  retries: { make: (deps) => new Retries(deps) },
-  ordered: { make: (deps) => new Stories(deps) },
+  pops: { create: (deps) => new Pops(deps) },
+  retries: { create: (deps) => new Retries(deps) },
+  ordered: { create: (deps) => new Ordered(deps) },
 }
 
 const isFeature = (name: string): name is FeatureName => Object.hasOwn(features, name)
@@ -39,6 +39,6 @@ export const everyFeature: readonly FeatureName[] = Object.keys(features).filter
  * Enables all features if the scenario and mode allow it. Their invariants do not hold in modes that may lose messages.
  */
 export function withFeatures(scenario: Scenario, { flush, replication }: Mode): Scenario {
-  const mayPromise = scenario.isPlain !== true && flush === 'sync' && replication === 'sync'
-  return mayPromise ? { ...scenario, features: everyFeature } : scenario
+  const isLossless = scenario.isPlain !== true && flush === 'sync' && replication === 'sync'
+  return isLossless ? { ...scenario, features: everyFeature } : scenario
 }

@@ -8,7 +8,7 @@ import type { Popped } from '../../src/client/pop/pop-requests.ts'
 import { present } from '../../src/lib/assert.ts'
 import { sleep, systemClock } from '../../src/lib/clock.ts'
 import { silentLog } from '../../src/lib/log.ts'
-import { untilAnswered } from '../../src/tools/load/retry-until.ts'
+import { retryUntilSuccess } from '../../src/tools/load/retry-until.ts'
 import { PopClient, processPopped } from '../../testkit/pop-client.ts'
 import { PopChecker } from '../../testkit/checkers/pop.ts'
 import type { Feature, FeatureDeps } from './feature.ts'
@@ -18,7 +18,7 @@ const GROUP = 'workers'
 const LANES = 2
 const WORKERS = 2
 const INVISIBLE_MS = 1_500
-const AGAIN_MS = 50
+const RETRY_MS = 50
 
 export class Pops implements Feature {
   readonly topic = 'tasks'
@@ -57,8 +57,8 @@ export class Pops implements Feature {
   }
 
   async start(): Promise<void> {
-    await untilAnswered(systemClock, () => new Admin(this.#connection).createGroup(GROUP))
-    await untilAnswered(systemClock, () => this.#look())
+    await retryUntilSuccess(systemClock, () => new Admin(this.#connection).createGroup(GROUP))
+    await retryUntilSuccess(systemClock, () => this.#refreshRoute())
     await this.#producer.start()
     for (let worker = 0; worker < WORKERS; worker++) this.#working.push(this.#work())
   }
@@ -77,23 +77,23 @@ export class Pops implements Feature {
     const handling = new Set<Promise<void>>()
     while (!this.#isClosed) {
       // Keep the previous addresses if the lookup fails.
-      await this.#look().catch(() => undefined)
-      const askedMs = systemClock.nowMs()
+      await this.#refreshRoute().catch(() => undefined)
+      const requestedMs = systemClock.nowMs()
       const popped = await this.#client.pop()
       for (const one of popped ?? []) {
-        const handled = this.#handle(one, askedMs).finally(() => handling.delete(handled))
+        const handled = this.#handle(one, requestedMs).finally(() => handling.delete(handled))
         handling.add(handled)
       }
-      if (popped === undefined) await sleep(systemClock, AGAIN_MS)
+      if (popped === undefined) await sleep(systemClock, RETRY_MS)
     }
     await Promise.all(handling)
   }
 
-  async #handle(popped: Popped, askedMs: number): Promise<void> {
+  async #handle(popped: Popped, requestedMs: number): Promise<void> {
     const { random, tell } = this.#deps
     const id = popped.message.body.toString()
     const hold = { fromMs: popped.popTimeMs, untilMs: popped.popTimeMs + INVISIBLE_MS }
-    this.#checker.popped(id, askedMs, hold)
+    this.#checker.popped(id, requestedMs, hold)
     tell(`${id} was popped from ${popped.message.storedTopic}, invisible until ${hold.untilMs}`)
     const worker = {
       client: this.#client,
@@ -101,13 +101,13 @@ export class Pops implements Feature {
       random,
       nowMs: () => systemClock.nowMs(),
       sleep: (ms: number) => sleep(systemClock, ms),
-      isDraining: () => this.sends.isOver,
+      isDraining: () => this.sends.isStopped,
     }
     if (await processPopped(worker, id, popped, hold)) tell(`the pop of ${id} was acknowledged`)
-    if (this.#checker.mayBeDone(id)) this.sends.ended(id)
+    if (this.#checker.mayBeAcknowledged(id)) this.sends.markFinished(id)
   }
 
-  async #look(): Promise<void> {
+  async #refreshRoute(): Promise<void> {
     const { addresses } = await this.#connection.brokerOf(this.#deps.brokerName)
     if (addresses.size > 0) this.#addresses = [...addresses.values()]
   }

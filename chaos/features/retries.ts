@@ -15,7 +15,7 @@ import { Sends } from './sends.ts'
 const GROUP = 'triers'
 const LANES = 2
 const MAX_RECONSUME_TIMES = 2
-const AGAIN = { delayLevel: 1, delayMs: 1_000 } as const
+const RETRY = { delayLevel: 1, delayMs: 1_000 } as const
 /** Each message fails a number of times drawn from this list. */
 const failures = [0, 0, 0, 1, MAX_RECONSUME_TIMES, Infinity] as const
 /** How often the dead letter consumer looks for its topic, which the first dead letter creates. */
@@ -27,7 +27,7 @@ export class Retries implements Feature {
   readonly #deps: FeatureDeps
   readonly #producer: Producer
   readonly #consumer: PushConsumer
-  readonly #undertaker: PushConsumer
+  readonly #deadLetterConsumer: PushConsumer
   readonly #failures = new Map<string, number>()
   /** Keyed by message ID and retry number. */
   readonly #dueTimes = new DueTimeChecker()
@@ -38,7 +38,7 @@ export class Retries implements Feature {
     this.#deps = deps
     this.#producer = new Producer({ namesrv, group: 'clients', log: silentLog })
     this.#consumer = new PushConsumer({ ...options, group: GROUP, maxReconsumeTimes: MAX_RECONSUME_TIMES })
-    this.#undertaker = new PushConsumer({
+    this.#deadLetterConsumer = new PushConsumer({
       ...options,
       group: 'dead_letter_readers',
       rebalanceIntervalMs: LOOK_EVERY_MS,
@@ -49,11 +49,11 @@ export class Retries implements Feature {
   async start(): Promise<void> {
     await this.#producer.start()
     await this.#consumer.subscribe(this.topic).run((message, context) => this.#handle(message, context))
-    await this.#undertaker.subscribe(dlqTopic(GROUP)).run(({ body }) => this.#buried(body.toString()))
+    await this.#deadLetterConsumer.subscribe(dlqTopic(GROUP)).run(({ body }) => this.#onDeadLetter(body.toString()))
   }
 
   async close(): Promise<void> {
-    await Promise.all([this.#producer, this.#consumer, this.#undertaker].map((client) => client.close()))
+    await Promise.all([this.#producer, this.#consumer, this.#deadLetterConsumer].map((client) => client.close()))
   }
 
   #send(id: string): ReturnType<Producer['send']> {
@@ -72,18 +72,18 @@ export class Retries implements Feature {
         throw new Violation('retry', `${id} was retried ${reconsumeTimes} times`)
       if (reconsumeTimes > 0) this.#dueTimes.checkDelivery(`${id} retry ${reconsumeTimes}`, nowMs)
     })
-    if (reconsumeTimes >= (this.#failures.get(id) ?? 0)) return this.sends.ended(id)
-    this.#dueTimes.schedule(`${id} retry ${reconsumeTimes + 1}`, nowMs + AGAIN.delayMs)
-    context.delayLevel = AGAIN.delayLevel
+    if (reconsumeTimes >= (this.#failures.get(id) ?? 0)) return this.sends.markFinished(id)
+    this.#dueTimes.schedule(`${id} retry ${reconsumeTimes + 1}`, nowMs + RETRY.delayMs)
+    context.delayLevel = RETRY.delayLevel
     throw new Error('simulated handler failure')
   }
 
-  #buried(id: string): void {
+  #onDeadLetter(id: string): void {
     const { tell, guard } = this.#deps
     tell(`${id} reached the dead-letter queue`)
     guard(() => {
       if (this.#failures.get(id) !== Infinity) throw new Violation('retry', `${id} was dead-lettered with retries left`)
     })
-    this.sends.ended(id)
+    this.sends.markFinished(id)
   }
 }

@@ -21,10 +21,10 @@ const LONGEST_PAUSE_MS = 100
 export class Sends {
   readonly #deps: SendsDeps
   readonly #all = new Map<string, SentMessage>()
-  readonly #ended = new Set<string>()
+  readonly #finished = new Set<string>()
   #lanes: readonly Promise<void>[] = []
   #count = 0
-  #isOver = false
+  #isStopped = false
 
   constructor(deps: SendsDeps) {
     this.#deps = deps
@@ -36,18 +36,20 @@ export class Sends {
   }
 
   /** The number of finished messages. */
-  get endedCount(): number {
-    return this.#ended.size
+  get finishedCount(): number {
+    return this.#finished.size
   }
 
   /** Acknowledged messages that are not finished yet. */
   get waiting(): readonly string[] {
-    return [...this.#all].flatMap(([id, { isLasting }]) => (isLasting && !this.#ended.has(id) ? [id] : []))
+    return [...this.#all].flatMap(([id, { isDurable: isDurable }]) =>
+      isDurable && !this.#finished.has(id) ? [id] : [],
+    )
   }
 
   /** True once sending has stopped. Consumers then stop failing messages, so that the run can drain. */
-  get isOver(): boolean {
-    return this.#isOver
+  get isStopped(): boolean {
+    return this.#isStopped
   }
 
   start(): void {
@@ -56,19 +58,19 @@ export class Sends {
 
   /** Resolves when the last send has completed. */
   async stop(): Promise<void> {
-    this.#isOver = true
+    this.#isStopped = true
     await Promise.all(this.#lanes)
   }
 
   /** Marks a message as finished. */
-  ended(id: string): void {
-    this.#ended.add(id)
+  markFinished(id: string): void {
+    this.#finished.add(id)
   }
 
   async #run(lane: number): Promise<void> {
-    const { letter, random } = this.#deps
-    while (!this.#isOver) {
-      await this.#send(`${letter}${++this.#count}`, lane)
+    const { letter: idPrefix, random } = this.#deps
+    while (!this.#isStopped) {
+      await this.#send(`${idPrefix}${++this.#count}`, lane)
       await sleep(systemClock, random.next() * LONGEST_PAUSE_MS)
     }
   }
@@ -78,10 +80,10 @@ export class Sends {
     tell(`${id} is sent`)
     try {
       const { mayBeDuplicate } = await send(id, lane)
-      this.#all.set(id, { isLasting: true, mayBeDuplicate })
+      this.#all.set(id, { isDurable: true, mayBeDuplicate })
       tell(`${id} is acknowledged${mayBeDuplicate ? ', possibly as a duplicate' : ''}`)
     } catch (error) {
-      this.#all.set(id, { isLasting: false, mayBeDuplicate: true })
+      this.#all.set(id, { isDurable: false, mayBeDuplicate: true })
       tell(`${id} is not acknowledged: ${errorCode(error)}`)
     }
   }

@@ -31,7 +31,7 @@ export class Transactions implements Feature {
       namesrv,
       group: 'tellers',
       log: silentLog,
-      check: ({ body }) => this.#answer(body.toString(), 'a check'),
+      check: ({ body }) => this.#resolve(body.toString(), 'a check'),
     })
     this.#consumer = new PushConsumer({ namesrv, group: 'bookkeepers', from: 'first', log: silentLog })
     this.sends = new Sends({ ...deps, letter: 't', lanes: LANES, send: (id) => this.#send(id) })
@@ -39,24 +39,24 @@ export class Transactions implements Feature {
 
   async start(): Promise<void> {
     await this.#producer.start()
-    await this.#consumer.subscribe(this.topic).run(({ body }) => this.#arrived(body.toString()))
+    await this.#consumer.subscribe(this.topic).run(({ body }) => this.#onDelivery(body.toString()))
   }
 
   async close(): Promise<void> {
     await Promise.all([this.#producer.close(), this.#consumer.close()])
   }
 
-  isWanted(id: string): boolean {
+  isExpected(id: string): boolean {
     return this.#checker.willCommit(id)
   }
 
   #send(id: string): Promise<TransactionResult> {
     this.#checker.begin(id, this.#deps.random)
-    return this.#producer.send({ topic: this.topic, body: id }, () => this.#answer(id, 'its producer'))
+    return this.#producer.send({ topic: this.topic, body: id }, () => this.#resolve(id, 'its producer'))
   }
 
   /** Often answers `unknown`, so that the broker has to check again. */
-  #answer(id: string, who: string): TransactionState {
+  #resolve(id: string, source: string): TransactionState {
     const { random, tell, guard } = this.#deps
     let state: TransactionState = 'unknown'
     guard(() => {
@@ -64,16 +64,16 @@ export class Transactions implements Feature {
       if (random.next() < 0.4) return
       state = this.#checker.resolve(id)
       // No consumer will see a rolled-back message, so it is finished now.
-      if (outcome === 'rollback') this.sends.ended(id)
+      if (outcome === 'rollback') this.sends.markFinished(id)
     })
-    tell(`${who} reported ${state} for ${id}`)
+    tell(`${source} reported ${state} for ${id}`)
     return state
   }
 
-  #arrived(id: string): void {
+  #onDelivery(id: string): void {
     const { tell, guard } = this.#deps
     tell(`${id} was delivered`)
     guard(() => this.#checker.checkDelivery(id))
-    this.sends.ended(id)
+    this.sends.markFinished(id)
   }
 }

@@ -13,7 +13,7 @@ import { frameOf, frameWithHeader, harmlessCodes, type RequestFuzzer } from './r
 import type { ProcessCluster } from '../../src/tools/launcher/process-cluster.ts'
 import { admin } from './target.ts'
 
-export interface Scene {
+export interface AttackContext {
   readonly target: ProcessCluster
   readonly fuzzer: RequestFuzzer
   readonly seed: number
@@ -30,7 +30,7 @@ export interface Attack {
   /** Uses admin credentials, so elections and memory use are not checked. */
   readonly isAuthenticated?: boolean
   /** Resolves with the number of connections made. */
-  readonly run: (scene: Scene) => Promise<number>
+  readonly run: (context: AttackContext) => Promise<number>
 }
 
 const FRAMES_PER_CONNECTION = 20
@@ -53,7 +53,7 @@ function open(port: number, usesTls: boolean): Socket {
 
 /** Each lane's bytes depend only on the seed. Progress and interleaving depend on timing. */
 async function fuzz(
-  { seed, signal }: Scene,
+  { seed, signal }: AttackContext,
   lanes: readonly (readonly [port: number, next: (random: Random) => Buffer])[],
 ): Promise<number> {
   let connections = 0
@@ -81,7 +81,7 @@ interface Flood {
 }
 
 function flood(name: string, { connections, bytes, mode, reads }: Flood): Attack {
-  const run = async ({ target, usesTls, signal }: Scene): Promise<number> => {
+  const run = async ({ target, usesTls, signal }: AttackContext): Promise<number> => {
     const payload = bytes()
     const sockets = new Set<Socket>()
     let made = 0
@@ -131,11 +131,11 @@ export const attacks: readonly Attack[] = [
     name: 'anonymous-fuzz',
     weight: 4,
     needsSecurity: true,
-    run(scene) {
-      const { target, fuzzer } = scene
+    run(context) {
+      const { target, fuzzer } = context
       const frames = (random: Random): Buffer => repeated(FRAMES_PER_CONNECTION, () => fuzzer.hostileFrame(random))
       const ids = target.nodes.map(({ id }) => id)
-      return fuzz(scene, [
+      return fuzz(context, [
         ...[target.namesrvPort, ...clientPorts(target)].map((port) => [port, frames] as const),
         ...target.nodes.map(
           ({ id, plan }) => [plan.ports.peer, (random: Random) => peerConversation(random, id, ids)] as const,
@@ -168,13 +168,13 @@ export const attacks: readonly Attack[] = [
     name: 'authenticated-fuzz',
     weight: 5,
     isAuthenticated: true,
-    run(scene) {
+    run(context) {
       const sign = requestSigner(admin)
       const frames = (random: Random): Buffer =>
-        repeated(FRAMES_PER_CONNECTION, () => frameOf(random, sign(scene.fuzzer.request(random, harmlessCodes))))
+        repeated(FRAMES_PER_CONNECTION, () => frameOf(random, sign(context.fuzzer.request(random, harmlessCodes))))
       return fuzz(
-        scene,
-        clientPorts(scene.target).map((port) => [port, frames] as const),
+        context,
+        clientPorts(context.target).map((port) => [port, frames] as const),
       )
     },
   },

@@ -15,7 +15,7 @@ import { admin } from './target.ts'
 
 const TOPIC = 'checked'
 /** Long enough that only a hang exceeds it. */
-const PATIENCE_MS = 90_000
+const TIMEOUT_MS = 90_000
 
 export class HonestClients {
   readonly #options
@@ -73,7 +73,7 @@ export class HonestClients {
       attempts++
       const client = new RemotingClient({ clock: systemClock, log: silentLog })
       try {
-        const { code, remark } = await client.invoke(address, request, PATIENCE_MS)
+        const { code, remark } = await client.invoke(address, request, TIMEOUT_MS)
         if (code !== ResponseCode.SUCCESS) throw new Error(`a 4 MB send failed with code ${code}: ${remark}`)
       } finally {
         client.close()
@@ -121,13 +121,13 @@ async function until(isDone: () => boolean, failure: () => string): Promise<void
 }
 
 async function retrying(attempt: () => Promise<unknown>): Promise<void> {
-  const endMs = systemClock.monotonicMs() + PATIENCE_MS
+  const endMs = systemClock.monotonicMs() + TIMEOUT_MS
   for (;;) {
     try {
       return void (await attempt())
     } catch (error) {
       if (systemClock.monotonicMs() > endMs)
-        throw new Error(`after ${PATIENCE_MS} ms: ${errorMessage(error)}`, { cause: error })
+        throw new Error(`after ${TIMEOUT_MS} ms: ${errorMessage(error)}`, { cause: error })
       await sleep(systemClock, 100)
     }
   }

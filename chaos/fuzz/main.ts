@@ -7,10 +7,10 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { HOST } from '../../src/cluster/cluster-plan.ts'
-import { awake, sleep, systemClock } from '../../src/lib/clock.ts'
+import { withKeepAlive, sleep, systemClock } from '../../src/lib/clock.ts'
 import { errorMessage } from '../../src/lib/errors.ts'
 import { systemRandom } from '../../src/lib/prng.ts'
-import { type Attack, attacks, type Scene } from './attacks.ts'
+import { type Attack, attacks, type AttackContext } from './attacks.ts'
 import { HonestClients } from './honest-clients.ts'
 import { RequestFuzzer } from './requests.ts'
 import { exitedProcesses, peakRssMb, startTarget, termOf } from './target.ts'
@@ -64,13 +64,17 @@ async function step(name: string, run: () => Promise<string>): Promise<void> {
   }
 }
 
-async function withstand(attack: Attack, scene: Omit<Scene, 'signal'>, clients: HonestClients): Promise<string> {
-  const { target } = scene
+async function withstand(
+  attack: Attack,
+  context: Omit<AttackContext, 'signal'>,
+  clients: HonestClients,
+): Promise<string> {
+  const { target } = context
   const term = termOf(target)
   const { acknowledged, failedSends } = clients
   const durationMs = (seconds * 1_000 * attack.weight) / chosen.reduce((sum, { weight }) => sum + weight, 0)
   const end = new AbortController()
-  const attacking = attack.run({ ...scene, signal: end.signal })
+  const attacking = attack.run({ ...context, signal: end.signal })
   // The attack continues until the honest clients have been served during it.
   const served = sleep(systemClock, Math.min(durationMs / 4, 500)).then(async () => {
     const leader = target.nodes.find(({ status }) => status?.role === 'leader') ?? target.nodes[0]
@@ -101,7 +105,7 @@ async function withstand(attack: Attack, scene: Omit<Scene, 'signal'>, clients: 
 
 const dir = mkdtempSync(join(tmpdir(), 'raftmq-fuzz-'))
 console.log(`seed ${seed}`)
-await awake(systemClock, async () => {
+await withKeepAlive(systemClock, async () => {
   const fuzzer = await RequestFuzzer.load()
   const target = await startTarget({ dir, isSecured: !values.open, hasTls: values.tls, electionTimeoutMs })
   const clients = new HonestClients(target.namesrv)

@@ -53,7 +53,7 @@ export function peerConversation(random: Random, to: string, members: readonly s
   }
   const makers = [
     () => frame(PeerFrameKind.raft, { ...raft, type: pick(random, ['vote', 'preVote', 'append', 'timeoutNow']) }),
-    () => frame(PeerFrameKind.laidOut, laidOut()),
+    () => frame(PeerFrameKind.fixedLayout, laidOut()),
     () =>
       frame(PeerFrameKind.request, {
         id: 1,

@@ -1,7 +1,7 @@
 /** All scenarios, in the order of the README. */
 import type { Scenario } from '../scenario.ts'
-import { diskScenarios } from './broken-disks.ts'
-import { damageScenarios } from './disks.ts'
+import { diskScenarios } from './disk-faults.ts'
+import { damageScenarios } from './corruption.ts'
 import { featureScenarios } from './features.ts'
 import { memberScenarios } from './members.ts'
 import { networkScenarios } from './networks.ts'

@@ -3,9 +3,9 @@ import { Admin } from '../../src/client/index.ts'
 import { present } from '../../src/lib/assert.ts'
 import { systemClock } from '../../src/lib/clock.ts'
 import type { NodeProcess } from '../../src/tools/launcher/node-process.ts'
-import { electing } from '../elections.ts'
+import { limitElections } from '../elections.ts'
 import type { Proxies, Toxic } from '../proxies.ts'
-import type { Heal, Scenario, Scene } from '../scenario.ts'
+import type { Heal, Scenario, FaultContext } from '../scenario.ts'
 
 type Base = Omit<Scenario, 'fault' | 'name' | 'number' | 'hypothesis'>
 
@@ -14,47 +14,51 @@ const base: Base = { family: 'network', usesProxies: true, holdMs: 5_000, recove
 /** Disables slow-disk leadership transfers, which a busy machine could trigger independently of the fault. */
 const anyDisk: Base = { ...base, properties: () => [['slowDiskLimitMs', '60000']] }
 
-const proxiesOf = (scene: Scene): Proxies => present(scene.proxies, 'proxies')
+const proxiesOf = (context: FaultContext): Proxies => present(context.proxies, 'proxies')
 
-const heal = (scene: Scene): Heal => {
-  return () => proxiesOf(scene).heal()
+const heal = (context: FaultContext): Heal => {
+  return () => proxiesOf(context).heal()
 }
 
-async function cutOff(scene: Scene, id: string): Promise<void> {
-  for (const other of scene.cluster.nodes) if (other.id !== id) await proxiesOf(scene).cut(id, other.id)
+async function isolate(context: FaultContext, id: string): Promise<void> {
+  for (const other of context.cluster.nodes) if (other.id !== id) await proxiesOf(context).disconnect(id, other.id)
 }
 
-async function poisonAll(scene: Scene, toxic: Toxic): Promise<Heal> {
-  scene.note(JSON.stringify(toxic))
-  for (const from of scene.cluster.nodes) {
-    for (const to of scene.cluster.nodes) {
-      if (from.id !== to.id) await proxiesOf(scene).poison(from.id, to.id, toxic)
+async function addToxicToAll(context: FaultContext, toxic: Toxic): Promise<Heal> {
+  context.note(JSON.stringify(toxic))
+  for (const from of context.cluster.nodes) {
+    for (const to of context.cluster.nodes) {
+      if (from.id !== to.id) await proxiesOf(context).addToxic(from.id, to.id, toxic)
     }
   }
-  return heal(scene)
+  return heal(context)
 }
 
 /**
  * Partitions the leader until it has an uncommitted tail and a successor, then heals the links. It is about to truncate
  * its log.
  */
-async function leadAlone(scene: Scene): Promise<NodeProcess> {
-  const old = await scene.cluster.waitForLeader()
-  scene.note(`isolate ${old.id}`)
-  await cutOff(scene, old.id)
-  await nextAfter(scene, old, leads)
-  await proxiesOf(scene).heal()
+async function deposeLeader(context: FaultContext): Promise<NodeProcess> {
+  const old = await context.cluster.waitForLeader()
+  context.note(`isolate ${old.id}`)
+  await isolate(context, old.id)
+  await nextAfter(context, old, leads)
+  await proxiesOf(context).heal()
   return old
 }
 
 /** Waits for a node other than `old` that satisfies `isNext`. */
-async function nextAfter(scene: Scene, old: NodeProcess, isNext: (node: NodeProcess) => boolean): Promise<NodeProcess> {
+async function nextAfter(
+  context: FaultContext,
+  old: NodeProcess,
+  isNext: (node: NodeProcess) => boolean,
+): Promise<NodeProcess> {
   const endMs = systemClock.monotonicMs() + 10_000
   for (;;) {
-    const next = scene.cluster.nodes.find((node) => node !== old && isNext(node))
+    const next = context.cluster.nodes.find((node) => node !== old && isNext(node))
     if (next !== undefined) return next
     if (systemClock.monotonicMs() > endMs) throw new Error('no other leader was elected within 10 s')
-    await scene.sleep(5)
+    await context.sleep(5)
   }
 }
 
@@ -68,11 +72,11 @@ const isolated = (
   number: '15',
   hypothesis: `A follower that was partitioned for ${holdMs / 1_000} s rejoins without causing an election.`,
   holdMs,
-  fault: electing(0, async (scene) => {
-    const follower = present(scene.cluster.followers[0], 'a follower')
-    scene.note(`isolate ${follower.id}`)
-    await cutOff(scene, follower.id)
-    return heal(scene)
+  fault: limitElections(0, async (context) => {
+    const follower = present(context.cluster.followers[0], 'a follower')
+    context.note(`isolate ${follower.id}`)
+    await isolate(context, follower.id)
+    return heal(context)
   }),
 })
 
@@ -84,19 +88,19 @@ const flapping = (
   number: '16',
   hypothesis: `A link to the leader that flaps for ${forMs / 1_000} s causes no loss.`,
   holdMs: 0,
-  fault: async (scene) => {
-    for (let goneMs = 0; goneMs < forMs; ) {
-      const leader = await scene.cluster.waitForLeader()
-      const other = present(scene.cluster.followers[0], 'a follower')
-      scene.note(`disconnect ${leader.id} from ${other.id}`)
-      await proxiesOf(scene).cut(leader.id, other.id)
-      const [cutMs, wholeMs] = [scene.random.integer(300, 1_200), scene.random.integer(300, 1_200)]
-      await scene.sleep(cutMs)
-      await proxiesOf(scene).heal()
-      await scene.sleep(wholeMs)
-      goneMs += cutMs + wholeMs
+  fault: async (context) => {
+    for (let elapsedMs = 0; elapsedMs < forMs; ) {
+      const leader = await context.cluster.waitForLeader()
+      const other = present(context.cluster.followers[0], 'a follower')
+      context.note(`disconnect ${leader.id} from ${other.id}`)
+      await proxiesOf(context).disconnect(leader.id, other.id)
+      const [downMs, upMs] = [context.random.integer(300, 1_200), context.random.integer(300, 1_200)]
+      await context.sleep(downMs)
+      await proxiesOf(context).heal()
+      await context.sleep(upMs)
+      elapsedMs += downMs + upMs
     }
-    return heal(scene)
+    return heal(context)
   },
 })
 
@@ -108,13 +112,13 @@ interface Ending {
   readonly range: readonly [number, number]
 }
 
-const inAnswers: Ending = { type: 'limit_data', attribute: 'bytes', range: [1_000, 50_000] }
+const midResponse: Ending = { type: 'limit_data', attribute: 'bytes', range: [1_000, 50_000] }
 
 /** Ways to break client connections: in the middle of a response, by a reset, and with a delayed close. */
 const endings: readonly (readonly Ending[])[] = [
-  [inAnswers],
+  [midResponse],
   [{ type: 'reset_peer', attribute: 'timeout', range: [0, 100] }],
-  [inAnswers, { type: 'slow_close', attribute: 'delay', range: [50, 250] }],
+  [midResponse, { type: 'slow_close', attribute: 'delay', range: [50, 250] }],
 ]
 
 const latency = (ms: number): Scenario => ({
@@ -122,7 +126,9 @@ const latency = (ms: number): Scenario => ({
   name: `latency-${ms}ms`,
   number: '18',
   hypothesis: `${ms} ms of one-way latency with 50% jitter causes no election and no loss.`,
-  fault: electing(0, (scene) => poisonAll(scene, { type: 'latency', attributes: { latency: ms, jitter: ms / 2 } })),
+  fault: limitElections(0, (context) =>
+    addToxicToAll(context, { type: 'latency', attributes: { latency: ms, jitter: ms / 2 } }),
+  ),
   maxGapMs: 3_000,
 })
 
@@ -133,11 +139,11 @@ export const networkScenarios: readonly Scenario[] = [
     number: '7',
     hypothesis:
       'A partitioned leader that clients can still reach acknowledges nothing, and the majority elects a new one.',
-    fault: async (scene) => {
-      const leader = await scene.cluster.waitForLeader()
-      scene.note(`isolate ${leader.id}`)
-      await cutOff(scene, leader.id)
-      return heal(scene)
+    fault: async (context) => {
+      const leader = await context.cluster.waitForLeader()
+      context.note(`isolate ${leader.id}`)
+      await isolate(context, leader.id)
+      return heal(context)
     },
     maxGapMs: 3_000,
   },
@@ -147,22 +153,23 @@ export const networkScenarios: readonly Scenario[] = [
     number: '3',
     hypothesis:
       'Leaders that are partitioned right after their election commit nothing that a later leader overwrites (figure 8 of the Raft paper).',
-    fault: async (scene) => {
-      const proxies = proxiesOf(scene)
-      let old = await scene.cluster.waitForLeader()
+    fault: async (context) => {
+      const proxies = proxiesOf(context)
+      let old = await context.cluster.waitForLeader()
       let { term } = present(old.status, "the leader's status")
-      await cutOff(scene, old.id)
-      for (let reigns = 0; reigns < 8; reigns++) {
+      await isolate(context, old.id)
+      for (let terms = 0; terms < 8; terms++) {
         // The partitioned node still reports itself as the leader of its old term for a while.
-        const next = await nextAfter(scene, old, ({ status }) => status?.role === 'leader' && status.term > term)
+        const next = await nextAfter(context, old, ({ status }) => status?.role === 'leader' && status.term > term)
         term = present(next.status, "the leader's status").term
-        await scene.sleep(scene.random.integer(0, 150))
-        scene.note(`isolate ${next.id}, reconnect ${old.id}`)
-        await cutOff(scene, next.id)
-        for (const { id } of scene.cluster.nodes) if (id !== old.id && id !== next.id) await proxies.join(old.id, id)
+        await context.sleep(context.random.integer(0, 150))
+        context.note(`isolate ${next.id}, reconnect ${old.id}`)
+        await isolate(context, next.id)
+        for (const { id } of context.cluster.nodes)
+          if (id !== old.id && id !== next.id) await proxies.reconnect(old.id, id)
         old = next
       }
-      return heal(scene)
+      return heal(context)
     },
     holdMs: 0,
   },
@@ -174,24 +181,24 @@ export const networkScenarios: readonly Scenario[] = [
     number: '6',
     hypothesis:
       'A deposed leader that is paused while truncating its log and resumes in a later term corrupts nothing.',
-    fault: async (scene) => {
-      const old = await leadAlone(scene)
-      await scene.sleep(scene.random.integer(0, 60))
+    fault: async (context) => {
+      const old = await deposeLeader(context)
+      await context.sleep(context.random.integer(0, 60))
       const pid = present(old.pid, 'a running node')
-      scene.note(`SIGSTOP ${old.id}`)
+      context.note(`SIGSTOP ${old.id}`)
       process.kill(pid, 'SIGSTOP')
-      await scene.acknowledged(200)
-      const leader = present(scene.cluster.nodes.find(leads), 'a leader')
+      await context.acknowledged(200)
+      const leader = present(context.cluster.nodes.find(leads), 'a leader')
       const next = present(
-        scene.cluster.nodes.find((node) => node !== old && node !== leader),
+        context.cluster.nodes.find((node) => node !== old && node !== leader),
         'a third node',
       )
-      const admin = new Admin({ namesrv: scene.cluster.namesrv })
-      scene.note(`leadership moves to ${next.id}, and ${old.id} resumes`)
+      const admin = new Admin({ namesrv: context.cluster.namesrv })
+      context.note(`leadership moves to ${next.id}, and ${old.id} resumes`)
       await admin.transferLeader({ broker: next.plan.broker, to: next.id }).catch(() => undefined)
       admin.close()
       process.kill(pid, 'SIGCONT')
-      return heal(scene)
+      return heal(context)
     },
     holdMs: 500,
     maxGapMs: 6_000,
@@ -201,10 +208,10 @@ export const networkScenarios: readonly Scenario[] = [
     name: 'kill-while-truncating',
     number: '29',
     hypothesis: 'A deposed leader that is killed while truncating its log recovers completely.',
-    fault: async (scene) => {
-      const old = await leadAlone(scene)
-      await scene.sleep(scene.random.integer(0, 60))
-      scene.note(`kill -9 ${old.id}`)
+    fault: async (context) => {
+      const old = await deposeLeader(context)
+      await context.sleep(context.random.integer(0, 60))
+      context.note(`kill -9 ${old.id}`)
       await old.kill()
       return () => {
         old.start()
@@ -219,16 +226,16 @@ export const networkScenarios: readonly Scenario[] = [
     name: 'one-way',
     number: '13',
     hypothesis: 'A follower that can send but not receive does not raise the term.',
-    fault: electing(0, async (scene) => {
-      const follower = present(scene.cluster.followers[0], 'a follower')
-      scene.note(`nothing reaches ${follower.id}`)
-      for (const other of scene.cluster.nodes) {
+    fault: limitElections(0, async (context) => {
+      const follower = present(context.cluster.followers[0], 'a follower')
+      context.note(`nothing reaches ${follower.id}`)
+      for (const other of context.cluster.nodes) {
         if (other.id === follower.id) continue
         // Each node sends on the connections that it dialled, so block only the incoming ones.
         const toxic = { type: 'timeout', attributes: { timeout: 0 }, stream: 'upstream' } as const
-        await proxiesOf(scene).poison(other.id, follower.id, toxic)
+        await proxiesOf(context).addToxic(other.id, follower.id, toxic)
       }
-      return heal(scene)
+      return heal(context)
     }),
     maxGapMs: 3_000,
   },
@@ -237,12 +244,12 @@ export const networkScenarios: readonly Scenario[] = [
     name: 'bridge',
     number: '14',
     hypothesis: 'Two nodes that can reach only the third keep one stable leader.',
-    fault: electing(0, async (scene) => {
-      const [one, , three] = scene.cluster.nodes
+    fault: limitElections(0, async (context) => {
+      const [one, , three] = context.cluster.nodes
       const [first, last] = [present(one, 'a node').id, present(three, 'a node').id]
-      scene.note(`disconnect ${first} from ${last}`)
-      await proxiesOf(scene).cut(first, last)
-      return heal(scene)
+      context.note(`disconnect ${first} from ${last}`)
+      await proxiesOf(context).disconnect(first, last)
+      return heal(context)
     }),
     maxGapMs: 5_000,
   },
@@ -256,21 +263,21 @@ export const networkScenarios: readonly Scenario[] = [
     name: 'narrow-follower',
     number: '19',
     hypothesis: 'A follower limited to 10 KB/s with fragmented packets does not slow down the group.',
-    fault: async (scene) => {
-      const leader = await scene.cluster.waitForLeader()
-      const follower = present(scene.cluster.followers[0], 'a follower')
-      scene.note(`10 KB/s between ${leader.id} and ${follower.id}`)
+    fault: async (context) => {
+      const leader = await context.cluster.waitForLeader()
+      const follower = present(context.cluster.followers[0], 'a follower')
+      context.note(`10 KB/s between ${leader.id} and ${follower.id}`)
       for (const [from, to] of [
         [leader.id, follower.id],
         [follower.id, leader.id],
       ] as const) {
-        await proxiesOf(scene).poison(from, to, { type: 'bandwidth', attributes: { rate: 10 } })
-        await proxiesOf(scene).poison(from, to, {
+        await proxiesOf(context).addToxic(from, to, { type: 'bandwidth', attributes: { rate: 10 } })
+        await proxiesOf(context).addToxic(from, to, {
           type: 'slicer',
           attributes: { average_size: 512, size_variation: 64, delay: 100 },
         })
       }
-      return heal(scene)
+      return heal(context)
     },
     maxGapMs: 1_500,
   },
@@ -279,16 +286,16 @@ export const networkScenarios: readonly Scenario[] = [
     name: 'half-open',
     number: '19',
     hypothesis: 'Half-open connections to the leader are detected, and another node takes over.',
-    fault: async (scene) => {
-      const leader = await scene.cluster.waitForLeader()
-      scene.note(`the links of ${leader.id} drop all data`)
-      for (const other of scene.cluster.nodes) {
+    fault: async (context) => {
+      const leader = await context.cluster.waitForLeader()
+      context.note(`the links of ${leader.id} drop all data`)
+      for (const other of context.cluster.nodes) {
         if (other.id === leader.id) continue
         const toxic = { type: 'timeout', attributes: { timeout: 0 } } as const
-        await proxiesOf(scene).poison(leader.id, other.id, toxic)
-        await proxiesOf(scene).poison(other.id, leader.id, toxic)
+        await proxiesOf(context).addToxic(leader.id, other.id, toxic)
+        await proxiesOf(context).addToxic(other.id, leader.id, toxic)
       }
-      return heal(scene)
+      return heal(context)
     },
     maxGapMs: 8_000,
   },
@@ -297,11 +304,11 @@ export const networkScenarios: readonly Scenario[] = [
     name: 'clients-cut-from-leader',
     number: '7, 35',
     hypothesis: 'Clients that cannot reach the leader lose nothing; only sends with an unknown outcome are duplicated.',
-    fault: async (scene) => {
-      const leader = await scene.cluster.waitForLeader()
-      scene.note(`clients do not reach ${leader.id}`)
-      await proxiesOf(scene).cutClients(leader.id)
-      return heal(scene)
+    fault: async (context) => {
+      const leader = await context.cluster.waitForLeader()
+      context.note(`clients do not reach ${leader.id}`)
+      await proxiesOf(context).disconnectClients(leader.id)
+      return heal(context)
     },
     holdMs: 2_000,
   },
@@ -310,19 +317,23 @@ export const networkScenarios: readonly Scenario[] = [
     name: 'clients-reset-by-peer',
     number: '35',
     hypothesis: 'Resetting client connections in the middle of a response causes unknown outcomes, never wrong ones.',
-    fault: async (scene) => {
-      const leader = await scene.cluster.waitForLeader()
+    fault: async (context) => {
+      const leader = await context.cluster.waitForLeader()
       for (let times = 0; times < 6; times++) {
         for (const toxic of endings[times % endings.length] ?? []) {
-          scene.note(`connections of clients to ${leader.id}: ${toxic.type}`)
-          const attributes = { [toxic.attribute]: scene.random.integer(...toxic.range) }
-          await proxiesOf(scene).poison('clients', leader.id, { type: toxic.type, attributes, stream: 'downstream' })
+          context.note(`connections of clients to ${leader.id}: ${toxic.type}`)
+          const attributes = { [toxic.attribute]: context.random.integer(...toxic.range) }
+          await proxiesOf(context).addToxic('clients', leader.id, {
+            type: toxic.type,
+            attributes,
+            stream: 'downstream',
+          })
         }
-        await scene.sleep(300)
-        await proxiesOf(scene).heal()
-        await scene.sleep(300)
+        await context.sleep(300)
+        await proxiesOf(context).heal()
+        await context.sleep(300)
       }
-      return heal(scene)
+      return heal(context)
     },
     holdMs: 0,
     maxGapMs: 5_000,

@@ -2,9 +2,9 @@
 import { Admin } from '../../src/client/index.ts'
 import { present } from '../../src/lib/assert.ts'
 import type { NodeProcess } from '../../src/tools/launcher/node-process.ts'
-import { electing } from '../elections.ts'
-import type { Heal, Scenario, Scene } from '../scenario.ts'
-import { setWallClock, wallClockEnvironment, whyNoWrongClocks } from '../wall-clocks.ts'
+import { limitElections } from '../elections.ts'
+import type { Heal, Scenario, FaultContext } from '../scenario.ts'
+import { setWallClock, wallClockEnvironment, whyNoClockSkew } from '../wall-clocks.ts'
 
 const restart = (nodes: readonly NodeProcess[]): Heal => {
   return () => {
@@ -13,35 +13,36 @@ const restart = (nodes: readonly NodeProcess[]): Heal => {
   }
 }
 
-async function kill(scene: Scene, nodes: readonly NodeProcess[]): Promise<Heal> {
-  scene.note(`kill -9 ${nodes.map(({ id }) => id).join(' ')}`)
+async function kill(context: FaultContext, nodes: readonly NodeProcess[]): Promise<Heal> {
+  context.note(`kill -9 ${nodes.map(({ id }) => id).join(' ')}`)
   await Promise.all(nodes.map((node) => node.kill()))
   return restart(nodes)
 }
 
-export const killLeader = async (scene: Scene): Promise<Heal> => kill(scene, [await scene.cluster.waitForLeader()])
+export const killLeader = async (context: FaultContext): Promise<Heal> =>
+  kill(context, [await context.cluster.waitForLeader()])
 
 /** Kills the leader, then its successor within 300 ms of the election, while the first is restarting. */
-export async function killTwoLeaders(scene: Scene): Promise<Heal> {
-  const first = await scene.cluster.waitForLeader()
-  await kill(scene, [first])
-  const second = await scene.cluster.waitForLeader(10_000)
+export async function killTwoLeaders(context: FaultContext): Promise<Heal> {
+  const first = await context.cluster.waitForLeader()
+  await kill(context, [first])
+  const second = await context.cluster.waitForLeader(10_000)
   first.start()
-  await scene.sleep(scene.random.integer(0, 300))
-  return kill(scene, [second])
+  await context.sleep(context.random.integer(0, 300))
+  return kill(context, [second])
 }
 
-async function pause(scene: Scene, node: NodeProcess, ms: number): Promise<Heal> {
+async function pause(context: FaultContext, node: NodeProcess, ms: number): Promise<Heal> {
   const pid = present(node.pid, 'a running node')
-  scene.note(`SIGSTOP ${node.id} for ${ms} ms`)
+  context.note(`SIGSTOP ${node.id} for ${ms} ms`)
   process.kill(pid, 'SIGSTOP')
-  await scene.sleep(ms)
+  await context.sleep(ms)
   process.kill(pid, 'SIGCONT')
   return () => Promise.resolve()
 }
 
-const pick = <T>(scene: Scene, from: readonly T[]): T =>
-  present(from[scene.random.integer(0, from.length - 1)], 'a list element')
+const pick = <T>(context: FaultContext, from: readonly T[]): T =>
+  present(from[context.random.integer(0, from.length - 1)], 'a list element')
 
 const HOUR_SECONDS = 3_600
 
@@ -50,7 +51,7 @@ const paused = (ms: number): Scenario => ({
   family: 'pause',
   number: '20',
   hypothesis: `A leader paused for ${ms / 1000} s acknowledges nothing uncommitted and steps down when it resumes.`,
-  fault: async (scene) => pause(scene, await scene.cluster.waitForLeader(), ms),
+  fault: async (context) => pause(context, await context.cluster.waitForLeader(), ms),
   holdMs: 0,
   recoverWithinMs: 20_000,
   maxGapMs: 3_000,
@@ -73,7 +74,7 @@ export const processScenarios: readonly Scenario[] = [
     family: 'kill',
     number: '5',
     hypothesis: 'Killing a follower does not affect clients.',
-    fault: (scene) => kill(scene, [pick(scene, scene.cluster.followers)]),
+    fault: (context) => kill(context, [pick(context, context.cluster.followers)]),
     holdMs: 1_000,
     recoverWithinMs: 20_000,
     maxGapMs: 1_000,
@@ -83,7 +84,8 @@ export const processScenarios: readonly Scenario[] = [
     family: 'kill',
     number: '5',
     hypothesis: 'Without a majority nothing is acknowledged; when it returns, no acknowledged message is missing.',
-    fault: async (scene) => kill(scene, [await scene.cluster.waitForLeader(), pick(scene, scene.cluster.followers)]),
+    fault: async (context) =>
+      kill(context, [await context.cluster.waitForLeader(), pick(context, context.cluster.followers)]),
     holdMs: 1_500,
     recoverWithinMs: 30_000,
   },
@@ -92,7 +94,7 @@ export const processScenarios: readonly Scenario[] = [
     family: 'kill',
     number: '5',
     hypothesis: 'Killing all processes at the same time loses no acknowledged message in any flush mode.',
-    fault: (scene) => kill(scene, scene.cluster.nodes),
+    fault: (context) => kill(context, context.cluster.nodes),
     holdMs: 500,
     recoverWithinMs: 30_000,
   },
@@ -114,7 +116,7 @@ export const processScenarios: readonly Scenario[] = [
     family: 'pause',
     number: '21',
     hypothesis: 'A follower paused for 5 s does not affect clients, and catches up.',
-    fault: (scene) => pause(scene, pick(scene, scene.cluster.followers), 5_000),
+    fault: (context) => pause(context, pick(context, context.cluster.followers), 5_000),
     holdMs: 0,
     recoverWithinMs: 20_000,
     maxGapMs: 1_000,
@@ -124,34 +126,34 @@ export const processScenarios: readonly Scenario[] = [
     family: 'restart',
     number: '33',
     hypothesis: 'A rolling restart fails no request.',
-    fault: async (scene) => {
-      for (const node of scene.cluster.nodes) {
-        scene.note(`stop ${node.id}`)
+    fault: async (context) => {
+      for (const node of context.cluster.nodes) {
+        context.note(`stop ${node.id}`)
         await node.stop()
         node.start()
-        await scene.cluster.waitUntilServing()
+        await context.cluster.waitUntilServing()
       }
       return () => Promise.resolve()
     },
     holdMs: 0,
     recoverWithinMs: 30_000,
     maxGapMs: 1_500,
-    answersAll: true,
+    acknowledgesAll: true,
   },
   {
     name: 'restart-any-order',
     family: 'restart',
     number: '33',
     hypothesis: 'A stopped group recovers completely, whatever the start order of its nodes.',
-    fault: async (scene) => {
-      scene.note('stop all')
-      await Promise.all(scene.cluster.nodes.map((node) => node.stop()))
-      const inOrder = [...scene.cluster.nodes].sort(() => scene.random.next() - 0.5)
+    fault: async (context) => {
+      context.note('stop all')
+      await Promise.all(context.cluster.nodes.map((node) => node.stop()))
+      const inOrder = [...context.cluster.nodes].sort(() => context.random.next() - 0.5)
       return async () => {
         for (const node of inOrder) {
-          scene.note(`start ${node.id}`)
+          context.note(`start ${node.id}`)
           node.start()
-          await scene.sleep(scene.random.integer(0, 800))
+          await context.sleep(context.random.integer(0, 800))
         }
       }
     },
@@ -163,14 +165,14 @@ export const processScenarios: readonly Scenario[] = [
     family: 'restart',
     number: '32',
     hypothesis: 'A leadership transfer whose target dies is aborted within an election timeout and loses nothing.',
-    fault: async (scene) => {
-      const target = pick(scene, scene.cluster.followers)
-      const admin = new Admin({ namesrv: scene.cluster.namesrv })
-      scene.note(`transfer to ${target.id}, which dies`)
-      const asked = admin.transferLeader({ broker: target.plan.broker, to: target.id }).catch(() => undefined)
-      await scene.sleep(scene.random.integer(0, 20))
-      const heal = await kill(scene, [target])
-      await asked
+    fault: async (context) => {
+      const target = pick(context, context.cluster.followers)
+      const admin = new Admin({ namesrv: context.cluster.namesrv })
+      context.note(`transfer to ${target.id}, which dies`)
+      const transfer = admin.transferLeader({ broker: target.plan.broker, to: target.id }).catch(() => undefined)
+      await context.sleep(context.random.integer(0, 20))
+      const heal = await kill(context, [target])
+      await transfer
       admin.close()
       return heal
     },
@@ -184,7 +186,7 @@ export const processScenarios: readonly Scenario[] = [
     number: '1, 4',
     hypothesis: 'With sync flush, a power failure of all nodes under load loses no acknowledged message.',
     discardUnsynced: true,
-    fault: (scene) => kill(scene, scene.cluster.nodes),
+    fault: (context) => kill(context, context.cluster.nodes),
     holdMs: 300,
     recoverWithinMs: 30_000,
   },
@@ -194,19 +196,19 @@ export const processScenarios: readonly Scenario[] = [
     number: '2',
     hypothesis: 'A node that joins the next quorum after a power failure causes no loss (NATS issue 7567).',
     discardUnsynced: true,
-    fault: async (scene) => {
-      const [first, second] = scene.cluster.followers
-      const leader = await scene.cluster.waitForLeader()
-      if (first === undefined || second === undefined) return kill(scene, [leader])
+    fault: async (context) => {
+      const [first, second] = context.cluster.followers
+      const leader = await context.cluster.waitForLeader()
+      if (first === undefined || second === undefined) return kill(context, [leader])
       // Make the next quorum differ from the one that committed the latest entries.
-      scene.note(`SIGSTOP ${second.id}; power failure of ${first.id}, then of the leader ${leader.id}`)
+      context.note(`SIGSTOP ${second.id}; power failure of ${first.id}, then of the leader ${leader.id}`)
       const pid = present(second.pid, 'a running node')
       process.kill(pid, 'SIGSTOP')
-      await scene.acknowledged(100)
-      await kill(scene, [first])
+      await context.acknowledged(100)
+      await kill(context, [first])
       first.start()
       process.kill(pid, 'SIGCONT')
-      await kill(scene, [leader])
+      await kill(context, [leader])
       return restart([leader])
     },
     holdMs: 500,
@@ -219,7 +221,7 @@ export const processScenarios: readonly Scenario[] = [
     hypothesis: 'With async flush, a power failure of all nodes stays within the loss bound, and the loss is reported.',
     mode: { flush: 'async', replication: 'sync' },
     discardUnsynced: true,
-    fault: (scene) => kill(scene, scene.cluster.nodes),
+    fault: (context) => kill(context, context.cluster.nodes),
     holdMs: 300,
     recoverWithinMs: 30_000,
   },
@@ -231,17 +233,17 @@ export const processScenarios: readonly Scenario[] = [
       'With async replication and 200 ms of follower lag, a leader kill stays within the loss bound, and the loss is reported.',
     mode: { flush: 'sync', replication: 'async' },
     usesProxies: true,
-    fault: async (scene) => {
-      const leader = await scene.cluster.waitForLeader()
-      const proxies = present(scene.proxies, 'proxies')
-      scene.note(`200 ms between ${leader.id} and the others`)
-      for (const { id } of scene.cluster.followers) {
-        await proxies.poison(leader.id, id, { type: 'latency', attributes: { latency: 200, jitter: 20 } })
+    fault: async (context) => {
+      const leader = await context.cluster.waitForLeader()
+      const proxies = present(context.proxies, 'proxies')
+      context.note(`200 ms between ${leader.id} and the others`)
+      for (const { id } of context.cluster.followers) {
+        await proxies.addToxic(leader.id, id, { type: 'latency', attributes: { latency: 200, jitter: 20 } })
       }
-      await scene.acknowledged(300)
+      await context.acknowledged(300)
       // Drop the data in transit, which would otherwise arrive after the kill.
-      for (const { id } of scene.cluster.followers) await proxies.cut(leader.id, id)
-      const heal = await kill(scene, [leader])
+      for (const { id } of context.cluster.followers) await proxies.disconnect(leader.id, id)
+      const heal = await kill(context, [leader])
       return async () => {
         await proxies.heal()
         await heal()
@@ -256,19 +258,19 @@ export const processScenarios: readonly Scenario[] = [
     family: 'pause',
     number: '22',
     hypothesis: 'Repeated wall clock jumps of up to an hour in either direction cause no election and no loss.',
-    cannot: whyNoWrongClocks,
+    skipReason: whyNoClockSkew,
     environment: wallClockEnvironment,
     isPlain: true,
-    fault: electing(0, async (scene) => {
+    fault: limitElections(0, async (context) => {
       for (let times = 0; times < 12; times++) {
-        const node = pick(scene, scene.cluster.nodes)
-        const wrongBySeconds = scene.random.integer(-HOUR_SECONDS, HOUR_SECONDS)
-        scene.note(`the clock of ${node.id} is offset by ${wrongBySeconds} s`)
-        setWallClock(node.plan, wrongBySeconds)
-        await scene.sleep(scene.random.integer(20, 400))
+        const node = pick(context, context.cluster.nodes)
+        const offsetSeconds = context.random.integer(-HOUR_SECONDS, HOUR_SECONDS)
+        context.note(`the clock of ${node.id} is offset by ${offsetSeconds} s`)
+        setWallClock(node.plan, offsetSeconds)
+        await context.sleep(context.random.integer(20, 400))
       }
       return () => {
-        for (const { plan } of scene.cluster.nodes) setWallClock(plan, 0)
+        for (const { plan } of context.cluster.nodes) setWallClock(plan, 0)
         return Promise.resolve()
       }
     }),

@@ -11,7 +11,7 @@ function run(command: string, args: readonly string[]): void {
 }
 
 /** Returns a check that `attempt` works in private namespaces. The check returns the reason if it does not. */
-function sealed(attempt: string): () => string | undefined {
+function checkInNamespace(attempt: string): () => string | undefined {
   return () => {
     if (process.platform !== 'linux') return 'requires Linux'
     if (process.getuid?.() !== 0) return 'requires root'
@@ -30,7 +30,7 @@ interface Lossy {
 }
 
 /** Ways to drop loopback packets, in order of preference. Not every kernel has netem. */
-const ways: readonly Lossy[] = [
+const lossMethods: readonly Lossy[] = [
   {
     begin: 'tc qdisc add dev lo root netem loss 5% delay 10ms reorder 25% 50%',
     end: 'tc qdisc del dev lo root',
@@ -46,7 +46,7 @@ const ways: readonly Lossy[] = [
 const WHY_LOSSLESS =
   'requires root on Linux, and a kernel with netem or the nft command (Debian: apt-get install nftables)'
 
-const loses = (): Lossy | undefined => ways.find(({ begin }) => sealed(begin)() === undefined)
+const findLossMethod = (): Lossy | undefined => lossMethods.find(({ begin }) => checkInNamespace(begin)() === undefined)
 
 export const resourceScenarios: readonly Scenario[] = [
   {
@@ -54,12 +54,12 @@ export const resourceScenarios: readonly Scenario[] = [
     family: 'resources',
     number: '23',
     hypothesis: 'A node whose real file system fills up recovers as soon as space is freed.',
-    cannot: sealed('mount -t tmpfs tmpfs /mnt'),
+    skipReason: checkInNamespace('mount -t tmpfs tmpfs /mnt'),
     ownNamespaces: true,
-    fault: async (scene) => {
-      const node = present(scene.cluster.followers[0], 'a follower')
+    fault: async (context) => {
+      const node = present(context.cluster.followers[0], 'a follower')
       const store = join(node.plan.dir, 'store')
-      scene.note(`${node.id} moves to a full tmpfs`)
+      context.note(`${node.id} moves to a full tmpfs`)
       await node.stop()
       const aside = `${store}-full`
       mkdirSync(aside, { recursive: true })
@@ -68,13 +68,13 @@ export const resourceScenarios: readonly Scenario[] = [
       run('mount', ['--bind', aside, store])
       node.start()
       // Fill the disk only after the node has started: this scenario is about a running node.
-      await scene.cluster.waitUntilServing(30_000)
-      await scene.acknowledged(200)
+      await context.cluster.waitUntilServing(30_000)
+      await context.acknowledged(200)
       run('sh', ['-c', `head -c 60m /dev/zero > '${aside}/ballast' 2>/dev/null || true`])
       return async () => {
         run('rm', ['-f', `${aside}/ballast`])
-        await scene.acknowledged(200)
-        await scene.cluster.waitUntilServing(30_000)
+        await context.acknowledged(200)
+        await context.cluster.waitUntilServing(30_000)
         await node.stop()
         run('umount', [store])
         run('cp', ['-a', `${aside}/.`, store])
@@ -91,12 +91,12 @@ export const resourceScenarios: readonly Scenario[] = [
     family: 'resources',
     number: '30',
     hypothesis: 'A leader whose file descriptors are exhausted by idle connections keeps serving existing clients.',
-    cannot: () => (process.platform === 'linux' ? undefined : 'requires prlimit'),
-    fault: async (scene) => {
-      const leader = await scene.cluster.waitForLeader()
+    skipReason: () => (process.platform === 'linux' ? undefined : 'requires prlimit'),
+    fault: async (context) => {
+      const leader = await context.cluster.waitForLeader()
       const pid = present(leader.pid, 'a running node')
       run('prlimit', ['--pid', String(pid), '--nofile=200:'])
-      scene.note(`limit ${leader.id} to 200 open files and open 400 connections`)
+      context.note(`limit ${leader.id} to 200 open files and open 400 connections`)
       const sockets: Socket[] = []
       for (let at = 0; at < 400; at++) {
         const socket = connect({ host: '127.0.0.1', port: leader.plan.ports.client })
@@ -107,7 +107,7 @@ export const resourceScenarios: readonly Scenario[] = [
         for (const socket of sockets) socket.destroy()
         if (leader.pid === undefined) leader.start()
         else run('prlimit', ['--pid', String(pid), '--nofile=4096:'])
-        await scene.sleep(200)
+        await context.sleep(200)
       }
     },
     holdMs: 3_000,
@@ -119,14 +119,14 @@ export const resourceScenarios: readonly Scenario[] = [
     family: 'network',
     number: '17',
     hypothesis: '5% packet loss on every link, including those of clients, loses no acknowledged message.',
-    cannot: () => (loses() === undefined ? WHY_LOSSLESS : undefined),
+    skipReason: () => (findLossMethod() === undefined ? WHY_LOSSLESS : undefined),
     ownNamespaces: true,
-    fault: async (scene) => {
-      const way = present(loses(), 'a packet loss method')
-      scene.note(way.begin)
-      run('sh', ['-c', way.begin])
+    fault: async (context) => {
+      const method = present(findLossMethod(), 'a packet loss method')
+      context.note(method.begin)
+      run('sh', ['-c', method.begin])
       return () => {
-        run('sh', ['-c', way.end])
+        run('sh', ['-c', method.end])
         return Promise.resolve()
       }
     },

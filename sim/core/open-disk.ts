@@ -5,8 +5,8 @@ import type {
   EntryBytes,
   LogState,
   LogStore,
-  ResetMeta,
-  ResetSource,
+  SnapshotMeta,
+  SnapshotSource,
   StableStore,
 } from '../../src/raft/protocol/ports.ts'
 import type { EntryId, HardState, Index, Membership, MembershipEntry, TermRun } from '../../src/raft/protocol/types.ts'
@@ -109,7 +109,7 @@ export class OpenDisk implements LogStore<number>, StableStore {
     for (const frame of frames) this.#write(at++, frame)
   }
 
-  framesFault(entries: EntryBytes, runs: readonly TermRun[]): string | undefined {
+  validateFrames(entries: EntryBytes, runs: readonly TermRun[]): string | undefined {
     try {
       this.#framesOf(entries, runs)
       return undefined
@@ -208,12 +208,12 @@ export class OpenDisk implements LogStore<number>, StableStore {
     image.start = { index, term: last.term }
   }
 
-  openReset(): Promise<ResetSource> {
+  openSnapshot(): Promise<SnapshotSource> {
     const { start, base } = this.#image
     if (base === undefined) throw new Error('a log that starts after its beginning stands on a membership')
     const state = new Float64Array(64).fill(this.#deps.digestAt(start.index))
     const bytes = new Uint8Array(state.buffer)
-    const meta: ResetMeta = { start, membership: base, byteLength: bytes.byteLength }
+    const meta: SnapshotMeta = { start, membership: base, byteLength: bytes.byteLength }
     return Promise.resolve({
       meta,
       read: (position: number, length: number) =>
@@ -252,7 +252,7 @@ export class OpenDisk implements LogStore<number>, StableStore {
     later(random.next() * FLUSH_MS, flushed, 'sync')
   }
 
-  async applyReset(meta: ResetMeta, chunks: AsyncIterable<Uint8Array>): Promise<LogState> {
+  async installSnapshot(meta: SnapshotMeta, chunks: AsyncIterable<Uint8Array>): Promise<LogState> {
     if (this.#resetUnderWay) throw new Error('one reset at a time')
     this.#resetUnderWay = true
     try {

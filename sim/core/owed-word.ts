@@ -31,7 +31,7 @@ export class OwedWord {
     const tellNow = (): void => {
       if (running.role.role !== 'leader' || running.role.term !== term) return
       this.#isOwed = false
-      running.replica.lossTold()
+      running.replica.lossReported()
     }
     this.#after(TELL_MS, () => running.clock.input(tellNow))
   }

@@ -101,7 +101,7 @@ function drawConfig(random: Random): Partial<RaftConfig> {
     maxAppendRuns: random.integer(1, 3),
     // Close deadlines make elections in which nobody wins.
     electionTimeoutMaxMs: random.next() < 0.5 ? 300 : 200,
-    resetChunkBytes: random.integer(64, 512),
+    snapshotChunkBytes: random.integer(64, 512),
   }
 }
 

@@ -5,10 +5,10 @@
  * which everything that must happen at last has to happen.
  */
 import { silentLog } from '../../src/lib/log.ts'
-import { INVALID_MESSAGE } from '../../src/raft/core/message-rules.ts'
+import { INVALID_MESSAGE } from '../../src/raft/core/message-validation.ts'
 import { seededRandom, type Random } from '../../src/lib/prng.ts'
 import { raftConfig, type RaftConfig } from '../../src/raft/protocol/config.ts'
-import type { FlushDemand } from '../../src/raft/replication/flush-rule.ts'
+import type { FlushPolicy } from '../../src/raft/replication/flush-rule.ts'
 import { Replica as RealReplica } from '../../src/raft/driver/replica.ts'
 import type { RoleState } from '../../src/raft/protocol/ports.ts'
 import type { Index, Membership, NodeId } from '../../src/raft/protocol/types.ts'
@@ -65,7 +65,7 @@ export class Simulation {
   /** Highest commit anybody was told of: a read asked for later must not see less. */
   highestCommit: Index = 0
   violation: unknown
-  #demand: FlushDemand = 'durable'
+  #demand: FlushPolicy = 'durable'
   readonly #word: OwedWord
   /** Processes of which nothing arrives any more. */
   readonly #lost = new Set<string>()
@@ -147,7 +147,7 @@ export class Simulation {
         committed: (index) => this.#isCommitted(machine, index),
         roleChanged: (state) => this.#roleChanged(machine, state),
         truncated: (index) => this.note(`${id} truncated ${index}`),
-        reset: (state) => this.#reset(machine, state.start.index),
+        snapshotInstalled: (state) => this.#reset(machine, state.start.index),
         fatal: (error) => this.#fatal(machine, error),
       },
       log: {
@@ -194,7 +194,7 @@ export class Simulation {
   }
 
   /** What leaders ask of what they commit, from now on. */
-  demand(demand: FlushDemand): void {
+  demand(demand: FlushPolicy): void {
     this.#demand = demand
     if (demand !== 'durable') this.holdings.hasBuffered = true
     const running = this.leader?.process
@@ -297,7 +297,7 @@ export class Simulation {
     } = running
     if (role !== 'leader' || disk.entryAt(committed)?.term !== term) return
     this.#word.tell(running, term)
-    replica.demand(this.#demand)
+    replica.setFlushPolicy(this.#demand)
   }
 
   /** What was committed from `first` on is gone, as it may be. */
@@ -327,7 +327,7 @@ export class Simulation {
     this.note(`${machine.id} is ${role.role} in term ${role.term}, led by ${role.leader ?? 'nobody'}`)
     if (role.role !== 'leader') return
     this.elections.leads(machine.id, role.term)
-    const isInDoubt = running.replica.status().electedInDoubt
+    const isInDoubt = running.replica.status().electedUncleanly
     const lostFrom = isInDoubt ? this.holdings.lackedByElected(machine) : undefined
     this.#word.elected(machine.id, isInDoubt, lostFrom !== undefined)
     this.#lose(lostFrom)

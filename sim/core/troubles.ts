@@ -1,6 +1,6 @@
 /** What can go wrong, one thing at a time. */
 import type { Random } from '../../src/lib/prng.ts'
-import type { FlushDemand } from '../../src/raft/replication/flush-rule.ts'
+import type { FlushPolicy } from '../../src/raft/replication/flush-rule.ts'
 import type { NodeId } from '../../src/raft/protocol/types.ts'
 import type { Simulation } from './simulation.ts'
 
@@ -95,7 +95,7 @@ export const troubles = {
       const room = Math.min(running.committed, running.stuckAt - 1) - disk.startIndex
       if (room <= 0) return
       disk.dropUpTo(disk.startIndex + random.integer(1, room))
-      if (random.next() < 0.8) replica.logStartMoved()
+      if (random.next() < 0.8) replica.logCompacted()
     })
   },
   /** A committed entry that it has yet to apply rots. Others drop theirs, or somebody gives it again after a while. */
@@ -107,20 +107,20 @@ export const troubles = {
       const room = running.committed - disk.startIndex
       if (room <= 0) return
       running.stuckAt = disk.startIndex + random.integer(1, room)
-      replica.setFitness({ stuckAt: running.stuckAt })
+      replica.setHealth({ stuckAt: running.stuckAt })
     })
     sim.scheduler.after(random.next() * 1500, () =>
       running.clock.input(() => {
         running.stuckAt = Infinity
-        replica.setFitness({ stuckAt: undefined })
+        replica.setHealth({ stuckAt: undefined })
       }),
     )
   },
   diskFull(sim: Simulation, random: Random) {
     const running = sim.machine(pick(sim.ids, random)).process
-    running?.clock.input(() => running.replica.setFitness({ diskFull: true }))
+    running?.clock.input(() => running.replica.setHealth({ diskFull: true }))
     sim.scheduler.after(random.next() * 1500, () =>
-      running?.clock.input(() => running.replica.setFitness({ diskFull: false })),
+      running?.clock.input(() => running.replica.setHealth({ diskFull: false })),
     )
   },
   connectionLost(sim: Simulation, random: Random) {
@@ -137,7 +137,7 @@ export const troubles = {
   },
 } satisfies Record<string, Trouble>
 
-const demands = ['durable', 'written', 'writtenWhileHealthy'] as const satisfies readonly FlushDemand[]
+const demands = ['durable', 'written', 'writtenWhileHealthy'] as const satisfies readonly FlushPolicy[]
 
 /**
  * A disk that was never filled has no vote: where logs are in doubt as well, the group waits for its operator, and more

@@ -5,8 +5,8 @@ export const coreMutants: readonly Mutant[] = [
   {
     name: 'acks leave before the sync',
     file: 'raft/driver/outbox',
-    find: 'batch.logSequence > this.#logDone',
-    replace: 'batch.logSequence < 0',
+    find: 'batch.syncSequence > this.#syncCompleted',
+    replace: 'batch.syncSequence < 0',
     and: { file: 'raft/protocol/message', find: 'message.durable <= durable', replace: 'durable < Infinity' },
     scope: 'core',
     script: 'acks-wait-for-the-disk',
@@ -24,8 +24,8 @@ export const coreMutants: readonly Mutant[] = [
   {
     name: 'a vote leaves before it is saved',
     file: 'raft/driver/outbox',
-    find: 'batch.hardSequence > this.#hardDone',
-    replace: 'batch.hardSequence < 0',
+    find: 'batch.saveSequence > this.#saveCompleted',
+    replace: 'batch.saveSequence < 0',
     scope: 'core',
     script: 'vote-is-sent-after-it-is-saved',
     known: 'DLedger T3',
@@ -75,7 +75,7 @@ export const coreMutants: readonly Mutant[] = [
   {
     name: 'votes of logs in doubt complete a quorum',
     file: 'raft/core/candidate',
-    find: 'this.#doubts.has(voter) ? undefined : this.#votes.get(voter)',
+    find: 'this.#untrustedVoters.has(voter) ? undefined : this.#votes.get(voter)',
     replace: 'this.#votes.get(voter)',
     scope: 'core',
     script: 'untrusted-log-completes-no-quorum',
@@ -84,8 +84,8 @@ export const coreMutants: readonly Mutant[] = [
   {
     name: 'doubt ends before the group knows what it cost',
     file: 'raft/core/leader',
-    find: 'this.#owesWord = doubts.size > 0',
-    replace: 'this.#owesWord = false',
+    find: 'this.#lossReportPending = untrustedVoters.size > 0',
+    replace: 'this.#lossReportPending = false',
     scope: 'core',
     modes: { flush: 'async', replication: 'sync' },
     known: 'here, found by reading',
@@ -93,11 +93,11 @@ export const coreMutants: readonly Mutant[] = [
   {
     name: 'an empty node votes',
     file: 'raft/core/core',
-    find: 'node.filled && free',
-    replace: 'free',
+    find: 'node.isSynced && canVote',
+    replace: 'canVote',
     and: {
       file: 'raft/core/core',
-      find: 'node.filled && message.term > node.term',
+      find: 'node.isSynced && message.term > node.term',
       replace: 'message.term > node.term',
     },
     scope: 'core',
@@ -121,7 +121,7 @@ export const coreMutants: readonly Mutant[] = [
   {
     name: 'a payload that was read too late is sent anyway',
     file: 'raft/driver/entry-sender',
-    find: 'this.#stopped || core.leading !== leader',
+    find: 'this.#stopped || core.leaderState !== leader',
     replace: 'this.#stopped',
     scope: 'core',
     script: 'late-payload',
@@ -155,7 +155,7 @@ export const coreMutants: readonly Mutant[] = [
   {
     name: 'a read is served without asking a quorum',
     file: 'raft/replication/progress-tracker',
-    find: 'return progress === undefined || progress.filling !== 0 ? 0 : progress.round',
+    find: 'return progress === undefined || progress.syncIncarnation !== 0 ? 0 : progress.round',
     replace: 'return Infinity',
     scope: 'core',
     script: 'read-index',
@@ -164,7 +164,7 @@ export const coreMutants: readonly Mutant[] = [
   {
     name: 'a joint change needs the new majority only',
     file: 'raft/membership/quorum',
-    find: 'return membership.outgoing.length === 0 ? value : Math.min(value, reached(membership.outgoing, valueOf))',
+    find: 'return membership.outgoing.length === 0 ? value : Math.min(value, majorityValue(membership.outgoing, valueOf))',
     replace: 'return value',
     scope: 'core',
     known: 'thesis 4.3, NATS 7545',

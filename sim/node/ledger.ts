@@ -21,7 +21,7 @@ export interface Sent {
   readonly epoch: number | undefined
   outcome: 'pending' | 'acknowledged' | 'failed' | 'undecided'
   /** Acknowledged in sync × sync. */
-  isLasting: boolean
+  isDurable: boolean
   mayBeTwice: boolean
   place: string | undefined
 }
@@ -57,7 +57,7 @@ export class Ledger {
       beganMs: nowMs,
       epoch,
       outcome: 'pending',
-      isLasting: false,
+      isDurable: false,
       mayBeTwice: false,
       place: undefined,
     }
@@ -68,9 +68,9 @@ export class Ledger {
   acked(sent: Sent, queue: string, queueOffset: number, nowMs: number): void {
     sent.outcome = 'acknowledged'
     sent.place = `${queue}/${queueOffset}`
-    sent.isLasting = sent.epoch !== undefined && sent.epoch === this.#modes.strictEpoch
+    sent.isDurable = sent.epoch !== undefined && sent.epoch === this.#modes.strictEpoch
     // Acknowledged by the leader alone, it may give way to another until it is committed, which is when it is seen.
-    if (!sent.isLasting) return
+    if (!sent.isDurable) return
     this.saw(queue, queueOffset, sent.id)
     const front = this.#fronts.get(queue) ?? []
     const before = front.findLast(({ ackedMs }) => ackedMs < sent.beganMs)
@@ -97,7 +97,7 @@ export class Ledger {
     if (!this.#isClosed) this.#places.set(place, id)
     if (other === undefined || other === id) return
     const violation = new Violation('place', `${place} holds ${other} and then ${id}`)
-    if (!this.#modes.wasAsync.flush || this.sent.get(other)?.isLasting === true) throw violation
+    if (!this.#modes.wasAsync.flush || this.sent.get(other)?.isDurable === true) throw violation
     this.#doubted ??= violation
   }
 
@@ -130,7 +130,7 @@ export class Ledger {
   #mayLose(replica: string, lost: readonly Sent[], declared: DeclaredLoss): void {
     const bytes = lost.reduce((sum, sent) => sum + sent.bytes, 0)
     const isDeclared = declared.isInDoubt || (declared.maxBytes > 0 && this.#modes.wasAsync.replication)
-    const wrong = lost.find(({ isLasting }) => isLasting) ?? (isDeclared ? undefined : lost[0])
+    const wrong = lost.find(({ isDurable }) => isDurable) ?? (isDeclared ? undefined : lost[0])
     if (wrong !== undefined) {
       throw new Violation('loss', `${replica} does not hold ${wrong.id}, acknowledged at ${wrong.place}`)
     }

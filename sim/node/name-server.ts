@@ -33,7 +33,7 @@ export class NameServer {
     this.#running = endpoint
     const texts = this.#texts
     const values = { listenPort: PORT, bindAddress: this.host, kvConfigPath: '/kv.json' }
-    const machine = { homeFolder: '/', configFile: '/namesrv.properties' }
+    const machine = { homeDirectory: '/', configFile: '/namesrv.properties' }
     const namesrv = new Namesrv({
       options: readNamesrvOptions(propertiesOf(values, 'the simulator'), machine).options,
       files: { read: (path) => texts.get(path), write: (path, text) => void texts.set(path, text) },

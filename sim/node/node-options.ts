@@ -75,7 +75,7 @@ export function nodeConfiguration(
   }
   return readBrokerOptions(propertiesOf(properties, 'the simulator'), {
     hostName: self.id,
-    homeFolder: '/home',
+    homeDirectory: '/home',
     localAddress: self.host,
     namesrvAddr: undefined,
     memoryBytes: 2 ** 30,

@@ -9,7 +9,7 @@
  */
 import { crc32 } from 'node:zlib'
 import type { Random } from '../../src/lib/prng.ts'
-import type { ListenDeps, Listener, Place, Sockets, StreamSocket } from '../../src/net/sockets.ts'
+import type { ListenDeps, Listener, HostPort, Sockets, StreamSocket } from '../../src/net/sockets.ts'
 import type { Counts } from '../world/counts.ts'
 import { Cuts } from '../world/cuts.ts'
 import type { ProcessClock } from '../world/process-clock.ts'
@@ -166,7 +166,7 @@ export class StreamNetwork {
     })
   }
 
-  #connect(endpoint: Endpoint, { host, port }: Place): StreamSocket {
+  #connect(endpoint: Endpoint, { host, port }: HostPort): StreamSocket {
     const localPort = this.#nextPort++
     const near = this.#socket(endpoint, { from: endpoint.host, to: host, localPort, remotePort: port })
     this.carry(near, () => {

@@ -163,8 +163,8 @@ export class WriteLog {
     write.durableBytes = bytes
   }
 
-  #drop(isOver: (write: Write) => boolean): void {
-    const isLeft = (write: Write): boolean => !isOver(write)
+  #drop(isExpired: (write: Write) => boolean): void {
+    const isLeft = (write: Write): boolean => !isExpired(write)
     this.#unsynced = this.#unsynced.filter(isLeft)
     this.#again = this.#again.filter(isLeft)
     this.#waiting = this.#waiting.filter(isLeft)

@@ -1,10 +1,10 @@
 #!/usr/bin/env node
 import { createRequire } from 'node:module'
-import { isForeseen } from '../lib/errors.ts'
+import { isOperationalError } from '../lib/errors.ts'
 import { GROUP_AND_OTHERS } from '../lib/private-files.ts'
-import { nodeFault } from './node-version.ts'
+import { nodeVersionError } from './node-version.ts'
 import { buildProgram, verboseFirst } from './program.ts'
-import { tellSupervisor } from '../host/notify-supervisor.ts'
+import { notifySupervisor } from '../host/notify-supervisor.ts'
 import { describeError } from '../host/user-errors.ts'
 
 // Also covers files that native code (LevelDB) and child processes create.
@@ -12,9 +12,9 @@ process.umask(process.umask(GROUP_AND_OTHERS) | GROUP_AND_OTHERS)
 
 const argv = verboseFirst(process.argv.slice(2))
 
-function fail(error: unknown, isFault = false): void {
-  process.stderr.write(`raftmq: ${describeError(error, isFault || argv.includes('--verbose'))}\n`)
-  tellSupervisor({ type: 'failed', message: describeError(error) })
+function fail(error: unknown, isUnexpected = false): void {
+  process.stderr.write(`raftmq: ${describeError(error, isUnexpected || argv.includes('--verbose'))}\n`)
+  notifySupervisor({ type: 'failed', message: describeError(error) })
   process.exitCode = 1
 }
 
@@ -25,7 +25,7 @@ interface Manifest {
 
 process.on('uncaughtException', (error) => {
   // Always print the stack of an unexpected error, because it may not be reproducible with --verbose.
-  fail(error, !isForeseen(error))
+  fail(error, !isOperationalError(error))
   process.exit()
 })
 // A closed pipe (`raftmq … | head`) is not an error.
@@ -35,21 +35,21 @@ process.stdout.on('error', (error: NodeJS.ErrnoException) => {
 })
 
 // Clock timers are unref'd, so the process would otherwise exit silently while a command waits to retry.
-const awake = setInterval(() => undefined, 60_000)
+const keepAlive = setInterval(() => undefined, 60_000)
 try {
   const { version, engines }: Manifest = createRequire(import.meta.url)('../../package.json')
-  const fault = nodeFault(process.versions.node, engines.node)
-  if (fault !== undefined) throw new Error(fault)
+  const versionError = nodeVersionError(process.versions.node, engines.node)
+  if (versionError !== undefined) throw new Error(versionError)
   const program = await buildProgram(argv, version)
   program.hook('preAction', async (_program, command) => {
     // Only client commands have this option.
     if (!command.options.some(({ long }) => long === '--namesrv')) return
     const { completeCredentials } = await import('./support/secret-input.ts')
-    await completeCredentials(process.env, { input: process.stdin, notes: process.stderr })
+    await completeCredentials(process.env, { input: process.stdin, stderr: process.stderr })
   })
   await program.parseAsync(argv, { from: 'user' })
 } catch (error) {
   fail(error)
 } finally {
-  clearInterval(awake)
+  clearInterval(keepAlive)
 }

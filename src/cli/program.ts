@@ -1,6 +1,6 @@
 /** The command registry. Only the requested command is loaded, which keeps startup fast. */
 import { Command, Help, type CommanderError } from 'commander'
-import { MISUSE_EXIT_CODE } from './support/arguments.ts'
+import { USAGE_EXIT_CODE } from './support/arguments.ts'
 
 interface Entry {
   readonly summary: string
@@ -101,7 +101,7 @@ const entries: Readonly<Record<string, Entry>> = {
 }
 
 /** Whether commander rejected the command line: an unknown command or option, or an invalid or missing value. */
-function isMisuse({ code, exitCode }: CommanderError): boolean {
+function isUsageError({ code, exitCode }: CommanderError): boolean {
   return exitCode !== 0 && code !== 'commander.error'
 }
 
@@ -112,7 +112,7 @@ export async function buildProgram(argv: readonly string[], version: string): Pr
     .version(version, '-V, --version')
     .option('--verbose', 'enable debug logging and print stack traces')
     .helpCommand('help [command]', 'display help for a command')
-    .exitOverride((end) => process.exit(isMisuse(end) ? MISUSE_EXIT_CODE : end.exitCode))
+    .exitOverride((end) => process.exit(isUsageError(end) ? USAGE_EXIT_CODE : end.exitCode))
     .enablePositionalOptions()
     .addHelpText(
       'after',
@@ -124,37 +124,37 @@ export async function buildProgram(argv: readonly string[], version: string): Pr
     .configureHelp({
       optionDescription: (option) => `${new Help().optionDescription(option)}${option.mandatory ? ' (required)' : ''}`,
     })
-  const asked = askedCommand(argv)
+  const requested = requestedCommand(argv)
   for (const [name, { summary, load }] of Object.entries(entries)) {
-    if (name === asked) (await load()).register(program)
+    if (name === requested) (await load()).register(program)
     else program.command(name).description(summary)
     program.commands.at(-1)?.summary(summary)
   }
-  for (const command of program.commands) if (command.name() === asked) hint(command, `raftmq ${asked}`)
-  if (asked !== undefined && asked !== 'help' && !Object.hasOwn(entries, asked) && isHelp(argv)) {
-    program.error(`error: unknown command '${asked}'`, { exitCode: MISUSE_EXIT_CODE })
+  for (const command of program.commands) if (command.name() === requested) setUsageHint(command, `raftmq ${requested}`)
+  if (requested !== undefined && requested !== 'help' && !Object.hasOwn(entries, requested) && isHelp(argv)) {
+    program.error(`error: unknown command '${requested}'`, { exitCode: USAGE_EXIT_CODE })
   }
   return program
 }
 
 /** Moves `--verbose` to the front, because commander accepts global options only before the subcommand. */
 export function verboseFirst(argv: readonly string[]): readonly string[] {
-  const others = argv.filter((word) => word !== '--verbose')
+  const others = argv.filter((arg) => arg !== '--verbose')
   return others.length === argv.length ? argv : ['--verbose', ...others]
 }
 
 /** Makes usage errors point to the help of the subcommand that failed. */
-function hint(command: Command, path: string): void {
+function setUsageHint(command: Command, path: string): void {
   command.showHelpAfterError(`(run ${path} --help for usage)`)
-  for (const child of command.commands) hint(child, `${path} ${child.name()}`)
+  for (const child of command.commands) setUsageHint(child, `${path} ${child.name()}`)
 }
 
 function isHelp(argv: readonly string[]): boolean {
-  return argv.find((word) => !word.startsWith('-')) === 'help'
+  return argv.find((arg) => !arg.startsWith('-')) === 'help'
 }
 
 /** The command name: the first argument that is not an option, or X in `help X`. */
-function askedCommand(argv: readonly string[]): string | undefined {
-  const words = argv.filter((word) => !word.startsWith('-'))
-  return words[0] === 'help' ? words[1] : words[0]
+function requestedCommand(argv: readonly string[]): string | undefined {
+  const positionals = argv.filter((arg) => !arg.startsWith('-'))
+  return positionals[0] === 'help' ? positionals[1] : positionals[0]
 }

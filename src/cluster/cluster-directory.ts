@@ -6,36 +6,37 @@ import { errorCode } from '../lib/errors.ts'
 import { formatProperties, parseProperties, propertiesOf } from '../lib/properties.ts'
 import { PRIVATE_FILE } from '../lib/private-files.ts'
 import { nodeTextFiles } from '../namesrv/text-files.ts'
-import { makeFolder } from '../host/make-directory.ts'
+import { makeDirectory } from '../host/make-directory.ts'
 import { readNamesrvOptions, type NamesrvOptions } from '../namesrv/options.ts'
-import { planErrors, plannedKeys, type ClusterShape, type NodePlan, HOST } from './cluster-plan.ts'
+import { planErrors, plannedKeys, type ClusterTopology, type NodePlan, HOST } from './cluster-plan.ts'
 
-const SHAPE_FILE = 'cluster.json'
+const TOPOLOGY_FILE = 'cluster.json'
 
 /**
  * Creates the directory if needed. A new directory gets a `.gitignore`, so that `git add .` does not pick up gigabytes
  * of logs.
  */
-export function makeClusterFolder(dir: string): void {
+export function makeClusterDirectory(dir: string): void {
   const isNew = !existsSync(dir)
-  makeFolder(dir)
+  makeDirectory(dir)
   if (isNew) writeFileSync(join(dir, '.gitignore'), '*\n', { mode: PRIVATE_FILE })
 }
 
 /** The topology stored in `dir`; undefined if there is none. */
-export function readShape(dir: string): ClusterShape | undefined {
+export function readTopology(dir: string): ClusterTopology | undefined {
   let text: string
   try {
-    text = readFileSync(join(dir, SHAPE_FILE), 'utf8')
+    text = readFileSync(join(dir, TOPOLOGY_FILE), 'utf8')
   } catch (error) {
     if (errorCode(error) === 'ENOENT') return undefined
     throw error
   }
-  const shape = parse(text, dir)
-  if (typeof shape !== 'object' || shape === null || !('nodes' in shape) || !('brokers' in shape)) return undefined
-  const { nodes, brokers } = shape
+  const topology = parse(text, dir)
+  if (typeof topology !== 'object' || topology === null || !('nodes' in topology) || !('brokers' in topology))
+    return undefined
+  const { nodes, brokers } = topology
   if (typeof nodes !== 'number' || typeof brokers !== 'number') return undefined
-  const removed: unknown = 'removed' in shape ? shape.removed : []
+  const removed: unknown = 'removed' in topology ? topology.removed : []
   return { nodes, brokers, removed: Array.isArray(removed) ? removed.map(String) : [] }
 }
 
@@ -43,21 +44,21 @@ function parse(text: string, dir: string): unknown {
   try {
     return JSON.parse(text)
   } catch (error) {
-    const how = 'replace its contents with the node and group counts of this cluster, e.g. {"nodes": 3, "brokers": 1}'
-    throw planErrors.create('CLUSTER_INVALID', `${join(dir, SHAPE_FILE)} is corrupt: ${how}`, error)
+    const hint = 'replace its contents with the node and group counts of this cluster, e.g. {"nodes": 3, "brokers": 1}'
+    throw planErrors.create('CLUSTER_INVALID', `${join(dir, TOPOLOGY_FILE)} is corrupt: ${hint}`, error)
   }
 }
 
-export function writeShape(dir: string, { nodes, brokers, removed }: ClusterShape): void {
-  makeFolder(dir)
-  const shape = removed.length === 0 ? { nodes, brokers } : { nodes, brokers, removed }
-  nodeTextFiles.write(join(dir, SHAPE_FILE), `${JSON.stringify(shape)}\n`)
+export function writeTopology(dir: string, { nodes, brokers, removed }: ClusterTopology): void {
+  makeDirectory(dir)
+  const topology = removed.length === 0 ? { nodes, brokers } : { nodes, brokers, removed }
+  nodeTextFiles.write(join(dir, TOPOLOGY_FILE), `${JSON.stringify(topology)}\n`)
 }
 
 /** Writes the node's `broker.properties` and returns its path. */
 export function writeNodeProperties(node: NodePlan, namesrv: string): string {
-  makeFolder(node.dir)
-  const file = fileOf(node)
+  makeDirectory(node.dir)
+  const file = propertiesPath(node)
   const comment =
     'Rewritten by raftmq on every start. Your settings are preserved, except for addresses, directories, members and the mode.'
   nodeTextFiles.write(file, formatProperties([...node.properties, ['namesrvAddr', namesrv]], comment))
@@ -69,27 +70,32 @@ export function writeNodeProperties(node: NodePlan, namesrv: string): string {
 /**
  * Merges in the settings from the node's existing file, which may have been edited by hand or with `raftmq config set`.
  */
-export function withOwnSettings(node: NodePlan): NodePlan {
-  const file = fileOf(node)
+export function withUserSettings(node: NodePlan): NodePlan {
+  const file = propertiesPath(node)
   if (!existsSync(file)) return node
   const { entries } = parseProperties(readFileSync(file, 'utf8'), file)
-  const own = entries.filter(({ key }) => !plannedKeys.has(key)).map(({ key, value }) => [key, value] as const)
-  return { ...node, properties: new Map([...node.properties, ...own]) }
+  const userSettings = entries.filter(({ key }) => !plannedKeys.has(key)).map(({ key, value }) => [key, value] as const)
+  return { ...node, properties: new Map([...node.properties, ...userSettings]) }
 }
 
-const fileOf = (node: NodePlan): string => join(node.dir, 'broker.properties')
+const propertiesPath = (node: NodePlan): string => join(node.dir, 'broker.properties')
 
 /** Options for the name server of the local cluster in `dir`. Port 0 selects a free port. */
 export function localNamesrvOptions(dir: string, port: number, clusterSecretFile = ''): NamesrvOptions {
-  const folder = join(dir, 'namesrv')
-  const values = { listenPort: port, bindAddress: HOST, kvConfigPath: join(folder, 'kvConfig.json'), clusterSecretFile }
+  const directory = join(dir, 'namesrv')
+  const values = {
+    listenPort: port,
+    bindAddress: HOST,
+    kvConfigPath: join(directory, 'kvConfig.json'),
+    clusterSecretFile,
+  }
   // Preserve settings changed at runtime with UPDATE_NAMESRV_CONFIG.
-  const configFile = join(folder, 'namesrv.properties')
+  const configFile = join(directory, 'namesrv.properties')
   const { entries } = parseProperties(nodeTextFiles.read(configFile) ?? '', configFile)
-  const own = entries.filter(({ key }) => !Object.hasOwn(values, key))
+  const userSettings = entries.filter(({ key }) => !Object.hasOwn(values, key))
   const planned = propertiesOf(values, configFile)
-  const properties = { source: configFile, entries: [...own, ...planned.entries] }
-  return readNamesrvOptions(properties, { homeFolder: folder, configFile }).options
+  const properties = { source: configFile, entries: [...userSettings, ...planned.entries] }
+  return readNamesrvOptions(properties, { homeDirectory: directory, configFile }).options
 }
 
 /** The secret file of the local cluster in `dir`. */

@@ -1,6 +1,6 @@
 /** Computes the layout of a local cluster: its nodes, ports and data directories. */
 import { inspect } from 'node:util'
-import { promptness } from '../broker/metadata/group-mode.ts'
+import { parseSyncMode } from '../broker/metadata/group-mode.ts'
 import { defineErrors } from '../lib/errors.ts'
 
 export const planErrors = defineErrors({
@@ -13,7 +13,7 @@ export const planErrors = defineErrors({
 export interface ClusterRequest {
   readonly nodes: number
   readonly brokers: number
-  /** See `ClusterShape`. */
+  /** See `ClusterTopology`. */
   readonly removed?: readonly string[]
   readonly dir: string
   /** Applies only to new groups. If undefined, the setting is omitted and new groups use `sync`. */
@@ -80,13 +80,13 @@ export function portsFrom(base: number): (group: number, node: number) => NodePo
 /** @throws `CLUSTER_INVALID` if an option is out of range. */
 export function planCluster(request: ClusterRequest): readonly NodePlan[] {
   const { nodes, brokers, flush, replication, removed = [] } = request
-  const most = removed.length === 0 ? MAX_NODES : MAX_IDS
-  if (!isCount(nodes, most)) throw invalid(`nodes must be an integer from 1 to ${most}, got ${inspect(nodes)}`)
+  const maxNodes = removed.length === 0 ? MAX_NODES : MAX_IDS
+  if (!isCount(nodes, maxNodes)) throw invalid(`nodes must be an integer from 1 to ${maxNodes}, got ${inspect(nodes)}`)
   if (!isCount(brokers, MAX_BROKERS))
     throw invalid(`brokers must be an integer from 1 to ${MAX_BROKERS}, got ${inspect(brokers)}`)
   // JavaScript callers can pass any value, and a typo must not silently select async.
   for (const [name, value] of Object.entries({ flush, replication })) {
-    if (value !== undefined && promptness(value) === undefined)
+    if (value !== undefined && parseSyncMode(value) === undefined)
       throw invalid(`${name} must be sync or async, got ${value}`)
   }
   return range(brokers).flatMap((group) => planGroup(request, group))
@@ -130,7 +130,7 @@ function planGroup(request: ClusterRequest, group: number): readonly NodePlan[] 
  * after it joins.
  * @throws `CLUSTER_INVALID` for a single-node group, which runs as a master and accepts only slaves.
  */
-export function planJoining(members: readonly NodePlan[], id: string, ports: NodePorts): NodePlan {
+export function planNewNode(members: readonly NodePlan[], id: string, ports: NodePorts): NodePlan {
   const [first] = members
   if (first?.properties.has('dLegerPeers') !== true) throw invalid('cannot add a node to a single-node group')
   const peers = [...members, { id, ports }].map((member) => `${member.id}-${HOST}:${member.ports.peer}`).join(';')
@@ -145,13 +145,13 @@ export function planJoining(members: readonly NodePlan[], id: string, ports: Nod
 
 /** @throws `CLUSTER_INVALID` if the name server port collides with a port of a node. */
 export function checkNamesrvPort(plans: readonly NodePlan[], namesrvPort: number): void {
-  const taken = plans.find(({ ports }) => ports.client === namesrvPort || ports.peer === namesrvPort)
-  if (taken === undefined) return
-  const whose = `${taken.broker} ${taken.id}`
-  throw invalid(`name server port ${namesrvPort} is also assigned to ${whose}; choose another --namesrv-port or --port`)
+  const conflict = plans.find(({ ports }) => ports.client === namesrvPort || ports.peer === namesrvPort)
+  if (conflict === undefined) return
+  const owner = `${conflict.broker} ${conflict.id}`
+  throw invalid(`name server port ${namesrvPort} is also assigned to ${owner}; choose another --namesrv-port or --port`)
 }
 
-export interface ClusterShape {
+export interface ClusterTopology {
   /** The number of node IDs allocated in each group, including those in `removed`. */
   readonly nodes: number
   readonly brokers: number
@@ -166,44 +166,47 @@ export const nodeKey = ({ broker, id }: Pick<NodePlan, 'broker' | 'id'>): string
  * node count grows the groups.
  * @throws `CLUSTER_INVALID` for any other change, so that a restart never drops members.
  */
-export function chooseShape(
-  asked: { readonly nodes?: number | undefined; readonly brokers?: number | undefined },
-  found: ClusterShape | undefined,
+export function chooseTopology(
+  requested: { readonly nodes?: number | undefined; readonly brokers?: number | undefined },
+  stored: ClusterTopology | undefined,
   dir: string,
-): ClusterShape {
-  if (found === undefined) return { nodes: asked.nodes ?? 3, brokers: asked.brokers ?? 1, removed: [] }
-  const most = found.nodes - Math.min(...goneOf(found).map(({ gone }) => gone))
-  const { nodes = most, brokers = found.brokers } = asked
-  if (brokers !== found.brokers || nodes < most || (nodes > most && found.nodes === 1)) {
-    const holds = `--nodes ${most} --brokers ${found.brokers}`
-    const how =
+): ClusterTopology {
+  if (stored === undefined) return { nodes: requested.nodes ?? 3, brokers: requested.brokers ?? 1, removed: [] }
+  const maxNodes = stored.nodes - Math.min(...inactiveCounts(stored).map(({ inactive }) => inactive))
+  const { nodes = maxNodes, brokers = stored.brokers } = requested
+  if (brokers !== stored.brokers || nodes < maxNodes || (nodes > maxNodes && stored.nodes === 1)) {
+    const storedOptions = `--nodes ${maxNodes} --brokers ${stored.brokers}`
+    const hint =
       'use those options (shrink a group with raftmq member remove), choose another --dir, or delete the directory'
-    throw invalid(`${dir} contains a cluster with ${holds}; ${how}`)
+    throw invalid(`${dir} contains a cluster with ${storedOptions}; ${hint}`)
   }
-  return asked.nodes === undefined ? found : grown(found, nodes, dir)
+  return requested.nodes === undefined ? stored : growTopology(stored, nodes, dir)
 }
 
 /** Grows every group to `nodes` active members. Groups with fewer removed members leave the last new IDs unused. */
-function grown(found: ClusterShape, nodes: number, dir: string): ClusterShape {
-  const groups = goneOf(found)
-  const planned = nodes + Math.max(...groups.map(({ gone }) => gone))
+function growTopology(stored: ClusterTopology, nodes: number, dir: string): ClusterTopology {
+  const groups = inactiveCounts(stored)
+  const planned = nodes + Math.max(...groups.map(({ inactive }) => inactive))
   if (planned > MAX_IDS) {
-    const why = `a local group is limited to ${MAX_IDS} node IDs, including removed nodes`
-    throw invalid(`cannot grow the groups in ${dir} to ${nodes} nodes: ${why}`)
+    const reason = `a local group is limited to ${MAX_IDS} node IDs, including removed nodes`
+    throw invalid(`cannot grow the groups in ${dir} to ${nodes} nodes: ${reason}`)
   }
-  const unneeded = groups.flatMap(({ broker, gone }) =>
+  const unusedIds = groups.flatMap(({ broker, inactive }) =>
     range(planned)
-      .slice(nodes + gone)
+      .slice(nodes + inactive)
       .map((node) => nodeKey({ broker, id: `n${node}` })),
   )
-  return { ...found, nodes: planned, removed: [...found.removed, ...unneeded] }
+  return { ...stored, nodes: planned, removed: [...stored.removed, ...unusedIds] }
 }
 
 /** The number of inactive node IDs in each group. */
-function goneOf({ brokers, removed }: ClusterShape): readonly { readonly broker: string; readonly gone: number }[] {
+function inactiveCounts({
+  brokers,
+  removed,
+}: ClusterTopology): readonly { readonly broker: string; readonly inactive: number }[] {
   return range(brokers).map((group) => {
     const broker = brokerName(group)
-    return { broker, gone: removed.filter((key) => key.startsWith(`${broker}/`)).length }
+    return { broker, inactive: removed.filter((key) => key.startsWith(`${broker}/`)).length }
   })
 }
 

@@ -11,24 +11,24 @@ import { startBroker } from '../server/main.ts'
 import { checkAddresses } from '../host/broker-addresses.ts'
 import { brokerKeys, readBrokerOptions, type BrokerConfiguration } from '../broker/config/options.ts'
 import type { BrokerStatus, RunningBroker } from '../server/running-broker.ts'
-import { clockOfOneNode, systemClock } from '../lib/clock.ts'
+import { randomPhaseClock, systemClock } from '../lib/clock.ts'
 import { deferred } from '../lib/deferred.ts'
 import { defineErrors, errorMessage } from '../lib/errors.ts'
-import { knownKeys, shapeFault } from '../lib/known-keys.ts'
-import { logAbout, silentLog, type Log } from '../lib/log.ts'
+import { knownKeys, shapeError } from '../lib/known-keys.ts'
+import { childLog, silentLog, type Log } from '../lib/log.ts'
 import { systemRandom } from '../lib/prng.ts'
 import { propertiesOf } from '../lib/properties.ts'
 import type { Namesrv } from '../namesrv/namesrv.ts'
 import { formatNamesrvOptions } from '../namesrv/options.ts'
 import { loadClusterSecret } from '../host/cluster-secret-file.ts'
 import { thisMachine } from '../host/machine.ts'
-import { makeFolder } from '../host/make-directory.ts'
+import { makeDirectory } from '../host/make-directory.ts'
 import { startNamesrv } from '../host/start-namesrv.ts'
 import { ensureLocalSecret, localSecretFile, localNamesrvOptions } from './cluster-directory.ts'
-import { HOST, planCluster, planErrors, planJoining, type NodePlan, type NodePorts } from './cluster-plan.ts'
-import { isPortTaken, unusedPorts } from './free-ports.ts'
+import { HOST, planCluster, planErrors, planNewNode, type NodePlan, type NodePorts } from './cluster-plan.ts'
+import { isAddressInUse, unusedPorts } from './free-ports.ts'
 import { isServing } from './readiness.ts'
-import { nodeCredentials, tlsAmongOwn } from './internal-tls.ts'
+import { nodeCredentials, localClusterTls } from './admin-access.ts'
 
 export const clusterErrors = defineErrors({
   CLUSTER_NOT_READY: {
@@ -110,7 +110,7 @@ const keys = knownKeys<StartClusterOptions>({
 
 const READY_TIMEOUT_MS = 30_000
 /** Retries port collisions: parallel test processes can pick the same port before either binds it. */
-const TRIES_MAX = 5
+const MAX_ATTEMPTS = 5
 
 /**
  * Starts a name server and broker groups in this process, on free ports of 127.0.0.1. Resolves when they are ready.
@@ -118,13 +118,14 @@ const TRIES_MAX = 5
  * `STORE_*`).
  */
 export async function startCluster(options: StartClusterOptions = {}): Promise<Cluster> {
-  const fault = shapeFault(options, 'startCluster', keys)
-  if (fault !== undefined) throw planErrors.create('CLUSTER_INVALID', fault)
+  const problem = shapeError(options, 'startCluster', keys)
+  if (problem !== undefined) throw planErrors.create('CLUSTER_INVALID', problem)
   // A broker only warns about unknown keys, which would go unnoticed in a test.
   const unknown = Object.keys(options.properties ?? {}).find((key) => brokerKeys.of(key).class === 'unknown')
-  if (unknown !== undefined) throw planErrors.create('CLUSTER_INVALID', `properties: ${brokerKeys.whyNot(unknown)}`)
+  if (unknown !== undefined)
+    throw planErrors.create('CLUSTER_INVALID', `properties: ${brokerKeys.rejectionMessage(unknown)}`)
   const dir = options.dir === undefined ? mkdtempSync(join(tmpdir(), 'raftmq-')) : resolve(options.dir)
-  for (let tries = 1; ; tries++) {
+  for (let attempt = 1; ; attempt++) {
     const cluster = new InProcessCluster(dir, options)
     try {
       await cluster.start()
@@ -132,7 +133,7 @@ export async function startCluster(options: StartClusterOptions = {}): Promise<C
       return cluster
     } catch (error) {
       await cluster.close()
-      if (tries === TRIES_MAX || !isPortTaken(error)) throw error
+      if (attempt === MAX_ATTEMPTS || !isAddressInUse(error)) throw error
     }
   }
 }
@@ -142,7 +143,7 @@ class Member implements ClusterNode {
   running: RunningBroker | undefined
   status: BrokerStatus | undefined
   /** The most recently started instance, which may still be starting or may have stopped. */
-  last: Promise<RunningBroker> | undefined
+  latest: Promise<RunningBroker> | undefined
 
   constructor(plan: NodePlan) {
     this.plan = plan
@@ -174,7 +175,7 @@ class Member implements ClusterNode {
 class InProcessCluster implements Cluster {
   readonly #dir: string
   readonly #options: StartClusterOptions
-  readonly #changed = new Set<() => void>()
+  readonly #listeners = new Set<() => void>()
   #members: readonly Member[] = []
   /** The highest node ID allocated in each group. IDs are never reused. */
   readonly #lastId = new Map<string, number>()
@@ -197,13 +198,13 @@ class InProcessCluster implements Cluster {
 
   async start(): Promise<void> {
     const { nodes = 3, brokers = 1, flush, replication, log = silentLog } = this.#options
-    makeFolder(this.#dir)
+    makeDirectory(this.#dir)
     ensureLocalSecret(this.#dir)
     const clusterSecretFile = this.#options.properties?.['clusterSecretFile'] ?? localSecretFile(this.#dir)
     const free = await unusedPorts(nodes * brokers * 2, systemRandom)
     const ports = (group: number, node: number): NodePorts => {
-      const at = (group * nodes + node) * 2
-      return { client: free[at] ?? 0, peer: free[at + 1] ?? 0 }
+      const index = (group * nodes + node) * 2
+      return { client: free[index] ?? 0, peer: free[index + 1] ?? 0 }
     }
     const plans = planCluster({
       nodes,
@@ -231,30 +232,31 @@ class InProcessCluster implements Cluster {
 
   async ready(): Promise<void> {
     const { readyTimeoutMs = READY_TIMEOUT_MS } = this.#options
-    const end = deferred<void>()
-    const look = (): void => {
-      if (this.#closing !== undefined) end.reject(clusterErrors.create('CLUSTER_NOT_READY', 'the cluster was closed'))
+    const readiness = deferred<void>()
+    const check = (): void => {
+      if (this.#closing !== undefined)
+        readiness.reject(clusterErrors.create('CLUSTER_NOT_READY', 'the cluster was closed'))
       const up = this.#members.filter(({ running }) => running !== undefined)
-      const isLeft = ({ broker }: Member): boolean => up.some((other) => other.broker === broker)
-      if (this.#members.every(isLeft) && isServing(up)) end.resolve()
+      const hasRunningNode = ({ broker }: Member): boolean => up.some((other) => other.broker === broker)
+      if (this.#members.every(hasRunningNode) && isServing(up)) readiness.resolve()
     }
-    const overdue = systemClock.after(readyTimeoutMs, () => {
+    const timeout = systemClock.after(readyTimeoutMs, () => {
       const states = this.#members.map(({ broker, id, status }) => `${broker} ${id}: ${describe(status)}`).join(', ')
       const message = `the cluster is not ready after ${readyTimeoutMs} ms (${states})`
-      end.reject(clusterErrors.create('CLUSTER_NOT_READY', message))
+      readiness.reject(clusterErrors.create('CLUSTER_NOT_READY', message))
     })
-    this.#changed.add(look)
-    look()
+    this.#listeners.add(check)
+    check()
     try {
-      await end.promise
+      await readiness.promise
     } finally {
-      overdue.cancel()
-      this.#changed.delete(look)
+      timeout.cancel()
+      this.#listeners.delete(check)
     }
   }
 
   async stop(node: ClusterNode): Promise<void> {
-    const member = this.#memberOf(node)
+    const member = this.#findMember(node)
     const { running } = member
     member.running = undefined
     member.status = undefined
@@ -262,27 +264,27 @@ class InProcessCluster implements Cluster {
   }
 
   kill(node: ClusterNode): void {
-    const member = this.#memberOf(node)
+    const member = this.#findMember(node)
     member.running?.kill()
     member.running = undefined
     member.status = undefined
   }
 
   async restart(node: ClusterNode): Promise<void> {
-    const member = this.#memberOf(node)
+    const member = this.#findMember(node)
     if (member.running !== undefined) return
     // A node that was just killed may still hold its directory lock.
-    await (await member.last?.catch(() => undefined))?.ended
+    await (await member.latest?.catch(() => undefined))?.ended
     await this.#run(member)
   }
 
   async addNode(broker = 'broker-a'): Promise<ClusterNode> {
     const plans = this.#members.filter((member) => member.broker === broker).map(({ plan }) => plan)
-    const last = this.#lastId.get(broker)
-    if (last === undefined) throw new TypeError(`unknown broker group: ${broker}`)
+    const latest = this.#lastId.get(broker)
+    if (latest === undefined) throw new TypeError(`unknown broker group: ${broker}`)
     const [client = 0, peer = 0] = await unusedPorts(2, systemRandom)
-    const plan = planJoining(plans, `n${last + 1}`, { client, peer })
-    this.#lastId.set(broker, last + 1)
+    const plan = planNewNode(plans, `n${latest + 1}`, { client, peer })
+    this.#lastId.set(broker, latest + 1)
     const member = new Member(plan)
     await this.#withAdmin((admin) =>
       admin.changeMembers(broker, { change: 'add', id: plan.id, peerAddress: `${HOST}:${peer}` }),
@@ -294,19 +296,19 @@ class InProcessCluster implements Cluster {
   }
 
   async removeNode(node: ClusterNode): Promise<void> {
-    const member = this.#memberOf(node)
+    const member = this.#findMember(node)
     await this.#withAdmin((admin) => admin.changeMembers(node.broker, { change: 'remove', id: node.id }))
     // A running node shuts itself down when it learns of its removal.
     await member.running?.ended
     this.#members = this.#members.filter((other) => other !== member)
   }
 
-  async #withAdmin(work: (admin: Admin) => Promise<void>): Promise<void> {
-    const said = new Map(Object.entries(this.#options.properties ?? {}))
-    const tls = tlsAmongOwn([this.#namesrvProperties, said])
-    const admin = new Admin({ namesrv: this.namesrv, tls, ...nodeCredentials(said) })
+  async #withAdmin(callback: (admin: Admin) => Promise<void>): Promise<void> {
+    const properties = new Map(Object.entries(this.#options.properties ?? {}))
+    const tls = localClusterTls([this.#namesrvProperties, properties])
+    const admin = new Admin({ namesrv: this.namesrv, tls, ...nodeCredentials(properties) })
     try {
-      await work(admin)
+      await callback(admin)
     } finally {
       admin.close()
     }
@@ -315,7 +317,7 @@ class InProcessCluster implements Cluster {
   close(): Promise<void> {
     if (this.#closing !== undefined) return this.#closing
     this.#closing = this.#close()
-    for (const look of this.#changed) look()
+    for (const check of this.#listeners) check()
     return this.#closing
   }
 
@@ -325,7 +327,7 @@ class InProcessCluster implements Cluster {
 
   async #close(): Promise<void> {
     // Also close nodes that are starting or were killed, so that nothing writes to the directory after it is deleted.
-    await Promise.all(this.#members.map(async ({ last }) => (await last?.catch(() => undefined))?.close()))
+    await Promise.all(this.#members.map(async ({ latest }) => (await latest?.catch(() => undefined))?.close()))
     await this.#namesrv?.close()
     if (this.#options.dir === undefined) await rm(this.#dir, { recursive: true, force: true })
   }
@@ -335,23 +337,23 @@ class InProcessCluster implements Cluster {
     const { log = silentLog } = this.#options
     let broker: RunningBroker | undefined
     const configuration = this.#configure(member.plan)
-    member.last = startChecked(configuration, {
+    member.latest = startChecked(configuration, {
       clusterSecret: loadClusterSecret(configuration.options),
-      log: logAbout({ broker: member.broker, node: member.id }, log),
-      clock: clockOfOneNode(systemRandom),
+      log: childLog({ broker: member.broker, node: member.id }, log),
+      clock: randomPhaseClock(systemRandom),
       random: systemRandom,
       pid: process.pid,
       onStatus: (status) => {
         if (broker !== undefined && member.running !== broker) return
         member.status = status
-        for (const look of this.#changed) look()
+        for (const check of this.#listeners) check()
       },
     })
-    const running = await member.last
+    const running = await member.latest
     broker = running
     member.running = running
     member.status = running.status
-    for (const look of this.#changed) look()
+    for (const check of this.#listeners) check()
     void this.#watch(member, running, log)
   }
 
@@ -365,12 +367,16 @@ class InProcessCluster implements Cluster {
   }
 
   #configure(plan: NodePlan): BrokerConfiguration {
-    const said = { ...Object.fromEntries(plan.properties), namesrvAddr: this.namesrv, ...this.#options.properties }
-    return readBrokerOptions(propertiesOf(said, 'startCluster'), thisMachine())
+    const properties = {
+      ...Object.fromEntries(plan.properties),
+      namesrvAddr: this.namesrv,
+      ...this.#options.properties,
+    }
+    return readBrokerOptions(propertiesOf(properties, 'startCluster'), thisMachine())
   }
 
   /** Accepts undefined because JavaScript callers may pass the result of `leader()` unchecked. */
-  #memberOf(node: ClusterNode | undefined): Member {
+  #findMember(node: ClusterNode | undefined): Member {
     const member = this.#members.find(({ broker, id }) => broker === node?.broker && id === node.id)
     if (member === undefined) throw new TypeError(`not a node of this cluster: ${inspect(node)}`)
     return member
@@ -380,5 +386,5 @@ class InProcessCluster implements Cluster {
 const describe = (status: BrokerStatus | undefined): string =>
   status === undefined ? 'not running' : `${status.role}${status.isReady ? '' : ', not ready'}`
 
-const startChecked: typeof startBroker = async (configuration, parts) =>
-  startBroker(await checkAddresses(configuration), parts)
+const startChecked: typeof startBroker = async (configuration, deps) =>
+  startBroker(await checkAddresses(configuration), deps)

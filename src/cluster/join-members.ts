@@ -7,7 +7,7 @@ import { errorMessage } from '../lib/errors.ts'
 import { ResponseCode } from '../remoting/codes.ts'
 import { environmentCredentials } from '../host/environment-credentials.ts'
 import { HOST, type NodePlan } from './cluster-plan.ts'
-import { nodeCredentials } from './internal-tls.ts'
+import { nodeCredentials } from './admin-access.ts'
 
 export interface JoinRequest {
   readonly plans: readonly NodePlan[]
@@ -18,16 +18,16 @@ export interface JoinRequest {
 }
 
 const RETRY_MS = 1_000
-const REFUSALS_MAX = 5
+const MAX_AUTH_FAILURES = 5
 
 /** Runs in the background until every planned node is a voter or has been removed. */
-export class Joining {
+export class MemberJoiner {
   readonly #request: JoinRequest
   readonly #admin: Admin
   /** Resolves on completion or after `stop`. */
   readonly done: Promise<void>
   #isStopped = false
-  #refusals = 0
+  #authFailures = 0
 
   constructor(request: JoinRequest) {
     this.#request = request
@@ -57,7 +57,7 @@ export class Joining {
 
   /** Returns false if the attempt should be retried, for example because the nodes are still starting. */
   async #join(broker: string): Promise<boolean> {
-    const { plans, say } = this.#request
+    const { plans, say: printLine } = this.#request
     let name = ''
     try {
       const { members, removed } = await this.#admin.members(broker)
@@ -67,16 +67,16 @@ export class Joining {
         name = `${broker} ${id}`
         await this.#admin.changeMembers(broker, { change: 'add', id, peerAddress: `${HOST}:${ports.peer}` })
         await this.#admin.changeMembers(broker, { change: 'promote', id })
-        say(`${name} joined its group`)
+        printLine(`${name} joined its group`)
       }
       return true
     } catch (error) {
-      if (name !== '' && !this.#isStopped) say(`${name} has not joined its group yet: ${errorMessage(error)}`)
+      if (name !== '' && !this.#isStopped) printLine(`${name} has not joined its group yet: ${errorMessage(error)}`)
       if (responseCodeOf(error) !== ResponseCode.NO_PERMISSION) return false
-      this.#refusals += 1
-      if (this.#refusals < REFUSALS_MAX) return false
+      this.#authFailures += 1
+      if (this.#authFailures < MAX_AUTH_FAILURES) return false
       // Retrying cannot succeed, and the cluster is usable without the membership check.
-      say(
+      printLine(
         `cannot check the membership of ${broker} (${errorMessage(error)}); set RAFTMQ_ACCESS_KEY and RAFTMQ_SECRET_KEY`,
       )
       return true

@@ -6,31 +6,31 @@ import type { Clock } from '../lib/clock.ts'
 import { silentLog } from '../lib/log.ts'
 import type { Namesrv } from '../namesrv/namesrv.ts'
 import { formatNamesrvOptions } from '../namesrv/options.ts'
-import { type FolderLock, nodeFileSystem } from '../store/index.ts'
+import { type DirectoryLock, nodeFileSystem } from '../store/index.ts'
 import { startNamesrv } from '../host/start-namesrv.ts'
 import {
   ensureLocalSecret,
   localSecretFile,
-  makeClusterFolder,
-  readShape,
-  withOwnSettings,
+  makeClusterDirectory,
+  readTopology,
+  withUserSettings,
   writeNodeProperties,
-  writeShape,
+  writeTopology,
   localNamesrvOptions,
 } from './cluster-directory.ts'
-import { Joining } from './join-members.ts'
+import { MemberJoiner } from './join-members.ts'
 import {
   checkNamesrvPort,
-  chooseShape,
+  chooseTopology,
   HOST,
   nodeKey,
   planCluster,
   portsFrom,
-  type ClusterShape,
+  type ClusterTopology,
   type NodePlan,
 } from './cluster-plan.ts'
 import { checkPortsAreFree } from './free-ports.ts'
-import { tlsAmongOwn } from './internal-tls.ts'
+import { localClusterTls } from './admin-access.ts'
 import { supervise, type SupervisedNode, type Supervisor } from './supervisor.ts'
 
 export interface LocalClusterRequest {
@@ -49,7 +49,7 @@ export interface LocalClusterRequest {
 
 export interface LocalCluster {
   readonly dir: string
-  readonly shape: ClusterShape
+  readonly topology: ClusterTopology
   readonly namesrv: string
   readonly nodes: readonly SupervisedNode[]
   /** See `Supervisor.ready`. */
@@ -64,9 +64,9 @@ export async function startLocalCluster(
   deps: { readonly clock: Clock; readonly say: (line: string) => void },
 ): Promise<LocalCluster> {
   const dir = resolve(request.dir)
-  const shape = chooseShape(request, readShape(dir), request.dir)
+  const topology = chooseTopology(request, readTopology(dir), request.dir)
   const plans = planCluster({
-    ...shape,
+    ...topology,
     dir,
     flush: request.flush,
     replication: request.replication,
@@ -79,7 +79,7 @@ export async function startLocalCluster(
   // first, because its error is more helpful.
   const isNew = !existsSync(dir)
   if (isNew) await checkPortsAreFree(plans, request.namesrvPort)
-  makeClusterFolder(dir)
+  makeClusterDirectory(dir)
   const namesrvOptions = localNamesrvOptions(dir, request.namesrvPort, localSecretFile(dir))
   const lock = await nodeFileSystem.lock(dir)
   let namesrv: Namesrv | undefined
@@ -88,47 +88,49 @@ export async function startLocalCluster(
   const address = `${HOST}:${request.namesrvPort}`
   try {
     if (!isNew) await checkPortsAreFree(plans, request.namesrvPort)
-    const ofNodes = plans.map((plan) => withOwnSettings(plan).properties)
+    const nodeProperties = plans.map((plan) => withUserSettings(plan).properties)
     // Read the certificates before starting anything, so that a failure leaves no processes running.
-    tls = tlsAmongOwn([new Map(formatNamesrvOptions(namesrvOptions)), ...ofNodes])
+    tls = localClusterTls([new Map(formatNamesrvOptions(namesrvOptions)), ...nodeProperties])
     ensureLocalSecret(dir)
     namesrv = await startNamesrv(namesrvOptions, silentLog)
-    writeShape(dir, shape)
-    const configOf = (plan: NodePlan): string => writeNodeProperties(withOwnSettings(plan), address)
+    writeTopology(dir, topology)
+    const writeConfig = (plan: NodePlan): string => writeNodeProperties(withUserSettings(plan), address)
     const { restart, verbose } = request
-    const gone = [...shape.removed]
-    const removed = (plan: NodePlan): void => {
-      gone.push(nodeKey(plan))
-      writeShape(dir, { ...shape, removed: gone })
+    const removedNodes = [...topology.removed]
+    const onRemoved = (plan: NodePlan): void => {
+      removedNodes.push(nodeKey(plan))
+      writeTopology(dir, { ...topology, removed: removedNodes })
     }
-    supervisor = supervise({ nodes: plans, configOf, restart, verbose, removed, ...deps })
+    supervisor = supervise({ nodes: plans, writeConfig, restart, verbose, onRemoved, ...deps })
   } catch (error) {
     await release(namesrv, lock)
     throw error
   }
   // The plan may contain nodes that are not members yet: requested in this run, or in one that crashed.
-  const joining = isNew ? undefined : new Joining({ plans: plans.map(withOwnSettings), namesrv: address, tls, ...deps })
+  const joiner = isNew
+    ? undefined
+    : new MemberJoiner({ plans: plans.map(withUserSettings), namesrv: address, tls, ...deps })
   return {
     dir,
-    shape,
+    topology,
     namesrv: address,
     get nodes() {
       return supervisor.nodes
     },
-    ready: supervisor.ready.then(() => joining?.done),
+    ready: supervisor.ready.then(() => joiner?.done),
     async stop() {
-      joining?.stop()
+      joiner?.stop()
       await supervisor.stop()
       await release(namesrv, lock)
     },
     kill() {
-      joining?.stop()
+      joiner?.stop()
       supervisor.kill()
     },
   }
 }
 
-async function release(namesrv: Namesrv | undefined, lock: FolderLock): Promise<void> {
+async function release(namesrv: Namesrv | undefined, lock: DirectoryLock): Promise<void> {
   await namesrv?.close()
   await lock.release()
 }

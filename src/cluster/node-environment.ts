@@ -27,18 +27,18 @@ const YOUNG_GENERATION_MB = 8
 const NO_MEMORY_REDUCER = '--no-memory-reducer'
 
 /** Options for `child_process.fork`. */
-export interface Surroundings {
+export interface ProcessOptions {
   readonly env: NodeJS.ProcessEnv
   /** Command-line options for Node.js. */
   readonly execArgv: string[]
 }
 
 /** Adds the memory settings for a node process without overriding the caller's. */
-export function nodeSurroundings({ env, execArgv }: Surroundings): Surroundings {
+export function nodeProcessOptions({ env, execArgv }: ProcessOptions): ProcessOptions {
   const options = env['NODE_OPTIONS'] ?? ''
-  const own = options.includes(YOUNG_GENERATION) ? '' : `${YOUNG_GENERATION}=${YOUNG_GENERATION_MB}`
+  const semiSpaceFlag = options.includes(YOUNG_GENERATION) ? '' : `${YOUNG_GENERATION}=${YOUNG_GENERATION_MB}`
   return {
-    env: { ...ALLOCATOR, ...env, NODE_OPTIONS: `${options} ${own}`.trim() },
+    env: { ...ALLOCATOR, ...env, NODE_OPTIONS: `${options} ${semiSpaceFlag}`.trim() },
     // V8 uses the last of conflicting flags, so the caller's take precedence.
     execArgv: [NO_MEMORY_REDUCER, ...execArgv],
   }

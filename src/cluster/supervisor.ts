@@ -10,8 +10,8 @@ import { defineErrors } from '../lib/errors.ts'
 import { readFromChild, type ToChild } from '../host/child-channel.ts'
 import { describeError } from '../host/user-errors.ts'
 import type { NodePlan } from './cluster-plan.ts'
-import { nodeSurroundings } from './node-environment.ts'
-import { isServing, notServing } from './readiness.ts'
+import { nodeProcessOptions } from './node-environment.ts'
+import { isServing, describeUnreadyNodes } from './readiness.ts'
 
 export const supervisorErrors = defineErrors({
   CLUSTER_NODE_FAILED: {
@@ -30,12 +30,12 @@ export interface SupervisedNode {
 export interface SupervisorDeps {
   readonly nodes: readonly NodePlan[]
   /** Writes the node's `.properties` file, recreating its directory if needed, and returns the path. May throw. */
-  readonly configOf: (node: NodePlan) => string
+  readonly writeConfig: (node: NodePlan) => string
   readonly restart: boolean
   readonly verbose: boolean
   readonly clock: Clock
   /** Called when a node has been removed from its group. It is not restarted. */
-  readonly removed: (node: NodePlan) => void
+  readonly onRemoved: (node: NodePlan) => void
   /** Prints a line of progress. */
   readonly say: (line: string) => void
 }
@@ -53,7 +53,7 @@ export interface Supervisor {
 /** Print the state of the nodes if startup takes longer than this. */
 const SLOW_START_MS = 10_000
 
-const STOP_WITHIN_MS = 15_000
+const SHUTDOWN_TIMEOUT_MS = 15_000
 
 interface Child {
   readonly plan: NodePlan
@@ -61,13 +61,13 @@ interface Child {
   status: BrokerStatus | undefined
   startedMs: number
   /** Consecutive crashes shortly after startup. */
-  quickDeaths: number
+  consecutiveCrashes: number
   failure: string | undefined
   isRemoved: boolean
 }
 
 export function supervise(deps: SupervisorDeps): Supervisor {
-  const { clock, say } = deps
+  const { clock, say: printLine } = deps
   const ready = deferred<void>()
   // Avoids an unhandled rejection before the caller awaits the promise.
   ready.promise.catch(() => undefined)
@@ -78,12 +78,14 @@ export function supervise(deps: SupervisorDeps): Supervisor {
     process: undefined,
     status: undefined,
     startedMs: 0,
-    quickDeaths: 0,
+    consecutiveCrashes: 0,
     failure: undefined,
     isRemoved: false,
   }))
-  const slow = clock.after(SLOW_START_MS, () => {
-    say(`not ready after ${SLOW_START_MS / 1000} s: ${notServing(children)}; see the node.log files for details`)
+  const slowStartTimer = clock.after(SLOW_START_MS, () => {
+    printLine(
+      `not ready after ${SLOW_START_MS / 1000} s: ${describeUnreadyNodes(children)}; see the node.log files for details`,
+    )
   })
   for (const child of children) start(child)
 
@@ -96,23 +98,23 @@ export function supervise(deps: SupervisorDeps): Supervisor {
       forked = forkNode(deps, child.plan)
     } catch (error) {
       child.failure = describeError(error)
-      return ended(child, 'spawn failed')
+      return onExit(child, 'spawn failed')
     }
     child.process = forked
     forked.on('message', (message) => {
-      if (child.process === forked) hear(child, message)
+      if (child.process === forked) onMessage(child, message)
     })
     forked.on('error', (error) => {
       child.failure = error.message
       // A process that failed to spawn emits no exit event.
-      if (forked.pid === undefined && child.process === forked) ended(child, 'spawn failed')
+      if (forked.pid === undefined && child.process === forked) onExit(child, 'spawn failed')
     })
     forked.on('exit', (code, signal) => {
-      if (child.process === forked) ended(child, signal === null ? `exit code ${code}` : signal)
+      if (child.process === forked) onExit(child, signal === null ? `exit code ${code}` : signal)
     })
   }
 
-  function hear(child: Child, raw: unknown): void {
+  function onMessage(child: Child, raw: unknown): void {
     const message = readFromChild(raw)
     if (message === undefined) return
     if (message.type === 'failed') {
@@ -121,39 +123,41 @@ export function supervise(deps: SupervisorDeps): Supervisor {
     }
     if (message.type === 'removed') {
       child.isRemoved = true
-      deps.removed(child.plan)
+      deps.onRemoved(child.plan)
       return
     }
-    const before = child.status
+    const previous = child.status
     child.status = message.status
-    for (const news of newsOf(before, message.status, isReady)) say(`${nameOf(child.plan)} ${news}`)
-    look()
+    for (const events of statusEvents(previous, message.status, isReady)) printLine(`${nodeName(child.plan)} ${events}`)
+    checkReady()
   }
 
-  function look(): void {
+  function checkReady(): void {
     if (isReady || !isServing(children)) return
     isReady = true
-    slow.cancel()
+    slowStartTimer.cancel()
     ready.resolve()
   }
 
-  function ended(child: Child, how: string): void {
+  function onExit(child: Child, cause: string): void {
     child.process = undefined
     child.status = undefined
     if (isStopping) return
     if (child.isRemoved) {
-      say(`${nameOf(child.plan)} was removed from its group and will not be restarted`)
-      return look()
+      printLine(`${nodeName(child.plan)} was removed from its group and will not be restarted`)
+      return checkReady()
     }
-    const why = child.failure === undefined ? how : `${how}: ${child.failure}`
+    const reason = child.failure === undefined ? cause : `${cause}: ${child.failure}`
     if (!isReady && child.failure !== undefined) {
-      const message = `${nameOf(child.plan)} failed to start: ${child.failure}`
+      const message = `${nodeName(child.plan)} failed to start: ${child.failure}`
       return ready.reject(supervisorErrors.create('CLUSTER_NODE_FAILED', message))
     }
-    if (!deps.restart) return say(`${nameOf(child.plan)} exited (${why}); not restarting because of --no-restart`)
-    child.quickDeaths = clock.monotonicMs() - child.startedMs < QUICK_DEATH_MS ? child.quickDeaths + 1 : 0
-    const delayMs = nextDelayMs(child.quickDeaths)
-    say(`${nameOf(child.plan)} exited (${why}); restarting ${delayMs === 0 ? 'now' : `in ${delayMs} ms`}`)
+    if (!deps.restart)
+      return printLine(`${nodeName(child.plan)} exited (${reason}); not restarting because of --no-restart`)
+    child.consecutiveCrashes =
+      clock.monotonicMs() - child.startedMs < STABLE_UPTIME_MS ? child.consecutiveCrashes + 1 : 0
+    const delayMs = restartDelayMs(child.consecutiveCrashes)
+    printLine(`${nodeName(child.plan)} exited (${reason}); restarting ${delayMs === 0 ? 'now' : `in ${delayMs} ms`}`)
     if (delayMs === 0) return start(child)
     clock.after(delayMs, () => {
       if (!isStopping) start(child)
@@ -171,34 +175,34 @@ export function supervise(deps: SupervisorDeps): Supervisor {
     ready: ready.promise,
     async stop() {
       isStopping = true
-      slow.cancel()
-      const exits = children.flatMap(({ process: running }) => (running === undefined ? [] : [exitOf(running)]))
+      slowStartTimer.cancel()
+      const exits = children.flatMap(({ process: running }) => (running === undefined ? [] : [waitForExit(running)]))
       const stop: ToChild = { type: 'stop' }
       for (const { process: running } of children) {
         if (running?.connected === true) running.send(stop, () => {})
       }
-      const overdue = clock.after(STOP_WITHIN_MS, () => {
-        say(`killing the nodes that did not stop within ${STOP_WITHIN_MS / 1000} s`)
+      const timeout = clock.after(SHUTDOWN_TIMEOUT_MS, () => {
+        printLine(`killing the nodes that did not stop within ${SHUTDOWN_TIMEOUT_MS / 1000} s`)
         signalAll('SIGKILL')
       })
       await Promise.all(exits)
-      overdue.cancel()
+      timeout.cancel()
     },
     kill() {
       isStopping = true
-      slow.cancel()
+      slowStartTimer.cancel()
       signalAll('SIGKILL')
     },
   }
 }
 
 function forkNode(deps: SupervisorDeps, plan: NodePlan): ChildProcess {
-  const config = deps.configOf(plan)
+  const config = deps.writeConfig(plan)
   const log = openSync(join(plan.dir, 'node.log'), 'a')
   try {
     const flags = deps.verbose ? ['--verbose'] : []
     const main = fileURLToPath(new URL('../cli/main.js', import.meta.url))
-    const { env, execArgv } = nodeSurroundings(process)
+    const { env, execArgv } = nodeProcessOptions(process)
     return fork(main, [...flags, 'broker', '-c', config], { stdio: ['ignore', log, log, 'ipc'], env, execArgv })
   } finally {
     closeSync(log)
@@ -206,35 +210,41 @@ function forkNode(deps: SupervisorDeps, plan: NodePlan): ChildProcess {
 }
 
 /** A node that ran for longer than this is restarted without backoff. */
-const QUICK_DEATH_MS = 10_000
+const STABLE_UPTIME_MS = 10_000
 
-function exitOf(child: ChildProcess): Promise<void> {
+function waitForExit(child: ChildProcess): Promise<void> {
   return new Promise((resolve) => {
     child.once('exit', () => resolve())
   })
 }
 
-const nameOf = ({ broker, id }: Pick<NodePlan, 'broker' | 'id'>): string => `${broker} ${id}`
+const nodeName = ({ broker, id }: Pick<NodePlan, 'broker' | 'id'>): string => `${broker} ${id}`
 
 const FIRST_DELAY_MS = 200
 const MAX_DELAY_MS = 5000
 
 /** The restart delay: none after the first crash, then exponential backoff. */
-export function nextDelayMs(quickDeaths: number): number {
-  if (quickDeaths <= 1) return 0
-  return Math.min(FIRST_DELAY_MS * 2 ** (quickDeaths - 2), MAX_DELAY_MS)
+export function restartDelayMs(consecutiveCrashes: number): number {
+  if (consecutiveCrashes <= 1) return 0
+  return Math.min(FIRST_DELAY_MS * 2 ** (consecutiveCrashes - 2), MAX_DELAY_MS)
 }
 
 /**
  * The events to print for a status change. Elections before the cluster is ready are omitted, because the startup
  * summary shows the leaders.
  */
-export function newsOf(before: BrokerStatus | undefined, now: BrokerStatus, isUp: boolean): string[] {
-  const news: string[] = []
-  if (now.isDiskFull && before?.isDiskFull !== true) news.push('is rejecting writes because its disk is full')
-  if (!now.isDiskFull && before?.isDiskFull === true) news.push('is accepting writes again; disk space is available')
-  if (isUp && leads(now) && !leads(before)) news.push(`became leader (term ${now.term})`)
-  return news
+export function statusEvents(
+  previous: BrokerStatus | undefined,
+  current: BrokerStatus,
+  isClusterReady: boolean,
+): string[] {
+  const events: string[] = []
+  if (current.isDiskFull && previous?.isDiskFull !== true) events.push('is rejecting writes because its disk is full')
+  if (!current.isDiskFull && previous?.isDiskFull === true)
+    events.push('is accepting writes again; disk space is available')
+  if (isClusterReady && isReadyLeader(current) && !isReadyLeader(previous))
+    events.push(`became leader (term ${current.term})`)
+  return events
 }
 
-const leads = (status: BrokerStatus | undefined): boolean => status?.role === 'leader' && status.isReady
+const isReadyLeader = (status: BrokerStatus | undefined): boolean => status?.role === 'leader' && status.isReady

@@ -24,9 +24,9 @@ export function evaluate(expression: Expression, lookup: Lookup): Value {
     }
     case 'and':
     case 'or':
-      return combined(expression.parts, expression.kind === 'or', lookup)
+      return evaluateLogical(expression.parts, expression.kind === 'or', lookup)
     case 'compare':
-      return compared(expression, lookup)
+      return evaluateComparison(expression, lookup)
     case 'isNull':
       return evaluate(expression.of, lookup) === null
     case 'in': {
@@ -36,11 +36,11 @@ export function evaluate(expression: Expression, lookup: Lookup): Value {
     case 'text':
       break
   }
-  return textTested(expression, lookup)
+  return evaluateStringPredicate(expression, lookup)
 }
 
 /** Short-circuits: AND stops at the first false operand, OR at the first true one. */
-function combined(parts: readonly Expression[], decisive: boolean, lookup: Lookup): boolean | null {
+function evaluateLogical(parts: readonly Expression[], decisive: boolean, lookup: Lookup): boolean | null {
   let isKnown = true
   for (const part of parts) {
     const value = evaluate(part, lookup)
@@ -50,7 +50,10 @@ function combined(parts: readonly Expression[], decisive: boolean, lookup: Looku
   return isKnown ? !decisive : null
 }
 
-function compared({ operator, left, right }: Extract<Expression, { kind: 'compare' }>, lookup: Lookup): boolean | null {
+function evaluateComparison(
+  { operator, left, right }: Extract<Expression, { kind: 'compare' }>,
+  lookup: Lookup,
+): boolean | null {
   const a = evaluate(left, lookup)
   if (operator !== '=' && a === null) return null
   const b = evaluate(right, lookup)
@@ -65,17 +68,17 @@ function compared({ operator, left, right }: Extract<Expression, { kind: 'compar
 }
 
 /** Never unknown: for an absent property, both CONTAINS and NOT CONTAINS are false. */
-function textTested(
+function evaluateStringPredicate(
   { test, of, search, negated: isNegated }: Extract<Expression, { kind: 'text' }>,
   lookup: Lookup,
 ): boolean {
   if (search === '') return false
   const value = evaluate(of, lookup)
   if (typeof value !== 'string') return false
-  return textTests[test](value, search) !== isNegated
+  return stringPredicates[test](value, search) !== isNegated
 }
 
-const textTests = {
+const stringPredicates = {
   CONTAINS: (value: string, search: string): boolean => value.includes(search),
   STARTSWITH: (value: string, search: string): boolean => value.startsWith(search),
   ENDSWITH: (value: string, search: string): boolean => value.endsWith(search),

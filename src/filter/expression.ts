@@ -2,7 +2,7 @@
 import type { Value } from './value.ts'
 
 export type Comparison = '=' | '>' | '>=' | '<' | '<='
-export type TextTest = 'CONTAINS' | 'STARTSWITH' | 'ENDSWITH'
+export type StringPredicate = 'CONTAINS' | 'STARTSWITH' | 'ENDSWITH'
 
 export type Expression =
   | { readonly kind: 'constant'; readonly value: Value }
@@ -23,7 +23,7 @@ export type Expression =
   | { readonly kind: 'in'; readonly of: Expression; readonly values: ReadonlySet<string>; readonly negated: boolean }
   | {
       readonly kind: 'text'
-      readonly test: TextTest
+      readonly test: StringPredicate
       readonly of: Expression
       readonly search: string
       readonly negated: boolean

@@ -45,26 +45,26 @@ const NAME = /[a-zA-Z_$][a-zA-Z0-9_$]*/y
 const SYMBOL = /<>|>=|<=|[=<>(),+-]/y
 
 /** Tokenizes `text` in linear time. The last token has kind `end`. Throws `FILTER_SYNTAX`. */
-export function tokensOf(text: string): Token[] {
+export function tokenize(text: string): Token[] {
   const tokens: Token[] = []
   const lastLineEnd = Math.max(text.lastIndexOf('\n'), text.lastIndexOf('\r'))
   /** End of a digit run known not to start a floating-point literal. Avoids quadratic rescanning. */
-  let wholeUntil = 0
+  let integerRunEnd = 0
   let at = 0
-  const take = (pattern: RegExp): string | undefined => {
-    if (pattern === FLOATING && at < wholeUntil) return undefined
+  const match = (pattern: RegExp): string | undefined => {
+    if (pattern === FLOATING && at < integerRunEnd) return undefined
     pattern.lastIndex = at
     const found = pattern.exec(text)?.[0]
-    if (pattern === FLOATING && found === undefined) wholeUntil = at + (take(DIGITS)?.length ?? 0)
+    if (pattern === FLOATING && found === undefined) integerRunEnd = at + (match(DIGITS)?.length ?? 0)
     return found
   }
   while (at < text.length) {
-    const blank = take(BLANK) ?? (at < lastLineEnd ? take(LINE_COMMENT) : undefined)
+    const blank = match(BLANK) ?? (at < lastLineEnd ? match(LINE_COMMENT) : undefined)
     if (blank !== undefined) {
       at += blank.length
       continue
     }
-    const { kind, image } = next(take) ?? unreadable(text, at)
+    const { kind, image } = next(match) ?? throwUnexpectedCharacter(text, at)
     tokens.push({ kind, text: kind === 'string' ? image.slice(1, -1).replaceAll("''", "'") : image, at })
     at += image.length
   }
@@ -73,17 +73,17 @@ export function tokensOf(text: string): Token[] {
 }
 
 function next(
-  take: (pattern: RegExp) => string | undefined,
+  match: (pattern: RegExp) => string | undefined,
 ): { readonly kind: TokenKind; readonly image: string } | undefined {
-  const floating = take(FLOATING)
+  const floating = match(FLOATING)
   if (floating !== undefined) return { kind: 'floating', image: floating }
-  const decimal = take(DECIMAL)
+  const decimal = match(DECIMAL)
   if (decimal !== undefined) return { kind: 'decimal', image: decimal }
-  const string = take(STRING)
+  const string = match(STRING)
   if (string !== undefined) return { kind: 'string', image: string }
-  const name = take(NAME)
+  const name = match(NAME)
   if (name !== undefined) return { kind: keywords.get(name.toUpperCase()) ?? 'name', image: name }
-  const symbol = take(SYMBOL)
+  const symbol = match(SYMBOL)
   return symbol === undefined ? undefined : { kind: symbolOf(symbol), image: symbol }
 }
 
@@ -93,23 +93,23 @@ function symbolOf(text: string): Sign {
   return symbols.find((symbol) => symbol === text) ?? '='
 }
 
-function unreadable(text: string, at: number): never {
+function throwUnexpectedCharacter(text: string, at: number): never {
   const character = String.fromCodePoint(text.codePointAt(at) ?? 0)
-  throw syntaxError(text, at, character === "'" ? 'unterminated string' : `unexpected ${show(character)}`)
+  throw syntaxError(text, at, character === "'" ? 'unterminated string' : `unexpected ${quote(character)}`)
 }
 
 /** Creates a `FILTER_SYNTAX` error for position `at`, with a 1-based line and column. */
-export function syntaxError(text: string, at: number, what: string): Error {
+export function syntaxError(text: string, at: number, detail: string): Error {
   const before = text.slice(0, at).split(/\r\n|\n|\r/)
   const column = (before.at(-1)?.length ?? 0) + 1
   return filterErrors.create(
     'FILTER_SYNTAX',
-    `Invalid MessageSelector. At line ${before.length}, column ${column}: ${what}`,
+    `Invalid MessageSelector. At line ${before.length}, column ${column}: ${detail}`,
   )
 }
 
-const SHOWN_MAX = 40
+const QUOTED_LENGTH_MAX = 40
 
-export function show(text: string): string {
-  return JSON.stringify(text.length > SHOWN_MAX ? `${text.slice(0, SHOWN_MAX)}…` : text)
+export function quote(text: string): string {
+  return JSON.stringify(text.length > QUOTED_LENGTH_MAX ? `${text.slice(0, QUOTED_LENGTH_MAX)}…` : text)
 }

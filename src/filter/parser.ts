@@ -4,9 +4,9 @@
  *
  * Like RocketMQ's parser, it ignores tokens after a complete expression, so `a = 1)` is a valid filter.
  */
-import { isBoolean, type Comparison, type Expression, type TextTest } from './expression.ts'
-import { show, syntaxError, tokensOf, type Token, type TokenKind } from './lexer.ts'
-import { compare, parseDouble, wholeLiteral, type Value } from './value.ts'
+import { isBoolean, type Comparison, type Expression, type StringPredicate } from './expression.ts'
+import { quote, syntaxError, tokenize, type Token, type TokenKind } from './lexer.ts'
+import { compare, parseDouble, integerLiteral, type Value } from './value.ts'
 
 /** In characters. */
 export const EXPRESSION_LENGTH_MAX = 16_384
@@ -36,12 +36,12 @@ class Parser {
 
   constructor(text: string) {
     this.#text = text
-    this.#tokens = tokensOf(text)
+    this.#tokens = tokenize(text)
   }
 
   parse(): ParsedFilter {
     const start = this.#token
-    const root = this.#truth(this.#or(), start)
+    const root = this.#asBoolean(this.#or(), start)
     return { root, names: [...this.#slots.keys()] }
   }
 
@@ -50,27 +50,27 @@ class Parser {
   }
 
   #or(): Expression {
-    return this.#joined('or', 'OR', () => this.#joined('and', 'AND', () => this.#equality()))
+    return this.#logical('or', 'OR', () => this.#logical('and', 'AND', () => this.#equality()))
   }
 
-  #joined(kind: 'and' | 'or', word: 'AND' | 'OR', part: () => Expression): Expression {
+  #logical(kind: 'and' | 'or', word: 'AND' | 'OR', part: () => Expression): Expression {
     const start = this.#token
     const first = part()
     if (this.#token.kind !== word) return first
-    const parts = [this.#truth(first, start)]
+    const parts = [this.#asBoolean(first, start)]
     while (this.#accept(word)) {
       const at = this.#token
-      parts.push(this.#truth(part(), at))
+      parts.push(this.#asBoolean(part(), at))
     }
     return { kind, parts }
   }
 
   #equality(): Expression {
     let leftToken = this.#token
-    let left = this.#order()
-    for (let links = 0; ; links++) {
+    let left = this.#relational()
+    for (let chainLength = 0; ; chainLength++) {
       const token = this.#token
-      if (links > EXPRESSION_DEPTH_MAX) throw this.#tooDeep(token)
+      if (chainLength > EXPRESSION_DEPTH_MAX) throw this.#tooDeep(token)
       if (this.#accept('=')) left = this.#equal(left, leftToken)
       else if (this.#accept('<>')) left = { kind: 'not', of: this.#equal(left, leftToken) }
       else if (this.#accept('IS')) {
@@ -86,7 +86,7 @@ class Parser {
   #equal(left: Expression, leftToken: Token): Expression {
     if (isNull(left)) throw this.#error(leftToken, 'NULL cannot be compared: use IS NULL')
     const token = this.#token
-    const right = this.#order()
+    const right = this.#relational()
     if (isNull(right)) throw this.#error(token, 'NULL cannot be compared: use IS NULL')
     if (left.kind === 'constant' && right.kind === 'constant' && isBoolean(left) && !isBoolean(right)) {
       throw this.#error(token, 'a boolean cannot be compared with a non-boolean constant')
@@ -94,21 +94,21 @@ class Parser {
     return { kind: 'compare', operator: '=', left, right }
   }
 
-  #order(): Expression {
+  #relational(): Expression {
     let leftToken = this.#token
     let left = this.#unary()
-    for (let links = 0; ; links++) {
+    for (let chainLength = 0; ; chainLength++) {
       const token = this.#token
-      if (links > EXPRESSION_DEPTH_MAX) throw this.#tooDeep(token)
-      const further = this.#ordered(left, leftToken)
-      if (further === undefined) return left
-      left = further
+      if (chainLength > EXPRESSION_DEPTH_MAX) throw this.#tooDeep(token)
+      const extended = this.#relationalSuffix(left, leftToken)
+      if (extended === undefined) return left
+      left = extended
       leftToken = token
     }
   }
 
   /** Parses one relational operator and its right operand. Returns undefined if no such operator follows. */
-  #ordered(left: Expression, leftToken: Token): Expression | undefined {
+  #relationalSuffix(left: Expression, leftToken: Token): Expression | undefined {
     const { kind } = this.#token
     if (kind === '>' || kind === '>=' || kind === '<' || kind === '<=') {
       this.#next++
@@ -116,7 +116,7 @@ class Parser {
     }
     const isNegated = kind === 'NOT'
     const word = isNegated ? this.#tokens[this.#next + 1]?.kind : kind
-    if (word !== 'IN' && word !== 'BETWEEN' && !isTextTest(word)) return undefined
+    if (word !== 'IN' && word !== 'BETWEEN' && !isStringPredicate(word)) return undefined
     this.#next += isNegated ? 2 : 1
     if (word === 'IN') return this.#in(left, leftToken, isNegated)
     if (word === 'BETWEEN') return this.#between(this.#orderable(left, leftToken), isNegated)
@@ -170,7 +170,7 @@ class Parser {
     this.#next++
     const of = this.#nested(token, () => this.#unary())
     if (sign === '+') return of
-    return sign === '-' ? { kind: 'negate', of } : { kind: 'not', of: this.#truth(of, token) }
+    return sign === '-' ? { kind: 'negate', of } : { kind: 'not', of: this.#asBoolean(of, token) }
   }
 
   #primary(): Expression {
@@ -193,15 +193,15 @@ class Parser {
     if (kind === 'TRUE' || kind === 'FALSE') return kind === 'TRUE'
     if (kind === 'NULL') return null
     if (kind === 'decimal') {
-      const value = wholeLiteral(text)
-      if (value === undefined) throw this.#error(token, `${show(text)} does not fit into 64 bits`)
+      const value = integerLiteral(text)
+      if (value === undefined) throw this.#error(token, `${quote(text)} does not fit into 64 bits`)
       return value
     }
     if (kind !== 'floating') return undefined
     const value = parseDouble(text) ?? 0
     // RocketMQ also rejects zero, as "less than Double.MIN_VALUE".
-    if (value < Number.MIN_VALUE) throw this.#error(token, `${show(text)} is less than 4.9E-324`)
-    if (value > Number.MAX_VALUE) throw this.#error(token, `${show(text)} is greater than 1.8E308`)
+    if (value < Number.MIN_VALUE) throw this.#error(token, `${quote(text)} is less than 4.9E-324`)
+    if (value > Number.MAX_VALUE) throw this.#error(token, `${quote(text)} is greater than 1.8E308`)
     return { type: 'double', value }
   }
 
@@ -212,7 +212,7 @@ class Parser {
   }
 
   /** RocketMQ asBooleanExpression. */
-  #truth(expression: Expression, token: Token): Expression {
+  #asBoolean(expression: Expression, token: Token): Expression {
     if (isBoolean(expression)) return expression
     if (expression.kind === 'property') return { kind: 'cast', of: expression }
     throw this.#error(token, 'expected a boolean expression')
@@ -231,25 +231,25 @@ class Parser {
     return true
   }
 
-  #expect(kind: TokenKind, wanted: string): Token {
+  #expect(kind: TokenKind, expected: string): Token {
     const token = this.#token
-    if (token.kind !== kind) throw this.#unexpected(wanted)
+    if (token.kind !== kind) throw this.#unexpected(expected)
     this.#next++
     return token
   }
 
-  #unexpected(wanted: string): Error {
+  #unexpected(expected: string): Error {
     const token = this.#token
-    const found = token.kind === 'end' ? 'the end of the expression' : show(token.text)
-    return this.#error(token, `expected ${wanted}, found ${found}`)
+    const found = token.kind === 'end' ? 'the end of the expression' : quote(token.text)
+    return this.#error(token, `expected ${expected}, found ${found}`)
   }
 
   #tooDeep(token: Token): Error {
     return this.#error(token, `nested more than ${EXPRESSION_DEPTH_MAX} deep`)
   }
 
-  #error(token: Token, what: string): Error {
-    return syntaxError(this.#text, token.at, what)
+  #error(token: Token, detail: string): Error {
+    return syntaxError(this.#text, token.at, detail)
   }
 }
 
@@ -257,7 +257,7 @@ function isNull(expression: Expression): boolean {
   return expression.kind === 'constant' && expression.value === null
 }
 
-function isTextTest(kind: TokenKind | undefined): kind is TextTest {
+function isStringPredicate(kind: TokenKind | undefined): kind is StringPredicate {
   return kind === 'CONTAINS' || kind === 'STARTSWITH' || kind === 'ENDSWITH'
 }
 

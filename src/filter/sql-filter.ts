@@ -57,19 +57,19 @@ export class SqlFilter {
   }
 }
 
-const KEPT_BYTES_MAX = 32
+const CACHED_BYTES_MAX = 32
 
 /**
  * Caches a property's last value. Consecutive messages often share it, and comparing bytes is cheaper than decoding.
  */
 class DecodedValue {
-  readonly #bytes = new Uint8Array(KEPT_BYTES_MAX)
+  readonly #bytes = new Uint8Array(CACHED_BYTES_MAX)
   #length = 0
   #text = ''
 
   of(bytes: Buffer, start: number, end: number): string {
     const length = end - start
-    if (length > KEPT_BYTES_MAX) return bytes.toString('utf8', start, end)
+    if (length > CACHED_BYTES_MAX) return bytes.toString('utf8', start, end)
     let isSame = length === this.#length
     for (let at = 0; at < length; at++) {
       const byte = bytes[start + at] ?? 0

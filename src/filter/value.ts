@@ -19,7 +19,7 @@ const INT_MAX = 2_147_483_647n
 const LONG_MAX = 9_223_372_036_854_775_807n
 
 /** Java Long.valueOf, limited to [-max - 1, max]. Returns undefined for invalid input. */
-function parseWhole(text: string, max: bigint): bigint | undefined {
+function parseInteger(text: string, max: bigint): bigint | undefined {
   if (!/^[+-]?\d+$/.test(text)) return undefined
   // Reject long inputs first: BigInt parsing is slow for them.
   const digits = text.replace(/^[+-]/, '').replace(/^0+(?=\d)/, '')
@@ -44,8 +44,8 @@ function parseDigits(text: string): number | undefined {
  * Parses an integer literal as Integer if it fits, otherwise as Long; undefined on overflow (RocketMQ
  * createFromDecimal).
  */
-export function wholeLiteral(image: string): NumberValue | undefined {
-  const value = parseWhole(image.replace(/[lL]$/, ''), LONG_MAX)
+export function integerLiteral(image: string): NumberValue | undefined {
+  const value = parseInteger(image.replace(/[lL]$/, ''), LONG_MAX)
   if (value === undefined) return undefined
   return value <= INT_MAX ? { type: 'int', value: Number(value) } : { type: 'long', value }
 }
@@ -78,7 +78,7 @@ export function parseDouble(text: string): number | undefined {
 export function compare(left: Exclude<Value, null>, right: Exclude<Value, null>): number {
   if (typeof left === 'string') {
     if (typeof right === 'string') return left < right ? -1 : left > right ? 1 : 0
-    return sameType(asTypeOf(left, right), right)
+    return compareSameType(asTypeOf(left, right), right)
   }
   if (typeof left === 'boolean') {
     // RocketMQ casts the left boolean to a string here, which throws.
@@ -86,7 +86,7 @@ export function compare(left: Exclude<Value, null>, right: Exclude<Value, null>)
     return typeof right === 'boolean' ? Number(left) - Number(right) : -1
   }
   if (typeof right === 'boolean') return -1
-  return sameType(left, typeof right === 'string' ? asTypeOf(right, left) : right)
+  return compareSameType(left, typeof right === 'string' ? asTypeOf(right, left) : right)
 }
 
 /** Like `compare`, but for `<`, `<=`, `>` and `>=`, where two strings are compared as numbers. */
@@ -105,7 +105,7 @@ function asTypeOf(text: string, other: boolean | NumberValue): boolean | NumberV
   } else {
     const digits = other.type === 'int' ? parseDigits(text) : undefined
     if (digits !== undefined) return { type: 'int', value: digits }
-    const value = parseWhole(text, other.type === 'int' ? INT_MAX : LONG_MAX)
+    const value = parseInteger(text, other.type === 'int' ? INT_MAX : LONG_MAX)
     if (value !== undefined) {
       return other.type === 'int' ? { type: 'int', value: Number(value) } : { type: 'long', value }
     }
@@ -113,7 +113,7 @@ function asTypeOf(text: string, other: boolean | NumberValue): boolean | NumberV
   throw incomparable
 }
 
-function sameType(left: boolean | NumberValue, right: boolean | NumberValue): number {
+function compareSameType(left: boolean | NumberValue, right: boolean | NumberValue): number {
   if (typeof left === 'boolean' || typeof right === 'boolean') return Number(left) - Number(right)
   if (left.type === 'double' || right.type === 'double') return compareDoubles(Number(left.value), Number(right.value))
   return left.value < right.value ? -1 : left.value > right.value ? 1 : 0

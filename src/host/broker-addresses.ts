@@ -39,7 +39,7 @@ export async function checkAddresses(
   configuration: BrokerConfiguration,
   deps = systemDeps,
 ): Promise<BrokerConfiguration> {
-  const { options, said } = configuration
+  const { options, explicit: explicitKeys } = configuration
   const { brokerIP1, bindAddress, peerListen } = options
   const resolve = async (host: string): Promise<readonly string[]> => {
     const ip = canonicalIp(host)
@@ -64,7 +64,7 @@ export async function checkAddresses(
    * Whether connections to `dialled` cannot reach a listener on `listenHost`. A non-local address may be forwarded,
    * except to a loopback listener.
    */
-  const misses = async (listenHost: string, dialled: readonly string[]): Promise<boolean> => {
+  const isUnreachable = async (listenHost: string, dialled: readonly string[]): Promise<boolean> => {
     const [bound] = await resolve(listenHost)
     if (bound === undefined || bound === '::' || dialled.length === 0 || dialled.includes(bound)) return false
     if (isWildcard(bound)) return dialled.every((ip) => ip.includes(':') && isLocal(ip))
@@ -73,7 +73,7 @@ export async function checkAddresses(
 
   const problems: string[] = []
   const warnings = topologyWarnings(options, isLocal)
-  if (!said.has('raftAdvertisedPort') && (await misses(bindAddress, advertised))) {
+  if (!explicitKeys.has('raftAdvertisedPort') && (await isUnreachable(bindAddress, advertised))) {
     problems.push(
       `the advertised address is ${brokerIP1} (brokerIP1), but the node listens only on ${bindAddress} (bindAddress). ` +
         'Change one of them, or set raftAdvertisedPort if a proxy forwards the connections',
@@ -85,13 +85,14 @@ export async function checkAddresses(
     const mismatch =
       `peers dial ${formatAddress(self)} (${isGroup ? 'dLegerPeers' : 'brokerIP2'}), ` +
       `but the node listens for them on ${formatAddress(peerListen)}`
-    if (self.port !== peerListen.port || (await misses(peerListen.host, await resolve(self.host)))) {
+    if (self.port !== peerListen.port || (await isUnreachable(peerListen.host, await resolve(self.host)))) {
       // A master works without slaves, and raftListen exists for forwarded ports.
-      if (!isGroup || said.has('raftListen')) warnings.push(`${mismatch}: something must forward the connections`)
+      if (!isGroup || explicitKeys.has('raftListen'))
+        warnings.push(`${mismatch}: something must forward the connections`)
       else problems.push(`${mismatch}. Change bindAddress, or set raftListen to the address for peers`)
     }
     const remote = options.dialPeers.find(({ host }) => canonicalIp(host) !== undefined && !isLocal(host))
-    if (isLoopback(self.host) && remote !== undefined && !said.has('raftPeerAddresses')) {
+    if (isLoopback(self.host) && remote !== undefined && !explicitKeys.has('raftPeerAddresses')) {
       problems.push(
         `dLegerPeers has this node at ${formatAddress(self)}, which ${remote.id} at ${remote.host} cannot reach. ` +
           'Use the same list on every node, with addresses that the other nodes can reach',

@@ -23,8 +23,8 @@ export async function loadBrokerConfiguration(
       : readPropertiesFile(configFile, (key) => brokerKeys.of(key).class !== 'unknown')
   const properties = namesrvAddr === undefined ? file : override(file, 'namesrvAddr', namesrvAddr)
   const configuration = readBrokerOptions(properties, machine)
-  const { options, said } = configuration
-  if (said.has('brokerName') || said.has('dLegerGroup')) return { ...configuration, properties }
+  const { options, explicit: explicitKeys } = configuration
+  if (explicitKeys.has('brokerName') || explicitKeys.has('dLegerGroup')) return { ...configuration, properties }
 
   // brokerName defaults to the host name, which changes whenever a container is recreated. An unreadable directory is
   // reported when the node opens it.

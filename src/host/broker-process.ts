@@ -5,12 +5,12 @@ import { startBroker } from '../server/main.ts'
 import type { BrokerParts, RunningBroker } from '../server/running-broker.ts'
 import { systemClock } from '../lib/clock.ts'
 import { errorCode } from '../lib/errors.ts'
-import { logAbout, type Log } from '../lib/log.ts'
+import { childLog, type Log } from '../lib/log.ts'
 import { systemRandom } from '../lib/prng.ts'
 import { checkAddresses } from './broker-addresses.ts'
 import { supervisorChannel, type SupervisorChannel } from './child-channel.ts'
 import { loadClusterSecret } from './cluster-secret-file.ts'
-import { collectAsANodeDeps } from './garbage-collection.ts'
+import { tuneGarbageCollector } from './garbage-collection.ts'
 import { openFilesMax } from './open-files.ts'
 import { pinoLog } from './pino-log.ts'
 import { changePropertiesFile } from './properties-file.ts'
@@ -19,10 +19,10 @@ import { stopSignal } from './stop-signal.ts'
 import { describeError } from './user-errors.ts'
 
 /** Graceful shutdown timeout for a supervised node. */
-const STOP_WITHIN_MS = 15_000
+const SHUTDOWN_TIMEOUT_MS = 15_000
 
 /** The maximum delay that Node.js timers support. */
-const HOLD_MS = 2 ** 31 - 1
+const MAX_TIMER_MS = 2 ** 31 - 1
 
 export interface BrokerProcessOptions {
   readonly verbose: boolean
@@ -34,14 +34,17 @@ export interface BrokerProcessOptions {
   readonly machine?: Partial<Pick<BrokerParts, 'fileSystem' | 'bootId'>>
 }
 
-export async function runBrokerProcess(configuration: BrokerConfiguration, how: BrokerProcessOptions): Promise<void> {
-  collectAsANodeDeps(process.execArgv)
+export async function runBrokerProcess(
+  configuration: BrokerConfiguration,
+  processOptions: BrokerProcessOptions,
+): Promise<void> {
+  tuneGarbageCollector(process.execArgv)
   // Clock timers are unref'd, so the process would otherwise exit silently while it waits for the directory lock.
-  const hold = setInterval(() => {}, HOLD_MS)
+  const keepAlive = setInterval(() => {}, MAX_TIMER_MS)
   try {
-    await run(await checkAddresses(configuration), how)
+    await run(await checkAddresses(configuration), processOptions)
   } finally {
-    clearInterval(hold)
+    clearInterval(keepAlive)
   }
 }
 
@@ -51,8 +54,8 @@ async function run(
 ): Promise<void> {
   const { options, warnings } = configuration
   const node = options.nodeId === '' ? `slave ${options.brokerId}` : options.nodeId
-  const lines = await pinoLog({ verbose, isTerminal: process.stderr.isTTY })
-  const log = logAbout({ broker: options.brokerName, node }, lines)
+  const rootLog = await pinoLog({ verbose, isTerminal: process.stderr.isTTY })
+  const log = childLog({ broker: options.brokerName, node }, rootLog)
   const signal = stopSignal({ ignoreInterrupt: process.send !== undefined })
   const supervisor = supervisorChannel((reason) => signal.request(reason))
   for (const warning of warnings) log.warn({}, warning)
@@ -74,18 +77,18 @@ async function run(
         changePropertiesFile(configFile, changes)
       },
       ...machine,
-      onStatus: (status) => supervisor?.tell({ type: 'status', status }),
+      onStatus: (status) => supervisor?.send({ type: 'status', status }),
     })
   } catch (error) {
     return fail(error, log, supervisor)
   }
-  supervisor?.tell({ type: 'status', status: broker.status })
+  supervisor?.send({ type: 'status', status: broker.status })
   log.info({ version, address: formatAddress(options.advertised), dir: options.storePathRootDir }, 'started')
-  const end = await Promise.race([signal.asked, broker.ended])
-  if (errorCode(end) === 'BROKER_REMOVED') return leave(supervisor)
+  const end = await Promise.race([signal.requested, broker.ended])
+  if (errorCode(end) === 'BROKER_REMOVED') return exitAfterRemoval(supervisor)
   if (end instanceof Error) return fail(end, log, supervisor)
   // Bound the shutdown, because the supervisor may no longer be there to kill a hung node.
-  if (supervisor !== undefined) systemClock.after(STOP_WITHIN_MS, () => process.exit(1))
+  if (supervisor !== undefined) systemClock.after(SHUTDOWN_TIMEOUT_MS, () => process.exit(1))
   await broker.close()
   log.info({}, 'stopped')
   supervisor?.close()
@@ -94,8 +97,8 @@ async function run(
 }
 
 /** Exits successfully after the node was removed from its group, so that it is not restarted. */
-function leave(supervisor: SupervisorChannel | undefined): never {
-  supervisor?.tell({ type: 'removed' })
+function exitAfterRemoval(supervisor: SupervisorChannel | undefined): never {
+  supervisor?.send({ type: 'removed' })
   supervisor?.close()
   process.exit(0)
 }
@@ -105,7 +108,7 @@ function fail(error: unknown, log: Log, supervisor: SupervisorChannel | undefine
   // Without a supervisor, `main.ts` prints the error.
   if (supervisor === undefined) throw error
   log.error({}, message)
-  supervisor.tell({ type: 'failed', message })
+  supervisor.send({ type: 'failed', message })
   supervisor.close()
   process.exit(1)
 }

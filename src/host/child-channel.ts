@@ -2,9 +2,9 @@
  * The IPC protocol between a node process and its supervisor. The channel also signals liveness: the node shuts down
  * gracefully when it disconnects.
  */
-import { promptness } from '../broker/metadata/group-mode.ts'
+import { parseSyncMode } from '../broker/metadata/group-mode.ts'
 import type { BrokerStatus } from '../server/running-broker.ts'
-import { tellSupervisor } from './notify-supervisor.ts'
+import { notifySupervisor } from './notify-supervisor.ts'
 
 export type FromChild =
   | { readonly type: 'status'; readonly status: BrokerStatus }
@@ -16,7 +16,7 @@ export type FromChild =
 export type ToChild = { readonly type: 'stop' }
 
 export interface SupervisorChannel {
-  tell(message: FromChild): void
+  send(message: FromChild): void
   /** Disconnects so that the process can exit. */
   close(): void
 }
@@ -29,7 +29,7 @@ export function supervisorChannel(onStop: (reason: string) => void): SupervisorC
   })
   process.on('disconnect', () => onStop('the supervisor disconnected'))
   return {
-    tell: tellSupervisor,
+    send: notifySupervisor,
     close() {
       if (process.connected) process.disconnect()
     },
@@ -46,15 +46,15 @@ export function readFromChild(message: unknown): FromChild | undefined {
   const fields = new Map<string, unknown>(Object.entries(message.status ?? {}))
   const [role, term, leader] = [fields.get('role'), fields.get('term'), fields.get('leader')]
   if (role !== 'leader' && role !== 'follower' && role !== 'candidate') return undefined
-  const known = typeof leader === 'string' ? leader : null
+  const leaderId = typeof leader === 'string' ? leader : null
   const [isReady, isDiskFull] = [fields.get('isReady') === true, fields.get('isDiskFull') === true]
   const mode = readMode(fields.get('mode'))
-  return { type, status: { role, term: Number(term), leader: known, isReady, mode, isDiskFull } }
+  return { type, status: { role, term: Number(term), leader: leaderId, isReady, mode, isDiskFull } }
 }
 
 function readMode(mode: unknown): BrokerStatus['mode'] {
   if (typeof mode !== 'object' || mode === null || !('flush' in mode) || !('replication' in mode)) return null
-  const [flush, replication] = [promptness(mode.flush), promptness(mode.replication)]
+  const [flush, replication] = [parseSyncMode(mode.flush), parseSyncMode(mode.replication)]
   return flush === undefined || replication === undefined ? null : { flush, replication }
 }
 

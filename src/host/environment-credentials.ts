@@ -11,11 +11,11 @@ const variables = {
 
 /** Empty variables are ignored. The client rejects an access key without a secret key, and vice versa. */
 export function environmentCredentials(environment: Readonly<Record<string, string | undefined>>) {
-  const said: EnvironmentCredentials = Object.fromEntries(
+  const credentials: EnvironmentCredentials = Object.fromEntries(
     Object.entries(variables).flatMap(([key, name]) => {
       const value = environment[name] ?? ''
       return value === '' ? [] : [[key, value]]
     }),
   )
-  return said
+  return credentials
 }

@@ -11,20 +11,20 @@
 import { setFlagsFromString } from 'node:v8'
 
 /** A V8 flag, and a pattern for the user-supplied flags that take precedence over it. */
-interface Choice {
+interface V8Flag {
   readonly flag: string
-  readonly decided: RegExp
+  readonly overriddenBy: RegExp
 }
 
-const choices: readonly Choice[] = [
+const v8Flags: readonly V8Flag[] = [
   // How much the old generation may grow, relative to live data, before the next full collection.
-  { flag: '--heap-growing-percent=100', decided: /^--(?:heap-growing-percent|initial-(?:old-space|heap)-size)\b/ },
-  { flag: '--no-allocation-site-pretenuring', decided: /^--(?:no-)?allocation-site-pretenuring$/ },
+  { flag: '--heap-growing-percent=100', overriddenBy: /^--(?:heap-growing-percent|initial-(?:old-space|heap)-size)\b/ },
+  { flag: '--no-allocation-site-pretenuring', overriddenBy: /^--(?:no-)?allocation-site-pretenuring$/ },
 ]
 
-/** Sets the V8 flags that `nodeArguments` (`process.execArgv`) does not override. */
-export function collectAsANodeDeps(nodeArguments: readonly string[], setFlag = setFlagsFromString): void {
-  for (const { flag, decided } of choices) {
-    if (!nodeArguments.some((argument) => decided.test(argument.replaceAll('_', '-')))) setFlag(flag)
+/** Sets the V8 flags that `execArgv` (`process.execArgv`) does not override. */
+export function tuneGarbageCollector(execArgv: readonly string[], setFlag = setFlagsFromString): void {
+  for (const { flag, overriddenBy } of v8Flags) {
+    if (!execArgv.some((argument) => overriddenBy.test(argument.replaceAll('_', '-')))) setFlag(flag)
   }
 }

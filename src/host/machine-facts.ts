@@ -19,19 +19,19 @@ export function machineFacts(dir: string): MachineFacts {
       system: `${platform()} ${release()} ${arch()}`,
     },
     node: process.version,
-    fsyncMs: fsyncCost(dir),
+    fsyncMs: measureFsyncMs(dir),
     loadBefore: Number((loadavg()[0] ?? 0).toFixed(1)),
   }
 }
 
-function fsyncCost(dir: string): number {
+function measureFsyncMs(dir: string): number {
   const path = join(dir, 'fsync-probe')
   const block = Buffer.alloc(SYNC_BYTES, 0x61)
   const file = openSync(path, 'w')
   try {
-    const times = Array.from({ length: SYNCS }, (_, at) => {
+    const times = Array.from({ length: SYNCS }, (_, index) => {
       const startMs = performance.now()
-      writeSync(file, block, 0, block.length, at * SYNC_BYTES)
+      writeSync(file, block, 0, block.length, index * SYNC_BYTES)
       fdatasyncSync(file)
       return performance.now() - startMs
     })

@@ -5,7 +5,7 @@ import type { Machine } from '../broker/config/options.ts'
 export function thisMachine(): Machine {
   return {
     hostName: hostname(),
-    homeFolder: homeFolder(),
+    homeDirectory: homeDirectory(),
     localAddress: firstAddress(),
     namesrvAddr: process.env['NAMESRV_ADDR'],
     rocketmqHome: process.env['ROCKETMQ_HOME'],
@@ -14,9 +14,9 @@ export function thisMachine(): Machine {
 }
 
 /** Falls back to `/` for users without a passwd entry, which are common in containers. */
-export function homeFolder(ask = homedir): string {
+export function homeDirectory(lookup = homedir): string {
   try {
-    return ask()
+    return lookup()
   } catch {
     return '/'
   }
@@ -25,7 +25,7 @@ export function homeFolder(ask = homedir): string {
 /** Prefers a non-loopback IPv4 address, then IPv6, then loopback (RocketMQ NetworkUtil). */
 function firstAddress(): string {
   const all = Object.values(networkInterfaces()).flatMap((addresses) => addresses ?? [])
-  const outside = all.filter(({ internal, scopeid = 0 }) => !internal && scopeid === 0)
-  const found = outside.find(({ family }) => family === 'IPv4') ?? outside[0]
+  const external = all.filter(({ internal, scopeid = 0 }) => !internal && scopeid === 0)
+  const found = external.find(({ family }) => family === 'IPv4') ?? external[0]
   return found?.address ?? '127.0.0.1'
 }

@@ -12,14 +12,14 @@ export interface PinoLogOptions {
 /** Writes synchronously, so that the last lines before a crash are not lost. */
 export async function pinoLog({ verbose, isTerminal }: PinoLogOptions): Promise<Log> {
   const level = verbose ? 'debug' : 'info'
-  const shown = isTerminal ? await forTerminal() : (line: string): string => line
-  const write = (line: string): void => writeOut(STANDARD_ERROR, shown(line))
+  const format = isTerminal ? await prettyFormatter() : (line: string): string => line
+  const write = (line: string): void => writeOut(STANDARD_ERROR, format(line))
   const log = pino({ level, base: null, timestamp: pino.stdTimeFunctions.isoTime }, { write })
   return log
 }
 
 /** Loaded lazily, because pino-pretty adds about forty modules to startup. */
-async function forTerminal(): Promise<(line: string) => string> {
+async function prettyFormatter(): Promise<(line: string) => string> {
   const { default: pretty } = await import('pino-pretty')
   return pretty.prettyFactory({ ignore: 'pid,hostname', translateTime: 'SYS:HH:MM:ss.l', colorize: true })
 }

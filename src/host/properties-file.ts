@@ -5,17 +5,17 @@ import { parseProperties, type Properties, type PropertyEntry } from '../lib/pro
 import { decodeText, nodeTextFiles } from '../namesrv/text-files.ts'
 
 /** Longer keys are never valid and are truncated because error messages quote them. */
-const KEY_CHARS_MAX = 60
+const MAX_KEY_LENGTH = 60
 
 /** @throws the file system error, or an error if the file is binary or `isKnown` accepts none of its keys. */
 export function readPropertiesFile(path: string, isKnown: (key: string) => boolean): Properties {
-  const text = textOf(readBytes(path), path)
+  const text = decodeFile(readBytes(path), path)
   const { source, entries } = parseProperties(text, path)
   if (entries.length > 0 && !entries.some(({ key }) => isKnown(key))) {
-    const { key = '', line = 0 } = entries.map(shortened)[0] ?? {}
-    throw notMeant(path, `it contains no known keys; the first key, on line ${line}, is ${JSON.stringify(key)}`)
+    const { key = '', line = 0 } = entries.map(truncateKey)[0] ?? {}
+    throw invalidFile(path, `it contains no known keys; the first key, on line ${line}, is ${JSON.stringify(key)}`)
   }
-  return { source, entries: entries.map(shortened) }
+  return { source, entries: entries.map(truncateKey) }
 }
 
 /** Updates keys in a file and preserves all other lines, including comments. Throws file system errors. */
@@ -32,15 +32,15 @@ function readBytes(path: string): Buffer {
   }
 }
 
-function textOf(bytes: Buffer, path: string): string {
-  if (bytes.includes(0)) throw notMeant(path, 'it contains a NUL byte')
+function decodeFile(bytes: Buffer, path: string): string {
+  if (bytes.includes(0)) throw invalidFile(path, 'it contains a NUL byte')
   return decodeText(bytes).replace(/^(?:\uFEFF|\xEF\xBB\xBF)/, '')
 }
 
-function shortened(entry: PropertyEntry): PropertyEntry {
-  return entry.key.length > KEY_CHARS_MAX ? { ...entry, key: `${entry.key.slice(0, KEY_CHARS_MAX)}…` } : entry
+function truncateKey(entry: PropertyEntry): PropertyEntry {
+  return entry.key.length > MAX_KEY_LENGTH ? { ...entry, key: `${entry.key.slice(0, MAX_KEY_LENGTH)}…` } : entry
 }
 
-function notMeant(path: string, why: string): Error {
-  return new Error(`${path} is not a valid configuration file: ${why}`)
+function invalidFile(path: string, reason: string): Error {
+  return new Error(`${path} is not a valid configuration file: ${reason}`)
 }

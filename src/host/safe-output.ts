@@ -6,44 +6,44 @@ export const STANDARD_OUTPUT = 1
 export const STANDARD_ERROR = 2
 
 /** Maximum time to wait for a slow reader. After a timeout, writes do not wait again until one succeeds. */
-const PATIENCE_MS = 100
-const LOOK_AGAIN_MS = 5
-const nothing = new Int32Array(new SharedArrayBuffer(4))
+const WRITE_TIMEOUT_MS = 100
+const RETRY_INTERVAL_MS = 5
+const sleepCell = new Int32Array(new SharedArrayBuffer(4))
 
-interface Way {
+interface OutputState {
   /** The last write timed out. */
-  isStuck: boolean
+  isStalled: boolean
   /** A write was incomplete, so the next one must start a new line. */
-  isCut: boolean
+  hasPartialLine: boolean
 }
 
-const ways = {
-  [STANDARD_OUTPUT]: { isStuck: false, isCut: false },
-  [STANDARD_ERROR]: { isStuck: false, isCut: false },
-} satisfies Record<number, Way>
+const outputs = {
+  [STANDARD_OUTPUT]: { isStalled: false, hasPartialLine: false },
+  [STANDARD_ERROR]: { isStalled: false, hasPartialLine: false },
+} satisfies Record<number, OutputState>
 
 /**
  * Writes synchronously and drops what cannot be written, for example to a full disk, a closed terminal or a stalled log
  * collector. Node's streams throw or block forever in those cases.
  */
-export function writeOut(to: keyof typeof ways, text: string): void {
-  const way: Way = ways[to]
-  const bytes = Buffer.from(way.isCut ? `\n${text}` : text)
+export function writeOut(fd: keyof typeof outputs, text: string): void {
+  const output: OutputState = outputs[fd]
+  const bytes = Buffer.from(output.hasPartialLine ? `\n${text}` : text)
   let written = 0
   for (let waitedMs = 0; written < bytes.byteLength; ) {
     try {
-      written += writeSync(to, bytes, written)
-      way.isStuck = false
+      written += writeSync(fd, bytes, written)
+      output.isStalled = false
     } catch (error) {
-      const isFull = errorCode(error) === 'EAGAIN'
-      if (!isFull || way.isStuck || waitedMs >= PATIENCE_MS) {
-        way.isStuck = isFull
-        way.isCut ||= written > 0
+      const wouldBlock = errorCode(error) === 'EAGAIN'
+      if (!wouldBlock || output.isStalled || waitedMs >= WRITE_TIMEOUT_MS) {
+        output.isStalled = wouldBlock
+        output.hasPartialLine ||= written > 0
         return
       }
-      Atomics.wait(nothing, 0, 0, LOOK_AGAIN_MS)
-      waitedMs += LOOK_AGAIN_MS
+      Atomics.wait(sleepCell, 0, 0, RETRY_INTERVAL_MS)
+      waitedMs += RETRY_INTERVAL_MS
     }
   }
-  way.isCut = false
+  output.hasPartialLine = false
 }

@@ -11,16 +11,17 @@ import { namesrvSecurityWarnings } from './security-warnings.ts'
 
 /** @throws `OPTIONS_INVALID`, `REMOTING_LISTEN_FAILED`, `REMOTING_TLS_FILE`, `NAMESRV_KV_UNREADABLE`. */
 export async function startNamesrv(options: NamesrvOptions, log: Log): Promise<Namesrv> {
-  const sockets = options['tls.server.mode'] === 'disabled' ? nodeSockets : await speakingTls(options, log)
-  const parts = { files: nodeTextFiles, clock: systemClock, log, sockets, openFilesMax: openFilesMax() }
+  const sockets = options['tls.server.mode'] === 'disabled' ? nodeSockets : await tlsSockets(options, log)
+  const deps = { files: nodeTextFiles, clock: systemClock, log, sockets, openFilesMax: openFilesMax() }
   const clusterSecret = loadClusterSecret(options)
-  const namesrv = new Namesrv({ options, clusterSecret, ...parts })
+  const namesrv = new Namesrv({ options, clusterSecret, ...deps })
   for (const warning of namesrvSecurityWarnings(options, clusterSecret !== undefined)) log.warn({}, warning)
   await namesrv.start()
   return namesrv
 }
 
-async function speakingTls(options: NamesrvOptions, log: Log): Promise<Sockets> {
+async function tlsSockets(options: NamesrvOptions, log: Log): Promise<Sockets> {
   const { serverSockets } = await import('../net/tls/server-sockets.ts')
-  return serverSockets({ options, isDialling: false, sockets: nodeSockets, clock: systemClock, log }).clientsAndNodes
+  return serverSockets({ options, usesOutboundTls: false, sockets: nodeSockets, clock: systemClock, log })
+    .clientsAndNodes
 }

@@ -4,7 +4,7 @@ import { deferred } from '../lib/deferred.ts'
 
 export interface StopSignal {
   /** Resolves with the reason on the first signal or call to `request`. */
-  readonly asked: Promise<string>
+  readonly requested: Promise<string>
   request(reason: string): void
 }
 
@@ -22,7 +22,7 @@ const FORCED_EXIT_CODE = 130
 /**
  * Signals within this window count as one: terminals and systemd signal every process, and npx forwards a duplicate.
  */
-const SAME_WITHIN_MS = 500
+const DUPLICATE_WINDOW_MS = 500
 
 export function stopSignal({
   onForce,
@@ -30,13 +30,13 @@ export function stopSignal({
   isOnTerminal = process.stderr.isTTY,
   clock = systemClock,
 }: StopSignalOptions = {}): StopSignal {
-  const asked = deferred<string>()
+  const requested = deferred<string>()
   let firstMs: number | undefined
   const onSignal = (signal: string): void => {
     const nowMs = clock.monotonicMs()
     firstMs ??= nowMs
-    asked.resolve(signal)
-    if (nowMs - firstMs < SAME_WITHIN_MS) return
+    requested.resolve(signal)
+    if (nowMs - firstMs < DUPLICATE_WINDOW_MS) return
     onForce?.()
     process.exit(FORCED_EXIT_CODE)
   }
@@ -44,17 +44,17 @@ export function stopSignal({
   process.on('SIGINT', ignoreInterrupt ? () => {} : onSignal)
   // Node.js resets the SIGHUP disposition set by nohup, so without a listener SIGHUP would kill the process.
   process.on('SIGHUP', isOnTerminal && !ignoreInterrupt ? onSignal : () => {})
-  whenNpxEnds({ environment: process.env, parent: () => process.ppid, clock }, () => asked.resolve('npx exited'))
-  return { asked: asked.promise, request: (reason) => asked.resolve(reason) }
+  onNpxExit({ environment: process.env, parent: () => process.ppid, clock }, () => requested.resolve('npx exited'))
+  return { requested: requested.promise, request: (reason) => requested.resolve(reason) }
 }
 
 /**
  * How often to check whether npx has exited. npx runs the program in a shell and forwards SIGTERM only to that shell.
  * Some shells (dash on Debian) exit without forwarding it, which would leave the server running.
  */
-const LOOK_MS = 500
+const NPX_POLL_INTERVAL_MS = 500
 
-export interface EndOfNpxDeps {
+export interface NpxExitDeps {
   readonly environment: Readonly<Record<string, string | undefined>>
   /** The parent process ID. It changes when the parent exits, except on Windows. */
   readonly parent: () => number
@@ -62,14 +62,14 @@ export interface EndOfNpxDeps {
 }
 
 /** Calls `onEnd` when the shell that npx started this program in exits. Does nothing if npx did not start it. */
-export function whenNpxEnds({ environment, parent, clock }: EndOfNpxDeps, onEnd: () => void): void {
+export function onNpxExit({ environment, parent, clock }: NpxExitDeps, onEnd: () => void): void {
   // If npx started another program that spawned this one, that program controls the lifetime.
-  const isByNpx = environment['npm_lifecycle_event'] === 'npx'
-  if (!isByNpx || !/^['"]?raftmq\b/.test(environment['npm_lifecycle_script'] ?? '')) return
-  const first = parent()
-  const look = clock.every(LOOK_MS, () => {
-    if (parent() === first) return
-    look.cancel()
+  const isStartedByNpx = environment['npm_lifecycle_event'] === 'npx'
+  if (!isStartedByNpx || !/^['"]?raftmq\b/.test(environment['npm_lifecycle_script'] ?? '')) return
+  const originalParent = parent()
+  const timer = clock.every(NPX_POLL_INTERVAL_MS, () => {
+    if (parent() === originalParent) return
+    timer.cancel()
     onEnd()
   })
 }

@@ -1,12 +1,12 @@
 /** Formats errors as concise messages for the command line. */
 import { errorCode, errorMessage } from '../lib/errors.ts'
 
-interface SystemFacts {
+interface SystemErrorDetails {
   readonly path: string
   readonly address: string
 }
 
-const systemErrors: Readonly<Record<string, (facts: SystemFacts) => string>> = {
+const systemErrors: Readonly<Record<string, (details: SystemErrorDetails) => string>> = {
   EADDRINUSE: ({ address }) => `address already in use: ${address}`,
   EADDRNOTAVAIL: ({ address }) => `cannot listen on ${address}: the address is not assigned to this machine`,
   EACCES: ({ path, address }) => `permission denied: ${path === '' ? address : path}`,
@@ -29,16 +29,16 @@ const systemErrors: Readonly<Record<string, (facts: SystemFacts) => string>> = {
  * returns the stack traces of the error and its causes instead.
  */
 export function describeError(thrown: unknown, verbose = false): string {
-  return verbose && thrown instanceof Error ? stacks(thrown) : say(thrown)
+  return verbose && thrown instanceof Error ? stacks(thrown) : describeBriefly(thrown)
 }
 
-function say(thrown: unknown): string {
+function describeBriefly(thrown: unknown): string {
   const described = describeSystem(thrown)
   if (described !== undefined) return described
   const message = errorMessage(thrown)
   const cause = thrown instanceof Error ? thrown.cause : undefined
-  const why = describeSystem(cause)
-  if (why === undefined) return message
+  const causeText = describeSystem(cause)
+  if (causeText === undefined) return message
   // Replace the raw system message in place, or append the description if the message omits it.
   const raw = errorMessage(cause)
   const address = addressOf(cause)
@@ -46,27 +46,27 @@ function say(thrown: unknown): string {
     // Do not repeat the address.
     return message.replace(raw, 'the port is in use by another process')
   }
-  return message.includes(raw) ? message.replace(raw, why) : `${message}: ${why}`
+  return message.includes(raw) ? message.replace(raw, causeText) : `${message}: ${causeText}`
 }
 
 function describeSystem(thrown: unknown): string | undefined {
   const describe = systemErrors[errorCode(thrown) ?? '']
-  return describe?.({ path: textOf(thrown, 'path'), address: addressOf(thrown) })
+  return describe?.({ path: stringProperty(thrown, 'path'), address: addressOf(thrown) })
 }
 
 function addressOf(thrown: unknown): string {
-  const host = textOf(thrown, 'address') || textOf(thrown, 'hostname')
-  const port = textOf(thrown, 'port')
+  const host = stringProperty(thrown, 'address') || stringProperty(thrown, 'hostname')
+  const port = stringProperty(thrown, 'port')
   return port === '' ? host : `${host}:${port}`
 }
 
-function textOf(thrown: unknown, key: string): string {
+function stringProperty(thrown: unknown, key: string): string {
   if (typeof thrown !== 'object' || thrown === null) return ''
   const value = new Map<string, unknown>(Object.entries(thrown)).get(key)
   return typeof value === 'string' || typeof value === 'number' ? String(value) : ''
 }
 
 function stacks(error: Error): string {
-  const own = error.stack ?? error.message
-  return error.cause instanceof Error ? `${own}\ncaused by ${stacks(error.cause)}` : own
+  const stack = error.stack ?? error.message
+  return error.cause instanceof Error ? `${stack}\ncaused by ${stacks(error.cause)}` : stack
 }

@@ -3,18 +3,18 @@ import type { Clock, Timer } from './clock.ts'
 
 export class Alarm {
   readonly #clock: Clock
-  readonly #ring: () => void
+  readonly #callback: () => void
   #timer: Timer | undefined
   #dueMs = Number.POSITIVE_INFINITY
 
   /** `callback` runs once when the earliest deadline expires; later deadlines must be requested again. */
-  constructor(clock: Clock, ring: () => void) {
+  constructor(clock: Clock, callback: () => void) {
     this.#clock = clock
-    this.#ring = ring
+    this.#callback = callback
   }
 
   /** Ensures that the alarm fires no later than `dueMs` (monotonic). */
-  before(dueMs: number): void {
+  fireBy(dueMs: number): void {
     if (dueMs >= this.#dueMs) return
     this.#timer?.cancel()
     this.#dueMs = dueMs
@@ -22,7 +22,7 @@ export class Alarm {
     const delayMs = Math.max(0, Math.ceil(dueMs - this.#clock.monotonicMs()))
     this.#timer = this.#clock.after(delayMs, () => {
       this.cancel()
-      this.#ring()
+      this.#callback()
     })
   }
 

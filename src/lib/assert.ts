@@ -13,10 +13,10 @@ export class AssertionError extends Error {
  * the message is formatted only on failure.
  */
 export function assert(condition: boolean, message: string, ...values: readonly unknown[]): asserts condition {
-  if (!condition) throw new AssertionError(filled(message, values))
+  if (!condition) throw new AssertionError(interpolate(message, values))
 }
 
-function filled(message: string, values: readonly unknown[]): string {
+function interpolate(message: string, values: readonly unknown[]): string {
   let at = 0
   return message.replaceAll('%', () => String(values[at++]))
 }
@@ -27,7 +27,7 @@ export function unreachable(value: never): never {
 }
 
 /** Asserts that `value` is neither undefined nor null, and returns it. */
-export function present<T>(value: T | undefined | null, what: string): T {
-  if (value === undefined || value === null) throw new AssertionError(`missing: ${what}`)
+export function present<T>(value: T | undefined | null, description: string): T {
+  if (value === undefined || value === null) throw new AssertionError(`missing: ${description}`)
   return value
 }

@@ -10,28 +10,28 @@ import { assert } from './assert.ts'
 
 const PAGE_BYTES = 4_096
 /** Bounds the blocks that a lease keeps from garbage collection; one filtered pull may scan hundreds. */
-const LOAN_BLOCKS_MAX = 32
+const LEASE_BLOCKS_MAX = 32
 
 export class Block {
   /** Uninitialized when the block is acquired. */
   readonly bytes: Buffer
   readonly #free: (bytes: Buffer) => void
-  #holders = 1
+  #refCount = 1
 
   constructor(bytes: Buffer, free: (bytes: Buffer) => void) {
     this.bytes = bytes
     this.#free = free
   }
 
-  hold(): void {
-    assert(this.#holders > 0, 'cannot retain a block that was already released')
-    this.#holders++
+  retain(): void {
+    assert(this.#refCount > 0, 'cannot retain a block that was already released')
+    this.#refCount++
   }
 
   /** Call once for the initial reference and once for each `retain`. */
-  letGo(): void {
-    assert(this.#holders > 0, 'block released more often than retained')
-    if (--this.#holders === 0) this.#free(this.bytes)
+  release(): void {
+    assert(this.#refCount > 0, 'block released more often than retained')
+    if (--this.#refCount === 0) this.#free(this.bytes)
   }
 }
 
@@ -47,10 +47,10 @@ export class BufferPool {
   }
 
   /** Returns a block of at least `length` bytes and at most 1.5 times that, rounded up to a page. */
-  take(length: number): Block {
+  acquire(length: number): Block {
     const pages = Math.ceil(length / PAGE_BYTES) * PAGE_BYTES
-    const most = Math.max(pages, length * 1.5)
-    const at = this.#spare.findLastIndex((bytes) => bytes.length >= length && bytes.length <= most)
+    const maxLength = Math.max(pages, length * 1.5)
+    const at = this.#spare.findLastIndex((bytes) => bytes.length >= length && bytes.length <= maxLength)
     const [spare] = at < 0 ? [] : this.#spare.splice(at, 1)
     this.#spareBytes -= spare?.length ?? 0
     return new Block(spare ?? Buffer.allocUnsafeSlow(pages), this.#free)
@@ -71,7 +71,7 @@ export class BufferPool {
 }
 
 /** A lease on any number of blocks. They are not reused before the lease ends. */
-export class Loan {
+export class Lease {
   #blocks: Block[] = []
 
   get isEmpty(): boolean {
@@ -80,19 +80,19 @@ export class Loan {
 
   add(block: Block): void {
     if (this.#blocks.at(-1) === block) return
-    block.hold()
-    if (this.#blocks.length < LOAN_BLOCKS_MAX) this.#blocks.push(block)
+    block.retain()
+    if (this.#blocks.length < LEASE_BLOCKS_MAX) this.#blocks.push(block)
   }
 
   /** Releases all blocks. The caller must no longer use any view of them. */
   end(): void {
-    for (const block of this.#blocks) block.letGo()
+    for (const block of this.#blocks) block.release()
     this.#blocks = []
   }
 }
 
 /** Prevents reuse of `block` until the lease ends, or permanently if there is no lease. */
-export function lend(block: Block, loan: Loan | undefined): void {
-  if (loan === undefined) block.hold()
-  else loan.add(block)
+export function addToLease(block: Block, lease: Lease | undefined): void {
+  if (lease === undefined) block.retain()
+  else lease.add(block)
 }

@@ -43,12 +43,12 @@ export interface Clock {
 }
 
 /** Maximum nesting of `endOfTurn` callbacks within one turn. */
-const DEEPEST = 3
+const END_OF_TURN_DEPTH_MAX = 3
 /** Nesting depth of the running `endOfTurn` callback; 0 outside of one. */
 let depth = 0
 
-function atDepth(own: number, run: () => void): void {
-  depth = own
+function atDepth(nestingDepth: number, run: () => void): void {
+  depth = nestingDepth
   try {
     run()
   } finally {
@@ -59,15 +59,15 @@ function atDepth(own: number, run: () => void): void {
 /**
  * Longer periods are not aligned: they rarely wake the process, and 2,000 clients would send heartbeats simultaneously.
  */
-const TOGETHER_MS = 1_000
+const ALIGNED_PERIOD_MAX_MS = 1_000
 
 /** About 24.8 days. Node treats a longer delay as 1 ms. */
 const DELAY_MAX_MS = 2 ** 31 - 1
 
 /** Aligns short periods to a common tick, shifted earlier by `phaseMs`. */
-function everyOnBeat(aheadMs: number): Clock['every'] {
-  const beat = new Ticker({
-    monotonicMs: () => performance.now() + aheadMs,
+function alignedEvery(phaseMs: number): Clock['every'] {
+  const ticker = new Ticker({
+    monotonicMs: () => performance.now() + phaseMs,
     arm(delayMs, run) {
       const handle = setTimeout(run, Math.ceil(delayMs))
       handle.unref()
@@ -75,7 +75,7 @@ function everyOnBeat(aheadMs: number): Clock['every'] {
     },
   })
   return (periodMs, run) => {
-    if (periodMs <= TOGETHER_MS) return { cancel: beat.every(periodMs, run) }
+    if (periodMs <= ALIGNED_PERIOD_MAX_MS) return { cancel: ticker.every(periodMs, run) }
     const handle = setInterval(run, Math.min(periodMs, DELAY_MAX_MS))
     handle.unref()
     return { cancel: () => clearInterval(handle) }
@@ -90,10 +90,10 @@ export const systemClock: Clock = {
     handle.unref()
     return { cancel: () => clearTimeout(handle) }
   },
-  every: everyOnBeat(0),
+  every: alignedEvery(0),
   endOfTurn(run) {
     // Another event loop iteration would delay responses until all newly arrived input was processed.
-    if (depth > 0 && depth < DEEPEST) nextTick(atDepth, depth + 1, run)
+    if (depth > 0 && depth < END_OF_TURN_DEPTH_MAX) nextTick(atDepth, depth + 1, run)
     else setImmediate(atDepth, 1, run)
   },
   keepAlive() {
@@ -107,12 +107,12 @@ export const systemClock: Clock = {
  * A system clock with a random tick phase, for one of several nodes in a process. Followers that detect a leader
  * failure in the same turn would otherwise split the vote.
  */
-export function clockOfOneNode(random: Random): Clock {
-  return { ...systemClock, every: everyOnBeat(random.integer(0, TOGETHER_MS - 1)) }
+export function randomPhaseClock(random: Random): Clock {
+  return { ...systemClock, every: alignedEvery(random.integer(0, ALIGNED_PERIOD_MAX_MS - 1)) }
 }
 
 /** Keeps the process alive until `work` settles. */
-export async function awake<T>(clock: Pick<Clock, 'keepAlive'>, work: () => Promise<T>): Promise<T> {
+export async function withKeepAlive<T>(clock: Pick<Clock, 'keepAlive'>, work: () => Promise<T>): Promise<T> {
   const alive = clock.keepAlive()
   try {
     return await work()
@@ -128,15 +128,15 @@ export function nextTurn(clock: Pick<Clock, 'endOfTurn'>): Promise<void> {
 
 /** Returns a function that schedules `run` for the end of the current turn, coalescing repeated calls. */
 export function oncePerTurn(clock: Pick<Clock, 'endOfTurn'>, run: () => void): () => void {
-  let isAsked = false
-  const atItsEnd = (): void => {
-    isAsked = false
+  let isScheduled = false
+  const runScheduled = (): void => {
+    isScheduled = false
     run()
   }
   return () => {
-    if (isAsked) return
-    isAsked = true
-    clock.endOfTurn(atItsEnd)
+    if (isScheduled) return
+    isScheduled = true
+    clock.endOfTurn(runScheduled)
   }
 }
 

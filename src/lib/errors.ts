@@ -47,7 +47,7 @@ export function defineErrors<const Table extends Record<string, ErrorSpec>>(
  * Calls `make` with stack trace capture disabled. For errors created at a high rate under load, such as "busy",
  * capturing the stack is the dominant cost.
  */
-export function withoutStack<Made extends Error>(make: () => Made): Made {
+export function withoutStack<E extends Error>(make: () => E): E {
   const { stackTraceLimit } = Error
   // Plain assignment would throw if the application has frozen `Error`.
   Reflect.set(Error, 'stackTraceLimit', 0)
@@ -79,14 +79,14 @@ export function errorMessage(thrown: unknown): string {
  * Whether this is an operational error: it has a RaftMQ or system code and is neither an assertion nor a Node API
  * misuse.
  */
-export function isForeseen(thrown: unknown): boolean {
+export function isOperationalError(thrown: unknown): boolean {
   const code = errorCode(thrown)
   return code !== undefined && code !== 'RMQ_ASSERTION' && !code.startsWith('ERR_')
 }
 
 /** Formats an error for logging, with the stack trace if it is unexpected. Never throws. */
-export function faultText(thrown: unknown): string {
-  return isForeseen(thrown) || !isError(thrown) ? errorMessage(thrown) : (thrown.stack ?? thrown.message)
+export function formatErrorForLog(thrown: unknown): string {
+  return isOperationalError(thrown) || !isError(thrown) ? errorMessage(thrown) : (thrown.stack ?? thrown.message)
 }
 
 export function toError(thrown: unknown): Error {

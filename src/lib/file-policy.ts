@@ -5,19 +5,19 @@
  */
 import { distance } from 'fastest-levenshtein'
 import { invalidOptions, type Option, type OptionTable } from './options.ts'
-import { placeOf, type Properties, type PropertyEntry } from './properties.ts'
+import { locationOf, type Properties, type PropertyEntry } from './properties.ts'
 import type { ServerKeys } from './server-keys.ts'
 
 /** The value of a key in the file, `''` if it has none. */
 export type Setting = (key: string) => string
 
 /** RocketMQ keys that are not implemented, and that stop start-up because ignoring them would be unsafe. */
-export interface Refusal {
+export interface UnsupportedSettingRule {
   readonly keys: readonly string[]
   /** Whether a non-empty `value` requests a feature that the server does not provide. */
   readonly applies: (value: string, setting: Setting) => boolean
   /** The consequence of ignoring the setting, and the remedy. */
-  readonly why: string
+  readonly reason: string
   /** Additional lines of advice derived from the file. */
   readonly advice?: (setting: Setting) => string
 }
@@ -31,10 +31,10 @@ export interface FilePolicy {
   readonly clamped?: ReadonlySet<string>
   /** Matches the keys that must not be lost to a misspelling, an empty value or a misplaced argument. */
   readonly safety: RegExp
-  readonly refusals: readonly Refusal[]
+  readonly unsupportedSettings: readonly UnsupportedSettingRule[]
 }
 
-export interface Reviewed {
+export interface ReviewResult {
   /** With the values actually used in place of those that were repaired. */
   readonly properties: Properties
   readonly warnings: readonly string[]
@@ -50,20 +50,20 @@ const withoutComment = (value: string): string => value.replace(/\s*(?:#|\s\/\/)
  * invalid values that remain.
  * @throws `OPTIONS_INVALID`, with one line for each safety setting that would be ignored.
  */
-export function reviewFile(policy: FilePolicy, { source, entries }: Properties): Reviewed {
+export function reviewFile(policy: FilePolicy, { source, entries }: Properties): ReviewResult {
   const setting: Setting = (key) => withoutComment(entries.find((entry) => entry.key === key)?.value ?? '')
   const problems = entries.flatMap((entry) => {
-    const problem = refusal(policy, entry, setting) ?? lostSetting(policy, entry, setting)
-    return problem === undefined ? [] : [`${placeOf(entry)}: ${problem}`]
+    const problem = unsupportedSettingError(policy, entry, setting) ?? ineffectiveSettingError(policy, entry, setting)
+    return problem === undefined ? [] : [`${locationOf(entry)}: ${problem}`]
   })
   if (problems.length > 0) throw invalidOptions(problems)
   const warnings: string[] = []
   const repaired = entries.map((entry) => {
-    const row = rowOf(policy, entry.key)
+    const row = optionOf(policy, entry.key)
     if (row === undefined || entry.line === 0) return entry
     const { value = entry.value, faults } = repair(policy, row, entry)
     const used = row.isSecret === true ? '' : `; using ${value === '' ? 'the default' : value}`
-    if (faults.length > 0) warnings.push(`${placeOf(entry)}: ${entry.key} ${faults.join(' and ')}${used}`)
+    if (faults.length > 0) warnings.push(`${locationOf(entry)}: ${entry.key} ${faults.join(' and ')}${used}`)
     return { ...entry, value }
   })
   return { properties: { source, entries: repaired }, warnings }
@@ -81,8 +81,8 @@ export function reviewArguments(
   return words.map((word) => {
     const [, key = '', value = ''] = /^(?:-D)?([^=]*)=?(.*)$/s.exec(word) ?? []
     const used = effective.get(key)
-    const isIdle = used === undefined ? !isRequested(value) : used.toLowerCase() === value.toLowerCase()
-    if (!isIdle && safetyKeyNear(policy, key) !== undefined) {
+    const isNoOp = used === undefined ? !isRequested(value) : used.toLowerCase() === value.toLowerCase()
+    if (!isNoOp && safetyKeyNear(policy, key) !== undefined) {
       throw invalidOptions([
         `${key} is a safety setting and is read only from the configuration file: set it there (-c)`,
       ])
@@ -95,34 +95,44 @@ export function reviewArguments(
   })
 }
 
-function rowOf({ table }: FilePolicy, key: string): Option<unknown> | undefined {
+function optionOf({ table }: FilePolicy, key: string): Option<unknown> | undefined {
   return Object.hasOwn(table, key) ? table[key] : undefined
 }
 
-function refusal({ refusals }: FilePolicy, { key }: PropertyEntry, setting: Setting): string | undefined {
+function unsupportedSettingError(
+  { unsupportedSettings }: FilePolicy,
+  { key }: PropertyEntry,
+  setting: Setting,
+): string | undefined {
   const value = setting(key)
-  const found = refusals.find(({ keys, applies }) => keys.includes(key) && value !== '' && applies(value, setting))
+  const found = unsupportedSettings.find(
+    ({ keys, applies }) => keys.includes(key) && value !== '' && applies(value, setting),
+  )
   if (found === undefined) return undefined
-  return `${key}=${value} is not supported and cannot be ignored: ${found.why}${found.advice?.(setting) ?? ''}`
+  return `${key}=${value} is not supported and cannot be ignored: ${found.reason}${found.advice?.(setting) ?? ''}`
 }
 
 /** Detects a safety setting that is present in the file but would not take effect. */
-function lostSetting(policy: FilePolicy, { key, value }: PropertyEntry, setting: Setting): string | undefined {
+function ineffectiveSettingError(
+  policy: FilePolicy,
+  { key, value }: PropertyEntry,
+  setting: Setting,
+): string | undefined {
   const swallowed = safetyKeys(policy).find((other) => withoutComment(value).includes(`${other}=`))
   if (swallowed !== undefined) {
     return `the value of ${key} contains the setting ${swallowed}: put it on its own line, and check for a trailing backslash`
   }
   if (policy.keys.of(key).class !== 'unknown') {
-    const row = rowOf(policy, key)
+    const row = optionOf(policy, key)
     const isLost = value === '' && policy.safety.test(key) && row !== undefined && row.format(row.default) !== ''
     return isLost && row.parse('?') === undefined ? `${key} is empty, it must be ${row.allowed}` : undefined
   }
-  const meant = safetyKeyNear(policy, key)
-  if (meant === undefined) return undefined
-  const row = rowOf(policy, meant)
-  const used = setting(meant) || (row?.format(row.default) ?? policy.keys.of(meant).default)
+  const intended = safetyKeyNear(policy, key)
+  if (intended === undefined) return undefined
+  const row = optionOf(policy, intended)
+  const used = setting(intended) || (row?.format(row.default) ?? policy.keys.of(intended).default)
   if (withoutComment(value).toLowerCase() === used?.toLowerCase()) return undefined
-  return `${key} is not a known key, but resembles the safety setting ${meant}: correct or remove it`
+  return `${key} is not a known key, but resembles the safety setting ${intended}: correct or remove it`
 }
 
 function safetyKeys({ table, keys, safety }: FilePolicy): readonly string[] {
@@ -134,9 +144,9 @@ function safetyKeyNear(policy: FilePolicy, key: string): string | undefined {
   // NFKC turns a full-width "=" into the separator that it was meant to be.
   const words = wordsOf(key.normalize('NFKC').replace(/[=:].*/s, ''))
   const distances = safetyKeys(policy).map((name) => {
-    const wanted = wordsOf(name)
-    const forms = [words, words.slice(-wanted.length)].map((form) => distance(form.join(''), wanted.join('')))
-    return { name, edits: Math.min(...forms, distance(words.toSorted().join(''), wanted.toSorted().join(''))) }
+    const nameWords = wordsOf(name)
+    const forms = [words, words.slice(-nameWords.length)].map((form) => distance(form.join(''), nameWords.join('')))
+    return { name, edits: Math.min(...forms, distance(words.toSorted().join(''), nameWords.toSorted().join(''))) }
   })
   const [nearest] = distances.toSorted((a, b) => a.edits - b.edits)
   return nearest !== undefined && nearest.edits <= (nearest.name.length > 10 ? 2 : 1) ? nearest.name : undefined
@@ -162,8 +172,8 @@ function repair(policy: FilePolicy, row: Option<unknown>, entry: PropertyEntry):
   }
   if (value === '') return { faults }
   if (row.parse(value) !== undefined) {
-    const isUnreadInJava = typeof row.default === 'number' || (isBoolean && row.parse(value) === true)
-    if (hasTrailingSpace === true && isUnreadInJava) faults.push('ends in white space, so RocketMQ would ignore it')
+    const isIgnoredByJava = typeof row.default === 'number' || (isBoolean && row.parse(value) === true)
+    if (hasTrailingSpace === true && isIgnoredByJava) faults.push('ends in white space, so RocketMQ would ignore it')
     if (/\$\{.*\}/.test(value)) faults.push('contains a placeholder, which is not expanded')
     if (/\s#/.test(value)) faults.push('contains "#", which does not start a comment inside a value')
     return { faults }
@@ -172,9 +182,12 @@ function repair(policy: FilePolicy, row: Option<unknown>, entry: PropertyEntry):
     const fault = `is ${JSON.stringify(value)}, but must be ${row.allowed}`
     return { value: isBoolean ? 'false' : fallback(policy, row, entry), faults: [...faults, fault] }
   }
-  const meant = withoutComment(value)
-  if (meant === '' || row.parse(meant) === undefined) return { faults }
-  return { value: meant, faults: [...faults, 'has a trailing comment, which RocketMQ would read as part of the value'] }
+  const intended = withoutComment(value)
+  if (intended === '' || row.parse(intended) === undefined) return { faults }
+  return {
+    value: intended,
+    faults: [...faults, 'has a trailing comment, which RocketMQ would read as part of the value'],
+  }
 }
 
 /** The nearest bound for a number out of range, otherwise the default. Undefined: RocketMQ would not start either. */

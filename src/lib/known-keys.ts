@@ -12,40 +12,40 @@ export function knownKeys<Shape>(table: Readonly<Record<keyof Shape, true>>): Kn
 }
 
 /** Returns an error message unless `value` is an object with only known keys. `owner` names the API in the message. */
-export function shapeFault(given: unknown, owner: string, known: KnownKeys): string | undefined {
-  if (typeof given !== 'object' || given === null) return `${owner} takes an object, not ${String(given)}`
+export function shapeError(input: unknown, owner: string, known: KnownKeys): string | undefined {
+  if (typeof input !== 'object' || input === null) return `${owner} takes an object, not ${String(input)}`
   // An AbortSignal has no own enumerable keys and would be silently ignored.
-  if (known.has('signal') && 'aborted' in given) return `${owner} takes { signal }, and not the signal alone`
-  const unknown = Object.keys(given).find((key) => !known.has(key))
-  return unknown === undefined ? undefined : unknownKeyFault(unknown, owner, known)
+  if (known.has('signal') && 'aborted' in input) return `${owner} takes { signal }, and not the signal alone`
+  const unknown = Object.keys(input).find((key) => !known.has(key))
+  return unknown === undefined ? undefined : unknownKeyMessage(unknown, owner, known)
 }
 
 /** The error message for an unknown key, with a suggestion if a known key is similar. */
-export function unknownKeyFault(key: string, owner: string, known: KnownKeys): string {
-  const meant = nearestName(key, known)
-  return `${owner} has no ${key}${meant === undefined ? '' : `; did you mean ${meant}?`}`
+export function unknownKeyMessage(key: string, owner: string, known: KnownKeys): string {
+  const suggestion = nearestName(key, known)
+  return `${owner} has no ${key}${suggestion === undefined ? '' : `; did you mean ${suggestion}?`}`
 }
 
-const SHORTEST_PART = 3
-const LONGEST_NAME = 64
+const SUBSTRING_LENGTH_MIN = 3
+const NAME_LENGTH_MAX = 64
 
 /**
  * The closest name that contains `input`, is contained in it, or is within an edit distance of a third of its length.
  */
-export function nearestName(given: string, names: Iterable<string>): string | undefined {
-  if (given.length > LONGEST_NAME) return undefined
-  const wanted = given.toLowerCase()
+export function nearestName(input: string, names: Iterable<string>): string | undefined {
+  if (input.length > NAME_LENGTH_MAX) return undefined
+  const lowered = input.toLowerCase()
   let nearest: string | undefined
-  let least = Number.POSITIVE_INFINITY
+  let minDistance = Number.POSITIVE_INFINITY
   for (const name of names) {
     const candidate = name.toLowerCase()
-    const edits = distance(wanted, candidate)
-    const isPart =
-      Math.min(wanted.length, candidate.length) >= SHORTEST_PART &&
-      (wanted.includes(candidate) || candidate.includes(wanted))
-    if ((isPart || edits <= Math.max(1, Math.floor(wanted.length / 3))) && edits < least) {
+    const edits = distance(lowered, candidate)
+    const isSubstring =
+      Math.min(lowered.length, candidate.length) >= SUBSTRING_LENGTH_MIN &&
+      (lowered.includes(candidate) || candidate.includes(lowered))
+    if ((isSubstring || edits <= Math.max(1, Math.floor(lowered.length / 3))) && edits < minDistance) {
       nearest = name
-      least = edits
+      minDistance = edits
     }
   }
   return nearest

@@ -14,11 +14,11 @@ export const logLevels = ['debug', 'info', 'warn', 'error'] as const satisfies r
 export const silentLog: Log = { debug() {}, info() {}, warn() {}, error() {} }
 
 /** A child logger that adds `bindings` to every entry. */
-export function logAbout(always: object, log: Log): Log {
+export function childLog(bindings: object, log: Log): Log {
   return {
-    debug: (fields, message) => log.debug({ ...always, ...fields }, message),
-    info: (fields, message) => log.info({ ...always, ...fields }, message),
-    warn: (fields, message) => log.warn({ ...always, ...fields }, message),
-    error: (fields, message) => log.error({ ...always, ...fields }, message),
+    debug: (fields, message) => log.debug({ ...bindings, ...fields }, message),
+    info: (fields, message) => log.info({ ...bindings, ...fields }, message),
+    warn: (fields, message) => log.warn({ ...bindings, ...fields }, message),
+    error: (fields, message) => log.error({ ...bindings, ...fields }, message),
   }
 }

@@ -4,7 +4,7 @@
  */
 import * as z from 'zod/mini'
 import { defineErrors } from './errors.ts'
-import { placeOf, type Properties, type PropertyEntry } from './properties.ts'
+import { locationOf, type Properties, type PropertyEntry } from './properties.ts'
 
 export const optionErrors = defineErrors({
   OPTIONS_INVALID: {
@@ -42,7 +42,7 @@ export type OptionValues<Table> = {
 }
 
 /** Fields common to all option definitions. */
-export interface Row<T> {
+export interface OptionSpec<T> {
   readonly default: T
   readonly defaultDoc?: string
   readonly scope?: OptionScope
@@ -58,28 +58,28 @@ function parser<T>(build: () => z.ZodMiniType<T>): Option<T>['parse'] {
 }
 
 /** An integer from `min` to `max`, inclusive. */
-export function integer(row: Row<number> & { readonly min?: number; readonly max?: number }): Option<number> {
+export function integer(row: OptionSpec<number> & { readonly min?: number; readonly max?: number }): Option<number> {
   const { min = 0, max = Number.MAX_SAFE_INTEGER } = row
-  return number({ ...row, min, max, pattern: /^[+-]?\d+$/, what: 'an integer' })
+  return number({ ...row, min, max, pattern: /^[+-]?\d+$/, typeName: 'an integer' })
 }
 
 /** A decimal number from `min` to `max`, inclusive. */
-export function decimal(row: Row<number> & { readonly min: number; readonly max: number }): Option<number> {
-  return number({ ...row, pattern: /^[+-]?(\d+\.?\d*|\.\d+)$/, what: 'a number' })
+export function decimal(row: OptionSpec<number> & { readonly min: number; readonly max: number }): Option<number> {
+  return number({ ...row, pattern: /^[+-]?(\d+\.?\d*|\.\d+)$/, typeName: 'a number' })
 }
 
-type NumberRow = Row<number> & {
+type NumberSpec = OptionSpec<number> & {
   readonly min: number
   readonly max: number
   readonly pattern: RegExp
-  readonly what: string
+  readonly typeName: string
 }
 
-function number({ min, max, pattern, what, ...row }: NumberRow): Option<number> {
+function number({ min, max, pattern, typeName, ...row }: NumberSpec): Option<number> {
   return option({
     ...row,
     range: { min, max },
-    allowed: max === Number.MAX_SAFE_INTEGER ? `${what} from ${min} up` : `${what} from ${min} to ${max}`,
+    allowed: max === Number.MAX_SAFE_INTEGER ? `${typeName} from ${min} up` : `${typeName} from ${min} to ${max}`,
     // The pattern excludes forms that only JavaScript accepts, such as `0x5`.
     parse: parser(() =>
       z.pipe(z.string().check(z.regex(pattern)), z.coerce.number<string>().check(z.gte(min), z.lte(max))),
@@ -88,7 +88,7 @@ function number({ min, max, pattern, what, ...row }: NumberRow): Option<number> 
   })
 }
 
-export function boolean(row: Row<boolean>): Option<boolean> {
+export function boolean(row: OptionSpec<boolean>): Option<boolean> {
   return option({
     ...row,
     allowed: 'true or false',
@@ -99,7 +99,7 @@ export function boolean(row: Row<boolean>): Option<boolean> {
 
 export function oneOf<const Choice extends string>(
   choices: readonly Choice[],
-  row: Row<NoInfer<Choice>>,
+  row: OptionSpec<NoInfer<Choice>>,
 ): Option<Choice> {
   return option<Choice>({
     ...row,
@@ -110,7 +110,9 @@ export function oneOf<const Choice extends string>(
 }
 
 /** A string that must match `pattern`, if one is given. */
-export function string(row: Row<string> & { readonly pattern?: RegExp; readonly allowed?: string }): Option<string> {
+export function string(
+  row: OptionSpec<string> & { readonly pattern?: RegExp; readonly allowed?: string },
+): Option<string> {
   const { pattern, allowed = 'a string', ...rest } = row
   return option({
     ...rest,
@@ -121,7 +123,7 @@ export function string(row: Row<string> & { readonly pattern?: RegExp; readonly 
 }
 
 /** An option with custom `parse` and `format` functions. */
-export function option<T>(row: Row<T> & Pick<Option<T>, 'allowed' | 'parse' | 'format' | 'range'>): Option<T> {
+export function option<T>(row: OptionSpec<T> & Pick<Option<T>, 'allowed' | 'parse' | 'format' | 'range'>): Option<T> {
   return { scope: 'process', ...row }
 }
 
@@ -153,7 +155,7 @@ export function readOptions<Table extends OptionTable>(table: Table, properties:
     const row = Object.hasOwn(table, key) ? table[key] : undefined
     if (row === undefined || value === '') continue
     const parsed: unknown = row.parse(value)
-    if (parsed === undefined) problems.push(impossible(entry, row, row.allowed))
+    if (parsed === undefined) problems.push(invalidValueMessage(entry, row, row.allowed))
     else values[key] = parsed
   }
   if (problems.length > 0) throw invalidOptions(problems)
@@ -162,8 +164,8 @@ export function readOptions<Table extends OptionTable>(table: Table, properties:
   return values as OptionValues<Table>
 }
 
-function impossible(entry: PropertyEntry, row: Option<unknown> | undefined, allowed: string): string {
-  return `${placeOf(entry)}: ${entry.key} is ${JSON.stringify(shown(row, entry.value))}, it must be ${allowed}`
+function invalidValueMessage(entry: PropertyEntry, row: Option<unknown> | undefined, allowed: string): string {
+  return `${locationOf(entry)}: ${entry.key} is ${JSON.stringify(masked(row, entry.value))}, it must be ${allowed}`
 }
 
 export function invalidOptions(problems: readonly string[], cause?: unknown): Error {
@@ -176,14 +178,14 @@ export interface Problem<Key extends string = string> {
   readonly allowed: string
 }
 
-export function must<Key extends string>(holds: boolean, key: Key, allowed: string): Problem<Key> | undefined {
-  return holds ? undefined : { key, allowed }
+export function must<Key extends string>(condition: boolean, key: Key, allowed: string): Problem<Key> | undefined {
+  return condition ? undefined : { key, allowed }
 }
 
 /**
  * @throws `OPTIONS_INVALID` if there are problems, each located at its key's line, or at the file if the key is absent.
  */
-export function refuseProblems<Table extends OptionTable>(
+export function throwIfProblems<Table extends OptionTable>(
   table: Table,
   { source, entries }: Properties,
   values: OptionValues<Table>,
@@ -191,12 +193,12 @@ export function refuseProblems<Table extends OptionTable>(
 ): void {
   const problems = found.filter((problem) => problem !== undefined)
   if (problems.length === 0) return
-  const effective = new Map(shownOptions(table, values))
+  const effective = new Map(maskedOptions(table, values))
   throw invalidOptions(
     problems.map(({ key, allowed }) => {
       const value = effective.get(key) ?? ''
       const entry = entries.find((candidate) => candidate.key === key)
-      if (entry !== undefined) return impossible(entry, table[key], allowed)
+      if (entry !== undefined) return invalidValueMessage(entry, table[key], allowed)
       return `${source}: ${key} is ${value === '' ? 'not set' : value}, it must be ${allowed}`
     }),
   )
@@ -212,14 +214,14 @@ export function formatOptions<Table extends OptionTable>(
 }
 
 /** Like `formatOptions`, with secrets masked. */
-export function shownOptions<Table extends OptionTable>(
+export function maskedOptions<Table extends OptionTable>(
   table: Table,
   values: OptionValues<Table>,
 ): readonly (readonly [key: string, value: string])[] {
-  return formatOptions(table, values).map(([key, value]) => [key, shown(table[key], value)])
+  return formatOptions(table, values).map(([key, value]) => [key, masked(table[key], value)])
 }
 
-function shown(row: Option<unknown> | undefined, value: string): string {
+function masked(row: Option<unknown> | undefined, value: string): string {
   return row?.isSecret === true && value !== '' ? MASK : value
 }
 

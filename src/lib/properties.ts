@@ -66,12 +66,12 @@ export function propertiesOf(values: Readonly<Record<string, string | number | b
 /** Returns `properties` with `key` overridden by a command-line value. */
 export function override(properties: Properties, key: string, value: string): Properties {
   const others = properties.entries.filter((entry) => entry.key !== key)
-  const said = { key, value: value.trim(), source: 'command line', line: 0 }
-  return { source: properties.source, entries: [...others, said] }
+  const overriding = { key, value: value.trim(), source: 'command line', line: 0 }
+  return { source: properties.source, entries: [...others, overriding] }
 }
 
 /** An entry's location, such as `broker.conf:7`. */
-export function placeOf({ source, line }: PropertyEntry): string {
+export function locationOf({ source, line }: PropertyEntry): string {
   return line === 0 ? source : `${source}:${line}`
 }
 

@@ -7,7 +7,7 @@ const PERIOD_MS = 60_000
 export class RateLimitedLogger {
   readonly #clock: Clock
   readonly #log: Log
-  readonly #toldMs = new Map<string, number>()
+  readonly #lastLoggedMs = new Map<string, number>()
 
   constructor({ clock, log }: { readonly clock: Clock; readonly log: Log }) {
     this.#clock = clock
@@ -17,8 +17,8 @@ export class RateLimitedLogger {
   /** `message` is the rate-limit key and must be a constant; put variable data in `fields`. */
   warn(fields: object, message: string): void {
     const nowMs = this.#clock.monotonicMs()
-    if (nowMs - (this.#toldMs.get(message) ?? Number.NEGATIVE_INFINITY) < PERIOD_MS) return
-    this.#toldMs.set(message, nowMs)
+    if (nowMs - (this.#lastLoggedMs.get(message) ?? Number.NEGATIVE_INFINITY) < PERIOD_MS) return
+    this.#lastLoggedMs.set(message, nowMs)
     this.#log.warn(fields, message)
   }
 }

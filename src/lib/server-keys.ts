@@ -1,10 +1,10 @@
 /** Classifies the keys of a RocketMQ configuration file as honoured, not applicable, unsupported or unknown. */
 import { assert } from './assert.ts'
-import { nearestName, unknownKeyFault } from './known-keys.ts'
+import { nearestName, unknownKeyMessage } from './known-keys.ts'
 import type { OptionTable } from './options.ts'
-import { placeOf, type Properties, type PropertyEntry } from './properties.ts'
+import { locationOf, type Properties, type PropertyEntry } from './properties.ts'
 
-export interface KeyKnowledge {
+export interface KeyClassification {
   readonly class: 'honoured' | 'withoutMeaning' | 'unsupported' | 'unknown'
   /** The reason why the key is not honoured. */
   readonly why: string
@@ -24,7 +24,7 @@ export interface ServerKeysDeps {
 
 export class ServerKeys {
   readonly #deps: ServerKeysDeps
-  readonly #others = new Map<string, KeyKnowledge>()
+  readonly #others = new Map<string, KeyClassification>()
 
   constructor(deps: ServerKeysDeps) {
     this.#deps = deps
@@ -40,11 +40,11 @@ export class ServerKeys {
   }
 
   /** All RocketMQ keys that are not honoured. */
-  get others(): ReadonlyMap<string, KeyKnowledge> {
+  get others(): ReadonlyMap<string, KeyClassification> {
     return this.#others
   }
 
-  of(key: string): KeyKnowledge {
+  of(key: string): KeyClassification {
     if (Object.hasOwn(this.#deps.honoured, key)) return { class: 'honoured', why: '' }
     return this.#others.get(key) ?? { class: 'unknown', why: `unknown to both RocketMQ and this ${this.#deps.server}` }
   }
@@ -55,31 +55,31 @@ export class ServerKeys {
   }
 
   /** The error message for an attempt to change a key that is not honoured. */
-  whyNot(key: string): string {
+  rejectionMessage(key: string): string {
     const { class: kind, why } = this.of(key)
     if (kind !== 'unknown') return `${key} has no effect: ${why}`
-    return unknownKeyFault(key, `a ${this.#deps.server}`, new Set(Object.keys(this.#deps.honoured)))
+    return unknownKeyMessage(key, `a ${this.#deps.server}`, new Set(Object.keys(this.#deps.honoured)))
   }
 
-  #add(key: string, knowledge: KeyKnowledge): void {
+  #add(key: string, classification: KeyClassification): void {
     assert(this.of(key).class === 'unknown', 'key % is classified twice', key)
-    this.#others.set(key, knowledge)
+    this.#others.set(key, classification)
   }
 
   /** Suggests a key only if the closest one is honoured: RocketMQ 4 spelled some keys differently (`mapedFile…`). */
   #hint(key: string): string {
     const { honoured } = this.#deps
-    const meant = nearestName(key, [...Object.keys(honoured), ...this.#others.keys()])
-    return meant !== undefined && Object.hasOwn(honoured, meant) ? `; did you mean ${meant}?` : ''
+    const suggestion = nearestName(key, [...Object.keys(honoured), ...this.#others.keys()])
+    return suggestion !== undefined && Object.hasOwn(honoured, suggestion) ? `; did you mean ${suggestion}?` : ''
   }
 
   #warning(entry: PropertyEntry): readonly string[] {
     const { key, value } = entry
     const { class: kind, why, default: fallback = '' } = this.of(key)
-    const at = `${placeOf(entry)}: ${key}`
+    const at = `${locationOf(entry)}: ${key}`
     if (kind === 'unknown') return [`${at} is not a known ${this.#deps.server} key and is ignored${this.#hint(key)}`]
-    const isSilent = value === '' || value.toLowerCase().replaceAll(' ', '') === fallback.toLowerCase()
-    return kind !== 'unsupported' || isSilent ? [] : [`${at} is not supported and is ignored: ${why}`]
+    const isDefault = value === '' || value.toLowerCase().replaceAll(' ', '') === fallback.toLowerCase()
+    return kind !== 'unsupported' || isDefault ? [] : [`${at} is not supported and is ignored: ${why}`]
   }
 }
 

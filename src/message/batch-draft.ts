@@ -3,16 +3,22 @@
  * two views per message would dominate the leader's garbage collection.
  */
 import { present } from '../lib/assert.ts'
-import { batchContentLength, type BatchPlace, contentInBatch, countBatch, nextInBatch } from './batch.ts'
+import { batchContentLength, type BatchRange, contentInBatch, countBatch, nextInBatch } from './batch.ts'
 import type { RecordDraft, RecordHead, RecordStamp } from './record.ts'
-import { emptyRecordLength, recordLength, writeRecord, writeRecordLike, writeRecordOf } from './record-writer.ts'
+import {
+  emptyRecordLength,
+  recordLength,
+  writeRecord,
+  writeRecordFromTemplate,
+  writeRecordOf,
+} from './record-writer.ts'
 
 export interface BatchDraft {
   readonly topic: string
   readonly queueId: number
   readonly head: RecordHead
   readonly batch: Buffer
-  readonly place: BatchPlace
+  readonly range: BatchRange
   readonly messages: number
   /** Total size of its records. */
   readonly bytes: number
@@ -34,10 +40,10 @@ export interface RecordsTarget {
 }
 
 /** `batch` is not copied and must not change until the draft is written. Throws `MESSAGE_BAD_BATCH`. */
-export function batchDraft(head: RecordHead, batch: Buffer, place: BatchPlace): BatchDraft {
-  const messages = countBatch(batch, place)
-  const bytes = messages * emptyRecordLength(head) + batchContentLength(place, messages)
-  return { topic: head.topic, queueId: head.queueId, head, batch, place, messages, bytes }
+export function batchDraft(head: RecordHead, batch: Buffer, range: BatchRange): BatchDraft {
+  const messages = countBatch(batch, range)
+  const bytes = messages * emptyRecordLength(head) + batchContentLength(range, messages)
+  return { topic: head.topic, queueId: head.queueId, head, batch, range, messages, bytes }
 }
 
 export function draftMessages(draft: MessagesDraft): number {
@@ -50,19 +56,19 @@ export function draftLength(draft: MessagesDraft): number {
 }
 
 /** Writes the draft's records contiguously at `at` and returns the end position. */
-export function writeDraft(draft: MessagesDraft, into: RecordsTarget, at: number): number {
-  const { target } = into
-  if (!('batch' in draft)) return at + writeRecord(draft, target, at, stampOfNext(into, at))
-  const { head, batch, place } = draft
+export function writeDraft(draft: MessagesDraft, destination: RecordsTarget, at: number): number {
+  const { target } = destination
+  if (!('batch' in draft)) return at + writeRecord(draft, target, at, nextStamp(destination, at))
+  const { head, batch, range } = draft
   const memory = batch.buffer
-  let end = at + writeRecordOf(head, contentInBatch(batch, place.start, memory), target, at, stampOfNext(into, at))
-  for (let from = nextInBatch(batch, place.start); from < place.end; from = nextInBatch(batch, from)) {
-    end += writeRecordLike(at, contentInBatch(batch, from, memory), target, end, stampOfNext(into, end))
+  let end = at + writeRecordOf(head, contentInBatch(batch, range.start, memory), target, at, nextStamp(destination, at))
+  for (let from = nextInBatch(batch, range.start); from < range.end; from = nextInBatch(batch, from)) {
+    end += writeRecordFromTemplate(at, contentInBatch(batch, from, memory), target, end, nextStamp(destination, end))
   }
   return end
 }
 
-function stampOfNext({ offset, storeTimestampMs, queueOffsets, offsets }: RecordsTarget, at: number): RecordStamp {
+function nextStamp({ offset, storeTimestampMs, queueOffsets, offsets }: RecordsTarget, at: number): RecordStamp {
   const queueOffset = present(queueOffsets[offsets.length], 'queueOffset of a record')
   offsets.push(offset + at)
   return { queueOffset, offset: offset + at, storeTimestampMs }

@@ -35,12 +35,12 @@ const BODY_AT = 20
 const MESSAGES_MAX = 65_536
 
 /** Allocates `length` uninitialized bytes. */
-export type Memory = (length: number) => Buffer
+export type Allocator = (length: number) => Buffer
 
-export const newMemory: Memory = (length) => Buffer.allocUnsafe(length)
+export const defaultAllocator: Allocator = (length) => Buffer.allocUnsafe(length)
 
 /** Throws `MESSAGE_BAD_PROPERTIES`. */
-export function encodeBatch(messages: readonly BatchMember[], memory = newMemory): Buffer {
+export function encodeBatch(messages: readonly BatchMember[], memory = defaultAllocator): Buffer {
   let length = 0
   for (const message of messages) length += batchMemberLength(message)
   const bytes = memory(length)
@@ -70,14 +70,14 @@ export function writeBatchMember({ flag, body, properties }: BatchMember, bytes:
 }
 
 /** The byte range of a batch within a buffer. */
-export interface BatchPlace {
+export interface BatchRange {
   readonly start: number
   readonly end: number
 }
 
 /** Decodes 1 to `maxMessages` messages from `range`, by default the whole buffer. Throws `MESSAGE_BAD_BATCH`. */
-export function decodeBatch(bytes: Buffer, place?: BatchPlace, maxMessages = MESSAGES_MAX): BatchMessage[] {
-  const { start, end } = place ?? { start: 0, end: bytes.length }
+export function decodeBatch(bytes: Buffer, range?: BatchRange, maxMessages = MESSAGES_MAX): BatchMessage[] {
+  const { start, end } = range ?? { start: 0, end: bytes.length }
   countBatch(bytes, { start, end }, maxMessages)
   const messages: BatchMessage[] = []
   for (let at = start; at < end; at = nextInBatch(bytes, at)) {
@@ -89,7 +89,7 @@ export function decodeBatch(bytes: Buffer, place?: BatchPlace, maxMessages = MES
 }
 
 /** Validates a batch and returns its message count, from 1 to `maxMessages`. Throws `MESSAGE_BAD_BATCH`. */
-export function countBatch(bytes: Buffer, { start, end }: BatchPlace, maxMessages = MESSAGES_MAX): number {
+export function countBatch(bytes: Buffer, { start, end }: BatchRange, maxMessages = MESSAGES_MAX): number {
   if (start === end) throw badBatch('it is empty')
   let messages = 0
   for (let at = start; at < end; at = checkedEnd(bytes, at, end)) {
@@ -117,7 +117,7 @@ function checkedEnd(bytes: Buffer, at: number, end: number): number {
 /* The functions below require a batch validated by `countBatch`; `at` is the start of a message. */
 
 /** Total size of all bodies and properties. */
-export function batchContentLength({ start, end }: BatchPlace, messages: number): number {
+export function batchContentLength({ start, end }: BatchRange, messages: number): number {
   return end - start - messages * FIXED_BYTES
 }
 export function nextInBatch(bytes: Buffer, at: number): number {
@@ -137,6 +137,6 @@ export function contentInBatch(bytes: Buffer, at: number, memory: ArrayBufferLik
   }
 }
 
-function badBatch(why: string): Error {
-  return messageErrors.create('MESSAGE_BAD_BATCH', `the batch cannot be decoded: ${why}`)
+function badBatch(reason: string): Error {
+  return messageErrors.create('MESSAGE_BAD_BATCH', `the batch cannot be decoded: ${reason}`)
 }

@@ -8,21 +8,21 @@ import { errorCode, errorMessage } from '../lib/errors.ts'
 import { messageErrors } from './errors.ts'
 import { LZ4_BLOCK_BYTES_MAX, lz4Frames } from './lz4-frames.ts'
 import { COMPRESSION_MASK, SysFlag } from './sys-flag.ts'
-import { compressZstd, loadZstd, restoreZstd } from './zstd.ts'
+import { compressZstd, loadZstd, decompressZstd } from './zstd.ts'
 
 export type CompressionType = 'lz4' | 'zstd' | 'zlib'
 
 interface Codec {
   readonly sysFlag: number
   compress(body: Uint8Array, level: number): Buffer
-  restore(body: Uint8Array, maxBytes: number): Buffer
+  decompress(body: Uint8Array, maxBytes: number): Buffer
 }
 
 const codecs: Readonly<Record<CompressionType, Codec>> = {
   lz4: {
     sysFlag: SysFlag.compressionLz4,
     compress: (body) => lz4().compressFrameSync(asBuffer(body)),
-    restore(body, maxBytes) {
+    decompress(body, maxBytes) {
       const { frames, bytesMax } = lz4Frames(asBuffer(body))
       if (bytesMax > maxBytes + LZ4_BLOCK_BYTES_MAX) throw new Error(`up to ${bytesMax} bytes, more than ${maxBytes}`)
       const parts = frames.map((frame) => lz4().decompressFrameSync(frame))
@@ -32,12 +32,12 @@ const codecs: Readonly<Record<CompressionType, Codec>> = {
   zstd: {
     sysFlag: SysFlag.compressionZstd,
     compress: compressZstd,
-    restore: restoreZstd,
+    decompress: decompressZstd,
   },
   zlib: {
     sysFlag: SysFlag.compressionZlib,
     compress: (body, level) => zlib.deflateSync(body, { level }),
-    restore: (body, maxBytes) => zlib.inflateSync(body, { maxOutputLength: maxBytes }),
+    decompress: (body, maxBytes) => zlib.inflateSync(body, { maxOutputLength: maxBytes }),
   },
 }
 
@@ -60,20 +60,20 @@ export function compressBody(body: Uint8Array, type: CompressionType, level = 5)
  * Decompresses `body`, or returns it unchanged if `sysFlag` marks it as uncompressed.
  * @throws `MESSAGE_BAD_COMPRESSION` if it is corrupt or exceeds `maxBytes`; `MESSAGE_COMPRESSION_UNSUPPORTED`.
  */
-export function restoreBody(body: Buffer, sysFlag: number, maxBytes: number): Buffer {
+export function decompressBody(body: Buffer, sysFlag: number, maxBytes: number): Buffer {
   if ((sysFlag & SysFlag.compressed) === 0 || body.length === 0) return body
   const bits = (sysFlag & COMPRESSION_MASK) >> 8
   const type = typeOfBits[bits]
   if (type === undefined) throw unsupported(`unknown compression type ${bits}`)
-  let restored: Buffer
+  let decompressed: Buffer
   try {
-    restored = codecs[type].restore(body, maxBytes)
+    decompressed = codecs[type].decompress(body, maxBytes)
   } catch (cause) {
     if (errorCode(cause) === 'MESSAGE_COMPRESSION_UNSUPPORTED') throw cause
     throw badCompression(`cannot decompress a ${type} body: ${errorMessage(cause)}`, cause)
   }
-  if (restored.length > maxBytes) throw badCompression(`a ${type} body decompresses to more than ${maxBytes} bytes`)
-  return restored
+  if (decompressed.length > maxBytes) throw badCompression(`a ${type} body decompresses to more than ${maxBytes} bytes`)
+  return decompressed
 }
 
 export const compressionTypes: readonly CompressionType[] = ['lz4', 'zstd', 'zlib']
@@ -125,10 +125,10 @@ function asBuffer(bytes: Uint8Array): Buffer {
   return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength)
 }
 
-function unsupported(why: string): Error {
-  return messageErrors.create('MESSAGE_COMPRESSION_UNSUPPORTED', why)
+function unsupported(reason: string): Error {
+  return messageErrors.create('MESSAGE_COMPRESSION_UNSUPPORTED', reason)
 }
 
-function badCompression(why: string, cause?: unknown): Error {
-  return messageErrors.create('MESSAGE_BAD_COMPRESSION', why, cause)
+function badCompression(reason: string, cause?: unknown): Error {
+  return messageErrors.create('MESSAGE_BAD_COMPRESSION', reason, cause)
 }

@@ -51,7 +51,7 @@ export interface EntryDraft {
 }
 
 /** The header fields that the log assigns to a frame. */
-export interface FramePlace {
+export interface FramePosition {
   readonly index: number
   readonly term: number
   readonly offset: number
@@ -64,7 +64,7 @@ export interface FramePlace {
 /** The size of the frame that `writeEntry` produces for `draft`. */
 export function entryLength(draft: EntryDraft): number {
   let length = FRAME_HEADER_BYTES + (draft.command?.length ?? 0)
-  for (const some of draft.records) length += draftLength(some)
+  for (const recordDraft of draft.records) length += draftLength(recordDraft)
   return length
 }
 
@@ -72,13 +72,25 @@ export function entryLength(draft: EntryDraft): number {
  * Encodes `draft` into `target[at, at + length)`, where `length` is `entryLength(draft)`. Returns the offset of each
  * record in the CommitLog.
  */
-export function writeEntry(draft: EntryDraft, target: Buffer, at: number, length: number, place: FramePlace): number[] {
+export function writeEntry(
+  draft: EntryDraft,
+  target: Buffer,
+  at: number,
+  length: number,
+  position: FramePosition,
+): number[] {
   const { records, queueOffsets, command } = draft
   assert(queueOffsets.length <= FRAME_RECORDS_MAX, 'too many records for one entry')
-  let end = writeHead(target, at, FrameKind.data, command, place)
+  let end = writeHead(target, at, FrameKind.data, command, position)
   const offsets: number[] = []
-  const into = { target, offset: place.offset - at, storeTimestampMs: place.timestampMs, queueOffsets, offsets }
-  for (const some of records) end = writeDraft(some, into, end)
+  const destination = {
+    target,
+    offset: position.offset - at,
+    storeTimestampMs: position.timestampMs,
+    queueOffsets,
+    offsets,
+  }
+  for (const recordDraft of records) end = writeDraft(recordDraft, destination, end)
   assert(offsets.length === queueOffsets.length, 'record count differs from the number of queue offsets')
   assert(end - at === length, 'entry length differs from the computed length')
   seal(target, at, length, offsets.length)
@@ -91,9 +103,9 @@ export function writePlainEntry(
   command: Uint8Array | undefined,
   target: Buffer,
   at: number,
-  place: FramePlace,
+  position: FramePosition,
 ): void {
-  const end = writeHead(target, at, kind, command, place)
+  const end = writeHead(target, at, kind, command, position)
   seal(target, at, end - at, 0)
 }
 
@@ -103,12 +115,12 @@ export function writePlainEntry(
  */
 export function writeLostFrame(
   target: Buffer,
-  place: FramePlace,
-  { known, crc }: { readonly known: Uint8Array | undefined; readonly crc: number | undefined },
+  position: FramePosition,
+  { metadata, crc }: { readonly metadata: Uint8Array | undefined; readonly crc: number | undefined },
 ): void {
   const end = target.length - CRC_FILLER_BYTES
   assert(
-    writeHead(target, 0, FrameKind.lost, known, place) <= Math.max(end, FRAME_HEADER_BYTES),
+    writeHead(target, 0, FrameKind.lost, metadata, position) <= Math.max(end, FRAME_HEADER_BYTES),
     'lost-entry metadata does not fit into the frame',
   )
   writeInt32(target, 8, target.length)
@@ -122,16 +134,16 @@ function writeHead(
   at: number,
   kind: FrameKind,
   command: Uint8Array | undefined,
-  place: FramePlace,
+  position: FramePosition,
 ): number {
   writeInt32(target, at, FRAME_MAGIC)
-  target[at + 12] = place.endsSegment ? kind | ENDS_SEGMENT : kind
+  target[at + 12] = position.endsSegment ? kind | ENDS_SEGMENT : kind
   target[at + 13] = FRAME_VERSION
-  writeInt64(target, at + 16, place.index)
-  writeInt64(target, at + 24, place.term)
-  writeInt64(target, at + 32, place.offset)
-  writeInt64(target, at + 40, place.timestampMs)
-  writeInt32(target, at + 48, place.previousCrc)
+  writeInt64(target, at + 16, position.index)
+  writeInt64(target, at + 24, position.term)
+  writeInt64(target, at + 32, position.offset)
+  writeInt64(target, at + 40, position.timestampMs)
+  writeInt32(target, at + 48, position.previousCrc)
   writeInt32(target, at + 52, command?.length ?? 0)
   if (command !== undefined) target.set(command, at + FRAME_HEADER_BYTES)
   return at + FRAME_HEADER_BYTES + (command?.length ?? 0)
@@ -196,7 +208,7 @@ export interface ExpectedFrame {
 }
 
 /** Returns the reason why the valid frame at `at` is not the expected one, or undefined if it is. */
-export function placeFault(buffer: Buffer, at: number, expected: ExpectedFrame): string | undefined {
+export function positionFault(buffer: Buffer, at: number, expected: ExpectedFrame): string | undefined {
   if (frameOffset(buffer, at) !== expected.offset) {
     return `offset ${frameOffset(buffer, at)} instead of ${expected.offset}`
   }

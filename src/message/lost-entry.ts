@@ -19,7 +19,7 @@ import {
   frameCommand,
   frameKind,
   frameLength,
-  type FramePlace,
+  type FramePosition,
   writeLostFrame,
 } from './entry-frame.ts'
 
@@ -35,17 +35,24 @@ export interface LostMessage {
 }
 
 export interface LostEntry {
-  readonly place: FramePlace
+  readonly position: FramePosition
   readonly length: number
   readonly messages: readonly LostMessage[]
   /** The checksum that the marker must have; undefined if unconstrained. */
   readonly crc: number | undefined
 }
 
-export function lostFrame({ place, length, messages, crc }: LostEntry): Buffer {
+export function lostFrame({ position, length, messages, crc }: LostEntry): Buffer {
   const frame = Buffer.alloc(length)
-  const rows = messages.map((one) => [one.topic, one.queueId, one.queueOffset, one.offset, one.size, one.tagsCode])
-  writeLostFrame(frame, place, { known: length > FRAME_HEADER_BYTES ? pack(rows) : undefined, crc })
+  const rows = messages.map((message) => [
+    message.topic,
+    message.queueId,
+    message.queueOffset,
+    message.offset,
+    message.size,
+    message.tagsCode,
+  ])
+  writeLostFrame(frame, position, { metadata: length > FRAME_HEADER_BYTES ? pack(rows) : undefined, crc })
   return frame
 }
 
@@ -55,9 +62,9 @@ export function isLost(frame: Buffer): boolean {
 
 /** The messages of a lost entry in log order. Empty for other kinds of entry. */
 export function lostMessages(frame: Buffer): readonly LostMessage[] {
-  const known = isLost(frame) && frameLength(frame, 0) > FRAME_HEADER_BYTES ? frameCommand(frame, 0) : undefined
-  if (known === undefined) return []
-  const rows: unknown = unpackBounded(known)
+  const metadata = isLost(frame) && frameLength(frame, 0) > FRAME_HEADER_BYTES ? frameCommand(frame, 0) : undefined
+  if (metadata === undefined) return []
+  const rows: unknown = unpackBounded(metadata)
   // The frame's checksum was verified, so an invalid shape is a programming error.
   assert(Array.isArray(rows), 'lost-entry metadata must be an array')
   return rows.map(messageOf)

@@ -43,7 +43,7 @@ export interface UniqueIdDeps {
  * of the month (4) and a counter (2). The generator id distinguishes generators within a process and is redrawn when
  * the clock moves backward.
  */
-export function uniqueIds(deps: UniqueIdDeps): () => string {
+export function uniqueIdGenerator(deps: UniqueIdDeps): () => string {
   const { clock, random, ip, pid } = deps
   assert(ip.length === 4 || ip.length === 16, 'invalid IP address length %', ip.length)
   const bytes = Buffer.alloc(ip.length + 12)
@@ -59,7 +59,7 @@ export function uniqueIds(deps: UniqueIdDeps): () => string {
   let counter = 0
   /** All but the last byte of the id is cached within a millisecond. */
   let lastMs = Number.NaN
-  let beginning = ''
+  let cachedPrefix = ''
   return () => {
     const nowMs = clock.nowMs()
     counter = (counter + 1) & 0xffff
@@ -72,9 +72,9 @@ export function uniqueIds(deps: UniqueIdDeps): () => string {
         monthStartMs = new Date(now.getFullYear(), now.getMonth(), 1).getTime()
         monthEndMs = new Date(now.getFullYear(), now.getMonth() + 1, 1).getTime()
       }
-      beginning = prefix + hex(Math.max(0, nowMs - monthStartMs) >>> 0, 8) + hexOfByte(counter >>> 8)
+      cachedPrefix = prefix + hex(Math.max(0, nowMs - monthStartMs) >>> 0, 8) + hexOfByte(counter >>> 8)
     }
-    return beginning + hexOfByte(counter & 0xff)
+    return cachedPrefix + hexOfByte(counter & 0xff)
   }
 }
 
@@ -94,20 +94,20 @@ function badId(id: string): Error {
 }
 
 /** Offsets within a range of this size differ only in their last four hex digits. */
-const STRETCH_BYTES = 65_536
+const PREFIX_RANGE_BYTES = 65_536
 
 /** Returns a generator of offset message ids for one store host. It caches the common prefix. */
 export function offsetMessageIds(storeHost: Host): (offset: number) => string {
   const prefix = encodeOffsetMessageId(storeHost, 0).slice(0, -16)
-  let stretch = Number.NaN
-  let beginning = ''
+  let cachedRange = Number.NaN
+  let cachedPrefix = ''
   return (offset) => {
-    const above = Math.floor(offset / STRETCH_BYTES)
-    if (above !== stretch) {
-      stretch = above
-      beginning = prefix + above.toString(16).toUpperCase().padStart(12, '0')
+    const high = Math.floor(offset / PREFIX_RANGE_BYTES)
+    if (high !== cachedRange) {
+      cachedRange = high
+      cachedPrefix = prefix + high.toString(16).toUpperCase().padStart(12, '0')
     }
-    const below = offset - above * STRETCH_BYTES
-    return beginning + hexOfByte(below >>> 8) + hexOfByte(below & 0xff)
+    const low = offset - high * PREFIX_RANGE_BYTES
+    return cachedPrefix + hexOfByte(low >>> 8) + hexOfByte(low & 0xff)
   }
 }

@@ -132,7 +132,7 @@ export function eachProperty(
 }
 
 /** Byte ranges of the values used by ConsumeQueues and the key index. A start of -1 means absent. */
-export interface IndexedPlaces {
+export interface IndexedRanges {
   tags: number
   tagsEnd: number
   keys: number
@@ -147,22 +147,22 @@ const UNIQ_WORD = 0x554e4951
 const DASH_KEY_WORD = 0x5f4b4559
 
 /** Locates TAGS, KEYS and UNIQ_KEY in `bytes[start, end)` in one pass. Runs for every dispatched record. */
-export function locateIndexed(bytes: Buffer, start: number, end: number, places: IndexedPlaces): void {
-  places.tags = places.keys = places.uniqueKey = -1
+export function locateIndexed(bytes: Buffer, start: number, end: number, ranges: IndexedRanges): void {
+  ranges.tags = ranges.keys = ranges.uniqueKey = -1
   for (let name = start; name < end; ) {
     let valueEnd = name
     while (valueEnd < end && bytes[valueEnd] !== VALUE_END) valueEnd++
     // These names contain no separator, so the one that follows is the first in the pair.
     const word = valueEnd - name > 5 ? readInt32(bytes, name) : 0
     if (word === TAGS_WORD && bytes[name + 4] === NAME_END) {
-      places.tags = name + 5
-      places.tagsEnd = valueEnd
+      ranges.tags = name + 5
+      ranges.tagsEnd = valueEnd
     } else if (word === KEYS_WORD && bytes[name + 4] === NAME_END) {
-      places.keys = name + 5
-      places.keysEnd = valueEnd
+      ranges.keys = name + 5
+      ranges.keysEnd = valueEnd
     } else if (word === UNIQ_WORD && valueEnd - name > 9 && isRestOfUniqueKey(bytes, name + 4)) {
-      places.uniqueKey = name + 9
-      places.uniqueKeyEnd = valueEnd
+      ranges.uniqueKey = name + 9
+      ranges.uniqueKeyEnd = valueEnd
     }
     name = valueEnd + 1
   }
@@ -174,11 +174,11 @@ function isRestOfUniqueKey(bytes: Buffer, at: number): boolean {
 
 /** Returns the value of one property without decoding the others. */
 export function findProperty(bytes: Buffer, name: string): string | undefined {
-  const wanted = Buffer.from(name)
+  const expected = Buffer.from(name)
   let valueStart = -1
   let valueStop = -1
   eachProperty(bytes, 0, bytes.length, (start, nameEnd, valueEnd) => {
-    if (!sameBytes(bytes, start, nameEnd, wanted)) return
+    if (!sameBytes(bytes, start, nameEnd, expected)) return
     valueStart = nameEnd + 1
     valueStop = valueEnd
   })
@@ -195,11 +195,11 @@ export function appendProperty(bytes: Buffer, name: string, value: string): Buff
 
 /** Removes all pairs with this name. Returns `bytes` itself if there are none. */
 export function removeProperty(bytes: Buffer, name: string): Buffer {
-  const wanted = Buffer.from(name)
+  const expected = Buffer.from(name)
   const kept: Buffer[] = []
   let isFound = false
   eachProperty(bytes, 0, bytes.length, (start, nameEnd, valueEnd) => {
-    if (sameBytes(bytes, start, nameEnd, wanted)) isFound = true
+    if (sameBytes(bytes, start, nameEnd, expected)) isFound = true
     else kept.push(bytes.subarray(start, valueEnd), SEPARATOR)
   })
   if (!isFound) return bytes
@@ -212,7 +212,7 @@ export function replaceProperty(bytes: Buffer, name: string, value: string): Buf
 }
 
 /** Like `replaceProperty`, for informational properties: returns `bytes` unchanged if the pair would not fit. */
-export function noteProperty(bytes: Buffer, name: string, value: string): Buffer {
+export function setPropertyIfFits(bytes: Buffer, name: string, value: string): Buffer {
   const added = Buffer.byteLength(name) + Buffer.byteLength(value) + 3
   return bytes.length + added > PROPERTIES_BYTES_MAX ? bytes : replaceProperty(bytes, name, value)
 }
@@ -249,8 +249,8 @@ function hasSeparator(text: string): boolean {
 }
 
 /** Whether `bytes[start, end)` equals `expected`. Faster than `Buffer.compare` for short inputs. */
-export function sameBytes(bytes: Uint8Array, start: number, end: number, wanted: Uint8Array): boolean {
-  if (end - start !== wanted.length) return false
-  for (let i = 0; i < wanted.length; i++) if (bytes[start + i] !== wanted[i]) return false
+export function sameBytes(bytes: Uint8Array, start: number, end: number, expected: Uint8Array): boolean {
+  if (end - start !== expected.length) return false
+  for (let i = 0; i < expected.length; i++) if (bytes[start + i] !== expected[i]) return false
   return true
 }

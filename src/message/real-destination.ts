@@ -5,10 +5,10 @@
 import { findProperty, PropertyName, removeProperty, replaceProperty } from './properties.ts'
 import type { RecordDraft } from './record.ts'
 
-export type Place = Pick<RecordDraft, 'topic' | 'queueId'>
+export type Destination = Pick<RecordDraft, 'topic' | 'queueId'>
 
 /** Adds the real destination to `properties`. Throws `MESSAGE_BAD_PROPERTIES` if it does not fit. */
-export function withRealPlace(properties: Buffer, { topic, queueId }: Place): Buffer {
+export function withRealDestination(properties: Buffer, { topic, queueId }: Destination): Buffer {
   return replaceProperty(
     replaceProperty(properties, PropertyName.REAL_TOPIC, topic),
     PropertyName.REAL_QID,
@@ -17,19 +17,19 @@ export function withRealPlace(properties: Buffer, { topic, queueId }: Place): Bu
 }
 
 /** Removes the real destination from `properties`. */
-export function withoutRealPlace(properties: Buffer): Buffer {
+export function withoutRealDestination(properties: Buffer): Buffer {
   return removeProperty(removeProperty(properties, PropertyName.REAL_TOPIC), PropertyName.REAL_QID)
 }
 
 /** Reads the real destination; undefined if it is missing or invalid. */
-export function realPlace({ properties }: Pick<RecordDraft, 'properties'>): Place | undefined {
+export function realDestination({ properties }: Pick<RecordDraft, 'properties'>): Destination | undefined {
   const topic = findProperty(properties, PropertyName.REAL_TOPIC)
   const queueId = Number.parseInt(findProperty(properties, PropertyName.REAL_QID) ?? '', 10)
   return topic === undefined || !(queueId >= 0) ? undefined : { topic, queueId }
 }
 
 /** Creates a draft from a draft or stored message, applying `overrides`. */
-export function draftFrom(from: RecordDraft, over: Partial<RecordDraft> = {}): RecordDraft {
+export function draftFrom(from: RecordDraft, overrides: Partial<RecordDraft> = {}): RecordDraft {
   const { topic, queueId, flag, sysFlag, bornTimestampMs, bornHost, storeHost, reconsumeTimes, body } = from
   const { preparedTransactionOffset, properties } = from
   return {
@@ -44,6 +44,6 @@ export function draftFrom(from: RecordDraft, over: Partial<RecordDraft> = {}): R
     preparedTransactionOffset,
     body,
     properties,
-    ...over,
+    ...overrides,
   }
 }

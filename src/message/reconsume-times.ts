@@ -3,6 +3,6 @@
 const TIMES_MAX = 2_147_483_647
 
 /** Increments with saturation, so that a forged count cannot overflow to a negative one. */
-export function oneMoreTime(reconsumeTimes: number): number {
+export function incrementReconsumeTimes(reconsumeTimes: number): number {
   return Math.min(reconsumeTimes + 1, TIMES_MAX)
 }

@@ -67,28 +67,34 @@ export function writeRecordOf(
   if (isV2) target[end++] = topicBytes >>> 8
   target[end++] = topicBytes
   end += target.write(topic, end)
-  return fillIn(content, target, at, end, stamp)
+  return writeContent(content, target, at, end, stamp)
 }
 
 /** Like `writeRecord`, but copies the head and store time from the record at `templateAt` in the same `target`. */
-export function writeRecordLike(
-  modelAt: number,
+export function writeRecordFromTemplate(
+  templateAt: number,
   content: RecordContent,
   target: Buffer,
   at: number,
   stamp: RecordStamp,
 ): number {
-  const bodyStart = recordBodyStart(target, modelAt)
-  const topicFrom = bodyStart + recordBodyLength(target, modelAt)
-  const topicTo = recordPropertiesStart(target, modelAt) - 2
-  const topicAt = at + bodyStart - modelAt + content.body.length
-  target.copyWithin(at, modelAt, bodyStart)
+  const bodyStart = recordBodyStart(target, templateAt)
+  const topicFrom = bodyStart + recordBodyLength(target, templateAt)
+  const topicTo = recordPropertiesStart(target, templateAt) - 2
+  const topicAt = at + bodyStart - templateAt + content.body.length
+  target.copyWithin(at, templateAt, bodyStart)
   target.copyWithin(topicAt, topicFrom, topicTo)
-  return fillIn(content, target, at, topicAt + topicTo - topicFrom, stamp)
+  return writeContent(content, target, at, topicAt + topicTo - topicFrom, stamp)
 }
 
 /** Writes everything except the head and the topic, which ends at `topicEnd`. Returns the record length. */
-function fillIn(content: RecordContent, target: Buffer, at: number, topicEnd: number, stamp: RecordStamp): number {
+function writeContent(
+  content: RecordContent,
+  target: Buffer,
+  at: number,
+  topicEnd: number,
+  stamp: RecordStamp,
+): number {
   const { flag, body, properties } = content
   const bodyStart = recordBodyStart(target, at)
   const end = topicEnd + 2 + properties.length

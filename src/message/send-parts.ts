@@ -16,7 +16,7 @@
  *
  * Parts are concatenated, and results are returned in the same order.
  */
-import { batchMemberLength, type BatchPlace, newMemory, writeBatchMember } from './batch.ts'
+import { batchMemberLength, type BatchRange, defaultAllocator, writeBatchMember } from './batch.ts'
 import { messageErrors } from './errors.ts'
 import { readInt32, readInt64, readUInt16, writeInt32, writeInt64 } from './int64.ts'
 
@@ -36,13 +36,13 @@ export interface OutgoingPart {
 }
 
 /** A decoded part, with the byte range of its batch in the request body. */
-export interface SendPart extends BatchPlace {
+export interface SendPart extends BatchRange {
   readonly topic: string
   readonly queueId: number
   readonly bornMs: number
 }
 
-export type PartAnswer = StoredPart | RefusedPart
+export type PartAnswer = StoredPart | RejectedPart
 
 export interface StoredPart {
   readonly code: number
@@ -52,14 +52,14 @@ export interface StoredPart {
   readonly offsets: readonly number[]
 }
 
-export interface RefusedPart {
+export interface RejectedPart {
   readonly code: number
   readonly remark: string
 }
 
 const PART_FIXED_BYTES = 18
-const ANSWER_FIXED_BYTES = 8
-const PLACE_BYTES = 12
+const RESULT_FIXED_BYTES = 8
+const QUEUE_POSITION_BYTES = 12
 const OFFSET_BYTES = 8
 /** Response codes of a stored send: SUCCESS, FLUSH_DISK_TIMEOUT, SLAVE_NOT_AVAILABLE and FLUSH_SLAVE_TIMEOUT. */
 const storedCodes: ReadonlySet<number> = new Set([0, 10, 11, 12])
@@ -71,7 +71,7 @@ export function sendPartLength({ request }: OutgoingPart): number {
 }
 
 /** Encodes the request body. `length` is the sum of `sendPartLength` over all parts. */
-export function encodeSendParts(parts: readonly OutgoingPart[], length: number, memory = newMemory): Buffer {
+export function encodeSendParts(parts: readonly OutgoingPart[], length: number, memory = defaultAllocator): Buffer {
   const bytes = memory(length)
   let at = 0
   for (const part of parts) at = writePart(part, bytes, at)
@@ -125,33 +125,33 @@ export function decodeSendParts(bytes: Buffer, maxParts = 65_536): SendPart[] {
 }
 
 /** Encodes the response body. */
-export function encodePartAnswers(answers: readonly PartAnswer[]): Buffer {
+export function encodePartResults(results: readonly PartAnswer[]): Buffer {
   let length = 0
-  for (const answer of answers) length += answerLength(answer)
+  for (const result of results) length += resultLength(result)
   const bytes = Buffer.allocUnsafe(length)
   let at = 0
-  for (const answer of answers) at = writeAnswer(answer, bytes, at)
+  for (const result of results) at = writeResult(result, bytes, at)
   return bytes
 }
 
-function answerLength(answer: PartAnswer): number {
-  if ('remark' in answer) return ANSWER_FIXED_BYTES + Buffer.byteLength(answer.remark)
-  return ANSWER_FIXED_BYTES + PLACE_BYTES + answer.offsets.length * OFFSET_BYTES
+function resultLength(result: PartAnswer): number {
+  if ('remark' in result) return RESULT_FIXED_BYTES + Buffer.byteLength(result.remark)
+  return RESULT_FIXED_BYTES + QUEUE_POSITION_BYTES + result.offsets.length * OFFSET_BYTES
 }
 
-function writeAnswer(answer: PartAnswer, bytes: Buffer, at: number): number {
-  writeInt32(bytes, at, answer.code)
-  const restAt = at + ANSWER_FIXED_BYTES
-  if ('remark' in answer) {
-    const remarkBytes = bytes.write(answer.remark, restAt)
+function writeResult(result: PartAnswer, bytes: Buffer, at: number): number {
+  writeInt32(bytes, at, result.code)
+  const restAt = at + RESULT_FIXED_BYTES
+  if ('remark' in result) {
+    const remarkBytes = bytes.write(result.remark, restAt)
     writeInt32(bytes, at + 4, remarkBytes)
     return restAt + remarkBytes
   }
-  writeInt32(bytes, at + 4, answer.offsets.length)
-  writeInt32(bytes, restAt, answer.queueId)
-  writeInt64(bytes, restAt + 4, answer.queueOffset)
-  let end = restAt + PLACE_BYTES
-  for (const offset of answer.offsets) {
+  writeInt32(bytes, at + 4, result.offsets.length)
+  writeInt32(bytes, restAt, result.queueId)
+  writeInt64(bytes, restAt + 4, result.queueOffset)
+  let end = restAt + QUEUE_POSITION_BYTES
+  for (const offset of result.offsets) {
     writeInt64(bytes, end, offset)
     end += OFFSET_BYTES
   }
@@ -159,31 +159,33 @@ function writeAnswer(answer: PartAnswer, bytes: Buffer, at: number): number {
 }
 
 /** Decodes exactly `count` results. Throws `MESSAGE_BAD_BATCH` if the count differs or the body is malformed. */
-export function decodePartAnswers(bytes: Buffer, count: number): PartAnswer[] {
-  const answers: PartAnswer[] = []
+export function decodePartResults(bytes: Buffer, count: number): PartAnswer[] {
+  const results: PartAnswer[] = []
   let at = 0
-  while (at < bytes.length && answers.length < count) {
-    if (bytes.length - at < ANSWER_FIXED_BYTES)
+  while (at < bytes.length && results.length < count) {
+    if (bytes.length - at < RESULT_FIXED_BYTES)
       throw malformed(`${bytes.length - at} trailing bytes are too short for a result`)
     const code = readInt32(bytes, at)
     const n = readInt32(bytes, at + 4)
-    const restAt = at + ANSWER_FIXED_BYTES
+    const restAt = at + RESULT_FIXED_BYTES
     const isStored = storedCodes.has(code)
-    const end = restAt + (isStored ? PLACE_BYTES + n * OFFSET_BYTES : n)
+    const end = restAt + (isStored ? QUEUE_POSITION_BYTES + n * OFFSET_BYTES : n)
     if (n < 0 || end > bytes.length) throw malformed(`invalid length ${n} of the result at byte ${at}`)
-    answers.push(isStored ? readPlace(code, bytes, restAt, n) : { code, remark: bytes.toString('utf8', restAt, end) })
+    results.push(
+      isStored ? readStoredPart(code, bytes, restAt, n) : { code, remark: bytes.toString('utf8', restAt, end) },
+    )
     at = end
   }
-  if (answers.length !== count || at !== bytes.length) throw malformed(`expected exactly ${count} results`)
-  return answers
+  if (results.length !== count || at !== bytes.length) throw malformed(`expected exactly ${count} results`)
+  return results
 }
 
-function readPlace(code: number, bytes: Buffer, at: number, n: number): StoredPart {
+function readStoredPart(code: number, bytes: Buffer, at: number, n: number): StoredPart {
   const offsets: number[] = []
-  for (let k = 0; k < n; k++) offsets.push(readInt64(bytes, at + PLACE_BYTES + k * OFFSET_BYTES))
+  for (let k = 0; k < n; k++) offsets.push(readInt64(bytes, at + QUEUE_POSITION_BYTES + k * OFFSET_BYTES))
   return { code, queueId: readInt32(bytes, at), queueOffset: readInt64(bytes, at + 4), offsets }
 }
 
-function malformed(why: string): Error {
-  return messageErrors.create('MESSAGE_BAD_BATCH', `the parts of a send cannot be decoded: ${why}`)
+function malformed(reason: string): Error {
+  return messageErrors.create('MESSAGE_BAD_BATCH', `the parts of a send cannot be decoded: ${reason}`)
 }

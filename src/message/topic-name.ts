@@ -38,7 +38,7 @@ export const SYSTEM_GROUPS: readonly string[] = [
 ]
 
 const systemTopics: ReadonlySet<string> = new Set(Object.values(SystemTopic))
-const topicsClosedForSend: ReadonlySet<string> = new Set([
+const sendForbiddenTopics: ReadonlySet<string> = new Set([
   SystemTopic.schedule,
   SystemTopic.transactionHalf,
   SystemTopic.transactionOp,
@@ -79,8 +79,8 @@ export function isSystemTopic(topic: string): boolean {
 }
 
 /** Whether only the broker itself may write to the topic. */
-export function isClosedForSend(topic: string): boolean {
-  return topicsClosedForSend.has(topic)
+export function isSendForbidden(topic: string): boolean {
+  return sendForbiddenTopics.has(topic)
 }
 
 export function isSystemGroup(group: string): boolean {

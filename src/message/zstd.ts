@@ -92,8 +92,8 @@ export function loadZstd(): object {
     compiled = new WebAssembly.Module(readFileSync(join(dirname(main), 'zstd.wasm')))
     return compiled
   } catch (error) {
-    const why = `zstd requires the package @bokuweb/zstd-wasm, which cannot be loaded: ${errorMessage(error)}`
-    throw messageErrors.create('MESSAGE_COMPRESSION_UNSUPPORTED', why)
+    const reason = `zstd requires the package @bokuweb/zstd-wasm, which cannot be loaded: ${errorMessage(error)}`
+    throw messageErrors.create('MESSAGE_COMPRESSION_UNSUPPORTED', reason)
   }
 }
 
@@ -104,10 +104,10 @@ export function compressZstd(body: Uint8Array, level: number): Buffer {
 }
 
 /** Throws if `body` is corrupt or decompresses to more than `maxBytes`. */
-export function restoreZstd(body: Uint8Array, maxBytes: number): Buffer {
+export function decompressZstd(body: Uint8Array, maxBytes: number): Buffer {
   for (let capacity = Math.max(FIRST_CAPACITY_MIN, body.length * 8); ; capacity *= 4) {
-    const restored = withLibrary((zstd) => zstd.convert(body, Math.min(capacity, maxBytes)))
-    if (restored !== undefined) return restored
+    const decompressed = withLibrary((zstd) => zstd.convert(body, Math.min(capacity, maxBytes)))
+    if (decompressed !== undefined) return decompressed
     if (capacity >= maxBytes) throw new Error(`more than ${maxBytes} bytes`)
   }
 }

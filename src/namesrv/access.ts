@@ -50,7 +50,7 @@ export interface NamesrvAccessDeps {
   readonly admins: AdminCheck
   readonly throttle: AuthThrottle
   /** Called when a registration is rejected for lack of a node identity. */
-  readonly refused: (call: Call, reason: string) => void
+  readonly onRejected: (call: Call, reason: string) => void
 }
 
 export class NamesrvAccess {
@@ -86,13 +86,13 @@ export class NamesrvAccess {
   #checked(access: Access, call: Call, handle: () => ReturnType<Route<unknown>['handle']>) {
     const { admins } = this.#deps
     if (access === 'public') {
-      admins.sawPublic(call)
+      admins.recordPublicRequest(call)
       return handle()
     }
-    if (access === 'node') return this.#nodeRefusal(call) ?? handle()
+    if (access === 'node') return this.#checkNodeIdentity(call) ?? handle()
     if (!admins.isRequired || (access.orNode === true && this.#isAdmitted(call.connection))) return handle()
-    return admins.refusal(call, access).then(async (refusal) => {
-      const reply = refusal ?? (await handle())
+    return admins.authorize(call, access).then(async (rejection) => {
+      const reply = rejection ?? (await handle())
       assert(reply !== undefined, 'admin requests return their reply')
       return reply
     })
@@ -102,7 +102,7 @@ export class NamesrvAccess {
     return connection.hasNodeCertificate === true || this.#allowlist.has(connection.remoteHost)
   }
 
-  #nodeRefusal(call: Call): Reply | undefined {
+  #checkNodeIdentity(call: Call): Reply | undefined {
     const { connection } = call
     const proof = this.#proofs?.check(call)
     if (typeof proof === 'object') {
@@ -110,9 +110,9 @@ export class NamesrvAccess {
     }
     if (proof === 'valid') this.#identified.add(connection)
     if (proof === 'valid' || this.#isAdmitted(connection)) return undefined
-    const why = proof === 'invalid' ? 'the proof of the cluster secret is wrong' : 'none was presented'
+    const reason = proof === 'invalid' ? 'the proof of the cluster secret is wrong' : 'none was presented'
     const remark =
-      `${requestCodeName(call.code)} needs a node identity, and ${why}: give the broker this name server's cluster secret ` +
+      `${requestCodeName(call.code)} needs a node identity, and ${reason}: give the broker this name server's cluster secret ` +
       `or a node certificate, or add ${connection.remoteHost} to brokerAllowlist`
     this.#deps.throttle.record(
       'failed',
@@ -120,7 +120,7 @@ export class NamesrvAccess {
       '',
       remark,
     )
-    if (call.code === RequestCode.REGISTER_BROKER) this.#deps.refused(call, `no node identity: ${why}`)
+    if (call.code === RequestCode.REGISTER_BROKER) this.#deps.onRejected(call, `no node identity: ${reason}`)
     return { code: ResponseCode.NO_PERMISSION, remark }
   }
 }

@@ -5,7 +5,7 @@
  * verify each request (VERIFY_ADMIN). Passwords stay on the brokers, and user changes take effect immediately.
  */
 import { errorMessage } from '../lib/errors.ts'
-import { forgetOldest } from '../lib/evict-oldest.ts'
+import { evictOldest } from '../lib/evict-oldest.ts'
 import type { Log } from '../lib/log.ts'
 import { type AuthThrottle, THROTTLED, WRONG_SIGNATURE } from '../net/auth-throttle.ts'
 import { VerifyAdminBody } from '../remoting/bodies/namesrv.ts'
@@ -100,38 +100,38 @@ export class AdminCheck {
   }
 
   /** Stock clients sign route lookups, whose signature is also valid for deleting that route. */
-  sawPublic({ code, fields, connection }: Call): void {
+  recordPublicRequest({ code, fields, connection }: Call): void {
     if (code !== RequestCode.GET_ROUTEINFO_BY_TOPIC || !this.isRequired) return
     const signature = fields.get(AccessField.signature)
     if (signature?.length !== SIGNATURE_LENGTH) return
     const sender = this.#lookups.get(signature) ?? connection.remoteAddress
     this.#lookups.delete(signature)
     this.#lookups.set(signature, sender === connection.remoteAddress ? sender : '')
-    forgetOldest(this.#lookups, LOOKUPS_MAX)
+    evictOldest(this.#lookups, LOOKUPS_MAX)
   }
 
   /** Returns the error response for an unauthorized request, or undefined if it is authorized. Never rejects. */
-  async refusal(call: Call, rule: AdminRule): Promise<Reply | undefined> {
+  async authorize(call: Call, rule: AdminRule): Promise<Reply | undefined> {
     const { throttle } = this.#deps
     const username = call.fields.get(AccessField.accessKey) ?? ''
-    const refuse = (kind: 'failed' | 'throttled', why: string): Reply => {
-      throttle.record(kind, { request: requestCodeName(call.code), connection: call.connection }, username, why)
+    const reject = (kind: 'failed' | 'throttled', failure: string): Reply => {
+      throttle.record(kind, { request: requestCodeName(call.code), connection: call.connection }, username, failure)
       return {
         code: ResponseCode.NO_PERMISSION,
-        remark: `${requestCodeName(call.code)} needs admin credentials: ${why}`,
+        remark: `${requestCodeName(call.code)} needs admin credentials: ${failure}`,
       }
     }
-    const unfit = username === '' ? 'the request is not signed' : this.#replayRisk(call, rule)
-    if (unfit !== undefined) return refuse('failed', unfit)
-    if (throttle.isThrottled(call, username)) return refuse('throttled', THROTTLED)
+    const invalidReason = username === '' ? 'the request is not signed' : this.#replayRisk(call, rule)
+    if (invalidReason !== undefined) return reject('failed', invalidReason)
+    if (throttle.isThrottled(call, username)) return reject('throttled', THROTTLED)
     if (this.#verifying >= VERIFYING_MAX) return { code: ResponseCode.SYSTEM_BUSY, remark: 'too many admin requests' }
     this.#verifying++
-    const why = this.#isOwnAdmin(call, username) ? undefined : await this.#askBrokers(call, rule)
+    const why = this.#isLocalAdmin(call, username) ? undefined : await this.#verifyWithBrokers(call, rule)
     this.#verifying--
     // Check the throttle again after the await, so that parallel guesses reveal no more than sequential ones.
     const verdict = throttle.verify(call, username, () => why === undefined)
     if (verdict === 'ok') return undefined
-    return refuse(verdict, verdict === 'throttled' ? THROTTLED : (why ?? WRONG_SIGNATURE))
+    return reject(verdict, verdict === 'throttled' ? THROTTLED : (why ?? WRONG_SIGNATURE))
   }
 
   /**
@@ -151,7 +151,7 @@ export class AdminCheck {
     return 'its signature is that of a route lookup by another connection; to delete a route, also name its cluster'
   }
 
-  #isOwnAdmin({ code, fields, body }: Call, username: string): boolean {
+  #isLocalAdmin({ code, fields, body }: Call, username: string): boolean {
     const user = this.#deps.options.initAuthenticationUser
     if (user?.username !== username) return false
     const signature = fields.get(AccessField.signature) ?? ''
@@ -163,7 +163,7 @@ export class AdminCheck {
   }
 
   /** Returns undefined if any broker group accepts the request, otherwise the reason for rejection. */
-  async #askBrokers(call: Call, rule: AdminRule): Promise<string | undefined> {
+  async #verifyWithBrokers(call: Call, rule: AdminRule): Promise<string | undefined> {
     const body = VerifyAdminBody.encode({
       body: call.body.toString('base64'),
       code: rule.brokerCode,
@@ -172,18 +172,18 @@ export class AdminCheck {
       signedCode: call.code,
       version: call.version,
     })
-    let why: string | undefined
+    let failure: string | undefined
     for (const connections of this.#verifiers().values()) {
       for (const connection of connections) {
-        const answer = await connection.invoke({ code: VERIFY_ADMIN, body }, VERIFY_TIMEOUT_MS).catch(() => undefined)
-        if (answer?.code === ResponseCode.SUCCESS) return undefined
-        if (answer?.code !== ResponseCode.NO_PERMISSION) continue
-        why ??= answer.remark ?? WRONG_SIGNATURE
+        const response = await connection.invoke({ code: VERIFY_ADMIN, body }, VERIFY_TIMEOUT_MS).catch(() => undefined)
+        if (response?.code === ResponseCode.SUCCESS) return undefined
+        if (response?.code !== ResponseCode.NO_PERMISSION) continue
+        failure ??= response.remark ?? WRONG_SIGNATURE
         break
       }
     }
-    if (this.#deps.options.initAuthenticationUser !== undefined) return why ?? WRONG_SIGNATURE
-    return why ?? 'no broker that can verify them is registered; wait for one, or set initAuthenticationUser here'
+    if (this.#deps.options.initAuthenticationUser !== undefined) return failure ?? WRONG_SIGNATURE
+    return failure ?? 'no broker that can verify them is registered; wait for one, or set initAuthenticationUser here'
   }
 
   /** Connections of the nodes that control access, by broker group, leaders first. */

@@ -8,7 +8,7 @@ import {
   formatNamesrvOptions,
   type NamesrvOptions,
   namesrvOptionTable,
-  shownNamesrvOptions,
+  maskedNamesrvOptions,
 } from './options.ts'
 import type { TextFiles } from './text-files.ts'
 
@@ -16,7 +16,7 @@ import type { TextFiles } from './text-files.ts'
 const SETTABLE_FOR_NEXT_START = ['scanNotActiveBrokerInterval', 'serverChannelMaxIdleTimeSeconds']
 
 /** An allowlist in effect: a new option cannot be set remotely unless it is marked live. */
-const neverChanged: readonly string[] = [
+const immutableKeys: readonly string[] = [
   'rocketmqHome',
   ...Object.entries(namesrvOptionTable)
     .filter(([key, { isLive }]) => isLive !== true && !SETTABLE_FOR_NEXT_START.includes(key))
@@ -42,14 +42,14 @@ export class LiveOptions {
    */
   change(text: string): void {
     const changes = parseRemoteProperties(text, 'the request')
-    const blackList = new Set([...neverChanged, ...this.#options.configBlackList.split(';')])
+    const blackList = new Set([...immutableKeys, ...this.#options.configBlackList.split(';')])
     if (changes.entries.some(({ key }) => blackList.has(key))) {
       throw namesrvErrors.create('NAMESRV_REFUSED', 'Can not update config in black list.')
     }
     const options = changeNamesrvOptions(this.#options, changes)
     const { configStorePath: path } = options
-    const asked = new Set(changes.entries.map(({ key }) => key))
-    const changed = formatNamesrvOptions(options).filter(([key]) => asked.has(key))
+    const requestedKeys = new Set(changes.entries.map(({ key }) => key))
+    const changed = formatNamesrvOptions(options).filter(([key]) => requestedKeys.has(key))
     try {
       this.#files.write(path, editProperties(this.#files.read(path) ?? '', changed))
     } catch (error) {
@@ -60,6 +60,6 @@ export class LiveOptions {
 
   /** The options in `.properties` syntax, with secrets masked. */
   format(): string {
-    return formatProperties(shownNamesrvOptions(this.#options))
+    return formatProperties(maskedNamesrvOptions(this.#options))
   }
 }

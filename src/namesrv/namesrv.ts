@@ -4,7 +4,7 @@ import type { ClusterSecret } from '../lib/cluster-secret.ts'
 import type { Log } from '../lib/log.ts'
 import { ResponseCode } from '../remoting/codes.ts'
 import { type ErrorReplies, type Origin, Router } from '../remoting/route.ts'
-import { clientsTaken, RemotingServer } from '../remoting/server.ts'
+import { maxConnectionsFor, RemotingServer } from '../remoting/server.ts'
 import type { Sockets } from '../net/sockets.ts'
 import { invalidOptions } from '../lib/options.ts'
 import { AuthThrottle } from '../net/auth-throttle.ts'
@@ -54,7 +54,7 @@ export class Namesrv {
     const live = new LiveOptions({ files, options })
     this.#table = new RouteTable(() => live.current)
     this.#kv = new KvConfig({ files, path: options.kvConfigPath })
-    const registered = (origin: Origin): void => this.#registered(origin)
+    const registered = (origin: Origin): void => this.#trackBroker(origin)
     const throttle = new AuthThrottle({ clock, log })
     const rejections = new Rejections({ clock, log })
     const admins = new AdminCheck({ options, files, throttle, log })
@@ -64,12 +64,12 @@ export class Namesrv {
       clusterSecret: deps.clusterSecret,
       admins,
       throttle,
-      refused({ fields, connection }, reason) {
+      onRejected({ fields, connection }, reason) {
         const [brokerName = '', address = ''] = [fields.get('brokerName'), fields.get('brokerAddr')]
         rejections.add({ brokerName, address, isRival: false, reason }, connection)
       },
     })
-    if (!access.isSecured) refuseSecuritySettings(options)
+    if (!access.isSecured) rejectSecuritySettings(options)
     const parts = { table: this.#table, kv: this.#kv, options: live, access, admins, rejections, throttle }
     const routes = namesrvRoutes({ ...parts, clock, log, registered }).map((route) => access.guard(route))
     this.#server = new RemotingServer({
@@ -81,7 +81,7 @@ export class Namesrv {
       ...(deps.sockets === undefined ? {} : { sockets: deps.sockets }),
       limits: { idleMs: options.serverChannelMaxIdleTimeSeconds * 1000 },
       bufferBytesMax: options.maxConnectionBufferBytes,
-      connectionsMax: clientsTaken(deps.openFilesMax),
+      connectionsMax: maxConnectionsFor(deps.openFilesMax),
     })
   }
 
@@ -106,7 +106,7 @@ export class Namesrv {
     await this.#server.close(CLOSE_GRACE_MS)
   }
 
-  #registered(origin: Origin): void {
+  #trackBroker(origin: Origin): void {
     if (this.#brokers.has(origin)) return
     this.#brokers.add(origin)
     origin.onClose(() => {
@@ -129,7 +129,7 @@ export class Namesrv {
 }
 
 /** Without node identities any client can replace the routes, so these settings would provide no protection. */
-function refuseSecuritySettings({
+function rejectSecuritySettings({
   authenticationEnabled,
   initAuthenticationUser,
   brokerAllowlist,

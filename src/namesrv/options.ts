@@ -9,15 +9,15 @@ import {
   option,
   type OptionValues,
   readOptions,
-  refuseProblems,
-  shownOptions,
+  throwIfProblems,
+  maskedOptions,
   string,
 } from '../lib/options.ts'
 import { type Properties, propertiesOf } from '../lib/properties.ts'
 import { ServerKeys } from '../lib/server-keys.ts'
 import { isAddressRange } from '../net/address-ranges.ts'
 import { userOption } from '../net/user-option.ts'
-import { tlsConfigFileRefusal, tlsOptions, tlsRules } from '../net/tls/options.ts'
+import { tlsConfigFileRule, tlsOptions, tlsRules } from '../net/tls/options.ts'
 
 export const namesrvOptionTable = {
   listenPort: integer({ default: 9876, max: 65_535, doc: 'The port for brokers and clients; 0 selects a free port.' }),
@@ -201,12 +201,12 @@ export const namesrvFilePolicy: FilePolicy = {
     'serverChannelMaxIdleTimeSeconds',
   ]),
   safety: /^(?:bindAddress|configBlackList|clusterSecret\w*|tls\.config\.file|tls\.server\..*)$/,
-  refusals: [
-    tlsConfigFileRefusal,
+  unsupportedSettings: [
+    tlsConfigFileRule,
     {
       keys: ['tls.enable', 'useTLS'],
       applies: (value, setting) => isRequested(value) && setting('tls.server.mode') === '',
-      why: 'the name server would accept only plain text. Set tls.server.mode (docs/operations/tls.md).',
+      reason: 'the name server would accept only plain text. Set tls.server.mode (docs/operations/tls.md).',
     },
   ],
 }
@@ -219,7 +219,7 @@ export interface NamesrvConfiguration {
 
 /** Host information used to compute defaults. */
 export interface NamesrvMachine {
-  readonly homeFolder: string
+  readonly homeDirectory: string
   /** The host's first externally reachable address; IPv6 only if it has no IPv4 address. */
   readonly localAddress?: string
   /** The configuration file given, if any. */
@@ -230,21 +230,21 @@ export interface NamesrvMachine {
 export function readNamesrvOptions(file: Properties, machine: NamesrvMachine): NamesrvConfiguration {
   const { properties, warnings } = reviewFile(namesrvFilePolicy, file)
   const read = readOptions(namesrvOptionTable, properties)
-  refuseProblems(
+  throwIfProblems(
     namesrvOptionTable,
     properties,
     read,
     tlsRules.map((rule) => rule(read)),
   )
-  const folder = `${machine.homeFolder}/namesrv`
+  const directory = `${machine.homeDirectory}/namesrv`
   const anyAddress = machine.localAddress?.includes(':') === true ? '::' : '0.0.0.0'
   const options = {
     ...read,
     bindAddress: read.bindAddress === '' ? anyAddress : read.bindAddress,
-    kvConfigPath: read.kvConfigPath === '' ? `${folder}/kvConfig.json` : read.kvConfigPath,
+    kvConfigPath: read.kvConfigPath === '' ? `${directory}/kvConfig.json` : read.kvConfigPath,
     // As in RocketMQ NamesrvStartup, changes are persisted to the -c file even if it sets configStorePath.
     configStorePath:
-      machine.configFile ?? (read.configStorePath === '' ? `${folder}/namesrv.properties` : read.configStorePath),
+      machine.configFile ?? (read.configStorePath === '' ? `${directory}/namesrv.properties` : read.configStorePath),
   }
   return { options, warnings: [...warnings, ...namesrvKeys.warnings(properties)] }
 }
@@ -255,15 +255,15 @@ export function formatNamesrvOptions(options: NamesrvOptions): readonly (readonl
 }
 
 /** Like `formatNamesrvOptions`, with secrets masked. */
-export function shownNamesrvOptions(options: NamesrvOptions): readonly (readonly [key: string, value: string])[] {
-  return shownOptions(namesrvOptionTable, options)
+export function maskedNamesrvOptions(options: NamesrvOptions): readonly (readonly [key: string, value: string])[] {
+  return maskedOptions(namesrvOptionTable, options)
 }
 
 /** Returns `options` with `changes` applied. @throws `OPTIONS_INVALID` for invalid values and unknown keys. */
 export function changeNamesrvOptions(options: NamesrvOptions, changes: Properties): NamesrvOptions {
   const unknown = changes.entries.filter(({ key }) => !Object.hasOwn(namesrvOptionTable, key))
   if (unknown.length > 0) {
-    throw invalidOptions(unknown.map(({ key }) => namesrvKeys.whyNot(key)))
+    throw invalidOptions(unknown.map(({ key }) => namesrvKeys.rejectionMessage(key)))
   }
   const { source } = changes
   const before = propertiesOf(Object.fromEntries(formatOptions(namesrvOptionTable, options)), source)

@@ -58,7 +58,7 @@ export interface ProcessorDeps {
 const ORDER_TOPIC_CONFIG = 'ORDER_TOPIC_CONFIG'
 /** RocketMQ MixAll.ZONE_NAME. */
 const ZONE_NAME = '__ZONE_NAME'
-const SEE = '\nSee https://rocketmq.apache.org/docs/bestPractice/06FAQ for further details.'
+const FAQ_SUFFIX = '\nSee https://rocketmq.apache.org/docs/bestPractice/06FAQ for further details.'
 const success: Reply = { code: ResponseCode.SUCCESS }
 const disabled: Reply = { code: ResponseCode.SYSTEM_ERROR, remark: 'disable' }
 
@@ -86,7 +86,7 @@ function routes({ table, kv, options, clock, rejections, throttle }: ProcessorDe
         }
         const found = table.route(topic)
         if (found === undefined) {
-          const remark = `No topic route info in name server for the topic: ${topic}${SEE}`
+          const remark = `No topic route info in name server for the topic: ${topic}${FAQ_SUFFIX}`
           return { code: ResponseCode.TOPIC_NOT_EXIST, remark }
         }
         const orderTopicConf = orderMessageEnable ? kv.get(ORDER_TOPIC_CONFIG, topic) : undefined
@@ -145,12 +145,12 @@ function brokers(deps: ProcessorDeps): Route<unknown>[] {
       request: QueryDataVersionRequestHeader,
       handle(header, call) {
         const { clusterName, brokerAddr } = header
-        const asked = DataVersion.decode(call.body)
+        const reported = DataVersion.decode(call.body)
         const known = table.dataVersion(clusterName, brokerAddr)
         if (known === undefined || !table.isCurrent(header, call.connection))
           return { ...success, header: { changed: true } }
         table.heartbeat(clusterName, brokerAddr, clock.monotonicMs())
-        return { ...success, header: { changed: !sameDataVersion(known, asked) }, body: DataVersion.encode(known) }
+        return { ...success, header: { changed: !sameDataVersion(known, reported) }, body: DataVersion.encode(known) }
       },
     }),
     route({
@@ -181,7 +181,7 @@ function register(deps: ProcessorDeps, header: RegisterBrokerRequestHeader, call
     return { code: ResponseCode.SYSTEM_ERROR, remark: 'crc32 not match' }
   }
   const body = registerBody(header, call)
-  const isNews = table.members(brokerName).get(brokerId) !== brokerAddr
+  const isNewMember = table.members(brokerName).get(brokerId) !== brokerAddr
   const { connection } = call
   const isIdentified = deps.access.isIdentified(connection)
   // Record the broker's access control state even if its registration is rejected below.
@@ -223,7 +223,7 @@ function register(deps: ProcessorDeps, header: RegisterBrokerRequestHeader, call
     if (rivalry === undefined) rejections.delete(brokerAddr)
     else rejections.add({ ...rejected, reason: rivalry }, ...connections)
     deps.registered(connection)
-    if (isNews) log.info({ broker: brokerName, id: brokerId, address: brokerAddr }, 'broker registered')
+    if (isNewMember) log.info({ broker: brokerName, id: brokerId, address: brokerAddr }, 'broker registered')
   }
   const leader = outcome.kind === 'registered' ? outcome.leader : undefined
   const orders = options.current.returnOrderTopicConfigToBroker ? kv.list(ORDER_TOPIC_CONFIG) : undefined

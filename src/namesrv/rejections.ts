@@ -1,6 +1,6 @@
 /** Recently rejected registrations and rival masters, logged at a limited rate and listed by `raftmq status`. */
 import type { Clock } from '../lib/clock.ts'
-import { forgetOldest } from '../lib/evict-oldest.ts'
+import { evictOldest } from '../lib/evict-oldest.ts'
 import type { Log } from '../lib/log.ts'
 import { RateLimitedLogger } from '../lib/rate-limited-logger.ts'
 import type { RejectedBroker } from '../remoting/bodies/namesrv.ts'
@@ -40,7 +40,7 @@ export class Rejections {
     this.#warnings.warn({ broker: rejected.brokerName, address: rejected.address, reason: rejected.reason }, message)
     this.#entries.delete(rejected.address)
     this.#entries.set(rejected.address, { rejected, connections, atMs: this.#clock.monotonicMs() })
-    forgetOldest(this.#entries, ENTRIES_MAX)
+    evictOldest(this.#entries, ENTRIES_MAX)
   }
 
   delete(address: string): void {

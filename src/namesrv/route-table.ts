@@ -7,7 +7,7 @@
  * broker keeps registering for `TAKEOVER_MS` without any contact from the holder. A deposed leader steps down much
  * sooner and a live one reports more often, so only a bogus or failed holder loses the route this way.
  */
-import { forgetOldest } from '../lib/evict-oldest.ts'
+import { evictOldest } from '../lib/evict-oldest.ts'
 import { noDataVersion, sameDataVersion, type DataVersion } from '../remoting/bodies/data-version.ts'
 import type { BrokerData, ClusterInfo, QueueData, TopicRouteData } from '../remoting/bodies/route.ts'
 import type { TopicConfigWrapper } from '../remoting/bodies/topic.ts'
@@ -30,7 +30,7 @@ const FILTER_SERVERS_MAX = 16
 const NAME_LENGTH_MAX = 512
 const SYNC_MEMBER_TOPIC = 'rmq_sys_SYNC_BROKER_MEMBER_'
 
-export interface BrokerPlace {
+export interface BrokerIdentity {
   readonly clusterName: string
   readonly brokerName: string
   /** `host:port`. */
@@ -42,7 +42,7 @@ export interface Channel {
   readonly closed: boolean
 }
 
-export interface Registration extends BrokerPlace {
+export interface Registration extends BrokerIdentity {
   /** 0 for the leader. */
   readonly brokerId: number
   readonly haServerAddr: string
@@ -99,13 +99,13 @@ interface Group {
   /** State of the last accepted leader, kept after its registration ends. */
   leaderStateVersion: number
   leaderLogId: string | undefined
-  leaderHeardMs: number
+  leaderLastContactMs: number
   /** The channel that last wrote the group's topics. */
   topicsChannel: Channel | undefined
 }
 
-interface Live {
-  readonly place: BrokerPlace
+interface LiveBroker {
+  readonly identity: BrokerIdentity
   readonly brokerId: number
   readonly logId: string | undefined
   readonly channel: Channel
@@ -113,7 +113,7 @@ interface Live {
   readonly dataVersion: DataVersion
   readonly filterServers: readonly string[]
   readonly heartbeatTimeoutMs: number
-  lastHeardMs: number
+  lastContactMs: number
 }
 
 export interface RouteTableOptions {
@@ -126,7 +126,7 @@ export class RouteTable {
   readonly topics = new TopicTable()
   readonly #options: () => RouteTableOptions
   readonly #groups = new Map<string, Group>()
-  readonly #live = new Map<string, Live>()
+  readonly #live = new Map<string, LiveBroker>()
   readonly #claims = new Map<string, Claim>()
 
   constructor(options: () => RouteTableOptions) {
@@ -140,7 +140,7 @@ export class RouteTable {
     const key = keyOf(registration)
     this.#checkLimits(registration)
     // An address belongs to one broker, so a previous registration under another name is stale.
-    const former = this.#live.get(key)?.place
+    const former = this.#live.get(key)?.identity
     if (former !== undefined && former.brokerName !== brokerName) this.#drop(former)
     const fenced = this.#fence(registration, nowMs)
     if (fenced !== undefined) {
@@ -157,8 +157,9 @@ export class RouteTable {
     this.#claims.delete(key)
     const group = known ?? this.#addGroup(registration)
     // True if this broker was displaced by a master with the same term and still claims leadership.
-    const isBack = isLeader && this.#live.get(key)?.brokerId === LEADER_ID && group.leaderStateVersion === stateVersion
-    const rival = isBack ? this.#otherLeader(group, brokerAddr) : undefined
+    const isReclaiming =
+      isLeader && this.#live.get(key)?.brokerId === LEADER_ID && group.leaderStateVersion === stateVersion
+    const rival = isReclaiming ? this.#otherLeader(group, brokerAddr) : undefined
     group.zoneName = registration.zoneName
     group.enableActingMaster = registration.enableActingMaster === true
     // Switch slave to master: first remove <1, IP:PORT>, then add <0, IP:PORT>.
@@ -170,9 +171,9 @@ export class RouteTable {
       group.cluster = registration.clusterName
       group.leaderStateVersion = stateVersion
       group.leaderLogId = registration.logId
-      group.leaderHeardMs = nowMs
+      group.leaderLastContactMs = nowMs
     }
-    this.#takeTopics(registration, group, isFirst)
+    this.#applyTopics(registration, group, isFirst)
     this.#live.set(key, liveOf(registration, nowMs))
     return isLeader ? { kind: 'registered', ...(rival && { rival }) } : this.#withLeader(group)
   }
@@ -180,26 +181,26 @@ export class RouteTable {
   /** Handles REGISTER_TOPIC_IN_NAMESRV. Throws NAMESRV_LIMIT without changing anything. */
   putTopic(topic: string, queueDatas: readonly QueueData[]): void {
     checkLength(topic)
-    this.#checkRoom(queueDatas.filter(({ brokerName }) => !this.topics.has(topic, brokerName)).length)
+    this.#checkCapacity(queueDatas.filter(({ brokerName }) => !this.topics.has(topic, brokerName)).length)
     for (const queues of queueDatas) this.topics.put(topic, queues)
   }
 
   /** Removes an address from its group. Removing the last address also removes the group and its topics. */
-  unregister(place: BrokerPlace): void {
-    this.#drop(place)
+  unregister(identity: BrokerIdentity): void {
+    this.#drop(identity)
   }
 
   /** Handles BROKER_HEARTBEAT. Heartbeats from unregistered brokers are ignored. */
   heartbeat(clusterName: string, brokerAddr: string, nowMs: number): void {
     const live = this.#live.get(keyOf({ clusterName, brokerAddr }))
     if (live === undefined) return
-    live.lastHeardMs = nowMs
-    const group = this.#groups.get(live.place.brokerName)
-    if (group?.addresses.get(LEADER_ID) === brokerAddr) group.leaderHeardMs = nowMs
+    live.lastContactMs = nowMs
+    const group = this.#groups.get(live.identity.brokerName)
+    if (group?.addresses.get(LEADER_ID) === brokerAddr) group.leaderLastContactMs = nowMs
   }
 
   /** Whether the routes still reflect this broker's last registration on `channel`. */
-  isCurrent(broker: BrokerPlace & { readonly brokerId: number }, channel: Channel): boolean {
+  isCurrent(broker: BrokerIdentity & { readonly brokerId: number }, channel: Channel): boolean {
     const group = this.#groups.get(broker.brokerName)
     return (
       this.#live.get(keyOf(broker))?.channel === channel &&
@@ -214,15 +215,15 @@ export class RouteTable {
   }
 
   /** Removes and returns the brokers whose latest registration used `channel`. */
-  channelClosed(channel: Channel): BrokerPlace[] {
+  channelClosed(channel: Channel): BrokerIdentity[] {
     return this.#dropAll((live) => live.channel === channel)
   }
 
   /** Removes the brokers whose heartbeat timed out and returns them with their channels. */
-  expire(nowMs: number): (BrokerPlace & { readonly channel: Channel })[] {
-    const silent = [...this.#live.values()].filter((live) => live.lastHeardMs + live.heartbeatTimeoutMs < nowMs)
-    for (const live of silent) this.#drop(live.place)
-    return silent.map((live) => ({ ...live.place, channel: live.channel }))
+  expire(nowMs: number): (BrokerIdentity & { readonly channel: Channel })[] {
+    const expired = [...this.#live.values()].filter((live) => live.lastContactMs + live.heartbeatTimeoutMs < nowMs)
+    for (const live of expired) this.#drop(live.identity)
+    return expired.map((live) => ({ ...live.identity, channel: live.channel }))
   }
 
   /** Returns undefined if no registered broker serves the topic. */
@@ -294,7 +295,7 @@ export class RouteTable {
     for (const { bname, scope, topic } of topics.topicQueueMappingInfoMap.values()) {
       for (const name of [bname, scope, topic]) checkLength(name)
     }
-    this.#checkRoom(this.topics.growth(brokerName, topics))
+    this.#checkCapacity(this.topics.growth(brokerName, topics))
     if (this.#live.has(keyOf(registration))) return
     if (this.#live.size >= BROKERS_MAX) throw limitError(`${BROKERS_MAX} brokers are registered already`)
     const ofChannel = [...this.#live.values()].filter(({ channel }) => channel === registration.channel).length
@@ -302,7 +303,7 @@ export class RouteTable {
       throw limitError(`this connection has registered ${ofChannel} brokers already`)
   }
 
-  #checkRoom(growth: number): void {
+  #checkCapacity(growth: number): void {
     const { maxRouteEntries } = this.#options()
     if (growth === 0 || this.topics.size + growth <= maxRouteEntries) return
     throw limitError(`the routes would have more than ${maxRouteEntries} entries: raise maxRouteEntries`)
@@ -320,22 +321,22 @@ export class RouteTable {
     const group = brokerId === LEADER_ID ? this.#groups.get(brokerName) : undefined
     const rival = group && this.#otherLeader(group, brokerAddr)
     const isOtherLog = areDifferentLogs(group?.leaderLogId, logId)
-    const fences: { readonly term: number; readonly heardMs: number }[] = []
+    const fences: { readonly term: number; readonly contactMs: number }[] = []
     if (own !== undefined && own.dataVersion.stateVersion > stateVersion && !areDifferentLogs(own.logId, logId)) {
-      fences.push({ term: own.dataVersion.stateVersion, heardMs: own.lastHeardMs })
+      fences.push({ term: own.dataVersion.stateVersion, contactMs: own.lastContactMs })
     }
     // A rival with an existing claim must not take over while the group is electing a leader.
     if (group && (isOtherLog ? rival !== undefined || claim !== undefined : group.leaderStateVersion > stateVersion)) {
-      fences.push({ term: group.leaderStateVersion, heardMs: group.leaderHeardMs })
+      fences.push({ term: group.leaderStateVersion, contactMs: group.leaderLastContactMs })
     }
     if (fences.length === 0) return undefined
-    const heardMs = Math.max(...fences.map((fence) => fence.heardMs))
-    const unopposedMs = claim !== undefined && heardMs <= claim.unopposedMs ? claim.unopposedMs : nowMs
+    const contactMs = Math.max(...fences.map((fence) => fence.contactMs))
+    const unopposedMs = claim !== undefined && contactMs <= claim.unopposedMs ? claim.unopposedMs : nowMs
     if (nowMs - unopposedMs >= TAKEOVER_MS) return undefined
     const firstMs = claim?.firstMs ?? nowMs
     this.#claims.delete(key)
     this.#claims.set(key, { role, firstMs, unopposedMs, lastMs: nowMs })
-    forgetOldest(this.#claims, BROKERS_MAX)
+    evictOldest(this.#claims, BROKERS_MAX)
     const isRival = rival !== undefined && (isOtherLog || nowMs - firstMs >= TAKEOVER_MS)
     return { kind: 'fenced', newest: Math.max(...fences.map(({ term }) => term)), ...(isRival && { rival }) }
   }
@@ -348,7 +349,7 @@ export class RouteTable {
     return live && { address, channel: live.channel }
   }
 
-  #addGroup({ brokerName, clusterName }: BrokerPlace): Group {
+  #addGroup({ brokerName, clusterName }: BrokerIdentity): Group {
     const group: Group = {
       cluster: clusterName,
       brokerName,
@@ -357,14 +358,14 @@ export class RouteTable {
       enableActingMaster: false,
       leaderStateVersion: 0,
       leaderLogId: undefined,
-      leaderHeardMs: Number.NEGATIVE_INFINITY,
+      leaderLastContactMs: Number.NEGATIVE_INFINITY,
       topicsChannel: undefined,
     }
     this.#groups.set(brokerName, group)
     return group
   }
 
-  #takeTopics(registration: Registration, group: Group, isFirst: boolean): void {
+  #applyTopics(registration: Registration, group: Group, isFirst: boolean): void {
     const { brokerName, brokerId, topics } = registration
     const isPrimeSlave =
       registration.enableActingMaster !== undefined &&
@@ -401,23 +402,23 @@ export class RouteTable {
     return { kind: 'registered', leader: { address, haServerAddr: live.haServerAddr } }
   }
 
-  #dropAll(matches: (live: Live) => boolean): BrokerPlace[] {
-    const places = [...this.#live.values()].filter(matches).map((live) => live.place)
-    for (const place of places) this.#drop(place)
-    return places
+  #dropAll(matches: (live: LiveBroker) => boolean): BrokerIdentity[] {
+    const identities = [...this.#live.values()].filter(matches).map((live) => live.identity)
+    for (const identity of identities) this.#drop(identity)
+    return identities
   }
 
-  #drop(place: BrokerPlace): void {
-    if (this.#live.get(keyOf(place))?.place.brokerName === place.brokerName) this.#live.delete(keyOf(place))
-    const group = this.#groups.get(place.brokerName)
+  #drop(identity: BrokerIdentity): void {
+    if (this.#live.get(keyOf(identity))?.identity.brokerName === identity.brokerName) this.#live.delete(keyOf(identity))
+    const group = this.#groups.get(identity.brokerName)
     if (group === undefined) return
-    for (const [id, address] of group.addresses) if (address === place.brokerAddr) group.addresses.delete(id)
+    for (const [id, address] of group.addresses) if (address === identity.brokerAddr) group.addresses.delete(id)
     if (group.addresses.size > 0) {
-      if (group.enableActingMaster && !group.addresses.has(LEADER_ID)) this.topics.wipeWrite(place.brokerName)
+      if (group.enableActingMaster && !group.addresses.has(LEADER_ID)) this.topics.wipeWrite(identity.brokerName)
       return
     }
-    this.#groups.delete(place.brokerName)
-    this.topics.deleteBroker(place.brokerName)
+    this.#groups.delete(identity.brokerName)
+    this.topics.deleteBroker(identity.brokerName)
   }
 
   #brokerData(group: Group, topic: string, queues: QueueData | undefined): BrokerData {
@@ -461,10 +462,10 @@ function keyOf({ clusterName, brokerAddr }: { readonly clusterName: string; read
   return `${clusterName}\n${brokerAddr}`
 }
 
-function liveOf(registration: Registration, nowMs: number): Live {
+function liveOf(registration: Registration, nowMs: number): LiveBroker {
   const { clusterName, brokerName, brokerAddr } = registration
   return {
-    place: { clusterName, brokerName, brokerAddr },
+    identity: { clusterName, brokerName, brokerAddr },
     brokerId: registration.brokerId,
     logId: registration.logId,
     channel: registration.channel,
@@ -472,7 +473,7 @@ function liveOf(registration: Registration, nowMs: number): Live {
     dataVersion: registration.topics.dataVersion ?? noDataVersion,
     filterServers: registration.filterServers,
     heartbeatTimeoutMs: Math.min(registration.heartbeatTimeoutMs ?? HEARTBEAT_TIMEOUT_MS, HEARTBEAT_TIMEOUT_MS),
-    lastHeardMs: nowMs,
+    lastContactMs: nowMs,
   }
 }
 

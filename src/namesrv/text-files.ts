@@ -54,9 +54,9 @@ export const nodeTextFiles: TextFiles = {
   write(path, text) {
     const { mode } = statSync(path, { throwIfNoEntry: false }) ?? {}
     const file = mode === undefined ? path : realpathSync(path)
-    const folder = dirname(file)
+    const directory = dirname(file)
     const temporary = `${file}.tmp`
-    mkdirSync(folder, { recursive: true, mode: PRIVATE_DIRECTORY })
+    mkdirSync(directory, { recursive: true, mode: PRIVATE_DIRECTORY })
     // A rename would bypass the permissions of a read-only file.
     if (mode !== undefined) accessSync(file, constants.W_OK)
     const isLatin1 = mode !== undefined && !isUtf8(readFileSync(file)) && !/[\u0100-\uffff]/.test(text)
@@ -69,7 +69,7 @@ export const nodeTextFiles: TextFiles = {
       if (mode === undefined || !NOT_REPLACEABLE.has(errorCode(error))) throw error
       return overwrite(file, bytes)
     }
-    syncFolder(folder)
+    syncDirectory(directory)
   },
 }
 
@@ -106,18 +106,18 @@ function syncedWrite(path: string, bytes: Buffer, mode: number): void {
 }
 
 /** Makes the rename durable. Windows cannot open directories and does not need this. */
-function syncFolder(path: string): void {
-  let folder: number
+function syncDirectory(path: string): void {
+  let directory: number
   try {
-    folder = openSync(path, 'r')
+    directory = openSync(path, 'r')
   } catch {
     return
   }
   try {
-    fsyncSync(folder)
+    fsyncSync(directory)
   } catch (error) {
     if (errorCode(error) !== 'EPERM' && errorCode(error) !== 'EISDIR') throw error
   } finally {
-    closeSync(folder)
+    closeSync(directory)
   }
 }

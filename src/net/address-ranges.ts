@@ -32,10 +32,10 @@ interface Range {
 function rangeOf(text: string): Range | undefined {
   const [address = '', bits, ...rest] = text.split('/')
   const family = isIP(address)
-  const most = BITS[family]
-  if (most === undefined || rest.length > 0) return undefined
-  const prefix = bits === undefined ? most : /^\d{1,3}$/.test(bits) ? Number(bits) : Number.NaN
-  return prefix <= most ? { address, prefix, family: nameOf(family) } : undefined
+  const maxPrefix = BITS[family]
+  if (maxPrefix === undefined || rest.length > 0) return undefined
+  const prefix = bits === undefined ? maxPrefix : /^\d{1,3}$/.test(bits) ? Number(bits) : Number.NaN
+  return prefix <= maxPrefix ? { address, prefix, family: nameOf(family) } : undefined
 }
 
 const nameOf = (family: number): Range['family'] => (family === 6 ? 'ipv6' : 'ipv4')

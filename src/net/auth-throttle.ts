@@ -10,7 +10,7 @@
  * - A connection that has failed may use only half of each bucket, which leaves the rest to new connections.
  */
 import type { Clock } from '../lib/clock.ts'
-import { forgetOldest } from '../lib/evict-oldest.ts'
+import { evictOldest } from '../lib/evict-oldest.ts'
 import type { Log } from '../lib/log.ts'
 import { RateLimitedLogger } from '../lib/rate-limited-logger.ts'
 
@@ -24,15 +24,15 @@ export interface AuthAttempt {
   readonly connection: { readonly remoteHost: string }
 }
 
-export interface RefusedAttempt extends AuthAttempt {
+export interface RejectedAttempt extends AuthAttempt {
   /** The name of the request, for the log. */
   readonly request: string
 }
 
 /** `failed`: missing or wrong credentials. `throttled`: not verified. `denied`: the user lacks a permission. */
-export type AuthRefusal = 'failed' | 'throttled' | 'denied'
+export type AuthRejection = 'failed' | 'throttled' | 'denied'
 
-const MESSAGES: Readonly<Record<AuthRefusal, string>> = {
+const MESSAGES: Readonly<Record<AuthRejection, string>> = {
   failed: 'authentication failed',
   throttled: 'too many authentication failures: requests are refused without verification',
   denied: 'authorization denied',
@@ -47,7 +47,7 @@ const TEXT_LENGTH_MAX = 200
 
 export class AuthThrottle {
   /** Rejected requests since start-up, for metrics. */
-  readonly counts: Record<AuthRefusal, number> = { failed: 0, throttled: 0, denied: 0 }
+  readonly counts: Record<AuthRejection, number> = { failed: 0, throttled: 0, denied: 0 }
   readonly #clock: Clock
   readonly #warnings: RateLimitedLogger
   readonly #byUser = new Buckets(40, 5)
@@ -66,7 +66,7 @@ export class AuthThrottle {
     const nowMs = this.#clock.monotonicMs()
     const source = sourceOf(connection.remoteHost)
     const reserve = this.#failed.has(connection) ? 0.5 : 0
-    const user = `${source} ${clipped(username)}`
+    const user = `${source} ${truncated(username)}`
     return !this.#bySource.has(source, reserve, nowMs) || !this.#byUser.has(user, reserve, nowMs)
   }
 
@@ -78,7 +78,7 @@ export class AuthThrottle {
     if (isExempt && isValid()) return 'ok'
     const nowMs = this.#clock.monotonicMs()
     const source = sourceOf(connection.remoteHost)
-    const user = `${source} ${clipped(username)}`
+    const user = `${source} ${truncated(username)}`
     if (!isExempt) {
       if (this.isThrottled(attempt, username)) return 'throttled'
       if (isValid()) {
@@ -94,10 +94,10 @@ export class AuthThrottle {
   }
 
   /** Counts a rejected request, and logs each kind at most once a minute. `reason` must not contain a secret. */
-  record(kind: AuthRefusal, { request, connection }: RefusedAttempt, username: string, reason: string): void {
+  record(kind: AuthRejection, { request, connection }: RejectedAttempt, username: string, reason: string): void {
     const total = ++this.counts[kind]
-    const fields = { address: connection.remoteHost, user: clipped(username), request }
-    this.#warnings.warn({ ...fields, reason: clipped(reason), total }, MESSAGES[kind])
+    const fields = { address: connection.remoteHost, user: truncated(username), request }
+    this.#warnings.warn({ ...fields, reason: truncated(reason), total }, MESSAGES[kind])
   }
 }
 
@@ -123,7 +123,7 @@ class Buckets {
     const fullAtMs = Math.max(this.#fullAtMs.get(key) ?? nowMs, nowMs) + this.#msPerToken
     this.#fullAtMs.delete(key)
     this.#fullAtMs.set(key, fullAtMs)
-    forgetOldest(this.#fullAtMs, BUCKETS_MAX)
+    evictOldest(this.#fullAtMs, BUCKETS_MAX)
   }
 }
 
@@ -136,6 +136,6 @@ function sourceOf(address: string): string {
 }
 
 /** A copy: a slice would keep the whole of a huge string alive. */
-function clipped(text: string): string {
+function truncated(text: string): string {
   return Buffer.from(text.slice(0, TEXT_LENGTH_MAX)).toString()
 }

@@ -16,27 +16,27 @@ export class ConnectionLimiter {
     return this.#hosts.size
   }
 
-  from(host: string): number {
+  countFrom(host: string): number {
     return this.#counts.get(host) ?? 0
   }
 
   /** Whether another connection from `host` fits within `max`. Connections in `pending` count as established. */
-  hasRoom(host: string, max: number, arriving?: ConnectionLimiter): boolean {
-    const left = max - this.size - (arriving?.size ?? 0)
-    return this.from(host) + (arriving?.from(host) ?? 0) < left * SHARE
+  hasCapacity(host: string, max: number, pending?: ConnectionLimiter): boolean {
+    const left = max - this.size - (pending?.size ?? 0)
+    return this.countFrom(host) + (pending?.countFrom(host) ?? 0) < left * SHARE
   }
 
-  add(who: object, host: string): void {
-    this.#hosts.set(who, host)
-    this.#counts.set(host, this.from(host) + 1)
+  add(connection: object, host: string): void {
+    this.#hosts.set(connection, host)
+    this.#counts.set(host, this.countFrom(host) + 1)
   }
 
   /** Idempotent. */
-  delete(who: object): void {
-    const host = this.#hosts.get(who)
+  delete(connection: object): void {
+    const host = this.#hosts.get(connection)
     if (host === undefined) return
-    this.#hosts.delete(who)
-    const left = this.from(host) - 1
+    this.#hosts.delete(connection)
+    const left = this.countFrom(host) - 1
     if (left === 0) this.#counts.delete(host)
     else this.#counts.set(host, left)
   }

@@ -33,7 +33,7 @@ const ASSEMBLY_BYTES_MIN = 1024
 /** Node serves smaller buffers cheaply from its internal pool. */
 const BLOCK_BYTES_MIN = 4096
 
-const nothing = Buffer.alloc(0)
+const EMPTY = Buffer.alloc(0)
 const always = (): boolean => true
 
 export class FrameSplitter {
@@ -42,7 +42,7 @@ export class FrameSplitter {
   #length = 0
   #lengthBytes = 0
   /** Holds the first `#heldBytes` of the current frame. Invariant: the frame is incomplete. */
-  #assembly: Buffer = nothing
+  #assembly: Buffer = EMPTY
   #block: Block | undefined
   #heldBytes = 0
   #stopped = false
@@ -76,7 +76,7 @@ export class FrameSplitter {
     let at = 0
     while (!this.#stopped && at < chunk.length) {
       if (at > 0 && this.#lengthBytes === 0 && !mayContinue()) break
-      at = this.#lengthBytes < LENGTH_BYTES ? this.#takeLength(chunk, at) : this.#takeRest(chunk, at)
+      at = this.#lengthBytes < LENGTH_BYTES ? this.#readLength(chunk, at) : this.#readPayload(chunk, at)
     }
     return at
   }
@@ -84,12 +84,12 @@ export class FrameSplitter {
   /** Drops the incomplete frame and all further input. */
   stop(): void {
     this.#stopped = true
-    this.#block?.letGo()
-    this.#forget()
+    this.#block?.release()
+    this.#reset()
   }
 
   /** Returns the next position in `chunk`. */
-  #takeLength(chunk: Buffer, at: number): number {
+  #readLength(chunk: Buffer, at: number): number {
     const bytes = this.#lengthBytes === 0 && chunk.length - at >= LENGTH_BYTES ? LENGTH_BYTES : 1
     this.#length = bytes === 1 ? this.#length * 256 + chunk.readUInt8(at) : chunk.readUInt32BE(at)
     this.#lengthBytes += bytes
@@ -97,7 +97,7 @@ export class FrameSplitter {
     return at + bytes
   }
 
-  #takeRest(chunk: Buffer, at: number): number {
+  #readPayload(chunk: Buffer, at: number): number {
     const length = this.#length
     const end = Math.min(chunk.length, at + length - this.#heldBytes)
     const bytes = this.#heldBytes + end - at
@@ -107,16 +107,16 @@ export class FrameSplitter {
     if (bytes < length) return end
     const block = this.#block
     const frame = block === undefined ? this.#assembly : this.#assembly.subarray(0, length)
-    this.#forget()
+    this.#reset()
     if (!this.#deps.onFrame(frame, block)) this.#stopped = true
     return end
   }
 
   #grow(bytes: number): void {
-    const block = bytes < BLOCK_BYTES_MIN ? undefined : this.#deps.blocks?.take(bytes)
+    const block = bytes < BLOCK_BYTES_MIN ? undefined : this.#deps.blocks?.acquire(bytes)
     const grown = block?.bytes ?? Buffer.allocUnsafe(bytes)
     if (this.#heldBytes > 0) this.#assembly.copy(grown, 0, 0, this.#heldBytes)
-    this.#block?.letGo()
+    this.#block?.release()
     this.#block = block
     this.#assembly = grown
   }
@@ -135,10 +135,10 @@ export class FrameSplitter {
       : remotingErrors.create('REMOTING_FRAME_MALFORMED', `a frame of ${length} bytes is too short for a header`)
   }
 
-  #forget(): void {
+  #reset(): void {
     this.#length = 0
     this.#lengthBytes = 0
-    this.#assembly = nothing
+    this.#assembly = EMPTY
     this.#block = undefined
     this.#heldBytes = 0
   }

@@ -230,7 +230,7 @@ class DialectParser {
     return this.#invalid(found === undefined ? 'unexpected end of input' : `unexpected ${JSON.stringify(found)}`)
   }
 
-  #invalid(what: string): Error {
-    return remotingErrors.create('REMOTING_BODY_INVALID', `invalid JSON at character ${this.#at}: ${what}`)
+  #invalid(detail: string): Error {
+    return remotingErrors.create('REMOTING_BODY_INVALID', `invalid JSON at character ${this.#at}: ${detail}`)
   }
 }

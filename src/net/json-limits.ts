@@ -65,6 +65,6 @@ export function stringEnd(text: string, start: number): number {
   return at
 }
 
-function exceeded(what: string): Error {
-  return remotingErrors.create('REMOTING_BODY_INVALID', `the JSON text ${what}`)
+function exceeded(detail: string): Error {
+  return remotingErrors.create('REMOTING_BODY_INVALID', `the JSON text ${detail}`)
 }

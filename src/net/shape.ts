@@ -91,8 +91,8 @@ export const flag: Shape<boolean> = {
 export function enumOf(...names: readonly string[]): Shape<string> {
   return {
     read(value, path) {
-      const said = text.read(value, path)
-      return (typeof value === 'number' ? names[value] : names.find((name) => name === said.toUpperCase())) ?? said
+      const raw = text.read(value, path)
+      return (typeof value === 'number' ? names[value] : names.find((name) => name === raw.toUpperCase())) ?? raw
     },
     write: (value) => value,
   }
@@ -105,9 +105,9 @@ export function listOf<Value>(item: Shape<Value>): Shape<readonly Value[]> {
   return {
     read(value, path) {
       if (!Array.isArray(value)) throw invalid(path, 'is not a list')
-      return value.map((one, at) => item.read(one, `${path}[${at}]`))
+      return value.map((element, at) => item.read(element, `${path}[${at}]`))
     },
-    write: (value) => value.map((one) => item.write(one)),
+    write: (value) => value.map((element) => item.write(element)),
   }
 }
 
@@ -115,8 +115,10 @@ export function listOf<Value>(item: Shape<Value>): Shape<readonly Value[]> {
 export function mapOf<Value>(item: Shape<Value>): Shape<ReadonlyMap<string, Value>> {
   return {
     read: (value, path) =>
-      new Map(members(value, path).map(([key, one]) => [String(key), item.read(one, `${path}.${String(key)}`)])),
-    write: (value) => new Map([...value].map(([key, one]) => [key, item.write(one)])),
+      new Map(
+        members(value, path).map(([key, element]) => [String(key), item.read(element, `${path}.${String(key)}`)]),
+      ),
+    write: (value) => new Map([...value].map(([key, element]) => [key, item.write(element)])),
   }
 }
 
@@ -126,10 +128,13 @@ export function integerMapOf<Value>(item: Shape<Value>): Shape<ReadonlyMap<numbe
     read(value, path) {
       const entries = members(value, path)
       return new Map(
-        entries.map(([key, one]) => [integer.read(key, `key of ${path}`), item.read(one, `${path}.${String(key)}`)]),
+        entries.map(([key, element]) => [
+          integer.read(key, `key of ${path}`),
+          item.read(element, `${path}.${String(key)}`),
+        ]),
       )
     },
-    write: (value) => new Map([...value].map(([key, one]) => [key, item.write(one)])),
+    write: (value) => new Map([...value].map(([key, element]) => [key, item.write(element)])),
   }
 }
 
@@ -142,12 +147,12 @@ export function pairsOf<Key, Value>(
 ): Shape<readonly (readonly [key: Key, value: Value])[]> {
   return {
     read: (value, path) =>
-      members(value, path).map(([key, one]) => {
+      members(value, path).map(([key, element]) => {
         // Standard JSON writers encode the key object as a JSON string.
         const parsed = typeof key === 'string' ? parseJson(key, KEY_VALUES_MAX) : key
-        return [keys.read(parsed, `key of ${path}`), item.read(one, `${path}[…]`)]
+        return [keys.read(parsed, `key of ${path}`), item.read(element, `${path}[…]`)]
       }),
-    write: (value) => new Map(value.map(([key, one]) => [keys.write(key), item.write(one)])),
+    write: (value) => new Map(value.map(([key, element]) => [keys.write(key), item.write(element)])),
   }
 }
 
@@ -162,11 +167,12 @@ export function objectOf<const Table extends Members>(
       const object: Record<string, unknown> = {}
       let otherCases: ReadonlyMap<string, unknown> | undefined
       for (const [name, member] of rows) {
-        const one = Object.hasOwn(value, name)
+        const element = Object.hasOwn(value, name)
           ? value[name]
           : (otherCases ??= inOtherCase(value, table)).get(name.toLowerCase())
-        const place = `${path}.${name}`
-        object[name] = one === undefined || one === null ? member.absent(place) : member.read(one, place)
+        const memberPath = `${path}.${name}`
+        object[name] =
+          element === undefined || element === null ? member.absent(memberPath) : member.read(element, memberPath)
       }
       // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- the loop read every member of the table
       return object as ObjectOf<Table>
@@ -240,6 +246,6 @@ function isRecord(value: unknown): value is Readonly<Record<string, unknown>> {
   return typeof value === 'object' && value !== null && !Array.isArray(value) && !(value instanceof Map)
 }
 
-function invalid(path: string, what: string): Error {
-  return remotingErrors.create('REMOTING_BODY_INVALID', `${path} ${what}`)
+function invalid(path: string, detail: string): Error {
+  return remotingErrors.create('REMOTING_BODY_INVALID', `${path} ${detail}`)
 }

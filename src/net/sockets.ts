@@ -4,7 +4,7 @@
  */
 import { connect, createServer, type OnReadOpts, type Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
-import type { Loan } from '../lib/buffer-pool.ts'
+import type { Lease } from '../lib/buffer-pool.ts'
 import type { ConnectionLimiter } from './connection-limiter.ts'
 
 /** A connected socket. The buffer of a `data` event is valid only during that event; copy it to retain it. */
@@ -15,7 +15,7 @@ export type StreamSocket = Duplex &
     readonly hasNodeCertificate?: boolean
   }
 
-export interface Place {
+export interface HostPort {
   readonly host: string
   readonly port: number
 }
@@ -27,33 +27,33 @@ export interface Listener {
   close(): Promise<void>
 }
 
-export interface ListenDeps extends Place {
+export interface ListenDeps extends HostPort {
   readonly accept: (socket: StreamSocket) => void
   /**
    * Admission check for listeners that perform a handshake before `accept`. `pending` counts the other connections
    * still in their handshake. Returns false after rejecting the socket.
    */
-  readonly admits?: (socket: StreamSocket, arriving: ConnectionLimiter) => boolean
+  readonly admits?: (socket: StreamSocket, pending: ConnectionLimiter) => boolean
   /** The listener failed after it was opened. */
   readonly failed: (error: Error) => void
 }
 
 export interface Sockets {
   /** Calls `connected` once the socket is usable. The socket emits `error` on failure. */
-  connect(place: Place, connected: () => void): StreamSocket
+  connect(endpoint: HostPort, connected: () => void): StreamSocket
   /** Resolves when the port is bound; rejects with the system error. */
   listen(deps: ListenDeps): Promise<Listener>
 }
 
 /** Read buffer shared by all outbound sockets. By default Node allocates 64 KiB for every read. */
-const arrived = Buffer.allocUnsafeSlow(65_536)
+const sharedReadBuffer = Buffer.allocUnsafeSlow(65_536)
 
-function readsOf(socket: () => Socket): OnReadOpts {
+function sharedBufferReads(socket: () => Socket): OnReadOpts {
   return {
-    buffer: arrived,
+    buffer: sharedReadBuffer,
     callback(length) {
       const stream = socket()
-      const chunk = arrived.subarray(0, length)
+      const chunk = sharedReadBuffer.subarray(0, length)
       if (stream.readableFlowing === true && stream.readableLength === 0 && stream.emit('data', chunk)) return true
       // Without a flowing consumer, buffer a copy in the stream.
       return stream.push(Buffer.from(chunk))
@@ -62,8 +62,13 @@ function readsOf(socket: () => Socket): OnReadOpts {
 }
 
 export const nodeSockets: Sockets = {
-  connect(place, connected) {
-    const socket: Socket = connect({ ...place, noDelay: true, keepAlive: true, onread: readsOf(() => socket) })
+  connect(endpoint, connected) {
+    const socket: Socket = connect({
+      ...endpoint,
+      noDelay: true,
+      keepAlive: true,
+      onread: sharedBufferReads(() => socket),
+    })
     return socket.once('connect', connected)
   },
   listen({ host, port, accept, failed }) {
@@ -84,19 +89,19 @@ export const nodeSockets: Sockets = {
 }
 
 /** Writes `pieces` with one system call, and ends their leases once the write has completed. */
-export function writeAll(socket: StreamSocket, pieces: readonly Uint8Array[], loans: readonly Loan[]): void {
+export function writeAll(socket: StreamSocket, pieces: readonly Uint8Array[], leases: readonly Lease[]): void {
   const last = pieces.length - 1
   if (last > 0) socket.cork()
   for (let at = 0; at <= last; at++) {
-    if (at < last || loans.length === 0) socket.write(pieces[at])
-    else socket.write(pieces[at], (error) => endUnless(error, loans))
+    if (at < last || leases.length === 0) socket.write(pieces[at])
+    else socket.write(pieces[at], (error) => endLeasesOnSuccess(error, leases))
   }
   if (last > 0) socket.uncork()
 }
 
 /** After a failed write the buffers may still be in use, so they are left to the garbage collector. */
-function endUnless(error: Error | null | undefined, loans: readonly Loan[]): void {
-  if (error === null || error === undefined) for (const loan of loans) loan.end()
+function endLeasesOnSuccess(error: Error | null | undefined, leases: readonly Lease[]): void {
+  if (error === null || error === undefined) for (const lease of leases) lease.end()
 }
 
 /** Strips the prefix of IPv4-mapped IPv6 addresses, which dual-stack sockets report. */

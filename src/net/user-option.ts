@@ -1,5 +1,5 @@
 /** The option `initAuthenticationUser`, shared by brokers and name servers. */
-import { type Option, option, optional, type Row } from '../lib/options.ts'
+import { type Option, option, optional, type OptionSpec } from '../lib/options.ts'
 import { defineBody, required, optional as optionalField, text as textField } from './shape.ts'
 
 type User = {
@@ -9,7 +9,7 @@ type User = {
 
 const UserJson = defineBody({ username: optionalField(textField), password: optionalField(textField) })
 
-export function userOption(row: Pick<Row<User>, 'scope' | 'doc'>): Option<User | undefined> {
+export function userOption(row: Pick<OptionSpec<User>, 'scope' | 'doc'>): Option<User | undefined> {
   return optional(
     option<User>({
       ...row,

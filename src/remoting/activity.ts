@@ -3,29 +3,29 @@ import type { Clock } from '../lib/clock.ts'
 
 export class Activity {
   readonly #clock: Clock
-  #heardMs: number
-  #saidMs: number
+  #lastReadMs: number
+  #lastWriteMs: number
 
   constructor(clock: Clock) {
     this.#clock = clock
-    this.#heardMs = clock.monotonicMs()
-    this.#saidMs = this.#heardMs
+    this.#lastReadMs = clock.monotonicMs()
+    this.#lastWriteMs = this.#lastReadMs
   }
 
-  get heardMs(): number {
-    return this.#heardMs
+  get lastReadMs(): number {
+    return this.#lastReadMs
   }
 
-  heard(): void {
-    this.#heardMs = this.#clock.monotonicMs()
+  recordRead(): void {
+    this.#lastReadMs = this.#clock.monotonicMs()
   }
 
-  said(): void {
-    this.#saidMs = this.#clock.monotonicMs()
+  recordWrite(): void {
+    this.#lastWriteMs = this.#clock.monotonicMs()
   }
 
   /** Time since the last read or write. */
   idleMs(nowMs: number): number {
-    return nowMs - Math.max(this.#heardMs, this.#saidMs)
+    return nowMs - Math.max(this.#lastReadMs, this.#lastWriteMs)
   }
 }

@@ -31,14 +31,14 @@ export interface ClientDeps {
   readonly onConnection?: (connection: Connection, address: string) => void
 }
 
-interface Waiting {
+interface Waiter {
   readonly done: OnConnected
   /** Monotonic deadline. */
-  readonly untilMs: number
+  readonly deadlineMs: number
 }
 
-interface Dialling {
-  waiting: Waiting[]
+interface PendingConnect {
+  waiting: Waiter[]
   /** Fires at the earliest deadline in `waiting`. */
   readonly overdue: Alarm
   abort(reason: string): void
@@ -48,7 +48,7 @@ type OnConnected = (error: Error | undefined, connection: Connection | undefined
 
 const CONNECT_TIMEOUT_MS = 3000
 /** Longer than a long-polling request is held, so a live server has responded by then. */
-const SILENT_MS = 20_000
+const UNRESPONSIVE_MS = 20_000
 
 /**
  * Clients never pause reading: their output is requests, which reading responses does not increase. Pausing could
@@ -65,13 +65,13 @@ export class RemotingClient {
   readonly #limits: ConnectionLimits
   readonly #shared = new SharedLoad({})
   readonly #open = new Map<string, Connection>()
-  readonly #dialling = new Map<string, Dialling>()
+  readonly #pendingConnects = new Map<string, PendingConnect>()
   readonly #sweeper: Sweeper
   readonly #warnings: RateLimitedLogger
   /**
    * Sockets are created in this async scope. Otherwise they would retain the first caller's AsyncLocalStorage context.
    */
-  readonly #own = new AsyncResource('RaftmqClient')
+  readonly #asyncScope = new AsyncResource('RaftmqClient')
   readonly #sign: ((request: Request) => Request) | undefined
   #closed = false
 
@@ -114,19 +114,19 @@ export class RemotingClient {
     })
   }
 
-  invokeCallback(address: string, asked: Request, timeoutMs: number, done: OnResponse): void {
-    const request = this.#sign === undefined ? asked : this.#sign(asked)
+  invokeCallback(address: string, original: Request, timeoutMs: number, done: OnResponse): void {
+    const request = this.#sign === undefined ? original : this.#sign(original)
     const open = this.existing(address)
     if (open !== undefined) return open.invokeCallback(request, timeoutMs, done)
     const { clock } = this.#deps
-    const untilMs = clock.monotonicMs() + timeoutMs
+    const deadlineMs = clock.monotonicMs() + timeoutMs
     const connected: OnConnected = (error, connection) => {
       if (connection === undefined) return done(error, undefined)
-      const leftMs = untilMs - clock.monotonicMs()
-      if (leftMs <= 0) return done(tooLate(address), undefined)
-      connection.invokeCallback(request, leftMs, done)
+      const remainingMs = deadlineMs - clock.monotonicMs()
+      if (remainingMs <= 0) return done(connectTimeoutError(address), undefined)
+      connection.invokeCallback(request, remainingMs, done)
     }
-    this.#connected(address, connected, untilMs)
+    this.#connected(address, connected, deadlineMs)
   }
 
   /** Connects if necessary and sends a one-way request. Rejects if it cannot be sent. */
@@ -139,22 +139,22 @@ export class RemotingClient {
 
   /** Closes the connection to `address` or aborts the connection attempt. The next request reconnects. */
   disconnect(address: string, reason: string): void {
-    this.#dialling.get(address)?.abort(reason)
+    this.#pendingConnects.get(address)?.abort(reason)
     this.#open.get(address)?.close(reason)
   }
 
   /** Whether a connection to `address` exists and has received nothing for `silentMs`. */
-  isSilent(address: string, silentMs = SILENT_MS): boolean {
+  isUnresponsive(address: string, silentMs = UNRESPONSIVE_MS): boolean {
     const connection = this.#open.get(address)
-    return connection !== undefined && this.#deps.clock.monotonicMs() - connection.heardMs >= silentMs
+    return connection !== undefined && this.#deps.clock.monotonicMs() - connection.lastReadMs >= silentMs
   }
 
   /**
    * Closes the connection if it has received nothing for `silentMs`. Call after a timeout: if the host is down or a
    * firewall dropped the connection, TCP would keep retransmitting for about 15 minutes.
    */
-  leaveSilent(address: string, silentMs?: number): void {
-    if (this.isSilent(address, silentMs)) this.#open.get(address)?.close('the peer is unresponsive')
+  closeIfUnresponsive(address: string, silentMs?: number): void {
+    if (this.isUnresponsive(address, silentMs)) this.#open.get(address)?.close('the peer is unresponsive')
   }
 
   /** Closes all connections. Pending requests fail with REMOTING_CONNECTION_CLOSED or REMOTING_CLIENT_CLOSED. */
@@ -162,59 +162,60 @@ export class RemotingClient {
     if (this.#closed) return
     this.#closed = true
     this.#sweeper.close()
-    for (const dialling of this.#dialling.values()) dialling.abort('the client is closing')
+    for (const pendingConnect of this.#pendingConnects.values()) pendingConnect.abort('the client is closing')
     for (const connection of this.#open.values()) connection.close('the client is closing')
   }
 
-  #connected(address: string, done: OnConnected, untilMs = Number.POSITIVE_INFINITY): void {
+  #connected(address: string, done: OnConnected, deadlineMs = Number.POSITIVE_INFINITY): void {
     if (this.#closed) return done(this.#closedError(), undefined)
     const open = this.existing(address)
     if (open !== undefined) return done(undefined, open)
-    const dialling = this.#dialling.get(address) ?? this.#dial(address)
-    if (dialling === undefined) return done(failed(address, 'expected host:port'), undefined)
-    if (dialling.waiting.length >= this.#limits.invocationsMax) {
+    const pendingConnect = this.#pendingConnects.get(address) ?? this.#dial(address)
+    if (pendingConnect === undefined) return done(failed(address, 'expected host:port'), undefined)
+    if (pendingConnect.waiting.length >= this.#limits.invocationsMax) {
       const message = `too many requests are waiting for the connection to ${address}`
       return done(remotingErrors.create('REMOTING_TOO_MANY_REQUESTS', message), undefined)
     }
-    dialling.waiting.push({ done, untilMs })
-    dialling.overdue.before(untilMs)
+    pendingConnect.waiting.push({ done, deadlineMs })
+    pendingConnect.overdue.fireBy(deadlineMs)
   }
 
   /** Returns undefined if `address` is invalid. */
-  #dial(address: string): Dialling | undefined {
-    const place = parseAddress(address)
-    if (place === undefined) return undefined
+  #dial(address: string): PendingConnect | undefined {
+    const endpoint = parseAddress(address)
+    if (endpoint === undefined) return undefined
     const { sockets = nodeSockets, clock } = this.#deps
-    const socket = this.#own.runInAsyncScope(() => sockets.connect(place, () => end(undefined)))
-    let over = false
+    const socket = this.#asyncScope.runInAsyncScope(() => sockets.connect(endpoint, () => end(undefined)))
+    let isSettled = false
     const end = (error: Error | undefined): void => {
-      if (over) return
-      over = true
+      if (isSettled) return
+      isSettled = true
       timeout.cancel()
       socket.off('error', end)
-      if (error === undefined) return this.#dialled(address, undefined, this.#connectionOf(socket, address))
+      if (error === undefined) return this.#finishConnect(address, undefined, this.#connectionOf(socket, address))
       socket.on('error', () => undefined)
       socket.destroy()
-      this.#dialled(address, this.#closed ? this.#closedError() : failed(address, errorMessage(error)), undefined)
+      this.#finishConnect(address, this.#closed ? this.#closedError() : failed(address, errorMessage(error)), undefined)
     }
     const timeoutMs = this.#deps.connectTimeoutMs ?? CONNECT_TIMEOUT_MS
     const timeout = clock.after(timeoutMs, () => end(new Error(`timed out after ${timeoutMs} ms`)))
     socket.once('error', end)
-    const overdue = new Alarm(clock, () => this.#tellOverdue(address))
-    const dialling: Dialling = { waiting: [], overdue, abort: (reason) => end(new Error(reason)) }
-    this.#dialling.set(address, dialling)
-    return dialling
+    const overdue = new Alarm(clock, () => this.#expireWaiters(address))
+    const pendingConnect: PendingConnect = { waiting: [], overdue, abort: (reason) => end(new Error(reason)) }
+    this.#pendingConnects.set(address, pendingConnect)
+    return pendingConnect
   }
 
   /** Fails the waiters whose deadline has passed. */
-  #tellOverdue(address: string): void {
-    const dialling = this.#dialling.get(address)
-    if (dialling === undefined) return
+  #expireWaiters(address: string): void {
+    const pendingConnect = this.#pendingConnects.get(address)
+    if (pendingConnect === undefined) return
     const nowMs = this.#deps.clock.monotonicMs()
-    const { waiting } = dialling
-    dialling.waiting = waiting.filter(({ untilMs }) => untilMs > nowMs)
-    for (const { untilMs } of dialling.waiting) dialling.overdue.before(Math.max(untilMs, nowMs + SWEEP_MS))
-    for (const { done, untilMs } of waiting) if (untilMs <= nowMs) done(tooLate(address), undefined)
+    const { waiting } = pendingConnect
+    pendingConnect.waiting = waiting.filter(({ deadlineMs }) => deadlineMs > nowMs)
+    for (const { deadlineMs } of pendingConnect.waiting)
+      pendingConnect.overdue.fireBy(Math.max(deadlineMs, nowMs + SWEEP_MS))
+    for (const { done, deadlineMs } of waiting) if (deadlineMs <= nowMs) done(connectTimeoutError(address), undefined)
   }
 
   #connectionOf(socket: StreamSocket, peer: string): Connection {
@@ -232,17 +233,17 @@ export class RemotingClient {
     })
   }
 
-  #dialled(address: string, error: Error | undefined, connection: Connection | undefined): void {
-    const dialling = this.#dialling.get(address)
-    this.#dialling.delete(address)
-    dialling?.overdue.cancel()
+  #finishConnect(address: string, error: Error | undefined, connection: Connection | undefined): void {
+    const pendingConnect = this.#pendingConnects.get(address)
+    this.#pendingConnects.delete(address)
+    pendingConnect?.overdue.cancel()
     if (connection !== undefined) {
       this.#open.set(address, connection)
       connection.onClose(() => this.#open.delete(address))
       this.#sweeper.opened()
       this.#deps.onConnection?.(connection, address)
     }
-    for (const { done } of dialling?.waiting ?? []) done(error, connection)
+    for (const { done } of pendingConnect?.waiting ?? []) done(error, connection)
   }
 
   #closedError(): Error {
@@ -250,11 +251,11 @@ export class RemotingClient {
   }
 }
 
-function failed(address: string, why: string): Error {
-  return remotingErrors.create('REMOTING_CONNECT_FAILED', `cannot connect to ${address}: ${why}`)
+function failed(address: string, reason: string): Error {
+  return remotingErrors.create('REMOTING_CONNECT_FAILED', `cannot connect to ${address}: ${reason}`)
 }
 
-function tooLate(address: string): Error {
+function connectTimeoutError(address: string): Error {
   const message = `the request timed out while connecting to ${address}`
   return remotingErrors.create('REMOTING_CONNECT_FAILED', message)
 }

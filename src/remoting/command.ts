@@ -111,7 +111,7 @@ function readShort(bytes: Buffer, at: number): number {
 
 function decodeJson(bytes: Buffer, start: number, end: number, body: Buffer): RemotingCommand {
   const head = scanJsonHead(bytes, start, end)
-  if (head === undefined) return parseUnusual(bytes, start, end, body)
+  if (head === undefined) return decodeJsonSlow(bytes, start, end, body)
   const { code, language, version, opaque, flag, remark, pairs } = head
   return new RemotingCommand({
     form: SerializeType.JSON,
@@ -127,7 +127,7 @@ function decodeJson(bytes: Buffer, start: number, end: number, body: Buffer): Re
 }
 
 /** Slow path for JSON headers that the scanner does not handle. */
-function parseUnusual(bytes: Buffer, start: number, end: number, body: Buffer): RemotingCommand {
+function decodeJsonSlow(bytes: Buffer, start: number, end: number, body: Buffer): RemotingCommand {
   const header = parseJson(bytes.toString('utf8', start, end))
   const language = header['language']
   const remark = header['remark']

@@ -5,7 +5,7 @@
  * that leaves too much unread for too long is disconnected. TLS is terminated below this class.
  */
 import { assert } from '../lib/assert.ts'
-import type { Block, Loan } from '../lib/buffer-pool.ts'
+import type { Block, Lease } from '../lib/buffer-pool.ts'
 import type { Clock } from '../lib/clock.ts'
 import { errorMessage } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
@@ -30,7 +30,7 @@ export interface Request {
   readonly header?: HeaderRecord | undefined
   readonly body?: Body | undefined
   /** Lease on the body, ended once it is written. A request with a lease must not be resent. */
-  readonly loan?: Loan | undefined
+  readonly lease?: Lease | undefined
   /** Defaults to JSON, which every implementation supports. */
   readonly form?: SerializeType | undefined
   readonly language?: number | undefined
@@ -83,7 +83,7 @@ export class Connection implements Origin {
   readonly #regularPool: Pool | undefined
   readonly #outgoing: Outgoing
   readonly #invocations: Invocations
-  readonly #patience: SlowReaderTimeout
+  readonly #slowReader: SlowReaderTimeout
   readonly #requests: RequestsInFlight
   readonly #closeListeners = new Set<CloseListener>()
   #awaitsAuthentication: boolean
@@ -103,7 +103,7 @@ export class Connection implements Origin {
     this.#log = deps.log
     this.#warnings = deps.warnings
     this.#invocations = new Invocations(deps.onDeadline)
-    this.#patience = new SlowReaderTimeout({ ...deps, patienceMs: deps.limits.slowReaderMs })
+    this.#slowReader = new SlowReaderTimeout({ ...deps, timeoutMs: deps.limits.slowReaderMs })
     this.#activity = new Activity(deps.clock)
     this.#outgoing = new Outgoing({ ...deps, activity: this.#activity, flushed: () => this.#flushed() })
     this.remoteHost = plainHost(deps.socket.remoteAddress)
@@ -120,11 +120,11 @@ export class Connection implements Origin {
       clock: deps.clock,
       onFrame: (frame, block) => this.#receive(frame, block),
       otherBytes: () => this.#heldBytes(),
-      evict: () => this.#cut('the budget for connection buffers is exhausted', {}, this.#warnings),
+      evict: () => this.#closeWithWarning('the budget for connection buffers is exhausted', {}, this.#warnings),
     })
     deps.socket.setNoDelay(true)
     deps.socket.on('data', (chunk: Buffer) => this.#read(chunk))
-    deps.socket.on('drain', () => this.#balance())
+    deps.socket.on('drain', () => this.#applyBackpressure())
     deps.socket.on('error', () => this.#finish('broken'))
     deps.socket.on('end', () => this.#finish('ended by the peer'))
     deps.socket.on('close', () => this.#finish('socket closed'))
@@ -145,12 +145,12 @@ export class Connection implements Origin {
   }
 
   /** Monotonic time of the last read. */
-  get heardMs(): number {
-    return this.#activity.heardMs
+  get lastReadMs(): number {
+    return this.#activity.lastReadMs
   }
 
   /** Whether an outgoing request would be within the limits on pending requests and unsent bytes. */
-  get hasRoom(): boolean {
+  get hasCapacity(): boolean {
     const { invocationsMax, outgoingBytesRequestMax } = this.#limits
     return this.#invocations.size < invocationsMax && this.outgoingBytes <= outgoingBytesRequestMax
   }
@@ -181,8 +181,8 @@ export class Connection implements Origin {
 
   /** Callback form of `invoke`. `done` is called synchronously if the request is rejected. */
   invokeCallback(request: Request, timeoutMs: number, done: OnResponse): void {
-    const refusal = this.#refusal()
-    if (refusal !== undefined) return done(refusal, undefined)
+    const error = this.#sendError()
+    if (error !== undefined) return done(error, undefined)
     const opaque = this.#invocations.nextOpaque()
     this.#invocations.add(opaque, this.#clock.monotonicMs() + timeoutMs, done)
     this.#outgoing.request(request, opaque, 0)
@@ -190,7 +190,7 @@ export class Connection implements Origin {
 
   /** Sends a one-way request. Returns false if the connection is closed or over its limits. */
   invokeOneway(request: Request): boolean {
-    if (this.#refusal() !== undefined) return false
+    if (this.#sendError() !== undefined) return false
     this.#outgoing.request(request, this.#invocations.nextOpaque(), Flag.ONEWAY)
     return true
   }
@@ -213,22 +213,23 @@ export class Connection implements Origin {
   /** Enforces timeouts and returns the next deadline. Called by `Sweeper`. */
   sweep(nowMs: number): number {
     const dueMs = this.#invocations.sweep(nowMs, this.remoteAddress)
-    if (nowMs >= this.#patience.untilMs) this.#cut('the peer reads too slowly', { outgoingBytes: this.outgoingBytes })
+    if (nowMs >= this.#slowReader.deadlineMs)
+      this.#closeWithWarning('the peer reads too slowly', { outgoingBytes: this.outgoingBytes })
     const idleMs = this.#activity.idleMs(nowMs)
     if (idleMs > this.#limits.idleMs) this.#finish('idle')
     else if (idleMs > RELEASE_AFTER_MS) this.#outgoing.release()
-    return Math.min(dueMs, this.#patience.untilMs)
+    return Math.min(dueMs, this.#slowReader.deadlineMs)
   }
 
   #read(chunk: Buffer): void {
     if (this.#closed) return
-    this.#activity.heard()
+    this.#activity.recordRead()
     try {
       this.#intake.push(chunk)
     } catch (error) {
       // Any other exception is a bug and must stop the node.
       if (!isBadFrame(error)) throw error
-      this.#refuseBytes(error, chunk)
+      this.#rejectInput(error, chunk)
     }
   }
 
@@ -248,7 +249,7 @@ export class Connection implements Origin {
       command = decodeCommand(frame)
     } catch (error) {
       if (!isBadFrame(error)) throw error
-      this.#refuseBytes(error)
+      this.#rejectInput(error)
       return false
     }
     if (command.isResponse) this.#invocations.settle(command)
@@ -260,15 +261,15 @@ export class Connection implements Origin {
     const isAdmitted = this.#requests.add(frameBytes)
     const call = new IncomingCall(this, { command, frameBytes, block }, this.#on)
     if (isAdmitted) this.#router.dispatch(call)
-    else this.#router.refuse(call, { code: ResponseCode.SYSTEM_BUSY, remark: BUSY_REMARK })
-    this.#balance()
+    else this.#router.reject(call, { code: ResponseCode.SYSTEM_BUSY, remark: BUSY_REMARK })
+    this.#applyBackpressure()
   }
 
   /** Ends a call's in-flight accounting. `reply` is undefined for a one-way request. */
-  readonly #onAnswer = ({ command, frameBytes }: IncomingCall, reply: Reply | undefined): void => {
+  readonly #onRespond = ({ command, frameBytes }: IncomingCall, reply: Reply | undefined): void => {
     // Closing has already released all accounting.
     if (this.#closed) return
-    this.#requests.answered(frameBytes)
+    this.#requests.remove(frameBytes)
     if (reply !== undefined) this.#outgoing.reply(command, reply)
     if (this.#draining) this.#endWhenDrained()
   }
@@ -276,25 +277,25 @@ export class Connection implements Origin {
   readonly #onHold = (bytes: number): void => {
     if (this.#closed) return
     this.#requests.hold(bytes)
-    this.#balance()
+    this.#applyBackpressure()
   }
 
-  readonly #on = { answer: this.#onAnswer, hold: this.#onHold }
+  readonly #on = { respond: this.#onRespond, hold: this.#onHold }
 
   #flushed(): void {
-    this.#balance()
+    this.#applyBackpressure()
     if (this.#draining) this.#endWhenDrained()
   }
 
   /** Pauses or resumes reading according to the load in both directions. */
-  #balance(): void {
+  #applyBackpressure(): void {
     if (this.#closed) return
     const outgoing = this.outgoingBytes
     if (outgoing > this.#limits.outgoingBytesHardMax) {
-      return this.#cut('too many unsent bytes', { outgoingBytes: outgoing })
+      return this.#closeWithWarning('too many unsent bytes', { outgoingBytes: outgoing })
     }
     const slow = outgoing > this.#limits.outgoingBytesSoftMax
-    this.#patience.sees(slow)
+    this.#slowReader.update(slow)
     // Only a socket that will emit 'drain' may be blocked for its backlog: nothing else would unblock it.
     const isBacklogged = this.#socket.writableNeedDrain && this.#socket.writableLength > 0 && this.#intake.isMemoryTight
     this.#intake.block(slow || isBacklogged || this.#requests.isFull || this.#ended)
@@ -308,30 +309,30 @@ export class Connection implements Origin {
     this.#socket.end(() => this.#finish('drained'))
   }
 
-  #refusal(): Error | undefined {
+  #sendError(): Error | undefined {
     if (this.#closed || this.#draining) return this.#closedError()
-    if (this.hasRoom) return undefined
+    if (this.hasCapacity) return undefined
     const waiting = `${this.#invocations.size} requests are pending and ${this.outgoingBytes} bytes are unsent`
     return remotingErrors.create('REMOTING_TOO_MANY_REQUESTS', `${waiting} on the connection to ${this.remoteAddress}`)
   }
 
-  #closedError(why = ''): Error {
-    return remotingErrors.create('REMOTING_CONNECTION_CLOSED', `${this.remoteAddress}: connection closed${why}`)
+  #closedError(suffix = ''): Error {
+    return remotingErrors.create('REMOTING_CONNECTION_CLOSED', `${this.remoteAddress}: connection closed${suffix}`)
   }
 
   /**
    * A TLS handshake parses as an oversized frame, so it gets a specific hint. Rate-limited, because such peers
    * reconnect.
    */
-  #refuseBytes(error: unknown, read?: Buffer): void {
+  #rejectInput(error: unknown, read?: Buffer): void {
     const isTls = read !== undefined && read.length > 1 && read.readUInt16BE() === TLS_HANDSHAKE
-    const what = isTls
+    const message = isTls
       ? 'the peer uses TLS (see tls.server.mode)'
       : 'the input is malformed and contains no remoting command'
-    this.#cut(what, isTls ? {} : { error: errorMessage(error) }, this.#warnings)
+    this.#closeWithWarning(message, isTls ? {} : { error: errorMessage(error) }, this.#warnings)
   }
 
-  #cut(message: string, fields: object, log: Pick<Log, 'warn'> = this.#log): void {
+  #closeWithWarning(message: string, fields: object, log: Pick<Log, 'warn'> = this.#log): void {
     if (this.#closed) return
     log.warn({ peer: this.remoteAddress, ...fields }, `connection closed: ${message}`)
     this.#finish(message)
@@ -353,7 +354,7 @@ export class Connection implements Origin {
 }
 
 /** Called once: with the reply, or immediately with undefined for a one-way request. */
-type OnAnswer = (call: IncomingCall, reply: Reply | undefined) => void
+type OnRespond = (call: IncomingCall, reply: Reply | undefined) => void
 
 /** Adjusts the bytes held by one-way requests. Negative values release them. */
 type OnHold = (bytes: number) => void
@@ -363,7 +364,7 @@ class IncomingCall implements Call {
   readonly connection: Origin
   readonly command: RemotingCommand
   readonly frameBytes: number
-  #onAnswer: OnAnswer | undefined
+  #onRespond: OnRespond | undefined
   readonly #onHold: OnHold
   #isHeld = false
   #block: Block | undefined
@@ -371,17 +372,17 @@ class IncomingCall implements Call {
   constructor(
     connection: Origin,
     request: { readonly command: RemotingCommand; readonly frameBytes: number; readonly block: Block | undefined },
-    on: { readonly answer: OnAnswer; readonly hold: OnHold },
+    on: { readonly respond: OnRespond; readonly hold: OnHold },
   ) {
     const { command, frameBytes } = request
     this.connection = connection
     this.command = command
     this.frameBytes = frameBytes
     this.#block = request.block
-    this.#onAnswer = on.answer
+    this.#onRespond = on.respond
     this.#onHold = on.hold
     // A one-way handler need not respond, so the request never counts as in flight.
-    if (command.isOneway) on.answer(this, undefined)
+    if (command.isOneway) on.respond(this, undefined)
   }
 
   get code(): number {
@@ -409,28 +410,28 @@ class IncomingCall implements Call {
   }
 
   hold(): void {
-    if (!this.command.isOneway || this.#isHeld || this.#onAnswer === undefined) return
+    if (!this.command.isOneway || this.#isHeld || this.#onRespond === undefined) return
     this.#isHeld = true
     this.#onHold(this.frameBytes)
   }
 
   respond(reply: Reply): void {
-    const onAnswer = this.#onAnswer
-    assert(onAnswer !== undefined, 'respond was called twice')
-    this.#onAnswer = undefined
-    if (!this.command.isOneway) onAnswer(this, reply)
+    const onRespond = this.#onRespond
+    assert(onRespond !== undefined, 'respond was called twice')
+    this.#onRespond = undefined
+    if (!this.command.isOneway) onRespond(this, reply)
     else if (this.#isHeld) this.#onHold(-this.frameBytes)
   }
 
-  letGo(): void {
-    this.#block?.letGo()
+  release(): void {
+    this.#block?.release()
     this.#block = undefined
   }
 }
 
 interface SlowReaderTimeoutDeps {
   readonly clock: Clock
-  readonly patienceMs: number
+  readonly timeoutMs: number
   /** Called when a deadline is set. */
   readonly onDeadline: (deadlineMs: number) => void
 }
@@ -438,24 +439,24 @@ interface SlowReaderTimeoutDeps {
 /** The deadline by which a slow reader must drain its backlog. */
 class SlowReaderTimeout {
   readonly #deps: SlowReaderTimeoutDeps
-  #untilMs = Number.POSITIVE_INFINITY
+  #deadlineMs = Number.POSITIVE_INFINITY
 
   constructor(deps: SlowReaderTimeoutDeps) {
     this.#deps = deps
   }
 
   /** Infinity while the peer is not slow. */
-  get untilMs(): number {
-    return this.#untilMs
+  get deadlineMs(): number {
+    return this.#deadlineMs
   }
 
   /** Called whenever the amount of unsent output changes. */
-  sees(isSlow: boolean): void {
-    if (!isSlow) this.#untilMs = Number.POSITIVE_INFINITY
-    else if (this.#untilMs === Number.POSITIVE_INFINITY) {
-      const { clock, patienceMs, onDeadline } = this.#deps
-      this.#untilMs = clock.monotonicMs() + patienceMs
-      onDeadline(this.#untilMs)
+  update(isSlow: boolean): void {
+    if (!isSlow) this.#deadlineMs = Number.POSITIVE_INFINITY
+    else if (this.#deadlineMs === Number.POSITIVE_INFINITY) {
+      const { clock, timeoutMs, onDeadline } = this.#deps
+      this.#deadlineMs = clock.monotonicMs() + timeoutMs
+      onDeadline(this.#deadlineMs)
     }
   }
 }

@@ -74,13 +74,13 @@ function checkPairs(bytes: Buffer, start: number, end: number): void {
     if (count > FIELDS_MAX) {
       throw remotingErrors.create('REMOTING_FRAME_MALFORMED', `the header has more than ${FIELDS_MAX} fields`)
     }
-    if (end - at < 2) throw broken()
+    if (end - at < 2) throw truncated()
     at += 2 + (((bytes[at] ?? 0) << 8) | (bytes[at + 1] ?? 0))
-    if (end - at < 4) throw broken()
+    if (end - at < 4) throw truncated()
     const valueBytes = readLength(bytes, at)
-    if (valueBytes < 0) throw broken()
+    if (valueBytes < 0) throw truncated()
     at += 4 + valueBytes
-    if (at > end) throw broken()
+    if (at > end) throw truncated()
   }
 }
 
@@ -119,6 +119,6 @@ function setOwn(record: Record<string, string>, name: string, value: string): vo
   } else record[name] = value
 }
 
-function broken(): Error {
+function truncated(): Error {
   return remotingErrors.create('REMOTING_FRAME_MALFORMED', 'the extension fields of the header are truncated')
 }

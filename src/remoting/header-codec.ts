@@ -31,7 +31,7 @@ const HASH_SEEDS_MAX = 100_000
 /** Decoded rows are tracked in a small-integer bit mask. */
 const ROWS_MAX = 30
 /** Number of field positions for which the last matching slot is cached. */
-const PLACES_MAX = 32
+const POSITIONS_MAX = 32
 
 const READ_TEXT = 0
 const READ_CACHED = 1
@@ -116,12 +116,12 @@ export class HeaderCodec {
     const finder = this.#finder
     let seen = 0
     let at = start
-    for (let place = 0; at < end; place++) {
+    for (let position = 0; at < end; position++) {
       const nameStart = at + 2
       const nameEnd = nameStart + (((bytes[at] ?? 0) << 8) | (bytes[at + 1] ?? 0))
       const valueStart = nameEnd + 4
       at = valueStart + readLength(bytes, nameEnd)
-      const slot = finder.find(place, bytes, nameStart, nameEnd)
+      const slot = finder.find(position, bytes, nameStart, nameEnd)
       if (slot === undefined || at === valueStart) continue
       values[slot.index] = readValue(slot, bytes, valueStart, at)
       seen |= 1 << slot.index
@@ -131,9 +131,9 @@ export class HeaderCodec {
 
   #readJson(bytes: Buffer, pairs: readonly JsonPair[]): void {
     let seen = 0
-    let place = 0
+    let position = 0
     for (const { nameStart, nameEnd, valueStart, valueEnd, isPlain } of pairs) {
-      const slot = this.#finder.find(place++, bytes, nameStart, nameEnd)
+      const slot = this.#finder.find(position++, bytes, nameStart, nameEnd)
       if (slot === undefined) continue
       this.#values[slot.index] =
         isPlain && valueStart < valueEnd
@@ -190,12 +190,12 @@ class SlotFinder {
   }
 
   /** Returns undefined for an unknown name. */
-  find(place: number, bytes: Buffer, start: number, end: number): Slot | undefined {
-    const last = this.#lastSlots[place]
+  find(position: number, bytes: Buffer, start: number, end: number): Slot | undefined {
+    const last = this.#lastSlots[position]
     if (last !== undefined && isText(last.nameBytes, bytes, start, end)) return last
     const slot = this.#table[this.#hash(bytes, start, end, this.#seed)]
     if (slot === undefined || !isText(slot.nameBytes, bytes, start, end)) return undefined
-    if (place < PLACES_MAX) this.#lastSlots[place] = slot
+    if (position < POSITIONS_MAX) this.#lastSlots[position] = slot
     return slot
   }
 
@@ -254,9 +254,12 @@ function cachedEntry(bytes: Buffer, start: number, end: number): Entry {
   const slot = (hash ^ (hash >>> 10)) & (SLOTS - 1)
   const entry = slots[slot]
   if (entry !== undefined && isSame(entry.bytes, bytes, start, length)) return entry
-  const made = { bytes: Uint8Array.prototype.slice.call(bytes, start, end), text: bytes.toString('utf8', start, end) }
-  slots[slot] = made
-  return made
+  const created = {
+    bytes: Uint8Array.prototype.slice.call(bytes, start, end),
+    text: bytes.toString('utf8', start, end),
+  }
+  slots[slot] = created
+  return created
 }
 
 function isSame(cached: Uint8Array, bytes: Buffer, start: number, length: number): boolean {

@@ -132,20 +132,20 @@ function scanNumber(bytes: Buffer, name: number, nameEnd: number, end: number, h
  */
 function scanPairs(bytes: Buffer, at: number, end: number, pairs: JsonPair[]): number {
   if (bytes[at] === CLOSE) return at
-  let place = at
-  while (place < end && pairs.length < PAIRS_MAX) {
-    if (bytes[place] !== QUOTE) return -1
-    const nameEnd = plainEnd(bytes, place + 1, end)
+  let position = at
+  while (position < end && pairs.length < PAIRS_MAX) {
+    if (bytes[position] !== QUOTE) return -1
+    const nameEnd = plainEnd(bytes, position + 1, end)
     if (nameEnd < 0 || bytes[nameEnd + 1] !== COLON || bytes[nameEnd + 2] !== QUOTE) return -1
     const valueStart = nameEnd + 3
     const plain = plainEnd(bytes, valueStart, end)
     const valueEnd = plain < 0 ? textEnd(bytes, valueStart, end) : plain
     if (valueEnd < 0) return -1
-    pairs.push({ nameStart: place + 1, nameEnd, valueStart, valueEnd, isPlain: plain >= 0 })
-    place = valueEnd + 1
-    if (bytes[place] === CLOSE) return place
-    if (bytes[place] !== COMMA) return -1
-    place += 1
+    pairs.push({ nameStart: position + 1, nameEnd, valueStart, valueEnd, isPlain: plain >= 0 })
+    position = valueEnd + 1
+    if (bytes[position] === CLOSE) return position
+    if (bytes[position] !== COMMA) return -1
+    position += 1
   }
   return -1
 }

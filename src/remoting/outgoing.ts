@@ -2,7 +2,7 @@
  * The write side of a connection. Output is batched into one write at the end of the turn, or flushed earlier when it
  * is large, so that the peer can start processing it.
  */
-import type { Loan } from '../lib/buffer-pool.ts'
+import type { Lease } from '../lib/buffer-pool.ts'
 import { type Clock, oncePerTurn } from '../lib/clock.ts'
 import type { Activity } from './activity.ts'
 import { SerializeType } from './codes.ts'
@@ -33,7 +33,7 @@ export class Outgoing {
   readonly #flushAtEndOfTurn: () => void
   readonly #writer = new FrameWriter()
   /** Leases on the bodies in the writer. */
-  #loans: Loan[] = []
+  #leases: Lease[] = []
   #isClosed = false
 
   constructor({ socket, activity, clock, flushed }: OutgoingDeps) {
@@ -63,7 +63,7 @@ export class Outgoing {
       flag,
     }
     this.#writer.write(head, request.header, undefined, request.body)
-    this.#wrote(request.loan)
+    this.#wrote(request.lease)
   }
 
   /** Uses the request's header encoding. */
@@ -77,7 +77,7 @@ export class Outgoing {
       flag: Flag.RESPONSE,
     }
     this.#writer.write(head, reply.header, reply.remark?.slice(0, REMARK_LENGTH_MAX), reply.body)
-    this.#wrote(reply.loan)
+    this.#wrote(reply.lease)
   }
 
   /** Passes all pending output to the socket. */
@@ -85,10 +85,10 @@ export class Outgoing {
     if (this.#isClosed) return
     const pieces = this.#writer.take()
     if (pieces.length > 0) {
-      this.#activity.said()
-      const loans = this.#loans
-      this.#loans = []
-      writeAll(this.#socket, pieces, loans)
+      this.#activity.recordWrite()
+      const leases = this.#leases
+      this.#leases = []
+      writeAll(this.#socket, pieces, leases)
       // Usually the write completes synchronously and the block can be reused.
       if (this.#socket.writableLength === 0) this.#writer.rewind()
     }
@@ -105,8 +105,8 @@ export class Outgoing {
     this.#isClosed = true
   }
 
-  #wrote(loan: Loan | undefined): void {
-    if (loan?.isEmpty === false) this.#loans.push(loan)
+  #wrote(lease: Lease | undefined): void {
+    if (lease?.isEmpty === false) this.#leases.push(lease)
     if (this.#writer.bytes >= FLUSH_BYTES) this.flush()
     else this.#flushAtEndOfTurn()
   }

@@ -19,16 +19,16 @@ const COST_HALF_LIFE_MS = 1_000
 
 export class ReadScheduler {
   readonly #clock: Clock
-  readonly #rests: boolean
+  readonly #idlesAfterSlice: boolean
   readonly #queued = new Set<Reader>()
   readonly #costs = new WeakMap<Reader, { ms: number; atMs: number }>()
   #spentMs = 0
   #isArmed = false
 
   /** With `idlesAfterSlice`, each full slice is followed by an equal pause, which caps input at half of the CPU. */
-  constructor(clock: Clock, rests: boolean) {
+  constructor(clock: Clock, idlesAfterSlice: boolean) {
     this.#clock = clock
-    this.#rests = rests
+    this.#idlesAfterSlice = idlesAfterSlice
   }
 
   /** The time that a reader may use now. At 0 or less it must queue. */
@@ -63,7 +63,7 @@ export class ReadScheduler {
   readonly #turnEnded = (): void => {
     if (this.#spentMs < SLICE_MS) this.#nextSlice()
     // Use a timer: a nested `endOfTurn` callback may run before sockets and timers are served.
-    else this.#clock.after(this.#rests ? this.#spentMs : 0, () => this.#nextSlice())
+    else this.#clock.after(this.#idlesAfterSlice ? this.#spentMs : 0, () => this.#nextSlice())
   }
 
   #nextSlice(): void {

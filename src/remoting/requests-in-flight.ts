@@ -62,7 +62,7 @@ export class RequestsInFlight {
     return this.#shared.bytes <= this.#shared.bytesMax || this.#shared.bytes <= frameBytes
   }
 
-  answered(frameBytes: number): void {
+  remove(frameBytes: number): void {
     this.#count -= 1
     this.#bytes -= frameBytes
     this.#shared.bytes -= frameBytes

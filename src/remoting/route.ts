@@ -3,8 +3,8 @@
  * handler and converts its result or exception into exactly one reply.
  */
 import { assert } from '../lib/assert.ts'
-import type { Loan } from '../lib/buffer-pool.ts'
-import { errorCode, errorMessage, faultText } from '../lib/errors.ts'
+import type { Lease } from '../lib/buffer-pool.ts'
+import { errorCode, errorMessage, formatErrorForLog } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
 import { requestCodeName, ResponseCode } from './codes.ts'
 import type { RemotingCommand } from './command.ts'
@@ -22,7 +22,7 @@ export interface Reply {
   /** Large bodies are not copied and must not change until they are sent. */
   readonly body?: Body | undefined
   /** Lease on the body, ended after a successful write. */
-  readonly loan?: Loan | undefined
+  readonly lease?: Lease | undefined
 }
 
 /** The source of a request: a local `Connection`, or a client whose requests another node forwards. */
@@ -36,7 +36,7 @@ export interface Origin {
   /** The peer presented a certificate that `nodeCheck` accepts. Set only on ports that identify nodes. */
   readonly hasNodeCertificate?: boolean
   /** Monotonic time of the last read from the client's connection. */
-  readonly heardMs: number
+  readonly lastReadMs: number
   readonly closed: boolean
   /** Reports that the client has proved its identity, which lifts the limits for unauthenticated connections. */
   authenticated?(): void
@@ -68,7 +68,7 @@ export interface Call {
    * Returns the request's buffer to the pool; `fields`, `body` and views of them must no longer be used. An optional
    * optimization for large, frequent requests.
    */
-  letGo?(): void
+  release?(): void
 }
 
 /** Heap memory of an in-flight request, in addition to its frame. */
@@ -116,7 +116,7 @@ export interface RouterDeps {
   /** Called before routing. Returns true if it takes over the call and will respond to it. */
   readonly intercept?: (call: Call) => boolean
   /** Explains why a request code is unsupported, for the remark. */
-  readonly refusedBecause?: (code: number) => string | undefined
+  readonly unsupportedReason?: (code: number) => string | undefined
   /** Called when a handler fails. Returns true if it takes over the call and will respond to it. */
   readonly recover?: (error: unknown, call: Call) => boolean
 }
@@ -127,7 +127,7 @@ export class Router {
   readonly #log: Log
   readonly #intercept: ((call: Call) => boolean) | undefined
   readonly #recover: ((error: unknown, call: Call) => boolean) | undefined
-  readonly #refusedBecause: (code: number) => string | undefined
+  readonly #unsupportedReason: (code: number) => string | undefined
   readonly #adapt: ((call: Call) => Call) | undefined
 
   constructor(deps: RouterDeps) {
@@ -139,30 +139,30 @@ export class Router {
     this.#log = deps.log
     this.#intercept = deps.intercept
     this.#recover = deps.recover
-    this.#refusedBecause = deps.refusedBecause ?? (() => undefined)
+    this.#unsupportedReason = deps.unsupportedReason ?? (() => undefined)
     this.#adapt = deps.adapt
   }
 
   /** Rejects a request without dispatching it. */
-  refuse(asked: Call, refusal: Reply): void {
-    const call = this.#adapt?.(asked) ?? asked
-    call.respond(refusal)
+  reject(original: Call, reply: Reply): void {
+    const call = this.#adapt?.(original) ?? original
+    call.respond(reply)
   }
 
   /** Handles one request. Throws only assertion errors. */
-  dispatch(asked: Call): void {
-    const call = this.#adapt?.(asked) ?? asked
+  dispatch(original: Call): void {
+    const call = this.#adapt?.(original) ?? original
     try {
       if (this.#intercept?.(call) === true) return
       const row = this.#routes.get(call.code)
       if (row === undefined) {
-        const why = this.#refusedBecause(call.code)
-        const remark = ` request type ${call.code} not supported${why === undefined ? '' : `: ${why}`}`
+        const reason = this.#unsupportedReason(call.code)
+        const remark = ` request type ${call.code} not supported${reason === undefined ? '' : `: ${reason}`}`
         return call.respond({ code: ResponseCode.REQUEST_CODE_NOT_SUPPORTED, remark })
       }
       const result = row.handle(row.request.decode(call.fields), call)
       if (result === undefined) return
-      if (result instanceof Promise) this.#answerLater(call, result)
+      if (result instanceof Promise) this.#respondAsync(call, result)
       else call.respond(result)
     } catch (error) {
       this.#failed(error, call)
@@ -186,14 +186,14 @@ export class Router {
     if (row !== undefined) return { code: row.code, remark: row.remark?.(message) ?? message }
     if (code === undefined) {
       this.#log.error(
-        { error: faultText(error), request: requestCodeName(call.code) },
+        { error: formatErrorForLog(error), request: requestCodeName(call.code) },
         'request failed with an unexpected error',
       )
     }
     return { code: ResponseCode.SYSTEM_ERROR, remark: message }
   }
 
-  #answerLater(call: Call, result: Promise<Reply>): void {
+  #respondAsync(call: Call, result: Promise<Reply>): void {
     result.then(
       (reply) => call.respond(reply),
       (error: unknown) => this.#failed(error, call),

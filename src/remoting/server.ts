@@ -1,6 +1,6 @@
 /** A remoting server: listeners, connection limits and graceful shutdown. */
 import { BufferPool } from '../lib/buffer-pool.ts'
-import { awake, type Clock, sleep } from '../lib/clock.ts'
+import { withKeepAlive, type Clock, sleep } from '../lib/clock.ts'
 import { errorMessage } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
 import { RateLimitedLogger } from '../lib/rate-limited-logger.ts'
@@ -43,7 +43,7 @@ const BUFFER_BYTES_MAX = 100_663_296
 /** Free request buffers kept for reuse: about what one client has in flight. */
 const SPARE_BYTES = 8_388_608
 /** How long requests are still accepted during shutdown. A rejected client fails over within this time. */
-const ARRIVING_MS = 100
+const SHUTDOWN_ACCEPT_MS = 100
 
 export class RemotingServer {
   readonly #deps: ServerDeps
@@ -51,7 +51,7 @@ export class RemotingServer {
   readonly #shared: SharedLoad
   readonly #pools: NonNullable<ConnectionDeps['pools']>
   readonly #connections = new Set<Connection>()
-  readonly #crowd = new ConnectionLimiter()
+  readonly #limiter = new ConnectionLimiter()
   readonly #sweeper: Sweeper
   #listener: Listener | undefined
   #sideListener: Listener | undefined
@@ -98,7 +98,7 @@ export class RemotingServer {
       host,
       port,
       accept: (socket) => this.#accept(socket),
-      admits: (socket, arriving) => this.#admits(socket, arriving),
+      admits: (socket, pending) => this.#admits(socket, pending),
       failed: (error) => log.error({ port, error: errorMessage(error) }, 'the listener failed'),
     })
     // The server was closed while binding.
@@ -132,28 +132,31 @@ export class RemotingServer {
     if (this.#closing) return
     this.#closing = true
     // After the last connection closes, nothing else keeps the process alive.
-    await awake(this.#deps.clock, () => this.#close(graceMs))
+    await withKeepAlive(this.#deps.clock, () => this.#close(graceMs))
   }
 
   async #close(graceMs: number): Promise<void> {
     const { clock } = this.#deps
     const stopped = Promise.all([this.#listener?.close(), this.#sideListener?.close()])
     const connections = [...this.#connections]
-    const grace = clock.after(graceMs, () => this.#cutAll())
-    if (graceMs === 0) this.#cutAll()
-    else if (connections.length > 0) await sleep(clock, Math.min(graceMs, ARRIVING_MS))
+    const grace = clock.after(graceMs, () => this.#closeAll())
+    if (graceMs === 0) this.#closeAll()
+    else if (connections.length > 0) await sleep(clock, Math.min(graceMs, SHUTDOWN_ACCEPT_MS))
     for (const connection of connections) connection.drain()
-    await Promise.all(connections.map((connection) => new Promise<void>((gone) => connection.onClose(() => gone()))))
+    await Promise.all(
+      connections.map((connection) => new Promise<void>((resolve) => connection.onClose(() => resolve()))),
+    )
     await stopped
     grace.cancel()
     this.#sweeper.close()
   }
 
   /** Connections in a TLS handshake count towards the limit. */
-  #admits(socket: StreamSocket, arriving?: ConnectionLimiter): boolean {
+  #admits(socket: StreamSocket, pending?: ConnectionLimiter): boolean {
     const peer = plainHost(socket.remoteAddress)
-    if (!this.#closing && this.#crowd.hasRoom(peer, this.#deps.connectionsMax ?? CONNECTIONS_MAX, arriving)) return true
-    const [connections, ofPeer] = [this.#crowd.size, this.#crowd.from(peer)]
+    if (!this.#closing && this.#limiter.hasCapacity(peer, this.#deps.connectionsMax ?? CONNECTIONS_MAX, pending))
+      return true
+    const [connections, ofPeer] = [this.#limiter.size, this.#limiter.countFrom(peer)]
     if (!this.#closing) this.#warnings.warn({ peer, ofPeer, connections }, 'connection rejected: too many connections')
     socket.on('error', () => undefined)
     socket.destroy()
@@ -175,27 +178,27 @@ export class RemotingServer {
       warnings: this.#warnings,
     })
     this.#connections.add(connection)
-    this.#crowd.add(connection, connection.remoteHost)
+    this.#limiter.add(connection, connection.remoteHost)
     this.#sweeper.opened()
     connection.onClose(() => {
       this.#connections.delete(connection)
-      this.#crowd.delete(connection)
+      this.#limiter.delete(connection)
     })
     onConnection?.(connection)
   }
 
-  #cutAll(): void {
+  #closeAll(): void {
     for (const connection of this.#connections) connection.close('the server is shutting down')
   }
 }
 
 /** File descriptors reserved for segments, databases, peers and name server connections. */
-const OWN_FILES = 1_000
+const RESERVED_FILES = 1_000
 
 /**
  * The connection limit for a process with `openFilesMax` file descriptors. Without a reserve, clients could exhaust
  * them and prevent the log from creating segments.
  */
-export function clientsTaken(openFilesMax = Infinity): number {
-  return Math.min(CONNECTIONS_MAX, Math.max(openFilesMax - OWN_FILES, Math.floor(openFilesMax / 2)))
+export function maxConnectionsFor(openFilesMax = Infinity): number {
+  return Math.min(CONNECTIONS_MAX, Math.max(openFilesMax - RESERVED_FILES, Math.floor(openFilesMax / 2)))
 }

@@ -46,7 +46,7 @@ export function unsigned(fields: Readonly<Record<string, string>>): Readonly<Rec
 }
 
 interface NameOrder {
-  readonly given: readonly string[]
+  readonly received: readonly string[]
   readonly sorted: readonly string[]
 }
 
@@ -69,9 +69,9 @@ export class Signatures {
     const values = this.#valuesOf(fields)
     const start = values.length < BINDING_LENGTH_MAX ? values + body.toString('latin1', 0, BINDING_LENGTH_MAX) : values
     if (start.startsWith(BINDING_PREFIX) && !start.startsWith(bindingOf(code))) return false
-    const right = Buffer.from(key.sign(values, partsOf(body)))
-    const given = Buffer.from(signature)
-    return given.length === right.length && timingSafeEqual(given, right)
+    const expected = Buffer.from(key.sign(values, partsOf(body)))
+    const received = Buffer.from(signature)
+    return received.length === expected.length && timingSafeEqual(received, expected)
   }
 
   #valuesOf(fields: HeaderRecord): string {
@@ -84,19 +84,19 @@ export class Signatures {
   }
 
   /** Sorts by UTF-16 code units, like Java's TreeMap. */
-  #sorted(given: readonly string[]): readonly string[] {
-    const slot = given.length % ORDERS
+  #sorted(received: readonly string[]): readonly string[] {
+    const slot = received.length % ORDERS
     const known = this.#orders[slot]
-    if (known !== undefined && isSame(known.given, given)) return known.sorted
-    const sorted = given.filter((name) => name !== AccessField.signature).sort()
-    if (given.join('').length <= NAMES_LENGTH_MAX) this.#orders[slot] = { given, sorted }
+    if (known !== undefined && isSame(known.received, received)) return known.sorted
+    const sorted = received.filter((name) => name !== AccessField.signature).sort()
+    if (received.join('').length <= NAMES_LENGTH_MAX) this.#orders[slot] = { received, sorted }
     return sorted
   }
 }
 
-function isSame(known: readonly string[], given: readonly string[]): boolean {
-  if (known.length !== given.length) return false
-  for (let i = 0; i < given.length; i++) if (known[i] !== given[i]) return false
+function isSame(known: readonly string[], received: readonly string[]): boolean {
+  if (known.length !== received.length) return false
+  for (let i = 0; i < received.length; i++) if (known[i] !== received[i]) return false
   return true
 }
 
@@ -124,8 +124,8 @@ function signerOf({ accessKey, secretKey, securityToken }: Credentials): Sign {
   const key = new SigningKey(secretKey)
   const signatures = new Signatures()
   return (request) => {
-    const who = { [AccessField.accessKey]: accessKey, [AccessField.securityToken]: securityToken }
-    const fields = { ...request.header, ...who, [BINDING_FIELD]: bindingOf(request.code) }
+    const identity = { [AccessField.accessKey]: accessKey, [AccessField.securityToken]: securityToken }
+    const fields = { ...request.header, ...identity, [BINDING_FIELD]: bindingOf(request.code) }
     const signature = signatures.sign(key, fields, request.body)
     return { ...request, header: { ...fields, [AccessField.signature]: signature } }
   }

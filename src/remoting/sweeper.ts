@@ -7,7 +7,7 @@ import type { Clock } from '../lib/clock.ts'
 import type { Connection } from './connection.ts'
 import { SWEEP_MS } from './limits.ts'
 
-const LOOK_MS = 5_000
+const IDLE_CHECK_MS = 5_000
 
 export class Sweeper {
   readonly #clock: Clock
@@ -25,12 +25,12 @@ export class Sweeper {
 
   /** Schedules a sweep for `deadlineMs`, coalescing nearby deadlines. */
   readonly onDeadline = (deadlineMs: number): void => {
-    if (!this.#closed) this.#alarm.before(Math.max(deadlineMs, this.#clock.monotonicMs() + SWEEP_MS))
+    if (!this.#closed) this.#alarm.fireBy(Math.max(deadlineMs, this.#clock.monotonicMs() + SWEEP_MS))
   }
 
   /** Starts periodic sweeps for a new connection. */
   opened(): void {
-    this.onDeadline(this.#clock.monotonicMs() + LOOK_MS)
+    this.onDeadline(this.#clock.monotonicMs() + IDLE_CHECK_MS)
   }
 
   close(): void {
@@ -41,7 +41,8 @@ export class Sweeper {
   #sweepAll(): void {
     const nowMs = this.#clock.monotonicMs()
     let nextMs = Number.POSITIVE_INFINITY
-    for (const connection of this.#connections()) nextMs = Math.min(nextMs, connection.sweep(nowMs), nowMs + LOOK_MS)
+    for (const connection of this.#connections())
+      nextMs = Math.min(nextMs, connection.sweep(nowMs), nowMs + IDLE_CHECK_MS)
     if (nextMs < Number.POSITIVE_INFINITY) this.onDeadline(nextMs)
   }
 }

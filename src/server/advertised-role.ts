@@ -6,13 +6,13 @@ import type { Leadership } from '../broker/replication/leadership.ts'
  * A slave always advertises term 0 so that name servers never rank slaves by term: a slave often rejoins with an empty
  * disk and no term.
  */
-export function announced(
+export function advertisedRole(
   leadership: Pick<Leadership, 'isReady' | 'isReadOnly' | 'term'>,
-  { isFormed, isSlave }: { readonly isFormed: () => boolean; readonly isSlave: boolean },
+  { isInitialized, isSlave }: { readonly isInitialized: () => boolean; readonly isSlave: boolean },
 ): Pick<Leadership, 'isReady' | 'term'> {
   return {
     get isReady() {
-      return (leadership.isReady && isFormed()) || leadership.isReadOnly
+      return (leadership.isReady && isInitialized()) || leadership.isReadOnly
     },
     get term() {
       return isSlave ? 0 : leadership.term

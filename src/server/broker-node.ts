@@ -6,22 +6,22 @@
  * - Stop: transfer leadership, unregister, complete in-flight requests, flush, unlock the data directory.
  */
 import { deferred } from '../lib/deferred.ts'
-import { refusal } from '../broker/common/errors.ts'
-import { errorCode, errorMessage, faultText, toError } from '../lib/errors.ts'
+import { brokerError } from '../broker/common/errors.ts'
+import { errorCode, errorMessage, formatErrorForLog, toError } from '../lib/errors.ts'
 import type { Command, Proposals } from '../broker/common/ports.ts'
 import { ProvingClient } from '../remoting/node-proof.ts'
 import { AutoCreate } from '../broker/metadata/auto-create.ts'
 import { isModeCommand } from '../broker/metadata/group-mode.ts'
 import { Leadership } from '../broker/replication/leadership.ts'
-import type { LeaderPlace } from '../broker/cluster/leader-locator.ts'
+import type { KnownLeader } from '../broker/cluster/leader-locator.ts'
 import { isNameMismatch } from '../broker/peers/peer-handshake.ts'
-import { announced } from './advertised-role.ts'
+import { advertisedRole } from './advertised-role.ts'
 import { MetadataInit } from './metadata-init.ts'
 import { NamesrvRegistration } from './namesrv-registration.ts'
 import { NodeCore } from './node-core.ts'
 import { NodeNetwork } from './node-network.ts'
 import { NodeServices } from './node-services.ts'
-import { openFolder, openNodeState, type NodeState } from './node-state.ts'
+import { openDataDirectory, openNodeState, type NodeState } from './node-state.ts'
 import { selfOf } from './register-request.ts'
 import type { LiveConfiguration } from '../broker/config/live-configuration.ts'
 import { MASTER_NODE_ID, type BrokerOptions } from '../broker/config/options.ts'
@@ -31,7 +31,7 @@ import { QueueLocks } from '../broker/metadata/queue-locks.ts'
 import type { BrokerParts, BrokerStatus, RunningBroker } from './running-broker.ts'
 import { TimerRemovals } from '../broker/schedule/timer-removals.ts'
 import type { AppliedEntry } from '../broker/replication/state-machine.ts'
-import type { DataFolder } from '../store/index.ts'
+import type { DataDirectory } from '../store/index.ts'
 import { AuthThrottle } from '../net/auth-throttle.ts'
 import { AccessCheck } from '../gateway/remoting/access-check.ts'
 import { NodeTables } from './node-tables.ts'
@@ -53,19 +53,19 @@ export class BrokerNode implements RunningBroker {
   readonly #leadership: Leadership
   readonly #network: NodeNetwork
   readonly #ended = deferred<Error | undefined>()
-  #folder: DataFolder | undefined
+  #directory: DataDirectory | undefined
   #state: NodeState | undefined
   #tables: NodeTables | undefined
   #core: NodeCore | undefined
   #services: NodeServices | undefined
-  #founding: MetadataInit | undefined
+  #metadataInit: MetadataInit | undefined
   #registration: NamesrvRegistration | undefined
   #accessCheck: AccessCheck | undefined
   #closing: Promise<void> | undefined
   /** The index after which this node's committed entries diverge from the group's log. */
-  #outvotedAfter: number | undefined
+  #divergedAfter: number | undefined
   #loggedRole = ''
-  #toldStatus = ''
+  #publishedStatus = ''
 
   constructor(configuration: LiveConfiguration, parts: BrokerParts) {
     this.#configuration = configuration
@@ -86,7 +86,7 @@ export class BrokerNode implements RunningBroker {
         brokerName: options.brokerName,
         brokerClusterName: options.brokerClusterName,
         id: options.nodeId,
-        clusterId: this.#folder?.clusterId ?? undefined,
+        clusterId: this.#directory?.clusterId ?? undefined,
         incarnation,
       }),
       leadership: this.#leadership,
@@ -107,7 +107,8 @@ export class BrokerNode implements RunningBroker {
     const { role, term, leader } = this.#leadership.view
     const isReady =
       role === 'leader'
-        ? (this.#founding?.isDone === true || this.#leadership.isReadOnly) && this.#registration?.isConfirmed === true
+        ? (this.#metadataInit?.isDone === true || this.#leadership.isReadOnly) &&
+          this.#registration?.isConfirmed === true
         : this.#core !== undefined && this.#network.locator.current() !== undefined
     const mode = this.#tables?.mode.current ?? null
     return { role, term, leader, isReady, mode, isDiskFull: this.#state?.log.isDiskFull ?? false }
@@ -132,44 +133,44 @@ export class BrokerNode implements RunningBroker {
   }
 
   get clusterId(): string | null {
-    return this.#folder?.clusterId ?? null
+    return this.#directory?.clusterId ?? null
   }
 
   async start(): Promise<void> {
-    this.#folder = await openFolder(this.#options, this.#parts)
+    this.#directory = await openDataDirectory(this.#options, this.#parts)
     try {
       await this.#network.start()
       const tables = this.#newTables()
-      this.#state = await openNodeState(this.#folder, {
+      this.#state = await openNodeState(this.#directory, {
         options: this.#options,
         parts: this.#parts,
         tables,
         onDiskFull: (full) => this.#diskFull(full),
-        onRot: ({ first, last }) =>
+        onCorruption: ({ first, last }) =>
           this.#parts.log.error({ first, last }, 'corrupt log entries detected, requesting a copy from a peer'),
         fatal: (error) => this.#fatal(error),
       })
-      this.#build(this.#folder, this.#state, tables)
+      this.#build(this.#directory, this.#state, tables)
     } catch (error) {
       const leader = errorCode(error) === 'STORE_TABLES_LOST' ? await this.#leaderToResyncFrom() : undefined
       await this.#network.close(0)
       await this.#state?.abandon()
       try {
-        if (leader !== undefined) await this.#folder.leaveForNew()
+        if (leader !== undefined) await this.#directory.markForArchiving()
       } finally {
-        await this.#folder.close()
+        await this.#directory.close()
       }
       if (leader === undefined) throw error
       const message = 'the metadata tables are lost: moved the data to former/ and resyncing this node from the leader'
       this.#parts.log.error({ leader: leader.id, reason: errorMessage(error) }, message)
-      throw refusal('BROKER_LOG_DIVERGED', message)
+      throw brokerError('BROKER_LOG_DIVERGED', message)
     }
   }
 
   /**
    * A leader elected without this node has every committed entry. Without such a leader, this log may be the only copy.
    */
-  #leaderToResyncFrom(): Promise<LeaderPlace | undefined> {
+  #leaderToResyncFrom(): Promise<KnownLeader | undefined> {
     const { peers, locator } = this.#network
     const hasPeers = this.#options.role !== 'slave' && peers.ids.length > 0
     return new Promise((resolve) => locator.locate(hasPeers ? RESYNC_LEADER_WAIT_MS : 0, undefined, resolve))
@@ -195,12 +196,12 @@ export class BrokerNode implements RunningBroker {
     return new NodeTables({
       locks,
       timers,
-      topicGoes: (topic) => this.#services?.topicGoes(topic),
+      beforeTopicDeleted: (topic) => this.#services?.beforeTopicDeleted(topic),
       topicDeleted: (topic, index) => this.#state?.store.deleteTopic(topic, index),
     })
   }
 
-  #build(folder: DataFolder, state: NodeState, tables: NodeTables): void {
+  #build(directory: DataDirectory, state: NodeState, tables: NodeTables): void {
     this.#tables = tables
     const { clock, log } = this.#parts
     const leadership = this.#leadership
@@ -215,7 +216,7 @@ export class BrokerNode implements RunningBroker {
       leadership,
       applied: (entry, command) => this.#applied(entry, command),
       removed: () => this.#removed(),
-      outvoted: (index) => (this.#outvotedAfter = index),
+      diverged: (index) => (this.#divergedAfter = index),
       settled: () => this.#services?.arrived(state.store.takeTouched()),
       fatal: (error) => this.#fatal(error),
     })
@@ -244,7 +245,7 @@ export class BrokerNode implements RunningBroker {
       namesrvRejections: () => this.#registration?.rejections ?? [],
       fatal: (error) => this.#fatal(error),
     })
-    const founding = new MetadataInit({
+    const metadataInit = new MetadataInit({
       tables,
       proposals: core.proposals,
       leadership,
@@ -253,11 +254,11 @@ export class BrokerNode implements RunningBroker {
       options,
       done: () => {
         this.#registration?.roleChanged()
-        this.#tell()
+        this.#publishStatus()
       },
     })
-    this.#founding = founding
-    this.#configuration.onChange(() => founding.settingsChanged())
+    this.#metadataInit = metadataInit
+    this.#configuration.onChange(() => metadataInit.settingsChanged())
     this.#accessCheck = controlsAccess(options) ? new AccessCheck({ ...access, authorizer }) : undefined
     this.#registration = new NamesrvRegistration({
       client: new ProvingClient(network.client, this.#parts.clusterSecret),
@@ -266,16 +267,19 @@ export class BrokerNode implements RunningBroker {
       self: selfOf(options),
       controlsAccess: this.#accessCheck !== undefined,
       namesrvs: () => options.namesrvAddr.map(formatAddress),
-      leadership: announced(leadership, { isFormed: () => founding.isDone, isSlave: options.role === 'slave' }),
+      leadership: advertisedRole(leadership, {
+        isInitialized: () => metadataInit.isDone,
+        isSlave: options.role === 'slave',
+      }),
       // A group that cannot bootstrap because of a name mismatch registers anyway, so that `raftmq status` can report
       // it.
-      isWhole: () =>
+      isComplete: () =>
         core.replica.status().filled ||
-        (leadership.view.leader === null && network.peers.refusals.some(({ reason }) => isNameMismatch(reason))),
+        (leadership.view.leader === null && network.peers.rejections.some(({ reason }) => isNameMismatch(reason))),
       logId: () => core.replica.clusterId,
       topics: tables.topics,
-      changed: () => this.#tell(),
-      leads: () => this.#services?.leads(),
+      changed: () => this.#publishStatus(),
+      onLeaderRegistered: () => this.#services?.onLeaderRegistered(),
       options: {
         periodMs: options.registerNameServerPeriod,
         timeoutMs: options.registerBrokerTimeoutMills,
@@ -283,29 +287,35 @@ export class BrokerNode implements RunningBroker {
       },
     })
     network.onNamesrvLost((address) => this.#registration?.connectionLost(address))
-    leadership.onChange(() => this.#roleChanged(folder))
-    network.locator.onChange(() => this.#tell())
+    leadership.onChange(() => this.#roleChanged(directory))
+    network.locator.onChange(() => this.#publishStatus())
     const broker = this.#services.openBroker()
     network.api.open(broker)
-    const routes = brokerRoutes({ broker, identity: identityOf(options), recover: network.door.recover, log, options })
-    network.door.open(routes, this.#accessCheck)
-    core.replica.setFitness({ diskFull: state.log.isDiskFull })
+    const routes = brokerRoutes({
+      broker,
+      identity: identityOf(options),
+      recover: network.dispatcher.recover,
+      log,
+      options,
+    })
+    network.dispatcher.open(routes, this.#accessCheck)
+    core.replica.setHealth({ diskFull: state.log.isDiskFull })
     core.start()
     this.#services.start()
     // If the removal was reported during recovery, this starts a graceful shutdown.
     network.peers.onRemoved(() => this.#removed())
   }
 
-  #roleChanged(folder: DataFolder): void {
+  #roleChanged(directory: DataDirectory): void {
     this.#logRole()
     const { clusterId } = this.#openCore().replica
-    if (clusterId !== null && folder.clusterId === null) {
-      folder.join(clusterId).catch((error: unknown) => this.#fatal(toError(error)))
+    if (clusterId !== null && directory.clusterId === null) {
+      directory.join(clusterId).catch((error: unknown) => this.#fatal(toError(error)))
     }
-    this.#founding?.roleChanged()
+    this.#metadataInit?.roleChanged()
     this.#services?.roleChanged()
     this.#registration?.roleChanged()
-    this.#tell()
+    this.#publishStatus()
   }
 
   #logRole(): void {
@@ -319,24 +329,24 @@ export class BrokerNode implements RunningBroker {
   #applied({ id }: AppliedEntry, command: Command | undefined): void {
     this.#services?.applied(id.term, command)
     if (command === undefined) return
-    if (isModeCommand(command)) this.#tell()
+    if (isModeCommand(command)) this.#publishStatus()
     if (command.table === 'topics') this.#registration?.topicChanged(this.#tables?.topics.namesIn(command) ?? [])
   }
 
   #diskFull(full: boolean): void {
     const text = full ? 'disk full: this node rejects writes until space is freed' : 'disk space is available again'
     this.#parts.log.warn({}, text)
-    this.#core?.replica.setFitness({ diskFull: full })
-    this.#tell()
+    this.#core?.replica.setHealth({ diskFull: full })
+    this.#publishStatus()
   }
 
   /** Publishes the status at the end of the event loop turn, if it changed. */
-  #tell(): void {
+  #publishStatus(): void {
     this.#parts.clock.endOfTurn(() => {
       const { status } = this
       const text = JSON.stringify(status)
-      if (text === this.#toldStatus) return
-      this.#toldStatus = text
+      if (text === this.#publishedStatus) return
+      this.#publishedStatus = text
       this.#parts.onStatus?.(status)
     })
   }
@@ -345,7 +355,7 @@ export class BrokerNode implements RunningBroker {
   #removed(): void {
     if (this.#closing !== undefined) return
     const { nodeId, dLegerGroup } = this.#options
-    const reason = refusal(
+    const reason = brokerError(
       'BROKER_REMOVED',
       `${nodeId} was permanently removed from ${dLegerGroup} and is shutting down`,
     )
@@ -364,14 +374,14 @@ export class BrokerNode implements RunningBroker {
     await this.#services?.close()
     await this.#network.close(DRAIN_MS)
     await this.#state?.close()
-    await this.#folder?.close()
+    await this.#directory?.close()
     this.#ended.resolve(reason)
   }
 
   /** Stops after a disk failure or an invariant violation, without further responses or writes. */
   #fatal(error: Error): void {
     if (this.#closing !== undefined) return
-    this.#parts.log.error({ reason: faultText(error) }, 'fatal error, stopping this node')
+    this.#parts.log.error({ reason: formatErrorForLog(error) }, 'fatal error, stopping this node')
     this.#closing = this.#abandon(error)
   }
 
@@ -380,9 +390,9 @@ export class BrokerNode implements RunningBroker {
     const [services, network] = [this.#services?.close(), this.#network.close(0)]
     await this.#core?.stop().catch(() => undefined)
     await Promise.allSettled([services, network])
-    const failure = await this.#state?.leaveForNew(this.#outvotedAfter).catch(toError)
+    const failure = await this.#state?.archiveDiverged(this.#divergedAfter).catch(toError)
     await this.#state?.abandon().catch(() => undefined)
-    await this.#folder?.close().catch(() => undefined)
+    await this.#directory?.close().catch(() => undefined)
     this.#ended.resolve(failure ?? error)
   }
 

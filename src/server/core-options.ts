@@ -1,10 +1,10 @@
 /** Derives the configuration of Raft and the proposal pipeline from the broker options. */
-import { type RaftConfig, raftConfig, watchTimes } from '../raft/protocol/config.ts'
+import { type RaftConfig, raftConfig, deriveTickTimes } from '../raft/protocol/config.ts'
 import type { Membership } from '../raft/protocol/types.ts'
 import type { ProposalOptions } from '../broker/replication/proposals.ts'
 import type { SlaveAcksDeps } from '../broker/replication/slave-acks.ts'
 import { MASTER_NODE_ID, type BrokerOptions } from '../broker/config/options.ts'
-import { placesOfFile } from '../broker/peers/peer-addresses.ts'
+import { configuredPeerAddresses } from '../broker/peers/peer-addresses.ts'
 
 /**
  * Under load, AppendEntries messages carry the commit index. With the Raft default of 1 ms, moderate load would add two
@@ -22,7 +22,7 @@ export function raftConfigOf(options: BrokerOptions): RaftConfig {
   }
   return raftConfig({
     ...times,
-    ...watchTimes(times),
+    ...deriveTickTimes(times),
     commitDelayMs: COMMIT_DELAY_MS,
     spareDelayMs: options.raftSpareDelayMs,
     maxAppendBytes: options.raftMaxAppendBytes,
@@ -33,10 +33,10 @@ export function raftConfigOf(options: BrokerOptions): RaftConfig {
 }
 
 /** The initial membership, used until the log contains one: the configured peers and, on a slave, its master. */
-export function membershipOfFile(options: BrokerOptions): Membership {
-  const named = options.peers.map(({ id }) => id)
-  const [voters, learners] = options.role === 'slave' ? [[MASTER_NODE_ID], named] : [named, []]
-  return { voters, outgoing: [], learners, places: Object.fromEntries(placesOfFile(options)) }
+export function configuredMembership(options: BrokerOptions): Membership {
+  const peerIds = options.peers.map(({ id }) => id)
+  const [voters, learners] = options.role === 'slave' ? [[MASTER_NODE_ID], peerIds] : [peerIds, []]
+  return { voters, outgoing: [], learners, places: Object.fromEntries(configuredPeerAddresses(options)) }
 }
 
 export function proposalOptionsOf(options: BrokerOptions): ProposalOptions {
@@ -58,6 +58,6 @@ export function slaveAckOptionsOf(options: BrokerOptions): SlaveAcksDeps['option
     needed: Math.max(options.inSyncReplicas, 2) - 1,
     timeoutMs: Math.min(options.slaveTimeout, options.proposalTimeoutMs),
     maxGapBytes: options.haMaxGapNotInSync,
-    silentMs: options.haHousekeepingInterval,
+    contactTimeoutMs: options.haHousekeepingInterval,
   }
 }

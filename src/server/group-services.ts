@@ -9,7 +9,12 @@ import type { LiveConfiguration } from '../broker/config/live-configuration.ts'
 import type { BrokerOptions } from '../broker/config/options.ts'
 import type { BrokerParts } from './running-broker.ts'
 import { changesFlush } from '../broker/replication/flush-changes.ts'
-import { handOver, OFFSETS_WITHIN_MS, type Transferring, withOffsets } from '../broker/cluster/leadership-transfer.ts'
+import {
+  transferWithRetry,
+  OFFSET_FLUSH_TIMEOUT_MS,
+  type TransferableReplica,
+  withOffsetFlush,
+} from '../broker/cluster/leadership-transfer.ts'
 import { ApplyLagStepDown } from '../broker/cluster/apply-lag-step-down.ts'
 import { LeaderlessMonitor } from '../broker/cluster/leaderless-monitor.ts'
 import type { Leadership } from '../broker/replication/leadership.ts'
@@ -38,16 +43,16 @@ export interface GroupServicesDeps {
 }
 
 /** How long a shutdown waits for in-flight proposals, and then for the loss report on early acknowledgements. */
-const DECIDED_WITHIN_MS = 1_000
-const TOLD_WITHIN_MS = 1_000
+const DRAIN_TIMEOUT_MS = 1_000
+const LOSS_REPORT_TIMEOUT_MS = 1_000
 
 export class GroupServices {
   readonly slaves: SlaveJoins
   readonly readiness: Readiness
   readonly #deps: GroupServicesDeps
-  readonly #replica: Transferring
+  readonly #replica: TransferableReplica
   /** Periodic leadership monitors, one per condition. */
-  readonly #watches: readonly { close(): void }[]
+  readonly #monitors: readonly { close(): void }[]
   readonly #losses: LossReport
   readonly #mode: ModeSwitch
 
@@ -56,10 +61,10 @@ export class GroupServices {
     const { options, parts, state, tables, core, network } = deps
     const { replica, machine, members, proposals } = core
     const common = { ...deps, ...parts, ownId: options.nodeId, replica, proposals }
-    this.#replica = withOffsets(replica, deps.commits)
+    this.#replica = withOffsetFlush(replica, deps.commits)
     this.readiness = new Readiness({ ...common, peers: network.peers })
     const preferred = (options.preferredLeaderId ?? '').split(';').filter((id) => id !== '')
-    this.#watches = [
+    this.#monitors = [
       new PreferredLeader({ ...common, preferred, replica: this.#replica }),
       new SlowDiskStepDown({ ...common, state }),
       new ApplyLagStepDown({ ...common, machine }),
@@ -71,14 +76,14 @@ export class GroupServices {
       ...common,
       early: state.early,
       lost: state.lost,
-      logSettled: () => state.log.flush(),
+      flushLog: () => state.log.flush(),
       exposure: () => {
-        const { electedInDoubt, members: inForce } = replica.status()
-        if (!electedInDoubt) return exposureOf(tables.losses.early, 0)
-        const unflushed = network.peers.maxUnflushedBytesOf(membersOf(inForce), options.maxUnflushedBytes)
+        const { electedUncleanly, members: membership } = replica.status()
+        if (!electedUncleanly) return exposureOf(tables.losses.early, 0)
+        const unflushed = network.peers.maxUnflushedBytesOf(membersOf(membership), options.maxUnflushedBytes)
         return exposureOf(tables.losses.early, state.stableStore.load().survivor === true ? Infinity : unflushed)
       },
-      declared: () => replica.lossTold(),
+      declared: () => replica.lossReported(),
     })
     this.#mode = new ModeSwitch({
       ...common,
@@ -98,16 +103,16 @@ export class GroupServices {
   /** Called after an entry of `term` is applied, with its command if it has one. */
   applied(term: number, command: Command | undefined): void {
     this.#losses.applied(term)
-    if (changesFlush(command)) this.settleMode()
+    if (changesFlush(command)) this.applyMode()
   }
 
   roleChanged(): void {
-    this.settleMode()
+    this.applyMode()
     this.#losses.settle()
   }
 
   /** Applies the replicated durability mode to this node and to its reported configuration. */
-  settleMode(): void {
+  applyMode(): void {
     const mode = this.#deps.tables.mode.current
     if (mode !== undefined) {
       const { flush, replication: raftReplication } = mode
@@ -122,7 +127,7 @@ export class GroupServices {
 
   transferLeadership(to: string): Promise<void> {
     const { options, parts } = this.#deps
-    return handOver({ ownId: options.nodeId, replica: this.#replica, clock: parts.clock }, to)
+    return transferWithRetry({ ownId: options.nodeId, replica: this.#replica, clock: parts.clock }, to)
   }
 
   /**
@@ -132,14 +137,14 @@ export class GroupServices {
   async leave(): Promise<void> {
     const { core, commits } = this.#deps
     this.close()
-    await commits.handOver(OFFSETS_WITHIN_MS)
-    await core.replica.leave()
-    await core.decided(DECIDED_WITHIN_MS)
-    await this.#losses.told(TOLD_WITHIN_MS)
+    await commits.prepareTransfer(OFFSET_FLUSH_TIMEOUT_MS)
+    await core.replica.tryTransferLeadership()
+    await core.drain(DRAIN_TIMEOUT_MS)
+    await this.#losses.waitUntilReported(LOSS_REPORT_TIMEOUT_MS)
     this.#losses.close()
   }
 
   close(): void {
-    for (const watch of this.#watches) watch.close()
+    for (const monitor of this.#monitors) monitor.close()
   }
 }

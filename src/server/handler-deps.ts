@@ -8,11 +8,11 @@ import type { LocalBrokerDeps } from '../broker/local-broker.ts'
 export interface HandlerServices {
   readonly tables: NodeTables
   readonly clients: ClientServices
-  readonly timed: Pick<ScheduleServices, 'levels' | 'waiting' | 'transactions' | 'timers'>
+  readonly schedule: Pick<ScheduleServices, 'levels' | 'scheduled' | 'transactions' | 'timers'>
   readonly pop: PopServices
 }
 
-export function handlerDeps({ tables, clients, timed, pop }: HandlerServices) {
+export function handlerDeps({ tables, clients, schedule, pop }: HandlerServices) {
   return {
     topics: tables.topics,
     groups: tables.groups,
@@ -27,15 +27,15 @@ export function handlerDeps({ tables, clients, timed, pop }: HandlerServices) {
     hold: clients.hold,
     subscriptionWaits: clients.subscriptionWaits,
     resets: clients.resets,
-    missingTopics: clients.goneTopics,
+    missingTopics: clients.missingTopics,
     commits: clients.commits,
     pullOffsets: clients.pullOffsets,
     truncatedQueues: clients.cutQueues,
     sessions: clients.sessions,
-    delayLevels: timed.levels,
-    scheduledMessages: timed.waiting,
-    transactions: timed.transactions,
-    timers: timed.timers,
+    delayLevels: schedule.levels,
+    scheduledMessages: schedule.scheduled,
+    transactions: schedule.transactions,
+    timers: schedule.timers,
     pops: pop.pops,
     popHold: pop.popHold,
     proposer: pop.proposer,

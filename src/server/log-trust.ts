@@ -3,10 +3,10 @@
  * node has caught up with a leader (docs/concepts/durability.md).
  */
 import type { Log } from '../lib/log.ts'
-import type { HardStateFile, LastStop, TailDamage, TrustFile } from '../store/index.ts'
+import type { HardStateFile, LastStop, TailCorruption, TrustFile } from '../store/index.ts'
 
 export interface LogTrustDeps {
-  readonly trust: Pick<TrustFile, 'isInDoubt' | 'isSameBoot' | 'endUnsynced'>
+  readonly trust: Pick<TrustFile, 'isLogUntrusted' | 'isSameBoot' | 'endUnsynced'>
   readonly hardState: Pick<HardStateFile, 'value' | 'save'>
   readonly log: Log
 }
@@ -23,23 +23,24 @@ export class LogTrust {
    * were never acknowledged. If the machine did not reboot, however, the damage is corruption and the entries may have
    * been acknowledged.
    */
-  async tailIsDamaged(damage: TailDamage): Promise<void> {
+  async onDamagedTail(damage: TailCorruption): Promise<void> {
     if (damage === 'unwritten' && !this.#deps.trust.isSameBoot) return
-    await this.#doubt('the end of the log is corrupt')
+    await this.#markUntrusted('the end of the log is corrupt')
   }
 
   /** Called once the log is open and durable. The trust file is cleared only after the hard state is saved. */
   async opened(lastStop: LastStop): Promise<void> {
     const { trust } = this.#deps
-    if (trust.isInDoubt(lastStop)) await this.#doubt('the machine crashed while this node was in async flush mode')
+    if (trust.isLogUntrusted(lastStop))
+      await this.#markUntrusted('the machine crashed while this node was in async flush mode')
     await trust.endUnsynced()
   }
 
-  async #doubt(why: string): Promise<void> {
+  async #markUntrusted(reason: string): Promise<void> {
     const { hardState, log } = this.#deps
     log.warn(
       {},
-      `${why}: acknowledged entries may be missing, so this node's vote cannot complete a quorum until it has caught up with a leader`,
+      `${reason}: acknowledged entries may be missing, so this node's vote cannot complete a quorum until it has caught up with a leader`,
     )
     await hardState.save({ ...hardState.value, trusted: false })
   }

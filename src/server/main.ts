@@ -2,7 +2,7 @@ import { ResyncingNode } from './resyncing-node.ts'
 import { SlaveNode } from './slave-node.ts'
 import { nodeSockets } from '../net/sockets.ts'
 import type { NodeNames } from '../net/tls/checks.ts'
-import { logAbout } from '../lib/log.ts'
+import { childLog } from '../lib/log.ts'
 import { invalidOptions } from '../lib/options.ts'
 import { controlsAccess } from '../broker/config/options-access.ts'
 import { dialsByTls, type BrokerConfiguration, type BrokerOptions } from '../broker/config/options.ts'
@@ -19,11 +19,11 @@ import { nodeFileSystem } from '../store/index.ts'
 export async function startBroker(configuration: BrokerConfiguration, parts: BrokerParts): Promise<RunningBroker> {
   const { options } = configuration
   checkPeerAuthentication(options, parts)
-  const secured = options['tls.server.mode'] === 'disabled' ? parts : await speakingTls(options, parts)
+  const secured = options['tls.server.mode'] === 'disabled' ? parts : await withTls(options, parts)
   const plainAcl = options.aclEnable ? await openPlainAcl(options, parts) : undefined
-  const equipped = { ...secured, plainAcl }
+  const nodeParts = { ...secured, plainAcl }
   const node =
-    options.role === 'slave' ? new SlaveNode(configuration, equipped) : new ResyncingNode(configuration, equipped)
+    options.role === 'slave' ? new SlaveNode(configuration, nodeParts) : new ResyncingNode(configuration, nodeParts)
   try {
     await node.start()
   } catch (error) {
@@ -70,19 +70,19 @@ function nodeNamesOf(options: BrokerOptions, parts: BrokerParts): NodeNames | un
   return requiresSecret(options, parts) ? undefined : { hosts: options.peers.map(({ host }) => host) }
 }
 
-async function speakingTls(options: BrokerOptions, parts: BrokerParts): Promise<BrokerParts> {
+async function withTls(options: BrokerOptions, parts: BrokerParts): Promise<BrokerParts> {
   const { clock, log, sockets = nodeSockets } = parts
   // Loaded lazily to speed up start-up without TLS.
   const { serverSockets } = await import('../net/tls/server-sockets.ts')
   const { clients, nodes, inMode } = serverSockets({
     options,
-    isDialling: dialsByTls(options),
+    usesOutboundTls: dialsByTls(options),
     nodeNames: nodeNamesOf(options, parts),
     sockets,
     clock,
     log,
   })
   const metricsMode = options.metricsPromExporterTls ?? options['tls.server.mode']
-  const metricsSockets = inMode(metricsMode, logAbout({ port: 'metrics' }, log))
+  const metricsSockets = inMode(metricsMode, childLog({ port: 'metrics' }, log))
   return { ...parts, sockets: clients, peerSockets: nodes, metricsSockets }
 }

@@ -8,7 +8,7 @@ import type { RemotingCommand } from '../remoting/command.ts'
 import type { Request } from '../remoting/connection.ts'
 import { JoinMasterResponseHeader } from '../remoting/headers/members.ts'
 import { RegisterBrokerResponseHeader } from '../remoting/headers/namesrv.ts'
-import { refusal } from '../broker/common/errors.ts'
+import { brokerError } from '../broker/common/errors.ts'
 import { parseAddress, type Address } from '../broker/config/options-values.ts'
 import { registerRequest, type RegisteredSelf } from './register-request.ts'
 
@@ -30,12 +30,12 @@ export interface Master {
 }
 
 /** The identity of a joining slave. Without `id`, the master assigns one. */
-export interface Comer {
+export interface JoiningSlave {
   readonly id: string | undefined
   readonly clusterId: string | undefined
 }
 
-const nothing = {
+const emptyRegistration = {
   standsIn: false,
   topics: {},
   isComplete: false,
@@ -54,43 +54,45 @@ export class MasterFinder {
   /** Rejects with `BROKER_REJECTED` if no name server currently lists a master. */
   async find(): Promise<Master> {
     const { namesrvClient, self, namesrvs, timeoutMs } = this.#deps
-    const request = registerRequest(self, { brokerId: self.followerId, ...nothing })
-    const answers = await Promise.allSettled(
+    const request = registerRequest(self, { brokerId: self.followerId, ...emptyRegistration })
+    const responses = await Promise.allSettled(
       namesrvs.map((namesrv) => namesrvClient.invoke(namesrv, request, timeoutMs)),
     )
-    for (const answer of answers) {
-      const master = answer.status === 'fulfilled' ? masterOf(answer.value) : undefined
+    for (const response of responses) {
+      const master = response.status === 'fulfilled' ? masterOf(response.value) : undefined
       if (master !== undefined) return master
     }
-    const remark = answers.flatMap((answer) => (answer.status === 'fulfilled' ? (answer.value.remark ?? []) : [])).at(0)
-    throw refusal(
+    const remark = responses
+      .flatMap((response) => (response.status === 'fulfilled' ? (response.value.remark ?? []) : []))
+      .at(0)
+    throw brokerError(
       'BROKER_REJECTED',
       `no name server lists a master for ${self.brokerName}${remark === undefined ? '' : `: ${remark}`}`,
     )
   }
 
   /** Resolves with the slave's node id. Rejects with `BROKER_REJECTED` and the master's remark. */
-  async join({ address }: Master, { id, clusterId }: Comer): Promise<string> {
+  async join({ address }: Master, { id, clusterId }: JoiningSlave): Promise<string> {
     const { client, self, timeoutMs } = this.#deps
     const header = {
       place: self.haAddress,
       ...(id !== undefined && { id }),
       ...(clusterId !== undefined && { clusterId }),
     }
-    const answer = await client.invoke(address, { code: RaftmqCode.JOIN_MASTER, header }, timeoutMs)
-    if (answer.code !== ResponseCode.SUCCESS) {
-      throw refusal(
+    const response = await client.invoke(address, { code: RaftmqCode.JOIN_MASTER, header }, timeoutMs)
+    if (response.code !== ResponseCode.SUCCESS) {
+      throw brokerError(
         'BROKER_REJECTED',
-        `the master at ${address} rejected the join request: ${answer.remark ?? `code ${answer.code}`}`,
+        `the master at ${address} rejected the join request: ${response.remark ?? `code ${response.code}`}`,
       )
     }
-    return JoinMasterResponseHeader.decode(answer.fields).id
+    return JoinMasterResponseHeader.decode(response.fields).id
   }
 }
 
-function masterOf(answer: RemotingCommand): Master | undefined {
-  if (answer.code !== ResponseCode.SUCCESS) return undefined
-  const { masterAddr = '', haServerAddr = '' } = RegisterBrokerResponseHeader.decode(answer.fields)
+function masterOf(response: RemotingCommand): Master | undefined {
+  if (response.code !== ResponseCode.SUCCESS) return undefined
+  const { masterAddr = '', haServerAddr = '' } = RegisterBrokerResponseHeader.decode(response.fields)
   const haAddress = parseAddress(haServerAddr)
   return masterAddr === '' || haAddress === undefined ? undefined : { address: masterAddr, haAddress }
 }

@@ -24,7 +24,7 @@ export interface MetadataInitDeps {
   readonly done: () => void
 }
 
-const AGAIN_MS = 500
+const RETRY_DELAY_MS = 500
 
 export class MetadataInit {
   readonly #deps: MetadataInitDeps
@@ -40,7 +40,7 @@ export class MetadataInit {
   }
 
   roleChanged(): void {
-    if (this.#deps.leadership.isReady) this.#add()
+    if (this.#deps.leadership.isReady) this.#initialize()
     else this.#isDone = false
   }
 
@@ -61,27 +61,27 @@ export class MetadataInit {
     })
   }
 
-  #add(): void {
+  #initialize(): void {
     if (this.#isDone) return
     const { tables, proposals, leadership, clock, log, options } = this.#deps
-    const missing = missingIn(tables, options)
-    if (missing.length === 0) return this.#end()
+    const missing = pendingCommands(tables, options)
+    if (missing.length === 0) return this.#finish()
     const { term } = leadership
-    const leadsStill = (): boolean => leadership.isReady && leadership.term === term
+    const isStillLeader = (): boolean => leadership.isReady && leadership.term === term
     Promise.all(missing.map((command) => proposals.command(command))).then(
       () => {
-        if (leadsStill()) this.#end()
+        if (isStillLeader()) this.#finish()
       },
       (error: unknown) => {
         log.warn({ reason: errorMessage(error) }, 'metadata initialization failed, retrying')
-        clock.after(AGAIN_MS, () => {
-          if (leadsStill()) this.#add()
+        clock.after(RETRY_DELAY_MS, () => {
+          if (isStillLeader()) this.#initialize()
         })
       },
     )
   }
 
-  #end(): void {
+  #finish(): void {
     this.#isDone = true
     this.#deps.done()
   }
@@ -97,21 +97,21 @@ function missingTopics({ topics }: Pick<MetadataInitDeps['tables'], 'topics'>, o
 /** Topics that are defined only by the configuration file and no longer match it. */
 function changedTopics({ topics }: Pick<MetadataInitDeps['tables'], 'topics'>, options: BrokerOptions): TopicConfig[] {
   const all = topicsOf(options)
-  const ofFile = new Set([SystemTopic.autoCreate, options.brokerClusterName, options.brokerName])
-  return Array.from(ofFile).flatMap((name) => {
+  const configured = new Set([SystemTopic.autoCreate, options.brokerClusterName, options.brokerName])
+  return Array.from(configured).flatMap((name) => {
     const known = topics.get(name)
     const wanted = all.findLast(({ topicName }) => topicName === name)
     if (known === undefined || wanted === undefined) return []
-    const isAlike = known.perm === wanted.perm && known.writeQueueNums === wanted.writeQueueNums
-    return isAlike ? [] : [wanted]
+    const isUnchanged = known.perm === wanted.perm && known.writeQueueNums === wanted.writeQueueNums
+    return isUnchanged ? [] : [wanted]
   })
 }
 
-function missingIn(tables: MetadataInitDeps['tables'], options: BrokerOptions): Command[] {
+function pendingCommands(tables: MetadataInitDeps['tables'], options: BrokerOptions): Command[] {
   const { topics, access } = tables
   const missing = missingTopics(tables, options)
   const changed = changedTopics(tables, options)
-  const users = firstUsers(options).filter(({ username }) => !access.users.has(username))
+  const users = initialUsers(options).filter(({ username }) => !access.users.has(username))
   return [
     ...(missing.length === 0 ? [] : [topics.commands.form(missing)]),
     ...(changed.length === 0
@@ -126,7 +126,7 @@ function missingIn(tables: MetadataInitDeps['tables'], options: BrokerOptions): 
   ]
 }
 
-function firstUsers({ initAuthenticationUser: first, innerClientAuthenticationCredentials: inner }: BrokerOptions) {
+function initialUsers({ initAuthenticationUser: first, innerClientAuthenticationCredentials: inner }: BrokerOptions) {
   const named = [
     ...(first === undefined ? [] : [first]),
     ...(inner === undefined ? [] : [{ username: inner.accessKey, password: inner.secretKey }]),

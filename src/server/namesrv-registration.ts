@@ -31,7 +31,7 @@ export interface RegistrationDeps {
   readonly namesrvs: () => readonly string[]
   readonly leadership: { readonly isReady: boolean; readonly term: number }
   /** False during the initial sync, so that clients are not routed to a node with incomplete data. */
-  readonly isWhole: () => boolean
+  readonly isComplete: () => boolean
   readonly controlsAccess: boolean
   readonly logId: () => string | null
   readonly topics: {
@@ -42,7 +42,7 @@ export interface RegistrationDeps {
   /** Called when a name server confirms or stops confirming this node. */
   readonly changed: () => void
   /** Called when a name server first lists this node as the leader in the current term. */
-  readonly leads: () => void
+  readonly onLeaderRegistered: () => void
   readonly options: {
     readonly periodMs: number
     readonly timeoutMs: number
@@ -55,7 +55,7 @@ interface Target {
   /** The role key that this name server last confirmed. If undefined, the next registration is a full one. */
   confirmed: string | undefined
   /** The last term in which the name server listed this node as the leader. */
-  ledTerm: number
+  leaderTerm: number
   /** The topic table version that was last sent to the name server. */
   counter: number
   busy: boolean
@@ -67,7 +67,7 @@ interface Target {
   /** Consecutive checks that found a different registration or no registration. */
   failedChecks: number
   /** The reason the last request was rejected. */
-  refusal: string | undefined
+  rejection: string | undefined
   /** Backoff after a rejection, because every retry carries all topics. */
   pausedUntilMs: number
   warnedUnsecured: boolean
@@ -75,7 +75,7 @@ interface Target {
 
 const REJECTED = 'registration rejected: clients of this name server cannot find this node'
 const CHECK_PERIOD_MS = 5_000
-const REFUSAL_PAUSE_MS = 1_000
+const REJECTION_BACKOFF_MS = 1_000
 /** One failed check is repaired by registering again; a second one shows that this does not help. */
 const FAILED_CHECKS_MAX = 2
 const NOT_LISTED =
@@ -85,7 +85,7 @@ const MASTER_ID = 0
 /** The unrestricted value of `brokerPermission`. */
 const READ_AND_WRITE = Perm.read | Perm.write
 /** The longest time a shutdown waits for a name server (RocketMQ BrokerOuterAPI.unregisterBroker). */
-const UNREGISTER_WITHIN_MS = 3_000
+const UNREGISTER_TIMEOUT_MS = 3_000
 
 export class NamesrvRegistration {
   readonly #deps: RegistrationDeps
@@ -135,8 +135,8 @@ export class NamesrvRegistration {
 
   /** The reachable name servers that reject this node. */
   get rejections(): NamesrvRejections {
-    return [...this.#targets].flatMap(([namesrv, { refusal, failedChecks }]) => {
-      const reason = refusal ?? (failedChecks >= FAILED_CHECKS_MAX ? NOT_LISTED : undefined)
+    return [...this.#targets].flatMap(([namesrv, { rejection, failedChecks }]) => {
+      const reason = rejection ?? (failedChecks >= FAILED_CHECKS_MAX ? NOT_LISTED : undefined)
       return reason === undefined ? [] : [{ namesrv, reason }]
     })
   }
@@ -151,13 +151,13 @@ export class NamesrvRegistration {
   async close(): Promise<void> {
     this.abandon()
     const { client, options } = this.#deps
-    const request: Request = { code: RequestCode.UNREGISTER_BROKER, header: this.#place() }
-    const timeoutMs = Math.min(options.timeoutMs, UNREGISTER_WITHIN_MS)
+    const request: Request = { code: RequestCode.UNREGISTER_BROKER, header: this.#identityHeader() }
+    const timeoutMs = Math.min(options.timeoutMs, UNREGISTER_TIMEOUT_MS)
     // An unreachable name server expires the registration by itself.
     await Promise.allSettled(this.#deps.namesrvs().map((address) => client.invoke(address, request, timeoutMs)))
   }
 
-  #place(): Request['header'] {
+  #identityHeader(): Request['header'] {
     const { brokerName, address: brokerAddr, clusterName } = this.#deps.self
     return { brokerName, brokerAddr, clusterName, brokerId: this.#brokerId() }
   }
@@ -172,14 +172,14 @@ export class NamesrvRegistration {
   }
 
   #run(): void {
-    if (this.#closed || !this.#deps.isWhole()) return
+    if (this.#closed || !this.#deps.isComplete()) return
     const nowMs = this.#deps.clock.monotonicMs()
     for (const address of this.#deps.namesrvs()) {
       let target = this.#targets.get(address)
       if (target === undefined) {
         target = {
           confirmed: undefined,
-          ledTerm: 0,
+          leaderTerm: 0,
           counter: 0,
           busy: false,
           warned: false,
@@ -187,7 +187,7 @@ export class NamesrvRegistration {
           version: undefined,
           checkDueMs: 0,
           failedChecks: 0,
-          refusal: undefined,
+          rejection: undefined,
           pausedUntilMs: 0,
           warnedUnsecured: false,
         }
@@ -205,7 +205,11 @@ export class NamesrvRegistration {
     const { version } = target
     if (version === undefined) return
     target.checkDueMs = clock.monotonicMs() + CHECK_PERIOD_MS
-    const request = { code: RequestCode.QUERY_DATA_VERSION, header: this.#place(), body: DataVersion.encode(version) }
+    const request = {
+      code: RequestCode.QUERY_DATA_VERSION,
+      header: this.#identityHeader(),
+      body: DataVersion.encode(version),
+    }
     // The next registration detects an unresponsive name server.
     const response = await client.invoke(address, request, options.timeoutMs).catch(() => undefined)
     if (this.#closed || response === undefined || target.busy || target.version !== version) return
@@ -218,8 +222,8 @@ export class NamesrvRegistration {
   }
 
   #isBehind(target: Target): boolean {
-    const isTold = !this.#deps.leadership.isReady || target.counter === this.#deps.topics.version.counter
-    return target.confirmed !== this.#roleKey() || !isTold
+    const hasCurrentTopics = !this.#deps.leadership.isReady || target.counter === this.#deps.topics.version.counter
+    return target.confirmed !== this.#roleKey() || !hasCurrentTopics
   }
 
   async #register(address: string, target: Target): Promise<void> {
@@ -228,16 +232,16 @@ export class NamesrvRegistration {
     const role = this.#roleKey()
     const { counter } = topics.version
     // Periodic registrations are full ones, in case the name server lost state.
-    const isWhole = target.confirmed !== role || target.counter === counter
+    const isComplete = target.confirmed !== role || target.counter === counter
     const version = this.#version()
-    const request = this.#request(isWhole, target.counter, version)
-    if (isWhole) target.counter = counter
+    const request = this.#request(isComplete, target.counter, version)
+    if (isComplete) target.counter = counter
     try {
       const response = await client.invoke(address, request, options.timeoutMs)
       if (response.code === ResponseCode.SYSTEM_BUSY) throw new Error(response.remark ?? 'the name server is busy')
-      if (response.code !== ResponseCode.SUCCESS) return this.#refused(address, target, response)
+      if (response.code !== ResponseCode.SUCCESS) return this.#handleRejection(address, target, response)
       this.#warnIfUnsecured(address, target, response)
-      target.refusal = undefined
+      target.rejection = undefined
       target.version = version
       // Frequent registrations must not postpone the check indefinitely.
       if (target.checkDueMs === 0) target.checkDueMs = clock.monotonicMs() + CHECK_PERIOD_MS
@@ -248,7 +252,7 @@ export class NamesrvRegistration {
       target.warned = false
     } catch (error) {
       target.confirmed = undefined
-      target.refusal = undefined
+      target.rejection = undefined
       target.failedChecks = 0
       // The next timer tick retries.
       target.busy = false
@@ -263,17 +267,17 @@ export class NamesrvRegistration {
     }
     target.busy = false
     this.#deps.changed()
-    this.#noteLed(target)
-    this.#forget()
+    this.#noteLeaderRegistered(target)
+    this.#pruneChanges()
     // Send the changes that were made while this request was in flight.
     if (!this.#closed && this.#isBehind(target)) void this.#register(address, target)
   }
 
-  #refused(namesrv: string, target: Target, response: RemotingCommand): void {
+  #handleRejection(namesrv: string, target: Target, response: RemotingCommand): void {
     const reason = response.remark ?? `response code ${response.code}`
-    if (target.refusal !== reason && !this.#closed) this.#deps.log.error({ namesrv, reason }, REJECTED)
-    const pausedUntilMs = this.#deps.clock.monotonicMs() + REFUSAL_PAUSE_MS
-    Object.assign(target, { confirmed: undefined, busy: false, warned: true, refusal: reason, pausedUntilMs })
+    if (target.rejection !== reason && !this.#closed) this.#deps.log.error({ namesrv, reason }, REJECTED)
+    const pausedUntilMs = this.#deps.clock.monotonicMs() + REJECTION_BACKOFF_MS
+    Object.assign(target, { confirmed: undefined, busy: false, warned: true, rejection: reason, pausedUntilMs })
     this.#deps.changed()
   }
 
@@ -286,15 +290,15 @@ export class NamesrvRegistration {
     this.#deps.log.warn({ namesrv }, advice)
   }
 
-  #noteLed(target: Target): void {
+  #noteLeaderRegistered(target: Target): void {
     const { isReady, term } = this.#deps.leadership
-    if (!isReady || target.ledTerm === term || target.confirmed !== this.#roleKey()) return
-    target.ledTerm = term
-    this.#deps.leads()
+    if (!isReady || target.leaderTerm === term || target.confirmed !== this.#roleKey()) return
+    target.leaderTerm = term
+    this.#deps.onLeaderRegistered()
   }
 
   /** Discards changes that every name server has received or will receive in a full registration. */
-  #forget(): void {
+  #pruneChanges(): void {
     let known = Number.POSITIVE_INFINITY
     // A full registration in flight still needs the changes made after it was encoded.
     for (const { confirmed, busy, counter } of this.#targets.values()) {
@@ -311,14 +315,14 @@ export class NamesrvRegistration {
     return { stateVersion: leadership.term, timestamp: timestampMs + READ_AND_WRITE - self.permission, counter }
   }
 
-  #request(isWhole: boolean, since: number, version: DataVersion): Request {
+  #request(isComplete: boolean, since: number, version: DataVersion): Request {
     const { self, topics, leadership } = this.#deps
     const isLeader = leadership.isReady
     const { permission } = self
     const changed = [...this.#changed].flatMap(([name, at]) => (at > since ? (topics.get(name) ?? []) : []))
     // Producers follow the routes, so apply `brokerPermission` to every topic (BrokerController.registerBrokerAll).
     // Entries are built as pairs because a topic may be named `__proto__`, which cannot be assigned.
-    const rows = Array.from(isWhole ? topics.all() : changed, (topic) => {
+    const rows = Array.from(isComplete ? topics.all() : changed, (topic) => {
       const row = permission === READ_AND_WRITE ? topic : { ...topic, perm: topic.perm & permission }
       return [topic.topicName, row] as const
     })
@@ -327,7 +331,7 @@ export class NamesrvRegistration {
       brokerId,
       standsIn: self.isSlave,
       topics: Object.fromEntries(rows),
-      isComplete: isWhole,
+      isComplete,
       logId: this.#deps.logId(),
       controlsAccess: this.#deps.controlsAccess,
       version,

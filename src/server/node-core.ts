@@ -5,15 +5,15 @@
 import { sleep } from '../lib/clock.ts'
 import { Replica } from '../raft/driver/replica.ts'
 import { isRemoved, membersOf } from '../raft/membership/memberships.ts'
-import type { ReplicaEvents, ResetMeta } from '../raft/protocol/ports.ts'
-import { isResetRefusal } from '../raft/snapshot/snapshot-receiver.ts'
+import type { ReplicaEvents, SnapshotMeta } from '../raft/protocol/ports.ts'
+import { isRetriableSnapshotError } from '../raft/snapshot/snapshot-receiver.ts'
 import { COMMAND_VERSION } from '../broker/peers/peer-wire.ts'
 import type { Leadership } from '../broker/replication/leadership.ts'
 import type { Command, Proposals } from '../broker/common/ports.ts'
 import type { NodeState } from './node-state.ts'
 import { Members } from '../broker/cluster/members.ts'
-import { placesOfFile } from '../broker/peers/peer-addresses.ts'
-import { membershipOfFile, proposalOptionsOf, raftConfigOf, slaveAckOptionsOf } from './core-options.ts'
+import { configuredPeerAddresses } from '../broker/peers/peer-addresses.ts'
+import { configuredMembership, proposalOptionsOf, raftConfigOf, slaveAckOptionsOf } from './core-options.ts'
 import type { NodeNetwork } from './node-network.ts'
 import type { BrokerOptions } from '../broker/config/options.ts'
 import type { Draft } from '../broker/replication/proposal-flight.ts'
@@ -23,13 +23,18 @@ import { QueueCounters } from '../broker/replication/queue-counters.ts'
 import { raftLog } from '../broker/replication/raft-log.ts'
 import { checkReceived } from '../broker/replication/received-entries.ts'
 import type { BrokerParts } from './running-broker.ts'
-import { entryReader, withGivenUp, StateMachine, type AppliedEntry } from '../broker/replication/state-machine.ts'
+import {
+  entryReader,
+  skippingUnrecoverable,
+  StateMachine,
+  type AppliedEntry,
+} from '../broker/replication/state-machine.ts'
 import { EarlyGate } from '../broker/replication/early-gate.ts'
 import { notLeader } from '../broker/replication/proposal-outcomes.ts'
 import { SlaveAcks } from '../broker/replication/slave-acks.ts'
 import { forwardCommands } from '../broker/cluster/forwarded-commands.ts'
-import { refusal } from '../broker/common/errors.ts'
-import { asksForFlush } from '../broker/replication/flush-changes.ts'
+import { brokerError } from '../broker/common/errors.ts'
+import { requiresSyncFlush } from '../broker/replication/flush-changes.ts'
 import { lossCommands } from '../broker/metadata/losses.ts'
 import { isTimerRemoval } from '../broker/schedule/timer-removals.ts'
 import type { NodeTables } from './node-tables.ts'
@@ -49,13 +54,13 @@ export interface NodeCoreDeps {
    * Called when committed entries after `index` diverge from the leader's log. The node then stops with
    * `BROKER_LOG_DIVERGED`.
    */
-  readonly outvoted: (index: number) => void
+  readonly diverged: (index: number) => void
   /** Called after a batch of entries is applied, to wake held requests. */
   readonly settled: () => void
   readonly fatal: (error: Error) => void
 }
 
-const DECIDED_LOOK_MS = 5
+const DRAIN_POLL_MS = 5
 
 export class NodeCore {
   readonly replica: Replica<Draft>
@@ -69,7 +74,7 @@ export class NodeCore {
   readonly #local: LocalProposals
   readonly #earlyGate: EarlyGate
   readonly #deps: NodeCoreDeps
-  #isReplacing = false
+  #isInstallingSnapshot = false
 
   constructor(deps: NodeCoreDeps) {
     this.#deps = deps
@@ -82,8 +87,8 @@ export class NodeCore {
       ownId,
       replica: this.replica,
       leadership,
-      placesOfFile: placesOfFile(options),
-      isOfMaster: options.role !== undefined,
+      configuredAddresses: configuredPeerAddresses(options),
+      isMasterSlave: options.role !== undefined,
       clock,
       log,
     })
@@ -106,13 +111,13 @@ export class NodeCore {
   }
 
   /** The bytes that a leader has in flight, and those it acknowledged before commit. */
-  get undecided(): Pick<LocalProposals, 'inFlightBytes' | 'unreplicatedBytes'> {
+  get pending(): Pick<LocalProposals, 'inFlightBytes' | 'unreplicatedBytes'> {
     return this.#local
   }
 
   /** Whether a snapshot from the leader is being installed. */
   get isReplacing(): boolean {
-    return this.#isReplacing
+    return this.#isInstallingSnapshot
   }
 
   start(): void {
@@ -127,19 +132,19 @@ export class NodeCore {
    * the leadership transfer. If this node is still the leader, it stops accepting requests so that the backlog can
    * drain.
    */
-  async decided(withinMs: number): Promise<void> {
+  async drain(withinMs: number): Promise<void> {
     const { leadership, network, parts } = this.#deps
-    if (leadership.isReady) network.door.close()
-    const untilMs = parts.clock.monotonicMs() + withinMs
-    while (this.#local.inFlightBytes > 0 && parts.clock.monotonicMs() < untilMs)
-      await sleep(parts.clock, DECIDED_LOOK_MS)
+    if (leadership.isReady) network.dispatcher.close()
+    const deadlineMs = parts.clock.monotonicMs() + withinMs
+    while (this.#local.inFlightBytes > 0 && parts.clock.monotonicMs() < deadlineMs)
+      await sleep(parts.clock, DRAIN_POLL_MS)
   }
 
   /** Stops applying entries. Resolves when no disk I/O is pending. */
   async stop(): Promise<void> {
     const stopped = this.replica.stop()
     // A write that waits for disk space could block forever, and it has not been acknowledged.
-    this.#deps.state.log.endWaits()
+    this.#deps.state.log.abortRetries()
     await stopped
     this.machine.stop()
     this.#local.close()
@@ -148,15 +153,15 @@ export class NodeCore {
 
   /** The state machine applies committed entries to the tables, then to the queues and indexes. */
   #newMachine(): StateMachine {
-    const { parts, state, tables, leadership, applied, settled, fatal } = this.#deps
-    const { store, log, givenUp } = state
+    const { parts, state, tables, leadership, applied, settled: batchApplied, fatal } = this.#deps
+    const { store, log, givenUp: unrecoverable } = state
     return new StateMachine(
       {
-        readEntries: entryReader(withGivenUp(log, givenUp), parts.clock),
+        readEntries: entryReader(skippingUnrecoverable(log, unrecoverable), parts.clock),
         tables: tables.byName,
         begin: (entry) => tables.begin(entry.id),
         dispatch: (entry) => store.apply(entry.frame),
-        passedOver: (entry, command) => {
+        skipped: (entry, command) => {
           const topic = deletedTopic(command)
           if (topic !== undefined) store.deleteTopic(topic, entry.id.index)
           if (isTimerRemoval(command)) tables.timers.apply(command.op, command.args)
@@ -167,8 +172,8 @@ export class NodeCore {
           applied(entry, command)
           this.#local.applied(entry.id, result)
         },
-        settled,
-        ease: () => store.ease(),
+        batchApplied,
+        backpressure: () => store.waitIfSaturated(),
         fatal,
         clock: parts.clock,
       },
@@ -182,19 +187,19 @@ export class NodeCore {
     return new Replica<Draft>({
       id: options.nodeId,
       config: raftConfigOf(options),
-      peers: membershipOfFile(options),
+      peers: configuredMembership(options),
       store: raftLog(state.log, {
-        isRoomTaken: () => state.reserve.isLent,
+        isSpaceReserved: () => state.reserve.isReclaiming,
         setDurable: (durable) => state.setDurable(durable),
-        mayCut: (index) => {
+        checkTruncation: (index) => {
           // The queues may be ahead of the tables.
           if (index >= Math.max(this.machine.committedIndex, store.appliedIndex)) return
-          this.#deps.outvoted(index)
-          throw outvoted(options.nodeId, index)
+          this.#deps.diverged(index)
+          throw diverged(options.nodeId, index)
         },
         checkReceived,
-        open: () => state.openReset(),
-        apply: (meta, chunks) => this.#replace(meta, chunks),
+        open: () => state.openSnapshot(),
+        apply: (meta, chunks) => this.#installSnapshot(meta, chunks),
       }),
       stableStore: state.stableStore,
       transport: network.peers,
@@ -207,10 +212,10 @@ export class NodeCore {
 
   #newSlaveAcks(): SlaveAcks | undefined {
     const { options, parts, state } = this.#deps
-    const wanted = slaveAckOptionsOf(options)
-    if (wanted === undefined) return undefined
+    const ackOptions = slaveAckOptionsOf(options)
+    if (ackOptions === undefined) return undefined
     const byteLength = (first: number, last: number): number => state.log.byteLength(first, last)
-    return new SlaveAcks({ replica: this.replica, byteLength, clock: parts.clock, options: wanted })
+    return new SlaveAcks({ replica: this.replica, byteLength, clock: parts.clock, options: ackOptions })
   }
 
   #newEarlyGate(): EarlyGate {
@@ -219,7 +224,7 @@ export class NodeCore {
       file: state.early,
       group: {
         earlyTerm: () => tables.losses.early.term,
-        tell: async (term) => {
+        announce: async (term) => {
           // The term may have changed during the file write. A record proposed in a later term would never be resolved
           // by a loss report.
           if (leadership.term !== term) throw notLeader(`term ${term} has ended`)
@@ -241,7 +246,7 @@ export class NodeCore {
       replication: () => tables.mode.current?.replication ?? 'sync',
       mayBegin: (term, all) => this.#earlyGate.isOpen(term, all),
       proposing: (command) => {
-        if (asksForFlush(command)) this.replica.demand('durable')
+        if (requiresSyncFlush(command)) this.replica.setFlushPolicy('durable')
       },
       commandVersion: () => network.peers.commandVersionOf(membersOf(this.replica.status().members), COMMAND_VERSION),
       clock: parts.clock,
@@ -267,29 +272,29 @@ export class NodeCore {
         if (isRemoved(committed.membership, options.nodeId)) removed()
       },
       // Already handled by `#installSnapshot`.
-      reset: () => {},
-      learnersMoved: () => this.slaveAcks?.look(),
+      snapshotInstalled: () => {},
+      learnerProgress: () => this.slaveAcks?.update(),
       fatal,
     }
   }
 
   /** Installs a snapshot from the leader. No entries are applied until it completes or is rejected. */
-  async #replace(meta: ResetMeta, chunks: AsyncIterable<Uint8Array>): Promise<void> {
+  async #installSnapshot(meta: SnapshotMeta, chunks: AsyncIterable<Uint8Array>): Promise<void> {
     this.machine.stop()
-    this.#isReplacing = true
+    this.#isInstallingSnapshot = true
     try {
-      await this.#deps.state.replace(meta, chunks)
+      await this.#deps.state.installSnapshot(meta, chunks)
     } catch (error) {
       // Never apply entries to a partially installed snapshot: the node stops, and the next start completes the
       // installation.
-      if (isResetRefusal(error)) this.#restart()
+      if (isRetriableSnapshotError(error)) this.#restart()
       throw error
     }
     this.#restart()
   }
 
   #restart(): void {
-    this.#isReplacing = false
+    this.#isInstallingSnapshot = false
     const { tables, state } = this.#deps
     const start = startOf(state, tables)
     this.#local.skippedTo(start.appliedIndex)
@@ -298,8 +303,8 @@ export class NodeCore {
   }
 }
 
-function outvoted(id: string, index: number): Error {
-  return refusal(
+function diverged(id: string, index: number): Error {
+  return brokerError(
     'BROKER_LOG_DIVERGED',
     `the leader's log is missing entries that ${id} committed after index ${index}, because other nodes lost them in a power failure; ${id} saves those ` +
       'messages (raftmq lost list), moves its data to former/ and resyncs from the leader',

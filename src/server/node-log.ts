@@ -1,7 +1,7 @@
 /** Opens a node's CommitLog and records any data loss that the last shutdown may have caused. */
 import {
   type CommitLog,
-  type DataFolder,
+  type DataDirectory,
   DEFAULT_COMMIT_LOG_OPTIONS,
   openCommitLog,
   storeErrors,
@@ -10,8 +10,9 @@ import type { SlowDisk } from '../broker/cluster/slow-disk.ts'
 import { LogTrust } from './log-trust.ts'
 import type { NodeStateDeps, StateFiles } from './node-state.ts'
 
-export interface NodeLogDeps extends Pick<NodeStateDeps, 'options' | 'parts' | 'onDiskFull' | 'onRot' | 'fatal'> {
-  readonly folder: DataFolder
+export interface NodeLogDeps
+  extends Pick<NodeStateDeps, 'options' | 'parts' | 'onDiskFull' | 'onCorruption' | 'fatal'> {
+  readonly folder: DataDirectory
   readonly files: StateFiles
   readonly slowDisk: SlowDisk
   /** See `CommitLogHooks`. */
@@ -23,18 +24,18 @@ export async function openNodeLog(deps: NodeLogDeps): Promise<CommitLog> {
   const { trust, hardState } = deps.files
   const logTrust = new LogTrust({ trust, hardState, log: deps.parts.log })
   const log = await openLog(deps, logTrust)
-  await refuseLackOfTables(deps, log)
-  await noteLastStop(deps, log, logTrust)
+  await checkTablesCoverLog(deps, log)
+  await recordLastStop(deps, log, logTrust)
   return log
 }
 
 function openLog(deps: NodeLogDeps, logTrust: LogTrust): Promise<CommitLog> {
-  const { options, parts, folder, files, slowDisk } = deps
+  const { options, parts, folder: directory, files, slowDisk } = deps
   const { clock } = parts
   const { early, lost } = files
   return openCommitLog({
-    folder,
-    segmentFolder: options.storePathCommitLog,
+    directory,
+    segmentDirectory: options.storePathCommitLog,
     clock,
     options: {
       ...DEFAULT_COMMIT_LOG_OPTIONS,
@@ -48,47 +49,47 @@ function openLog(deps: NodeLogDeps, logTrust: LogTrust): Promise<CommitLog> {
     hooks: {
       onDiskFull: deps.onDiskFull,
       onFailed: deps.fatal,
-      onRot: deps.onRot,
-      syncWatch: {
-        began: () => slowDisk.began(clock.monotonicMs()),
-        ended: () => slowDisk.ended(clock.monotonicMs()),
+      onCorruption: deps.onCorruption,
+      syncObserver: {
+        began: () => slowDisk.syncStarted(clock.monotonicMs()),
+        ended: () => slowDisk.syncEnded(clock.monotonicMs()),
       },
-      beforeCut: async (to, { frames, damaged }) => {
+      beforeTruncate: async (to, { frames, corruptRanges }) => {
         const { term } = early.value
         if (term === 0) return
-        for (const { offset, end } of damaged) {
+        for (const { offset, end } of corruptRanges) {
           parts.log.warn({ term, offset, end }, 'cannot save corrupt entries before truncating the log')
-          await early.rotted(offset, end)
+          await early.markCorrupt(offset, end)
         }
-        await lost.setAside(to.offset, frames, early.value)
+        await lost.archive(to.offset, frames, early.value)
       },
-      onDamagedTail: (damage) => logTrust.tailIsDamaged(damage),
-      installReset: deps.installReset,
+      onCorruptTail: (damage) => logTrust.onDamagedTail(damage),
+      installSnapshot: deps.installReset,
     },
   })
 }
 
-async function refuseLackOfTables({ folder, files }: NodeLogDeps, log: CommitLog): Promise<void> {
+async function checkTablesCoverLog({ folder: directory, files }: NodeLogDeps, log: CommitLog): Promise<void> {
   const { appliedIndex } = files.tableStore
   if (appliedIndex >= log.start.index) return
   await log.abandon()
   throw storeErrors.create(
     'STORE_TABLES_LOST',
-    `${folder.path}/tables is corrupt or incomplete: it ends at entry ${appliedIndex}, but the log starts after ${log.start.index}. ` +
+    `${directory.path}/tables is corrupt or incomplete: it ends at entry ${appliedIndex}, but the log starts after ${log.start.index}. ` +
       'Start this node while its group has a leader, or restore the directory from a backup',
   )
 }
 
-async function noteLastStop(deps: NodeLogDeps, log: CommitLog, logTrust: LogTrust): Promise<void> {
-  const { folder, options } = deps
+async function recordLastStop(deps: NodeLogDeps, log: CommitLog, logTrust: LogTrust): Promise<void> {
+  const { folder: directory, options } = deps
   const { early, lost, trust } = deps.files
-  const lastStop = folder.isNew || folder.wasLeftInOrder ? 'clean' : 'unclean'
+  const lastStop = directory.isNew || directory.wasShutDownCleanly ? 'clean' : 'unclean'
   // Entries acknowledged early but neither replicated nor flushed are in no log and cannot be counted, so report an
   // upper bound.
-  if (early.value.term > 0 && trust.isInDoubt(lastStop)) {
+  if (early.value.term > 0 && trust.isLogUntrusted(lastStop)) {
     const { offset } = log.end
-    await early.rotted(offset, offset + Math.min(options.maxUnflushedBytes, options.maxUnreplicatedBytes))
+    await early.markCorrupt(offset, offset + Math.min(options.maxUnflushedBytes, options.maxUnreplicatedBytes))
   }
   await logTrust.opened(lastStop)
-  await lost.settle((index, term) => log.termAt(index) !== term)
+  await lost.resolvePending((index, term) => log.termAt(index) !== term)
 }

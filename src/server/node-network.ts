@@ -6,7 +6,7 @@ import type { BrokerOptions } from '../broker/config/options.ts'
 import type { BrokerParts } from './running-broker.ts'
 import { either, isCount, isString, literal, struct } from '../lib/guards.ts'
 import { RemotingClient } from '../remoting/client.ts'
-import { clientsTaken, CONNECTIONS_MAX, RemotingServer } from '../remoting/server.ts'
+import { maxConnectionsFor, CONNECTIONS_MAX, RemotingServer } from '../remoting/server.ts'
 import { nodeSockets } from '../net/sockets.ts'
 import { Router } from '../remoting/route.ts'
 import { ClientRelay } from '../broker/sessions/client-relay.ts'
@@ -38,7 +38,7 @@ export interface NodeNetworkDeps {
 }
 
 /** VIP channel clients subtract this from the advertised port (RocketMQ MixAll.brokerVIPChannel). */
-const VIP_BELOW = 2
+const VIP_PORT_OFFSET = 2
 /** The limit on callers that wait for a leader, in addition to forwarded requests. */
 const OTHER_WAITERS_MAX = 10_000
 const VIEW_METHOD = 'view'
@@ -51,7 +51,7 @@ const LINK_OPTIONS = { dialTimeoutMs: 1000, redialMinMs: 20, redialMaxMs: 500 }
 const MAX_MEMBERS = 200_000
 const OTHER_REQUESTS_BYTES = 8 * 1024 * 1024
 /** The memory budget per held pull. Long-polling pulls are numerous and idle most of the time. */
-const PARKED_PULL_BYTES = 512
+const HELD_PULL_BYTES = 512
 
 export class NodeNetwork {
   readonly peers: Peers
@@ -60,13 +60,13 @@ export class NodeNetwork {
   readonly relay: ClientRelay
   /** The entry point for gateways. */
   readonly api: ForwardingBroker
-  readonly door: RequestDispatcher
+  readonly dispatcher: RequestDispatcher
   readonly server: RemotingServer
   readonly metrics: MetricsServer | undefined
   /** For name servers. */
   readonly client: RemotingClient
   readonly #deps: NodeNetworkDeps
-  readonly #places: PeerAddresses
+  readonly #addresses: PeerAddresses
   #namesrvLost: (address: string) => void = () => {}
 
   constructor(deps: NodeNetworkDeps) {
@@ -75,16 +75,16 @@ export class NodeNetwork {
     const { clock, log, sockets = nodeSockets, peerSockets = sockets, metricsSockets = sockets } = deps.parts
     const { clusterSecret: secret } = deps.parts
     const ownId = options.nodeId
-    this.#places = new PeerAddresses(options)
+    this.#addresses = new PeerAddresses(options)
     this.locator = new LeaderLocator({ ownId, clock, maxWaiting: options.forwardMaxInFlight + OTHER_WAITERS_MAX })
     this.peers = new Peers({
       identity: () => ({
         ...deps.identity(),
-        place: this.#places.own,
+        place: this.#addresses.own,
         maxUnflushedBytes: options.maxUnflushedBytes,
         nowMs: clock.nowMs(),
       }),
-      addresses: this.#places.ofFile,
+      addresses: this.#addresses.configured,
       listen: options.peerListen,
       auth: secret === undefined ? undefined : { secret, isRequired: options.raftPeerSecretRequired },
       network: streamPeerNetwork({ sockets: peerSockets, clock, limits: peerSocketLimits(options) }),
@@ -108,9 +108,9 @@ export class NodeNetwork {
       },
     })
     this.api = new ForwardingBroker({ leadership, forwarder, peers, clock })
-    this.door = new RequestDispatcher({ leadership, forwarder, peers, clock, log })
+    this.dispatcher = new RequestDispatcher({ leadership, forwarder, peers, clock, log })
     const { openFilesMax } = deps.parts
-    const connectionsMax = clientsTaken(openFilesMax)
+    const connectionsMax = maxConnectionsFor(openFilesMax)
     if (connectionsMax < CONNECTIONS_MAX)
       log.warn(
         { openFilesMax, clients: connectionsMax },
@@ -119,8 +119,9 @@ export class NodeNetwork {
     this.server = new RemotingServer({
       host: options.bindAddress,
       port: options.listenPort,
-      sidePort: options.vipChannel && options.listenPort > VIP_BELOW ? options.listenPort - VIP_BELOW : undefined,
-      router: this.door.router,
+      sidePort:
+        options.vipChannel && options.listenPort > VIP_PORT_OFFSET ? options.listenPort - VIP_PORT_OFFSET : undefined,
+      router: this.dispatcher.router,
       clock,
       log,
       sockets,
@@ -130,15 +131,15 @@ export class NodeNetwork {
       unauthenticatedBufferBytesMax:
         options.authenticationEnabled || options.aclEnable ? options.maxUnauthenticatedBufferBytes : undefined,
       // In-flight proposals share these buffers. The rest is headroom for other requests.
-      requestBytesInFlightMax:
-        options.maxInFlightBytes + OTHER_REQUESTS_BYTES + options.maxHeldPulls * PARKED_PULL_BYTES,
+      requestBytesInFlightMax: options.maxInFlightBytes + OTHER_REQUESTS_BYTES + options.maxHeldPulls * HELD_PULL_BYTES,
     })
-    const { metricsExporterType, metricsPromExporterHost: said, metricsPromExporterPort: port } = options
-    const at = said === undefined ? { host: options.brokerIP1, otherwise: options.bindAddress } : { host: said }
+    const { metricsExporterType, metricsPromExporterHost: metricsHost, metricsPromExporterPort: port } = options
+    const metricsBinding =
+      metricsHost === undefined ? { host: options.brokerIP1, otherwise: options.bindAddress } : { host: metricsHost }
     this.metrics =
       metricsExporterType === 'PROM'
         ? new MetricsServer({
-            ...at,
+            ...metricsBinding,
             port,
             sockets: metricsSockets,
             clock,
@@ -169,12 +170,12 @@ export class NodeNetwork {
 
   /** Updates the peer connections after a membership change. */
   membersChanged(current: MembershipEntry, committed: MembershipEntry): void {
-    this.#link(this.#places.membersChanged(current, committed))
+    this.#link(this.#addresses.membersChanged(current, committed))
   }
 
   /** Overrides the address of `peer`. Used when a slave discovers its master. */
   dial(peer: string, address: PeerAddress): void {
-    this.#link(this.#places.dial(peer, address))
+    this.#link(this.#addresses.dial(peer, address))
   }
 
   #link(members: PeerMembers | undefined): void {
@@ -183,7 +184,7 @@ export class NodeNetwork {
 
   async close(graceMs: number): Promise<void> {
     this.api.close()
-    this.door.close()
+    this.dispatcher.close()
     this.clients.close()
     await this.server.close(graceMs)
     await this.metrics?.close()
@@ -202,22 +203,22 @@ export class NodeNetwork {
       const view = fromPeer(isLeaderView, meta, 'leader view')
       locator.learn(from, view)
       relay.leaderChanged()
-      if (view.leader === from) relay.tellAll(from)
+      if (view.leader === from) relay.reportAll(from)
       return Promise.resolve({ meta: null })
     })
-    const own = (): LeaderView => {
+    const localView = (): LeaderView => {
       const { view } = leadership
       // Do not advertise a leader as a forwarding target until it is ready.
       return view.leader === options.nodeId && !leadership.isServing ? { ...view, leader: null } : view
     }
     leadership.onChange(() => {
-      locator.learn(options.nodeId, own())
+      locator.learn(options.nodeId, localView())
       relay.leaderChanged()
-      for (const peer of peers.ids) peers.tell(peer, VIEW_METHOD, own())
+      for (const peer of peers.ids) peers.notify(peer, VIEW_METHOD, localView())
     })
     peers.onOpened((peer) => {
-      peers.tell(peer, VIEW_METHOD, own())
-      relay.tellAll(peer)
+      peers.notify(peer, VIEW_METHOD, localView())
+      relay.reportAll(peer)
     })
     peers.onLost((peer) => {
       locator.forget(peer)

@@ -22,15 +22,15 @@ export interface NodeRuntimeDeps {
   readonly bootTimestampMs: number
   readonly namesrvRejections: () => NamesrvRejections
   readonly peerRefusals: PeerRefusals
-  readonly cutQueues: Pick<TruncatedQueues, 'all'>
+  readonly truncatedQueues: Pick<TruncatedQueues, 'all'>
   readonly stats: Pick<BrokerStats, 'sums'>
 }
 
 export async function nodeRuntime(deps: NodeRuntimeDeps): Promise<NodeRuntime> {
   const { state, parts, bootTimestampMs } = deps
-  const { log, store, folder } = state
+  const { log, store, folder: directory } = state
   const bytesOnDisk = await state.bytesOnDisk()
-  const disks = await folder.space()
+  const disks = await directory.space()
   const followers = followersOf(deps)
   return {
     bootTimestampMs,
@@ -81,12 +81,12 @@ function raftRows(
     // True if a leader in async flush mode has fallen back to sync flush, because the group cannot tolerate another
     // failure.
     'mode.flushing': String(replica.isFlushing),
-    unreplicatedBytes: core.undecided.unreplicatedBytes,
-    inFlightBytes: core.undecided.inFlightBytes,
+    unreplicatedBytes: core.pending.unreplicatedBytes,
+    inFlightBytes: core.pending.inFlightBytes,
     tailCacheBytes: log.cachedBytes,
     filled: String(replica.filled),
     trusted: String(replica.trusted),
-    electedInDoubt: String(replica.electedInDoubt),
+    electedInDoubt: String(replica.electedUncleanly),
     startIndex: replica.startIndex,
     lastIndex: replica.lastIndex,
     commitIndex: replica.commitIndex,
@@ -98,15 +98,15 @@ function raftRows(
     endOffset: log.end.offset,
     flushedOffset: log.flushed.offset,
     bytesOnDisk,
-    badRanges: log.badRanges().length,
+    badRanges: log.corruptRanges().length,
     namesrvsRejecting: deps.namesrvRejections().length,
     namesrvRejections: JSON.stringify(deps.namesrvRejections()),
     peerRefusals: JSON.stringify(deps.peerRefusals),
-    diskFull: String(log.isDiskFull || state.reserve.isGiven),
+    diskFull: String(log.isDiskFull || state.reserve.isReleased),
     followers: JSON.stringify(followers),
     // Possible data losses caused by elections (losses.ts), oldest first.
     losses: JSON.stringify(tables.losses.all),
-    cutQueues: JSON.stringify(deps.cutQueues.all),
+    cutQueues: JSON.stringify(deps.truncatedQueues.all),
     rottenMessages: JSON.stringify(deps.stats.sums('CORRUPT_NUMS').map(([topic, messages]) => ({ topic, messages }))),
   }
   return Object.fromEntries(Object.entries(rows).map(([key, value]) => [`raftmq.${key}`, String(value)]))

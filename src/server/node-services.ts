@@ -23,9 +23,9 @@ import { CorruptMessages } from '../broker/maintenance/corrupt-messages.ts'
 import { ScheduleServices } from '../broker/schedule/schedule-services.ts'
 import type { BrokerParts } from './running-broker.ts'
 import { RateLimitedLogger } from '../lib/rate-limited-logger.ts'
-import { uniqueIds } from '../message/message-id.ts'
+import { uniqueIdGenerator } from '../message/message-id.ts'
 import type { AuthThrottle } from '../net/auth-throttle.ts'
-import { DEFAULT_RETENTION_OPTIONS, type Touched } from '../store/index.ts'
+import { DEFAULT_RETENTION_OPTIONS, type TouchedQueue } from '../store/index.ts'
 import type { NamesrvRejections } from '../remoting/bodies/namesrv.ts'
 import type { TopicConfig } from '../broker/metadata/topics.ts'
 import { BrokerStats } from '../broker/stats/broker-stats.ts'
@@ -58,9 +58,9 @@ const MAX_STAT_ITEMS = 50_000
 export class NodeServices {
   readonly #deps: NodeServicesDeps
   readonly #stats: BrokerStats
-  readonly #rotten: CorruptMessages
+  readonly #corruptMessages: CorruptMessages
   readonly #clients: ClientServices
-  readonly #timed: ScheduleServices
+  readonly #schedule: ScheduleServices
   readonly #pop: PopServices
   readonly #group: GroupServices
   readonly #retention: RetentionService
@@ -76,8 +76,8 @@ export class NodeServices {
     const { peers, clients, relay } = network
     this.#stats = new BrokerStats({ clock, clusterName: options.brokerClusterName, maxItems: MAX_STAT_ITEMS })
     const { store } = state
-    const isAlone = (): boolean => isOnlyCopy(replica.status(), peers.ids, state.log.badRanges())
-    this.#rotten = new CorruptMessages({ isAlone, store, stats: this.#stats, clock, log: logger })
+    const isAlone = (): boolean => isOnlyCopy(replica.status(), peers.ids, state.log.corruptRanges())
+    this.#corruptMessages = new CorruptMessages({ isOnlyCopy: isAlone, store, stats: this.#stats, clock, log: logger })
     const common = {
       ...parts,
       options,
@@ -87,13 +87,13 @@ export class NodeServices {
       autoCreate,
       store,
       stats: this.#stats,
-      rotten: this.#rotten,
+      rotten: this.#corruptMessages,
       answers: network.server,
     }
-    const isElectedInDoubt = (): boolean => replica.status().electedInDoubt
+    const isElectedInDoubt = (): boolean => replica.status().electedUncleanly
     const identity = identityOf(options)
     this.#clients = new ClientServices({ ...common, clients, relay, identity, isElectedInDoubt })
-    this.#timed = new ScheduleServices({ ...common, timers: state.timers, network, identity })
+    this.#schedule = new ScheduleServices({ ...common, timers: state.timers, network, identity })
     this.#pop = new PopServices(common)
     this.#group = new GroupServices({ ...deps, commits: this.#clients.commits })
     this.#retention = new RetentionService({
@@ -102,11 +102,11 @@ export class NodeServices {
       proposals,
       leadership,
       peers,
-      isReplacing: () => core.isReplacing,
-      timed: this.#timed,
+      isInstallingSnapshot: () => core.isReplacing,
+      scheduleServices: this.#schedule,
       pops: this.#pop.retention,
       status: () => replica.status(),
-      startMoved: () => replica.logStartMoved(),
+      startMoved: () => replica.logCompacted(),
       clock,
       logger,
       fatal: deps.fatal,
@@ -128,22 +128,22 @@ export class NodeServices {
     const { clock, random } = parts
     const identity = identityOf(options)
     const deps: LocalBrokerDeps = {
-      ...handlerDeps({ tables, clients: this.#clients, timed: this.#timed, pop: this.#pop }),
+      ...handlerDeps({ tables, clients: this.#clients, schedule: this.#schedule, pop: this.#pop }),
       autoCreate,
       proposals: core.proposals,
       admission: new Admission({
         max: options.maxWaitingSends,
-        what: 'sends',
-        isClosed: () => this.#retention.refusesSends,
+        label: 'sends',
+        isClosed: () => this.#retention.rejectsSends,
       }),
       authorizer: this.#deps.authorizer,
       slaveAcks: core.slaveAcks,
       stats: this.#stats,
-      corruptMessages: this.#rotten,
+      corruptMessages: this.#corruptMessages,
       warnings: new RateLimitedLogger(parts),
       identity,
       random,
-      uniqueId: uniqueIds({ clock, random, ip: identity.storeHost.ip, pid: parts.pid }),
+      uniqueId: uniqueIdGenerator({ clock, random, ip: identity.storeHost.ip, pid: parts.pid }),
       clients: network.clients,
       relay: network.relay,
       responses: network.server,
@@ -164,19 +164,19 @@ export class NodeServices {
       slaves: this.#group.slaves,
       changeMode: (to) => this.#group.changeMode(to),
       transferLeadership: (to) => this.#group.transferLeadership(to),
-      acceptDoubt: (voters) => core.replica.acceptDoubt(voters),
+      acceptDoubt: (voters) => core.replica.acceptUntrustedVotes(voters),
       nodeRuntime: () =>
         nodeRuntime({
           ...this.#deps,
           bootTimestampMs: this.#bootMs,
-          peerRefusals: network.peers.refusals,
-          cutQueues: this.#clients.cutQueues,
+          peerRefusals: network.peers.rejections,
+          truncatedQueues: this.#clients.cutQueues,
           stats: this.#stats,
         }),
     }
     network.metrics?.serve({
-      figures: () => metricsText({ ...deps, authRefusals: this.#deps.authThrottle.counts, options }),
-      lack: async () => this.#rejection() ?? (await this.#group.readiness.lack()),
+      metrics: () => metricsText({ ...deps, authRefusals: this.#deps.authThrottle.counts, options }),
+      notReadyReason: async () => this.#rejection() ?? (await this.#group.readiness.notReadyReason()),
     })
     return new LocalBroker(deps)
   }
@@ -188,7 +188,7 @@ export class NodeServices {
   }
 
   /** Wakes the held pull and POP requests for queues with new messages. */
-  arrived(touched: readonly Touched[]): void {
+  arrived(touched: readonly TouchedQueue[]): void {
     for (const { topic, queueId, next } of touched) {
       this.#clients.hold.arrived(topic, queueId, next)
       this.#pop.popHold.arrived(topic, queueId)
@@ -209,15 +209,15 @@ export class NodeServices {
   }
 
   /** Called while applying the entry that deletes `topic`. */
-  topicGoes(topic: TopicConfig): void {
-    this.#clients.topicGoes(topic)
+  beforeTopicDeleted(topic: TopicConfig): void {
+    this.#clients.beforeTopicDeleted(topic)
   }
 
   /** Starts the services and resumes work that a crash may have interrupted. */
   start(): void {
     this.#retention.apply()
-    this.#timed.start()
-    this.#group.settleMode()
+    this.#schedule.start()
+    this.#group.applyMode()
   }
 
   /** Called when the role, term, leader or readiness changes. */
@@ -230,8 +230,8 @@ export class NodeServices {
   }
 
   /** Called when a name server lists this node as the leader. */
-  leads(): void {
-    this.#clients.sessions.leads()
+  onLeaderRegistered(): void {
+    this.#clients.sessions.onLeaderRegistered()
   }
 
   /** Prepares a graceful shutdown. */
@@ -242,7 +242,7 @@ export class NodeServices {
   async close(): Promise<void> {
     this.#group.close()
     this.#repair.close()
-    this.#timed.close()
+    this.#schedule.close()
     this.#pop.close()
     this.#clients.close()
     this.#stats.close()

@@ -3,25 +3,25 @@
  * opened in this order and closed in reverse.
  */
 import { type HardState, emptyHardState } from '../raft/protocol/types.ts'
-import type { ResetMeta, ResetSource, StableStore } from '../raft/protocol/ports.ts'
+import type { SnapshotMeta, SnapshotSource, StableStore } from '../raft/protocol/ports.ts'
 import { errorCode } from '../lib/errors.ts'
 import { restrictDirectory } from '../lib/private-files.ts'
 import {
-  type BadRange,
+  type CorruptRange,
   type CommitLog,
-  DataFolder,
+  DataDirectory,
   EarlyAckFile,
   type FileSystem,
   type HardStateFields,
   HardStateFile,
-  installReset,
+  installSnapshot,
   type LogSource,
   LostMessages,
   MessageStore,
   nodeBootId,
   nodeFileSystem,
   openLevelDatabase,
-  renewedDatabase,
+  recoverableDatabase,
   SpaceReserve,
   TableStore,
   TimerIndex,
@@ -30,7 +30,7 @@ import {
 } from '../store/index.ts'
 import { openNodeLog } from './node-log.ts'
 import { StateSnapshots } from './state-snapshots.ts'
-import { setAsideCommitted } from './save-uncommitted.ts'
+import { saveDiverged } from './save-uncommitted.ts'
 import { SlowDisk } from '../broker/cluster/slow-disk.ts'
 import { FlushSwitch } from '../broker/replication/flush-switch.ts'
 import type { BrokerOptions } from '../broker/config/options.ts'
@@ -43,12 +43,12 @@ export interface NodeStateDeps {
   /** Loaded from their snapshot, which is written with every checkpoint of the queues and indexes. */
   readonly tables: Pick<NodeTables, 'byName' | 'standsAt' | 'loaded'>
   readonly onDiskFull: (full: boolean) => void
-  readonly onRot: (range: BadRange) => void
+  readonly onCorruption: (range: CorruptRange) => void
   readonly fatal: (error: Error) => void
 }
 
 export interface NodeState {
-  readonly folder: DataFolder
+  readonly folder: DataDirectory
   readonly log: CommitLog
   readonly reserve: SpaceReserve
   /** Sets whether entries must be flushed to count as stable (`LogStore.setDurable`). */
@@ -61,16 +61,16 @@ export interface NodeState {
   readonly store: MessageStore
   readonly timers: TimerIndex
   /** Opens a snapshot for a follower that is behind the start of this node's log. */
-  openReset(): Promise<ResetSource>
+  openSnapshot(): Promise<SnapshotSource>
   /** Replaces all state with a snapshot from the leader. No entries may be applied concurrently. */
-  replace(meta: ResetMeta, chunks: AsyncIterable<Uint8Array>): Promise<void>
+  installSnapshot(meta: SnapshotMeta, chunks: AsyncIterable<Uint8Array>): Promise<void>
   bytesOnDisk(): Promise<number>
   close(): Promise<void>
   /**
    * Saves the diverged entries after `index` and archives the data, so that the next start resyncs. Does nothing if
    * `index` is undefined.
    */
-  leaveForNew(index: number | undefined): Promise<void>
+  archiveDiverged(index: number | undefined): Promise<void>
   /** Closes the files without flushing, after a disk failure. */
   abandon(): Promise<void>
 }
@@ -82,22 +82,22 @@ export interface NodeState {
 const RESERVE_BYTES_MAX = 64 * 1024 * 1024
 
 /** Opens and locks the data directory. Rejects with `STORE_*`. */
-export async function openFolder(options: BrokerOptions, parts: BrokerParts): Promise<DataFolder> {
+export async function openDataDirectory(options: BrokerOptions, parts: BrokerParts): Promise<DataDirectory> {
   const fileSystem = parts.fileSystem ?? nodeFileSystem
   const reserve = reserveOf(options, fileSystem)
-  const take = (): Promise<DataFolder> =>
-    DataFolder.open({
+  const openDirectory = (): Promise<DataDirectory> =>
+    DataDirectory.open({
       fileSystem,
       path: options.storePathRootDir,
-      segmentFolder: options.storePathCommitLog,
+      segmentDirectory: options.storePathCommitLog,
       owner: { nodeId: options.nodeId, group: options.dLegerGroup },
     })
   // The reserve may belong to another process that uses this directory, so release it only if opening fails for lack of
   // space.
-  const folder = await take().catch(async (error: unknown) => {
+  const directory = await openDirectory().catch(async (error: unknown) => {
     if (!['ENOSPC', 'EDQUOT'].includes(errorCode(error) ?? '')) throw error
-    await reserve.give()
-    return take()
+    await reserve.release()
+    return openDirectory()
   })
   await reserve.open()
   if (fileSystem === nodeFileSystem) {
@@ -105,30 +105,30 @@ export async function openFolder(options: BrokerOptions, parts: BrokerParts): Pr
       if ((await fileSystem.stat(path)) !== undefined) await restrictDirectory(path, parts.log)
     }
   }
-  return folder
+  return directory
 }
 
 function reserveOf(options: BrokerOptions, fileSystem: FileSystem): SpaceReserve {
   const bytes = Math.min(RESERVE_BYTES_MAX, options.mappedFileSizeCommitLog)
-  return new SpaceReserve({ fileSystem, folder: options.storePathCommitLog, bytes })
+  return new SpaceReserve({ fileSystem, directory: options.storePathCommitLog, bytes })
 }
 
-export async function openNodeState(folder: DataFolder, deps: NodeStateDeps): Promise<NodeState> {
+export async function openNodeState(directory: DataDirectory, deps: NodeStateDeps): Promise<NodeState> {
   const { options, parts, fatal, tables } = deps
-  const { fileSystem } = folder
-  const derived = `${folder.path}/derived`
-  const staged = `${folder.path}/reset-state`
-  const files = await openFiles(folder, parts)
-  const { tableStore, timers, early, lost, givenUp, hardState, trust } = files
+  const { fileSystem } = directory
+  const derived = `${directory.path}/derived`
+  const staged = `${directory.path}/reset-state`
+  const files = await openFiles(directory, parts)
+  const { tableStore, timers, early, lost, givenUp: unrecoverable, hardState, trust } = files
   const install = async (): Promise<void> => {
-    await installReset({ fileSystem, path: staged, folder: derived, tables: tableStore })
+    await installSnapshot({ fileSystem, path: staged, directory: derived, tables: tableStore })
   }
   const loadTables = async (): Promise<void> => {
     await tableStore.load(tables.byName.values())
     tables.loaded(tableStore.appliedIndex)
   }
-  const slowDisk = new SlowDisk({ limitMs: options.slowDiskLimitMs, forMs: options.slowDiskWindowMs })
-  const log = await openNodeLog({ ...deps, folder, files, slowDisk, installReset: install }).catch(
+  const slowDisk = new SlowDisk({ limitMs: options.slowDiskLimitMs, windowMs: options.slowDiskWindowMs })
+  const log = await openNodeLog({ ...deps, folder: directory, files, slowDisk, installReset: install }).catch(
     async (error: unknown) => {
       await Promise.allSettled([trust, early, hardState, tableStore, timers].map((file) => file.close()))
       throw error
@@ -139,16 +139,16 @@ export async function openNodeState(folder: DataFolder, deps: NodeStateDeps): Pr
   await loadTables()
   const store = await MessageStore.open({
     fileSystem,
-    folder: derived,
+    directory: derived,
     log: logSource(log),
     clock: parts.clock,
     logger: parts.log,
     timers,
-    givenUp: givenUp.ranges,
-    alongside: () => tableStore.cut(tables.standsAt, tables.byName.values()),
+    unrecoverable: unrecoverable.ranges,
+    captureCompanion: () => tableStore.capture(tables.standsAt, tables.byName.values()),
     fatal,
   })
-  const resets = new StateSnapshots({
+  const snapshots = new StateSnapshots({
     fileSystem,
     staged,
     log,
@@ -159,7 +159,7 @@ export async function openNodeState(folder: DataFolder, deps: NodeStateDeps): Pr
     install,
     logger: parts.log,
   })
-  if (folder.isNew) await folder.begun()
+  if (directory.isNew) await directory.markInitialized()
   const reserve = reserveOf(options, fileSystem)
   await reserve.open()
   const abandon = async (): Promise<void> => {
@@ -173,23 +173,23 @@ export async function openNodeState(folder: DataFolder, deps: NodeStateDeps): Pr
     await timers.close()
   }
   return {
-    folder,
+    folder: directory,
     log,
     reserve,
     setDurable: (durable) => flushSwitch.set(durable),
     slowDisk,
     early,
     lost,
-    givenUp,
+    givenUp: unrecoverable,
     stableStore: stableStoreOf(hardState),
     store,
     timers,
-    openReset: () => resets.open(),
-    replace: (meta, chunks) => resets.replace(meta, chunks),
-    async leaveForNew(index) {
+    openSnapshot: () => snapshots.open(),
+    installSnapshot: (meta, chunks) => snapshots.replace(meta, chunks),
+    async archiveDiverged(index) {
       if (index === undefined) return
-      await setAsideCommitted({ log, early, lost, logger: parts.log }, index)
-      await folder.leaveForNew()
+      await saveDiverged({ log, early, lost, logger: parts.log }, index)
+      await directory.markForArchiving()
     },
     async bytesOnDisk() {
       const { pageBytes, keyIndexBytes, checkpointBytes } = await store.stats()
@@ -222,16 +222,20 @@ export interface StateFiles {
   readonly trust: TrustFile
 }
 
-async function openFiles(folder: DataFolder, parts: BrokerParts): Promise<StateFiles> {
-  const { fileSystem, path } = folder
-  const openDatabase = renewedDatabase({ open: parts.openDatabase ?? openLevelDatabase, fileSystem, log: parts.log })
+async function openFiles(directory: DataDirectory, parts: BrokerParts): Promise<StateFiles> {
+  const { fileSystem, path } = directory
+  const openDatabase = recoverableDatabase({
+    open: parts.openDatabase ?? openLevelDatabase,
+    fileSystem,
+    log: parts.log,
+  })
   return {
     tableStore: await TableStore.open(`${path}/tables`, openDatabase),
     timers: await TimerIndex.open(`${path}/timers`, openDatabase),
     early: await EarlyAckFile.open(fileSystem, `${path}/early`),
     lost: new LostMessages(fileSystem, `${path}/lost`),
     givenUp: await UnrecoverableEntries.open(fileSystem, `${path}/given-up`),
-    hardState: await HardStateFile.open(folder, { ...emptyHardState }),
+    hardState: await HardStateFile.open(directory, { ...emptyHardState }),
     trust: await TrustFile.open(fileSystem, `${path}/trust`, (parts.bootId ?? nodeBootId)()),
   }
 }

@@ -25,7 +25,7 @@ export interface NodeTablesDeps {
   readonly locks: QueueLocks
   readonly timers: TimerRemovals
   /** Called when an existing topic is deleted, before its rows in other tables are removed. */
-  readonly topicGoes: (topic: TopicConfig) => void
+  readonly beforeTopicDeleted: (topic: TopicConfig) => void
   /** Called after entry `index` has deleted the topic, to remove its queues. */
   readonly topicDeleted: (topic: string, index: number) => void
 }
@@ -34,7 +34,7 @@ export class NodeTables {
   readonly topics: Topics
   readonly groups: SubscriptionGroups
   readonly offsets = new ConsumerOffsets({
-    onReset: (queue) => this.checkpoints.ordered.moved(queue),
+    onReset: (queue) => this.checkpoints.ordered.onOffsetReset(queue),
     isKnown: (topic, group) => this.topics.has(topic) && this.groups.has(group),
   })
   readonly delayOffsets = new DelayOffsets()
@@ -56,14 +56,14 @@ export class NodeTables {
   readonly timers: TimerRemovals
   readonly byName: ReadonlyMap<string, ReplicatedTable>
   #applying: EntryId = { index: 0, term: 0 }
-  #standsAt = 0
+  #lastAppliedIndex = 0
 
   constructor(deps: NodeTablesDeps) {
     this.locks = deps.locks
     this.timers = deps.timers
     this.topics = createTopics({
       deleted: (topic, row, readers) => {
-        if (row !== undefined) deps.topicGoes(row)
+        if (row !== undefined) deps.beforeTopicDeleted(row)
         this.offsets.forgetTopic(topic, { readers, queues: row?.readQueueNums ?? 0 })
         deps.locks.forgetTopic(topic)
         this.checkpoints.forget((queue) => queue.topic === topic)
@@ -106,18 +106,18 @@ export class NodeTables {
 
   /** The index of the last entry reflected in the tables. */
   get standsAt(): number {
-    return this.#standsAt
+    return this.#lastAppliedIndex
   }
 
   /** Called after the rows are loaded from a snapshot taken at entry `index`. */
   loaded(index: number): void {
-    this.#standsAt = index
+    this.#lastAppliedIndex = index
   }
 
   /** Called before an entry is applied. An entry already covered by the snapshot changes no table. */
   begin(id: EntryId): void {
     this.#applying = id
-    if (id.index > this.#standsAt) this.#standsAt = id.index
+    if (id.index > this.#lastAppliedIndex) this.#lastAppliedIndex = id.index
   }
 
   /** Equal on replicas that applied the same entries. */

@@ -20,7 +20,7 @@ export interface RegisteredSelf {
   readonly permission: number
 }
 
-export interface Registered {
+export interface Registration {
   readonly brokerId: number
   /** Name servers use this node's topics while the group has no master (the prime slave in RouteInfoManager). */
   readonly standsIn: boolean
@@ -55,8 +55,8 @@ export function selfOf(options: BrokerOptions): RegisteredSelf {
   }
 }
 
-export function registerRequest(self: RegisteredSelf, registered: Registered): Request {
-  const { brokerId, standsIn, topics, version } = registered
+export function registerRequest(self: RegisteredSelf, registration: Registration): Request {
+  const { brokerId, standsIn: isPrimeSlave, topics, version } = registration
   const body = Buffer.from(
     JSON.stringify({
       filterServerList: [],
@@ -76,13 +76,13 @@ export function registerRequest(self: RegisteredSelf, registered: Registered): R
     haServerAddr: self.haAddress,
     brokerId,
     // Only the presence of the field matters. `true` would remove the write permission from the routes.
-    ...(standsIn ? { enableActingMaster: false } : {}),
+    ...(isPrimeSlave ? { enableActingMaster: false } : {}),
     compressed: false,
     // RocketMQ UtilAll.crc32 clears the sign bit.
     bodyCrc32: crc32(body) & 0x7fffffff,
-    raftmqLogId: registered.logId ?? undefined,
-    raftmqComplete: registered.isComplete,
-    raftmqControlsAccess: registered.controlsAccess,
+    raftmqLogId: registration.logId ?? undefined,
+    raftmqComplete: registration.isComplete,
+    raftmqControlsAccess: registration.controlsAccess,
   }
   return { code: RequestCode.REGISTER_BROKER, header, body }
 }

@@ -18,8 +18,8 @@ export class ResyncingNode implements RunningBroker {
   #node: BrokerNode
   readonly api: BrokerApi = { call: (...args) => this.#node.api.call(...args) }
   /** Defined during a restart. Resolves with whether the new node started. */
-  #beginning: Promise<boolean> | undefined
-  #isOver = false
+  #restarting: Promise<boolean> | undefined
+  #isClosed = false
 
   constructor(configuration: BrokerConfiguration, parts: BrokerParts) {
     this.#configuration = new LiveConfiguration(configuration, parts)
@@ -50,22 +50,22 @@ export class ResyncingNode implements RunningBroker {
   }
 
   async close(): Promise<void> {
-    this.#isOver = true
-    if ((await this.#beginning) !== false) await this.#node.close()
+    this.#isClosed = true
+    if ((await this.#restarting) !== false) await this.#node.close()
   }
 
   kill(): void {
-    this.#isOver = true
-    if (this.#beginning === undefined) this.#node.kill()
-    else void this.#beginning.then((hasBegun) => hasBegun && this.#node.kill())
+    this.#isClosed = true
+    if (this.#restarting === undefined) this.#node.kill()
+    else void this.#restarting.then((hasStarted) => hasStarted && this.#node.kill())
   }
 
   #nodeEnded(reason: Error | undefined): void {
-    if (errorCode(reason) !== 'BROKER_LOG_DIVERGED' || this.#isOver) return this.#ended.resolve(reason)
+    if (errorCode(reason) !== 'BROKER_LOG_DIVERGED' || this.#isClosed) return this.#ended.resolve(reason)
     this.#node = new BrokerNode(this.#configuration, this.#parts)
-    this.#beginning = this.start().then(
+    this.#restarting = this.start().then(
       () => {
-        this.#beginning = undefined
+        this.#restarting = undefined
         return true
       },
       (error: unknown) => {

@@ -5,18 +5,18 @@
 import { errorCode } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
 import { frameOffset } from '../message/entry-frame.ts'
-import { type CommitLog, type EarlyAckFile, type LostMessages, soundFrames } from '../store/index.ts'
+import { type CommitLog, type EarlyAckFile, type LostMessages, validFrames } from '../store/index.ts'
 
-export interface SetAsideDeps {
-  readonly log: Pick<CommitLog, 'state' | 'read' | 'badRanges'>
-  readonly early: Pick<EarlyAckFile, 'value' | 'rotted'>
-  readonly lost: Pick<LostMessages, 'setAside'>
+export interface SaveUncommittedDeps {
+  readonly log: Pick<CommitLog, 'state' | 'read' | 'corruptRanges'>
+  readonly early: Pick<EarlyAckFile, 'value' | 'markCorrupt'>
+  readonly lost: Pick<LostMessages, 'archive'>
   readonly logger: Log
 }
 
-interface SetAsideCommittedDeps extends Omit<SetAsideDeps, 'lost'> {
-  readonly early: Pick<EarlyAckFile, 'value' | 'rotted' | 'save'>
-  readonly lost: Pick<LostMessages, 'setAsideCommitted'>
+interface SaveDivergedDeps extends Omit<SaveUncommittedDeps, 'lost'> {
+  readonly early: Pick<EarlyAckFile, 'value' | 'markCorrupt' | 'save'>
+  readonly lost: Pick<LostMessages, 'archiveCommitted'>
 }
 
 const READ_BYTES = 1024 * 1024
@@ -24,73 +24,77 @@ const READ_BYTES = 1024 * 1024
 const FILE_BYTES = 16 * READ_BYTES
 
 /** Durably saves the messages after `appliedIndex` that belong to the term with early acknowledgements. */
-export async function setAsideUncommitted(deps: SetAsideDeps, appliedIndex: number): Promise<void> {
+export async function saveUncommitted(deps: SaveUncommittedDeps, appliedIndex: number): Promise<void> {
   const { log, early, lost } = deps
   const run = log.state().runs.find(({ term }) => term === early.value.term)
   if (run === undefined) return
   const frames: Buffer[] = []
   for await (const read of framesBetween(deps, Math.max(run.first, appliedIndex + 1), run.last)) frames.push(...read)
   const [first] = frames
-  if (first !== undefined) await lost.setAside(frameOffset(first, 0), frames, early.value)
+  if (first !== undefined) await lost.archive(frameOffset(first, 0), frames, early.value)
 }
 
 /**
  * Durably saves all messages after `index`, which were committed here but are missing from the group's log. They are
  * reported as early acknowledgements of the log's last term.
  */
-export async function setAsideCommitted(deps: SetAsideCommittedDeps, index: number): Promise<void> {
+export async function saveDiverged(deps: SaveDivergedDeps, index: number): Promise<void> {
   const { log, early, lost } = deps
   const end = log.state().runs.at(-1)
   if (end === undefined) return
   const { last, term } = end
   let frames: Buffer[] = []
-  const keep = async (): Promise<void> => {
+  const saveBatch = async (): Promise<void> => {
     const [first] = frames
-    if (first !== undefined) await lost.setAsideCommitted(frameOffset(first, 0), frames, term)
+    if (first !== undefined) await lost.archiveCommitted(frameOffset(first, 0), frames, term)
     frames = []
   }
   for await (const read of framesBetween(deps, index + 1, last)) {
     frames.push(...read)
-    if (frames.reduce((sum, frame) => sum + frame.length, 0) >= FILE_BYTES) await keep()
+    if (frames.reduce((sum, frame) => sum + frame.length, 0) >= FILE_BYTES) await saveBatch()
   }
-  await keep()
+  await saveBatch()
   await early.save({ ...early.value, term, all: true })
 }
 
 /** Yields batches of valid frames for entries `first` to `last`, up to the end of the log. */
-async function* framesBetween(deps: Omit<SetAsideDeps, 'lost'>, first: number, last: number): AsyncIterable<Buffer[]> {
+async function* framesBetween(
+  deps: Omit<SaveUncommittedDeps, 'lost'>,
+  first: number,
+  last: number,
+): AsyncIterable<Buffer[]> {
   for (let next = first; next <= last; ) {
     const found = await readFrom(deps, next, last)
     if (found === undefined) return
-    yield found.bytes.flatMap((bytes) => soundFrames(Buffer.from(bytes)))
+    yield found.bytes.flatMap((bytes) => validFrames(Buffer.from(bytes)))
     next = found.last + 1
   }
 }
 
-interface Found {
+interface ReadResult {
   readonly last: number
   readonly bytes: readonly Uint8Array[]
 }
 
 /** Reads entries starting at `first`. Corrupt entries yield no bytes. Undefined if the log does not contain them. */
 async function readFrom(
-  { log, early, logger }: Omit<SetAsideDeps, 'lost'>,
+  { log, early, logger }: Omit<SaveUncommittedDeps, 'lost'>,
   first: number,
   last: number,
-): Promise<Found | undefined> {
+): Promise<ReadResult | undefined> {
   try {
     return await log.read(first, last, READ_BYTES)
   } catch (error) {
     if (errorCode(error) !== 'STORE_CORRUPT') throw error
-    const range = log.badRanges().find((bad) => first >= bad.first && first <= bad.last)
+    const range = log.corruptRanges().find((bad) => first >= bad.first && first <= bad.last)
     // The range has just been repaired from a peer.
     if (range === undefined) return { last: first - 1, bytes: [] }
-    const rottenLast = Math.min(range.last, last)
+    const lastCorrupt = Math.min(range.last, last)
     logger.warn(
-      { term: early.value.term, first, last: rottenLast, offset: range.offset, end: range.end },
-      `entries ${first} to ${rottenLast} may have been acknowledged but are corrupt and cannot be saved before the log is replaced`,
+      { term: early.value.term, first, last: lastCorrupt, offset: range.offset, end: range.end },
+      `entries ${first} to ${lastCorrupt} may have been acknowledged but are corrupt and cannot be saved before the log is replaced`,
     )
-    await early.rotted(range.offset, range.end)
-    return { last: rottenLast, bytes: [] }
+    await early.markCorrupt(range.offset, range.end)
+    return { last: lastCorrupt, bytes: [] }
   }
 }

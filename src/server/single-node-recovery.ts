@@ -12,15 +12,22 @@
 import { present } from '../lib/assert.ts'
 import { errorCode } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
-import { isOnlyVoter, isRemoved, leftAlone, membersOf } from '../raft/membership/memberships.ts'
+import { isOnlyVoter, isRemoved, forceSingleVoter, membersOf } from '../raft/membership/memberships.ts'
 import type { HardState, Membership } from '../raft/protocol/types.ts'
-import { type BadRange, DataFolder, type Early, type LogPosition, nodeFileSystem, storeErrors } from '../store/index.ts'
-import { refusal } from '../broker/common/errors.ts'
+import {
+  type CorruptRange,
+  DataDirectory,
+  type EarlyAckState,
+  type LogPosition,
+  nodeFileSystem,
+  storeErrors,
+} from '../store/index.ts'
+import { brokerError } from '../broker/common/errors.ts'
 import { decodeMembership, encodeMembership } from '../broker/replication/raft-log.ts'
 import type { BrokerOptions } from '../broker/config/options.ts'
 import { formatAddress } from '../broker/config/options-values.ts'
 import type { BrokerParts } from './running-broker.ts'
-import { openFolder, openNodeState, type NodeState, type NodeStateDeps } from './node-state.ts'
+import { openDataDirectory, openNodeState, type NodeState, type NodeStateDeps } from './node-state.ts'
 
 /**
  * Exceeds any term the other nodes can have reached. Name servers only accept the leader with the highest term they
@@ -29,22 +36,22 @@ import { openFolder, openNodeState, type NodeState, type NodeStateDeps } from '.
 const TERMS_AHEAD = 1_000_000
 const READ_BYTES = 4 * 1024 * 1024
 
-interface Found {
+interface ReplicaState {
   readonly id: string
-  readonly hard: HardState
+  readonly hardState: HardState
   readonly membership: Membership
-  readonly hasRotten: boolean
+  readonly hasCorruption: boolean
 }
 
 /** Reasons to prefer another replica, if one survives. */
-const flaws: readonly (readonly [has: (found: Found) => boolean, text: string])[] = [
-  [({ hard }) => !hard.filled, "its initial sync is incomplete: it has only part of the group's data"],
+const warnings: readonly (readonly [has: (found: ReplicaState) => boolean, text: string])[] = [
+  [({ hardState }) => !hardState.filled, "its initial sync is incomplete: it has only part of the group's data"],
   [
-    ({ hard }) => !hard.trusted && hard.survivor !== true,
+    ({ hardState }) => !hardState.trusted && hardState.survivor !== true,
     'its log is untrusted: entries that this node acknowledged may be missing',
   ],
   [({ id, membership }) => isRemoved(membership, id), 'the node had already been removed from the group'],
-  [({ hasRotten }) => hasRotten, 'its log has corrupt entries and no peer is left to repair them'],
+  [({ hasCorruption }) => hasCorruption, 'its log has corrupt entries and no peer is left to repair them'],
 ]
 
 export class SingleNodeRecovery {
@@ -54,15 +61,20 @@ export class SingleNodeRecovery {
   /** Reasons to prefer another replica, if one survives. */
   readonly flaws: readonly string[]
   /** Corrupt ranges that are not yet applied and will be skipped. */
-  readonly lacks: readonly BadRange[]
+  readonly lacks: readonly CorruptRange[]
 
-  private constructor(id: string, state: NodeState, { membership, lacks }: Contents) {
+  private constructor(id: string, state: NodeState, { membership, lacks: corruptRanges }: Contents) {
     this.#id = id
     this.#state = state
     this.membership = membership
-    this.lacks = lacks
-    const found = { id, membership, hard: state.stableStore.load(), hasRotten: state.log.badRanges().length > 0 }
-    this.flaws = flaws.filter(([has]) => has(found)).map(([, text]) => text)
+    this.lacks = corruptRanges
+    const found = {
+      id,
+      membership,
+      hardState: state.stableStore.load(),
+      hasCorruption: state.log.corruptRanges().length > 0,
+    }
+    this.flaws = warnings.filter(([has]) => has(found)).map(([, text]) => text)
   }
 
   /**
@@ -71,19 +83,19 @@ export class SingleNodeRecovery {
    */
   static async open(options: BrokerOptions, parts: BrokerParts): Promise<SingleNodeRecovery> {
     const { storePathRootDir: path, nodeId: id } = options
-    const owner = await DataFolder.ownerOf(parts.fileSystem ?? nodeFileSystem, path)
+    const owner = await DataDirectory.ownerOf(parts.fileSystem ?? nodeFileSystem, path)
     if (owner === undefined)
       throw storeErrors.create('STORE_NOT_DATA_DIRECTORY', `${path} is not a data directory of any node`)
-    if (options.role === 'slave') throw refusal('BROKER_REJECTED', whyNoSlave(owner.nodeId, options))
-    const folder = await openFolder(options, parts)
+    if (options.role === 'slave') throw brokerError('BROKER_REJECTED', slaveRecoveryError(owner.nodeId, options))
+    const directory = await openDataDirectory(options, parts)
     let state: NodeState | undefined
     try {
       const tables = untouchedTables()
-      state = await openNodeState(folder, { options, parts, tables, ...noted(parts.log) })
+      state = await openNodeState(directory, { options, parts, tables, ...loggingHooks(parts.log) })
       return new SingleNodeRecovery(id, state, await contentsOf(state, { id, appliedIndex: tables.standsAt }))
     } catch (error) {
       await state?.close()
-      await folder.close()
+      await directory.close()
       throw error
     }
   }
@@ -109,26 +121,26 @@ export class SingleNodeRecovery {
   }
 
   /** Makes the node the only voter from its next start. The change is durable when the promise resolves. */
-  async goOnAlone(): Promise<void> {
+  async forceSingleNode(): Promise<void> {
     const { log, stableStore } = this.#state
-    if (this.lacks.length > 0) await this.#giveUp()
+    if (this.lacks.length > 0) await this.#markUnrecoverable()
     if (this.isAlone) return
-    const hard = stableStore.load()
-    await stableStore.save({ ...hard, filled: true, trusted: false, survivor: true })
+    const hardState = stableStore.load()
+    await stableStore.save({ ...hardState, filled: true, trusted: false, survivor: true })
     const { index, term } = log.end
-    const next = { index: index + 1, term: Math.max(term, hard.term) + TERMS_AHEAD }
-    log.appendMembership(next, encodeMembership(leftAlone(this.membership, this.#id)))
+    const next = { index: index + 1, term: Math.max(term, hardState.term) + TERMS_AHEAD }
+    log.appendMembership(next, encodeMembership(forceSingleVoter(this.membership, this.#id)))
     await log.flush()
   }
 
   /** Records the number of lost bytes first, so that the next leader reports the loss. */
-  async #giveUp(): Promise<void> {
-    const { early, givenUp, log } = this.#state
+  async #markUnrecoverable(): Promise<void> {
+    const { early, givenUp: unrecoverable, log } = this.#state
     const { offset: logEnd, term } = log.end
-    const owed: Early = early.value.term === 0 ? { term, all: true } : early.value
-    const [offset, end] = owed.rotten ?? [logEnd, logEnd]
-    await early.save({ ...owed, rotten: [offset, end + this.lackedBytes] })
-    await givenUp.add(this.lacks)
+    const pendingReport: EarlyAckState = early.value.term === 0 ? { term, all: true } : early.value
+    const [offset, end] = pendingReport.rotten ?? [logEnd, logEnd]
+    await early.save({ ...pendingReport, rotten: [offset, end + this.lackedBytes] })
+    await unrecoverable.add(this.lacks)
   }
 
   async close(): Promise<void> {
@@ -139,25 +151,25 @@ export class SingleNodeRecovery {
 
 /** Placeholder tables. Recovery applies no entries and leaves the stored tables unchanged. */
 function untouchedTables(): NodeStateDeps['tables'] {
-  let standsAt = 0
+  let lastAppliedIndex = 0
   return {
     byName: new Map(),
     get standsAt() {
-      return standsAt
+      return lastAppliedIndex
     },
     loaded(index) {
-      standsAt = index
+      lastAppliedIndex = index
     },
   }
 }
 
 /** Logs storage events. */
-function noted(log: Log): Pick<NodeStateDeps, 'onDiskFull' | 'onRot' | 'fatal'> {
+function loggingHooks(log: Log): Pick<NodeStateDeps, 'onDiskFull' | 'onCorruption' | 'fatal'> {
   return {
     onDiskFull(full) {
       if (full) log.warn({}, 'disk full: waiting for free space')
     },
-    onRot: ({ first, last }) => log.warn({ first, last }, 'corrupt log entries detected'),
+    onCorruption: ({ first, last }) => log.warn({ first, last }, 'corrupt log entries detected'),
     fatal: (error) => log.error({}, error.message),
   }
 }
@@ -169,32 +181,32 @@ type Contents = Pick<SingleNodeRecovery, 'membership' | 'lacks'>
  * unnecessary.
  */
 async function contentsOf(
-  { log, store, givenUp }: NodeState,
+  { log, store, givenUp: unrecoverable }: NodeState,
   { id, appliedIndex }: { readonly id: string; readonly appliedIndex: number },
 ): Promise<Contents> {
   const bytes = log.state().memberships.at(-1)?.bytes
   if (bytes === undefined)
-    throw refusal('BROKER_REJECTED', `${id} never received the group's log: there is nothing to recover`)
+    throw brokerError('BROKER_REJECTED', `${id} never received the group's log: there is nothing to recover`)
   const membership = decodeMembership(bytes)
-  const rotten = await rottenBehind(log, Math.min(appliedIndex, store.appliedIndex))
-  const lacks = rotten.filter(
-    ({ first, last }) => !givenUp.ranges.some((one) => one.first <= first && one.last >= last),
+  const rotten = await findCorruptRanges(log, Math.min(appliedIndex, store.appliedIndex))
+  const corruptRanges = rotten.filter(
+    ({ first, last }) => !unrecoverable.ranges.some((one) => one.first <= first && one.last >= last),
   )
-  if (isOnlyVoter(membership, id) && lacks.length === 0)
-    throw refusal('BROKER_REJECTED', `${id} is already the only voter of its group: start it normally`)
-  return { membership, lacks }
+  if (isOnlyVoter(membership, id) && corruptRanges.length === 0)
+    throw brokerError('BROKER_REJECTED', `${id} is already the only voter of its group: start it normally`)
+  return { membership, lacks: corruptRanges }
 }
 
 /** Finds the corrupt ranges after `appliedIndex`, which would block a node without peers. */
-async function rottenBehind(log: NodeState['log'], appliedIndex: number): Promise<readonly BadRange[]> {
-  const rotten: BadRange[] = []
+async function findCorruptRanges(log: NodeState['log'], appliedIndex: number): Promise<readonly CorruptRange[]> {
+  const rotten: CorruptRange[] = []
   for (let next = Math.max(log.start.index, appliedIndex) + 1; next <= log.end.index; ) {
     try {
       next = present(await log.read(next, log.end.index, READ_BYTES), 'retained entries are readable').last + 1
     } catch (error) {
       if (errorCode(error) !== 'STORE_CORRUPT') throw error
       const range = present(
-        log.badRanges().find(({ first, last }) => next >= first && next <= last),
+        log.corruptRanges().find(({ first, last }) => next >= first && next <= last),
         'the corrupt range is recorded',
       )
       rotten.push(range)
@@ -204,10 +216,10 @@ async function rottenBehind(log: NodeState['log'], appliedIndex: number): Promis
   return rotten
 }
 
-function whyNoSlave(id: string, { peers }: BrokerOptions): string {
-  const places = peers.map((place) => `${id}-${formatAddress(place)}`).join(';')
+function slaveRecoveryError(id: string, { peers }: BrokerOptions): string {
+  const peerList = peers.map((place) => `${id}-${formatAddress(place)}`).join(';')
   return (
     `${id} is configured as a slave, which cannot become leader: set enableDLegerCommitLog=true, dLegerSelfId=${id} and ` +
-    `dLegerPeers=${places}`
+    `dLegerPeers=${peerList}`
   )
 }

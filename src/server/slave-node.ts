@@ -12,7 +12,7 @@ import { errorCode, errorMessage, toError } from '../lib/errors.ts'
 import { RemotingClient } from '../remoting/client.ts'
 import { ProvingClient } from '../remoting/node-proof.ts'
 import { nodeSockets } from '../net/sockets.ts'
-import { DataFolder, nodeFileSystem } from '../store/index.ts'
+import { DataDirectory, nodeFileSystem } from '../store/index.ts'
 import { LiveConfiguration } from '../broker/config/live-configuration.ts'
 import type { BrokerConfiguration, BrokerOptions } from '../broker/config/options.ts'
 import { formatAddress } from '../broker/config/options-values.ts'
@@ -21,10 +21,10 @@ import { BrokerNode } from './broker-node.ts'
 import { MasterFinder } from './master-finder.ts'
 import { selfOf } from './register-request.ts'
 import type { BrokerApi } from '../broker/api/broker-api.ts'
-import { refusal } from '../broker/common/errors.ts'
+import { brokerError } from '../broker/common/errors.ts'
 
-const LOOK_PERIOD_MS = 1_000
-const ASK_TIMEOUT_MS = 3_000
+const DISCOVERY_PERIOD_MS = 1_000
+const REQUEST_TIMEOUT_MS = 3_000
 const unjoined: BrokerStatus = {
   role: 'follower',
   term: 0,
@@ -45,9 +45,9 @@ export class SlaveNode implements RunningBroker {
   #node: BrokerNode | undefined
   #timer: Timer | undefined
   /** The discovery attempt in progress. */
-  #looking: Promise<void> | undefined
+  #discovery: Promise<void> | undefined
   #isClosed = false
-  #told = ''
+  #lastWarning = ''
 
   constructor(configuration: BrokerConfiguration, parts: BrokerParts) {
     const { options } = configuration
@@ -66,7 +66,7 @@ export class SlaveNode implements RunningBroker {
       namesrvClient: new ProvingClient(this.#namesrvClient, parts.clusterSecret),
       self: selfOf(options),
       namesrvs: options.namesrvAddr.map(formatAddress),
-      timeoutMs: ASK_TIMEOUT_MS,
+      timeoutMs: REQUEST_TIMEOUT_MS,
     })
   }
 
@@ -78,7 +78,7 @@ export class SlaveNode implements RunningBroker {
   readonly api: BrokerApi = {
     call: (operation, context, request, done) =>
       this.#node === undefined
-        ? done(refusal('BROKER_NOT_LEADER', 'this slave has not joined its master yet'))
+        ? done(brokerError('BROKER_NOT_LEADER', 'this slave has not joined its master yet'))
         : this.#node.api.call(operation, context, request, done),
   }
 
@@ -94,44 +94,44 @@ export class SlaveNode implements RunningBroker {
   async start(): Promise<void> {
     const { fileSystem = nodeFileSystem, clock } = this.#parts
     try {
-      const owner = await DataFolder.ownerOf(fileSystem, this.#options.storePathRootDir)
+      const owner = await DataDirectory.ownerOf(fileSystem, this.#options.storePathRootDir)
       if (owner !== undefined) await this.#run(owner.nodeId)
     } catch (error) {
       this.#client.close()
       this.#namesrvClient.close()
       throw error
     }
-    this.#timer = clock.every(LOOK_PERIOD_MS, () => this.#look())
-    this.#look()
+    this.#timer = clock.every(DISCOVERY_PERIOD_MS, () => this.#discover())
+    this.#discover()
   }
 
   async close(): Promise<void> {
-    this.#stopLooking()
-    await this.#looking
+    this.#stopDiscovery()
+    await this.#discovery
     if (this.#node === undefined) this.#ended.resolve(undefined)
     await this.#node?.close()
   }
 
   kill(): void {
-    this.#stopLooking()
-    void (this.#looking ?? Promise.resolve()).then(() => {
+    this.#stopDiscovery()
+    void (this.#discovery ?? Promise.resolve()).then(() => {
       if (this.#node === undefined) this.#ended.resolve(undefined)
       this.#node?.kill()
     })
   }
 
   /** Starts a discovery attempt if the master is unreachable and no attempt is in progress. */
-  #look(): void {
-    if (this.#looking !== undefined || this.#isClosed || this.#node?.hasMaster === true) return
-    this.#looking = this.#reach()
+  #discover(): void {
+    if (this.#discovery !== undefined || this.#isClosed || this.#node?.hasMaster === true) return
+    this.#discovery = this.#joinMaster()
       .then(
-        () => (this.#told = ''),
-        (error: unknown) => this.#tell(errorMessage(error)),
+        () => (this.#lastWarning = ''),
+        (error: unknown) => this.#warnOnce(errorMessage(error)),
       )
-      .then(() => (this.#looking = undefined))
+      .then(() => (this.#discovery = undefined))
   }
 
-  async #reach(): Promise<void> {
+  async #joinMaster(): Promise<void> {
     const master = await this.#finder.find()
     const node = this.#node
     node?.dialMaster(this.#options.haMasterAddress ?? master.haAddress)
@@ -142,7 +142,7 @@ export class SlaveNode implements RunningBroker {
       await this.#run(id)
     } catch (error) {
       // Failing to open the data directory or a port is fatal.
-      this.#stopLooking()
+      this.#stopDiscovery()
       this.#ended.resolve(toError(error))
       return
     }
@@ -165,12 +165,12 @@ export class SlaveNode implements RunningBroker {
         this.#node = undefined
         return
       }
-      this.#stopLooking()
+      this.#stopDiscovery()
       this.#ended.resolve(reason)
     })
   }
 
-  #stopLooking(): void {
+  #stopDiscovery(): void {
     this.#isClosed = true
     this.#timer?.cancel()
     this.#client.close()
@@ -178,9 +178,9 @@ export class SlaveNode implements RunningBroker {
   }
 
   /** Logs a failure unless it repeats the previous one. */
-  #tell(reason: string): void {
-    if (reason === this.#told || this.#isClosed) return
-    this.#told = reason
+  #warnOnce(reason: string): void {
+    if (reason === this.#lastWarning || this.#isClosed) return
+    this.#lastWarning = reason
     this.#parts.log.warn({ reason }, 'cannot reach the master, retrying')
   }
 

@@ -4,25 +4,25 @@
  */
 import { errorCode, errorMessage } from '../lib/errors.ts'
 import { raftErrors } from '../raft/protocol/errors.ts'
-import { type FileSystem, LACK_OF_ROOM, type ResetStart, stageResetState } from '../store/index.ts'
+import { type FileSystem, EXHAUSTION_CODES, type SnapshotHeader, stageSnapshot } from '../store/index.ts'
 
-export interface StagedResetDeps {
+export interface StagedSnapshotDeps {
   readonly fileSystem: FileSystem
   readonly path: string
   /** Called after the staged snapshot is validated. */
-  readonly setAside: (start: ResetStart) => Promise<void>
+  readonly saveUncommitted: (start: SnapshotHeader) => Promise<void>
 }
 
 /** Rejects with `RAFT_BAD_ENTRIES` if the snapshot is corrupt and `RAFT_LOG_FULL` if the disk is full. */
-export async function stageReset(deps: StagedResetDeps, chunks: AsyncIterable<Uint8Array>): Promise<ResetStart> {
+export async function stageReset(deps: StagedSnapshotDeps, chunks: AsyncIterable<Uint8Array>): Promise<SnapshotHeader> {
   try {
-    const start = await stageResetState(deps.fileSystem, deps.path, chunks)
-    await deps.setAside(start)
+    const start = await stageSnapshot(deps.fileSystem, deps.path, chunks)
+    await deps.saveUncommitted(start)
     return start
   } catch (error) {
     const code = errorCode(error) ?? ''
     if (code === 'STORE_SNAPSHOT_CORRUPT') throw raftErrors.create('RAFT_BAD_ENTRIES', errorMessage(error), error)
-    if (LACK_OF_ROOM.has(code)) throw raftErrors.create('RAFT_LOG_FULL', errorMessage(error), error)
+    if (EXHAUSTION_CODES.has(code)) throw raftErrors.create('RAFT_LOG_FULL', errorMessage(error), error)
     throw error
   }
 }

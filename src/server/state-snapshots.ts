@@ -2,12 +2,12 @@
 import { present } from '../lib/assert.ts'
 import type { Log } from '../lib/log.ts'
 import { raftErrors } from '../raft/protocol/errors.ts'
-import type { ResetMeta, ResetSource } from '../raft/protocol/ports.ts'
+import type { SnapshotMeta, SnapshotSource } from '../raft/protocol/ports.ts'
 import type { MembershipEntry } from '../raft/protocol/types.ts'
-import type { CommitLog, FileSystem, LogPosition, MessageStore, ResetStart } from '../store/index.ts'
+import type { CommitLog, FileSystem, LogPosition, MessageStore, SnapshotHeader } from '../store/index.ts'
 import { encodeMembership, membershipEntry } from '../broker/replication/raft-log.ts'
 import type { StateFiles } from './node-state.ts'
-import { setAsideUncommitted } from './save-uncommitted.ts'
+import { saveUncommitted } from './save-uncommitted.ts'
 import { stageReset } from './staged-snapshot.ts'
 
 export interface StateSnapshotsDeps {
@@ -33,14 +33,14 @@ export class StateSnapshots {
   }
 
   /** Opens a snapshot of the current state. */
-  async open(): Promise<ResetSource> {
+  async open(): Promise<SnapshotSource> {
     const { log, store, files } = this.#deps
     let membership: MembershipEntry | undefined
     const now = (): LogPosition => {
       membership = membershipOfStart(log)
       return log.start
     }
-    const file = await store.openReset(now, (use) => files.tableStore.read(use))
+    const file = await store.openSnapshot(now, (use) => files.tableStore.read(use))
     // The tables reflect entries that are not part of the snapshot. If a power loss dropped them, their indexes would
     // be reused and the recipient would skip the new commands.
     await log.flush()
@@ -61,16 +61,16 @@ export class StateSnapshots {
    * Replaces all state with the leader's snapshot. No entries may be applied concurrently. Rejects like
    * `stageSnapshot`.
    */
-  async replace(meta: ResetMeta, chunks: AsyncIterable<Uint8Array>): Promise<void> {
+  async replace(meta: SnapshotMeta, chunks: AsyncIterable<Uint8Array>): Promise<void> {
     const { fileSystem, staged, log, store, loadTables, install } = this.#deps
-    const setAside = async ({ position }: ResetStart): Promise<void> => {
-      if (position.index === meta.start.index && position.term === meta.start.term) return this.#setAside(meta)
+    const validateAndSave = async ({ position }: SnapshotHeader): Promise<void> => {
+      if (position.index === meta.start.index && position.term === meta.start.term) return this.#saveUncommitted(meta)
       await fileSystem.unlink(staged)
       throw raftErrors.create('RAFT_BAD_ENTRIES', 'the start position of the snapshot does not match its metadata')
     }
-    const start = await stageReset({ fileSystem, path: staged, setAside }, chunks)
+    const start = await stageReset({ fileSystem, path: staged, saveUncommitted: validateAndSave }, chunks)
     const { index, membership } = meta.membership
-    await log.reset({
+    await log.snapshotInstaller({
       start: start.position,
       membership: { index, bytes: encodeMembership(membership) },
       install: async () => {
@@ -83,11 +83,11 @@ export class StateSnapshots {
     await fileSystem.unlink(staged)
   }
 
-  async #setAside({ start }: ResetMeta): Promise<void> {
+  async #saveUncommitted({ start }: SnapshotMeta): Promise<void> {
     const { log, files, tables, logger } = this.#deps
     // If the log matches the snapshot, the entries that follow it are retained.
     if (log.termAt(start.index) === start.term) return
-    await setAsideUncommitted({ log, early: files.early, lost: files.lost, logger }, tables.standsAt)
+    await saveUncommitted({ log, early: files.early, lost: files.lost, logger }, tables.standsAt)
   }
 }
 

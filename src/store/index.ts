@@ -14,42 +14,42 @@ export {
   type RetentionInput,
   retentionOffset,
   type RetentionOptions,
-  SeenSegments,
+  SegmentAgeTracker,
 } from './commitlog/retention.ts'
-export { isRot, storeErrors } from './common/errors.ts'
+export { isCorruption, storeErrors } from './common/errors.ts'
 export type { LogPosition } from './common/log-position.ts'
 export { emptyResult, type PullRequest, type PullResult, type PullStatus } from './consumequeue/consume-queue-pull.ts'
-export type { Touched } from './consumequeue/dispatcher.ts'
+export type { TouchedQueue } from './consumequeue/dispatcher.ts'
 export type { LogSource } from './consumequeue/log-source.ts'
 export { MessageAgeTracker } from './consumequeue/message-age-tracker.ts'
-export { DataFolder } from './directory/data-directory.ts'
-export { type Early, EarlyAckFile } from './directory/early-ack-file.ts'
+export { DataDirectory } from './directory/data-directory.ts'
+export { type EarlyAckState, EarlyAckFile } from './directory/early-ack-file.ts'
 export { type HardStateFields, HardStateFile } from './directory/hard-state.ts'
 export { type LastStop, TrustFile } from './directory/trust-file.ts'
 export {
   type DiskSpace,
   type FileSystem,
-  type FolderLock,
+  type DirectoryLock,
   type OpenFile,
   type OpenMode,
   readFile,
   usedRatio,
 } from './fs/file-system.ts'
 export { nodeBootId, nodeFileSystem } from './fs/node-file-system.ts'
-export { LACK_OF_ROOM } from './fs/resource-retry.ts'
+export { EXHAUSTION_CODES } from './fs/resource-retry.ts'
 export { SpaceReserve } from './fs/space-reserve.ts'
 export { RemovalWatch, TimerIndex } from './indexes/timer-index.ts'
 export { MessageStore } from './message-store.ts'
 export type { OpenDatabase } from './metadata/database.ts'
 export { openLevelDatabase } from './metadata/level-database.ts'
-export { renewedDatabase } from './metadata/recoverable-database.ts'
+export { recoverableDatabase } from './metadata/recoverable-database.ts'
 export { TableStore } from './metadata/table-store.ts'
 export { type PendingTimer, timerKeyHash } from './metadata/timer-rows.ts'
 export { LostMessages } from './recovery/lost-messages.ts'
 export { DEFAULT_COMMIT_LOG_OPTIONS, openCommitLog } from './recovery/open-log.ts'
-export type { TailDamage } from './recovery/tail-damage.ts'
+export type { TailCorruption } from './recovery/tail-corruption.ts'
 export { UnrecoverableEntries } from './recovery/unrecoverable-entries.ts'
-export type { BadRange } from './segment/corrupt-ranges.ts'
-export { soundFrames } from './segment/frame-parser.ts'
-export { installReset } from './snapshot/install-snapshot.ts'
-export { type ResetStart, stageResetState } from './snapshot/snapshot-format.ts'
+export type { CorruptRange } from './segment/corrupt-ranges.ts'
+export { validFrames } from './segment/frame-parser.ts'
+export { installSnapshot } from './snapshot/install-snapshot.ts'
+export { type SnapshotHeader, stageSnapshot } from './snapshot/snapshot-format.ts'

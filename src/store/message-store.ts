@@ -18,22 +18,22 @@ import {
   recordInFrame,
 } from '../message/entry-frame.ts'
 import { isLost, type LostMessage } from '../message/lost-entry.ts'
-import type { BadRange } from './segment/corrupt-ranges.ts'
+import type { CorruptRange } from './segment/corrupt-ranges.ts'
 import { type ClockStep, Timeline } from './common/clock-steps.ts'
 import { emptyResult, type PullRequest, type PullResult, QueuePull } from './consumequeue/consume-queue-pull.ts'
-import { ConsumeQueueReader, type UnitPlace, type UnitRange } from './consumequeue/consume-queue-reader.ts'
+import { ConsumeQueueReader, type QueueUnit, type UnitRange } from './consumequeue/consume-queue-reader.ts'
 import type { ConsumeQueue } from './consumequeue/consume-queue.ts'
 import type { DerivedOptions } from './checkpoint/derived-options.ts'
 import { CheckpointWriter } from './checkpoint/checkpoint-writer.ts'
-import { Dispatcher, type DispatcherDeps, type Touched } from './consumequeue/dispatcher.ts'
+import { Dispatcher, type DispatcherDeps, type TouchedQueue } from './consumequeue/dispatcher.ts'
 import type { FileSystem } from './fs/file-system.ts'
 import { findByKey, type KeyQuery, type KeyResult } from './indexes/key-query.ts'
-import { untilThereIsRoom } from './fs/resource-retry.ts'
+import { retryWhileExhausted } from './fs/resource-retry.ts'
 import type { LogPosition } from './common/log-position.ts'
 import type { LogSource } from './consumequeue/log-source.ts'
 import { unlessLost } from './commitlog/lost-frames.ts'
 import { saveQueueStarts } from './snapshot/queue-starts.ts'
-import { ResetFile } from './snapshot/snapshot-format.ts'
+import { SnapshotFile } from './snapshot/snapshot-format.ts'
 import { StoreTimestamps, type TimeBoundary } from './indexes/time-index.ts'
 import type { TablesSnapshot } from './metadata/table-store.ts'
 import type { TimerIndex } from './indexes/timer-index.ts'
@@ -50,22 +50,22 @@ export interface StoreStats {
 }
 
 /** File name prefix of outgoing snapshots, followed by a number. */
-const RESET = 'reset-'
+const SNAPSHOT_FILE_PREFIX = 'reset-'
 
 export interface MessageStoreDeps {
   readonly fileSystem: FileSystem
   /** A directory used only by this store. */
-  readonly folder: string
+  readonly directory: string
   readonly log: LogSource
   readonly clock: Clock
   readonly logger: Log
   readonly options?: Partial<DerivedOptions>
   /** See `CheckpointWriterDeps`. Captures the tables with every checkpoint. */
-  readonly alongside?: () => () => Promise<void>
+  readonly captureCompanion?: () => () => Promise<void>
   /** See `CheckpointWriterDeps`. */
   readonly timers?: TimerIndex
   /** Corrupt ranges that no replica can repair and that are skipped when applying (`unrecoverable-entries.ts`). */
-  readonly givenUp?: readonly BadRange[]
+  readonly unrecoverable?: readonly CorruptRange[]
   /** Called after a disk failure; the node must stop. */
   readonly fatal: (error: Error) => void
 }
@@ -88,7 +88,7 @@ export class MessageStore {
   #round = 1
   /** Monotonic time by which every applied entry had been stored; undefined while a batch of entries is being applied. */
   #appliedAtMs: number | undefined
-  #resets = 0
+  #snapshotCount = 0
   #isSuspended = false
   #movingStart: Promise<void> = Promise.resolve()
 
@@ -107,8 +107,10 @@ export class MessageStore {
   static async open(deps: MessageStoreDeps): Promise<MessageStore> {
     const writer = await CheckpointWriter.open(deps)
     // Delete outgoing snapshots left by a crash. If that fails on a full disk, the next start retries.
-    const left = (await deps.fileSystem.readdir(deps.folder)).filter((name) => name.startsWith(RESET))
-    for (const name of left) await deps.fileSystem.unlink(`${deps.folder}/${name}`).catch(() => undefined)
+    const leftovers = (await deps.fileSystem.readdir(deps.directory)).filter((name) =>
+      name.startsWith(SNAPSHOT_FILE_PREFIX),
+    )
+    for (const name of leftovers) await deps.fileSystem.unlink(`${deps.directory}/${name}`).catch(() => undefined)
     return new MessageStore(deps, writer)
   }
 
@@ -140,8 +142,8 @@ export class MessageStore {
   /**
    * Backpressure: if too much state is unwritten, returns a promise for a checkpoint, retried while the disk is full.
    */
-  ease(): Promise<void> | undefined {
-    return this.#writer.isSaturated ? untilThereIsRoom(this.#clock, () => this.checkpoint()) : undefined
+  waitIfSaturated(): Promise<void> | undefined {
+    return this.#writer.isSaturated ? retryWhileExhausted(this.#clock, () => this.checkpoint()) : undefined
   }
 
   /** Applies one committed entry, unless it was already applied. */
@@ -153,7 +155,7 @@ export class MessageStore {
       const start = frameRecordsStart(frame, 0)
       endOffset = this.#dispatcher.dispatch(frame, start, frameLength(frame, 0), this.#touched, this.#round)
     } else if (isLost(frame)) {
-      this.#dispatcher.lost(frame, this.#touched, this.#round)
+      this.#dispatcher.dispatchLost(frame, this.#touched, this.#round)
     }
     const offset = frameOffset(frame, 0)
     this.#writer.moveTo(index, offset, Math.max(endOffset, offset + frameLength(frame, 0)), frameTimestampMs(frame, 0))
@@ -161,7 +163,7 @@ export class MessageStore {
   }
 
   /** Ends a batch of entries. Returns the queues that received messages since the last call, to resume held pulls. */
-  takeTouched(): readonly Touched[] {
+  takeTouched(): readonly TouchedQueue[] {
     const touched = this.#touched
     this.#touched = []
     this.#round++
@@ -202,8 +204,8 @@ export class MessageStore {
   }
 
   /** The queue entries of the messages stored in `range`, in log order. */
-  messagesIn(range: Pick<BadRange, 'offset' | 'end'>): Promise<readonly LostMessage[]> {
-    return messagesIn({ writer: this.#writer, reader: this.#reader, turn: () => nextTurn(this.#clock) }, range)
+  messagesIn(range: Pick<CorruptRange, 'offset' | 'end'>): Promise<readonly LostMessage[]> {
+    return messagesIn({ writer: this.#writer, reader: this.#reader, yieldTurn: () => nextTurn(this.#clock) }, range)
   }
 
   /** The committed record that starts at `offset`, or undefined. Rejects with `STORE_CORRUPT` or `STORE_LOST`. */
@@ -234,11 +236,11 @@ export class MessageStore {
   /** The store time of a message; undefined if it does not exist. */
   async timeOfQueueOffset(topic: string, queueId: number, queueOffset: number): Promise<number | undefined> {
     const queue = this.#writer.queues.queue(topic, queueId)
-    return queue === undefined ? undefined : this.#times.of(queue, queueOffset)
+    return queue === undefined ? undefined : this.#times.timeAt(queue, queueOffset)
   }
 
   /** The queue's units in `range`. */
-  units(topic: string, queueId: number, range: UnitRange): Promise<UnitPlace[]> {
+  units(topic: string, queueId: number, range: UnitRange): Promise<QueueUnit[]> {
     const queue = this.#writer.queues.queue(topic, queueId)
     return queue === undefined ? Promise.resolve([]) : this.#reader.unitsOf(queue, range)
   }
@@ -254,7 +256,7 @@ export class MessageStore {
     const { youngBytes, youngMs } = this.#writer.options
     if (this.endOffset - queue.minUnitOffset <= youngBytes) return true
     // A timestamp far in the future comes from a wrong clock and does not make the queue young.
-    return Math.abs(this.#clock.nowMs() - ((await this.#times.of(queue, 0)) ?? -Infinity)) <= youngMs
+    return Math.abs(this.#clock.nowMs() - ((await this.#times.timeAt(queue, 0)) ?? -Infinity)) <= youngMs
   }
 
   /** The store time of a queue's oldest message; undefined if it is empty. */
@@ -266,7 +268,7 @@ export class MessageStore {
   deleteTopic(topic: string, index: number): void {
     // A deletion before the log start does not affect the queues, whose bounds were recorded at that start.
     if (index <= this.appliedIndex || this.endOffset < this.logStart) return
-    for (const queue of this.#writer.queues.removeTopic(topic)) this.#writer.removed(queue)
+    for (const queue of this.#writer.queues.removeTopic(topic)) this.#writer.removeQueue(queue)
   }
 
   /**
@@ -314,19 +316,19 @@ export class MessageStore {
    * the same turn in which the queues are read. `withTables` supplies the persisted tables, which are never behind that
    * position, because segments are deleted only after the tables are written.
    */
-  async openReset(
-    now: () => LogPosition,
-    withTables: (use: (tables: TablesSnapshot) => Promise<ResetFile>) => Promise<ResetFile>,
-  ): Promise<ResetFile> {
+  async openSnapshot(
+    logStartPosition: () => LogPosition,
+    withTables: (use: (tables: TablesSnapshot) => Promise<SnapshotFile>) => Promise<SnapshotFile>,
+  ): Promise<SnapshotFile> {
     // Wait until the log start stops moving; the queue minimums are inconsistent meanwhile.
     for (let moving = this.#movingStart; ; moving = this.#movingStart) {
       await moving
       if (moving === this.#movingStart) break
     }
-    const start = { position: now(), logStart: this.logStart }
+    const start = { position: logStartPosition(), logStart: this.logStart }
     const queues = [...this.#writer.starts()]
-    const path = `${this.#deps.folder}/${RESET}${++this.#resets}`
-    return withTables((tables) => ResetFile.make(this.#deps.fileSystem, path, { start, queues, tables }))
+    const path = `${this.#deps.directory}/${SNAPSHOT_FILE_PREFIX}${++this.#snapshotCount}`
+    return withTables((tables) => SnapshotFile.create(this.#deps.fileSystem, path, { start, queues, tables }))
   }
 
   /**
@@ -351,23 +353,23 @@ export class MessageStore {
 
   async #moveLogStart(offset: number): Promise<void> {
     assert(offset <= this.endOffset, 'the log start must not exceed the applied offset')
-    if (offset > this.logStart) await this.#raiseStarts(offset)
+    if (offset > this.logStart) await this.#raiseQueueMinimums(offset)
     // Save unconditionally: an earlier attempt may have hit a full disk or crashed after raising the minimums.
-    await saveQueueStarts(this.#deps.fileSystem, this.#deps.folder, this.logStart, this.#writer.starts())
+    await saveQueueStarts(this.#deps.fileSystem, this.#deps.directory, this.logStart, this.#writer.starts())
     await this.#writer.checkpoint()
   }
 
-  async #raiseStarts(offset: number): Promise<void> {
+  async #raiseQueueMinimums(offset: number): Promise<void> {
     const writer = this.#writer
-    await raiseStarts({ writer, reader: this.#reader, turn: () => nextTurn(this.#clock) }, offset)
+    await raiseQueueMinimums({ writer, reader: this.#reader, yieldTurn: () => nextTurn(this.#clock) }, offset)
     writer.moveLogStart(offset)
     this.#dispatcher.logStart = offset
   }
 
-  #timeline(askedMs: number): Timeline {
+  #timeline(queryMs: number): Timeline {
     const [nowMs, monotonicMs] = [this.#clock.nowMs(), this.#clock.monotonicMs()]
     const appliedMs = nowMs - (monotonicMs - (this.#appliedAtMs ?? monotonicMs))
-    return new Timeline(this.#writer.position.clockHistory, { nowMs, appliedMs, askedMs })
+    return new Timeline(this.#writer.position.clockHistory, { nowMs, appliedMs, queryMs })
   }
 
   get #times(): StoreTimestamps {
@@ -379,10 +381,11 @@ function readerOf(writer: CheckpointWriter, log: LogSource): ConsumeQueueReader 
   return new ConsumeQueueReader({ pages: writer.pages, log, derivedEnd: () => writer.position.endOffset })
 }
 
-function dispatcherOf(writer: CheckpointWriter, { timers, givenUp = [] }: MessageStoreDeps): Dispatcher {
+function dispatcherOf(writer: CheckpointWriter, { timers, unrecoverable = [] }: MessageStoreDeps): Dispatcher {
   const { queues, keys } = writer
-  const dirtied: DispatcherDeps['dirtied'] = (queue, grown) => writer.dirtied(queue, grown)
-  const dispatcher = new Dispatcher({ queues, keys, timers, givenUp, dirtied })
+  const onUnitAppended: DispatcherDeps['onUnitAppended'] = (queue, grownBytes) =>
+    writer.onUnitAppended(queue, grownBytes)
+  const dispatcher = new Dispatcher({ queues, keys, timers, unrecoverable, onUnitAppended })
   dispatcher.logStart = writer.position.logStart
   return dispatcher
 }
@@ -393,37 +396,41 @@ interface RaiseStartsDeps {
   readonly writer: Pick<CheckpointWriter, 'queues' | 'raiseMin'>
   readonly reader: ConsumeQueueReader
   /** Yields to the event loop. */
-  readonly turn: () => Promise<void>
+  readonly yieldTurn: () => Promise<void>
 }
 
 /** Raises each queue's minimum to its first message at or after the CommitLog `offset`. */
-async function raiseStarts({ writer, reader, turn }: RaiseStartsDeps, offset: number): Promise<void> {
+async function raiseQueueMinimums({ writer, reader, yieldTurn }: RaiseStartsDeps, offset: number): Promise<void> {
   let visited = 0
   for (const queue of writer.queues.all()) {
-    if (++visited % YIELD_EVERY === 0) await turn()
+    if (++visited % YIELD_EVERY === 0) await yieldTurn()
     if (queue.isRemoved || queue.min === queue.next || queue.minUnitOffset >= offset) continue
     const lowest = await lowestAtOrAfter(queue, offset, reader)
-    const place = await reader.unit(queue, lowest)
+    const unit = await reader.unit(queue, lowest)
     // If the queue is empty now, its next message will lie after the log start.
-    if (!queue.isRemoved) writer.raiseMin(queue, lowest, place?.offset ?? offset)
+    if (!queue.isRemoved) writer.raiseMin(queue, lowest, unit?.offset ?? offset)
   }
 }
 
 /** The queue entries of the messages stored in `range`, in log order. */
 async function messagesIn(
-  { writer, reader, turn }: { readonly writer: Pick<CheckpointWriter, 'queues'> } & Omit<RaiseStartsDeps, 'writer'>,
+  {
+    writer,
+    reader,
+    yieldTurn,
+  }: { readonly writer: Pick<CheckpointWriter, 'queues'> } & Omit<RaiseStartsDeps, 'writer'>,
   range: { readonly offset: number; readonly end: number },
 ): Promise<LostMessage[]> {
   const found: LostMessage[] = []
   let visited = 0
   for (const queue of writer.queues.all()) {
-    if (++visited % YIELD_EVERY === 0) await turn()
+    if (++visited % YIELD_EVERY === 0) await yieldTurn()
     const { topic, queueId, min, next, minUnitOffset } = queue
     if (queue.isRemoved || min === next || minUnitOffset >= range.end) continue
     for (let queueOffset = await lowestAtOrAfter(queue, range.offset, reader); ; queueOffset++) {
-      const place = await reader.unit(queue, queueOffset)
-      if (place === undefined || place.offset >= range.end) break
-      found.push({ topic, queueId, queueOffset, ...place })
+      const unit = await reader.unit(queue, queueOffset)
+      if (unit === undefined || unit.offset >= range.end) break
+      found.push({ topic, queueId, queueOffset, ...unit })
     }
   }
   return found.sort((a, b) => a.offset - b.offset)
@@ -433,8 +440,8 @@ async function messagesIn(
 function lowestAtOrAfter(queue: ConsumeQueue, offset: number, reader: ConsumeQueueReader): Promise<number> {
   const { min, next } = queue
   return searchQueue({ min, next }, async (queueOffset) => {
-    const place = await reader.unit(queue, queueOffset)
+    const unit = await reader.unit(queue, queueOffset)
     // A unit that cannot be rebuilt has no record left in the log.
-    return place === undefined || place.offset < offset
+    return unit === undefined || unit.offset < offset
   })
 }

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { comparisons } from '../../bench/peers/comparisons.ts'
 import { outcomeOf } from '../../bench/peers/outcome.ts'
-import type { TurnResult } from '../../bench/peers/turn.ts'
+import type { RunResult } from '../../bench/peers/run-contender.ts'
 import { quickWorkload, readLoadLine, readWorkloadArgument, workloadArgument } from '../../bench/load/workload.ts'
 import { present } from '../../src/lib/assert.ts'
 
@@ -10,8 +10,8 @@ describe('workloads', () => {
 
   test('survive encoding as an argument', () => {
     for (const workload of all) {
-      const told = readWorkloadArgument(workloadArgument(workload))
-      expect(told).toEqual({ ...workload, title: workload.name })
+      const parsed = readWorkloadArgument(workloadArgument(workload))
+      expect(parsed).toEqual({ ...workload, title: workload.name })
     }
     expect(() => readWorkloadArgument('x:1:1')).toThrow('invalid workload: x:1:1')
     expect(() => readWorkloadArgument('x:1:1:128:0:a:1:0')).toThrow('invalid workload')
@@ -25,13 +25,13 @@ describe('workloads', () => {
     expect(readLoadLine('WARN: something')).toBeUndefined()
     expect(readLoadLine('{"begin":"one"}')).toEqual({ event: 'begin', name: 'one' })
     const end = '{"end":"one","messages":10,"failed":1,"seconds":2.5,"p50":0.1,"p99":0.2,"p999":0.3,"max":0.4}'
-    const figures = { messages: 10, failed: 1, seconds: 2.5, p50: 0.1, p99: 0.2, p999: 0.3, max: 0.4 }
-    expect(readLoadLine(end)).toEqual({ event: 'end', name: 'one', figures })
+    const stats = { messages: 10, failed: 1, seconds: 2.5, p50: 0.1, p99: 0.2, p999: 0.3, max: 0.4 }
+    expect(readLoadLine(end)).toEqual({ event: 'end', name: 'one', stats })
     expect(() => readLoadLine('{"end":"one","messages":10}')).toThrow('lacks "failed"')
   })
 })
 
-function turn(rate: number, failed = 0): TurnResult {
+function turn(rate: number, failed = 0): RunResult {
   const figures = { messages: rate * 10, failed, seconds: 10, p50: 1, p99: 2, p999: 3, max: 4 }
   const result = { figures, cpu: [], stolenPercent: undefined, compilingPercent: undefined }
   return { workloads: new Map([['sync64', result]]), memory: [] }

@@ -7,13 +7,13 @@ import type { HistoryEvent } from '../../src/tools/load/history.ts'
 import { workloadBody } from '../../src/tools/load/workload.ts'
 import { draft } from '../message/drafts.ts'
 import { entryLength, frameCrc, writeEntry, type EntryDraft } from '../../src/message/entry-frame.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 const RUN = 'run'
 let dir = ''
 
 beforeEach(() => {
-  dir = temporaryFolder()
+  dir = temporaryDirectory()
 })
 
 /** Writes a two-segment log with one entry per sequence number, all in queue 0. */

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { beyondBound, lossBound, roundLosses, type RoundSeen } from '../../chaos/round-losses.ts'
+import { beyondBound, lossBound, roundLosses, type RoundBoundary } from '../../chaos/round-losses.ts'
 import type { LossStatus } from '../../src/client/admin/loss-status.ts'
 import { BODY_BYTES } from '../../src/tools/load/recorded-load.ts'
 
@@ -26,7 +26,7 @@ const found = (term: number, messages: number): LossStatus => ({
   found: { messages, bytes: messages * BODY_BYTES, unrecoverableBytes: 0, reports: [] },
 })
 
-const rounds: readonly RoundSeen[] = [
+const rounds: readonly RoundBoundary[] = [
   { startMs: 0, lastTerm: 2 },
   { startMs: 10_000, lastTerm: 3 },
 ]

@@ -1,8 +1,8 @@
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
-import { judge } from '../../chaos/verdict.ts'
+import { verify } from '../../chaos/verdict.ts'
 import { type HistoryEvent, historyWriter } from '../../src/tools/load/history.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 const ORDERED = 100
 const queue = 'T@b@0'
@@ -35,16 +35,16 @@ const usual = {
 async function reasons(
   events: readonly HistoryEvent[],
   seen: readonly HistoryEvent[],
-  other: Partial<Parameters<typeof judge>[0]> = {},
+  other: Partial<Parameters<typeof verify>[0]> = {},
 ): Promise<readonly string[]> {
-  const historyPath = join(temporaryFolder(), 'history')
+  const historyPath = join(temporaryDirectory(), 'history')
   const files = [[historyPath, events] as const, [`${historyPath}.consumer`, seen] as const]
   for (const [path, lines] of files) {
     const writer = historyWriter(path)
     for (const line of lines) writer.append(line)
     writer.close()
   }
-  return (await judge({ ...usual, historyPath, ...other })).reasons
+  return (await verify({ ...usual, historyPath, ...other })).reasons
 }
 
 describe('with async replication', () => {
@@ -71,7 +71,7 @@ test('sync replication allows no loss, declared or not', async () => {
 test('an unknown outcome fails a scenario that requires every send to be acknowledged', async () => {
   const events = [acknowledged(1, 0), undecided]
   expect(await reasons(events, [received(1, 0)])).toEqual([])
-  expect(await reasons(events, [received(1, 0)], { scenario: { answersAll: true } })).toEqual([
+  expect(await reasons(events, [received(1, 0)], { scenario: { acknowledgesAll: true } })).toEqual([
     '1 sends failed or had an unknown outcome',
   ])
 })

@@ -25,15 +25,16 @@ afterAll(() => cluster.close())
 const commands = runWith([acl, produce, statusCommand, user])
 
 /** Runs a command with the given credentials. */
-function as(accessKey: string, secretKey: string, words: readonly string[], input = ''): Promise<Outcome> {
-  const at = terminal(input)
+function runAs(accessKey: string, secretKey: string, args: readonly string[], input = ''): Promise<Outcome> {
+  const session = terminal(input)
   const credentials = environmentCredentials({ RAFTMQ_ACCESS_KEY: accessKey, RAFTMQ_SECRET_KEY: secretKey })
-  const [noun = '', ...rest] = words
-  const where = noun === 'produce' ? [noun, '-n', cluster.namesrv, ...rest] : [...words, '-n', cluster.namesrv]
-  return commands(where, { ...at, io: { ...at.io, connectionOptions: credentials } })
+  const [commandName = '', ...rest] = args
+  const fullArgs =
+    commandName === 'produce' ? [commandName, '-n', cluster.namesrv, ...rest] : [...args, '-n', cluster.namesrv]
+  return commands(fullArgs, { ...session, io: { ...session.io, connectionOptions: credentials } })
 }
 
-const root = (...words: readonly string[]): Promise<Outcome> => as('root', 'root-secret', words)
+const root = (...args: readonly string[]): Promise<Outcome> => runAs('root', 'root-secret', args)
 
 test('creates, updates, shows and deletes a user in every broker group', { timeout: 30_000 }, async () => {
   expect((await root('user', 'create', 'app')).error).toContain('--password')
@@ -58,31 +59,33 @@ test('sets, copies, shows and deletes ACL rules', { timeout: 30_000 }, async () 
   const list = await root('acl', 'list', '--broker', 'broker-b')
   expect(list.out).toMatch(/shop +Topic:T +Pub,Sub +any +Allow +Custom\nshop +Group:g\*/)
   await root('acl', 'delete', 'shop', 'Topic:T')
-  const left = JSON.parse((await root('acl', 'show', 'shop', '--json')).out)
-  expect(left).toMatchObject([{ user: 'shop', resource: 'Group:g*', actions: ['Pub', 'Sub'] }])
+  const remaining = JSON.parse((await root('acl', 'show', 'shop', '--json')).out)
+  expect(remaining).toMatchObject([{ user: 'shop', resource: 'Group:g*', actions: ['Pub', 'Sub'] }])
   expect((await root('acl', 'set', 'shop', 'Queue:T', '--actions', 'Pub')).error).toContain('The resource is null.')
 })
 
 test('reads passwords from standard input or a file and shows them only to super users', {
   timeout: 30_000,
 }, async () => {
-  await as('root', 'root-secret', ['user', 'create', 'viewer', '--password-stdin'], 'from stdin\n')
+  await runAs('root', 'root-secret', ['user', 'create', 'viewer', '--password-stdin'], 'from stdin\n')
   await root('acl', 'set', 'viewer', 'Cluster:*', '--actions', 'Get')
-  const shown = await as('viewer', 'from stdin', ['user', 'show', 'root'])
+  const shown = await runAs('viewer', 'from stdin', ['user', 'show', 'root'])
   expect(shown.out).toContain('Super')
   expect(shown.out).not.toContain('password')
   expect((await root('user', 'set', 'viewer', '--password-file', '/nowhere')).error).toContain('/nowhere')
-  expect((await as('viewer', 'wrong', ['user', 'list'])).error).toContain('RAFTMQ_SECRET_KEY_FILE')
+  expect((await runAs('viewer', 'wrong', ['user', 'list'])).error).toContain('RAFTMQ_SECRET_KEY_FILE')
 })
 
 test('authenticates with the credentials from the environment', { timeout: 30_000 }, async () => {
   await root('user', 'create', 'sender', '--password', 'p')
-  expect((await as('sender', 'p', ['user', 'list'])).error).toContain('no permission to access Cluster:DefaultCluster')
-  const status = await as('sender', 'p', ['status'])
+  expect((await runAs('sender', 'p', ['user', 'list'])).error).toContain(
+    'no permission to access Cluster:DefaultCluster',
+  )
+  const status = await runAs('sender', 'p', ['status'])
   expect(status.out).toMatch(/^broker-a: status request rejected\n[^]* rejected [^]*: User:sender has no/)
   expect(status.error).toBe('no node reported its status')
-  expect((await as('sender', 'p', ['produce', '-t', 'lines'], 'one\n')).error).toContain('no permission')
+  expect((await runAs('sender', 'p', ['produce', '-t', 'lines'], 'one\n')).error).toContain('no permission')
   await root('acl', 'set', 'sender', 'Topic:lines', '--actions', 'Pub,Create')
-  expect((await as('sender', 'p', ['produce', '-t', 'lines'], 'one\n')).notes).toContain('1 message')
-  expect((await as('sender', '', ['user', 'list'])).error).toContain('accessKey and secretKey must be set together')
+  expect((await runAs('sender', 'p', ['produce', '-t', 'lines'], 'one\n')).notes).toContain('1 message')
+  expect((await runAs('sender', '', ['user', 'list'])).error).toContain('accessKey and secretKey must be set together')
 })

@@ -16,13 +16,13 @@ import { register as stats } from '../../src/cli/commands/stats.ts'
 import { register as topic } from '../../src/cli/commands/topic.ts'
 import { Admin, Producer, PushConsumer } from '../../src/client/index.ts'
 import { startCluster, type Cluster } from '../../src/index.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { runWith, type Outcome } from '../support/terminal.ts'
 import { until } from '../support/until.ts'
 
 let cluster: Cluster
 let producer: Producer
-let folder: string
+let directory: string
 beforeAll(async () => {
   cluster = await startCluster({ nodes: 1 })
   producer = new Producer({ namesrv: cluster.namesrv, group: 'p' })
@@ -33,7 +33,7 @@ afterAll(async () => {
   await cluster.close()
 })
 beforeEach(() => {
-  folder = temporaryFolder()
+  directory = temporaryDirectory()
 })
 
 const commands = runWith([
@@ -51,10 +51,10 @@ const commands = runWith([
   producers,
   stats,
 ])
-const run = (...words: string[]): Promise<Outcome> => commands([...words, '-n', cluster.namesrv])
-const json = async (...words: string[]): Promise<unknown> => JSON.parse((await run(...words, '--json')).out)
-const lines = async (...words: string[]): Promise<unknown[]> =>
-  (await run(...words, '--json')).out
+const run = (...args: string[]): Promise<Outcome> => commands([...args, '-n', cluster.namesrv])
+const json = async (...args: string[]): Promise<unknown> => JSON.parse((await run(...args, '--json')).out)
+const lines = async (...args: string[]): Promise<unknown[]> =>
+  (await run(...args, '--json')).out
     .trim()
     .split('\n')
     .map((line): unknown => JSON.parse(line))
@@ -69,8 +69,8 @@ describe('message', () => {
     )
     expect(out).toMatch(/\n\nhello\n$/)
     expect(await json('message', 'show', offsetMessageId)).toMatchObject({ messageId, body: 'hello', tag: 'A' })
-    const place = ['--broker', queue.brokerName, '--queue', `${queue.queueId}`, '--offset', `${queueOffset}`]
-    expect(await json('message', 'get', '-t', 'M', ...place)).toMatchObject({ messageId, keys: ['k1', 'k2'] })
+    const position = ['--broker', queue.brokerName, '--queue', `${queue.queueId}`, '--offset', `${queueOffset}`]
+    expect(await json('message', 'get', '-t', 'M', ...position)).toMatchObject({ messageId, keys: ['k1', 'k2'] })
     expect(await lines('message', 'find', '-t', 'M', '-k', 'k2')).toMatchObject([{ messageId }])
     expect((await run('message', 'find', '-t', 'M', '-k', 'k2')).out).toContain(messageId)
     expect((await run('message', 'find', '-t', 'M', '-k', 'k3')).notes).toBe('no messages found with that key\n')
@@ -98,8 +98,8 @@ describe('message', () => {
     expect((await run('message', 'show', 'nonsense', '-t', 'M')).error).toBe('message nonsense not found in topic M')
     expect((await run('message', 'print', '-t', 'Nowhere')).error).toBe('topic Nowhere does not exist')
     expect((await run('message', 'print', '-t', 'M', '--from', 'soon')).error).toContain('It must be an ISO 8601 time')
-    const place = ['--broker', 'broker-a', '--queue', '0', '--offset', '4711']
-    expect((await run('message', 'get', '-t', 'M', ...place)).error).toBe(
+    const position = ['--broker', 'broker-a', '--queue', '0', '--offset', '4711']
+    expect((await run('message', 'get', '-t', 'M', ...position)).error).toBe(
       'no message at offset 4711 of queue M/0 on broker-a',
     )
   })
@@ -152,8 +152,8 @@ describe('group', () => {
   })
 })
 
-async function deadLetters(of: string): Promise<unknown[]> {
-  const rows = await json('dlq', 'list', '-g', of)
+async function deadLetters(name: string): Promise<unknown[]> {
+  const rows = await json('dlq', 'list', '-g', name)
   return Array.isArray(rows) ? rows : []
 }
 
@@ -163,10 +163,10 @@ describe('dlq', () => {
     let isFailing = true
     const consumer = new PushConsumer({ namesrv: cluster.namesrv, group: 'failing', from: 'first' }).subscribe('D')
     await producer.send({ topic: 'D', body: 'bad', keys: 'k' })
-    await consumer.run(({ topic: of, body }, context) => {
+    await consumer.run(({ topic: name, body }, context) => {
       context.delayLevel = -1
       if (isFailing) throw new Error('no')
-      handled.push(`${of} ${body.toString()}`)
+      handled.push(`${name} ${body.toString()}`)
     })
     const [dead] = await until('the dead letter', async () => {
       const rows = await deadLetters('failing')
@@ -181,8 +181,8 @@ describe('dlq', () => {
     expect(await deadLetters('failing')).toMatchObject([{ isResent: true }])
     expect((await run('dlq', 'resend', '-g', 'failing')).notes).toBe('resent 0 messages to group failing\n')
     const id = typeof dead === 'object' && dead !== null && 'id' in dead ? String(dead.id) : ''
-    const words = ['dlq', 'resend', '-g', 'failing', '--to-topic', '--id', id]
-    expect((await run(...words)).notes).toBe('resent 1 message to the original topics\n')
+    const args = ['dlq', 'resend', '-g', 'failing', '--to-topic', '--id', id]
+    expect((await run(...args)).notes).toBe('resent 1 message to the original topics\n')
     await until('the second redelivery', () => handled.length === 2)
     await consumer.close()
   })
@@ -211,14 +211,14 @@ describe('import', () => {
   test('imports RocketMQ metadata, explains skipped entries and is idempotent', async () => {
     const files = { 'consumerOffset.json': offsetsJson, 'topics.json.bak': topicsJson, 'groups.json': groupsJson }
     const paths = Object.entries(files).map(([name, text]) => {
-      writeFileSync(join(folder, name), text)
-      return join(folder, name)
+      writeFileSync(join(directory, name), text)
+      return join(directory, name)
     })
     // Store one message so that offset 1 is valid.
     await run('topic', 'create', 'Moved', '--queues', '1')
     await producer.send({ topic: 'Moved', body: 'x' })
-    const words = ['import', ...paths, '--broker', 'broker-a']
-    const rows = await json(...words)
+    const args = ['import', ...paths, '--broker', 'broker-a']
+    const rows = await json(...args)
     expect(rows).toEqual([
       { kind: 'topic', name: '%RETRY%old', result: 'skipped', detail: 'created on demand for its group' },
       { kind: 'topic', name: 'Compacted', result: 'skipped', detail: 'compaction is not supported' },
@@ -243,9 +243,9 @@ describe('import', () => {
       },
       { kind: 'offset', name: 'old Moved/7', result: 'skipped', detail: 'topic has only 2 queues' },
     ])
-    const again = await run(...words)
-    expect(again.notes).toBe('0 created, 0 changed, 3 unchanged, 9 skipped\n')
-    expect(again.out).toMatch(/^topic {3}Moved +unchanged +2 queues/m)
+    const repeated = await run(...args)
+    expect(repeated.notes).toBe('0 created, 0 changed, 3 unchanged, 9 skipped\n')
+    expect(repeated.out).toMatch(/^topic {3}Moved +unchanged +2 queues/m)
     expect(await json('group', 'show', 'old')).toMatchObject({ lag: 0 })
   })
 
@@ -257,8 +257,8 @@ describe('import', () => {
       'fresh-offsets.json': '{"offsetTable":{"Fresh@late":{0:2}}}',
     }
     const paths = Object.entries(files).map(([name, text]) => {
-      writeFileSync(join(folder, name), text)
-      return join(folder, name)
+      writeFileSync(join(directory, name), text)
+      return join(directory, name)
     })
     const offsetOf = async (): Promise<unknown> => {
       const rows = await json('import', ...paths, '--broker', 'broker-a')
@@ -277,14 +277,14 @@ describe('import', () => {
 
   test('rejects an unrecognized file before changing anything', async () => {
     const files = { 'a.json': '{"delayLevel":1}', 'b.json': 'not json', 'topics.json': topicsJson }
-    for (const [name, text] of Object.entries(files)) writeFileSync(join(folder, name), text)
-    const words = ['--broker', 'broker-a']
-    expect((await run('import', join(folder, 'a.json'), ...words)).error).toMatch(
+    for (const [name, text] of Object.entries(files)) writeFileSync(join(directory, name), text)
+    const args = ['--broker', 'broker-a']
+    expect((await run('import', join(directory, 'a.json'), ...args)).error).toMatch(
       /a\.json is not a RocketMQ metadata file: expected one of topicConfigTable, subscriptionGroupTable, offsetTable$/,
     )
-    expect((await run('import', join(folder, 'b.json'), ...words)).error).toMatch(/b\.json is not valid JSON$/)
-    expect((await run('import', join(folder, 'none.json'), ...words)).error).toContain('no such file')
-    expect((await run('import', join(folder, 'topics.json'), '--broker', 'nope')).error).toBe(
+    expect((await run('import', join(directory, 'b.json'), ...args)).error).toMatch(/b\.json is not valid JSON$/)
+    expect((await run('import', join(directory, 'none.json'), ...args)).error).toContain('no such file')
+    expect((await run('import', join(directory, 'topics.json'), '--broker', 'nope')).error).toBe(
       'no broker group nope is registered',
     )
   })
@@ -294,7 +294,7 @@ describe('export', () => {
   test('writes files that import accepts', async () => {
     await run('topic', 'create', 'Exported', '--queues', '3')
     await run('group', 'create', 'exported')
-    const dir = join(folder, 'config')
+    const dir = join(directory, 'config')
     expect((await run('export', '--broker', 'broker-a', '--dir', dir)).notes).toBe(
       `wrote topics.json, subscriptionGroup.json, consumerOffset.json to ${dir}\n`,
     )
@@ -307,8 +307,8 @@ describe('export', () => {
   })
 
   test('fails if the output directory cannot be created', async () => {
-    writeFileSync(join(folder, 'file'), '')
-    const { error } = await run('export', '--broker', 'broker-a', '--dir', join(folder, 'file', 'a'))
+    writeFileSync(join(directory, 'file'), '')
+    const { error } = await run('export', '--broker', 'broker-a', '--dir', join(directory, 'file', 'a'))
     expect(error).toMatch(/ENOTDIR|EEXIST/)
     // Node's recursive mkdir loops forever on this path.
     if (process.platform !== 'linux') return
@@ -316,14 +316,14 @@ describe('export', () => {
   })
 })
 
-const lostIn = (dir: string): Promise<Outcome> => commands(['lost', 'list', '--dir', dir])
+const listLost = (dir: string): Promise<Outcome> => commands(['lost', 'list', '--dir', dir])
 
 describe('lost', () => {
   test('reports no lost messages for a healthy node and rejects a directory that is not a data directory', async () => {
     const [node] = cluster.nodes
-    expect((await lostIn(join(node?.dir ?? '', 'store'))).out).toBe('no lost messages\n')
-    for (const dir of [node?.dir ?? '', join(folder, 'nowhere')]) {
-      expect(await lostIn(dir)).toMatchObject({
+    expect((await listLost(join(node?.dir ?? '', 'store'))).out).toBe('no lost messages\n')
+    for (const dir of [node?.dir ?? '', join(directory, 'nowhere')]) {
+      expect(await listLost(dir)).toMatchObject({
         out: '',
         error: `${dir} is not a node's data directory (storePathRootDir): it has no identity file`,
       })
@@ -334,8 +334,8 @@ describe('lost', () => {
 describe('config', () => {
   test('shows broker and name server settings and changes only the mutable ones', async () => {
     expect(await json('config', 'show', '--broker', 'broker-a')).toMatchObject({ brokerName: 'broker-a' })
-    const words = ['config', 'set', '--broker', 'broker-a', 'transactionCheckMax=7', 'storeReplyMessageEnable=true']
-    expect((await run(...words)).notes).toBe('broker-a: transactionCheckMax=7, storeReplyMessageEnable=true\n')
+    const args = ['config', 'set', '--broker', 'broker-a', 'transactionCheckMax=7', 'storeReplyMessageEnable=true']
+    expect((await run(...args)).notes).toBe('broker-a: transactionCheckMax=7, storeReplyMessageEnable=true\n')
     expect((await run('config', 'show', '--broker', 'broker-a')).out).toMatch(/^transactionCheckMax=7$/m)
     expect((await run('config', 'show')).out).toMatch(/^listenPort=\d+$/m)
     expect((await run('config', 'set', '--broker', 'broker-a', 'brokerName=x')).error).toMatch(
@@ -374,8 +374,8 @@ describe('kv', () => {
 
   test.each(['list N', 'get N a', 'set N a 1', 'delete N a'])(
     '%s fails if no name server is reachable',
-    async (words) => {
-      expect((await commands(['kv', ...words.split(' '), '-n', '127.0.0.1:1'])).error).toBe(
+    async (args) => {
+      expect((await commands(['kv', ...args.split(' '), '-n', '127.0.0.1:1'])).error).toBe(
         'cannot reach a name server at 127.0.0.1:1: connection refused',
       )
     },
@@ -432,8 +432,8 @@ describe('brokerPermission', () => {
       [6, 1],
     ] as const) {
       await run('config', 'set', '--broker', 'broker-a', `brokerPermission=${permission}`)
-      const isTold = async (): Promise<boolean> => (await admin.route('Closed'))?.writeQueues.length === queues
-      await until(`a route with ${queues} writable queues`, isTold)
+      const isRouteUpdated = async (): Promise<boolean> => (await admin.route('Closed'))?.writeQueues.length === queues
+      await until(`a route with ${queues} writable queues`, isRouteUpdated)
       const { error } = await run('probe', '--count', '1')
       expect(error).toBe(queues === 0 ? 'no broker group has a writable queue' : undefined)
     }

@@ -6,22 +6,22 @@ import { pathToFileURL } from 'node:url'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { freePorts } from '../../testkit/ports.ts'
 import { buildPackage, main, PackageProcesses } from '../support/package-processes.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 beforeAll(buildPackage, 120_000)
 
 test('every bundle chunk loads independently, without a circular top-level await on the entry point', () => {
-  const folder = join(dirname(main), '../chunks')
-  const urls = readdirSync(folder)
+  const directory = join(dirname(main), '../chunks')
+  const urls = readdirSync(directory)
     .filter((name) => name.endsWith('.js'))
-    .map((name) => pathToFileURL(join(folder, name)).href)
+    .map((name) => pathToFileURL(join(directory, name)).href)
   const program = `for (const url of ${JSON.stringify(urls)}) await import(url); console.log('loaded')`
-  const ran = spawnSync(process.execPath, ['--input-type=module'], { input: program, encoding: 'utf8' })
-  expect([ran.status, ran.stdout, ran.stderr]).toEqual([0, 'loaded\n', ''])
+  const result = spawnSync(process.execPath, ['--input-type=module'], { input: program, encoding: 'utf8' })
+  expect([result.status, result.stdout, result.stderr]).toEqual([0, 'loaded\n', ''])
 })
 
 /** A script that runs `raftmq broker -c file` and prints the URL of every compiled script on exit. */
-const watchedBroker = (file: string, isTerminal: boolean): string => `
+const instrumentedBroker = (file: string, isTerminal: boolean): string => `
   import { writeSync } from 'node:fs'
   import { Session } from 'node:inspector'
   process.on('exit', () => {
@@ -35,14 +35,14 @@ const watchedBroker = (file: string, isTerminal: boolean): string => `
   await import(${JSON.stringify(pathToFileURL(main).href)})`
 
 async function startAndStop(isTerminal: boolean): Promise<{ readonly loaded: string[]; readonly log: string }> {
-  const [dir, processes] = [temporaryFolder(), new PackageProcesses()]
+  const [dir, processes] = [temporaryDirectory(), new PackageProcesses()]
   onTestFinished(() => processes.end())
   const [file, program] = [join(dir, 'broker.conf'), join(dir, 'watched.mjs')]
-  const place = `brokerIP1=127.0.0.1\nbindAddress=127.0.0.1\nlistenPort=${await freePorts(2)}\n`
-  writeFileSync(file, `${place}storePathRootDir=${join(dir, 'store')}\n`)
-  writeFileSync(program, watchedBroker(file, isTerminal))
+  const addresses = `brokerIP1=127.0.0.1\nbindAddress=127.0.0.1\nlistenPort=${await freePorts(2)}\n`
+  writeFileSync(file, `${addresses}storePathRootDir=${join(dir, 'store')}\n`)
+  writeFileSync(program, instrumentedBroker(file, isTerminal))
   const broker = processes.program(program, dir, [])
-  await broker.said('started')
+  await broker.waitForOutput('started')
   broker.child.kill('SIGTERM')
   expect(await broker.exit).toBe(0)
   return { loaded: broker.output().split('\n'), log: broker.errors() }
@@ -50,9 +50,9 @@ async function startAndStop(isTerminal: boolean): Promise<{ readonly loaded: str
 
 test('a broker loads few modules at startup and skips pino-pretty without a TTY', async () => {
   const { loaded, log } = await startAndStop(false)
-  const own = loaded.filter((url) => url.includes('/dist/') && !url.includes('/node_modules/'))
-  expect(own.length).toBeGreaterThan(1)
-  expect(own.length).toBeLessThan(80)
+  const projectModules = loaded.filter((url) => url.includes('/dist/') && !url.includes('/node_modules/'))
+  expect(projectModules.length).toBeGreaterThan(1)
+  expect(projectModules.length).toBeLessThan(80)
   expect(loaded.filter((url) => url.includes('pino-pretty'))).toEqual([])
   expect(log).toContain('"msg":"started"')
 })

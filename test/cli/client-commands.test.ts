@@ -71,10 +71,10 @@ describe('consume', () => {
   test('prints --count messages, commits the offsets and resumes from them', async () => {
     const fake = await clusterWithTopic()
     for (let n = 0; n < 5; n++) fake.put('T', 0, `line ${n}`)
-    const words = ['consume', '-n', fake.namesrv, '-t', 'T', '-g', 'G']
-    expect(await run([...words, '--count', '3'])).toMatchObject({ out: 'line 0\nline 1\nline 2\n', error: undefined })
+    const args = ['consume', '-n', fake.namesrv, '-t', 'T', '-g', 'G']
+    expect(await run([...args, '--count', '3'])).toMatchObject({ out: 'line 0\nline 1\nline 2\n', error: undefined })
     expect(fake.committed('G', 'T', 0)).toBe(3)
-    const second = await run([...words, '--count', '2', '--json'])
+    const second = await run([...args, '--count', '2', '--json'])
     expect(
       second.out
         .trim()
@@ -90,13 +90,13 @@ describe('consume', () => {
     const fake = await clusterWithTopic()
     const bodies = [Buffer.from('caf\u00e9'), Buffer.from('caf\u00e9', 'latin1')]
     for (const body of bodies) fake.put('T', 0, body)
-    const words = ['consume', '-n', fake.namesrv, '-t', 'T', '--count', '2']
+    const args = ['consume', '-n', fake.namesrv, '-t', 'T', '--count', '2']
     const at = terminal()
     const printed: Buffer[] = []
     at.io.output.on('data', (chunk: Buffer) => printed.push(chunk))
-    await run([...words, '-g', 'G'], at)
+    await run([...args, '-g', 'G'], at)
     expect(Buffer.concat(printed)).toEqual(Buffer.concat(bodies.flatMap((body) => [body, Buffer.from('\n')])))
-    const { out } = await run([...words, '-g', 'H', '--json'])
+    const { out } = await run([...args, '-g', 'H', '--json'])
     const [text, bytes] = out
       .trim()
       .split('\n')
@@ -109,13 +109,13 @@ describe('consume', () => {
     const fake = await clusterWithTopic()
     fake.put('T', 0, 'broken', '', { sysFlag: 1 })
     fake.put('T', 0, 'whole')
-    const [broken, whole] = [expect.stringContaining('cannot decompress'), expect.stringContaining('whole')]
-    for (const words of [
+    const [malformed, intact] = [expect.stringContaining('cannot decompress'), expect.stringContaining('whole')]
+    for (const args of [
       ['consume', '-g', 'G', '--count', '2'],
       ['message', 'print'],
     ]) {
-      const { out, error } = await run([...words, '-n', fake.namesrv, '-t', 'T'])
-      expect([error, ...out.trim().split('\n')]).toEqual([undefined, broken, whole])
+      const { out, error } = await run([...args, '-n', fake.namesrv, '-t', 'T'])
+      expect([error, ...out.trim().split('\n')]).toEqual([undefined, malformed, intact])
     }
   })
 
@@ -134,8 +134,8 @@ describe('consume', () => {
     ['--from', 'yesterday'],
     ['--count', '0'],
     ['--count', 'many'],
-  ])('rejects %s %s with a one-line error', async (...words) => {
-    const { error } = await run(['consume', '-n', 'a:1', '-t', 'T', '-g', 'G', ...words])
+  ])('rejects %s %s with a one-line error', async (...args) => {
+    const { error } = await run(['consume', '-n', 'a:1', '-t', 'T', '-g', 'G', ...args])
     expect(error).toMatch(/^error: option .* is invalid\. It .*\n$/)
   })
 
@@ -153,28 +153,28 @@ describe('consume', () => {
 describe('startup checks', () => {
   const commands = [['produce'], ['consume', '-g', 'G'], ['bench', 'send'], ['bench', 'consume']]
 
-  test.each(commands)('%s %s fails fast if no name server is reachable', async (...words) => {
+  test.each(commands)('%s %s fails fast if no name server is reachable', async (...args) => {
     const at = terminal()
-    expect((await run([...words, '-n', '127.0.0.1:1', '-t', 'T'], at)).error).toBe(
+    expect((await run([...args, '-n', '127.0.0.1:1', '-t', 'T'], at)).error).toBe(
       'cannot reach a name server at 127.0.0.1:1: connection refused',
     )
-    expect((await run([...words, '-n', 'no-such-host.invalid:1', '-t', 'T'], terminal())).error).toMatch(
+    expect((await run([...args, '-n', 'no-such-host.invalid:1', '-t', 'T'], terminal())).error).toMatch(
       /^cannot reach a name server at no-such-host\.invalid:1: (host not found|temporary DNS failure)$/,
     )
   })
 
-  test.each(commands)('%s %s fails fast on an invalid topic name, even without input', async (...words) => {
+  test.each(commands)('%s %s fails fast on an invalid topic name, even without input', async (...args) => {
     const fake = await clusterWithTopic()
-    expect((await run([...words, '-n', fake.namesrv, '-t', 'a b'])).error).toContain('illegal characters')
+    expect((await run([...args, '-n', fake.namesrv, '-t', 'a b'])).error).toContain('illegal characters')
   })
 
-  test.each([...commands.map((words) => [...words, '-t', 'T']), ['status'], ['topic', 'list']])(
+  test.each([...commands.map((args) => [...args, '-t', 'T']), ['status'], ['topic', 'list']])(
     '%s %s rejects a broker address as the name server',
-    async (...words) => {
+    async (...args) => {
       const fake = await clusterWithTopic()
       const broker = fake.nodes[0]?.address ?? ''
       fake.fault = (call, node) => (node === fake.nodes[0] ? { code: 3, remark: `code ${call.code}?` } : undefined)
-      expect((await run([...words, '-n', broker])).error).toBe(`${broker} is not a name server`)
+      expect((await run([...args, '-n', broker])).error).toBe(`${broker} is not a name server`)
     },
   )
 })
@@ -294,9 +294,9 @@ describe('status', () => {
   test('fails if no node responds or no broker is registered', async () => {
     const fake = await clusterWithTopic({ nodes: 1 })
     await fake.nodes[0]?.server.close(0)
-    const silent = await run(['status', '-n', fake.namesrv, '--json'])
-    expect(silent.error).toBe('no node reported its status')
-    expect(JSON.parse(silent.out).nodes).toMatchObject([{ broker: 'broker-a', role: 'unreachable' }])
+    const unreachable = await run(['status', '-n', fake.namesrv, '--json'])
+    expect(unreachable.error).toBe('no node reported its status')
+    expect(JSON.parse(unreachable.out).nodes).toMatchObject([{ broker: 'broker-a', role: 'unreachable' }])
     const none = await run(['status', '-n', (await clusterWithTopic({ nodes: 0 })).namesrv])
     expect([none.out, none.error]).toEqual(['', 'no broker is registered'])
   })
@@ -409,8 +409,8 @@ describe('bench', () => {
     ['--seconds', '-1'],
     ['--rate', 'fast'],
     ['--in-flight', '1.5'],
-  ])('rejects %s %s', async (...words) => {
-    expect((await run(['bench', 'send', ...words])).error).toMatch(/^error: option .* is invalid/)
+  ])('rejects %s %s', async (...args) => {
+    expect((await run(['bench', 'send', ...args])).error).toMatch(/^error: option .* is invalid/)
   })
 })
 

@@ -10,7 +10,7 @@ import { register as queue } from '../../src/cli/commands/queue.ts'
 import { register as topic } from '../../src/cli/commands/topic.ts'
 import { PopConsumer, Producer, PushConsumer, TransactionProducer } from '../../src/client/index.ts'
 import { startCluster, type Cluster } from '../../src/index.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { runWith, type Outcome } from '../support/terminal.ts'
 import { until } from '../support/until.ts'
 
@@ -27,9 +27,9 @@ afterAll(async () => {
 })
 
 const commands = runWith([clean, exporting, group, message, probe, queue, topic])
-const run = (...words: string[]): Promise<Outcome> => commands([...words, '-n', cluster.namesrv])
-const json = async (...words: string[]): Promise<unknown> => JSON.parse((await run(...words, '--json')).out)
-const at = ['--broker', 'broker-a', '--queue', '0']
+const run = (...args: string[]): Promise<Outcome> => commands([...args, '-n', cluster.namesrv])
+const json = async (...args: string[]): Promise<unknown> => JSON.parse((await run(...args, '--json')).out)
+const queueArgs = ['--broker', 'broker-a', '--queue', '0']
 
 describe('group clients', () => {
   test('shows the queues and subscriptions of each client and warns about inconsistent subscriptions', async () => {
@@ -94,11 +94,11 @@ describe('group config and mode', () => {
   test('switch a group between POP and PULL', async () => {
     await run('topic', 'create', 'Popped', '--queues', '1')
     await run('group', 'create', 'popping')
-    const words = ['group', 'mode', 'popping', '-t', 'Popped', '--mode']
-    expect((await run(...words, 'pop', '--pop-share-queue-num', '8')).notes).toBe(
+    const args = ['group', 'mode', 'popping', '-t', 'Popped', '--mode']
+    expect((await run(...args, 'pop', '--pop-share-queue-num', '8')).notes).toBe(
       'group popping now consumes Popped in POP mode on broker-a\n',
     )
-    expect((await run(...words, 'pull')).notes).toBe('group popping now consumes Popped in PULL mode on broker-a\n')
+    expect((await run(...args, 'pull')).notes).toBe('group popping now consumes Popped in PULL mode on broker-a\n')
   })
 
   test('reject invalid requests with a one-line error', async () => {
@@ -118,8 +118,8 @@ describe('group config and mode', () => {
     expect((await run('group', 'config', 'unknown')).error).toMatch(
       /^request rejected with SUBSCRIPTION_GROUP_NOT_EXIST: /,
     )
-    const words = ['group', 'mode', 'popping', '-t', 'Nowhere', '--mode', 'pop']
-    expect((await run(...words)).error).toBe('request rejected with TOPIC_NOT_EXIST: topic[Nowhere] not exist')
+    const args = ['group', 'mode', 'popping', '-t', 'Nowhere', '--mode', 'pop']
+    expect((await run(...args)).error).toBe('request rejected with TOPIC_NOT_EXIST: topic[Nowhere] not exist')
   })
 })
 
@@ -128,7 +128,7 @@ describe('group lag', () => {
     await run('topic', 'create', 'L', '--queues', '1')
     for (let n = 0; n < 3; n++) await producer.send({ topic: 'L', body: `${n}` })
     await run('group', 'create', 'late')
-    await run('group', 'reset', 'late', '-t', 'L', '--to', '1', ...at)
+    await run('group', 'reset', 'late', '-t', 'L', '--to', '1', ...queueArgs)
     const row = { group: 'late', topic: 'L', queueId: 0, consumerOffset: 1, brokerOffset: 3, lag: 2 }
     const lags = ['group', 'lag', '--broker', 'broker-a']
     expect(await json(...lags)).toEqual(expect.arrayContaining([expect.objectContaining(row)]))
@@ -142,8 +142,8 @@ describe('group lag', () => {
 
 describe('topic', () => {
   test('enforces the message type and separate read and write queue counts', async () => {
-    const words = ['--queues', '4', '--write-queues', '2', '--type', 'NORMAL', '--ordered']
-    expect((await run('topic', 'create', 'Typed', ...words)).error).toBeUndefined()
+    const args = ['--queues', '4', '--write-queues', '2', '--type', 'NORMAL', '--ordered']
+    expect((await run('topic', 'create', 'Typed', ...args)).error).toBeUndefined()
     expect(await json('topic', 'allocate', 'Typed', '--clients', 'a')).toMatchObject([{ queues: [{}, {}, {}, {}] }])
     const written = await json('probe', '-t', 'Typed', '--count', '3')
     expect(written).toMatchObject([{ queueId: 0 }, { queueId: 1 }, { queueId: 0 }])
@@ -161,8 +161,8 @@ describe('topic', () => {
       { clientId: 'b', queues: [{ brokerName: 'broker-a', queueId: 2 }] },
       { clientId: 'c', queues: [{ brokerName: 'broker-a', queueId: 3 }] },
     ])
-    const words = ['topic', 'allocate', 'Shared', '--clients', 'a,b,c,d,e', '--strategy', 'byCircle']
-    expect((await run(...words)).out).toMatch(/^e +– +–$/m)
+    const args = ['topic', 'allocate', 'Shared', '--clients', 'a,b,c,d,e', '--strategy', 'byCircle']
+    expect((await run(...args)).out).toMatch(/^e +– +–$/m)
     expect((await run('topic', 'allocate', 'Shared', '--clients', 'a,,b')).error).toContain(
       'It must be a comma-separated list such as a,b,c.',
     )
@@ -187,10 +187,10 @@ describe('topic', () => {
 
 describe('topic create', () => {
   test('accepts a type, the ordered flag and separate read and write queue counts', async () => {
-    const shape = ['--type', 'FIFO', '--ordered', '--read-queues', '8', '--write-queues', '2']
-    const { notes } = await run('topic', 'create', 'Shaped', ...shape)
+    const config = ['--type', 'FIFO', '--ordered', '--read-queues', '8', '--write-queues', '2']
+    const { notes } = await run('topic', 'create', 'Shaped', ...config)
     expect(notes).toBe('Shaped: 8 read queues, 2 write queues on broker-a\n')
-    const dir = temporaryFolder()
+    const dir = temporaryDirectory()
     await run('export', '--broker', 'broker-a', '--dir', dir)
     const { topicConfigTable } = JSON.parse(readFileSync(join(dir, 'topics.json'), 'utf8'))
     expect(topicConfigTable['Shaped']).toMatchObject({
@@ -206,10 +206,10 @@ describe('topic create', () => {
 describe('topic create for an existing topic', () => {
   test('changes only the specified settings', async () => {
     await run('topic', 'create', 'Changed', '--queues', '6')
-    const shape = { readQueues: 6, writeQueues: 6, permission: 'rw' }
-    expect(await json('topic', 'create', 'Changed', '--permission', 'r')).toMatchObject({ ...shape, permission: 'r' })
+    const config = { readQueues: 6, writeQueues: 6, permission: 'rw' }
+    expect(await json('topic', 'create', 'Changed', '--permission', 'r')).toMatchObject({ ...config, permission: 'r' })
     expect(await json('topic', 'create', 'Changed', '--write-queues', '2')).toMatchObject({
-      ...shape,
+      ...config,
       writeQueues: 2,
       permission: 'r',
     })
@@ -253,30 +253,30 @@ describe('queue', () => {
   test('shows consume queue entries', async () => {
     await run('topic', 'create', 'Q', '--queues', '1')
     for (let n = 0; n < 3; n++) await producer.send({ topic: 'Q', body: `${n}`, tag: 'A' })
-    const found = await json('queue', '-t', 'Q', ...at, '--from', '1')
+    const found = await json('queue', '-t', 'Q', ...queueArgs, '--from', '1')
     expect(found).toMatchObject({
       minQueueOffset: 0,
       maxQueueOffset: 3,
       units: [{ queueOffset: 1 }, { queueOffset: 2 }],
     })
-    const { out, notes } = await run('queue', '-t', 'Q', ...at, '--count', '1')
+    const { out, notes } = await run('queue', '-t', 'Q', ...queueArgs, '--count', '1')
     expect(out).toMatch(/^queue offset +offset +bytes +tags code\n +0 +\d+ +\d+ +65\n$/)
     expect(notes).toBe('Q/0 on broker-a: min offset 0, max offset 3\n')
-    expect((await run('queue', '-t', 'Q', ...at, '--from', '9')).notes).toBe(
+    expect((await run('queue', '-t', 'Q', ...queueArgs, '--from', '9')).notes).toBe(
       'Q/0 on broker-a: min offset 0, max offset 3\nno entries at offset 9\n',
     )
   })
 
   test('shows no entries for an empty topic', async () => {
     await run('topic', 'create', 'Unused', '--queues', '1')
-    expect((await run('queue', '-t', 'Unused', ...at)).notes).toBe(
+    expect((await run('queue', '-t', 'Unused', ...queueArgs)).notes).toBe(
       'Unused/0 on broker-a: min offset 0, max offset 0\nno entries at offset 0\n',
     )
     expect((await run('queue', '-t', 'Unused', '--broker', 'broker-a', '--queue', '1')).error).toMatch(/not exist/)
   })
 
   test('rejects an unknown topic or broker group', async () => {
-    expect((await run('queue', '-t', 'Nowhere', ...at)).error).toMatch(
+    expect((await run('queue', '-t', 'Nowhere', ...queueArgs)).error).toMatch(
       /^request rejected with SYSTEM_ERROR: 0@Nowhere is not exist/,
     )
     expect((await run('queue', '-t', 'Q', '--broker', 'nope', '--queue', '0')).error).toBe(
@@ -315,10 +315,10 @@ describe('probe', () => {
 
 describe('clean', () => {
   test('runs each kind of cleanup and rejects invalid arguments', async () => {
-    const told = { command: 'clean', brokers: ['broker-a'] }
+    const trace = { command: 'clean', brokers: ['broker-a'] }
     expect((await run('clean', 'log')).notes).toBe('broker-a: expired CommitLog segments deleted\n')
-    expect(await json('clean', 'queues', '--broker', 'broker-a')).toEqual({ ...told, target: 'queues' })
-    expect(await json('clean', 'topics')).toEqual({ ...told, target: 'topics' })
+    expect(await json('clean', 'queues', '--broker', 'broker-a')).toEqual({ ...trace, target: 'queues' })
+    expect(await json('clean', 'topics')).toEqual({ ...trace, target: 'topics' })
     expect((await run('clean', 'all')).error).toContain("'all' is invalid")
     expect((await run('clean', 'log', '--cluster', 'nope')).error).toBe('no cluster nope is registered')
   })

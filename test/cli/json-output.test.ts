@@ -45,10 +45,10 @@ const writes: readonly (readonly [words: string, told: object])[] = [
 ]
 
 test('commands that change state print one JSON document with the command name', async () => {
-  for (const [words, told] of writes) {
-    const [noun = '', verb = ''] = words.split(' ')
-    const { out, notes, error } = await commands([...words.split(' '), '-n', cluster.namesrv, '--json'])
-    expect([error, notes], words).toEqual([undefined, ''])
-    expect(JSON.parse(out), words).toEqual({ command: `${noun} ${verb}`, ...told })
+  for (const [commandLine, expected] of writes) {
+    const [noun = '', verb = ''] = commandLine.split(' ')
+    const { out, notes, error } = await commands([...commandLine.split(' '), '-n', cluster.namesrv, '--json'])
+    expect([error, notes], commandLine).toEqual([undefined, ''])
+    expect(JSON.parse(out), commandLine).toEqual({ command: `${noun} ${verb}`, ...expected })
   }
 })

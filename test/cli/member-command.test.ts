@@ -17,14 +17,14 @@ function sink(parts: string[]): PassThrough {
   return stream
 }
 
-async function run(...words: string[]): Promise<{ readonly out: string; readonly notes: string }> {
+async function run(...args: string[]): Promise<{ readonly out: string; readonly notes: string }> {
   const out: string[] = []
   const notes: string[] = []
   const program = new Command('raftmq').exitOverride()
-  const io = { input: new PassThrough(), output: sink(out), notes: sink(notes), clock: systemClock }
+  const io = { input: new PassThrough(), output: sink(out), stderr: sink(notes), clock: systemClock }
   register(program, { ...io, interrupted: () => new AbortController().signal })
-  const at = ['-n', cluster.namesrv, '--broker', 'broker-a']
-  await program.parseAsync(['member', ...words.slice(0, 1), ...at, ...words.slice(1)], { from: 'user' })
+  const target = ['-n', cluster.namesrv, '--broker', 'broker-a']
+  await program.parseAsync(['member', ...args.slice(0, 1), ...target, ...args.slice(1)], { from: 'user' })
   await new Promise(setImmediate)
   return { out: out.join(''), notes: notes.join('') }
 }
@@ -36,7 +36,7 @@ test('lists members, adds a learner and removes it', { timeout: 30_000 }, async 
   expect(list.out).toMatch(new RegExp(`${leader} +leader +127.0.0.1:\\d+ +yes +0 +–`))
 
   const added = await run('add', '--id', 'n3', '--address', '127.0.0.1:39')
-  expect(added.notes).toContain('added n3 to broker-a as a learner; start it with dLegerSelfId=n3')
+  expect(added.notes).toContain('added n3 to broker-a learner; start it with dLegerSelfId=n3')
   expect(added.out).toMatch(/n3 +learner +127.0.0.1:39 +no/)
 
   const removed = JSON.parse((await run('remove', '--id', 'n3', '--json')).out) as unknown

@@ -1,14 +1,14 @@
 import { spawnSync } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
 import { expect, test } from 'vitest'
-import { nodeFault } from '../../src/cli/node-version.ts'
+import { nodeVersionError } from '../../src/cli/node-version.ts'
 
 const ENGINES = '>=20.19.0'
 
 test('rejects an old Node.js version and names the minimum', () => {
-  expect(nodeFault('18.20.8', ENGINES)).toBe('Node.js 20.19.0 or later is required, found 18.20.8')
-  expect(nodeFault('20.9.0', ENGINES)).toContain('found 20.9.0')
-  expect(['20.19.0', '20.20.2', '22.1.0', '100.0.0'].map((running) => nodeFault(running, ENGINES))).toEqual(
+  expect(nodeVersionError('18.20.8', ENGINES)).toBe('Node.js 20.19.0 or later is required, found 18.20.8')
+  expect(nodeVersionError('20.9.0', ENGINES)).toContain('found 20.9.0')
+  expect(['20.19.0', '20.20.2', '22.1.0', '100.0.0'].map((running) => nodeVersionError(running, ENGINES))).toEqual(
     Array.from({ length: 4 }),
   )
 })

@@ -54,12 +54,12 @@ function pidsOf(output: string): readonly number[] {
 test('up prints one JSON line when ready, restarts a killed node and shuts down gracefully', async () => {
   const args = await upArguments()
   const up = raftmq(...args)
-  await up.said(READY)
+  await up.waitForOutput(READY)
   const [leaderPid = 0, ...others] = pidsOf(up.output())
   expect(others).toHaveLength(2)
   process.kill(leaderPid, 'SIGKILL')
-  await up.said('exited (SIGKILL); restarting now')
-  await up.said(/became leader \(term \d+\)/)
+  await up.waitForOutput('exited (SIGKILL); restarting now')
+  await up.waitForOutput(/became leader \(term \d+\)/)
   const second = raftmq(...args.with(5, String(await freePorts(1))))
   expect(await second.exit).toBe(1)
   expect(second.errors()).toBe(
@@ -74,7 +74,7 @@ test('up prints one JSON line when ready, restarts a killed node and shuts down 
 test('up reports the stored mode and warns if --flush differs from it', async () => {
   const args = [...(await upArguments()), '--nodes', '1']
   const up = raftmq(...args)
-  await up.said(READY)
+  await up.waitForOutput(READY)
   expect(JSON.parse(up.output())).toMatchObject({ groups: [{ flush: 'sync', replication: 'sync' }] })
   const namesrv = `127.0.0.1:${args[5]}`
   const set = raftmq('mode', 'set', '-n', namesrv, '--broker', 'broker-a', '--flush', 'async')
@@ -82,7 +82,7 @@ test('up reports the stored mode and warns if --flush differs from it', async ()
   up.child.kill('SIGTERM')
   expect(await up.exit).toBe(0)
   const again = raftmq(...args.filter((arg) => arg !== '--json'), '--flush', 'sync')
-  await again.said('Press Ctrl-C to stop')
+  await again.waitForOutput('Press Ctrl-C to stop')
   expect(again.output()).toContain('1 broker group with 1 node (async flush, sync replication)\n')
   expect(again.errors()).toBe(
     'warning: --flush sync applies only to new groups; broker-a uses async flush, sync replication. ' +
@@ -94,7 +94,7 @@ test('up reports the stored mode and warns if --flush differs from it', async ()
 
 test('up restarts a node whose directory was deleted without affecting the other nodes', async () => {
   const up = raftmq(...(await upArguments()))
-  await up.said(READY)
+  await up.waitForOutput(READY)
   const pids = pidsOf(up.output())
   const follower = pids.at(-1) ?? 0
   const { nodes }: { nodes: { id: string; pid: number; address: string }[] } = JSON.parse(up.output())
@@ -103,7 +103,7 @@ test('up restarts a node whose directory was deleted without affecting the other
   process.kill(follower, 'SIGSTOP')
   rmSync(join(dir, 'data', 'broker-a', id), { recursive: true, force: true, maxRetries: 20, retryDelay: 50 })
   process.kill(follower, 'SIGKILL')
-  await up.said(`broker-a ${id} exited`)
+  await up.waitForOutput(`broker-a ${id} exited`)
   await expect.poll(() => existsSync(join(dir, 'data', 'broker-a', id, 'node.log')), { timeout: 20_000 }).toBe(true)
   // A file in place of the directory prevents the restart. The supervisor reports that and retries with backoff.
   const [leader = 0] = pids
@@ -112,7 +112,7 @@ test('up restarts a node whose directory was deleted without affecting the other
   rmSync(join(dir, 'data', 'broker-a', second), { recursive: true, force: true, maxRetries: 20, retryDelay: 50 })
   writeFileSync(join(dir, 'data', 'broker-a', second), '')
   process.kill(leader, 'SIGKILL')
-  await up.said(new RegExp(`broker-a ${second} exited \\(spawn failed: .*\\); restarting in 200 ms`))
+  await up.waitForOutput(new RegExp(`broker-a ${second} exited \\(spawn failed: .*\\); restarting in 200 ms`))
   expect(pids.filter((pid) => pid !== leader && pid !== follower).every(isAlive)).toBe(true)
   up.child.kill('SIGTERM')
   expect(await up.exit).toBe(0)
@@ -121,12 +121,12 @@ test('up restarts a node whose directory was deleted without affecting the other
 test('up reports an invalid node option, both on restart and at startup', async () => {
   const args = [...(await upArguments()), '--nodes', '1']
   const up = raftmq(...args)
-  await up.said(READY)
+  await up.waitForOutput(READY)
   const file = join(dir, 'data', 'broker-a', 'n0', 'broker.properties')
   appendFileSync(file, 'maxInFlightBytes=much\n')
   process.kill(pidsOf(up.output())[0] ?? 0, 'SIGKILL')
   const reason = /maxInFlightBytes is "much", it must be an integer/
-  await up.said(reason)
+  await up.waitForOutput(reason)
   expect(up.errors()).toMatch(/broker-a n0 exited \(exit code 1: .*broker\.properties:\d+: maxInFlightBytes is "much"/)
   up.child.kill('SIGTERM')
   expect(await up.exit).toBe(0)
@@ -148,26 +148,26 @@ test('up reports a port in use with the option to change and creates no director
       `port ${base + 11} (broker-a n1 peer port) is already in use; stop the other process or choose another --port`,
     ],
   ] as const) {
-    const held = createServer()
-    await new Promise<void>((done) => held.listen(port, '127.0.0.1', done))
+    const blocker = createServer()
+    await new Promise<void>((done) => blocker.listen(port, '127.0.0.1', done))
     const up = raftmq(...args)
     expect(await up.exit).toBe(1)
     expect(up.errors()).toBe(`raftmq: ${message}\n`)
     expect(existsSync(join(dir, 'data'))).toBe(false)
-    await new Promise((done) => held.close(done))
+    await new Promise((done) => blocker.close(done))
   }
 }, 60_000)
 
 test('up honors --no-restart, and nodes exit when their supervisor is killed', async () => {
   const up = raftmq(...(await upArguments()), '--nodes', '1', '--no-restart')
-  await up.said(READY)
+  await up.waitForOutput(READY)
   const [pid = 0] = pidsOf(up.output())
   process.kill(pid, 'SIGKILL')
-  await up.said('not restarting')
+  await up.waitForOutput('not restarting')
   up.child.kill('SIGKILL')
   await up.exit
   const again = raftmq(...(await upArguments()))
-  await again.said('\n')
+  await again.waitForOutput('\n')
   const [survivor = 0] = pidsOf(again.output())
   again.child.kill('SIGKILL')
   await expect.poll(() => isAlive(survivor), { timeout: 20_000 }).toBe(false)
@@ -179,9 +179,9 @@ test('broker reports a startup failure in one line', async () => {
     writeFileSync(file, text)
     const broker = raftmq('broker', '-c', file)
     expect(await broker.exit).toBe(1)
-    const said = broker.errors()
-    expect(said).not.toMatch(/\n +at /)
-    return said
+    const stderr = broker.errors()
+    expect(stderr).not.toMatch(/\n +at /)
+    return stderr
       .split('\n')
       .filter((line) => line.startsWith('raftmq: '))
       .join('\n')
@@ -191,24 +191,24 @@ test('broker reports a startup failure in one line', async () => {
   )
   // The next port is the peer port.
   const port = await freePorts(2)
-  const held = createServer()
-  await new Promise<void>((done) => held.listen(port, '127.0.0.1', done))
-  const place = `bindAddress=127.0.0.1\nbrokerIP1=127.0.0.1\nlistenPort=${port}\n`
-  expect(await start(`${place}storePathRootDir=${join(dir, 'store')}`)).toBe(
+  const blocker = createServer()
+  await new Promise<void>((done) => blocker.listen(port, '127.0.0.1', done))
+  const addresses = `bindAddress=127.0.0.1\nbrokerIP1=127.0.0.1\nlistenPort=${port}\n`
+  expect(await start(`${addresses}storePathRootDir=${join(dir, 'store')}`)).toBe(
     `raftmq: cannot listen on 127.0.0.1:${port}: the port is in use by another process`,
   )
-  held.close()
-  expect(await start(`${place}storePathRootDir=${file}/store`)).toContain('is not a directory')
+  blocker.close()
+  expect(await start(`${addresses}storePathRootDir=${file}/store`)).toContain('is not a directory')
 }, 60_000)
 
 test('broker starts with an empty lock file left by a power loss', async () => {
   const [port, store] = [await freePorts(1), join(dir, 'store')]
   mkdirSync(store)
   writeFileSync(join(store, 'lock'), '')
-  const place = `brokerIP1=127.0.0.1\nbindAddress=127.0.0.1\nlistenPort=${port}\n`
-  writeFileSync(join(dir, 'broker.conf'), `${place}storePathRootDir=${store}\n`)
+  const addresses = `brokerIP1=127.0.0.1\nbindAddress=127.0.0.1\nlistenPort=${port}\n`
+  writeFileSync(join(dir, 'broker.conf'), `${addresses}storePathRootDir=${store}\n`)
   const broker = raftmq('broker', '-c', join(dir, 'broker.conf'))
-  await broker.said('started')
+  await broker.waitForOutput('started')
   expect(broker.errors()).toContain('namesrvAddr is not set')
   broker.child.kill('SIGTERM')
   expect(await broker.exit).toBe(0)
@@ -225,9 +225,9 @@ test('broker and namesrv shut down gracefully on SIGTERM, and -p only prints the
     `brokerIP1=127.0.0.1\nbindAddress=127.0.0.1\nlistenPort=${port + 1}\nstorePathRootDir=${join(dir, 'store')}\nmigrateAuthFromV1Enabled=true\n`,
   )
   const namesrv = raftmq('namesrv', '-c', join(dir, 'namesrv.conf'))
-  await namesrv.said('is listening')
+  await namesrv.waitForOutput('is listening')
   const broker = raftmq('broker', '-c', join(dir, 'broker.conf'), '-n', `127.0.0.1:${port}`)
-  await broker.said('"role":"leader"')
+  await broker.waitForOutput('"role":"leader"')
   expect(broker.errors()).toContain('migrateAuthFromV1Enabled is not supported and is ignored')
   for (const run of [broker, namesrv]) {
     run.child.kill('SIGTERM')
@@ -287,15 +287,15 @@ test('a server keeps running if its log pipe is never read', async () => {
   const client = new RemotingClient({ clock: systemClock, log: silentLog })
   onTestFinished(() => client.close())
   // Each request logs a line, which in total far exceeds the pipe buffer.
-  const say = { code: RequestCode.DELETE_TOPIC_IN_NAMESRV, header: { topic: 'x'.repeat(200) } }
-  const ask = (): Promise<number> =>
-    client.invoke(address, say, 10_000).then(
+  const request = { code: RequestCode.DELETE_TOPIC_IN_NAMESRV, header: { topic: 'x'.repeat(200) } }
+  const invoke = (): Promise<number> =>
+    client.invoke(address, request, 10_000).then(
       ({ code }) => code,
       () => -1,
     )
-  await expect.poll(ask, { timeout: 20_000 }).toBe(0)
+  await expect.poll(invoke, { timeout: 20_000 }).toBe(0)
   for (let round = 0; round < 10; round++) {
-    expect(new Set(await Promise.all(Array.from({ length: 500 }, ask)))).toEqual(new Set([0]))
+    expect(new Set(await Promise.all(Array.from({ length: 500 }, invoke)))).toEqual(new Set([0]))
   }
 }, 60_000)
 
@@ -343,10 +343,10 @@ test('npm start explains how to pass options', () => {
 }, 60_000)
 
 test('a command that retries eventually reports the unreachable name server', async () => {
-  const nowhere = `127.0.0.1:${await freePorts(1)}`
-  const run = raftmq('member', 'list', '--broker', 'broker-a', '-n', nowhere)
+  const unusedAddress = `127.0.0.1:${await freePorts(1)}`
+  const run = raftmq('member', 'list', '--broker', 'broker-a', '-n', unusedAddress)
   expect(await run.exit).toBe(1)
-  expect(run.errors()).toContain(`raftmq: cannot reach a name server at ${nowhere}`)
+  expect(run.errors()).toContain(`raftmq: cannot reach a name server at ${unusedAddress}`)
 }, 60_000)
 
 test('the client loads native addons lazily', async () => {

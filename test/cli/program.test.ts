@@ -67,35 +67,35 @@ test('--verbose is accepted after the command', async () => {
 })
 
 test('directory options reject an empty string', async () => {
-  const refused: string[] = []
+  const rejecting: string[] = []
   for (const name of names) {
     const program = await buildProgram([name], '1')
     const command = program.commands.find((candidate) => candidate.name() === name)
     for (const { options } of [command, ...(command?.commands ?? [])].filter((each) => each !== undefined)) {
       for (const option of options.filter(({ long }) => long === '--dir' || long === '--out')) {
         expect(() => option.parseArg?.('', undefined)).toThrow('It must be a non-empty directory path.')
-        refused.push(name)
+        rejecting.push(name)
       }
     }
   }
-  expect(refused).toEqual(['up', 'export', 'lost', 'lost', 'compare'])
+  expect(rejecting).toEqual(['up', 'export', 'lost', 'lost', 'compare'])
 })
 
 /** Commands that run servers, or that read or write raw data. */
 const withoutJson = ['namesrv', 'broker', 'produce', 'kv get', 'export']
 
 test('all other commands support --json', async () => {
-  const lacking: string[] = []
+  const missing: string[] = []
   for (const name of names) {
     const program = await buildProgram([name], '1')
     const command = program.commands.find((candidate) => candidate.name() === name)
     const leaves = command?.commands.length === 0 ? [command] : (command?.commands ?? [])
     for (const leaf of leaves) {
-      const words = leaf === command ? name : `${name} ${leaf.name()}`
-      if (!leaf.options.some(({ long }) => long === '--json')) lacking.push(words)
+      const commandName = leaf === command ? name : `${name} ${leaf.name()}`
+      if (!leaf.options.some(({ long }) => long === '--json')) missing.push(commandName)
     }
   }
-  expect(lacking).toEqual(withoutJson)
+  expect(missing).toEqual(withoutJson)
 })
 
 test('the help marks required options', async () => {
@@ -113,7 +113,7 @@ test('-p prints every key once, grouped by support status', () => {
       withoutMeaning: [['no threads', 'threads']],
       unsupported: [['no TLS', 'tls=false']],
     }),
-    said: parseProperties('threads=4\nstrange=x', 'f'),
+    configured: parseProperties('threads=4\nstrange=x', 'f'),
   })
   expect(text).toBe(
     '# supported\nlistenPort=1\n\n# unknown: unknown to both RocketMQ and this toy\nstrange=x\n\n# not applicable: no threads\nthreads=4\n\n# unsupported: no TLS\ntls=false\n',

@@ -6,18 +6,18 @@ import { runWith, type Outcome } from '../support/terminal.ts'
 
 let cluster: FakeCluster
 /** The nodes that received the recovery override. */
-let told: FakeNode[] = []
+let overridden: FakeNode[] = []
 /** The voter lists sent with the override. */
-let deciding = new Set<string | undefined>()
+let voterLists = new Set<string | undefined>()
 /** The nodes that drop the connection when they receive the override. */
-let broken: FakeNode[] = []
+let disconnecting: FakeNode[] = []
 
 beforeEach(async () => {
   cluster = await FakeCluster.start({ nodes: 3 })
   cluster.leader = undefined
-  told = []
-  deciding = new Set()
-  broken = []
+  overridden = []
+  voterLists = new Set()
+  disconnecting = []
   cluster.runtime = (node) => ({
     'raftmq.nodeId': `n${cluster.nodes.indexOf(node)}`,
     'raftmq.role': 'follower',
@@ -26,9 +26,9 @@ beforeEach(async () => {
   })
   cluster.fault = (call, node) => {
     if (call.code !== RaftmqCode.ACCEPT_DOUBT) return undefined
-    if (broken.includes(node)) return 'disconnect'
-    told.push(node)
-    deciding.add(call.fields.get('voters'))
+    if (disconnecting.includes(node)) return 'disconnect'
+    overridden.push(node)
+    voterLists.add(call.fields.get('voters'))
     return { code: 0 }
   }
 })
@@ -36,13 +36,13 @@ beforeEach(async () => {
 afterEach(() => cluster.close())
 
 const command = runWith([recover])
-const run = (...words: string[]): Promise<Outcome> =>
-  command(['recover', '--broker', 'broker-a', '--unsafe', ...words, '-n', cluster.namesrv])
+const run = (...args: string[]): Promise<Outcome> =>
+  command(['recover', '--broker', 'broker-a', '--unsafe', ...args, '-n', cluster.namesrv])
 
 test('continues with the other nodes if one request fails, and reports the failure', async () => {
-  broken = cluster.nodes.slice(0, 1)
+  disconnecting = cluster.nodes.slice(0, 1)
   const { notes, error } = await run('--confirm')
-  expect(new Set(told.map((node) => cluster.nodes.indexOf(node)))).toEqual(new Set([1, 2]))
+  expect(new Set(overridden.map((node) => cluster.nodes.indexOf(node)))).toEqual(new Set([1, 2]))
   expect(notes).toContain('recovery enabled on: n1, n2\n')
   expect(error).toMatch(
     /^error: the request to n0 failed \(.+\)\. If broker-a does not elect a leader soon, repeat the command\n$/,
@@ -51,13 +51,13 @@ test('continues with the other nodes if one request fails, and reports the failu
 
 test('sends the override to all available nodes', async () => {
   const { notes, error } = await run('--confirm')
-  expect([told.length, error]).toEqual([3, undefined])
+  expect([overridden.length, error]).toEqual([3, undefined])
   expect(notes).toContain('n0, n1, n2 will now elect the node with the most complete log\n')
 })
 
 test('changes nothing without --confirm', async () => {
   const { notes } = await run()
-  expect(told).toEqual([])
+  expect(overridden).toEqual([])
   expect(notes).toContain('Nothing was changed.')
 })
 
@@ -65,7 +65,7 @@ test('changes nothing if the available nodes are not a majority', async () => {
   const all = cluster.runtime
   cluster.runtime = (node) => ({ ...all?.(node), 'raftmq.voters': 'n0,n1,n2,n3,n4,n5' })
   const { error } = await run('--confirm')
-  expect(told).toEqual([])
+  expect(overridden).toEqual([])
   expect(error).toContain(
     'error: the available voters (n0, n1, n2) are not a majority of the voters (n0, n1, n2, n3, n4, n5)',
   )
@@ -73,18 +73,18 @@ test('changes nothing if the available nodes are not a majority', async () => {
 
 test('counts a node with an empty disk as missing', async () => {
   const all = cluster.runtime
-  const isFilled = new Map(cluster.nodes.map((node, at) => [node, at !== 1]))
-  cluster.runtime = (node) => ({ ...all?.(node), 'raftmq.filled': String(isFilled.get(node)) })
+  const isSynced = new Map(cluster.nodes.map((node, index) => [node, index !== 1]))
+  cluster.runtime = (node) => ({ ...all?.(node), 'raftmq.filled': String(isSynced.get(node)) })
   const { notes } = await run('--confirm')
   expect(notes).toMatch(/n1 +empty/)
   expect(notes).toContain('Missing voters: n1 (of n0, n1, n2).')
   expect(notes).toContain('n0, n2 will now elect the node with the most complete log\n')
   // A node that returns later must not take part in the decision.
-  expect([...deciding]).toEqual(['n0,n2'])
-  told = []
-  for (const node of cluster.nodes.slice(1)) isFilled.set(node, false)
+  expect([...voterLists]).toEqual(['n0,n2'])
+  overridden = []
+  for (const node of cluster.nodes.slice(1)) isSynced.set(node, false)
   const { error } = await run('--confirm')
-  expect(told).toEqual([])
+  expect(overridden).toEqual([])
   expect(error).toContain('the available voters (n0) are not a majority of the voters (n0, n1, n2)')
   expect(error).toContain('These nodes have empty disks and cannot vote: n1, n2')
 })
@@ -95,7 +95,7 @@ test('requires exactly one recovery method, and -c with --force-single-node', as
   expect((await run('--force-single-node')).error).toContain(
     "option '--force-single-node' cannot be used with option '--broker <name>'",
   )
-  const nameless = await command(['recover', '--force-single-node', '--confirm'])
-  expect(nameless.error).toBe('error: --force-single-node requires -c with the .properties file of the node\n')
-  expect(told).toEqual([])
+  const withoutConfig = await command(['recover', '--force-single-node', '--confirm'])
+  expect(withoutConfig.error).toBe('error: --force-single-node requires -c with the .properties file of the node\n')
+  expect(overridden).toEqual([])
 })

@@ -3,7 +3,7 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { expect, test } from 'vitest'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 const root = fileURLToPath(new URL('../../', import.meta.url))
 /** TypeScript 5, installed as a transitive dependency. Most applications use it, unlike this repository. */
@@ -27,7 +27,7 @@ await producer.send(message, () => 'comit')
 `
 
 test('TypeScript 5 infers transaction states and rejects a misspelled one', () => {
-  const dir = temporaryFolder()
+  const dir = temporaryDirectory()
   const compilerOptions = {
     target: 'es2022',
     lib: ['es2023'],

@@ -16,20 +16,24 @@ const app = { accessKey: 'app', secretKey: 'app-secret' }
 let cluster: Cluster
 afterEach(() => cluster.close())
 
-const controlled = {
+const accessControl = {
   authenticationEnabled: 'true',
   authorizationEnabled: 'true',
   initAuthenticationUser: '{"username":"root","password":"root-secret"}',
 }
 
 async function start(nodes: number): Promise<Cluster> {
-  cluster = await startCluster({ nodes, properties: controlled })
+  cluster = await startCluster({ nodes, properties: accessControl })
   return cluster
 }
 
 /** Sends one message. Resolves with `stored` or the error text. */
-async function send(namesrv: string, who: { readonly accessKey?: string; readonly secretKey?: string }, topic: string) {
-  const producer = new Producer({ namesrv, group: 'senders', retries: 0, ...who })
+async function send(
+  namesrv: string,
+  credentials: { readonly accessKey?: string; readonly secretKey?: string },
+  topic: string,
+) {
+  const producer = new Producer({ namesrv, group: 'senders', retries: 0, ...credentials })
   try {
     await producer.start()
     await producer.send({ topic, body: Buffer.from('x') })
@@ -48,8 +52,8 @@ test('enforces user permissions before and after a failover', {
   const admin = new Admin({ namesrv, ...root })
   await admin.createTopic({ topic: 'orders' })
   await admin.createTopic({ topic: 'others' })
-  const at = new AdminConnection({ namesrv, ...root })
-  const access = new Access(at)
+  const connection = new AdminConnection({ namesrv, ...root })
+  const access = new Access(connection)
   await access.createUser('app', { password: app.secretKey })
 
   expect(await send(namesrv, {}, 'orders')).toMatch(/username cannot be null.*accessKey and secretKey/)
@@ -82,23 +86,23 @@ test('enforces user permissions before and after a failover', {
   await access.deleteUser('app')
   expect(await send(namesrv, app, 'orders')).toContain('check signature failed.')
   admin.close()
-  at.close()
+  connection.close()
 })
 
 test('no response contains a password, and none can be enabled remotely', { timeout: 60_000 }, async () => {
   const { namesrv } = await start(1)
-  const at = new AdminConnection({ namesrv, ...root })
+  const connection = new AdminConnection({ namesrv, ...root })
   const address = cluster.nodes[0]?.address ?? ''
-  await expect(new Admin(at).updateConfig('broker-a', { exposeUserPasswords: 'true' })).rejects.toThrow(
+  await expect(new Admin(connection).updateConfig('broker-a', { exposeUserPasswords: 'true' })).rejects.toThrow(
     'cannot be changed',
   )
   for (const code of [RequestCode.AUTH_LIST_USER, RequestCode.AUTH_GET_USER, RequestCode.GET_BROKER_CONFIG]) {
-    const text = (await at.invoke(address, { code, header: { username: 'root' } })).body.toString()
+    const text = (await connection.invoke(address, { code, header: { username: 'root' } })).body.toString()
     expect(text).toMatch(/root|initAuthenticationUser/)
     expect(text).not.toContain(root.secretKey)
   }
-  await expect(new Access(at).copyUsers([], 'broker-a', 'broker-a')).rejects.toThrow('exposeUserPasswords=true')
-  at.close()
+  await expect(new Access(connection).copyUsers([], 'broker-a', 'broker-a')).rejects.toThrow('exposeUserPasswords=true')
+  connection.close()
 })
 
 test('every node enforces ACL 1.0, also on requests forwarded by a node that has it disabled', {
@@ -114,11 +118,11 @@ test('every node enforces ACL 1.0, also on requests forwarded by a node that has
   expect(await send(cluster.namesrv, shop, 'orders')).toBe('stored')
   expect(await send(cluster.namesrv, shop, 'others')).toContain('No default permission for topic others')
 
-  const [open] = cluster.nodes.filter((node) => node !== cluster.leader())
-  if (open === undefined) throw new Error('no follower')
-  await cluster.stop(open)
+  const [unprotected] = cluster.nodes.filter((node) => node !== cluster.leader())
+  if (unprotected === undefined) throw new Error('no follower')
+  await cluster.stop(unprotected)
   properties['aclEnable'] = 'false'
-  await cluster.restart(open)
+  await cluster.restart(unprotected)
   await cluster.ready()
   const request = { code: RequestCode.GET_TOPIC_CONFIG, header: { topic: 'orders' } }
   for (const { address } of cluster.nodes) {
@@ -135,9 +139,9 @@ test('a follower authenticates requests itself, and the leader does not check th
   const request = { code: RequestCode.GET_TOPIC_CONFIG, header: { topic: 'TBW102' } }
   const unsigned = await withRemoting((client) => client.invoke(follower, request, 5_000))
   expect(unsigned).toMatchObject({ code: ResponseCode.NO_PERMISSION, remark: 'username cannot be null.' })
-  const at = new AdminConnection({ namesrv, ...root })
-  expect((await at.invoke(follower, request)).code).toBe(ResponseCode.SUCCESS)
-  at.close()
+  const connection = new AdminConnection({ namesrv, ...root })
+  expect((await connection.invoke(follower, request)).code).toBe(ResponseCode.SUCCESS)
+  connection.close()
 })
 
 test('a rolling restart enables access control without interrupting sends', {
@@ -154,7 +158,7 @@ test('a rolling restart enables access control without interrupting sends', {
   before.close()
   const producer = new Producer({ namesrv, group: 'senders', ...app })
   await producer.start()
-  Object.assign(properties, controlled)
+  Object.assign(properties, accessControl)
   for (const node of cluster.nodes) {
     await producer.send({ topic: 'orders', body: 'before' })
     await cluster.stop(node)
@@ -172,24 +176,29 @@ test('the Create permission is enough to update a topic or a group', {
   timeout: 60_000,
 }, async () => {
   const { namesrv } = await start(1)
-  const [rootAt, at] = [new AdminConnection({ namesrv, ...root }), new AdminConnection({ namesrv, ...app })]
-  const access = new Access(rootAt)
+  const [rootConnection, connection] = [
+    new AdminConnection({ namesrv, ...root }),
+    new AdminConnection({ namesrv, ...app }),
+  ]
+  const access = new Access(rootConnection)
   await access.createUser('app', { password: app.secretKey })
   await access.setAcl('app', [
     { resource: 'Topic:app-*', actions: ['Create'], sourceIps: [], decision: 'Allow' },
     { resource: 'Group:app-*', actions: ['Create'], sourceIps: [], decision: 'Allow' },
   ])
-  expect(await topicSettings(at, 'app-orders', {})).toEqual([])
-  await new Admin(at).createTopic({ topic: 'app-orders', queues: 3, permission: 'r' })
-  expect(await topicSettings(at, 'app-orders', {})).toMatchObject([{ readQueues: 3, writeQueues: 3, permission: 'r' }])
-  const settings = new GroupSettings(at)
+  expect(await topicSettings(connection, 'app-orders', {})).toEqual([])
+  await new Admin(connection).createTopic({ topic: 'app-orders', queues: 3, permission: 'r' })
+  expect(await topicSettings(connection, 'app-orders', {})).toMatchObject([
+    { readQueues: 3, writeQueues: 3, permission: 'r' },
+  ])
+  const settings = new GroupSettings(connection)
   expect([await settings.create('app-readers'), await settings.create('app-readers')]).toEqual([true, false])
   await settings.change('app-readers', { retryMaxTimes: '3' })
   expect(await settings.get('app-readers')).toMatchObject({ retryMaxTimes: 3 })
 
-  await expect(topicSettings(at, 'others', {})).rejects.toThrow('no permission to access Topic:others')
+  await expect(topicSettings(connection, 'others', {})).rejects.toThrow('no permission to access Topic:others')
   await expect(settings.get('others')).rejects.toThrow('no permission to access Group:others')
-  await expect(new Admin(at).groups()).rejects.toThrow('no permission to access Cluster:')
-  rootAt.close()
-  at.close()
+  await expect(new Admin(connection).groups()).rejects.toThrow('no permission to access Cluster:')
+  rootConnection.close()
+  connection.close()
 })

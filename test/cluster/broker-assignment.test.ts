@@ -7,8 +7,8 @@ import { until } from '../support/until.ts'
 test('consumers follow broker-side assignment and switch between PULL and POP', {
   timeout: 60_000,
 }, async () => {
-  const of = opened(await startCluster({ nodes: 1 }))
-  const { namesrv } = of
+  const cluster = opened(await startCluster({ nodes: 1 }))
+  const { namesrv } = cluster
   const producer = opened(new Producer({ namesrv, group: 'p' }))
   await producer.start()
   await producer.send({ topic: 'T', body: 'first' })
@@ -27,8 +27,8 @@ test('consumers follow broker-side assignment and switch between PULL and POP', 
   }
   // Delivery is at least once: a queue's new owner may start before the previous owner has committed.
   const times = (body: string): number => handled.filter((one) => one === body).length
-  const share = async (what: string, ...wanted: readonly string[]): Promise<void> => {
-    await until(what, () => {
+  const expectShares = async (description: string, ...wanted: readonly string[]): Promise<void> => {
+    await until(description, () => {
       const shares = consumers.map(({ assigned }) => {
         const ids = assigned.filter(({ topic }) => topic === 'T').map(({ queueId }) => `${queueId}`)
         return ids.toSorted().join(' ')
@@ -36,16 +36,16 @@ test('consumers follow broker-side assignment and switch between PULL and POP', 
       return shares.toSorted().join() === wanted.join()
     })
   }
-  await share('each consumer pulls half of the queues', '0 1', '2 3')
+  await expectShares('each consumer pulls half of the queues', '0 1', '2 3')
   await until('the first message', () => times('first') > 0)
 
   await setRequestMode(admin, { group: 'g', topic: 'T', mode: 'POP' })
-  await share('both consumers pop from all queues', '-1', '-1')
+  await expectShares('both consumers pop from all queues', '-1', '-1')
   for (const body of ['popped', 'again']) await producer.send({ topic: 'T', body })
   await until('both messages and one redelivery', () => times('popped') > 0 && times('again') > 1)
 
   await setRequestMode(admin, { group: 'g', topic: 'T', mode: 'PULL' })
-  await share('each consumer pulls half of the queues again', '0 1', '2 3')
+  await expectShares('each consumer pulls half of the queues again', '0 1', '2 3')
   await producer.send({ topic: 'T', body: 'last' })
   await until('the last message', () => times('last') > 0)
   expect(new Set(handled)).toEqual(new Set(['first', 'popped', 'again', 'last']))

@@ -7,9 +7,9 @@ import { silentLog } from '../../src/lib/log.ts'
 import { systemRandom } from '../../src/lib/prng.ts'
 import { propertiesOf } from '../../src/lib/properties.ts'
 import { RequestCode, ResponseCode } from '../../src/remoting/codes.ts'
-import { clientsTaken } from '../../src/remoting/server.ts'
+import { maxConnectionsFor } from '../../src/remoting/server.ts'
 import { freePorts } from '../../testkit/ports.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
 import { pullHeader } from '../gateway/remoting/bindings/request-headers.ts'
 import { runtime, withRemoting } from './admin-calls.ts'
@@ -17,14 +17,14 @@ import { runtime, withRemoting } from './admin-calls.ts'
 /** Starts a node that listens for clients on `listenPort`. */
 async function start(
   listenPort: number,
-  more: {
+  settings: {
     readonly vipChannel?: boolean
     readonly openFilesMax?: number
     readonly options?: Readonly<Record<string, number>>
   },
 ): Promise<void> {
-  const { vipChannel = false, options = {}, ...limits } = more
-  const folder = temporaryFolder()
+  const { vipChannel = false, options = {}, ...limits } = settings
+  const folder = temporaryDirectory()
   const properties = {
     namesrvAddr: '127.0.0.1:1',
     brokerIP1: '127.0.0.1',
@@ -43,30 +43,30 @@ async function start(
 }
 
 test.each([true, false])('listens on listenPort - 2 only if vipChannel is set (vipChannel=%s)', async (vipChannel) => {
-  const beside = await freePorts(4)
-  await start(beside + 2, { vipChannel })
+  const basePort = await freePorts(4)
+  await start(basePort + 2, { vipChannel })
   const answers = await withRemoting((client) =>
-    Promise.allSettled([beside + 2, beside].map((port) => runtime(client, `127.0.0.1:${port}`))),
+    Promise.allSettled([basePort + 2, basePort].map((port) => runtime(client, `127.0.0.1:${port}`))),
   )
   expect(answers.map(({ status }) => status)).toEqual(['fulfilled', vipChannel ? 'fulfilled' : 'rejected'])
 })
 
 test('derives the connection limit from the open file limit', () => {
-  expect([1_024, 4_096, 20_000, undefined].map(clientsTaken)).toEqual([512, 3_096, 10_000, 10_000])
+  expect([1_024, 4_096, 20_000, undefined].map(maxConnectionsFor)).toEqual([512, 3_096, 10_000, 10_000])
 })
 
 test('rejects connections that would use up the file descriptors reserved for the log', async () => {
   const port = await freePorts(2)
   await start(port, { openFilesMax: 4 })
-  const ask = (): Promise<unknown> => withRemoting((client) => runtime(client, `127.0.0.1:${port}`))
+  const query = (): Promise<unknown> => withRemoting((client) => runtime(client, `127.0.0.1:${port}`))
   await withRemoting((first) =>
     withRemoting(async (second) => {
       await Promise.all([first, second].map((client) => runtime(client, `127.0.0.1:${port}`)))
-      await expect(ask()).rejects.toThrow()
+      await expect(query()).rejects.toThrow()
     }),
   )
   await until('a connection is accepted again', () =>
-    ask().then(
+    query().then(
       () => true,
       () => false,
     ),
@@ -85,9 +85,9 @@ test('long-polling pulls do not count against the in-flight limit', async () => 
       header: pullHeader('TBW102', { sysFlag }),
       body,
     })
-    const isThere = async (): Promise<boolean> =>
+    const topicExists = async (): Promise<boolean> =>
       (await client.invoke(address, pull(4), 30_000)).code === ResponseCode.PULL_NOT_FOUND
-    await until('the topic exists', isThere)
+    await until('the topic exists', topicExists)
     const answers: unknown[] = []
     for (let at = 0; at < 40; at++) client.invokeCallback(address, pull(6), 60_000, (...answer) => answers.push(answer))
     expect((await client.invoke(address, { code: RequestCode.GET_BROKER_RUNTIME_INFO }, 30_000)).code).toBe(0)

@@ -13,7 +13,7 @@ export function nextLeader(cluster: Cluster, old: ClusterNode): Promise<ClusterN
   return until('a new leader is elected', () => cluster.leader() !== old && cluster.leader())
 }
 
-export function figuresOf(node: ClusterNode): Promise<ReadonlyMap<string, string>> {
+export function runtimeInfo(node: ClusterNode): Promise<ReadonlyMap<string, string>> {
   return withRemoting((client) => runtime(client, node.address))
 }
 

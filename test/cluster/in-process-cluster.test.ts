@@ -10,7 +10,7 @@ import { Producer, PushConsumer } from '../../src/client/index.ts'
 import { startCluster } from '../../src/index.ts'
 import { systemRandom } from '../../src/lib/prng.ts'
 import { opened } from '../support/open.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 test('an in-process cluster accepts messages, survives a leader kill and removes its data on close', async () => {
   const cluster = await startCluster()
@@ -57,16 +57,19 @@ test('retries with other ports if a chosen port is already in use', async () => 
 })
 
 test("supports `await using` and logs to the caller's logger", async () => {
-  const said: object[] = []
-  const tell = (about: object, text: string): void => void said.push({ ...about, text })
+  const entries: object[] = []
+  const record = (fields: object, text: string): void => void entries.push({ ...fields, text })
   let folder = ''
   {
-    await using cluster = await startCluster({ nodes: 1, log: { debug() {}, info: tell, warn: tell, error: tell } })
+    await using cluster = await startCluster({
+      nodes: 1,
+      log: { debug() {}, info: record, warn: record, error: record },
+    })
     folder = cluster.nodes[0]?.dir ?? ''
     expect(existsSync(folder)).toBe(true)
   }
   expect(existsSync(folder)).toBe(false)
-  expect(said).toContainEqual(expect.objectContaining({ broker: 'broker-a', node: 'n0' }))
+  expect(entries).toContainEqual(expect.objectContaining({ broker: 'broker-a', node: 'n0' }))
 })
 
 test.each([{ flush: 'yes' }, { replication: 'SYNC' }])(
@@ -81,7 +84,7 @@ test.each([{ flush: 'yes' }, { replication: 'SYNC' }])(
 )
 
 test('keeps data and mode in a caller-provided directory', async () => {
-  const dir = temporaryFolder()
+  const dir = temporaryDirectory()
   const first = await startCluster({ nodes: 1, dir, flush: 'async' })
   await first.close()
   expect(existsSync(join(dir, 'broker-a/n0/store'))).toBe(true)
@@ -92,7 +95,7 @@ test('keeps data and mode in a caller-provided directory', async () => {
 })
 
 test('closing during a node restart leaves no node running', async () => {
-  const dir = temporaryFolder()
+  const dir = temporaryDirectory()
   const cluster = await startCluster({ nodes: 1, dir })
   const [node] = cluster.nodes
   if (node === undefined) throw new Error('expected one node')

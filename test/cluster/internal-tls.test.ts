@@ -1,26 +1,26 @@
 import { expect, test } from 'vitest'
-import { tlsAmongOwn } from '../../src/cluster/internal-tls.ts'
+import { localClusterTls } from '../../src/cluster/admin-access.ts'
 import { pem, tlsProperties } from '../support/certificates.ts'
 
 const server = (mode: string): ReadonlyMap<string, string> =>
   new Map(Object.entries({ ...tlsProperties, 'tls.server.mode': mode }))
 
 test('uses plaintext while all servers accept it', () => {
-  expect(tlsAmongOwn([new Map(), server('disabled'), server('permissive')])).toBeUndefined()
+  expect(localClusterTls([new Map(), server('disabled'), server('permissive')])).toBeUndefined()
 })
 
 test('uses the certificate of a server that enforces TLS', () => {
-  expect(tlsAmongOwn([server('permissive'), server('enforcing')])).toMatchObject({
+  expect(localClusterTls([server('permissive'), server('enforcing')])).toMatchObject({
     cert: pem('node.pem'),
     key: pem('node.key'),
   })
 })
 
 test('rejects a mix of TLS-only and plaintext-only servers', () => {
-  expect(() => tlsAmongOwn([new Map(), server('enforcing')])).toThrow(
+  expect(() => localClusterTls([new Map(), server('enforcing')])).toThrow(
     'settings to namesrv/namesrv.properties and to the broker',
   )
-  expect(() => tlsAmongOwn([server('enforcing'), server('disabled')])).toThrow(
+  expect(() => localClusterTls([server('enforcing'), server('disabled')])).toThrow(
     'enforce TLS while others have it disabled',
   )
 })

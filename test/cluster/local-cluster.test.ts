@@ -3,29 +3,29 @@ import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { readBrokerOptions } from '../../src/broker/config/options.ts'
 import {
-  makeClusterFolder,
-  readShape,
-  withOwnSettings,
+  makeClusterDirectory,
+  readTopology,
+  withUserSettings,
   writeNodeProperties,
   localNamesrvOptions,
 } from '../../src/cluster/cluster-directory.ts'
-import { describeCluster, describeClusterJson, overruledBy } from '../../src/cli/support/cluster-report.ts'
+import { describeCluster, describeClusterJson, modeMismatchWarnings } from '../../src/cli/support/cluster-report.ts'
 import {
   checkNamesrvPort,
-  chooseShape,
+  chooseTopology,
   nodeKey,
   planCluster,
-  planJoining,
+  planNewNode,
   portsFrom,
   type ClusterRequest,
   type NodePlan,
 } from '../../src/cluster/cluster-plan.ts'
-import { newsOf, nextDelayMs } from '../../src/cluster/supervisor.ts'
+import { statusEvents, restartDelayMs } from '../../src/cluster/supervisor.ts'
 import { isServing } from '../../src/cluster/readiness.ts'
 import { formatProperties, parseProperties } from '../../src/lib/properties.ts'
 import { LiveOptions } from '../../src/namesrv/live-options.ts'
 import { nodeTextFiles } from '../../src/namesrv/text-files.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { machine } from '../support/machine.ts'
 
 const request: ClusterRequest = {
@@ -73,17 +73,17 @@ describe('local cluster plan', () => {
   })
 
   test("preserves a node's custom settings and rewrites its addresses and peers", () => {
-    const dir = temporaryFolder()
+    const dir = temporaryDirectory()
     const planned = (port: number): NodePlan => {
       const [plan] = planCluster({ ...request, flush: undefined, dir, ports: portsFrom(port) })
       if (plan === undefined) throw new Error('expected a node')
       return plan
     }
     const before = planned(10_911)
-    expect(withOwnSettings(before)).toBe(before)
+    expect(withUserSettings(before)).toBe(before)
     const file = writeNodeProperties(before, '127.0.0.1:9876')
     appendFileSync(file, 'maxMessageSize=1024\nenablePropertyFilter=false\nflushDiskType=ASYNC_FLUSH\n')
-    writeNodeProperties(withOwnSettings(planned(20_911)), '127.0.0.1:9877')
+    writeNodeProperties(withUserSettings(planned(20_911)), '127.0.0.1:9877')
     const now = new Map(parseProperties(readFileSync(file, 'utf8'), file).entries.map(({ key, value }) => [key, value]))
     expect(now.get('maxMessageSize')).toBe('1024')
     expect(now.get('enablePropertyFilter')).toBe('false')
@@ -93,25 +93,25 @@ describe('local cluster plan', () => {
   })
 
   test.skipIf(process.platform === 'win32')("preserves the permissions of a node's properties file", () => {
-    const [plan] = planCluster({ ...request, dir: temporaryFolder() })
+    const [plan] = planCluster({ ...request, dir: temporaryDirectory() })
     if (plan === undefined) throw new Error('expected a node')
     const file = writeNodeProperties(plan, '127.0.0.1:9876')
     chmodSync(file, 0o600)
-    writeNodeProperties(withOwnSettings(plan), '127.0.0.1:9876')
+    writeNodeProperties(withUserSettings(plan), '127.0.0.1:9876')
     expect(statSync(file).mode & 0o777).toBe(0o600)
   })
 
   test('adds a .gitignore only to a directory that it creates', () => {
-    const project = temporaryFolder()
+    const project = temporaryDirectory()
     const folder = join(project, '.raftmq')
-    makeClusterFolder(folder)
-    makeClusterFolder(project)
+    makeClusterDirectory(folder)
+    makeClusterDirectory(project)
     expect(readFileSync(join(folder, '.gitignore'), 'utf8')).toBe('*\n')
     expect(readdirSync(project)).toEqual(['.raftmq'])
   })
 
   test("preserves runtime changes to the name server's configuration, except its port", () => {
-    const dir = temporaryFolder()
+    const dir = temporaryDirectory()
     new LiveOptions({ files: nodeTextFiles, options: localNamesrvOptions(dir, 1) }).change('orderMessageEnable=true')
     expect(localNamesrvOptions(dir, 2)).toMatchObject({ orderMessageEnable: true, listenPort: 2 })
   })
@@ -144,24 +144,28 @@ describe('local cluster plan', () => {
 
   test('keeps the topology of an existing directory', () => {
     const found = { nodes: 5, brokers: 2, removed: ['broker-a/n1'] }
-    expect(chooseShape({}, undefined, 'd')).toEqual({ nodes: 3, brokers: 1, removed: [] })
-    expect(chooseShape({}, found, 'd')).toEqual(found)
-    expect(chooseShape({ nodes: 5 }, { ...found, removed: [] }, 'd')).toEqual({ ...found, removed: [] })
-    expect(() => chooseShape({ nodes: 3 }, found, 'd')).toThrow('d contains a cluster with --nodes 5 --brokers 2')
-    expect(() => chooseShape({ brokers: 3 }, found, 'd')).toThrow('d contains a cluster with --nodes 5 --brokers 2')
+    expect(chooseTopology({}, undefined, 'd')).toEqual({ nodes: 3, brokers: 1, removed: [] })
+    expect(chooseTopology({}, found, 'd')).toEqual(found)
+    expect(chooseTopology({ nodes: 5 }, { ...found, removed: [] }, 'd')).toEqual({ ...found, removed: [] })
+    expect(() => chooseTopology({ nodes: 3 }, found, 'd')).toThrow('d contains a cluster with --nodes 5 --brokers 2')
+    expect(() => chooseTopology({ brokers: 3 }, found, 'd')).toThrow('d contains a cluster with --nodes 5 --brokers 2')
   })
 
   test('does not count removed nodes', () => {
     const found = { nodes: 5, brokers: 1, removed: ['broker-a/n4', 'broker-a/n0'] }
-    expect(chooseShape({ nodes: 3 }, found, 'd')).toEqual(found)
-    expect(chooseShape({ nodes: 4 }, found, 'd')).toEqual({ ...found, nodes: 6 })
-    expect(() => chooseShape({ nodes: 2 }, found, 'd')).toThrow('d contains a cluster with --nodes 3 --brokers 1')
+    expect(chooseTopology({ nodes: 3 }, found, 'd')).toEqual(found)
+    expect(chooseTopology({ nodes: 4 }, found, 'd')).toEqual({ ...found, nodes: 6 })
+    expect(() => chooseTopology({ nodes: 2 }, found, 'd')).toThrow('d contains a cluster with --nodes 3 --brokers 1')
     expect(() =>
-      chooseShape({ nodes: 7 }, { ...found, nodes: 6, removed: [...found.removed, 'broker-a/n1', 'broker-a/n2'] }, 'd'),
+      chooseTopology(
+        { nodes: 7 },
+        { ...found, nodes: 6, removed: [...found.removed, 'broker-a/n1', 'broker-a/n2'] },
+        'd',
+      ),
     ).toThrow(
       'cannot grow the groups in d to 7 nodes: a local group is limited to 10 node IDs, including removed nodes',
     )
-    const plans = planCluster({ ...request, ...chooseShape({ nodes: 5 }, found, 'd') })
+    const plans = planCluster({ ...request, ...chooseTopology({ nodes: 5 }, found, 'd') })
     expect(plans.map(({ id }) => id)).toEqual(['n1', 'n2', 'n3', 'n5', 'n6'])
     expect(plans[0]?.properties.get('dLegerPeers')).toBe(
       'n1-127.0.0.1:10922;n2-127.0.0.1:10932;n3-127.0.0.1:10942;n5-127.0.0.1:10962;n6-127.0.0.1:10972',
@@ -170,25 +174,27 @@ describe('local cluster plan', () => {
 
   test('brings every group to the requested size after removals', () => {
     const found = { nodes: 3, brokers: 2, removed: ['broker-b/n1'] }
-    const shape = chooseShape({ nodes: 3 }, found, 'd')
+    const shape = chooseTopology({ nodes: 3 }, found, 'd')
     expect(
       planCluster({ ...request, ...shape })
         .map(nodeKey)
         .join(' '),
     ).toBe('broker-a/n0 broker-a/n1 broker-a/n2 broker-b/n0 broker-b/n2 broker-b/n3')
-    expect(chooseShape({ nodes: 3 }, shape, 'd')).toEqual(shape)
+    expect(chooseTopology({ nodes: 3 }, shape, 'd')).toEqual(shape)
   })
 
   test('grows an existing group, unless it is a single node without a peer port', () => {
     const found = { nodes: 3, brokers: 1, removed: [] }
-    expect(chooseShape({ nodes: 5 }, found, 'd')).toEqual({ ...found, nodes: 5 })
-    expect(() => chooseShape({ nodes: 3 }, { ...found, nodes: 1 }, 'd')).toThrow('d contains a cluster with --nodes 1')
+    expect(chooseTopology({ nodes: 5 }, found, 'd')).toEqual({ ...found, nodes: 5 })
+    expect(() => chooseTopology({ nodes: 3 }, { ...found, nodes: 1 }, 'd')).toThrow(
+      'd contains a cluster with --nodes 1',
+    )
   })
 
   test("lists the current members and itself in a joining node's file", () => {
     const [first, ...others] = planCluster(request)
     if (first === undefined) throw new Error('expected a node')
-    const joining = planJoining([first, ...others], 'n3', { client: 1, peer: 2 })
+    const joining = planNewNode([first, ...others], 'n3', { client: 1, peer: 2 })
     expect(joining.dir).toBe(first.dir.replace(/n0$/, 'n3'))
     expect(joining.properties.get('dLegerPeers')).toBe(`${first.properties.get('dLegerPeers')};n3-127.0.0.1:2`)
     expect(joining.properties.get('dLegerSelfId')).toBe('n3')
@@ -232,23 +238,23 @@ describe('local cluster', () => {
     } as const
     const full = { ...follower, isDiskFull: true }
     const leader = { ...follower, role: 'leader', term: 2 } as const
-    expect(newsOf(follower, leader, true)).toEqual(['became leader (term 2)'])
-    expect(newsOf(follower, leader, false)).toEqual([])
-    expect(newsOf(leader, leader, true)).toEqual([])
-    expect(newsOf(undefined, full, false)).toEqual(['is rejecting writes because its disk is full'])
-    expect(newsOf(full, full, true)).toEqual([])
-    expect(newsOf(full, follower, true)).toEqual(['is accepting writes again; disk space is available'])
+    expect(statusEvents(follower, leader, true)).toEqual(['became leader (term 2)'])
+    expect(statusEvents(follower, leader, false)).toEqual([])
+    expect(statusEvents(leader, leader, true)).toEqual([])
+    expect(statusEvents(undefined, full, false)).toEqual(['is rejecting writes because its disk is full'])
+    expect(statusEvents(full, full, true)).toEqual([])
+    expect(statusEvents(full, follower, true)).toEqual(['is accepting writes again; disk space is available'])
   })
 
   test('names cluster.json when it is corrupt', () => {
-    const dir = temporaryFolder()
-    expect(readShape(dir)).toBeUndefined()
+    const dir = temporaryDirectory()
+    expect(readTopology(dir)).toBeUndefined()
     writeFileSync(join(dir, 'cluster.json'), '')
-    expect(() => readShape(dir)).toThrow(`${join(dir, 'cluster.json')} is corrupt`)
+    expect(() => readTopology(dir)).toThrow(`${join(dir, 'cluster.json')} is corrupt`)
   })
 
   test('restarts a node immediately, with backoff after repeated crashes', () => {
-    expect([0, 1, 2, 3, 4, 5, 6, 7, 60].map(nextDelayMs)).toEqual([0, 0, 200, 400, 800, 1600, 3200, 5000, 5000])
+    expect([0, 1, 2, 3, 4, 5, 6, 7, 60].map(restartDelayMs)).toEqual([0, 0, 200, 400, 800, 1600, 3200, 5000, 5000])
   })
 
   test('describes itself as one line of JSON and as text', () => {
@@ -258,7 +264,7 @@ describe('local cluster', () => {
       pid: 100 + at,
       status: status(at === 1 ? 'leader' : 'follower', true),
     }))
-    const cluster = { namesrv: '127.0.0.1:9876', nodes, dir: '/data', shape: { nodes: 3, brokers: 1, removed: [] } }
+    const cluster = { namesrv: '127.0.0.1:9876', nodes, dir: '/data', topology: { nodes: 3, brokers: 1, removed: [] } }
     const json = describeClusterJson(cluster)
     expect(json).not.toContain('\n')
     expect(JSON.parse(json)).toEqual({
@@ -270,10 +276,10 @@ describe('local cluster', () => {
         { broker: 'broker-a', id: 'n2', pid: 102, address: '127.0.0.1:10931', role: 'follower' },
       ],
     })
-    const words = describeCluster(cluster)
-    expect(words).toContain('1 broker group with 3 nodes (sync flush, sync replication)')
-    expect(words).toContain('kill -9 101 ')
-    expect(words).toContain('npx raftmq produce -n 127.0.0.1:9876 -t demo')
+    const text = describeCluster(cluster)
+    expect(text).toContain('1 broker group with 3 nodes (sync flush, sync replication)')
+    expect(text).toContain('kill -9 101 ')
+    expect(text).toContain('npx raftmq produce -n 127.0.0.1:9876 -t demo')
     // One node has been removed.
     expect(describeCluster({ ...cluster, nodes: nodes.slice(1) })).toContain('1 broker group with 2 nodes (')
   })
@@ -284,17 +290,17 @@ describe('local cluster', () => {
       namesrv: '127.0.0.1:9876',
       nodes: plans.map((plan, at) => ({ plan, pid: 1, status: status('leader', true, modes[at]) })),
       dir: '/data',
-      shape: { nodes: 1, brokers: 2, removed: [] },
+      topology: { nodes: 1, brokers: 2, removed: [] },
     })
     const mode = { flush: 'async', replication: 'sync' } as const
-    const alike = cluster(mode, mode)
-    expect(describeCluster(alike)).toContain('2 broker groups with 1 node (async flush, sync replication)\n')
-    const apart = cluster(strict, mode)
-    expect(describeCluster(apart)).toContain(
+    const uniform = cluster(mode, mode)
+    expect(describeCluster(uniform)).toContain('2 broker groups with 1 node (async flush, sync replication)\n')
+    const mixed = cluster(strict, mode)
+    expect(describeCluster(mixed)).toContain(
       '(broker-a sync flush, sync replication; broker-b async flush, sync replication)\n',
     )
-    expect(overruledBy(apart, {})).toEqual([])
-    expect(overruledBy(apart, { flush: 'async', replication: 'sync' })).toEqual([
+    expect(modeMismatchWarnings(mixed, {})).toEqual([])
+    expect(modeMismatchWarnings(mixed, { flush: 'async', replication: 'sync' })).toEqual([
       '--flush async applies only to new groups; broker-a uses sync flush, sync replication. ' +
         'To change it: npx raftmq mode set -n 127.0.0.1:9876 --broker broker-a --flush async',
     ])

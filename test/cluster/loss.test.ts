@@ -6,17 +6,17 @@ import { LostMessages } from '../../src/store/recovery/lost-messages.ts'
 import { nodeFileSystem } from '../../src/store/fs/node-file-system.ts'
 import { opened } from '../support/open.ts'
 import { until } from '../support/until.ts'
-import { figuresOf, nextLeader } from './cluster-state.ts'
+import { runtimeInfo, nextLeader } from './cluster-state.ts'
 
 /** Restarts `others` without the former leader and waits until the new leader has declared a possible loss. */
 async function lossOfNext(
-  started: Cluster,
+  cluster: Cluster,
   others: readonly ClusterNode[],
 ): Promise<{ next: ClusterNode; losses: string }> {
-  for (const node of others) await started.restart(node)
-  const next = await until('a new leader is elected', () => started.leader())
+  for (const node of others) await cluster.restart(node)
+  const next = await until('a new leader is elected', () => cluster.leader())
   const losses = await until('the loss is declared', async () => {
-    const text = (await figuresOf(next)).get('raftmq.losses') ?? '[]'
+    const text = (await runtimeInfo(next)).get('raftmq.losses') ?? '[]'
     return text === '[]' ? undefined : text
   })
   return { next, losses }
@@ -25,28 +25,28 @@ async function lossOfNext(
 test('a former leader saves the acknowledged messages that it truncates and reports their size', {
   timeout: 90_000,
 }, async () => {
-  const started = opened(await startCluster({ replication: 'async' }))
-  const leader = await until('a leader is elected', () => started.leader())
-  await until('the mode is set', async () => (await figuresOf(leader)).get('raftmq.mode.replication') === 'async')
-  const producer = new Producer({ namesrv: started.namesrv, group: 'p' })
+  const cluster = opened(await startCluster({ replication: 'async' }))
+  const leader = await until('a leader is elected', () => cluster.leader())
+  await until('the mode is set', async () => (await runtimeInfo(leader)).get('raftmq.mode.replication') === 'async')
+  const producer = new Producer({ namesrv: cluster.namesrv, group: 'p' })
   await producer.start()
   // The first sends wait for their commit, until the log records that the leader acknowledges early.
   for (let sent = 0; sent < 100; sent++) await producer.send({ topic: 'demo', body: 'kept', keys: 'k0' })
 
-  const others = started.nodes.filter(({ id }) => id !== leader.id)
-  for (const node of others) started.kill(node)
+  const others = cluster.nodes.filter(({ id }) => id !== leader.id)
+  for (const node of others) cluster.kill(node)
   // The leader keeps acknowledging within the loss bound until it detects the loss of its quorum.
   const { queueOffset } = await producer.send({ topic: 'demo', body: 'lost', keys: 'k1' })
   expect(queueOffset).toBeGreaterThanOrEqual(0)
-  started.kill(leader)
+  cluster.kill(leader)
   await producer.close()
 
-  const { next, losses } = await lossOfNext(started, others)
+  const { next, losses } = await lossOfNext(cluster, others)
   expect(losses).toContain('"maxBytes":67108864,"inDoubt":false}')
 
-  await started.restart(leader)
+  await cluster.restart(leader)
   const found = await until('the loss is counted', async () => {
-    const text = (await figuresOf(next)).get('raftmq.losses') ?? '[]'
+    const text = (await runtimeInfo(next)).get('raftmq.losses') ?? '[]'
     return text.includes('"found"') ? text : undefined
   })
   expect(JSON.parse(found)).toMatchObject([
@@ -59,33 +59,33 @@ test('a former leader saves the acknowledged messages that it truncates and repo
 })
 
 test('declares no loss if the former leader acknowledged nothing', { timeout: 60_000 }, async () => {
-  const started = opened(await startCluster({ replication: 'async' }))
-  const leader = await until('a leader is elected', () => started.leader())
-  await until('the mode is set', async () => (await figuresOf(leader)).get('raftmq.mode.replication') === 'async')
-  started.kill(leader)
-  const next = await nextLeader(started, leader)
+  const cluster = opened(await startCluster({ replication: 'async' }))
+  const leader = await until('a leader is elected', () => cluster.leader())
+  await until('the mode is set', async () => (await runtimeInfo(leader)).get('raftmq.mode.replication') === 'async')
+  cluster.kill(leader)
+  const next = await nextLeader(cluster, leader)
   // A new leader declares a loss before it accepts its first message.
-  const producer = new Producer({ namesrv: started.namesrv, group: 'p' })
+  const producer = new Producer({ namesrv: cluster.namesrv, group: 'p' })
   await producer.start()
   await producer.send({ topic: 'demo', body: 'kept' })
   await producer.close()
-  expect((await figuresOf(next)).get('raftmq.losses')).toBe('[]')
+  expect((await runtimeInfo(next)).get('raftmq.losses')).toBe('[]')
 })
 
 test('a leader that shuts down cleanly reports zero loss', { timeout: 60_000 }, async () => {
-  const started = opened(await startCluster({ replication: 'async' }))
-  const leader = await until('a leader is elected', () => started.leader())
-  await until('the mode is set', async () => (await figuresOf(leader)).get('raftmq.mode.replication') === 'async')
-  const producer = new Producer({ namesrv: started.namesrv, group: 'p' })
+  const cluster = opened(await startCluster({ replication: 'async' }))
+  const leader = await until('a leader is elected', () => cluster.leader())
+  await until('the mode is set', async () => (await runtimeInfo(leader)).get('raftmq.mode.replication') === 'async')
+  const producer = new Producer({ namesrv: cluster.namesrv, group: 'p' })
   await producer.start()
   // The first sends wait for their commit, until the log records that the leader acknowledges early.
   for (let sent = 0; sent < 100; sent++) await producer.send({ topic: 'demo', body: 'kept' })
   await producer.close()
 
-  await started.stop(leader)
-  const next = await nextLeader(started, leader)
+  await cluster.stop(leader)
+  const next = await nextLeader(cluster, leader)
   const losses = await until('the loss report arrives', async () => {
-    const rows: unknown = JSON.parse((await figuresOf(next)).get('raftmq.losses') ?? '[]')
+    const rows: unknown = JSON.parse((await runtimeInfo(next)).get('raftmq.losses') ?? '[]')
     return Array.isArray(rows) && rows.length > 0 ? rows : undefined
   })
   expect(losses).toMatchObject([{ found: { messages: 0, bytes: 0, reports: [{ node: leader.id }] } }])
@@ -94,21 +94,21 @@ test('a leader that shuts down cleanly reports zero loss', { timeout: 60_000 }, 
 test('declares a possible loss of WAIT=false messages in sync replication, even if the leader never returns', {
   timeout: 90_000,
 }, async () => {
-  const started = opened(await startCluster())
-  const leader = await until('a leader is elected', () => started.leader())
-  const producer = new Producer({ namesrv: started.namesrv, group: 'p' })
+  const cluster = opened(await startCluster())
+  const leader = await until('a leader is elected', () => cluster.leader())
+  const producer = new Producer({ namesrv: cluster.namesrv, group: 'p' })
   await producer.start()
-  const hurried = { topic: 'demo', body: 'no wait', properties: { WAIT: 'false' } }
+  const noWait = { topic: 'demo', body: 'no wait', properties: { WAIT: 'false' } }
   // The first sends wait for their commit, until the log records that the leader acknowledges early.
-  for (let sent = 0; sent < 100; sent++) await producer.send(hurried)
+  for (let sent = 0; sent < 100; sent++) await producer.send(noWait)
 
-  const others = started.nodes.filter(({ id }) => id !== leader.id)
-  for (const node of others) started.kill(node)
+  const others = cluster.nodes.filter(({ id }) => id !== leader.id)
+  for (const node of others) cluster.kill(node)
   // The leader keeps acknowledging WAIT=false sends until it detects the loss of its quorum.
-  expect((await producer.send(hurried)).queueOffset).toBeGreaterThanOrEqual(0)
-  started.kill(leader)
+  expect((await producer.send(noWait)).queueOffset).toBeGreaterThanOrEqual(0)
+  cluster.kill(leader)
   await producer.close()
 
-  const { losses } = await lossOfNext(started, others)
+  const { losses } = await lossOfNext(cluster, others)
   expect(losses).toContain('"maxBytes":67108864,"inDoubt":false}')
 })

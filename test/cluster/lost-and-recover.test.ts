@@ -6,7 +6,7 @@ import type { NodeProcess } from '../../src/tools/launcher/node-process.ts'
 import { ProcessCluster, type ProcessClusterOptions } from '../../src/tools/launcher/process-cluster.ts'
 import { distDir } from '../../testkit/paths.ts'
 import { buildPackage, PackageProcesses } from '../support/package-processes.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
 
 const processes = new PackageProcesses()
@@ -17,7 +17,7 @@ let producer: Producer | undefined
 beforeAll(buildPackage, 120_000)
 
 beforeEach(() => {
-  dir = temporaryFolder()
+  dir = temporaryDirectory()
 })
 
 afterEach(async () => {
@@ -44,7 +44,7 @@ async function output(group: ProcessCluster, ...args: string[]): Promise<string>
 }
 
 /** Resolves with the leader once `status` shows `mode` and `nodes` running nodes. */
-function led(group: ProcessCluster, mode: string, nodes: number): Promise<NodeProcess> {
+function waitForLeader(group: ProcessCluster, mode: string, nodes: number): Promise<NodeProcess> {
   return until(`${nodes} nodes are up with a leader in ${mode}`, async () => {
     const status = await output(group, 'status').catch(() => '')
     const leader = /^ {2}(n\d) .* leader\b/m.exec(status)?.[1]
@@ -53,7 +53,7 @@ function led(group: ProcessCluster, mode: string, nodes: number): Promise<NodePr
   })
 }
 
-async function sending(group: ProcessCluster): Promise<Producer> {
+async function startProducer(group: ProcessCluster): Promise<Producer> {
   producer = new Producer({ namesrv: group.namesrv, group: 'p' })
   await producer.start()
   return producer
@@ -61,11 +61,11 @@ async function sending(group: ProcessCluster): Promise<Producer> {
 
 test('messages lost in an async failover are listed, resent and marked individually', async () => {
   const group = await startGroup({ flush: 'sync', replication: 'async', disk: 'plain' })
-  const old = await led(group, 'flush sync, replication async', 3)
-  const sends = await sending(group)
-  await sends.send({ topic: 'demo', body: 'kept', keys: 'k0' })
+  const old = await waitForLeader(group, 'flush sync, replication async', 3)
+  const sender = await startProducer(group)
+  await sender.send({ topic: 'demo', body: 'kept', keys: 'k0' })
   // The first sends wait for their commit, until the log records that the leader acknowledges early.
-  for (let sent = 0; sent < 100; sent++) await sends.send({ topic: 'deleted', body: 'kept' })
+  for (let sent = 0; sent < 100; sent++) await sender.send({ topic: 'deleted', body: 'kept' })
   // The last sends were acknowledged before they were replicated.
   await until('all entries are committed on all nodes', async () => {
     const rows = (await output(group, 'status')).matchAll(/ (?:leader|follower) +(\d+) +(\d+) /g)
@@ -75,14 +75,14 @@ test('messages lost in an async failover are listed, resent and marked individua
   await Promise.all(others.map((node) => node.kill()))
   // The leader keeps acknowledging within the loss bound until it detects the loss of its quorum.
   await Promise.all([
-    sends.send({ topic: 'demo', body: 'waiting', keys: 'k1', delayMs: 10 }),
-    sends.send({ topic: 'deleted', body: 'lost', keys: 'k2' }),
-    sends.send({ topic: 'demo', body: 'lost', keys: 'k3' }),
+    sender.send({ topic: 'demo', body: 'waiting', keys: 'k1', delayMs: 10 }),
+    sender.send({ topic: 'deleted', body: 'lost', keys: 'k2' }),
+    sender.send({ topic: 'demo', body: 'lost', keys: 'k3' }),
   ])
   await old.kill()
 
   for (const node of others) node.start()
-  const next = await led(group, 'replication async', 2)
+  const next = await waitForLeader(group, 'replication async', 2)
   expect(next.id).not.toBe(old.id)
   expect(await output(group, 'status')).toMatch(
     /the election in term \d+ may have lost up to 67 MB of acknowledged messages/,
@@ -121,9 +121,9 @@ test('messages lost in an async failover are listed, resent and marked individua
 
 test('`recover` lets two nodes with in-doubt logs elect a leader without the third', async () => {
   const group = await startGroup({ flush: 'async', replication: 'sync', disk: 'write-back' })
-  await led(group, 'flush async, replication sync', 3)
-  const sends = await sending(group)
-  for (let n = 0; n < 20; n++) await sends.send({ topic: 'demo', body: `message ${n}` })
+  await waitForLeader(group, 'flush async, replication sync', 3)
+  const sender = await startProducer(group)
+  for (let n = 0; n < 20; n++) await sender.send({ topic: 'demo', body: `message ${n}` })
   await Promise.all(group.nodes.map((node) => node.kill()))
   const [first, second, gone] = group.nodes
   first?.start()
@@ -135,29 +135,29 @@ test('`recover` lets two nodes with in-doubt logs elect a leader without the thi
 
   const recover = (...args: string[]) =>
     processes.raftmq(dir, ['recover', '--broker', 'broker-a', ...args, '-n', group.namesrv])
-  const careless = recover()
-  expect(await careless.exit).toBe(2)
-  expect(careless.errors()).toContain('error: recovery may lose acknowledged messages; add --unsafe')
-  const asked = recover('--unsafe')
-  expect(await asked.exit, asked.errors()).toBe(0)
-  expect(asked.errors()).toMatch(
+  const withoutUnsafe = recover()
+  expect(await withoutUnsafe.exit).toBe(2)
+  expect(withoutUnsafe.errors()).toContain('error: recovery may lose acknowledged messages; add --unsafe')
+  const dryRun = recover('--unsafe')
+  expect(await dryRun.exit, dryRun.errors()).toBe(0)
+  expect(dryRun.errors()).toMatch(
     /^n0 +possibly incomplete .*\nn1 +possibly incomplete .*\nMissing voters: n2 \(of n0, n1, n2\)\.$/m,
   )
-  expect(asked.errors()).toContain('Nothing was changed. To recover and accept the data loss, add --confirm')
+  expect(dryRun.errors()).toContain('Nothing was changed. To recover and accept the data loss, add --confirm')
   expect(await output(group, 'status')).toContain('broker-a: no leader')
 
   const done = recover('--unsafe', '--confirm')
   expect(await done.exit, done.errors()).toBe(0)
   expect(done.errors()).toContain('n0, n1 will now elect the node with the most complete log')
-  await led(group, 'flush async, replication sync', 2)
+  await waitForLeader(group, 'flush async, replication sync', 2)
   expect(await output(group, 'status')).toMatch(
     /may have lost up to 67 MB of acknowledged messages \(the voters had possibly incomplete logs\)/,
   )
   const late = recover('--unsafe', '--confirm')
   expect(await late.exit).toBe(1)
   expect(late.errors()).toMatch(/error: broker-a already has a leader \(n\d\); no recovery is needed/)
-  await sends.send({ topic: 'demo', body: 'after' })
+  await sender.send({ topic: 'demo', body: 'after' })
   // A node that returns later adopts the group's log.
   gone?.start()
-  await led(group, 'flush async, replication sync', 3)
+  await waitForLeader(group, 'flush async, replication sync', 3)
 }, 120_000)

@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest'
 import { Admin, Producer, PushConsumer } from '../../src/client/index.ts'
 import { type Cluster, startCluster } from '../../src/index.ts'
-import { decodePartAnswers, encodeSendParts, sendPartLength } from '../../src/message/send-parts.ts'
+import { decodePartResults, encodeSendParts, sendPartLength } from '../../src/message/send-parts.ts'
 import { RaftmqCode } from '../../src/remoting/codes.ts'
 import { opened } from '../support/open.ts'
 import { withRemoting } from './admin-calls.ts'
@@ -36,8 +36,8 @@ async function consume(namesrv: string, wanted: readonly string[]): Promise<Set<
 test('a multi-topic producer loses no acknowledged message when the leader is killed', {
   timeout: 60_000,
 }, async () => {
-  const of = await start()
-  await using producer = new Producer({ namesrv: of.namesrv })
+  const cluster = await start()
+  await using producer = new Producer({ namesrv: cluster.namesrv })
   await producer.start()
   const sent: string[] = []
   const sendAll = (turn: number): Promise<unknown> =>
@@ -48,17 +48,17 @@ test('a multi-topic producer loses no acknowledged message when the leader is ki
       }),
     )
   for (let turn = 0; turn < 20; turn++) await sendAll(turn)
-  const leader = of.leader()
-  const under = [sendAll(20), sendAll(21)]
-  if (leader !== undefined) of.kill(leader)
-  await Promise.all(under)
+  const leader = cluster.leader()
+  const inFlight = [sendAll(20), sendAll(21)]
+  if (leader !== undefined) cluster.kill(leader)
+  await Promise.all(inFlight)
   for (let turn = 22; turn < 30; turn++) await sendAll(turn)
   expect(sent).toHaveLength(30 * TOPICS.length)
-  expect((await consume(of.namesrv, sent)).size).toBe(sent.length)
+  expect((await consume(cluster.namesrv, sent)).size).toBe(sent.length)
 })
 
 test('a follower forwards the request and returns one result per part', { timeout: 60_000 }, async () => {
-  const of = await start()
+  const cluster = await start()
   const parts = ['many-0', 'many-1', 'SCHEDULE_TOPIC_XXXX'].map((topic) => ({
     queue: { queueId: 0 },
     request: {
@@ -73,10 +73,10 @@ test('a follower forwards the request and returns one result per part', { timeou
   const length = parts.reduce((sum, part) => sum + sendPartLength(part), 0)
   const header = { producerGroup: 'P', defaultTopic: 'TBW102', defaultTopicQueueNums: 4 }
   const request = { code: RaftmqCode.SEND_TO_MANY_QUEUES, header, body: encodeSendParts(parts, length) }
-  const follower = of.nodes.find((node) => node !== of.leader())
+  const follower = cluster.nodes.find((node) => node !== cluster.leader())
   const answer = await withRemoting((client) => client.invoke(follower?.address ?? '', request, 5_000))
   expect(answer.code).toBe(0)
-  expect(decodePartAnswers(answer.body, 3).map(({ code }) => code)).toEqual([0, 0, 16])
-  const bodies = await consume(of.namesrv, ['many-0 from a follower', 'many-1 from a follower'])
+  expect(decodePartResults(answer.body, 3).map(({ code }) => code)).toEqual([0, 0, 16])
+  const bodies = await consume(cluster.namesrv, ['many-0 from a follower', 'many-1 from a follower'])
   expect(bodies.size).toBe(2)
 })

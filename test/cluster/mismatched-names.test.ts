@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { readBrokerOptions } from '../../src/broker/config/options.ts'
-import { problemsOf } from '../../src/cli/commands/status.ts'
+import { findProblems } from '../../src/cli/commands/status.ts'
 import { Admin } from '../../src/client/index.ts'
 import { unusedPorts } from '../../src/cluster/free-ports.ts'
 import { localSecretFile } from '../../src/cluster/cluster-directory.ts'
@@ -13,14 +13,14 @@ import { startBroker } from '../../src/server/main.ts'
 import { machine } from '../support/machine.ts'
 import { opened } from '../support/open.ts'
 import { RecordedLog } from '../support/recorded-log.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
 
 test.each(['brokerName', 'brokerClusterName'])(
   'nodes of one group that differ in %s say so in their logs and in status',
   { timeout: 60_000 },
   async (key) => {
-    const dir = temporaryFolder()
+    const dir = temporaryDirectory()
     const { namesrv } = opened(await startCluster({ nodes: 1, dir }))
     const ports = await unusedPorts(4, systemRandom)
     const logs = [new RecordedLog(), new RecordedLog()]
@@ -48,7 +48,7 @@ test.each(['brokerName', 'brokerClusterName'])(
     await until('the error is logged', () => JSON.stringify(logs[0]?.warnings).includes(error))
     const admin = opened(new Admin({ namesrv }))
     const report = { rejected: [], authRefusals: new Map<string, number>() }
-    const problems = async (): Promise<string> => problemsOf(await admin.nodes(), report).join('\n')
+    const problems = async (): Promise<string> => findProblems(await admin.nodes(), report).join('\n')
     await until('status reports it', async () => (await problems()).includes(error))
     expect(await problems()).toContain(`cannot join its peer n1: ${error}`)
   },

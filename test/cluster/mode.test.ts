@@ -11,10 +11,10 @@ import { leaderOf, nextLeader } from './cluster-state.ts'
 
 type Modes = readonly (readonly [flush: string | undefined, replication: string | undefined])[]
 
-async function modes(of: Cluster): Promise<Modes> {
+async function modes(cluster: Cluster): Promise<Modes> {
   return withRemoting((client) =>
     Promise.all(
-      of.nodes.map(async ({ address }) => {
+      cluster.nodes.map(async ({ address }) => {
         const rows = await runtime(client, address)
         return [rows.get('raftmq.mode.flush'), rows.get('raftmq.mode.replication')] as const
       }),
@@ -26,10 +26,10 @@ describe('mode of a running group', () => {
   test('changes on all nodes, overrides the files and survives a failover', {
     timeout: 60_000,
   }, async () => {
-    const started = opened(await startCluster({ flush: 'async' }))
-    await until('all nodes have the mode', async () => (await modes(started)).every(([flush]) => flush === 'async'))
-    const admin = new Admin({ namesrv: started.namesrv })
-    const producer = new Producer({ namesrv: started.namesrv, group: 'p' })
+    const cluster = opened(await startCluster({ flush: 'async' }))
+    await until('all nodes have the mode', async () => (await modes(cluster)).every(([flush]) => flush === 'async'))
+    const admin = new Admin({ namesrv: cluster.namesrv })
+    const producer = new Producer({ namesrv: cluster.namesrv, group: 'p' })
     await producer.start()
     try {
       await producer.send({ topic: 'demo', body: Buffer.from('one') })
@@ -38,13 +38,13 @@ describe('mode of a running group', () => {
         { brokerName: 'broker-a', flush: 'sync', replication: 'async', isFlushing: true },
       ])
       await until('all nodes have the mode', async () =>
-        (await modes(started)).every((mode) => mode.join() === 'sync,async'),
+        (await modes(cluster)).every((mode) => mode.join() === 'sync,async'),
       )
       await producer.send({ topic: 'demo', body: Buffer.from('two') })
 
-      const old = leaderOf(started)
-      started.kill(old)
-      const next = await nextLeader(started, old)
+      const old = leaderOf(cluster)
+      cluster.kill(old)
+      const next = await nextLeader(cluster, old)
       const rows = await withRemoting((client) => runtime(client, next.address))
       expect([rows.get('raftmq.mode.flush'), rows.get('raftmq.mode.replication')]).toEqual(['sync', 'async'])
       await producer.send({ topic: 'demo', body: Buffer.from('three') })
@@ -57,8 +57,8 @@ describe('mode of a running group', () => {
   test('UPDATE_BROKER_CONFIG on any node changes it, and GET_BROKER_CONFIG shows it', {
     timeout: 60_000,
   }, async () => {
-    const started = opened(await startCluster())
-    const follower = started.nodes.find(({ status }) => status?.role === 'follower')
+    const cluster = opened(await startCluster())
+    const follower = cluster.nodes.find(({ status }) => status?.role === 'follower')
     await withRemoting(async (client) => {
       const body = Buffer.from('flushDiskType=ASYNC_FLUSH\n')
       const answer = await client.invoke(
@@ -68,7 +68,7 @@ describe('mode of a running group', () => {
       )
       expect(answer.code).toBe(0)
       await until('all nodes have the mode', async () =>
-        (await modes(started)).every((mode) => mode.join() === 'async,sync'),
+        (await modes(cluster)).every((mode) => mode.join() === 'async,sync'),
       )
       const shown = await client.invoke(follower?.address ?? '', { code: RequestCode.GET_BROKER_CONFIG }, 5000)
       expect(shown.body.toString()).toContain('flushDiskType=ASYNC_FLUSH\n')
@@ -79,15 +79,15 @@ describe('mode of a running group', () => {
 test('a runtime configuration change reaches every node', {
   timeout: 60_000,
 }, async () => {
-  const started = opened(await startCluster())
-  const admin = new Admin({ namesrv: started.namesrv })
+  const cluster = opened(await startCluster())
+  const admin = new Admin({ namesrv: cluster.namesrv })
   try {
     const known = async (): Promise<boolean> => (await admin.brokers())[0]?.addresses.size === 3
     await until('the group is registered', known)
     await admin.updateConfig('broker-a', { maxMessageSize: '1024', flushDiskType: 'ASYNC_FLUSH' })
     const configs = await withRemoting((client) =>
       Promise.all(
-        started.nodes.map(async ({ address }) => {
+        cluster.nodes.map(async ({ address }) => {
           const { body } = await client.invoke(address, { code: RequestCode.GET_BROKER_CONFIG }, 5000)
           return body.toString()
         }),
@@ -100,8 +100,8 @@ test('a runtime configuration change reaches every node', {
 })
 
 test('enabling autoCreateTopicEnable takes effect without a restart', { timeout: 60_000 }, async () => {
-  const started = opened(await startCluster({ nodes: 1, properties: { autoCreateTopicEnable: 'false' } }))
-  const { namesrv } = started
+  const cluster = opened(await startCluster({ nodes: 1, properties: { autoCreateTopicEnable: 'false' } }))
+  const { namesrv } = cluster
   using admin = new Admin({ namesrv })
   const producer = new Producer({ namesrv, group: 'p', retries: 0 })
   await producer.start()
@@ -123,20 +123,20 @@ test('enabling autoCreateTopicEnable takes effect without a restart', { timeout:
 test('`config set` names the nodes that were down and missed the change', {
   timeout: 60_000,
 }, async () => {
-  const started = opened(await startCluster())
-  using admin = new Admin({ namesrv: started.namesrv })
+  const cluster = opened(await startCluster())
+  using admin = new Admin({ namesrv: cluster.namesrv })
   const known = (count: number) => async () => (await admin.brokers())[0]?.addresses.size === count
   await until('the group is registered', known(3))
-  const set = (...words: string[]): Promise<Outcome> =>
-    runWith([config])(['config', 'set', ...words, '--broker', 'broker-a', '-n', started.namesrv])
+  const set = (...args: string[]): Promise<Outcome> =>
+    runWith([config])(['config', 'set', ...args, '--broker', 'broker-a', '-n', cluster.namesrv])
   expect((await set('transactionCheckMax=7')).error).toBeUndefined()
-  const away = started.nodes.find((node) => node !== started.leader())
-  if (away === undefined) throw new Error('expected a follower')
-  started.kill(away)
+  const down = cluster.nodes.find((node) => node !== cluster.leader())
+  if (down === undefined) throw new Error('expected a follower')
+  cluster.kill(down)
   await until('the node is unregistered', known(2))
   const { notes, error } = await set('transactionCheckMax=8')
   expect(notes).toBe('broker-a: transactionCheckMax=8\n')
-  expect(error).toContain(`not applied to unregistered nodes: ${away.id}.`)
+  expect(error).toContain(`not applied to unregistered nodes: ${down.id}.`)
   // The mode is replicated through the log, so no node misses it.
   expect((await set('flushDiskType=ASYNC_FLUSH')).error).toBeUndefined()
 })

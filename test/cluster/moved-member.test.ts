@@ -20,13 +20,13 @@ import { until } from '../support/until.ts'
 test('a member rejoins at a new address after a move, without restarting the others', {
   timeout: 60_000,
 }, async () => {
-  const of = opened(await startCluster())
-  const admin = opened(new Admin({ namesrv: of.namesrv }))
+  const cluster = opened(await startCluster())
+  const admin = opened(new Admin({ namesrv: cluster.namesrv }))
   const { members } = await admin.members('broker-a')
-  const moved = of.nodes.find(({ id }) => id !== of.leader()?.id)
+  const moved = cluster.nodes.find(({ id }) => id !== cluster.leader()?.id)
   if (moved === undefined) throw new Error('expected three nodes')
   const { id, dir } = moved
-  of.kill(moved)
+  cluster.kill(moved)
   await until('its data directory is unlocked', () => !existsSync(join(dir, 'store', 'lock', 'holder')))
 
   const [listenPort = 0, peerPort = 0] = await unusedPorts(2, systemRandom)
@@ -39,7 +39,7 @@ test('a member rejoins at a new address after a move, without restarting the oth
       .map((member) => `${member.id}-${member.id === id ? peerAddress : member.peerAddress}`)
       .join(';'),
     storePathRootDir: join(dir, 'store'),
-    namesrvAddr: of.namesrv,
+    namesrvAddr: cluster.namesrv,
     brokerIP1: '127.0.0.1',
     bindAddress: '127.0.0.1',
     vipChannel: 'false',
@@ -50,7 +50,7 @@ test('a member rejoins at a new address after a move, without restarting the oth
   const node = opened(await startBroker(readBrokerOptions(propertiesOf(properties, 'a test'), thisMachine()), parts))
   expect(node.status.leader).toBeNull()
   await admin.changeMembers('broker-a', { change: 'move', id, peerAddress })
-  await until('it follows the leader', () => node.status.leader === of.leader()?.id)
+  await until('it follows the leader', () => node.status.leader === cluster.leader()?.id)
   await until('it has caught up', async () => {
     const row = (await admin.members('broker-a')).members.find((member) => member.id === id)
     return (

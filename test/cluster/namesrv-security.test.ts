@@ -17,7 +17,7 @@ import { RemotingClient } from '../../src/remoting/client.ts'
 import { RequestCode } from '../../src/remoting/codes.ts'
 import type { HeaderRecord } from '../../src/remoting/fields.ts'
 import { ProvingClient } from '../../src/remoting/node-proof.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { runWith, terminal } from '../support/terminal.ts'
 import { until } from '../support/until.ts'
 
@@ -25,7 +25,7 @@ const SECRET = '0123456789abcdef'
 const commands = runWith([acl, config, kv, status, topic, user])
 
 async function start(properties: Record<string, string> = {}) {
-  const clusterSecretFile = join(temporaryFolder(), 'secret')
+  const clusterSecretFile = join(temporaryDirectory(), 'secret')
   writeFileSync(clusterSecretFile, SECRET)
   const cluster = await startCluster({ nodes: 1, properties: { ...properties, clusterSecretFile } })
   onTestFinished(() => cluster.close())

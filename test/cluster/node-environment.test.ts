@@ -1,14 +1,14 @@
 import { execFileSync } from 'node:child_process'
 import { describe, expect, test } from 'vitest'
-import { nodeSurroundings } from '../../src/cluster/node-environment.ts'
+import { nodeProcessOptions } from '../../src/cluster/node-environment.ts'
 
-const nodeEnvironment = (env: NodeJS.ProcessEnv): NodeJS.ProcessEnv => nodeSurroundings({ env, execArgv: [] }).env
+const nodeEnvironment = (env: NodeJS.ProcessEnv): NodeJS.ProcessEnv => nodeProcessOptions({ env, execArgv: [] }).env
 
 /** The effective V8 memory reducer flag for a node started with `given`. */
 function memoryReducerWith(given: string[]): string | undefined {
-  const { execArgv } = nodeSurroundings({ env: {}, execArgv: given })
-  const said = execFileSync(process.execPath, [...execArgv, '--v8-options'], { encoding: 'utf8' })
-  return /^ +--memory-reducer .*\n.*default: (\S+)/m.exec(said)?.[1]
+  const { execArgv } = nodeProcessOptions({ env: {}, execArgv: given })
+  const output = execFileSync(process.execPath, [...execArgv, '--v8-options'], { encoding: 'utf8' })
+  return /^ +--memory-reducer .*\n.*default: (\S+)/m.exec(output)?.[1]
 }
 
 describe('node environment', () => {

@@ -6,24 +6,24 @@ import { opened } from '../support/open.ts'
 import { leaderOf } from './cluster-state.ts'
 
 /** Checks that each key's steps (0, 1, 2, …) are handled in order and one at a time. */
-class Book {
+class OrderChecker {
   readonly #last = new Map<string, number>()
   readonly #running = new Set<string>()
-  readonly faults: string[] = []
+  readonly violations: string[] = []
 
   async handle(message: ReceivedMessage): Promise<void> {
     const [key = '', step = ''] = message.body.toString().split(' ')
     const last = this.#last.get(key) ?? -1
-    if (this.#running.has(key)) this.faults.push(`concurrent handlers for ${key}`)
+    if (this.#running.has(key)) this.violations.push(`concurrent handlers for ${key}`)
     // A step may be redelivered, but must not overtake its predecessor.
-    if (Number(step) > last + 1) this.faults.push(`${key}: ${step} after ${last}`)
+    if (Number(step) > last + 1) this.violations.push(`${key}: ${step} after ${last}`)
     this.#running.add(key)
     await new Promise(setImmediate)
     this.#running.delete(key)
     this.#last.set(key, Math.max(last, Number(step)))
   }
 
-  isThrough(keys: readonly string[], steps: number): boolean {
+  isComplete(keys: readonly string[], steps: number): boolean {
     return keys.every((key) => this.#last.get(key) === steps - 1)
   }
 }
@@ -36,11 +36,11 @@ test('preserves per-key order across rebalances and a leader kill', {
   const cluster = opened(await startCluster({ nodes: 3 }))
   const producer = opened(new Producer({ namesrv: cluster.namesrv, group: 'p', batch: false }))
   await producer.start()
-  const book = new Book()
+  const checker = new OrderChecker()
   const join = async (): Promise<PushConsumer> => {
     const options = { namesrv: cluster.namesrv, group: 'g', from: 'first', ordered: true } as const
     const member = opened(new PushConsumer({ ...options, rebalanceIntervalMs: 500 })).subscribe('T')
-    await member.run((message) => book.handle(message))
+    await member.run((message) => checker.handle(message))
     return member
   }
   const send = async (from: number, to: number): Promise<void> => {
@@ -60,6 +60,6 @@ test('preserves per-key order across rebalances and a leader kill', {
   await send(40, 60)
   await first.close()
   await send(60, 80)
-  await until('every step of every key', () => book.isThrough(keys, 80), 60_000)
-  expect(book.faults).toEqual([])
+  await until('every step of every key', () => checker.isComplete(keys, 80), 60_000)
+  expect(checker.violations).toEqual([])
 })

@@ -16,7 +16,7 @@ import { silentLog } from '../../src/lib/log.ts'
 import { systemRandom } from '../../src/lib/prng.ts'
 import { propertiesOf } from '../../src/lib/properties.ts'
 import { RequestCode } from '../../src/remoting/codes.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
 
 const root = { accessKey: 'root', secretKey: 'root-secret' }
@@ -36,7 +36,7 @@ class Intruder {
     this.socket.write(Buffer.concat(encodePeerFrame(kind, meta, payload)))
   }
 
-  async answerTo(kind: PeerFrameKind, meta: unknown, payload: readonly Uint8Array[] = []): Promise<PeerFrame> {
+  async request(kind: PeerFrameKind, meta: unknown, payload: readonly Uint8Array[] = []): Promise<PeerFrame> {
     this.send(kind, meta, payload)
     return until('a response', () => this.frames.shift())
   }
@@ -51,7 +51,7 @@ class Intruder {
       maxUnflushedBytes: 1,
       nowMs: 0,
     }
-    return this.answerTo(PeerFrameKind.hello, helloOf(identity, to, lane))
+    return this.request(PeerFrameKind.hello, helloOf(identity, to, lane))
   }
 
   async closed(): Promise<void> {
@@ -84,13 +84,13 @@ async function expectWorking(cluster: Cluster): Promise<void> {
 test.each(['authenticationEnabled', 'authorizationEnabled'])(
   '%s without peer authentication refuses to start',
   async (key) => {
-    const said = propertiesOf({ [key]: true, storePathRootDir: temporaryFolder() }, 'a test')
+    const config = propertiesOf({ [key]: true, storePathRootDir: temporaryDirectory() }, 'a test')
     const parts = { log: silentLog, clock: systemClock, random: systemRandom, pid: process.pid }
     const refusal = {
       code: 'OPTIONS_INVALID',
       message: expect.stringMatching(/clusterSecretFile.*tls\.server\.mode=enforcing/),
     }
-    await expect(startBroker(readBrokerOptions(said, thisMachine()), parts)).rejects.toMatchObject(refusal)
+    await expect(startBroker(readBrokerOptions(config, thisMachine()), parts)).rejects.toMatchObject(refusal)
     const properties = { [key]: 'true', raftPeerSecretRequired: 'false' }
     await expect(startCluster({ nodes: 1, properties })).rejects.toThrow('remove raftPeerSecretRequired=false')
   },
@@ -115,7 +115,7 @@ test('rejects peers without the secret, bounds their buffers and still admits ne
   const meta = { ...head, fields: { AccessKey: 'root' }, isChecked: true }
   for (const [id, port] of ports) {
     const forger = new Intruder(port)
-    expect((await forger.greet(id === 'n0' ? 'n1' : 'n0', id, 'service')).kind).toBe(PeerFrameKind.refusal)
+    expect((await forger.greet(id === 'n0' ? 'n1' : 'n0', id, 'service')).kind).toBe(PeerFrameKind.rejection)
     forger.send(PeerFrameKind.request, { id: 1, method: 'forward', meta })
     await forger.closed()
     expect(forger.frames).toEqual([])
@@ -123,8 +123,8 @@ test('rejects peers without the secret, bounds their buffers and still admits ne
     bloater.socket.write(Buffer.from([0, 0, 0x20, 0]))
     await bloater.closed()
   }
-  const crowd = Array.from({ length: 200 }, () => new Intruder(ports.get(cluster.leader()?.id ?? '') ?? 0))
-  await until('most are evicted', () => crowd.filter(({ socket }) => !socket.destroyed).length <= 64)
+  const intruders = Array.from({ length: 200 }, () => new Intruder(ports.get(cluster.leader()?.id ?? '') ?? 0))
+  await until('most are evicted', () => intruders.filter(({ socket }) => !socket.destroyed).length <= 64)
   await cluster.addNode()
   await expectWorking(cluster)
 })
@@ -153,16 +153,16 @@ test('an admitted peer cannot crash or poison a group', { timeout: 90_000 }, asy
     expect((await service.greet('n9', to, 'service', clusterId)).kind).toBe(PeerFrameKind.welcome)
     const failed = { meta: { id: 1, error: expect.any(String) } }
     for (const command of commands) {
-      expect(
-        await service.answerTo(PeerFrameKind.request, { id: 1, method: 'propose' }, [pack(command)]),
-      ).toMatchObject(failed)
+      expect(await service.request(PeerFrameKind.request, { id: 1, method: 'propose' }, [pack(command)])).toMatchObject(
+        failed,
+      )
     }
     for (const method of methods) {
       for (const meta of [null, 7, [], { code: 10, fields: null, kind: 'heartbeat', term: 'x' }]) {
         service.send(PeerFrameKind.oneway, { method, meta })
       }
     }
-    expect((await service.answerTo(PeerFrameKind.ping, null)).kind).toBe(PeerFrameKind.pong)
+    expect((await service.request(PeerFrameKind.ping, null)).kind).toBe(PeerFrameKind.pong)
     const nested = Buffer.alloc(9 + 8_000_000, 0x91)
     nested.writeUInt32BE(nested.length - 4, 0)
     nested.writeUInt8(PeerFrameKind.oneway, 4)
@@ -184,7 +184,7 @@ test('an admitted peer cannot crash or poison a group', { timeout: 90_000 }, asy
       const runs = [{ term, first: prevIndex + 1, last: prevIndex + 1 }]
       raft.send(PeerFrameKind.raft, { ...base, type: 'append', term, prevIndex, prevTerm, runs, memberships: [] })
     }
-    await raft.answerTo(PeerFrameKind.ping, null)
+    await raft.request(PeerFrameKind.ping, null)
     raft.socket.end()
     await once(raft.socket, 'close')
   }

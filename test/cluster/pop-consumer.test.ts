@@ -15,21 +15,21 @@ import { until } from '../support/until.ts'
 import { opened } from '../support/open.ts'
 
 async function withProducer(nodes: number): Promise<{ of: Cluster; producer: Producer }> {
-  const of = opened(await startCluster({ nodes }))
-  const producer = opened(new Producer({ namesrv: of.namesrv, group: 'p' }))
+  const cluster = opened(await startCluster({ nodes }))
+  const producer = opened(new Producer({ namesrv: cluster.namesrv, group: 'p' }))
   await producer.start()
-  return { of, producer }
+  return { of: cluster, producer }
 }
 
 const bodyOf = (message: ReceivedMessage): string => message.body.toString()
 
 describe('POP consumer', () => {
   test('shares messages between members without duplicates and retries failures', { timeout: 60_000 }, async () => {
-    const { of, producer } = await withProducer(1)
+    const { of: cluster, producer } = await withProducer(1)
     const bodies = Array.from({ length: 60 }, (_, at) => `m${at}`)
     for (const body of bodies) await producer.send({ topic: 'T', body, tag: body === 'm7' ? 'other' : 'wanted' })
-    const taken: string[] = []
-    const options = { namesrv: of.namesrv, group: 'g', from: 'first', pollMs: 500 } as const
+    const received: string[] = []
+    const options = { namesrv: cluster.namesrv, group: 'g', from: 'first', pollMs: 500 } as const
     let failures = 0
     for (let member = 0; member < 2; member++) {
       const consumer = opened(new PopConsumer(options))
@@ -40,59 +40,59 @@ describe('POP consumer', () => {
           throw new Error('simulated failure')
         }
         if (bodyOf(message) === 'm4') await context.extend(120_000)
-        taken.push(bodyOf(message))
+        received.push(bodyOf(message))
       })
     }
-    await until('all messages except the failed one', () => taken.length >= 58)
+    await until('all messages except the failed one', () => received.length >= 58)
     expect(failures).toBe(1)
-    await until('the failed message', () => taken.includes('m3'), 20_000)
-    expect(taken.toSorted()).toEqual(bodies.filter((body) => body !== 'm7').toSorted())
+    await until('the failed message', () => received.includes('m3'), 20_000)
+    expect(received.toSorted()).toEqual(bodies.filter((body) => body !== 'm7').toSorted())
   })
 
   test('preserves order in ordered mode across a leader kill', {
     timeout: 60_000,
   }, async () => {
-    const { of, producer } = await withProducer(3)
-    const send = async (stem: string): Promise<void> => {
-      for (let at = 0; at < 20; at++) await producer.send({ topic: 'O', body: `${stem}${at}`, shardingKey: 'one' })
+    const { of: cluster, producer } = await withProducer(3)
+    const send = async (prefix: string): Promise<void> => {
+      for (let at = 0; at < 20; at++) await producer.send({ topic: 'O', body: `${prefix}${at}`, shardingKey: 'one' })
     }
     await send('a')
-    const taken: string[] = []
+    const received: string[] = []
     const consumer = opened(
-      new PopConsumer({ namesrv: of.namesrv, group: 'o', from: 'first', ordered: true, pollMs: 500, popBatch: 4 }),
+      new PopConsumer({ namesrv: cluster.namesrv, group: 'o', from: 'first', ordered: true, pollMs: 500, popBatch: 4 }),
     )
     consumer.subscribe('O')
-    await consumer.run((message) => taken.push(bodyOf(message)))
-    await until('the first twenty messages', () => taken.length >= 20)
-    of.kill(of.leader() ?? of.nodes[0] ?? expect.unreachable())
+    await consumer.run((message) => received.push(bodyOf(message)))
+    await until('the first twenty messages', () => received.length >= 20)
+    cluster.kill(cluster.leader() ?? cluster.nodes[0] ?? expect.unreachable())
     await send('b')
-    await until('forty', () => new Set(taken).size >= 40)
-    const firsts = taken.filter((body, at) => taken.indexOf(body) === at)
-    const wanted = ['a', 'b'].flatMap((stem) => Array.from({ length: 20 }, (_, at) => `${stem}${at}`))
+    await until('forty', () => new Set(received).size >= 40)
+    const firsts = received.filter((body, at) => received.indexOf(body) === at)
+    const wanted = ['a', 'b'].flatMap((prefix) => Array.from({ length: 20 }, (_, at) => `${prefix}${at}`))
     expect(firsts).toEqual(wanted)
   })
 
   test('dead-letters messages that exhaust their retries or cannot be decoded', { timeout: 60_000 }, async () => {
-    const { of, producer } = await withProducer(1)
+    const { of: cluster, producer } = await withProducer(1)
     const numbers = new TypedTopic('N', json(numberOf))
     for (const body of ['"x"', '7', '8']) await producer.send({ topic: 'N', body })
     const options = {
-      namesrv: of.namesrv,
+      namesrv: cluster.namesrv,
       group: 'n',
       from: 'first',
       maxReconsumeTimes: 1,
       routeRefreshMs: 500,
     } as const
     const handled: number[] = []
-    let isMended = false
+    let isFixed = false
     await opened(new PopConsumer(options).subscribe('N')).run(
       numbers.handler((value, _message, context) => {
         handled.push(value)
         context.delayLevel = 1
-        if (value === 8 && !isMended) throw new Error('simulated failure')
+        if (value === 8 && !isFixed) throw new Error('simulated failure')
       }),
     )
-    const deadLetters = new DeadLetters(opened(new AdminConnection({ namesrv: of.namesrv })), 'n')
+    const deadLetters = new DeadLetters(opened(new AdminConnection({ namesrv: cluster.namesrv })), 'n')
     const letters = await until('two dead letters', async () => {
       const found: string[] = []
       for await (const { message } of deadLetters.list()) found.push(bodyOf(message))
@@ -100,56 +100,56 @@ describe('POP consumer', () => {
     })
     expect(letters.toSorted()).toEqual(['"x"', '8'])
     expect(handled.toSorted((a, b) => a - b)).toEqual([7, 8, 8])
-    isMended = true
+    isFixed = true
     expect(await deadLetters.resend((message) => producer.send(message))).toBe(2)
     await until('the decodable message', () => handled.length === 4)
   })
 
   test('takes no messages while paused', { timeout: 60_000 }, async () => {
-    const { of, producer } = await withProducer(1)
-    const options = { namesrv: of.namesrv, group: 'z', from: 'first', pollMs: 500 } as const
+    const { of: cluster, producer } = await withProducer(1)
+    const options = { namesrv: cluster.namesrv, group: 'z', from: 'first', pollMs: 500 } as const
     const paused = opened(new PopConsumer(options).subscribe('Z'))
     const handled: string[] = []
     paused.pause()
     await paused.run((message) => handled.push(bodyOf(message)))
     for (const body of ['a', 'b', 'c']) await producer.send({ topic: 'Z', body })
     const other = opened(new PopConsumer(options).subscribe('Z'))
-    const taken: string[] = []
-    for await (const message of other) if (taken.push(bodyOf(message)) === 3) break
-    expect([taken.toSorted(), handled]).toEqual([['a', 'b', 'c'], []])
+    const received: string[] = []
+    for await (const message of other) if (received.push(bodyOf(message)) === 3) break
+    expect([received.toSorted(), handled]).toEqual([['a', 'b', 'c'], []])
     paused.resume()
     await other.close()
     await until('the released message', () => handled.length === 1)
   })
 
   test('closes promptly and releases messages that it has not started', { timeout: 60_000 }, async () => {
-    const { of, producer } = await withProducer(1)
-    const options = { namesrv: of.namesrv, group: 'g', from: 'first' } as const
+    const { of: cluster, producer } = await withProducer(1)
+    const options = { namesrv: cluster.namesrv, group: 'g', from: 'first' } as const
     const idle = opened(new PopConsumer(options).subscribe('C'))
     for (const body of ['a', 'b', 'c']) await producer.send({ topic: 'C', body })
     for await (const _first of idle) break
     const startMs = systemClock.monotonicMs()
     await idle.close()
-    const taken: string[] = []
+    const received: string[] = []
     for await (const message of opened(new PopConsumer(options).subscribe('C'))) {
-      if (taken.push(bodyOf(message)) === 3) break
+      if (received.push(bodyOf(message)) === 3) break
     }
-    expect(taken.toSorted()).toEqual(['a', 'b', 'c'])
+    expect(received.toSorted()).toEqual(['a', 'b', 'c'])
     // Well below the invisible time and the long-polling timeout.
     expect(systemClock.monotonicMs() - startMs).toBeLessThan(10_000)
   })
 
   test('picks up new topics and is not blocked by idle ones', { timeout: 60_000 }, async () => {
-    const { of, producer } = await withProducer(1)
+    const { of: cluster, producer } = await withProducer(1)
     const topics = Array.from({ length: 6 }, (_, at) => `W${at}`)
-    const consumer = opened(new PopConsumer({ namesrv: of.namesrv, group: 'w', from: 'first', concurrency: 2 }))
+    const consumer = opened(new PopConsumer({ namesrv: cluster.namesrv, group: 'w', from: 'first', concurrency: 2 }))
     for (const topic of topics) consumer.subscribe(topic)
-    const taken: string[] = []
-    await consumer.run((message) => taken.push(bodyOf(message)))
+    const received: string[] = []
+    await consumer.run((message) => received.push(bodyOf(message)))
     for (const topic of topics) await producer.send({ topic, body: topic })
-    await until('one message from each topic', () => taken.length === 6, 10_000)
+    await until('one message from each topic', () => received.length === 6, 10_000)
     await producer.send({ topic: 'W5', body: 'last' })
-    await until('the last message', () => taken.includes('last'), 10_000)
+    await until('the last message', () => received.includes('last'), 10_000)
   })
 })
 

@@ -73,25 +73,25 @@ describe.each(retryTopics)('popped messages with $version retry topics', ({ vers
     const dueMs = systemClock.monotonicMs() + INVISIBLE_MS
     const leader = leaderOf(of)
     of.kill(leader)
-    const again: string[] = []
+    const redelivered: string[] = []
     const topics = new Set<string>()
     await until(
       'all unacknowledged messages are redelivered',
       async () => {
         const answer = await pop(client, of)
-        again.push(...bodiesOf(answer))
+        redelivered.push(...bodiesOf(answer))
         if (answer?.code === 0) {
           for (const { topic } of decodeRecords(answer.body)) topics.add(topic)
           await acknowledge(client, of, answer)
         }
-        return [...numbered, 'n0', 'n1', 'n2'].every((body) => acked.includes(body) || again.includes(body))
+        return [...numbered, 'n0', 'n1', 'n2'].every((body) => acked.includes(body) || redelivered.includes(body))
       },
       30_000,
     )
     expect(systemClock.monotonicMs()).toBeLessThan(dueMs + 8_000)
     expect(topics).toContain(retry)
-    expect(new Set(again).size).toBe(again.length)
-    expect(again.filter((body) => acked.includes(body))).toEqual([])
+    expect(new Set(redelivered).size).toBe(redelivered.length)
+    expect(redelivered.filter((body) => acked.includes(body))).toEqual([])
     await of.restart(leader)
     await until('the replicas converge', async () => {
       const states = await Promise.all(of.nodes.map((node) => tablesState(client, node.address).catch(() => undefined)))

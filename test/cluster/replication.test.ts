@@ -6,7 +6,7 @@ import { startCluster, type Cluster, type ClusterNode, type StartClusterOptions 
 import { Admin, Producer, PushConsumer } from '../../src/client/index.ts'
 import { opened } from '../support/open.ts'
 import { until } from '../support/until.ts'
-import { converged, figuresOf, leaderOf } from './cluster-state.ts'
+import { converged, runtimeInfo, leaderOf } from './cluster-state.ts'
 import { unpadded } from '../../sim/node/unpadded.ts'
 
 const start = async (options: StartClusterOptions = {}): Promise<Cluster> => opened(await startCluster(options))
@@ -50,89 +50,89 @@ describe('three-node group', () => {
   test('loses no acknowledged message, topic or offset when the leader is killed', {
     timeout: 60_000,
   }, async () => {
-    const of = await start()
+    const cluster = await start()
     const earlier = numbered(200)
     const later = numbered(100, 'later')
-    await produce(of.namesrv, 'before', earlier)
-    expect(await consume(of.namesrv, 'before', 'readers', earlier)).toHaveLength(200)
-    const first = leaderOf(of)
-    of.kill(first)
-    await produce(of.namesrv, 'before', later)
+    await produce(cluster.namesrv, 'before', earlier)
+    expect(await consume(cluster.namesrv, 'before', 'readers', earlier)).toHaveLength(200)
+    const first = leaderOf(cluster)
+    cluster.kill(first)
+    await produce(cluster.namesrv, 'before', later)
     // Offsets are replicated, so only the new messages and the one unacknowledged message arrive.
-    expect((await consume(of.namesrv, 'before', 'readers', later)).length).toBeLessThanOrEqual(later.length + 1)
-    expect(await consume(of.namesrv, 'before', 'others', [...earlier, ...later])).toHaveLength(300)
-    await of.restart(first)
-    await until('the replicas converge', () => converged(of))
-    const logs = await Promise.all(of.nodes.map(logBytes))
+    expect((await consume(cluster.namesrv, 'before', 'readers', later)).length).toBeLessThanOrEqual(later.length + 1)
+    expect(await consume(cluster.namesrv, 'before', 'others', [...earlier, ...later])).toHaveLength(300)
+    await cluster.restart(first)
+    await until('the replicas converge', () => converged(cluster))
+    const logs = await Promise.all(cluster.nodes.map(logBytes))
     const shared = Math.min(...logs.map((log) => log.length))
     expect(logs.every((log) => log.subarray(0, shared).equals((logs[0] ?? log).subarray(0, shared)))).toBe(true)
   })
 
   test('resynchronizes a wiped node before counting it towards a quorum', { timeout: 60_000 }, async () => {
-    const of = await start()
-    await produce(of.namesrv, 'kept', numbered(300))
-    const wiped = of.nodes.find((node) => node !== of.leader())
+    const cluster = await start()
+    await produce(cluster.namesrv, 'kept', numbered(300))
+    const wiped = cluster.nodes.find((node) => node !== cluster.leader())
     if (wiped === undefined) throw new Error('expected a follower')
-    of.kill(wiped)
+    cluster.kill(wiped)
     await rm(join(wiped.dir, 'store'), { recursive: true })
-    await of.restart(wiped)
-    await until('the replicas converge', () => converged(of))
-    const other = of.nodes.find((node) => node !== wiped && node !== of.leader())
+    await cluster.restart(wiped)
+    await until('the replicas converge', () => converged(cluster))
+    const other = cluster.nodes.find((node) => node !== wiped && node !== cluster.leader())
     if (other === undefined) throw new Error('expected a second follower')
     // The wiped node is now needed for the quorum, so it must have every entry.
-    of.kill(other)
+    cluster.kill(other)
     const later = numbered(10, 'later')
-    await produce(of.namesrv, 'kept', later)
-    expect(await consume(of.namesrv, 'kept', 'readers', [...numbered(300), ...later])).toHaveLength(310)
+    await produce(cluster.namesrv, 'kept', later)
+    expect(await consume(cluster.namesrv, 'kept', 'readers', [...numbered(300), ...later])).toHaveLength(310)
   })
 
   test('repairs corrupt entries from a peer, byte for byte', { timeout: 60_000 }, async () => {
-    const of = await start()
-    await produce(of.namesrv, 'sound', numbered(300))
-    const damaged = of.nodes.find((node) => node !== of.leader())
-    if (damaged === undefined) throw new Error('expected a follower')
-    await until('the replicas converge', () => converged(of))
-    of.kill(damaged)
-    const path = join(damaged.dir, 'store', 'commitlog', '0'.repeat(20))
+    const cluster = await start()
+    await produce(cluster.namesrv, 'sound', numbered(300))
+    const corrupt = cluster.nodes.find((node) => node !== cluster.leader())
+    if (corrupt === undefined) throw new Error('expected a follower')
+    await until('the replicas converge', () => converged(cluster))
+    cluster.kill(corrupt)
+    const path = join(corrupt.dir, 'store', 'commitlog', '0'.repeat(20))
     const bytes = await readFile(path)
     const at = Math.floor(unpadded(bytes).length / 2)
     bytes.writeUInt8(bytes.readUInt8(at) ^ 0x10, at)
     await writeFile(path, bytes)
     // Without its index file, the node scans the segment at start-up and finds the corruption.
     await rm(`${path}.index`, { force: true })
-    await of.restart(damaged)
-    await until('no corrupt ranges remain', async () => (await figuresOf(damaged)).get('raftmq.badRanges') === '0')
-    await until('the replicas converge', () => converged(of))
-    const [mine, theirs] = await Promise.all([logBytes(damaged), logBytes(leaderOf(of))])
+    await cluster.restart(corrupt)
+    await until('no corrupt ranges remain', async () => (await runtimeInfo(corrupt)).get('raftmq.badRanges') === '0')
+    await until('the replicas converge', () => converged(cluster))
+    const [mine, theirs] = await Promise.all([logBytes(corrupt), logBytes(leaderOf(cluster))])
     expect(mine.subarray(0, bytes.length).equals(theirs.subarray(0, bytes.length))).toBe(true)
   })
 
   test('rebuilds corrupt tables and timers from the log', { timeout: 60_000 }, async () => {
-    const of = await start()
-    await produce(of.namesrv, 'kept', numbered(30))
-    await until('the replicas converge', () => converged(of))
-    const [damaged] = of.nodes
-    if (damaged === undefined) throw new Error('expected a node')
-    await of.stop(damaged)
+    const cluster = await start()
+    await produce(cluster.namesrv, 'kept', numbered(30))
+    await until('the replicas converge', () => converged(cluster))
+    const [corrupt] = cluster.nodes
+    if (corrupt === undefined) throw new Error('expected a node')
+    await cluster.stop(corrupt)
     for (const name of ['tables', 'timers']) {
-      await writeFile(join(damaged.dir, 'store', name, 'CURRENT'), 'not a manifest name')
+      await writeFile(join(corrupt.dir, 'store', name, 'CURRENT'), 'not a manifest name')
     }
-    await of.restart(damaged)
-    await until('the replicas converge', () => converged(of))
-    expect(await readdir(join(damaged.dir, 'store'))).toEqual(
+    await cluster.restart(corrupt)
+    await until('the replicas converge', () => converged(cluster))
+    expect(await readdir(join(corrupt.dir, 'store'))).toEqual(
       expect.arrayContaining(['tables.damaged', 'timers.damaged']),
     )
   })
 
   test('fails to start if its tables are missing and cannot be rebuilt from the log', { timeout: 60_000 }, async () => {
     const properties = { mappedFileSizeCommitLog: '65536', fileReservedTime: '0', deleteWhen: everyHour }
-    const of = await start({ nodes: 1, properties })
-    await produce(of.namesrv, 'dropped', numbered(300, 'x'.repeat(1000)))
-    const node = leaderOf(of)
-    await until('the log start advances', async () => Number((await figuresOf(node)).get('raftmq.startIndex')) > 0)
-    await of.stop(node)
+    const cluster = await start({ nodes: 1, properties })
+    await produce(cluster.namesrv, 'dropped', numbered(300, 'x'.repeat(1000)))
+    const node = leaderOf(cluster)
+    await until('the log start advances', async () => Number((await runtimeInfo(node)).get('raftmq.startIndex')) > 0)
+    await cluster.stop(node)
     await rm(join(node.dir, 'store', 'tables'), { recursive: true })
-    await expect(of.restart(node)).rejects.toMatchObject({
+    await expect(cluster.restart(node)).rejects.toMatchObject({
       code: 'STORE_TABLES_LOST',
       message: expect.stringContaining('restore the directory from a backup'),
     })
@@ -142,52 +142,52 @@ describe('three-node group', () => {
     timeout: 90_000,
   }, async () => {
     const properties = { mappedFileSizeCommitLog: '65536', fileReservedTime: '0', deleteWhen: everyHour }
-    const of = await start({ properties })
-    await produce(of.namesrv, 'dropped', numbered(300, 'x'.repeat(1000)))
-    const node = leaderOf(of)
-    await until('the log starts later', async () => Number((await figuresOf(node)).get('raftmq.startIndex')) > 0)
-    await of.stop(node)
+    const cluster = await start({ properties })
+    await produce(cluster.namesrv, 'dropped', numbered(300, 'x'.repeat(1000)))
+    const node = leaderOf(cluster)
+    await until('the log starts later', async () => Number((await runtimeInfo(node)).get('raftmq.startIndex')) > 0)
+    await cluster.stop(node)
     const tables = new Level(join(node.dir, 'store', 'tables'))
     await tables.del('topics/dropped')
     await tables.close()
-    await of.ready()
-    await of.restart(node)
-    await until('the replicas are equal', () => converged(of).catch(() => false))
+    await cluster.ready()
+    await cluster.restart(node)
+    await until('the replicas are equal', () => converged(cluster).catch(() => false))
     expect(await readdir(join(node.dir, 'store', 'former'))).toContain('tables.damaged')
   })
 
   test('applies a runtime change of the retention time', { timeout: 60_000 }, async () => {
-    const of = await start({ properties: { mappedFileSizeCommitLog: '65536' } })
-    await produce(of.namesrv, 'aging', numbered(300, 'x'.repeat(1000)))
-    const admin = new Admin({ namesrv: of.namesrv })
+    const cluster = await start({ properties: { mappedFileSizeCommitLog: '65536' } })
+    await produce(cluster.namesrv, 'aging', numbered(300, 'x'.repeat(1000)))
+    const admin = new Admin({ namesrv: cluster.namesrv })
     await admin.updateConfig('broker-a', { fileReservedTime: '0', deleteWhen: everyHour })
     admin.close()
-    for (const node of of.nodes) {
-      const start = async (): Promise<number> => Number((await figuresOf(node)).get('raftmq.startIndex'))
+    for (const node of cluster.nodes) {
+      const start = async (): Promise<number> => Number((await runtimeInfo(node)).get('raftmq.startIndex'))
       await until('the log start advances on every node', async () => (await start()) > 0)
     }
   })
 
   test('sends a snapshot to a follower that needs entries deleted by retention', { timeout: 90_000 }, async () => {
     const properties = { mappedFileSizeCommitLog: '65536', fileReservedTime: '0', deleteWhen: everyHour }
-    const of = await start({ properties })
-    await produce(of.namesrv, 'dropped', numbered(50))
-    const behind = of.nodes.find((node) => node !== of.leader())
-    if (behind === undefined) throw new Error('expected a follower')
-    of.kill(behind)
+    const cluster = await start({ properties })
+    await produce(cluster.namesrv, 'dropped', numbered(50))
+    const lagging = cluster.nodes.find((node) => node !== cluster.leader())
+    if (lagging === undefined) throw new Error('expected a follower')
+    cluster.kill(lagging)
     const body = 'x'.repeat(1000)
-    await produce(of.namesrv, 'dropped', numbered(1000, body))
+    await produce(cluster.namesrv, 'dropped', numbered(1000, body))
     const moved = await until('the log start advances', async () => {
-      const index = Number((await figuresOf(leaderOf(of))).get('raftmq.startIndex'))
+      const index = Number((await runtimeInfo(leaderOf(cluster))).get('raftmq.startIndex'))
       return index > 10 && index
     })
-    await of.restart(behind)
+    await cluster.restart(lagging)
     await until(
       'the follower has installed the snapshot',
-      async () => Number((await figuresOf(behind)).get('raftmq.startIndex')) >= moved,
+      async () => Number((await runtimeInfo(lagging)).get('raftmq.startIndex')) >= moved,
     )
-    await until('the replicas converge', () => converged(of))
-    await produce(of.namesrv, 'dropped', numbered(10, 'later'))
-    await until('the replicas converge', () => converged(of))
+    await until('the replicas converge', () => converged(cluster))
+    await produce(cluster.namesrv, 'dropped', numbered(10, 'later'))
+    await until('the replicas converge', () => converged(cluster))
   })
 })

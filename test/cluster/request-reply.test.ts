@@ -27,21 +27,21 @@ describe('request-reply', () => {
       if (message.tag === 'silent') return
       await replier.reply(message, { body: `${message.body.toString()}!`, properties: { colour: 'red' } })
     })
-    const asker = opened(new Producer({ namesrv, group: 'askers' }))
-    await asker.start()
-    const ask = (body: string) => asker.request({ topic: 'Questions', body }, { timeoutMs: 15_000 })
-    const replies = await Promise.all(['a', 'b', 'c'].map(ask))
+    const requester = opened(new Producer({ namesrv, group: 'askers' }))
+    await requester.start()
+    const request = (body: string) => requester.request({ topic: 'Questions', body }, { timeoutMs: 15_000 })
+    const replies = await Promise.all(['a', 'b', 'c'].map(request))
     expect(replies.map(({ body }) => body.toString())).toEqual(['a!', 'b!', 'c!'])
     expect(replies[0]?.properties.get('colour')).toBe('red')
-    const silent = asker.request({ topic: 'Questions', body: 'x', tag: 'silent' }, { timeoutMs: 300 })
+    const silent = requester.request({ topic: 'Questions', body: 'x', tag: 'silent' }, { timeoutMs: 300 })
     expect(errorCode(await silent.catch((error: unknown) => error))).toBe('CLIENT_NO_REPLY')
   })
 
   test("routes a reply to the node that holds the requester's connection", {
     timeout: 30_000,
   }, async () => {
-    const of = await start(3)
-    const [first, second] = of.nodes.filter((node) => node !== of.leader())
+    const cluster = await start(3)
+    const [first, second] = cluster.nodes.filter((node) => node !== cluster.leader())
     const pushed: string[] = []
     const routes = [
       route({
@@ -54,11 +54,11 @@ describe('request-reply', () => {
       }),
     ]
     const router = new Router({ routes, log: silentLog })
-    const asker = opened(new RemotingClient({ clock: systemClock, log: silentLog, router }))
+    const requester = opened(new RemotingClient({ clock: systemClock, log: silentLog, router }))
     const replier = opened(new RemotingClient({ clock: systemClock, log: silentLog }))
     const heartbeat = { clientID: 'asker', producerDataSet: [{ groupName: 'PG' }], consumerDataSet: [] }
     const beat = { code: RequestCode.HEART_BEAT, body: Buffer.from(JSON.stringify(heartbeat)) }
-    expect((await asker.invoke(first?.address ?? '', beat, 5_000)).code).toBe(0)
+    expect((await requester.invoke(first?.address ?? '', beat, 5_000)).code).toBe(0)
     const header = SendMessageRequestHeader.encode({
       producerGroup: 'PG',
       topic: 'DefaultCluster_REPLY_TOPIC',
@@ -77,20 +77,20 @@ describe('request-reply', () => {
   })
 
   test('a new leader learns of producers connected to other nodes', { timeout: 30_000 }, async () => {
-    const of = await start(3)
-    const old = of.leader()
-    const [first, second] = of.nodes.filter((node) => node !== old)
+    const cluster = await start(3)
+    const old = cluster.leader()
+    const [first, second] = cluster.nodes.filter((node) => node !== old)
     await withRemoting(async (client) => {
       const heartbeat = { clientID: 'asker', producerDataSet: [{ groupName: 'PG' }], consumerDataSet: [] }
       const beat = { code: RequestCode.HEART_BEAT, body: Buffer.from(JSON.stringify(heartbeat)) }
       expect((await client.invoke(first?.address ?? '', beat, 5_000)).code).toBe(0)
       const transfer = { code: RaftmqCode.TRANSFER_LEADERSHIP, header: { to: second?.id ?? '' } }
       expect((await client.invoke(old?.address ?? '', transfer, 5_000)).code).toBe(0)
-      await until('the transfer target is the leader', () => of.leader() === second)
-      const asked = { code: RequestCode.GET_PRODUCER_CONNECTION_LIST, header: { producerGroup: 'PG' } }
+      await until('the transfer target is the leader', () => cluster.leader() === second)
+      const query = { code: RequestCode.GET_PRODUCER_CONNECTION_LIST, header: { producerGroup: 'PG' } }
       const known = await until(
         'the new leader lists the producer',
-        async () => (await client.invoke(second?.address ?? '', asked, 5_000)).body.toString().includes('asker'),
+        async () => (await client.invoke(second?.address ?? '', query, 5_000)).body.toString().includes('asker'),
         5_000,
       )
       expect(known).toBe(true)

@@ -20,7 +20,7 @@ import { propertiesOf } from '../../src/lib/properties.ts'
 import { decodeRecords } from '../../src/message/record.ts'
 import { RaftmqCode, RequestCode, ResponseCode } from '../../src/remoting/codes.ts'
 import type { Namesrv } from '../../src/namesrv/namesrv.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
 import { unpadded } from '../../sim/node/unpadded.ts'
 import { runtime, tablesState, withRemoting } from './admin-calls.ts'
@@ -56,7 +56,7 @@ let producer: Producer | undefined
 const namesrvAddress = (): string => `127.0.0.1:${namesrv?.port ?? 0}`
 
 beforeEach(async () => {
-  dir = temporaryFolder()
+  dir = temporaryDirectory()
   namesrv = await startNamesrv(localNamesrvOptions(dir, 0), silentLog)
   admin = new Admin({ namesrv: namesrvAddress() })
 })
@@ -73,7 +73,7 @@ afterEach(async () => {
 async function node(role: Parameters<typeof sample>[0], more: Readonly<Record<string, string>> = {}): Promise<Node> {
   const [port, haPort] = await unusedPorts(2, systemRandom)
   const folder = join(dir, `${role}-${nodes.length}`)
-  const made: Node = {
+  const created: Node = {
     address: `127.0.0.1:${port}`,
     folder,
     properties: {
@@ -89,13 +89,13 @@ async function node(role: Parameters<typeof sample>[0], more: Readonly<Record<st
     },
     running: undefined,
   }
-  nodes.push(made)
-  await run(made)
-  return made
+  nodes.push(created)
+  await run(created)
+  return created
 }
 
 /** Assigns new ports, which take effect at the next start. */
-async function rehouse(of: Node): Promise<void> {
+async function assignNewPorts(of: Node): Promise<void> {
   const [port, haPort] = await unusedPorts(2, systemRandom)
   of.address = `127.0.0.1:${port}`
   of.properties = { ...of.properties, listenPort: String(port), haListenPort: String(haPort) }
@@ -118,7 +118,7 @@ async function run(of: Node): Promise<void> {
   })
 }
 
-const keptBack = (): FaultyDisk => machineDisk({ clock: systemClock, discardUnsynced: true })
+const volatileDisk = (): FaultyDisk => machineDisk({ clock: systemClock, discardUnsynced: true })
 
 /** Stops the node abruptly, like `kill -9`. */
 async function kill(of: Node): Promise<void> {
@@ -258,10 +258,10 @@ describe('master and slave configured by RocketMQ files', () => {
       innerClientAuthenticationCredentials: `{"accessKey":"inner","secretKey":"${secretKey}"}`,
     })
     await node('ASYNC_MASTER', inner('secret'))
-    const stranger = await node('SLAVE', inner('wrong'))
+    const unauthenticated = await node('SLAVE', inner('wrong'))
     const slave = await node('SLAVE', { ...inner('secret'), brokerId: '2' })
     await until('the slave follows its master', () => slave.running?.status.leader === 'n0')
-    expect(stranger.running?.status.leader).toBeNull()
+    expect(unauthenticated.running?.status.leader).toBeNull()
   })
 
   test('an ASYNC_MASTER does not wait for a slave', { timeout: 60_000 }, async () => {
@@ -384,7 +384,7 @@ describe('master and slave configured by RocketMQ files', () => {
     await untilFollowing('n1')
     for (const moved of [slave, master]) {
       await kill(moved)
-      await rehouse(moved)
+      await assignNewPorts(moved)
       await run(moved)
       await until('the master is ready', () => master.running?.status.isReady === true)
       await send(`after a move of ${moved.folder}`)
@@ -398,9 +398,9 @@ describe('master and slave configured by RocketMQ files', () => {
     await untilFollowing('n1')
     const second = await node('SLAVE', { brokerId: '2' })
     const synced = 'n0 voter synced, n1 learner synced, n2 learner synced'
-    const untilWhole = (): Promise<unknown> =>
+    const untilCaughtUp = (): Promise<unknown> =>
       until('both slaves have caught up', async () => (await followers()) === synced)
-    await untilWhole()
+    await untilCaughtUp()
     await Promise.all([first, second].map(kill))
     const ports = [portsOf(second), portsOf(first)]
     for (const [at, moved] of [first, second].entries()) {
@@ -408,7 +408,7 @@ describe('master and slave configured by RocketMQ files', () => {
       await run(moved)
     }
     await send('after the move')
-    await untilWhole()
+    await untilCaughtUp()
   })
 
   test('haMasterAddress overrides the address from the name server', { timeout: 60_000 }, async () => {
@@ -431,14 +431,14 @@ describe('master and slave configured by RocketMQ files', () => {
     await rm(master.folder, { recursive: true })
     await run(master)
     await until('the new master is ready', () => master.running?.status.isReady === true)
-    const told = await withRemoting((client) =>
+    const response = await withRemoting((client) =>
       client.invoke(
         master.address,
         { code: RaftmqCode.JOIN_MASTER, header: { id: 'n1', place: 'x:1', clusterId: 'the old one' } },
         5_000,
       ),
     )
-    expect(told.remark).toContain('log belongs to cluster the old one')
+    expect(response.remark).toContain('log belongs to cluster the old one')
     await slave.running?.close()
     expect((await logOf(slave)).includes('kept')).toBe(true)
     expect(await followers()).toBe('n0 voter synced')
@@ -457,7 +457,7 @@ describe('master and slave configured by RocketMQ files', () => {
     await send('kept')
     // A clean shutdown makes everything so far durable.
     await master.running?.close()
-    master.disk = keptBack()
+    master.disk = volatileDisk()
     await run(master)
     await untilFollowing('n1')
     master.disk.set([{ on: 'sync', delayMs: 3_000 }])
@@ -470,7 +470,7 @@ describe('master and slave configured by RocketMQ files', () => {
     const left = join(dir, 'left')
     await cp(master.folder, left, { recursive: true })
     await kill(master)
-    master.disk = keptBack()
+    master.disk = volatileDisk()
     master.properties = { ...master.properties, storePathRootDir: left }
     await run(master)
     await until('the master is ready', () => Promise.resolve(master.running?.status.isReady === true || undefined))

@@ -2,9 +2,9 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { expect, onTestFinished, test } from 'vitest'
 import { planCluster, portsFrom } from '../../src/cluster/cluster-plan.ts'
-import { isServing, notServing } from '../../src/cluster/readiness.ts'
+import { isServing, describeUnreadyNodes } from '../../src/cluster/readiness.ts'
 import { supervise } from '../../src/cluster/supervisor.ts'
-import { StandingClock } from '../support/standing-clock.ts'
+import { FrozenClock } from '../support/frozen-clock.ts'
 
 const at = { flush: undefined, replication: undefined, clusterName: 'C', ports: portsFrom(10_911) } as const
 
@@ -13,30 +13,30 @@ const node = (id: string) => ({ broker: 'broker-a', id })
 test('reports the missing nodes if the cluster is not ready after ten seconds', () => {
   const dir = mkdtempSync(`${tmpdir()}/raftmq-test-`)
   onTestFinished(() => rmSync(dir, { recursive: true, force: true }))
-  const clock = new StandingClock()
-  const said: string[] = []
+  const clock = new FrozenClock()
+  const lines: string[] = []
   const supervisor = supervise({
     nodes: planCluster({ ...at, nodes: 1, brokers: 1, dir }),
-    configOf: () => {
+    writeConfig: () => {
       throw new Error('no file')
     },
     restart: true,
     verbose: false,
     clock,
-    removed: () => undefined,
-    say: (line) => said.push(line),
+    onRemoved: () => undefined,
+    say: (line) => lines.push(line),
   })
   onTestFinished(() => supervisor.kill())
   clock.advance(9_999)
-  expect(said).toEqual([])
+  expect(lines).toEqual([])
   clock.advance(1)
-  expect(said).toEqual(['not ready after 10 s: broker-a n0 is not running; see the node.log files for details'])
+  expect(lines).toEqual(['not ready after 10 s: broker-a n0 is not running; see the node.log files for details'])
 })
 
 test('lists running nodes only until they are ready', () => {
   const status = { role: 'follower', term: 1, leader: null, isReady: false, mode: null, isDiskFull: false } as const
   expect(
-    notServing([
+    describeUnreadyNodes([
       { plan: node('n0'), status },
       { plan: node('n1'), status: { ...status, leader: 'n2', isReady: true } },
       { plan: node('n2'), status: { ...status, role: 'leader', leader: 'n2' } },
@@ -51,6 +51,6 @@ test('ignores a node that was removed from its group during start-up', () => {
     { plan: node('n0'), status },
     { plan: node('n1'), status: undefined, isRemoved: true },
   ]
-  expect(notServing(nodes)).toBe('')
+  expect(describeUnreadyNodes(nodes)).toBe('')
   expect(isServing(nodes)).toBe(true)
 })

@@ -13,14 +13,14 @@ import { formatProperties } from '../../src/lib/properties.ts'
 import { RemotingClient } from '../../src/remoting/client.ts'
 import { RequestCode } from '../../src/remoting/codes.ts'
 import { clientAs, tlsProperties } from '../support/certificates.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
 
 const T = 'Secrets'
 
 /** Starts a group with `properties` and a name server in TLS `mode`. */
 async function start(mode: string, properties: Readonly<Record<string, string>>): Promise<Cluster> {
-  const dir = temporaryFolder()
+  const dir = temporaryDirectory()
   mkdirSync(join(dir, 'namesrv'))
   const own = Object.entries({ ...tlsProperties, 'tls.server.mode': mode })
   writeFileSync(join(dir, 'namesrv/namesrv.properties'), formatProperties(own))
@@ -48,8 +48,8 @@ async function bodiesOf({ namesrv }: Cluster, count: number, tls?: ClientTls): P
 }
 
 /** Resolves when the peer port at `address` has closed a plaintext connection. */
-async function endsInTheClear(place: string): Promise<void> {
-  const socket = connect(Number(place.split(':')[1]), '127.0.0.1')
+async function closesPlaintext(address: string): Promise<void> {
+  const socket = connect(Number(address.split(':')[1]), '127.0.0.1')
   await once(socket, 'connect')
   socket.on('error', () => undefined).write('a greeting')
   await new Promise((resolve) => socket.once('close', resolve))
@@ -64,8 +64,8 @@ test('a group that enforces TLS uses it on all ports and rejects plaintext clien
 
   // A follower forwards this request to its leader.
   const follower = cluster.nodes.find((node) => node !== cluster.leader())
-  const world = { clock: systemClock, log: silentLog }
-  const client = new RemotingClient({ ...world, sockets: socketsByTls(tls, world) })
+  const deps = { clock: systemClock, log: silentLog }
+  const client = new RemotingClient({ ...deps, sockets: socketsByTls(tls, deps) })
   onTestFinished(() => client.close())
   const header = { topic: T, queueId: 0 }
   expect(
@@ -75,7 +75,7 @@ test('a group that enforces TLS uses it on all ports and rejects plaintext clien
   const admin = new Admin({ namesrv: cluster.namesrv, tls })
   onTestFinished(() => admin.close())
   const { members } = await admin.members('broker-a')
-  for (const { peerAddress } of members) await endsInTheClear(peerAddress ?? '')
+  for (const { peerAddress } of members) await closesPlaintext(peerAddress ?? '')
 
   // The launcher changes the membership with a server's certificate.
   await cluster.addNode()
@@ -85,9 +85,9 @@ test('a group that enforces TLS uses it on all ports and rejects plaintext clien
   await producer.send({ topic: T, body: '3' })
   expect(await bodiesOf(cluster, 3, tls)).toEqual(['1', '2', '3'])
 
-  const clear = new Admin({ namesrv: cluster.namesrv, requestTimeoutMs: 500 })
-  onTestFinished(() => clear.close())
-  await expect(clear.topics()).rejects.toMatchObject({
+  const plaintext = new Admin({ namesrv: cluster.namesrv, requestTimeoutMs: 500 })
+  onTestFinished(() => plaintext.close())
+  await expect(plaintext.topics()).rejects.toMatchObject({
     code: 'CLIENT_NO_NAMESRV',
     message: expect.stringContaining('it may require TLS'),
   })
@@ -96,7 +96,7 @@ test('a group that enforces TLS uses it on all ports and rejects plaintext clien
 test('a rolling restart enables TLS without interrupting sends', async () => {
   const properties: Record<string, string> = {}
   const cluster = await start('permissive', properties)
-  const [clear, secure] = [await producerOf(cluster), await producerOf(cluster, clientAs())]
+  const [plaintext, secure] = [await producerOf(cluster), await producerOf(cluster, clientAs())]
   const steps = [
     { ...tlsProperties, 'tls.server.mode': 'permissive' },
     { 'tls.enable': 'true' },
@@ -110,7 +110,7 @@ test('a rolling restart enables TLS without interrupting sends', async () => {
       await cluster.restart(node)
       await cluster.ready()
       // Clients switch to TLS between the first step and the last.
-      await (at < 2 ? clear : secure).send({ topic: T, body: String(sent++) })
+      await (at < 2 ? plaintext : secure).send({ topic: T, body: String(sent++) })
     }
   }
   expect(await bodiesOf(cluster, sent, clientAs())).toHaveLength(sent)

@@ -12,7 +12,7 @@ import { propertiesOf } from '../../src/lib/properties.ts'
 import { startBroker } from '../../src/server/main.ts'
 import { machine } from '../support/machine.ts'
 import { opened } from '../support/open.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
 
 function saveSettings(): never {
@@ -20,7 +20,7 @@ function saveSettings(): never {
 }
 
 test('a configuration change that cannot be saved is reported as a failure', { timeout: 60_000 }, async () => {
-  const dir = temporaryFolder()
+  const dir = temporaryDirectory()
   const { namesrv } = opened(await startCluster({ nodes: 1, dir }))
   const [port, peerPort] = await unusedPorts(2, systemRandom)
   const properties = {

@@ -1,7 +1,7 @@
 import { beforeAll, expect, test } from 'vitest'
 import { buildProgram } from '../../src/cli/program.ts'
 import { bindings } from '../../src/gateway/remoting/routes.ts'
-import { refusedBecause } from '../../src/gateway/remoting/unsupported-requests.ts'
+import { unsupportedReason } from '../../src/gateway/remoting/unsupported-requests.ts'
 import { startCluster } from '../../src/index.ts'
 import { RaftmqCode, RequestCode, ResponseCode } from '../../src/remoting/codes.ts'
 import { withRemoting } from '../cluster/admin-calls.ts'
@@ -46,7 +46,7 @@ function statusOf(code: number): string {
   if (sentToClients.has(code)) return 'Sent by the broker to clients'
   if (brokerCodes.includes(code)) return namesrvCodes.includes(code) ? 'Broker and name server' : 'Broker'
   if (namesrvCodes.includes(code)) return 'Name server'
-  return `Not supported: ${refusedBecause(code) ?? 'not implemented'}`
+  return `Not supported: ${unsupportedReason(code) ?? 'not implemented'}`
 }
 
 test('the request codes page matches a running broker and name server', async () => {

@@ -4,14 +4,14 @@ import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { readBrokerOptions, type BrokerConfiguration } from '../../src/broker/config/options.ts'
 import { parseProperties } from '../../src/lib/properties.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { codeBlocks, readPage } from './pages.ts'
 
 const page = 'docs/operations/deployment.md'
 const [properties = ''] = codeBlocks(page, 'properties')
 
 function parse(text: string): BrokerConfiguration {
-  const machine = { homeFolder: '/', namesrvAddr: undefined, memoryBytes: 1_000 }
+  const machine = { homeDirectory: '/', namesrvAddr: undefined, memoryBytes: 1_000 }
   return readBrokerOptions(parseProperties(text, page), { ...machine, hostName: 'm', localAddress: '10.0.0.1' })
 }
 
@@ -34,7 +34,7 @@ test('the security guide enables authentication, authorization and TLS', () => {
 })
 
 test.skipIf(process.platform === 'win32')('the Kubernetes script derives the node id from the pod name', () => {
-  const directory = temporaryFolder()
+  const directory = temporaryDirectory()
   const sharedFile = join(directory, 'shared.properties')
   const peers = /`(dLegerPeers=\S+)`/.exec(readPage(page))?.[1] ?? ''
   writeFileSync(sharedFile, properties.replace(/^dLegerSelfId=.*\n/m, '').replace(/^dLegerPeers=.*$/m, peers))

@@ -6,7 +6,7 @@ import { brokerKeys } from '../../src/broker/config/options.ts'
 import { families } from '../../src/broker/metrics/broker-metrics.ts'
 import type { ErrorSpec } from '../../src/lib/errors.ts'
 import { documentOptions } from '../../src/lib/options.ts'
-import type { KeyKnowledge, ServerKeys } from '../../src/lib/server-keys.ts'
+import type { KeyClassification, ServerKeys } from '../../src/lib/server-keys.ts'
 import { namesrvKeys, namesrvOptionTable } from '../../src/namesrv/options.ts'
 import { expectReferencePage, readPage, root } from './pages.ts'
 
@@ -36,7 +36,7 @@ test('the options page matches the option tables', async () => {
 })
 
 function ignoredKeys(server: string, { others }: ServerKeys): string[] {
-  const table = (matches: (kind: KeyKnowledge['class']) => boolean): string[] => {
+  const table = (matches: (kind: KeyClassification['class']) => boolean): string[] => {
     const keysByReason = new Map<string, string[]>()
     for (const [key, { class: kind, why }] of others) {
       if (matches(kind)) keysByReason.set(why, [...(keysByReason.get(why) ?? []), `\`${key}\``])

@@ -70,10 +70,10 @@ export function treeOf(): fc.Arbitrary<Tree> {
   })).tree
 }
 
-export function written(tree: Tree): string {
-  if ('all' in tree) return tree.all.map((part) => `(${written(part)})`).join(' AND ')
-  if ('any' in tree) return tree.any.map((part) => `(${written(part)})`).join(' or ')
-  if ('not' in tree) return `NOT (${written(tree.not)})`
+export function toSql(tree: Tree): string {
+  if ('all' in tree) return tree.all.map((part) => `(${toSql(part)})`).join(' AND ')
+  if ('any' in tree) return tree.any.map((part) => `(${toSql(part)})`).join(' or ')
+  if ('not' in tree) return `NOT (${toSql(tree.not)})`
   if ('is' in tree) return `${tree.is} IS ${tree.set ? 'NOT ' : ''}NULL`
   if ('compare' in tree) return `${tree.left} ${tree.compare} ${operandText(tree.right)}`
   if ('between' in tree) {
@@ -94,23 +94,23 @@ function operandText(operand: Operand): string {
 export function naive(tree: Tree, properties: Readonly<Record<string, string>>): Truth {
   const of = (name: string): string | null => properties[name] ?? null
   if ('all' in tree)
-    return joined(
+    return logical(
       tree.all.map((part) => naive(part, properties)),
       false,
     )
   if ('any' in tree)
-    return joined(
+    return logical(
       tree.any.map((part) => naive(part, properties)),
       true,
     )
-  if ('not' in tree) return opposite(naive(tree.not, properties))
+  if ('not' in tree) return negate(naive(tree.not, properties))
   if ('is' in tree) return (of(tree.is) !== null) === tree.set
-  if ('compare' in tree) return compared(of(tree.left), tree.compare, tree.right, of)
+  if ('compare' in tree) return comparison(of(tree.left), tree.compare, tree.right, of)
   if ('between' in tree) {
     const value = of(tree.between)
-    const low = compared(value, tree.outside ? '<' : '>=', { int: tree.low }, of)
-    const high = compared(value, tree.outside ? '>' : '<=', { int: tree.high }, of)
-    return joined([low, high], tree.outside)
+    const low = comparison(value, tree.outside ? '<' : '>=', { int: tree.low }, of)
+    const high = comparison(value, tree.outside ? '>' : '<=', { int: tree.high }, of)
+    return logical([low, high], tree.outside)
   }
   if ('in' in tree) {
     const value = of(tree.in)
@@ -126,19 +126,24 @@ export function naive(tree: Tree, properties: Readonly<Record<string, string>>):
   return found !== tree.negated
 }
 
-function opposite(truth: Truth): Truth {
+function negate(truth: Truth): Truth {
   return typeof truth === 'boolean' ? !truth : truth
 }
 
 /** Evaluates left to right: a throw before the short-circuiting operand propagates. */
-function joined(parts: readonly Truth[], deciding: boolean): Truth {
+function logical(parts: readonly Truth[], deciding: boolean): Truth {
   const end = parts.findIndex((part) => part === deciding || part === 'throw')
   if (end >= 0) return parts[end] ?? null
   return parts.includes(null) ? null : !deciding
 }
 
-function compared(left: string | null, operator: string, operand: Operand, of: (name: string) => string | null): Truth {
-  if (operator === '<>') return opposite(compared(left, '=', operand, of))
+function comparison(
+  left: string | null,
+  operator: string,
+  operand: Operand,
+  of: (name: string) => string | null,
+): Truth {
+  if (operator === '<>') return negate(comparison(left, '=', operand, of))
   const right = 'name' in operand ? of(operand.name) : operand
   if (operator === '=' && left === null && right === null) return true
   if (left === null) return null
@@ -146,26 +151,31 @@ function compared(left: string | null, operator: string, operand: Operand, of: (
   if (typeof right === 'string' || 'text' in right) {
     const text = typeof right === 'string' ? right : right.text
     if (operator === '=') return left === text
-    return ordered(double(left), operator, double(text))
+    return compareNumbers(double(left), operator, double(text))
   }
-  if ('int' in right) return ordered(whole(left, 32), operator, right.int)
-  if ('long' in right) return ordered(whole(left, 64), operator, Number(right.long))
-  return ordered('double' in right ? double(left) : undefined, operator, 'double' in right ? right.double : undefined)
+  if ('int' in right) return compareNumbers(parseInteger(left, 32), operator, right.int)
+  if ('long' in right) return compareNumbers(parseInteger(left, 64), operator, Number(right.long))
+  return compareNumbers(
+    'double' in right ? double(left) : undefined,
+    operator,
+    'double' in right ? right.double : undefined,
+  )
 }
 
-function ordered(left: number | undefined, operator: string, right: number | undefined): Truth {
+function compareNumbers(left: number | undefined, operator: string, right: number | undefined): Truth {
   if (left === undefined || right === undefined) return 'throw'
-  const sign = Number.isNaN(left) || Number.isNaN(right) || left === right ? special(left, right) : left - right
+  const sign =
+    Number.isNaN(left) || Number.isNaN(right) || left === right ? compareSpecialDoubles(left, right) : left - right
   return { '=': sign === 0, '<': sign < 0, '<=': sign <= 0, '>': sign > 0, '>=': sign >= 0 }[operator] ?? 'throw'
 }
 
 /** The special cases of Java Double.compare: NaN is greatest and -0.0 is less than 0.0. */
-function special(left: number, right: number): number {
+function compareSpecialDoubles(left: number, right: number): number {
   if (Number.isNaN(left) || Number.isNaN(right)) return Number(Number.isNaN(left)) - Number(Number.isNaN(right))
   return Number(Object.is(right, -0)) - Number(Object.is(left, -0))
 }
 
-function whole(text: string, bits: 32 | 64): number | undefined {
+function parseInteger(text: string, bits: 32 | 64): number | undefined {
   if (!/^[+-]?\d+$/.test(text)) return undefined
   return BigInt.asIntN(bits, BigInt(text)) === BigInt(text) ? Number(text) : undefined
 }

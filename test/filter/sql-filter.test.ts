@@ -1,18 +1,18 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { tokensOf } from '../../src/filter/lexer.ts'
+import { tokenize } from '../../src/filter/lexer.ts'
 import { EXPRESSION_DEPTH_MAX, EXPRESSION_LENGTH_MAX } from '../../src/filter/parser.ts'
 import { SqlFilter } from '../../src/filter/sql-filter.ts'
 import { errorCode, errorMessage } from '../../src/lib/errors.ts'
 import { encodeProperties } from '../../src/message/properties.ts'
-import { naive, type Tree, treeOf, written } from './naive.ts'
+import { naive, type Tree, treeOf, toSql } from './naive.ts'
 
 function matches(text: string, properties: Readonly<Record<string, string>> = {}): boolean {
   const bytes = encodeProperties(Object.entries(properties))
   return SqlFilter.compile(text).matches(bytes, 0, bytes.length)
 }
 
-function faultOf(text: string): string {
+function errorOf(text: string): string {
   try {
     SqlFilter.compile(text)
   } catch (error) {
@@ -24,7 +24,7 @@ function faultOf(text: string): string {
 
 test('tokenizes repetitive input in linear time', () => {
   // A quadratic tokenizer would take about a minute for each.
-  for (const sign of ['-', '0']) expect(tokensOf(sign.repeat(300_000))).toHaveLength(300_001)
+  for (const sign of ['-', '0']) expect(tokenize(sign.repeat(300_000))).toHaveLength(300_001)
 })
 
 describe('SqlFilter', () => {
@@ -50,7 +50,7 @@ describe('SqlFilter', () => {
     ['a = 1', { a: '1', b: 'ö' }, true],
     ["name = 'grüße'", { name: 'grüße' }, true],
   ])('%s on %j: %s', (text, properties, expected) => {
-    if (typeof expected === 'string') expect(faultOf(text)).toContain(expected)
+    if (typeof expected === 'string') expect(errorOf(text)).toContain(expected)
     else expect(matches(text, properties)).toBe(expected)
   })
 
@@ -121,7 +121,7 @@ describe('syntax errors', () => {
     ['a & b', 3, 'unexpected "&"'],
     ['TRUE = 1', 8, 'a boolean cannot be compared'],
   ])('reports %s at column %i', (text, column, what) => {
-    const fault = faultOf(text)
+    const fault = errorOf(text)
     expect(fault).toContain(what)
     if (column > 0) expect(fault).toContain(`At line 1, column ${column}:`)
   })
@@ -131,18 +131,18 @@ describe('syntax errors', () => {
   })
 
   test('reports the line number', () => {
-    expect(faultOf('a = 1\n  AND\n  ?')).toContain('At line 3, column 3: unexpected "?"')
+    expect(errorOf('a = 1\n  AND\n  ?')).toContain('At line 3, column 3: unexpected "?"')
   })
 
   test('rejects expressions that exceed the length or depth limit', () => {
-    expect(faultOf(`a = '${'x'.repeat(EXPRESSION_LENGTH_MAX)}'`)).toContain('longer than')
+    expect(errorOf(`a = '${'x'.repeat(EXPRESSION_LENGTH_MAX)}'`)).toContain('longer than')
     const deep = EXPRESSION_DEPTH_MAX + 1
-    expect(faultOf(`${'('.repeat(deep)}a = 1${')'.repeat(deep)}`)).toContain('deep')
-    expect(faultOf(`${'NOT '.repeat(deep)}a`)).toContain('deep')
-    expect(faultOf(`a = ${'- '.repeat(deep)}1`)).toContain('deep')
-    expect(faultOf(`a${' = a'.repeat(deep + 1)}`)).toContain('deep')
-    expect(faultOf(`a${" CONTAINS 'a'".repeat(deep + 1)}`)).toContain('deep')
-    expect(faultOf(Array.from({ length: 1_000 }, () => 'a = 1').join(' OR '))).toBe('none')
+    expect(errorOf(`${'('.repeat(deep)}a = 1${')'.repeat(deep)}`)).toContain('deep')
+    expect(errorOf(`${'NOT '.repeat(deep)}a`)).toContain('deep')
+    expect(errorOf(`a = ${'- '.repeat(deep)}1`)).toContain('deep')
+    expect(errorOf(`a${' = a'.repeat(deep + 1)}`)).toContain('deep')
+    expect(errorOf(`a${" CONTAINS 'a'".repeat(deep + 1)}`)).toContain('deep')
+    expect(errorOf(Array.from({ length: 1_000 }, () => 'a = 1').join(' OR '))).toBe('none')
   })
 })
 
@@ -150,7 +150,7 @@ describe('property tests', () => {
   test('agrees with the reference evaluator', () => {
     fc.assert(
       fc.property(treeOf(), propertiesOf(), (tree: Tree, properties) => {
-        expect(matches(written(tree), properties)).toBe(naive(tree, properties) === true)
+        expect(matches(toSql(tree), properties)).toBe(naive(tree, properties) === true)
       }),
       { numRuns: 2_000 },
     )
@@ -175,20 +175,20 @@ describe('property tests', () => {
       '/*',
       '.',
     )
-    fc.assert(fc.property(fc.array(piece, { maxLength: 30 }), (pieces) => faultOf(pieces.join('')).length > 0))
-    fc.assert(fc.property(fc.string(), (text) => faultOf(text).length > 0))
+    fc.assert(fc.property(fc.array(piece, { maxLength: 30 }), (pieces) => errorOf(pieces.join('')).length > 0))
+    fc.assert(fc.property(fc.string(), (text) => errorOf(text).length > 0))
   })
 })
 
 test('cached property values do not leak between messages', () => {
   const texts = ['ab', 'a', 'abc', 'ab', 'é', 'xb', 'ab', 'x'.repeat(33), 'ab', 'x'.repeat(32), 'x'.repeat(33)]
-  for (const wanted of texts) {
-    const filter = SqlFilter.compile(`p = '${wanted}'`)
+  for (const expected of texts) {
+    const filter = SqlFilter.compile(`p = '${expected}'`)
     const found = texts.filter((text) => {
       const bytes = encodeProperties([['p', text]])
       return filter.matches(bytes, 0, bytes.length)
     })
-    expect(found).toEqual(texts.filter((text) => text === wanted))
+    expect(found).toEqual(texts.filter((text) => text === expected))
   }
 })
 

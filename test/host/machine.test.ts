@@ -1,6 +1,6 @@
 import { homedir } from 'node:os'
 import { expect, test } from 'vitest'
-import { homeFolder } from '../../src/host/machine.ts'
+import { homeDirectory } from '../../src/host/machine.ts'
 
 /** Mimics `os.homedir` for a user with no passwd entry and no `HOME`. */
 function unknownUser(): string {
@@ -8,6 +8,6 @@ function unknownUser(): string {
 }
 
 test('the home directory falls back to / for an unknown user', () => {
-  expect(homeFolder()).toBe(homedir())
-  expect(homeFolder(unknownUser)).toBe('/')
+  expect(homeDirectory()).toBe(homedir())
+  expect(homeDirectory(unknownUser)).toBe('/')
 })

@@ -1,10 +1,10 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { stopSignal, whenNpxEnds } from '../../src/host/stop-signal.ts'
+import { stopSignal, onNpxExit } from '../../src/host/stop-signal.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 
 const names = ['SIGTERM', 'SIGINT', 'SIGHUP'] as const
 
-function takeAwayItsListeners(): void {
+function restoreListenersAfterTest(): void {
   const others = new Set(names.flatMap((name) => process.listeners(name)))
   onTestFinished(() => {
     for (const name of names) {
@@ -18,13 +18,13 @@ test('a duplicate signal requests one graceful shutdown, and a later signal forc
     throw new Error(`ended with ${code}`)
   })
   onTestFinished(() => exit.mockRestore())
-  takeAwayItsListeners()
+  restoreListenersAfterTest()
   const clock = new ManualClock()
   const signal = stopSignal({ clock })
   process.emit('SIGTERM', 'SIGTERM')
   clock.advance(20)
   process.emit('SIGTERM', 'SIGTERM')
-  expect(await signal.asked).toBe('SIGTERM')
+  expect(await signal.requested).toBe('SIGTERM')
   clock.advance(2_000)
   expect(() => process.emit('SIGINT', 'SIGINT')).toThrow('ended with 130')
 })
@@ -34,18 +34,18 @@ test.each([
   ['is ignored if the log is redirected, as with nohup', { isOnTerminal: false }, 'SIGTERM'],
   ['is ignored by a supervised node', { isOnTerminal: true, ignoreInterrupt: true }, 'SIGTERM'],
 ])('SIGHUP %s', async (_, options, endedBy) => {
-  takeAwayItsListeners()
+  restoreListenersAfterTest()
   const signal = stopSignal({ ...options, clock: new ManualClock() })
   expect(process.emit('SIGHUP', 'SIGHUP')).toBe(true)
   process.emit('SIGTERM', 'SIGTERM')
-  expect(await signal.asked).toBe(endedBy)
+  expect(await signal.requested).toBe(endedBy)
 })
 
-function begun(script: string | undefined, event = 'npx') {
+function stopsAfterParentExit(script: string | undefined, event = 'npx') {
   const clock = new ManualClock()
   const child = { parent: 7, ends: 0 }
   const environment = { npm_lifecycle_event: event, npm_lifecycle_script: script }
-  whenNpxEnds({ environment, parent: () => child.parent, clock }, () => child.ends++)
+  onNpxExit({ environment, parent: () => child.parent, clock }, () => child.ends++)
   clock.advance(5_000)
   expect(child.ends).toBe(0)
   child.parent = 1
@@ -54,9 +54,13 @@ function begun(script: string | undefined, event = 'npx') {
 }
 
 test('a server started by npx stops once when the npx shell exits', () => {
-  expect([begun("'raftmq'"), begun('raftmq')]).toEqual([1, 1])
+  expect([stopsAfterParentExit("'raftmq'"), stopsAfterParentExit('raftmq')]).toEqual([1, 1])
 })
 
 test('a server not started by npx outlives its parent', () => {
-  expect([begun(undefined), begun('my-launcher'), begun('raftmq', 'start')]).toEqual([0, 0, 0])
+  expect([
+    stopsAfterParentExit(undefined),
+    stopsAfterParentExit('my-launcher'),
+    stopsAfterParentExit('raftmq', 'start'),
+  ]).toEqual([0, 0, 0])
 })

@@ -2,10 +2,10 @@ import { chmodSync, lstatSync, readFileSync, statSync, symlinkSync, writeFileSyn
 import { createServer } from 'node:net'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { makeFolder } from '../../src/host/make-directory.ts'
+import { makeDirectory } from '../../src/host/make-directory.ts'
 import { changePropertiesFile, readPropertiesFile } from '../../src/host/properties-file.ts'
 import { describeError } from '../../src/host/user-errors.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 async function messageOf(work: () => unknown): Promise<string> {
   try {
@@ -51,22 +51,22 @@ test('includes stack traces only in verbose mode', () => {
 })
 
 test('reports a directory that cannot be created instead of hanging', async () => {
-  const dir = temporaryFolder()
+  const dir = temporaryDirectory()
   writeFileSync(join(dir, 'file'), '')
-  expect(await messageOf(() => makeFolder(join(dir, 'file')))).toBe(`${join(dir, 'file')} already exists`)
-  expect(await messageOf(() => makeFolder(join(dir, 'file', 'a', 'b')))).toMatch(
+  expect(await messageOf(() => makeDirectory(join(dir, 'file')))).toBe(`${join(dir, 'file')} already exists`)
+  expect(await messageOf(() => makeDirectory(join(dir, 'file', 'a', 'b')))).toMatch(
     // The error code depends on the Node.js version (it changed in 26).
     /is not a directory|already exists/,
   )
-  makeFolder(join(dir, 'a', 'b', 'c'))
-  makeFolder(join(dir, 'a', 'b', 'c'))
-  if (process.platform === 'linux') expect(await messageOf(() => makeFolder('/proc/a/b'))).not.toBe('no error')
+  makeDirectory(join(dir, 'a', 'b', 'c'))
+  makeDirectory(join(dir, 'a', 'b', 'c'))
+  if (process.platform === 'linux') expect(await messageOf(() => makeDirectory('/proc/a/b'))).not.toBe('no error')
 })
 
 const isKnown = (key: string): boolean => key === 'listenPort'
 
 test('rejects a file that is not a server configuration and names it', async () => {
-  const dir = temporaryFolder()
+  const dir = temporaryDirectory()
   const file = join(dir, 'f')
   const read = (content: string | Buffer): Promise<string> => {
     writeFileSync(file, content)
@@ -86,8 +86,8 @@ test('rejects a file that is not a server configuration and names it', async () 
 })
 
 test('updating a properties file preserves comments, other lines and symbolic links', () => {
-  const folder = temporaryFolder()
-  const [file, link] = [join(folder, 'broker.conf'), join(folder, 'link.conf')]
+  const directory = temporaryDirectory()
+  const [file, link] = [join(directory, 'broker.conf'), join(directory, 'link.conf')]
   writeFileSync(file, '# ours\nbrokerName = b\n\n# larger since May\nmaxMessageSize = 1024\n')
   symlinkSync(file, link)
   changePropertiesFile(
@@ -104,7 +104,7 @@ test('updating a properties file preserves comments, other lines and symbolic li
 })
 
 test.skipIf(process.platform === 'win32')('updating a properties file preserves owner-only permissions', () => {
-  const file = join(temporaryFolder(), 'broker.conf')
+  const file = join(temporaryDirectory(), 'broker.conf')
   writeFileSync(file, 'tls.server.keyPassword=secret\n')
   chmodSync(file, 0o600)
   changePropertiesFile(file, new Map([['maxMessageSize', '2048']]))

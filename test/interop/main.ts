@@ -1,5 +1,5 @@
 import { type Options, readOptions, type RunOptions, type ServeOptions, type TargetName, USAGE } from './options.ts'
-import { all, alone, measured, together } from './scenarios/index.ts'
+import { all, exclusive, measured, concurrent } from './scenarios/index.ts'
 import { missingTool } from '../../testkit/java/maven.ts'
 import { startDledger } from './support/dledger.ts'
 import { startMixed } from './support/mixed.ts'
@@ -35,7 +35,7 @@ async function run({ target: name, only, quick, lanes, repeat, fillGigabytes }: 
   }
   const pick = (scenarios: readonly Scenario[]): Scenario[] => scenarios.filter(chosen)
   // Two clusters let two exclusive scenarios run at the same time.
-  const clusters = Math.min(2, lanes, Math.max(1, pick(alone).length))
+  const clusters = Math.min(2, lanes, Math.max(1, pick(exclusive).length))
   const started: Target[] = []
   const close = async (): Promise<void> => void (await Promise.all(started.map((target) => target.close())))
   const interrupted = (): void => {
@@ -47,15 +47,15 @@ async function run({ target: name, only, quick, lanes, repeat, fillGigabytes }: 
     const first = await targets[name](fillGigabytes * 1e9)
     started.push(first)
     const results: Result[] = []
-    for (let turn = 0; turn < repeat; turn++) {
-      const beside = Array.from({ length: lanes }, () => first)
-      results.push(...(await runScenarios(pick(together), beside, `${begun}-${turn}`)))
+    for (let round = 0; round < repeat; round++) {
+      const sharedLanes = Array.from({ length: lanes }, () => first)
+      results.push(...(await runScenarios(pick(concurrent), sharedLanes, `${begun}-${round}`)))
       while (started.length < clusters) started.push(await targets[name](fillGigabytes * 1e9))
-      results.push(...(await runScenarios(pick(alone), started, `${begun}-${turn}-alone`)))
-      results.push(...(await runScenarios(pick(measured), [first], `${begun}-${turn}-measured`)))
+      results.push(...(await runScenarios(pick(exclusive), started, `${begun}-${round}-alone`)))
+      results.push(...(await runScenarios(pick(measured), [first], `${begun}-${round}-measured`)))
     }
     const failed = results.some(({ outcome }) => outcome === 'failed')
-    if (failed) console.log(`\nRecent server output:\n${started.map((target) => target.said()).join('\n')}`)
+    if (failed) console.log(`\nRecent server output:\n${started.map((target) => target.output()).join('\n')}`)
     console.log(`\n${summary(results)}`)
     return !failed
   } finally {

@@ -62,13 +62,13 @@ function runOptions(args: readonly string[], names: readonly string[]): RunOptio
   const fillGigabytes = Number(values.fill)
   if (!(fillGigabytes >= 0 && fillGigabytes < 1_000))
     throw new Error(`--fill must be a number from 0 to 999, got ${values.fill}`)
-  const [lanes, repeat] = [whole('--lanes', values.lanes), whole('--repeat', values.repeat)]
+  const [lanes, repeat] = [parseInteger('--lanes', values.lanes), parseInteger('--repeat', values.repeat)]
   return { verb: 'run', target, only: values.only, quick: values.quick, lanes, repeat, fillGigabytes }
 }
 
 function serveOptions(args: readonly string[]): ServeOptions {
   const { positionals } = parseArgs({ args: [...args], options: {}, allowPositionals: true })
-  const [namesrvPort, brokerPort] = positionals.map((text) => whole('a port', text, 65_535))
+  const [namesrvPort, brokerPort] = positionals.map((text) => parseInteger('a port', text, 65_535))
   return {
     verb: 'serve',
     ...(namesrvPort === undefined ? {} : { namesrvPort }),
@@ -76,8 +76,8 @@ function serveOptions(args: readonly string[]): ServeOptions {
   }
 }
 
-function whole(what: string, text: string, most = 1_000): number {
+function parseInteger(name: string, text: string, max = 1_000): number {
   const value = Number(text)
-  if (Number.isInteger(value) && value >= 1 && value <= most) return value
-  throw new Error(`${what} must be an integer from 1 to ${most}, got ${text}`)
+  if (Number.isInteger(value) && value >= 1 && value <= max) return value
+  throw new Error(`${name} must be an integer from 1 to ${max}, got ${text}`)
 }

@@ -2,7 +2,7 @@ import { syncBuiltinESMExports } from 'node:module'
 import perfHooks from 'node:perf_hooks'
 import nodeTimers from 'node:timers'
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { clockOfOneNode, oncePerTurn, systemClock } from '../../src/lib/clock.ts'
+import { randomPhaseClock, oncePerTurn, systemClock } from '../../src/lib/clock.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 import { until } from '../support/until.ts'
 
@@ -22,22 +22,22 @@ test('a nested endOfTurn callback runs before the next turn', async () => {
 })
 
 test('repeated endOfTurn calls do not starve the event loop', async () => {
-  let asked = 0
-  let isOver = false
+  let calls = 0
+  let isDone = false
   await new Promise<void>((resolve) => {
     const again = (): void => {
-      asked += 1
-      if (isOver) resolve()
+      calls += 1
+      if (isDone) resolve()
       else systemClock.endOfTurn(again)
     }
     again()
-    setImmediate(() => (isOver = true))
+    setImmediate(() => (isDone = true))
   })
-  expect(asked).toBeLessThan(10)
+  expect(calls).toBeLessThan(10)
 })
 
 /** Copies the current global timers into Node's built-in modules. */
-function takeTheGlobalOnes(): void {
+function syncBuiltinTimers(): void {
   const { setTimeout, clearTimeout, setInterval, clearInterval, performance } = globalThis
   Object.assign(nodeTimers, { setTimeout, clearTimeout, setInterval, clearInterval })
   Object.assign(perfHooks, { performance })
@@ -45,17 +45,17 @@ function takeTheGlobalOnes(): void {
 }
 
 /** Installs fake timers in Node's built-in modules until the test ends. */
-function moveTheMachine(): void {
+function fakeBuiltinTimers(): void {
   vi.useFakeTimers()
-  takeTheGlobalOnes()
+  syncBuiltinTimers()
   onTestFinished(() => {
     vi.useRealTimers()
-    takeTheGlobalOnes()
+    syncBuiltinTimers()
   })
 }
 
 test('delays over 24 days do not fire immediately', () => {
-  moveTheMachine()
+  fakeBuiltinTimers()
   const run = vi.fn()
   const timers = [systemClock.after(2 ** 31, run), systemClock.every(2 ** 31, run)]
   vi.advanceTimersByTime(1_000)
@@ -63,12 +63,12 @@ test('delays over 24 days do not fire immediately', () => {
   expect(run).not.toHaveBeenCalled()
 })
 
-const ahead = (ms: number) => ({ next: () => 0, integer: () => ms })
+const fixedRandom = (ms: number) => ({ next: () => 0, integer: () => ms })
 
 test('periodic calls are aligned within a node and offset between nodes', () => {
-  moveTheMachine()
+  fakeBuiltinTimers()
   const seen: string[] = []
-  const [one, other] = [clockOfOneNode(ahead(0)), clockOfOneNode(ahead(20))]
+  const [one, other] = [randomPhaseClock(fixedRandom(0)), randomPhaseClock(fixedRandom(20))]
   const at = (name: string) => () => seen.push(`${name} ${Math.round(systemClock.monotonicMs()) % 50}`)
   const timers = [one.every(50, at('one')), other.every(50, at('other')), one.every(50, at('one, too'))]
   vi.advanceTimersByTime(200)
@@ -79,7 +79,7 @@ test('periodic calls are aligned within a node and offset between nodes', () => 
 test('the system clock keeps running under global fake timers', async () => {
   vi.useFakeTimers()
   onTestFinished(() => void vi.useRealTimers())
-  const began = [systemClock.nowMs(), systemClock.monotonicMs()] as const
+  const start = [systemClock.nowMs(), systemClock.monotonicMs()] as const
   await new Promise<void>((resolve) => systemClock.after(5, () => systemClock.endOfTurn(resolve)))
   await new Promise<void>((resolve) => {
     const timer = systemClock.every(5, () => {
@@ -87,28 +87,28 @@ test('the system clock keeps running under global fake timers', async () => {
       resolve()
     })
   })
-  expect(systemClock.nowMs()).toBeGreaterThan(began[0])
-  expect(systemClock.monotonicMs()).toBeGreaterThan(began[1])
+  expect(systemClock.nowMs()).toBeGreaterThan(start[0])
+  expect(systemClock.monotonicMs()).toBeGreaterThan(start[1])
 })
 
 test('oncePerTurn coalesces calls within a turn', () => {
   const clock = new ManualClock()
   let times = 0
-  const ask = oncePerTurn(clock, () => (times += 1))
-  for (let asked = 0; asked < 3; asked++) ask()
+  const schedule = oncePerTurn(clock, () => (times += 1))
+  for (let calls = 0; calls < 3; calls++) schedule()
   expect(times).toBe(0)
   clock.turn()
-  ask()
+  schedule()
   clock.turn()
   expect(times).toBe(2)
 })
 
-const holds = (): number => process.getActiveResourcesInfo().filter((name) => name === 'MessagePort').length
+const openPorts = (): number => process.getActiveResourcesInfo().filter((name) => name === 'MessagePort').length
 
 test('keepAlive holds a handle until cancelled', async () => {
-  const before = holds()
+  const before = openPorts()
   const alive = systemClock.keepAlive()
-  expect(holds()).toBe(before + 1)
+  expect(openPorts()).toBe(before + 1)
   alive.cancel()
-  await until('the handle is released', () => holds() <= before)
+  await until('the handle is released', () => openPorts() <= before)
 })

@@ -11,7 +11,7 @@ const OLD = 'old-0123456789abcdef'
 const NEW = 'new-0123456789abcdef'
 const secretOf = (...lines: string[]): ClusterSecret => new ClusterSecret(lines.join('\r\n'), 'test')
 
-function folder(): string {
+function temporaryDirectory(): string {
   const dir = mkdtempSync(join(tmpdir(), 'raftmq-secret-'))
   onTestFinished(() => rmSync(dir, { recursive: true }))
   return dir
@@ -41,7 +41,7 @@ test('secrets appear neither in dumps nor in errors', () => {
 })
 
 test('the file takes precedence over the environment, and an unusable source is an error', () => {
-  const clusterSecretFile = join(folder(), 'secret')
+  const clusterSecretFile = join(temporaryDirectory(), 'secret')
   const environment = { RAFTMQ_CLUSTER_SECRET: NEW }
   expect(() => loadClusterSecret({ clusterSecretFile }, environment)).toThrow('cannot be read')
   writeFileSync(clusterSecretFile, '\n')
@@ -55,7 +55,7 @@ test('the file takes precedence over the environment, and an unusable source is 
 })
 
 test('a local cluster generates its secret once, readable by its owner only', () => {
-  const dir = folder()
+  const dir = temporaryDirectory()
   ensureLocalSecret(dir)
   const first = readFileSync(localSecretFile(dir), 'utf8')
   ensureLocalSecret(dir)

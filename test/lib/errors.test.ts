@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { assert } from '../../src/lib/assert.ts'
-import { faultText, withoutStack } from '../../src/lib/errors.ts'
+import { formatErrorForLog, withoutStack } from '../../src/lib/errors.ts'
 
 function thrownBy(work: () => unknown): unknown {
   try {
@@ -12,11 +12,11 @@ function thrownBy(work: () => unknown): unknown {
 }
 
 test('logs a stack trace only for unexpected errors', () => {
-  expect(faultText(new TypeError('invalid length'))).toMatch(/^TypeError: invalid length\n +at /)
-  expect(faultText(thrownBy(() => assert(false, 'broken')))).toMatch(/^AssertionError: broken\n +at /)
-  expect(faultText(thrownBy(() => Buffer.alloc(-1)))).toMatch(/\n +at /)
-  expect(faultText(Object.assign(new Error('no space left'), { code: 'ENOSPC' }))).toBe('no space left')
-  expect(faultText('gone')).toBe('gone')
+  expect(formatErrorForLog(new TypeError('invalid length'))).toMatch(/^TypeError: invalid length\n +at /)
+  expect(formatErrorForLog(thrownBy(() => assert(false, 'broken')))).toMatch(/^AssertionError: broken\n +at /)
+  expect(formatErrorForLog(thrownBy(() => Buffer.alloc(-1)))).toMatch(/\n +at /)
+  expect(formatErrorForLog(Object.assign(new Error('no space left'), { code: 'ENOSPC' }))).toBe('no space left')
+  expect(formatErrorForLog('gone')).toBe('gone')
 })
 
 test('withoutStack omits the stack and restores the limit', () => {

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { knownKeys, nearestName, shapeFault } from '../../src/lib/known-keys.ts'
+import { knownKeys, nearestName, shapeError } from '../../src/lib/known-keys.ts'
 
 const known = knownKeys<{ topic: string; tag?: string; sendTimeoutMs?: number; retries?: number }>({
   topic: true,
@@ -9,8 +9,8 @@ const known = knownKeys<{ topic: string; tag?: string; sendTimeoutMs?: number; r
 })
 
 test('accepts an object with only known keys', () => {
-  expect(shapeFault({ topic: 'T', tag: undefined }, 'a thing', known)).toBeUndefined()
-  expect(shapeFault({}, 'a thing', known)).toBeUndefined()
+  expect(shapeError({ topic: 'T', tag: undefined }, 'a thing', known)).toBeUndefined()
+  expect(shapeError({}, 'a thing', known)).toBeUndefined()
 })
 
 test.each([
@@ -20,8 +20,8 @@ test.each([
   [{ foo: 1 }, 'a thing has no foo'],
   [undefined, 'a thing takes an object, not undefined'],
   ['T', 'a thing takes an object, not T'],
-])('reports %j', (given, fault) => {
-  expect(shapeFault(given, 'a thing', known)).toBe(fault)
+])('reports %j', (input, fault) => {
+  expect(shapeError(input, 'a thing', known)).toBe(fault)
 })
 
 test.each([
@@ -32,6 +32,6 @@ test.each([
   ['retires', 'retries'],
   ['x', undefined],
   ['x'.repeat(10_000), undefined],
-])('for %s suggests %s', (given, meant) => {
-  expect(nearestName(given, ['delayLevel', 'delayMs', 'namesrv', 'group', 'retries'])).toBe(meant)
+])('for %s suggests %s', (input, suggestion) => {
+  expect(nearestName(input, ['delayLevel', 'delayMs', 'namesrv', 'group', 'retries'])).toBe(suggestion)
 })

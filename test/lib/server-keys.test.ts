@@ -3,9 +3,9 @@ import { integer } from '../../src/lib/options.ts'
 import { parseProperties } from '../../src/lib/properties.ts'
 import { ServerKeys, type ServerKeysDeps } from '../../src/lib/server-keys.ts'
 
-const keysOf = (given: Partial<ServerKeysDeps>): ServerKeys => {
+const keysOf = (overrides: Partial<ServerKeysDeps>): ServerKeys => {
   const honoured = { port: integer({ default: 1, doc: '' }) }
-  return new ServerKeys({ server: 'toy', honoured, withoutMeaning: [], unsupported: [], ...given })
+  return new ServerKeys({ server: 'toy', honoured, withoutMeaning: [], unsupported: [], ...overrides })
 }
 
 test('rejects a key that is classified twice', () => {

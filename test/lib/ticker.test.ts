@@ -6,7 +6,7 @@ class OneTimer {
   nowMs = 0
   wakes = 0
   #armed: { readonly atMs: number; readonly run: () => void } | undefined
-  readonly beat = new Ticker({
+  readonly ticker = new Ticker({
     monotonicMs: () => this.nowMs,
     arm: (delayMs, run) => {
       expect(this.#armed).toBeUndefined()
@@ -37,11 +37,11 @@ class OneTimer {
 test('periods of 50, 100 and 250 ms share wake-ups regardless of start time', () => {
   const time = new OneTimer()
   const calls = { 50: 0, 100: 0, 250: 0 }
-  time.beat.every(50, () => calls[50]++)
+  time.ticker.every(50, () => calls[50]++)
   time.advanceTo(1_013)
-  time.beat.every(100, () => calls[100]++)
+  time.ticker.every(100, () => calls[100]++)
   time.advanceTo(1_044)
-  time.beat.every(250, () => calls[250]++)
+  time.ticker.every(250, () => calls[250]++)
   time.advanceTo(2_000)
   expect(time.wakes).toBe(40)
   time.advanceTo(4_000)
@@ -52,8 +52,11 @@ test('periods of 50, 100 and 250 ms share wake-ups regardless of start time', ()
 test('a cancelled task does not run, even if cancelled in the same tick', () => {
   const time = new OneTimer()
   const seen: string[] = []
-  const ends = [time.beat.every(100, () => ends.map((end) => end())), time.beat.every(100, () => seen.push('second'))]
-  time.beat.every(200, () => seen.push('other'))
+  const cancels = [
+    time.ticker.every(100, () => cancels.map((cancel) => cancel())),
+    time.ticker.every(100, () => seen.push('second')),
+  ]
+  time.ticker.every(200, () => seen.push('other'))
   time.advanceTo(400)
   expect(seen).toEqual(['other', 'other'])
 })
@@ -61,7 +64,7 @@ test('a cancelled task does not run, even if cancelled in the same tick', () => 
 test('runs each task once after a pause', () => {
   const time = new OneTimer()
   let calls = 0
-  time.beat.every(100, () => calls++)
+  time.ticker.every(100, () => calls++)
   time.nowMs = 5_020
   time.advanceTo(5_020)
   expect(calls).toBe(1)
@@ -72,11 +75,11 @@ test('runs each task once after a pause', () => {
 test('a throwing task does not block the others and stays scheduled', () => {
   const time = new OneTimer()
   const seen: string[] = []
-  time.beat.every(100, () => {
+  time.ticker.every(100, () => {
     seen.push('throws')
     throw new Error('task failed')
   })
-  time.beat.every(100, () => seen.push('other'))
+  time.ticker.every(100, () => seen.push('other'))
   expect(() => time.advanceTo(100)).toThrow('task failed')
   time.advanceTo(100)
   expect(seen).toEqual(['throws', 'other'])
@@ -86,11 +89,11 @@ test('a throwing task does not block the others and stays scheduled', () => {
 test('recovers from a lost timer when a task is added', () => {
   const time = new OneTimer()
   const seen: string[] = []
-  time.beat.every(100, () => seen.push('first'))
+  time.ticker.every(100, () => seen.push('first'))
   time.lose()
   time.advanceTo(20_000)
   expect(seen).toEqual([])
-  time.beat.every(100, () => seen.push('second'))
+  time.ticker.every(100, () => seen.push('second'))
   time.advanceTo(20_100)
   expect(seen).toEqual(['first', 'first', 'second'])
 })

@@ -24,16 +24,16 @@ describe('TransitMap', () => {
   })
 
   test('unlike Map, lets young-generation collections free removed values', async () => {
-    const own = new TransitMap<number, object>()
+    const transit = new TransitMap<number, object>()
     const plain = new Map<number, object>()
-    const ofOwn = await keptOf(own, (key) => own.take(key))
-    const ofPlain = await keptOf(plain, (key) => plain.delete(key))
-    expect(ofOwn).toBeLessThan(ofPlain / 3)
+    const retainedByTransit = await retainedBytes(transit, (key) => transit.take(key))
+    const retainedByMap = await retainedBytes(plain, (key) => plain.delete(key))
+    expect(retainedByTransit).toBeLessThan(retainedByMap / 3)
   })
 })
 
 /** Passes 24 MB through the map, eight values at a time, and returns the bytes still retained. */
-async function keptOf(
+async function retainedBytes(
   map: { set(key: number, value: object): unknown },
   take: (key: number) => unknown,
 ): Promise<number> {

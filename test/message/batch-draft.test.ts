@@ -6,15 +6,22 @@ import { entryLength, writeEntry } from '../../src/message/entry-frame.ts'
 import type { RecordDraft } from '../../src/message/record.ts'
 import { anyDraft, draft } from './drafts.ts'
 
-const PLACE = { index: 7, term: 2, offset: 2 ** 40, timestampMs: 1_763_708_400_999, previousCrc: 5, endsSegment: false }
+const POSITION = {
+  index: 7,
+  term: 2,
+  offset: 2 ** 40,
+  timestampMs: 1_763_708_400_999,
+  previousCrc: 5,
+  endsSegment: false,
+}
 
 /** Writes the entry at position `at` of a buffer filled with garbage. */
 function entryOf(records: readonly MessagesDraft[], at: number): { frame: Buffer; offsets: number[] } {
-  const count = records.reduce((sum, some) => sum + draftMessages(some), 0)
+  const count = records.reduce((sum, item) => sum + draftMessages(item), 0)
   const entry = { records, queueOffsets: Array.from({ length: count }, (_, n) => 2 ** 33 + n), command: undefined }
   const length = entryLength(entry)
   const memory = Buffer.alloc(at + length, 0xa5 + at)
-  const offsets = writeEntry(entry, memory, at, length, PLACE)
+  const offsets = writeEntry(entry, memory, at, length, POSITION)
   return { frame: memory.subarray(at), offsets }
 }
 
@@ -28,12 +35,12 @@ function batchOf(head: RecordDraft, contents: readonly RecordDraft[]): MessagesD
 describe('batch draft', () => {
   const sends = fc.array(fc.tuple(anyDraft, fc.array(anyDraft, { minLength: 1, maxLength: 5 })), { maxLength: 3 })
 
-  test.prop([sends, anyDraft])('encodes to the same bytes as individual drafts', (batches, alone) => {
+  test.prop([sends, anyDraft])('encodes to the same bytes as individual drafts', (batches, single) => {
     const oneByOne = batches.flatMap(([head, contents]) =>
       contents.map(({ flag, body, properties }) => ({ ...head, flag, body, properties })),
     )
     const together = batches.map(([head, contents]) => batchOf(head, contents))
-    expect(entryOf([alone, ...together, alone], 3)).toEqual(entryOf([alone, ...oneByOne, alone], 0))
+    expect(entryOf([single, ...together, single], 3)).toEqual(entryOf([single, ...oneByOne, single], 0))
   })
 
   test('rejects a truncated last message before writing', () => {

@@ -26,8 +26,8 @@ export function draft(changes: Partial<RecordDraft> = {}): RecordDraft {
 
 /** Expands batches into one draft per record. */
 export function recordDrafts(drafts: readonly MessagesDraft[]): RecordDraft[] {
-  return drafts.flatMap((some) =>
-    'batch' in some ? decodeBatch(some.batch, some.place).map((content) => ({ ...some.head, ...content })) : some,
+  return drafts.flatMap((item) =>
+    'batch' in item ? decodeBatch(item.batch, item.range).map((content) => ({ ...item.head, ...content })) : item,
   )
 }
 

@@ -3,7 +3,7 @@ import { describe, expect } from 'vitest'
 import {
   FRAME_HEADER_BYTES,
   FrameKind,
-  type FramePlace,
+  type FramePosition,
   entryLength,
   frameCommand,
   frameCrc,
@@ -18,14 +18,14 @@ import {
   frameRecordsStart,
   frameTerm,
   frameTimestampMs,
-  placeFault,
+  positionFault,
   writeEntry,
   writePlainEntry,
 } from '../../src/message/entry-frame.ts'
 import { type RecordDraft, decodeRecord, recordOffset, recordSize } from '../../src/message/record.ts'
 
 const safe = fc.maxSafeNat()
-const place: fc.Arbitrary<FramePlace> = fc.record({
+const position: fc.Arbitrary<FramePosition> = fc.record({
   index: safe,
   term: safe,
   offset: fc.nat(2 ** 50),
@@ -56,7 +56,7 @@ const record: fc.Arbitrary<RecordDraft> = fc.record({
 function frameOf(
   records: readonly RecordDraft[],
   command: Buffer | undefined,
-  at: FramePlace,
+  at: FramePosition,
 ): { frame: Buffer; offsets: number[] } {
   const draft = { records, queueOffsets: records.map((_, i) => i * 7), command }
   const length = entryLength(draft)
@@ -65,7 +65,7 @@ function frameOf(
 }
 
 describe('entry frame', () => {
-  test.prop([fc.array(record, { maxLength: 5 }), fc.option(bytes(100), { nil: undefined }), place])(
+  test.prop([fc.array(record, { maxLength: 5 }), fc.option(bytes(100), { nil: undefined }), position])(
     'round-trips all fields',
     (records, command, at) => {
       const { frame, offsets } = frameOf(records, command, at)
@@ -94,7 +94,7 @@ describe('entry frame', () => {
     },
   )
 
-  test.prop([fc.array(record, { maxLength: 2 }), place, fc.nat(), fc.nat(7)])(
+  test.prop([fc.array(record, { maxLength: 2 }), position, fc.nat(), fc.nat(7)])(
     'detects any flipped bit',
     (records, at, where, bit) => {
       const { frame } = frameOf(records, Buffer.from('command'), at)
@@ -104,7 +104,7 @@ describe('entry frame', () => {
     },
   )
 
-  test.prop([fc.array(record, { maxLength: 2 }), place, fc.nat()])('detects truncation', (records, at, where) => {
+  test.prop([fc.array(record, { maxLength: 2 }), position, fc.nat()])('detects truncation', (records, at, where) => {
     const { frame } = frameOf(records, undefined, at)
     expect(frameFault(frame, 0, where % frame.length)).toBeDefined()
   })
@@ -113,19 +113,19 @@ describe('entry frame', () => {
     expect(frameFault(noise, 0, noise.length)).toBeDefined()
   })
 
-  test.prop([place, place])('detects a wrong index, offset, term or chain checksum', (one, other) => {
+  test.prop([position, position])('detects a wrong index, offset, term or chain checksum', (one, other) => {
     const frame = Buffer.alloc(FRAME_HEADER_BYTES)
     writePlainEntry(FrameKind.empty, undefined, frame, 0, one)
     expect(frameKind(frame, 0)).toBe(FrameKind.empty)
-    expect(placeFault(frame, 0, { ...one, minTerm: one.term })).toBeUndefined()
-    expect(placeFault(frame, 0, { ...one, minTerm: 0, previousCrc: undefined })).toBeUndefined()
+    expect(positionFault(frame, 0, { ...one, minTerm: one.term })).toBeUndefined()
+    expect(positionFault(frame, 0, { ...one, minTerm: 0, previousCrc: undefined })).toBeUndefined()
     if (other.index !== one.index)
-      expect(placeFault(frame, 0, { ...one, minTerm: 0, index: other.index })).toMatch('index')
+      expect(positionFault(frame, 0, { ...one, minTerm: 0, index: other.index })).toMatch('index')
     if (other.offset !== one.offset)
-      expect(placeFault(frame, 0, { ...one, minTerm: 0, offset: other.offset })).toMatch('offset')
-    expect(placeFault(frame, 0, { ...one, minTerm: one.term + 1 })).toMatch('term')
+      expect(positionFault(frame, 0, { ...one, minTerm: 0, offset: other.offset })).toMatch('offset')
+    expect(positionFault(frame, 0, { ...one, minTerm: one.term + 1 })).toMatch('term')
     const crc = (one.previousCrc + 1) >>> 0
-    expect(placeFault(frame, 0, { ...one, minTerm: 0, previousCrc: crc })).toBe('chain')
+    expect(positionFault(frame, 0, { ...one, minTerm: 0, previousCrc: crc })).toBe('chain')
   })
 
   test('rejects an invalid version, kind or command length despite a valid checksum', async () => {

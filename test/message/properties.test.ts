@@ -33,7 +33,7 @@ function naive(text: string): Map<string, string> {
 }
 
 /** Strings with separators, malformed pairs and well-known names. */
-const wild = fc
+const malformedText = fc
   .array(fc.constantFrom('\u0001', '\u0002', 'TAGS', 'KEYS', 'UNIQ_KEY', 'a', 'b c', 'é', 'TAGSx', 'XTAGS'), {
     maxLength: 30,
   })
@@ -44,30 +44,30 @@ describe('properties', () => {
     expect(decodeProperties(encodeProperties(properties))).toEqual(properties)
   })
 
-  test.prop([wild])('parses arbitrary text like RocketMQ', (text) => {
+  test.prop([malformedText])('parses arbitrary text like RocketMQ', (text) => {
     expect(parseProperties(text)).toEqual(naive(text))
   })
 
-  test.prop([wild, fc.constantFrom('TAGS', 'KEYS', 'UNIQ_KEY', 'a', 'é')])(
+  test.prop([malformedText, fc.constantFrom('TAGS', 'KEYS', 'UNIQ_KEY', 'a', 'é')])(
     'findProperty agrees with full decoding',
     (text, name) => {
       expect(findProperty(Buffer.from(text), name)).toBe(naive(text).get(name))
     },
   )
 
-  test.prop([wild])('locateIndexed agrees with full decoding', (text) => {
+  test.prop([malformedText])('locateIndexed agrees with full decoding', (text) => {
     const bytes = Buffer.concat([Buffer.from('..'), Buffer.from(text), Buffer.from('\u0002TAGS\u0001no\u0002')])
-    const places = { tags: 9, tagsEnd: 9, keys: 9, keysEnd: 9, uniqueKey: 9, uniqueKeyEnd: 9 }
-    locateIndexed(bytes, 2, 2 + Buffer.byteLength(text), places)
+    const ranges = { tags: 9, tagsEnd: 9, keys: 9, keysEnd: 9, uniqueKey: 9, uniqueKeyEnd: 9 }
+    locateIndexed(bytes, 2, 2 + Buffer.byteLength(text), ranges)
     const value = (start: number, end: number): string | undefined =>
       start < 0 ? undefined : bytes.toString('utf8', start, end)
     const expected = naive(text)
-    expect(value(places.tags, places.tagsEnd)).toBe(expected.get('TAGS'))
-    expect(value(places.keys, places.keysEnd)).toBe(expected.get('KEYS'))
-    expect(value(places.uniqueKey, places.uniqueKeyEnd)).toBe(expected.get('UNIQ_KEY'))
+    expect(value(ranges.tags, ranges.tagsEnd)).toBe(expected.get('TAGS'))
+    expect(value(ranges.keys, ranges.keysEnd)).toBe(expected.get('KEYS'))
+    expect(value(ranges.uniqueKey, ranges.uniqueKeyEnd)).toBe(expected.get('UNIQ_KEY'))
   })
 
-  test.prop([wild, fc.constantFrom('TAGS', 'KEYS', 'a')])(
+  test.prop([malformedText, fc.constantFrom('TAGS', 'KEYS', 'a')])(
     'replaceProperty changes only the named property',
     (text, name) => {
       const expected = naive(text).set(name, 'new')
@@ -75,11 +75,14 @@ describe('properties', () => {
     },
   )
 
-  test.prop([wild, fc.constantFrom('TAGS', 'KEYS', 'a')])('removeProperty keeps the other properties', (text, name) => {
-    const expected = naive(text)
-    expected.delete(name)
-    expect(decodeProperties(removeProperty(Buffer.from(text), name))).toEqual(expected)
-  })
+  test.prop([malformedText, fc.constantFrom('TAGS', 'KEYS', 'a')])(
+    'removeProperty keeps the other properties',
+    (text, name) => {
+      const expected = naive(text)
+      expected.delete(name)
+      expect(decodeProperties(removeProperty(Buffer.from(text), name))).toEqual(expected)
+    },
+  )
 
   test('removeProperty returns the same buffer if the name is absent', () => {
     const bytes = encodeProperties([['a', 'b']])

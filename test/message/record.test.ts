@@ -124,9 +124,9 @@ describe('stored message record', () => {
 
   test.prop([anyDraft, fc.nat(), fc.integer({ min: 1, max: 255 })])(
     'a corrupt byte causes MESSAGE_BAD_RECORD or leaves the record size intact',
-    (value, place, flip) => {
+    (value, position, flip) => {
       const bytes = encode(value)
-      const at = place % bytes.length
+      const at = position % bytes.length
       bytes[at] = (bytes[at] ?? 0) ^ flip
       try {
         expect(decodeRecord(bytes, 0).size).toBe(bytes.length)
@@ -141,9 +141,9 @@ describe('stored message record', () => {
     expect(recordFault(bytes, 0, bytes.length)).toBeTypeOf('string')
   })
 
-  test.prop([anyDraft, fc.nat()])('rejects a truncated record', (value, cut) => {
+  test.prop([anyDraft, fc.nat()])('rejects a truncated record', (value, truncateAt) => {
     const bytes = encode(value)
-    const kept = bytes.subarray(0, cut % bytes.length)
+    const kept = bytes.subarray(0, truncateAt % bytes.length)
     expect(recordFault(kept, 0, kept.length)).toBeTypeOf('string')
   })
 

@@ -2,9 +2,9 @@ import { fc, it } from '@fast-check/vitest'
 import { describe, expect, test } from 'vitest'
 import { decodeBatch, encodeBatch } from '../../src/message/batch.ts'
 import {
-  decodePartAnswers,
+  decodePartResults,
   decodeSendParts,
-  encodePartAnswers,
+  encodePartResults,
   encodeSendParts,
   type OutgoingPart,
   sendPartLength,
@@ -13,9 +13,9 @@ import { thrown } from '../support/error-code.ts'
 
 const bytes = fc.uint8Array({ minLength: 1, maxLength: 20 }).map((array) => Buffer.from(array))
 const queue = fc.record({ queueId: fc.nat() })
-const place = { topic: fc.string({ maxLength: 20 }), bornMs: fc.maxSafeNat() }
+const common = { topic: fc.string({ maxLength: 20 }), bornMs: fc.maxSafeNat() }
 const single = fc.record({
-  ...place,
+  ...common,
   isBatch: fc.constant(false),
   flag: fc.integer({ min: -(2 ** 31), max: 2 ** 31 - 1 }),
   body: bytes,
@@ -23,7 +23,7 @@ const single = fc.record({
 })
 const member = { flag: 7, body: Buffer.from('b'), properties: 'A\u0001é\u0002' }
 const batch = fc.record({
-  ...place,
+  ...common,
   isBatch: fc.constant(true),
   flag: fc.constant(0),
   body: fc.constant(encodeBatch([member, member])),
@@ -93,16 +93,16 @@ describe('multi-queue send results', () => {
     queueOffset: fc.maxSafeNat(),
     offsets: fc.array(fc.maxSafeNat(), { minLength: 1, maxLength: 5 }),
   })
-  const refused = fc.record({
+  const rejected = fc.record({
     code: fc.constantFrom(1, 2, 13, 14, 16, 17, 1500),
     remark: fc.string({ maxLength: 20 }).filter((text) => Buffer.from(text).toString() === text),
   })
 
-  it.prop([fc.array(fc.oneof(stored, refused), { maxLength: 8 })])('round-trips', (answers) => {
-    expect(decodePartAnswers(encodePartAnswers(answers), answers.length)).toEqual(answers)
+  it.prop([fc.array(fc.oneof(stored, rejected), { maxLength: 8 })])('round-trips', (results) => {
+    expect(decodePartResults(encodePartResults(results), results.length)).toEqual(results)
   })
 
-  const body = encodePartAnswers([{ code: 16, remark: 'no' }])
+  const body = encodePartResults([{ code: 16, remark: 'no' }])
 
   test.each([
     ['too few results', body, 2],
@@ -110,6 +110,6 @@ describe('multi-queue send results', () => {
     ['a truncated body', body.subarray(0, -1), 1],
     ['a negative length', Buffer.from([0, 0, 0, 16, 0xff, 0xff, 0xff, 0xff]), 1],
   ])('rejects %s with MESSAGE_BAD_BATCH', (_what, bad, count) => {
-    expect(thrown(() => decodePartAnswers(bad, count))).toBe('MESSAGE_BAD_BATCH')
+    expect(thrown(() => decodePartResults(bad, count))).toBe('MESSAGE_BAD_BATCH')
   })
 })

@@ -26,11 +26,11 @@ const { SUCCESS, NO_PERMISSION } = ResponseCode
 const secret = new ClusterSecret('0123456789abcdef', 'test')
 const ADMIN = 'initAuthenticationUser={"username":"admin","password":"secret"}'
 const asAdmin = requestSigner({ accessKey: 'admin', secretKey: 'secret' })
-const place = { clusterName: 'c', brokerName: 'b', brokerAddr: '10.0.0.1:10911', brokerId: 0 }
+const identity = { clusterName: 'c', brokerName: 'b', brokerAddr: '10.0.0.1:10911', brokerId: 0 }
 const wipe: Request = { code: RequestCode.WIPE_WRITE_PERM_OF_BROKER, header: { brokerName: 'b' } }
 const path = (name: string) => new URL(`../support/certificates/${name}`, import.meta.url).pathname
 const optionsOf = (config: string) =>
-  readNamesrvOptions(parseProperties(`listenPort=0\nbindAddress=127.0.0.1\n${config}`, 'test'), { homeFolder: '/' })
+  readNamesrvOptions(parseProperties(`listenPort=0\nbindAddress=127.0.0.1\n${config}`, 'test'), { homeDirectory: '/' })
     .options
 
 /** Signs like a stock client: the signature does not cover the request code. */
@@ -42,7 +42,7 @@ function asStockAdmin(request: Request): Request {
 function registration(header: Request['header'] = {}): Request {
   const topicConfigTable = { T: { topicName: 'T' }, U: { topicName: 'U' } }
   const body = Buffer.from(JSON.stringify({ topicConfigSerializeWrapper: { topicConfigTable } }))
-  return { code: RequestCode.REGISTER_BROKER, header: { ...place, ...header }, body }
+  return { code: RequestCode.REGISTER_BROKER, header: { ...identity, ...header }, body }
 }
 
 async function start(config = '', { files = new MemoryFiles(), hasSecret = true, log = silentLog } = {}) {
@@ -51,7 +51,7 @@ async function start(config = '', { files = new MemoryFiles(), hasSecret = true,
   const sockets =
     options['tls.server.mode'] === 'disabled'
       ? nodeSockets
-      : serverSockets({ ...deps, options, isDialling: false, sockets: nodeSockets }).clientsAndNodes
+      : serverSockets({ ...deps, options, usesOutboundTls: false, sockets: nodeSockets }).clientsAndNodes
   const namesrv = new Namesrv({ ...deps, options, files, sockets, clusterSecret: hasSecret ? secret : undefined })
   await namesrv.start()
   onTestFinished(() => namesrv.close())
@@ -64,19 +64,19 @@ async function start(config = '', { files = new MemoryFiles(), hasSecret = true,
     return { client, send, code: async (request: Request) => (await send(request)).code }
   }
   const report = async () => {
-    const answer = await connect().send({ code: RequestCode.GET_BROKER_CLUSTER_INFO, header: { raftmqReport: true } })
-    return NamesrvReport.decode(Buffer.from(answer.fields.get('raftmqReport') ?? ''))
+    const response = await connect().send({ code: RequestCode.GET_BROKER_CLUSTER_INFO, header: { raftmqReport: true } })
+    return NamesrvReport.decode(Buffer.from(response.fields.get('raftmqReport') ?? ''))
   }
   return { address, connect, report }
 }
 
 test('every request code is unsupported or classified, and only public ones are served anonymously', async () => {
   const { code } = (await start()).connect()
-  const header = { ...place, topic: 'T', cluster: 'c', namespace: 'n', key: 'k', value: 'v' }
+  const header = { ...identity, topic: 'T', cluster: 'c', namespace: 'n', key: 'k', value: 'v' }
   const rules = new Map(Object.entries(requestAccess))
   for (const [name, request] of Object.entries(RequestCode)) {
-    const answer = await code({ code: request, header })
-    const found = answer === ResponseCode.REQUEST_CODE_NOT_SUPPORTED ? undefined : answer !== NO_PERMISSION
+    const response = await code({ code: request, header })
+    const found = response === ResponseCode.REQUEST_CODE_NOT_SUPPORTED ? undefined : response !== NO_PERMISSION
     expect([name, found]).toEqual([name, rules.has(name) ? rules.get(name) === 'public' : undefined])
   }
   expect([...rules].filter(([name, rule]) => rule === 'public' && !name.startsWith('GET_'))).toEqual([])
@@ -128,7 +128,7 @@ describe('node identity', () => {
     const as = (name?: string) => {
       const own =
         name === undefined ? {} : { cert: readFileSync(path(`${name}.pem`)), key: readFileSync(path(`${name}.key`)) }
-      const dial = diallingByTls({ context: fixedContext(own), how: { rejectUnauthorized: false } })
+      const dial = diallingByTls({ context: fixedContext(own), tlsOptions: { rejectUnauthorized: false } })
       return connect(undefined, { ...nodeSockets, connect: dial })
     }
     for (const name of ['client', 'stranger', undefined])

@@ -5,7 +5,7 @@ import { expect, onTestFinished, test, vi } from 'vitest'
 import { KvConfig } from '../../src/namesrv/kv-config.ts'
 import { nodeTextFiles } from '../../src/namesrv/text-files.ts'
 import { thrown } from '../support/error-code.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { MemoryFiles } from './memory-files.ts'
 
 const path = '/kv.json'
@@ -59,18 +59,18 @@ test('loads an empty file as an empty table', () => {
 })
 
 test('replaces files atomically, creates directories and leaves no temporary file', () => {
-  const folder = temporaryFolder()
-  const file = join(folder, 'a', 'b', 'kv.json')
+  const directory = temporaryDirectory()
+  const file = join(directory, 'a', 'b', 'kv.json')
   expect(nodeTextFiles.read(file)).toBeUndefined()
   nodeTextFiles.write(file, 'first, longer')
   nodeTextFiles.write(file, 'second')
   expect(nodeTextFiles.read(file)).toBe('second')
   expect(readFileSync(file, 'utf8')).toBe('second')
-  expect(readdirSync(join(folder, 'a', 'b'))).toEqual(['kv.json'])
+  expect(readdirSync(join(directory, 'a', 'b'))).toEqual(['kv.json'])
 })
 
 test('completes a file despite short writes', () => {
-  const folder = temporaryFolder()
+  const directory = temporaryDirectory()
   const { writeSync } = fs
   const write = vi.spyOn(fs, 'writeSync')
   onTestFinished(() => {
@@ -79,6 +79,6 @@ test('completes a file despite short writes', () => {
   })
   write.mockImplementation((file, data: string | Buffer, offset) => writeSync(file, Buffer.from(data), offset ?? 0, 3))
   syncBuiltinESMExports()
-  nodeTextFiles.write(join(folder, 'a'), 'brokerName=a')
-  expect(readFileSync(join(folder, 'a'), 'utf8')).toBe('brokerName=a')
+  nodeTextFiles.write(join(directory, 'a'), 'brokerName=a')
+  expect(readFileSync(join(directory, 'a'), 'utf8')).toBe('brokerName=a')
 })

@@ -22,7 +22,7 @@ import { MemoryFiles } from './memory-files.ts'
 
 interface Harness {
   readonly files: MemoryFiles
-  readonly ask: (code: number, header?: HeaderRecord, body?: Buffer, version?: number) => Promise<RemotingCommand>
+  readonly invoke: (code: number, header?: HeaderRecord, body?: Buffer, version?: number) => Promise<RemotingCommand>
   readonly namesrv: Namesrv
   readonly address: string
 }
@@ -34,16 +34,16 @@ async function start(
   log: Log = silentLog,
 ): Promise<Harness> {
   const properties = parseProperties(`listenPort=0\nbindAddress=127.0.0.1\n${config}`, 'test')
-  const { options } = readNamesrvOptions(properties, { homeFolder: '/home' })
+  const { options } = readNamesrvOptions(properties, { homeDirectory: '/home' })
   const namesrv = new Namesrv({ options, files, clock, log })
   await namesrv.start()
   const address = `127.0.0.1:${namesrv.port}`
   onTestFinished(() => namesrv.close())
   const client = newClient()
-  const ask: Harness['ask'] = (code, header, body, version) => {
+  const invoke: Harness['invoke'] = (code, header, body, version) => {
     return client.invoke(address, { code, header, body, version }, 5000)
   }
-  return { files, ask, namesrv, address }
+  return { files, invoke, namesrv, address }
 }
 
 function newClient(): RemotingClient {
@@ -68,7 +68,7 @@ function routeBody(brokerName: string): Buffer {
 }
 
 /** A clock controlled through `time`, and a function that triggers the heartbeat expiry scan. */
-function scanning(): { readonly clock: Clock; readonly time: { nowMs: number }; readonly scan: () => void } {
+function manualScan(): { readonly clock: Clock; readonly time: { nowMs: number }; readonly scan: () => void } {
   const time = { nowMs: 0 }
   const alarms: (() => void)[] = []
   const clock: Clock = {
@@ -85,9 +85,9 @@ function scanning(): { readonly clock: Clock; readonly time: { nowMs: number }; 
   return { clock, time, scan }
 }
 
-const place = { clusterName: 'cluster', brokerName: 'broker-a', brokerAddr: '10.0.0.1:10911', brokerId: 0 }
-const registerHeader = { ...place, haServerAddr: '10.0.0.1:10912' }
-const two = RegisterBrokerBody.encode(registerBody(['T1', 'T2']))
+const identity = { clusterName: 'cluster', brokerName: 'broker-a', brokerAddr: '10.0.0.1:10911', brokerId: 0 }
+const registerHeader = { ...identity, haServerAddr: '10.0.0.1:10912' }
+const twoTopics = RegisterBrokerBody.encode(registerBody(['T1', 'T2']))
 
 describe('broker registration', () => {
   test('produces the same routes whether plain or compressed', async () => {
@@ -96,12 +96,12 @@ describe('broker registration', () => {
       [true, 479],
       [true, 401],
     ] as const) {
-      const { ask } = await start()
+      const { invoke } = await start()
       const content = registerBody(['T1', 'T2'])
       const body = compressed ? encodeCompressed(content) : RegisterBrokerBody.encode(content)
       const header = { ...registerHeader, compressed, bodyCrc32: bodyCrc32(body) }
-      expect(await ask(RequestCode.REGISTER_BROKER, header, body, version)).toMatchObject({ code: 0 })
-      const route = await ask(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T2' })
+      expect(await invoke(RequestCode.REGISTER_BROKER, header, body, version)).toMatchObject({ code: 0 })
+      const route = await invoke(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T2' })
       expect(TopicRouteData.decode(route.body)).toMatchObject({
         brokerDatas: [{ brokerName: 'broker-a', cluster: 'cluster', brokerAddrs: new Map([[0, '10.0.0.1:10911']]) }],
         queueDatas: [{ brokerName: 'broker-a', perm: 6, readQueueNums: 16, writeQueueNums: 16, topicSysFlag: 0 }],
@@ -110,127 +110,135 @@ describe('broker registration', () => {
   })
 
   test('is logged only for a new member or a role change', async () => {
-    const said: unknown[] = []
-    const log: Log = { ...silentLog, info: (fields, text) => text === 'broker registered' && said.push(fields) }
-    const { ask } = await start('', undefined, undefined, log)
-    for (const brokerId of [1, 1, 0, 0]) await ask(RequestCode.REGISTER_BROKER, { ...registerHeader, brokerId }, two)
-    const told = { broker: 'broker-a', address: place.brokerAddr }
-    expect(said).toEqual([
-      { ...told, id: 1 },
-      { ...told, id: 0 },
+    const logged: unknown[] = []
+    const log: Log = { ...silentLog, info: (fields, text) => text === 'broker registered' && logged.push(fields) }
+    const { invoke } = await start('', undefined, undefined, log)
+    for (const brokerId of [1, 1, 0, 0])
+      await invoke(RequestCode.REGISTER_BROKER, { ...registerHeader, brokerId }, twoTopics)
+    const logFields = { broker: 'broker-a', address: identity.brokerAddr }
+    expect(logged).toEqual([
+      { ...logFields, id: 1 },
+      { ...logFields, id: 0 },
     ])
   })
 
   test('is rejected if its body is corrupt', async () => {
-    const { ask } = await start()
-    const header = { ...registerHeader, bodyCrc32: bodyCrc32(two) ^ 1 }
-    expect(await ask(RequestCode.REGISTER_BROKER, header, two)).toMatchObject({ code: 1, remark: 'crc32 not match' })
+    const { invoke } = await start()
+    const header = { ...registerHeader, bodyCrc32: bodyCrc32(twoTopics) ^ 1 }
+    expect(await invoke(RequestCode.REGISTER_BROKER, header, twoTopics)).toMatchObject({
+      code: 1,
+      remark: 'crc32 not match',
+    })
     const torn = encodeCompressed(registerBody(['T1', 'T2'])).subarray(0, 30)
-    const answer = await ask(RequestCode.REGISTER_BROKER, { ...registerHeader, compressed: true }, torn)
-    expect([answer.code, answer.remark]).toEqual([1, expect.stringContaining('the body cannot be decompressed')])
-    expect((await ask(RequestCode.REGISTER_BROKER, registerHeader, Buffer.from('{"a'))).code).toBe(1)
-    expect((await ask(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T1' })).code).toBe(ResponseCode.TOPIC_NOT_EXIST)
+    const response = await invoke(RequestCode.REGISTER_BROKER, { ...registerHeader, compressed: true }, torn)
+    expect([response.code, response.remark]).toEqual([1, expect.stringContaining('the body cannot be decompressed')])
+    expect((await invoke(RequestCode.REGISTER_BROKER, registerHeader, Buffer.from('{"a'))).code).toBe(1)
+    expect((await invoke(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T1' })).code).toBe(ResponseCode.TOPIC_NOT_EXIST)
   })
 
   test('is rejected if a single topic precedes the full registration', async () => {
-    const { ask } = await start()
+    const { invoke } = await start()
     const body = RegisterBrokerBody.encode(registerBody(['T1']))
-    expect(await ask(RequestCode.REGISTER_BROKER, registerHeader, body)).toMatchObject({
+    expect(await invoke(RequestCode.REGISTER_BROKER, registerHeader, body)).toMatchObject({
       code: 1,
       remark: 'register broker failed',
     })
   })
 
   test('returns the leader address to followers, and the order configuration', async () => {
-    const { ask } = await start()
-    await ask(RequestCode.PUT_KV_CONFIG, { namespace: 'ORDER_TOPIC_CONFIG', key: 'T1', value: 'broker-a:4' })
-    await ask(RequestCode.REGISTER_BROKER, registerHeader, two)
+    const { invoke } = await start()
+    await invoke(RequestCode.PUT_KV_CONFIG, { namespace: 'ORDER_TOPIC_CONFIG', key: 'T1', value: 'broker-a:4' })
+    await invoke(RequestCode.REGISTER_BROKER, registerHeader, twoTopics)
     const follower = { ...registerHeader, brokerAddr: '10.0.0.2:10911', brokerId: 1 }
-    const answer = await ask(RequestCode.REGISTER_BROKER, follower, two)
-    expect(answer.fields.toRecord()).toEqual({ masterAddr: '10.0.0.1:10911', haServerAddr: '10.0.0.1:10912' })
-    expect(KvTable.decode(answer.body).table).toEqual(new Map([['T1', 'broker-a:4']]))
+    const response = await invoke(RequestCode.REGISTER_BROKER, follower, twoTopics)
+    expect(response.fields.toRecord()).toEqual({ masterAddr: '10.0.0.1:10911', haServerAddr: '10.0.0.1:10912' })
+    expect(KvTable.decode(response.body).table).toEqual(new Map([['T1', 'broker-a:4']]))
   })
 
   test('from a stale leader is ignored but reports success, as in RocketMQ', async () => {
-    const { ask } = await start()
-    await ask(RequestCode.REGISTER_BROKER, registerHeader, RegisterBrokerBody.encode(registerBody(['T1', 'T2'], 7)))
+    const { invoke } = await start()
+    await invoke(RequestCode.REGISTER_BROKER, registerHeader, RegisterBrokerBody.encode(registerBody(['T1', 'T2'], 7)))
     const old = { ...registerHeader, brokerAddr: '10.0.0.9:10911' }
-    const answer = await ask(RequestCode.REGISTER_BROKER, old, RegisterBrokerBody.encode(registerBody(['T1', 'T3'], 6)))
-    expect([answer.code, answer.fields.toRecord()]).toEqual([0, {}])
-    const route = TopicRouteData.decode((await ask(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T1' })).body)
+    const response = await invoke(
+      RequestCode.REGISTER_BROKER,
+      old,
+      RegisterBrokerBody.encode(registerBody(['T1', 'T3'], 6)),
+    )
+    expect([response.code, response.fields.toRecord()]).toEqual([0, {}])
+    const route = TopicRouteData.decode((await invoke(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T1' })).body)
     expect(route.brokerDatas[0]?.brokerAddrs).toEqual(new Map([[0, '10.0.0.1:10911']]))
   })
 
   test('is removed when its connection closes', async () => {
-    const { ask, address } = await start()
+    const { invoke, address } = await start()
     const broker = newClient()
-    await broker.invoke(address, { code: RequestCode.REGISTER_BROKER, header: registerHeader, body: two }, 5000)
-    expect((await ask(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T1' })).code).toBe(0)
+    await broker.invoke(address, { code: RequestCode.REGISTER_BROKER, header: registerHeader, body: twoTopics }, 5000)
+    expect((await invoke(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T1' })).code).toBe(0)
     broker.close()
     await vi.waitFor(async () => {
-      expect((await ask(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T1' })).code).toBe(17)
+      expect((await invoke(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T1' })).code).toBe(17)
     })
   })
 
   test('is removed by UNREGISTER_BROKER', async () => {
-    const { ask } = await start()
-    await ask(RequestCode.REGISTER_BROKER, registerHeader, two)
-    expect((await ask(RequestCode.UNREGISTER_BROKER, place)).code).toBe(0)
-    expect(ClusterInfo.decode((await ask(RequestCode.GET_BROKER_CLUSTER_INFO)).body)).toEqual({
+    const { invoke } = await start()
+    await invoke(RequestCode.REGISTER_BROKER, registerHeader, twoTopics)
+    expect((await invoke(RequestCode.UNREGISTER_BROKER, identity)).code).toBe(0)
+    expect(ClusterInfo.decode((await invoke(RequestCode.GET_BROKER_CLUSTER_INFO)).body)).toEqual({
       brokerAddrTable: new Map(),
       clusterAddrTable: new Map(),
     })
   })
 
   test('expires on heartbeat timeout and closes the connection', async () => {
-    const { clock, time, scan } = scanning()
-    const { ask, address } = await start('', new MemoryFiles(), clock)
+    const { clock, time, scan } = manualScan()
+    const { invoke, address } = await start('', new MemoryFiles(), clock)
     const broker = newClient()
     const header = { ...registerHeader, heartbeatTimeoutMillis: 1000 }
-    await broker.invoke(address, { code: RequestCode.REGISTER_BROKER, header, body: two }, 5000)
+    await broker.invoke(address, { code: RequestCode.REGISTER_BROKER, header, body: twoTopics }, 5000)
     time.nowMs = 900
-    await ask(RequestCode.BROKER_HEARTBEAT, place)
+    await invoke(RequestCode.BROKER_HEARTBEAT, identity)
     time.nowMs = 1900
     scan()
-    expect((await ask(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T1' })).code).toBe(0)
+    expect((await invoke(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T1' })).code).toBe(0)
     time.nowMs = 1901
     scan()
-    expect((await ask(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T1' })).code).toBe(17)
+    expect((await invoke(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T1' })).code).toBe(17)
     await vi.waitFor(() => expect(broker.existing(address)).toBeUndefined())
   })
 
   test('survives a name server pause because buffered heartbeats are read first', async () => {
-    const { clock, time, scan } = scanning()
-    const { ask } = await start('', new MemoryFiles(), clock)
-    await ask(RequestCode.REGISTER_BROKER, { ...registerHeader, heartbeatTimeoutMillis: 1000 }, two)
-    const heard = ask(RequestCode.BROKER_HEARTBEAT, place)
+    const { clock, time, scan } = manualScan()
+    const { invoke } = await start('', new MemoryFiles(), clock)
+    await invoke(RequestCode.REGISTER_BROKER, { ...registerHeader, heartbeatTimeoutMillis: 1000 }, twoTopics)
+    const heartbeat = invoke(RequestCode.BROKER_HEARTBEAT, identity)
     // Let the heartbeat reach the server's socket buffer.
     await nextTurn(systemClock)
     time.nowMs = 60_000
     scan()
-    await heard
-    expect((await ask(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T1' })).code).toBe(0)
+    await heartbeat
+    expect((await invoke(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T1' })).code).toBe(0)
   })
 
   test('QUERY_DATA_VERSION reports whether a new registration is needed', async () => {
-    const { ask } = await start()
+    const { invoke } = await start()
     const version = DataVersion.encode({ stateVersion: 1, counter: 1, timestamp: 5 })
-    const before = await ask(RequestCode.QUERY_DATA_VERSION, place, version)
+    const before = await invoke(RequestCode.QUERY_DATA_VERSION, identity, version)
     expect([before.fields.get('changed'), before.body.length]).toEqual(['true', 0])
-    await ask(RequestCode.REGISTER_BROKER, registerHeader, two)
-    const same = await ask(RequestCode.QUERY_DATA_VERSION, place, version)
+    await invoke(RequestCode.REGISTER_BROKER, registerHeader, twoTopics)
+    const same = await invoke(RequestCode.QUERY_DATA_VERSION, identity, version)
     expect([same.fields.get('changed'), DataVersion.decode(same.body).counter]).toEqual(['false', 1])
     const later = DataVersion.encode({ stateVersion: 2, counter: 1, timestamp: 5 })
-    expect((await ask(RequestCode.QUERY_DATA_VERSION, place, later)).fields.get('changed')).toBe('true')
+    expect((await invoke(RequestCode.QUERY_DATA_VERSION, identity, later)).fields.get('changed')).toBe('true')
   })
 })
 
 describe('route lookup', () => {
   test('returns standard JSON from 4.9.4 on or on request, and the fastjson dialect otherwise', async () => {
-    const { ask } = await start()
-    await ask(RequestCode.REGISTER_BROKER, registerHeader, two)
+    const { invoke } = await start()
+    await invoke(RequestCode.REGISTER_BROKER, registerHeader, twoTopics)
     const brokers = async (version: number, header: HeaderRecord = {}): Promise<string> => {
-      const { body } = await ask(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T1', ...header }, undefined, version)
+      const { body } = await invoke(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T1', ...header }, undefined, version)
       return /"brokerAddrs":\{[^}]*\}/.exec(body.toString())?.[0] ?? ''
     }
     expect(await brokers(401)).toBe('"brokerAddrs":{"0":"10.0.0.1:10911"}')
@@ -239,8 +247,8 @@ describe('route lookup', () => {
   })
 
   test('returns the RocketMQ code and remark for an unknown topic', async () => {
-    const { ask } = await start()
-    expect(await ask(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'nowhere' })).toMatchObject({
+    const { invoke } = await start()
+    expect(await invoke(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'nowhere' })).toMatchObject({
       code: ResponseCode.TOPIC_NOT_EXIST,
       remark:
         'No topic route info in name server for the topic: nowhere\n' +
@@ -249,105 +257,105 @@ describe('route lookup', () => {
   })
 
   test('includes the order configuration if orderMessageEnable is set', async () => {
-    for (const wanted of [true, false]) {
-      const { ask } = await start(`orderMessageEnable=${wanted}`)
-      await ask(RequestCode.REGISTER_BROKER, registerHeader, two)
-      await ask(RequestCode.PUT_KV_CONFIG, { namespace: 'ORDER_TOPIC_CONFIG', key: 'T1', value: 'broker-a:4' })
-      const { body } = await ask(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T1' })
-      expect(TopicRouteData.decode(body).orderTopicConf).toBe(wanted ? 'broker-a:4' : undefined)
+    for (const isEnabled of [true, false]) {
+      const { invoke } = await start(`orderMessageEnable=${isEnabled}`)
+      await invoke(RequestCode.REGISTER_BROKER, registerHeader, twoTopics)
+      await invoke(RequestCode.PUT_KV_CONFIG, { namespace: 'ORDER_TOPIC_CONFIG', key: 'T1', value: 'broker-a:4' })
+      const { body } = await invoke(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T1' })
+      expect(TopicRouteData.decode(body).orderTopicConf).toBe(isEnabled ? 'broker-a:4' : undefined)
     }
   })
 
   test('is rejected after start-up if needWaitForService is set', async () => {
-    const { ask } = await start('needWaitForService=true\nwaitSecondsForService=3600')
-    expect((await ask(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T1' })).remark).toBe('name server not ready')
+    const { invoke } = await start('needWaitForService=true\nwaitSecondsForService=3600')
+    expect((await invoke(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T1' })).remark).toBe('name server not ready')
   })
 })
 
 describe('administration', () => {
   test('removes and restores write permission', async () => {
-    const { ask } = await start()
-    await ask(RequestCode.REGISTER_BROKER, registerHeader, two)
+    const { invoke } = await start()
+    await invoke(RequestCode.REGISTER_BROKER, registerHeader, twoTopics)
     const perm = async (): Promise<number | undefined> => {
-      const { body } = await ask(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T1' })
+      const { body } = await invoke(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T1' })
       return TopicRouteData.decode(body).queueDatas[0]?.perm
     }
-    const wiped = await ask(RequestCode.WIPE_WRITE_PERM_OF_BROKER, { brokerName: 'broker-a' })
+    const wiped = await invoke(RequestCode.WIPE_WRITE_PERM_OF_BROKER, { brokerName: 'broker-a' })
     expect([wiped.fields.get('wipeTopicCount'), await perm()]).toEqual(['2', 4])
-    const added = await ask(RequestCode.ADD_WRITE_PERM_OF_BROKER, { brokerName: 'broker-a' })
+    const added = await invoke(RequestCode.ADD_WRITE_PERM_OF_BROKER, { brokerName: 'broker-a' })
     expect([added.fields.get('addTopicCount'), await perm()]).toEqual(['2', 6])
   })
 
   test('lists topics, clusters and members', async () => {
-    const { ask } = await start()
-    await ask(RequestCode.REGISTER_BROKER, registerHeader, two)
+    const { invoke } = await start()
+    await invoke(RequestCode.REGISTER_BROKER, registerHeader, twoTopics)
     const list = async (code: number, header?: HeaderRecord): Promise<readonly string[]> =>
-      TopicList.decode((await ask(code, header)).body).topicList
+      TopicList.decode((await invoke(code, header)).body).topicList
     expect(await list(RequestCode.GET_ALL_TOPIC_LIST_FROM_NAMESERVER)).toEqual(['T1', 'T2'])
     expect(await list(RequestCode.GET_TOPICS_BY_CLUSTER, { cluster: 'cluster' })).toEqual(['T1', 'T2'])
     expect(await list(RequestCode.GET_SYSTEM_TOPIC_LIST_FROM_NS)).toEqual(['cluster', 'broker-a'])
     expect(await list(RequestCode.GET_UNIT_TOPIC_LIST)).toEqual([])
     expect(await list(RequestCode.GET_HAS_UNIT_SUB_TOPIC_LIST)).toEqual([])
     expect(await list(RequestCode.GET_HAS_UNIT_SUB_UNUNIT_TOPIC_LIST)).toEqual([])
-    const members = await ask(RequestCode.GET_BROKER_MEMBER_GROUP, place)
+    const members = await invoke(RequestCode.GET_BROKER_MEMBER_GROUP, identity)
     expect(GetBrokerMemberGroupResponseBody.decode(members.body).brokerMemberGroup).toEqual({
       brokerAddrs: new Map([[0, '10.0.0.1:10911']]),
       brokerName: 'broker-a',
       cluster: 'cluster',
     })
-    const clusters = ClusterInfo.decode((await ask(RequestCode.GET_BROKER_CLUSTER_INFO)).body)
+    const clusters = ClusterInfo.decode((await invoke(RequestCode.GET_BROKER_CLUSTER_INFO)).body)
     expect(clusters.clusterAddrTable).toEqual(new Map([['cluster', ['broker-a']]]))
   })
 
   test('does not list topics when listing is disabled', async () => {
-    const { ask } = await start('enableAllTopicList=false\nenableTopicList=false')
+    const { invoke } = await start('enableAllTopicList=false\nenableTopicList=false')
     const codes = [
       RequestCode.GET_ALL_TOPIC_LIST_FROM_NAMESERVER,
       RequestCode.GET_TOPICS_BY_CLUSTER,
       RequestCode.GET_UNIT_TOPIC_LIST,
     ]
-    for (const code of codes) expect(await ask(code, { cluster: 'c' })).toMatchObject({ code: 1, remark: 'disable' })
+    for (const code of codes) expect(await invoke(code, { cluster: 'c' })).toMatchObject({ code: 1, remark: 'disable' })
   })
 
   test('deletes topics per cluster or globally, and registers a topic', async () => {
-    const { ask } = await start()
-    await ask(RequestCode.REGISTER_BROKER, registerHeader, two)
-    await ask(RequestCode.DELETE_TOPIC_IN_NAMESRV, { topic: 'T1', clusterName: 'elsewhere' })
-    expect((await ask(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T1' })).code).toBe(0)
-    await ask(RequestCode.DELETE_TOPIC_IN_NAMESRV, { topic: 'T1', clusterName: 'cluster' })
-    await ask(RequestCode.DELETE_TOPIC_IN_NAMESRV, { topic: 'T2' })
-    expect((await ask(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T1' })).code).toBe(17)
-    expect((await ask(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T2' })).code).toBe(17)
-    await ask(RequestCode.REGISTER_TOPIC_IN_NAMESRV, { topic: 'T3' }, routeBody('broker-a'))
-    await ask(RequestCode.REGISTER_TOPIC_IN_NAMESRV, { topic: 'T4' }, routeBody('unknown'))
-    expect((await ask(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T3' })).code).toBe(0)
-    expect((await ask(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T4' })).code).toBe(17)
+    const { invoke } = await start()
+    await invoke(RequestCode.REGISTER_BROKER, registerHeader, twoTopics)
+    await invoke(RequestCode.DELETE_TOPIC_IN_NAMESRV, { topic: 'T1', clusterName: 'elsewhere' })
+    expect((await invoke(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T1' })).code).toBe(0)
+    await invoke(RequestCode.DELETE_TOPIC_IN_NAMESRV, { topic: 'T1', clusterName: 'cluster' })
+    await invoke(RequestCode.DELETE_TOPIC_IN_NAMESRV, { topic: 'T2' })
+    expect((await invoke(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T1' })).code).toBe(17)
+    expect((await invoke(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T2' })).code).toBe(17)
+    await invoke(RequestCode.REGISTER_TOPIC_IN_NAMESRV, { topic: 'T3' }, routeBody('broker-a'))
+    await invoke(RequestCode.REGISTER_TOPIC_IN_NAMESRV, { topic: 'T4' }, routeBody('unknown'))
+    expect((await invoke(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T3' })).code).toBe(0)
+    expect((await invoke(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T4' })).code).toBe(17)
   })
 
   test('persists KV entries across a restart and returns QUERY_NOT_FOUND for missing ones', async () => {
-    const { ask, files, namesrv } = await start()
-    expect(await ask(RequestCode.GET_KV_CONFIG, { namespace: 'n', key: 'k' })).toMatchObject({
+    const { invoke, files, namesrv } = await start()
+    expect(await invoke(RequestCode.GET_KV_CONFIG, { namespace: 'n', key: 'k' })).toMatchObject({
       code: ResponseCode.QUERY_NOT_FOUND,
       remark: 'No config item, Namespace: n Key: k',
     })
-    expect((await ask(RequestCode.GET_KVLIST_BY_NAMESPACE, { namespace: 'n' })).code).toBe(22)
-    await ask(RequestCode.PUT_KV_CONFIG, { namespace: 'n', key: 'k', value: 'v' })
+    expect((await invoke(RequestCode.GET_KVLIST_BY_NAMESPACE, { namespace: 'n' })).code).toBe(22)
+    await invoke(RequestCode.PUT_KV_CONFIG, { namespace: 'n', key: 'k', value: 'v' })
     await namesrv.close()
     const again = await start('', files)
-    expect((await again.ask(RequestCode.GET_KV_CONFIG, { namespace: 'n', key: 'k' })).fields.get('value')).toBe('v')
-    expect((await again.ask(RequestCode.DELETE_KV_CONFIG, { namespace: 'n', key: 'k' })).code).toBe(0)
-    expect((await again.ask(RequestCode.GET_KV_CONFIG, { namespace: 'n', key: 'k' })).code).toBe(22)
+    expect((await again.invoke(RequestCode.GET_KV_CONFIG, { namespace: 'n', key: 'k' })).fields.get('value')).toBe('v')
+    expect((await again.invoke(RequestCode.DELETE_KV_CONFIG, { namespace: 'n', key: 'k' })).code).toBe(0)
+    expect((await again.invoke(RequestCode.GET_KV_CONFIG, { namespace: 'n', key: 'k' })).code).toBe(22)
     again.files.failWith = new Error('no space left on device')
-    const answer = await again.ask(RequestCode.PUT_KV_CONFIG, { namespace: 'n', key: 'k', value: 'w' })
-    expect([answer.code, answer.remark]).toEqual([1, expect.stringContaining('no space left on device')])
+    const response = await again.invoke(RequestCode.PUT_KV_CONFIG, { namespace: 'n', key: 'k', value: 'w' })
+    expect([response.code, response.remark]).toEqual([1, expect.stringContaining('no space left on device')])
   })
 
   test('shows and changes the configuration', async () => {
-    const { ask } = await start()
+    const { invoke } = await start()
     const change = (text: string): Promise<RemotingCommand> =>
-      ask(RequestCode.UPDATE_NAMESRV_CONFIG, undefined, Buffer.from(text))
+      invoke(RequestCode.UPDATE_NAMESRV_CONFIG, undefined, Buffer.from(text))
     expect((await change('orderMessageEnable=true')).code).toBe(0)
-    expect(String((await ask(RequestCode.GET_NAMESRV_CONFIG)).body)).toContain('orderMessageEnable=true\n')
+    expect(String((await invoke(RequestCode.GET_NAMESRV_CONFIG)).body)).toContain('orderMessageEnable=true\n')
     expect(await change('kvConfigPath=/etc/passwd')).toMatchObject({
       code: ResponseCode.NO_PERMISSION,
       remark: 'Can not update config in black list.',
@@ -356,10 +364,10 @@ describe('administration', () => {
   })
 
   test('preserves other lines and comments when persisting a change', async () => {
-    const { ask, files } = await start()
+    const { invoke, files } = await start()
     const path = '/home/namesrv/namesrv.properties'
     const change = async (line: string): Promise<string | undefined> => {
-      await ask(RequestCode.UPDATE_NAMESRV_CONFIG, undefined, Buffer.from(line))
+      await invoke(RequestCode.UPDATE_NAMESRV_CONFIG, undefined, Buffer.from(line))
       return files.texts.get(path)
     }
     expect(await change('orderMessageEnable=true')).toBe('orderMessageEnable=true\n')
@@ -368,9 +376,9 @@ describe('administration', () => {
   })
 
   test('reports unsupported request codes and missing fields like RocketMQ', async () => {
-    const { ask } = await start()
-    expect(await ask(99)).toMatchObject({ code: 3, remark: ' request type 99 not supported' })
-    expect(await ask(RequestCode.GET_ROUTEINFO_BY_TOPIC)).toMatchObject({
+    const { invoke } = await start()
+    expect(await invoke(99)).toMatchObject({ code: 3, remark: ' request type 99 not supported' })
+    expect(await invoke(RequestCode.GET_ROUTEINFO_BY_TOPIC)).toMatchObject({
       code: 1,
       remark: 'the custom field <topic> is null',
     })
@@ -378,30 +386,30 @@ describe('administration', () => {
 })
 
 test('handles every name server request code', async () => {
-  const { ask } = await start()
+  const { invoke } = await start()
   const codes = [
     100, 101, 102, 103, 104, 105, 106, 205, 206, 216, 217, 219, 224, 304, 311, 312, 313, 318, 319, 322, 327, 901, 904,
   ]
-  for (const code of codes) expect([code, (await ask(code)).code === 3]).toEqual([code, false])
+  for (const code of codes) expect([code, (await invoke(code)).code === 3]).toEqual([code, false])
 })
 
 test('fails with REMOTING_LISTEN_FAILED if the port is in use', async () => {
   const { namesrv } = await start()
   const properties = parseProperties(`listenPort=${namesrv.port}\nbindAddress=127.0.0.1`, 'test')
-  const { options } = readNamesrvOptions(properties, { homeFolder: '/home' })
+  const { options } = readNamesrvOptions(properties, { homeDirectory: '/home' })
   const second = new Namesrv({ options, files: new MemoryFiles(), clock: systemClock, log: silentLog })
   await expect(second.start()).rejects.toMatchObject({ code: 'REMOTING_LISTEN_FAILED' })
 })
 
 test('limits connections to stay below the file descriptor limit', async () => {
   const properties = parseProperties('listenPort=0\nbindAddress=127.0.0.1', 'test')
-  const { options } = readNamesrvOptions(properties, { homeFolder: '/home' })
+  const { options } = readNamesrvOptions(properties, { homeDirectory: '/home' })
   const parts = { files: new MemoryFiles(), clock: systemClock, log: silentLog }
   const namesrv = new Namesrv({ ...parts, options, openFilesMax: 4 })
   await namesrv.start()
   onTestFinished(() => namesrv.close())
-  const ask = (): Promise<RemotingCommand> =>
+  const invoke = (): Promise<RemotingCommand> =>
     newClient().invoke(`127.0.0.1:${namesrv.port}`, { code: RequestCode.GET_BROKER_CLUSTER_INFO }, 5000)
-  expect([(await ask()).code, (await ask()).code]).toEqual([0, 0])
-  await expect(ask()).rejects.toThrow()
+  expect([(await invoke()).code, (await invoke()).code]).toEqual([0, 0])
+  await expect(invoke()).rejects.toThrow()
 })

@@ -5,7 +5,7 @@ import { LiveOptions } from '../../src/namesrv/live-options.ts'
 import { formatNamesrvOptions, namesrvKeys, readNamesrvOptions } from '../../src/namesrv/options.ts'
 import { MemoryFiles } from './memory-files.ts'
 
-const machine = { homeFolder: '/home/mq' }
+const machine = { homeDirectory: '/home/mq' }
 const read = (text: string, configFile?: string): ReturnType<typeof readNamesrvOptions> =>
   readNamesrvOptions(parseProperties(text, 'namesrv.conf'), { ...machine, configFile })
 
@@ -72,7 +72,7 @@ test('applies and persists changes, except to blacklisted keys', () => {
   const stored = files.texts.get(path) ?? ''
   expect(read(stored).options).toEqual(live.current)
   const before = live.current
-  const refused = [
+  const errors = [
     'listenPort=1',
     'kvConfigPath=/x',
     'configBlackList=',
@@ -82,7 +82,7 @@ test('applies and persists changes, except to blacklisted keys', () => {
     'useTLS=true',
     'tls.server.mode=disabled',
   ].map((text) => messageOf(() => live.change(text)))
-  expect(refused).toEqual([
+  expect(errors).toEqual([
     'Can not update config in black list.',
     'Can not update config in black list.',
     'Can not update config in black list.',

@@ -130,11 +130,11 @@ describe('registration', () => {
   })
 
   test('deletes unlisted topics if deleteTopicWithBrokerRegistration is set', () => {
-    for (const wanted of [true, false]) {
-      const table = new RouteTable(() => ({ ...off, deleteTopicWithBrokerRegistration: wanted }))
+    for (const isEnabled of [true, false]) {
+      const table = new RouteTable(() => ({ ...off, deleteTopicWithBrokerRegistration: isEnabled }))
       table.register(registration({}), 0)
       table.register(registration({ topics: topicsOf(['T2', 'T3'], 0, 2) }), 0)
-      expect(table.topics.names()).toEqual(wanted ? ['T2', 'T3'] : ['T1', 'T2', 'T3'])
+      expect(table.topics.names()).toEqual(isEnabled ? ['T2', 'T3'] : ['T1', 'T2', 'T3'])
     }
   })
 
@@ -279,14 +279,14 @@ describe('a group with acting masters', () => {
   const acting = { enableActingMaster: true }
 
   test('presents its lowest follower as a read-only master if supportActingMaster is set', () => {
-    for (const wanted of [true, false]) {
-      const table = new RouteTable(() => ({ ...off, supportActingMaster: wanted }))
+    for (const isEnabled of [true, false]) {
+      const table = new RouteTable(() => ({ ...off, supportActingMaster: isEnabled }))
       table.register(registration({ ...acting, brokerAddr: A }), 0)
       table.register(registration({ ...acting, brokerAddr: B, brokerId: 2 }), 0)
       table.register(registration({ ...acting, brokerAddr: C, brokerId: 1 }), 0)
       table.unregister(registration({ brokerAddr: A }))
       expect(table.route('T1')?.queueDatas[0]?.perm).toBe(4)
-      expect(addresses(table)).toEqual(wanted ? { 0: C, 2: B } : { 1: C, 2: B })
+      expect(addresses(table)).toEqual(isEnabled ? { 0: C, 2: B } : { 1: C, 2: B })
     }
   })
 
@@ -339,18 +339,18 @@ describe('arbitrary registration sequences', () => {
     'never route to a stale leader or list an address twice',
     (steps) => {
       const table = new RouteTable(() => off)
-      let heard = 0
+      let highestTerm = 0
       for (const { kind, node, term } of steps) {
-        const place = registration({ brokerAddr: `n${node}:1`, brokerId: kind === 'leader' ? 0 : node + 1, term })
-        if (kind === 'gone') table.unregister(place)
+        const broker = registration({ brokerAddr: `n${node}:1`, brokerId: kind === 'leader' ? 0 : node + 1, term })
+        if (kind === 'gone') table.unregister(broker)
         else {
-          const outcome = table.register(place, 0)
-          if (kind === 'leader' && outcome.kind === 'registered') heard = Math.max(heard, term)
+          const outcome = table.register(broker, 0)
+          if (kind === 'leader' && outcome.kind === 'registered') highestTerm = Math.max(highestTerm, term)
         }
         const members = table.members('broker-a')
-        if (members.size === 0) heard = 0
+        if (members.size === 0) highestTerm = 0
         const leader = members.get(0)
-        if (leader !== undefined) expect(table.dataVersion('cluster', leader)?.stateVersion).toBe(heard)
+        if (leader !== undefined) expect(table.dataVersion('cluster', leader)?.stateVersion).toBe(highestTerm)
         expect(new Set(members.values()).size).toBe(members.size)
         for (const address of members.values()) expect(table.dataVersion('cluster', address)).toBeDefined()
         expect(table.hasGroup('broker-a')).toBe(members.size > 0)
@@ -391,8 +391,8 @@ describe('a fence', () => {
   ])('holds while its holder sends heartbeats every $holderS s, and reports a rival', ({ everyS, holderS }) => {
     const table = withNewLeader()
     const stale = registration({ brokerAddr: A, term: 4 })
-    const beat = (second: number) => second % holderS === 2 && table.heartbeat('cluster', B, second * 1000)
-    expect(acceptedAt(table, stale, everyS, beat)).toBeUndefined()
+    const heartbeat = (second: number) => second % holderS === 2 && table.heartbeat('cluster', B, second * 1000)
+    expect(acceptedAt(table, stale, everyS, heartbeat)).toBeUndefined()
     expect(table.register(stale, 300_000)).toMatchObject({ kind: 'fenced', rival: { address: B } })
   })
 

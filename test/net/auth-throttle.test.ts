@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest'
 import { silentLog } from '../../src/lib/log.ts'
-import { type AuthAttempt, AuthThrottle, type RefusedAttempt } from '../../src/net/auth-throttle.ts'
+import { type AuthAttempt, AuthThrottle, type RejectedAttempt } from '../../src/net/auth-throttle.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 
-const connect = (remoteHost = '10.0.0.1'): RefusedAttempt => ({ request: 'SEND_MESSAGE', connection: { remoteHost } })
+const connect = (remoteHost = '10.0.0.1'): RejectedAttempt => ({ request: 'SEND_MESSAGE', connection: { remoteHost } })
 
 function setUp() {
   const clock = new ManualClock()

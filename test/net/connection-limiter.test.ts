@@ -14,13 +14,13 @@ const MANY_BYTES = 9_000
 
 /** A server-side socket whose client never reads. */
 function socketFrom(remoteAddress: string): StreamSocket {
-  const ends = { remoteAddress, remotePort: 40_000, localAddress: '10.0.0.1', localPort: 10_911 }
+  const addresses = { remoteAddress, remotePort: 40_000, localAddress: '10.0.0.1', localPort: 10_911 }
   const stream = new Duplex({ read: () => undefined, write: () => undefined })
-  return Object.assign(stream, ends, { setNoDelay: () => undefined })
+  return Object.assign(stream, addresses, { setNoDelay: () => undefined })
 }
 
 /** Starts a server on fake sockets with arbitrary client addresses. */
-async function start(more: Partial<ServerDeps>) {
+async function start(overrides: Partial<ServerDeps>) {
   const log = new RecordedLog()
   const body = Buffer.alloc(1_000_000)
   const routes = [route({ code: MANY_BYTES, request: EmptyHeader, handle: () => ({ code: 0, body }) })]
@@ -38,7 +38,7 @@ async function start(more: Partial<ServerDeps>) {
         return Promise.resolve({ port, close: () => Promise.resolve() })
       },
     },
-    ...more,
+    ...overrides,
   })
   await server.listen()
   onTestFinished(() => server.close())
@@ -51,42 +51,49 @@ async function start(more: Partial<ServerDeps>) {
 }
 
 test('each address can take at most 90% of the remaining slots', () => {
-  const crowd = new ConnectionLimiter()
+  const limiter = new ConnectionLimiter()
   const fill = (host: string): number => {
-    while (crowd.hasRoom(host, 10_000)) crowd.add({}, host)
-    return crowd.from(host)
+    while (limiter.hasCapacity(host, 10_000)) limiter.add({}, host)
+    return limiter.countFrom(host)
   }
   expect(['10.0.0.7', '10.0.0.8', '10.0.0.9'].map(fill)).toEqual([9_000, 900, 90])
-  expect(crowd.hasRoom('10.0.0.10', 10_000)).toBe(true)
+  expect(limiter.hasCapacity('10.0.0.10', 10_000)).toBe(true)
 })
 
 test('pending connections count towards the limits', () => {
-  const [crowd, arriving] = [new ConnectionLimiter(), new ConnectionLimiter()]
-  const who = {}
-  arriving.add(who, '10.0.0.7')
-  expect([crowd.hasRoom('10.0.0.7', 1, arriving), crowd.hasRoom('10.0.0.8', 2, arriving)]).toEqual([false, true])
-  for (let times = 0; times < 2; times++) arriving.delete(who)
-  expect([arriving.size, arriving.from('10.0.0.7'), crowd.hasRoom('10.0.0.7', 1, arriving)]).toEqual([0, 0, true])
+  const [limiter, pending] = [new ConnectionLimiter(), new ConnectionLimiter()]
+  const connection = {}
+  pending.add(connection, '10.0.0.7')
+  expect([limiter.hasCapacity('10.0.0.7', 1, pending), limiter.hasCapacity('10.0.0.8', 2, pending)]).toEqual([
+    false,
+    true,
+  ])
+  for (let times = 0; times < 2; times++) pending.delete(connection)
+  expect([pending.size, pending.countFrom('10.0.0.7'), limiter.hasCapacity('10.0.0.7', 1, pending)]).toEqual([
+    0,
+    0,
+    true,
+  ])
 })
 
 test('a server accepts other addresses after one reaches its limit, and logs that address', async () => {
   const { server, log, connect } = await start({ connectionsMax: 20 })
-  const taken = Array.from({ length: 25 }, () => connect('10.0.0.7')).filter(({ destroyed }) => !destroyed)
-  expect(taken).toHaveLength(18)
+  const accepted = Array.from({ length: 25 }, () => connect('10.0.0.7')).filter(({ destroyed }) => !destroyed)
+  expect(accepted).toHaveLength(18)
   expect(log.warnings).toEqual([
     { message: 'connection rejected: too many connections', fields: { peer: '10.0.0.7', ofPeer: 18, connections: 18 } },
   ])
   expect(connect('10.0.0.8').destroyed).toBe(false)
-  taken[0]?.destroy()
+  accepted[0]?.destroy()
   await expect.poll(() => server.connections.size).toBe(18)
   expect(connect('10.0.0.7').destroyed).toBe(false)
 })
 
 test('isBackedUp is true while large responses are unread', async () => {
   const { server, connect } = await start({ bufferBytesMax: 10_000_000 })
-  const ask = encodeFrame({ form: 0, code: MANY_BYTES, language: 0, version: 0, opaque: 1, flag: 0 }, {})
+  const requestFrame = encodeFrame({ form: 0, code: MANY_BYTES, language: 0, version: 0, opaque: 1, flag: 0 }, {})
   const sockets = ['10.0.0.7', '10.0.0.8', '10.0.0.9'].map(connect)
-  for (const socket of sockets) socket.push(Buffer.concat([ask, ask, ask]))
+  for (const socket of sockets) socket.push(Buffer.concat([requestFrame, requestFrame, requestFrame]))
   await expect.poll(() => server.isBackedUp).toBe(true)
   for (const socket of sockets.slice(1)) socket.destroy()
   await expect.poll(() => server.isBackedUp).toBe(false)

@@ -7,7 +7,7 @@ import { defaultConnectionLimits } from '../../src/remoting/limits.ts'
 
 const { frameBytesMax: FRAME_MAX_BYTES } = defaultConnectionLimits
 const payloads = fc.array(fc.uint8Array({ minLength: 4, maxLength: 300 }), { maxLength: 20 })
-const cuts = fc.array(fc.integer({ min: 1, max: 400 }), { maxLength: 50 })
+const chunkLengths = fc.array(fc.integer({ min: 1, max: 400 }), { maxLength: 50 })
 
 function framed(payload: Uint8Array): Buffer {
   const frame = Buffer.alloc(4 + payload.length)
@@ -34,7 +34,7 @@ function collector(maxBytes = FRAME_MAX_BYTES): { readonly splitter: FrameSplitt
 }
 
 describe('FrameSplitter', () => {
-  it.prop([payloads, cuts])('produces the same frames for any chunking', (list, lengths) => {
+  it.prop([payloads, chunkLengths])('produces the same frames for any chunking', (list, lengths) => {
     const { splitter, frames } = collector()
     for (const chunk of chunksOf(Buffer.concat(list.map(framed)), lengths)) splitter.push(chunk)
     expect(frames.map((frame) => frame.toString('hex'))).toEqual(list.map((one) => Buffer.from(one).toString('hex')))
@@ -54,13 +54,13 @@ describe('FrameSplitter', () => {
   it.prop([
     fc.array(fc.tuple(fc.integer({ min: 4, max: 40_000 }), fc.boolean())),
     fc.integer({ min: 500, max: 70_000 }),
-  ])('does not reuse the block of a large frame before it is released', (wanted, length) => {
-    const sent = wanted.map(([bytes], at) => Buffer.alloc(bytes, at))
+  ])('does not reuse the block of a large frame before it is released', (specs, length) => {
+    const sent = specs.map(([bytes], at) => Buffer.alloc(bytes, at))
     const kept: Buffer[] = []
     const onFrame = (frame: Buffer, block: Block | undefined): boolean => {
-      const isKept = wanted[kept.length]?.[1] === true
+      const isKept = specs[kept.length]?.[1] === true
       kept.push(isKept ? frame : Buffer.from(frame))
-      if (!isKept) block?.letGo()
+      if (!isKept) block?.release()
       return true
     }
     const splitter = new FrameSplitter({ maxBytes: FRAME_MAX_BYTES, blocks: new BufferPool(100_000), onFrame })
@@ -172,7 +172,7 @@ describe('FrameSplitter fuzzing', () => {
         nearlyFrames,
         fc.uint8Array({ maxLength: 500 }).map((bytes) => Buffer.from(bytes)),
       ),
-      cuts,
+      chunkLengths,
     ],
     {
       numRuns: 3000,

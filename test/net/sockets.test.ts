@@ -1,7 +1,7 @@
 import { once } from 'node:events'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { present } from '../../src/lib/assert.ts'
-import { BufferPool, Loan } from '../../src/lib/buffer-pool.ts'
+import { BufferPool, Lease } from '../../src/lib/buffer-pool.ts'
 import { deferred } from '../../src/lib/deferred.ts'
 import { nodeSockets, type StreamSocket, writeAll } from '../../src/net/sockets.ts'
 
@@ -50,10 +50,10 @@ describe.for(['dialled', 'accepted'] as const)('a socket that was %s', (end) => 
     await vi.waitFor(() => expect(near.readableLength).toBe(5))
     near.write('other')
     await once(far, 'data')
-    const heard: string[] = []
-    near.on('data', (chunk: Buffer) => heard.push(chunk.toString()))
+    const received: string[] = []
+    near.on('data', (chunk: Buffer) => received.push(chunk.toString()))
     far.write(' late')
-    await vi.waitFor(() => expect(heard.join('')).toBe('early late'))
+    await vi.waitFor(() => expect(received.join('')).toBe('early late'))
   })
 })
 
@@ -70,23 +70,23 @@ test('an outbound socket reuses one read buffer', async () => {
 
 test('a paused outbound socket delivers data and end-of-stream only after resume', async () => {
   const { dialled, accepted } = await connected()
-  const heard: string[] = []
+  const received: string[] = []
   dialled.on('data', (chunk: Buffer) => {
-    heard.push(chunk.toString())
+    received.push(chunk.toString())
     dialled.pause()
   })
-  dialled.on('end', () => heard.push('end'))
+  dialled.on('end', () => received.push('end'))
   accepted.write('one')
-  await vi.waitFor(() => expect(heard).toEqual(['one']))
+  await vi.waitFor(() => expect(received).toEqual(['one']))
   accepted.write('two')
   accepted.end()
   await once(accepted, 'finish')
   await new Promise((resolve) => setImmediate(resolve))
-  expect(heard).toEqual(['one'])
+  expect(received).toEqual(['one'])
   dialled.resume()
-  await vi.waitFor(() => expect(heard).toEqual(['one', 'two']))
+  await vi.waitFor(() => expect(received).toEqual(['one', 'two']))
   dialled.resume()
-  await vi.waitFor(() => expect(heard).toEqual(['one', 'two', 'end']))
+  await vi.waitFor(() => expect(received).toEqual(['one', 'two', 'end']))
 })
 
 test('a paused inbound socket buffers a bounded amount, in order', async () => {
@@ -131,13 +131,13 @@ test('writeAll holds leases until the write completes', async () => {
   // Larger than the kernel's socket buffers.
   const bytes = 32 * 1024 * 1024
   const blocks = new BufferPool(bytes)
-  const block = blocks.take(bytes)
-  const loan = new Loan()
-  loan.add(block)
-  block.letGo()
-  writeAll(dialled, [Buffer.from('a head'), block.bytes], [loan])
+  const block = blocks.acquire(bytes)
+  const lease = new Lease()
+  lease.add(block)
+  block.release()
+  writeAll(dialled, [Buffer.from('a head'), block.bytes], [lease])
   await vi.waitFor(() => expect(accepted.readableLength).toBeGreaterThan(0))
-  expect(loan.isEmpty).toBe(false)
+  expect(lease.isEmpty).toBe(false)
   accepted.on('data', () => undefined)
-  await vi.waitFor(() => expect(loan.isEmpty).toBe(true), 10_000)
+  await vi.waitFor(() => expect(lease.isEmpty).toBe(true), 10_000)
 })

@@ -12,45 +12,45 @@ import { RemotingServer, type ServerDeps } from '../../src/remoting/server.ts'
 import { nodeSockets } from '../../src/net/sockets.ts'
 import { CertificateFiles } from '../../src/net/tls/certificate-files.ts'
 import { clientCheck, type ClientRule, nodeCheck } from '../../src/net/tls/checks.ts'
-import { listeningByTls, type ListeningByTls } from '../../src/net/tls/listener.ts'
+import { tlsListener, type TlsListenerOptions } from '../../src/net/tls/listener.ts'
 import { clientAs, nodePaths, pem } from '../support/certificates.ts'
 import { RecordedLog } from '../support/recorded-log.ts'
-import { StandingClock } from '../support/standing-clock.ts'
+import { FrozenClock } from '../support/frozen-clock.ts'
 
 const ECHO = 9_000
 const host = '127.0.0.1'
-const anybody = clientCheck({ auth: 'none', isVerified: false })
+const noClientCheck = clientCheck({ auth: 'none', isVerified: false })
 
 interface Port {
   readonly server: RemotingServer
   readonly log: RecordedLog
-  ask(tls?: ClientTls | (() => ClientTls), body?: Buffer): Promise<number>
+  invoke(tls?: ClientTls | (() => ClientTls), body?: Buffer): Promise<number>
 }
 
 /** Starts a server; plain text if `tlsOptions` is undefined. */
-async function open(how?: Partial<ListeningByTls>, more: Partial<ServerDeps> = {}): Promise<Port> {
+async function open(tlsOptions?: Partial<TlsListenerOptions>, overrides: Partial<ServerDeps> = {}): Promise<Port> {
   const log = new RecordedLog()
-  const clock = how?.clock ?? systemClock
+  const clock = tlsOptions?.clock ?? systemClock
   const routes = [route({ code: ECHO, request: EmptyHeader, handle: (_, { body }) => ({ code: body?.length ?? 0 }) })]
   const files = new CertificateFiles({ paths: nodePaths, clock, log })
-  const listen = listeningByTls({
+  const listen = tlsListener({
     sockets: nodeSockets,
     files,
-    isPlainTaken: false,
-    check: anybody,
+    acceptsPlaintext: false,
+    check: noClientCheck,
     clock,
     log,
-    ...how,
+    ...tlsOptions,
   })
-  const sockets = how === undefined ? nodeSockets : { ...nodeSockets, listen }
+  const sockets = tlsOptions === undefined ? nodeSockets : { ...nodeSockets, listen }
   const router = new Router({ routes, log })
-  const server = new RemotingServer({ host, port: 0, router, clock: systemClock, log, sockets, ...more })
+  const server = new RemotingServer({ host, port: 0, router, clock: systemClock, log, sockets, ...overrides })
   await server.listen()
   onTestFinished(() => server.close())
   return {
     server,
     log,
-    async ask(tls, body = Buffer.alloc(1)) {
+    async invoke(tls, body = Buffer.alloc(1)) {
       const dialled = tls === undefined ? nodeSockets : socketsByTls(tls, { clock, log })
       const client = new RemotingClient({ clock: systemClock, log: silentLog, sockets: dialled })
       try {
@@ -63,30 +63,30 @@ async function open(how?: Partial<ListeningByTls>, more: Partial<ServerDeps> = {
 }
 
 /** Connects and sends `bytes`. `closed` resolves when the socket closes. */
-async function begin(server: RemotingServer, bytes: Buffer): Promise<{ readonly gone: Promise<unknown> }> {
+async function connectRaw(server: RemotingServer, bytes: Buffer): Promise<{ readonly closed: Promise<unknown> }> {
   const socket = connect(server.port, host)
   socket.on('error', () => undefined)
   onTestFinished(() => void socket.destroy())
   await once(socket, 'connect')
   socket.write(bytes)
-  return { gone: once(socket, 'close') }
+  return { closed: once(socket, 'close') }
 }
 
 describe('a listener', () => {
   test('in permissive mode accepts TLS and plain text, including large first requests', async () => {
-    const port = await open({ isPlainTaken: true })
+    const port = await open({ acceptsPlaintext: true })
     const large = Buffer.alloc(3_000_000, 7)
     for (const tls of [undefined, clientAs(), clientAs('client')]) {
-      expect(await port.ask(tls)).toBe(1)
-      expect(await port.ask(tls, large)).toBe(large.length)
+      expect(await port.invoke(tls)).toBe(1)
+      expect(await port.invoke(tls, large)).toBe(large.length)
     }
     expect(port.log.warnings).toEqual([])
   })
 
   test('in enforcing mode rejects plain text and logs it once', async () => {
     const port = await open({})
-    expect(await port.ask(clientAs())).toBe(1)
-    for (let times = 0; times < 3; times++) await expect(port.ask()).rejects.toThrow('connection closed')
+    expect(await port.invoke(clientAs())).toBe(1)
+    for (let times = 0; times < 3; times++) await expect(port.invoke()).rejects.toThrow('connection closed')
     expect(port.log.warnings).toEqual([
       { message: 'connection rejected: the peer does not use TLS', fields: { peer: host } },
     ])
@@ -95,7 +95,7 @@ describe('a listener', () => {
   test('without TLS rejects TLS clients and logs it once', async () => {
     const port = await open()
     for (let times = 0; times < 3; times++) {
-      await expect(port.ask(clientAs())).rejects.toMatchObject({ code: 'REMOTING_CONNECT_FAILED' })
+      await expect(port.invoke(clientAs())).rejects.toMatchObject({ code: 'REMOTING_CONNECT_FAILED' })
     }
     expect(port.log.texts).toEqual(['connection closed: the peer uses TLS (see tls.server.mode)'])
   })
@@ -103,7 +103,7 @@ describe('a listener', () => {
   test('rejects other protocols and logs it once', async () => {
     const port = await open()
     for (let times = 0; times < 3; times++) {
-      await (await begin(port.server, Buffer.from('GET / HTTP/1.1\r\n\r\n'))).gone
+      await (await connectRaw(port.server, Buffer.from('GET / HTTP/1.1\r\n\r\n'))).closed
     }
     expect(port.log.texts).toEqual(['connection closed: the input is malformed and contains no remoting command'])
   })
@@ -111,19 +111,19 @@ describe('a listener', () => {
   test('is rejected by clients that expect another CA or server name', async () => {
     const port = await open({})
     const failed = { code: 'REMOTING_CONNECT_FAILED' }
-    await expect(port.ask({ ca: pem('stranger.pem') })).rejects.toMatchObject(failed)
-    await expect(port.ask({ ...clientAs(), servername: 'elsewhere' })).rejects.toThrow('elsewhere')
-    expect(await port.ask({ ...clientAs(), servername: 'localhost' })).toBe(1)
-    expect(await port.ask({ ca: pem('stranger.pem'), rejectUnauthorized: false })).toBe(1)
+    await expect(port.invoke({ ca: pem('stranger.pem') })).rejects.toMatchObject(failed)
+    await expect(port.invoke({ ...clientAs(), servername: 'elsewhere' })).rejects.toThrow('elsewhere')
+    expect(await port.invoke({ ...clientAs(), servername: 'localhost' })).toBe(1)
+    expect(await port.invoke({ ca: pem('stranger.pem'), rejectUnauthorized: false })).toBe(1)
   })
 })
 
 test('a client presents a renewed certificate on its next connection', async () => {
   const { server, log } = await open({ check: clientCheck({ auth: 'require', isVerified: true }) })
-  let who: ClientTls | undefined = clientAs('client')
+  let identity: ClientTls | undefined = clientAs('client')
   const tls = (): ClientTls => {
-    if (who === undefined) throw new Error('the certificate is being replaced')
-    return who
+    if (identity === undefined) throw new Error('the certificate is being replaced')
+    return identity
   }
   const client = new RemotingClient({
     clock: systemClock,
@@ -131,67 +131,67 @@ test('a client presents a renewed certificate on its next connection', async () 
     sockets: socketsByTls(tls, { clock: systemClock, log }),
   })
   onTestFinished(() => client.close())
-  const place = `${host}:${server.port}`
-  const ask = async (): Promise<number> => {
-    client.disconnect(place, 'force a reconnect')
-    return (await client.invoke(place, { code: ECHO, body: Buffer.alloc(1) }, 5_000)).code
+  const address = `${host}:${server.port}`
+  const invoke = async (): Promise<number> => {
+    client.disconnect(address, 'force a reconnect')
+    return (await client.invoke(address, { code: ECHO, body: Buffer.alloc(1) }, 5_000)).code
   }
-  expect(await ask()).toBe(1)
-  who = undefined
-  expect(await ask()).toBe(1)
+  expect(await invoke()).toBe(1)
+  identity = undefined
+  expect(await invoke()).toBe(1)
   expect(log.texts).toEqual(['failed to reload the tls option; using the previous value'])
-  who = clientAs('stranger')
-  await expect(ask()).rejects.toThrow('closed')
-  who = clientAs('node')
-  expect(await ask()).toBe(1)
+  identity = clientAs('stranger')
+  await expect(invoke()).rejects.toThrow('closed')
+  identity = clientAs('node')
+  expect(await invoke()).toBe(1)
 })
 
 describe('client certificate check', () => {
-  type Who = undefined | 'client' | 'stranger' | 'node'
-  const rows: readonly (readonly [string, ClientRule, readonly Who[], readonly Who[]])[] = [
+  type Identity = undefined | 'client' | 'stranger' | 'node'
+  const rows: readonly (readonly [string, ClientRule, readonly Identity[], readonly Identity[]])[] = [
     ['not requested', { auth: 'none', isVerified: false }, [undefined, 'client', 'stranger'], []],
     ['optional, unverified', { auth: 'optional', isVerified: false }, [undefined, 'client', 'stranger'], []],
     ['optional, verified', { auth: 'optional', isVerified: true }, [undefined, 'client'], ['stranger']],
     ['required, unverified', { auth: 'require', isVerified: false }, ['client', 'stranger'], [undefined]],
     ['required, verified', { auth: 'require', isVerified: true }, ['client', 'node'], [undefined, 'stranger']],
   ]
-  test.for(rows)('mode: %s', async ([, rule, taken, refused]) => {
+  test.for(rows)('mode: %s', async ([, rule, accepted, rejected]) => {
     const port = await open({ check: clientCheck(rule) })
-    for (const who of taken) expect(await port.ask(clientAs(who))).toBe(1)
-    for (const who of refused) await expect(port.ask(clientAs(who))).rejects.toThrow('closed')
-    expect(port.log.texts).toEqual(refused.length > 0 ? ['connection rejected: invalid certificate'] : [])
+    for (const identity of accepted) expect(await port.invoke(clientAs(identity))).toBe(1)
+    for (const identity of rejected) await expect(port.invoke(clientAs(identity))).rejects.toThrow('closed')
+    expect(port.log.texts).toEqual(rejected.length > 0 ? ['connection rejected: invalid certificate'] : [])
   })
 
   test('nodeCheck rejects client certificates from the same CA', async () => {
     const port = await open({ check: nodeCheck })
-    expect(await port.ask(clientAs('node'))).toBe(1)
-    for (const who of [undefined, 'client', 'stranger'] as const) {
-      await expect(port.ask(clientAs(who))).rejects.toThrow('closed')
+    expect(await port.invoke(clientAs('node'))).toBe(1)
+    for (const identity of [undefined, 'client', 'stranger'] as const) {
+      await expect(port.invoke(clientAs(identity))).rejects.toThrow('closed')
     }
   })
 })
 
 describe('a handshake', () => {
-  const begun = Buffer.from([0x16, 3, 1, 0, 200, 1])
+  const partialHandshake = Buffer.from([0x16, 3, 1, 0, 200, 1])
 
   test('counts as a connection while incomplete, and times out', async () => {
-    const clock = new StandingClock()
+    const clock = new FrozenClock()
     const port = await open({ clock }, { connectionsMax: 1 })
-    const { gone } = await begin(port.server, begun)
+    const { closed } = await connectRaw(port.server, partialHandshake)
     // The server may not have seen the first connection yet.
-    await vi.waitFor(() => expect(port.ask(clientAs())).rejects.toMatchObject({ code: 'REMOTING_CONNECT_FAILED' }))
+    await vi.waitFor(() => expect(port.invoke(clientAs())).rejects.toMatchObject({ code: 'REMOTING_CONNECT_FAILED' }))
     expect(port.log.texts).toContain('connection rejected: too many connections')
     await vi.waitFor(() => {
       clock.advance(10_000)
-      return expect(port.ask(clientAs())).resolves.toBe(1)
+      return expect(port.invoke(clientAs())).resolves.toBe(1)
     })
-    await gone
+    await closed
   })
 
   test('does not delay shutdown', async () => {
     const { server } = await open({})
-    const both = [await begin(server, begun), await begin(server, Buffer.alloc(0))]
+    const both = [await connectRaw(server, partialHandshake), await connectRaw(server, Buffer.alloc(0))]
     await server.close()
-    await Promise.all(both.map(({ gone }) => gone))
+    await Promise.all(both.map(({ closed }) => closed))
   })
 })

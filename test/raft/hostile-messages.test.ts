@@ -2,25 +2,25 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { isMessage } from '../../src/raft/protocol/message-guards.ts'
-import { termCeiling } from '../../src/raft/core/message-rules.ts'
+import { maxAcceptedTerm } from '../../src/raft/core/message-validation.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 import { ScriptedGroup } from './scripted-group.ts'
 
 const ids = ['n0', 'n1', 'n2']
 const MAX = Number.MAX_SAFE_INTEGER
-const CEILING = termCeiling(new ManualClock().nowMs())
+const CEILING = maxAcceptedTerm(new ManualClock().nowMs())
 
 /** Scripted groups are deterministic, so this reveals the cluster id that `bootstrappedGroup` generates. */
-async function replayOfFormation(): Promise<string[]> {
+async function bootstrapTranscript(): Promise<string[]> {
   const group = new ScriptedGroup()
   for (const command of ['group n0 n1 n2', 'boot n0 n1 n2']) await group.run(command)
   return group.run('stabilize n0 n1 n2')
 }
 
-const clusterId = /"clusterId":"(\w+)"/.exec((await replayOfFormation()).join())?.[1]
+const clusterId = /"clusterId":"(\w+)"/.exec((await bootstrapTranscript()).join())?.[1]
 
 /** A group led by n0 in which entries 1 to 3 of term 1 are committed on all nodes. */
-async function formed(): Promise<ScriptedGroup> {
+async function bootstrappedGroup(): Promise<ScriptedGroup> {
   const group = new ScriptedGroup()
   for (const command of ['form n0 n1 n2', 'propose n0 2', 'stabilize n0 n1 n2']) await group.run(command)
   return group
@@ -47,7 +47,7 @@ async function recover(group: ScriptedGroup): Promise<string[]> {
   throw new Error(`the group did not recover: ${(await group.run('status')).join('; ')}`)
 }
 
-const stops = (lines: readonly string[]): readonly string[] => lines.filter((line) => line.includes(' fails: '))
+const fatalLines = (lines: readonly string[]): readonly string[] => lines.filter((line) => line.includes(' fails: '))
 
 /** Entries in the format of the simulated disk. */
 const framesOf = (runs: readonly { term: number; first: number; last: number }[]): Uint8Array[] =>
@@ -126,37 +126,44 @@ const mistyped = fc.tuple(anyMessage, fc.nat(), junk).map(([message, at, value])
 test('arbitrary messages stop no replica and do not prevent elections', { timeout: 120_000 }, async () => {
   const messages = fc.array(fc.oneof(anyMessage, inSession, mistyped), { minLength: 1, maxLength: 12 })
   const property = fc.asyncProperty(messages, async (all) => {
-    const group = await formed()
+    const group = await bootstrappedGroup()
     const lines: string[] = []
     for (const message of all) lines.push(...(await inject(group, message)))
     lines.push(...(await recover(group)))
-    expect(stops(lines)).toEqual([])
+    expect(fatalLines(lines)).toEqual([])
   })
   await fc.assert(property, { numRuns: Number(process.env['RAFTMQ_PROPERTY_RUNS'] ?? 150) })
 })
 
 test('a follower that claims to be stuck at entry 0 does not stop its leader', async () => {
   const reply = { type: 'heartbeatReply', from: 'n1', to: 'n0', term: 1, session: 2, round: 0, filling: 0 }
-  const lines = await inject(await formed(), { ...reply, sent: 0, received: 0, match: 0, durable: 0, stuckAt: 0 })
-  expect(stops(lines)).toEqual([])
+  const lines = await inject(await bootstrappedGroup(), {
+    ...reply,
+    sent: 0,
+    received: 0,
+    match: 0,
+    durable: 0,
+    stuckAt: 0,
+  })
+  expect(fatalLines(lines)).toEqual([])
 })
 
 describe('terms', () => {
   const vote = { type: 'vote', from: 'n9', lastIndex: 3, lastTerm: 1, transfer: true }
 
   test.each([MAX, MAX - 1, 2 ** 52, CEILING + 10_000])('%i is ignored', async (term) => {
-    const group = await formed()
+    const group = await bootstrappedGroup()
     for (const to of ids) expect(await inject(group, { ...vote, to, term })).toEqual([])
   })
 
   test('elections still work after repeated jumps to the highest accepted term and a restart', async () => {
-    const group = await formed()
+    const group = await bootstrappedGroup()
     for (let term = 2; term < MAX; term *= 2) {
       for (const [at, to] of ids.entries()) await inject(group, { ...vote, to, term: term / 2 ** at })
     }
     await inject(group, { ...vote, to: 'n0', term: CEILING })
     for (const command of ['sync n0 n1 n2', 'crash n0 n1 n2', 'boot n0 n1 n2']) await group.run(command)
-    expect(stops(await recover(group))).toEqual([])
+    expect(fatalLines(await recover(group))).toEqual([])
   })
 })
 
@@ -164,7 +171,7 @@ describe('a forged leader', () => {
   const base = { from: 'n9', to: 'n1', term: 2, session: 1 }
   const append = { ...base, type: 'append', prevIndex: 3, prevTerm: 1, commit: 0, durable: true, memberships: [] }
   const run = { term: 2, first: 4, last: 4 }
-  const bringing = (voters: string[], outgoing: string[] = []): object => ({
+  const withMembership = (voters: string[], outgoing: string[] = []): object => ({
     runs: [run],
     memberships: [{ index: 4, membership: { voters, outgoing, learners: [], clusterId } }],
   })
@@ -175,11 +182,11 @@ describe('a forged leader', () => {
     ['a replacement of the first entry', { prevIndex: 0, prevTerm: 0, runs: [{ term: 2, first: 1, last: 1 }] }],
     ['a replacement of committed entries', { prevIndex: 1, runs: [{ term: 2, first: 2, last: 2 }] }],
     ['a second leader of the term', { term: 1, runs: [{ term: 1, first: 4, last: 4 }] }],
-    ['a membership without voters', bringing([])],
-    ['a membership of unknown nodes', bringing(['x', 'y'])],
-    ['a joint membership with unknown nodes', bringing(['x', 'y'], ids)],
+    ['a membership without voters', withMembership([])],
+    ['a membership of unknown nodes', withMembership(['x', 'y'])],
+    ['a joint membership with unknown nodes', withMembership(['x', 'y'], ids)],
   ])('cannot change the state with %s', async (_, change) => {
-    const group = await formed()
+    const group = await bootstrappedGroup()
     const before = await group.run('status')
     const message = { ...append, runs: [run], ...change }
     await inject(group, message, framesOf(message.runs))
@@ -188,18 +195,18 @@ describe('a forged leader', () => {
   })
 
   test('cannot truncate the log by announcing entries without sending them', async () => {
-    const group = await formed()
+    const group = await bootstrappedGroup()
     for (const command of ['propose n0', 'deliver n0>n1', 'sync n1']) await group.run(command)
     expect(await inject(group, { ...append, runs: [run] })).toEqual([expect.stringContaining('frames end at 3')])
     expect(await inject(group, { ...append, runs: [run] }, framesOf([run]))).toContain('n1 truncates after 3')
   })
 
   test('does not block elections with snapshots that never end', async () => {
-    const group = await formed()
+    const group = await bootstrappedGroup()
     const membership = { index: 1, membership: { voters: ids, outgoing: [], learners: [], clusterId } }
     const meta = { start: { index: 100, term: 2 }, membership, byteLength: 1e9 }
     const chunk = { ...base, type: 'resetChunk', reset: 1, position: 0, meta }
     for (const to of ids) expect((await inject(group, { ...chunk, to })).join()).toContain('in term 2')
-    expect(stops(await recover(group))).toEqual([])
+    expect(fatalLines(await recover(group))).toEqual([])
   })
 })

@@ -7,11 +7,11 @@ import { Inflights } from '../../src/raft/replication/inflights.ts'
 import { Progress } from '../../src/raft/replication/progress.ts'
 import { hasQuorum, quorumValue, tally } from '../../src/raft/membership/quorum.ts'
 import type { Membership } from '../../src/raft/protocol/types.ts'
-import { runsOf } from './one-core.ts'
+import { runsOf } from './core-harness.ts'
 
 const ids = ['a', 'b', 'c', 'd', 'e', 'f', 'g']
 const inSet = (bits: number) => (id: string) => ((bits >> ids.indexOf(id)) & 1) === 1
-const named = (index: number): Membership => ({ voters: [`v${index}`], outgoing: [], learners: [] })
+const membershipOf = (index: number): Membership => ({ voters: [`v${index}`], outgoing: [], learners: [] })
 const voters = fc.subarray(ids, { minLength: 1 })
 const membership: fc.Arbitrary<Membership> = fc.record({
   voters,
@@ -21,19 +21,19 @@ const membership: fc.Arbitrary<Membership> = fc.record({
 const values = fc.tuple(...ids.map(() => fc.nat(20))).map((each) => new Map(ids.map((id, at) => [id, each[at] ?? 0])))
 
 /** All majorities of the given voters. */
-function majorities(of: readonly string[]): string[][] {
-  const all = Array.from({ length: 2 ** of.length }, (_, bits) => of.filter((_, at) => (bits >> at) & 1))
-  return all.filter((set) => set.length * 2 > of.length)
+function majorities(group: readonly string[]): string[][] {
+  const all = Array.from({ length: 2 ** group.length }, (_, bits) => group.filter((_, at) => (bits >> at) & 1))
+  return all.filter((set) => set.length * 2 > group.length)
 }
 
 describe('quorums', () => {
   test.prop([membership, values], { numRuns: 300 })(
     'quorumValue is the highest value held by a majority of each configuration',
     (members, value) => {
-      const reached = (of: readonly string[]): number =>
-        of.length === 0
+      const reached = (group: readonly string[]): number =>
+        group.length === 0
           ? Infinity
-          : Math.max(...majorities(of).map((set) => Math.min(...set.map((id) => value.get(id) ?? 0))))
+          : Math.max(...majorities(group).map((set) => Math.min(...set.map((id) => value.get(id) ?? 0))))
       expect(quorumValue(members, (id) => value.get(id) ?? 0)).toBe(
         Math.min(reached(members.voters), reached(members.outgoing)),
       )
@@ -50,10 +50,10 @@ describe('quorums', () => {
 
   test.prop([fc.uniqueArray(fc.constantFrom(...ids), { minLength: 1 }), fc.nat(127), fc.nat(127)], { numRuns: 300 })(
     'any two quorums intersect',
-    (of, first, second) => {
-      const members = { voters: of, outgoing: [], learners: [] }
+    (group, first, second) => {
+      const members = { voters: group, outgoing: [], learners: [] }
       if (!hasQuorum(members, inSet(first)) || !hasQuorum(members, inSet(second))) return
-      expect(of.some((id) => inSet(first)(id) && inSet(second)(id))).toBe(true)
+      expect(group.some((id) => inSet(first)(id) && inSet(second)(id))).toBe(true)
     },
   )
 })
@@ -75,23 +75,26 @@ describe('LogRuns behaves like an array of terms', () => {
     if (log.length > 0) expect(runs.slice(first, log.length)).toEqual(runsOf(log.slice(first - 1), first - 1))
   })
 
-  test.prop([terms, terms, fc.nat(30), fc.nat(30)])('append, truncation and compaction', (log, more, cut, start) => {
-    const runs = new LogRuns({ index: 0, term: 0 }, runsOf(log))
-    const kept = Math.min(cut, log.length)
-    runs.truncateAfter(kept)
-    const lastTerm = log[kept - 1] ?? 0
-    const tail = more.map((term) => term + lastTerm)
-    runs.append(runsOf(tail, kept))
-    const whole = [...log.slice(0, kept), ...tail]
-    const from = Math.min(start, whole.length)
-    runs.moveStart({ index: from, term: whole[from - 1] ?? 0 })
-    expect(runs.start.index).toBe(from)
-    for (let index = from; index <= whole.length + 1; index++) {
-      expect(runs.termAt(index)).toBe(index === 0 ? 0 : whole[index - 1])
-    }
-    if (from > 0) expect(runs.termAt(from - 1)).toBeUndefined()
-    expect(runs.toRuns()).toEqual(runsOf(whole.slice(from), from))
-  })
+  test.prop([terms, terms, fc.nat(30), fc.nat(30)])(
+    'append, truncation and compaction',
+    (log, more, truncateAt, start) => {
+      const runs = new LogRuns({ index: 0, term: 0 }, runsOf(log))
+      const kept = Math.min(truncateAt, log.length)
+      runs.truncateAfter(kept)
+      const lastTerm = log[kept - 1] ?? 0
+      const tail = more.map((term) => term + lastTerm)
+      runs.append(runsOf(tail, kept))
+      const expected = [...log.slice(0, kept), ...tail]
+      const from = Math.min(start, expected.length)
+      runs.compactTo({ index: from, term: expected[from - 1] ?? 0 })
+      expect(runs.start.index).toBe(from)
+      for (let index = from; index <= expected.length + 1; index++) {
+        expect(runs.termAt(index)).toBe(index === 0 ? 0 : expected[index - 1])
+      }
+      if (from > 0) expect(runs.termAt(from - 1)).toBeUndefined()
+      expect(runs.toRuns()).toEqual(runsOf(expected.slice(from), from))
+    },
+  )
 
   test.prop([terms, terms, fc.nat(30)])('the first conflicting index', (log, other, after) => {
     const runs = new LogRuns({ index: 0, term: 0 }, runsOf(log))
@@ -99,7 +102,7 @@ describe('LogRuns behaves like an array of terms', () => {
     if (other.length === 0) return
     let index = prev + 1
     while (index <= prev + other.length && log[index - 1] === other[index - prev - 1]) index++
-    expect(runs.divergence(runsOf(other, prev))).toBe(index)
+    expect(runs.findConflict(runsOf(other, prev))).toBe(index)
   })
 
   test.prop([terms, fc.nat(32), fc.integer({ min: 0, max: 12 })])(
@@ -108,7 +111,7 @@ describe('LogRuns behaves like an array of terms', () => {
       const runs = new LogRuns({ index: 0, term: 0 }, runsOf(log))
       let at = Math.min(index, log.length)
       while (at > 0 && (log[at - 1] ?? 0) > term) at--
-      expect(runs.sharedAtMost(index, term)).toEqual({ index: at, term: at === 0 ? 0 : log[at - 1] })
+      expect(runs.findConflictByTerm(index, term)).toEqual({ index: at, term: at === 0 ? 0 : log[at - 1] })
     },
   )
 
@@ -117,9 +120,9 @@ describe('LogRuns behaves like an array of terms', () => {
     (log, first, maxRuns) => {
       if (first > log.length) return
       const runs = new LogRuns({ index: 0, term: 0 }, runsOf(log))
-      const last = runs.reach(first, maxRuns)
-      const got = new Set(log.slice(first - 1, last)).size
-      expect(got).toBeLessThanOrEqual(maxRuns)
+      const last = runs.limitRange(first, maxRuns)
+      const termCount = new Set(log.slice(first - 1, last)).size
+      expect(termCount).toBeLessThanOrEqual(maxRuns)
       if (last < log.length) expect(new Set(log.slice(first - 1, last + 1)).size).toBe(maxRuns + 1)
     },
   )
@@ -128,17 +131,17 @@ describe('LogRuns behaves like an array of terms', () => {
 describe('memberships', () => {
   test.prop([fc.uniqueArray(fc.integer({ min: 1, max: 40 }), { maxLength: 8 }), fc.nat(40), fc.nat(40)])(
     'the last retained membership is in effect',
-    (indexes, cut, start) => {
+    (indexes, truncateAt, start) => {
       indexes.sort((a, b) => a - b)
-      const memberships = new Memberships(named(0), [], 0)
-      for (const index of indexes) memberships.append({ index, membership: named(index) })
-      const kept = [0, ...indexes].filter((index) => index <= cut)
-      memberships.truncateAfter(cut)
+      const memberships = new Memberships(membershipOf(0), [], 0)
+      for (const index of indexes) memberships.append({ index, membership: membershipOf(index) })
+      const kept = [0, ...indexes].filter((index) => index <= truncateAt)
+      memberships.truncateAfter(truncateAt)
       expect(memberships.currentIndex).toBe(kept.at(-1))
-      memberships.moveStart(Math.min(start, cut))
+      memberships.compactTo(Math.min(start, truncateAt))
       expect(memberships.currentIndex).toBe(kept.at(-1))
       expect(memberships.current.voters).toEqual([`v${kept.at(-1)}`])
-      expect(memberships.at(cut).index).toBe(kept.at(-1))
+      expect(memberships.at(truncateAt).index).toBe(kept.at(-1))
     },
   )
 })

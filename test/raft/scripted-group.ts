@@ -31,14 +31,14 @@ interface Process {
   readonly clock: ManualClock
   readonly replica: RealReplica<number>
   readonly disk: OpenDisk
-  readonly met: Map<NodeId, number>
+  readonly knownIncarnations: Map<NodeId, number>
   /** Pending disk operations. */
   io: { readonly work: DiskWork; readonly run: () => void }[]
   committed: Index
   alive: boolean
 }
 
-interface Parcel {
+interface Packet {
   readonly incarnation: number
   readonly envelope: Envelope
 }
@@ -63,7 +63,7 @@ const MAX_MS = 1000
 export class ScriptedGroup {
   readonly #Replica: ReplicaClass
   readonly #nodes = new Map<NodeId, Node>()
-  readonly #links = new Map<string, Parcel[]>()
+  readonly #links = new Map<string, Packet[]>()
   readonly #memberships: Membership[] = []
   readonly #committed = new CommittedChecker()
   readonly #elections = new ElectionChecker()
@@ -121,21 +121,21 @@ export class ScriptedGroup {
       this.#node(id).disk.losePower(Number(count))
     },
     // accept-untrusted NODES: forced recovery among these nodes
-    'accept-untrusted': (ids) => ids.forEach((id) => this.#process(id).replica.acceptDoubt(ids)),
+    'accept-untrusted': (ids) => ids.forEach((id) => this.#process(id).replica.acceptUntrustedVotes(ids)),
     // tick NODE MS
     tick: async ([id = '', ms = '0']) => {
-      for (let left = Number(ms); left > 0; left -= 20) {
-        this.#process(id).clock.advance(Math.min(20, left))
+      for (let remaining = Number(ms); remaining > 0; remaining -= 20) {
+        this.#process(id).clock.advance(Math.min(20, remaining))
         await this.#settle()
       }
     },
     propose: ([id = '', count = '1']) => {
-      for (let left = Number(count); left > 0; left--) {
+      for (let remaining = Number(count); remaining > 0; remaining--) {
         const { replica } = this.#process(id)
         const entry = replica.propose(++this.#proposed)
-        this.#say(
+        this.#record(
           entry === undefined
-            ? `rejected: ${replica.proposeRefusal()}`
+            ? `rejected: ${replica.proposalRejection()}`
             : `${id} proposes (${entry.index}, ${entry.term})`,
         )
       }
@@ -146,7 +146,7 @@ export class ScriptedGroup {
     },
     // deliver FROM>TO [COUNT]
     deliver: async ([link = '', count = '1000']) => {
-      for (let left = Number(count); left > 0 && (await this.#deliver(link)); left--);
+      for (let remaining = Number(count); remaining > 0 && (await this.#deliver(link)); remaining--);
     },
     drop: ([link = '']) => {
       this.#links.delete(link)
@@ -192,32 +192,32 @@ export class ScriptedGroup {
       this.#process(from)
         .replica.transferLeadership(to)
         .then(
-          () => this.#say(`${from} transferred leadership to ${to}`),
-          (error: Error) => this.#say(`${from} transfer failed: ${error.message}`),
+          () => this.#record(`${from} transferred leadership to ${to}`),
+          (error: Error) => this.#record(`${from} transfer failed: ${error.message}`),
         )
     },
     read: ([id = '']) => {
-      const least = this.#committed.lastIndex
+      const minIndex = this.#committed.lastIndex
       this.#process(id)
         .replica.readIndex()
         .then(
           (index) => {
-            this.#say(`${id} may read at ${index}`)
-            if (index < least) this.#say(`VIOLATION read: ${least} was committed before`)
+            this.#record(`${id} may read at ${index}`)
+            if (index < minIndex) this.#record(`VIOLATION read: ${minIndex} was committed before`)
           },
-          (error: Error) => this.#say(`${id} may not read: ${error.message}`),
+          (error: Error) => this.#record(`${id} may not read: ${error.message}`),
         )
     },
     compact: ([id = '', index = '0']) => {
       const { disk, replica } = this.#process(id)
       disk.dropUpTo(Number(index))
-      replica.logStartMoved()
+      replica.logCompacted()
     },
-    full: ([id = '', state = 'on']) => this.#process(id).replica.setFitness({ diskFull: state === 'on' }),
+    full: ([id = '', state = 'on']) => this.#process(id).replica.setHealth({ diskFull: state === 'on' }),
     // stuck NODE INDEX: this committed, unapplied entry is corrupt and no peer can repair it
-    stuck: ([id = '', index = '0']) => this.#process(id).replica.setFitness({ stuckAt: Number(index) }),
+    stuck: ([id = '', index = '0']) => this.#process(id).replica.setHealth({ stuckAt: Number(index) }),
     // report-loss NODE: this leader has committed the loss report of its unclean election
-    'report-loss': ([id = '']) => this.#process(id).replica.lossTold(),
+    'report-loss': ([id = '']) => this.#process(id).replica.lossReported(),
     lost: ([id = '', peer = '']) => this.#process(id).replica.peerLost(peer),
     'fail-sync': ([id = '']) => {
       this.#node(id).disk.failNextSync = true
@@ -225,9 +225,9 @@ export class ScriptedGroup {
     stop: ([id = '']) => {
       const { replica } = this.#process(id)
       void replica
-        .leave()
+        .tryTransferLeadership()
         .then(() => replica.stop())
-        .then(() => this.#say(`${id} stopped`))
+        .then(() => this.#record(`${id} stopped`))
     },
     // change NODE VOTERS [/ LEARNERS]
     change: ([id = '', ...args]) => {
@@ -236,17 +236,17 @@ export class ScriptedGroup {
         voters: args.slice(0, at),
         learners: args.slice(at + 1),
       })
-      this.#say(typeof index === 'string' ? `rejected: ${index}` : `change at ${index}`)
+      this.#record(typeof index === 'string' ? `rejected: ${index}` : `change at ${index}`)
     },
     status: () => {
       for (const { id, process } of this.#nodes.values()) {
         if (process === undefined) {
-          this.#say(`${id} down`)
+          this.#record(`${id} down`)
           continue
         }
         const { role, term, startIndex, stableIndex, commitIndex, filled, trusted } = process.replica.status()
         const terms = process.disk.state().runs.map((run) => `${run.first}..${run.last}@${run.term}`)
-        this.#say(
+        this.#record(
           `${id} ${role} term ${term} start ${startIndex} commit ${commitIndex} stable ${stableIndex} log ${terms.join(' ') || '-'}${filled ? '' : ' (empty disk)'}${trusted ? '' : ' (untrusted)'}`,
         )
       }
@@ -264,7 +264,7 @@ export class ScriptedGroup {
         later: (_delayMs, done, work) => process.io.push({ work, run: () => process.alive && done() }),
         digestAt: (index) => this.#committed.digestAt(index),
         memberships: this.#memberships,
-        refused: (error) => this.#say(`VIOLATION ${error.message}`),
+        refused: (error) => this.#record(`VIOLATION ${error.message}`),
         wrote: (index, entry, prevTerm) => this.#matching.wrote(index, entry, prevTerm),
       },
       () => (node.slowReads ? slowReads : calmDisk),
@@ -292,7 +292,7 @@ export class ScriptedGroup {
       random: scriptRandom(++this.#boots),
       events: {
         committed: (index) => {
-          this.#say(`${id} commits ${index}`)
+          this.#record(`${id} commits ${index}`)
           this.#check(() =>
             this.#committed.committed(view(), process.committed, index, (at, entry) =>
               this.#isOnMajority(at, entry, replica.status().members),
@@ -301,22 +301,22 @@ export class ScriptedGroup {
           process.committed = index
         },
         roleChanged: ({ role, term, leader }) => {
-          this.#say(`${id} is ${role} in term ${term}${leader === null ? '' : `, led by ${leader}`}`)
+          this.#record(`${id} is ${role} in term ${term}${leader === null ? '' : `, led by ${leader}`}`)
           if (role !== 'leader') return
           this.#check(() => this.#elections.leads(id, term))
           this.#check(() => this.#committed.leads(view()))
         },
         stable: (index) => {
           if (index <= node.disk.startIndex || node.disk.entryAt(index)?.term === disk.entryAt(index)?.term) return
-          this.#say(`VIOLATION ${id} reports entry ${index} as stable before it is on disk`)
+          this.#record(`VIOLATION ${id} reports entry ${index} as stable before it is on disk`)
         },
-        truncated: (index) => this.#say(`${id} truncates after ${index}`),
-        reset: (state) => {
-          this.#say(`${id} installs snapshot ${state.start.index}`)
+        truncated: (index) => this.#record(`${id} truncates after ${index}`),
+        snapshotInstalled: (state) => {
+          this.#record(`${id} installs snapshot ${state.start.index}`)
           process.committed = Math.max(process.committed, state.start.index)
         },
         fatal: (error) => {
-          this.#say(`${id} fails: ${error.message}`)
+          this.#record(`${id} fails: ${error.message}`)
           this.#crash(id)
         },
       },
@@ -328,7 +328,7 @@ export class ScriptedGroup {
       clock,
       replica,
       disk,
-      met: new Map(),
+      knownIncarnations: new Map(),
       io: [],
       committed,
       alive: true,
@@ -365,16 +365,16 @@ export class ScriptedGroup {
 
   async #work(id: NodeId, work: DiskWork): Promise<boolean> {
     const process = this.#node(id).process
-    const due = process?.io.filter((each) => each.work === work) ?? []
+    const due = process?.io.filter((operation) => operation.work === work) ?? []
     if (process === undefined || due.length === 0) return false
-    process.io = process.io.filter((each) => each.work !== work)
-    for (const each of due) each.run()
+    process.io = process.io.filter((operation) => operation.work !== work)
+    for (const operation of due) operation.run()
     await this.#settle()
     return true
   }
 
-  #send(from: NodeId, to: NodeId, parcel: Parcel): void {
-    const { message } = parcel.envelope
+  #send(from: NodeId, to: NodeId, packet: Packet): void {
+    const { message } = packet.envelope
     const disk = this.#node(from).disk.serial
     this.#check(() => {
       if (message.type === 'vote') this.#elections.votes(from, disk, message.term, from)
@@ -382,22 +382,22 @@ export class ScriptedGroup {
     })
     const link = `${from}>${to}`
     const queue = this.#links.get(link)
-    if (queue === undefined) this.#links.set(link, [parcel])
-    else queue.push(parcel)
+    if (queue === undefined) this.#links.set(link, [packet])
+    else queue.push(packet)
   }
 
   async #deliver(link: string): Promise<boolean> {
-    const parcel = this.#links.get(link)?.shift()
-    if (parcel === undefined) return false
+    const packet = this.#links.get(link)?.shift()
+    if (packet === undefined) return false
     const [from = '', to = ''] = link.split('>')
     const process = this.#node(to).process
     if (process === undefined) return true
-    this.#say(describe(parcel.envelope))
-    if ((process.met.get(from) ?? 0) < parcel.incarnation) {
-      process.met.set(from, parcel.incarnation)
+    this.#record(describe(packet.envelope))
+    if ((process.knownIncarnations.get(from) ?? 0) < packet.incarnation) {
+      process.knownIncarnations.set(from, packet.incarnation)
       process.replica.peerStarted(from)
     }
-    process.replica.receive(from, parcel.envelope)
+    process.replica.receive(from, packet.envelope)
     await this.#settle()
     return true
   }
@@ -416,22 +416,22 @@ export class ScriptedGroup {
       const durable = disk.entryAt(index)
       return index <= disk.startIndex || (durable?.term === entry.term && durable.value === entry.value)
     }
-    const isMajority = (of: readonly NodeId[]): boolean => of.filter(holds).length * 2 > of.length
+    const isMajority = (group: readonly NodeId[]): boolean => group.filter(holds).length * 2 > group.length
     return (
       isMajority(this.#membership.voters) || (isMajority(voters) && (outgoing.length === 0 || isMajority(outgoing)))
     )
   }
 
-  #check(look: () => void): void {
+  #check(check: () => void): void {
     try {
-      look()
+      check()
     } catch (error) {
       if (!(error instanceof Violation)) throw error
-      this.#say(`VIOLATION ${error.message}`)
+      this.#record(`VIOLATION ${error.message}`)
     }
   }
 
-  #say(line: string): void {
+  #record(line: string): void {
     this.#lines.push(line)
   }
 

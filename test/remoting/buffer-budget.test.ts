@@ -33,10 +33,10 @@ async function start(limits: Partial<ServerDeps> = { bufferBytesMax: 5 * MiB }) 
   onTestFinished(() => server.close())
   const client = new RemotingClient({ clock: systemClock, log: silentLog })
   onTestFinished(() => client.close())
-  const ask = async (bytes: number): Promise<number> =>
+  const invoke = async (bytes: number): Promise<number> =>
     (await client.invoke(`127.0.0.1:${server.port}`, { code: ECHO, body: Buffer.alloc(bytes) }, 20_000)).code
   /** Declares a 3 MiB frame and sends slightly less. */
-  const begin = async (): Promise<Socket> => {
+  const startStalledPeer = async (): Promise<Socket> => {
     const socket = connect(server.port, '127.0.0.1').on('error', () => undefined)
     onTestFinished(() => void socket.destroy())
     await once(socket, 'connect')
@@ -45,36 +45,36 @@ async function start(limits: Partial<ServerDeps> = { bufferBytesMax: 5 * MiB }) 
     socket.write(frame)
     return socket
   }
-  return { server, log, ask, begin }
+  return { server, log, invoke, startStalledPeer }
 }
 
 test('incomplete large frames stay within the budget and do not block small requests', async () => {
-  const { server, log, ask, begin } = await start()
-  const peers = [await begin(), await begin()]
-  await Promise.race(peers.map((peer) => new Promise((gone) => peer.once('close', gone))))
+  const { server, log, invoke, startStalledPeer } = await start()
+  const peers = [await startStalledPeer(), await startStalledPeer()]
+  await Promise.race(peers.map((peer) => new Promise((closed) => peer.once('close', closed))))
   expect(peers.filter(({ destroyed }) => destroyed)).toHaveLength(1)
-  expect(await ask(1_000)).toBe(1_000)
+  expect(await invoke(1_000)).toBe(1_000)
   expect(log.texts).toEqual(['connection closed: the budget for connection buffers is exhausted'])
   for (const peer of peers) peer.destroy()
   await vi.waitFor(() => expect(server.connections.size).toBe(1))
-  expect(await ask(3 * MiB)).toBe(3 * MiB)
+  expect(await invoke(3 * MiB)).toBe(3 * MiB)
 })
 
 test('a stalled peer is evicted in favour of large requests from others', async () => {
-  const { ask, begin } = await start()
-  const peer = await begin()
-  const gone = new Promise((resolve) => peer.once('close', resolve))
-  expect(await ask(1_000)).toBe(1_000)
-  for (let times = 0; times < 3; times++) expect(await ask(4 * MiB)).toBe(4 * MiB)
-  await gone
+  const { invoke, startStalledPeer } = await start()
+  const peer = await startStalledPeer()
+  const closed = new Promise((resolve) => peer.once('close', resolve))
+  expect(await invoke(1_000)).toBe(1_000)
+  for (let times = 0; times < 3; times++) expect(await invoke(4 * MiB)).toBe(4 * MiB)
+  await closed
 })
 
 test('unauthenticated connections use a separate budget until they authenticate', async () => {
-  const { ask, begin } = await start({ unauthenticatedBufferBytesMax: 5 * MiB })
-  const peers = [await begin(), await begin()]
-  await Promise.race(peers.map((peer) => new Promise((gone) => peer.once('close', gone))))
-  expect(await ask(4 * MiB)).toBe(4 * MiB)
-  expect(await ask(12 * MiB)).toBe(12 * MiB)
+  const { invoke, startStalledPeer } = await start({ unauthenticatedBufferBytesMax: 5 * MiB })
+  const peers = [await startStalledPeer(), await startStalledPeer()]
+  await Promise.race(peers.map((peer) => new Promise((closed) => peer.once('close', closed))))
+  expect(await invoke(4 * MiB)).toBe(4 * MiB)
+  expect(await invoke(12 * MiB)).toBe(12 * MiB)
 })
 
 function budgetOf(bytesMax: number) {

@@ -14,7 +14,7 @@ import { until } from '../support/until.ts'
 
 test('a retry from a failure callback uses a new connection', async () => {
   const accepted: Connection[] = []
-  const cutFirst = route({
+  const closeFirstConnection = route({
     code: 1,
     request: EmptyHeader,
     handle() {
@@ -22,98 +22,102 @@ test('a retry from a failure callback uses a new connection', async () => {
       return { code: 0 }
     },
   })
-  const world = { clock: systemClock, log: silentLog }
-  const router = new Router({ routes: [cutFirst], log: silentLog })
+  const deps = { clock: systemClock, log: silentLog }
+  const router = new Router({ routes: [closeFirstConnection], log: silentLog })
   const onConnection = (connection: Connection): unknown => accepted.push(connection)
-  const server = new RemotingServer({ host: '127.0.0.1', port: 0, router, onConnection, ...world })
+  const server = new RemotingServer({ host: '127.0.0.1', port: 0, router, onConnection, ...deps })
   await server.listen()
   onTestFinished(() => server.close())
-  const client = new RemotingClient(world)
+  const client = new RemotingClient(deps)
   onTestFinished(() => client.close())
-  const ask = (done: (error: Error | undefined, code: number | undefined) => void): void =>
-    client.invokeCallback(`127.0.0.1:${server.port}`, { code: 1 }, 5_000, (error, answer) => done(error, answer?.code))
-  const ends = await new Promise((resolve) => {
-    ask((first) => ask((second, code) => resolve([errorCode(first), second, code])))
+  const invoke = (done: (error: Error | undefined, code: number | undefined) => void): void =>
+    client.invokeCallback(`127.0.0.1:${server.port}`, { code: 1 }, 5_000, (error, response) =>
+      done(error, response?.code),
+    )
+  const outcomes = await new Promise((resolve) => {
+    invoke((first) => invoke((second, code) => resolve([errorCode(first), second, code])))
   })
-  expect(ends).toEqual(['REMOTING_CONNECTION_CLOSED', undefined, 0])
+  expect(outcomes).toEqual(['REMOTING_CONNECTION_CLOSED', undefined, 0])
 })
 
 /** A server and a client with a manual clock. Unless `isConnected`, connection attempts never complete. */
-async function dialling(isConnected: boolean) {
+async function setup(isConnected: boolean) {
   const clock = new ManualClock()
-  const world = { clock: systemClock, log: silentLog }
+  const deps = { clock: systemClock, log: silentLog }
   const router = new Router({ routes: [], log: silentLog, intercept: ({ code }) => code === 1 })
-  const server = new RemotingServer({ host: '127.0.0.1', port: 0, router, ...world })
+  const server = new RemotingServer({ host: '127.0.0.1', port: 0, router, ...deps })
   await server.listen()
   onTestFinished(() => server.close())
-  const connect: Sockets['connect'] = (place, connected) =>
-    nodeSockets.connect(place, isConnected ? connected : () => undefined)
+  const connect: Sockets['connect'] = (endpoint, connected) =>
+    nodeSockets.connect(endpoint, isConnected ? connected : () => undefined)
   const client = new RemotingClient({ clock, log: silentLog, sockets: { ...nodeSockets, connect } })
   onTestFinished(() => client.close())
   const address = `127.0.0.1:${server.port}`
-  const ends: unknown[] = []
-  const ask = (timeoutMs: number, code = 1): void =>
-    client.invokeCallback(address, { code }, timeoutMs, (error, answer) => ends.push(errorCode(error) ?? answer?.code))
-  return { clock, client, server, address, ends, ask }
+  const outcomes: unknown[] = []
+  const invoke = (timeoutMs: number, code = 1): void =>
+    client.invokeCallback(address, { code }, timeoutMs, (error, response) =>
+      outcomes.push(errorCode(error) ?? response?.code),
+    )
+  return { clock, client, server, address, outcomes, invoke }
 }
 
 test('the request timeout includes the time to connect', async () => {
-  const { clock, ends, ask } = await dialling(false)
-  ask(500)
-  ask(2_000)
+  const { clock, outcomes, invoke } = await setup(false)
+  invoke(500)
+  invoke(2_000)
   clock.advance(500)
-  expect(ends).toEqual(['REMOTING_CONNECT_FAILED'])
+  expect(outcomes).toEqual(['REMOTING_CONNECT_FAILED'])
   clock.advance(1_500)
-  expect(ends).toHaveLength(2)
+  expect(outcomes).toHaveLength(2)
 })
 
 test('disconnect aborts a connection attempt and fails its waiters', async () => {
-  const { client, address, ends, ask } = await dialling(false)
-  ask(2_000)
+  const { client, address, outcomes, invoke } = await setup(false)
+  invoke(2_000)
   client.disconnect(address, 'no longer the leader')
-  expect(ends).toEqual(['REMOTING_CONNECT_FAILED'])
+  expect(outcomes).toEqual(['REMOTING_CONNECT_FAILED'])
 })
 
 test('closes a connection only after it has received nothing for the full interval', async () => {
-  const { clock, client, address, ends, ask } = await dialling(true)
+  const { clock, client, address, outcomes, invoke } = await setup(true)
   const connection = await client.connect(address)
-  ask(3_000)
+  invoke(3_000)
   clock.advance(15_000)
-  ask(3_000, 2)
+  invoke(3_000, 2)
   clock.turn()
-  await until('a response', () => ends.length === 2)
+  await until('a response', () => outcomes.length === 2)
   clock.advance(15_000)
-  client.leaveSilent(address)
+  client.closeIfUnresponsive(address)
   expect(connection.closed).toBe(false)
   clock.advance(5_000)
-  client.leaveSilent(address)
-  expect([connection.closed, ends]).toEqual([true, ['REMOTING_TIMEOUT', 3]])
+  client.closeIfUnresponsive(address)
+  expect([connection.closed, outcomes]).toEqual([true, ['REMOTING_TIMEOUT', 3]])
 })
 
 test('a response received during a process pause does not time out', async () => {
-  const { clock, client, address, ends, ask } = await dialling(true)
+  const { clock, client, address, outcomes, invoke } = await setup(true)
   await client.connect(address)
-  ask(3_000, 2)
+  invoke(3_000, 2)
   clock.turn()
   clock.stall(5_000)
-  await until('a response', () => ends.length > 0)
+  await until('a response', () => outcomes.length > 0)
   clock.turn()
-  expect(ends).toEqual([3])
+  expect(outcomes).toEqual([3])
 })
 
 test('a stopping server responds to requests that are already in transit', async () => {
-  const { clock, client, server, address, ends, ask } = await dialling(true)
+  const { clock, client, server, address, outcomes, invoke } = await setup(true)
   await client.connect(address)
   const stopped = server.close(5_000)
-  ask(3_000, 2)
+  invoke(3_000, 2)
   clock.turn()
-  await until('a response', () => ends.length > 0)
-  expect(ends).toEqual([3])
+  await until('a response', () => outcomes.length > 0)
+  expect(outcomes).toEqual([3])
   await stopped
 })
 
 test('a connection does not retain the async context of its first caller', async () => {
-  const { address } = await dialling(true)
+  const { address } = await setup(true)
   const client = new RemotingClient({ clock: systemClock, log: silentLog })
   onTestFinished(() => client.close())
   const user = new AsyncLocalStorage<string>()

@@ -90,20 +90,29 @@ describe('command codec', () => {
     (extFields, opaque, remark) => {
       const parts = { code: 310, extFields, flag: 0, language: 'JAVA', opaque, remark, version: 479 }
       const frames = [0, 1].map((space) => jsonFrame(JSON.stringify(parts, undefined, space)))
-      const [usual, spaced] = frames.map((frame) => {
-        const { form, code, flag, language, version, remark: said, fields, opaque: asked } = decodeCommand(frame)
+      const [compact, spaced] = frames.map((frame) => {
+        const {
+          form,
+          code,
+          flag,
+          language,
+          version,
+          remark: decodedRemark,
+          fields,
+          opaque: decodedOpaque,
+        } = decodeCommand(frame)
         const sent = attempt(() => SendMessageRequestHeader.short.decode(fields))
-        return { form, code, flag, language, version, said, asked, sent, record: fields.toRecord() }
+        return { form, code, flag, language, version, decodedRemark, decodedOpaque, sent, record: fields.toRecord() }
       })
-      expect(usual).toEqual(spaced)
+      expect(compact).toEqual(spaced)
     },
   )
 
   it.prop([sendFields, fc.nat(), fc.integer({ min: 0, max: 255 })])(
     'rejects a mutated JSON header or agrees with JSON.parse',
-    (extFields, place, byte) => {
+    (extFields, position, byte) => {
       const text = Buffer.from(JSON.stringify({ code: 310, extFields, opaque: 7, version: 479 }))
-      text[place % text.length] = byte
+      text[position % text.length] = byte
       const parsed = attempt((): unknown => JSON.parse(text.toString()))
       const command = attempt(() => decodeCommand(jsonFrame(text)))
       if (parsed instanceof Error) expect(errorCode(command)).toBe('REMOTING_FRAME_MALFORMED')
@@ -126,10 +135,10 @@ describe('command codec', () => {
     const bytes = writer.bytes
     const stream = Buffer.concat(writer.take())
     expect(stream.length).toBe(bytes)
-    const alone = commands.map(([parts, fields, pieces]) =>
+    const individual = commands.map(([parts, fields, pieces]) =>
       encodeFrame(parts, { header: fields, body: Buffer.concat(pieces) }),
     )
-    expect(stream.equals(Buffer.concat(alone))).toBe(true)
+    expect(stream.equals(Buffer.concat(individual))).toBe(true)
     expect(writer.take()).toEqual([])
   })
 
@@ -233,17 +242,17 @@ describe('malformed frames', () => {
     expect(thrown(() => decodeCommand(frame))).toBe('REMOTING_FRAME_MALFORMED')
   })
 
-  const folder = new URL('golden/', import.meta.url)
-  const goldens = readdirSync(folder).filter((name) => name.endsWith('.bin'))
+  const directory = new URL('golden/', import.meta.url)
+  const goldens = readdirSync(directory).filter((name) => name.endsWith('.bin'))
 
   it.prop([fc.nat(), fc.array(fc.tuple(fc.nat(), fc.nat({ max: 255 })), { maxLength: 8 }), fc.nat({ max: 64 })], {
     numRuns: 3000,
-  })('mutated golden frames fail only with REMOTING_FRAME_MALFORMED', (which, changes, cut) => {
+  })('mutated golden frames fail only with REMOTING_FRAME_MALFORMED', (which, changes, truncatedBytes) => {
     const file = goldens[which % goldens.length]
-    const frame = Buffer.from(readFileSync(new URL(file ?? '', folder)).subarray(4))
+    const frame = Buffer.from(readFileSync(new URL(file ?? '', directory)).subarray(4))
     for (const [at, byte] of changes) frame[at % Math.min(frame.length, 300)] = byte
     const code = thrown(() => {
-      const command = decodeCommand(frame.subarray(0, frame.length - Math.min(cut, frame.length)))
+      const command = decodeCommand(frame.subarray(0, frame.length - Math.min(truncatedBytes, frame.length)))
       command.fields.entries()
     })
     expect(['REMOTING_FRAME_MALFORMED', undefined]).toContain(code)

@@ -14,14 +14,14 @@ import { defineHeader, EmptyHeader, int, string } from '../../src/remoting/heade
 import { SWEEP_MS } from '../../src/remoting/limits.ts'
 import { type Call, route, type Route, Router } from '../../src/remoting/route.ts'
 import { RemotingServer, type ServerDeps } from '../../src/remoting/server.ts'
-import { StandingClock } from '../support/standing-clock.ts'
+import { FrozenClock } from '../support/frozen-clock.ts'
 
 const ECHO = 1000
 const HOLD = 1001
 const FAIL = 1002
 const EchoHeader = defineHeader({ text: string.required(), times: int.optional() })
 
-class Lines implements Log {
+class CapturingLog implements Log {
   readonly warnings: string[] = []
   readonly errors: string[] = []
   debug = (): void => undefined
@@ -36,15 +36,15 @@ interface Harness {
   readonly address: string
   readonly held: Call[]
   readonly handled: string[]
-  readonly log: Lines
+  readonly log: CapturingLog
   readonly accepted: Connection[]
 }
 
-async function start(deps: Partial<ServerDeps> = {}, more: readonly Route<unknown>[] = []): Promise<Harness> {
+async function start(deps: Partial<ServerDeps> = {}, extraRoutes: readonly Route<unknown>[] = []): Promise<Harness> {
   const held: Call[] = []
   const handled: string[] = []
   const accepted: Connection[] = []
-  const log = new Lines()
+  const log = new CapturingLog()
   const routes = [
     route({
       code: ECHO,
@@ -56,7 +56,7 @@ async function start(deps: Partial<ServerDeps> = {}, more: readonly Route<unknow
     }),
     route({ code: HOLD, request: EmptyHeader, handle: (_, call) => void held.push(call) }),
     route({ code: FAIL, request: EmptyHeader, handle: () => Promise.reject(new Error('went wrong')) }),
-    ...more,
+    ...extraRoutes,
   ]
   const server = new RemotingServer({
     host: '127.0.0.1',
@@ -101,24 +101,24 @@ describe('a request', () => {
     async (form) => {
       const { address } = await start()
       const body = Buffer.alloc(100_000, 'x')
-      const answer = await newClient().invoke(
+      const reply = await newClient().invoke(
         address,
         { code: ECHO, header: { text: 'grün', times: 2 }, body, form },
         5000,
       )
-      expect([answer.code, answer.form, answer.isResponse]).toEqual([0, form, true])
-      expect(answer.fields.toRecord()).toEqual({ text: 'grüngrün' })
-      expect(answer.body.equals(body)).toBe(true)
+      expect([reply.code, reply.form, reply.isResponse]).toEqual([0, form, true])
+      expect(reply.fields.toRecord()).toEqual({ text: 'grüngrün' })
+      expect(reply.body.equals(body)).toBe(true)
     },
   )
 
   test('is matched with its response in any order', async () => {
     const { address, held } = await start()
     const client = newClient()
-    const answers = [1, 2, 3].map(() => client.invoke(address, { code: HOLD }, 5000))
+    const responses = [1, 2, 3].map(() => client.invoke(address, { code: HOLD }, 5000))
     await vi.waitFor(() => expect(held).toHaveLength(3))
     for (const [i, call] of held.toReversed().entries()) call.respond({ code: 100 - i })
-    expect((await Promise.all(answers)).map(({ code }) => code)).toEqual([98, 99, 100])
+    expect((await Promise.all(responses)).map(({ code }) => code)).toEqual([98, 99, 100])
   })
 
   test('shares a response write with pipelined requests', async () => {
@@ -141,35 +141,35 @@ describe('a request', () => {
     await vi.waitFor(() => expect(received.length).toBeGreaterThan(0))
     expect(handled).toEqual(['one way', 'both ways'])
     expect(accepted[0]?.requestsInFlight).toBe(0)
-    const answer = Buffer.concat(received)
-    expect(answer.readUInt32BE(0)).toBe(answer.length - 4)
-    expect(String(answer)).toContain('"opaque":2')
+    const reply = Buffer.concat(received)
+    expect(reply.readUInt32BE(0)).toBe(reply.length - 4)
+    expect(String(reply)).toContain('"opaque":2')
   })
 
   test('times out, and a late response is ignored', async () => {
-    const clock = new StandingClock()
+    const clock = new FrozenClock()
     const { address, held } = await start()
     const client = newClient({ clock })
     const connection = await client.connect(address)
-    const answer = connection.invoke({ code: HOLD }, 3000)
-    const patient = connection.invoke({ code: HOLD }, 10_000)
+    const reply = connection.invoke({ code: HOLD }, 3000)
+    const longRequest = connection.invoke({ code: HOLD }, 10_000)
     await vi.waitFor(() => expect(held).toHaveLength(2))
     clock.advance(2999)
     clock.advance(SWEEP_MS)
-    await expect(answer).rejects.toMatchObject({ code: 'REMOTING_TIMEOUT', retriable: true })
+    await expect(reply).rejects.toMatchObject({ code: 'REMOTING_TIMEOUT', retriable: true })
     for (const call of held) call.respond({ code: 7 })
-    expect((await patient).code).toBe(7)
+    expect((await longRequest).code).toBe(7)
   })
 
   test('can be sent in both directions on one connection', async () => {
     const { address, accepted } = await start()
-    const heard: string[] = []
+    const senders: string[] = []
     const routes = [
       route({
         code: 40,
         request: EmptyHeader,
         handle(_, call) {
-          heard.push(call.connection.remoteAddress)
+          senders.push(call.connection.remoteAddress)
           return { code: 0, remark: 'ack' }
         },
       }),
@@ -178,7 +178,7 @@ describe('a request', () => {
     await client.invoke(address, echo('hello'), 5000)
     expect((await accepted[0]?.invoke({ code: 40 }, 5000))?.remark).toBe('ack')
     expect((await accepted[0]?.invoke({ code: 41 }, 5000))?.code).toBe(3)
-    expect(heard).toEqual([address])
+    expect(senders).toEqual([address])
   })
 })
 
@@ -212,20 +212,20 @@ describe('a handler', () => {
 
   test('can respond only once', async () => {
     const { address, held } = await start()
-    const answer = newClient().invoke(address, { code: HOLD }, 5000)
+    const reply = newClient().invoke(address, { code: HOLD }, 5000)
     await vi.waitFor(() => expect(held).toHaveLength(1))
     held[0]?.respond({ code: 0 })
     expect(() => held[0]?.respond({ code: 0 })).toThrow('respond was called twice')
-    expect((await answer).code).toBe(0)
+    expect((await reply).code).toBe(0)
   })
 
   test('can respond after the connection has closed', async () => {
     const { address, held, server } = await start()
     const client = newClient()
-    const answer = client.invoke(address, { code: HOLD }, 5000)
+    const reply = client.invoke(address, { code: HOLD }, 5000)
     await vi.waitFor(() => expect(held).toHaveLength(1))
     client.disconnect(address, 'aborted')
-    await expect(answer).rejects.toThrow(`${address}: connection closed: aborted`)
+    await expect(reply).rejects.toThrow(`${address}: connection closed: aborted`)
     await vi.waitFor(() => expect(server.connections.size).toBe(0))
     held[0]?.respond({ code: 0 })
   })
@@ -243,9 +243,9 @@ describe('invalid input', () => {
     const client = newClient()
     await client.connect(address)
     const socket = await rawSocket(server)
-    const gone = closed(socket)
+    const disconnected = closed(socket)
     socket.write(Buffer.concat([bytes, bytes, bytes]))
-    await gone
+    await disconnected
     expect(log.warnings).toHaveLength(1)
     expect(log.errors).toEqual([])
     expect((await client.invoke(address, echo('still here'), 5000)).code).toBe(0)
@@ -254,9 +254,9 @@ describe('invalid input', () => {
   test('does not affect the valid frames before it', async () => {
     const { server, handled } = await start()
     const socket = await rawSocket(server)
-    const gone = closed(socket)
+    const disconnected = closed(socket)
     socket.write(Buffer.concat([echoFrame('good', 1), Buffer.alloc(8), echoFrame('never read', 2)]))
-    await gone
+    await disconnected
     expect(handled).toEqual(['good'])
   })
 })
@@ -300,14 +300,14 @@ describe('limits', () => {
   })
 
   test('disconnects a slow reader after slowReaderMs', async () => {
-    const clock = new StandingClock()
+    const clock = new FrozenClock()
     const limits = { outgoingBytesSoftMax: 100_000, outgoingBytesHardMax: 1e9, slowReaderMs: 1000, idleMs: 1e9 }
     const large = Buffer.alloc(1_000_000)
-    const answerLarge = route({ code: 5, request: EmptyHeader, handle: () => ({ code: 0, body: large }) })
-    const { server, log, accepted } = await start({ clock, limits }, [answerLarge])
+    const largeResponseRoute = route({ code: 5, request: EmptyHeader, handle: () => ({ code: 0, body: large }) })
+    const { server, log, accepted } = await start({ clock, limits }, [largeResponseRoute])
     const socket = await rawSocket(server)
     socket.pause()
-    const ask = encodeFrame({ form: 0, code: 5, language: 0, version: 0, opaque: 1, flag: 0 }, {})
+    const requestFrame = encodeFrame({ form: 0, code: 5, language: 0, version: 0, opaque: 1, flag: 0 }, {})
     const connection = await vi.waitFor(() => {
       const [first] = accepted
       assert(first !== undefined, 'accepted')
@@ -316,7 +316,7 @@ describe('limits', () => {
     // Send requests until the kernel's socket buffers are full and the backlog exceeds the soft limit.
     while (connection.outgoingBytes <= limits.outgoingBytesSoftMax) {
       const before = connection.outgoingBytes
-      socket.write(ask)
+      socket.write(requestFrame)
       await vi.waitFor(() => expect(connection.outgoingBytes === before && connection.requestsInFlight > 0).toBe(false))
       await new Promise((resolve) => setImmediate(resolve))
     }
@@ -331,33 +331,33 @@ describe('limits', () => {
 
   test('disconnects immediately above outgoingBytesHardMax', async () => {
     const limits = { outgoingBytesSoftMax: 1000, outgoingBytesHardMax: 50_000_000 }
-    const answerLarge = route({
+    const largeResponseRoute = route({
       code: 5,
       request: EmptyHeader,
       handle: () => ({ code: 0, body: Array.from({ length: 100 }, () => Buffer.alloc(1_000_000)) }),
     })
-    const { server, log } = await start({ limits }, [answerLarge])
+    const { server, log } = await start({ limits }, [largeResponseRoute])
     const socket = await rawSocket(server)
     socket.pause()
-    const gone = closed(socket)
+    const disconnected = closed(socket)
     socket.write(encodeFrame({ form: 0, code: 5, language: 0, version: 0, opaque: 1, flag: 0 }, {}))
     await vi.waitFor(() => expect(log.warnings).toEqual(['connection closed: too many unsent bytes']))
     socket.resume()
-    await gone
+    await disconnected
   })
 
   test('does not deadlock when both ends have a large backlog', async () => {
     const { address } = await start({ limits: { outgoingBytesSoftMax: 65_536 } })
     const client = newClient()
     const request = { ...echo('much'), body: Buffer.alloc(16_384) }
-    const answers = await Promise.all(Array.from({ length: 1_500 }, () => client.invoke(address, request, 10_000)))
-    expect(answers.every(({ code, body }) => code === 0 && body.length === 16_384)).toBe(true)
+    const responses = await Promise.all(Array.from({ length: 1_500 }, () => client.invoke(address, request, 10_000)))
+    expect(responses.every(({ code, body }) => code === 0 && body.length === 16_384)).toBe(true)
   })
 
   test('rejects requests above outgoingBytesRequestMax', async () => {
     const { address } = await start({ limits: { requestsInFlightMax: 1 } })
     const connection = await newClient({ limits: { outgoingBytesRequestMax: 100_000 } }).connect(address)
-    while (connection.hasRoom) connection.invoke({ code: HOLD, body: Buffer.alloc(50_000) }, 5000).catch(() => null)
+    while (connection.hasCapacity) connection.invoke({ code: HOLD, body: Buffer.alloc(50_000) }, 5000).catch(() => null)
     await expect(connection.invoke({ code: HOLD }, 5000)).rejects.toMatchObject({ code: 'REMOTING_TOO_MANY_REQUESTS' })
   })
   test('rejects requests above invocationsMax', async () => {
@@ -382,7 +382,7 @@ describe('limits', () => {
   })
 
   test('closes idle connections and keeps active ones', async () => {
-    const clock = new StandingClock()
+    const clock = new FrozenClock()
     const { server, address } = await start({ clock, limits: { idleMs: 120_000 } })
     const busy = newClient()
     await busy.invoke(address, echo('a'), 5000)
@@ -390,9 +390,9 @@ describe('limits', () => {
     await vi.waitFor(() => expect(server.connections.size).toBe(2))
     clock.advance(100_000)
     await busy.invoke(address, echo('b'), 5000)
-    const gone = closed(idle)
+    const disconnected = closed(idle)
     clock.advance(20_001)
-    await gone
+    await disconnected
     expect(server.connections.size).toBe(1)
     expect((await busy.invoke(address, echo('c'), 5000)).code).toBe(0)
   })
@@ -402,18 +402,18 @@ describe('server shutdown', () => {
   test('completes in-flight requests', async () => {
     const { address, held, server } = await start()
     const client = newClient()
-    const answer = client.invoke(address, { code: HOLD }, 5000)
+    const reply = client.invoke(address, { code: HOLD }, 5000)
     await vi.waitFor(() => expect(held).toHaveLength(1))
     const stopped = server.close(5000)
     held[0]?.respond({ code: 0, body: Buffer.alloc(300_000) })
-    expect((await answer).body.length).toBe(300_000)
+    expect((await reply).body.length).toBe(300_000)
     await stopped
     expect(server.connections.size).toBe(0)
     await expect(newClient().connect(address)).rejects.toMatchObject({ code: 'REMOTING_CONNECT_FAILED' })
   })
 
   test('handles requests that arrive while draining', async () => {
-    const clock = new StandingClock()
+    const clock = new FrozenClock()
     const { address, held, server } = await start({ clock })
     const client = newClient()
     const slow = client.invoke(address, { code: HOLD }, 5000)
@@ -428,9 +428,9 @@ describe('server shutdown', () => {
 
   test('closes remaining connections after the grace period', async () => {
     const { address, held, server } = await start()
-    const answer = newClient().invoke(address, { code: HOLD }, 60_000)
+    const reply = newClient().invoke(address, { code: HOLD }, 60_000)
     await vi.waitFor(() => expect(held).toHaveLength(1))
-    const lost = expect(answer).rejects.toMatchObject({ code: 'REMOTING_CONNECTION_CLOSED' })
+    const lost = expect(reply).rejects.toMatchObject({ code: 'REMOTING_CONNECTION_CLOSED' })
     await server.close(20)
     await lost
   })
@@ -455,8 +455,8 @@ describe('a client', () => {
     const port = typeof address === 'object' && address !== null ? address.port : 0
     await new Promise((resolve) => listener.close(resolve))
     const client = newClient()
-    const refused = await client.invoke(`127.0.0.1:${port}`, echo('a'), 5000).catch((error: unknown) => error)
-    expect([errorCode(refused), String(refused)]).toEqual([
+    const failure = await client.invoke(`127.0.0.1:${port}`, echo('a'), 5000).catch((error: unknown) => error)
+    expect([errorCode(failure), String(failure)]).toEqual([
       'REMOTING_CONNECT_FAILED',
       expect.stringMatching(new RegExp(`cannot connect to 127.0.0.1:${port}: .*ECONNREFUSED`)),
     ])
@@ -493,9 +493,9 @@ describe('a client', () => {
   test('supports callbacks', async () => {
     const { address } = await start()
     const client = newClient()
-    const answer = await new Promise<RemotingCommand | undefined>((resolve) => {
+    const reply = await new Promise<RemotingCommand | undefined>((resolve) => {
       client.invokeCallback(address, echo('x'), 5000, (_, response) => resolve(response))
     })
-    expect(answer?.fields.get('text')).toBe('x')
+    expect(reply?.fields.get('text')).toBe('x')
   })
 })

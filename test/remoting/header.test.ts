@@ -85,7 +85,7 @@ describe('header codec', () => {
   })
 
   test('uses the last duplicate field', () => {
-    const bytes = Buffer.concat([once('name', 'x'), once('count', '1'), once('count', '2')])
+    const bytes = Buffer.concat([binaryField('name', 'x'), binaryField('count', '1'), binaryField('count', '2')])
     expect(Sample.decode(Fields.ofBytes(bytes, 0, bytes.length)).count).toBe(2)
   })
 
@@ -162,7 +162,7 @@ describe('header codec', () => {
 })
 
 /** Encodes one field in the binary format. */
-function once(name: string, value: string): Buffer {
+function binaryField(name: string, value: string): Buffer {
   const lengths = Buffer.alloc(6)
   lengths.writeUInt16BE(name.length)
   lengths.writeUInt32BE(value.length, 2)

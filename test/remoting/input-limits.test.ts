@@ -28,8 +28,8 @@ test.each([
   ['exceeds the limit of 1048576', `{"x":${'['.repeat(8e6)}${']'.repeat(8e6)}}`],
   ['nested deeper than 64', `{"x":${'['.repeat(1e5)}${']'.repeat(1e5)}}`],
   ['more than 1024 values', `{"extFields":{${times(2_000, (at) => `"${at}":"v"`)}}}`],
-])('a JSON header is rejected: %s', (why, json) => {
-  expect(() => decodeCommand(withHeader(json))).toThrow(why)
+])('a JSON header is rejected: %s', (reason, json) => {
+  expect(() => decodeCommand(withHeader(json))).toThrow(reason)
 })
 
 test('a binary header with too many fields is rejected', () => {
@@ -51,8 +51,8 @@ test.each([
   ['more than 150000 values', `{"x":[${'{},'.repeat(1e6)}0]}`],
   ['more than 64 strings', `{${times(100, (at) => `"${'k'.repeat(17_000)}${at}":1`)}}`],
   ['escapes', `{x:"${'\\n'.repeat(1e6)}"}`],
-])('a request body is rejected: %s', (why, json) => {
-  expect(() => HeartbeatData.decode(Buffer.from(json))).toThrow(why)
+])('a request body is rejected: %s', (reason, json) => {
+  expect(() => HeartbeatData.decode(Buffer.from(json))).toThrow(reason)
 })
 
 const subscription = (at: number): string =>

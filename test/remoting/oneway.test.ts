@@ -53,12 +53,12 @@ test('pauses a peer with too many held one-way requests and keeps serving others
   expect((await newClient().invoke(address, { code: QUICK }, 5_000)).code).toBe(0)
   // At most one socket read beyond the limit was processed.
   expect(held.length).toBeLessThan((4 * LIMIT_BYTES) / BODY_BYTES)
-  let answered = 0
+  let completed = 0
   await until('all requests are processed', () => {
     for (const call of held.splice(0)) {
       call.respond({ code: 0 })
-      answered++
+      completed++
     }
-    return answered === sent
+    return completed === sent
   })
 })

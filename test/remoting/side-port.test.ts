@@ -22,18 +22,18 @@ async function start(sidePort: number, log: Log = silentLog): Promise<RemotingSe
   return server
 }
 
-async function ask(port: number): Promise<number> {
+async function invoke(port: number): Promise<number> {
   const client = new RemotingClient({ clock: systemClock, log: silentLog })
   onTestFinished(() => client.close())
   return (await client.invoke(`${host}:${port}`, { code: PING }, 5_000)).code
 }
 
 test('serves requests on both ports', async () => {
-  const [beside = 0] = await unusedPorts(1, systemRandom)
-  const server = await start(beside)
-  expect([await ask(server.port), await ask(beside)]).toEqual([0, 0])
+  const [secondaryPort = 0] = await unusedPorts(1, systemRandom)
+  const server = await start(secondaryPort)
+  expect([await invoke(server.port), await invoke(secondaryPort)]).toEqual([0, 0])
   await server.close()
-  await expect(ask(beside)).rejects.toThrow('cannot connect')
+  await expect(invoke(secondaryPort)).rejects.toThrow('cannot connect')
 })
 
 test('logs a warning and continues if the secondary port is in use', async () => {
@@ -41,9 +41,9 @@ test('logs a warning and continues if the secondary port is in use', async () =>
   await new Promise<void>((resolve) => other.listen(0, host, resolve))
   onTestFinished(() => void other.close())
   const address = other.address()
-  const beside = typeof address === 'object' && address !== null ? address.port : 0
+  const secondaryPort = typeof address === 'object' && address !== null ? address.port : 0
   const warnings: string[] = []
-  const server = await start(beside, { ...silentLog, warn: (_, message) => void warnings.push(message) })
+  const server = await start(secondaryPort, { ...silentLog, warn: (_, message) => void warnings.push(message) })
   expect(warnings).toEqual(['cannot listen on the secondary client port'])
-  expect(await ask(server.port)).toBe(0)
+  expect(await invoke(server.port)).toBe(0)
 })

@@ -72,8 +72,8 @@ test('SigningKey matches createHmac for all key and message lengths', () => {
     const key = new SigningKey(secret)
     for (const bytes of [0, 1, 55, 64, 1_000, 8_100, 8_191, 8_192, 100_000]) {
       const body = Buffer.alloc(bytes, 'body')
-      const wanted = createHmac('sha1', secret).update('tëxt').update(body).digest('base64')
-      expect(key.sign('tëxt', [body.subarray(0, bytes >> 1), body.subarray(bytes >> 1)])).toBe(wanted)
+      const expected = createHmac('sha1', secret).update('tëxt').update(body).digest('base64')
+      expect(key.sign('tëxt', [body.subarray(0, bytes >> 1), body.subarray(bytes >> 1)])).toBe(expected)
     }
   }
 })

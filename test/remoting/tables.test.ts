@@ -57,15 +57,15 @@ test('declares more than 100 headers', () => {
 test.for(headers)('%s round-trips in both encodings, with long and short names', ([, schema]) => {
   const entries = Object.entries(schema.fields)
   const full = Object.fromEntries(entries.map(([name, { kind }]) => [name, samples[kind]]))
-  const least = Object.fromEntries(
+  const minimal = Object.fromEntries(
     entries.filter(([, { required }]) => required).map(([name, { kind }]) => [name, samples[kind]]),
   )
   for (const form of [SerializeType.JSON, SerializeType.ROCKETMQ]) {
-    for (const one of [schema, schema.short]) {
-      for (const header of [full, least]) {
+    for (const codec of [schema, schema.short]) {
+      for (const header of [full, minimal]) {
         const head = { form, code: 1, language: 0, version: 0, opaque: 0, flag: 0 }
-        const frame = encodeFrame(head, { header: one.encode(header) })
-        expect(one.decode(decodeCommand(frame, 4).fields)).toEqual(header)
+        const frame = encodeFrame(head, { header: codec.encode(header) })
+        expect(codec.decode(decodeCommand(frame, 4).fields)).toEqual(header)
       }
     }
   }

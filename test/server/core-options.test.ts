@@ -8,7 +8,7 @@ test.each([
   ['', 0],
   ['raftSpareDelayMs=0', 0],
   ['raftSpareDelayMs=50', 50],
-])('the configuration "%s" delays entries to a spare voter by %i ms', (said, spareDelayMs) => {
-  const { options } = readBrokerOptions(parseProperties(`brokerName=broker-a\n${said}\n`, 'broker.conf'), machine)
+])('the configuration "%s" delays entries to a spare voter by %i ms', (line, spareDelayMs) => {
+  const { options } = readBrokerOptions(parseProperties(`brokerName=broker-a\n${line}\n`, 'broker.conf'), machine)
   expect(raftConfigOf(options)).toMatchObject({ spareDelayMs })
 })

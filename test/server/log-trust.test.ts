@@ -3,7 +3,7 @@ import { LogTrust } from '../../src/server/log-trust.ts'
 import { silentLog } from '../../src/lib/log.ts'
 import type { HardStateFields } from '../../src/store/directory/hard-state.ts'
 
-function remembered(trust: { readonly isSameBoot: boolean; readonly isInDoubt: boolean }): {
+function createLogTrust(trust: { readonly isSameBoot: boolean; readonly isInDoubt: boolean }): {
   logTrust: LogTrust
   steps: string[]
 } {
@@ -18,7 +18,7 @@ function remembered(trust: { readonly isSameBoot: boolean; readonly isInDoubt: b
   }
   const file = {
     isSameBoot: trust.isSameBoot,
-    isInDoubt: () => trust.isInDoubt,
+    isLogUntrusted: () => trust.isInDoubt,
     endUnsynced() {
       steps.push('clears the trust file')
       return Promise.resolve()
@@ -27,22 +27,22 @@ function remembered(trust: { readonly isSameBoot: boolean; readonly isInDoubt: b
   return { logTrust: new LogTrust({ trust: file, hardState, log: silentLog }), steps }
 }
 
-const DOUBT = 'saves {"term":3,"vote":"n1","trusted":false}'
+const MARK_UNTRUSTED = 'saves {"term":3,"vote":"n1","trusted":false}'
 
 test.each([
-  ['unwritten', true, [DOUBT]],
+  ['unwritten', true, [MARK_UNTRUSTED]],
   ['unwritten', false, []],
-  ['corrupt', true, [DOUBT]],
-  ['corrupt', false, [DOUBT]],
+  ['corrupt', true, [MARK_UNTRUSTED]],
+  ['corrupt', false, [MARK_UNTRUSTED]],
 ] as const)('a log tail that is %s (same boot: %s) results in the steps %j', async (...row) => {
   const [damage, isSameBoot, saved] = row
-  const { logTrust, steps } = remembered({ isSameBoot, isInDoubt: false })
-  await logTrust.tailIsDamaged(damage)
+  const { logTrust, steps } = createLogTrust({ isSameBoot, isInDoubt: false })
+  await logTrust.onDamagedTail(damage)
   expect(steps).toEqual(saved)
 })
 
 test('the trust file is cleared only after the hard state is saved', async () => {
-  const { logTrust, steps } = remembered({ isSameBoot: false, isInDoubt: true })
+  const { logTrust, steps } = createLogTrust({ isSameBoot: false, isInDoubt: true })
   await logTrust.opened('unclean')
-  expect(steps).toEqual([DOUBT, 'clears the trust file'])
+  expect(steps).toEqual([MARK_UNTRUSTED, 'clears the trust file'])
 })

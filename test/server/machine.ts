@@ -1,5 +1,5 @@
 /** A simulated machine with one node, whose disk persists across process restarts. */
-import { openFolder, openNodeState, type NodeState } from '../../src/server/node-state.ts'
+import { openDataDirectory, openNodeState, type NodeState } from '../../src/server/node-state.ts'
 import type { BrokerParts } from '../../src/server/running-broker.ts'
 import { QueueLocks } from '../../src/broker/metadata/queue-locks.ts'
 import { TimerRemovals } from '../../src/broker/schedule/timer-removals.ts'
@@ -8,7 +8,7 @@ import { seededRandom } from '../../src/lib/prng.ts'
 import type { OpenDatabase } from '../../src/store/metadata/database.ts'
 import { memoryBoundsOf, nodeConfiguration, RESERVED_HOURS } from '../../sim/node/node-options.ts'
 import { SimulatedDatabase } from '../../sim/node/simulated-database.ts'
-import { pumped } from '../store/commitlog/log-support.ts'
+import { withClockRunning } from '../store/commitlog/log-support.ts'
 import { FaultyFileSystem } from '../../testkit/disk/faulty-file-system.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 import { NodeTables } from '../../src/server/node-tables.ts'
@@ -30,7 +30,7 @@ export class Machine {
   readonly #databases = new Map<string, SimulatedDatabase>()
   #boots = 1
   /** Awaited before database rows are read. */
-  reading: () => Promise<void> = () => Promise.resolve()
+  beforeRead: () => Promise<void> = () => Promise.resolve()
 
   /** Discards unsynced data in files and databases. Unsynced file data survives with probability `keep`. */
   losePower(keep = 0): void {
@@ -40,7 +40,7 @@ export class Machine {
   }
 
   /** Uses up all free disk space. */
-  async fillUp(): Promise<void> {
+  async fillDisk(): Promise<void> {
     const { totalBytes, freeBytes } = await this.disk.space()
     this.disk.capacityBytes = totalBytes - freeBytes
   }
@@ -66,17 +66,17 @@ export class Machine {
     const tables = new NodeTables({
       locks: new QueueLocks({ proposals, clock, leaseMs: 60_000 }),
       timers: new TimerRemovals(() => undefined),
-      topicGoes() {},
+      beforeTopicDeleted() {},
       topicDeleted() {},
     })
-    const deps = { options, parts, tables, fatal, onDiskFull() {}, onRot() {} }
-    const folder = await pumped(clock, openFolder(options, parts))
-    return { state: await openNodeState(folder, deps), tables }
+    const deps = { options, parts, tables, fatal, onDiskFull() {}, onCorruption() {} }
+    const directory = await withClockRunning(clock, openDataDirectory(options, parts))
+    return { state: await openNodeState(directory, deps), tables }
   }
 
-  readonly #openDatabase: OpenDatabase = (folder) => {
-    const database = this.#databases.get(folder) ?? new SimulatedDatabase()
-    this.#databases.set(folder, database)
-    return Promise.resolve(database.view((isWrite) => (isWrite ? Promise.resolve() : this.reading())))
+  readonly #openDatabase: OpenDatabase = (directory) => {
+    const database = this.#databases.get(directory) ?? new SimulatedDatabase()
+    this.#databases.set(directory, database)
+    return Promise.resolve(database.view((isWrite) => (isWrite ? Promise.resolve() : this.beforeRead())))
   }
 }

@@ -5,26 +5,26 @@ import { RemotingCommand } from '../../src/remoting/command.ts'
 import type { Request } from '../../src/remoting/connection.ts'
 import { Fields } from '../../src/remoting/fields.ts'
 
-interface Answer {
+interface FakeResponse {
   readonly code: number
   readonly remark?: string
   readonly fields?: Readonly<Record<string, string>>
 }
 
-interface World {
+interface Fixture {
   readonly finder: MasterFinder
   readonly asked: { readonly address: string; readonly request: Request }[]
 }
 
 /** Addresses missing from `responses` are unreachable. */
-function world(answers: Readonly<Record<string, Answer>>): World {
-  const asked: World['asked'] = []
+function createFixture(responses: Readonly<Record<string, FakeResponse>>): Fixture {
+  const requests: Fixture['asked'] = []
   const client: MasterFinderDeps['client'] = {
     invoke(address, request) {
-      asked.push({ address, request })
-      const answer = answers[address]
-      if (answer === undefined) return Promise.reject(new Error('unreachable'))
-      const { code, remark, fields = {} } = answer
+      requests.push({ address, request })
+      const response = responses[address]
+      if (response === undefined) return Promise.reject(new Error('unreachable'))
+      const { code, remark, fields = {} } = response
       const fixed = { form: 0, language: 0, version: 0, opaque: 1, flag: 1 } as const
       return Promise.resolve(
         new RemotingCommand({
@@ -52,17 +52,17 @@ function world(answers: Readonly<Record<string, Answer>>): World {
     namesrvs: ['ns1:9876', 'ns2:9876'],
     timeoutMs: 1_000,
   })
-  return { finder, asked }
+  return { finder, asked: requests }
 }
 
 const master = { address: '10.0.0.1:10911', haAddress: { host: '10.0.0.1', port: 10_912 } }
-const told = { masterAddr: '10.0.0.1:10911', haServerAddr: '10.0.0.1:10912' }
+const masterFields = { masterAddr: '10.0.0.1:10911', haServerAddr: '10.0.0.1:10912' }
 
 test('a slave finds its master in the registration response of any name server', async () => {
-  const { finder, asked } = world({ 'ns2:9876': { code: 0, fields: told } })
+  const { finder, asked: requests } = createFixture({ 'ns2:9876': { code: 0, fields: masterFields } })
   expect(await finder.find()).toEqual(master)
-  expect(asked.map(({ address }) => address)).toEqual(['ns1:9876', 'ns2:9876'])
-  expect(asked[0]?.request).toMatchObject({
+  expect(requests.map(({ address }) => address)).toEqual(['ns1:9876', 'ns2:9876'])
+  expect(requests[0]?.request).toMatchObject({
     code: RequestCode.REGISTER_BROKER,
     header: { brokerId: 1, brokerName: 'broker-a', brokerAddr: '10.0.0.2:10911', haServerAddr: '10.0.0.2:10912' },
   })
@@ -70,26 +70,26 @@ test('a slave finds its master in the registration response of any name server',
 
 test.each([
   ['lists no master', { code: 0 }],
-  ['rejects the slave', { code: 1, fields: told }],
-  ['returns no haServerAddr', { code: 0, fields: { ...told, haServerAddr: '' } }],
-])('discovery fails if the name server %s', async (_what, answer) => {
-  await expect(world({ 'ns1:9876': answer }).finder.find()).rejects.toThrow(
+  ['rejects the slave', { code: 1, fields: masterFields }],
+  ['returns no haServerAddr', { code: 0, fields: { ...masterFields, haServerAddr: '' } }],
+])('discovery fails if the name server %s', async (_what, response) => {
+  await expect(createFixture({ 'ns1:9876': response }).finder.find()).rejects.toThrow(
     'no name server lists a master for broker-a',
   )
 })
 
 test('a joining slave sends its address and identity and receives its id', async () => {
-  const { finder, asked } = world({ '10.0.0.1:10911': { code: 0, fields: { id: 'n3' } } })
+  const { finder, asked: requests } = createFixture({ '10.0.0.1:10911': { code: 0, fields: { id: 'n3' } } })
   expect(await finder.join(master, { id: undefined, clusterId: undefined })).toBe('n3')
   await finder.join(master, { id: 'n3', clusterId: 'c' })
-  expect(asked.map(({ request }) => request)).toMatchObject([
+  expect(requests.map(({ request }) => request)).toMatchObject([
     { code: RaftmqCode.JOIN_MASTER, header: { place: '10.0.0.2:10912' } },
     { code: RaftmqCode.JOIN_MASTER, header: { place: '10.0.0.2:10912', id: 'n3', clusterId: 'c' } },
   ])
 })
 
 test('a rejected join reports the reason from the master', async () => {
-  const { finder } = world({ '10.0.0.1:10911': { code: 1, remark: 'another cluster' } })
+  const { finder } = createFixture({ '10.0.0.1:10911': { code: 1, remark: 'another cluster' } })
   await expect(finder.join(master, { id: 'n1', clusterId: 'c' })).rejects.toMatchObject({
     code: 'BROKER_REJECTED',
     message: 'the master at 10.0.0.1:10911 rejected the join request: another cluster',

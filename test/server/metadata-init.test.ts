@@ -9,15 +9,15 @@ import { machine } from '../support/machine.ts'
 test('a new leader updates the system topics to match a changed configuration', async () => {
   const { topics, access, log, clock, leadership, turn } = createHarness()
   expect(topics.get('TBW102')).toMatchObject({ readQueueNums: 8, writeQueueNums: 8, perm: 7 })
-  const said = 'brokerName=broker-a\ndefaultTopicQueueNums=3\nclusterTopicEnable=false\n'
-  const { options } = readBrokerOptions(parseProperties(said, 'broker.conf'), machine)
+  const properties = 'brokerName=broker-a\ndefaultTopicQueueNums=3\nclusterTopicEnable=false\n'
+  const { options } = readBrokerOptions(parseProperties(properties, 'broker.conf'), machine)
   const lead = async (): Promise<boolean> => {
     const tables = { topics, access }
     const deps = { tables, proposals: log, leadership, clock, log: silentLog, options, done: () => undefined }
-    const founding = new MetadataInit(deps)
-    founding.roleChanged()
+    const init = new MetadataInit(deps)
+    init.roleChanged()
     await turn()
-    return founding.isDone
+    return init.isDone
   }
   expect(await lead()).toBe(true)
   expect(topics.get('TBW102')).toMatchObject({ readQueueNums: 3, writeQueueNums: 3, perm: 7 })

@@ -20,11 +20,11 @@ const self = {
   permission: 6,
 }
 const head = { form: SerializeType.JSON, language: 0, version: 0, opaque: 0, flag: 1, remark: undefined }
-const taken = new RemotingCommand({ ...head, code: ResponseCode.SUCCESS, fields: noFields, body: Buffer.alloc(0) })
+const accepted = new RemotingCommand({ ...head, code: ResponseCode.SUCCESS, fields: noFields, body: Buffer.alloc(0) })
 
 function registrationOf(
   clock: ManualClock,
-  asked: (request: Request) => void,
+  requests: (request: Request) => void,
   {
     isSlave,
     topics = [],
@@ -40,8 +40,8 @@ function registrationOf(
   return new NamesrvRegistration({
     client: {
       invoke: (_address, request) => {
-        asked(request)
-        return Promise.resolve(taken)
+        requests(request)
+        return Promise.resolve(accepted)
       },
       disconnect: () => {},
     },
@@ -50,12 +50,12 @@ function registrationOf(
     self: { ...self, isSlave },
     namesrvs: () => [NAMESRV],
     leadership,
-    isWhole: () => true,
+    isComplete: () => true,
     logId: () => 'log',
     controlsAccess: false,
     topics: { all: () => topics, get: () => undefined, version: { timestampMs: 0, counter: 1 } },
     changed: () => {},
-    leads: at.leads ?? (() => {}),
+    onLeaderRegistered: at.leads ?? (() => {}),
     options: { periodMs: 30_000, timeoutMs: 1000, retryMs: 500 },
   })
 }
@@ -91,22 +91,22 @@ test('registers topics named after Object.prototype properties', async () => {
 
 test('registers again immediately when a name server connection closes', async () => {
   const clock = new ManualClock()
-  const asked: number[] = []
-  const registration = registrationOf(clock, ({ code }) => asked.push(code), { isSlave: false, isReady: true })
+  const requests: number[] = []
+  const registration = registrationOf(clock, ({ code }) => requests.push(code), { isSlave: false, isReady: true })
   registration.roleChanged()
   await turns(clock)
-  expect(asked).toEqual([RequestCode.REGISTER_BROKER])
+  expect(requests).toEqual([RequestCode.REGISTER_BROKER])
   expect(registration.isConfirmed).toBe(true)
   clock.advance(1000)
   await turns(clock)
-  expect(asked).toHaveLength(1)
+  expect(requests).toHaveLength(1)
   registration.connectionLost('127.0.0.1:1')
   await turns(clock)
-  expect(asked).toHaveLength(1)
+  expect(requests).toHaveLength(1)
   registration.connectionLost(NAMESRV)
   expect(registration.isConfirmed).toBe(false)
   await turns(clock)
-  expect(asked).toHaveLength(2)
+  expect(requests).toHaveLength(2)
   expect(registration.isConfirmed).toBe(true)
 })
 
@@ -133,16 +133,16 @@ test('reports the leader registration once per term', async () => {
 
 test('a topic created during a full registration also reaches that name server', async () => {
   const clock = new ManualClock()
-  const heard: string[] = []
+  const notified: string[] = []
   const version = { timestampMs: 0, counter: 0 }
   const topics = new Map<string, TopicConfig>()
-  const answers: (() => void)[] = []
+  const pendingResponses: (() => void)[] = []
   const registration = new NamesrvRegistration({
     client: {
       invoke(address, { body }) {
-        if (String(body).includes('"topicName":"new"')) heard.push(address)
-        if (address === 'quick') return Promise.resolve(taken)
-        return new Promise((resolve) => answers.push(() => resolve(taken)))
+        if (String(body).includes('"topicName":"new"')) notified.push(address)
+        if (address === 'quick') return Promise.resolve(accepted)
+        return new Promise((resolve) => pendingResponses.push(() => resolve(accepted)))
       },
       disconnect: () => {},
     },
@@ -151,12 +151,12 @@ test('a topic created during a full registration also reaches that name server',
     self,
     namesrvs: () => ['quick', 'slow'],
     leadership: { isReady: true, term: 1 },
-    isWhole: () => true,
+    isComplete: () => true,
     logId: () => 'log',
     controlsAccess: false,
     topics: { all: () => topics.values(), get: (name) => topics.get(name), version },
     changed: () => {},
-    leads: () => {},
+    onLeaderRegistered: () => {},
     options: { periodMs: 30_000, timeoutMs: 1000, retryMs: 500 },
   })
   registration.roleChanged()
@@ -165,87 +165,87 @@ test('a topic created during a full registration also reaches that name server',
   topics.set('new', topicConfig('new'))
   registration.topicChanged(['new'])
   await turns(clock)
-  expect(heard).toEqual(['quick'])
-  answers.shift()?.()
+  expect(notified).toEqual(['quick'])
+  pendingResponses.shift()?.()
   await turns(clock)
-  expect(heard).toEqual(['quick', 'slow'])
+  expect(notified).toEqual(['quick', 'slow'])
 })
 
 test('reconnects to an unresponsive name server, which delays shutdown by at most 3 s', async () => {
   const clock = new ManualClock()
   const timeoutsMs: number[] = []
-  const cut: string[] = []
+  const disconnected: string[] = []
   const registration = new NamesrvRegistration({
     client: {
       invoke(_address, _request, timeoutMs) {
         timeoutsMs.push(timeoutMs)
         return Promise.reject(remotingErrors.create('REMOTING_TIMEOUT', 'timed out'))
       },
-      disconnect: (address) => cut.push(address),
+      disconnect: (address) => disconnected.push(address),
     },
     clock,
     log: silentLog,
     self,
     namesrvs: () => [NAMESRV],
     leadership: { isReady: true, term: 1 },
-    isWhole: () => true,
+    isComplete: () => true,
     logId: () => 'log',
     controlsAccess: false,
     topics: { all: () => [], get: () => undefined, version: { timestampMs: 0, counter: 0 } },
     changed: () => {},
-    leads: () => {},
+    onLeaderRegistered: () => {},
     options: { periodMs: 30_000, timeoutMs: 24_000, retryMs: 500 },
   })
   registration.roleChanged()
   await turns(clock)
-  expect(cut).toEqual([NAMESRV])
+  expect(disconnected).toEqual([NAMESRV])
   await registration.close()
   expect(timeoutsMs).toEqual([24_000, 3_000])
 })
 
 test('a run-time change of brokerPermission is registered immediately', async () => {
   const clock = new ManualClock()
-  const told: { readonly perm: readonly number[]; readonly version: string }[] = []
-  const own = { ...self }
+  const registrations: { readonly perm: readonly number[]; readonly version: string }[] = []
+  const identity = { ...self }
   // 7 includes the inherit bit.
   const topics = [topicConfig('T', { perm: 7 }), topicConfig('Read', { perm: 4 })]
   const registration = new NamesrvRegistration({
     client: {
       invoke(_address, { body }) {
         const { topicConfigTable: table, dataVersion } = JSON.parse(String(body)).topicConfigSerializeWrapper
-        told.push({ perm: [table.T.perm, table.Read.perm], version: JSON.stringify(dataVersion) })
-        return Promise.resolve(taken)
+        registrations.push({ perm: [table.T.perm, table.Read.perm], version: JSON.stringify(dataVersion) })
+        return Promise.resolve(accepted)
       },
       disconnect: () => {},
     },
     clock,
     log: silentLog,
-    self: own,
+    self: identity,
     namesrvs: () => [NAMESRV],
     leadership: { isReady: true, term: 1 },
-    isWhole: () => true,
+    isComplete: () => true,
     logId: () => 'log',
     controlsAccess: false,
     topics: { all: () => topics, get: () => undefined, version: { timestampMs: 0, counter: 1 } },
     changed: () => {},
-    leads: () => {},
+    onLeaderRegistered: () => {},
     options: { periodMs: 30_000, timeoutMs: 1000, retryMs: 500 },
   })
   registration.roleChanged()
   await turns(clock)
   for (const permission of [4, 2, 6]) {
-    own.permission = permission
+    identity.permission = permission
     clock.advance(500)
     await turns(clock)
   }
-  expect(told.map(({ perm }) => perm)).toEqual([
+  expect(registrations.map(({ perm }) => perm)).toEqual([
     [7, 4],
     [4, 4],
     [2, 0],
     [7, 4],
   ])
   // Name servers process topics only if their version changed.
-  expect(new Set(told.map(({ version }) => version)).size).toBe(3)
+  expect(new Set(registrations.map(({ version }) => version)).size).toBe(3)
 })
 
 test.each([
@@ -255,32 +255,32 @@ test.each([
   const clock = new ManualClock()
   const errors: unknown[] = []
   const fields = Fields.ofRecord({ changed: 'true' })
-  let answer = new RemotingCommand({ ...head, code, remark: 'no identity', fields, body: Buffer.alloc(0) })
+  let response = new RemotingCommand({ ...head, code, remark: 'no identity', fields, body: Buffer.alloc(0) })
   const registration = new NamesrvRegistration({
-    client: { invoke: () => Promise.resolve(answer), disconnect: () => {} },
+    client: { invoke: () => Promise.resolve(response), disconnect: () => {} },
     clock,
     log: { ...silentLog, error: (context) => void errors.push(context) },
     self,
     namesrvs: () => [NAMESRV],
     leadership: { isReady: true, term: 1 },
-    isWhole: () => true,
+    isComplete: () => true,
     logId: () => 'log',
     controlsAccess: false,
     topics: { all: () => [], get: () => undefined, version: { timestampMs: 0, counter: 0 } },
     changed: () => {},
-    leads: () => {},
+    onLeaderRegistered: () => {},
     options: { periodMs: 30_000, timeoutMs: 1000, retryMs: 500 },
   })
-  const pass = async (ms: number): Promise<void> => {
+  const advance = async (ms: number): Promise<void> => {
     for (let left = ms; left > 0; left -= 500) {
       clock.advance(500)
       await turns(clock)
     }
   }
-  await pass(20_000)
+  await advance(20_000)
   expect(registration.rejections).toEqual([{ namesrv: NAMESRV, reason: expect.stringContaining(reason) }])
   expect(errors).toEqual(registration.rejections)
-  answer = taken
-  await pass(6_000)
+  response = accepted
+  await advance(6_000)
   expect([registration.rejections, registration.isConfirmed]).toEqual([[], true])
 })

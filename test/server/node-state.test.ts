@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { encodeMembership } from '../../src/broker/replication/raft-log.ts'
-import type { ResetSource } from '../../src/raft/protocol/ports.ts'
-import { openFolder } from '../../src/server/node-state.ts'
+import type { SnapshotSource } from '../../src/raft/protocol/ports.ts'
+import { openDataDirectory } from '../../src/server/node-state.ts'
 import { draftOf } from '../store/commitlog/log-support.ts'
 import { Machine, options } from './machine.ts'
 
@@ -15,7 +15,7 @@ test('a checkpoint that is due while the tables load does not reset their applie
   before.tables.begin({ index: 7, term: 1 })
   await before.state.close()
   await before.state.folder.close()
-  machine.reading = async () => {
+  machine.beforeRead = async () => {
     machine.clock.advance(20_000)
     await turns()
   }
@@ -27,7 +27,7 @@ test('a checkpoint that is due while the tables load does not reset their applie
 const membership = { voters: ['n0', 'n1'], outgoing: [], learners: [] }
 
 /** A leader that has deleted its first segment. */
-async function withoutFront(): ReturnType<Machine['open']> {
+async function compactedLeader(): ReturnType<Machine['open']> {
   const opened = await new Machine().open()
   const { log } = opened.state
   log.appendMembership({ index: 1, term: 1 }, encodeMembership(membership))
@@ -38,28 +38,28 @@ async function withoutFront(): ReturnType<Machine['open']> {
   return opened
 }
 
-async function* piecesOf(source: ResetSource): AsyncGenerator<Uint8Array> {
+async function* chunksOf(source: SnapshotSource): AsyncGenerator<Uint8Array> {
   for (let position = 0; position < source.meta.byteLength; position += 100) yield await source.read(position, 100)
 }
 
 test('saves messages acknowledged early before installing a snapshot', async () => {
-  const leader = await withoutFront()
+  const leader = await compactedLeader()
   await leader.state.store.checkpoint()
   const { state } = await new Machine().open()
   await state.early.save({ term: 3, all: true })
   for (const index of [1, 2]) state.log.append({ index, term: 3 }, draftOf(index))
   await state.log.stable()
-  const source = await leader.state.openReset()
-  await state.replace(source.meta, piecesOf(source))
+  const source = await leader.state.openSnapshot()
+  await state.installSnapshot(source.meta, chunksOf(source))
   expect(state.log.end.index).toBe(source.meta.start.index)
-  await state.lost.settle(() => true)
+  await state.lost.resolvePending(() => true)
   expect(await state.lost.count(3)).toMatchObject({ messages: 2 })
   await state.abandon()
   await leader.state.abandon()
 })
 
 test('flushes the entries reflected in a snapshot before sending it, even in async flush mode', async () => {
-  const { state, tables } = await withoutFront()
+  const { state, tables } = await compactedLeader()
   const { log } = state
   state.setDurable(false)
   await turns()
@@ -67,10 +67,13 @@ test('flushes the entries reflected in a snapshot before sending it, even in asy
   await log.stable()
   tables.begin(log.end)
   expect(log.durableIndex).toBeLessThan(tables.standsAt)
-  const reset = await state.openReset()
-  expect(reset.meta).toMatchObject({ start: { index: log.start.index, term: 1 }, membership: { index: 1, membership } })
+  const snapshot = await state.openSnapshot()
+  expect(snapshot.meta).toMatchObject({
+    start: { index: log.start.index, term: 1 },
+    membership: { index: 1, membership },
+  })
   expect(log.durableIndex).toBe(tables.standsAt)
-  reset.close()
+  snapshot.close()
   await state.abandon()
 })
 
@@ -94,9 +97,9 @@ test('starts on a completely full disk by releasing the space reserve', async ()
   const { state } = await machine.open()
   await state.reserve.grow()
   await state.abandon()
-  await machine.fillUp()
+  await machine.fillDisk()
   const after = await machine.open()
-  expect(after.state.reserve.isGiven).toBe(true)
+  expect(after.state.reserve.isReleased).toBe(true)
   await after.state.abandon()
 })
 
@@ -104,9 +107,9 @@ test('keeps the space reserve if another process has locked the data directory',
   const machine = new Machine()
   const { state } = await machine.open()
   await state.reserve.grow()
-  await machine.fillUp()
+  await machine.fillDisk()
   const kept = machine.disk.content('/store/commitlog/reserve').length
-  await expect(openFolder(options, machine.process())).rejects.toMatchObject({ code: 'STORE_LOCKED' })
+  await expect(openDataDirectory(options, machine.process())).rejects.toMatchObject({ code: 'STORE_LOCKED' })
   expect(machine.disk.content('/store/commitlog/reserve')).toHaveLength(kept)
   await state.abandon()
 })

@@ -1,5 +1,5 @@
 import { beforeEach, expect, test } from 'vitest'
-import { setAsideUncommitted } from '../../src/server/save-uncommitted.ts'
+import { saveUncommitted } from '../../src/server/save-uncommitted.ts'
 import type { Log } from '../../src/lib/log.ts'
 import { frameOffset } from '../../src/message/entry-frame.ts'
 import { LostMessages } from '../../src/store/recovery/lost-messages.ts'
@@ -13,13 +13,13 @@ const FIRST_EARLY = 11
 
 let disk: FaultyFileSystem
 let frames: Buffer[]
-let unkept: [offset: number, end: number][]
+let corruptRanges: [offset: number, end: number][]
 let warnings: { readonly fields: object; readonly text: string }[]
 
 beforeEach(async () => {
   disk = new FaultyFileSystem()
   warnings = []
-  unkept = []
+  corruptRanges = []
   const node = await openNode(disk)
   for (let index = 1; index <= ENTRIES; index++) {
     const record = recordOf(Buffer.from(`message ${index} ${'.'.repeat(200)}`))
@@ -31,7 +31,7 @@ beforeEach(async () => {
 })
 
 /** Flips a bit in the body of the entry. */
-function rot(index: number): void {
+function corrupt(index: number): void {
   const frame = frames[index - 1]
   const starts = disk.paths().flatMap((path) => /commitlog\/(\d{20})$/.exec(path)?.[1] ?? [])
   const offset = frame === undefined ? 0 : frameOffset(frame, 0)
@@ -39,7 +39,7 @@ function rot(index: number): void {
   disk.flip(`data/commitlog/${start}`, offset - Number(start) + (frame?.length ?? 0) - 20, 3)
 }
 
-async function setAside(node: OpenedNode, appliedIndex: number): Promise<number[]> {
+async function save(node: OpenedNode, appliedIndex: number): Promise<number[]> {
   const lost = new LostMessages(disk, 'data/lost')
   const logger: Log = {
     debug() {},
@@ -49,13 +49,13 @@ async function setAside(node: OpenedNode, appliedIndex: number): Promise<number[
   }
   const early = {
     value: EARLY,
-    rotted: (offset: number, end: number) => {
-      unkept.push([offset, end])
+    markCorrupt: (offset: number, end: number) => {
+      corruptRanges.push([offset, end])
       return Promise.resolve()
     },
   }
-  await setAsideUncommitted({ log: node.log, early, lost, logger }, appliedIndex)
-  await lost.settle(() => true)
+  await saveUncommitted({ log: node.log, early, lost, logger }, appliedIndex)
+  await lost.resolvePending(() => true)
   const messages = (await lost.list()).flatMap((file) => file.messages)
   return messages.map(({ body }) => Number(/^message (\d+)/.exec(body.toString())?.[1]))
 }
@@ -66,37 +66,37 @@ const range = (first: number, last: number): number[] => Array.from({ length: la
 
 test('saves possibly acknowledged, unapplied messages before a snapshot is installed', async () => {
   const node = await openNode(disk)
-  expect(await setAside(node, 4)).toEqual(range(FIRST_EARLY, ENTRIES))
-  expect(await setAside(node, 30)).toEqual([...range(FIRST_EARLY, ENTRIES), ...range(31, ENTRIES)])
-  expect([warnings, unkept]).toEqual([[], []])
+  expect(await save(node, 4)).toEqual(range(FIRST_EARLY, ENTRIES))
+  expect(await save(node, 30)).toEqual([...range(FIRST_EARLY, ENTRIES), ...range(31, ENTRIES)])
+  expect([warnings, corruptRanges]).toEqual([[], []])
 })
 
 test('logs and counts corrupt entries, saves the rest and does not block the snapshot', async () => {
-  for (const index of [12, 20, 21, 40]) rot(index)
+  for (const index of [12, 20, 21, 40]) corrupt(index)
   const node = await openNode(disk)
-  const rotten = new Set([12, 20, 21, 40])
-  expect(await setAside(node, 4)).toEqual(range(FIRST_EARLY, ENTRIES).filter((index) => !rotten.has(index)))
+  const corruptIndexes = new Set([12, 20, 21, 40])
+  expect(await save(node, 4)).toEqual(range(FIRST_EARLY, ENTRIES).filter((index) => !corruptIndexes.has(index)))
   expect(warnings.map(({ fields }) => fields)).toMatchObject([
     { term: 3, first: 12, last: 12 },
     { term: 3, first: 20, last: 21 },
     { term: 3, first: 40, last: 40 },
   ])
-  const placeOf = (index: number): number => frameOffset(frames[index - 1] ?? Buffer.alloc(0), 0)
-  expect(unkept).toEqual([
-    [placeOf(12), placeOf(13)],
-    [placeOf(20), placeOf(22)],
-    [placeOf(40), placeOf(40) + (frames[39]?.length ?? 0)],
+  const offsetOf = (index: number): number => frameOffset(frames[index - 1] ?? Buffer.alloc(0), 0)
+  expect(corruptRanges).toEqual([
+    [offsetOf(12), offsetOf(13)],
+    [offsetOf(20), offsetOf(22)],
+    [offsetOf(40), offsetOf(40) + (frames[39]?.length ?? 0)],
   ])
   expect(warnings[1]?.text).toMatch(/^entries 20 to 21 may have been acknowledged but are corrupt/)
 
   const start = { index: 60, term: 4, offset: 100_000, timestampMs: 1, crc: 0 }
-  await node.log.reset({ start, membership: undefined, install: done })
+  await node.log.snapshotInstaller({ start, membership: undefined, install: done })
   expect([node.log.start.index, node.log.end.index, node.failures]).toEqual([60, 60, []])
 })
 
 test('saves nothing if all possibly acknowledged entries are corrupt', async () => {
-  for (const index of range(FIRST_EARLY, ENTRIES)) rot(index)
+  for (const index of range(FIRST_EARLY, ENTRIES)) corrupt(index)
   const node = await openNode(disk)
-  expect(await setAside(node, 0)).toEqual([])
+  expect(await save(node, 0)).toEqual([])
   expect(warnings.length).toBeGreaterThan(0)
 })

@@ -1,19 +1,19 @@
 /** Recovery from the last surviving replica: preconditions and crash safety. */
 import { describe, expect, test } from 'vitest'
-import { Loan } from '../../src/lib/buffer-pool.ts'
+import { Lease } from '../../src/lib/buffer-pool.ts'
 import { decodeMembership, encodeMembership } from '../../src/broker/replication/raft-log.ts'
 import { SingleNodeRecovery } from '../../src/server/single-node-recovery.ts'
 import type { NodeState } from '../../src/server/node-state.ts'
 import { isRemoved } from '../../src/raft/membership/memberships.ts'
 import { emptyHardState, type HardState, type Membership } from '../../src/raft/protocol/types.ts'
 import type { PullResult } from '../../src/store/consumequeue/consume-queue-pull.ts'
-import { draftOf, pumped } from '../store/commitlog/log-support.ts'
+import { draftOf, withClockRunning } from '../store/commitlog/log-support.ts'
 import { Machine, options } from './machine.ts'
-import { entryReader, withGivenUp } from '../../src/broker/replication/state-machine.ts'
+import { entryReader, skippingUnrecoverable } from '../../src/broker/replication/state-machine.ts'
 
 const SEGMENT = '/store/commitlog/00000000000000000000'
 const ENTRIES = 6
-const three: Membership = {
+const threeNodes: Membership = {
   voters: ['n0', 'n1', 'n2'],
   outgoing: [],
   learners: ['n4'],
@@ -21,7 +21,7 @@ const three: Membership = {
   places: { n0: '10.0.0.1:1', n1: '10.0.0.2:1' },
   clusterId: 'c',
 }
-const alone: Membership = {
+const singleNode: Membership = {
   voters: ['n0'],
   outgoing: [],
   learners: [],
@@ -29,7 +29,7 @@ const alone: Membership = {
   clusterId: 'c',
 }
 
-interface Left {
+interface ReplicaOptions {
   readonly hard?: Partial<HardState>
   readonly membership?: Membership
   /** Whether the node had applied its entire log. */
@@ -37,7 +37,7 @@ interface Left {
 }
 
 /** A machine whose node was shut down gracefully. */
-async function stopped({ hard, membership = three, isApplied = true }: Left = {}): Promise<Machine> {
+async function stopped({ hard, membership = threeNodes, isApplied = true }: ReplicaOptions = {}): Promise<Machine> {
   const machine = new Machine()
   const { state, tables } = await machine.open()
   const { log, store } = state
@@ -47,18 +47,18 @@ async function stopped({ hard, membership = three, isApplied = true }: Left = {}
     log.append({ index, term: 3 }, { ...draftOf(index), queueOffsets: [index - 2] })
   await log.flush()
   if (isApplied) {
-    for (const { id, frame } of await entryReader(log, machine.clock)(1, ENTRIES, 2 ** 20, new Loan())) {
+    for (const { id, frame } of await entryReader(log, machine.clock)(1, ENTRIES, 2 ** 20, new Lease())) {
       tables.begin(id)
       store.apply(frame)
     }
   }
-  await pumped(machine.clock, state.close())
+  await withClockRunning(machine.clock, state.close())
   await state.folder.close()
   return machine
 }
 
-const copyOn = (machine: Machine, as = options): Promise<SingleNodeRecovery> =>
-  pumped(machine.clock, SingleNodeRecovery.open(as, machine.process()))
+const openRecovery = (machine: Machine, as = options): Promise<SingleNodeRecovery> =>
+  withClockRunning(machine.clock, SingleNodeRecovery.open(as, machine.process()))
 
 interface Group {
   readonly membership: Membership
@@ -82,58 +82,61 @@ async function groupOn(machine: Machine): Promise<Group> {
 
 test('makes the node the only voter in a much higher term and removes all other members', async () => {
   const machine = await stopped()
-  const copy = await copyOn(machine)
-  expect([copy.flaws, copy.others]).toEqual([[], ['n1', 'n2', 'n4']])
-  expect(copy.end).toMatchObject({ index: ENTRIES, term: 3 })
-  await copy.goOnAlone()
-  expect(copy.end).toMatchObject({ index: ENTRIES + 1, term: 1_000_003 })
-  await pumped(machine.clock, copy.close())
+  const recovery = await openRecovery(machine)
+  expect([recovery.flaws, recovery.others]).toEqual([[], ['n1', 'n2', 'n4']])
+  expect(recovery.end).toMatchObject({ index: ENTRIES, term: 3 })
+  await recovery.forceSingleNode()
+  expect(recovery.end).toMatchObject({ index: ENTRIES + 1, term: 1_000_003 })
+  await withClockRunning(machine.clock, recovery.close())
   const { membership, entries, hard } = await groupOn(machine)
-  expect([membership, entries]).toEqual([alone, ENTRIES + 1])
+  expect([membership, entries]).toEqual([singleNode, ENTRIES + 1])
   expect(hard).toMatchObject({ filled: true, trusted: false, survivor: true })
-  await expect(copyOn(machine)).rejects.toThrow('n0 is already the only voter of its group: start it normally')
+  await expect(openRecovery(machine)).rejects.toThrow('n0 is already the only voter of its group: start it normally')
 })
 
 test('opening the replica without recovering changes nothing', async () => {
   const machine = await stopped()
   const before = await groupOn(machine)
-  await pumped(machine.clock, (await copyOn(machine)).close())
+  await withClockRunning(machine.clock, (await openRecovery(machine)).close())
   expect(await groupOn(machine)).toEqual(before)
 })
 
 test.each([0, 0.5, 1])(
   'a power loss at any step leaves either the old or the new group (unsynced data survives with probability %d)',
   async (keep) => {
-    const left = new Set<string>()
-    for (let step = 0; !left.has('done'); step++) {
+    const outcomes = new Set<string>()
+    for (let step = 0; !outcomes.has('done'); step++) {
       const machine = await stopped()
-      const copy = await copyOn(machine)
+      const recovery = await openRecovery(machine)
       machine.disk.crashAfter(step)
-      const end = await Promise.race([copy.goOnAlone().then(() => 'done'), machine.disk.whenDown.then(() => 'down')])
+      const end = await Promise.race([
+        recovery.forceSingleNode().then(() => 'done'),
+        machine.disk.whenDown.then(() => 'down'),
+      ])
       machine.losePower(keep)
       const { membership, entries, hard } = await groupOn(machine)
       const isNew = membership.voters.length === 1
-      expect([membership, entries]).toEqual(isNew ? [alone, ENTRIES + 1] : [three, ENTRIES])
+      expect([membership, entries]).toEqual(isNew ? [singleNode, ENTRIES + 1] : [threeNodes, ENTRIES])
       // The next leader must report a possible loss.
       if (isNew) expect(hard).toMatchObject({ trusted: false, survivor: true })
       if (end === 'done') expect(isNew).toBe(true)
-      left.add(end).add(isNew ? 'new' : 'old')
+      outcomes.add(end).add(isNew ? 'new' : 'old')
     }
-    expect(left).toEqual(new Set(['down', 'old', 'new', 'done']))
+    expect(outcomes).toEqual(new Set(['down', 'old', 'new', 'done']))
   },
 )
 
 describe('recovery proceeds with a warning', () => {
-  test.each<[string, Left]>([
+  test.each<[string, ReplicaOptions]>([
     ['its initial sync is incomplete', { hard: { filled: false } }],
     ['its log is untrusted', { hard: { trusted: false } }],
-    ['the node had already been removed', { membership: { ...three, voters: ['n1', 'n2'], removed: ['n0'] } }],
-  ])('if %s', async (flaw, how) => {
-    const machine = await stopped(how)
-    const copy = await copyOn(machine)
-    expect(copy.flaws).toEqual([expect.stringContaining(flaw)])
-    await copy.goOnAlone()
-    await pumped(machine.clock, copy.close())
+    ['the node had already been removed', { membership: { ...threeNodes, voters: ['n1', 'n2'], removed: ['n0'] } }],
+  ])('if %s', async (warning, replicaOptions) => {
+    const machine = await stopped(replicaOptions)
+    const recovery = await openRecovery(machine)
+    expect(recovery.flaws).toEqual([expect.stringContaining(warning)])
+    await recovery.forceSingleNode()
+    await withClockRunning(machine.clock, recovery.close())
     const { membership, hard } = await groupOn(machine)
     expect(membership.voters).toEqual(['n0'])
     expect(isRemoved(membership, 'n0')).toBe(false)
@@ -144,13 +147,13 @@ describe('recovery proceeds with a warning', () => {
     const machine = await stopped()
     machine.disk.flip(SEGMENT, 400, 1)
     machine.disk.remove(`${SEGMENT}.index`)
-    const copy = await copyOn(machine)
-    expect(copy.flaws).toEqual([expect.stringContaining('corrupt entries')])
-    await pumped(machine.clock, copy.close())
+    const recovery = await openRecovery(machine)
+    expect(recovery.flaws).toEqual([expect.stringContaining('corrupt entries')])
+    await withClockRunning(machine.clock, recovery.close())
   })
 })
 
-async function damaged(membership: Membership): Promise<Machine> {
+async function withCorruptEntry(membership: Membership): Promise<Machine> {
   const machine = await stopped({ membership, isApplied: false })
   machine.disk.flip(SEGMENT, 400, 1)
   return machine
@@ -159,10 +162,10 @@ async function damaged(membership: Membership): Promise<Machine> {
 /** Starts the recovered node and applies its entire log. */
 async function started(machine: Machine): Promise<NodeState> {
   const { state, tables } = await machine.open()
-  const { log, givenUp, store } = state
-  const entries = withGivenUp(log, givenUp)
+  const { log, givenUp: unrecoverable, store } = state
+  const entries = skippingUnrecoverable(log, unrecoverable)
   for (let next = 1; next <= log.end.index; ) {
-    for (const { id, frame } of await entryReader(entries, machine.clock)(next, log.end.index, 2 ** 20, new Loan())) {
+    for (const { id, frame } of await entryReader(entries, machine.clock)(next, log.end.index, 2 ** 20, new Lease())) {
       tables.begin(id)
       store.apply(frame)
       next = id.index + 1
@@ -173,12 +176,12 @@ async function started(machine: Machine): Promise<NodeState> {
 
 describe('corrupt entries that are not yet applied', () => {
   test('are marked unrecoverable, and the remaining entries are applied with their queue offsets intact', async () => {
-    const machine = await damaged(three)
-    const copy = await copyOn(machine)
-    expect(copy.flaws).toEqual([expect.stringContaining('corrupt entries')])
-    expect(copy.lacks).toMatchObject([{ first: 3, last: 3 }])
-    await copy.goOnAlone()
-    await pumped(machine.clock, copy.close())
+    const machine = await withCorruptEntry(threeNodes)
+    const recovery = await openRecovery(machine)
+    expect(recovery.flaws).toEqual([expect.stringContaining('corrupt entries')])
+    expect(recovery.lacks).toMatchObject([{ first: 3, last: 3 }])
+    await recovery.forceSingleNode()
+    await withClockRunning(machine.clock, recovery.close())
     const { store, early } = await started(machine)
     expect(store.queueBounds('orders', 0)).toEqual({ min: 0, max: ENTRIES - 1 })
     const pullFrom = (queueOffset: number): Promise<PullResult> =>
@@ -188,33 +191,33 @@ describe('corrupt entries that are not yet applied', () => {
     expect(await pullFrom(2)).toMatchObject({ count: 3, nextQueueOffset: ENTRIES - 1 })
     // The loss that the next leader reports.
     const [offset = 0, end = 0] = early.value.rotten ?? []
-    expect(end - offset).toBe(copy.lackedBytes)
+    expect(end - offset).toBe(recovery.lackedBytes)
   })
 
   test('are skipped on a node that is already the only voter, without other changes', async () => {
-    const machine = await damaged({ voters: ['n0'], outgoing: [], learners: ['n1'], clusterId: 'c' })
+    const machine = await withCorruptEntry({ voters: ['n0'], outgoing: [], learners: ['n1'], clusterId: 'c' })
     const before = await groupOn(machine)
-    const copy = await copyOn(machine)
-    expect([copy.isAlone, copy.others]).toEqual([true, []])
-    await copy.goOnAlone()
-    await pumped(machine.clock, copy.close())
+    const recovery = await openRecovery(machine)
+    expect([recovery.isAlone, recovery.others]).toEqual([true, []])
+    await recovery.forceSingleNode()
+    await withClockRunning(machine.clock, recovery.close())
     expect(await groupOn(machine)).toEqual(before)
-    await expect(copyOn(machine)).rejects.toThrow('n0 is already the only voter of its group: start it normally')
+    await expect(openRecovery(machine)).rejects.toThrow('n0 is already the only voter of its group: start it normally')
     expect((await started(machine)).store.appliedIndex).toBe(ENTRIES)
   })
 })
 
 describe('recovery rejects', () => {
   test('a directory without node data', async () => {
-    await expect(copyOn(new Machine())).rejects.toMatchObject({ code: 'STORE_NOT_DATA_DIRECTORY' })
+    await expect(openRecovery(new Machine())).rejects.toMatchObject({ code: 'STORE_NOT_DATA_DIRECTORY' })
   })
 
   test('a node that never received the log', async () => {
     const machine = new Machine()
     const { state } = await machine.open()
-    await pumped(machine.clock, state.close())
+    await withClockRunning(machine.clock, state.close())
     await state.folder.close()
-    await expect(copyOn(machine)).rejects.toThrow('n0 never received the group')
+    await expect(openRecovery(machine)).rejects.toThrow('n0 never received the group')
   })
 
   test('a slave, and explains the required configuration', async () => {
@@ -225,6 +228,6 @@ describe('recovery rejects', () => {
       nodeId: '',
       peers: [{ id: '', host: '10.0.0.1', port: 10_912 }],
     } as const
-    await expect(copyOn(machine, slave)).rejects.toThrow('dLegerSelfId=n0 and dLegerPeers=n0-10.0.0.1:10912')
+    await expect(openRecovery(machine, slave)).rejects.toThrow('dLegerSelfId=n0 and dLegerPeers=n0-10.0.0.1:10912')
   })
 })

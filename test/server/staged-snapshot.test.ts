@@ -1,11 +1,11 @@
 import { beforeEach, expect, test } from 'vitest'
 import { stageReset } from '../../src/server/staged-snapshot.ts'
 import { LOG_ORIGIN } from '../../src/store/common/log-position.ts'
-import { ResetFile } from '../../src/store/snapshot/snapshot-format.ts'
+import { SnapshotFile } from '../../src/store/snapshot/snapshot-format.ts'
 import { FaultyFileSystem } from '../../testkit/disk/faulty-file-system.ts'
 
 const start = { position: LOG_ORIGIN, logStart: 0 }
-const nothingToKeep = (): Promise<void> => Promise.resolve()
+const saveNothing = (): Promise<void> => Promise.resolve()
 
 let disk: FaultyFileSystem
 let state: Uint8Array
@@ -13,7 +13,7 @@ let state: Uint8Array
 beforeEach(async () => {
   disk = new FaultyFileSystem()
   await disk.mkdir('d')
-  const file = await ResetFile.make(disk, 'd/sent', { start, queues: [], tables: { index: 7, rows: [] } })
+  const file = await SnapshotFile.create(disk, 'd/sent', { start, queues: [], tables: { index: 7, rows: [] } })
   state = await file.read(0, file.byteLength)
   await file.close()
 })
@@ -22,8 +22,8 @@ async function* chunksOf(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
   yield await Promise.resolve(bytes)
 }
 
-function staged(bytes = state, setAside = nothingToKeep): Promise<unknown> {
-  return stageReset({ fileSystem: disk, path: 'd/state', setAside }, chunksOf(bytes))
+function staged(bytes = state, saveUncommitted = saveNothing): Promise<unknown> {
+  return stageReset({ fileSystem: disk, path: 'd/state', saveUncommitted }, chunksOf(bytes))
 }
 
 test('stages the snapshot before saving uncommitted messages', async () => {

@@ -6,7 +6,7 @@ import type { ReplicaClass } from '../../sim/core/simulation.ts'
 import { edited, editsOf, plant } from '../../sim/mutants/plant.ts'
 import { mutants } from '../../sim/mutants/table.ts'
 import { runScript } from '../raft/run-script.ts'
-import { temporaryFolder } from '../support/temporary-folder.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 const root = fileURLToPath(new URL('../../', import.meta.url))
 
@@ -23,7 +23,7 @@ describe('a fault planted in Raft is seen by the script that was written for it'
     const { script } = mutant
     if (script === undefined) continue
     test(mutant.name, async () => {
-      const folder = temporaryFolder()
+      const folder = temporaryDirectory()
       plant(mutant, { tree: root, parts: ['src/raft', 'src/lib'], folder, ending: '.ts' })
       const module: { Replica: ReplicaClass } = await import(
         /* @vite-ignore */ join(folder, 'src/raft/driver/replica.ts')

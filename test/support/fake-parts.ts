@@ -4,7 +4,7 @@
  */
 import { decodeBatch } from '../../src/message/batch.ts'
 import { encodeOffsetMessageId } from '../../src/message/message-id.ts'
-import { decodeSendParts, encodePartAnswers, type PartAnswer, type SendPart } from '../../src/message/send-parts.ts'
+import { decodeSendParts, encodePartResults, type PartAnswer, type SendPart } from '../../src/message/send-parts.ts'
 import { RaftmqCode } from '../../src/remoting/codes.ts'
 import type { Call, Reply } from '../../src/remoting/route.ts'
 import type { FakeCluster } from './fake-broker.ts'
@@ -23,7 +23,7 @@ export function storeParts(
   return {
     code: 0,
     header: { storeHost: encodeOffsetMessageId(host, 0).slice(0, -16) },
-    body: encodePartAnswers(responses),
+    body: encodePartResults(responses),
   }
 }
 

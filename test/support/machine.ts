@@ -3,7 +3,7 @@ import type { Machine } from '../../src/broker/config/options.ts'
 
 export const machine: Machine = {
   hostName: 'host',
-  homeFolder: '/h/me',
+  homeDirectory: '/h/me',
   localAddress: '192.0.2.1',
   namesrvAddr: undefined,
   memoryBytes: 1_000,

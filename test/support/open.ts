@@ -5,9 +5,9 @@ interface Closable {
 }
 
 /** Returns `resource` and closes it when the test finishes. Resources are closed in reverse order. */
-export function opened<One extends Closable>(one: One): One {
+export function opened<Resource extends Closable>(resource: Resource): Resource {
   onTestFinished(async () => {
-    await one.close()
+    await resource.close()
   })
-  return one
+  return resource
 }

@@ -19,7 +19,7 @@ export interface Run {
   readonly errors: () => string
   readonly exit: Promise<number | NodeJS.Signals | null>
   /** Resolves when stdout or stderr contains `text`. Rejects if the process exits first. */
-  said(text: string | RegExp): Promise<void>
+  waitForOutput(text: string | RegExp): Promise<void>
 }
 
 export class PackageProcesses {
@@ -50,31 +50,31 @@ export class PackageProcesses {
 function watched(child: ChildProcessByStdio<null, Readable, Readable>): Run {
   let [output, errors] = ['', '']
   const waiting = new Set<() => void>()
-  const hear = (): void => {
-    for (const look of waiting) look()
+  const notify = (): void => {
+    for (const check of waiting) check()
   }
   child.stdout.on('data', (chunk: Buffer) => {
     output += chunk.toString()
-    hear()
+    notify()
   })
   child.stderr.on('data', (chunk: Buffer) => {
     errors += chunk.toString()
-    hear()
+    notify()
   })
   const exit = new Promise<number | NodeJS.Signals | null>((done) => {
     child.once('close', (code, signal) => done(code ?? signal))
   })
-  const said = (text: string | RegExp): Promise<void> =>
+  const waitForOutput = (text: string | RegExp): Promise<void> =>
     new Promise((resolve, reject) => {
-      const look = (): void => {
+      const check = (): void => {
         const all = output + errors
         if (!(typeof text === 'string' ? all.includes(text) : text.test(all))) return
-        waiting.delete(look)
+        waiting.delete(check)
         resolve()
       }
-      waiting.add(look)
-      look()
-      void exit.then((how) => reject(new Error(`exited with ${how} before printing ${text}: ${output}${errors}`)))
+      waiting.add(check)
+      check()
+      void exit.then((status) => reject(new Error(`exited with ${status} before printing ${text}: ${output}${errors}`)))
     })
-  return { child, output: () => output, errors: () => errors, exit, said }
+  return { child, output: () => output, errors: () => errors, exit, waitForOutput }
 }

@@ -15,10 +15,10 @@ export function leaderStatus(of: Pick<ReplicaStatus, 'id' | 'members'> & Partial
     appliedIndex: 9,
     filled: true,
     trusted: true,
-    electedInDoubt: false,
+    electedUncleanly: false,
     clusterId: null,
     progress: {},
-    heardWithinMs: 500,
+    contactTimeoutMs: 500,
     ...of,
   }
 }

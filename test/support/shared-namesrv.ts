@@ -25,10 +25,10 @@ export async function sharedNamesrv(count: number): Promise<SharedNamesrv> {
     groups.push(opened(await FakeCluster.start({ brokerName: `broker-${letter}` })))
   }
   const client = opened(new RemotingClient({ clock: systemClock, log: silentLog }))
-  const answer = async ({ code, fields }: Call): Promise<Reply> => {
+  const handle = async ({ code, fields }: Call): Promise<Reply> => {
     const request = { code, header: fields.toRecord() }
-    const answers = await Promise.all(groups.map(({ namesrv }) => client.invoke(namesrv, request, 1_000)))
-    const found = answers.filter((one) => one.code === ResponseCode.SUCCESS)
+    const responses = await Promise.all(groups.map(({ namesrv }) => client.invoke(namesrv, request, 1_000)))
+    const found = responses.filter((response) => response.code === ResponseCode.SUCCESS)
     if (found.length === 0) return { code: ResponseCode.TOPIC_NOT_EXIST, remark: 'no group has this topic' }
     return code === RequestCode.GET_BROKER_CLUSTER_INFO ? clusterInfo(found) : routeOf(found)
   }
@@ -36,7 +36,7 @@ export async function sharedNamesrv(count: number): Promise<SharedNamesrv> {
     routes: [],
     log: silentLog,
     intercept: (call) => {
-      void answer(call).then((reply) => call.respond(reply))
+      void handle(call).then((reply) => call.respond(reply))
       return true
     },
   })
@@ -46,13 +46,13 @@ export async function sharedNamesrv(count: number): Promise<SharedNamesrv> {
   return { namesrv: `127.0.0.1:${server.port}`, groups }
 }
 
-function routeOf(answers: readonly RemotingCommand[]): Reply {
-  const bodies = answers.map(({ body }) => parseBody(body))
+function routeOf(responses: readonly RemotingCommand[]): Reply {
+  const bodies = responses.map(({ body }) => parseBody(body))
   const all = (name: string): unknown[] => bodies.flatMap((body) => listOf(field(body, name)))
   return json({ queueDatas: all('queueDatas'), brokerDatas: all('brokerDatas') })
 }
 
-function clusterInfo(answers: readonly RemotingCommand[]): Reply {
-  const rows = answers.flatMap(({ body }) => rowsOf(field(parseBody(body), 'brokerAddrTable')))
+function clusterInfo(responses: readonly RemotingCommand[]): Reply {
+  const rows = responses.flatMap(({ body }) => rowsOf(field(parseBody(body), 'brokerAddrTable')))
   return json({ brokerAddrTable: Object.fromEntries(rows.map(([name, group]) => [String(name), group])) })
 }

@@ -1,7 +1,7 @@
 /** A fake terminal for running CLI commands in-process. */
 import { PassThrough } from 'node:stream'
 import { Command, CommanderError } from 'commander'
-import type { ClientIo } from '../../src/cli/commands/client-io.ts'
+import type { ClientIo } from '../../src/cli/support/client-io.ts'
 import { systemClock } from '../../src/lib/clock.ts'
 
 export interface Outcome {
@@ -32,7 +32,7 @@ export function terminal(input: string | Buffer = ''): Terminal {
   const io: ClientIo = {
     input: stdin,
     output: sink(out),
-    notes: sink(notes),
+    stderr: sink(notes),
     clock: systemClock,
     interrupted: () => interrupt.signal,
   }
@@ -41,27 +41,27 @@ export function terminal(input: string | Buffer = ''): Terminal {
 
 /** Returns a function that runs the given commands. */
 export function runWith(commands: readonly ((program: Command, io: ClientIo) => void)[]) {
-  return (words: string[], at: Terminal = terminal()): Promise<Outcome> => run(commands, words, at)
+  return (args: string[], at: Terminal = terminal()): Promise<Outcome> => run(commands, args, at)
 }
 
 async function run(
   commands: readonly ((program: Command, io: ClientIo) => void)[],
-  words: string[],
+  args: string[],
   at: Terminal,
 ): Promise<Outcome> {
   const program = new Command('raftmq').exitOverride()
-  let complaint = ''
+  let usageError = ''
   for (const register of commands) register(program, at.io)
   const quiet = (command: Command): void => {
-    command.exitOverride().configureOutput({ writeErr: (text) => (complaint += text) })
+    command.exitOverride().configureOutput({ writeErr: (text) => (usageError += text) })
     command.commands.forEach(quiet)
   }
   quiet(program)
   let error: string | undefined
   try {
-    await program.parseAsync(words, { from: 'user' })
+    await program.parseAsync(args, { from: 'user' })
   } catch (thrown) {
-    error = thrown instanceof CommanderError ? complaint : String(thrown instanceof Error ? thrown.message : thrown)
+    error = thrown instanceof CommanderError ? usageError : String(thrown instanceof Error ? thrown.message : thrown)
   }
   await new Promise(setImmediate)
   return { ...at.text(), error }

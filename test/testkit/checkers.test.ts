@@ -60,9 +60,9 @@ describe('KeyOrderChecker', () => {
 
 describe('checkStoredOnce', () => {
   const sent = new Map([
-    ['a', { isLasting: true, mayBeDuplicate: false }],
-    ['b', { isLasting: true, mayBeDuplicate: true }],
-    ['c', { isLasting: false, mayBeDuplicate: true }],
+    ['a', { isDurable: true, mayBeDuplicate: false }],
+    ['b', { isDurable: true, mayBeDuplicate: true }],
+    ['c', { isDurable: false, mayBeDuplicate: true }],
   ])
   const check = (ids: string, options: Partial<TopicContents> = {}): void =>
     checkStoredOnce({ where: 'T', stored: ids.split(''), sent, ...options })

@@ -62,7 +62,7 @@ test('a rename can be lost or torn until its directory is synced', async () => {
   expect(outcomes(disk)).toEqual(['f:aa', 'g:aa'])
   disk.volume.tearsRenames = true
   expect(outcomes(disk)).toEqual(['f:aa', 'f:aa g:aa', 'g:aa'])
-  await disk.fsyncFolder('')
+  await disk.fsyncDirectory('')
   expect(outcomes(disk)).toEqual(['g:aa'])
 })
 

@@ -2,21 +2,21 @@
 import { Violation } from './violation.ts'
 
 /** An invisibility period, during which the broker must not redeliver the message. */
-export interface Hold {
+export interface InvisiblePeriod {
   readonly fromMs: number
   readonly untilMs: number
 }
 
-interface Pop extends Hold {
+interface Pop extends InvisiblePeriod {
   readonly requestedMs: number
 }
 
 interface History {
   readonly pops: Pop[]
   /** The invisibility periods of all pops and extensions. */
-  readonly holds: Hold[]
+  readonly holds: InvisiblePeriod[]
   /** When an acknowledgement succeeded within the invisibility period. */
-  doneMs: number | undefined
+  acknowledgedMs: number | undefined
   isAckAttempted: boolean
 }
 
@@ -27,58 +27,58 @@ export class PopChecker {
   readonly #histories = new Map<string, History>()
 
   /** Records a delivery by a POP request that was sent at `requestedMs`. */
-  popped(id: string, requestedMs: number, hold: Hold): void {
-    const { pops, holds } = this.#of(id)
-    pops.push({ requestedMs, ...hold })
-    holds.push(hold)
+  popped(id: string, requestedMs: number, period: InvisiblePeriod): void {
+    const { pops, holds: periods } = this.#historyFor(id)
+    pops.push({ requestedMs, ...period })
+    periods.push(period)
   }
 
   /**
    * Records an extension that was confirmed at `nowMs`, and returns the effective invisibility period. An extension
    * confirmed after `before` expired does not count, because the message may already have been redelivered.
    */
-  extended(id: string, before: Hold, hold: Hold, nowMs: number): Hold {
+  extended(id: string, before: InvisiblePeriod, period: InvisiblePeriod, nowMs: number): InvisiblePeriod {
     if (nowMs >= before.untilMs) return before
-    this.#of(id).holds.push(hold)
-    return hold
+    this.#historyFor(id).holds.push(period)
+    return period
   }
 
   /** Records an acknowledgement that was confirmed at `nowMs`. */
-  acknowledged(id: string, hold: Hold, nowMs: number): void {
-    if (nowMs < hold.untilMs) this.#of(id).doneMs ??= nowMs
+  acknowledged(id: string, period: InvisiblePeriod, nowMs: number): void {
+    if (nowMs < period.untilMs) this.#historyFor(id).acknowledgedMs ??= nowMs
   }
 
   /** Records an acknowledgement attempt, which may take effect even if its response is lost. */
   acknowledging(id: string): void {
-    this.#of(id).isAckAttempted = true
+    this.#historyFor(id).isAckAttempted = true
   }
 
   /** Whether the message may have been acknowledged. */
-  mayBeDone(id: string): boolean {
+  mayBeAcknowledged(id: string): boolean {
     return this.#histories.get(id)?.isAckAttempted === true
   }
 
   /** Checks the messages that are known to be stored exactly once. */
-  check(isOnce: (id: string) => boolean): void {
-    for (const [id, { pops, holds, doneMs }] of this.#histories) {
-      if (!isOnce(id)) continue
+  check(isStoredOnce: (id: string) => boolean): void {
+    for (const [id, { pops, holds: periods, acknowledgedMs }] of this.#histories) {
+      if (!isStoredOnce(id)) continue
       for (const { requestedMs, fromMs } of pops) {
-        if (doneMs !== undefined && requestedMs > doneMs) {
-          throw new Violation('pop', `${id} was popped at ${fromMs} after it was acknowledged at ${doneMs}`)
+        if (acknowledgedMs !== undefined && requestedMs > acknowledgedMs) {
+          throw new Violation('pop', `${id} was popped at ${fromMs} after it was acknowledged at ${acknowledgedMs}`)
         }
-        const held = holds.find((hold) => hold.fromMs < fromMs && fromMs + ROUNDING_MS < hold.untilMs)
-        if (held !== undefined) {
+        const overlap = periods.find((period) => period.fromMs < fromMs && fromMs + ROUNDING_MS < period.untilMs)
+        if (overlap !== undefined) {
           throw new Violation(
             'pop',
-            `${id} was popped at ${fromMs} while invisible from ${held.fromMs} to ${held.untilMs}`,
+            `${id} was popped at ${fromMs} while invisible from ${overlap.fromMs} to ${overlap.untilMs}`,
           )
         }
       }
     }
   }
 
-  #of(id: string): History {
-    const history = this.#histories.get(id) ?? { pops: [], holds: [], doneMs: undefined, isAckAttempted: false }
+  #historyFor(id: string): History {
+    const history = this.#histories.get(id) ?? { pops: [], holds: [], acknowledgedMs: undefined, isAckAttempted: false }
     this.#histories.set(id, history)
     return history
   }

@@ -2,7 +2,7 @@ import { Violation } from './violation.ts'
 
 export interface SentMessage {
   /** The message was acknowledged and must not be lost. */
-  readonly isLasting: boolean
+  readonly isDurable: boolean
   /** A response was lost, so the message may be stored more than once. */
   readonly mayBeDuplicate: boolean
 }
@@ -21,16 +21,16 @@ export interface TopicContents {
 
 /** Checks that acknowledged messages are stored, and that only sends with a lost response cause duplicates. */
 export function checkStoredOnce(contents: TopicContents): void {
-  const { where, stored, sent, isWanted = () => true, isOptional = () => false } = contents
+  const { where, stored, sent, isWanted: isExpected = () => true, isOptional = () => false } = contents
   const copies = new Map<string, number>()
   for (const id of stored) copies.set(id, (copies.get(id) ?? 0) + 1)
-  for (const [id, { isLasting }] of sent) {
-    if (isLasting && isWanted(id) && !copies.has(id) && !isOptional(id)) {
+  for (const [id, { isDurable: isDurable }] of sent) {
+    if (isDurable && isExpected(id) && !copies.has(id) && !isOptional(id)) {
       throw new Violation('loss', `acknowledged message ${id} is missing from ${where}`)
     }
   }
   for (const [id, count] of copies) {
-    if (!isWanted(id)) throw new Violation('unwanted', `${id} must not be in ${where}`)
+    if (!isExpected(id)) throw new Violation('unwanted', `${id} must not be in ${where}`)
     if (count > 1 && sent.get(id)?.mayBeDuplicate === false)
       throw new Violation('twice', `${id} is in ${where} ${count} times`)
   }

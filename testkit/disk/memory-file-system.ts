@@ -3,7 +3,7 @@
  * `FaultyFileSystem` for unit tests, and the simulator's `DiskView` in virtual time.
  */
 import { storeErrors } from '../../src/store/common/errors.ts'
-import type { DiskSpace, FileSystem, FolderLock, OpenFile, OpenMode } from '../../src/store/fs/file-system.ts'
+import type { DiskSpace, FileSystem, DirectoryLock, OpenFile, OpenMode } from '../../src/store/fs/file-system.ts'
 import { Inode, type Sync } from './inode.ts'
 import { folderOf, isIn, type Volume } from './volume.ts'
 
@@ -47,7 +47,7 @@ export abstract class MemoryFileSystem implements FileSystem {
   /** Resolves when the operation may take effect. Rejects to fail it, and never settles if the process has died. */
   protected abstract enter(operation: Operation, path: string): Promise<void>
 
-  async lock(path: string): Promise<FolderLock> {
+  async lock(path: string): Promise<DirectoryLock> {
     await this.mkdir(path)
     const { locks } = this
     if (locks.has(path)) throw storeErrors.create('STORE_LOCKED', `${path} is in use`)
@@ -89,11 +89,11 @@ export abstract class MemoryFileSystem implements FileSystem {
       .sort()
   }
 
-  async stat(path: string): Promise<{ size: number; isFolder: boolean } | undefined> {
+  async stat(path: string): Promise<{ size: number; isDirectory: boolean } | undefined> {
     await this.enter('inspect', path)
-    if (this.volume.folders.has(path)) return { size: 0, isFolder: true }
+    if (this.volume.folders.has(path)) return { size: 0, isDirectory: true }
     const inode = this.volume.names.get(path)
-    return inode === undefined ? undefined : { size: inode.size, isFolder: false }
+    return inode === undefined ? undefined : { size: inode.size, isDirectory: false }
   }
 
   isLink(): Promise<boolean> {
@@ -112,13 +112,13 @@ export abstract class MemoryFileSystem implements FileSystem {
     if (this.volume.names.has(path)) this.applyUnlink(path)
   }
 
-  async removeFolder(path: string): Promise<void> {
+  async removeDirectory(path: string): Promise<void> {
     await this.enter('unlink', path)
     for (const other of this.volume.names.keys()) if (isIn(other, path)) this.applyUnlink(other)
     this.volume.removeFolder(path)
   }
 
-  async fsyncFolder(path: string): Promise<void> {
+  async fsyncDirectory(path: string): Promise<void> {
     await this.enter('fsyncFolder', path)
     this.volume.syncNames(path)
   }

@@ -27,7 +27,7 @@ export async function expectOnce(
   machine: Machine,
   deps: OnceDeps,
 ): Promise<ReadonlyMap<string, number>> {
-  const { topic, queues, sends, isSettled, isWanted, isOptional = () => false } = deps
+  const { topic, queues, sends, isSettled, isWanted: isExpected, isOptional = () => false } = deps
   const stored: string[] = []
   const minimums = new Map<string, number>()
   for (let queueId = 0; queueId < queues; queueId++) {
@@ -39,7 +39,7 @@ export async function expectOnce(
     where: `${topic} on ${machine.id}`,
     stored,
     sent: sends.all,
-    isWanted,
+    isWanted: isExpected,
     isOptional: (id) => !isSettled || isOptional(id) || sends.isDropped(id),
   })
   return minimums

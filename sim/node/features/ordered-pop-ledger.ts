@@ -80,9 +80,9 @@ export class OrderedPopLedger {
   /** What lies before it, was never given and is not done. */
   #passedOver({ askedMs, answeredMs, taken }: Batch, places: readonly Place[]): string | undefined {
     const first = Math.min(...taken.map(({ queueOffset }) => queueOffset))
-    const isOver = ({ queueOffset, ackedMs }: Place): boolean =>
+    const isExpired = ({ queueOffset, ackedMs }: Place): boolean =>
       queueOffset < first && ackedMs < askedMs && (this.#asked.get(queueOffset) ?? Infinity) > answeredMs
-    const wrong = places.find(isOver)
+    const wrong = places.find(isExpired)
     if (wrong === undefined) return undefined
     return `${first} is popped at ${answeredMs}, and ${wrong.queueOffset} before it is not acknowledged`
   }

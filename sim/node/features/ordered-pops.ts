@@ -90,7 +90,7 @@ export class OrderedPops implements Feature {
         return stored
       })
       const place = this.#places.get(id)
-      if (place !== undefined && sent.isLasting) {
+      if (place !== undefined && sent.isDurable) {
         const { queueOffset } = place
         this.#ledgers[place.queueId]?.stored({ id, queueOffset, ackedMs: cluster.scheduler.nowMs })
       }

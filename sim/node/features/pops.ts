@@ -60,7 +60,7 @@ export class Pops implements Feature {
   }
 
   waiting(): readonly string[] {
-    return this.#sends.awaited.map(({ id }) => id).filter((id) => !this.#checker.mayBeDone(id))
+    return this.#sends.awaited.map(({ id }) => id).filter((id) => !this.#checker.mayBeAcknowledged(id))
   }
 
   async check(_machine: Machine, { isSettled }: Verdict): Promise<void> {

@@ -89,7 +89,7 @@ export class Recalls implements Feature {
     })
     if (recallHandle === undefined || host.random.next() < 0.4) return
     await host.pause(host.random.next() * delayMs)
-    await this.#takeBack({ id, recallHandle, isKnown: sent.isLasting && !sent.mayBeDuplicate, epoch: sent.epoch })
+    await this.#takeBack({ id, recallHandle, isKnown: sent.isDurable && !sent.mayBeDuplicate, epoch: sent.epoch })
   }
 
   async #takeBack(one: {

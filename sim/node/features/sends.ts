@@ -11,7 +11,7 @@ export interface OneSent {
    * It stays: acknowledged in sync × sync, whatever happens; in async flush while fewer machines lost power than could have
    * taken it with them.
    */
-  readonly isLasting: boolean
+  readonly isDurable: boolean
   /** It may be stored more than once: an answer was lost. */
   mayBeDuplicate: boolean
 }
@@ -37,7 +37,7 @@ export class Sends {
   /** What is there for ever, or may be once its send ends, and retention did not take from whoever was late. */
   get awaited(): readonly OneSent[] {
     return [...this.#all.values()].filter(
-      ({ id, isLasting, isPending }) => isPending || (isLasting && !this.isDropped(id)),
+      ({ id, isDurable: isDurable, isPending }) => isPending || (isDurable && !this.isDropped(id)),
     )
   }
 
@@ -58,7 +58,7 @@ export class Sends {
       beganMs: scheduler.nowMs,
       epoch: modes.strictEpoch,
       isPending: true,
-      get isLasting() {
+      get isDurable() {
         return isStrict || (isAcknowledged && !modes.wasAsync.replication && !mayHaveForgotten(cluster))
       },
       mayBeDuplicate: true,

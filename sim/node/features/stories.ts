@@ -98,6 +98,6 @@ export class Stories implements Feature {
     // What consumers have read may be gone and given again: then they are ahead of their queues.
     if (mayHaveForgotten(cluster)) return
     const { all } = this.#sends
-    this.#order.checkDelivery(id, (earlier) => all.get(earlier)?.isLasting === true && !this.#sends.isDropped(earlier))
+    this.#order.checkDelivery(id, (earlier) => all.get(earlier)?.isDurable === true && !this.#sends.isDropped(earlier))
   }
 }

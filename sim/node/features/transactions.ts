@@ -70,13 +70,13 @@ export class Transactions implements Feature {
   }
 
   async check(machine: Machine, { isSettled }: Verdict): Promise<void> {
-    const isWanted = (id: string): boolean => this.#checker.willCommit(id)
+    const isExpected = (id: string): boolean => this.#checker.willCommit(id)
     await expectOnce(this.#deps.host, machine, {
       topic: TOPIC,
       queues: QUEUES,
       sends: this.#sends,
       isSettled,
-      isWanted,
+      isWanted: isExpected,
     })
   }
 

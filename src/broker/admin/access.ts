@@ -5,7 +5,7 @@ import type { Principal } from '../api/context.ts'
 import { actions } from '../api/permissions.ts'
 import type { UserDetails, AclDetails } from '../api/shapes.ts'
 import { parseResource, resourceText } from '../auth/resource.ts'
-import { refusal } from '../common/errors.ts'
+import { brokerError } from '../common/errors.ts'
 import type { Proposals } from '../common/ports.ts'
 import { type Acls, aclCommands, type PolicyEntry, type Policy } from '../metadata/acls.ts'
 import { type Users, type UserOutcome, userCommands, type User, type UserChanges } from '../metadata/users.ts'
@@ -36,7 +36,8 @@ export function accessAdminHandlers({ access: { users, acls }, proposals, leader
       const outcome = await proposals.command(
         userCommands.create({ username, password, userType, userStatus }, isSuper(principal)),
       )
-      if (outcome === 'onlyBySuper') throw refusal('BROKER_REJECTED', 'The super user can only be create by super user')
+      if (outcome === 'onlyBySuper')
+        throw brokerError('BROKER_REJECTED', 'The super user can only be create by super user')
       checkOutcome(outcome)
     },
 
@@ -68,7 +69,7 @@ export function accessAdminHandlers({ access: { users, acls }, proposals, leader
     },
 
     async updateAcl({ subject, policies }) {
-      if (policies.length === 0) throw refusal('BROKER_REJECTED', 'The body of acl is null')
+      if (policies.length === 0) throw brokerError('BROKER_REJECTED', 'The body of acl is null')
       const username = parseSubject(subject)
       const outcome = await proposals.command(aclCommands.update(username, policies.map(parsePolicy)))
       if (outcome !== 'done') throw denied(`The subject of User:${username} is not exist.`)
@@ -123,13 +124,13 @@ export function accessAdminHandlers({ access: { users, acls }, proposals, leader
   }
 }
 
-const denied = (reason: string): Error => refusal('BROKER_NO_PERMISSION', reason)
+const denied = (reason: string): Error => brokerError('BROKER_NO_PERMISSION', reason)
 
 const findIgnoringCase = <Choice extends string>(choices: readonly Choice[], text = ''): Choice | undefined =>
   choices.find((choice) => choice.toLowerCase() === text.toLowerCase())
 
 function checkedName(username: string): string {
-  if (username.trim() === '') throw refusal('BROKER_INVALID_PARAMETER', 'The username is blank')
+  if (username.trim() === '') throw brokerError('BROKER_INVALID_PARAMETER', 'The username is blank')
   return username
 }
 
@@ -140,7 +141,7 @@ function checkOutcome(outcome: unknown): void {
 /** Omits a blank password and an unknown type or status. */
 function parseUser({ password = '', ...user }: UserDetails): UserChanges {
   if (/^\*{3,}$/.test(password))
-    throw refusal(
+    throw brokerError(
       'BROKER_INVALID_PARAMETER',
       'the password consists of asterisks; pass the real password, not its mask',
     )

@@ -9,7 +9,7 @@ import type { Handlers } from '../api/broker-api.ts'
 import { toConsume } from '../api/permissions.ts'
 import type { ClientInfo } from '../api/shapes.ts'
 import { type Authorizer, consumedTopic } from '../auth/authorizer.ts'
-import { refusal } from '../common/errors.ts'
+import { brokerError } from '../common/errors.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
 import type { SubscriptionGroups } from '../metadata/subscription-groups.ts'
 import type { Topics } from '../metadata/topics.ts'
@@ -21,7 +21,7 @@ export interface ClientAdminDeps {
   readonly topics: Topics
   readonly groups: SubscriptionGroups
   readonly clients: Pick<Clients, 'consumer' | 'consumers' | 'consumerGroup' | 'producers' | 'producerGroups'>
-  readonly relay: Pick<ClientRelay, 'ask'>
+  readonly relay: Pick<ClientRelay, 'query'>
   readonly store: Pick<MessageStore, 'recordAt'>
   readonly identity: BrokerIdentity
 }
@@ -33,7 +33,7 @@ export function clientAdminHandlers({ authorizer, topics, groups, clients, relay
   return {
     describeConsumers({ group: name }) {
       const group = clients.consumerGroup(name)
-      if (group === undefined) throw refusal('BROKER_CONSUMER_OFFLINE', `the consumer group[${name}] not online`)
+      if (group === undefined) throw brokerError('BROKER_CONSUMER_OFFLINE', `the consumer group[${name}] not online`)
       const { consumeType, messageModel, consumeFromWhere } = group
       const subscriptions = Array.from(group.subscriptions.values(), ({ data }) => data)
       return {
@@ -47,7 +47,7 @@ export function clientAdminHandlers({ authorizer, topics, groups, clients, relay
 
     describeProducers({ producerGroup }) {
       const members = clients.producers(producerGroup)
-      if (members === undefined) throw refusal('BROKER_REJECTED', `the producer group[${producerGroup}] not exist`)
+      if (members === undefined) throw brokerError('BROKER_REJECTED', `the producer group[${producerGroup}] not exist`)
       return members.map(infoOf)
     },
 
@@ -55,11 +55,11 @@ export function clientAdminHandlers({ authorizer, topics, groups, clients, relay
       clients.producerGroups().map((group) => [group, (clients.producers(group) ?? []).map(infoOf)] as const),
 
     getConsumerRunningInfo: ({ group, clientId, fields, body }) =>
-      relay.ask(consumer(group, clientId), { kind: 'runningInfo', fields, body }, QUERY_TIMEOUT_MS),
+      relay.query(consumer(group, clientId), { kind: 'runningInfo', fields, body }, QUERY_TIMEOUT_MS),
 
     async consumeMessageDirectly({ group, clientId, topic, messageId, fields }, context) {
       const record = await store.recordAt(decodeOffsetMessageId(messageId).offset)
-      if (record === undefined) throw refusal('BROKER_REJECTED', `can not find message by the id, ${messageId}`)
+      if (record === undefined) throw brokerError('BROKER_REJECTED', `can not find message by the id, ${messageId}`)
       authorizer.checkMessage('consumeMessageDirectly', context, record, (message) =>
         toConsume({ topic: consumedTopic(message), group }),
       )
@@ -71,7 +71,7 @@ export function clientAdminHandlers({ authorizer, topics, groups, clients, relay
         ...(topicSysFlag !== undefined && { topicSysFlag: String(topicSysFlag) }),
         ...(groupSysFlag !== undefined && { groupSysFlag: String(groupSysFlag) }),
       }
-      return relay.ask(
+      return relay.query(
         consumer(group, clientId),
         { kind: 'consumeMessage', fields: extended, body: record },
         QUERY_TIMEOUT_MS,
@@ -83,10 +83,10 @@ export function clientAdminHandlers({ authorizer, topics, groups, clients, relay
         .consumers(group)
         .filter((member) => clientId === undefined || member.clientId === clientId)
       if (members.length === 0)
-        throw refusal('BROKER_REJECTED', `No Any Consumer online in the consumer group: [${group}]`)
+        throw brokerError('BROKER_REJECTED', `No Any Consumer online in the consumer group: [${group}]`)
       const replies = await Promise.all(
         members.map((member) =>
-          relay.ask(member, { kind: 'offsets', topic, group }, QUERY_TIMEOUT_MS).catch(() => undefined),
+          relay.query(member, { kind: 'offsets', topic, group }, QUERY_TIMEOUT_MS).catch(() => undefined),
         ),
       )
       return members.flatMap((member, at) => {
@@ -98,7 +98,8 @@ export function clientAdminHandlers({ authorizer, topics, groups, clients, relay
 
   function consumer(group: string, clientId: string | undefined): Member {
     const member = clientId === undefined ? clients.consumers(group)[0] : clients.consumer(group, clientId)
-    if (member === undefined) throw refusal('BROKER_REJECTED', `The Consumer <${group}> <${clientId ?? ''}> not online`)
+    if (member === undefined)
+      throw brokerError('BROKER_REJECTED', `The Consumer <${group}> <${clientId ?? ''}> not online`)
     return member
   }
 }

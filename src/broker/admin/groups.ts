@@ -4,10 +4,10 @@ import { groupFault, topicFault } from '../../message/topic-name.ts'
 import type { MessageStore } from '../../store/index.ts'
 import type { Handlers } from '../api/broker-api.ts'
 import type { GroupProgress } from '../api/shapes.ts'
-import { refusal } from '../common/errors.ts'
+import { brokerError } from '../common/errors.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
 import type { Proposals } from '../common/ports.ts'
-import { type DeletionDeps, deletion } from '../consume/deleted-topics.ts'
+import { type DeletionDeps, topicDeletionCommand } from '../consume/deleted-topics.ts'
 import type { OffsetCommits } from '../consume/offset-commits.ts'
 import type { PullOffsets } from '../consume/pull-offsets.ts'
 import type { PullResets } from '../consume/pull-resets.ts'
@@ -51,7 +51,7 @@ export function groupAdminHandlers(deps: GroupAdminDeps) {
     async updateGroups({ groups: updates }) {
       for (const { groupName, attributes } of updates) {
         const fault = groupFault(groupName)
-        if (fault !== undefined) throw refusal('BROKER_INVALID_PARAMETER', fault)
+        if (fault !== undefined) throw brokerError('BROKER_INVALID_PARAMETER', fault)
         checkAttributeChanges(groupAttributes, groups.get(groupName)?.attributes, attributes)
       }
       if (updates.length === 0) return
@@ -74,7 +74,7 @@ export function groupAdminHandlers(deps: GroupAdminDeps) {
       if (withOffsets) deps.commits.forget(isOfGroup)
       deps.pullOffsets.forget(isOfGroup)
       deps.resets.forgetResets(isOfGroup)
-      await Promise.all(retries.map((topic) => proposals.command(deletion(deps, topic))))
+      await Promise.all(retries.map((topic) => proposals.command(topicDeletionCommand(deps, topic))))
     },
 
     async getGroup({ group }) {
@@ -97,7 +97,7 @@ export function groupAdminHandlers(deps: GroupAdminDeps) {
       await leadership.readBarrier()
       if (!groups.has(group)) throw noSuchGroup(group)
       const fault = topicFault(topic)
-      if (fault !== undefined) throw refusal('BROKER_INVALID_PARAMETER', fault)
+      if (fault !== undefined) throw brokerError('BROKER_INVALID_PARAMETER', fault)
       if (readable !== undefined) await proposals.command(forbiddenCommands.set(group, topic, !readable))
       return !deps.forbidden.isReadForbidden(group, topic)
     },
@@ -165,4 +165,4 @@ export function groupAdminHandlers(deps: GroupAdminDeps) {
 }
 
 const noSuchGroup = (group: string): Error =>
-  refusal('BROKER_GROUP_NOT_EXIST', `No group in this broker. group: ${group}`)
+  brokerError('BROKER_GROUP_NOT_EXIST', `No group in this broker. group: ${group}`)

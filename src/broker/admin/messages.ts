@@ -4,7 +4,7 @@ import type { MessageStore } from '../../store/index.ts'
 import type { Handlers } from '../api/broker-api.ts'
 import { onTopic } from '../api/permissions.ts'
 import { type Authorizer, originalTopic } from '../auth/authorizer.ts'
-import { refusal } from '../common/errors.ts'
+import { brokerError } from '../common/errors.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { Clients } from '../sessions/clients.ts'
@@ -27,7 +27,7 @@ export function messageAdminHandlers({ authorizer, clients, store, leadership, i
 
   return {
     async queryMessages({ topic, by, key, maxCount, beginMs, endMs }) {
-      if (maxCount < 0) throw refusal('BROKER_REJECTED', `maxNum must be non-negative, got ${maxCount}`)
+      if (maxCount < 0) throw brokerError('BROKER_REJECTED', `maxNum must be non-negative, got ${maxCount}`)
       // Keys and unique keys share one index.
       const found = await store.byKey({
         topic,
@@ -38,7 +38,7 @@ export function messageAdminHandlers({ authorizer, clients, store, leadership, i
         endMs,
       })
       if (found.records.length === 0)
-        throw refusal('BROKER_NOT_FOUND', 'can not find message, maybe time range not correct')
+        throw brokerError('BROKER_NOT_FOUND', 'can not find message, maybe time range not correct')
       return {
         records: found.records.map(asServed),
         lastIndexedMs: found.lastUpdateTimestampMs,
@@ -48,7 +48,7 @@ export function messageAdminHandlers({ authorizer, clients, store, leadership, i
 
     async viewMessage({ offset }, context) {
       const record = await store.recordAt(offset)
-      if (record === undefined) throw refusal('BROKER_REJECTED', `can not find message by the offset, ${offset}`)
+      if (record === undefined) throw brokerError('BROKER_REJECTED', `can not find message by the offset, ${offset}`)
       authorizer.checkMessage('viewMessage', context, record, (message) => onTopic(originalTopic(message), 'Get'))
       return asServed(record)
     },
@@ -56,7 +56,7 @@ export function messageAdminHandlers({ authorizer, clients, store, leadership, i
     async readConsumeQueue({ topic, queueId, queueOffset, count, group }) {
       await leadership.readBarrier()
       const bounds = store.queueBounds(topic, queueId)
-      if (bounds === undefined) throw refusal('BROKER_REJECTED', `${queueId}@${topic} is not exist!`)
+      if (bounds === undefined) throw brokerError('BROKER_REJECTED', `${queueId}@${topic} is not exist!`)
       const subscription = group === undefined ? undefined : clients.subscription(group, topic)?.data
       const entries = await store.units(topic, queueId, {
         from: queueOffset,

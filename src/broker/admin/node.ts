@@ -6,7 +6,7 @@ import type { Handlers } from '../api/broker-api.ts'
 import type { ResultOf, RequestOf } from '../api/operations.ts'
 import type { MemberList } from '../cluster/members.ts'
 import type { Slave } from '../cluster/slave-joins.ts'
-import { refusal } from '../common/errors.ts'
+import { brokerError } from '../common/errors.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
 import type { LiveConfiguration } from '../config/live-configuration.ts'
 import { type Mode, flushOf } from '../config/mode.ts'
@@ -56,7 +56,7 @@ export function nodeAdminHandlers(deps: NodeAdminDeps) {
 
     getStatistic({ name, key }) {
       const report = deps.stats.report(name, key)
-      if (report === undefined) throw refusal('BROKER_REJECTED', `The stats <${name}> <${key}> not exist`)
+      if (report === undefined) throw brokerError('BROKER_REJECTED', `The stats <${name}> <${key}> not exist`)
       return report
     },
 
@@ -68,7 +68,7 @@ export function nodeAdminHandlers(deps: NodeAdminDeps) {
 
     transferLeadership: ({ to }) =>
       deps.transferLeadership(to).catch((error: unknown) => {
-        throw refusal('BROKER_REJECTED', errorMessage(error))
+        throw brokerError('BROKER_REJECTED', errorMessage(error))
       }),
 
     acceptDoubt: ({ voters }) => deps.acceptDoubt(voters),
@@ -90,19 +90,19 @@ function parseChange({ change: kind, id, place = '', by = '' }: RequestOf<'chang
   if (kind === 'promote' || kind === 'remove') return { kind, id }
   if (kind === 'add' || kind === 'move') return { kind, id, place: checkedAddress(place) }
   if (kind === 'replace') return { kind, id, by: checkedId(by) }
-  throw refusal(
+  throw brokerError(
     'BROKER_INVALID_PARAMETER',
     `unknown membership change "${kind}": use add, move, promote, remove or replace`,
   )
 }
 
 function checkedId(id: string): string {
-  if (!NODE_ID.test(id)) throw refusal('BROKER_INVALID_PARAMETER', `invalid node id "${id}": use an id such as n3`)
+  if (!NODE_ID.test(id)) throw brokerError('BROKER_INVALID_PARAMETER', `invalid node id "${id}": use an id such as n3`)
   return id
 }
 
 function checkedAddress(text: string): string {
   const address = parseAddress(text)
-  if (address === undefined) throw refusal('BROKER_INVALID_PARAMETER', `invalid address "${text}": use host:port`)
+  if (address === undefined) throw brokerError('BROKER_INVALID_PARAMETER', `invalid address "${text}": use host:port`)
   return formatAddress(address)
 }

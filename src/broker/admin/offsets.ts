@@ -4,12 +4,12 @@ import { errorCode } from '../../lib/errors.ts'
 import type { MessageStore } from '../../store/index.ts'
 import type { Handlers } from '../api/broker-api.ts'
 import type { RequestOf } from '../api/operations.ts'
-import { refusal } from '../common/errors.ts'
+import { brokerError } from '../common/errors.ts'
 import type { Proposals } from '../common/ports.ts'
 import type { OffsetCommits } from '../consume/offset-commits.ts'
 import {
-  type ToldOffsetsDeps,
-  tellOffsets,
+  type OffsetResetNotifierDeps,
+  notifyOffsetReset,
   offsetTableOf,
   type QueueOffsets,
 } from '../consume/offset-reset-notifier.ts'
@@ -26,7 +26,7 @@ import type { Leadership } from '../replication/leadership.ts'
 import type { DelayOffsets } from '../schedule/delay-offsets.ts'
 import type { Clients } from '../sessions/clients.ts'
 
-export interface OffsetAdminDeps extends ToldOffsetsDeps {
+export interface OffsetAdminDeps extends OffsetResetNotifierDeps {
   readonly topics: Topics
   readonly groups: SubscriptionGroups
   readonly autoCreate: Pick<AutoCreate, 'group'>
@@ -58,19 +58,19 @@ export function offsetAdminHandlers(deps: OffsetAdminDeps) {
       await leadership.readBarrier()
       const { topic, group } = request
       const config = topics.get(topic)
-      if (config === undefined) throw refusal('BROKER_TOPIC_NOT_EXIST', `Topic ${topic} does not exist`)
-      if (!groups.has(group)) throw refusal('BROKER_GROUP_NOT_EXIST', `Group ${group} does not exist`)
+      if (config === undefined) throw brokerError('BROKER_TOPIC_NOT_EXIST', `Topic ${topic} does not exist`)
+      if (!groups.has(group)) throw brokerError('BROKER_GROUP_NOT_EXIST', `Group ${group} does not exist`)
       const targets = await targetOffsets(request, config)
       if (options.useServerSideResetOffset && pullsFromLeader(deps, topic, group)) {
         await resetOnNextPull(topic, group, targets)
       } else if (options.useServerSideResetOffset) {
         deps.resets.forget(matcher(topic, group, targets))
         await commit(topic, group, targets)
-        tellOffsets(deps, request, targets)
+        notifyOffsetReset(deps, request, targets)
       } else if (clients.consumers(group).length > 0) {
-        tellOffsets(deps, request, targets)
+        notifyOffsetReset(deps, request, targets)
       } else {
-        throw refusal(
+        throw brokerError(
           'BROKER_CONSUMER_OFFLINE',
           `Consumer not online, so can not reset offset, Group: ${group} Topic: ${topic} Timestamp: ${request.timestampMs}`,
         )
@@ -88,11 +88,11 @@ export function offsetAdminHandlers(deps: OffsetAdminDeps) {
       })
       if (names.length === 0) return
       if ((await deps.autoCreate.group(group)) === undefined)
-        throw refusal('BROKER_GROUP_NOT_EXIST', `Group ${group} does not exist`)
-      const isReplaced = (topic: string, ofGroup: string): boolean => ofGroup === group && names.includes(topic)
-      deps.commits.forget(isReplaced)
-      deps.pullOffsets.forget(isReplaced)
-      deps.resets.forget(isReplaced)
+        throw brokerError('BROKER_GROUP_NOT_EXIST', `Group ${group} does not exist`)
+      const isOverwritten = (topic: string, ofGroup: string): boolean => ofGroup === group && names.includes(topic)
+      deps.commits.forget(isOverwritten)
+      deps.pullOffsets.forget(isOverwritten)
+      deps.resets.forget(isOverwritten)
       await deps.proposals.command(
         offsetCommands.reset(names.map((topic) => ({ topic, group, offsets: offsets.ofTopic(topic, fromGroup) }))),
       )
@@ -105,7 +105,7 @@ export function offsetAdminHandlers(deps: OffsetAdminDeps) {
     async getConsumeTimeSpans({ topic, group }) {
       await leadership.readBarrier()
       const config = topics.get(topic)
-      if (config === undefined) throw refusal('BROKER_TOPIC_NOT_EXIST', `topic[${topic}] not exist`)
+      if (config === undefined) throw brokerError('BROKER_TOPIC_NOT_EXIST', `topic[${topic}] not exist`)
       const spans = []
       for (let queueId = 0; queueId < config.writeQueueNums; queueId++)
         spans.push(await timeSpan(topic, group, queueId))
@@ -137,11 +137,12 @@ export function offsetAdminHandlers(deps: OffsetAdminDeps) {
       for (let id = 0; id < count; id++) targets.set(id, await offsetAtTime(request, id))
       return targets
     }
-    if (queueId >= config.readQueueNums) throw refusal('BROKER_REJECTED', `${topic} has no readable queue ${queueId}`)
+    if (queueId >= config.readQueueNums)
+      throw brokerError('BROKER_REJECTED', `${topic} has no readable queue ${queueId}`)
     if (queueOffset === -1) return new Map([[queueId, await offsetAtTime(request, queueId)]])
     const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
     if (queueOffset < min || queueOffset > max + 1) {
-      throw refusal('BROKER_REJECTED', `Target offset ${queueOffset} not in consume queue range [${min}-${max}]`)
+      throw brokerError('BROKER_REJECTED', `Target offset ${queueOffset} not in consume queue range [${min}-${max}]`)
     }
     return new Map([[queueId, queueOffset]])
   }
@@ -153,7 +154,7 @@ export function offsetAdminHandlers(deps: OffsetAdminDeps) {
         : await store.queueOffsetByTime(topic, queueId, timestampMs, 'lower')
     if (options.useServerSideResetOffset) return target
     const consumed = deps.commits.pending(topic, group, queueId) ?? offsets.get(topic, group, queueId)
-    if (consumed === undefined) throw refusal('BROKER_REJECTED', `THe consumer group <${group}> not exist`)
+    if (consumed === undefined) throw brokerError('BROKER_REJECTED', `THe consumer group <${group}> not exist`)
     return force === true ? target : Math.min(target, consumed)
   }
 

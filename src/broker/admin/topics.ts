@@ -2,10 +2,10 @@
 import { SystemTopic, topicFault, isSystemTopic, replyTopic } from '../../message/topic-name.ts'
 import type { MessageStore } from '../../store/index.ts'
 import type { Handlers } from '../api/broker-api.ts'
-import { refusal } from '../common/errors.ts'
+import { brokerError } from '../common/errors.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
 import type { Proposals } from '../common/ports.ts'
-import { type DeletionDeps, deletion } from '../consume/deleted-topics.ts'
+import { type DeletionDeps, topicDeletionCommand } from '../consume/deleted-topics.ts'
 import type { OffsetCommits } from '../consume/offset-commits.ts'
 import { retriesOfTopic } from '../consume/retry-topics.ts'
 import { checkAttributeChanges, topicAttributes } from '../metadata/attributes.ts'
@@ -47,19 +47,19 @@ export function topicAdminHandlers(deps: TopicAdminDeps) {
     },
 
     async deleteTopic({ topic }) {
-      if (topic.trim() === '') throw refusal('BROKER_INVALID_PARAMETER', 'The specified topic is blank.')
+      if (topic.trim() === '') throw brokerError('BROKER_INVALID_PARAMETER', 'The specified topic is blank.')
       rejectSystemTopic(topic)
       // Pending offset commits must not follow the deletion.
       deps.commits.forget((name) => name === topic)
-      await proposals.command(deletion(deps, topic))
+      await proposals.command(topicDeletionCommand(deps, topic))
       // Retry topics are deleted afterwards, when no message can be revived into them.
-      await Promise.all(retriesOfTopic(deps, topic).map((name) => proposals.command(deletion(deps, name))))
+      await Promise.all(retriesOfTopic(deps, topic).map((name) => proposals.command(topicDeletionCommand(deps, name))))
     },
 
     async getTopic({ topic }) {
       await leadership.readBarrier()
       const config = topics.get(topic)
-      if (config === undefined) throw refusal('BROKER_TOPIC_NOT_EXIST', `No topic in this broker. topic: ${topic}`)
+      if (config === undefined) throw brokerError('BROKER_TOPIC_NOT_EXIST', `No topic in this broker. topic: ${topic}`)
       return config
     },
 
@@ -76,7 +76,7 @@ export function topicAdminHandlers(deps: TopicAdminDeps) {
     async getTopicStats({ topic }) {
       await leadership.readBarrier()
       const config = topics.get(topic)
-      if (config === undefined) throw refusal('BROKER_TOPIC_NOT_EXIST', `topic[${topic}] not exist`)
+      if (config === undefined) throw brokerError('BROKER_TOPIC_NOT_EXIST', `topic[${topic}] not exist`)
       const offsetTable = await Promise.all(
         Array.from({ length: Math.max(config.writeQueueNums, config.readQueueNums) }, async (_, queueId) => {
           const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
@@ -96,23 +96,24 @@ export function topicAdminHandlers(deps: TopicAdminDeps) {
 
   function validate({ topicName, readQueueNums, writeQueueNums, attributes: changes }: TopicConfig): void {
     const fault = topicFault(topicName)
-    if (fault !== undefined) throw refusal('BROKER_INVALID_PARAMETER', fault)
+    if (fault !== undefined) throw brokerError('BROKER_INVALID_PARAMETER', fault)
     rejectSystemTopic(topicName)
     for (const queues of [readQueueNums, writeQueueNums]) {
       if (queues >= 0 && queues <= TOPIC_QUEUES_MAX) continue
-      throw refusal(
+      throw brokerError(
         'BROKER_INVALID_PARAMETER',
         `the number of queues must be between 0 and ${TOPIC_QUEUES_MAX}, got ${queues}`,
       )
     }
     if (changes[`+${MESSAGE_TYPE}`] === 'MIXED' && !options.enableMixedMessageType) {
-      throw refusal('BROKER_INVALID_PARAMETER', 'MIXED message type is not supported.')
+      throw brokerError('BROKER_INVALID_PARAMETER', 'MIXED message type is not supported.')
     }
     checkAttributeChanges(topicAttributes, topics.get(topicName)?.attributes, changes)
   }
 
   function rejectSystemTopic(topic: string): void {
-    if (isSystem(topic)) throw refusal('BROKER_INVALID_PARAMETER', `The topic[${topic}] is conflict with system topic.`)
+    if (isSystem(topic))
+      throw brokerError('BROKER_INVALID_PARAMETER', `The topic[${topic}] is conflict with system topic.`)
   }
 
   function isSystem(topic: string): boolean {

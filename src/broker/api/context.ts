@@ -13,7 +13,7 @@ import {
   isNumber,
   recordOf,
 } from '../../lib/guards.ts'
-import { refusal } from '../common/errors.ts'
+import { brokerError } from '../common/errors.ts'
 import { bytes, OffsetTable, SendRequest } from './shapes.ts'
 
 /** A user whose credentials the gateway has verified, if authentication is enabled. The broker does the authorization. */
@@ -150,6 +150,6 @@ export class ForwardedSession implements ClientSession {
   notify(): void {}
 
   query(): Promise<never> {
-    return Promise.reject(refusal('BROKER_CONSUMER_OFFLINE', 'the client is connected to another node'))
+    return Promise.reject(brokerError('BROKER_CONSUMER_OFFLINE', 'the client is connected to another node'))
   }
 }

@@ -2,7 +2,7 @@
  * Data shapes shared by several operations. Each is a type guard with a type of the same name: the guard validates the
  * value when it arrives from another node. Values are plain data (no Map, no class), so that they can be forwarded.
  */
-import { Loan } from '../../lib/buffer-pool.ts'
+import { Lease } from '../../lib/buffer-pool.ts'
 import {
   between,
   type Guard,
@@ -123,7 +123,7 @@ export const PullResult = shape({
    * Release it when `slices` are no longer needed, so that their memory is reused. Otherwise they are
    * garbage-collected.
    */
-  lease: maybe((value): value is Loan => value instanceof Loan),
+  lease: maybe((value): value is Lease => value instanceof Lease),
   /** Where the next pull starts, whatever the outcome. */
   nextQueueOffset: isInteger,
   minQueueOffset: isInteger,

@@ -2,7 +2,7 @@
 import { AddressRanges } from '../../net/address-ranges.ts'
 import type { Permission } from '../api/permissions.ts'
 import type { Policy, PolicyEntry } from '../metadata/acls.ts'
-import { covers, parseResource, type Resource, vagueness } from './resource.ts'
+import { covers, parseResource, type Resource, specificityRank } from './resource.ts'
 
 /** `undecided`: no entry matches, so access is denied. */
 export type Decision = PolicyEntry['decision'] | 'undecided'
@@ -11,7 +11,7 @@ interface Entry {
   readonly resource: Resource
   readonly actions: ReadonlySet<string>
   /** Undefined matches any source address. */
-  readonly from: AddressRanges | undefined
+  readonly sourceRanges: AddressRanges | undefined
   readonly decision: PolicyEntry['decision']
 }
 
@@ -29,37 +29,37 @@ export class AclPolicy {
     const entriesOf = (type: Policy['policyType']): Entry[] =>
       policies
         .filter(({ policyType }) => policyType === type)
-        .flatMap(({ entries }) => entries.flatMap(read))
-        .sort((a, b) => vagueness(a.resource) - vagueness(b.resource))
+        .flatMap(({ entries }) => entries.flatMap(parseEntry))
+        .sort((a, b) => specificityRank(a.resource) - specificityRank(b.resource))
     this.#custom = entriesOf('Custom')
     this.#default = entriesOf('Default')
   }
 
   /** Decides whether any action of `permission` is allowed from `address`. */
-  decide(asked: Permission, address: string): Decision {
-    const key = `${asked.actions.join()} ${address} ${asked.type}:${asked.name}`
-    const known = this.#decisions.get(key)
-    if (known !== undefined) return known
-    const decision = this.#decided(asked, address)
+  decide(permission: Permission, address: string): Decision {
+    const key = `${permission.actions.join()} ${address} ${permission.type}:${permission.name}`
+    const cached = this.#decisions.get(key)
+    if (cached !== undefined) return cached
+    const decision = this.#evaluate(permission, address)
     if (key.length > KEY_LENGTH_MAX) return decision
     if (this.#decisions.size >= DECISIONS_MAX) this.#decisions.clear()
     this.#decisions.set(key, decision)
     return decision
   }
 
-  #decided(asked: Permission, address: string): Decision {
-    const speaks = ({ resource, actions, from }: Entry): boolean =>
-      covers(resource, asked.type, asked.name) &&
-      (actions.has('All') || asked.actions.some((action) => actions.has(action))) &&
-      (from === undefined || from.has(address))
-    const entry = this.#custom.find(speaks) ?? this.#default.find(speaks)
+  #evaluate(permission: Permission, address: string): Decision {
+    const matches = ({ resource, actions, sourceRanges }: Entry): boolean =>
+      covers(resource, permission.type, permission.name) &&
+      (actions.has('All') || permission.actions.some((action) => actions.has(action))) &&
+      (sourceRanges === undefined || sourceRanges.has(address))
+    const entry = this.#custom.find(matches) ?? this.#default.find(matches)
     return entry?.decision ?? 'undecided'
   }
 }
 
-function read({ resource: text, actions, sourceIps, decision }: PolicyEntry): Entry[] {
+function parseEntry({ resource: text, actions, sourceIps, decision }: PolicyEntry): Entry[] {
   const resource = parseResource(text)
   if (resource === undefined) return []
-  const from = sourceIps.length === 0 ? undefined : new AddressRanges(sourceIps)
-  return [{ resource, actions: new Set(actions), from, decision }]
+  const sourceRanges = sourceIps.length === 0 ? undefined : new AddressRanges(sourceIps)
+  return [{ resource, actions: new Set(actions), sourceRanges, decision }]
 }

@@ -3,14 +3,14 @@
  * and by ACL 1.0 (`plain-acl.ts`). If both are enabled, both must allow the operation.
  */
 import { findProperty, PropertyName } from '../../message/properties.ts'
-import { realPlace } from '../../message/real-destination.ts'
+import { realDestination } from '../../message/real-destination.ts'
 import { type StoredMessage, decodeRecord } from '../../message/record.ts'
-import { isClosedForSend, isRetryTopic } from '../../message/topic-name.ts'
+import { isSendForbidden, isRetryTopic } from '../../message/topic-name.ts'
 import type { AuthThrottle } from '../../net/auth-throttle.ts'
 import type { Requester } from '../api/context.ts'
 import { type OperationName, type RequestOf, operations } from '../api/operations.ts'
 import type { Permission } from '../api/permissions.ts'
-import { refusal } from '../common/errors.ts'
+import { brokerError } from '../common/errors.ts'
 import type { Acls, Policy } from '../metadata/acls.ts'
 import type { Users } from '../metadata/users.ts'
 import { AclPolicy } from './acl-policy.ts'
@@ -91,7 +91,7 @@ export class Authorizer {
       principal.username,
       denial,
     )
-    throw refusal('BROKER_NO_PERMISSION', denial)
+    throw brokerError('BROKER_NO_PERMISSION', denial)
   }
 
   #denial(operation: OperationName, requester: Requester, required: () => readonly Permission[]): string | undefined {
@@ -130,7 +130,7 @@ export class Authorizer {
 /** The topic that the producer sent a message to. Delayed, half and retried messages are stored under another one. */
 export function originalTopic(message: StoredMessage): string {
   const { topic } = message
-  return isClosedForSend(topic) ? (realPlace(message)?.topic ?? topic) : consumedTopic(message)
+  return isSendForbidden(topic) ? (realDestination(message)?.topic ?? topic) : consumedTopic(message)
 }
 
 /** Uses the property, because the name of a retry topic is ambiguous: `%RETRY%a_b` may belong to group `a` or `a_b`. */

@@ -89,7 +89,7 @@ async function readAll(fileSystem: FileSystem, paths: readonly string[], depth =
   for (const path of paths) {
     const stats = await fileSystem.stat(path)
     if (stats === undefined || depth > DEPTH_MAX) continue
-    if (stats.isFolder) {
+    if (stats.isDirectory) {
       const names = (await fileSystem.readdir(path)).filter((name) => !name.startsWith('.'))
       const children = names.map((name) => `${path}/${name}`)
       files.push(...(await readAll(fileSystem, children, depth + 1)))

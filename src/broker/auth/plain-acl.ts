@@ -63,16 +63,17 @@ export class PlainAcl {
     const account = this.account(username)
     if (account === undefined) return 'No accessKey is configured'
     if (account.isAdmin && account.permissions.size === 0) return undefined
-    for (const right of required()) {
-      const needed = neededFor(operation, right, account.isAdmin)
+    for (const permission of required()) {
+      const needed = requiredFor(operation, permission, account.isAdmin)
       if (needed === 'nothing') continue
       if (needed === 'admin') {
         return `Need admin permission for request code=${protocolRequest?.code ?? operation}, but accessKey=${username} is not`
       }
-      const isGroup = right.type === 'Group'
+      const isGroup = permission.type === 'Group'
       const fallback = isGroup ? account.defaultGroupPermission : account.defaultTopicPermission
-      const owned = account.permissions.get(isGroup ? RETRY_TOPIC_PREFIX + right.name : right.name) ?? fallback
-      if ((owned & needed) === 0) return `No default permission for ${isGroup ? 'group' : 'topic'} ${right.name}`
+      const granted =
+        account.permissions.get(isGroup ? RETRY_TOPIC_PREFIX + permission.name : permission.name) ?? fallback
+      if ((granted & needed) === 0) return `No default permission for ${isGroup ? 'group' : 'topic'} ${permission.name}`
     }
     return undefined
   }
@@ -81,7 +82,7 @@ export class PlainAcl {
 const USER_QUERIES: ReadonlySet<OperationName> = new Set(['getUser', 'listUsers', 'getAcl', 'listAcls'])
 
 /** Translates an ACL 2.0 requirement. A number is a set of permissions, one of which is enough. */
-function neededFor(
+function requiredFor(
   operation: OperationName,
   { type, name, actions }: Permission,
   isAdmin: boolean,

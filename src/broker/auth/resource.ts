@@ -17,7 +17,7 @@ export function parseResource(text: string): Resource | undefined {
   if (text === '*') return { type: 'Any', name: '', pattern: 'any' }
   const colon = text.indexOf(':')
   const typeName = (colon < 0 ? text : text.slice(0, colon)).toLowerCase()
-  const type = types.find((one) => one.toLowerCase() === typeName)
+  const type = types.find((candidate) => candidate.toLowerCase() === typeName)
   if (type === undefined) return undefined
   const name = colon < 0 ? '' : text.slice(colon + 1)
   if (name === '*' || type === 'Any') return { type, name: '', pattern: 'any' }
@@ -38,14 +38,14 @@ export function covers(resource: Resource, type: ResourceType, name: string): bo
   return name.startsWith(resource.name)
 }
 
-const LONGEST_NAME = 65_536
+const NAME_LENGTH_MAX = 65_536
 
 /**
  * Sort key among matching resources: a lower value is more specific and takes precedence (RocketMQ
  * AclAuthorizationHandler).
  */
-export function vagueness({ type, name, pattern }: Resource): number {
-  if (type === 'Any') return LONGEST_NAME + 2
-  if (pattern === 'any') return LONGEST_NAME + 1
-  return pattern === 'literal' ? 0 : LONGEST_NAME - name.length
+export function specificityRank({ type, name, pattern }: Resource): number {
+  if (type === 'Any') return NAME_LENGTH_MAX + 2
+  if (pattern === 'any') return NAME_LENGTH_MAX + 1
+  return pattern === 'literal' ? 0 : NAME_LENGTH_MAX - name.length
 }

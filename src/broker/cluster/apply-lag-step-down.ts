@@ -7,51 +7,51 @@
  * A node that has just started counts as lagging until it has caught up once, since its backlog is still unknown.
  */
 import type { Timer } from '../../lib/clock.ts'
-import type { Fitness } from '../../raft/protocol/types.ts'
+import type { NodeHealth } from '../../raft/protocol/types.ts'
 import { StepDown, type StepDownDeps } from './step-down.ts'
 
 export interface ApplyLagStepDownDeps extends StepDownDeps {
   readonly machine: { readonly appliedIndex: number; readonly committedIndex: number }
-  readonly replica: StepDownDeps['replica'] & { setFitness(change: Pick<Fitness, 'isLate'>): void }
+  readonly replica: StepDownDeps['replica'] & { setHealth(change: Pick<NodeHealth, 'hasApplyLag'>): void }
 }
 
 const PERIOD_MS = 500
 /** Together these checks span the 3 s request timeout of stock clients. */
-const LATE_LOOKS = 6
+const LAG_CHECKS = 6
 /** By the second check the node has learned the commit index from the leader. */
-const LOOKS_TO_HEAR = 2
+const STARTUP_CHECKS = 2
 
 export class ApplyLagStepDown {
   readonly #deps: ApplyLagStepDownDeps
-  readonly #resignation: StepDown
+  readonly #stepDown: StepDown
   readonly #timer: Timer
   /** The commit index at each recent check, oldest first. */
   #committed: number[] = []
   #isStarting = true
   /** The value last reported to the replica. */
-  #saysLate = true
+  #reportedLate = true
 
   constructor(deps: ApplyLagStepDownDeps) {
     this.#deps = deps
-    this.#resignation = new StepDown(deps)
-    deps.replica.setFitness({ isLate: true })
-    this.#timer = deps.clock.every(PERIOD_MS, () => void this.look())
+    this.#stepDown = new StepDown(deps)
+    deps.replica.setHealth({ hasApplyLag: true })
+    this.#timer = deps.clock.every(PERIOD_MS, () => void this.check())
   }
 
   /** Runs one periodic check. Never rejects. */
-  async look(): Promise<void> {
+  async check(): Promise<void> {
     const { machine, replica } = this.#deps
     // The commit index is unknown until shortly after a leader is elected.
     if (this.#isStarting && replica.status().leader === null) return
     const committed = this.#committed
-    const isLate = machine.appliedIndex < (committed[0] ?? 0) && committed.length === LATE_LOOKS
-    if (committed.length >= LOOKS_TO_HEAR && machine.appliedIndex >= (committed.at(-1) ?? 0)) this.#isStarting = false
+    const isLate = machine.appliedIndex < (committed[0] ?? 0) && committed.length === LAG_CHECKS
+    if (committed.length >= STARTUP_CHECKS && machine.appliedIndex >= (committed.at(-1) ?? 0)) this.#isStarting = false
     // Count checks rather than elapsed time, so that a process pause is not mistaken for apply lag.
-    this.#committed = [...committed, machine.committedIndex].slice(-LATE_LOOKS)
-    const saysLate = isLate || this.#isStarting
-    if (saysLate !== this.#saysLate) replica.setFitness({ isLate: saysLate })
-    this.#saysLate = saysLate
-    if (isLate) await this.#resignation.offer('this leader is slow to apply committed entries')
+    this.#committed = [...committed, machine.committedIndex].slice(-LAG_CHECKS)
+    const reportLate = isLate || this.#isStarting
+    if (reportLate !== this.#reportedLate) replica.setHealth({ hasApplyLag: reportLate })
+    this.#reportedLate = reportLate
+    if (isLate) await this.#stepDown.attempt('this leader is slow to apply committed entries')
   }
 
   close(): void {

@@ -29,47 +29,47 @@ export class ConfigDrift {
   readonly #deps: ConfigDriftDeps
   readonly #timer: Timer
   /** By member: the differences found at the last check, and whether they were logged. */
-  #before: ReadonlyMap<string, { readonly differs: string; readonly isTold: boolean }> = new Map()
+  #previous: ReadonlyMap<string, { readonly differs: string; readonly isLogged: boolean }> = new Map()
 
   constructor(deps: ConfigDriftDeps) {
     this.#deps = deps
     deps.peers.handle(METHOD, () => Promise.resolve({ meta: deps.configuration.groupSettings }))
-    this.#timer = deps.clock.every(PERIOD_MS, () => void this.#look())
+    this.#timer = deps.clock.every(PERIOD_MS, () => void this.#check())
   }
 
   close(): void {
     this.#timer.cancel()
   }
 
-  async #look(): Promise<void> {
+  async #check(): Promise<void> {
     const { leadership, peers, log } = this.#deps
     const members = leadership.isReady ? peers.ids : []
-    const found = await Promise.all(members.map(async (member) => [member, await this.#differs(member)] as const))
-    const before = this.#before
-    this.#before = new Map(
+    const found = await Promise.all(members.map(async (member) => [member, await this.#differences(member)] as const))
+    const previous = this.#previous
+    this.#previous = new Map(
       found.flatMap(([member, differs]) => {
         if (differs === '') return []
-        const last = before.get(member)
+        const last = previous.get(member)
         const isSame = last?.differs === differs
-        if (isSame && !last.isTold) {
+        if (isSame && !last.isLogged) {
           log.warn(
             { member, differs },
             'group-wide settings differ on a member; its values will take effect if it becomes leader',
           )
         }
-        return [[member, { differs, isTold: isSame }]]
+        return [[member, { differs, isLogged: isSame }]]
       }),
     )
   }
 
   /** Describes the differences. Empty if there are none, or if the member is unreachable or runs an older version. */
-  async #differs(member: string): Promise<string> {
+  async #differences(member: string): Promise<string> {
     const { peers, configuration } = this.#deps
-    const answer = await peers.ask(member, { method: METHOD, timeoutMs: TIMEOUT_MS }).catch(() => undefined)
-    const there = new Map(Object.entries(isSettings(answer?.meta) ? answer.meta : {}))
+    const response = await peers.ask(member, { method: METHOD, timeoutMs: TIMEOUT_MS }).catch(() => undefined)
+    const remote = new Map(Object.entries(isSettings(response?.meta) ? response.meta : {}))
     return Object.entries(configuration.groupSettings)
-      .filter(([key, value]) => there.has(key) && there.get(key) !== value)
-      .map(([key, value]) => `${key} is ${value} on this node and ${String(there.get(key))} on the member`)
+      .filter(([key, value]) => remote.has(key) && remote.get(key) !== value)
+      .map(([key, value]) => `${key} is ${value} on this node and ${String(remote.get(key))} on the member`)
       .join('; ')
   }
 }

@@ -2,7 +2,7 @@
 import { isForwardable } from './forwardable-commands.ts'
 import type { LeaderLocator } from './leader-locator.ts'
 import { encodeCommand, readCommand, versionOf } from '../metadata/command-codec.ts'
-import { refusal } from '../common/errors.ts'
+import { brokerError } from '../common/errors.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { Proposals } from '../common/ports.ts'
 import { META_VALUES_MAX } from '../peers/peer-wire.ts'
@@ -23,11 +23,12 @@ export function forwardCommands(deps: ForwardedCommandsDeps): Proposals {
   const { local, leadership, locator, peers, ownId, timeoutMs } = deps
   peers.handle(METHOD, async (_from, _meta, payload) => {
     const command = readCommand(payload, META_VALUES_MAX)
-    if (!isForwardable(command)) throw refusal('BROKER_REJECTED', `invalid command for ${command.table} from a peer`)
+    if (!isForwardable(command))
+      throw brokerError('BROKER_REJECTED', `invalid command for ${command.table} from a peer`)
     return { meta: await local.command(command) }
   })
   return {
-    refusalOf: (bytes) => local.refusalOf(bytes),
+    admissionError: (bytes) => local.admissionError(bytes),
     records: (drafts, done, when) => local.records(drafts, done, when),
     commandWithRecords: (command, drafts) => local.commandWithRecords(command, drafts),
     async command(command) {
@@ -37,10 +38,10 @@ export function forwardCommands(deps: ForwardedCommandsDeps): Proposals {
       try {
         // During a rolling upgrade the leader may run the previous version.
         const payload = [encodeCommand(command, versionOf(command))]
-        const answer = await peers.ask(leader.id, { method: METHOD, payload, timeoutMs })
-        return answer.meta
+        const response = await peers.ask(leader.id, { method: METHOD, payload, timeoutMs })
+        return response.meta
       } catch (error) {
-        throw refusal('BROKER_NOT_LEADER', `forwarding the command to the leader failed: ${String(error)}`)
+        throw brokerError('BROKER_NOT_LEADER', `forwarding the command to the leader failed: ${String(error)}`)
       }
     },
   }

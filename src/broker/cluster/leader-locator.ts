@@ -5,16 +5,16 @@
 import type { Clock } from '../../lib/clock.ts'
 import type { LeaderView } from '../replication/leadership.ts'
 
-export interface LeaderPlace {
+export interface KnownLeader {
   readonly id: string
   readonly term: number
 }
 
 interface Waiter {
   readonly deadlineMs: number
-  readonly wake: (place: LeaderPlace | undefined) => void
+  readonly wake: (leader: KnownLeader | undefined) => void
   /** A node that was tried and was not the leader. It is not returned again for the same term. */
-  readonly not: LeaderPlace | undefined
+  readonly exclude: KnownLeader | undefined
 }
 
 export interface LeaderLocatorDeps {
@@ -26,10 +26,10 @@ export interface LeaderLocatorDeps {
 
 export class LeaderLocator {
   readonly #deps: LeaderLocatorDeps
-  readonly #views = new Map<string, LeaderPlace>()
+  readonly #views = new Map<string, KnownLeader>()
   readonly #listeners: (() => void)[] = []
   #waiting: Waiter[] = []
-  #swept = false
+  #isSweepScheduled = false
 
   constructor(deps: LeaderLocatorDeps) {
     this.#deps = deps
@@ -51,7 +51,7 @@ export class LeaderLocator {
   /** Drops the view of a disconnected peer, and all views that name it as the leader. */
   forget(peer: string): void {
     this.#views.delete(peer)
-    for (const [from, place] of this.#views) if (place.id === peer) this.#views.delete(from)
+    for (const [from, leader] of this.#views) if (leader.id === peer) this.#views.delete(from)
     for (const listener of this.#listeners) listener()
   }
 
@@ -60,46 +60,46 @@ export class LeaderLocator {
     this.#listeners.push(listener)
   }
 
-  current(): LeaderPlace | undefined {
-    let best: LeaderPlace | undefined
-    for (const place of this.#views.values()) if (best === undefined || place.term > best.term) best = place
+  current(): KnownLeader | undefined {
+    let best: KnownLeader | undefined
+    for (const leader of this.#views.values()) if (best === undefined || leader.term > best.term) best = leader
     return best
   }
 
   /** Calls `wake` as soon as a leader other than `exclude` is known, or with undefined after `timeoutMs`. */
-  locate(timeoutMs: number, not: LeaderPlace | undefined, wake: (place: LeaderPlace | undefined) => void): void {
-    const place = this.#other(not)
-    if (place !== undefined) return wake(place)
+  locate(timeoutMs: number, exclude: KnownLeader | undefined, wake: (leader: KnownLeader | undefined) => void): void {
+    const leader = this.#leaderExcept(exclude)
+    if (leader !== undefined) return wake(leader)
     if (timeoutMs <= 0 || this.#waiting.length >= this.#deps.maxWaiting) return wake(undefined)
-    this.#waiting.push({ deadlineMs: this.#deps.clock.monotonicMs() + timeoutMs, wake, not })
+    this.#waiting.push({ deadlineMs: this.#deps.clock.monotonicMs() + timeoutMs, wake, exclude })
     this.#sweep()
   }
 
-  #other(not: LeaderPlace | undefined): LeaderPlace | undefined {
-    const place = this.current()
-    if (place === undefined) return undefined
-    return not !== undefined && place.id === not.id && place.term === not.term ? undefined : place
+  #leaderExcept(exclude: KnownLeader | undefined): KnownLeader | undefined {
+    const leader = this.current()
+    if (leader === undefined) return undefined
+    return exclude !== undefined && leader.id === exclude.id && leader.term === exclude.term ? undefined : leader
   }
 
   #wake(): void {
     const waiting = this.#waiting
     this.#waiting = []
     for (const waiter of waiting) {
-      const place = this.#other(waiter.not)
-      if (place === undefined) this.#waiting.push(waiter)
-      else waiter.wake(place)
+      const leader = this.#leaderExcept(waiter.exclude)
+      if (leader === undefined) this.#waiting.push(waiter)
+      else waiter.wake(leader)
     }
   }
 
   #sweep(): void {
-    if (this.#swept || this.#waiting.length === 0) return
-    this.#swept = true
+    if (this.#isSweepScheduled || this.#waiting.length === 0) return
+    this.#isSweepScheduled = true
     this.#deps.clock.after(50, () => {
-      this.#swept = false
+      this.#isSweepScheduled = false
       const nowMs = this.#deps.clock.monotonicMs()
-      const over = this.#waiting.filter((waiter) => waiter.deadlineMs <= nowMs)
+      const expired = this.#waiting.filter((waiter) => waiter.deadlineMs <= nowMs)
       this.#waiting = this.#waiting.filter((waiter) => waiter.deadlineMs > nowMs)
-      for (const waiter of over) waiter.wake(undefined)
+      for (const waiter of expired) waiter.wake(undefined)
       this.#sweep()
     })
   }

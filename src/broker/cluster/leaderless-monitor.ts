@@ -17,37 +17,37 @@ export interface LeaderlessMonitorDeps {
 
 const PERIOD_MS = 1_000
 /** Longer than an election takes, even on an overloaded machine. */
-const LOOKS = 10
+const WARN_AFTER_CHECKS = 10
 
 export class LeaderlessMonitor {
   readonly #deps: LeaderlessMonitorDeps
   readonly #timer: Timer
   readonly #unreachable: UnreachableMembers
-  readonly #forgetful: LogRegressionDetector
+  readonly #regressions: LogRegressionDetector
   /**
    * Consecutive checks without a leader. Counting checks rather than time avoids false alarms after a process pause.
    */
-  #looks = 0
+  #leaderlessChecks = 0
 
   constructor(deps: LeaderlessMonitorDeps) {
     this.#deps = deps
     this.#unreachable = new UnreachableMembers(deps)
-    this.#forgetful = new LogRegressionDetector(deps)
-    this.#timer = deps.clock.every(PERIOD_MS, () => this.#look())
+    this.#regressions = new LogRegressionDetector(deps)
+    this.#timer = deps.clock.every(PERIOD_MS, () => this.#check())
   }
 
   close(): void {
     this.#timer.cancel()
   }
 
-  #look(): void {
+  #check(): void {
     const { replica, peers, log } = this.#deps
     const status = replica.status()
     const { id, leader, members } = status
-    this.#unreachable.look(status)
-    this.#forgetful.look(status)
-    this.#looks = leader === null ? this.#looks + 1 : 0
-    if (this.#looks !== LOOKS) return
+    this.#unreachable.check(status)
+    this.#regressions.check(status)
+    this.#leaderlessChecks = leader === null ? this.#leaderlessChecks + 1 : 0
+    if (this.#leaderlessChecks !== WARN_AFTER_CHECKS) return
     const { voters } = members
     const unreachable = voters.filter((voter) => voter !== id && !peers.isConnected(voter))
     log.warn(

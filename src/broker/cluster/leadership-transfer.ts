@@ -3,7 +3,7 @@ import { type Clock, sleep } from '../../lib/clock.ts'
 import { errorCode } from '../../lib/errors.ts'
 import type { ReplicaStatus } from '../../raft/core/status.ts'
 
-export interface HandoverDeps {
+export interface LeadershipTransferDeps {
   readonly ownId: string
   readonly replica: {
     transferLeadership(to: string): Promise<void>
@@ -12,23 +12,23 @@ export interface HandoverDeps {
   readonly clock: Clock
 }
 
-export interface Transferring {
+export interface TransferableReplica {
   transferLeadership(to: string): Promise<void>
   status(): ReplicaStatus
 }
 
 /** How long pending consumer offsets may delay a leadership transfer. */
-export const OFFSETS_WITHIN_MS = 200
+export const OFFSET_FLUSH_TIMEOUT_MS = 200
 
 /** Wraps `replica` so that a leadership transfer first commits the consumer offsets buffered on this node. */
-export function withOffsets(
-  replica: Transferring,
-  commits: { handOver(withinMs: number): Promise<void>; resume(): void },
-): Transferring {
+export function withOffsetFlush(
+  replica: TransferableReplica,
+  commits: { prepareTransfer(withinMs: number): Promise<void>; resume(): void },
+): TransferableReplica {
   return {
     status: () => replica.status(),
     async transferLeadership(to) {
-      await commits.handOver(OFFSETS_WITHIN_MS)
+      await commits.prepareTransfer(OFFSET_FLUSH_TIMEOUT_MS)
       try {
         await replica.transferLeadership(to)
       } finally {
@@ -39,19 +39,19 @@ export function withOffsets(
 }
 
 /** A new leader rejects a transfer until the target has responded to it, so the transfer is retried for this long. */
-const PATIENCE_MS = 2_000
+const RETRY_TIMEOUT_MS = 2_000
 const RETRY_MS = 50
 
 /** Resolves when `to` is the leader. Rejects with the error codes of `Replica.transferLeadership`. */
-export async function handOver({ ownId, replica, clock }: HandoverDeps, to: string): Promise<void> {
+export async function transferWithRetry({ ownId, replica, clock }: LeadershipTransferDeps, to: string): Promise<void> {
   if (to === ownId) return
-  const untilMs = clock.monotonicMs() + PATIENCE_MS
+  const deadlineMs = clock.monotonicMs() + RETRY_TIMEOUT_MS
   for (;;) {
     try {
       return await replica.transferLeadership(to)
     } catch (error) {
-      const mayCome = errorCode(error) === 'RAFT_BAD_TARGET' && replica.status().members.voters.includes(to)
-      if (!mayCome || clock.monotonicMs() >= untilMs) throw error
+      const isRetriable = errorCode(error) === 'RAFT_BAD_TARGET' && replica.status().members.voters.includes(to)
+      if (!isRetriable || clock.monotonicMs() >= deadlineMs) throw error
       await sleep(clock, RETRY_MS)
     }
   }

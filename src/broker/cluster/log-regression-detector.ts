@@ -10,17 +10,17 @@ export class LogRegressionDetector {
   readonly #log: Log
   #term = 0
   /** Each member's match index at the last check. */
-  #held: ReadonlyMap<string, number> = new Map()
+  #matchIndexes: ReadonlyMap<string, number> = new Map()
 
   constructor({ log }: { readonly log: Log }) {
     this.#log = log
   }
 
   /** Called once per second. A match index never decreases within a term. `progress` is empty on a follower. */
-  look({ term, progress }: Pick<ReplicaStatus, 'term' | 'progress'>): void {
-    const before = term === this.#term ? this.#held : new Map<string, number>()
+  check({ term, progress }: Pick<ReplicaStatus, 'term' | 'progress'>): void {
+    const before = term === this.#term ? this.#matchIndexes : new Map<string, number>()
     this.#term = term
-    this.#held = new Map(
+    this.#matchIndexes = new Map(
       Object.entries(progress).map(([member, { match, filled }]) => {
         // The vote of a member that has not completed its initial sync does not count, so it is harmless.
         if (!filled) return [member, 0]

@@ -7,8 +7,8 @@
 import type { Clock } from '../../lib/clock.ts'
 import { errorMessage, toError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
-import type { Early as EarlyTerm, LostMessages } from '../../store/index.ts'
-import { lossCommands, type Early, type Loss } from '../metadata/losses.ts'
+import type { EarlyAckState as EarlyTerm, LostMessages } from '../../store/index.ts'
+import { lossCommands, type EarlyAckBound, type Loss } from '../metadata/losses.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { Command, Proposals } from '../common/ports.ts'
 
@@ -19,9 +19,9 @@ export interface LossReportDeps {
   readonly leadership: Pick<Leadership, 'isReady' | 'term'>
   readonly proposals: Pick<Proposals, 'command'>
   readonly early: { readonly value: EarlyTerm; save(value: EarlyTerm): Promise<void> }
-  readonly lost: Pick<LostMessages, 'settle' | 'count'>
+  readonly lost: Pick<LostMessages, 'resolvePending' | 'count'>
   /** Resolves when all pending log truncations have completed. */
-  readonly logSettled: () => Promise<void>
+  readonly flushLog: () => Promise<void>
   /** The maximum bytes this election may have lost, and whether incomplete logs are the cause. Undefined if none. */
   readonly exposure: () => Exposure | undefined
   /** Called once the declaration is committed or found unnecessary (`Replica.lossReported`). */
@@ -32,24 +32,24 @@ export interface LossReportDeps {
 }
 
 /** A report is rejected while another node's is in flight. Short enough that a node can retry during its shutdown. */
-const AGAIN_MS = 250
+const RETRY_MS = 250
 
 /**
  * The upper bound on what an election may have lost, or undefined if nothing. It is the previous leader's declared
  * early-acknowledgement window plus `missingBytes`: what voters with possibly incomplete logs may lack (0 if there were
  * none, their unflushed window, or Infinity).
  */
-export function exposureOf(early: Early, lackedBytes: number): Exposure | undefined {
-  const maxBytes = early.maxBytes + lackedBytes
-  return maxBytes > 0 ? { maxBytes, inDoubt: lackedBytes > 0 } : undefined
+export function exposureOf(early: EarlyAckBound, missingBytes: number): Exposure | undefined {
+  const maxBytes = early.maxBytes + missingBytes
+  return maxBytes > 0 ? { maxBytes, inDoubt: missingBytes > 0 } : undefined
 }
 
 export class LossReport {
   readonly #deps: LossReportDeps
   #declaredTerm = 0
-  #isTelling = false
+  #isReporting = false
   #isClosed = false
-  #whenTold: (() => void) | undefined
+  #onReported: (() => void) | undefined
 
   constructor(deps: LossReportDeps) {
     this.#deps = deps
@@ -65,15 +65,15 @@ export class LossReport {
     // A leader that is re-elected in the next term has lost nothing, because its own log prevails.
     if (exposed === undefined || (!exposed.inDoubt && early.value.term === term - 1)) return declared()
     const { maxBytes, inDoubt } = exposed
-    const much = maxBytes === Infinity ? 'any number of' : `up to ${maxBytes}`
-    log.warn({ term, maxBytes, inDoubt }, `the election of term ${term} may have lost ${much} acknowledged bytes`)
+    const amount = maxBytes === Infinity ? 'any number of' : `up to ${maxBytes}`
+    log.warn({ term, maxBytes, inDoubt }, `the election of term ${term} may have lost ${amount} acknowledged bytes`)
     proposals.command(lossCommands.open({ term, maxBytes, inDoubt })).then(
       () => {
         // If it was committed in a later term, that term's leader must make its own declaration.
         if (leadership.term === term) declared()
       },
       () => {
-        clock.after(AGAIN_MS, () => {
+        clock.after(RETRY_MS, () => {
           if (this.#declaredTerm === term) this.#declaredTerm = 0
           this.settle()
         })
@@ -85,23 +85,23 @@ export class LossReport {
   applied(term: number): void {
     const { early } = this.#deps
     const { value } = early
-    if (value.term === 0 || term <= value.term || this.#isTelling || this.#isClosed) return
-    this.#isTelling = true
-    this.#tell(value.term).then(
+    if (value.term === 0 || term <= value.term || this.#isReporting || this.#isClosed) return
+    this.#isReporting = true
+    this.#report(value.term).then(
       () => {
-        this.#isTelling = false
+        this.#isReporting = false
       },
       (error: unknown) => this.#deps.fatal(toError(error)),
     )
   }
 
   /** On a former leader: resolves when its loss report is committed, or after the timeout. */
-  async told(withinMs: number): Promise<void> {
+  async waitUntilReported(timeoutMs: number): Promise<void> {
     const { leadership, early, clock } = this.#deps
     if (leadership.isReady || early.value.term === 0) return
     await new Promise<void>((resolve) => {
-      const timer = clock.after(withinMs, resolve)
-      this.#whenTold = () => {
+      const timer = clock.after(timeoutMs, resolve)
+      this.#onReported = () => {
         timer.cancel()
         resolve()
       }
@@ -112,21 +112,21 @@ export class LossReport {
     this.#isClosed = true
   }
 
-  async #tell(term: number): Promise<void> {
-    const { ownId, early, lost, clock, log, logSettled } = this.#deps
+  async #report(term: number): Promise<void> {
+    const { ownId, early, lost, clock, log, flushLog } = this.#deps
     try {
-      await logSettled()
+      await flushLog()
     } catch {
       // The log is closed or has failed. That is permanent, and the log's failure handler stops the node.
       this.close()
       return
     }
-    await lost.settle(() => true)
+    await lost.resolvePending(() => true)
     const { messages, bytes } = await lost.count(term)
     const [from, to] = early.value.rotten ?? [0, 0]
     const rottenBytes = to - from
-    const isNothing = messages === 0 && rottenBytes === 0
-    if (isNothing) log.info({ term }, `no messages acknowledged by this node in term ${term} were lost`)
+    const isLossless = messages === 0 && rottenBytes === 0
+    if (isLossless) log.info({ term }, `no messages acknowledged by this node in term ${term} were lost`)
     if (messages > 0) {
       log.warn(
         { term, messages, bytes },
@@ -139,20 +139,20 @@ export class LossReport {
         `up to ${rottenBytes} bytes that this node may have acknowledged in term ${term} are unrecoverable because of corruption or power loss`,
       )
     }
-    const word = lossCommands.seen(term, { node: ownId, messages, bytes, rottenBytes })
+    const report = lossCommands.seen(term, { node: ownId, messages, bytes, rottenBytes })
     // Retry the same report until a leader commits it, so that it is computed and recorded only once.
-    while (!(await this.#isHeard(word))) {
-      await new Promise<void>((resolve) => clock.after(AGAIN_MS, resolve))
+    while (!(await this.#tryPropose(report))) {
+      await new Promise<void>((resolve) => clock.after(RETRY_MS, resolve))
       if (this.#isClosed) return
     }
     await early.save({ term: 0, all: false })
-    this.#whenTold?.()
+    this.#onReported?.()
   }
 
-  async #isHeard(word: Command): Promise<boolean> {
+  async #tryPropose(report: Command): Promise<boolean> {
     const { proposals, log } = this.#deps
     try {
-      await proposals.command(word)
+      await proposals.command(report)
       return true
     } catch (error) {
       log.debug({ reason: errorMessage(error) }, 'retrying the loss report')

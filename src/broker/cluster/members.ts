@@ -5,26 +5,26 @@
  */
 import type { Clock, Timer } from '../../lib/clock.ts'
 import type { Log } from '../../lib/log.ts'
-import { targetOf, type MemberChange } from '../../raft/membership/member-change.ts'
-import type { ChangeRefusal } from '../../raft/membership/member-rules.ts'
+import { targetMembership, type MemberChange } from '../../raft/membership/member-change.ts'
+import type { ChangeRejection } from '../../raft/membership/change-validation.ts'
 import { membersOf } from '../../raft/membership/memberships.ts'
 import { raftErrors } from '../../raft/protocol/errors.ts'
 import type { ReplicaStatus } from '../../raft/core/status.ts'
 import type { Index, Membership, MembershipEntry, MembershipTarget, RemovedIds } from '../../raft/protocol/types.ts'
-import { refusal } from '../common/errors.ts'
+import { brokerError } from '../common/errors.ts'
 
 export interface MembersDeps {
   readonly ownId: string
   readonly replica: {
-    changeMembership(target: MembershipTarget): Index | ChangeRefusal
+    changeMembership(target: MembershipTarget): Index | ChangeRejection
     status(): ReplicaStatus
     transferLeadership(to: string): Promise<void>
   }
   readonly leadership: { readonly isReady: boolean }
   /** Peer addresses from this node's configuration file, used for members that have no address in the log. */
-  readonly placesOfFile: ReadonlyMap<string, string>
+  readonly configuredAddresses: ReadonlyMap<string, string>
   /** True in a master/slave group: only the master votes, and slaves join dynamically instead of being configured. */
-  readonly isOfMaster: boolean
+  readonly isMasterSlave: boolean
   readonly clock: Clock
   readonly log: Log
 }
@@ -53,7 +53,7 @@ export interface MemberList {
 const WAIT_MS = 2_000
 
 interface Waiter {
-  readonly look: () => void
+  readonly check: () => void
 }
 
 export class Members {
@@ -62,7 +62,7 @@ export class Members {
   #current: MembershipEntry | undefined
   #committed: MembershipEntry | undefined
   #isCompared = false
-  #isLossTold = false
+  #hasWarnedOfEmptyDisk = false
 
   constructor(deps: MembersDeps) {
     this.#deps = deps
@@ -72,20 +72,22 @@ export class Members {
   changed(current: MembershipEntry, committed: MembershipEntry): void {
     this.#current = current
     this.#committed = committed
-    for (const { look } of this.#waiters) look()
-    this.#tellLostDisk(committed.membership)
-    if (this.#isSettled && membersOf(current.membership).includes(this.#deps.ownId)) this.#compare(current.membership)
+    for (const { check } of this.#waiters) check()
+    this.#warnOfEmptyDisk(committed.membership)
+    if (this.#isSettled && membersOf(current.membership).includes(this.#deps.ownId))
+      this.#compareWithConfig(current.membership)
   }
 
   /**
    * Warns once if a voter starts with an empty data directory. The group recovers silently, so the operator may not
    * know.
    */
-  #tellLostDisk({ voters, clusterId }: Membership): void {
+  #warnOfEmptyDisk({ voters, clusterId }: Membership): void {
     const { ownId, replica, log } = this.#deps
     // A voter of an existing group has completed its initial sync before. A bootstrapping group has no cluster id yet.
-    if (this.#isLossTold || clusterId === undefined || !voters.includes(ownId) || replica.status().filled) return
-    this.#isLossTold = true
+    if (this.#hasWarnedOfEmptyDisk || clusterId === undefined || !voters.includes(ownId) || replica.status().filled)
+      return
+    this.#hasWarnedOfEmptyDisk = true
     log.warn(
       {},
       `${ownId} is a voter, but its data directory was empty: the data was lost or storePathRootDir has ` +
@@ -94,16 +96,18 @@ export class Members {
   }
 
   /** Warns once if dLegerPeers in the configuration file differs from the membership in the log, which overrides it. */
-  #compare({ voters, learners, places = {} }: Membership): void {
-    const { placesOfFile, isOfMaster, log } = this.#deps
-    if (this.#isCompared || isOfMaster) return
+  #compareWithConfig({ voters, learners, places = {} }: Membership): void {
+    const { configuredAddresses, isMasterSlave, log } = this.#deps
+    if (this.#isCompared || isMasterSlave) return
     this.#isCompared = true
-    const ofLog = [...voters, ...learners].map((id) => `${id}-${places[id] ?? placesOfFile.get(id) ?? '?'}`).sort()
-    const ofFile = [...placesOfFile].map(([id, place]) => `${id}-${place}`).sort()
-    if (ofLog.join() === ofFile.join()) return
+    const fromLog = [...voters, ...learners]
+      .map((id) => `${id}-${places[id] ?? configuredAddresses.get(id) ?? '?'}`)
+      .sort()
+    const fromFile = [...configuredAddresses].map(([id, place]) => `${id}-${place}`).sort()
+    if (fromLog.join() === fromFile.join()) return
     log.warn(
       {},
-      `dLegerPeers is ${ofFile.join(';')} in the configuration file; using the membership from the log: ${ofLog.join(';')}`,
+      `dLegerPeers is ${fromFile.join(';')} in the configuration file; using the membership from the log: ${fromLog.join(';')}`,
     )
   }
 
@@ -111,12 +115,12 @@ export class Members {
    * Maps a suggested follower brokerId to one that exists. A follower registers as the number in its node id plus one,
    * and ids are never reused, so the default brokerIds disappear once the original nodes have been replaced.
    */
-  followerFor(told: number): number {
+  followerFor(suggestedId: number): number {
     const { members, leader } = this.#deps.replica.status()
     const followers = members.voters.filter((id) => id !== leader).map((id) => Number(id.slice(1)) + 1)
     // Stock clients also try the next brokerId, then an arbitrary one (MQClientInstance.findBrokerAddressInSubscribe).
-    const isFound = followers.includes(told) || followers.includes(told + 1)
-    return isFound || followers.length === 0 ? told : Math.min(...followers)
+    const isFound = followers.includes(suggestedId) || followers.includes(suggestedId + 1)
+    return isFound || followers.length === 0 ? suggestedId : Math.min(...followers)
   }
 
   /** The members and their replication progress, as seen by the leader. */
@@ -129,7 +133,7 @@ export class Members {
       return {
         id,
         role: roleOf(members, id),
-        place: this.#placeOf(members, id) ?? null,
+        place: this.#addressOf(members, id) ?? null,
         isLeader,
         // The state of a member that has never responded is unknown.
         isFilled: isLeader || (filled && match > 0),
@@ -146,28 +150,28 @@ export class Members {
    * why the change could not start. Also rejects with `RAFT_CHANGE_UNDERWAY` if it started but timed out.
    */
   async change(change: MemberChange): Promise<void> {
-    const { leadership, replica, clock, isOfMaster } = this.#deps
-    if (isOfMaster && (change.kind === 'promote' || change.kind === 'replace')) {
-      throw refusal(
+    const { leadership, replica, clock, isMasterSlave } = this.#deps
+    if (isMasterSlave && (change.kind === 'promote' || change.kind === 'replace')) {
+      throw brokerError(
         'BROKER_REJECTED',
         'slaves cannot vote; a group with voting members requires enableDLegerCommitLog=true',
       )
     }
     const deadlineMs = clock.monotonicMs() + WAIT_MS
     for (;;) {
-      if (!leadership.isReady) throw refusal('BROKER_NOT_LEADER', 'this node is not the leader')
+      if (!leadership.isReady) throw brokerError('BROKER_NOT_LEADER', 'this node is not the leader')
       const { members } = replica.status()
-      const target = targetOf(members, change)
+      const target = targetMembership(members, change)
       if (target !== undefined) {
         const successor = this.#successor(target, members)
         if (successor !== undefined) {
           await replica.transferLeadership(successor)
-          throw refusal('BROKER_NOT_LEADER', 'leadership was transferred')
+          throw brokerError('BROKER_NOT_LEADER', 'leadership was transferred')
         }
-        const begun = replica.changeMembership({ ...target, places: this.#placesFor(target, members) })
-        if (typeof begun === 'string') throw raftErrors.create(begun, textOf(begun, change))
+        const result = replica.changeMembership({ ...target, places: this.#addressesFor(target, members) })
+        if (typeof result === 'string') throw raftErrors.create(result, rejectionMessage(result, change))
       } else if (this.#isSettled) return
-      await this.#settled(deadlineMs)
+      await this.#waitUntilSettled(deadlineMs)
     }
   }
 
@@ -177,10 +181,10 @@ export class Members {
     if (target.voters.includes(ownId) || members.outgoing.length > 0) return undefined
     const { progress } = replica.status()
     // Prefer healthy disks: a node with a full or corrupt disk always declines leadership.
-    const isGood = (id: string): number => Number(progress[id]?.isDiskGood ?? false)
+    const diskScore = (id: string): number => Number(progress[id]?.isHealthy ?? false)
     const [successor] = target.voters
       .filter((id) => members.voters.includes(id) && progress[id]?.filled === true)
-      .sort((a, b) => isGood(b) - isGood(a) || (progress[b]?.match ?? 0) - (progress[a]?.match ?? 0))
+      .sort((a, b) => diskScore(b) - diskScore(a) || (progress[b]?.match ?? 0) - (progress[a]?.match ?? 0))
     if (successor === undefined)
       throw raftErrors.create('RAFT_WOULD_LOSE_QUORUM', 'no remaining voter could become the leader')
     return successor
@@ -189,37 +193,37 @@ export class Members {
   /**
    * The first membership change writes every peer address to the log. From then on the configuration file is ignored.
    */
-  #placesFor(target: MembershipTarget, members: Membership): Readonly<Record<string, string>> {
+  #addressesFor(target: MembershipTarget, members: Membership): Readonly<Record<string, string>> {
     const places: Record<string, string> = { ...target.places }
     for (const id of [...target.voters, ...target.learners]) {
-      const place = places[id] ?? this.#placeOf(members, id)
+      const place = places[id] ?? this.#addressOf(members, id)
       if (place === undefined) {
-        throw refusal('BROKER_REJECTED', `${id} has no peer address; start it with dLegerPeers and dLegerSelfId`)
+        throw brokerError('BROKER_REJECTED', `${id} has no peer address; start it with dLegerPeers and dLegerSelfId`)
       }
       places[id] = place
     }
-    const [twice] = Object.entries(places).filter(([id, place]) =>
-      Object.entries(places).some(([other, otherPlace]) => other < id && otherPlace === place),
+    const [duplicate] = Object.entries(places).filter(([id, place]) =>
+      Object.entries(places).some(([other, otherAddress]) => other < id && otherAddress === place),
     )
     // Slaves report their addresses one at a time, so duplicates occur temporarily after addresses are reassigned.
-    if (twice === undefined || this.#deps.isOfMaster) return places
-    throw refusal('BROKER_INVALID_PARAMETER', `${twice[1]} is the address of another member`)
+    if (duplicate === undefined || this.#deps.isMasterSlave) return places
+    throw brokerError('BROKER_INVALID_PARAMETER', `${duplicate[1]} is the address of another member`)
   }
 
-  #placeOf(members: Membership, id: string): string | undefined {
-    return members.places?.[id] ?? this.#deps.placesOfFile.get(id)
+  #addressOf(members: Membership, id: string): string | undefined {
+    return members.places?.[id] ?? this.#deps.configuredAddresses.get(id)
   }
 
   get #isSettled(): boolean {
     return this.#current?.index === this.#committed?.index && this.#current?.membership.outgoing.length === 0
   }
 
-  #settled(deadlineMs: number): Promise<void> {
+  #waitUntilSettled(deadlineMs: number): Promise<void> {
     const { clock } = this.#deps
     return new Promise((resolve, reject) => {
       let timer: Timer | undefined
       const waiter: Waiter = {
-        look: () => {
+        check: () => {
           if (!this.#isSettled) return
           timer?.cancel()
           this.#waiters.delete(waiter)
@@ -245,7 +249,7 @@ function roleOf({ voters, outgoing }: Membership, id: string): MemberRow['role']
   return outgoing.includes(id) ? 'leaving' : 'learner'
 }
 
-const texts: Readonly<Record<ChangeRefusal, (change: MemberChange) => string>> = {
+const rejectionMessages: Readonly<Record<ChangeRejection, (change: MemberChange) => string>> = {
   RAFT_NOT_LEADER: () => 'this node is no longer the leader',
   RAFT_TRANSFERRING: () => 'a leadership transfer is in progress, or the disk is full',
   RAFT_BUSY: () => 'too many uncommitted entries',
@@ -258,6 +262,6 @@ const texts: Readonly<Record<ChangeRefusal, (change: MemberChange) => string>> =
     `cannot ${change.kind} ${change.id}: the reachable members would not form a quorum before or after the change`,
 }
 
-function textOf(code: ChangeRefusal, change: MemberChange): string {
-  return texts[code](change)
+function rejectionMessage(code: ChangeRejection, change: MemberChange): string {
+  return rejectionMessages[code](change)
 }

@@ -14,7 +14,7 @@
  */
 import type { Clock } from '../../lib/clock.ts'
 import type { Log } from '../../lib/log.ts'
-import type { FlushDemand } from '../../raft/replication/flush-rule.ts'
+import type { FlushPolicy } from '../../raft/replication/flush-rule.ts'
 import type { Proposals } from '../common/ports.ts'
 import type { Mode } from '../config/mode.ts'
 import { type GroupMode, modeCommands } from '../metadata/group-mode.ts'
@@ -23,7 +23,7 @@ import type { Leadership } from '../replication/leadership.ts'
 export interface ModeSwitchDeps {
   readonly table: GroupMode
   readonly leadership: Pick<Leadership, 'isReady'>
-  readonly replica: { demand(demand: FlushDemand): void }
+  readonly replica: { setFlushPolicy(demand: FlushPolicy): void }
   readonly proposals: Pick<Proposals, 'command'>
   /** The initial mode, proposed if this node leads a group that has none yet. */
   readonly first: Mode
@@ -35,13 +35,13 @@ export interface ModeSwitchDeps {
   readonly log: Log
 }
 
-const FORM_AGAIN_MS = 1000
+const INIT_RETRY_MS = 1000
 
 export class ModeSwitch {
   readonly #deps: ModeSwitchDeps
   /** The mismatches with the configuration file that have already been logged. */
-  #told: readonly string[] = []
-  #isForming = false
+  #logged: readonly string[] = []
+  #isInitializing = false
 
   constructor(deps: ModeSwitchDeps) {
     this.#deps = deps
@@ -51,9 +51,9 @@ export class ModeSwitch {
   settle(): void {
     const { table, leadership, replica, flushWhenPeerDown } = this.#deps
     const mode = table.current
-    if (mode === undefined) return this.#form()
+    if (mode === undefined) return this.#initialize()
     if (leadership.isReady) {
-      replica.demand(mode.flush === 'sync' ? 'durable' : flushWhenPeerDown ? 'writtenWhileHealthy' : 'written')
+      replica.setFlushPolicy(mode.flush === 'sync' ? 'durable' : flushWhenPeerDown ? 'writtenWhileHealthy' : 'written')
     }
     this.#warn(mode)
   }
@@ -64,16 +64,16 @@ export class ModeSwitch {
   }
 
   /** The leader initializes the group's mode from its configuration. Until then the group uses the strictest mode. */
-  #form(): void {
+  #initialize(): void {
     const { leadership, proposals, first, clock } = this.#deps
-    if (!leadership.isReady || this.#isForming) return
-    this.#isForming = true
-    const again = (): void => {
-      this.#isForming = false
+    if (!leadership.isReady || this.#isInitializing) return
+    this.#isInitializing = true
+    const retry = (): void => {
+      this.#isInitializing = false
       this.settle()
     }
     // Rejected while any member runs a version without this table, so retry.
-    proposals.command(modeCommands.form(first)).then(again, () => clock.after(FORM_AGAIN_MS, again))
+    proposals.command(modeCommands.form(first)).then(retry, () => clock.after(INIT_RETRY_MS, retry))
   }
 
   #warn(mode: Mode): void {
@@ -81,11 +81,12 @@ export class ModeSwitch {
     const differs = (['flush', 'replication'] as const).filter(
       (key) => file[key] !== undefined && file[key] !== mode[key],
     )
-    const texts = differs.map(
+    const mismatches = differs.map(
       (key) => `${key} is ${mode[key]}, but ${String(file[key])} in this node's configuration file`,
     )
-    const isNews = texts.some((text) => !this.#told.includes(text))
-    this.#told = texts
-    if (isNews) log.warn({ mode, file }, `using the group's durability mode from the log: ${texts.join('; ')}`)
+    const hasNewMismatch = mismatches.some((text) => !this.#logged.includes(text))
+    this.#logged = mismatches
+    if (hasNewMismatch)
+      log.warn({ mode, file }, `using the group's durability mode from the log: ${mismatches.join('; ')}`)
   }
 }

@@ -32,17 +32,17 @@ export class Readiness {
   }
 
   /** A short reason why the node is not ready, or undefined if it is. Never rejects. */
-  async lack(): Promise<string | undefined> {
+  async notReadyReason(): Promise<string | undefined> {
     const { id, leader, filled, trusted, commitIndex, appliedIndex } = this.#deps.replica.status()
     if (leader === null) return 'no leader'
     if (leader === id)
       return this.#deps.leadership.isServing ? undefined : 'this node was elected but is not serving yet'
     if (!filled || !trusted) return 'initial sync in progress'
     if (commitIndex - appliedIndex >= LAG_MAX) return 'this node is still applying committed entries'
-    return this.#lackBy(leader)
+    return this.#askLeader(leader)
   }
 
-  async #lackBy(leader: string): Promise<string | undefined> {
+  async #askLeader(leader: string): Promise<string | undefined> {
     try {
       const { meta } = await this.#deps.peers.ask(leader, { method: METHOD, timeoutMs: TIMEOUT_MS })
       return meta === true ? undefined : 'this node is catching up with the leader'

@@ -5,10 +5,10 @@
  */
 import type { Clock } from '../../lib/clock.ts'
 import { errorCode } from '../../lib/errors.ts'
-import { forgetOldest } from '../../lib/evict-oldest.ts'
+import { evictOldest } from '../../lib/evict-oldest.ts'
 import type { MemberChange } from '../../raft/membership/member-change.ts'
 import { hasId, highestNumber } from '../../raft/membership/removed-ids.ts'
-import { refusal } from '../common/errors.ts'
+import { brokerError } from '../common/errors.ts'
 import type { MemberList } from './members.ts'
 
 export interface SlaveJoinsDeps {
@@ -32,30 +32,30 @@ export interface Slave {
 }
 
 /** The id last assigned to an address. */
-interface Given {
+interface Assignment {
   readonly id: string
   readonly atMs: number
   /** Minimum time before the address is assigned another id. */
-  readonly pauseMs: number
+  readonly backoffMs: number
 }
 
 /** Maximum number of queued joins. Further ones are rejected with `BROKER_BUSY`. */
 const MAX_WAITING = 16
 /** Maximum number of addresses whose last id is remembered. */
-const GIVEN_MAX = 64
+const ASSIGNMENTS_MAX = 64
 /**
  * Backoff between ids for a slave that keeps joining with an empty directory, such as one in a crash loop, because each
  * new id is a replicated membership change. The second id is assigned immediately; then the delay doubles.
  */
-const PAUSE_MS = 1_000
-const PAUSE_MAX_MS = 60_000
+const BACKOFF_MS = 1_000
+const BACKOFF_MAX_MS = 60_000
 /** When the group is full, a slave that has been unreachable for this long is removed to admit a new one. */
-const AWAY_MS = 600_000
+const EVICT_AFTER_MS = 600_000
 
 export class SlaveJoins {
   readonly #deps: SlaveJoinsDeps
   /** By address. The slave may have timed out before receiving its id, for example because of a slow disk. */
-  readonly #given = new Map<string, Given>()
+  readonly #assignments = new Map<string, Assignment>()
   #last: Promise<unknown> = Promise.resolve()
   #waiting = 0
 
@@ -70,17 +70,17 @@ export class SlaveJoins {
   async join(slave: Slave): Promise<string> {
     const { isMaster, clusterId } = this.#deps
     if (!isMaster)
-      throw refusal(
+      throw brokerError(
         'BROKER_REJECTED',
         'this is a Raft group and does not accept slaves; add nodes with raftmq member add',
       )
     if (slave.clusterId !== undefined && slave.clusterId !== clusterId()) {
-      throw refusal(
+      throw brokerError(
         'BROKER_REJECTED',
         `the slave's log belongs to cluster ${slave.clusterId}, but the master's cluster is ${clusterId() ?? '?'}`,
       )
     }
-    if (this.#waiting >= MAX_WAITING) throw refusal('BROKER_BUSY', `${this.#waiting} slaves are joining`)
+    if (this.#waiting >= MAX_WAITING) throw brokerError('BROKER_BUSY', `${this.#waiting} slaves are joining`)
     this.#waiting++
     const joined = this.#last.then(() => this.#join(slave))
     this.#last = joined.catch(() => undefined)
@@ -95,46 +95,46 @@ export class SlaveJoins {
     const { members } = this.#deps
     if (id !== undefined) {
       if (hasId(members.list().removed, id))
-        throw refusal('BROKER_REMOVED', `${id} was permanently removed from the group`)
+        throw brokerError('BROKER_REMOVED', `${id} was permanently removed from the group`)
       await members.change({ kind: 'move', id, place })
       return id
     }
-    const before = members.list().members.find((row) => row.role === 'learner' && row.place === place)
-    const last = this.#given.get(place)
-    const isUnheard = before?.matchIndex === 0 && before.id === last?.id
-    const given = isUnheard ? last : this.#next(last)
-    if (before !== undefined && !isUnheard) await members.change({ kind: 'remove', id: before.id })
-    this.#remember(place, given)
-    const add = (): Promise<void> => members.change({ kind: 'add', id: given.id, place })
+    const previous = members.list().members.find((row) => row.role === 'learner' && row.place === place)
+    const last = this.#assignments.get(place)
+    const isUnclaimed = previous?.matchIndex === 0 && previous.id === last?.id
+    const assignment = isUnclaimed ? last : this.#next(last)
+    if (previous !== undefined && !isUnclaimed) await members.change({ kind: 'remove', id: previous.id })
+    this.#remember(place, assignment)
+    const add = (): Promise<void> => members.change({ kind: 'add', id: assignment.id, place })
     await add().catch(async (error: unknown) => {
       // A slave on ephemeral storage rejoins with a new address and id after each restart, so stale learners
       // accumulate.
-      const away = errorCode(error) === 'RAFT_TOO_MANY_MEMBERS' ? longestAway(members.list()) : undefined
-      if (away === undefined) throw error
-      await members.change({ kind: 'remove', id: away })
+      const stale = errorCode(error) === 'RAFT_TOO_MANY_MEMBERS' ? longestUnreachable(members.list()) : undefined
+      if (stale === undefined) throw error
+      await members.change({ kind: 'remove', id: stale })
       await add()
     })
-    return given.id
+    return assignment.id
   }
 
   /** The next id for an address whose previous assignment was `last`. Throws `BROKER_BUSY` during the backoff. */
-  #next(last: Given | undefined): Given {
+  #next(last: Assignment | undefined): Assignment {
     const { members, clock } = this.#deps
     const id = nextId(members.list())
     const atMs = clock.monotonicMs()
-    if (last === undefined || atMs - last.atMs > 2 * PAUSE_MAX_MS) return { id, atMs, pauseMs: 0 }
+    if (last === undefined || atMs - last.atMs > 2 * BACKOFF_MAX_MS) return { id, atMs, backoffMs: 0 }
     // The previous id was never added, because the group was full or another change was in progress.
     if (last.id === id) return last
-    if (atMs - last.atMs < last.pauseMs) {
-      throw refusal('BROKER_BUSY', 'the slave keeps joining with an empty data directory; retry later for a new id')
+    if (atMs - last.atMs < last.backoffMs) {
+      throw brokerError('BROKER_BUSY', 'the slave keeps joining with an empty data directory; retry later for a new id')
     }
-    return { id, atMs, pauseMs: Math.min(Math.max(PAUSE_MS, 2 * last.pauseMs), PAUSE_MAX_MS) }
+    return { id, atMs, backoffMs: Math.min(Math.max(BACKOFF_MS, 2 * last.backoffMs), BACKOFF_MAX_MS) }
   }
 
-  #remember(place: string, given: Given): void {
-    this.#given.delete(place)
-    this.#given.set(place, given)
-    forgetOldest(this.#given, GIVEN_MAX)
+  #remember(place: string, assignment: Assignment): void {
+    this.#assignments.delete(place)
+    this.#assignments.set(place, assignment)
+    evictOldest(this.#assignments, ASSIGNMENTS_MAX)
   }
 }
 
@@ -143,7 +143,7 @@ function nextId({ members, removed }: MemberList): string {
   return `n${highestNumber([...members.map(({ id }) => id), ...removed]) + 1}`
 }
 
-function longestAway({ members }: MemberList): string | undefined {
-  const away = members.filter(({ role, lastContactMs }) => role === 'learner' && lastContactMs > AWAY_MS)
-  return away.sort((a, b) => b.lastContactMs - a.lastContactMs)[0]?.id
+function longestUnreachable({ members }: MemberList): string | undefined {
+  const stale = members.filter(({ role, lastContactMs }) => role === 'learner' && lastContactMs > EVICT_AFTER_MS)
+  return stale.sort((a, b) => b.lastContactMs - a.lastContactMs)[0]?.id
 }

@@ -7,49 +7,49 @@
  * members could store.
  */
 import type { Timer } from '../../lib/clock.ts'
-import type { Fitness } from '../../raft/protocol/types.ts'
+import type { NodeHealth } from '../../raft/protocol/types.ts'
 import { StepDown, type StepDownDeps } from './step-down.ts'
 import type { SlowDisk } from './slow-disk.ts'
 
 export interface SlowDiskStepDownDeps extends StepDownDeps {
   readonly state: {
-    readonly slowDisk: Pick<SlowDisk, 'isSlow' | 'isTooSlow' | 'stoodStill'>
-    readonly reserve: { readonly isGiven: boolean }
+    readonly slowDisk: Pick<SlowDisk, 'isSlow' | 'isTooSlow' | 'processPaused'>
+    readonly reserve: { readonly isReleased: boolean }
   }
   readonly leadership: { readonly isReady: boolean }
-  readonly replica: StepDownDeps['replica'] & { setFitness(change: Pick<Fitness, 'diskSlow'>): void }
+  readonly replica: StepDownDeps['replica'] & { setHealth(change: Pick<NodeHealth, 'diskSlow'>): void }
 }
 
 const PERIOD_MS = 200
 /** A gap this long between checks means that the process was paused. */
-const STILL_MS = 5 * PERIOD_MS
+const PROCESS_PAUSE_MS = 5 * PERIOD_MS
 
 export class SlowDiskStepDown {
   readonly #deps: SlowDiskStepDownDeps
   readonly #timer: Timer
-  readonly #resignation: StepDown
-  #isBad = false
-  #lookedMs: number
+  readonly #stepDown: StepDown
+  #isUnhealthy = false
+  #checkedAtMs: number
 
   constructor(deps: SlowDiskStepDownDeps) {
     this.#deps = deps
-    this.#resignation = new StepDown(deps)
-    this.#lookedMs = deps.clock.monotonicMs()
-    this.#timer = deps.clock.every(PERIOD_MS, () => void this.look())
+    this.#stepDown = new StepDown(deps)
+    this.#checkedAtMs = deps.clock.monotonicMs()
+    this.#timer = deps.clock.every(PERIOD_MS, () => void this.check())
   }
 
   /** Runs one periodic check. Never rejects. */
-  async look(): Promise<void> {
+  async check(): Promise<void> {
     const { state, leadership, replica, clock } = this.#deps
     const nowMs = clock.monotonicMs()
-    if (nowMs - this.#lookedMs > STILL_MS) state.slowDisk.stoodStill(this.#lookedMs, nowMs)
-    this.#lookedMs = nowMs
-    const isFull = state.reserve.isGiven
-    const isBad = state.slowDisk.isSlow(nowMs) || isFull
-    if (isBad !== this.#isBad) replica.setFitness({ diskSlow: isBad })
-    this.#isBad = isBad
+    if (nowMs - this.#checkedAtMs > PROCESS_PAUSE_MS) state.slowDisk.processPaused(this.#checkedAtMs, nowMs)
+    this.#checkedAtMs = nowMs
+    const isFull = state.reserve.isReleased
+    const isUnhealthy = state.slowDisk.isSlow(nowMs) || isFull
+    if (isUnhealthy !== this.#isUnhealthy) replica.setHealth({ diskSlow: isUnhealthy })
+    this.#isUnhealthy = isUnhealthy
     if (!leadership.isReady || !(state.slowDisk.isTooSlow(nowMs) || isFull)) return
-    await this.#resignation.offer(`this leader's disk is ${isFull ? 'full' : 'too slow'}`)
+    await this.#stepDown.attempt(`this leader's disk is ${isFull ? 'full' : 'too slow'}`)
   }
 
   close(): void {

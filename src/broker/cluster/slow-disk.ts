@@ -6,16 +6,16 @@ export interface SlowDiskOptions {
   /** An fsync that takes longer than this is slow. */
   readonly limitMs: number
   /** How long the slowness must last. */
-  readonly forMs: number
+  readonly windowMs: number
 }
 
 interface Sample {
   readonly endMs: number
-  readonly tookMs: number
+  readonly durationMs: number
 }
 
 /** The fraction of fsyncs that may be slow while the 99th percentile stays below the limit. */
-const SLOW_SHARE = 0.01
+const SLOW_FRACTION = 0.01
 const SAMPLES_MAX = 4096
 
 export class SlowDisk {
@@ -23,9 +23,9 @@ export class SlowDisk {
   /** Oldest first. Samples from index `#from` on are within the window; earlier ones have expired. */
   #samples: Sample[] = []
   #from = 0
-  #slow = 0
+  #slowCount = 0
   /** Start time of the fsync in flight. */
-  #beganMs: number | undefined
+  #startedAtMs: number | undefined
   /** Start of the current uninterrupted slow period. */
   #slowSinceMs: number | undefined
   /** End time of the last slow fsync. */
@@ -35,37 +35,37 @@ export class SlowDisk {
     this.#options = options
   }
 
-  began(nowMs: number): void {
-    this.#beganMs ??= nowMs
+  syncStarted(nowMs: number): void {
+    this.#startedAtMs ??= nowMs
   }
 
-  ended(nowMs: number): void {
+  syncEnded(nowMs: number): void {
     const { limitMs } = this.#options
-    if (this.#beganMs === undefined) return
-    const tookMs = nowMs - this.#beganMs
-    this.#beganMs = undefined
-    this.#samples.push({ endMs: nowMs, tookMs })
-    if (tookMs > limitMs) {
-      this.#slow++
+    if (this.#startedAtMs === undefined) return
+    const durationMs = nowMs - this.#startedAtMs
+    this.#startedAtMs = undefined
+    this.#samples.push({ endMs: nowMs, durationMs })
+    if (durationMs > limitMs) {
+      this.#slowCount++
       this.#lastSlowMs = nowMs
     }
     if (this.#count > SAMPLES_MAX) this.#dropFirst()
-    this.#look(nowMs)
+    this.#update(nowMs)
   }
 
   /** Discards latencies measured between `fromMs` and `toMs`, when the process was paused. */
-  stoodStill(fromMs: number, toMs: number): void {
-    if (this.#beganMs !== undefined) this.#beganMs = toMs
+  processPaused(fromMs: number, toMs: number): void {
+    if (this.#startedAtMs !== undefined) this.#startedAtMs = toMs
     this.#samples = this.#samples.slice(this.#from).filter(({ endMs }) => endMs <= fromMs)
     this.#from = 0
-    const slow = this.#samples.filter(({ tookMs }) => tookMs > this.#options.limitMs)
-    this.#slow = slow.length
+    const slow = this.#samples.filter(({ durationMs }) => durationMs > this.#options.limitMs)
+    this.#slowCount = slow.length
     this.#lastSlowMs = slow.at(-1)?.endMs ?? 0
   }
 
   /** Whether the disk is slow right now, however briefly. Such a node is not a leadership transfer target. */
   isSlow(nowMs: number): boolean {
-    this.#look(nowMs)
+    this.#update(nowMs)
     return this.#slowSinceMs !== undefined
   }
 
@@ -75,29 +75,31 @@ export class SlowDisk {
    * even if the disk has recovered.
    */
   isTooSlow(nowMs: number): boolean {
-    this.#look(nowMs)
+    this.#update(nowMs)
     if (this.#slowSinceMs === undefined) return false
     const lastMs = this.#hangsSinceMs(nowMs) === undefined ? this.#lastSlowMs : nowMs
-    return lastMs - this.#slowSinceMs >= this.#options.forMs
+    return lastMs - this.#slowSinceMs >= this.#options.windowMs
   }
 
-  #look(nowMs: number): void {
-    const { forMs } = this.#options
-    while ((this.#samples[this.#from]?.endMs ?? Infinity) < nowMs - forMs) this.#dropFirst()
+  #update(nowMs: number): void {
+    const { windowMs } = this.#options
+    while ((this.#samples[this.#from]?.endMs ?? Infinity) < nowMs - windowMs) this.#dropFirst()
     const hangsSinceMs = this.#hangsSinceMs(nowMs)
-    const isSlow = this.#slow > this.#count * SLOW_SHARE
+    const isSlow = this.#slowCount > this.#count * SLOW_FRACTION
     if (hangsSinceMs === undefined && !isSlow) this.#slowSinceMs = undefined
     else this.#slowSinceMs ??= hangsSinceMs ?? this.#firstSlowMs(nowMs)
   }
 
   /** Start time of the fsync in flight, if it has already exceeded the limit. */
   #hangsSinceMs(nowMs: number): number | undefined {
-    return this.#beganMs !== undefined && nowMs - this.#beganMs > this.#options.limitMs ? this.#beganMs : undefined
+    return this.#startedAtMs !== undefined && nowMs - this.#startedAtMs > this.#options.limitMs
+      ? this.#startedAtMs
+      : undefined
   }
 
   #firstSlowMs(nowMs: number): number {
-    const first = this.#samples.find(({ tookMs }, at) => at >= this.#from && tookMs > this.#options.limitMs)
-    return first === undefined ? nowMs : first.endMs - first.tookMs
+    const first = this.#samples.find(({ durationMs }, at) => at >= this.#from && durationMs > this.#options.limitMs)
+    return first === undefined ? nowMs : first.endMs - first.durationMs
   }
 
   get #count(): number {
@@ -106,7 +108,7 @@ export class SlowDisk {
 
   /** Runs for every fsync with thousands of samples in the array, so compaction is amortized. */
   #dropFirst(): void {
-    if ((this.#samples[this.#from]?.tookMs ?? 0) > this.#options.limitMs) this.#slow--
+    if ((this.#samples[this.#from]?.durationMs ?? 0) > this.#options.limitMs) this.#slowCount--
     this.#from++
     if (this.#from <= SAMPLES_MAX) return
     this.#samples = this.#samples.slice(this.#from)

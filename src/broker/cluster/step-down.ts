@@ -14,7 +14,7 @@ export interface StepDownDeps {
 export class StepDown {
   readonly #deps: StepDownDeps
   readonly #warnings: RateLimitedLogger
-  #isUnderWay = false
+  #isInProgress = false
 
   constructor(deps: StepDownDeps) {
     this.#deps = deps
@@ -24,29 +24,29 @@ export class StepDown {
   /**
    * Tries to step down, logging `reason`. No-op on a follower; only warns if no member is fit to lead. Never rejects.
    */
-  async offer(why: string): Promise<void> {
+  async attempt(reason: string): Promise<void> {
     const { replica, log } = this.#deps
     const status = replica.status()
-    if (this.#isUnderWay || status.role !== 'leader') return
+    if (this.#isInProgress || status.role !== 'leader') return
     const to = successor(status)
-    if (to === undefined) return this.#warnings.warn({}, `${why}, but no other member is fit to lead`)
-    this.#isUnderWay = true
+    if (to === undefined) return this.#warnings.warn({}, `${reason}, but no other member is fit to lead`)
+    this.#isInProgress = true
     try {
-      log.warn({ to }, `${why}; transferring leadership`)
+      log.warn({ to }, `${reason}; transferring leadership`)
       await replica.transferLeadership(to)
     } catch (error) {
       log.warn({ to, reason: errorMessage(error) }, 'leadership transfer failed')
     }
-    this.#isUnderWay = false
+    this.#isInProgress = false
   }
 }
 
 /** Whether a follower is a valid transfer target: initial sync complete, healthy disk and recent contact. */
 export function isFitToLead(
-  { filled, isDiskGood, lastContactMs }: FollowerStatus,
-  { heardWithinMs }: Pick<ReplicaStatus, 'heardWithinMs'>,
+  { filled, isHealthy, lastContactMs }: FollowerStatus,
+  { contactTimeoutMs }: Pick<ReplicaStatus, 'contactTimeoutMs'>,
 ): boolean {
-  return filled && isDiskGood && lastContactMs <= heardWithinMs
+  return filled && isHealthy && lastContactMs <= contactTimeoutMs
 }
 
 /** The voter with the highest match index among those fit to lead. */
@@ -54,13 +54,13 @@ export function successor({
   id,
   members,
   progress,
-  heardWithinMs,
-}: Pick<ReplicaStatus, 'id' | 'members' | 'progress' | 'heardWithinMs'>): string | undefined {
+  contactTimeoutMs,
+}: Pick<ReplicaStatus, 'id' | 'members' | 'progress' | 'contactTimeoutMs'>): string | undefined {
   let best: string | undefined
   let bestMatch = 0
   for (const voter of members.voters) {
     const follower = voter === id ? undefined : progress[voter]
-    if (follower === undefined || !isFitToLead(follower, { heardWithinMs }) || follower.match <= bestMatch) continue
+    if (follower === undefined || !isFitToLead(follower, { contactTimeoutMs }) || follower.match <= bestMatch) continue
     best = voter
     bestMatch = follower.match
   }

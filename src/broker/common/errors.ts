@@ -97,6 +97,6 @@ export const brokerErrors = defineErrors({
 export type BrokerErrorCode = Extract<keyof typeof brokerErrors.specs, string>
 
 /** Shorthand for creating a broker error: `throw brokerError('BROKER_NO_PERMISSION', message)`. */
-export function refusal(code: BrokerErrorCode, message: string): RaftmqError<BrokerErrorCode> {
+export function brokerError(code: BrokerErrorCode, message: string): RaftmqError<BrokerErrorCode> {
   return brokerErrors.create(code, message)
 }

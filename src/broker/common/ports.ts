@@ -26,7 +26,7 @@ export interface Proposals {
    * The error that `records` would return now for a proposal of at least `bytes`, such as `BROKER_NOT_LEADER` or
    * `BROKER_BUSY`. Call it before decoding a request, so that an overloaded node sheds load cheaply.
    */
-  refusalOf(bytes: number): Error | undefined
+  admissionError(bytes: number): Error | undefined
   /**
    * Appends the records of `drafts` (one or more, consecutive in their queue) as one entry. Calls `done` with either an
    * error or the results, at the point selected by `when` (by default, per the group's durability mode).

@@ -8,22 +8,22 @@ import { errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import type { Option, OptionTable } from '../../lib/options.ts'
 import { formatProperties, parseRemoteProperties } from '../../lib/properties.ts'
-import { refusal } from '../common/errors.ts'
+import { brokerError } from '../common/errors.ts'
 import { type Mode, modeOf } from './mode.ts'
 import { brokerOptionTable } from './options-table.ts'
 import { brokerKeys, type BrokerConfiguration, type BrokerOptions } from './options.ts'
 
 /** Keys that belong to the group. Changes to them are replicated through the log. */
-const ofGroup = ['flushDiskType', 'raftReplication'] as const satisfies readonly (keyof typeof brokerOptionTable)[]
+const groupKeys = ['flushDiskType', 'raftReplication'] as const satisfies readonly (keyof typeof brokerOptionTable)[]
 
 /** Keys for which the log overrides the configuration file. */
-const byLog: readonly string[] = [...ofGroup, 'dLegerPeers']
-const shared: readonly string[] = Object.entries(brokerOptionTable)
-  .filter(([key, { scope }]) => scope === 'group' && !byLog.includes(key))
+const replicatedKeys: readonly string[] = [...groupKeys, 'dLegerPeers']
+const sharedKeys: readonly string[] = Object.entries(brokerOptionTable)
+  .filter(([key, { scope }]) => scope === 'group' && !replicatedKeys.includes(key))
   .map(([key]) => key)
 
 /** The part of an update that must be replicated. */
-export type GroupChange = Partial<Pick<BrokerOptions, (typeof ofGroup)[number]>>
+export type GroupChange = Partial<Pick<BrokerOptions, (typeof groupKeys)[number]>>
 
 export interface LiveConfigurationDeps {
   readonly clock: Clock
@@ -41,14 +41,14 @@ export class LiveConfiguration {
   readonly #deps: LiveConfigurationDeps
   #counter = 0
   #changedMs: number
-  #changed: () => void = () => {}
+  #listener: () => void = () => {}
 
-  constructor({ options, effective, said }: BrokerConfiguration, deps: LiveConfigurationDeps) {
+  constructor({ options, effective, explicit }: BrokerConfiguration, deps: LiveConfigurationDeps) {
     this.options = { ...options }
     const { flush, replication } = modeOf(options)
     this.fileMode = {
-      ...(said.has('flushDiskType') && { flush }),
-      ...(said.has('raftReplication') && { replication }),
+      ...(explicit.has('flushDiskType') && { flush }),
+      ...(explicit.has('raftReplication') && { replication }),
     }
     this.#effective = new Map(effective)
     this.#deps = deps
@@ -59,8 +59,8 @@ export class LiveConfiguration {
    * Sets the change listener. It replaces the previous one, because this object outlives a node that is restarted in
    * place.
    */
-  onChange(changed: () => void): void {
-    this.#changed = changed
+  onChange(listener: () => void): void {
+    this.#listener = listener
   }
 
   /** Records the node id that the master assigned to this slave. */
@@ -74,7 +74,7 @@ export class LiveConfiguration {
 
   /** The settings that must match on all nodes of a group. Passwords are masked. */
   get groupSettings(): Readonly<Record<string, string>> {
-    return Object.fromEntries(shared.map((key) => [key, this.#effective.get(key) ?? '']))
+    return Object.fromEntries(sharedKeys.map((key) => [key, this.#effective.get(key) ?? '']))
   }
 
   get version(): { readonly counter: number; readonly stateVersion: number; readonly timestamp: number } {
@@ -83,7 +83,7 @@ export class LiveConfiguration {
 
   /** Reports the replicated durability mode instead of the configured one. */
   showMode(values: Required<GroupChange>): void {
-    for (const key of ofGroup) this.#effective.set(key, values[key])
+    for (const key of groupKeys) this.#effective.set(key, values[key])
   }
 
   /**
@@ -96,14 +96,14 @@ export class LiveConfiguration {
     const group: Record<string, unknown> = {}
     for (const { key, value } of entries) {
       if (this.options.configBlackList.split(';').some((listed) => listed.trim() === key)) {
-        throw refusal('BROKER_NO_PERMISSION', `${key} cannot be changed remotely: it is in configBlackList`)
+        throw brokerError('BROKER_NO_PERMISSION', `${key} cannot be changed remotely: it is in configBlackList`)
       }
       const option = optionOf(key)
       const parsed = option.parse(value)
       if (parsed === undefined) {
-        throw refusal('BROKER_INVALID_PARAMETER', `${key}=${value} is invalid: it must be ${option.allowed}`)
+        throw brokerError('BROKER_INVALID_PARAMETER', `${key}=${value} is invalid: it must be ${option.allowed}`)
       }
-      if (ofGroup.some((name) => name === key)) group[key] = parsed
+      if (groupKeys.some((name) => name === key)) group[key] = parsed
       else values[key] = parsed
     }
     this.#checkSize(values['maxMessageSize'])
@@ -115,7 +115,7 @@ export class LiveConfiguration {
     this.#counter++
     this.#changedMs = this.#deps.clock.nowMs()
     const unsaved = changes.length > 0 ? this.#save(new Map(changes)) : undefined
-    this.#changed()
+    this.#listener()
     return unsaved === undefined ? group : { ...group, unsaved }
   }
 
@@ -126,8 +126,8 @@ export class LiveConfiguration {
   #checkSize(bytes: unknown): void {
     const { maxInFlightBytes } = this.options
     if (typeof bytes !== 'number' || bytes < maxInFlightBytes) return
-    const why = `it must be below maxInFlightBytes (${maxInFlightBytes})`
-    throw refusal('BROKER_INVALID_PARAMETER', `maxMessageSize=${bytes} is invalid: ${why}`)
+    const reason = `it must be below maxInFlightBytes (${maxInFlightBytes})`
+    throw brokerError('BROKER_INVALID_PARAMETER', `maxMessageSize=${bytes} is invalid: ${reason}`)
   }
 
   /**
@@ -150,18 +150,18 @@ function optionOf(key: string): Option<unknown> {
   const table: OptionTable = brokerOptionTable
   const option = Object.hasOwn(table, key) ? table[key] : undefined
   if (option?.isLive === true) return option
-  throw refusal('BROKER_INVALID_PARAMETER', whyNot(key))
+  throw brokerError('BROKER_INVALID_PARAMETER', rejectionReason(key))
 }
 
-function whyNot(key: string): string {
+function rejectionReason(key: string): string {
   const isHonoured = brokerKeys.of(key).class === 'honoured'
-  return isHonoured ? `${key} cannot be changed while the broker is running` : brokerKeys.whyNot(key)
+  return isHonoured ? `${key} cannot be changed while the broker is running` : brokerKeys.rejectionMessage(key)
 }
 
 function parse(text: string): ReturnType<typeof parseRemoteProperties> {
   try {
     return parseRemoteProperties(text, 'request')
   } catch (error) {
-    throw refusal('BROKER_INVALID_PARAMETER', `cannot parse the configuration: ${String(error)}`)
+    throw brokerError('BROKER_INVALID_PARAMETER', `cannot parse the configuration: ${String(error)}`)
   }
 }

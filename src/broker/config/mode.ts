@@ -1,13 +1,13 @@
 /** The durability mode of a group, and its spelling in configuration files. */
 import type { BrokerOptions } from './options.ts'
 
-export type Promptness = 'sync' | 'async'
+export type SyncMode = 'sync' | 'async'
 
 export interface Mode {
   /** When a replica counts an entry as stored: after fsync (`sync`) or after the write (`async`). */
-  readonly flush: Promptness
+  readonly flush: SyncMode
   /** Which replicas must store it before it is acknowledged: a majority (`sync`) or only the leader (`async`). */
-  readonly replication: Promptness
+  readonly replication: SyncMode
 }
 
 /** The mode in a node's configuration. */
@@ -15,10 +15,10 @@ export function modeOf(options: Pick<BrokerOptions, 'flushDiskType' | 'raftRepli
   return { flush: flushOf(options.flushDiskType), replication: options.raftReplication }
 }
 
-export function flushOf(flushDiskType: BrokerOptions['flushDiskType']): Promptness {
+export function flushOf(flushDiskType: BrokerOptions['flushDiskType']): SyncMode {
   return flushDiskType === 'SYNC_FLUSH' ? 'sync' : 'async'
 }
 
-export function flushDiskTypeOf(flush: Promptness): BrokerOptions['flushDiskType'] {
+export function flushDiskTypeOf(flush: SyncMode): BrokerOptions['flushDiskType'] {
   return flush === 'sync' ? 'SYNC_FLUSH' : 'ASYNC_FLUSH'
 }

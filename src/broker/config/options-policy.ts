@@ -2,8 +2,8 @@
  * Which invalid broker settings fall back to defaults, and which unsupported RocketMQ keys stop start-up
  * (`lib/file-policy.ts`).
  */
-import { type FilePolicy, isRequested, type Refusal, type Setting } from '../../lib/file-policy.ts'
-import { tlsConfigFileRefusal } from '../../net/tls/options.ts'
+import { type FilePolicy, isRequested, type UnsupportedSettingRule, type Setting } from '../../lib/file-policy.ts'
+import { tlsConfigFileRule } from '../../net/tls/options.ts'
 
 const lenient = `
   listenPort haListenPort serverChannelMaxIdleTimeSeconds channelExpiredTimeout registerNameServerPeriod
@@ -32,17 +32,19 @@ const words = (text: string): readonly string[] => text.trim().split(/\s+/)
 const dialsByTls = (setting: Setting): boolean =>
   isRequested(setting('tls.enable')) || setting('tls.server.mode') === 'enforcing'
 
-const refusals: readonly Refusal[] = [
+const refusals: readonly UnsupportedSettingRule[] = [
   {
     keys: ['enableControllerMode'],
     applies: isRequested,
-    why: 'there is no controller, so every node would become a master with its own log. Use a Raft group, which elects its own leader.',
+    reason:
+      'there is no controller, so every node would become a master with its own log. Use a Raft group, which elects its own leader.',
     advice: raftEquivalent,
   },
   {
     keys: ['dLegerPeers'],
     applies: (value, setting) => /;\s*\S/.test(value) && setting('enableDLegerCommitLog') === '',
-    why: 'without enableDLegerCommitLog, every member would become a master with its own log. Set it to true, or to false for a standalone master.',
+    reason:
+      'without enableDLegerCommitLog, every member would become a master with its own log. Set it to true, or to false for a standalone master.',
   },
   {
     keys: ['minInSyncReplicas'],
@@ -50,17 +52,19 @@ const refusals: readonly Refusal[] = [
       setting('brokerRole') === 'SYNC_MASTER' &&
       !isRequested(setting('enableDLegerCommitLog')) &&
       Number(value) > Math.max(2, Number(setting('inSyncReplicas'))),
-    why: 'a SYNC_MASTER would acknowledge with fewer copies. Set inSyncReplicas to at least this value.',
+    reason: 'a SYNC_MASTER would acknowledge with fewer copies. Set inSyncReplicas to at least this value.',
   },
   {
     keys: ['duplicationEnable'],
     applies: isRequested,
-    why: 'sends would not wait for an external replicator. Use a Raft group (enableDLegerCommitLog) or a SYNC_MASTER.',
+    reason:
+      'sends would not wait for an external replicator. Use a Raft group (enableDLegerCommitLog) or a SYNC_MASTER.',
   },
   {
     keys: ['messageStorePlugIn'],
     applies: () => true,
-    why: 'store plug-ins such as tiered storage are not loaded, so messages would be deleted after fileReservedTime. Remove it, and set fileReservedTime to the full retention period.',
+    reason:
+      'store plug-ins such as tiered storage are not loaded, so messages would be deleted after fileReservedTime. Remove it, and set fileReservedTime to the full retention period.',
   },
   {
     keys: ['storePathDLedgerCommitLog'],
@@ -68,25 +72,26 @@ const refusals: readonly Refusal[] = [
       isRequested(setting('enableDLegerCommitLog')) &&
       value !== setting('storePathCommitLog') &&
       !(setting('storePathRootDir') !== '' && value.startsWith(`${setting('storePathRootDir')}/`)),
-    why: 'the log could end up on another volume. Use storePathCommitLog.',
+    reason: 'the log could end up on another volume. Use storePathCommitLog.',
   },
   ...['authentication', 'authorization'].map(
-    (kind): Refusal => ({
+    (kind): UnsupportedSettingRule => ({
       keys: [`${kind}Provider`, `${kind}MetadataProvider`, `${kind}Strategy`],
       applies: (value, setting) => isRequested(setting(`${kind}Enabled`)) && !value.startsWith('org.apache.rocketmq.'),
-      why: `custom Java classes do not run, so their ${kind} checks would be skipped. Use the built-in users and permissions (docs/operations/security.md).`,
+      reason: `custom Java classes do not run, so their ${kind} checks would be skipped. Use the built-in users and permissions (docs/operations/security.md).`,
     }),
   ),
-  tlsConfigFileRefusal,
+  tlsConfigFileRule,
   {
     keys: ['useTLS'],
     applies: (value, setting) => isRequested(value) && !dialsByTls(setting),
-    why: 'connections to name servers would use plain text. Set tls.enable=true (docs/operations/tls.md).',
+    reason: 'connections to name servers would use plain text. Set tls.enable=true (docs/operations/tls.md).',
   },
   {
     keys: ['tls.client.trustCertPath'],
     applies: (value, setting) => dialsByTls(setting) && value !== setting('tls.server.trustCertPath'),
-    why: 'servers would be verified against different certificate authorities. A node has one trust file, tls.server.trustCertPath.',
+    reason:
+      'servers would be verified against different certificate authorities. A node has one trust file, tls.server.trustCertPath.',
   },
 ]
 
@@ -109,5 +114,5 @@ export const brokerFileRules: Omit<FilePolicy, 'table' | 'keys'> = {
   lenient: new Set(words(lenient)),
   clamped: new Set(['diskMaxUsedSpaceRatio', 'diskSpaceCleanForciblyRatio', 'registerNameServerPeriod']),
   safety: new RegExp(`^(?:${words(safety).join('|')})$`),
-  refusals,
+  unsupportedSettings: refusals,
 }

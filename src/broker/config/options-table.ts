@@ -20,7 +20,7 @@ import {
   hours,
   name,
   NODE_ID,
-  peerPlaces,
+  peerAddresses,
   port,
 } from './options-values.ts'
 
@@ -110,7 +110,7 @@ const group = {
     'brokerName',
   ),
   dLegerPeers: optional(
-    peerPlaces({
+    peerAddresses({
       default: [],
       scope: 'group',
       doc: 'Initial members of a new group, with their peer addresses.',

@@ -1,6 +1,6 @@
 /** Option value types specific to the broker. */
 import { isDialable, isHost, isLoopback, canonicalIp } from '../../lib/hosts.ts'
-import { integer, option, string, type Option, type Row } from '../../lib/options.ts'
+import { integer, option, string, type Option, type OptionSpec } from '../../lib/options.ts'
 import { topicFault } from '../../message/topic-name.ts'
 
 export interface Address {
@@ -9,7 +9,7 @@ export interface Address {
 }
 
 /** A group member and its advertised peer address. */
-export interface PeerPlace extends Address {
+export interface PeerAddress extends Address {
   readonly id: string
 }
 
@@ -31,7 +31,7 @@ export function parseAddress(text: string): Address | undefined {
 export const formatAddress = ({ host, port }: Address): string => `${host.includes(':') ? `[${host}]` : host}:${port}`
 
 /** Accepts IPv6 addresses in brackets, which RocketMQ files use because RocketMQ appends the port to the text. */
-export const host = (row: Row<string>): Option<string> =>
+export const host = (row: OptionSpec<string>): Option<string> =>
   option({
     ...row,
     allowed: 'a host name or IP address, without a port',
@@ -40,7 +40,7 @@ export const host = (row: Row<string>): Option<string> =>
   })
 
 /** A host that is advertised to clients or peers. */
-export const advertisedHost = (row: Row<string>): Option<string> =>
+export const advertisedHost = (row: OptionSpec<string>): Option<string> =>
   option({
     ...row,
     allowed: 'a single reachable host name or IP address (not 0.0.0.0), without a port',
@@ -48,40 +48,40 @@ export const advertisedHost = (row: Row<string>): Option<string> =>
     format: String,
   })
 
-export const port = (row: Row<number>): Option<number> => integer({ ...row, min: 1, max: 65_535 })
+export const port = (row: OptionSpec<number>): Option<number> => integer({ ...row, min: 1, max: 65_535 })
 
-export const address = (row: Row<Address>): Option<Address> =>
+export const address = (row: OptionSpec<Address>): Option<Address> =>
   option({ ...row, allowed: 'a host:port address', parse: parseAddress, format: formatAddress })
 
 /** `a:9876;b:9876`. */
-export const addresses = (row: Row<readonly Address[]>): Option<readonly Address[]> =>
+export const addresses = (row: OptionSpec<readonly Address[]>): Option<readonly Address[]> =>
   option({
     ...row,
     allowed: 'semicolon-separated host:port addresses',
-    parse: (text) => every(text, ';', parseAddress),
+    parse: (text) => parseList(text, ';', parseAddress),
     format: (value) => value.map(formatAddress).join(';'),
   })
 
 /** DLedger's format: `n0-127.0.0.1:40911;n1-…`. */
-export const peerPlaces = (row: Row<readonly PeerPlace[]>): Option<readonly PeerPlace[]> =>
+export const peerAddresses = (row: OptionSpec<readonly PeerAddress[]>): Option<readonly PeerAddress[]> =>
   option({
     ...row,
     allowed:
       'n0-host:port;n1-host:port;… with at most seven members, unique ids and addresses, and no wildcard address',
     parse: (text) => {
-      const peers = every(text, ';', (part) => parsePlace(part, '-'))
+      const peers = parseList(text, ';', (part) => parsePeerAddress(part, '-'))
       return peers !== undefined && peers.length <= 7 && distinct(peers) ? peers : undefined
     },
     format: (value) => value.map((peer) => `${peer.id}-${formatAddress(peer)}`).join(';'),
   })
 
 /** Per-peer connection address overrides: `n1=127.0.0.1:7001;…`. */
-export const dialAddresses = (row: Row<readonly PeerPlace[]>): Option<readonly PeerPlace[]> =>
+export const dialAddresses = (row: OptionSpec<readonly PeerAddress[]>): Option<readonly PeerAddress[]> =>
   option({
     ...row,
     allowed: 'n1=host:port;n2=host:port;… with unique ids',
     parse: (text) => {
-      const peers = every(text, ';', (part) => parsePlace(part, '='))
+      const peers = parseList(text, ';', (part) => parsePeerAddress(part, '='))
       return peers !== undefined && new Set(peers.map(({ id }) => id)).size === peers.length ? peers : undefined
     },
     format: (value) => value.map((peer) => `${peer.id}=${formatAddress(peer)}`).join(';'),
@@ -90,14 +90,14 @@ export const dialAddresses = (row: Row<readonly PeerPlace[]>): Option<readonly P
 /**
  * A name that is safe in a file name. `@` is allowed for `room@broker`, used by the machine room allocation strategy.
  */
-export const name = (row: Row<string>): Option<string> =>
+export const name = (row: OptionSpec<string>): Option<string> =>
   string({
     ...row,
     pattern: /^[A-Za-z0-9][A-Za-z0-9._@-]{0,126}$/,
     allowed: 'a name of at most 127 letters, digits, ".", "_", "@" and "-"',
   })
 
-export const topicName = (row: Row<string>): Option<string> =>
+export const topicName = (row: OptionSpec<string>): Option<string> =>
   option({
     ...row,
     allowed: 'a topic name of at most 127 letters, digits, "%", "|", "_" and "-"',
@@ -106,11 +106,11 @@ export const topicName = (row: Row<string>): Option<string> =>
   })
 
 /** Hours of the day: `04`, or `04;16`. */
-export const hours = (row: Row<readonly number[]>): Option<readonly number[]> =>
+export const hours = (row: OptionSpec<readonly number[]>): Option<readonly number[]> =>
   option({
     ...row,
     allowed: 'semicolon-separated hours from 00 to 23',
-    parse: (text) => every(text, ';', (part) => (/^([01]?\d|2[0-3])$/.test(part) ? Number(part) : undefined)),
+    parse: (text) => parseList(text, ';', (part) => (/^([01]?\d|2[0-3])$/.test(part) ? Number(part) : undefined)),
     format: (value) => value.map((hour) => String(hour).padStart(2, '0')).join(';'),
   })
 
@@ -122,11 +122,11 @@ const UNITS: readonly (readonly [unit: string, ms: number])[] = [
 ]
 
 /** RocketMQ's delay levels, `1s 5s … 2h`, as milliseconds; the first is level 1. */
-export const delays = (row: Row<readonly number[]>): Option<readonly number[]> =>
+export const delays = (row: OptionSpec<readonly number[]>): Option<readonly number[]> =>
   option({
     ...row,
     allowed: 'space-separated delays such as 1s 10m 2h 1d',
-    parse: (text) => every(text, /\s+/, parseDelay),
+    parse: (text) => parseList(text, /\s+/, parseDelay),
     format: (value) => value.map(formatDelay).join(' '),
   })
 
@@ -141,23 +141,27 @@ function formatDelay(ms: number): string {
   return `${ms / size}${unit}`
 }
 
-function parsePlace(text: string, separator: string): PeerPlace | undefined {
+function parsePeerAddress(text: string, separator: string): PeerAddress | undefined {
   const at = text.indexOf(separator)
   const id = text.slice(0, Math.max(at, 0)).trim()
-  const place = parseAddress(text.slice(at + 1).trim())
-  return NODE_ID.test(id) && place !== undefined && isDialable(place.host) ? { id, ...place } : undefined
+  const parsed = parseAddress(text.slice(at + 1).trim())
+  return NODE_ID.test(id) && parsed !== undefined && isDialable(parsed.host) ? { id, ...parsed } : undefined
 }
 
-function distinct(peers: readonly PeerPlace[]): boolean {
+function distinct(peers: readonly PeerAddress[]): boolean {
   // n1 and n01 would register with the same brokerId.
   const numbers = peers.map(({ id }) => Number(id.slice(1)))
-  const places = peers.map(({ host, port }) => {
+  const endpoints = peers.map(({ host, port }) => {
     return `${canonicalIp(host) ?? (isLoopback(host) ? '127.0.0.1' : host.toLowerCase())} ${port}`
   })
-  return new Set(numbers).size === peers.length && new Set(places).size === peers.length
+  return new Set(numbers).size === peers.length && new Set(endpoints).size === peers.length
 }
 
-function every<T>(text: string, separator: string | RegExp, parse: (part: string) => T | undefined): T[] | undefined {
+function parseList<T>(
+  text: string,
+  separator: string | RegExp,
+  parse: (part: string) => T | undefined,
+): T[] | undefined {
   const parts = text
     .split(separator)
     .map((part) => part.trim())

@@ -10,21 +10,21 @@ import {
   type OptionValues,
   type Problem as AnyProblem,
   readOptions,
-  refuseProblems,
-  shownOptions,
+  throwIfProblems,
+  maskedOptions,
 } from '../../lib/options.ts'
-import { placeOf, type Properties, type PropertyEntry } from '../../lib/properties.ts'
+import { locationOf, type Properties, type PropertyEntry } from '../../lib/properties.ts'
 import { ServerKeys } from '../../lib/server-keys.ts'
 import { brokerFileRules } from './options-policy.ts'
 import { unsupported, withoutMeaning } from './options-rocketmq.ts'
 import { tlsRules } from '../../net/tls/options.ts'
 import { brokerOptionTable } from './options-table.ts'
-import { parseAddress, type Address, type PeerPlace } from './options-values.ts'
+import { parseAddress, type Address, type PeerAddress } from './options-values.ts'
 
 type TableValues = OptionValues<typeof brokerOptionTable>
 
 /** Optional keys whose defaults are derived from the machine or from other options. */
-type Filled =
+type DerivedKey =
   | 'bindAddress'
   | 'brokerName'
   | 'brokerIP1'
@@ -34,7 +34,8 @@ type Filled =
   | 'dLegerGroup'
 
 /** A node's options with all defaults resolved. Keys and units match the configuration file. */
-export interface BrokerOptions extends Omit<TableValues, Filled | 'namesrvAddr' | 'raftListen' | 'raftAdvertisedPort'> {
+export interface BrokerOptions
+  extends Omit<TableValues, DerivedKey | 'namesrvAddr' | 'raftListen' | 'raftAdvertisedPort'> {
   readonly bindAddress: string
   readonly brokerName: string
   readonly brokerIP1: string
@@ -53,9 +54,9 @@ export interface BrokerOptions extends Omit<TableValues, Filled | 'namesrvAddr' 
   /** dLegerSelfId in a Raft group, `n0` for a master, and the assigned id for a slave (`''` until it has joined). */
   readonly nodeId: string
   /** All members with their advertised peer addresses, including this node. For a master or slave, only this node. */
-  readonly peers: readonly PeerPlace[]
+  readonly peers: readonly PeerAddress[]
   /** The other members, with the addresses this node connects to. */
-  readonly dialPeers: readonly PeerPlace[]
+  readonly dialPeers: readonly PeerAddress[]
   /** The listen address for peer connections. */
   readonly peerListen: Address
   /** With slaveReadEnable, a pull this many bytes behind the end of the log is redirected to a slave. */
@@ -67,7 +68,7 @@ export interface BrokerOptions extends Omit<TableValues, Filled | 'namesrvAddr' 
 /** Properties of the host from which defaults are derived. */
 export interface Machine {
   readonly hostName: string
-  readonly homeFolder: string
+  readonly homeDirectory: string
   /** The first externally reachable address of this machine, or 127.0.0.1. */
   readonly localAddress: string
   /** The `NAMESRV_ADDR` environment variable. */
@@ -85,7 +86,7 @@ export interface BrokerConfiguration {
   /** Every supported key with its effective value in file syntax. Passwords are masked. */
   readonly effective: readonly (readonly [key: string, value: string])[]
   /** The keys that the file sets explicitly. */
-  readonly said: ReadonlySet<string>
+  readonly explicit: ReadonlySet<string>
   /** One-line warnings about unsupported and unknown keys. */
   readonly warnings: readonly string[]
 }
@@ -97,32 +98,37 @@ export interface BrokerConfiguration {
 export function readBrokerOptions(file: Properties, machine: Machine): BrokerConfiguration {
   const { properties, warnings } = reviewFile(brokerFilePolicy, file)
   const values = readOptions(brokerOptionTable, properties)
-  const refuse = (problems: readonly (Problem | undefined)[]): void =>
-    refuseProblems(brokerOptionTable, properties, values, problems)
-  refuse(rules.map((rule) => rule(values)))
+  const reject = (problems: readonly (Problem | undefined)[]): void =>
+    throwIfProblems(brokerOptionTable, properties, values, problems)
+  reject(rules.map((rule) => rule(values)))
   const options = resolve({ ...values, maxUnflushedMs: unflushedMs(properties, values) }, machine)
-  refuse([lackOfAclFile(options), lackOfNamesrv(options)])
-  const filled = { ...values, ...options, raftListen: options.peerListen, raftAdvertisedPort: options.advertised.port }
+  reject([checkAclFile(options), checkNamesrv(options)])
+  const resolved = {
+    ...values,
+    ...options,
+    raftListen: options.peerListen,
+    raftAdvertisedPort: options.advertised.port,
+  }
   return {
     options,
-    effective: shownOptions(brokerOptionTable, filled),
-    said: new Set(properties.entries.flatMap(({ key, value }) => (value === '' ? [] : [key]))),
+    effective: maskedOptions(brokerOptionTable, resolved),
+    explicit: new Set(properties.entries.flatMap(({ key, value }) => (value === '' ? [] : [key]))),
     warnings: [
       ...warnings,
       ...brokerKeys.warnings(properties),
-      ...strayWarnings(properties, values),
+      ...unusedDLedgerWarnings(properties, values),
       ...roleWarnings(values, options),
     ],
   }
 }
 
 /** DLedger keys suggest that a Raft group was intended, but without the switch the node runs as a standalone master. */
-function strayWarnings({ entries }: Properties, { enableDLegerCommitLog }: TableValues): readonly string[] {
-  const isStray = ({ key, value }: PropertyEntry): boolean =>
+function unusedDLedgerWarnings({ entries }: Properties, { enableDLegerCommitLog }: TableValues): readonly string[] {
+  const isUnused = ({ key, value }: PropertyEntry): boolean =>
     (key === 'dLegerPeers' || key === 'dLegerSelfId') && value !== '' && !enableDLegerCommitLog
   return entries
-    .filter(isStray)
-    .map((entry) => `${placeOf(entry)}: ${entry.key} has no effect without enableDLegerCommitLog=true`)
+    .filter(isUnused)
+    .map((entry) => `${locationOf(entry)}: ${entry.key} has no effect without enableDLegerCommitLog=true`)
 }
 
 function roleWarnings({ brokerId, brokerRole, inSyncReplicas }: TableValues, { role, peers }: BrokerOptions): string[] {
@@ -153,9 +159,9 @@ function unflushedMs({ entries }: Properties, { maxUnflushedMs }: TableValues): 
 }
 
 function resolve(values: TableValues, machine: Machine): BrokerOptions {
-  const { raftListen, raftAdvertisedPort, ...said } = values
+  const { raftListen, raftAdvertisedPort, ...explicit } = values
   const brokerName = values.brokerName ?? machine.hostName
-  const storePathRootDir = values.storePathRootDir ?? joinPath(machine.homeFolder, 'store')
+  const storePathRootDir = values.storePathRootDir ?? joinPath(machine.homeDirectory, 'store')
   const bound = values.bindAddress === undefined || isWildcard(values.bindAddress) ? undefined : values.bindAddress
   const brokerIP1 = values.brokerIP1 ?? bound ?? machine.localAddress
   const brokerIP2 = values.brokerIP2 ?? brokerIP1
@@ -166,9 +172,9 @@ function resolve(values: TableValues, machine: Machine): BrokerOptions {
   const self = peers.find(({ id }) => id === nodeId)
   // 0.0.0.0 accepts only IPv4; `::` accepts both.
   const bindAddress = values.bindAddress ?? (`${brokerIP1}${self?.host}`.includes(':') ? '::' : '0.0.0.0')
-  const dialed = new Map(values.raftPeerAddresses.map((place) => [place.id, place]))
+  const overrides = new Map(values.raftPeerAddresses.map((parsed) => [parsed.id, parsed]))
   return {
-    ...said,
+    ...explicit,
     bindAddress,
     brokerName,
     brokerIP1,
@@ -185,7 +191,7 @@ function resolve(values: TableValues, machine: Machine): BrokerOptions {
     role,
     nodeId,
     peers,
-    dialPeers: peers.filter(({ id }) => id !== nodeId).map((peer) => dialed.get(peer.id) ?? peer),
+    dialPeers: peers.filter(({ id }) => id !== nodeId).map((peer) => overrides.get(peer.id) ?? peer),
     peerListen: raftListen ?? { host: bindAddress, port: self?.port ?? haListenPort },
     aclPaths: aclPaths(values, machine),
     slowPullBytes: (machine.memoryBytes * values.accessMessageInMemoryMaxRatio) / 100,
@@ -207,7 +213,7 @@ function aclPaths({ aclFile }: TableValues, { rocketmqHome = '' }: Machine): rea
     : ['acl', 'plain_acl.yml'].map((name) => joinPath(joinPath(rocketmqHome, 'conf'), name))
 }
 
-function lackOfAclFile({ aclEnable, aclPaths }: BrokerOptions): Problem | undefined {
+function checkAclFile({ aclEnable, aclPaths }: BrokerOptions): Problem | undefined {
   const allowed = 'the path of plain_acl.yml with aclEnable=true, unless ROCKETMQ_HOME is set in the environment'
   return must(!aclEnable || aclPaths.length > 0, 'aclFile', allowed)
 }
@@ -215,20 +221,20 @@ function lackOfAclFile({ aclEnable, aclPaths }: BrokerOptions): Problem | undefi
 function namesrvOf(machine: Machine): readonly Address[] {
   const parts = (machine.namesrvAddr ?? '').split(';').filter((part) => part.trim() !== '')
   return parts.map((part) => {
-    const place = parseAddress(part.trim())
-    if (place === undefined) {
+    const parsed = parseAddress(part.trim())
+    if (parsed === undefined) {
       throw invalidOptions([
         `the NAMESRV_ADDR environment variable must be semicolon-separated host:port addresses, got ${JSON.stringify(machine.namesrvAddr)}`,
       ])
     }
-    return place
+    return parsed
   })
 }
 
 /** Joins using the path separator that `directory` already uses. */
-function joinPath(folder: string, name: string): string {
-  const separator = folder.includes('\\') && !folder.includes('/') ? '\\' : '/'
-  return folder.endsWith(separator) ? folder + name : folder + separator + name
+function joinPath(directory: string, name: string): string {
+  const separator = directory.includes('\\') && !directory.includes('/') ? '\\' : '/'
+  return directory.endsWith(separator) ? directory + name : directory + separator + name
 }
 
 type Key = keyof typeof brokerOptionTable
@@ -332,7 +338,7 @@ const rules: readonly Rule[] = [
 ]
 
 /** Checked on the resolved options, because the value may come from the environment. */
-function lackOfNamesrv({ role, namesrvAddr }: BrokerOptions): Problem | undefined {
+function checkNamesrv({ role, namesrvAddr }: BrokerOptions): Problem | undefined {
   return must(
     role !== 'slave' || namesrvAddr.length > 0,
     'namesrvAddr',

@@ -3,7 +3,7 @@ import { isRetryTopic } from '../../message/topic-name.ts'
 import type { Handlers } from '../api/broker-api.ts'
 import type { RequestOf } from '../api/operations.ts'
 import type { QueueRef } from '../api/shapes.ts'
-import { refusal } from '../common/errors.ts'
+import { brokerError } from '../common/errors.ts'
 import type { Proposals } from '../common/ports.ts'
 import type { AutoCreate } from '../metadata/auto-create.ts'
 import { type RequestModes, type RequestMode, requestModeCommands } from '../metadata/request-modes.ts'
@@ -59,12 +59,12 @@ export function assignmentHandlers(deps: AssignmentDeps) {
     },
 
     async setRequestMode({ topic, group, mode, popShareQueueNum }) {
-      if (isRetryTopic(topic)) throw refusal('BROKER_NO_PERMISSION', 'retry topic is not allowed to set mode')
-      if (!topics.has(topic)) throw refusal('BROKER_TOPIC_NOT_EXIST', `topic[${topic}] not exist`)
+      if (isRetryTopic(topic)) throw brokerError('BROKER_NO_PERMISSION', 'retry topic is not allowed to set mode')
+      if (!topics.has(topic)) throw brokerError('BROKER_TOPIC_NOT_EXIST', `topic[${topic}] not exist`)
       if (mode !== 'PULL' && mode !== 'POP')
-        throw refusal('BROKER_INVALID_PARAMETER', `mode must be PULL or POP, got ${mode}`)
+        throw brokerError('BROKER_INVALID_PARAMETER', `mode must be PULL or POP, got ${mode}`)
       if ((await deps.autoCreate.group(group)) === undefined)
-        throw refusal('BROKER_GROUP_NOT_EXIST', 'subscription group does not exist')
+        throw brokerError('BROKER_GROUP_NOT_EXIST', 'subscription group does not exist')
       await deps.proposals.command(requestModeCommands.set(topic, group, { mode, popShareQueueNum }))
       // A POP consumer never sees a pending reset, and would apply it much later if it returned to pulling.
       deps.resets.forget((resetTopic, resetGroup) => resetTopic === topic && resetGroup === group)

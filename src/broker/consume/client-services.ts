@@ -12,13 +12,13 @@ import type { ClientRelay } from '../sessions/client-relay.ts'
 import { ClientSessions, type ClientSessionsDeps } from '../sessions/client-sessions.ts'
 import type { Clients } from '../sessions/clients.ts'
 import { SubscriptionWaits } from '../sessions/subscription-waits.ts'
-import { leaveTopic } from './deleted-topics.ts'
+import { resetConsumersOfDeletedTopic } from './deleted-topics.ts'
 import { MissingTopics } from './missing-topics.ts'
 import { OffsetCommits, type OffsetCommitsDeps } from './offset-commits.ts'
 import { PullHold } from './pull-hold.ts'
 import { PullOffsets } from './pull-offsets.ts'
 import { PullResets } from './pull-resets.ts'
-import { hasToTellMembers } from './pulling-groups.ts'
+import { needsResetNotification } from './pulling-groups.ts'
 import { RecreatedTopicNotifier, type RecreatedTopicNotifierDeps } from './recreated-topic-notifier.ts'
 import { TruncatedQueues } from './truncated-queues.ts'
 
@@ -32,7 +32,7 @@ export interface ClientServicesDeps {
   readonly store: RecreatedTopicNotifierDeps['store']
   readonly identity: RecreatedTopicNotifierDeps['identity']
   readonly clients: Clients
-  readonly relay: ClientSessionsDeps['relay'] & Pick<ClientRelay, 'sharePullOffsets' | 'onPullOffsets'>
+  readonly relay: ClientSessionsDeps['relay'] & Pick<ClientRelay, 'reportPullOffsets' | 'onPullOffsets'>
   readonly autoCreate: AutoCreate
   readonly proposals: Pick<Proposals, 'command'>
   readonly leadership: OffsetCommitsDeps['leadership'] &
@@ -49,19 +49,19 @@ export interface ClientServicesDeps {
  * Time allowed between a consumer's first pull and its heartbeat on a new connection, with a margin for a loaded
  * machine.
  */
-const HEARTBEAT_WITHIN_MS = 500
-const OFFSETS = { periodMs: 200, maxPending: 200_000 }
+const HEARTBEAT_WAIT_MS = 500
+const OFFSET_COMMIT_OPTIONS = { periodMs: 200, maxPending: 200_000 }
 
 export class ClientServices {
   readonly hold: PullHold
   readonly subscriptionWaits: SubscriptionWaits
   readonly resets: PullResets
-  readonly goneTopics: MissingTopics
+  readonly missingTopics: MissingTopics
   readonly commits: OffsetCommits
   readonly pullOffsets: PullOffsets
   readonly cutQueues: TruncatedQueues
   readonly sessions: ClientSessions
-  readonly #nextStarts: RecreatedTopicNotifier
+  readonly #recreatedTopics: RecreatedTopicNotifier
   readonly #deps: ClientServicesDeps
 
   constructor(deps: ClientServicesDeps) {
@@ -69,31 +69,31 @@ export class ClientServices {
     const { topics, groups, offsets, requestModes: modes } = deps.tables
     const { maxHeldPulls } = deps.options
     this.hold = new PullHold({ clock: deps.clock, maxParked: maxHeldPulls })
-    this.subscriptionWaits = new SubscriptionWaits({ ...deps, maxWaiting: maxHeldPulls, waitMs: HEARTBEAT_WITHIN_MS })
-    this.resets = new PullResets((group) => hasToTellMembers(deps, group))
-    this.goneTopics = new MissingTopics(this.resets)
-    this.#nextStarts = new RecreatedTopicNotifier({ ...deps, topics, modes })
-    this.commits = new OffsetCommits({ ...deps, offsets, options: OFFSETS })
-    this.pullOffsets = new PullOffsets({ ...deps, report: (positions) => deps.relay.sharePullOffsets(positions) })
+    this.subscriptionWaits = new SubscriptionWaits({ ...deps, maxWaiting: maxHeldPulls, waitMs: HEARTBEAT_WAIT_MS })
+    this.resets = new PullResets((group) => needsResetNotification(deps, group))
+    this.missingTopics = new MissingTopics(this.resets)
+    this.#recreatedTopics = new RecreatedTopicNotifier({ ...deps, topics, modes })
+    this.commits = new OffsetCommits({ ...deps, offsets, options: OFFSET_COMMIT_OPTIONS })
+    this.pullOffsets = new PullOffsets({ ...deps, report: (positions) => deps.relay.reportPullOffsets(positions) })
     deps.relay.onPullOffsets((report) => this.pullOffsets.merge(report))
     this.cutQueues = new TruncatedQueues(deps)
     this.sessions = new ClientSessions({ ...deps, topics, groups })
   }
 
   /** Called while the entry that deletes the topic is applied. */
-  topicGoes(topic: TopicConfig): void {
-    this.#nextStarts.topicGoes(topic)
+  beforeTopicDeleted(topic: TopicConfig): void {
+    this.#recreatedTopics.beforeTopicDeleted(topic)
     this.pullOffsets.forget((name) => name === topic.topicName)
     const { resets, commits } = this
     const { requestModes: modes } = this.#deps.tables
-    if (this.#deps.leadership.isReady) leaveTopic({ ...this.#deps, modes, resets, commits }, topic)
+    if (this.#deps.leadership.isReady) resetConsumersOfDeletedTopic({ ...this.#deps, modes, resets, commits }, topic)
   }
 
   /** Wakes all held pulls, because leaders and followers respond to them differently. */
   roleChanged(): void {
     const { leadership, tables } = this.#deps
     this.resets.restart(leadership.isReady ? tables.offsets.moved() : [])
-    this.#nextStarts.roleChanged()
+    this.#recreatedTopics.roleChanged()
     if (!leadership.isReady) this.pullOffsets.forget(() => true)
     this.hold.wakeAll()
   }

@@ -11,7 +11,7 @@ import { pullsFromLeader, type PullingGroupsDeps } from './pulling-groups.ts'
 
 export interface DeletedTopicsDeps extends PullingGroupsDeps {
   readonly clients: Pick<Clients, 'consumerGroups' | 'consumerGroup' | 'consumers'>
-  readonly resets: Pick<PullResets, 'forgetResets' | 'deleted'>
+  readonly resets: Pick<PullResets, 'forgetResets' | 'onTopicDeleted'>
   readonly commits: Pick<OffsetCommits, 'forget'>
 }
 
@@ -27,7 +27,7 @@ const READERS_MAX = 1_000
  * The command that deletes the topic. It lists the groups that pull from it, so that the next leader can reset them,
  * regardless of their committed offsets, if this leader fails first.
  */
-export function deletion(deps: DeletionDeps, topic: string): Command {
+export function topicDeletionCommand(deps: DeletionDeps, topic: string): Command {
   const readers = deps.clients.consumerGroups(topic).filter((group) => pullsFromLeader(deps, topic, group))
   return deps.topics.commands.delete(topic, readers.slice(0, READERS_MAX))
 }
@@ -37,13 +37,16 @@ export function deletion(deps: DeletionDeps, topic: string): Command {
  * cannot reset. Called when the leader applies the deletion, which may be after the request failed with an unknown
  * outcome.
  */
-export function leaveTopic(deps: DeletedTopicsDeps, { topicName: topic, readQueueNums }: TopicConfig): void {
+export function resetConsumersOfDeletedTopic(
+  deps: DeletedTopicsDeps,
+  { topicName: topic, readQueueNums }: TopicConfig,
+): void {
   const { clients, resets, commits } = deps
   // Drops commits that arrived while the deletion was replicated.
   commits.forget((name) => name === topic)
   resets.forgetResets((name) => name === topic)
   const consuming = clients.consumerGroups(topic)
   for (const group of consuming) {
-    if (pullsFromLeader(deps, topic, group)) resets.deleted(topic, group, readQueueNums)
+    if (pullsFromLeader(deps, topic, group)) resets.onTopicDeleted(topic, group, readQueueNums)
   }
 }

@@ -2,7 +2,7 @@
 import { groupFault } from '../../message/topic-name.ts'
 import type { Handlers } from '../api/broker-api.ts'
 import type { QueueRef } from '../api/shapes.ts'
-import { refusal } from '../common/errors.ts'
+import { brokerError } from '../common/errors.ts'
 import type { QueueLocks } from '../metadata/queue-locks.ts'
 import type { Topics } from '../metadata/topics.ts'
 import type { Leadership } from '../replication/leadership.ts'
@@ -21,7 +21,7 @@ export function queueLockHandlers({
   return {
     async lockQueues({ group, clientId, queues }) {
       const fault = groupFault(group)
-      if (fault !== undefined) throw refusal('BROKER_INVALID_PARAMETER', fault)
+      if (fault !== undefined) throw brokerError('BROKER_INVALID_PARAMETER', fault)
       // A renewal writes no log entry, so leadership must be confirmed.
       await leadership.readBarrier()
       // Locks on queues that do not exist would let a client grow the table without bound.

@@ -3,13 +3,13 @@
  * recreated topic. Because they retry every few seconds, any leader learns which consumers to reset, even after a
  * failover or a restart of all nodes.
  */
-import { forgetOldest } from '../../lib/evict-oldest.ts'
+import { evictOldest } from '../../lib/evict-oldest.ts'
 import { topicFault } from '../../message/topic-name.ts'
 import { TOPIC_QUEUES_MAX } from '../metadata/topics.ts'
 import type { PullResets } from './pull-resets.ts'
 
 /** The consumer's position, as given in its pull. */
-interface PlaceInMind {
+interface ConsumerPosition {
   readonly topic: string
   readonly group: string
   readonly queueId: number
@@ -17,25 +17,25 @@ interface PlaceInMind {
 }
 
 /** Per connection; the oldest are evicted first. */
-const PLACES_MAX = 1_000
+const POSITIONS_MAX = 1_000
 
 export class MissingTopics {
-  readonly #resets: Pick<PullResets, 'gone'>
+  readonly #resets: Pick<PullResets, 'resetToStart'>
   /** Positions by connection, because each broadcast consumer has its own offsets. */
-  readonly #places = new WeakMap<object, Map<string, number>>()
+  readonly #positions = new WeakMap<object, Map<string, number>>()
 
-  constructor(resets: Pick<PullResets, 'gone'>) {
+  constructor(resets: Pick<PullResets, 'resetToStart'>) {
     this.#resets = resets
   }
 
   /** Records a pull that the leader received for a missing topic. */
-  asked(pull: PlaceInMind, connection: object): void {
+  recordPull(pull: ConsumerPosition, connection: object): void {
     const { topic, group, queueId, queueOffset } = pull
     if (queueOffset <= 0 || queueId < 0 || queueId >= TOPIC_QUEUES_MAX || topicFault(topic) !== undefined) return
-    this.#resets.gone(topic, group, queueId)
-    const places = this.#places.get(connection) ?? new Map<string, number>()
-    this.#places.set(connection, places.set(keyOf(pull), queueOffset))
-    forgetOldest(places, PLACES_MAX)
+    this.#resets.resetToStart(topic, group, queueId)
+    const positions = this.#positions.get(connection) ?? new Map<string, number>()
+    this.#positions.set(connection, positions.set(keyOf(pull), queueOffset))
+    evictOldest(positions, POSITIONS_MAX)
   }
 
   /**
@@ -43,17 +43,17 @@ export class MissingTopics {
    * once, because a response is lost only with its connection. Old broadcast clients may ignore the reset, and then
    * continue from their own position.
    */
-  elsewhere(pull: PlaceInMind, connection: object): number | undefined {
-    const places = this.#places.get(connection)
-    if (places === undefined) return undefined
+  resetTarget(pull: ConsumerPosition, connection: object): number | undefined {
+    const positions = this.#positions.get(connection)
+    if (positions === undefined) return undefined
     const key = keyOf(pull)
-    const from = places.get(key)
-    places.delete(key)
-    if (places.size === 0) this.#places.delete(connection)
+    const from = positions.get(key)
+    positions.delete(key)
+    if (positions.size === 0) this.#positions.delete(connection)
     return from === pull.queueOffset ? 0 : undefined
   }
 }
 
-function keyOf({ topic, group, queueId }: PlaceInMind): string {
+function keyOf({ topic, group, queueId }: ConsumerPosition): string {
   return `${topic}@${group}@${queueId}`
 }

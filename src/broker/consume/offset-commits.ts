@@ -9,14 +9,14 @@ import {
   type ConsumerOffsets,
   type OffsetCommit,
   offsetCommands,
-  type OffsetPlace,
+  type GroupQueue,
 } from '../metadata/consumer-offsets.ts'
-import { refusal } from '../common/errors.ts'
+import { brokerError } from '../common/errors.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { Proposals } from '../common/ports.ts'
 
 /** The position at which a group continues in a queue. */
-export interface GroupOffset extends OffsetPlace {
+export interface GroupOffset extends GroupQueue {
   readonly queueOffset: number
 }
 
@@ -51,20 +51,20 @@ export class OffsetCommits {
   #timer: Timer | undefined
   #nextFlushMs = 0
   #flushing: Promise<void> | undefined
-  #isHandingOver = false
+  #isTransferring = false
   #isClosed = false
   /** The term in which this node is the ready leader, if any. */
   #term: number | undefined
 
   constructor(deps: OffsetCommitsDeps) {
     this.#deps = deps
-    this.#term = this.#termNow()
+    this.#term = this.#leaderTerm()
     deps.leadership.onChange(() => this.#roleChanged())
   }
 
   /** False during a leadership transfer and after `close`, when commits must go to the next leader. */
   get isOpen(): boolean {
-    return !this.#isHandingOver && !this.#isClosed
+    return !this.#isTransferring && !this.#isClosed
   }
 
   /**
@@ -72,17 +72,17 @@ export class OffsetCommits {
    * outcome. Throws `BROKER_BUSY` if too many are pending, and `BROKER_NOT_LEADER` unless `isOpen`.
    */
   commit({ topic, group, queueId, queueOffset }: GroupOffset, done?: Done): void {
-    if (this.#isClosed) throw refusal('BROKER_NOT_LEADER', 'this node is stopping')
-    if (this.#isHandingOver) throw refusal('BROKER_NOT_LEADER', 'a leadership transfer is in progress')
+    if (this.#isClosed) throw brokerError('BROKER_NOT_LEADER', 'this node is stopping')
+    if (this.#isTransferring) throw brokerError('BROKER_NOT_LEADER', 'a leadership transfer is in progress')
     const key = `${topic}@${group}`
     let row = this.#pending.get(key)
     const isNew = row?.offsets.has(queueId) !== true
     if (isNew && this.#pendingCount >= this.#deps.options.maxPending) {
-      throw refusal('BROKER_BUSY', `too many pending offset commits (${this.#pendingCount}); retry later`)
+      throw brokerError('BROKER_BUSY', `too many pending offset commits (${this.#pendingCount}); retry later`)
     }
     if (done !== undefined) {
       if (this.#waiting.length >= this.#deps.options.maxPending) {
-        throw refusal(
+        throw brokerError(
           'BROKER_BUSY',
           `too many requests are waiting for an offset commit (${this.#waiting.length}); retry later`,
         )
@@ -96,12 +96,12 @@ export class OffsetCommits {
   }
 
   /** Like `commit`, for one-way requests. Drops the offset if it is already committed or too many are pending. */
-  offer(said: GroupOffset): void {
-    const { topic, group, queueId, queueOffset } = said
+  offer(offset: GroupOffset): void {
+    const { topic, group, queueId, queueOffset } = offset
     const isKnown = this.#deps.offsets.get(topic, group, queueId) === queueOffset
     if (isKnown && this.pending(topic, group, queueId) === undefined) return
     if (this.#isClosed || this.#pendingCount >= this.#deps.options.maxPending) return
-    this.commit(said)
+    this.commit(offset)
   }
 
   /** An offset that was received but is not applied yet. The queue's next consumer should start there. */
@@ -114,29 +114,29 @@ export class OffsetCommits {
    * Drops pending and in-flight offsets of queues that are deleted or reset, so that neither a later command nor a
    * retry overwrites that change.
    */
-  forget(is: (topic: string, group: string, queueId: number) => boolean): void {
-    forgetIn(this.#inFlight, is)
-    this.#pendingCount -= forgetIn(this.#pending, is)
+  forget(matches: (topic: string, group: string, queueId: number) => boolean): void {
+    removeMatching(this.#inFlight, matches)
+    this.#pendingCount -= removeMatching(this.#pending, matches)
   }
 
   /**
    * Prepares a leadership transfer: rejects new commits and flushes the pending ones. Resolves when they are committed
    * or after `timeoutMs`; consumers commit again, so the transfer need not wait longer.
    */
-  async handOver(withinMs: number): Promise<void> {
-    this.#isHandingOver = true
+  async prepareTransfer(timeoutMs: number): Promise<void> {
+    this.#isTransferring = true
     this.#timer?.cancel()
     this.#timer = undefined
     const settled = async (): Promise<void> => {
       await this.#flushing
-      if (this.#pending.size > 0 && this.#isHandingOver) await this.#startFlush()
+      if (this.#pending.size > 0 && this.#isTransferring) await this.#startFlush()
     }
-    await Promise.race([settled(), sleep(this.#deps.clock, withinMs)])
+    await Promise.race([settled(), sleep(this.#deps.clock, timeoutMs)])
   }
 
   /** Accepts commits again after a leadership transfer has succeeded or failed. */
   resume(): void {
-    this.#isHandingOver = false
+    this.#isTransferring = false
     if (this.#pending.size > 0) this.#schedule()
   }
 
@@ -145,10 +145,10 @@ export class OffsetCommits {
     this.#timer?.cancel()
     const waiting = this.#waiting
     this.#waiting = []
-    for (const done of waiting) done(refusal('BROKER_NOT_LEADER', 'this node is stopping'))
+    for (const done of waiting) done(brokerError('BROKER_NOT_LEADER', 'this node is stopping'))
   }
 
-  #termNow(): number | undefined {
+  #leaderTerm(): number | undefined {
     const { leadership } = this.#deps
     return leadership.isReady ? leadership.term : undefined
   }
@@ -158,7 +158,7 @@ export class OffsetCommits {
    * proposing them could rewind the group. Consumers commit again.
    */
   #roleChanged(): void {
-    const term = this.#termNow()
+    const term = this.#leaderTerm()
     if (term === this.#term) return
     this.#term = term
     this.#pending = new Map()
@@ -166,11 +166,12 @@ export class OffsetCommits {
     this.#inFlight = new Map()
     const waiting = this.#waiting
     this.#waiting = []
-    for (const done of waiting) done(refusal('BROKER_NOT_LEADER', 'leadership changed before the offset was committed'))
+    for (const done of waiting)
+      done(brokerError('BROKER_NOT_LEADER', 'leadership changed before the offset was committed'))
   }
 
   #schedule(): void {
-    if (this.#timer !== undefined || this.#flushing !== undefined || this.#isClosed || this.#isHandingOver) return
+    if (this.#timer !== undefined || this.#flushing !== undefined || this.#isClosed || this.#isTransferring) return
     const waitMs = this.#nextFlushMs - this.#deps.clock.monotonicMs()
     this.#timer = this.#deps.clock.after(Math.max(0, waitMs), () => {
       this.#timer = undefined
@@ -228,10 +229,13 @@ export class OffsetCommits {
 }
 
 /** Returns the number of offsets removed. */
-function forgetIn(rows: Map<string, Pending>, is: (topic: string, group: string, queueId: number) => boolean): number {
+function removeMatching(
+  rows: Map<string, Pending>,
+  matches: (topic: string, group: string, queueId: number) => boolean,
+): number {
   let count = 0
   for (const [key, { topic, group, offsets }] of rows) {
-    for (const queueId of offsets.keys()) if (is(topic, group, queueId) && offsets.delete(queueId)) count++
+    for (const queueId of offsets.keys()) if (matches(topic, group, queueId) && offsets.delete(queueId)) count++
     if (offsets.size === 0) rows.delete(key)
   }
   return count

@@ -5,7 +5,7 @@ import type { BrokerIdentity } from '../common/identity.ts'
 import type { ClientRelay } from '../sessions/client-relay.ts'
 import type { Clients } from '../sessions/clients.ts'
 
-export interface ToldOffsetsDeps {
+export interface OffsetResetNotifierDeps {
   readonly clients: Pick<Clients, 'consumers'>
   readonly relay: Pick<ClientRelay, 'notify'>
   readonly identity: Pick<BrokerIdentity, 'brokerName'>
@@ -13,8 +13,8 @@ export interface ToldOffsetsDeps {
 
 export type QueueOffsets = ReadonlyMap<number, number>
 
-export function tellOffsets(
-  { clients, relay, identity }: ToldOffsetsDeps,
+export function notifyOffsetReset(
+  { clients, relay, identity }: OffsetResetNotifierDeps,
   { topic, group, timestampMs, force }: RequestOf<'resetOffsets'>,
   offsets: QueueOffsets,
 ): void {

@@ -4,7 +4,7 @@
  */
 import type { MessageStore } from '../../store/index.ts'
 import { fail, DEFERRED, type Handlers } from '../api/broker-api.ts'
-import { refusal } from '../common/errors.ts'
+import { brokerError } from '../common/errors.ts'
 import type { ConsumerOffsets } from '../metadata/consumer-offsets.ts'
 import type { SubscriptionGroups } from '../metadata/subscription-groups.ts'
 import { type Topics, TOPIC_QUEUES_MAX } from '../metadata/topics.ts'
@@ -18,8 +18,8 @@ export interface OffsetHandlersDeps {
   readonly groups: SubscriptionGroups
   readonly offsets: ConsumerOffsets
   readonly commits: OffsetCommits
-  readonly resets: Pick<PullResets, 'outdates' | 'begins'>
-  readonly truncatedQueues: Pick<TruncatedQueues, 'met'>
+  readonly resets: Pick<PullResets, 'isStaleCommit' | 'onFreshStart'>
+  readonly truncatedQueues: Pick<TruncatedQueues, 'observe'>
   readonly leadership: Pick<Leadership, 'readBarrier'>
   readonly store: Pick<MessageStore, 'isYoung' | 'queueBounds' | 'queueOffsetByTime' | 'earliestTime'>
 }
@@ -34,29 +34,29 @@ export function offsetHandlers(deps: OffsetHandlersDeps) {
       const committed = commits.pending(topic, group, queueId) ?? offsets.get(topic, group, queueId)
       if (committed !== undefined) return committed
       if (committedOnly === true)
-        throw refusal('BROKER_NOT_FOUND', 'Not found, do not set to zero, maybe this group boot first')
-      deps.resets.begins(topic, group, queueId)
+        throw brokerError('BROKER_NOT_FOUND', 'Not found, do not set to zero, maybe this group boot first')
+      deps.resets.onFreshStart(topic, group, queueId)
       // After "not found", stock clients ask for the end of the queue and would skip messages that arrive in between.
       const { min, max } = boundsOf(topic, queueId)
       if (min === max) return max
       // A recently created queue is consumed from its start.
       if (await store.isYoung(topic, queueId)) return 0
-      throw refusal('BROKER_NOT_FOUND', 'Not found, V3_0_6_SNAPSHOT maybe this group consumer boot first')
+      throw brokerError('BROKER_NOT_FOUND', 'Not found, V3_0_6_SNAPSHOT maybe this group consumer boot first')
     },
 
     commitOffset({ group, topic, queueId, queueOffset, isBestEffort }, _context, done) {
-      if (!groups.has(group)) throw refusal('BROKER_GROUP_NOT_EXIST', `Group ${group} not exist!`)
-      if (!topics.has(topic)) throw refusal('BROKER_TOPIC_NOT_EXIST', `Topic ${topic} not exist!`)
+      if (!groups.has(group)) throw brokerError('BROKER_GROUP_NOT_EXIST', `Group ${group} not exist!`)
+      if (!topics.has(topic)) throw brokerError('BROKER_TOPIC_NOT_EXIST', `Topic ${topic} not exist!`)
       // Bounds the table: every queue id becomes a row on every node.
       if (queueId < 0 || queueId >= TOPIC_QUEUES_MAX || queueOffset < 0) {
-        throw refusal(
+        throw brokerError(
           'BROKER_INVALID_PARAMETER',
           `cannot commit offset ${queueOffset} of queue ${queueId}: out of range`,
         )
       }
       const offset = { topic, group, queueId, queueOffset }
-      if (deps.resets.outdates(offset)) return { wasReset: true }
-      deps.truncatedQueues.met({ topic, queueId, readTo: queueOffset, end: boundsOf(topic, queueId).max })
+      if (deps.resets.isStaleCommit(offset)) return { wasReset: true }
+      deps.truncatedQueues.observe({ topic, queueId, readTo: queueOffset, end: boundsOf(topic, queueId).max })
       if (isBestEffort === true) {
         commits.offer(offset)
         return { wasReset: false }

@@ -4,7 +4,7 @@
  */
 import type { Clock, Timer } from '../../lib/clock.ts'
 
-export interface Parked {
+export interface ParkedPull {
   /** The first queueOffset that the pull requests. */
   readonly queueOffset: number
   /** Hash codes of the subscribed tags; undefined matches all. */
@@ -21,8 +21,8 @@ export interface PullHoldDeps {
 }
 
 /** A parked pull and its queue. */
-interface Waiting {
-  readonly pull: Parked
+interface ParkedEntry {
+  readonly pull: ParkedPull
   readonly topic: string
   readonly queueId: number
 }
@@ -34,9 +34,9 @@ const sweepOf = (deadlineMs: number): number => Math.floor(deadlineMs / SWEEP_PE
 
 export class PullHold {
   readonly #deps: PullHoldDeps
-  readonly #queues = new Map<string, Map<number, Waiting[]>>()
+  readonly #queues = new Map<string, Map<number, ParkedEntry[]>>()
   /** Parked pulls by sweep period, so that a sweep does not scan thousands of idle pulls that are not due. */
-  readonly #sweeps = new Map<number, Set<Waiting>>()
+  readonly #sweeps = new Map<number, Set<ParkedEntry>>()
   readonly #timer: Timer
   #count = 0
 
@@ -50,9 +50,9 @@ export class PullHold {
   }
 
   /** Parks a pull. Returns false if `maxParked` is reached. */
-  park(topic: string, queueId: number, pull: Parked): boolean {
+  park(topic: string, queueId: number, pull: ParkedPull): boolean {
     if (this.#count >= this.#deps.maxParked) return false
-    const waiting: Waiting = { pull, topic, queueId }
+    const waiting: ParkedEntry = { pull, topic, queueId }
     let queues = this.#queues.get(topic)
     if (queues === undefined) this.#queues.set(topic, (queues = new Map()))
     const parked = queues.get(queueId)
@@ -97,7 +97,7 @@ export class PullHold {
 
   #expire(): void {
     const nowMs = this.#deps.clock.monotonicMs()
-    const isDue = (pull: Parked): boolean => pull.deadlineMs <= nowMs
+    const isDue = (pull: ParkedPull): boolean => pull.deadlineMs <= nowMs
     for (const [sweep, waiting] of this.#sweeps) {
       if (sweep > sweepOf(nowMs)) continue
       // Waking a queue removes all of its due pulls from this set, so none is visited twice.
@@ -106,12 +106,12 @@ export class PullHold {
   }
 
   /** Removes the due pulls of a queue before resuming them, because a resumed pull may park again. */
-  #wake(topic: string, queueId: number, isDue: (pull: Parked) => boolean, mayPark = false): void {
+  #wake(topic: string, queueId: number, isDue: (pull: ParkedPull) => boolean, mayPark = false): void {
     const queues = this.#queues.get(topic)
     const parked = queues?.get(queueId)
     if (queues === undefined || parked === undefined) return
-    const due: Waiting[] = []
-    const rest: Waiting[] = []
+    const due: ParkedEntry[] = []
+    const rest: ParkedEntry[] = []
     for (const waiting of parked) (isDue(waiting.pull) ? due : rest).push(waiting)
     if (due.length === 0) return
     if (rest.length > 0) queues.set(queueId, rest)
@@ -124,7 +124,7 @@ export class PullHold {
     for (const { pull } of due) pull.resume(mayPark)
   }
 
-  #forget(waiting: Waiting): void {
+  #forget(waiting: ParkedEntry): void {
     const sweep = sweepOf(waiting.pull.deadlineMs)
     const due = this.#sweeps.get(sweep)
     due?.delete(waiting)

@@ -6,7 +6,7 @@
  * pulls reports its positions to the leader in batches.
  */
 import type { Clock, Timer } from '../../lib/clock.ts'
-import { forgetOldest } from '../../lib/evict-oldest.ts'
+import { evictOldest } from '../../lib/evict-oldest.ts'
 import type { GroupOffset } from './offset-commits.ts'
 
 export interface PullOffsetsDeps {
@@ -37,7 +37,7 @@ export class PullOffsets {
   /** `position.queueOffset` is the first message that the group has not fetched. */
   record(position: GroupOffset): void {
     this.#positions.set(keyOf(position.topic, position.group, position.queueId), position)
-    if (this.#positions.size > MAX_ENTRIES) forgetOldest(this.#positions, MAX_ENTRIES)
+    if (this.#positions.size > MAX_ENTRIES) evictOldest(this.#positions, MAX_ENTRIES)
     if (!this.#deps.leadership.isReady)
       this.#reportTimer ??= this.#deps.clock.after(REPORT_DELAY_MS, () => this.#report())
   }

@@ -8,11 +8,11 @@
  * This state is in memory only. The new offset is replicated, and the next leader rebuilds the state from
  * `ConsumerOffsets.moved`.
  */
-import { forgetOldest } from '../../lib/evict-oldest.ts'
-import type { MovedPlace } from '../metadata/consumer-offsets.ts'
+import { evictOldest } from '../../lib/evict-oldest.ts'
+import type { MovedQueue } from '../metadata/consumer-offsets.ts'
 import type { GroupOffset } from './offset-commits.ts'
 
-interface Move {
+interface PendingReset {
   readonly topic: string
   readonly group: string
   readonly queueId: number
@@ -24,15 +24,15 @@ interface Move {
 }
 
 /** Maximum number of pending resets; the oldest are evicted first. */
-const MOVES_MAX = 100_000
+const RESETS_MAX = 100_000
 
 export class PullResets {
-  readonly #hasToTellMembers: (group: string) => boolean
-  readonly #moves = new Map<string, Move>()
+  readonly #needsResetNotification: (group: string) => boolean
+  readonly #resets = new Map<string, PendingReset>()
 
   /** `needsResetNotification`: see `pulling-groups.ts`. Pulls of such a group are never redirected. */
-  constructor(hasToTellMembers: (group: string) => boolean) {
-    this.#hasToTellMembers = hasToTellMembers
+  constructor(needsResetNotification: (group: string) => boolean) {
+    this.#needsResetNotification = needsResetNotification
   }
 
   set(topic: string, group: string, offsets: ReadonlyMap<number, number>): void {
@@ -40,86 +40,87 @@ export class PullResets {
   }
 
   /** Records that the topic was deleted while the group was pulling from its first `queues` queues. */
-  deleted(topic: string, group: string, queues: number): void {
-    for (let queueId = 0; queueId < queues; queueId++) this.gone(topic, group, queueId)
+  onTopicDeleted(topic: string, group: string, queues: number): void {
+    for (let queueId = 0; queueId < queues; queueId++) this.resetToStart(topic, group, queueId)
   }
 
   /** Records that the group still holds an offset in a deleted topic. */
-  gone(topic: string, group: string, queueId: number): void {
+  resetToStart(topic: string, group: string, queueId: number): void {
     this.#add({ topic, group, queueId, to: 0, from: undefined, isAnew: true })
   }
 
   /** Drops pending resets that another offset change supersedes. */
-  forget(is: (topic: string, group: string, queueId: number) => boolean): void {
-    for (const [key, { topic, group, queueId }] of this.#moves) if (is(topic, group, queueId)) this.#moves.delete(key)
+  forget(matches: (topic: string, group: string, queueId: number) => boolean): void {
+    for (const [key, { topic, group, queueId }] of this.#resets)
+      if (matches(topic, group, queueId)) this.#resets.delete(key)
   }
 
   /**
    * Drops administrative resets when a topic or group is deleted. Resets caused by topic deletions remain, because
    * running consumers still hold those offsets, even for queues that the latest topic of that name did not have.
    */
-  forgetResets(is: (topic: string, group: string) => boolean): void {
-    for (const [key, { topic, group, isAnew }] of this.#moves) {
-      if (!isAnew && is(topic, group)) this.#moves.delete(key)
+  forgetResets(matches: (topic: string, group: string) => boolean): void {
+    for (const [key, { topic, group, isAnew: isTopicDeleted }] of this.#resets) {
+      if (!isTopicDeleted && matches(topic, group)) this.#resets.delete(key)
     }
   }
 
   /** A consumer queried its start offset and the group has none, so it holds no offset from a deleted topic. */
-  begins(topic: string, group: string, queueId: number): void {
+  onFreshStart(topic: string, group: string, queueId: number): void {
     const key = keyOf(topic, group, queueId)
-    if (this.#moves.get(key)?.isAnew === true) this.#moves.delete(key)
+    if (this.#resets.get(key)?.isAnew === true) this.#resets.delete(key)
   }
 
   /**
    * Drops the reset of a queue that the group pops from. POP never delivers it, and a much later pull must not apply
    * it.
    */
-  popped(topic: string, group: string, queueId: number): void {
-    if (this.#moves.size > 0) this.#moves.delete(keyOf(topic, group, queueId))
+  onPop(topic: string, group: string, queueId: number): void {
+    if (this.#resets.size > 0) this.#resets.delete(keyOf(topic, group, queueId))
   }
 
   /**
    * Rebuilds the state after a leadership change. `moved` lists the resets that the previous leader may not have
    * delivered.
    */
-  restart(moved: Iterable<MovedPlace>): void {
-    this.#moves.clear()
+  restart(moved: Iterable<MovedQueue>): void {
+    this.#resets.clear()
     for (const { to, ...place } of moved) {
       this.#add({ ...place, to: to ?? 0, from: undefined, isAnew: to === undefined })
     }
   }
 
   /** The offset to redirect a pull at `queueOffset` to; undefined if it needs no reset. */
-  elsewhere({ topic, group, queueId, queueOffset }: GroupOffset): number | undefined {
-    const move = this.#find(topic, group, queueId)
-    if (move === undefined) return undefined
+  resetTarget({ topic, group, queueId, queueOffset }: GroupOffset): number | undefined {
+    const reset = this.#find(topic, group, queueId)
+    if (reset === undefined) return undefined
     // A pull at the same offset means that the redirect was lost. Any other offset means that the consumer has
     // complied.
-    if (move.to !== queueOffset && (move.from ?? queueOffset) === queueOffset) {
-      move.from = queueOffset
-      return move.to
+    if (reset.to !== queueOffset && (reset.from ?? queueOffset) === queueOffset) {
+      reset.from = queueOffset
+      return reset.to
     }
-    this.#moves.delete(keyOf(topic, group, queueId))
+    this.#resets.delete(keyOf(topic, group, queueId))
     return undefined
   }
 
   /** Whether a commit of `queueOffset` is stale because its consumer has not applied a pending reset. */
-  outdates({ topic, group, queueId, queueOffset }: GroupOffset): boolean {
-    const move = this.#find(topic, group, queueId)
-    return move !== undefined && move.to !== queueOffset
+  isStaleCommit({ topic, group, queueId, queueOffset }: GroupOffset): boolean {
+    const reset = this.#find(topic, group, queueId)
+    return reset !== undefined && reset.to !== queueOffset
   }
 
-  #find(topic: string, group: string, queueId: number): Move | undefined {
-    if (this.#moves.size === 0) return undefined
-    const move = this.#moves.get(keyOf(topic, group, queueId))
-    return move === undefined || this.#hasToTellMembers(group) ? undefined : move
+  #find(topic: string, group: string, queueId: number): PendingReset | undefined {
+    if (this.#resets.size === 0) return undefined
+    const reset = this.#resets.get(keyOf(topic, group, queueId))
+    return reset === undefined || this.#needsResetNotification(group) ? undefined : reset
   }
 
-  #add(move: Move): void {
-    const key = keyOf(move.topic, move.group, move.queueId)
-    this.#moves.delete(key)
-    this.#moves.set(key, move)
-    forgetOldest(this.#moves, MOVES_MAX)
+  #add(reset: PendingReset): void {
+    const key = keyOf(reset.topic, reset.group, reset.queueId)
+    this.#resets.delete(key)
+    this.#resets.set(key, reset)
+    evictOldest(this.#resets, RESETS_MAX)
   }
 }
 

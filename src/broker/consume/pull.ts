@@ -2,7 +2,7 @@
  * Serves pulls from the local log, up to the commit index that this node knows, on leaders and followers alike (RocketMQ
  * PullMessageProcessor, DefaultPullMessageResultHandler). A pull that finds nothing is parked in `PullHold` and runs again.
  */
-import { Loan } from '../../lib/buffer-pool.ts'
+import { Lease } from '../../lib/buffer-pool.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { Perm } from '../../lib/topic-flags.ts'
 import { recordOffset } from '../../message/record.ts'
@@ -16,7 +16,7 @@ import {
 import { type Callback, type Handlers, fail, DEFERRED } from '../api/broker-api.ts'
 import { type RequestContext, pollDeadline } from '../api/context.ts'
 import type { PullRequest, PullResult } from '../api/shapes.ts'
-import { refusal } from '../common/errors.ts'
+import { brokerError } from '../common/errors.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
 import type { CorruptMessages } from '../maintenance/corrupt-messages.ts'
 import type { AutoCreate } from '../metadata/auto-create.ts'
@@ -49,9 +49,9 @@ export interface PullDeps {
   readonly pullOffsets: Pick<PullOffsets, 'record'>
   readonly resets: PullResets
   readonly missingTopics: MissingTopics
-  readonly truncatedQueues: Pick<TruncatedQueues, 'met'>
+  readonly truncatedQueues: Pick<TruncatedQueues, 'observe'>
   readonly commits: Pick<OffsetCommits, 'isOpen' | 'offer'>
-  readonly corruptMessages: Pick<CorruptMessages, 'behind'>
+  readonly corruptMessages: Pick<CorruptMessages, 'skipLost'>
   readonly members: { followerFor(brokerId: number): number }
   /** Whether too many response bytes are waiting to be written to clients. */
   readonly responses: { readonly isBackedUp: boolean }
@@ -88,7 +88,7 @@ interface Pull {
   readonly isResumed: boolean
   /** Undefined: it may not wait. */
   readonly deadlineMs: number | undefined
-  readonly lease: Loan
+  readonly lease: Lease
 }
 
 type Status = Pick<PullResult, 'outcome' | 'reason'>
@@ -149,7 +149,7 @@ export function pullHandlers(deps: PullDeps): Pick<Handlers, 'pull'> {
     // Consumers also commit every few seconds, so this offset may be dropped. Relayed by a follower it could arrive out of order.
     if (commitOffset >= 0 && leadership.isReady && deps.commits.isOpen) {
       const offset = { topic, group, queueId, queueOffset: commitOffset }
-      if (!deps.resets.outdates(offset)) deps.commits.offer(offset)
+      if (!deps.resets.isStaleCommit(offset)) deps.commits.offer(offset)
     }
     run(pull, pull.deadlineMs !== undefined)
   }
@@ -171,7 +171,7 @@ export function pullHandlers(deps: PullDeps): Pick<Handlers, 'pull'> {
     const { request, tagsCodes, accept } = pull
     const { topic, queueId } = request
     // Resets compare with the client's offset, not with the position after skipped messages.
-    const resetTo = deps.resets.elsewhere(request) ?? deps.missingTopics.elsewhere(request, pull.context.session)
+    const resetTo = deps.resets.resetTarget(request) ?? deps.missingTopics.resetTarget(request, pull.context.session)
     if (resetTo !== undefined) {
       const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
       return complete(pull, emptyResult('tooSmall', resetTo, min, max), OFFSET_RESET)
@@ -186,12 +186,12 @@ export function pullHandlers(deps: PullDeps): Pick<Handlers, 'pull'> {
       maxBytes: Math.min(request.maxBytes ?? maxBytes, maxBytes),
       tagsCodes,
       accept,
-      loan: pull.lease,
+      lease: pull.lease,
     }
     const result = store.pull(read)
     if (!(result instanceof Promise)) return finish(pull, result, mayPark)
     result
-      .catch((error: unknown) => deps.corruptMessages.behind(read, error))
+      .catch((error: unknown) => deps.corruptMessages.skipLost(read, error))
       .then(
         (value) => finish(pull, value, mayPark),
         (error: unknown) => fail(pull.done, error),
@@ -206,7 +206,7 @@ export function pullHandlers(deps: PullDeps): Pick<Handlers, 'pull'> {
         ? LAGGING
         : ((pull.queueOffset === 0 ? STATUSES_AT_START[result.status] : undefined) ?? STATUSES[result.status])
     if (status.outcome === 'offsetMoved' && isBeyondEnd) {
-      deps.truncatedQueues.met({ topic, queueId, readTo: pull.queueOffset, end: result.maxQueueOffset })
+      deps.truncatedQueues.observe({ topic, queueId, readTo: pull.queueOffset, end: result.maxQueueOffset })
     }
     if (status.outcome === 'empty' && mayPark && park(pull)) return
     const skippedAll = result.status === 'noMatched' && result.nextQueueOffset >= result.maxQueueOffset
@@ -253,7 +253,9 @@ export function pullHandlers(deps: PullDeps): Pick<Handlers, 'pull'> {
     })
     // BROKER_BUSY makes clients back off; an empty result would cause immediate retries.
     if (!isParked)
-      pull.done(refusal('BROKER_BUSY', `too many held pulls (${hold.parkedCount}); retry later or raise maxHeldPulls`))
+      pull.done(
+        brokerError('BROKER_BUSY', `too many held pulls (${hold.parkedCount}); retry later or raise maxHeldPulls`),
+      )
     return true
   }
 
@@ -268,20 +270,20 @@ export function pullHandlers(deps: PullDeps): Pick<Handlers, 'pull'> {
   function validate(request: PullRequest, context: RequestContext, done: Callback<PullResult>): Pull {
     const { queueId, queueOffset, waitMs } = request
     if ((options.brokerPermission & Perm.read) === 0) {
-      throw refusal('BROKER_NO_PERMISSION', `the broker[${deps.identity.ip}] pulling message is forbidden`)
+      throw brokerError('BROKER_NO_PERMISSION', `the broker[${deps.identity.ip}] pulling message is forbidden`)
     }
     const group = groupOf(request.group)
     if (!group.consumeEnable)
-      throw refusal('BROKER_NO_PERMISSION', `subscription group no permission, ${request.group}`)
+      throw brokerError('BROKER_NO_PERMISSION', `subscription group no permission, ${request.group}`)
     const topic = topics.get(request.topic)
     if (topic === undefined) {
-      if (leadership.isReady) deps.missingTopics.asked(request, context.session)
-      throw refusal('BROKER_TOPIC_NOT_EXIST', `topic[${request.topic}] not exist, apply first please! `)
+      if (leadership.isReady) deps.missingTopics.recordPull(request, context.session)
+      throw brokerError('BROKER_TOPIC_NOT_EXIST', `topic[${request.topic}] not exist, apply first please! `)
     }
     if (!isReadable(topic))
-      throw refusal('BROKER_NO_PERMISSION', `the topic[${request.topic}] pulling message is forbidden`)
+      throw brokerError('BROKER_NO_PERMISSION', `the topic[${request.topic}] pulling message is forbidden`)
     if (queueId < 0 || queueId >= topic.readQueueNums) {
-      throw refusal(
+      throw brokerError(
         'BROKER_INVALID_PARAMETER',
         `queueId[${queueId}] is illegal, topic:[${request.topic}] topicConfig.readQueueNums:` +
           `[${topic.readQueueNums}] consumer:[${context.session.remoteAddress}]`,
@@ -304,14 +306,15 @@ export function pullHandlers(deps: PullDeps): Pick<Handlers, 'pull'> {
       queueOffset,
       isResumed: false,
       deadlineMs,
-      lease: new Loan(),
+      lease: new Lease(),
     }
   }
 
   /** A pull does not wait for its group to be created; it uses the default settings meanwhile. */
   function groupOf(name: string): SubscriptionGroup {
     const group = groups.get(name) ?? deps.autoCreate.group(name)
-    if (group === undefined) throw refusal('BROKER_GROUP_NOT_EXIST', `subscription group [${name}] does not exist, `)
+    if (group === undefined)
+      throw brokerError('BROKER_GROUP_NOT_EXIST', `subscription group [${name}] does not exist, `)
     if (!(group instanceof Promise)) return group
     // Creation fails on a follower. The consumer's heartbeat creates the group on the leader.
     group.catch(() => undefined)
@@ -325,22 +328,22 @@ export function pullHandlers(deps: PullDeps): Pick<Handlers, 'pull'> {
       return parseSubscription({ topic, expression: filter.expression, type: filter.type, version }, filters.compile)
     }
     const members = clients.consumerGroup(request.group)
-    if (members === undefined) throw refusal('BROKER_SUBSCRIPTION_NOT_EXIST', "the consumer's group info not exist")
+    if (members === undefined) throw brokerError('BROKER_SUBSCRIPTION_NOT_EXIST', "the consumer's group info not exist")
     if (!group.consumeBroadcastEnable && members.messageModel === 'BROADCASTING') {
-      throw refusal('BROKER_NO_PERMISSION', `the consumer group[${request.group}] can not consume by broadcast way`)
+      throw brokerError('BROKER_NO_PERMISSION', `the consumer group[${request.group}] can not consume by broadcast way`)
     }
     if (deps.forbidden.isReadForbidden(request.group, topic)) {
-      throw refusal('BROKER_NO_PERMISSION', `the consumer group[${request.group}] is forbidden for topic[${topic}]`)
+      throw brokerError('BROKER_NO_PERMISSION', `the consumer group[${request.group}] is forbidden for topic[${topic}]`)
     }
     const known = members.subscriptions.get(topic)
-    if (known === undefined) throw refusal('BROKER_SUBSCRIPTION_NOT_EXIST', "the consumer's subscription not exist")
+    if (known === undefined) throw brokerError('BROKER_SUBSCRIPTION_NOT_EXIST', "the consumer's subscription not exist")
     if (known.data.subVersion < version) {
       if (request.clientFiltersTags === true) return { data: known.data, tagsCodes: undefined, filter: undefined }
-      throw refusal('BROKER_SUBSCRIPTION_NOT_LATEST', "the consumer's subscription not latest")
+      throw brokerError('BROKER_SUBSCRIPTION_NOT_LATEST', "the consumer's subscription not latest")
     }
     checkExpressionType(known.data.expressionType, options)
     if (known.filter === undefined && !isTagExpression(known.data.expressionType)) {
-      throw refusal(
+      throw brokerError(
         'BROKER_FILTER_NOT_EXIST',
         "The broker's consumer filter data is not exist!Your expression may be wrong!",
       )

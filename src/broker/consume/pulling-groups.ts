@@ -17,21 +17,21 @@ export interface PullingGroupsDeps {
  * follower might never pull from the leader: it would never be reset, and its commits would be ignored forever.
  */
 export function pullsFromLeader({ clients, modes, options }: PullingGroupsDeps, topic: string, group: string): boolean {
-  return pulls({ clients, modes }, topic, group) && !hasToTellMembers({ clients, options }, group)
+  return usesPull({ clients, modes }, topic, group) && !needsResetNotification({ clients, options }, group)
 }
 
 /** Whether the group pulls and must be notified of a reset. */
-export function pullsElsewhere(deps: PullingGroupsDeps, topic: string, group: string): boolean {
-  return pulls(deps, topic, group) && hasToTellMembers(deps, group)
+export function isResetByNotification(deps: PullingGroupsDeps, topic: string, group: string): boolean {
+  return usesPull(deps, topic, group) && needsResetNotification(deps, group)
 }
 
-function pulls({ clients, modes }: Omit<PullingGroupsDeps, 'options'>, topic: string, group: string): boolean {
+function usesPull({ clients, modes }: Omit<PullingGroupsDeps, 'options'>, topic: string, group: string): boolean {
   return clients.consumerGroup(group)?.consumeType !== 'CONSUME_POP' && modes.get(topic, group)?.mode !== 'POP'
 }
 
 /**
  * Whether each member must be notified of a reset, because members keep their own offsets or may pull from a follower.
  */
-export function hasToTellMembers({ clients, options }: Omit<PullingGroupsDeps, 'modes'>, group: string): boolean {
+export function needsResetNotification({ clients, options }: Omit<PullingGroupsDeps, 'modes'>, group: string): boolean {
   return options.slaveReadEnable || clients.consumerGroup(group)?.messageModel === 'BROADCASTING'
 }

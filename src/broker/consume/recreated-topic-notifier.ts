@@ -8,10 +8,10 @@
 import type { MessageStore } from '../../store/index.ts'
 import type { TopicConfig, Topics } from '../metadata/topics.ts'
 import type { Clients } from '../sessions/clients.ts'
-import { pullsElsewhere, type PullingGroupsDeps } from './pulling-groups.ts'
-import { type QueueOffsets, tellOffsets, type ToldOffsetsDeps } from './offset-reset-notifier.ts'
+import { isResetByNotification, type PullingGroupsDeps } from './pulling-groups.ts'
+import { type QueueOffsets, notifyOffsetReset, type OffsetResetNotifierDeps } from './offset-reset-notifier.ts'
 
-export interface RecreatedTopicNotifierDeps extends PullingGroupsDeps, ToldOffsetsDeps {
+export interface RecreatedTopicNotifierDeps extends PullingGroupsDeps, OffsetResetNotifierDeps {
   readonly clients: Pick<Clients, 'consumerGroups' | 'consumerGroup' | 'consumers'>
   readonly topics: Pick<Topics, 'has'>
   readonly store: Pick<MessageStore, 'queueBounds'>
@@ -19,41 +19,42 @@ export interface RecreatedTopicNotifierDeps extends PullingGroupsDeps, ToldOffse
 }
 
 /** Maximum number of deferred notifications; the oldest are evicted first. */
-const UNTOLD_MAX = 1_000
+const DEFERRED_MAX = 1_000
 
 export class RecreatedTopicNotifier {
   readonly #deps: RecreatedTopicNotifierDeps
-  #untold: { readonly topic: string; readonly starts: QueueOffsets }[] = []
+  #deferred: { readonly topic: string; readonly starts: QueueOffsets }[] = []
 
   constructor(deps: RecreatedTopicNotifierDeps) {
     this.#deps = deps
   }
 
   /** Called while the entry that deletes the topic is applied. */
-  topicGoes({ topicName: topic, readQueueNums }: TopicConfig): void {
+  beforeTopicDeleted({ topicName: topic, readQueueNums }: TopicConfig): void {
     const { store, leadership } = this.#deps
     const queueIds = Array.from({ length: readQueueNums }, (_, queueId) => queueId)
     // Empty queues need no reset, and Java clients pause for ten seconds on every reset.
     const used = queueIds.filter((queueId) => (store.queueBounds(topic, queueId)?.max ?? 0) > 0)
     if (used.length === 0) return
     const starts = new Map(used.map((queueId) => [queueId, 0]))
-    if (leadership.isReady) this.#tell(topic, starts)
-    else if (leadership.view.role === 'leader') this.#untold = [...this.#untold, { topic, starts }].slice(-UNTOLD_MAX)
+    if (leadership.isReady) this.#notify(topic, starts)
+    else if (leadership.view.role === 'leader')
+      this.#deferred = [...this.#deferred, { topic, starts }].slice(-DEFERRED_MAX)
   }
 
   roleChanged(): void {
     const { leadership, topics } = this.#deps
     if (!leadership.isReady && leadership.view.role === 'leader') return
-    const untold = leadership.isReady ? this.#untold : []
-    this.#untold = []
+    const deferred = leadership.isReady ? this.#deferred : []
+    this.#deferred = []
     // If the topic exists again, the leader that recreated it has already sent the notification.
-    for (const { topic, starts } of untold) if (!topics.has(topic)) this.#tell(topic, starts)
+    for (const { topic, starts } of deferred) if (!topics.has(topic)) this.#notify(topic, starts)
   }
 
-  #tell(topic: string, starts: QueueOffsets): void {
+  #notify(topic: string, starts: QueueOffsets): void {
     for (const group of this.#deps.clients.consumerGroups(topic)) {
-      if (!pullsElsewhere(this.#deps, topic, group)) continue
-      tellOffsets(this.#deps, { topic, group, timestampMs: 0, force: true }, starts)
+      if (!isResetByNotification(this.#deps, topic, group)) continue
+      notifyOffsetReset(this.#deps, { topic, group, timestampMs: 0, force: true }, starts)
     }
   }
 }

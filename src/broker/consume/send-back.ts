@@ -7,22 +7,22 @@ import { Perm, TopicFlag } from '../../lib/topic-flags.ts'
 import { encodeOffsetMessageId } from '../../message/message-id.ts'
 import { findProperty, PropertyName, removeProperty, replaceProperty } from '../../message/properties.ts'
 import { draftFrom } from '../../message/real-destination.ts'
-import { oneMoreTime } from '../../message/reconsume-times.ts'
+import { incrementReconsumeTimes } from '../../message/reconsume-times.ts'
 import { decodeRecord, type StoredMessage, type RecordDraft } from '../../message/record.ts'
 import type { MessageStore } from '../../store/index.ts'
 import type { Handlers } from '../api/broker-api.ts'
 import type { RequestOf } from '../api/operations.ts'
 import { toConsume } from '../api/permissions.ts'
 import { type Authorizer, consumedTopic } from '../auth/authorizer.ts'
-import { refusal } from '../common/errors.ts'
+import { brokerError } from '../common/errors.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
 import type { Proposals } from '../common/ports.ts'
 import type { AutoCreate } from '../metadata/auto-create.ts'
-import { groupNotThere, type SubscriptionGroup } from '../metadata/subscription-groups.ts'
+import { groupNotFound, type SubscriptionGroup } from '../metadata/subscription-groups.ts'
 import { isWritable, type TopicConfig } from '../metadata/topics.ts'
 import type { Admission } from '../replication/admission.ts'
 import { type DelayLevels, delayedDraft } from '../schedule/delay-levels.ts'
-import { type BrokerStats, putOf } from '../stats/broker-stats.ts'
+import { type BrokerStats, putCountsOf } from '../stats/broker-stats.ts'
 
 export interface SendBackDeps {
   readonly authorizer: Authorizer
@@ -45,16 +45,16 @@ export function sendBackHandlers(deps: SendBackDeps): Pick<Handlers, 'sendBack'>
   return {
     async sendBack(request, context) {
       const group = await autoCreate.group(request.group)
-      if (group === undefined) throw groupNotThere(request.group)
+      if (group === undefined) throw groupNotFound(request.group)
       if ((options.brokerPermission & Perm.write) === 0) {
-        throw refusal('BROKER_NO_PERMISSION', `the broker[${identity.ip}] sending message is forbidden`)
+        throw brokerError('BROKER_NO_PERMISSION', `the broker[${identity.ip}] sending message is forbidden`)
       }
       if (group.retryQueueNums <= 0) return
       const retries = await autoCreate.retryTopic(group, { sysFlag: request.unitMode === true ? TopicFlag.unitSub : 0 })
       if (!isWritable(retries))
-        throw refusal('BROKER_NO_PERMISSION', `the topic[${retries.topicName}] sending message is forbidden`)
+        throw brokerError('BROKER_NO_PERMISSION', `the topic[${retries.topicName}] sending message is forbidden`)
       const record = await deps.store.recordAt(request.offset)
-      if (record === undefined) throw refusal('BROKER_REJECTED', `look message by offset failed, ${request.offset}`)
+      if (record === undefined) throw brokerError('BROKER_REJECTED', `look message by offset failed, ${request.offset}`)
       deps.authorizer.checkMessage('sendBack', context, record, (stored) =>
         toConsume({ topic: consumedTopic(stored), group: request.group }),
       )
@@ -81,7 +81,7 @@ export function sendBackHandlers(deps: SendBackDeps): Pick<Handlers, 'sendBack'>
       topic: topic.topicName,
       queueId: deps.random.integer(0, Math.max(0, queues - 1)),
       storeHost: identity.storeHost,
-      reconsumeTimes: oneMoreTime(message.reconsumeTimes),
+      reconsumeTimes: incrementReconsumeTimes(message.reconsumeTimes),
       preparedTransactionOffset: 0,
       properties: retryProperties(message, delayLevel),
     })
@@ -94,7 +94,7 @@ export function sendBackHandlers(deps: SendBackDeps): Pick<Handlers, 'sendBack'>
       deps.proposals.records([draft], (error) => {
         deps.admission.leave()
         if (error !== undefined) return reject(error)
-        deps.stats.put(putOf(draft))
+        deps.stats.put(putCountsOf(draft))
         resolve()
       })
     })

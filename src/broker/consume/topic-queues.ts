@@ -16,12 +16,12 @@ export interface TopicQueuesDeps {
   readonly clock: Clock
 }
 
-const FRESH_MS = 3_000
+const CACHE_TTL_MS = 3_000
 const CACHED_MAX = 1_000
 
 export class TopicQueues {
   readonly #deps: TopicQueuesDeps
-  readonly #others = new Map<string, { readonly queues: readonly QueueRef[]; readonly untilMs: number }>()
+  readonly #remoteQueues = new Map<string, { readonly queues: readonly QueueRef[]; readonly expiresMs: number }>()
 
   constructor(deps: TopicQueuesDeps) {
     this.#deps = deps
@@ -35,24 +35,24 @@ export class TopicQueues {
     const row = topics.get(topic)
     const count = row !== undefined && isReadable(row) ? row.readQueueNums : 0
     const own = Array.from({ length: count }, (_, queueId) => ({ topic, brokerName, queueId }))
-    const all = [...own, ...(await this.#ofOthers(topic))]
+    const all = [...own, ...(await this.#remoteQueuesOf(topic))]
     return all.sort((a, b) =>
       a.brokerName === b.brokerName ? a.queueId - b.queueId : a.brokerName < b.brokerName ? -1 : 1,
     )
   }
 
-  async #ofOthers(topic: string): Promise<readonly QueueRef[]> {
+  async #remoteQueuesOf(topic: string): Promise<readonly QueueRef[]> {
     const { clock } = this.#deps
-    const known = this.#others.get(topic)
-    if (known !== undefined && known.untilMs > clock.monotonicMs()) return known.queues
+    const cached = this.#remoteQueues.get(topic)
+    if (cached !== undefined && cached.expiresMs > clock.monotonicMs()) return cached.queues
     // A stale route is better than a partial one, which would make clients drop queues that still exist.
-    const queues = (await this.#ask(topic)) ?? known?.queues ?? []
-    if (this.#others.size >= CACHED_MAX) this.#others.clear()
-    this.#others.set(topic, { queues, untilMs: clock.monotonicMs() + FRESH_MS })
+    const queues = (await this.#lookUp(topic)) ?? cached?.queues ?? []
+    if (this.#remoteQueues.size >= CACHED_MAX) this.#remoteQueues.clear()
+    this.#remoteQueues.set(topic, { queues, expiresMs: clock.monotonicMs() + CACHE_TTL_MS })
     return queues
   }
 
-  async #ask(topic: string): Promise<readonly QueueRef[] | undefined> {
+  async #lookUp(topic: string): Promise<readonly QueueRef[] | undefined> {
     const route = await this.#deps.lookUpRoute(topic)
     return route
       ?.filter(({ brokerName, perm }) => brokerName !== this.#deps.brokerName && (perm & Perm.read) !== 0)

@@ -5,7 +5,7 @@
  */
 import type { Log } from '../../lib/log.ts'
 
-export interface CutQueue {
+export interface TruncatedQueue {
   readonly topic: string
   readonly queueId: number
   /**
@@ -27,19 +27,19 @@ const QUEUES_MAX = 100
 
 export class TruncatedQueues {
   readonly #deps: TruncatedQueuesDeps
-  readonly #queues = new Map<string, CutQueue>()
+  readonly #queues = new Map<string, TruncatedQueue>()
 
   constructor(deps: TruncatedQueuesDeps) {
     this.#deps = deps
   }
 
   /** The first `QUEUES_MAX` truncated queues, in order of detection. */
-  get all(): readonly CutQueue[] {
+  get all(): readonly TruncatedQueue[] {
     return [...this.#queues.values()]
   }
 
   /** Records a consumer's position, and warns if it is beyond the end of the queue. */
-  met(queue: CutQueue): void {
+  observe(queue: TruncatedQueue): void {
     const { isElectedInDoubt, log } = this.#deps
     const { topic, queueId, readTo, end } = queue
     if (readTo <= end || !isElectedInDoubt()) return

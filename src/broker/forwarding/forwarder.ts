@@ -9,9 +9,9 @@
 import type { Clock } from '../../lib/clock.ts'
 import { errorCode } from '../../lib/errors.ts'
 import type { OperationPolicy } from '../api/operations.ts'
-import type { LeaderLocator, LeaderPlace } from '../cluster/leader-locator.ts'
-import { refusal } from '../common/errors.ts'
-import type { ServiceRequest, ServiceAnswer } from '../peers/peer-link.ts'
+import type { LeaderLocator, KnownLeader } from '../cluster/leader-locator.ts'
+import { brokerError } from '../common/errors.ts'
+import type { ServiceRequest, ServiceResponse } from '../peers/peer-link.ts'
 import type { Peers } from '../peers/peers.ts'
 
 export interface ForwarderDeps {
@@ -41,7 +41,7 @@ export interface Forwardable<Response> {
   isAbandoned(): boolean
   encode(): Omit<ServiceRequest, 'timeoutMs'>
   /** `notLeader`: the peer did nothing. Undefined: the response is malformed. */
-  decode(answer: ServiceAnswer): Response | 'notLeader' | undefined
+  decode(reply: ServiceResponse): Response | 'notLeader' | undefined
   /** This node has become the leader. */
   executeHere(): void
   succeed(response: Response): void
@@ -70,7 +70,7 @@ export class Forwarder {
     const { options, clock, locator, ownId } = this.#deps
     const isFull = this.#bytes > 0 && this.#bytes + request.bytes > options.maxInFlightBytes
     if (this.#inFlight >= options.maxInFlight || isFull) {
-      return request.fail(refusal('BROKER_BUSY', 'too many requests are waiting for the leader'))
+      return request.fail(brokerError('BROKER_BUSY', 'too many requests are waiting for the leader'))
     }
     this.#inFlight++
     this.#bytes += request.bytes
@@ -85,7 +85,7 @@ export class Forwarder {
     locator.locate(options.withinMs, undefined, (leader) => done(leader?.id === ownId))
   }
 
-  #locate(pending: Pending, skipped?: LeaderPlace): void {
+  #locate(pending: Pending, skipped?: KnownLeader): void {
     const { clock, locator } = this.#deps
     locator.locate(pending.deadlineMs - clock.monotonicMs(), skipped, (leader) => {
       if (leader === undefined) return this.#failWithoutLeader(pending, 'no leader is known')
@@ -95,7 +95,7 @@ export class Forwarder {
     })
   }
 
-  #deliver(pending: Pending, leader: LeaderPlace): void {
+  #deliver(pending: Pending, leader: KnownLeader): void {
     const { peers, clock, ownId } = this.#deps
     const { request } = pending
     const isUnsafe = request.policy.isUnsafeToRetry === true
@@ -103,20 +103,20 @@ export class Forwarder {
     if (isUnsafe && request.isAbandoned()) return this.#failWithoutLeader(pending, 'the client has disconnected')
     if (leader.id === ownId) return this.#release(pending).executeHere()
     const timeoutMs = Math.max(1, pending.deadlineMs - clock.monotonicMs())
-    peers.request(leader.id, { ...request.encode(), timeoutMs }, (error, answer) => {
-      const response = answer === undefined ? undefined : request.decode(answer)
+    peers.request(leader.id, { ...request.encode(), timeoutMs }, (error, reply) => {
+      const response = reply === undefined ? undefined : request.decode(reply)
       if (response === 'notLeader') return this.#retry(pending, leader)
       if (response !== undefined) return this.#release(pending).succeed(response)
       const wasNotSent = ['PEER_UNREACHABLE', 'PEER_BUSY'].includes(errorCode(error) ?? '')
       if (wasNotSent || !isUnsafe) return this.#retry(pending, leader)
-      this.#release(pending).fail(refusal('BROKER_OUTCOME_UNKNOWN', 'the leader did not respond'))
+      this.#release(pending).fail(brokerError('BROKER_OUTCOME_UNKNOWN', 'the leader did not respond'))
     })
   }
 
   /**
    * Retries immediately at a new leader, or after a delay at `previous`, which may have been unreachable only briefly.
    */
-  #retry(pending: Pending, previous: LeaderPlace): void {
+  #retry(pending: Pending, previous: KnownLeader): void {
     const { clock, locator } = this.#deps
     if (clock.monotonicMs() >= pending.deadlineMs)
       return this.#failWithoutLeader(pending, 'no leader accepted the request before the deadline')
@@ -136,7 +136,7 @@ export class Forwarder {
   #failWithoutLeader(pending: Pending, reason: string): void {
     const { isDiskFull, ownId } = this.#deps
     this.#release(pending).fail(
-      refusal('BROKER_NOT_LEADER', isDiskFull() ? `${reason}; disk full on ${ownId}` : reason),
+      brokerError('BROKER_NOT_LEADER', isDiskFull() ? `${reason}; disk full on ${ownId}` : reason),
     )
   }
 

@@ -4,7 +4,7 @@
  */
 import { pack } from 'msgpackr'
 import { unpackBounded } from '../../lib/bounded-msgpack.ts'
-import { Loan } from '../../lib/buffer-pool.ts'
+import { Lease } from '../../lib/buffer-pool.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { errorCode } from '../../lib/errors.ts'
 import { shape, maybe, isString, between, isNumber, type Guarded, type Guard, isObject } from '../../lib/guards.ts'
@@ -20,7 +20,7 @@ import {
   isForwardedDuringRecovery,
   dispositionOf,
 } from '../api/operations.ts'
-import { refusal, type BrokerErrorCode, brokerErrors } from '../common/errors.ts'
+import { brokerError, type BrokerErrorCode, brokerErrors } from '../common/errors.ts'
 import { fromPeer } from '../peers/peer-wire.ts'
 import type { Peers } from '../peers/peers.ts'
 import type { ServiceHandler } from '../peers/service-handlers.ts'
@@ -80,13 +80,13 @@ export class ForwardingBroker implements BrokerApi {
     request: RequestOf<Name>,
     done: Callback<ResultOf<Name>>,
   ): void {
-    if (this.#isClosed) return done(refusal('BROKER_NOT_LEADER', 'this node is stopping'))
+    if (this.#isClosed) return done(brokerError('BROKER_NOT_LEADER', 'this node is stopping'))
     const policy = operations[operation]
     const call = { operation, context, request, done }
     if (this.#local === undefined) {
       return isForwardedDuringRecovery(policy)
         ? this.#forward(call)
-        : done(refusal('BROKER_BUSY', 'this node is starting'))
+        : done(brokerError('BROKER_BUSY', 'this node is starting'))
     }
     const disposition = dispositionOf(policy, this.#deps.leadership)
     if (disposition === 'diskFull') return done(diskFull())
@@ -169,13 +169,14 @@ export class ForwardingBroker implements BrokerApi {
     // Operations that concern a node or a session would act on the wrong one.
     const request = isForwardedDuringRecovery(policy) ? unpacked(policy.request, payload) : undefined
     if (request === undefined)
-      return done(refusal('BROKER_INVALID_PARAMETER', `the forwarded ${operation} request is invalid`))
+      return done(brokerError('BROKER_INVALID_PARAMETER', `the forwarded ${operation} request is invalid`))
     const local = this.#local
-    if (local === undefined) return done(refusal('BROKER_NOT_LEADER', 'this node is starting'))
+    if (local === undefined) return done(brokerError('BROKER_NOT_LEADER', 'this node is starting'))
     forwarder.awaitLeadership((isLeader) => {
       const disposition = isLeader && !this.#isClosed ? dispositionOf(policy, leadership) : 'forward'
       if (disposition === 'execute') local.call(operation, context, request.value, done)
-      else done(disposition === 'diskFull' ? diskFull() : refusal('BROKER_NOT_LEADER', 'this node is not the leader'))
+      else
+        done(disposition === 'diskFull' ? diskFull() : brokerError('BROKER_NOT_LEADER', 'this node is not the leader'))
     })
   }
 }
@@ -202,13 +203,13 @@ function packResult(result: unknown): Buffer {
   if (!isObject(result)) return pack(result)
   const { lease, ...rest } = result
   const packed = pack(rest)
-  if (lease instanceof Loan) lease.end()
+  if (lease instanceof Lease) lease.end()
   return packed
 }
 
 function errorOf({ code, message }: { readonly code?: string | undefined; readonly message: string }): Error {
   return code !== undefined && isBrokerErrorCode(code)
-    ? refusal(code, message)
+    ? brokerError(code, message)
     : Object.assign(new Error(message), { code })
 }
 

@@ -5,14 +5,14 @@
  */
 import type { Clock } from '../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
-import { forgetOldest } from '../../lib/evict-oldest.ts'
+import { evictOldest } from '../../lib/evict-oldest.ts'
 import type { Log } from '../../lib/log.ts'
 import { emptyResult, type MessageStore, type PullRequest, type PullResult } from '../../store/index.ts'
 import type { BrokerStats } from '../stats/broker-stats.ts'
 
 export interface CorruptMessagesDeps {
   /** Whether this node has the only copy of the log. */
-  readonly isAlone: () => boolean
+  readonly isOnlyCopy: () => boolean
   readonly store: Pick<MessageStore, 'pull' | 'queueBounds'>
   readonly stats: Pick<BrokerStats, 'add'>
   readonly clock: Clock
@@ -24,49 +24,49 @@ const LOST_AFTER_MS = 60_000
 /**
  * Corruption not seen for this long is assumed to have cleared. Longer than the interval between transaction checks.
  */
-const FORGOTTEN_AFTER_MS = 3_600_000
+const EXPIRE_AFTER_MS = 3_600_000
 
 /** Maximum number of tracked corrupt locations. The oldest are evicted, which restarts their grace period. */
-const MET_MAX = 100_000
+const TRACKED_MAX = 100_000
 /** Maximum number of consecutive messages skipped in one step. */
-const ROW_MAX = 64
+const RUN_MAX = 64
 
 /** A position in a queue or in the CommitLog. */
-export type RottenPlace = { readonly queueId: number; readonly queueOffset: number } | { readonly offset: number }
+export type CorruptPosition = { readonly queueId: number; readonly queueOffset: number } | { readonly offset: number }
 
-type QueuePlace = Pick<PullRequest, 'topic' | 'queueId' | 'queueOffset'>
+type QueuePosition = Pick<PullRequest, 'topic' | 'queueId' | 'queueOffset'>
 
 export class CorruptMessages {
   readonly #deps: CorruptMessagesDeps
   /** By error message: when readers first and last hit that corruption. */
-  readonly #met = new Map<string, { readonly firstMs: number; readonly lastMs: number }>()
+  readonly #sightings = new Map<string, { readonly firstMs: number; readonly lastMs: number }>()
   /** Queue positions whose skip has been logged, so that other consumers do not log it again. */
-  readonly #told = new Set<string>()
+  readonly #logged = new Set<string>()
 
   constructor(deps: CorruptMessagesDeps) {
     this.#deps = deps
   }
 
   /** Whether a read failed because of corruption that is persistent and cannot be repaired. */
-  areLost(error: unknown): boolean {
+  isUnrecoverable(error: unknown): boolean {
     const code = errorCode(error)
     if (code === 'STORE_LOST') return true
-    if (code !== 'STORE_CORRUPT' || !this.#deps.isAlone()) return false
+    if (code !== 'STORE_CORRUPT' || !this.#deps.isOnlyCopy()) return false
     const nowMs = this.#deps.clock.monotonicMs()
-    const what = errorMessage(error)
-    const before = this.#met.get(what)
-    const firstMs = before === undefined || nowMs - before.lastMs > FORGOTTEN_AFTER_MS ? nowMs : before.firstMs
-    this.#met.set(what, { firstMs, lastMs: nowMs })
-    forgetOldest(this.#met, MET_MAX)
+    const key = errorMessage(error)
+    const previous = this.#sightings.get(key)
+    const firstMs = previous === undefined || nowMs - previous.lastMs > EXPIRE_AFTER_MS ? nowMs : previous.firstMs
+    this.#sightings.set(key, { firstMs, lastMs: nowMs })
+    evictOldest(this.#sightings, TRACKED_MAX)
     return nowMs - firstMs >= LOST_AFTER_MS
   }
 
   /** The number of consecutive lost messages starting at `position`. */
-  async rowFrom(place: QueuePlace): Promise<number> {
-    const { max = 0 } = this.#deps.store.queueBounds(place.topic, place.queueId) ?? {}
-    const most = Math.min(ROW_MAX, max - place.queueOffset)
+  async lostRunLength(position: QueuePosition): Promise<number> {
+    const { max = 0 } = this.#deps.store.queueBounds(position.topic, position.queueId) ?? {}
+    const limit = Math.min(RUN_MAX, max - position.queueOffset)
     let count = 1
-    while (count < most && (await this.#isLost({ ...place, queueOffset: place.queueOffset + count }))) count++
+    while (count < limit && (await this.#isLost({ ...position, queueOffset: position.queueOffset + count }))) count++
     return count
   }
 
@@ -74,30 +74,33 @@ export class CorruptMessages {
    * Returns the result for a pull that failed with `error`, directing the consumer past the lost messages as if
    * retention had deleted them. Rethrows the error while a repair is still possible.
    */
-  async behind({ topic, queueId, queueOffset }: PullRequest, error: unknown): Promise<PullResult> {
-    if (!this.areLost(error)) throw error
-    const messages = await this.rowFrom({ topic, queueId, queueOffset })
+  async skipLost({ topic, queueId, queueOffset }: PullRequest, error: unknown): Promise<PullResult> {
+    if (!this.isUnrecoverable(error)) throw error
+    const messages = await this.lostRunLength({ topic, queueId, queueOffset })
     const key = `${topic}@${queueId}@${queueOffset}`
-    if (!this.#told.has(key)) this.passedOver(topic, { queueId, queueOffset }, messages)
-    this.#told.add(key)
-    forgetOldest(this.#told, MET_MAX)
+    if (!this.#logged.has(key)) this.recordSkipped(topic, { queueId, queueOffset }, messages)
+    this.#logged.add(key)
+    evictOldest(this.#logged, TRACKED_MAX)
     const { min, max } = this.#deps.store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
     return emptyResult('removing', queueOffset + messages, min, max)
   }
 
   /** Counts and logs `messages` skipped messages of `topic`, starting at `position`. */
-  passedOver(topic: string, place: RottenPlace, messages: number): void {
+  recordSkipped(topic: string, position: CorruptPosition, messages: number): void {
     this.#deps.stats.add('CORRUPT_NUMS', topic, messages)
-    this.#deps.log.error({ topic, ...place, messages }, 'skipped corrupt messages because no replica has a valid copy')
+    this.#deps.log.error(
+      { topic, ...position, messages },
+      'skipped corrupt messages because no replica has a valid copy',
+    )
   }
 
   /** A message that may still be repaired is not lost, and ends a run like an intact one. */
-  async #isLost(place: QueuePlace): Promise<boolean> {
+  async #isLost(position: QueuePosition): Promise<boolean> {
     try {
-      await this.#deps.store.pull({ ...place, maxCount: 1, maxBytes: 1 })
+      await this.#deps.store.pull({ ...position, maxCount: 1, maxBytes: 1 })
       return false
     } catch (error) {
-      return this.areLost(error)
+      return this.isUnrecoverable(error)
     }
   }
 }

@@ -8,10 +8,10 @@ import type { Clock, Timer } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { isCount, struct } from '../../lib/guards.ts'
 import type { Log } from '../../lib/log.ts'
-import type { BadRange, EntryBytes } from '../../store/index.ts'
+import type { CorruptRange, EntryBytes } from '../../store/index.ts'
 import { peerErrors } from '../peers/peer-errors.ts'
 import type { ReplicaStatus } from '../../raft/core/status.ts'
-import type { Fitness, Membership } from '../../raft/protocol/types.ts'
+import type { NodeHealth, Membership } from '../../raft/protocol/types.ts'
 import type { LostEntries } from './lost-entries.ts'
 import type { Peers, PeerServices } from '../peers/peers.ts'
 import { fromPeer } from '../peers/peer-wire.ts'
@@ -20,17 +20,17 @@ import type { ServiceHandler } from '../peers/service-handlers.ts'
 export interface CorruptionRepairDeps {
   readonly log: {
     readonly end: { readonly index: number }
-    badRanges(): readonly BadRange[]
+    corruptRanges(): readonly CorruptRange[]
     read(first: number, last: number, maxBytes: number): EntryBytes | undefined | Promise<EntryBytes | undefined>
     repairEntries(entries: EntryBytes): Promise<void>
   }
-  readonly lost: Pick<LostEntries, 'look' | 'tidy'>
+  readonly lost: Pick<LostEntries, 'check' | 'prune'>
   readonly peers: PeerServices & Pick<Peers, 'ids'>
   readonly replica: {
     status(): Pick<ReplicaStatus, 'id' | 'appliedIndex' | 'commitIndex'> & {
       readonly members: Pick<Membership, 'voters'>
     }
-    setFitness(change: Pick<Fitness, 'damagedFrom' | 'stuckAt'>): void
+    setHealth(change: Pick<NodeHealth, 'corruptFrom' | 'stuckAt'>): void
   }
   readonly clock: Clock
   readonly logger: Log
@@ -41,15 +41,15 @@ const PERIOD_MS = 500
 const TIMEOUT_MS = 5_000
 const MAX_BYTES = 4 * 1024 * 1024
 
-interface Wanted {
+interface EntryRange {
   readonly first: number
   readonly last: number
 }
 
 /** The result of asking a peer for corrupt entries: repaired, unavailable for now, or its log ends before them. */
-type Answer = 'repaired' | 'unavailable' | 'endsBefore'
+type FetchResult = 'repaired' | 'unavailable' | 'endsBefore'
 
-const isWanted = struct<Wanted>({ first: isCount, last: isCount })
+const isEntryRange = struct<EntryRange>({ first: isCount, last: isCount })
 
 export class CorruptionRepair {
   readonly #deps: CorruptionRepairDeps
@@ -57,11 +57,11 @@ export class CorruptionRepair {
   #isRunning = false
   #closed = false
   /** The unrepairable index that was last logged. */
-  #toldStuckAt = 0
+  #loggedStuckAt = 0
 
   constructor(deps: CorruptionRepairDeps) {
     this.#deps = deps
-    deps.peers.handle(METHOD, (_from, meta) => this.#give(meta))
+    deps.peers.handle(METHOD, (_from, meta) => this.#serve(meta))
     this.#timer = deps.clock.every(PERIOD_MS, () => void this.run())
   }
 
@@ -70,44 +70,44 @@ export class CorruptionRepair {
     if (this.#isRunning || this.#closed) return
     this.#isRunning = true
     const { log, lost } = this.#deps
-    lost.tidy()
-    for (const range of log.badRanges()) await this.#repair(range)
+    lost.prune()
+    for (const range of log.corruptRanges()) await this.#repair(range)
     this.#isRunning = false
-    if (!this.#closed) this.#tellReplica()
+    if (!this.#closed) this.#updateFitness()
   }
 
-  async #repair(range: BadRange): Promise<void> {
+  async #repair(range: CorruptRange): Promise<void> {
     const { peers, lost } = this.#deps
     const others = peers.ids
-    const answers: Answer[] = []
+    const results: FetchResult[] = []
     for (const peer of others) {
       if (this.#closed) return
-      const answer = await this.#fetch(peer, range)
-      if (answer === 'repaired') return
-      answers.push(answer)
+      const result = await this.#fetch(peer, range)
+      if (result === 'repaired') return
+      results.push(result)
     }
-    if (!this.#closed && answers.every((answer) => answer === 'endsBefore')) await lost.look(range, others)
+    if (!this.#closed && results.every((result) => result === 'endsBefore')) await lost.check(range, others)
   }
 
   /** Reports the ranges that no peer could repair. A sole voter must remain able to lead, so it reports none. */
-  #tellReplica(): void {
+  #updateFitness(): void {
     const { log, replica } = this.#deps
     const { id, appliedIndex, commitIndex, members } = replica.status()
-    const ranges = log.badRanges()
+    const ranges = log.corruptRanges()
     const range = ranges.find(({ last }) => last > commitIndex)
     const stuck = ranges.find(({ first, last }) => last > appliedIndex && first <= commitIndex)
     const stuckAt = stuck && Math.max(stuck.first, appliedIndex + 1)
-    if (stuckAt !== undefined) this.#tellStuck(stuckAt)
+    if (stuckAt !== undefined) this.#logStuck(stuckAt)
     if (members.voters.every((voter) => voter === id)) {
-      return replica.setFitness({ damagedFrom: undefined, stuckAt: undefined })
+      return replica.setHealth({ corruptFrom: undefined, stuckAt: undefined })
     }
-    replica.setFitness({ damagedFrom: range && Math.max(range.first, commitIndex + 1), stuckAt })
+    replica.setHealth({ corruptFrom: range && Math.max(range.first, commitIndex + 1), stuckAt })
   }
 
   /** Logs once per index, because a node that is stuck here looks alive but serves nothing. */
-  #tellStuck(index: number): void {
-    if (index === this.#toldStuckAt) return
-    this.#toldStuckAt = index
+  #logStuck(index: number): void {
+    if (index === this.#loggedStuckAt) return
+    this.#loggedStuckAt = index
     const text =
       `committed entry ${index} is corrupt and no peer can currently supply it, so this node cannot apply later entries. If no copy ` +
       'exists, run raftmq recover --force-single-node to continue without it'
@@ -119,16 +119,16 @@ export class CorruptionRepair {
     this.#timer.cancel()
   }
 
-  async #fetch(peer: string, { first, last }: BadRange): Promise<Answer> {
+  async #fetch(peer: string, { first, last }: CorruptRange): Promise<FetchResult> {
     const { peers, log, logger } = this.#deps
     try {
-      const wanted: Wanted = { first, last }
-      const { meta, payload } = await peers.ask(peer, { method: METHOD, meta: wanted, timeoutMs: TIMEOUT_MS })
+      const requested: EntryRange = { first, last }
+      const { meta, payload } = await peers.ask(peer, { method: METHOD, meta: requested, timeoutMs: TIMEOUT_MS })
       // A peer may return only a prefix, leaving the rest marked corrupt. The log verifies what it receives.
-      const { last: given } = fromPeer(isWanted, meta, 'repair response')
-      if (given < first) return 'endsBefore'
-      await log.repairEntries({ first, last: given, bytes: [payload] })
-      logger.warn({ first, last: given, peer }, 'repaired corrupt entries from a peer')
+      const { last: returned } = fromPeer(isEntryRange, meta, 'repair response')
+      if (returned < first) return 'endsBefore'
+      await log.repairEntries({ first, last: returned, bytes: [payload] })
+      logger.warn({ first, last: returned, peer }, 'repaired corrupt entries from a peer')
       return 'repaired'
     } catch (error) {
       logger.debug({ first, last, peer, reason: errorMessage(error) }, 'failed to repair corrupt entries')
@@ -136,16 +136,16 @@ export class CorruptionRepair {
     }
   }
 
-  async #give(meta: unknown): ReturnType<ServiceHandler> {
+  async #serve(meta: unknown): ReturnType<ServiceHandler> {
     const { log } = this.#deps
-    const { first, last } = fromPeer(isWanted, meta, 'repair request')
+    const { first, last } = fromPeer(isEntryRange, meta, 'repair request')
     // The requester's log may be longer than this one. An empty range signals that this log ends earlier.
     const end = Math.min(last, log.end.index)
-    if (first > end) return { meta: { first, last: first - 1 } satisfies Wanted }
+    if (first > end) return { meta: { first, last: first - 1 } satisfies EntryRange }
     const found = await log.read(first, end, MAX_BYTES)
     if (found === undefined)
       throw peerErrors.create('PEER_FAILED', `entries ${first} to ${last} are not available on this node`)
-    const given: Wanted = { first: found.first, last: found.last }
-    return { meta: given, payload: found.bytes }
+    const returned: EntryRange = { first: found.first, last: found.last }
+    return { meta: returned, payload: found.bytes }
   }
 }

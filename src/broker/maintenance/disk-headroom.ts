@@ -6,30 +6,30 @@
 import type { DiskSpace, RetentionOptions } from '../../store/index.ts'
 
 /** The minimum headroom, for the entries that delete segments and elect a leader. */
-const KEPT_BYTES_MIN = 8 << 20
+const HEADROOM_MIN_BYTES = 8 << 20
 /** Overhead factor for the queue and index entries of rewritten messages. */
-const TIMES_STORED = 1.5
+const REWRITE_OVERHEAD = 1.5
 /** Caps the headroom, so that segment deletion starts before sends are rejected. */
-const KEPT_SHARE = 3 / 4
+const HEADROOM_MAX_FRACTION = 3 / 4
 
 /**
  * Bytes of a disk that sends must leave free. `pendingBytes` is the size of the oldest segment if it has pending
  * messages.
  */
-export function keptFromSends(
-  waitingBytes: number,
+export function reservedHeadroom(
+  pendingBytes: number,
   options: Pick<RetentionOptions, 'forceUsedRatio' | 'maxUsedRatio'>,
 ) {
   const { forceUsedRatio, maxUsedRatio } = options
-  const leftShare = 1 - (forceUsedRatio < 1 ? forceUsedRatio : maxUsedRatio)
-  const bytes = Math.max(KEPT_BYTES_MIN, waitingBytes * TIMES_STORED)
-  return ({ totalBytes }: DiskSpace): number => Math.min(bytes, totalBytes * leftShare * KEPT_SHARE)
+  const freeFraction = 1 - (forceUsedRatio < 1 ? forceUsedRatio : maxUsedRatio)
+  const bytes = Math.max(HEADROOM_MIN_BYTES, pendingBytes * REWRITE_OVERHEAD)
+  return ({ totalBytes }: DiskSpace): number => Math.min(bytes, totalBytes * freeFraction * HEADROOM_MAX_FRACTION)
 }
 
 export class DiskHeadroom {
   readonly #endOffset: () => number
   /** The log end offset at the last disk check, and the offset that it may reach before the next one. */
-  #seenOffset = 0
+  #checkedOffset = 0
   #limitOffset = Infinity
 
   /** `endOffset` returns the current end of the log. */
@@ -38,18 +38,18 @@ export class DiskHeadroom {
   }
 
   /** Records the result of a disk check: sends may append `availableBytes` more. */
-  saw(roomBytes: number): void {
-    this.#seenOffset = this.#endOffset()
-    this.#limitOffset = this.#seenOffset + roomBytes
+  update(availableBytes: number): void {
+    this.#checkedOffset = this.#endOffset()
+    this.#limitOffset = this.#checkedOffset + availableBytes
   }
 
   /** Whether sends must be rejected. */
-  get isUsedUp(): boolean {
+  get isExhausted(): boolean {
     return this.#endOffset() >= this.#limitOffset
   }
 
   /** Whether the log has grown enough to check the disks again early. */
   get isHalfUsed(): boolean {
-    return this.#endOffset() - this.#seenOffset >= (this.#limitOffset - this.#seenOffset) / 2
+    return this.#endOffset() - this.#checkedOffset >= (this.#limitOffset - this.#checkedOffset) / 2
   }
 }

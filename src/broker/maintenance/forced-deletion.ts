@@ -6,11 +6,11 @@
  * Deletion therefore runs in rounds, each up to the log end at its start. After a round that mostly rewrote messages,
  * the next one waits until the other messages take as much space as remains free on the disk.
  */
-export interface LogNow {
+export interface LogUsage {
   /** The log's segments in order. The last one is active. */
   readonly segments: readonly { readonly startOffset: number; readonly endOffset: number }[]
   /** Total bytes of messages rewritten so far. */
-  readonly storedAgain: number
+  readonly rewrittenBytes: number
   /** Free space on the log's disk. */
   readonly freeBytes: number
 }
@@ -19,19 +19,19 @@ export class ForcedDeletion {
   /** The log end offset at the start of the round. */
   #end = 0
   /** Total rewritten bytes at the start of the round. */
-  #storedAgain = 0
+  #rewrittenBytes = 0
 
   /** Segments that end at or before the returned offset may be deleted. */
-  until({ segments, storedAgain, freeBytes }: LogNow): number {
+  deletableOffset({ segments, rewrittenBytes, freeBytes }: LogUsage): number {
     const first = segments[0]
     const last = segments.at(-1)
     if (first === undefined || last === undefined || first.endOffset <= this.#end) return this.#end
     // The round is complete: the log contains only messages rewritten during it and messages appended since.
-    const waiting = storedAgain - this.#storedAgain
-    const others = last.endOffset - first.startOffset - waiting
-    if (waiting > others && others < freeBytes) return this.#end
+    const rewritten = rewrittenBytes - this.#rewrittenBytes
+    const others = last.endOffset - first.startOffset - rewritten
+    if (rewritten > others && others < freeBytes) return this.#end
     this.#end = last.endOffset
-    this.#storedAgain = storedAgain
+    this.#rewrittenBytes = rewrittenBytes
     return this.#end
   }
 }

@@ -22,9 +22,12 @@ export const isNodeDisks = struct<NodeDisks>({ data: isDiskSpace, log: isDiskSpa
 /**
  * Usage once the node has deleted everything before `startOffset`, so that a pending deletion does not trigger another.
  */
-export function settled(disks: NodeDisks, startOffset: number): NodeDisks {
-  const goingBytes = Math.max(0, startOffset - disks.startOffset)
-  const freed = ({ totalBytes, freeBytes }: DiskSpace): DiskSpace => ({ totalBytes, freeBytes: freeBytes + goingBytes })
+export function afterDeletion(disks: NodeDisks, startOffset: number): NodeDisks {
+  const deletedBytes = Math.max(0, startOffset - disks.startOffset)
+  const freed = ({ totalBytes, freeBytes }: DiskSpace): DiskSpace => ({
+    totalBytes,
+    freeBytes: freeBytes + deletedBytes,
+  })
   return { data: freed(disks.data), log: freed(disks.log), startOffset }
 }
 
@@ -52,7 +55,7 @@ export interface UsedDisks {
 }
 
 export function usedDisks(known: KnownDisks): UsedDisks {
-  return { fullest: 1 - least(known, freeRatio), needed: 1 - inQuorum(known, freeRatio) }
+  return { fullest: 1 - minimum(known, freeRatio), needed: 1 - inQuorum(known, freeRatio) }
 }
 
 /** Space for the entries appended before the next disk check or segment deletion. */
@@ -68,13 +71,13 @@ export function canSpare({ status, own, others }: KnownDisks, id: string): boole
 }
 
 /** Bytes that the log may grow by before the quorum with the most free space reaches the headroom `reservedOf`. */
-export function roomForLog(known: KnownDisks, keptOf: (log: DiskSpace) => number): number {
-  return inQuorum(known, (disks) => roomOn(disks, keptOf))
+export function availableForLog(known: KnownDisks, reservedOf: (log: DiskSpace) => number): number {
+  return inQuorum(known, (disks) => availableOn(disks, reservedOf))
 }
 
 /** Like `availableForLog`, for a single node. */
-export function roomOn(disks: NodeDisks, keptOf: (log: DiskSpace) => number): number {
-  return freeOf(disks) - keptOf(disks.log)
+export function availableOn(disks: NodeDisks, reservedOf: (log: DiskSpace) => number): number {
+  return freeOf(disks) - reservedOf(disks.log)
 }
 
 /** A file system that reports no size is treated as unlimited. */
@@ -82,15 +85,15 @@ function freeOf({ log }: NodeDisks): number {
   return log.totalBytes === 0 ? Infinity : log.freeBytes
 }
 
-function least({ own, others }: KnownDisks, roomOf: (disks: NodeDisks) => number): number {
-  return Math.min(...[own, ...others.values()].map(roomOf))
+function minimum({ own, others }: KnownDisks, measure: (disks: NodeDisks) => number): number {
+  return Math.min(...[own, ...others.values()].map(measure))
 }
 
-function inQuorum(known: KnownDisks, roomOf: (disks: NodeDisks) => number): number {
+function inQuorum(known: KnownDisks, measure: (disks: NodeDisks) => number): number {
   const { status, own, others } = known
-  const unknown = least(known, roomOf)
+  const unknown = minimum(known, measure)
   return quorumValue(status.members, (id) => {
     const disks = id in status.progress ? others.get(id) : own
-    return disks === undefined ? unknown : roomOf(disks)
+    return disks === undefined ? unknown : measure(disks)
   })
 }

@@ -6,7 +6,7 @@ import { errorCode, errorMessage, toError } from '../../lib/errors.ts'
 import { isBoolean, isCount, struct } from '../../lib/guards.ts'
 import type { Log } from '../../lib/log.ts'
 import type { ReplicaStatus } from '../../raft/core/status.ts'
-import { type CommitLog, LACK_OF_ROOM, type MessageStore } from '../../store/index.ts'
+import { type CommitLog, EXHAUSTION_CODES, type MessageStore } from '../../store/index.ts'
 import type { LogStartTable } from '../metadata/log-start-table.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { PeerServices } from '../peers/peers.ts'
@@ -18,7 +18,7 @@ export interface LogStartMoverDeps {
     readonly store: Pick<MessageStore, 'logStart' | 'endOffset' | 'moveLogStart'>
   }
   /** Whether a snapshot is being installed. Nothing else may modify the log during that time. */
-  readonly isReplacing: () => boolean
+  readonly isInstallingSnapshot: () => boolean
   readonly table: Pick<LogStartTable, 'offset'>
   readonly leadership: Pick<Leadership, 'isReady'>
   readonly peers: PeerServices
@@ -35,34 +35,34 @@ export interface LogStartMoverDeps {
 const METHOD = 'logStart'
 const TIMEOUT_MS = 2_000
 
-interface LeaderAnswer {
+interface LogStartResponse {
   readonly offset: number
   readonly isSpared: boolean
 }
 
-const isLeaderAnswer = struct<LeaderAnswer>({ offset: isCount, isSpared: isBoolean })
+const isLogStartResponse = struct<LogStartResponse>({ offset: isCount, isSpared: isBoolean })
 
 export class LogStartMover {
   readonly #deps: LogStartMoverDeps
   /** The most recently queued move. */
   #moving: Promise<void> = Promise.resolve()
   /** The group's log start as reported by the leader. */
-  #toldOffset = 0
+  #leaderOffset = 0
   #isSpared = false
   /** The error code of the last move, or undefined if it succeeded. */
-  #obstacle: string | undefined
+  #lastErrorCode: string | undefined
 
   constructor(deps: LogStartMoverDeps) {
     this.#deps = deps
     deps.peers.handle(METHOD, (peer) => {
-      const meta: LeaderAnswer = { offset: deps.table.offset, isSpared: deps.canSpare(peer) }
+      const meta: LogStartResponse = { offset: deps.table.offset, isSpared: deps.canSpare(peer) }
       return Promise.resolve({ meta })
     })
   }
 
   /** Whether deletion is blocked because there is no space for the writes that must precede it. */
-  get isCramped(): boolean {
-    return LACK_OF_ROOM.has(this.#obstacle ?? '')
+  get isOutOfSpace(): boolean {
+    return EXHAUSTION_CODES.has(this.#lastErrorCode ?? '')
   }
 
   /** Whether the leader reported that the group can write without this node, which can then keep its space reserve. */
@@ -76,21 +76,23 @@ export class LogStartMover {
    */
   get offset(): number {
     const { state, table } = this.#deps
-    const told = Math.min(this.#toldOffset, state.store.endOffset)
-    if (told <= table.offset) return table.offset
+    const leaderOffset = Math.min(this.#leaderOffset, state.store.endOffset)
+    if (leaderOffset <= table.offset) return table.offset
     const segments = state.log.segments().slice(0, -1)
-    return Math.max(table.offset, segments.findLast(({ endOffset }) => endOffset <= told)?.endOffset ?? 0)
+    return Math.max(table.offset, segments.findLast(({ endOffset }) => endOffset <= leaderOffset)?.endOffset ?? 0)
   }
 
   /** Asks the leader for the group's log start. Never rejects; the caller retries every second. */
   async askLeader(): Promise<void> {
     const { status, leadership, peers } = this.#deps
     const { leader } = status()
-    const isAsked = !leadership.isReady && leader !== null
-    const asking = isAsked ? peers.ask(leader, { method: METHOD, timeoutMs: TIMEOUT_MS }) : undefined
-    const answer = await asking?.then(({ meta }) => fromPeer(isLeaderAnswer, meta, 'log start')).catch(() => undefined)
-    this.#isSpared = answer?.isSpared ?? false
-    this.#toldOffset = Math.max(this.#toldOffset, answer?.offset ?? 0)
+    const shouldAsk = !leadership.isReady && leader !== null
+    const request = shouldAsk ? peers.ask(leader, { method: METHOD, timeoutMs: TIMEOUT_MS }) : undefined
+    const response = await request
+      ?.then(({ meta }) => fromPeer(isLogStartResponse, meta, 'log start'))
+      .catch(() => undefined)
+    this.#isSpared = response?.isSpared ?? false
+    this.#leaderOffset = Math.max(this.#leaderOffset, response?.offset ?? 0)
   }
 
   /**
@@ -98,28 +100,28 @@ export class LogStartMover {
    * space is retried by a later call.
    */
   move(): void {
-    const { state, isReplacing, startMoved, logger, fatal } = this.#deps
+    const { state, isInstallingSnapshot, startMoved, logger, fatal } = this.#deps
     this.#moving = this.#moving
       .then(async () => {
         const { offset } = this
-        if (isReplacing()) return
+        if (isInstallingSnapshot()) return
         const isMoved = offset <= state.log.start.offset && offset <= state.store.logStart
-        if (isMoved && this.#obstacle === undefined) return
+        if (isMoved && this.#lastErrorCode === undefined) return
         // A follower may learn the new start before it has applied the log that far.
         if (offset > state.store.endOffset) return
         await state.store.moveLogStart(offset)
-        if (isReplacing()) return
+        if (isInstallingSnapshot()) return
         await state.log.dropBefore(offset)
         startMoved()
       })
-      .then(() => void (this.#obstacle = undefined))
+      .then(() => void (this.#lastErrorCode = undefined))
       .catch((error: unknown) => {
         const code = errorCode(error) ?? ''
         // Finding a queue's new minimum may read the log. Corruption there is repaired from a peer.
-        if (code !== 'STORE_CORRUPT' && !LACK_OF_ROOM.has(code)) return fatal(toError(error))
+        if (code !== 'STORE_CORRUPT' && !EXHAUSTION_CODES.has(code)) return fatal(toError(error))
         // Log once: the move is retried every second, possibly for days.
-        if (this.#obstacle !== code) logger.warn({ error: errorMessage(error) }, 'cannot delete old segments yet')
-        this.#obstacle = code
+        if (this.#lastErrorCode !== code) logger.warn({ error: errorMessage(error) }, 'cannot delete old segments yet')
+        this.#lastErrorCode = code
       })
   }
 

@@ -9,10 +9,10 @@ import { errorCode, errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import { membersOf } from '../../raft/membership/memberships.ts'
 import type { ReplicaStatus } from '../../raft/core/status.ts'
-import type { BadRange, CommitLog, MessageStore } from '../../store/index.ts'
+import type { CorruptRange, CommitLog, MessageStore } from '../../store/index.ts'
 
 export interface LostEntriesDeps {
-  readonly log: Pick<CommitLog, 'badRanges' | 'readAgain' | 'giveUp'>
+  readonly log: Pick<CommitLog, 'corruptRanges' | 'recheck' | 'markLost'>
   readonly store: Pick<MessageStore, 'messagesIn'>
   readonly replica: { status(): Pick<ReplicaStatus, 'id' | 'role' | 'appliedIndex' | 'members'> }
   readonly clock: Clock
@@ -20,83 +20,87 @@ export interface LostEntriesDeps {
 }
 
 /** When to reread, measured from the detection of the corruption. */
-const AGAIN_MS = [1_000, 5_000, 20_000, 50_000]
+const REREAD_AFTER_MS = [1_000, 5_000, 20_000, 50_000]
 /** Entries still corrupt after this long are lost. Matches `corrupt-messages.ts`. */
 const LOST_AFTER_MS = 60_000
 
 /** The maximum size of an entry. */
 const SPAN_BYTES_MAX = 64 * 1024 * 1024
 
-const TOO_MUCH = 'more than 64 MiB of consecutive entries are corrupt and have no replica'
-const UNKNOWN = 'the corrupt entries have no replica and may have changed topics, groups or offsets'
+const SPAN_TOO_LARGE = 'more than 64 MiB of consecutive entries are corrupt and have no replica'
+const MAY_HOLD_COMMANDS = 'the corrupt entries have no replica and may have changed topics, groups or offsets'
 
-interface Asked {
+interface RangeState {
   /**
    * Whether another member needs the entries. That restarts the rereads, since the disk may have recovered long ago.
    */
-  readonly isMissed: boolean
+  readonly isNeeded: boolean
   /** When this state began, or when a replacement last failed. */
   readonly sinceMs: number
   /** The number of rereads so far. */
-  readonly times: number
+  readonly rereads: number
   /** The last failure reason that was logged. */
-  readonly told?: string
+  readonly loggedReason?: string
 }
 
 export class LostEntries {
   readonly #deps: LostEntriesDeps
   /** By the start offset of the corrupt range. */
-  readonly #asked = new Map<number, Asked>()
+  readonly #ranges = new Map<number, RangeState>()
 
   constructor(deps: LostEntriesDeps) {
     this.#deps = deps
   }
 
   /** Drops the state of ranges that are no longer corrupt. */
-  tidy(): void {
-    const offsets = new Set(this.#deps.log.badRanges().map(({ offset }) => offset))
-    for (const offset of this.#asked.keys()) if (!offsets.has(offset)) this.#asked.delete(offset)
+  prune(): void {
+    const offsets = new Set(this.#deps.log.corruptRanges().map(({ offset }) => offset))
+    for (const offset of this.#ranges.keys()) if (!offsets.has(offset)) this.#ranges.delete(offset)
   }
 
   /** Called when all `others` have just confirmed that their logs end before `range`. Never rejects. */
-  async look(range: BadRange, others: readonly string[]): Promise<void> {
+  async check(range: CorruptRange, others: readonly string[]): Promise<void> {
     const { log, clock, logger } = this.#deps
     const { offset, first, last } = range
     const nowMs = clock.monotonicMs()
-    const isMissed = others.length > 0
-    const known = this.#asked.get(offset)
-    const asked: Asked = known?.isMissed === isMissed ? known : { isMissed, sinceMs: nowMs, times: 0 }
-    if (isMissed && asked !== known) {
+    const isNeeded = others.length > 0
+    const known = this.#ranges.get(offset)
+    const state: RangeState = known?.isNeeded === isNeeded ? known : { isNeeded, sinceMs: nowMs, rereads: 0 }
+    if (isNeeded && state !== known) {
       logger.warn({ first, last }, 'corrupt entries have no replica on any member; rereading them from disk')
     }
-    const isDue = nowMs - asked.sinceMs >= (AGAIN_MS[asked.times] ?? Infinity)
-    this.#asked.set(offset, isDue ? { ...asked, times: asked.times + 1 } : asked)
+    const isDue = nowMs - state.sinceMs >= (REREAD_AFTER_MS[state.rereads] ?? Infinity)
+    this.#ranges.set(offset, isDue ? { ...state, rereads: state.rereads + 1 } : state)
     // Ignore errors: the next reader will hit the same one.
-    if (isDue) return log.readAgain(range).catch(() => undefined)
+    if (isDue) return log.recheck(range).catch(() => undefined)
     const span = this.#spanFrom(range)
     const end = span.at(-1)
-    if (end === undefined || !span.every((one) => this.#isLost(one)) || !this.#mayReplace(end, others)) return
-    const obstacle = await this.#replace(span)
-    if (obstacle === undefined) return
-    if (obstacle !== asked.told) {
-      const text = `new members cannot complete their initial sync until these entries are deleted (raftmq clean log): ${obstacle}`
+    if (end === undefined || !span.every((bad) => this.#isLost(bad)) || !this.#mayReplace(end, others)) return
+    const failure = await this.#replace(span)
+    if (failure === undefined) return
+    if (failure !== state.loggedReason) {
+      const text = `new members cannot complete their initial sync until these entries are deleted (raftmq clean log): ${failure}`
       logger.error({ first, last }, text)
     }
-    this.#asked.set(offset, { ...asked, sinceMs: nowMs, told: obstacle })
+    this.#ranges.set(offset, { ...state, sinceMs: nowMs, loggedReason: failure })
   }
 
   /** The run of adjacent corrupt ranges that starts with `range`. Empty if `range` is mid-run or no longer corrupt. */
-  #spanFrom(range: BadRange): readonly BadRange[] {
-    const all = this.#deps.log.badRanges()
+  #spanFrom(range: CorruptRange): readonly CorruptRange[] {
+    const all = this.#deps.log.corruptRanges()
     if (!all.includes(range) || all.some(({ end }) => end === range.offset)) return []
     const span = [range]
     for (const next of all) if (next.offset === span.at(-1)?.end) span.push(next)
     return span
   }
 
-  #isLost({ offset }: BadRange): boolean {
-    const { isMissed, sinceMs, times } = this.#asked.get(offset) ?? { isMissed: false, sinceMs: Infinity, times: 0 }
-    return isMissed && times === AGAIN_MS.length && this.#deps.clock.monotonicMs() - sinceMs >= LOST_AFTER_MS
+  #isLost({ offset }: CorruptRange): boolean {
+    const { isNeeded, sinceMs, rereads } = this.#ranges.get(offset) ?? {
+      isNeeded: false,
+      sinceMs: Infinity,
+      rereads: 0,
+    }
+    return isNeeded && rereads === REREAD_AFTER_MS.length && this.#deps.clock.monotonicMs() - sinceMs >= LOST_AFTER_MS
   }
 
   /**
@@ -104,20 +108,20 @@ export class LostEntries {
    * stable: their logs end before a committed entry, so they can neither be elected nor get it from another node. An
    * unreachable member may have a copy, so it is waited for.
    */
-  #mayReplace({ last }: BadRange, others: readonly string[]): boolean {
+  #mayReplace({ last }: CorruptRange, others: readonly string[]): boolean {
     const { id, role, appliedIndex, members } = this.#deps.replica.status()
     if (role !== 'leader' || appliedIndex < last) return false
     return membersOf(members).every((member) => member === id || others.includes(member))
   }
 
   /** Returns the reason for a failure, or undefined on success. */
-  async #replace(span: readonly BadRange[]): Promise<string | undefined> {
+  async #replace(span: readonly CorruptRange[]): Promise<string | undefined> {
     const { log, store, logger } = this.#deps
     const [offset, end] = [span[0]?.offset ?? 0, span.at(-1)?.end ?? 0]
-    if (end - offset > SPAN_BYTES_MAX) return TOO_MUCH
+    if (end - offset > SPAN_BYTES_MAX) return SPAN_TOO_LARGE
     try {
       const messages = await store.messagesIn({ offset, end })
-      if (!(await log.giveUp(span, messages))) return UNKNOWN
+      if (!(await log.markLost(span, messages))) return MAY_HOLD_COMMANDS
       const [first, last] = [span[0]?.first, span.at(-1)?.last]
       logger.error(
         { first, last, messages: messages.length },

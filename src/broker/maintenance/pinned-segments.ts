@@ -7,20 +7,20 @@ import type { Log } from '../../lib/log.ts'
 import { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
 
 /** The constraints on deletion. Numbers are CommitLog offsets. */
-interface StayingLog {
+interface DeletionLimits {
   /** End of the oldest deletable segment, or 0 if there is none. */
   readonly firstEnd: number
   /** Whether unexpired segments may be deleted (`cleanFileForciblyEnable`). */
   readonly isForcible: boolean
   /** The offset replicated to all members that retention waits for. */
-  readonly held: number
+  readonly replicated: number
   /** The limit from `ForcedDeletion`. */
   readonly round: number
   /** The first pending message that has not been rewritten. */
-  readonly waiting: number
+  readonly pending: number
 }
 
-type Reason = readonly [keeps: (log: StayingLog) => boolean, text: string]
+type Reason = readonly [keeps: (log: DeletionLimits) => boolean, text: string]
 
 const reasons: readonly Reason[] = [
   [
@@ -32,8 +32,11 @@ const reasons: readonly Reason[] = [
     ({ round, firstEnd }) => round < firstEnd,
     'almost the whole log consists of pending timer messages; use a larger disk',
   ],
-  [({ held, firstEnd }) => held < firstEnd, 'a member has not replicated them yet, and is waited for up to 10 minutes'],
-  [({ waiting, firstEnd }) => waiting < firstEnd, 'they contain pending messages that could not be rewritten yet'],
+  [
+    ({ replicated, firstEnd }) => replicated < firstEnd,
+    'a member has not replicated them yet, and is waited for up to 10 minutes',
+  ],
+  [({ pending, firstEnd }) => pending < firstEnd, 'they contain pending messages that could not be rewritten yet'],
 ]
 
 export class PinnedSegments {
@@ -45,8 +48,8 @@ export class PinnedSegments {
   }
 
   /** Called at every retention check. Warns only if the same reason holds twice in a row. */
-  look(areStaying: boolean, log: StayingLog): void {
-    const reason = areStaying ? reasons.find(([keeps]) => keeps(log))?.[1] : undefined
+  check(arePinned: boolean, log: DeletionLimits): void {
+    const reason = arePinned ? reasons.find(([applies]) => applies(log))?.[1] : undefined
     if (reason !== undefined && reason === this.#last) {
       this.#warnings.warn({ offset: log.firstEnd }, `the disk is filling up, but no segment can be deleted: ${reason}`)
     }

@@ -9,41 +9,44 @@ import type { ReplicaStatus } from '../../raft/core/status.ts'
 
 type Status = Pick<ReplicaStatus, 'members' | 'progress'>
 
-const REPAIR_MS = 600_000
+const GRACE_MS = 600_000
 /** The grace period for learners, and for all members when disks are about to fill up. */
-const HICCUP_MS = 30_000
+const SHORT_GRACE_MS = 30_000
 
 /** The highest index stored by every voter that responded within `graceMs` and by every active learner. */
-export function heldByMembers({ members, progress }: Status, patienceMs = REPAIR_MS): number {
-  const held = Object.entries(progress)
-    .filter(([id, { lastContactMs }]) => lastContactMs < (isVoter(members, id) ? patienceMs : HICCUP_MS))
+export function minMatchIndex({ members, progress }: Status, graceMs = GRACE_MS): number {
+  const replicatedIndex = Object.entries(progress)
+    .filter(([id, { lastContactMs }]) => lastContactMs < (isVoter(members, id) ? graceMs : SHORT_GRACE_MS))
     .map(([, { match }]) => match)
-  return Math.min(...held)
+  return Math.min(...replicatedIndex)
 }
 
 export class ReplicaProgress {
   /** Each member's match index at the last check, and how long it has been stalled there while lagging. */
-  #places = new Map<string, { readonly match: number; readonly stoodMs: number }>()
+  #positions = new Map<string, { readonly match: number; readonly stalledMs: number }>()
 
   /**
    * Updates the stall times and returns the members whose disk usage counts. A stalled member would not receive the
    * entry that deletes segments, so deleting for its sake would only cost the others their data.
    */
-  look({ progress }: Status, passedMs: number): readonly string[] {
-    const before = this.#places
-    this.#places = new Map(
+  update({ progress }: Status, elapsedMs: number): readonly string[] {
+    const previous = this.#positions
+    this.#positions = new Map(
       Object.entries(progress).map(([id, { match, lagEntries }]) => {
-        const place = before.get(id)
-        return [id, { match, stoodMs: place?.match === match && lagEntries > 0 ? place.stoodMs + passedMs : 0 }]
+        const position = previous.get(id)
+        return [
+          id,
+          { match, stalledMs: position?.match === match && lagEntries > 0 ? position.stalledMs + elapsedMs : 0 },
+        ]
       }),
     )
-    return [...this.#places].flatMap(([id, { stoodMs }]) => (stoodMs === 0 ? id : []))
+    return [...this.#positions].flatMap(([id, { stalledMs }]) => (stalledMs === 0 ? id : []))
   }
 
   /** The highest index stored by all members that are waited for. `isUrgent` selects the short grace period. */
-  held({ members, progress }: Status, isUrgent: boolean): number {
-    const patienceMs = isUrgent ? HICCUP_MS : REPAIR_MS
-    const taking = Object.entries(progress).filter(([id]) => (this.#places.get(id)?.stoodMs ?? 0) < patienceMs)
-    return heldByMembers({ members, progress: Object.fromEntries(taking) }, patienceMs)
+  replicatedIndex({ members, progress }: Status, isUrgent: boolean): number {
+    const graceMs = isUrgent ? SHORT_GRACE_MS : GRACE_MS
+    const progressing = Object.entries(progress).filter(([id]) => (this.#positions.get(id)?.stalledMs ?? 0) < graceMs)
+    return minMatchIndex({ members, progress: Object.fromEntries(progressing) }, graceMs)
   }
 }

@@ -5,18 +5,18 @@
  */
 import { errorCode, toError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
-import { type CommitLog, type DataFolder, LACK_OF_ROOM, type SpaceReserve } from '../../store/index.ts'
+import { type CommitLog, type DataDirectory, EXHAUSTION_CODES, type SpaceReserve } from '../../store/index.ts'
 import type { LogStartMover } from './log-start-mover.ts'
 
 export interface ReserveManagerDeps {
   readonly state: {
     readonly log: Pick<CommitLog, 'segments' | 'isDiskFull'>
-    readonly folder: Pick<DataFolder, 'space'>
-    readonly reserve: Pick<SpaceReserve, 'isGiven' | 'grow' | 'give' | 'giveHalf' | 'lend'>
+    readonly folder: Pick<DataDirectory, 'space'>
+    readonly reserve: Pick<SpaceReserve, 'isReleased' | 'grow' | 'release' | 'releaseHalf' | 'whileReclaiming'>
   }
-  readonly mover: Pick<LogStartMover, 'isCramped' | 'askLeader' | 'move' | 'whenIdle'>
+  readonly mover: Pick<LogStartMover, 'isOutOfSpace' | 'askLeader' | 'move' | 'whenIdle'>
   /** Whether any segment would be deleted if there were space to do so. */
-  readonly wouldGo: () => Promise<boolean>
+  readonly hasDeletableSegments: () => Promise<boolean>
   readonly logger: Log
   readonly fatal: (error: Error) => void
 }
@@ -24,52 +24,52 @@ export interface ReserveManagerDeps {
 export class ReserveManager {
   readonly #deps: ReserveManagerDeps
   /** The check in progress. */
-  #looking: Promise<void> | undefined
+  #checking: Promise<void> | undefined
 
   constructor(deps: ReserveManagerDeps) {
     this.#deps = deps
   }
 
   /** Called every second. Checks do not overlap. */
-  look(): void {
-    this.#looking ??= this.#look().finally(() => (this.#looking = undefined))
+  check(): void {
+    this.#checking ??= this.#check().finally(() => (this.#checking = undefined))
   }
 
   /** Resolves when no check is in progress. */
   async whenIdle(): Promise<void> {
-    await this.#looking
+    await this.#checking
   }
 
   /** Never rejects. */
-  async #look(): Promise<void> {
-    const { state, mover, wouldGo, logger, fatal } = this.#deps
+  async #check(): Promise<void> {
+    const { state, mover, hasDeletableSegments, logger, fatal } = this.#deps
     const { log, reserve } = state
     try {
-      if (!log.isDiskFull && !mover.isCramped) {
+      if (!log.isDiskFull && !mover.isOutOfSpace) {
         await reserve.grow(log.segments().length === 1)
       } else {
         await mover.askLeader()
-        if (!(await this.#isOfUse())) return
-        if (!(await wouldGo())) {
+        if (!(await this.#wouldReserveHelp())) return
+        if (!(await hasDeletableSegments())) {
           // With several segments keep the whole reserve: they may become deletable, and deleting needs space.
-          if (log.segments().length === 1 && (await reserve.giveHalf()))
+          if (log.segments().length === 1 && (await reserve.releaseHalf()))
             logger.warn({}, 'disk full: released reserved space for consumer offsets and POP; sends are rejected')
           return
         }
-        await reserve.lend(async () => {
-          if (await reserve.give()) logger.warn({}, 'disk full: using reserved space to delete old segments')
+        await reserve.whileReclaiming(async () => {
+          if (await reserve.release()) logger.warn({}, 'disk full: using reserved space to delete old segments')
           mover.move()
           await mover.whenIdle()
         })
       }
     } catch (error) {
       // Out of file descriptors, or no space even to unlink a file. The next check retries.
-      if (!LACK_OF_ROOM.has(errorCode(error) ?? '')) fatal(toError(error))
+      if (!EXHAUSTION_CODES.has(errorCode(error) ?? '')) fatal(toError(error))
     }
   }
 
   /** Whether the log's disk is the one that is out of space. The other data may be on a different disk. */
-  async #isOfUse(): Promise<boolean> {
+  async #wouldReserveHelp(): Promise<boolean> {
     const { log, folder } = this.#deps.state
     if (log.isDiskFull) return true
     const space = await folder.space()

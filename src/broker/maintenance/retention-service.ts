@@ -9,7 +9,7 @@ import type { Log } from '../../lib/log.ts'
 import type { ReplicaStatus } from '../../raft/core/status.ts'
 import {
   type CommitLog,
-  type DataFolder,
+  type DataDirectory,
   datedSegments,
   isUrgent,
   type MessageStore,
@@ -17,7 +17,7 @@ import {
   type RetentionInput,
   retentionOffset,
   type RetentionOptions,
-  SeenSegments,
+  SegmentAgeTracker,
   type SpaceReserve,
 } from '../../store/index.ts'
 import type { Proposals } from '../common/ports.ts'
@@ -25,7 +25,7 @@ import { logStartCommands, type LogStartTable } from '../metadata/log-start-tabl
 import { fromPeer } from '../peers/peer-wire.ts'
 import type { PeerServices } from '../peers/peers.ts'
 import type { Leadership } from '../replication/leadership.ts'
-import { keptFromSends, DiskHeadroom } from './disk-headroom.ts'
+import { reservedHeadroom, DiskHeadroom } from './disk-headroom.ts'
 import { ForcedDeletion } from './forced-deletion.ts'
 import {
   canSpare,
@@ -33,9 +33,9 @@ import {
   type KnownDisks,
   isNodeDisks,
   type NodeDisks,
-  roomForLog,
-  roomOn,
-  settled,
+  availableForLog,
+  availableOn,
+  afterDeletion,
   usedDisks,
 } from './group-disks.ts'
 import { LogStartMover } from './log-start-mover.ts'
@@ -47,20 +47,20 @@ export interface RetentionServiceDeps {
   readonly state: {
     readonly log: Pick<CommitLog, 'start' | 'end' | 'flushed' | 'segments' | 'dropBefore' | 'isDiskFull'>
     readonly store: Pick<MessageStore, 'logStart' | 'endOffset' | 'moveLogStart' | 'reusableBytes' | 'clockSteps'>
-    readonly folder: Pick<DataFolder, 'space'>
-    readonly reserve: Pick<SpaceReserve, 'isGiven' | 'grow' | 'give' | 'giveHalf' | 'lend'>
+    readonly folder: Pick<DataDirectory, 'space'>
+    readonly reserve: Pick<SpaceReserve, 'isReleased' | 'grow' | 'release' | 'releaseHalf' | 'whileReclaiming'>
   }
   /** Whether a snapshot is being installed. Nothing else may modify the log during that time. */
-  readonly isReplacing: () => boolean
+  readonly isInstallingSnapshot: () => boolean
   readonly table: Pick<LogStartTable, 'offset'>
   readonly proposals: Pick<Proposals, 'command'>
   readonly leadership: Pick<Leadership, 'isReady'>
   readonly peers: PeerServices
   /** Pending delayed, timer and half messages. */
-  readonly timed: {
-    readonly storedAgainBytes: number
-    waitsBefore(offset: number): Promise<boolean>
-    keepBefore(offset: number): Promise<number>
+  readonly scheduleServices: {
+    readonly rewrittenBytes: number
+    hasPendingBefore(offset: number): Promise<boolean>
+    rewriteBefore(offset: number): Promise<number>
   }
   /** Popped messages that are not acknowledged yet. */
   readonly pops: { keepBefore(offset: number, needsSpace: boolean): Promise<number> }
@@ -79,91 +79,95 @@ const METHOD = 'disk'
 /** RocketMQ cleanResourceInterval. */
 const PERIOD_MS = 10_000
 /** The period under disk pressure. Gigabytes can arrive in ten seconds, and a full disk blocks even deletion. */
-const PRESSED_PERIOD_MS = 1_000
+const PRESSURE_PERIOD_MS = 1_000
 const TIMEOUT_MS = 2_000
 /** The fraction of the free space that rewritten messages may use before segments are deleted. */
-const ROOM_SHARE = 1 / 4
-const FORCED =
+const REWRITE_FRACTION = 1 / 4
+const FORCED_DELETION_WARNING =
   'the disk is nearly full: deleting unexpired messages, whether consumed or not (diskSpaceCleanForciblyRatio)'
 
 export class RetentionService {
   readonly #deps: RetentionServiceDeps
   readonly #timer: Timer
   readonly #time: RetentionClock
-  readonly #seen = new SeenSegments()
+  readonly #seen = new SegmentAgeTracker()
   readonly #mover: LogStartMover
   readonly #reserve: ReserveManager
-  readonly #takers = new ReplicaProgress()
-  readonly #rounds = new ForcedDeletion()
-  readonly #staying: PinnedSegments
-  readonly #sendRoom: DiskHeadroom
+  readonly #progress = new ReplicaProgress()
+  readonly #forcedDeletion = new ForcedDeletion()
+  readonly #pinned: PinnedSegments
+  readonly #headroom: DiskHeadroom
   /** The group's disk usage at the leader's last check. */
-  #disksSeen: KnownDisks | undefined
+  #knownDisks: KnownDisks | undefined
   /** The decision in progress. */
   #deciding: Promise<void> | undefined
   /** Check every second: a disk is filling up, or may be while this node is not the leader and cannot tell. */
-  #isPressed = true
+  #isUnderPressure = true
   /** Times of the last retention pass and of the last check of follower progress. */
   #passMs: number
-  #lookMs: number
+  #progressCheckMs: number
 
   constructor(deps: RetentionServiceDeps) {
     this.#deps = deps
     const { clock, peers, state } = deps
-    this.#staying = new PinnedSegments({ clock, log: deps.logger })
-    this.#sendRoom = new DiskHeadroom(() => state.log.end.offset)
+    this.#pinned = new PinnedSegments({ clock, log: deps.logger })
+    this.#headroom = new DiskHeadroom(() => state.log.end.offset)
     const now = { wallMs: clock.nowMs(), monotonicMs: clock.monotonicMs() }
     this.#time = RetentionClock.atStart(now, state.log.end.timestampMs, deps.options().reservedMs)
     this.#mover = new LogStartMover({
       ...deps,
-      canSpare: (peer) => this.#disksSeen !== undefined && canSpare(this.#disksSeen, peer),
+      canSpare: (peer) => this.#knownDisks !== undefined && canSpare(this.#knownDisks, peer),
     })
-    this.#reserve = new ReserveManager({ ...deps, mover: this.#mover, wouldGo: () => this.#wouldGo() })
+    this.#reserve = new ReserveManager({
+      ...deps,
+      mover: this.#mover,
+      hasDeletableSegments: () => this.#hasDeletableSegments(),
+    })
     peers.handle(METHOD, async () => ({ meta: await this.#ownDisks() }))
     this.#passMs = clock.monotonicMs()
-    this.#lookMs = this.#passMs
-    this.#timer = clock.every(PRESSED_PERIOD_MS, () => {
+    this.#progressCheckMs = this.#passMs
+    this.#timer = clock.every(PRESSURE_PERIOD_MS, () => {
       const nowMs = clock.monotonicMs()
-      this.#reserve.look()
-      const isSoon = this.#isPressed || state.reserve.isGiven || this.#sendRoom.isHalfUsed
-      if (!isSoon && nowMs - this.#passMs < PERIOD_MS) return
+      this.#reserve.check()
+      const isPassDue = this.#isUnderPressure || state.reserve.isReleased || this.#headroom.isHalfUsed
+      if (!isPassDue && nowMs - this.#passMs < PERIOD_MS) return
       this.#passMs = nowMs
-      this.#seeSegments(nowMs)
+      this.#recordSegments(nowMs)
       // `RetentionClock` must be read regularly to advance.
       this.#nowMs()
       this.apply()
       void this.decide()
     })
-    void this.#seeOwnRoom()
+    void this.#updateLocalHeadroom()
   }
 
   /**
    * On a ready leader, proposes a new log start if any segment can be deleted. `isManual` deletes all expired segments
    * regardless of deleteWhen. Never rejects; the next pass retries.
    */
-  async decide(byHand = false): Promise<void> {
+  async decide(isManual = false): Promise<void> {
     while (this.#deciding !== undefined) {
-      if (!byHand) return
+      if (!isManual) return
       // The decision in progress is not a manual one, so wait for it and then run another.
       await this.#deciding
     }
-    this.#deciding = this.#decide(byHand).finally(() => (this.#deciding = undefined))
+    this.#deciding = this.#decide(isManual).finally(() => (this.#deciding = undefined))
     await this.#deciding
   }
 
-  async #decide(byHand: boolean): Promise<void> {
+  async #decide(isManual: boolean): Promise<void> {
     const { leadership, proposals, logger } = this.#deps
-    this.#isPressed = !leadership.isReady
-    if (this.#isPressed) {
-      this.#disksSeen = undefined
-      return this.#seeOwnRoom()
+    this.#isUnderPressure = !leadership.isReady
+    if (this.#isUnderPressure) {
+      this.#knownDisks = undefined
+      return this.#updateLocalHeadroom()
     }
     try {
-      const offset = await this.#wanted(byHand)
+      const offset = await this.#desiredLogStart(isManual)
       if (offset !== undefined && offset > this.#deps.table.offset) {
         const isForced = offset > this.#expiredOffset
         await proposals.command(logStartCommands.move(offset))
-        if (isForced) logger.warn({ offset }, FORCED)
+        if (isForced) logger.warn({ offset }, FORCED_DELETION_WARNING)
         else logger.info({ offset }, 'deleting old segments')
       }
     } catch (error) {
@@ -177,8 +181,8 @@ export class RetentionService {
   }
 
   /** Whether sends are rejected because the remaining disk space is reserved for deleting segments. */
-  get refusesSends(): boolean {
-    return this.#deps.state.reserve.isGiven || this.#sendRoom.isUsedUp
+  get rejectsSends(): boolean {
+    return this.#deps.state.reserve.isReleased || this.#headroom.isExhausted
   }
 
   async close(): Promise<void> {
@@ -188,27 +192,27 @@ export class RetentionService {
   }
 
   /** Whether segments are due for deletion, or would be if this node were the leader. */
-  async #wouldGo(): Promise<boolean> {
+  async #hasDeletableSegments(): Promise<boolean> {
     const { state, table, options } = this.#deps
     if (this.#mover.offset > state.log.start.offset) return true
     if (this.#mover.isSpared) return false
-    const found = this.#found(fullerRatio(await this.#ownDisks()))
-    return (retentionOffset({ ...found, heldOffset: Infinity }, options()) ?? 0) > table.offset
+    const input = this.#retentionInput(fullerRatio(await this.#ownDisks()))
+    return (retentionOffset({ ...input, replicatedOffset: Infinity }, options()) ?? 0) > table.offset
   }
 
   /** The offset before which everything is older than `fileReservedTime`. */
   get #expiredOffset(): number {
     const { options } = this.#deps
-    const found = { ...this.#found(1), heldOffset: 0 }
-    return retentionOffset(found, { ...options(), forceUsedRatio: 1, maxSegments: Infinity }) ?? 0
+    const input = { ...this.#retentionInput(1), replicatedOffset: 0 }
+    return retentionOffset(input, { ...options(), forceUsedRatio: 1, maxSegments: Infinity }) ?? 0
   }
 
   /** Records only committed segments, because uncommitted ones may be truncated and replaced. */
-  #seeSegments(nowMs: number): void {
+  #recordSegments(nowMs: number): void {
     const { log, store } = this.#deps.state
     const finished = log.segments().slice(0, -1)
     const last = finished.findLast(({ endOffset }) => endOffset <= store.endOffset)
-    this.#seen.look({ offset: last?.endOffset ?? 0, startOffset: log.start.offset, nowMs })
+    this.#seen.observe({ offset: last?.endOffset ?? 0, startOffset: log.start.offset, nowMs })
   }
 
   #nowMs(): number {
@@ -216,7 +220,7 @@ export class RetentionService {
     return this.#time.nowMs({ wallMs: clock.nowMs(), monotonicMs: clock.monotonicMs() })
   }
 
-  #found(diskUsedRatio: number): Omit<RetentionInput, 'heldOffset'> {
+  #retentionInput(diskUsedRatio: number): Omit<RetentionInput, 'replicatedOffset'> {
     const { state, clock, options } = this.#deps
     const nowMs = this.#nowMs()
     return {
@@ -233,47 +237,48 @@ export class RetentionService {
    * The desired log start, given disk usage, follower progress and pending messages in old segments. Undefined if
    * nothing can be deleted.
    */
-  async #wanted(byHand: boolean): Promise<number | undefined> {
-    const { clock, options, state, status, timed, table } = this.#deps
+  async #desiredLogStart(isManual: boolean): Promise<number | undefined> {
+    const { clock, options, state, status, scheduleServices, table } = this.#deps
     const others = status()
-    const lookMs = clock.monotonicMs()
+    const checkMs = clock.monotonicMs()
     // Cap the elapsed time: a leader that was paused, or was not leading, observed no stalls in between.
-    const ids = this.#takers.look(others, Math.min(PERIOD_MS, lookMs - this.#lookMs))
-    this.#lookMs = lookMs
+    const ids = this.#progress.update(others, Math.min(PERIOD_MS, checkMs - this.#progressCheckMs))
+    this.#progressCheckMs = checkMs
     const disks = await this.#disks(others, ids)
     const { fullest, needed } = usedDisks(disks)
-    const found = this.#found(fullest)
+    const input = this.#retentionInput(fullest)
     const { maxUsedRatio, forceUsedRatio } = options()
-    this.#isPressed = fullest > maxUsedRatio
+    this.#isUnderPressure = fullest > maxUsedRatio
     const segments = state.log.segments()
-    const isForced = needed > forceUsedRatio && !byHand
+    const isForced = needed > forceUsedRatio && !isManual
     const chosen = {
       ...options(),
-      ...(byHand && { deleteHours: [found.hour], maxSegments: Infinity }),
+      ...(isManual && { deleteHours: [input.hour], maxSegments: Infinity }),
       // A ratio of 1 disables forced deletion.
       forceUsedRatio: isForced ? forceUsedRatio : 1,
     }
     const { freeBytes } = (await state.folder.space()).log
     const forcedOffset = isForced
-      ? this.#rounds.until({ segments, storedAgain: timed.storedAgainBytes, freeBytes })
+      ? this.#forcedDeletion.deletableOffset({ segments, rewrittenBytes: scheduleServices.rewrittenBytes, freeBytes })
       : undefined
-    await this.#seeRoom(disks, forcedOffset)
+    await this.#updateHeadroom(disks, forcedOffset)
     // Disk pressure never deletes entries that a voter still needs. Expiry may, and that voter then gets a snapshot.
-    const heldIndex = this.#takers.held(others, isUrgent(needed, options()) || this.#sendRoom.isUsedUp)
-    const held = segments.findLast(({ lastIndex }) => lastIndex <= heldIndex)?.endOffset ?? 0
-    const round = forcedOffset ?? held
-    const heldOffset = Math.min(held, round)
-    const offset = retentionOffset({ ...found, heldOffset }, chosen) ?? 0
-    const coveredOffset = offset > table.offset ? await this.#keepBefore(offset, freeBytes) : Infinity
-    const kept = coveredOffset >= offset ? offset : retentionOffset({ ...found, heldOffset, coveredOffset }, chosen)
+    const heldIndex = this.#progress.replicatedIndex(others, isUrgent(needed, options()) || this.#headroom.isExhausted)
+    const replicated = segments.findLast(({ lastIndex }) => lastIndex <= heldIndex)?.endOffset ?? 0
+    const round = forcedOffset ?? replicated
+    const replicatedOffset = Math.min(replicated, round)
+    const offset = retentionOffset({ ...input, replicatedOffset }, chosen) ?? 0
+    const coveredOffset = offset > table.offset ? await this.#rewriteBefore(offset, freeBytes) : Infinity
+    const kept =
+      coveredOffset >= offset ? offset : retentionOffset({ ...input, replicatedOffset, coveredOffset }, chosen)
     const firstEnd = segments.slice(0, -1).find(({ endOffset }) => endOffset > table.offset)?.endOffset ?? 0
-    const isFull = isForced || this.#sendRoom.isUsedUp
-    this.#staying.look(isFull && (kept ?? 0) <= table.offset, {
+    const isFull = isForced || this.#headroom.isExhausted
+    this.#pinned.check(isFull && (kept ?? 0) <= table.offset, {
       firstEnd,
       isForcible: forceUsedRatio < 1,
-      held,
+      replicated,
       round,
-      waiting: coveredOffset,
+      pending: coveredOffset,
     })
     return kept
   }
@@ -282,52 +287,58 @@ export class RetentionService {
    * Updates the space available to sends. It excludes the space for rewriting the pending messages of the oldest
    * segment, unless that segment ends after `forcedOffset` and so will not be deleted.
    */
-  async #seeRoom(disks: KnownDisks, forcedOffset = Infinity): Promise<void> {
-    const { state, timed, options } = this.#deps
-    const isNear = this.#isPressed || this.#sendRoom.isHalfUsed
+  async #updateHeadroom(disks: KnownDisks, forcedOffset = Infinity): Promise<void> {
+    const { state, scheduleServices, options } = this.#deps
+    const isNear = this.#isUnderPressure || this.#headroom.isHalfUsed
     const first = state.log.segments().slice(0, -1)[0]
-    const mayGo = isNear && first !== undefined && first.endOffset <= forcedOffset
-    const waitingBytes = mayGo && (await timed.waitsBefore(first.endOffset)) ? first.endOffset - first.startOffset : 0
-    this.#disksSeen = disks
-    this.#sendRoom.saw(roomForLog(disks, keptFromSends(waitingBytes, options())))
+    const isDeletable = isNear && first !== undefined && first.endOffset <= forcedOffset
+    const pendingBytes =
+      isDeletable && (await scheduleServices.hasPendingBefore(first.endOffset))
+        ? first.endOffset - first.startOffset
+        : 0
+    this.#knownDisks = disks
+    this.#headroom.update(availableForLog(disks, reservedHeadroom(pendingBytes, options())))
   }
 
   /**
    * Rewrites the pending messages before `offset` one segment at a time, because rewriting uses space before deletion
    * frees any. Resolves with the offset before which no message is pending.
    */
-  async #keepBefore(offset: number, freeBytes: number): Promise<number> {
-    const { timed, pops, state } = this.#deps
-    const needsSpace = this.#isPressed || this.#sendRoom.isUsedUp
-    const before = timed.storedAgainBytes
+  async #rewriteBefore(offset: number, freeBytes: number): Promise<number> {
+    const { scheduleServices, pops, state } = this.#deps
+    const needsSpace = this.#isUnderPressure || this.#headroom.isExhausted
+    const before = scheduleServices.rewrittenBytes
     for (const { endOffset } of state.log.segments()) {
-      const kept = Math.min(await timed.keepBefore(endOffset), await pops.keepBefore(endOffset, needsSpace))
+      const kept = Math.min(
+        await scheduleServices.rewriteBefore(endOffset),
+        await pops.keepBefore(endOffset, needsSpace),
+      )
       if (kept < endOffset || endOffset >= offset) return kept
-      if (timed.storedAgainBytes - before > freeBytes * ROOM_SHARE) return endOffset
+      if (scheduleServices.rewrittenBytes - before > freeBytes * REWRITE_FRACTION) return endOffset
     }
     return offset
   }
 
   /** The disk usage of this node and of `members`. */
-  async #disks(status: KnownDisks['status'], asked: readonly string[]): Promise<KnownDisks> {
+  async #disks(status: KnownDisks['status'], members: readonly string[]): Promise<KnownDisks> {
     const { peers, table } = this.#deps
     const others = new Map<string, NodeDisks>()
     const ask = async (peer: string): Promise<void> => {
       const { meta } = await peers.ask(peer, { method: METHOD, timeoutMs: TIMEOUT_MS })
-      others.set(peer, settled(fromPeer(isNodeDisks, meta, 'disk report'), table.offset))
+      others.set(peer, afterDeletion(fromPeer(isNodeDisks, meta, 'disk report'), table.offset))
     }
-    await Promise.allSettled(asked.map(ask))
-    return { status, own: settled(await this.#ownDisks(), table.offset), others }
+    await Promise.allSettled(members.map(ask))
+    return { status, own: afterDeletion(await this.#ownDisks(), table.offset), others }
   }
 
   /**
    * Sets the headroom from the local disk, in case this node is elected and takes sends before polling others. Never
    * rejects.
    */
-  async #seeOwnRoom(): Promise<void> {
+  async #updateLocalHeadroom(): Promise<void> {
     const { options, logger } = this.#deps
     try {
-      this.#sendRoom.saw(roomOn(await this.#ownDisks(), keptFromSends(0, options())))
+      this.#headroom.update(availableOn(await this.#ownDisks(), reservedHeadroom(0, options())))
     } catch (error) {
       logger.warn({ error: errorMessage(error) }, 'cannot determine the free disk space')
     }

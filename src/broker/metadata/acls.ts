@@ -48,7 +48,7 @@ export class Acls implements ReplicatedTable {
 
   /** Sorted by name. */
   all(): { readonly username: string; readonly policies: readonly Policy[] }[] {
-    return Array.from(this.#rows.sorted(same), ([username, policies]) => ({ username, policies: decode(policies) }))
+    return Array.from(this.#rows.sorted(identity), ([username, policies]) => ({ username, policies: decode(policies) }))
   }
 
   apply(op: string, args: readonly unknown[]): AclOutcome {
@@ -69,11 +69,11 @@ export class Acls implements ReplicatedTable {
   }
 
   takeChanges(): ReadonlyMap<string, unknown> {
-    return this.#rows.takeChanges(same)
+    return this.#rows.takeChanges(identity)
   }
 
   rows(): Iterable<readonly [key: string, value: unknown]> {
-    return this.#rows.sorted(same)
+    return this.#rows.sorted(identity)
   }
 
   load(rows: Iterable<readonly [key: string, value: unknown]>): void {
@@ -100,11 +100,13 @@ export const aclCommands = {
 }
 
 function merged(policies: readonly Policy[], { policyType, entries }: Policy): readonly Policy[] {
-  const of = policies.find((policy) => policy.policyType === policyType)
-  const byResource = new Map((of?.entries ?? []).map((entry) => [entry.resource, entry]))
+  const existing = policies.find((policy) => policy.policyType === policyType)
+  const byResource = new Map((existing?.entries ?? []).map((entry) => [entry.resource, entry]))
   for (const entry of entries) byResource.set(entry.resource, entry)
   const changed = { policyType, entries: [...byResource.values()] }
-  return of === undefined ? [...policies, changed] : policies.map((policy) => (policy === of ? changed : policy))
+  return existing === undefined
+    ? [...policies, changed]
+    : policies.map((policy) => (policy === existing ? changed : policy))
 }
 
 function without(policies: readonly Policy[], policyType: unknown, resource: string): readonly Policy[] {
@@ -117,7 +119,7 @@ function without(policies: readonly Policy[], policyType: unknown, resource: str
     .filter(({ entries }) => entries.length > 0)
 }
 
-function same(policies: readonly Policy[]): readonly Policy[] {
+function identity(policies: readonly Policy[]): readonly Policy[] {
   return policies
 }
 
@@ -136,13 +138,13 @@ function entryOf(value: unknown): PolicyEntry {
   assert('resource' in value && typeof value.resource === 'string', 'policy entry must have a resource')
   return {
     resource: value.resource,
-    actions: 'actions' in value ? textsOf(value.actions) : [],
-    sourceIps: 'sourceIps' in value ? textsOf(value.sourceIps) : [],
+    actions: 'actions' in value ? stringsOf(value.actions) : [],
+    sourceIps: 'sourceIps' in value ? stringsOf(value.sourceIps) : [],
     decision: 'decision' in value && value.decision === 'Allow' ? 'Allow' : 'Deny',
   }
 }
 
-function textsOf(value: unknown): string[] {
+function stringsOf(value: unknown): string[] {
   assert(Array.isArray(value), 'policy entry field must be an array')
   return value.map(String)
 }

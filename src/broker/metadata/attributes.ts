@@ -1,5 +1,5 @@
 /** Topic and group attributes, and changes to them (RocketMQ AttributeParser, AttributeUtil). */
-import { refusal } from '../common/errors.ts'
+import { brokerError } from '../common/errors.ts'
 
 export type Attributes = Readonly<Record<string, string>>
 /** `+name` → value to set, `-name` → '' to remove. */
@@ -38,9 +38,9 @@ export function parseAttributeChanges(text: string | undefined): AttributeChange
   for (const pair of text.split(',')) {
     const equals = pair.indexOf('=')
     const key = equals < 0 ? pair : pair.slice(0, equals)
-    if (equals >= 0 && !key.startsWith('+')) throw bad(`add/alter attribute format is wrong: ${key}`)
-    if (equals < 0 && !key.startsWith('-')) throw bad(`delete attribute format is wrong: ${key}`)
-    if (Object.hasOwn(changes, key)) throw bad(`key duplication: ${key}`)
+    if (equals >= 0 && !key.startsWith('+')) throw invalid(`add/alter attribute format is wrong: ${key}`)
+    if (equals < 0 && !key.startsWith('-')) throw invalid(`delete attribute format is wrong: ${key}`)
+    if (Object.hasOwn(changes, key)) throw invalid(`key duplication: ${key}`)
     changes[key] = equals < 0 ? '' : pair.slice(equals + 1)
   }
   return changes
@@ -55,21 +55,21 @@ export function checkAttributeChanges(
   const seen = new Set<string>()
   for (const [key, value] of Object.entries(changes)) {
     const name = key.slice(1)
-    if (name === '' || name.includes('+') || name.includes('-')) throw bad('kv string format wrong.')
-    if (seen.has(name)) throw bad(`alter duplication key. key: ${name}`)
+    if (name === '' || name.includes('+') || name.includes('-')) throw invalid('kv string format wrong.')
+    if (seen.has(name)) throw invalid(`alter duplication key. key: ${name}`)
     seen.add(name)
     const isRemoval = key.startsWith('-')
-    if (!isRemoval && !key.startsWith('+')) throw bad(`wrong format key: ${name}`)
+    if (!isRemoval && !key.startsWith('+')) throw invalid(`wrong format key: ${name}`)
     if (isRemoval && current === undefined) {
-      throw bad(`only add attribute is supported while creating topic. key: ${name}`)
+      throw invalid(`only add attribute is supported while creating topic. key: ${name}`)
     }
-    if (isRemoval && current?.[name] === undefined) throw bad(`attempt to delete a nonexistent key: ${name}`)
+    if (isRemoval && current?.[name] === undefined) throw invalid(`attempt to delete a nonexistent key: ${name}`)
     const spec = Object.hasOwn(specs, name) ? specs[name] : undefined
-    if (spec === undefined) throw bad(`unsupported key: ${name}`)
+    if (spec === undefined) throw invalid(`unsupported key: ${name}`)
     if (current !== undefined && !spec.changeable) {
-      throw bad(`attempt to update an unchangeable attribute. key: ${name}`)
+      throw invalid(`attempt to update an unchangeable attribute. key: ${name}`)
     }
-    if (!isRemoval && !spec.accepts(value)) throw bad(`value is not in set: ${name}=${value}`)
+    if (!isRemoval && !spec.accepts(value)) throw invalid(`value is not in set: ${name}=${value}`)
   }
 }
 
@@ -83,6 +83,6 @@ export function alterAttributes(current: Attributes, changes: AttributeChanges):
   return altered
 }
 
-function bad(why: string): Error {
-  return refusal('BROKER_REJECTED', why)
+function invalid(message: string): Error {
+  return brokerError('BROKER_REJECTED', message)
 }

@@ -78,7 +78,7 @@ export class ConfigTable<Row extends Config> implements ReplicatedTable {
   }
 
   takeChanges(): ReadonlyMap<string, unknown> {
-    const changes = this.#rows.takeChanges(same)
+    const changes = this.#rows.takeChanges(identity)
     if (this.#isVersionChanged) changes.set(VERSION_KEY, this.#version)
     this.#isVersionChanged = false
     return changes
@@ -87,7 +87,7 @@ export class ConfigTable<Row extends Config> implements ReplicatedTable {
   *rows(): Generator<readonly [key: string, value: unknown]> {
     // '@' sorts after digits, '%' and '-' but before letters, so the version row is merged in key order.
     let isVersionDue = this.#version.counter > 0
-    for (const row of this.#rows.sorted(same)) {
+    for (const row of this.#rows.sorted(identity)) {
       if (isVersionDue && row[0] > VERSION_KEY) {
         isVersionDue = false
         yield [VERSION_KEY, this.#version]
@@ -141,10 +141,10 @@ export class ConfigTable<Row extends Config> implements ReplicatedTable {
       case 'update': {
         const changes = args[1]
         assert(isList(changes), 'update must have attribute changes')
-        this.#rowsOf(args[0]).forEach((row, place) => {
+        this.#rowsOf(args[0]).forEach((row, position) => {
           const name = this.#deps.nameOf(row)
           const current = this.get(name)?.attributes ?? {}
-          const attributes = alterAttributes(current, changesOf(changes[place]))
+          const attributes = alterAttributes(current, changesOf(changes[position]))
           this.#rows.set(name, { ...row, attributes })
         })
         return true
@@ -199,6 +199,6 @@ function isList(value: unknown): value is readonly unknown[] {
   return Array.isArray(value)
 }
 
-function same<Row>(row: Row): Row {
+function identity<Row>(row: Row): Row {
   return row
 }

@@ -13,7 +13,7 @@
  * recreated topic or group would otherwise inherit its offset.
  */
 import { assert } from '../../lib/assert.ts'
-import { forgetOldest } from '../../lib/evict-oldest.ts'
+import { evictOldest } from '../../lib/evict-oldest.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
 import { TableRows, unknownOperation } from './table-rows.ts'
 
@@ -24,7 +24,7 @@ export interface OffsetCommit {
   readonly offsets: ReadonlyMap<number, number>
 }
 
-export interface OffsetPlace {
+export interface GroupQueue {
   readonly topic: string
   readonly group: string
   readonly queueId: number
@@ -32,13 +32,13 @@ export interface OffsetPlace {
 
 export interface ConsumerOffsetsDeps {
   /** Called while applying the entry that resets a group's offset. */
-  readonly onReset: (place: OffsetPlace) => void
+  readonly onReset: (queue: GroupQueue) => void
   /** Whether both exist. Checked when applying the group's first commit for the topic. */
   readonly isKnown: (topic: string, group: string) => boolean
 }
 
 /** A queue in which a group's offset was reset or deleted. */
-export interface MovedPlace extends OffsetPlace {
+export interface MovedQueue extends GroupQueue {
   /** The new queueOffset, or undefined if the topic was deleted. */
   readonly to: number | undefined
 }
@@ -49,7 +49,7 @@ export interface TopicReaders {
   readonly queues: number
 }
 
-const nobody: TopicReaders = { readers: [], queues: 0 }
+const NO_READERS: TopicReaders = { readers: [], queues: 0 }
 
 type Queues = Map<number, number>
 
@@ -94,7 +94,7 @@ export class ConsumerOffsets implements ReplicatedTable {
   }
 
   /** The queues whose offset was reset or deleted, with no commit since. */
-  *moved(): Generator<MovedPlace> {
+  *moved(): Generator<MovedQueue> {
     for (const [key, queueIds] of this.#moved) {
       const [topic = '', group = ''] = key.split(SEPARATOR)
       for (const queueId of queueIds) yield { topic, group, queueId, to: this.get(topic, group, queueId) }
@@ -116,9 +116,9 @@ export class ConsumerOffsets implements ReplicatedTable {
         for (const commit of list) {
           this.#commit(commit)
           if (op === 'commit') continue
-          for (const place of placesOf(commit)) {
-            this.#deps.onReset(place)
-            if (this.get(place.topic, place.group, place.queueId) !== undefined) this.#noteMoved(place)
+          for (const queue of queuesOf(commit)) {
+            this.#deps.onReset(queue)
+            if (this.get(queue.topic, queue.group, queue.queueId) !== undefined) this.#noteMoved(queue)
           }
         }
         return undefined
@@ -137,12 +137,12 @@ export class ConsumerOffsets implements ReplicatedTable {
   }
 
   /** Sets an offset while applying another table's entry, such as a POP checkpoint. */
-  move({ topic, group, queueId }: OffsetPlace, queueOffset: number): void {
+  move({ topic, group, queueId }: GroupQueue, queueOffset: number): void {
     this.#commit([topic, group, queueId, queueOffset])
   }
 
   /** Called while applying a topic deletion. `readers` are the groups pulling from it, even those without commits. */
-  forgetTopic(topic: string, { readers, queues }: TopicReaders = nobody): void {
+  forgetTopic(topic: string, { readers, queues }: TopicReaders = NO_READERS): void {
     for (const group of readers) {
       for (let queueId = 0; queueId < queues; queueId++) this.#noteMoved({ topic, group, queueId })
     }
@@ -176,11 +176,11 @@ export class ConsumerOffsets implements ReplicatedTable {
     this.#moved.clear()
     for (const key of this.#rows.keys()) {
       const [topic = '', group = ''] = key.split(SEPARATOR)
-      this.#note(topic, group)
+      this.#indexTopic(topic, group)
     }
   }
 
-  #note(topic: string, group: string): void {
+  #indexTopic(topic: string, group: string): void {
     const topics = this.#topicsOf.get(group)
     if (topics === undefined) this.#topicsOf.set(group, new Set([topic]))
     else topics.add(topic)
@@ -202,17 +202,17 @@ export class ConsumerOffsets implements ReplicatedTable {
     if (queues === undefined) {
       if (!this.#deps.isKnown(topic, group)) return
       this.#rows.set(key, (queues = new Map()))
-      this.#note(topic, group)
+      this.#indexTopic(topic, group)
     } else this.#rows.touch(key)
     setPairs(queues, commit, 2)
     if (this.#moved.has(key)) this.#forgetMoved(key, queueIdsOf(commit))
   }
 
-  #noteMoved({ topic, group, queueId }: OffsetPlace): void {
+  #noteMoved({ topic, group, queueId }: GroupQueue): void {
     const key = keyOf(topic, group)
     const queueIds = this.#moved.get(key) ?? new Set()
     this.#moved.set(key, queueIds.add(queueId))
-    forgetOldest(this.#moved, MOVED_MAX)
+    evictOldest(this.#moved, MOVED_MAX)
   }
 
   /** Called when the group commits to these queues, or its offsets for them are removed. */
@@ -254,7 +254,7 @@ function decodeQueues(value: unknown): Queues {
 }
 
 /** The queues named by a commit that has already been applied. */
-function placesOf(commit: unknown): OffsetPlace[] {
+function queuesOf(commit: unknown): GroupQueue[] {
   assert(Array.isArray(commit), 'commit must be an array')
   const [topic, group]: readonly unknown[] = commit
   return queueIdsOf(commit).map((queueId) => ({ topic: String(topic), group: String(group), queueId }))

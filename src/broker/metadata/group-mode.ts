@@ -4,7 +4,7 @@
  */
 import { assert } from '../../lib/assert.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
-import type { Mode, Promptness } from '../config/mode.ts'
+import type { Mode, SyncMode } from '../config/mode.ts'
 
 const TABLE = 'mode'
 const keys = ['flush', 'replication'] as const satisfies readonly (keyof Mode)[]
@@ -17,13 +17,13 @@ const keys = ['flush', 'replication'] as const satisfies readonly (keyof Mode)[]
  */
 export class GroupMode implements ReplicatedTable {
   readonly name = TABLE
-  readonly #replicated: () => void
+  readonly #onSyncReplication: () => void
   #mode: Mode | undefined
   #isChanged = false
 
   /** `onSyncReplication` is called while applying an entry that selects sync replication. */
-  constructor(replicated: () => void = () => undefined) {
-    this.#replicated = replicated
+  constructor(onSyncReplication: () => void = () => undefined) {
+    this.#onSyncReplication = onSyncReplication
   }
 
   /** Undefined until the first leader has initialized the group. */
@@ -37,11 +37,11 @@ export class GroupMode implements ReplicatedTable {
     if (op === 'form' && this.#mode !== undefined) return undefined
     const before = this.#mode ?? { flush: 'sync', replication: 'sync' }
     this.#mode = {
-      flush: promptness(flush) ?? before.flush,
-      replication: promptness(replication) ?? before.replication,
+      flush: parseSyncMode(flush) ?? before.flush,
+      replication: parseSyncMode(replication) ?? before.replication,
     }
     this.#isChanged = true
-    if (replication === 'sync') this.#replicated()
+    if (replication === 'sync') this.#onSyncReplication()
     return undefined
   }
 
@@ -58,7 +58,7 @@ export class GroupMode implements ReplicatedTable {
 
   load(rows: Iterable<readonly [key: string, value: unknown]>): void {
     const values = new Map(rows)
-    const [flush, replication] = keys.map((key) => promptness(values.get(key)))
+    const [flush, replication] = keys.map((key) => parseSyncMode(values.get(key)))
     this.#mode = flush === undefined || replication === undefined ? undefined : { flush, replication }
     this.#isChanged = false
   }
@@ -79,11 +79,11 @@ export function isModeCommand(command: Command | undefined): boolean {
 }
 
 /** Whether `command` selects sync replication, so that later entries need a majority before they are acknowledged. */
-export function asksForReplication(command: Command | undefined): boolean {
+export function selectsSyncReplication(command: Command | undefined): boolean {
   return isModeCommand(command) && command?.args[1] === 'sync'
 }
 
 /** Validates a value from the log or another process. Returns undefined if it is invalid. */
-export function promptness(value: unknown): Promptness | undefined {
+export function parseSyncMode(value: unknown): SyncMode | undefined {
   return value === 'sync' || value === 'async' ? value : undefined
 }

@@ -21,8 +21,8 @@ const ROWS_MAX = 32
 /** Only a row's newest reports are kept, but its totals include the older ones. */
 const REPORTS_MAX = 32
 const NO_ROW = { maxBytes: 0, inDoubt: false, found: undefined }
-const NO_EARLY: Early = { term: 0, maxBytes: 0 }
-const NOTHING_FOUND = { messages: 0, bytes: 0, reports: [] }
+const NO_EARLY: EarlyAckBound = { term: 0, maxBytes: 0 }
+const NOTHING_REPORTED = { messages: 0, bytes: 0, reports: [] }
 
 export interface Loss {
   /** The term of the election. */
@@ -32,11 +32,11 @@ export interface Loss {
   /** Possibly incomplete logs decided the election. Anything lost is in no log and cannot be recovered. */
   readonly inDoubt: boolean
   /** Undefined until the former leader has reported. */
-  readonly found: Found | undefined
+  readonly found: ReportedLoss | undefined
 }
 
 /** The maximum bytes that a term's leader may have acknowledged but not committed. */
-export type Early = Pick<Loss, 'term' | 'maxBytes'>
+export type EarlyAckBound = Pick<Loss, 'term' | 'maxBytes'>
 
 interface Count {
   /** Quarantined messages, and the total size of their bodies. */
@@ -47,7 +47,7 @@ interface Count {
 }
 
 /** Totals and individual reports. There are several reports if several terms preceded the election. */
-interface Found extends Count {
+interface ReportedLoss extends Count {
   /** In commit order, at most one per node and term. */
   readonly reports: readonly Report[]
 }
@@ -66,7 +66,7 @@ export class Losses implements ReplicatedTable {
   #dropped: number[] = []
 
   /** The early-acknowledging term whose loss has been neither reported nor declared. Term 0 means none. */
-  get early(): Early {
+  get early(): EarlyAckBound {
     return this.#early
   }
 
@@ -98,7 +98,7 @@ export class Losses implements ReplicatedTable {
       )
       assert(typeof rottenBytes === 'number', 'unrecoverable bytes must be a number')
       this.account(term)
-      this.#seen({ node: second, term, messages: third, bytes, ...rottenOf(rottenBytes) })
+      this.#addReport({ node: second, term, messages: third, bytes, ...unrecoverableOf(rottenBytes) })
     }
     return undefined
   }
@@ -134,36 +134,36 @@ export class Losses implements ReplicatedTable {
     this.#dropped = []
   }
 
-  #setEarly(early: Early): void {
+  #setEarly(early: EarlyAckBound): void {
     this.#isChanged ||= this.#early.term !== early.term
     this.#early = early
   }
 
   #open({ term, maxBytes, inDoubt }: Omit<Loss, 'found'>): void {
-    const row = this.#rows.find((one) => one.term === term)
+    const row = this.#rows.find((candidate) => candidate.term === term)
     if (row !== undefined && !isUndeclared(row)) return
     // A report that arrived before the declaration is kept, giving the same row as the opposite order.
-    const toldBytes = lostBytes(row?.found)
-    const bound = inDoubt ? maxBytes + toldBytes : Math.max(maxBytes, toldBytes)
+    const reportedBytes = lostBytes(row?.found)
+    const bound = inDoubt ? maxBytes + reportedBytes : Math.max(maxBytes, reportedBytes)
     this.#put({ term, maxBytes: bound, inDoubt, found: row?.found })
   }
 
-  #seen(report: Report): void {
+  #addReport(report: Report): void {
     const next = this.#rows.find((row) => row.term > report.term)
-    const told = next?.found
+    const reported = next?.found
     // A duplicate, retried because the response was lost.
-    if (told?.reports.some(({ node, term }) => node === report.node && term === report.term) === true) return
+    if (reported?.reports.some(({ node, term }) => node === report.node && term === report.term) === true) return
     // A node that lost nothing may have reported first.
     const isLost = isLoss(report)
-    const isBetter = told === undefined || (!isLoss(told) && isLost)
-    if (next !== undefined && !next.inDoubt && isBetter) {
-      return this.#put({ ...next, found: sum(NOTHING_FOUND, report) })
+    const replacesReport = reported === undefined || (!isLoss(reported) && isLost)
+    if (next !== undefined && !next.inDoubt && replacesReport) {
+      return this.#put({ ...next, found: sum(NOTHING_REPORTED, report) })
     }
     if (!isLost) return
     // Either the node was re-elected immediately and opened no row, or this loss adds to others (incomplete logs, or
     // several terms).
     const row = next ?? { term: report.term + 1, ...NO_ROW }
-    this.#put({ ...row, maxBytes: row.maxBytes + lostBytes(report), found: sum(told ?? NOTHING_FOUND, report) })
+    this.#put({ ...row, maxBytes: row.maxBytes + lostBytes(report), found: sum(reported ?? NOTHING_REPORTED, report) })
   }
 
   #put(row: Loss): void {
@@ -175,7 +175,7 @@ export class Losses implements ReplicatedTable {
 }
 
 export const lossCommands = {
-  early: ({ term, maxBytes }: Early): Command => ({ table: TABLE, op: 'early', args: [term, maxBytes] }),
+  early: ({ term, maxBytes }: EarlyAckBound): Command => ({ table: TABLE, op: 'early', args: [term, maxBytes] }),
   open: (row: Pick<Loss, 'term' | 'maxBytes' | 'inDoubt'>): Command => ({
     table: TABLE,
     op: 'open',
@@ -189,7 +189,7 @@ export const lossCommands = {
 }
 
 /** Whether `command` announces early acknowledgements or reports their loss. */
-export function isEarlyWord(command: Command | undefined): boolean {
+export function isEarlyAckCommand(command: Command | undefined): boolean {
   return command?.table === TABLE && (command.op === 'early' || command.op === 'seen')
 }
 
@@ -206,15 +206,15 @@ function lostBytes({ bytes, rottenBytes = 0 }: Pick<Count, 'bytes' | 'rottenByte
   return bytes + rottenBytes
 }
 
-function rottenOf(rottenBytes: number): Pick<Count, 'rottenBytes'> {
+function unrecoverableOf(rottenBytes: number): Pick<Count, 'rottenBytes'> {
   return rottenBytes > 0 ? { rottenBytes } : {}
 }
 
-function sum(found: Found, report: Report): Found {
+function sum(found: ReportedLoss, report: Report): ReportedLoss {
   return {
     messages: found.messages + report.messages,
     bytes: found.bytes + report.bytes,
-    ...rottenOf((found.rottenBytes ?? 0) + (report.rottenBytes ?? 0)),
+    ...unrecoverableOf((found.rottenBytes ?? 0) + (report.rottenBytes ?? 0)),
     reports: [...found.reports, report].slice(-REPORTS_MAX),
   }
 }
@@ -224,7 +224,7 @@ function keyOf(term: number): string {
   return String(term).padStart(16, '0')
 }
 
-function decodeEarly(value: unknown): Early {
+function decodeEarly(value: unknown): EarlyAckBound {
   if (value === undefined) return NO_EARLY
   assert(Array.isArray(value), 'early row must be an array')
   const fields: readonly unknown[] = value
@@ -244,14 +244,14 @@ function decode(value: unknown): Loss {
   return { term, maxBytes, inDoubt, found: found === null ? undefined : decodeFound(found) }
 }
 
-function encodeFound({ messages, bytes, reports, rottenBytes = 0 }: Found): unknown {
+function encodeFound({ messages, bytes, reports, rottenBytes = 0 }: ReportedLoss): unknown {
   const rows = reports.map((report) => {
     return [report.node, report.term, report.messages, report.bytes, report.rottenBytes ?? 0]
   })
   return [messages, bytes, rows, rottenBytes]
 }
 
-function decodeFound(value: unknown): Found {
+function decodeFound(value: unknown): ReportedLoss {
   assert(Array.isArray(value), 'loss totals must be an array')
   const fields: readonly unknown[] = value
   const [messages, bytes, reports, rottenBytes] = fields
@@ -260,7 +260,7 @@ function decodeFound(value: unknown): Found {
     'row fields have the wrong types',
   )
   assert(typeof rottenBytes === 'number', 'unrecoverable bytes must be a number')
-  return { messages, bytes, ...rottenOf(rottenBytes), reports: reports.map(decodeReport) }
+  return { messages, bytes, ...unrecoverableOf(rottenBytes), reports: reports.map(decodeReport) }
 }
 
 function decodeReport(value: unknown): Report {
@@ -272,5 +272,5 @@ function decodeReport(value: unknown): Report {
     'loss report fields have the wrong types',
   )
   assert(typeof rottenBytes === 'number', 'unrecoverable bytes must be a number')
-  return { node, term, messages, bytes, ...rottenOf(rottenBytes) }
+  return { node, term, messages, bytes, ...unrecoverableOf(rottenBytes) }
 }

@@ -3,7 +3,7 @@
  * proxy enforces it (DefaultTopicMessageTypeValidator).
  */
 import { parseProperties, PropertyName } from '../../message/properties.ts'
-import { refusal } from '../common/errors.ts'
+import { brokerError } from '../common/errors.ts'
 import type { TopicConfig } from './topics.ts'
 
 export const MESSAGE_TYPE = 'message.type'
@@ -21,7 +21,7 @@ const DELAYS = [
  * The message types that each topic type accepts; unlisted topic types accept all. FIFO topics accept messages without
  * a sharding key, because remoting clients preserve order by choosing the queue.
  */
-const taken: Readonly<Record<string, readonly Type[]>> = {
+const acceptedTypes: Readonly<Record<string, readonly Type[]>> = {
   NORMAL: ['NORMAL'],
   FIFO: ['FIFO', 'NORMAL'],
   DELAY: ['DELAY'],
@@ -31,11 +31,11 @@ const taken: Readonly<Record<string, readonly Type[]>> = {
 /** Throws `BROKER_MESSAGE_ILLEGAL` if the topic does not accept the message with these encoded properties. */
 export function checkMessageType(topic: TopicConfig, properties: string): void {
   const expected = topic.attributes[MESSAGE_TYPE] ?? ''
-  const types = Object.hasOwn(taken, expected) ? taken[expected] : undefined
+  const types = Object.hasOwn(acceptedTypes, expected) ? acceptedTypes[expected] : undefined
   if (types === undefined) return
   const actual = typeOf(parseProperties(properties))
   if (types.includes(actual)) return
-  throw refusal(
+  throw brokerError(
     'BROKER_MESSAGE_ILLEGAL',
     `TopicMessageType validate failed, the expected type is ${expected}, but actual type is ${actual}`,
   )

@@ -40,7 +40,7 @@ export class QueueLocks implements ReplicatedTable {
   #electedMs = 0
   #term = -1
   /** Locks whose command is in flight. They are not granted to another client in the meantime. */
-  readonly #taking = new Map<string, string>()
+  readonly #acquiring = new Map<string, string>()
 
   constructor(deps: QueueLocksDeps) {
     this.#deps = deps
@@ -52,19 +52,19 @@ export class QueueLocks implements ReplicatedTable {
     const wanted: Queue[] = []
     for (const queue of queues) {
       const key = keyOf(group, queue)
-      const taker = this.#taking.get(key)
+      const acquirer = this.#acquiring.get(key)
       const holder = this.#liveHolder(key)
-      if (holder === clientId && taker === undefined) {
+      if (holder === clientId && acquirer === undefined) {
         this.#renewed.set(key, this.#deps.clock.monotonicMs())
         held.push(queue)
-      } else if (holder === undefined && taker === undefined) wanted.push(queue)
+      } else if (holder === undefined && acquirer === undefined) wanted.push(queue)
     }
     if (wanted.length === 0) return held
-    for (const queue of wanted) this.#taking.set(keyOf(group, queue), clientId)
+    for (const queue of wanted) this.#acquiring.set(keyOf(group, queue), clientId)
     try {
       await this.#deps.proposals.commandWithRecords(command('lock', group, clientId, wanted), [])
     } finally {
-      for (const queue of wanted) this.#taking.delete(keyOf(group, queue))
+      for (const queue of wanted) this.#acquiring.delete(keyOf(group, queue))
     }
     // Check again: an unlock, or another leader's lock, may have been applied during the wait.
     return [...held, ...wanted].filter((queue) => this.#rows.get(keyOf(group, queue)) === clientId)
@@ -98,12 +98,12 @@ export class QueueLocks implements ReplicatedTable {
 
   /** Called while applying the entry that deletes the group. */
   forgetGroup(group: string): void {
-    this.#forget((of) => of === group)
+    this.#forget((name) => name === group)
   }
 
   /** Called while applying the entry that deletes the topic. A recreated topic has different queues. */
   forgetTopic(topic: string): void {
-    this.#forget((_group, of) => of === topic)
+    this.#forget((_group, name) => name === topic)
   }
 
   apply(op: string, args: readonly unknown[]): undefined {
@@ -146,10 +146,10 @@ export class QueueLocks implements ReplicatedTable {
     this.#renewed.clear()
   }
 
-  #forget(is: (group: string, topic: string) => boolean): void {
+  #forget(matches: (group: string, topic: string) => boolean): void {
     for (const key of this.#rows.keys()) {
       const [group = '', topic = ''] = key.split('@')
-      if (!is(group, topic)) continue
+      if (!matches(group, topic)) continue
       this.#rows.delete(key)
       this.#renewed.delete(key)
     }

@@ -42,8 +42,8 @@ export class RequestModes implements ReplicatedTable {
   }
 
   /** Called while applying the entry that deletes a topic or a group. */
-  forget(is: (topic: string, group: string) => boolean): void {
-    for (const { topic, group } of this.all()) if (is(topic, group)) this.#rows.delete(keyOf(topic, group))
+  forget(matches: (topic: string, group: string) => boolean): void {
+    for (const { topic, group } of this.all()) if (matches(topic, group)) this.#rows.delete(keyOf(topic, group))
   }
 
   takeChanges(): ReadonlyMap<string, unknown> {

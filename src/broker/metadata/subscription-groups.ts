@@ -1,6 +1,6 @@
 /** The replicated table of subscription groups (RocketMQ SubscriptionGroupManager). */
 import { groupFault, RETRY_TOPIC_PREFIX, SYSTEM_GROUPS } from '../../message/topic-name.ts'
-import { refusal } from '../common/errors.ts'
+import { brokerError } from '../common/errors.ts'
 import type { Attributes } from './attributes.ts'
 import { ConfigTable } from './config-table.ts'
 
@@ -55,7 +55,7 @@ export function createSubscriptionGroups(deps: {
 /** A group with RocketMQ's defaults. */
 export function subscriptionGroup(
   groupName: string,
-  given: Partial<Omit<SubscriptionGroup, 'groupName'>> = {},
+  overrides: Partial<Omit<SubscriptionGroup, 'groupName'>> = {},
 ): SubscriptionGroup {
   return {
     groupName,
@@ -73,7 +73,7 @@ export function subscriptionGroup(
     consumeTimeoutMinute: 15,
     subscriptionDataSet: null,
     attributes: {},
-    ...given,
+    ...overrides,
   }
 }
 
@@ -83,14 +83,14 @@ export function systemGroups(): SubscriptionGroup[] {
 }
 
 /** Uses RocketMQ's error text. */
-export function groupNotThere(name: string): Error {
-  return refusal('BROKER_GROUP_NOT_EXIST', `subscription group not exist, ${name} `)
+export function groupNotFound(name: string): Error {
+  return brokerError('BROKER_GROUP_NOT_EXIST', `subscription group not exist, ${name} `)
 }
 
 /**
  * Throws if a retry topic's group name is invalid. Otherwise the topic would be created before the group is rejected.
  */
-export function checkGroupOfRetries(retryTopic: string): void {
+export function checkRetryTopicGroup(retryTopic: string): void {
   const name = retryTopic.slice(RETRY_TOPIC_PREFIX.length)
-  if (groupFault(name) !== undefined) throw groupNotThere(name)
+  if (groupFault(name) !== undefined) throw groupNotFound(name)
 }

@@ -40,7 +40,7 @@ export function createTopics(deps: {
 }
 
 /** A topic with RocketMQ's defaults. */
-export function topicConfig(topicName: string, given: Partial<Omit<TopicConfig, 'topicName'>> = {}): TopicConfig {
+export function topicConfig(topicName: string, overrides: Partial<Omit<TopicConfig, 'topicName'>> = {}): TopicConfig {
   return {
     topicName,
     readQueueNums: 16,
@@ -50,7 +50,7 @@ export function topicConfig(topicName: string, given: Partial<Omit<TopicConfig, 
     topicSysFlag: 0,
     order: false,
     attributes: {},
-    ...given,
+    ...overrides,
   }
 }
 
@@ -66,7 +66,7 @@ export function isWritable(topic: TopicConfig): boolean {
  * Routes a pending message by its topic's current configuration. Returns undefined if the topic was deleted. If its
  * queue is no longer readable, the message goes to a readable one, the same for all messages of that queue.
  */
-export function whereItIsRead(topics: Pick<Topics, 'get'>, message: RecordDraft): RecordDraft | undefined {
+export function toReadableQueue(topics: Pick<Topics, 'get'>, message: RecordDraft): RecordDraft | undefined {
   const topic = topics.get(message.topic)
   if (topic === undefined) return undefined
   const { readQueueNums } = topic

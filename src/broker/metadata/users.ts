@@ -82,19 +82,19 @@ export class Users implements ReplicatedTable {
 
   /** Creating an identical user succeeds, because `mqadmin -c` sends the request to every node of a group. */
   #create(user: User, isBySuper: boolean): UserOutcome {
-    const known = this.get(user.username)
+    const existing = this.get(user.username)
     // Check this first, or the outcome would reveal whether a normal user guessed a super user's password.
     if (user.userType === 'Super' && !isBySuper) return 'onlyBySuper'
-    if (known !== undefined) return isSame(known, user) ? 'done' : 'exists'
+    if (existing !== undefined) return isSame(existing, user) ? 'done' : 'exists'
     this.#rows.set(user.username, user)
     return 'done'
   }
 
   #update(username: string, changes: unknown, isBySuper: boolean): UserOutcome {
-    const known = this.get(username)
-    if (known === undefined) return 'missing'
-    const user = decode({ ...known, ...(typeof changes === 'object' && changes) })
-    if ((known.userType === 'Super' || user.userType === 'Super') && !isBySuper) return 'onlyBySuper'
+    const existing = this.get(username)
+    if (existing === undefined) return 'missing'
+    const user = decode({ ...existing, ...(typeof changes === 'object' && changes) })
+    if ((existing.userType === 'Super' || user.userType === 'Super') && !isBySuper) return 'onlyBySuper'
     this.#rows.set(username, user)
     return 'done'
   }

@@ -6,7 +6,7 @@
 import { languageName } from '../../lib/client-versions.ts'
 import { nextTurn } from '../../lib/clock.ts'
 import { isDlqTopic, isRetryTopic, isSystemGroup, isSystemTopic } from '../../message/topic-name.ts'
-import type { AuthRefusal } from '../../net/auth-throttle.ts'
+import type { AuthRejection } from '../../net/auth-throttle.ts'
 import { usedRatio } from '../../store/index.ts'
 import type { BrokerOptions } from '../config/options.ts'
 import type { SubscriptionGroups } from '../metadata/subscription-groups.ts'
@@ -24,7 +24,7 @@ export interface BrokerMetricsDeps extends ConsumerLagDeps {
   readonly topics: Pick<Topics, 'all'>
   readonly groups: Pick<SubscriptionGroups, 'all'>
   readonly leadership: Pick<Leadership, 'isReady'>
-  readonly authRefusals: Readonly<Record<AuthRefusal, number>>
+  readonly authRefusals: Readonly<Record<AuthRejection, number>>
   readonly nodeRuntime: () => Promise<NodeRuntime>
   readonly options: Pick<
     BrokerOptions,
@@ -32,7 +32,7 @@ export interface BrokerMetricsDeps extends ConsumerLagDeps {
   >
 }
 
-interface Seen {
+interface Scrape {
   readonly deps: BrokerMetricsDeps
   readonly runtime: NodeRuntime
   /** Empty on followers. */
@@ -40,18 +40,20 @@ interface Seen {
 }
 
 interface Family extends Omit<Metric, 'samples'> {
-  readonly samples: (seen: Seen) => readonly Sample[]
+  readonly samples: (scrape: Scrape) => readonly Sample[]
 }
 
 const STORAGE = { storage_type: 'local', storage_medium: 'disk' }
 
 /** All metric families, in the order of docs/reference/metrics.md. */
 export const families: readonly Family[] = [
-  counter('rocketmq_messages_in_total', 'Messages stored', (seen) => ofTopics(seen, 'TOPIC_PUT_NUMS')),
-  counter('rocketmq_throughput_in_total', 'Bytes of messages stored', (seen) => ofTopics(seen, 'TOPIC_PUT_SIZE')),
-  counter('rocketmq_messages_out_total', 'Messages delivered to consumers', (seen) => ofGroups(seen, 'GROUP_GET_NUMS')),
-  counter('rocketmq_throughput_out_total', 'Bytes of messages delivered to consumers', (seen) =>
-    ofGroups(seen, 'GROUP_GET_SIZE'),
+  counter('rocketmq_messages_in_total', 'Messages stored', (scrape) => ofTopics(scrape, 'TOPIC_PUT_NUMS')),
+  counter('rocketmq_throughput_in_total', 'Bytes of messages stored', (scrape) => ofTopics(scrape, 'TOPIC_PUT_SIZE')),
+  counter('rocketmq_messages_out_total', 'Messages delivered to consumers', (scrape) =>
+    ofGroups(scrape, 'GROUP_GET_NUMS'),
+  ),
+  counter('rocketmq_throughput_out_total', 'Bytes of messages delivered to consumers', (scrape) =>
+    ofGroups(scrape, 'GROUP_GET_SIZE'),
   ),
   counter('rocketmq_send_to_dlq_messages_total', 'Messages sent to a dead letter queue', ({ deps }) =>
     deps.stats
@@ -62,11 +64,11 @@ export const families: readonly Family[] = [
   gauge(
     'rocketmq_consumer_lag_messages',
     'Messages not yet consumed: uncommitted, or popped and unacknowledged',
-    ({ lags }) => lags.map((lag) => ({ labels: placeOf(lag), value: lag.messages })),
+    ({ lags }) => lags.map((lag) => ({ labels: groupLabels(lag), value: lag.messages })),
   ),
   gauge('rocketmq_consumer_lag_latency', 'Age of the oldest unconsumed message in milliseconds', ({ lags, runtime }) =>
     lags.map((lag) => ({
-      labels: placeOf(lag),
+      labels: groupLabels(lag),
       value: lag.sinceMs === undefined ? 0 : Math.max(0, runtime.nowMs - lag.sinceMs),
     })),
   ),
@@ -125,8 +127,8 @@ export const families: readonly Family[] = [
   raft('inFlightBytes', 'Bytes proposed but not yet committed'),
   raft('unreplicatedBytes', 'Bytes acknowledged before their commit (async replication)'),
   raft('badRanges', 'Corrupt ranges of the log that have not been repaired from a peer yet', 'corrupt_ranges'),
-  counter('raftmq_corrupt_messages_total', 'Corrupt messages skipped because no replica has a valid copy', (seen) =>
-    seen.deps.stats.sums('CORRUPT_NUMS').map(([topic, value]) => ({ labels: { topic }, value })),
+  counter('raftmq_corrupt_messages_total', 'Corrupt messages skipped because no replica has a valid copy', (scrape) =>
+    scrape.deps.stats.sums('CORRUPT_NUMS').map(([topic, value]) => ({ labels: { topic }, value })),
   ),
   raft('namesrvsRejecting', 'Name servers that are reachable and reject the registration of this node'),
   raft('diskFull', 'Whether this node rejects writes because its disk is full'),
@@ -162,9 +164,9 @@ const consumeModes: ReadonlyMap<string, string> = new Map([
 export async function metricsText(deps: BrokerMetricsDeps): Promise<string> {
   const runtime = await deps.nodeRuntime()
   const lags = deps.leadership.isReady ? await consumerLags(deps) : []
-  const seen = { deps, runtime, lags }
+  const scrape = { deps, runtime, lags }
   const { brokerClusterName, brokerName, nodeId, metricsLabel } = deps.options
-  const pieces = exposition(metricsOf(seen), {
+  const chunks = exposition(metricsOf(scrape), {
     ...Object.fromEntries(metricsLabel),
     cluster: brokerClusterName,
     node_type: 'broker',
@@ -173,15 +175,15 @@ export async function metricsText(deps: BrokerMetricsDeps): Promise<string> {
     node: nodeId,
   })
   let text = ''
-  for await (const piece of pieces) {
-    text += piece
+  for await (const chunk of chunks) {
+    text += chunk
     await nextTurn(deps.clock)
   }
   return text
 }
 
-function* metricsOf(seen: Seen): Generator<Metric, void, void> {
-  for (const family of families) yield { ...family, samples: family.samples(seen) }
+function* metricsOf(scrape: Scrape): Generator<Metric, void, void> {
+  for (const family of families) yield { ...family, samples: family.samples(scrape) }
 }
 
 function counter(name: string, help: string, samples: Family['samples']): Family {
@@ -205,7 +207,7 @@ function raft(
   })
 }
 
-function ofTopics({ deps }: Seen, name: StatName): readonly Sample[] {
+function ofTopics({ deps }: Scrape, name: StatName): readonly Sample[] {
   return deps.stats.sums(name).map(([topic, value]) => ({
     labels: {
       topic,
@@ -216,14 +218,14 @@ function ofTopics({ deps }: Seen, name: StatName): readonly Sample[] {
   }))
 }
 
-function ofGroups({ deps }: Seen, name: StatName): readonly Sample[] {
+function ofGroups({ deps }: Scrape, name: StatName): readonly Sample[] {
   return deps.stats.sums(name).map(([key, value]) => {
     const [topic = '', group = ''] = key.split('@')
-    return { labels: placeOf({ topic, group }), value }
+    return { labels: groupLabels({ topic, group }), value }
   })
 }
 
-function placeOf({ topic, group }: Pick<ConsumerLag, 'topic' | 'group'>): Record<string, string> {
+function groupLabels({ topic, group }: Pick<ConsumerLag, 'topic' | 'group'>): Record<string, string> {
   return {
     consumer_group: group,
     topic,

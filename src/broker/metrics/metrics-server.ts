@@ -22,11 +22,11 @@ export interface MetricsServerDeps {
 }
 
 /** The data sources of a running node. */
-export interface Told {
+export interface MetricsSources {
   /** The metrics in the Prometheus text format. */
-  readonly figures: () => Promise<string>
+  readonly metrics: () => Promise<string>
   /** The reason why the node is not ready, or undefined if the next node may be restarted. */
-  readonly lack: () => Promise<string | undefined>
+  readonly notReadyReason: () => Promise<string | undefined>
 }
 
 /** Prometheus needs one connection. The limit protects the broker's file descriptors. */
@@ -34,7 +34,7 @@ const CONNECTIONS_MAX = 16
 /** Idle timeout for sending a request and reading a response. */
 const TIMEOUT_MS = 10_000
 /** The advertised address may belong to a proxy, or be a name that resolves only once the node is up. */
-const ELSEWHERE: ReadonlySet<string | undefined> = new Set(['EADDRNOTAVAIL', 'ENOTFOUND', 'EAI_AGAIN'])
+const NOT_LOCAL: ReadonlySet<string | undefined> = new Set(['EADDRNOTAVAIL', 'ENOTFOUND', 'EAI_AGAIN'])
 
 export class MetricsServer {
   readonly #deps: MetricsServerDeps
@@ -42,12 +42,12 @@ export class MetricsServer {
   readonly #server: Server
   /** Each connection's idle timer, which is cancelled while a response is being built. */
   readonly #connections = new Map<StreamSocket, Timer>()
-  readonly #answering = new WeakSet<object>()
-  readonly #crowd = new ConnectionLimiter()
+  readonly #responding = new WeakSet<object>()
+  readonly #limiter = new ConnectionLimiter()
   #listener: Listener | undefined
-  #told: Told | undefined
+  #sources: MetricsSources | undefined
   /** The scrape in progress, shared by concurrent requests. */
-  #underWay: Promise<string> | undefined
+  #scrape: Promise<string> | undefined
   #isClosed = false
 
   constructor(deps: MetricsServerDeps) {
@@ -58,31 +58,31 @@ export class MetricsServer {
     this.#server = createServer({ keepAliveTimeout: 0 }, (request, response) => {
       const { socket } = request
       // Scrapers do not pipeline. One chunk could hold thousands of requests, each costing a full scrape.
-      if (this.#answering.has(socket) || socket.destroyed) {
+      if (this.#responding.has(socket) || socket.destroyed) {
         socket.destroy()
         return
       }
-      this.#answering.add(socket)
-      response.once('finish', () => this.#answering.delete(socket))
+      this.#responding.add(socket)
+      response.once('finish', () => this.#responding.delete(socket))
       // Close the connection instead of spending time on an unexpected body.
       const { 'content-length': length = '0', 'transfer-encoding': encoding } = request.headers
       if (length !== '0' || encoding !== undefined) response.setHeader('connection', 'close')
       this.#connections.get(socket)?.cancel()
-      void this.#answerTo(request).then(({ status, text }) => {
+      void this.#respond(request).then(({ status, text }) => {
         response.writeHead(status, { 'content-type': CONTENT_TYPE })
         response.end(text)
-        if (this.#connections.has(socket)) this.#expectMore(socket)
+        if (this.#connections.has(socket)) this.#startIdleTimer(socket)
       })
     })
   }
 
   /** Starts listening. A failure is logged and does not stop the broker. */
   async listen(): Promise<void> {
-    const { host, otherwise, port, log } = this.#deps
+    const { host, otherwise: fallbackHost, port, log } = this.#deps
     try {
       this.#listener = await this.#open(host).catch((error: unknown) => {
-        if (otherwise === undefined || !ELSEWHERE.has(errorCode(error))) throw error
-        return this.#open(otherwise)
+        if (fallbackHost === undefined || !NOT_LOCAL.has(errorCode(error))) throw error
+        return this.#open(fallbackHost)
       })
       // `close` was called while the listener was opening.
       if (this.#isClosed) await this.#listener.close()
@@ -92,13 +92,13 @@ export class MetricsServer {
   }
 
   /** Starts serving from these sources. Until then, requests get status 503. */
-  serve(told: Told): void {
-    this.#told = told
+  serve(sources: MetricsSources): void {
+    this.#sources = sources
   }
 
   async close(): Promise<void> {
     this.#isClosed = true
-    this.#told = undefined
+    this.#sources = undefined
     const closed = this.#listener?.close()
     for (const socket of this.#connections.keys()) socket.destroy()
     await closed
@@ -112,12 +112,12 @@ export class MetricsServer {
       admits: (socket, arriving) => this.#admits(socket, arriving),
       accept: (socket) => {
         if (!this.#admits(socket)) return
-        this.#crowd.add(socket, plainHost(socket.remoteAddress))
-        this.#expectMore(socket)
+        this.#limiter.add(socket, plainHost(socket.remoteAddress))
+        this.#startIdleTimer(socket)
         socket.once('close', () => {
           this.#connections.get(socket)?.cancel()
           this.#connections.delete(socket)
-          this.#crowd.delete(socket)
+          this.#limiter.delete(socket)
         })
         this.#server.emit('connection', socket)
       },
@@ -127,33 +127,35 @@ export class MetricsServer {
 
   #admits(socket: StreamSocket, arriving?: ConnectionLimiter): boolean {
     const peer = plainHost(socket.remoteAddress)
-    if (!this.#isClosed && this.#crowd.hasRoom(peer, CONNECTIONS_MAX, arriving)) return true
+    if (!this.#isClosed && this.#limiter.hasCapacity(peer, CONNECTIONS_MAX, arriving)) return true
     socket.on('error', () => undefined)
     socket.destroy()
     return false
   }
 
-  #expectMore(socket: StreamSocket): void {
+  #startIdleTimer(socket: StreamSocket): void {
     this.#connections.set(
       socket,
       this.#deps.clock.after(TIMEOUT_MS, () => socket.destroy()),
     )
   }
 
-  async #answerTo({ url = '', method }: IncomingMessage): Promise<{ readonly status: number; readonly text: string }> {
+  async #respond({ url = '', method }: IncomingMessage): Promise<{ readonly status: number; readonly text: string }> {
     const [path] = url.split('?')
-    const asksReady = path === '/ready'
-    if (path !== '/' && path !== '/metrics' && !asksReady) return { status: 404, text: 'see /metrics and /ready\n' }
+    const isReadiness = path === '/ready'
+    if (path !== '/' && path !== '/metrics' && !isReadiness) return { status: 404, text: 'see /metrics and /ready\n' }
     if (method !== 'GET' && method !== 'HEAD') return { status: 405, text: 'use GET or HEAD\n' }
-    const told = this.#told
-    if (told === undefined) return { status: 503, text: 'the node is starting\n' }
+    const sources = this.#sources
+    if (sources === undefined) return { status: 503, text: 'the node is starting\n' }
     try {
-      if (asksReady) {
-        const lack = await told.lack()
-        return lack === undefined ? { status: 200, text: 'ready\n' } : { status: 503, text: `${lack}\n` }
+      if (isReadiness) {
+        const notReadyReason = await sources.notReadyReason()
+        return notReadyReason === undefined
+          ? { status: 200, text: 'ready\n' }
+          : { status: 503, text: `${notReadyReason}\n` }
       }
-      this.#underWay ??= told.figures().finally(() => (this.#underWay = undefined))
-      return { status: 200, text: await this.#underWay }
+      this.#scrape ??= sources.metrics().finally(() => (this.#scrape = undefined))
+      return { status: 200, text: await this.#scrape }
     } catch (error) {
       this.#deps.log.warn({ reason: errorMessage(error) }, 'failed to collect metrics')
       return { status: 500, text: "internal error; see the node's log\n" }

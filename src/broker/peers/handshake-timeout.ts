@@ -9,9 +9,9 @@ const HANDSHAKE_MS = 10_000
 /**
  * Beyond this, the busiest host's oldest connection is evicted, so a flood from one host cannot lock out the others.
  */
-const STRANGERS_MAX = 64
+const PENDING_MAX = 64
 
-interface Stranger {
+interface PendingConnection {
   readonly socket: StreamSocket
   readonly host: string
   readonly deadline: Timer
@@ -20,39 +20,39 @@ interface Stranger {
 export class HandshakeTimeout {
   readonly #clock: Pick<Clock, 'after'>
   /** By endpoint pair, which a TLS socket shares with its underlying TCP socket. */
-  readonly #byEnds = new Map<string, Stranger>()
+  readonly #byEndpoints = new Map<string, PendingConnection>()
 
   constructor(clock: Pick<Clock, 'after'>) {
     this.#clock = clock
   }
 
   /** Starts tracking `socket`. Returns the function to call when its handshake completes. */
-  came(socket: StreamSocket): () => void {
+  track(socket: StreamSocket): () => void {
     const { remoteAddress: host = '', remotePort, localAddress } = socket
-    const ends = `${host} ${remotePort} ${localAddress}`
-    const known = this.#byEnds.get(ends)
-    if (known !== undefined && !known.socket.destroyed) return () => this.#forget(ends, known)
-    const stranger = { socket, host, deadline: this.#clock.after(HANDSHAKE_MS, () => socket.destroy()) }
-    this.#byEnds.set(ends, stranger)
-    socket.once('close', () => this.#forget(ends, stranger))
-    if (this.#byEnds.size > STRANGERS_MAX) this.#evict()
-    return () => this.#forget(ends, stranger)
+    const endpoints = `${host} ${remotePort} ${localAddress}`
+    const known = this.#byEndpoints.get(endpoints)
+    if (known !== undefined && !known.socket.destroyed) return () => this.#forget(endpoints, known)
+    const pending = { socket, host, deadline: this.#clock.after(HANDSHAKE_MS, () => socket.destroy()) }
+    this.#byEndpoints.set(endpoints, pending)
+    socket.once('close', () => this.#forget(endpoints, pending))
+    if (this.#byEndpoints.size > PENDING_MAX) this.#evict()
+    return () => this.#forget(endpoints, pending)
   }
 
   #evict(): void {
     const counts = new Map<string, number>()
-    for (const { host } of this.#byEnds.values()) counts.set(host, (counts.get(host) ?? 0) + 1)
-    const most = Math.max(...counts.values())
-    for (const [ends, stranger] of this.#byEnds) {
-      if (counts.get(stranger.host) !== most) continue
-      this.#forget(ends, stranger)
-      stranger.socket.destroy()
+    for (const { host } of this.#byEndpoints.values()) counts.set(host, (counts.get(host) ?? 0) + 1)
+    const maxCount = Math.max(...counts.values())
+    for (const [endpoints, pending] of this.#byEndpoints) {
+      if (counts.get(pending.host) !== maxCount) continue
+      this.#forget(endpoints, pending)
+      pending.socket.destroy()
       return
     }
   }
 
-  #forget(ends: string, stranger: Stranger): void {
-    stranger.deadline.cancel()
-    if (this.#byEnds.get(ends) === stranger) this.#byEnds.delete(ends)
+  #forget(endpoints: string, pending: PendingConnection): void {
+    pending.deadline.cancel()
+    if (this.#byEndpoints.get(endpoints) === pending) this.#byEndpoints.delete(endpoints)
   }
 }

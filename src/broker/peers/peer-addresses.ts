@@ -6,19 +6,19 @@ import { formatAddress, parseAddress } from '../config/options-values.ts'
 import type { PeerAddress } from './peer-link.ts'
 import type { PeerMembers } from './peers.ts'
 
-type PlaceOptions = Pick<BrokerOptions, 'nodeId' | 'peers' | 'dialPeers'>
+type AddressOptions = Pick<BrokerOptions, 'nodeId' | 'peers' | 'dialPeers'>
 
 export class PeerAddresses {
-  readonly #options: PlaceOptions
+  readonly #options: AddressOptions
   /** Addresses that override both the configuration file and the log. */
-  readonly #elsewhere = new Map<string, PeerAddress>()
+  readonly #overrides = new Map<string, PeerAddress>()
   /** The committed and the latest membership. Empty until the log provides them. */
   #members: readonly MembershipEntry[] = []
   #own: string | undefined
 
-  constructor(options: PlaceOptions) {
+  constructor(options: AddressOptions) {
     this.#options = options
-    this.#own = placesOfFile(options).get(options.nodeId)
+    this.#own = configuredPeerAddresses(options).get(options.nodeId)
   }
 
   /** This node's advertised peer address, as `host:port`. */
@@ -27,10 +27,10 @@ export class PeerAddresses {
   }
 
   /** The addresses to connect to, according to the configuration file. */
-  get ofFile(): ReadonlyMap<string, PeerAddress> {
+  get configured(): ReadonlyMap<string, PeerAddress> {
     const { peers } = this.#options
     const dialled = this.#dialled
-    return new Map(peers.map((place) => [place.id, dialled.get(place.id) ?? place]))
+    return new Map(peers.map((advertised) => [advertised.id, dialled.get(advertised.id) ?? advertised]))
   }
 
   /**
@@ -44,29 +44,29 @@ export class PeerAddresses {
 
   /** Overrides the address of `peer`, as when a slave learns its master's. Returns undefined if no link changes. */
   dial(peer: string, address: PeerAddress): PeerMembers | undefined {
-    const before = this.#elsewhere.get(peer)
-    if (before?.host === address.host && before.port === address.port) return undefined
-    this.#elsewhere.set(peer, address)
+    const previous = this.#overrides.get(peer)
+    if (previous?.host === address.host && previous.port === address.port) return undefined
+    this.#overrides.set(peer, address)
     return this.#linked()
   }
 
   #linked(): PeerMembers | undefined {
     const [committed] = this.#members
     if (committed === undefined) return undefined
-    const ofFile = placesOfFile(this.#options)
+    const configured = configuredPeerAddresses(this.#options)
     const dialled = this.#dialled
     const addresses = new Map<string, PeerAddress>()
     for (const { membership } of this.#members) {
       for (const id of membersOf(membership)) {
-        const place = membership.places?.[id] ?? ofFile.get(id)
-        const address = this.#elsewhere.get(id) ?? (place === undefined ? undefined : parseAddress(place))
+        const advertised = membership.places?.[id] ?? configured.get(id)
+        const address = this.#overrides.get(id) ?? (advertised === undefined ? undefined : parseAddress(advertised))
         if (address === undefined) continue
-        const byFile = dialled.get(id)
+        const fromConfig = dialled.get(id)
         // The file may override the route to a peer. If the log has a different address, either may be stale, so try
         // both.
-        if (byFile === undefined) addresses.set(id, address)
-        else addresses.set(id, place === ofFile.get(id) ? byFile : { ...address, otherwise: byFile })
-        if (id === this.#options.nodeId) this.#own = place
+        if (fromConfig === undefined) addresses.set(id, address)
+        else addresses.set(id, advertised === configured.get(id) ? fromConfig : { ...address, fallback: fromConfig })
+        if (id === this.#options.nodeId) this.#own = advertised
       }
     }
     return { addresses, removed: { has: (id) => isRemoved(committed.membership, id) } }
@@ -74,11 +74,11 @@ export class PeerAddresses {
 
   /** The configured addresses of the other members, with raftPeerAddresses applied. */
   get #dialled(): ReadonlyMap<string, PeerAddress> {
-    return new Map(this.#options.dialPeers.map((place) => [place.id, place]))
+    return new Map(this.#options.dialPeers.map((advertised) => [advertised.id, advertised]))
   }
 }
 
 /** The members' advertised peer addresses (`host:port`) from this node's configuration file. */
-export function placesOfFile({ peers }: Pick<BrokerOptions, 'peers'>): ReadonlyMap<string, string> {
-  return new Map(peers.map((place) => [place.id, formatAddress(place)]))
+export function configuredPeerAddresses({ peers }: Pick<BrokerOptions, 'peers'>): ReadonlyMap<string, string> {
+  return new Map(peers.map((advertised) => [advertised.id, formatAddress(advertised)]))
 }

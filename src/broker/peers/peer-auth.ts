@@ -14,7 +14,7 @@
  */
 import { randomBytes } from 'node:crypto'
 import type { ClusterSecret } from '../../lib/cluster-secret.ts'
-import type { Hello, Refusal } from './peer-handshake.ts'
+import type { Hello, Rejection } from './peer-handshake.ts'
 
 export interface PeerAuth {
   readonly secret: ClusterSecret
@@ -44,12 +44,12 @@ export class PeerProofs {
     return this.#secret.verify(proof, 'peer-dial', ...this.#transcript)
   }
 
-  ofAcceptor(answer: Hello | Refusal): Buffer {
-    return this.#secret.prove('peer-accept', ...this.#transcript, canonical(answer))
+  ofAcceptor(response: Hello | Rejection): Buffer {
+    return this.#secret.prove('peer-accept', ...this.#transcript, canonical(response))
   }
 
-  isOfAcceptor(proof: Uint8Array, answer: Hello | Refusal): boolean {
-    return this.#secret.verify(proof, 'peer-accept', ...this.#transcript, canonical(answer))
+  isOfAcceptor(proof: Uint8Array, response: Hello | Rejection): boolean {
+    return this.#secret.verify(proof, 'peer-accept', ...this.#transcript, canonical(response))
   }
 }
 
@@ -70,4 +70,4 @@ const covered = [
   'isRemoved',
 ]
 
-const canonical = (message: Hello | Refusal): string => JSON.stringify(message, covered)
+const canonical = (message: Hello | Rejection): string => JSON.stringify(message, covered)

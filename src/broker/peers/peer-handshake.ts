@@ -48,7 +48,7 @@ export interface KnownMembers {
 }
 
 /** The reason for rejecting a peer. */
-export interface Refusal {
+export interface Rejection {
   readonly reason: string
   /** Whether the peer was removed from the group and must not retry. */
   readonly isRemoved: boolean
@@ -95,7 +95,7 @@ export function readHello(value: unknown): Hello | undefined {
   return isHello(hello) ? hello : undefined
 }
 
-const otherFormat = (version: number): string =>
+const formatMismatch = (version: number): string =>
   `format version mismatch: got ${version}, expected ${PEER_FORMAT_VERSION}`
 
 type Reason = readonly [
@@ -113,7 +113,7 @@ const differsIn = (key: keyof RouteNames): Reason => [
 export const isNameMismatch = (reason: string): boolean => /^broker(?:Cluster)?Name is /.test(reason)
 
 const reasons: readonly Reason[] = [
-  [(_, hello) => hello.formatVersion !== PEER_FORMAT_VERSION, (_, hello) => otherFormat(hello.formatVersion)],
+  [(_, hello) => hello.formatVersion !== PEER_FORMAT_VERSION, (_, hello) => formatMismatch(hello.formatVersion)],
   // Before the group, whose name defaults to brokerName.
   differsIn('brokerName'),
   differsIn('brokerClusterName'),
@@ -131,7 +131,7 @@ const reasons: readonly Reason[] = [
     (own, hello) => `cluster mismatch: got ${hello.clusterId ?? '?'}, expected ${own.clusterId ?? '?'}`,
   ],
   [isRemoved, (own, hello) => removalOf(own, hello.from).reason],
-  [isStranger, (own, hello) => `node ${hello.from} is not a member of ${own.group}`],
+  [isUnknownNode, (own, hello) => `node ${hello.from} is not a member of ${own.group}`],
 ]
 
 function isRemoved(_own: Identity, hello: Hello, { removed }: KnownMembers): boolean {
@@ -143,31 +143,31 @@ function isRemoved(_own: Identity, hello: Hello, { removed }: KnownMembers): boo
  * because this node's membership may be stale and the sender may be its leader. A node without a cluster id accepts any
  * sender.
  */
-function isStranger(own: Identity, hello: Hello, { ids }: KnownMembers): boolean {
+function isUnknownNode(own: Identity, hello: Hello, { ids }: KnownMembers): boolean {
   return own.clusterId !== undefined && hello.clusterId === undefined && !ids.has(hello.from)
 }
 
 /** The rejection sent to a peer that was permanently removed from the group. */
-export function removalOf(own: Identity, peer: string): Refusal {
+export function removalOf(own: Identity, peer: string): Rejection {
   return { reason: `node ${peer} was removed from ${own.group}`, isRemoved: true }
 }
 
 /** The rejection for an unparsable hello that declares another format version. Undefined for any other input. */
-export function formatRefusal(value: unknown): Refusal | undefined {
+export function formatRejection(value: unknown): Rejection | undefined {
   if (typeof value !== 'object' || value === null || !('formatVersion' in value)) return undefined
   const { formatVersion } = value
   if (typeof formatVersion !== 'number' || formatVersion === PEER_FORMAT_VERSION) return undefined
-  return { reason: otherFormat(formatVersion), isRemoved: false }
+  return { reason: formatMismatch(formatVersion), isRemoved: false }
 }
 
 /** The reason to reject the sender of `hello`, or undefined to accept it. */
-export function refusalOf(own: Identity, hello: Hello, members: KnownMembers): Refusal | undefined {
-  const row = reasons.find(([refuses]) => refuses(own, hello, members))
+export function rejectionOf(own: Identity, hello: Hello, members: KnownMembers): Rejection | undefined {
+  const row = reasons.find(([rejects]) => rejects(own, hello, members))
   return row === undefined ? undefined : { reason: row[1](own, hello), isRemoved: row[0] === isRemoved }
 }
 
 /** Parses a rejection leniently: a malformed value is still a rejection. */
-export function readRefusal(value: unknown): Refusal {
+export function readRejection(value: unknown): Rejection {
   const { reason, isRemoved: removed } = isObject(value) ? value : { reason: value, isRemoved: false }
   return { reason: isString(reason) ? reason : 'no reason given', isRemoved: removed === true }
 }

@@ -8,16 +8,16 @@ const MIB = 1024 * 1024
 const FRAME_BYTES_MAX = 80 * MIB
 const WINDOW_BYTES_MIN = 16 * MIB
 /** Margin for the append that fills a leader's window, responses, peer RPCs and heartbeats. */
-const BESIDE_BYTES = 16 * MIB
+const MARGIN_BYTES = 16 * MIB
 /** Margin for peer RPCs other than forwarded requests. */
-const BESIDE_REQUESTS = 6_384
+const MARGIN_REQUESTS = 6_384
 
 export function peerSocketLimits({ raftMaxInflightBytes, forwardMaxInFlightBytes }: Bounds): PeerSocketLimits {
   return {
     maxFrameBytes: FRAME_BYTES_MAX,
-    maxOutgoingBytes: Math.max(raftMaxInflightBytes, forwardMaxInFlightBytes, WINDOW_BYTES_MIN) + BESIDE_BYTES,
+    maxOutgoingBytes: Math.max(raftMaxInflightBytes, forwardMaxInFlightBytes, WINDOW_BYTES_MIN) + MARGIN_BYTES,
   }
 }
 
 /** Maximum number of requests in flight to one peer. */
-export const peerRequestsMax = ({ forwardMaxInFlight }: Bounds): number => forwardMaxInFlight + BESIDE_REQUESTS
+export const peerRequestsMax = ({ forwardMaxInFlight }: Bounds): number => forwardMaxInFlight + MARGIN_REQUESTS

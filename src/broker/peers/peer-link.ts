@@ -4,7 +4,7 @@
  */
 import { Alarm } from '../../lib/alarm.ts'
 import { assert } from '../../lib/assert.ts'
-import type { Loan } from '../../lib/buffer-pool.ts'
+import type { Lease } from '../../lib/buffer-pool.ts'
 import type { Clock, Timer } from '../../lib/clock.ts'
 import { isObject } from '../../lib/guards.ts'
 import type { Log } from '../../lib/log.ts'
@@ -13,11 +13,11 @@ import { newNonce, NONCE_BYTES, type PeerAuth, PeerProofs } from './peer-auth.ts
 import {
   helloOf,
   readHello,
-  readRefusal,
+  readRejection,
   type Hello,
   type Identity,
   type Lane,
-  type Refusal,
+  type Rejection,
 } from './peer-handshake.ts'
 import type { PeerNetwork, PeerSocket } from './peer-socket.ts'
 import { peerErrors } from './peer-errors.ts'
@@ -27,7 +27,7 @@ export interface PeerAddress {
   readonly host: string
   readonly port: number
   /** A fallback address. Connection attempts alternate between the two until one reaches the peer. */
-  readonly otherwise?: PeerAddress
+  readonly fallback?: PeerAddress
 }
 
 /** An RPC over a peer's service lane. */
@@ -39,12 +39,12 @@ export interface ServiceRequest {
   readonly timeoutMs: number
 }
 
-export interface ServiceAnswer {
+export interface ServiceResponse {
   readonly meta: unknown
   readonly payload: Buffer
 }
 
-export type OnServiceAnswer = (error: Error | undefined, answer: ServiceAnswer | undefined) => void
+export type OnServiceResponse = (error: Error | undefined, response: ServiceResponse | undefined) => void
 
 export interface PeerLinkDeps {
   readonly peer: string
@@ -57,7 +57,7 @@ export interface PeerLinkDeps {
   readonly log: Log
   readonly options: PeerLinkOptions
   /** Called with the peer's welcome, before `opened`. */
-  readonly greeted: (welcome: Hello) => void
+  readonly onWelcome: (welcome: Hello) => void
   readonly opened: () => void
   /** Called when the peer reports that this node was removed from the group. */
   readonly removed: () => void
@@ -72,21 +72,21 @@ export interface PeerLinkOptions {
   readonly maxInFlight: number
 }
 
-interface Waiting {
+interface PendingRequest {
   readonly deadlineMs: number
-  readonly done: OnServiceAnswer
+  readonly done: OnServiceResponse
 }
 
 /** Minimum interval between scans for timed-out requests. */
 const SWEEP_PERIOD_MS = 50
 /** A link reconnects after this many consecutive liveness checks without a response. */
-const SILENT_LOOKS_MAX = 5
+const SILENT_CHECKS_MAX = 5
 
 export class PeerLink {
   readonly #deps: PeerLinkDeps
   /** Fires at the earliest request deadline. */
-  readonly #late: Alarm
-  readonly #waiting = new TransitMap<number, Waiting>()
+  readonly #timeoutAlarm: Alarm
+  readonly #pending = new TransitMap<number, PendingRequest>()
   #socket: PeerSocket | undefined
   #open = false
   /** The incarnation of the process that accepted this link. */
@@ -96,13 +96,13 @@ export class PeerLink {
   #redialMs: number
   #redial: Timer | undefined
   /** Whether the next attempt uses the fallback address. */
-  #isElsewhere = false
+  #useFallback = false
   /** The handshake timeout. If the peer's machine is down, the connection is never reset. */
-  #greeting: Timer | undefined
+  #handshakeTimer: Timer | undefined
   /** Checks since the last response. Counting checks rather than time avoids false alarms after a process pause. */
-  #silentLooks = 0
+  #silentChecks = 0
   #nextRequest = 1
-  #lastRefusal = ''
+  #lastRejection = ''
   /** The hello and nonce sent on this connection, kept until the challenge arrives. */
   #offer: { readonly hello: Hello; readonly nonce: Buffer } | undefined
   #proofs: PeerProofs | undefined
@@ -111,7 +111,7 @@ export class PeerLink {
     this.#deps = deps
     this.#redialMs = deps.options.redialMinMs
     // Timers run before socket reads, so defer the scan: after a process pause, timely responses may still be unread.
-    this.#late = new Alarm(deps.clock, () => deps.clock.endOfTurn(() => this.#sweep()))
+    this.#timeoutAlarm = new Alarm(deps.clock, () => deps.clock.endOfTurn(() => this.#sweep()))
   }
 
   get isOpen(): boolean {
@@ -119,8 +119,8 @@ export class PeerLink {
   }
 
   /** Why the latest handshake failed; undefined once one has succeeded. */
-  get refusal(): string | undefined {
-    return this.#lastRefusal === '' ? undefined : this.#lastRefusal
+  get rejection(): string | undefined {
+    return this.#lastRejection === '' ? undefined : this.#lastRejection
   }
 
   start(): void {
@@ -128,23 +128,23 @@ export class PeerLink {
   }
 
   /** Sends a one-way frame. Returns false if it cannot be sent now. */
-  send(kind: PeerFrameKind, meta: unknown, payload: readonly Uint8Array[], loan?: Loan): boolean {
+  send(kind: PeerFrameKind, meta: unknown, payload: readonly Uint8Array[], loan?: Lease): boolean {
     return this.#open && this.#socket !== undefined && this.#socket.send(kind, meta, payload, loan)
   }
 
   /** Sends a request; `done` is called exactly once. */
-  request({ method, meta = null, payload = [], timeoutMs }: ServiceRequest, done: OnServiceAnswer): void {
-    if (this.#waiting.size >= this.#deps.options.maxInFlight) {
+  request({ method, meta = null, payload = [], timeoutMs }: ServiceRequest, done: OnServiceResponse): void {
+    if (this.#pending.size >= this.#deps.options.maxInFlight) {
       return done(
-        peerErrors.create('PEER_BUSY', `${this.#waiting.size} requests to ${this.#deps.peer} in flight`),
+        peerErrors.create('PEER_BUSY', `${this.#pending.size} requests to ${this.#deps.peer} in flight`),
         undefined,
       )
     }
     const id = this.#nextRequest++
     const deadlineMs = this.#deps.clock.monotonicMs() + timeoutMs
-    this.#waiting.set(id, { deadlineMs, done })
-    if (this.send(PeerFrameKind.request, { id, method, meta }, payload)) return this.#late.before(deadlineMs)
-    this.#waiting.take(id)
+    this.#pending.set(id, { deadlineMs, done })
+    if (this.send(PeerFrameKind.request, { id, method, meta }, payload)) return this.#timeoutAlarm.fireBy(deadlineMs)
+    this.#pending.take(id)
     done(peerErrors.create('PEER_UNREACHABLE', `no connection to ${this.#deps.peer}`), undefined)
   }
 
@@ -157,8 +157,8 @@ export class PeerLink {
   }
 
   /** Records a response to traffic on this link, which may have arrived over another connection. */
-  heard(): void {
-    this.#silentLooks = 0
+  markAlive(): void {
+    this.#silentChecks = 0
   }
 
   /**
@@ -166,11 +166,11 @@ export class PeerLink {
    * recovery by two minutes; if a middlebox has dropped the connection, TCP takes 15 minutes to time out. Reconnecting
    * recovers immediately.
    */
-  look(): void {
+  checkLiveness(): void {
     if (!this.#open) return
-    if (this.#silentLooks === SILENT_LOOKS_MAX) return this.#socket?.close()
-    if (this.#silentLooks > 0) this.send(PeerFrameKind.ping, null, [])
-    this.#silentLooks++
+    if (this.#silentChecks === SILENT_CHECKS_MAX) return this.#socket?.close()
+    if (this.#silentChecks > 0) this.send(PeerFrameKind.ping, null, [])
+    this.#silentChecks++
   }
 
   /**
@@ -184,8 +184,8 @@ export class PeerLink {
   close(): void {
     this.#closed = true
     this.#redial?.cancel()
-    this.#greeting?.cancel()
-    this.#late.cancel()
+    this.#handshakeTimer?.cancel()
+    this.#timeoutAlarm.cancel()
     this.#socket?.close()
   }
 
@@ -193,51 +193,51 @@ export class PeerLink {
   #sweep(): void {
     const nowMs = this.#deps.clock.monotonicMs()
     let nextMs = Number.POSITIVE_INFINITY
-    for (const [id, { deadlineMs, done }] of this.#waiting) {
+    for (const [id, { deadlineMs, done }] of this.#pending) {
       if (deadlineMs > nowMs) nextMs = Math.min(nextMs, deadlineMs)
       else {
-        this.#waiting.take(id)
+        this.#pending.take(id)
         done(peerErrors.create('PEER_TIMEOUT', `the request to ${this.#deps.peer} timed out`), undefined)
       }
     }
-    this.#late.before(Math.max(nextMs, nowMs + SWEEP_PERIOD_MS))
+    this.#timeoutAlarm.fireBy(Math.max(nextMs, nowMs + SWEEP_PERIOD_MS))
   }
 
   async #dial(): Promise<void> {
     const { address, network, options } = this.#deps
-    const { host, port } = (this.#isElsewhere ? address.otherwise : undefined) ?? address
+    const { host, port } = (this.#useFallback ? address.fallback : undefined) ?? address
     let socket: PeerSocket
     try {
       socket = await network.dial(host, port, options.dialTimeoutMs)
     } catch {
-      this.#isElsewhere = !this.#isElsewhere
-      return this.#later()
+      this.#useFallback = !this.#useFallback
+      return this.#scheduleRedial()
     }
     if (this.#closed || this.#isLeaving) return socket.close()
     assert(this.#socket === undefined, 'a link has at most one socket')
     this.#socket = socket
     socket.listen({ frame: (frame) => this.#frame(frame), closed: () => this.#lost() })
     const { identity, peer, lane, clock, auth } = this.#deps
-    this.#greeting = clock.after(options.dialTimeoutMs, () => socket.close())
+    this.#handshakeTimer = clock.after(options.dialTimeoutMs, () => socket.close())
     const hello = helloOf(identity(), peer, lane)
     this.#proofs = undefined
     this.#offer = auth === undefined ? undefined : { hello, nonce: newNonce() }
     socket.send(PeerFrameKind.hello, hello, this.#offer === undefined ? [] : [this.#offer.nonce])
   }
 
-  #later(): void {
+  #scheduleRedial(): void {
     if (this.#closed || this.#isLeaving) return
     this.#redial = this.#deps.clock.after(this.#redialMs, () => void this.#dial())
     this.#redialMs = Math.min(this.#redialMs * 2, this.#deps.options.redialMaxMs)
   }
 
   #frame(frame: PeerFrame): void {
-    this.heard()
+    this.markAlive()
     if (frame.kind === PeerFrameKind.pong) return
     if (frame.kind === PeerFrameKind.challenge && !this.#open) return this.#challenged(frame)
     if (frame.kind === PeerFrameKind.welcome && !this.#open) return this.#welcomed(frame)
-    if (frame.kind === PeerFrameKind.refusal) return this.#refused(frame)
-    if (frame.kind === PeerFrameKind.response && this.#open) return this.#answered(frame)
+    if (frame.kind === PeerFrameKind.rejection) return this.#rejected(frame)
+    if (frame.kind === PeerFrameKind.response && this.#open) return this.#responded(frame)
     this.#socket?.close()
   }
 
@@ -250,8 +250,8 @@ export class PeerLink {
   }
 
   /** Whether the response to this link's hello can be trusted. */
-  #isAuthentic(answer: Hello | Refusal, { payload }: PeerFrame): boolean {
-    return this.#proofs?.isOfAcceptor(payload, answer) ?? this.#deps.auth?.isRequired !== true
+  #isAuthentic(response: Hello | Rejection, { payload }: PeerFrame): boolean {
+    return this.#proofs?.isOfAcceptor(payload, response) ?? this.#deps.auth?.isRequired !== true
   }
 
   #welcomed(frame: PeerFrame): void {
@@ -266,19 +266,19 @@ export class PeerLink {
     }
     this.#socket?.admit()
     this.#redialMs = this.#deps.options.redialMinMs
-    this.#lastRefusal = ''
-    this.#greeting?.cancel()
+    this.#lastRejection = ''
+    this.#handshakeTimer?.cancel()
     this.#incarnation = welcome.incarnation
-    this.#deps.greeted(welcome)
+    this.#deps.onWelcome(welcome)
     this.#open = true
     this.#deps.opened()
   }
 
-  #refused(frame: PeerFrame): void {
-    const refusal = readRefusal(frame.meta)
+  #rejected(frame: PeerFrame): void {
+    const rejection = readRejection(frame.meta)
     // Removal stops this node, so accept it only from an authenticated peer. The node logs it once elsewhere.
-    if (!refusal.isRemoved || !(this.#open || this.#isAuthentic(refusal, frame))) {
-      return this.#failed(refusal.reason, 'a peer rejected this node')
+    if (!rejection.isRemoved || !(this.#open || this.#isAuthentic(rejection, frame))) {
+      return this.#failed(rejection.reason, 'a peer rejected this node')
     }
     this.#deps.removed()
     this.#backOff()
@@ -286,8 +286,8 @@ export class PeerLink {
 
   /** Logs each new reason once, regardless of how often the link reconnects. */
   #failed(reason: string, message: string): void {
-    if (reason !== this.#lastRefusal) this.#deps.log.warn({ peer: this.#deps.peer, reason }, message)
-    this.#lastRefusal = reason
+    if (reason !== this.#lastRejection) this.#deps.log.warn({ peer: this.#deps.peer, reason }, message)
+    this.#lastRejection = reason
     this.#backOff()
   }
 
@@ -297,24 +297,24 @@ export class PeerLink {
     if (!this.#open) this.#socket?.close()
   }
 
-  #answered(frame: PeerFrame): void {
+  #responded(frame: PeerFrame): void {
     const { id, error, meta } = isObject(frame.meta) ? frame.meta : {}
-    const waiting = typeof id === 'number' ? this.#waiting.take(id) : undefined
-    if (waiting === undefined) return
-    if (typeof error === 'string') waiting.done(peerErrors.create('PEER_FAILED', error), undefined)
-    else waiting.done(undefined, { meta, payload: frame.payload })
+    const pending = typeof id === 'number' ? this.#pending.take(id) : undefined
+    if (pending === undefined) return
+    if (typeof error === 'string') pending.done(peerErrors.create('PEER_FAILED', error), undefined)
+    else pending.done(undefined, { meta, payload: frame.payload })
   }
 
   #lost(): void {
     this.#socket = undefined
     // The handshake failed, so another process may be listening at this address.
-    if (!this.#open) this.#isElsewhere = !this.#isElsewhere
+    if (!this.#open) this.#useFallback = !this.#useFallback
     this.#open = false
-    this.#greeting?.cancel()
-    for (const [id, waiting] of this.#waiting) {
-      this.#waiting.take(id)
-      waiting.done(peerErrors.create('PEER_TIMEOUT', `the connection to ${this.#deps.peer} was lost`), undefined)
+    this.#handshakeTimer?.cancel()
+    for (const [id, pending] of this.#pending) {
+      this.#pending.take(id)
+      pending.done(peerErrors.create('PEER_TIMEOUT', `the connection to ${this.#deps.peer} was lost`), undefined)
     }
-    this.#later()
+    this.#scheduleRedial()
   }
 }

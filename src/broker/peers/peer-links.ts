@@ -14,19 +14,19 @@ interface Pair {
   readonly raft: PeerLink
   readonly service: PeerLink
   /** Not in this node's membership, which may be stale. The links are kept while the peer is connected. */
-  isGuest: boolean
+  isTemporary: boolean
 }
 
 /** Time for in-flight requests to a departing peer to complete. */
 const LINGER_MS = 5_000
 /** Interval between liveness checks. */
-const LOOK_PERIOD_MS = 2_000
+const LIVENESS_PERIOD_MS = 2_000
 
 export class PeerLinks {
   readonly #deps: PeerLinksDeps
   readonly #pairs = new Map<string, Pair>()
   readonly #leaving = new Set<PeerLink>()
-  #looking: Timer | undefined
+  #livenessTimer: Timer | undefined
   #isStarted = false
   #isClosed = false
 
@@ -50,10 +50,10 @@ export class PeerLinks {
   start(): void {
     this.#isStarted = true
     for (const pair of this.#pairs.values()) dial(pair)
-    this.#looking = this.#deps.clock.every(LOOK_PERIOD_MS, () => {
+    this.#livenessTimer = this.#deps.clock.every(LIVENESS_PERIOD_MS, () => {
       for (const { raft, service } of this.#pairs.values()) {
-        raft.look()
-        service.look()
+        raft.checkLiveness()
+        service.checkLiveness()
       }
     })
   }
@@ -62,27 +62,27 @@ export class PeerLinks {
    * Reconciles the links with the given members. A connected non-member keeps its links unless it is in `removed`,
    * because a node in initial sync replays old memberships before reaching one that contains its leader.
    */
-  keep(
-    places: ReadonlyMap<string, PeerAddress>,
-    gone: KnownMembers['removed'],
+  reconcile(
+    addresses: ReadonlyMap<string, PeerAddress>,
+    removed: KnownMembers['removed'],
     isConnected: (peer: string) => boolean,
   ): void {
     for (const [peer, pair] of this.#pairs) {
-      if (places.has(peer) && !gone.has(peer)) continue
-      pair.isGuest = true
-      if (gone.has(peer) || !isConnected(peer)) this.#end(peer, pair)
+      if (addresses.has(peer) && !removed.has(peer)) continue
+      pair.isTemporary = true
+      if (removed.has(peer) || !isConnected(peer)) this.#retire(peer, pair)
     }
-    for (const [peer, address] of places) {
-      if (peer === this.#deps.ownId || gone.has(peer)) continue
+    for (const [peer, address] of addresses) {
+      if (peer === this.#deps.ownId || removed.has(peer)) continue
       const pair = this.#pairs.get(peer)
-      if (pair !== undefined && isSame(pair.address, address)) pair.isGuest = false
-      else this.#begin(peer, address, false)
+      if (pair !== undefined && isSame(pair.address, address)) pair.isTemporary = false
+      else this.#open(peer, address, false)
     }
   }
 
   /** Adds temporary links to a connected peer of this cluster that is not in this node's membership yet. */
-  welcome(peer: string, address: PeerAddress): void {
-    if (!this.#pairs.has(peer) && peer !== this.#deps.ownId) this.#begin(peer, address, true)
+  addTemporary(peer: string, address: PeerAddress): void {
+    if (!this.#pairs.has(peer) && peer !== this.#deps.ownId) this.#open(peer, address, true)
   }
 
   /** Called when `peer` has restarted. */
@@ -95,12 +95,12 @@ export class PeerLinks {
   /** Called when the last connection from `peer` closes. */
   left(peer: string): void {
     const pair = this.#pairs.get(peer)
-    if (pair?.isGuest === true) this.#end(peer, pair)
+    if (pair?.isTemporary === true) this.#retire(peer, pair)
   }
 
   close(): void {
     this.#isClosed = true
-    this.#looking?.cancel()
+    this.#livenessTimer?.cancel()
     for (const { raft, service } of this.#pairs.values()) {
       raft.close()
       service.close()
@@ -108,16 +108,16 @@ export class PeerLinks {
     for (const link of this.#leaving) link.close()
   }
 
-  #begin(peer: string, address: PeerAddress, isGuest: boolean): void {
-    const before = this.#pairs.get(peer)
-    if (before !== undefined) this.#end(peer, before)
+  #open(peer: string, address: PeerAddress, isTemporary: boolean): void {
+    const previous = this.#pairs.get(peer)
+    if (previous !== undefined) this.#retire(peer, previous)
     const { link } = this.#deps
-    const pair = { address, isGuest, raft: link(peer, address, 'raft'), service: link(peer, address, 'service') }
+    const pair = { address, isTemporary, raft: link(peer, address, 'raft'), service: link(peer, address, 'service') }
     this.#pairs.set(peer, pair)
     if (this.#isStarted && !this.#isClosed) dial(pair)
   }
 
-  #end(peer: string, { raft, service }: Pair): void {
+  #retire(peer: string, { raft, service }: Pair): void {
     this.#pairs.delete(peer)
     raft.close()
     service.leave()
@@ -135,4 +135,4 @@ function dial({ raft, service }: Pair): void {
 }
 
 const isSame = (one: PeerAddress | undefined, other: PeerAddress | undefined): boolean =>
-  one === other || (one?.host === other?.host && one?.port === other?.port && isSame(one?.otherwise, other?.otherwise))
+  one === other || (one?.host === other?.host && one?.port === other?.port && isSame(one?.fallback, other?.fallback))

@@ -1,6 +1,6 @@
 /** A framed socket between two nodes. */
 import { nextTick } from 'node:process'
-import { BufferPool, type Loan } from '../../lib/buffer-pool.ts'
+import { BufferPool, type Lease } from '../../lib/buffer-pool.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { toError } from '../../lib/errors.ts'
 import { plainHost, type Sockets, type StreamSocket, writeAll } from '../../net/sockets.ts'
@@ -16,7 +16,7 @@ export interface PeerSocketEvents {
 
 export interface PeerSocket {
   /** Sends a frame, or returns false if the socket is closed or its send buffer is full. `lease` covers the payload. */
-  send(kind: PeerFrameKind, meta: unknown, payload: readonly Uint8Array[], loan?: Loan): boolean
+  send(kind: PeerFrameKind, meta: unknown, payload: readonly Uint8Array[], loan?: Lease): boolean
   listen(events: PeerSocketEvents): void
   /** Marks the handshake as complete, which lifts its deadline and frame size limit. */
   admit(): void
@@ -49,10 +49,10 @@ export interface PeerNetworkDeps {
 }
 
 /** Size of the buffer pool for received appends, which arrive one at a time and vary in size. */
-const SPARE_BYTES = 4 * 1024 * 1024
+const POOL_BYTES = 4 * 1024 * 1024
 
 export function streamPeerNetwork({ sockets, clock, limits }: PeerNetworkDeps): PeerNetwork {
-  const blocks = new BufferPool(SPARE_BYTES)
+  const blocks = new BufferPool(POOL_BYTES)
   return {
     dial(host, port, timeoutMs) {
       return new Promise((resolve, reject) => {
@@ -68,18 +68,18 @@ export function streamPeerNetwork({ sockets, clock, limits }: PeerNetworkDeps): 
     },
     async listen(host, port, accept) {
       const open = new Set<StreamSocket>()
-      const strangers = new HandshakeTimeout(clock)
+      const handshakes = new HandshakeTimeout(clock)
       const listener = await sockets.listen({
         host,
         port,
         admits(socket) {
-          strangers.came(socket)
+          handshakes.track(socket)
           return true
         },
         accept(socket) {
           open.add(socket)
           socket.once('close', () => open.delete(socket))
-          accept(wrap(socket, limits, blocks, strangers.came(socket)))
+          accept(wrap(socket, limits, blocks, handshakes.track(socket)))
         },
         failed() {},
       })
@@ -96,7 +96,7 @@ export function streamPeerNetwork({ sockets, clock, limits }: PeerNetworkDeps): 
 }
 
 /** Up to this size, a tick's frames are concatenated, because the copy is cheaper than a vectored write. */
-const JOINED_BYTES = 4_096
+const CONCAT_MAX_BYTES = 4_096
 
 /** Handshake frames are a few hundred bytes. */
 const HANDSHAKE_FRAME_BYTES = 4_096
@@ -104,20 +104,20 @@ const HANDSHAKE_FRAME_BYTES = 4_096
 function wrap(socket: StreamSocket, limits: PeerSocketLimits, blocks: BufferPool, admitted?: () => void): PeerSocket {
   const splitter = new PeerFrameSplitter(HANDSHAKE_FRAME_BYTES, blocks)
   /** The frames queued in this tick, written with one system call. */
-  let leaving: Uint8Array[] = []
-  let leavingBytes = 0
-  let loans: Loan[] = []
+  let queued: Uint8Array[] = []
+  let queuedBytes = 0
+  let loans: Lease[] = []
   let failure: Error | undefined
   socket.on('error', (error) => {
     failure = error
   })
-  function leave(): void {
-    const parts = leaving.length > 1 && leavingBytes <= JOINED_BYTES ? [Buffer.concat(leaving, leavingBytes)] : leaving
-    const lent = loans
-    leaving = []
-    leavingBytes = 0
+  function flush(): void {
+    const parts = queued.length > 1 && queuedBytes <= CONCAT_MAX_BYTES ? [Buffer.concat(queued, queuedBytes)] : queued
+    const written = loans
+    queued = []
+    queuedBytes = 0
     loans = []
-    if (!socket.destroyed) writeAll(socket, parts, lent)
+    if (!socket.destroyed) writeAll(socket, parts, written)
   }
   return {
     remoteHost: plainHost(socket.remoteAddress),
@@ -126,11 +126,11 @@ function wrap(socket: StreamSocket, limits: PeerSocketLimits, blocks: BufferPool
       admitted?.()
     },
     send(kind, meta, payload, loan) {
-      if (socket.destroyed || leavingBytes + socket.writableLength > limits.maxOutgoingBytes) return false
-      if (leaving.length === 0) nextTick(leave)
+      if (socket.destroyed || queuedBytes + socket.writableLength > limits.maxOutgoingBytes) return false
+      if (queued.length === 0) nextTick(flush)
       for (const part of encodePeerFrame(kind, meta, payload)) {
-        leaving.push(part)
-        leavingBytes += part.byteLength
+        queued.push(part)
+        queuedBytes += part.byteLength
       }
       if (loan !== undefined) loans.push(loan)
       return true
@@ -140,7 +140,7 @@ function wrap(socket: StreamSocket, limits: PeerSocketLimits, blocks: BufferPool
         try {
           for (const frame of splitter.push(chunk)) {
             if (!socket.destroyed) events.frame(frame)
-            if (frame.kind === PeerFrameKind.laidOut) frame.block?.letGo()
+            if (frame.kind === PeerFrameKind.fixedLayout) frame.block?.release()
           }
         } catch (error) {
           socket.destroy(toError(error))

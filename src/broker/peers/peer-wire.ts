@@ -34,9 +34,9 @@ export const PeerFrameKind = {
   request: 4,
   response: 5,
   oneway: 6,
-  refusal: 7,
+  rejection: 7,
   /** A Raft message whose meta uses the binary layout in `raft-layout.ts`. */
-  laidOut: 8,
+  fixedLayout: 8,
   /** A liveness probe, answered immediately on either lane. */
   ping: 9,
   pong: 10,
@@ -69,7 +69,7 @@ function isKind(kind: number): kind is PeerFrameKind {
 
 /** Encodes a frame as a list of buffers for a corked socket, without copying the payload. */
 export function encodePeerFrame(kind: PeerFrameKind, meta: unknown, payload: readonly Uint8Array[]): Uint8Array[] {
-  const packed = kind === PeerFrameKind.laidOut && Buffer.isBuffer(meta) ? meta : pack(meta)
+  const packed = kind === PeerFrameKind.fixedLayout && Buffer.isBuffer(meta) ? meta : pack(meta)
   let payloadBytes = 0
   for (const part of payload) payloadBytes += part.byteLength
   const head = Buffer.allocUnsafe(HEAD_BYTES + packed.byteLength)
@@ -81,9 +81,9 @@ export function encodePeerFrame(kind: PeerFrameKind, meta: unknown, payload: rea
 }
 
 /** Validates a value from a peer with `guard`. Throws `PEER_BAD_FRAME`, describing the value as `label`. */
-export function fromPeer<T>(guard: Guard<T>, value: unknown, what: string): T {
+export function fromPeer<T>(guard: Guard<T>, value: unknown, label: string): T {
   if (guard(value)) return value
-  throw peerErrors.create('PEER_BAD_FRAME', `a peer sent a malformed ${what}`)
+  throw peerErrors.create('PEER_BAD_FRAME', `a peer sent a malformed ${label}`)
 }
 
 /** Splits a byte stream into frames. Throws `PEER_BAD_FRAME` on malformed input. */
@@ -133,7 +133,7 @@ function parse(frame: Buffer, block: Block | undefined): PeerFrame {
   const packed = frame.subarray(HEAD_BYTES_COUNTED, metaEnd)
   let meta: unknown = packed
   try {
-    if (kind !== PeerFrameKind.laidOut) meta = unpackBounded(packed, META_VALUES_MAX)
+    if (kind !== PeerFrameKind.fixedLayout) meta = unpackBounded(packed, META_VALUES_MAX)
   } catch (error) {
     throw peerErrors.create('PEER_BAD_FRAME', `a peer sent invalid meta: ${errorMessage(error)}`, error)
   }

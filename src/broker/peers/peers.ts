@@ -7,28 +7,28 @@ import type { Log } from '../../lib/log.ts'
 import { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
 import { isMessage } from '../../raft/protocol/message-guards.ts'
 import type { Envelope } from '../../raft/protocol/ports.ts'
-import { isAnswer } from '../../raft/protocol/message.ts'
+import { isFollowerReply } from '../../raft/protocol/message.ts'
 import { IncomingPeers } from './incoming-peers.ts'
 import type { PeerAuth } from './peer-auth.ts'
 import type { Hello, Identity, KnownMembers, Lane } from './peer-handshake.ts'
 import { parseAddress } from '../config/options-values.ts'
 import {
   PeerLink,
-  type OnServiceAnswer,
+  type OnServiceResponse,
   type PeerAddress,
   type PeerLinkOptions,
-  type ServiceAnswer,
+  type ServiceResponse,
   type ServiceRequest,
 } from './peer-link.ts'
 import { PeerLinks } from './peer-links.ts'
 import { peerErrors } from './peer-errors.ts'
 import type { PeerListener, PeerNetwork } from './peer-socket.ts'
 import { PeerFrameKind, type PeerFrame } from './peer-wire.ts'
-import { layOut, readLaidOut } from './raft-layout.ts'
+import { encodeFixed, decodeFixed } from './raft-layout.ts'
 import { type ServiceHandler, ServiceHandlers } from './service-handlers.ts'
 
 /** The Raft driver as seen by the transport. It is attached after recovery; until then, Raft frames are dropped. */
-export interface RaftEnd {
+export interface RaftReceiver {
   receive(from: string, envelope: Envelope): void
   peerStarted(peer: string, incarnation: string): void
   /**
@@ -56,9 +56,9 @@ export interface PeerMembers {
   readonly removed: KnownMembers['removed']
 }
 
-const nobody: ReadonlySet<string> = new Set()
+const NO_NODES: ReadonlySet<string> = new Set()
 /** Generous, because a node that is starting up may read a hello late. */
-const CLOCKS_APART_MS = 5_000
+const CLOCK_SKEW_WARN_MS = 5_000
 
 /** Beyond this many, the hello of a non-member is forgotten when it disconnects. */
 const HELLOS_MAX = 256
@@ -80,32 +80,32 @@ export class Peers {
   readonly #warnings: RateLimitedLogger
   #isRemoved = false
   #members: KnownMembers
-  #raft: RaftEnd | undefined
+  #raft: RaftReceiver | undefined
   #listener: PeerListener | undefined
 
   constructor(deps: PeersDeps) {
     this.#deps = deps
     this.#warnings = new RateLimitedLogger(deps)
     this.#ownId = deps.identity().id
-    this.#members = { ids: new Set(deps.addresses.keys()), removed: nobody }
+    this.#members = { ids: new Set(deps.addresses.keys()), removed: NO_NODES }
     this.#links = new PeerLinks({
       ownId: this.#ownId,
       clock: deps.clock,
       link: (peer, address, lane) => this.#link(peer, address, lane),
     })
-    this.#links.keep(deps.addresses, nobody, () => false)
+    this.#links.reconcile(deps.addresses, NO_NODES, () => false)
     this.#incoming = new IncomingPeers({
       identity: deps.identity,
       members: () => this.#members,
       auth: deps.auth,
       log: deps.log,
       warnings: this.#warnings,
-      greeted: (hello) => {
-        this.#welcome(hello)
-        this.#met(hello.from, hello)
+      onHello: (hello) => {
+        this.#linkIfUnknown(hello)
+        this.#recordHello(hello.from, hello)
       },
       raftFrame: (from, frame) => this.#raftFrame(from, frame),
-      serviceFrame: (socket, from, frame) => void this.#handlers.answer(socket, from, frame),
+      serviceFrame: (socket, from, frame) => void this.#handlers.respond(socket, from, frame),
       lost: (peer, lane) => {
         if (lane === 'service') for (const listener of this.#lostListeners) listener(peer)
         this.#raft?.peerLost(peer)
@@ -125,9 +125,9 @@ export class Peers {
   }
 
   /** Peers whose latest handshake with this node failed, and why. */
-  get refusals(): { readonly peer: string; readonly reason: string }[] {
+  get rejections(): { readonly peer: string; readonly reason: string }[] {
     return this.ids.flatMap((peer) => {
-      const reason = this.#links.raft(peer)?.refusal
+      const reason = this.#links.raft(peer)?.rejection
       return reason === undefined ? [] : [{ peer, reason }]
     })
   }
@@ -142,9 +142,9 @@ export class Peers {
    */
   setMembers({ addresses, removed }: PeerMembers): void {
     this.#members = { ids: new Set(addresses.keys()), removed }
-    this.#links.keep(addresses, removed, (peer) => this.isConnected(peer))
+    this.#links.reconcile(addresses, removed, (peer) => this.isConnected(peer))
     // Slaves keep joining under new ids, so this map would grow without bound.
-    for (const gone of [...this.#hellos.keys()].filter((peer) => removed.has(peer))) this.#hellos.delete(gone)
+    for (const id of [...this.#hellos.keys()].filter((peer) => removed.has(peer))) this.#hellos.delete(id)
     this.#incoming.membersChanged(this.#members)
   }
 
@@ -156,7 +156,7 @@ export class Peers {
 
   /** Registers the handler for `method`. */
   handle(method: string, handler: ServiceHandler): void {
-    this.#handlers.declare(method, handler)
+    this.#handlers.register(method, handler)
   }
 
   /** Called whenever a service link to a peer opens. */
@@ -170,17 +170,17 @@ export class Peers {
   }
 
   /** Routes Raft frames to `raft`, after passing it all known peer incarnations. */
-  attachRaft(raft: RaftEnd): void {
+  attachRaft(raft: RaftReceiver): void {
     this.#raft = raft
     for (const [peer, { incarnation }] of this.#hellos) raft.peerStarted(peer, incarnation)
   }
 
   /** `PeerTransport.send` of the Raft driver: at most once, never blocking. */
   send(to: string, envelope: Envelope): void {
-    const { message, payload, loan } = envelope
-    const laidOut = layOut(message)
-    if (laidOut === undefined) this.#links.raft(to)?.send(PeerFrameKind.raft, message, payload, loan)
-    else this.#links.raft(to)?.send(PeerFrameKind.laidOut, laidOut, payload, loan)
+    const { message, payload, lease } = envelope
+    const encoded = encodeFixed(message)
+    if (encoded === undefined) this.#links.raft(to)?.send(PeerFrameKind.raft, message, payload, lease)
+    else this.#links.raft(to)?.send(PeerFrameKind.fixedLayout, encoded, payload, lease)
   }
 
   /** Whether `peer` has an inbound connection to this node. */
@@ -194,24 +194,24 @@ export class Peers {
   }
 
   /** Sends a request to `peer`. `done` is called exactly once, with a response or a `PEER_*` error. */
-  request(peer: string, request: ServiceRequest, done: OnServiceAnswer): void {
+  request(peer: string, request: ServiceRequest, done: OnServiceResponse): void {
     const link = this.#links.service(peer)
     if (link === undefined) return done(peerErrors.create('PEER_UNREACHABLE', `unknown peer ${peer}`), undefined)
     link.request(request, done)
   }
 
   /** The promise form of `request`. */
-  ask(peer: string, request: ServiceRequest): Promise<ServiceAnswer> {
+  ask(peer: string, request: ServiceRequest): Promise<ServiceResponse> {
     return new Promise((resolve, reject) => {
-      this.request(peer, request, (error, answer) => {
-        if (answer === undefined) reject(error ?? peerErrors.create('PEER_FAILED', 'no response'))
-        else resolve(answer)
+      this.request(peer, request, (error, response) => {
+        if (response === undefined) reject(error ?? peerErrors.create('PEER_FAILED', 'no response'))
+        else resolve(response)
       })
     })
   }
 
   /** Sends a one-way message, which is dropped if there is no connection. */
-  tell(peer: string, method: string, meta: unknown, payload: readonly Uint8Array[] = []): void {
+  notify(peer: string, method: string, meta: unknown, payload: readonly Uint8Array[] = []): void {
     this.#links.service(peer)?.send(PeerFrameKind.oneway, { method, meta }, payload)
   }
 
@@ -243,7 +243,7 @@ export class Peers {
       clock,
       log,
       options: link,
-      greeted: (welcome) => this.#met(peer, welcome),
+      onWelcome: (welcome) => this.#recordHello(peer, welcome),
       opened: () => {
         if (lane === 'service') for (const listener of this.#openedListeners) listener(peer)
       },
@@ -254,21 +254,21 @@ export class Peers {
     })
   }
 
-  #met(peer: string, hello: Hello): void {
+  #recordHello(peer: string, hello: Hello): void {
     const { incarnation } = hello
-    const before = this.#hellos.get(peer)
+    const previous = this.#hellos.get(peer)
     this.#hellos.set(peer, hello)
-    if (before?.incarnation === incarnation) return
-    this.#tellClocksApart(peer, hello)
+    if (previous?.incarnation === incarnation) return
+    this.#warnOfClockSkew(peer, hello)
     this.#links.restarted(peer, incarnation)
     this.#raft?.peerStarted(peer, incarnation)
   }
 
   /** Clock skew affects only scheduled messages, which are delivered by the leader's clock. */
-  #tellClocksApart(member: string, { nowMs }: Hello): void {
+  #warnOfClockSkew(member: string, { nowMs }: Hello): void {
     const { clock, log } = this.#deps
     const aheadMs = nowMs === undefined ? 0 : nowMs - clock.nowMs()
-    if (Math.abs(aheadMs) < CLOCKS_APART_MS) return
+    if (Math.abs(aheadMs) < CLOCK_SKEW_WARN_MS) return
     log.warn(
       { member, aheadMs },
       'clock skew detected between this node and a member; after a leader change, scheduled messages may be delivered early or late. ' +
@@ -277,20 +277,20 @@ export class Peers {
   }
 
   /** Links back to an unknown peer, so that a new or lagging node can respond to it. */
-  #welcome({ from, place }: Hello): void {
+  #linkIfUnknown({ from, place }: Hello): void {
     const address = place === undefined ? undefined : parseAddress(place)
-    if (address !== undefined && !this.#members.ids.has(from)) this.#links.welcome(from, address)
+    if (address !== undefined && !this.#members.ids.has(from)) this.#links.addTemporary(from, address)
   }
 
   #raftFrame(from: string, frame: PeerFrame): void {
     const { kind, meta } = frame
-    const isLaidOut = kind === PeerFrameKind.laidOut && meta instanceof Uint8Array
-    if (!isLaidOut && kind !== PeerFrameKind.raft) return
-    const message = isLaidOut ? readLaidOut(meta, from, this.#ownId) : meta
+    const isFixedLayout = kind === PeerFrameKind.fixedLayout && meta instanceof Uint8Array
+    if (!isFixedLayout && kind !== PeerFrameKind.raft) return
+    const message = isFixedLayout ? decodeFixed(meta, from, this.#ownId) : meta
     if (!isMessage(message) || message.from !== from) {
       return this.#warnings.warn({ peer: from }, 'dropped a malformed Raft message')
     }
-    if (isAnswer(message)) this.#links.raft(from)?.heard()
+    if (isFollowerReply(message)) this.#links.raft(from)?.markAlive()
     this.#raft?.receive(from, { message, payload: frame.payload.byteLength === 0 ? [] : [frame.payload] })
   }
 }

@@ -20,12 +20,12 @@ const RUN_BYTES = 3 * INT
 const REPLY_BYTES = 1 + 6 * INT
 
 /** Encodes a message without `from` and `to`. Returns undefined if it has no fixed layout and needs MessagePack. */
-export function layOut(message: Message): Buffer | undefined {
-  if (message.type === 'appendReply') return layOutReply(message)
-  return message.type === 'append' && message.memberships.length === 0 ? layOutAppend(message) : undefined
+export function encodeFixed(message: Message): Buffer | undefined {
+  if (message.type === 'appendReply') return encodeReply(message)
+  return message.type === 'append' && message.memberships.length === 0 ? encodeAppend(message) : undefined
 }
 
-function layOutAppend({ term, session, prevIndex, prevTerm, commit, durable, runs }: Append): Buffer {
+function encodeAppend({ term, session, prevIndex, prevTerm, commit, durable, runs }: Append): Buffer {
   const bytes = Buffer.allocUnsafe(RUNS_AT + runs.length * RUN_BYTES)
   bytes[0] = APPEND
   writeInt64(bytes, 1, term)
@@ -44,7 +44,7 @@ function layOutAppend({ term, session, prevIndex, prevTerm, commit, durable, run
   return bytes
 }
 
-function layOutReply({ term, session, match, end, durable, filling }: AppendReply): Buffer {
+function encodeReply({ term, session, match, end, durable, filling }: AppendReply): Buffer {
   const bytes = Buffer.allocUnsafe(REPLY_BYTES)
   bytes[0] = APPEND_REPLY
   writeInt64(bytes, 1, term)
@@ -57,15 +57,15 @@ function layOutReply({ term, session, match, end, durable, filling }: AppendRepl
 }
 
 /** Decodes the output of `encodeFixed`. Throws `PEER_BAD_FRAME` on malformed input. */
-export function readLaidOut(bytes: Uint8Array, from: string, to: string): Message {
+export function decodeFixed(bytes: Uint8Array, from: string, to: string): Message {
   const [kind] = bytes
   const runBytes = bytes.length - RUNS_AT
-  if (kind === APPEND_REPLY && bytes.length === REPLY_BYTES) return readReply(bytes, from, to)
-  if (kind === APPEND && runBytes >= 0 && runBytes % RUN_BYTES === 0) return readAppend(bytes, from, to)
+  if (kind === APPEND_REPLY && bytes.length === REPLY_BYTES) return decodeReply(bytes, from, to)
+  if (kind === APPEND && runBytes >= 0 && runBytes % RUN_BYTES === 0) return decodeAppend(bytes, from, to)
   throw peerErrors.create('PEER_BAD_FRAME', `a peer sent a message of kind ${kind} with ${bytes.length} bytes`)
 }
 
-function readAppend(bytes: Uint8Array, from: string, to: string): Append {
+function decodeAppend(bytes: Uint8Array, from: string, to: string): Append {
   const runs: TermRun[] = []
   for (let at = RUNS_AT; at < bytes.length; at += RUN_BYTES) {
     runs.push({
@@ -89,7 +89,7 @@ function readAppend(bytes: Uint8Array, from: string, to: string): Append {
   }
 }
 
-function readReply(bytes: Uint8Array, from: string, to: string): AppendReply {
+function decodeReply(bytes: Uint8Array, from: string, to: string): AppendReply {
   return {
     type: 'appendReply',
     from,

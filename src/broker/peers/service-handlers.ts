@@ -15,20 +15,20 @@ export type ServiceHandler = (
 export class ServiceHandlers {
   readonly #handlers = new Map<string, ServiceHandler>()
 
-  declare(method: string, handler: ServiceHandler): void {
+  register(method: string, handler: ServiceHandler): void {
     this.#handlers.set(method, handler)
   }
 
   /** Handles a request from `from` and responds over `socket`. Never rejects. */
-  async answer(socket: PeerSocket, from: string, frame: PeerFrame): Promise<void> {
+  async respond(socket: PeerSocket, from: string, frame: PeerFrame): Promise<void> {
     const { id, method, meta } = isObject(frame.meta) ? frame.meta : {}
     const isOneway = frame.kind === PeerFrameKind.oneway
     if (!isString(method) || !(isOneway || (frame.kind === PeerFrameKind.request && isCount(id)))) return socket.close()
     try {
       const handler = this.#handlers.get(method)
       if (handler === undefined) throw peerErrors.create('PEER_FAILED', `unknown peer method ${method}`)
-      const answer = await handler(from, meta, frame.payload)
-      if (!isOneway) socket.send(PeerFrameKind.response, { id, meta: answer.meta }, answer.payload ?? [])
+      const respond = await handler(from, meta, frame.payload)
+      if (!isOneway) socket.send(PeerFrameKind.response, { id, meta: respond.meta }, respond.payload ?? [])
     } catch (error) {
       // A one-way message has no error response. Its content is either resent later or optional.
       if (!isOneway) socket.send(PeerFrameKind.response, { id, error: errorMessage(error) }, [])

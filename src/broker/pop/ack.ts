@@ -8,7 +8,7 @@ import type { MessageStore } from '../../store/index.ts'
 import type { Handlers } from '../api/broker-api.ts'
 import type { RequestOf } from '../api/operations.ts'
 import type { Receipt } from '../api/shapes.ts'
-import { refusal } from '../common/errors.ts'
+import { brokerError } from '../common/errors.ts'
 import type { TruncatedQueues } from '../consume/truncated-queues.ts'
 import type { Topics } from '../metadata/topics.ts'
 import type { Leadership } from '../replication/leadership.ts'
@@ -25,7 +25,7 @@ export interface AckDeps {
   readonly proposer: PopProposer
   readonly acks: AcksInFlight
   readonly popHold: PopHold
-  readonly truncatedQueues: Pick<TruncatedQueues, 'met'>
+  readonly truncatedQueues: Pick<TruncatedQueues, 'observe'>
   readonly leadership: Pick<Leadership, 'readBarrier'>
   readonly store: Pick<MessageStore, 'queueBounds'>
   readonly clock: Clock
@@ -38,7 +38,7 @@ const INVISIBLE_MAX_MS = 365 * 86_400_000
 
 export function checkInvisibleTime(invisibleMs: number, minMs: number): void {
   if (invisibleMs >= minMs && invisibleMs <= INVISIBLE_MAX_MS) return
-  throw refusal(
+  throw brokerError(
     'BROKER_INVALID_PARAMETER',
     `invisibleTime must be ${minMs} to ${INVISIBLE_MAX_MS} ms, got ${invisibleMs}`,
   )
@@ -51,9 +51,9 @@ export function ackHandlers(deps: AckDeps): Pick<Handlers, 'ack' | 'ackBatch' | 
     ack: (request) => acknowledge(checkedQueue(request), request.receipt, [request.queueOffset]),
 
     async ackBatch({ acks }) {
-      if (acks.length === 0) throw refusal('BROKER_NO_MESSAGE', 'the batch has no acknowledgements')
+      if (acks.length === 0) throw brokerError('BROKER_NO_MESSAGE', 'the batch has no acknowledgements')
       if (acks.length > ACKS_MAX || acks.some(({ queueOffsets }) => queueOffsets.length > ACKS_MAX)) {
-        throw refusal('BROKER_INVALID_PARAMETER', `a batch may contain at most ${ACKS_MAX} acknowledgements`)
+        throw brokerError('BROKER_INVALID_PARAMETER', `a batch may contain at most ${ACKS_MAX} acknowledgements`)
       }
       await Promise.all(
         acks.map(({ topic, group, queueId, receipt, queueOffsets }) => {
@@ -68,7 +68,7 @@ export function ackHandlers(deps: AckDeps): Pick<Handlers, 'ack' | 'ackBatch' | 
       const queue = checkedQueue(request)
       const { queueOffset: offset, invisibleMs, receipt } = request
       // `checkedQueue` accepts the end of the queue, as RocketMQ does for an acknowledgement.
-      if (offset === boundsOf(queue).max) throw refusal('BROKER_NO_MESSAGE', `there is no message at ${offset}`)
+      if (offset === boundsOf(queue).max) throw brokerError('BROKER_NO_MESSAGE', `there is no message at ${offset}`)
       checkInvisibleTime(invisibleMs, 0)
       const { popTimeMs } = receipt
       const nowMs = clock.nowMs()
@@ -121,10 +121,10 @@ export function ackHandlers(deps: AckDeps): Pick<Handlers, 'ack' | 'ackBatch' | 
     return checkpoints.inFlight(queue) >= deps.options.popInflightMessageThreshold
   }
 
-  function change(key: string, offsets: readonly number[], wanted: PopChange): Promise<unknown> {
+  function change(key: string, offsets: readonly number[], popChange: PopChange): Promise<unknown> {
     return deps.acks.during(
       offsets.map((offset) => messageKey(key, offset)),
-      () => proposer.propose(wanted),
+      () => proposer.propose(popChange),
     )
   }
 
@@ -134,7 +134,7 @@ export function ackHandlers(deps: AckDeps): Pick<Handlers, 'ack' | 'ackBatch' | 
 
   /** Detects a queue that has become shorter than what a consumer has seen. */
   function noteDelivered(queue: PopQueue, queueOffset: number): void {
-    deps.truncatedQueues.met({
+    deps.truncatedQueues.observe({
       topic: queue.topic,
       queueId: queue.queueId,
       readTo: queueOffset + 1,
@@ -144,9 +144,10 @@ export function ackHandlers(deps: AckDeps): Pick<Handlers, 'ack' | 'ackBatch' | 
 
   function checkedQueue({ topic, group, queueId, queueOffset }: RequestOf<'ack'>): PopQueue {
     const config = topics.get(topic)
-    if (config === undefined) throw refusal('BROKER_TOPIC_NOT_EXIST', `topic[${topic}] not exist, apply first please! `)
+    if (config === undefined)
+      throw brokerError('BROKER_TOPIC_NOT_EXIST', `topic[${topic}] not exist, apply first please! `)
     if (queueId < 0 || queueId >= config.readQueueNums) {
-      throw refusal(
+      throw brokerError(
         'BROKER_MESSAGE_ILLEGAL',
         `queueId[${queueId}] is illegal, topic:[${topic}] topicConfig.readQueueNums:[${config.readQueueNums}]`,
       )
@@ -155,7 +156,7 @@ export function ackHandlers(deps: AckDeps): Pick<Handlers, 'ack' | 'ackBatch' | 
     noteDelivered(queue, queueOffset)
     const { min, max } = boundsOf(queue)
     if (queueOffset < min || queueOffset > max) {
-      throw refusal(
+      throw brokerError(
         'BROKER_NO_MESSAGE',
         `offset is illegal, key:${topic}@${queueId}, commit:${queueOffset}, store:${min}~${max}`,
       )

@@ -12,7 +12,7 @@ import type { PopProposer } from './checkpoint-proposer.ts'
 import { PopExpiryTracker } from './pop-expiry-tracker.ts'
 
 export interface BlockedQueuesDeps {
-  readonly ordered: Pick<OrderedPops, 'unfinished' | 'opensMs'>
+  readonly ordered: Pick<OrderedPops, 'unfinished' | 'unblocksAtMs'>
   readonly proposer: Pick<PopProposer, 'propose'>
   readonly popHold: Pick<PopHold, 'wake'>
   readonly leadership: Pick<Leadership, 'isReady'>
@@ -25,38 +25,38 @@ const PERIOD_MS = 1_000
 export class BlockedQueues {
   readonly #deps: BlockedQueuesDeps
   readonly #timer: Timer
-  readonly #seen: PopExpiryTracker
-  #isOpening = false
+  readonly #expiry: PopExpiryTracker
+  #isUnblocking = false
 
   constructor(deps: BlockedQueuesDeps) {
     this.#deps = deps
-    this.#seen = new PopExpiryTracker(deps.clock)
-    this.#timer = deps.clock.every(PERIOD_MS, () => this.#look())
+    this.#expiry = new PopExpiryTracker(deps.clock)
+    this.#timer = deps.clock.every(PERIOD_MS, () => this.#check())
   }
 
   close(): void {
     this.#timer.cancel()
   }
 
-  #look(): void {
+  #check(): void {
     const { ordered, leadership, clock, log } = this.#deps
-    if (this.#isOpening || !leadership.isReady) return
+    if (this.#isUnblocking || !leadership.isReady) return
     const nowMs = clock.nowMs()
     // A negative duration means that a corrected clock has already changed the visibility, so the queue unblocks by
     // itself.
     const unfinished = [...ordered.unfinished()].filter(({ invisibleMs }) => invisibleMs >= 0)
-    const overdue = this.#seen.over(unfinished).filter((pop) => ordered.opensMs(pop) > nowMs)
+    const overdue = this.#expiry.expired(unfinished).filter((pop) => ordered.unblocksAtMs(pop) > nowMs)
     if (overdue.length === 0) return
-    this.#isOpening = true
-    Promise.all(overdue.map((pop) => this.#open(pop, nowMs)))
+    this.#isUnblocking = true
+    Promise.all(overdue.map((pop) => this.#unblock(pop, nowMs)))
       .catch((error: unknown) => {
         if (errorCode(error) === 'RMQ_ASSERTION') throw error
         log.debug({ reason: errorMessage(error) }, 'failed to unblock ordered queues; will retry')
       })
-      .finally(() => (this.#isOpening = false))
+      .finally(() => (this.#isUnblocking = false))
   }
 
-  async #open(pop: UnfinishedPop, visibleMs: number): Promise<void> {
+  async #unblock(pop: UnfinishedPop, visibleMs: number): Promise<void> {
     const { proposer, popHold } = this.#deps
     const { popTimeMs, offsets } = pop
     await Promise.all(

@@ -1,6 +1,6 @@
 /** Batches the checkpoint changes of one event loop turn into one log entry. */
 import type { Clock } from '../../lib/clock.ts'
-import { refusal } from '../common/errors.ts'
+import { brokerError } from '../common/errors.ts'
 import type { Proposals } from '../common/ports.ts'
 import { listOf } from './lists.ts'
 import { type PopChange, popCommands } from './checkpoints.ts'
@@ -22,8 +22,8 @@ const CHANGES_PER_ENTRY = 1_000
 
 export class PopProposer {
   readonly #deps: PopProposerDeps
-  #gathered: Pending[] = []
-  #undecided = 0
+  #batch: Pending[] = []
+  #pendingCount = 0
 
   constructor(deps: PopProposerDeps) {
     this.#deps = deps
@@ -32,23 +32,23 @@ export class PopProposer {
   /** Resolves with the result of applying the change. Rejects like `Proposals.command`. */
   propose(change: PopChange): Promise<unknown> {
     const { maxPending, clock } = this.#deps
-    if (this.#undecided >= maxPending) {
+    if (this.#pendingCount >= maxPending) {
       return Promise.reject(
-        refusal('BROKER_BUSY', `too many pending pops and acknowledgements (${this.#undecided}); retry later`),
+        brokerError('BROKER_BUSY', `too many pending pops and acknowledgements (${this.#pendingCount}); retry later`),
       )
     }
-    this.#undecided++
+    this.#pendingCount++
     return new Promise((resolve, reject) => {
-      if (this.#gathered.length === 0) clock.endOfTurn(() => this.#flush())
-      this.#gathered.push({ change, resolve, reject })
+      if (this.#batch.length === 0) clock.endOfTurn(() => this.#flush())
+      this.#batch.push({ change, resolve, reject })
     })
   }
 
   #flush(): void {
-    const gathered = this.#gathered
-    this.#gathered = []
-    for (let at = 0; at < gathered.length; at += CHANGES_PER_ENTRY) {
-      void this.#send(gathered.slice(at, at + CHANGES_PER_ENTRY))
+    const batch = this.#batch
+    this.#batch = []
+    for (let at = 0; at < batch.length; at += CHANGES_PER_ENTRY) {
+      void this.#send(batch.slice(at, at + CHANGES_PER_ENTRY))
     }
   }
 
@@ -60,7 +60,7 @@ export class PopProposer {
     } catch (error) {
       for (const { reject } of pending) reject(error)
     } finally {
-      this.#undecided -= pending.length
+      this.#pendingCount -= pending.length
     }
   }
 }

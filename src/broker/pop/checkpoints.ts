@@ -106,7 +106,7 @@ export class PopCheckpoints implements ReplicatedTable {
     if (op === 'revive') {
       for (const end of list) {
         const [key, offsets] = listOf(end)
-        this.#done(String(key), numbersOf(offsets))
+        this.#acknowledge(String(key), numbersOf(offsets))
       }
       return undefined
     }
@@ -114,9 +114,9 @@ export class PopCheckpoints implements ReplicatedTable {
   }
 
   /** Removes matching checkpoints, as part of an entry that deletes a topic or group, or resets offsets. */
-  forget(is: (queue: PopQueue) => boolean): void {
-    for (const row of Array.from(this.#rows.values())) if (is(row)) this.#delete(row)
-    this.ordered.forget(is)
+  forget(matches: (queue: PopQueue) => boolean): void {
+    for (const row of Array.from(this.#rows.values())) if (matches(row)) this.#delete(row)
+    this.ordered.forget(matches)
   }
 
   takeChanges(): ReadonlyMap<string, unknown> {
@@ -131,13 +131,13 @@ export class PopCheckpoints implements ReplicatedTable {
 
   load(rows: Iterable<readonly [key: string, value: unknown]>): void {
     const all = [...rows]
-    this.ordered.load(all.filter(([key]) => OrderedPops.isOwn(key)))
+    this.ordered.load(all.filter(([key]) => OrderedPops.isOrderedKey(key)))
     this.#rows.load(
-      all.filter(([key]) => !OrderedPops.isOwn(key)),
+      all.filter(([key]) => !OrderedPops.isOrderedKey(key)),
       (value, key) => decode(key, value),
     )
     this.#queues.clear()
-    for (const row of this.#rows.values()) this.#enter(row)
+    for (const row of this.#rows.values()) this.#index(row)
   }
 
   #change(change: unknown): unknown {
@@ -146,7 +146,7 @@ export class PopCheckpoints implements ReplicatedTable {
       case 'pop':
         return this.#pop(args)
       case 'ack':
-        this.#done(String(args[0]), numbersOf(args[1]))
+        this.#acknowledge(String(args[0]), numbersOf(args[1]))
         return true
       case 'move':
         return this.#move(args)
@@ -175,7 +175,7 @@ export class PopCheckpoints implements ReplicatedTable {
     const [offset = 0, popTimeMs = 0, invisibleMs = 0] = numbersOf(rest)
     const row = this.#rows.get(String(key))
     if (row?.pending.has(offset) !== true) return false
-    this.#done(row.key, [offset])
+    this.#acknowledge(row.key, [offset])
     const { topic, group, queueId } = row
     const moved = checkpointKey(row, offset, popTimeMs)
     const pending = new Set([offset])
@@ -183,7 +183,7 @@ export class PopCheckpoints implements ReplicatedTable {
     return true
   }
 
-  #done(key: string, offsets: readonly number[]): void {
+  #acknowledge(key: string, offsets: readonly number[]): void {
     const row = this.#rows.get(key)
     if (row === undefined) return
     const inFlight = this.#queues.get(queueKey(row))
@@ -197,10 +197,10 @@ export class PopCheckpoints implements ReplicatedTable {
 
   #add(row: Row): void {
     this.#rows.set(row.key, row)
-    this.#enter(row)
+    this.#index(row)
   }
 
-  #enter(row: Row): void {
+  #index(row: Row): void {
     const key = queueKey(row)
     let inFlight = this.#queues.get(key)
     if (inFlight === undefined) this.#queues.set(key, (inFlight = { rows: new Set(), pending: 0 }))
@@ -264,11 +264,11 @@ function encode({ invisibleMs, pending }: Row): unknown {
 
 function decode(key: string, value: unknown): Row {
   const [topic = '', group = '', queueId, start, popTimeMs] = key.split('@')
-  const [invisibleMs = 0, ...steps] = numbersOf(value)
+  const [invisibleMs = 0, ...deltas] = numbersOf(value)
   const pending = new Set<number>()
   let last = 0
-  for (const step of steps) {
-    last += step
+  for (const delta of deltas) {
+    last += delta
     pending.add(last)
   }
   const place = { topic, group, queueId: Number(queueId), start: Number(start) }

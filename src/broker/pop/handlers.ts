@@ -6,7 +6,7 @@ import type { MessageStore } from '../../store/index.ts'
 import { type Callback, DEFERRED, type Handlers, fail } from '../api/broker-api.ts'
 import { type ClientSession, pollDeadline } from '../api/context.ts'
 import type { PopResult, PopRequest } from '../api/shapes.ts'
-import { refusal } from '../common/errors.ts'
+import { brokerError } from '../common/errors.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
 import { FilterCache } from '../consume/filter-cache.ts'
 import type { PullOffsets } from '../consume/pull-offsets.ts'
@@ -34,7 +34,7 @@ export interface PopHandlersDeps {
   readonly pops: Pops
   readonly popHold: PopHold
   readonly pullOffsets: Pick<PullOffsets, 'record'>
-  readonly resets: Pick<PullResets, 'popped'>
+  readonly resets: Pick<PullResets, 'onPop'>
   readonly store: Pick<MessageStore, 'pull' | 'queueBounds'>
   readonly leadership: Pick<Leadership, 'isReady'>
   readonly stats: Pick<BrokerStats, 'got' | 'getMissed'>
@@ -63,7 +63,7 @@ export function popHandlers(deps: PopHandlersDeps) {
     pop(request, context, done) {
       const { maxCount, invisibleMs, waitMs = 0, initMode = 'min' } = request
       if (maxCount > MESSAGES_MAX || maxCount < 1) {
-        throw refusal(
+        throw brokerError(
           'BROKER_INVALID_PARAMETER',
           `the broker[${identity.ip}] pop message's num is greater than ${MESSAGES_MAX}`,
         )
@@ -86,7 +86,7 @@ export function popHandlers(deps: PopHandlersDeps) {
       const selection = unfiltered(request)
       const deadlineMs = pollDeadline(context, request.waitMs, clock.monotonicMs())
       const poll = (mayWait: boolean): void => {
-        const hasMessages = pops.isWorthwhile(selection)
+        const hasMessages = pops.hasAvailable(selection)
         const shouldWait = !hasMessages && mayWait && deadlineMs > clock.monotonicMs()
         if (
           shouldWait &&
@@ -136,12 +136,12 @@ export function popHandlers(deps: PopHandlersDeps) {
   } satisfies Partial<Handlers>
 
   function attempt(pop: PendingPop, mayWait: boolean, round: number): void {
-    if (!deps.leadership.isReady) return pop.done(refusal('BROKER_NOT_LEADER', 'this node stepped down'))
+    if (!deps.leadership.isReady) return pop.done(brokerError('BROKER_NOT_LEADER', 'this node stepped down'))
     pops.pop(pop.selection).then(
       (taken) => {
         if (taken.count > 0) return deliver(pop, taken)
         // There is no await between this check and parking, so a new message cannot be missed.
-        const hasMore = pops.isWorthwhile(pop.selection)
+        const hasMore = pops.hasAvailable(pop.selection)
         if (hasMore && round < ROUNDS_MAX) attempt(pop, mayWait, round + 1)
         else parkOrComplete(pop, mayWait, hasMore)
       },
@@ -153,7 +153,7 @@ export function popHandlers(deps: PopHandlersDeps) {
     const { popTimeMs, queues, slices, rest: remaining } = taken
     deps.stats.got(topic, group, taken.count, taken.bytes)
     for (const { topic: source, queueId, start, offsets: popped } of queues) {
-      deps.resets.popped(source, group, queueId)
+      deps.resets.onPop(source, group, queueId)
       deps.pullOffsets.record({ topic: source, group, queueId, queueOffset: (popped.at(-1) ?? start) + 1 })
     }
     // Other pops could not read these queues in the meantime.
@@ -190,7 +190,7 @@ export function popHandlers(deps: PopHandlersDeps) {
 
   /** When a queue that an ordered pop blocks becomes available (RocketMQ enableNotifyAfterPopOrderLockRelease). */
   function unblockedMs(selection: Selection): number | undefined {
-    const inMs = pops.opensInMs(selection)
+    const inMs = pops.unblocksInMs(selection)
     return inMs === undefined ? undefined : clock.monotonicMs() + inMs
   }
 
@@ -204,25 +204,26 @@ export function popHandlers(deps: PopHandlersDeps) {
 
   function checkAccess({ topic: name, group: groupName, queueId }: PopQueue): void {
     if ((options.brokerPermission & Perm.read) === 0) {
-      throw refusal('BROKER_NO_PERMISSION', `the broker[${identity.ip}] pop message is forbidden`)
+      throw brokerError('BROKER_NO_PERMISSION', `the broker[${identity.ip}] pop message is forbidden`)
     }
     const topic = topics.get(name)
-    if (topic === undefined) throw refusal('BROKER_TOPIC_NOT_EXIST', `topic[${name}] not exist, apply first please! `)
-    if (!isReadable(topic)) throw refusal('BROKER_NO_PERMISSION', `the topic[${name}] peeking message is forbidden`)
+    if (topic === undefined)
+      throw brokerError('BROKER_TOPIC_NOT_EXIST', `topic[${name}] not exist, apply first please! `)
+    if (!isReadable(topic)) throw brokerError('BROKER_NO_PERMISSION', `the topic[${name}] peeking message is forbidden`)
     if (queueId >= topic.readQueueNums) {
-      throw refusal(
+      throw brokerError(
         'BROKER_INVALID_PARAMETER',
         `queueId[${queueId}] is illegal, topic:[${name}] topicConfig.readQueueNums:[${topic.readQueueNums}]`,
       )
     }
     const group = deps.autoCreate.group(groupName)
     if (group === undefined)
-      throw refusal('BROKER_GROUP_NOT_EXIST', `subscription group [${groupName}] does not exist, `)
+      throw brokerError('BROKER_GROUP_NOT_EXIST', `subscription group [${groupName}] does not exist, `)
     if (group instanceof Promise) group.catch(() => undefined)
     else if (!group.consumeEnable)
-      throw refusal('BROKER_NO_PERMISSION', `subscription group no permission, ${groupName}`)
+      throw brokerError('BROKER_NO_PERMISSION', `subscription group no permission, ${groupName}`)
     if (deps.forbidden.isReadForbidden(groupName, name)) {
-      throw refusal('BROKER_NO_PERMISSION', `the consumer group[${groupName}] is forbidden for topic[${name}]`)
+      throw brokerError('BROKER_NO_PERMISSION', `the consumer group[${groupName}] is forbidden for topic[${name}]`)
     }
   }
 }

@@ -16,5 +16,5 @@ function isList(value: unknown): value is readonly unknown[] {
 }
 
 function isNumbers(value: unknown): value is readonly number[] {
-  return isList(value) && value.every((one) => typeof one === 'number')
+  return isList(value) && value.every((item) => typeof item === 'number')
 }

@@ -40,7 +40,7 @@ export class OrderedPops {
     this.#deps = deps
   }
 
-  static isOwn(key: string): boolean {
+  static isOrderedKey(key: string): boolean {
     return key.startsWith(PREFIX)
   }
 
@@ -51,11 +51,11 @@ export class OrderedPops {
   isBlocked(queue: PopQueue, nowMs: number, attemptId: string | undefined): boolean {
     const row = this.#rows.get(keyOf(queue))
     if (row === undefined || (attemptId !== undefined && attemptId !== '' && attemptId === row.attemptId)) return false
-    return this.opensMs(queue) > nowMs
+    return this.unblocksAtMs(queue) > nowMs
   }
 
   /** The time at which the queue unblocks without further acknowledgements; -Infinity if it is not blocked. */
-  opensMs(queue: PopQueue): number {
+  unblocksAtMs(queue: PopQueue): number {
     const row = this.#rows.get(keyOf(queue))
     let last = -Infinity
     row?.offsets.forEach((_offset, at) => {
@@ -69,7 +69,7 @@ export class OrderedPops {
       const { topic, group, queueId, popTimeMs } = row
       const offsets = row.offsets.filter((_offset, at) => row.acked[at] !== true)
       const key = `${keyOf(row)}@${popTimeMs}`
-      yield { topic, group, queueId, key, popTimeMs, invisibleMs: this.opensMs(row) - popTimeMs, offsets }
+      yield { topic, group, queueId, key, popTimeMs, invisibleMs: this.unblocksAtMs(row) - popTimeMs, offsets }
     }
   }
 
@@ -88,12 +88,12 @@ export class OrderedPops {
   }
 
   /** Drops the row after an offset reset, because a late acknowledgement would undo the reset. */
-  moved(queue: PopQueue): void {
+  onOffsetReset(queue: PopQueue): void {
     this.#rows.delete(keyOf(queue))
   }
 
-  forget(is: (queue: PopQueue) => boolean): void {
-    for (const row of Array.from(this.#rows.values())) if (is(row)) this.#rows.delete(keyOf(row))
+  forget(matches: (queue: PopQueue) => boolean): void {
+    for (const row of Array.from(this.#rows.values())) if (matches(row)) this.#rows.delete(keyOf(row))
   }
 
   takeChanges(): Map<string, unknown> {
@@ -116,10 +116,10 @@ export class OrderedPops {
     if (this.isBlocked(queue, popTimeMs, String(attempt))) return false
     const before = this.#rows.get(keyOf(queue))
     // A retry of the same attempt lost its response, so it does not count as another delivery.
-    const more = attempt !== '' && before?.attemptId === attempt ? 0 : 1
+    const increment = attempt !== '' && before?.attemptId === attempt ? 0 : 1
     const counts = offsets.map((offset) => {
       const at = before?.offsets.indexOf(offset) ?? -1
-      return at < 0 ? 0 : (before?.counts[at] ?? 0) + more
+      return at < 0 ? 0 : (before?.counts[at] ?? 0) + increment
     })
     const fresh = { visibleMs: offsets.map(() => 0), acked: offsets.map(() => false) }
     this.#rows.set(keyOf(queue), {

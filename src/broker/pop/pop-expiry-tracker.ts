@@ -20,7 +20,7 @@ export class PopExpiryTracker {
   }
 
   /** Returns the expired pops among `all`, and stops tracking pops that are not in `all`. */
-  over<Waiting extends WaitingPop>(all: readonly Waiting[]): readonly Waiting[] {
+  expired<Waiting extends WaitingPop>(all: readonly Waiting[]): readonly Waiting[] {
     const [nowMs, monotonicMs] = [this.#clock.nowMs(), this.#clock.monotonicMs()]
     const known = this.#seen
     this.#seen = new Map()
@@ -28,8 +28,8 @@ export class PopExpiryTracker {
       const seen = known.get(key) ?? { sinceMs: monotonicMs, ageMs: nowMs - popTimeMs }
       this.#seen.set(key, seen)
       // The wall clock may have been ahead when the pop was first seen, and corrected since.
-      const watchedMs = monotonicMs - seen.sinceMs
-      return Math.max(watchedMs, Math.min(seen.ageMs + watchedMs, nowMs - popTimeMs)) >= invisibleMs
+      const trackedMs = monotonicMs - seen.sinceMs
+      return Math.max(trackedMs, Math.min(seen.ageMs + trackedMs, nowMs - popTimeMs)) >= invisibleMs
     })
   }
 }

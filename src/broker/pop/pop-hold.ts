@@ -5,7 +5,7 @@
  */
 import type { Clock, Timer } from '../../lib/clock.ts'
 
-export interface Waiting {
+export interface Waiter {
   readonly topics: readonly string[]
   readonly group: string
   /** -1 matches any queue. */
@@ -29,7 +29,7 @@ const SWEEP_PERIOD_MS = 250
 export class PopHold {
   readonly #deps: PopHoldDeps
   /** By topic, then group. */
-  readonly #byTopic = new Map<string, Map<string, Set<Waiting>>>()
+  readonly #byTopic = new Map<string, Map<string, Set<Waiter>>>()
   readonly #sweep: Timer
   #count = 0
 
@@ -39,11 +39,11 @@ export class PopHold {
   }
 
   /** Holds the request. Returns false if a limit on waiters is reached. */
-  wait(waiting: Waiting): boolean {
+  wait(waiter: Waiter): boolean {
     const { maxWaiting, maxWaitingPerGroup } = this.#deps.options
-    const held = this.#byTopic.get(waiting.topics[0] ?? '')?.get(waiting.group)?.size ?? 0
+    const held = this.#byTopic.get(waiter.topics[0] ?? '')?.get(waiter.group)?.size ?? 0
     if (this.#count >= maxWaiting || held >= maxWaitingPerGroup) return false
-    for (const topic of waiting.topics) this.#groupOf(topic, waiting.group).add(waiting)
+    for (const topic of waiter.topics) this.#groupOf(topic, waiter.group).add(waiter)
     this.#count++
     return true
   }
@@ -51,7 +51,7 @@ export class PopHold {
   /** Number of the group's requests that are waiting on the queue. */
   count(topic: string, group: string, queueId: number): number {
     const all = [...(this.#byTopic.get(topic)?.get(group) ?? [])]
-    return all.filter((waiting) => waiting.queueId === queueId).length
+    return all.filter((waiter) => waiter.queueId === queueId).length
   }
 
   /** Wakes one matching waiter per group after messages have arrived. */
@@ -70,7 +70,7 @@ export class PopHold {
   wakeAll(topic?: string): void {
     for (const [name, groups] of Array.from(this.#byTopic)) {
       if (topic !== undefined && name !== topic) continue
-      for (const waiting of [...groups.values()].flatMap((set) => [...set])) this.#run(waiting, true)
+      for (const waiter of [...groups.values()].flatMap((set) => [...set])) this.#run(waiter, true)
     }
   }
 
@@ -81,50 +81,50 @@ export class PopHold {
   }
 
   #wakeOne(topic: string, group: string, queueId: number): void {
-    const woken: Waiting[] = []
-    for (const waiting of this.#byTopic.get(topic)?.get(group) ?? []) {
+    const woken: Waiter[] = []
+    for (const waiter of this.#byTopic.get(topic)?.get(group) ?? []) {
       // A waiter's queue id refers to its main topic, so any queue of a retry topic matches.
-      const isAny = queueId < 0 || waiting.queueId < 0 || topic !== waiting.topics[0]
-      if (!isAny && waiting.queueId !== queueId) continue
-      woken.push(waiting)
-      if (waiting.isNotice !== true) break
+      const isAny = queueId < 0 || waiter.queueId < 0 || topic !== waiter.topics[0]
+      if (!isAny && waiter.queueId !== queueId) continue
+      woken.push(waiter)
+      if (waiter.isNotice !== true) break
     }
-    for (const waiting of woken) this.#run(waiting, true)
+    for (const waiter of woken) this.#run(waiter, true)
   }
 
   #expire(): void {
     const nowMs = this.#deps.clock.monotonicMs()
-    const due = new Set<Waiting>()
+    const due = new Set<Waiter>()
     for (const groups of this.#byTopic.values()) {
       for (const set of groups.values()) {
-        for (const waiting of set) {
-          if (waiting.deadlineMs <= nowMs || (waiting.againMs ?? Infinity) <= nowMs) due.add(waiting)
+        for (const waiter of set) {
+          if (waiter.deadlineMs <= nowMs || (waiter.againMs ?? Infinity) <= nowMs) due.add(waiter)
         }
       }
     }
-    for (const waiting of due) this.#run(waiting, waiting.deadlineMs > nowMs)
+    for (const waiter of due) this.#run(waiter, waiter.deadlineMs > nowMs)
   }
 
-  #run(waiting: Waiting, mayWait: boolean): void {
+  #run(waiter: Waiter, mayWait: boolean): void {
     if (
       this.#byTopic
-        .get(waiting.topics[0] ?? '')
-        ?.get(waiting.group)
-        ?.has(waiting) !== true
+        .get(waiter.topics[0] ?? '')
+        ?.get(waiter.group)
+        ?.has(waiter) !== true
     )
       return
     this.#count--
-    for (const topic of waiting.topics) {
+    for (const topic of waiter.topics) {
       const groups = this.#byTopic.get(topic)
-      const set = groups?.get(waiting.group)
-      set?.delete(waiting)
-      if (set?.size === 0) groups?.delete(waiting.group)
+      const set = groups?.get(waiter.group)
+      set?.delete(waiter)
+      if (set?.size === 0) groups?.delete(waiter.group)
       if (groups?.size === 0) this.#byTopic.delete(topic)
     }
-    waiting.resume(mayWait)
+    waiter.resume(mayWait)
   }
 
-  #groupOf(topic: string, group: string): Set<Waiting> {
+  #groupOf(topic: string, group: string): Set<Waiter> {
     let groups = this.#byTopic.get(topic)
     if (groups === undefined) this.#byTopic.set(topic, (groups = new Map()))
     let set = groups.get(group)

@@ -30,7 +30,7 @@ export interface PopServicesDeps {
     readonly groups: SubscriptionGroups
   }
   readonly store: Pick<MessageStore, 'pull' | 'queueBounds' | 'isYoung'>
-  readonly rotten: Pick<CorruptMessages, 'behind'>
+  readonly rotten: Pick<CorruptMessages, 'skipLost'>
   readonly answers: PopsDeps['answers']
   readonly proposals: Proposals
   readonly leadership: Pick<Leadership, 'isReady' | 'term'>
@@ -50,7 +50,7 @@ export interface PopServicesDeps {
 
 const MAX_PENDING_CHANGES = 100_000
 /** RocketMQ maxPopPollingSize and popPollingSize. */
-const HOLD = { maxWaiting: 100_000, maxWaitingPerGroup: 1_024 }
+const HOLD_LIMITS = { maxWaiting: 100_000, maxWaitingPerGroup: 1_024 }
 
 export class PopServices {
   readonly popHold: PopHold
@@ -59,24 +59,24 @@ export class PopServices {
   readonly retention: PopRetention
   readonly acks = new AcksInFlight()
   readonly #revival: PopRevival
-  readonly #closed: BlockedQueues
+  readonly #blockedQueues: BlockedQueues
 
   constructor(deps: PopServicesDeps) {
     const { checkpoints, offsets, topics, groups } = deps.tables
     const { acks } = this
-    this.popHold = new PopHold({ clock: deps.clock, options: HOLD })
+    this.popHold = new PopHold({ clock: deps.clock, options: HOLD_LIMITS })
     this.proposer = new PopProposer({ ...deps, maxPending: MAX_PENDING_CHANGES })
     const claims = new Claims<string>(deps.leadership)
     this.pops = new Pops({ ...deps, checkpoints, offsets, topics, groups, proposer: this.proposer, claims })
     this.#revival = new PopRevival({ ...deps, checkpoints, acks, claims: new Claims<string>(deps.leadership) })
     this.retention = new PopRetention({ ...deps, checkpoints, revival: this.#revival })
     const { popHold, proposer } = this
-    this.#closed = new BlockedQueues({ ...deps, ordered: checkpoints.ordered, proposer, popHold })
+    this.#blockedQueues = new BlockedQueues({ ...deps, ordered: checkpoints.ordered, proposer, popHold })
   }
 
   close(): void {
     this.#revival.close()
-    this.#closed.close()
+    this.#blockedQueues.close()
     this.popHold.close()
   }
 }

@@ -29,7 +29,7 @@ export interface PopsDeps {
   /** Queues that a pop is currently reading, by `queueKey`. */
   readonly claims: Claims<string>
   readonly store: Pick<MessageStore, 'pull' | 'queueBounds' | 'isYoung'>
-  readonly rotten: Pick<CorruptMessages, 'behind'>
+  readonly rotten: Pick<CorruptMessages, 'skipLost'>
   /** Backpressure from responses that are waiting to be written; see `RemotingServer`. */
   readonly answers: { readonly isBackedUp: boolean }
   readonly random: Random
@@ -77,15 +77,15 @@ interface Taken {
 }
 
 /** The remaining capacity of a response. */
-interface Room {
+interface Capacity {
   readonly count: number
   readonly bytes: number
 }
 
-const FULL: Room = { count: 0, bytes: 0 }
+const NO_CAPACITY: Capacity = { count: 0, bytes: 0 }
 /** Limit across all queues, unless the limit for a pull is higher. Clients reject frames above 16 MiB. */
-const ANSWER_BYTES_MAX = 4 * 1024 * 1024
-const AGAIN_MAX = 4
+const RESPONSE_BYTES_MAX = 4 * 1024 * 1024
+const READ_RETRIES_MAX = 4
 
 export class Pops {
   readonly #deps: PopsDeps
@@ -97,37 +97,39 @@ export class Pops {
   /** Rejects like `Proposals.command`. */
   async pop(request: PopRequest): Promise<PopResult> {
     const { clock, options } = this.#deps
-    const maxBytes = Math.max(ANSWER_BYTES_MAX, options.maxTransferBytesOnMessageInMemory)
+    const maxBytes = Math.max(RESPONSE_BYTES_MAX, options.maxTransferBytesOnMessageInMemory)
     const taken: Taken[] = []
     let rest = 0
     try {
-      let room: Room = { count: request.maxCount, bytes: maxBytes }
+      let capacity: Capacity = { count: request.maxCount, bytes: maxBytes }
       for (const queue of this.#queues(request)) {
-        const one = room.count > 0 && room.bytes > 0 ? await this.#take(queue, room, request) : 'later'
-        if (one === undefined) continue
+        const batch = capacity.count > 0 && capacity.bytes > 0 ? await this.#take(queue, capacity, request) : 'later'
+        if (batch === undefined) continue
         // The first message is returned regardless of its size.
-        const isFit = one !== 'later' && (one.bytes <= room.bytes || room.bytes === maxBytes)
-        if (isFit) {
-          taken.push(one)
-          room = { count: room.count - one.offsets.length, bytes: room.bytes - one.bytes }
+        const fits = batch !== 'later' && (batch.bytes <= capacity.bytes || capacity.bytes === maxBytes)
+        if (fits) {
+          taken.push(batch)
+          capacity = { count: capacity.count - batch.offsets.length, bytes: capacity.bytes - batch.bytes }
         } else {
-          if (one !== 'later') one.release()
-          room = FULL
-          rest += this.#left(queue)
+          if (batch !== 'later') batch.release()
+          capacity = NO_CAPACITY
+          rest += this.#remaining(queue)
         }
       }
       const popTimeMs = clock.nowMs()
-      const recorded = await Promise.all(taken.map((one) => this.#record(one, popTimeMs, request)))
+      const recorded = await Promise.all(taken.map((batch) => this.#record(batch, popTimeMs, request)))
       // Messages that arrived during replication found their queue claimed. Counting them makes this pop wake the next
       // one.
-      for (const one of taken) rest += this.#behind(one)
-      const given = recorded.flatMap((one) => (one === undefined || one.popped.offsets.length === 0 ? [] : [one]))
+      for (const batch of taken) rest += this.#remainingAfter(batch)
+      const delivered = recorded.flatMap((batch) =>
+        batch === undefined || batch.popped.offsets.length === 0 ? [] : [batch],
+      )
       return {
         popTimeMs,
-        queues: given.map(({ popped }) => popped),
-        slices: given.flatMap(({ slices }) => slices),
-        count: given.reduce((sum, { popped }) => sum + popped.offsets.length, 0),
-        bytes: given.reduce((sum, { bytes }) => sum + bytes, 0),
+        queues: delivered.map(({ popped }) => popped),
+        slices: delivered.flatMap(({ slices }) => slices),
+        count: delivered.reduce((sum, { popped }) => sum + popped.offsets.length, 0),
+        bytes: delivered.reduce((sum, { bytes }) => sum + bytes, 0),
         rest,
       }
     } finally {
@@ -136,12 +138,12 @@ export class Pops {
   }
 
   /** Whether a pop would find messages to read now. */
-  isWorthwhile(request: PopRequest): boolean {
+  hasAvailable(request: PopRequest): boolean {
     const nowMs = this.#deps.clock.nowMs()
     return this.#queues(request).some((queue) => {
       if (this.#deps.claims.has(queueKey(queue)) || this.#isFull(queue)) return false
       if (request.ordered && this.#deps.checkpoints.ordered.isBlocked(queue, nowMs, request.attemptId)) return false
-      return this.#left(queue) > 0
+      return this.#remaining(queue) > 0
     })
   }
 
@@ -149,14 +151,14 @@ export class Pops {
    * Milliseconds until a blocked queue unblocks for an ordered pop without an acknowledgement; undefined if none is
    * blocked.
    */
-  opensInMs({ topic, group, queueId, ordered }: PopRequest): number | undefined {
+  unblocksInMs({ topic, group, queueId, ordered }: PopRequest): number | undefined {
     if (!ordered) return undefined
     const { checkpoints, clock } = this.#deps
     const nowMs = clock.nowMs()
     let first: number | undefined
     for (const queue of this.#queuesOf(topic, group)) {
       if (queueId >= 0 && queue.queueId !== queueId) continue
-      const inMs = checkpoints.ordered.opensMs(queue) - nowMs
+      const inMs = checkpoints.ordered.unblocksAtMs(queue) - nowMs
       if (inMs > 0 && inMs < (first ?? Infinity)) first = inMs
     }
     return first
@@ -169,8 +171,10 @@ export class Pops {
     const first = own.length > 1 ? random.integer(0, own.length - 1) : 0
     const rotated = [...own.slice(first), ...own.slice(0, first)]
     if (ordered) return rotated
-    const again = popRetryTopics(topic, group).flatMap((retry) => this.#queuesOf(retry, group))
-    return random.integer(0, 99) < options.popFromRetryProbability ? [...again, ...rotated] : [...rotated, ...again]
+    const retryQueues = popRetryTopics(topic, group).flatMap((retry) => this.#queuesOf(retry, group))
+    return random.integer(0, 99) < options.popFromRetryProbability
+      ? [...retryQueues, ...rotated]
+      : [...rotated, ...retryQueues]
   }
 
   #queuesOf(topic: string, group: string): PopQueue[] {
@@ -178,7 +182,7 @@ export class Pops {
     return Array.from({ length: count }, (_, queueId) => ({ topic, group, queueId }))
   }
 
-  #left(queue: PopQueue): number {
+  #remaining(queue: PopQueue): number {
     const { offsets, store } = this.#deps
     const bounds = store.queueBounds(queue.topic, queue.queueId)
     if (bounds === undefined) return 0
@@ -187,17 +191,17 @@ export class Pops {
   }
 
   /** Number of messages after the ones that were taken. */
-  #behind({ queue: { topic, queueId }, next }: Taken): number {
+  #remainingAfter({ queue: { topic, queueId }, next }: Taken): number {
     return Math.max(0, (this.#deps.store.queueBounds(topic, queueId)?.max ?? 0) - next)
   }
 
   /** Fast path for the common case: there is nothing to read and the offset need not change. */
   #isAtEnd({ topic, group, queueId }: PopQueue): boolean {
     const { offsets, store } = this.#deps
-    const place = offsets.get(topic, group, queueId)
-    if (place === undefined) return false
+    const committed = offsets.get(topic, group, queueId)
+    if (committed === undefined) return false
     const bounds = store.queueBounds(topic, queueId)
-    return bounds === undefined || place === bounds.max
+    return bounds === undefined || committed === bounds.max
   }
 
   #isFull(queue: PopQueue): boolean {
@@ -205,13 +209,13 @@ export class Pops {
   }
 
   /** Claims the queue and reads from it. Releases the claim and returns undefined if there is nothing to record. */
-  async #take(queue: PopQueue, room: Room, request: PopRequest): Promise<Taken | undefined> {
+  async #take(queue: PopQueue, capacity: Capacity, request: PopRequest): Promise<Taken | undefined> {
     const { claims, checkpoints, clock } = this.#deps
     if (claims.has(queueKey(queue)) || this.#isFull(queue) || this.#isAtEnd(queue)) return undefined
     if (request.ordered && checkpoints.ordered.isBlocked(queue, clock.nowMs(), request.attemptId)) return undefined
     const release = claims.take([queueKey(queue)])
     try {
-      const taken = await this.#read(queue, room, request)
+      const taken = await this.#read(queue, capacity, request)
       if (taken !== undefined) return { release, ...taken }
     } catch (error) {
       release()
@@ -221,37 +225,38 @@ export class Pops {
     return undefined
   }
 
-  async #read(queue: PopQueue, room: Room, request: PopRequest): Promise<Omit<Taken, 'release'> | undefined> {
-    const { offsets, store, rotten, answers, options } = this.#deps
+  async #read(queue: PopQueue, capacity: Capacity, request: PopRequest): Promise<Omit<Taken, 'release'> | undefined> {
+    const { offsets, store, rotten: corrupt, answers: responses, options } = this.#deps
     const { topic, group, queueId } = queue
     const from = offsets.get(topic, group, queueId)
-    let at = from ?? (await this.#beginning(queue, request))
-    const isOwn = topic === request.topic
+    let at = from ?? (await this.#initialOffset(queue, request))
+    const isMainTopic = topic === request.topic
     for (let tries = 0; ; tries++) {
       const pull: PullRequest = {
         topic,
         queueId,
         queueOffset: at,
-        maxCount: room.count,
+        maxCount: capacity.count,
         // The store always returns at least one message.
-        maxBytes: answers.isBackedUp ? 1 : Math.min(room.bytes, options.maxTransferBytesOnMessageInMemory),
-        ...(isOwn && request.tagsCodes !== undefined ? { tagsCodes: request.tagsCodes } : {}),
-        accept: ownRetries(this.#deps.groups, queue, isOwn ? request.accept : undefined),
+        maxBytes: responses.isBackedUp ? 1 : Math.min(capacity.bytes, options.maxTransferBytesOnMessageInMemory),
+        ...(isMainTopic && request.tagsCodes !== undefined ? { tagsCodes: request.tagsCodes } : {}),
+        accept: ownRetries(this.#deps.groups, queue, isMainTopic ? request.accept : undefined),
       }
       const read = store.pull(pull)
-      const result = read instanceof Promise ? await read.catch((error: unknown) => rotten.behind(pull, error)) : read
+      const result =
+        read instanceof Promise ? await read.catch((error: unknown) => corrupt.skipLost(pull, error)) : read
       const { status, nextQueueOffset: next, maxQueueOffset: max, slices, bytes } = result
       if (status === 'found') {
         return { queue, from, next, offsets: offsetsOf(slices), slices, bytes }
       }
-      const mayGoOn = status === 'noMatched' || status === 'removing' || status === 'tooSmall'
-      if (mayGoOn && next < max && tries < AGAIN_MAX) {
+      const canContinue = status === 'noMatched' || status === 'removing' || status === 'tooSmall'
+      if (canContinue && next < max && tries < READ_RETRIES_MAX) {
         at = next
         continue
       }
       // Nothing matched: advance the offset so that the same messages are not scanned again. An initial offset is
       // committed too, so that the group receives messages that arrive while its consumers are offline.
-      const isMoved = from === undefined || (next !== from && (mayGoOn || status === 'overflowBadly'))
+      const isMoved = from === undefined || (next !== from && (canContinue || status === 'overflowBadly'))
       return isMoved ? { queue, from, next, offsets: [], slices: [], bytes: 0 } : undefined
     }
   }
@@ -260,11 +265,11 @@ export class Pops {
    * RocketMQ getInitOffset: the first message, or the last one if `initMode` is `max` and the queue is not recently
    * created.
    */
-  async #beginning({ topic, queueId }: PopQueue, request: PopRequest): Promise<number> {
+  async #initialOffset({ topic, queueId }: PopQueue, request: PopRequest): Promise<number> {
     const { store } = this.#deps
-    const isWhole = request.initMode === 'min' || topic !== request.topic || (await store.isYoung(topic, queueId))
+    const isFromStart = request.initMode === 'min' || topic !== request.topic || (await store.isYoung(topic, queueId))
     const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
-    return isWhole ? min : Math.max(min, max - 1)
+    return isFromStart ? min : Math.max(min, max - 1)
   }
 
   async #record(

@@ -7,9 +7,9 @@ import { type Clock, nextTurn, type Timer } from '../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import { popRetryTopic } from '../../message/pop-retries.ts'
-import { findProperty, noteProperty, PropertyName, removeProperty } from '../../message/properties.ts'
+import { findProperty, setPropertyIfFits, PropertyName, removeProperty } from '../../message/properties.ts'
 import { draftFrom } from '../../message/real-destination.ts'
-import { oneMoreTime } from '../../message/reconsume-times.ts'
+import { incrementReconsumeTimes } from '../../message/reconsume-times.ts'
 import { decodeRecord, type RecordDraft, type StoredMessage } from '../../message/record.ts'
 import { isRetryTopic } from '../../message/topic-name.ts'
 import type { MessageStore, PullRequest } from '../../store/index.ts'
@@ -34,7 +34,7 @@ export interface PopRevivalDeps {
   readonly acks: Pick<AcksInFlight, 'has'>
   readonly proposals: Pick<Proposals, 'commandWithRecords'>
   readonly store: Pick<MessageStore, 'pull'>
-  readonly rotten: Pick<CorruptMessages, 'behind'>
+  readonly rotten: Pick<CorruptMessages, 'skipLost'>
   readonly autoCreate: Pick<AutoCreate, 'topic'>
   readonly leadership: Pick<Leadership, 'isReady'>
   readonly stats: Pick<BrokerStats, 'delivered'>
@@ -43,7 +43,7 @@ export interface PopRevivalDeps {
   readonly options: { readonly enableRetryTopicV2: boolean }
 }
 
-interface Due {
+interface DueMessage {
   readonly checkpoint: Checkpoint
   readonly offset: number
   readonly draft: RecordDraft | undefined
@@ -56,12 +56,12 @@ const BYTES_PER_ENTRY = 1 << 20
 export class PopRevival {
   readonly #deps: PopRevivalDeps
   readonly #timer: Timer
-  readonly #seen: PopExpiryTracker
+  readonly #expiry: PopExpiryTracker
   #isRunning = false
 
   constructor(deps: PopRevivalDeps) {
     this.#deps = deps
-    this.#seen = new PopExpiryTracker(deps.clock)
+    this.#expiry = new PopExpiryTracker(deps.clock)
     this.#timer = deps.clock.every(PERIOD_MS, () => void this.run())
   }
 
@@ -75,26 +75,26 @@ export class PopRevival {
     this.#isRunning = true
     try {
       const all = Array.from(checkpoints.all())
-      const due = isSelected === undefined ? this.#seen.over(all) : all
+      const due = isSelected === undefined ? this.#expiry.expired(all) : all
       // Timers fire before sockets are read. After a process pause, timely acknowledgements may still be in the socket
       // buffers.
       if (due.length > 0) await nextTurn(clock)
-      let gathered: Due[] = []
+      let batch: DueMessage[] = []
       let bytes = 0
       for (const checkpoint of due) {
         for (const offset of Array.from(checkpoint.pending)) {
           if (isSelected !== undefined && !(await isSelected(checkpoint, offset))) continue
-          const one = await this.#due(checkpoint, offset)
-          if (one === undefined) continue
-          gathered.push(one)
-          bytes += one.draft?.body.length ?? 0
-          if (gathered.length < MESSAGES_PER_ENTRY && bytes < BYTES_PER_ENTRY) continue
-          await this.#revive(gathered)
-          gathered = []
+          const message = await this.#due(checkpoint, offset)
+          if (message === undefined) continue
+          batch.push(message)
+          bytes += message.draft?.body.length ?? 0
+          if (batch.length < MESSAGES_PER_ENTRY && bytes < BYTES_PER_ENTRY) continue
+          await this.#revive(batch)
+          batch = []
           bytes = 0
         }
       }
-      await this.#revive(gathered)
+      await this.#revive(batch)
     } catch (error) {
       if (errorCode(error) === 'RMQ_ASSERTION') throw error
       log.debug({ reason: errorMessage(error) }, 'failed to redeliver popped messages; will retry')
@@ -107,7 +107,7 @@ export class PopRevival {
     this.#timer.cancel()
   }
 
-  async #revive(due: readonly Due[]): Promise<void> {
+  async #revive(due: readonly DueMessage[]): Promise<void> {
     const { checkpoints, claims, acks, proposals, leadership, stats } = this.#deps
     // Checked again, because acknowledgements may have been proposed or applied during the disk read.
     const left = due.filter(({ checkpoint, offset }) => {
@@ -117,11 +117,12 @@ export class PopRevival {
     })
     if (left.length === 0 || !leadership.isReady) return
     const release = claims.take(left.map(({ checkpoint, offset }) => messageKey(checkpoint.key, offset)))
-    const ends = new Map<string, number[]>()
-    for (const { checkpoint, offset } of left) ends.set(checkpoint.key, [...(ends.get(checkpoint.key) ?? []), offset])
+    const offsetsByCheckpoint = new Map<string, number[]>()
+    for (const { checkpoint, offset } of left)
+      offsetsByCheckpoint.set(checkpoint.key, [...(offsetsByCheckpoint.get(checkpoint.key) ?? []), offset])
     const drafts = left.flatMap(({ draft }) => (draft === undefined ? [] : [draft]))
     try {
-      await proposals.commandWithRecords(popCommands.revive([...ends]), drafts)
+      await proposals.commandWithRecords(popCommands.revive([...offsetsByCheckpoint]), drafts)
       release()
       stats.delivered(drafts)
     } catch (error) {
@@ -135,7 +136,7 @@ export class PopRevival {
    * Returns undefined if the message cannot be read now. It is retried in the next run and does not block other
    * messages.
    */
-  async #due(checkpoint: Checkpoint, offset: number): Promise<Due | undefined> {
+  async #due(checkpoint: Checkpoint, offset: number): Promise<DueMessage | undefined> {
     try {
       return { checkpoint, offset, draft: await this.#draft(checkpoint, offset) }
     } catch (error) {
@@ -153,9 +154,9 @@ export class PopRevival {
    * checkpoint.
    */
   async #draft({ topic, group, queueId, popTimeMs }: Checkpoint, offset: number): Promise<RecordDraft | undefined> {
-    const { store, rotten, options, autoCreate, tables } = this.#deps
+    const { store, rotten: corrupt, options, autoCreate, tables } = this.#deps
     const pull: PullRequest = { topic, queueId, queueOffset: offset, maxCount: 1, maxBytes: 1 }
-    const read = await Promise.resolve(store.pull(pull)).catch((error: unknown) => rotten.behind(pull, error))
+    const read = await Promise.resolve(store.pull(pull)).catch((error: unknown) => corrupt.skipLost(pull, error))
     const record = read.status === 'found' ? read.slices[0] : undefined
     if (record === undefined) return undefined
     const message = decodeRecord(record, 0)
@@ -165,7 +166,7 @@ export class PopRevival {
     return draftFrom(message, {
       topic: retry,
       queueId: 0,
-      reconsumeTimes: oneMoreTime(message.reconsumeTimes),
+      reconsumeTimes: incrementReconsumeTimes(message.reconsumeTimes),
       preparedTransactionOffset: 0,
       properties: propertiesOf(message, { topic, group, popTimeMs }),
     })
@@ -178,14 +179,14 @@ function propertiesOf(
   { topic, group, popTimeMs }: Pick<Checkpoint, 'topic' | 'group' | 'popTimeMs'>,
 ): Buffer {
   let properties = removeProperty(own, PropertyName.POP_CK)
-  const notes = [
+  const additions = [
     // First, because it decides who receives the message (`retry-topics.ts`).
-    { name: PropertyName.ORIGIN_GROUP, value: group, isFirst: false },
-    { name: PropertyName.RETRY_TOPIC, value: topic, isFirst: true },
-    { name: PropertyName.FIRST_POP_TIME, value: String(popTimeMs), isFirst: true },
+    { name: PropertyName.ORIGIN_GROUP, value: group, keepsExisting: false },
+    { name: PropertyName.RETRY_TOPIC, value: topic, keepsExisting: true },
+    { name: PropertyName.FIRST_POP_TIME, value: String(popTimeMs), keepsExisting: true },
   ]
-  for (const { name, value, isFirst } of notes) {
-    if (!isFirst || findProperty(own, name) === undefined) properties = noteProperty(properties, name, value)
+  for (const { name, value, keepsExisting } of additions) {
+    if (!keepsExisting || findProperty(own, name) === undefined) properties = setPropertyIfFits(properties, name, value)
   }
   return properties
 }

@@ -1,7 +1,7 @@
 /** Cancels a timer message before it is due (RocketMQ RecallMessageProcessor). */
 import type { Clock } from '../../lib/clock.ts'
 import type { Handlers } from '../api/broker-api.ts'
-import { refusal } from '../common/errors.ts'
+import { brokerError } from '../common/errors.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
 import type { Topics } from '../metadata/topics.ts'
 import { decodeRecallHandle } from '../schedule/recall-handle.ts'
@@ -18,9 +18,10 @@ export interface RecallDeps {
 export function recallHandlers({ topics, timers, identity, clock, options }: RecallDeps): Pick<Handlers, 'recall'> {
   return {
     async recall(request) {
-      if (!options.recallMessageEnable) throw refusal('BROKER_NO_PERMISSION', 'recall failed, operation is forbidden')
+      if (!options.recallMessageEnable)
+        throw brokerError('BROKER_NO_PERMISSION', 'recall failed, operation is forbidden')
       if (!topics.has(request.topic))
-        throw refusal('BROKER_TOPIC_NOT_EXIST', `recall failed, the topic[${request.topic}] not exist`)
+        throw brokerError('BROKER_TOPIC_NOT_EXIST', `recall failed, the topic[${request.topic}] not exist`)
       const { topic, brokerName, timestampMs, uniqueKey } = decodeRecallHandle(request.recallHandle)
       if (topic !== request.topic) throw recallFailed('topic not match')
       if (brokerName !== identity.brokerName) throw recallFailed('broker service not available')
@@ -36,4 +37,4 @@ export function recallHandlers({ topics, timers, identity, clock, options }: Rec
   }
 }
 
-const recallFailed = (reason: string): Error => refusal('BROKER_ILLEGAL_OPERATION', `recall failed, ${reason}`)
+const recallFailed = (reason: string): Error => brokerError('BROKER_ILLEGAL_OPERATION', `recall failed, ${reason}`)

@@ -9,11 +9,11 @@ import { offsetMessageIds } from '../../message/message-id.ts'
 import { encodeProperties, PropertyName } from '../../message/properties.ts'
 import type { RecordDraft } from '../../message/record.ts'
 import { withTransactionType } from '../../message/sys-flag.ts'
-import { topicFault, isClosedForSend } from '../../message/topic-name.ts'
+import { topicFault, isSendForbidden } from '../../message/topic-name.ts'
 import type { Handlers } from '../api/broker-api.ts'
 import type { ClientSession } from '../api/context.ts'
 import type { SendRequest } from '../api/shapes.ts'
-import { refusal } from '../common/errors.ts'
+import { brokerError } from '../common/errors.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
 import type { Proposals, Stored } from '../common/ports.ts'
 import type { AutoCreate } from '../metadata/auto-create.ts'
@@ -21,13 +21,13 @@ import type { TopicConfig } from '../metadata/topics.ts'
 import type { Admission } from '../replication/admission.ts'
 import type { ClientRelay } from '../sessions/client-relay.ts'
 import type { Clients } from '../sessions/clients.ts'
-import { type BrokerStats, putOf } from '../stats/broker-stats.ts'
+import { type BrokerStats, putCountsOf } from '../stats/broker-stats.ts'
 import { bornHost } from './send.ts'
 
 export interface ReplyDeps {
   readonly autoCreate: Pick<AutoCreate, 'topicOfSend'>
   readonly clients: Pick<Clients, 'producer'>
-  readonly relay: Pick<ClientRelay, 'ask'>
+  readonly relay: Pick<ClientRelay, 'query'>
   readonly proposals: Pick<Proposals, 'records'>
   readonly admission: Admission
   readonly stats: Pick<BrokerStats, 'put' | 'putFailed'>
@@ -48,7 +48,7 @@ export function replyHandlers(deps: ReplyDeps): Pick<Handlers, 'sendReply'> {
     async sendReply(request, { session }) {
       const topic = await checkedTopic(request)
       if (request.body.length > options.maxMessageSize) {
-        throw refusal(
+        throw brokerError(
           'BROKER_MESSAGE_ILLEGAL',
           `the message body exceeds maxMessageSize (${options.maxMessageSize} bytes)`,
         )
@@ -90,14 +90,15 @@ export function replyHandlers(deps: ReplyDeps): Pick<Handlers, 'sendReply'> {
     defaultTopicQueueNums: queueNums,
   }: SendRequest): Promise<TopicConfig> {
     const fault = topicFault(name)
-    if (fault !== undefined) throw refusal('BROKER_INVALID_PARAMETER', fault)
+    if (fault !== undefined) throw brokerError('BROKER_INVALID_PARAMETER', fault)
     const topic = await deps.autoCreate.topicOfSend({ topic: name, defaultTopic, queueNums, sysFlag: 0 })
-    if (topic === undefined) throw refusal('BROKER_TOPIC_NOT_EXIST', `topic[${name}] not exist, apply first please!`)
-    if (isClosedForSend(name) || topic.writeQueueNums === 0) {
-      throw refusal('BROKER_NO_PERMISSION', `the topic[${name}] sending message is forbidden`)
+    if (topic === undefined)
+      throw brokerError('BROKER_TOPIC_NOT_EXIST', `topic[${name}] not exist, apply first please!`)
+    if (isSendForbidden(name) || topic.writeQueueNums === 0) {
+      throw brokerError('BROKER_NO_PERMISSION', `the topic[${name}] sending message is forbidden`)
     }
     if (queueId >= Math.max(topic.writeQueueNums, topic.readQueueNums)) {
-      throw refusal('BROKER_INVALID_PARAMETER', `request queueId[${queueId}] is illegal`)
+      throw brokerError('BROKER_INVALID_PARAMETER', `request queueId[${queueId}] is illegal`)
     }
     return topic
   }
@@ -122,7 +123,7 @@ export function replyHandlers(deps: ReplyDeps): Pick<Handlers, 'sendReply'> {
       storeAddress: identity.address,
       storeMs,
     } as const
-    const reply = await deps.relay.ask(member, query, PUSH_TIMEOUT_MS).catch(() => undefined)
+    const reply = await deps.relay.query(member, query, PUSH_TIMEOUT_MS).catch(() => undefined)
     return reply?.status === 0 ? undefined : `push reply message to ${clientId}fail.`
   }
 
@@ -132,7 +133,7 @@ export function replyHandlers(deps: ReplyDeps): Pick<Handlers, 'sendReply'> {
       deps.proposals.records([draft], (_error, stored) => {
         deps.admission.leave()
         if (stored === undefined) deps.stats.putFailed()
-        else deps.stats.put(putOf(draft))
+        else deps.stats.put(putCountsOf(draft))
         resolve(stored?.[0])
       })
     })

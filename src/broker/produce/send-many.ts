@@ -12,7 +12,7 @@ import { type Handlers, DEFERRED } from '../api/broker-api.ts'
 import type { ClientSession } from '../api/context.ts'
 import type { RequestOf } from '../api/operations.ts'
 import type { SendRequest, PartResult } from '../api/shapes.ts'
-import { refusal } from '../common/errors.ts'
+import { brokerError } from '../common/errors.ts'
 import { type SendDeps, type PreparedSend, SendValidator, SendWriter } from './send.ts'
 
 export type SendManyDeps = SendDeps & {
@@ -41,7 +41,7 @@ export function sendManyHandlers(deps: SendManyDeps): Pick<Handlers, 'sendMany'>
     sendMany(request, { session }, done) {
       const bytesMax = Math.max(options.maxMessageSize, PARTS_BYTES_MAX)
       if (request.parts.length > bytesMax)
-        throw refusal('BROKER_MESSAGE_ILLEGAL', `the total size of the parts exceeds ${bytesMax} bytes`)
+        throw brokerError('BROKER_MESSAGE_ILLEGAL', `the total size of the parts exceeds ${bytesMax} bytes`)
       // Clients probe for support with an empty request.
       if (request.parts.length === 0) return { parts: [], messageIdPrefix, retainsRequest: false }
       const rejection = writer.rejection(request.parts.length)
@@ -74,7 +74,7 @@ export function sendManyHandlers(deps: SendManyDeps): Pick<Handlers, 'sendMany'>
       if (unresolved.length > 0) {
         timeout = clock.after(options.proposalTimeoutMs, () =>
           results.settleRest(
-            failedPart(refusal('BROKER_OUTCOME_UNKNOWN', 'timed out waiting for the outcome of this part')),
+            failedPart(brokerError('BROKER_OUTCOME_UNKNOWN', 'timed out waiting for the outcome of this part')),
           ),
         )
         void resolveAndStore(request, session, unresolved, results)

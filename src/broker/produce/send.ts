@@ -9,30 +9,30 @@ import type { Random } from '../../lib/prng.ts'
 import type { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
 import { TopicFlag, Perm } from '../../lib/topic-flags.ts'
 import { type MessagesDraft, batchDraft } from '../../message/batch-draft.ts'
-import { type BatchPlace, bodyLengthInBatch } from '../../message/batch.ts'
+import { type BatchRange, bodyLengthInBatch } from '../../message/batch.ts'
 import { FRAME_RECORDS_MAX } from '../../message/entry-frame.ts'
 import { offsetMessageIds } from '../../message/message-id.ts'
 import { parseProperties, PropertyName, findProperty } from '../../message/properties.ts'
 import { type RecordHead, PROPERTIES_BYTES_MAX, type RecordDraft, type Host } from '../../message/record.ts'
 import { withTransactionType, SysFlag, transactionType } from '../../message/sys-flag.ts'
-import { isRetryTopic, topicFault, RETRY_TOPIC_PREFIX, isClosedForSend, SystemTopic } from '../../message/topic-name.ts'
+import { isRetryTopic, topicFault, RETRY_TOPIC_PREFIX, isSendForbidden, SystemTopic } from '../../message/topic-name.ts'
 import { ipBytes } from '../../net/ip-bytes.ts'
 import { type Handlers, fail, DEFERRED, type Callback } from '../api/broker-api.ts'
 import type { ClientSession } from '../api/context.ts'
 import type { SendRequest, SendResult, SendStatus } from '../api/shapes.ts'
-import { refusal } from '../common/errors.ts'
+import { brokerError } from '../common/errors.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
 import type { AckWhen, Proposals, Stored } from '../common/ports.ts'
 import type { AutoCreate } from '../metadata/auto-create.ts'
 import { MESSAGE_TYPE, checkMessageType } from '../metadata/message-types.ts'
 import type { QueueLocks } from '../metadata/queue-locks.ts'
-import { checkGroupOfRetries, groupNotThere } from '../metadata/subscription-groups.ts'
+import { checkRetryTopicGroup, groupNotFound } from '../metadata/subscription-groups.ts'
 import type { TopicConfig, Topics } from '../metadata/topics.ts'
 import type { Admission } from '../replication/admission.ts'
-import type { SlaveAcks, SlaveAnswer } from '../replication/slave-acks.ts'
+import type { SlaveAcks, SlaveAckResult } from '../replication/slave-acks.ts'
 import { encodeRecallHandle } from '../schedule/recall-handle.ts'
 import type { ScheduledMessages } from '../schedule/scheduled-messages.ts'
-import { type BrokerStats, putOf } from '../stats/broker-stats.ts'
+import { type BrokerStats, putCountsOf } from '../stats/broker-stats.ts'
 import { halfDraft } from '../transaction/half-messages.ts'
 
 export type SendDeps = SendValidatorDeps & SendWriterDeps
@@ -80,7 +80,7 @@ export interface SendValidatorDeps {
   readonly autoCreate: AutoCreate
   readonly locks: Pick<QueueLocks, 'isGroupLocked'>
   readonly identity: BrokerIdentity
-  readonly scheduledMessages: Pick<ScheduledMessages, 'placed'>
+  readonly scheduledMessages: Pick<ScheduledMessages, 'schedule'>
   readonly random: Random
   /** Generates the UNIQ_KEY of a message that has none. */
   readonly uniqueId: () => string
@@ -139,20 +139,21 @@ export class SendValidator {
   async resolveTopic(request: SendRequest): Promise<TopicConfig> {
     const { topic: name, defaultTopic, defaultTopicQueueNums: queueNums } = request
     const fault = topicFault(name)
-    if (fault !== undefined) throw refusal('BROKER_INVALID_PARAMETER', fault)
+    if (fault !== undefined) throw brokerError('BROKER_INVALID_PARAMETER', fault)
     const isRetry = isRetryTopic(name)
-    if (isRetry) checkGroupOfRetries(name)
+    if (isRetry) checkRetryTopicGroup(name)
     const sysFlag = request.unitMode === true ? (isRetry ? TopicFlag.unitSub : TopicFlag.unit) : 0
     const topic =
       (await this.#deps.autoCreate.topicOfSend({ topic: name, defaultTopic, queueNums, sysFlag })) ??
       (isRetry ? await this.#createRetryTopic(name, sysFlag) : undefined)
-    if (topic === undefined) throw refusal('BROKER_TOPIC_NOT_EXIST', `topic[${name}] not exist, apply first please!`)
+    if (topic === undefined)
+      throw brokerError('BROKER_TOPIC_NOT_EXIST', `topic[${name}] not exist, apply first please!`)
     this.#check(request, topic)
     return isRetry && request.isBatch !== true ? this.#retryOrDeadLetter(request, topic) : topic
   }
 
   /** `range` locates a batch that is only a part of the request's body. */
-  prepare(request: SendRequest, session: ClientSession, topic: TopicConfig, range?: BatchPlace): PreparedSend {
+  prepare(request: SendRequest, session: ClientSession, topic: TopicConfig, range?: BatchRange): PreparedSend {
     const { random, identity } = this.#deps
     const isDeadLetter = topic.topicName !== request.topic
     // The broker decides the transaction state of a record, not the client.
@@ -184,7 +185,7 @@ export class SendValidator {
     const { autoCreate, locks } = this.#deps
     const groupName = request.topic.slice(RETRY_TOPIC_PREFIX.length)
     const group = await autoCreate.group(groupName)
-    if (group === undefined) throw groupNotThere(groupName)
+    if (group === undefined) throw groupNotFound(groupName)
     const times = request.reconsumeTimes ?? 0
     // A consumer that returns a message sets a limit. Without one, an operator sent it for a consumer to receive.
     const isReturned = times > 0 || request.maxReconsumeTimes !== undefined
@@ -200,26 +201,29 @@ export class SendValidator {
   #check(request: SendRequest, topic: TopicConfig): void {
     const { options, identity } = this.#deps
     if ((options.brokerPermission & Perm.write) === 0 && topic.order) {
-      throw refusal('BROKER_NO_PERMISSION', `the broker[${identity.ip}] sending message is forbidden`)
+      throw brokerError('BROKER_NO_PERMISSION', `the broker[${identity.ip}] sending message is forbidden`)
     }
-    if (isClosedForSend(topic.topicName)) {
-      throw refusal('BROKER_NO_PERMISSION', `Sending message to topic[${topic.topicName}] is forbidden.`)
+    if (isSendForbidden(topic.topicName)) {
+      throw brokerError('BROKER_NO_PERMISSION', `Sending message to topic[${topic.topicName}] is forbidden.`)
     }
     if (request.queueId >= Math.max(topic.writeQueueNums, topic.readQueueNums)) {
       const queues = `writeQueueNums=${topic.writeQueueNums}, readQueueNums=${topic.readQueueNums}`
-      throw refusal(
+      throw brokerError(
         'BROKER_INVALID_PARAMETER',
         `request queueId[${request.queueId}] is illegal, TopicConfig [topicName=${topic.topicName}, ${queues}]`,
       )
     }
     if ((request.reconsumeTimes ?? 0) < 0) {
-      throw refusal('BROKER_INVALID_PARAMETER', `reconsumeTimes must be non-negative, got ${request.reconsumeTimes}`)
+      throw brokerError(
+        'BROKER_INVALID_PARAMETER',
+        `reconsumeTimes must be non-negative, got ${request.reconsumeTimes}`,
+      )
     }
     if (topic.attributes[MESSAGE_TYPE] !== undefined && options.enableTopicMessageTypeCheck) {
       checkMessageType(topic, request.properties ?? '')
     }
     if (request.queueId < 0 && topic.writeQueueNums === 0) {
-      throw refusal('BROKER_INVALID_PARAMETER', `topic[${topic.topicName}] has no queue to write to`)
+      throw brokerError('BROKER_INVALID_PARAMETER', `topic[${topic.topicName}] has no queue to write to`)
     }
   }
 
@@ -255,7 +259,7 @@ export class SendValidator {
     if (isSpecial) {
       const isHalf = this.#isHalfMessage(request, properties)
       // Also validates the delay of a half message: an error at commit time would never reach its producer.
-      const scheduled = scheduledMessages.placed(draft)
+      const scheduled = scheduledMessages.schedule(draft)
       draft = isHalf ? halfDraft(draft, uniqueKey) : scheduled
       if (isHalf) ackWhen = 'applied'
     }
@@ -287,15 +291,15 @@ export class SendValidator {
     if ((request.reconsumeTimes ?? 0) > 0 && Number.parseInt(properties.get(PropertyName.DELAY) ?? '0', 10) > 0)
       return false
     if (options.rejectTransactionMessage) {
-      throw refusal('BROKER_NO_PERMISSION', `the broker[${identity.ip}] sending transaction message is forbidden`)
+      throw brokerError('BROKER_NO_PERMISSION', `the broker[${identity.ip}] sending transaction message is forbidden`)
     }
     return true
   }
 
-  #prepareBatch(request: SendRequest, head: RecordHead, range: BatchPlace | undefined): PreparedSend {
+  #prepareBatch(request: SendRequest, head: RecordHead, range: BatchRange | undefined): PreparedSend {
     const { body, properties = '' } = request
     if (isRetryTopic(request.topic)) {
-      throw refusal('BROKER_MESSAGE_ILLEGAL', `batch request does not support retry group ${request.topic}`)
+      throw brokerError('BROKER_MESSAGE_ILLEGAL', `batch request does not support retry group ${request.topic}`)
     }
     if (transactionType(request.sysFlag ?? 0) !== 0 || DELAYED.test(properties)) throw this.#illegalMessage()
     const { start, end } = range ?? { start: 0, end: body.length }
@@ -316,7 +320,7 @@ export class SendValidator {
 
   /** RocketMQ uses this one text for every MESSAGE_ILLEGAL. */
   #illegalMessage(): Error {
-    return refusal(
+    return brokerError(
       'BROKER_MESSAGE_ILLEGAL',
       'the message is illegal, maybe msg body or properties length not matched. msg body length limit ' +
         `${this.#deps.options.maxMessageSize}B, msg properties length limit 32KB.`,
@@ -325,7 +329,7 @@ export class SendValidator {
 }
 
 export interface SendWriterDeps {
-  readonly proposals: Pick<Proposals, 'records' | 'refusalOf'>
+  readonly proposals: Pick<Proposals, 'records' | 'admissionError'>
   readonly admission: Admission
   /** Present on a SYNC_MASTER. */
   readonly slaveAcks: Pick<SlaveAcks, 'confirm'> | undefined
@@ -333,7 +337,7 @@ export interface SendWriterDeps {
   readonly warnings: Pick<RateLimitedLogger, 'warn'>
 }
 
-const STATUS_OF_SLAVE_ANSWER: Readonly<Record<SlaveAnswer, SendStatus>> = {
+const STATUS_BY_SLAVE_OUTCOME: Readonly<Record<SlaveAckResult, SendStatus>> = {
   replicated: 'stored',
   unavailable: 'slaveUnavailable',
   timeout: 'slaveTimeout',
@@ -356,7 +360,7 @@ export class SendWriter {
 
   /** The error that a send of this size would fail with now, counted as a failure. Lets overload skip the parsing. */
   rejection(bodyBytes: number): Error | undefined {
-    const error = this.#deps.proposals.refusalOf(bodyBytes)
+    const error = this.#deps.proposals.admissionError(bodyBytes)
     return error && this.#countFailure(error)
   }
 
@@ -367,11 +371,14 @@ export class SendWriter {
     onStored: (stored: readonly Stored[], status: SendStatus) => void,
   ): void {
     const { admission, proposals, slaveAcks, stats } = this.#deps
-    const puts = sends.map((send) => putOf(send.draft))
+    const puts = sends.map((send) => putCountsOf(send.draft))
     const messages = puts.reduce((sum, put) => sum + put.messages, 0)
     if (messages > FRAME_RECORDS_MAX) {
       return onError(
-        refusal('BROKER_MESSAGE_ILLEGAL', `the request has ${messages} messages; the maximum is ${FRAME_RECORDS_MAX}`),
+        brokerError(
+          'BROKER_MESSAGE_ILLEGAL',
+          `the request has ${messages} messages; the maximum is ${FRAME_RECORDS_MAX}`,
+        ),
       )
     }
     try {
@@ -380,7 +387,7 @@ export class SendWriter {
       return onError(this.#countFailure(toError(error)))
     }
     const when = strictest(sends)
-    const onDecided = (error: Error | undefined, stored: readonly Stored[] | undefined): void => {
+    const onOutcome = (error: Error | undefined, stored: readonly Stored[] | undefined): void => {
       const first = stored?.[0]
       if (stored === undefined || first === undefined) {
         admission.leave()
@@ -392,11 +399,11 @@ export class SendWriter {
         onStored(stored, status)
       }
       if (when === 'written' || slaveAcks === undefined) complete('stored')
-      else slaveAcks.confirm(first.index, (answer) => complete(STATUS_OF_SLAVE_ANSWER[answer]))
+      else slaveAcks.confirm(first.index, (outcome) => complete(STATUS_BY_SLAVE_OUTCOME[outcome]))
     }
     proposals.records(
       sends.map(({ draft }) => draft),
-      onDecided,
+      onOutcome,
       when,
     )
   }

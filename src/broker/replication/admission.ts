@@ -1,18 +1,18 @@
 /** Limits the number of requests waiting for the log, and rejects the excess. */
 import { assert } from '../../lib/assert.ts'
-import { refusal } from '../common/errors.ts'
+import { brokerError } from '../common/errors.ts'
 import { diskFull } from './proposal-outcomes.ts'
 
 export class Admission {
   readonly #max: number
-  readonly #what: string
+  readonly #label: string
   readonly #isClosed: () => boolean
   #count = 0
 
   /** `label` names the counted requests in errors, such as `sends`. `isClosed` returns true while the disk is full. */
-  constructor(options: { readonly max: number; readonly what: string; readonly isClosed?: () => boolean }) {
+  constructor(options: { readonly max: number; readonly label: string; readonly isClosed?: () => boolean }) {
     this.#max = options.max
-    this.#what = options.what
+    this.#label = options.label
     this.#isClosed = options.isClosed ?? (() => false)
   }
 
@@ -27,7 +27,8 @@ export class Admission {
   /** Throws `BROKER_BUSY` at the limit and `BROKER_DISK_FULL` when closed. On success, call `leave` exactly once. */
   enter(): void {
     if (this.#isClosed()) throw diskFull()
-    if (this.#count >= this.#max) throw refusal('BROKER_BUSY', `${this.#count} ${this.#what} are waiting for the log`)
+    if (this.#count >= this.#max)
+      throw brokerError('BROKER_BUSY', `${this.#count} ${this.#label} are waiting for the log`)
     this.#count++
   }
 

@@ -15,20 +15,20 @@ export class Claims<Key> {
   }
 
   has(key: Key): boolean {
-    return this.#now().has(key)
+    return this.#current().has(key)
   }
 
   /** Claims `keys` and returns a function that releases them. It has no effect in a later term. */
   take(keys: Iterable<Key>): () => void {
     const claimed = [...keys]
-    const held = this.#now()
+    const held = this.#current()
     for (const key of claimed) held.add(key)
     return () => {
       for (const key of claimed) held.delete(key)
     }
   }
 
-  #now(): Set<Key> {
+  #current(): Set<Key> {
     if (this.#term !== this.#leadership.term) {
       this.#term = this.#leadership.term
       this.#keys = new Set()

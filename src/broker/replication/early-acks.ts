@@ -9,13 +9,13 @@
  */
 import type { Clock } from '../../lib/clock.ts'
 import type { TransitMap } from '../../lib/transit-map.ts'
-import { asksForReplication } from '../metadata/group-mode.ts'
+import { selectsSyncReplication } from '../metadata/group-mode.ts'
 import type { Leadership } from './leadership.ts'
-import type { Flight, Item } from './proposal-flight.ts'
+import type { InFlightEntry, ProposalItem } from './proposal-flight.ts'
 
 export interface EarlyAcksDeps {
   /** Entries proposed but not yet resolved, in index order. */
-  readonly flights: Pick<TransitMap<number, Flight>, 'get' | 'first'>
+  readonly flights: Pick<TransitMap<number, InFlightEntry>, 'get' | 'first'>
   readonly leadership: Pick<Leadership, 'isReady' | 'term'>
   readonly replication: () => 'sync' | 'async'
   /**
@@ -44,7 +44,7 @@ export class EarlyAcks {
   }
 
   /** Calls `acknowledge` for each item that qualifies now. `from` is the position of its first record in the entry. */
-  look(stableIndex: number, answer: (flight: Flight, item: Item, from: number) => void): void {
+  advance(stableIndex: number, acknowledge: (flight: InFlightEntry, item: ProposalItem, from: number) => void): void {
     const { flights, leadership, replication, mayBegin, clock, bounds } = this.#deps
     // On a deposed leader, these indexes may by now hold another leader's entries.
     if (!leadership.isReady) return
@@ -56,7 +56,7 @@ export class EarlyAcks {
     for (let index = Math.max(this.#next, firstIndex); index <= stableIndex; index++) {
       const flight = flights.get(index)
       // Stop at a pending switch to sync replication. Once it is resolved, the mode decides.
-      if (asksForReplication(flight?.items[0]?.command)) return
+      if (selectsSyncReplication(flight?.items[0]?.command)) return
       // Commands wait for their commit in every mode.
       if (flight?.term === leadership.term && flight.items[0]?.command === undefined) {
         let from = 0
@@ -65,7 +65,7 @@ export class EarlyAcks {
             if (this.#bytes + item.bytes > bounds.maxUnreplicatedBytes || !mayBegin(leadership.term, isAsync)) return
             this.#bytes += item.bytes
             flight.earlyBytes += item.bytes
-            answer(flight, item, from)
+            acknowledge(flight, item, from)
           }
           from += item.records
         }
@@ -75,7 +75,7 @@ export class EarlyAcks {
   }
 
   /** Called when the outcome of an in-flight entry is known. */
-  landed(flight: Flight): void {
+  resolved(flight: InFlightEntry): void {
     this.#bytes -= flight.earlyBytes
   }
 

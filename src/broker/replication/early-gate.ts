@@ -7,15 +7,15 @@
  * (`LossReport`); otherwise that loss would never be reported.
  */
 import { toError } from '../../lib/errors.ts'
-import type { Early } from '../../store/index.ts'
+import type { EarlyAckState } from '../../store/index.ts'
 
 export interface EarlyGateDeps {
-  readonly file: { readonly value: Early; save(value: Early): Promise<void> }
+  readonly file: { readonly value: EarlyAckState; save(value: EarlyAckState): Promise<void> }
   readonly group: {
     /** The term whose early acknowledgements are neither accounted for nor declared, or 0 (`Losses`). */
     readonly earlyTerm: () => number
     /** Commits the entry that records `term`. Rejects if that fails or the term ends; a later `isOpen` retries. */
-    readonly tell: (term: number) => Promise<unknown>
+    readonly announce: (term: number) => Promise<unknown>
   }
   /** Called when early acknowledgements become allowed. */
   readonly opened: () => void
@@ -48,9 +48,9 @@ export class EarlyGate {
     this.#save(term, all).then(
       async () => {
         const { group, opened } = this.#deps
-        const isTold = group.earlyTerm() === term || (await succeeds(group.tell(term)))
+        const isAnnounced = group.earlyTerm() === term || (await succeeds(group.announce(term)))
         this.#isOpening = false
-        if (isTold) opened()
+        if (isAnnounced) opened()
       },
       (error: unknown) => this.#deps.fatal(toError(error)),
     )

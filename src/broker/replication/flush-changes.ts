@@ -3,14 +3,14 @@
  * the group's mode after applying it (`ModeSwitch`).
  */
 import type { Command } from '../common/ports.ts'
-import { isEarlyWord } from '../metadata/losses.ts'
+import { isEarlyAckCommand } from '../metadata/losses.ts'
 import { isModeCommand } from '../metadata/group-mode.ts'
 
 /**
  * Whether `command` starts or ends an override. Only one may be in flight, or the first applied would end the other's.
  */
 export function changesFlush(command: Command | undefined): boolean {
-  return isModeCommand(command) || isEarlyWord(command)
+  return isModeCommand(command) || isEarlyAckCommand(command)
 }
 
 /**
@@ -19,6 +19,6 @@ export function changesFlush(command: Command | undefined): boolean {
  * - an announcement of early acknowledgements, which is the next leader's only record of them;
  * - a loss report, after which the node discards its own record that a report is pending.
  */
-export function asksForFlush(command: Command): boolean {
-  return isEarlyWord(command) || (isModeCommand(command) && command.args[0] === 'sync')
+export function requiresSyncFlush(command: Command): boolean {
+  return isEarlyAckCommand(command) || (isModeCommand(command) && command.args[0] === 'sync')
 }

@@ -68,19 +68,19 @@ export class Leadership {
 
   roleChanged(view: LeaderView): void {
     this.#view = view
-    this.#tell()
+    this.#notify()
   }
 
   readOnlyChanged(isReadOnly: boolean): void {
     this.#isReadOnly = isReadOnly
-    this.#tell()
+    this.#notify()
   }
 
   /** Called after the state machine applies an entry of `term`. */
   applied(term: number): void {
     if (term === this.#appliedTerm) return
     this.#appliedTerm = term
-    this.#tell()
+    this.#notify()
   }
 
   /**
@@ -100,7 +100,7 @@ export class Leadership {
     await this.#deps.whenApplied(index)
   }
 
-  #tell(): void {
+  #notify(): void {
     for (const listener of this.#listeners) listener()
   }
 }

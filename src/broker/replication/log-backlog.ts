@@ -18,7 +18,7 @@ import { assert } from '../../lib/assert.ts'
 /** Limit on unresolved entries, as drain time. Covers several flushes and round trips, well below a client timeout. */
 const LOG_MS = 300
 /** The minimum limit in bytes for a log that keeps up, whose real capacity is unknown. */
-const UNTRIED_BYTES = 2 * 1024 * 1024
+const INITIAL_WINDOW_BYTES = 2 * 1024 * 1024
 /** Admitted however slow the log is, because an empty log cannot be measured. */
 const FLOOR_BYTES = 64 * 1024
 /** The rate at which a backlogged log is fed, relative to its drain rate. */
@@ -26,13 +26,13 @@ const PACE = 1.25
 /**
  * Fractions of `waitMs`: the queue timeout while backlogged, and how long the log may stall before it counts as such.
  */
-const BEHIND_SHARE = 1 / 4
-const STUCK_SHARE = 3 / 8
+const BACKLOGGED_FRACTION = 1 / 4
+const STALL_FRACTION = 3 / 8
 /** The log stops being backlogged once its backlog has stayed below the first value for the second. */
 const SHORT_MS = LOG_MS / 4
-const CALM_MS = 1_000
+const RECOVERY_MS = 1_000
 /** A gap this long between checks means that the process was paused. */
-const STILL_MS = 1_000
+const PROCESS_PAUSE_MS = 1_000
 /** Interval between timeout checks of pending proposals. */
 export const SWEEP_PERIOD_MS = 20
 
@@ -41,16 +41,16 @@ export class LogBacklog {
   readonly #rate = new DrainRate()
   #queuedBytes = 0
   #loggedBytes = 0
-  #isBehind = false
-  #calmSinceMs: number | undefined
+  #isBacklogged = false
+  #shortSinceMs: number | undefined
   /** When bytes last left the backlog. If the backlog is empty, the start of the idle period. */
   #emptySinceMs = 0
   /** The pacing budget as of `#pacedMs`. It is capped by the window, so unused budget does not accumulate. */
   #paceBytes = 0
   #pacedMs = 0
   /** When the log last accepted bytes, or when the queue became non-empty. */
-  #movedMs = 0
-  #lookedMs = 0
+  #progressAtMs = 0
+  #checkedAtMs = 0
   /** When measurement was last restarted. */
   #restartMs = 0
 
@@ -68,28 +68,28 @@ export class LogBacklog {
     return this.#loggedBytes === 0
   }
 
-  get isBehind(): boolean {
-    return this.#isBehind
+  get isBacklogged(): boolean {
+    return this.#isBacklogged
   }
 
   /** The current queue timeout. */
-  get patienceMs(): number {
-    return this.#isBehind ? this.#waitMs * BEHIND_SHARE : this.#waitMs
+  get queueTimeoutMs(): number {
+    return this.#isBacklogged ? this.#waitMs * BACKLOGGED_FRACTION : this.#waitMs
   }
 
   /** Whether `bytes` arriving now are expected to be stored in time. */
   admits(bytes: number, nowMs: number): boolean {
-    if (!this.#isBehind || this.bytes === 0 || this.#waitMs === Infinity) return true
-    return this.bytes + bytes <= this.#takesIn(LOG_MS + this.patienceMs, nowMs)
+    if (!this.#isBacklogged || this.bytes === 0 || this.#waitMs === Infinity) return true
+    return this.bytes + bytes <= this.#drainableIn(LOG_MS + this.queueTimeoutMs, nowMs)
   }
 
   /**
    * The number of bytes that may be appended now. A backlogged log is fed only slightly faster than it drains, because
    * one large batch would share a single long flush and stall the queue.
    */
-  room(nowMs: number): number {
-    const window = this.#takesIn(LOG_MS, nowMs) - this.#loggedBytes
-    if (!this.#isBehind) return Math.max(window, UNTRIED_BYTES - this.#loggedBytes)
+  capacity(nowMs: number): number {
+    const window = this.#drainableIn(LOG_MS, nowMs) - this.#loggedBytes
+    if (!this.#isBacklogged) return Math.max(window, INITIAL_WINDOW_BYTES - this.#loggedBytes)
     const paced = this.#paceBytes + (this.#rate.perMs(nowMs) ?? 0) * (nowMs - this.#pacedMs) * PACE
     this.#paceBytes = this.#loggedBytes === 0 ? window : Math.min(window, paced)
     this.#pacedMs = nowMs
@@ -98,7 +98,7 @@ export class LogBacklog {
 
   queued(bytes: number, nowMs: number): void {
     if (this.bytes === 0) this.#resume(nowMs)
-    if (this.#queuedBytes === 0) this.#movedMs = nowMs
+    if (this.#queuedBytes === 0) this.#progressAtMs = nowMs
     this.#queuedBytes += bytes
   }
 
@@ -112,7 +112,7 @@ export class LogBacklog {
   /** Records bytes that moved from the queue to the log. */
   logged(bytes: number, nowMs: number): void {
     this.withdrawn(bytes, nowMs)
-    this.#movedMs = nowMs
+    this.#progressAtMs = nowMs
     this.#loggedBytes += bytes
     this.#paceBytes = Math.max(0, this.#paceBytes - bytes)
   }
@@ -124,53 +124,53 @@ export class LogBacklog {
     this.#emptySinceMs = nowMs
     this.#rate.drained(bytes, nowMs)
     this.waited(sinceMs, nowMs)
-    this.#calm(nowMs)
+    this.#checkRecovery(nowMs)
   }
 
   /** Records that an entry has been unresolved since `sinceMs`. */
   waited(sinceMs: number, nowMs: number): void {
-    if (nowMs - Math.max(sinceMs, this.#restartMs) > LOG_MS) this.#fallBehind()
+    if (nowMs - Math.max(sinceMs, this.#restartMs) > LOG_MS) this.#markBacklogged()
   }
 
   /** Periodic check of whether the log is accepting queued bytes. */
-  look(nowMs: number): void {
-    if (nowMs - this.#lookedMs > STILL_MS) this.restart(nowMs)
-    this.#lookedMs = nowMs
-    if (this.#queuedBytes > 0 && nowMs - this.#movedMs >= this.#waitMs * STUCK_SHARE) this.#fallBehind()
+  check(nowMs: number): void {
+    if (nowMs - this.#checkedAtMs > PROCESS_PAUSE_MS) this.restart(nowMs)
+    this.#checkedAtMs = nowMs
+    if (this.#queuedBytes > 0 && nowMs - this.#progressAtMs >= this.#waitMs * STALL_FRACTION) this.#markBacklogged()
   }
 
   /** Discards the measurements after a pause or leadership change, because they no longer predict throughput. */
   restart(nowMs: number): void {
-    this.#isBehind = false
-    this.#calmSinceMs = undefined
-    this.#movedMs = nowMs
-    this.#lookedMs = nowMs
+    this.#isBacklogged = false
+    this.#shortSinceMs = undefined
+    this.#progressAtMs = nowMs
+    this.#checkedAtMs = nowMs
     this.#restartMs = nowMs
     this.#rate.begin(nowMs)
   }
 
-  #fallBehind(): void {
-    this.#isBehind = true
-    this.#calmSinceMs = undefined
+  #markBacklogged(): void {
+    this.#isBacklogged = true
+    this.#shortSinceMs = undefined
   }
 
   /** Called when the backlog becomes non-empty. */
   #resume(nowMs: number): void {
     const idleMs = nowMs - this.#emptySinceMs
-    if (this.#isBehind && idleMs < CALM_MS) this.#rate.skip(idleMs)
+    if (this.#isBacklogged && idleMs < RECOVERY_MS) this.#rate.skip(idleMs)
     else this.restart(nowMs)
   }
 
-  #calm(nowMs: number): void {
-    if (!this.#isBehind) return
-    if (this.bytes > this.#takesIn(SHORT_MS, nowMs)) this.#calmSinceMs = undefined
-    else this.#calmSinceMs ??= nowMs
-    if (this.#calmSinceMs === undefined || nowMs - this.#calmSinceMs < CALM_MS) return
-    this.#isBehind = false
-    this.#calmSinceMs = undefined
+  #checkRecovery(nowMs: number): void {
+    if (!this.#isBacklogged) return
+    if (this.bytes > this.#drainableIn(SHORT_MS, nowMs)) this.#shortSinceMs = undefined
+    else this.#shortSinceMs ??= nowMs
+    if (this.#shortSinceMs === undefined || nowMs - this.#shortSinceMs < RECOVERY_MS) return
+    this.#isBacklogged = false
+    this.#shortSinceMs = undefined
   }
 
-  #takesIn(ms: number, nowMs: number): number {
+  #drainableIn(ms: number, nowMs: number): number {
     return Math.max(FLOOR_BYTES, (this.#rate.perMs(nowMs) ?? 0) * ms)
   }
 }
@@ -178,7 +178,7 @@ export class LogBacklog {
 /** Long enough to span several bursts, and short enough to track changes in disk speed. */
 const SPAN_MS = 500
 /** Marks closer together than this belong to one burst. */
-const LUMP_MS = 5
+const BURST_MS = 5
 
 interface Mark {
   atMs: number
@@ -208,7 +208,7 @@ export class DrainRate {
     this.#totalBytes += bytes
     const last = this.#marks.at(-1)
     // Bytes that drain right at the start were not waited for, so they do not count toward the rate.
-    if (last !== undefined && nowMs - last.atMs < LUMP_MS) last.totalBytes = this.#totalBytes
+    if (last !== undefined && nowMs - last.atMs < BURST_MS) last.totalBytes = this.#totalBytes
     else this.#marks.push({ atMs: nowMs, totalBytes: this.#totalBytes })
     while (this.#marks.length > 2 && (this.#marks[1]?.atMs ?? nowMs) <= nowMs - SPAN_MS) this.#marks.shift()
   }
@@ -221,7 +221,7 @@ export class DrainRate {
     const last = this.#marks.at(-1)
     if (first === undefined || last === undefined || last === first) return undefined
     const spanMs = last.atMs - first.atMs
-    const silenceMs = nowMs - last.atMs
-    return (last.totalBytes - first.totalBytes) / (silenceMs > spanMs ? spanMs + silenceMs : spanMs)
+    const gapMs = nowMs - last.atMs
+    return (last.totalBytes - first.totalBytes) / (gapMs > spanMs ? spanMs + gapMs : spanMs)
   }
 }

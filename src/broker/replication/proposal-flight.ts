@@ -14,7 +14,7 @@ export interface Draft {
 
 export type Done = (error: Error | undefined, stored: readonly Stored[] | undefined, result: unknown) => void
 
-export interface Item {
+export interface ProposalItem {
   /** Cleared once encoded, so that the drafts are not retained while the entry is in flight. */
   drafts: readonly MessagesDraft[]
   /** The number of records. */
@@ -29,10 +29,10 @@ export interface Item {
   done: Done | undefined
 }
 
-export interface Flight {
+export interface InFlightEntry {
   readonly index: number
   readonly term: number
-  readonly items: readonly Item[]
+  readonly items: readonly ProposalItem[]
   /** One per record. */
   readonly queueOffsets: readonly number[]
   readonly placed: Appended
@@ -45,7 +45,7 @@ export interface Flight {
 }
 
 /** Concatenates the items' drafts. Uses a loop because `flatMap` costs 70 to 110 ns per element. */
-export function draftsOf(items: readonly Item[]): readonly MessagesDraft[] {
+export function draftsOf(items: readonly ProposalItem[]): readonly MessagesDraft[] {
   const [first] = items
   if (items.length === 1 && first !== undefined) return first.drafts
   const all: MessagesDraft[] = []
@@ -53,7 +53,7 @@ export function draftsOf(items: readonly Item[]): readonly MessagesDraft[] {
   return all
 }
 
-export function flightOf(
+export function inFlightEntry(
   { index, term }: EntryId,
   {
     items,
@@ -61,14 +61,14 @@ export function flightOf(
     placed,
     bytes,
     proposedMs,
-  }: Pick<Flight, 'items' | 'queueOffsets' | 'placed' | 'bytes' | 'proposedMs'>,
-): Flight {
+  }: Pick<InFlightEntry, 'items' | 'queueOffsets' | 'placed' | 'bytes' | 'proposedMs'>,
+): InFlightEntry {
   // Avoid spread syntax: each property after a spread is a slow call into the V8 runtime.
   return { index, term, items, queueOffsets, placed, bytes, proposedMs, isDrained: false, earlyBytes: 0 }
 }
 
 /** The send results for the entry's records in the range [`from`, `to`). */
-export function storedOf(flight: Flight, from: number, to: number): Stored[] {
+export function storedOf(flight: InFlightEntry, from: number, to: number): Stored[] {
   const stored: Stored[] = []
   for (let at = from; at < to; at++) {
     const queueOffset = flight.queueOffsets[at]

@@ -17,7 +17,7 @@ import { type Clock, type Timer, oncePerTurn } from '../../lib/clock.ts'
 import { TransitMap } from '../../lib/transit-map.ts'
 import { draftLength, draftMessages, type MessagesDraft } from '../../message/batch-draft.ts'
 import type { RecordDraft } from '../../message/record.ts'
-import type { ProposeRefusal } from '../../raft/core/core.ts'
+import type { ProposalRejection } from '../../raft/core/core.ts'
 import type { EntryId } from '../../raft/protocol/types.ts'
 import type { Command, AckWhen, Proposals, Stored } from '../common/ports.ts'
 import { encodeCommand, versionOf } from '../metadata/command-codec.ts'
@@ -26,8 +26,16 @@ import { EarlyAcks, type EarlyAcksDeps } from './early-acks.ts'
 import { changesFlush } from './flush-changes.ts'
 import type { Leadership } from './leadership.ts'
 import { LogBacklog, SWEEP_PERIOD_MS } from './log-backlog.ts'
-import { type Flight, type Item, draftsOf, flightOf, storedOf, type Done, type Draft } from './proposal-flight.ts'
-import { busy, diskFull, notLeader, undecided } from './proposal-outcomes.ts'
+import {
+  type InFlightEntry,
+  type ProposalItem,
+  draftsOf,
+  inFlightEntry,
+  storedOf,
+  type Done,
+  type Draft,
+} from './proposal-flight.ts'
+import { busy, diskFull, notLeader, outcomeUnknown } from './proposal-outcomes.ts'
 import type { QueueCounters } from './queue-counters.ts'
 
 export interface ProposalOptions {
@@ -50,7 +58,7 @@ export interface ProposalOptions {
 export interface ProposalsDeps {
   readonly log: {
     propose(draft: Draft): EntryId | undefined
-    proposeRefusal(): ProposeRefusal | undefined
+    proposalRejection(): ProposalRejection | undefined
     /** Immediately replicates and writes the entries proposed in this turn. */
     flush(): void
   }
@@ -72,7 +80,7 @@ const COMMAND_BYTES = 256
 export class LocalProposals implements Proposals {
   readonly #deps: ProposalsDeps
   readonly #queue: ProposalQueue
-  readonly #flights = new TransitMap<number, Flight>()
+  readonly #flights = new TransitMap<number, InFlightEntry>()
   readonly #exclusive = new ExclusiveChanges()
   readonly #backlog: LogBacklog
   readonly #proposeAtEndOfTurn: () => void
@@ -101,8 +109,8 @@ export class LocalProposals implements Proposals {
     return this.#queue.bytes + this.#flightBytes
   }
 
-  refusalOf(bytes: number): Error | undefined {
-    return this.#refusal(bytes, false)
+  admissionError(bytes: number): Error | undefined {
+    return this.#rejection(bytes, false)
   }
 
   records(
@@ -130,15 +138,15 @@ export class LocalProposals implements Proposals {
    * Called when entries up to `index` are committed but not yet applied. Returns false if a proposer waits for apply.
    */
   committed(index: number): boolean {
-    return this.#atCommit.look(index, this.#flightBytes, (flight) => this.#answer(flight, undefined))
+    return this.#atCommit.look(index, this.#flightBytes, (flight) => this.#acknowledge(flight, undefined))
   }
 
   /** Called after entry `id` is applied. `result` is the return value of its command. */
   applied(id: EntryId, result: unknown): void {
     const flight = this.#flights.get(id.index)
     if (flight === undefined) return
-    this.#land(id.index, flight)
-    if (flight.term === id.term) this.#answer(flight, result)
+    this.#resolve(id.index, flight)
+    if (flight.term === id.term) this.#acknowledge(flight, result)
     else for (const item of flight.items) this.#fail(item, notLeader('the entry was overwritten by another leader'))
   }
 
@@ -152,14 +160,14 @@ export class LocalProposals implements Proposals {
   skippedTo(index: number): void {
     for (const [at, flight] of this.#flights) {
       if (at > index) continue
-      this.#land(at, flight)
-      for (const item of flight.items) this.#fail(item, undecided('a snapshot replaced the log on this node'))
+      this.#resolve(at, flight)
+      for (const item of flight.items) this.#fail(item, outcomeUnknown('a snapshot replaced the log on this node'))
     }
   }
 
   /** Called on a leadership change, to resolve or reschedule pending proposals. */
   roleChanged(): void {
-    if (this.#deps.leadership.isReady) this.#giveUpOlder(this.#deps.leadership.term)
+    if (this.#deps.leadership.isReady) this.#failOlderTerms(this.#deps.leadership.term)
     if (this.#deps.leadership.isReadOnly) this.#failSendsInFlight()
     this.#backlog.restart(this.#deps.clock.monotonicMs())
     this.#early.roleChanged()
@@ -168,11 +176,11 @@ export class LocalProposals implements Proposals {
   }
 
   close(): void {
-    this.#rest()
+    this.#stopSweep()
     for (const item of this.#queue.takeAll()) this.#drop(item, notLeader('this node is shutting down'))
     for (const [index, flight] of this.#flights) {
-      this.#land(index, flight)
-      for (const item of flight.items) this.#fail(item, undecided('this node is shutting down'))
+      this.#resolve(index, flight)
+      for (const item of flight.items) this.#fail(item, outcomeUnknown('this node is shutting down'))
     }
   }
 
@@ -180,16 +188,16 @@ export class LocalProposals implements Proposals {
     const { options, clock, commandVersion } = this.#deps
     const bytes = drafts.reduce((sum, draft) => sum + draftLength(draft), command === undefined ? 0 : COMMAND_BYTES)
     const records = drafts.reduce((sum, draft) => sum + draftMessages(draft), 0)
-    const refusal =
-      this.#refusal(bytes, command !== undefined) ??
+    const rejection =
+      this.#rejection(bytes, command !== undefined) ??
       (command !== undefined && versionOf(command) > commandVersion()
         ? busy('not all nodes of the group support this command yet; complete the upgrade first')
-        : this.#exclusive.refusal(drafts, command))
-    if (refusal !== undefined) return done(refusal, undefined, undefined)
+        : this.#exclusive.rejection(drafts, command))
+    if (rejection !== undefined) return done(rejection, undefined, undefined)
     this.#exclusive.began(command)
     const nowMs = clock.monotonicMs()
     const deadlineMs = nowMs + options.proposalTimeoutMs
-    const item: Item = { drafts, records, command, bytes, queuedMs: nowMs, deadlineMs, when, done }
+    const item: ProposalItem = { drafts, records, command, bytes, queuedMs: nowMs, deadlineMs, when, done }
     this.#queue.push(item)
     this.#backlog.queued(bytes, nowMs)
     this.#sweep ??= everyUnlessStalled(clock, SWEEP_PERIOD_MS, () => this.#expire())
@@ -197,7 +205,7 @@ export class LocalProposals implements Proposals {
   }
 
   /** The error with which `bytes` of records, or a command, would be rejected now. */
-  #refusal(bytes: number, isCommand: boolean): Error | undefined {
+  #rejection(bytes: number, isCommand: boolean): Error | undefined {
     const { leadership, log, options, clock } = this.#deps
     if (leadership.isReadOnly) return diskFull()
     if (!leadership.isReady) return notLeader('this node is not the leader')
@@ -206,7 +214,7 @@ export class LocalProposals implements Proposals {
       return busy(`${this.inFlightBytes} bytes are in flight`)
     // Commands are rare and other requests depend on them, so they bypass the backlog limit.
     if (isCommand || this.#backlog.admits(bytes, clock.monotonicMs())) return undefined
-    if (log.proposeRefusal() === 'transferring') return undefined
+    if (log.proposalRejection() === 'transferring') return undefined
     return busy(`the log is backlogged with ${this.#backlog.bytes} bytes`)
   }
 
@@ -220,27 +228,27 @@ export class LocalProposals implements Proposals {
     const nowMs = clock.monotonicMs()
     let isProposed = false
     while (!this.#queue.isEmpty) {
-      const refusal = leadership.isReady ? log.proposeRefusal() : 'notLeader'
+      const rejection = leadership.isReady ? log.proposalRejection() : 'notLeader'
       // The next commit reopens a full window, and a transfer ends with a role change. Both reschedule this.
-      if (refusal === 'busy' || refusal === 'transferring') break
-      if (refusal === 'diskFull') {
+      if (rejection === 'busy' || rejection === 'transferring') break
+      if (rejection === 'diskFull') {
         for (const item of this.#queue.takeAll()) this.#drop(item, diskFull())
         break
       }
-      if (refusal === 'notLeader') {
+      if (rejection === 'notLeader') {
         for (const item of this.#queue.takeAll())
           this.#drop(item, notLeader('leadership changed before the request was proposed'))
         return
       }
-      const items = this.#queue.take(this.#backlog.room(nowMs), this.#backlog.isLogEmpty)
+      const items = this.#queue.take(this.#backlog.capacity(nowMs), this.#backlog.isLogEmpty)
       if (items.length === 0) break
-      this.#launch(items)
+      this.#append(items)
       isProposed = true
     }
     if (isProposed) log.flush()
   }
 
-  #launch(items: readonly Item[]): void {
+  #append(items: readonly ProposalItem[]): void {
     const { counters, log, clock } = this.#deps
     const first = present(items[0], 'entry must have an item')
     const records = draftsOf(items)
@@ -258,18 +266,21 @@ export class LocalProposals implements Proposals {
     this.#backlog.logged(bytes, clock.monotonicMs())
     assert(!this.#flights.has(id.index), 'index is already in flight')
     const { placed } = draft
-    this.#flights.set(id.index, flightOf(id, { items, queueOffsets, placed, bytes, proposedMs: clock.monotonicMs() }))
+    this.#flights.set(
+      id.index,
+      inFlightEntry(id, { items, queueOffsets, placed, bytes, proposedMs: clock.monotonicMs() }),
+    )
   }
 
   /**
    * Fails in-flight entries from older terms. A ready leader has applied everything before its own term, so any that
    * remain were truncated by another leader. They would otherwise count against the backlog forever.
    */
-  #giveUpOlder(term: number): void {
+  #failOlderTerms(term: number): void {
     for (const [index, flight] of this.#flights) {
       if (flight.term === term) continue
-      this.#land(index, flight)
-      for (const item of flight.items) this.#fail(item, undecided('the entry was truncated by another leader'))
+      this.#resolve(index, flight)
+      for (const item of flight.items) this.#fail(item, outcomeUnknown('the entry was truncated by another leader'))
     }
   }
 
@@ -278,20 +289,20 @@ export class LocalProposals implements Proposals {
    */
   #failSendsInFlight(): void {
     for (const [, { items }] of this.#flights) {
-      for (const item of items) if (item.command === undefined) this.#fail(item, undecided('disk full'))
+      for (const item of items) if (item.command === undefined) this.#fail(item, outcomeUnknown('disk full'))
     }
   }
 
-  #answer(flight: Flight, result: unknown): void {
+  #acknowledge(flight: InFlightEntry, result: unknown): void {
     this.#drain(flight)
     let from = 0
     for (const item of flight.items) {
-      this.#answerItem(flight, item, from, result)
+      this.#acknowledgeItem(flight, item, from, result)
       from += item.records
     }
   }
 
-  #answerItem(flight: Flight, item: Item, from: number, result: unknown): void {
+  #acknowledgeItem(flight: InFlightEntry, item: ProposalItem, from: number, result: unknown): void {
     const { done } = item
     if (done === undefined) return
     item.done = undefined
@@ -299,23 +310,23 @@ export class LocalProposals implements Proposals {
   }
 
   #acknowledgeEarly(): void {
-    this.#early.look(this.#stableIndex, (flight, item, from) => {
-      this.#answerItem(flight, item, from, undefined)
+    this.#early.advance(this.#stableIndex, (flight, item, from) => {
+      this.#acknowledgeItem(flight, item, from, undefined)
       if (flight.earlyBytes === flight.bytes) this.#drain(flight)
     })
   }
 
-  #land(index: number, flight: Flight): void {
+  #resolve(index: number, flight: InFlightEntry): void {
     this.#flights.take(index)
     this.#flightBytes -= flight.bytes
-    this.#early.landed(flight)
+    this.#early.resolved(flight)
     this.#exclusive.ended(flight.items[0]?.command)
     this.#drain(flight)
     this.#schedule()
   }
 
   /** Removes an entry from the backlog once it is acknowledged or resolved. */
-  #drain(flight: Flight): void {
+  #drain(flight: InFlightEntry): void {
     if (flight.isDrained) return
     flight.isDrained = true
     this.#backlog.drained(flight.bytes, flight.proposedMs, this.#deps.clock.monotonicMs())
@@ -325,42 +336,42 @@ export class LocalProposals implements Proposals {
 
   /** Fails expired items. Queued items were definitely not stored; in-flight ones may have been. */
   #expire(): void {
-    if (this.#queue.isEmpty && this.#flights.size === 0) return this.#rest()
+    if (this.#queue.isEmpty && this.#flights.size === 0) return this.#stopSweep()
     const { log, clock } = this.#deps
     const nowMs = clock.monotonicMs()
-    const isTransferring = log.proposeRefusal() === 'transferring'
+    const isTransferring = log.proposalRejection() === 'transferring'
     if (isTransferring) this.#backlog.restart(nowMs)
-    else this.#backlog.look(nowMs)
-    for (const item of this.#queue.takeExpired(nowMs, this.#backlog.patienceMs, isTransferring)) {
+    else this.#backlog.check(nowMs)
+    for (const item of this.#queue.takeExpired(nowMs, this.#backlog.queueTimeoutMs, isTransferring)) {
       this.#drop(item, busy('timed out waiting for the log'))
     }
-    const late = this.#deps.leadership.isReadOnly ? 'disk full' : 'timed out waiting for a quorum'
+    const reason = this.#deps.leadership.isReadOnly ? 'disk full' : 'timed out waiting for a quorum'
     const oldest = this.#flights.first()?.[1]
     if (oldest?.isDrained === false && !isTransferring) this.#backlog.waited(oldest.proposedMs, nowMs)
     for (const [, flight] of this.#flights) {
       if ((flight.items[0]?.deadlineMs ?? Infinity) > nowMs) break
       // Keep the entry itself, because its bytes remain in the log until it is resolved.
       for (const item of flight.items) {
-        if (item.deadlineMs <= nowMs) this.#fail(item, undecided(late))
+        if (item.deadlineMs <= nowMs) this.#fail(item, outcomeUnknown(reason))
       }
     }
     this.#acknowledgeEarly()
     this.#schedule()
   }
 
-  #rest(): void {
+  #stopSweep(): void {
     this.#sweep?.cancel()
     this.#sweep = undefined
   }
 
   /** Fails an item that was dequeued without being proposed. */
-  #drop(item: Item, error: Error): void {
+  #drop(item: ProposalItem, error: Error): void {
     this.#backlog.withdrawn(item.bytes, this.#deps.clock.monotonicMs())
     this.#exclusive.ended(item.command)
     this.#fail(item, error)
   }
 
-  #fail(item: Item, error: Error): void {
+  #fail(item: ProposalItem, error: Error): void {
     const done = item.done
     if (done === undefined) return
     item.done = undefined
@@ -379,7 +390,7 @@ const MAX_TAKEN = 1024
 /** The FIFO queue of admitted items that are not yet proposed. Batches them into entries. */
 export class ProposalQueue {
   readonly #options: ProposalQueueOptions
-  #items: Item[] = []
+  #items: ProposalItem[] = []
   /** Items before this position have been dequeued. */
   #head = 0
   #bytes = 0
@@ -397,7 +408,7 @@ export class ProposalQueue {
     return this.#head === this.#items.length
   }
 
-  push(item: Item): void {
+  push(item: ProposalItem): void {
     this.#items.push(item)
     this.#bytes += item.bytes
   }
@@ -406,7 +417,7 @@ export class ProposalQueue {
    * Dequeues the items of the next entry, up to `capacity` bytes in total. With `atLeastOne`, the first item is taken
    * regardless of its size. A command and its records always form an entry by themselves.
    */
-  take(room: number, atLeastOne: boolean): readonly Item[] {
+  take(room: number, atLeastOne: boolean): readonly ProposalItem[] {
     const first = this.#items[this.#head]
     if (first === undefined || (first.bytes > room && !atLeastOne)) return []
     const maxBytes = Math.min(this.#options.maxEntryBytes, room)
@@ -423,12 +434,12 @@ export class ProposalQueue {
     const taken = this.#items.slice(this.#head, end)
     this.#head = end
     this.#bytes -= bytes
-    if (this.isEmpty || this.#head > MAX_TAKEN) this.#moveUp()
+    if (this.isEmpty || this.#head > MAX_TAKEN) this.#compact()
     return taken
   }
 
-  takeAll(): readonly Item[] {
-    this.#moveUp()
+  takeAll(): readonly ProposalItem[] {
+    this.#compact()
     const items = this.#items
     this.#items = []
     this.#bytes = 0
@@ -439,19 +450,19 @@ export class ProposalQueue {
    * Dequeues expired items: records after `queueTimeoutMs`, and commands at their deadline. During a leadership
    * transfer (`isHeld`), records also wait until their deadline.
    */
-  takeExpired(nowMs: number, patienceMs: number, isHeld: boolean): readonly Item[] {
+  takeExpired(nowMs: number, queueTimeoutMs: number, isHeld: boolean): readonly ProposalItem[] {
     if (isHeld) this.#heldUntilMs = nowMs
-    const isOver = ({ command, deadlineMs, queuedMs }: Item): boolean =>
-      nowMs >= deadlineMs || (command === undefined && nowMs - Math.max(queuedMs, this.#heldUntilMs) >= patienceMs)
-    this.#moveUp()
-    if (!this.#items.some(isOver)) return []
-    const expired = this.#items.filter(isOver)
-    this.#items = this.#items.filter((item) => !isOver(item))
+    const isExpired = ({ command, deadlineMs, queuedMs }: ProposalItem): boolean =>
+      nowMs >= deadlineMs || (command === undefined && nowMs - Math.max(queuedMs, this.#heldUntilMs) >= queueTimeoutMs)
+    this.#compact()
+    if (!this.#items.some(isExpired)) return []
+    const expired = this.#items.filter(isExpired)
+    this.#items = this.#items.filter((item) => !isExpired(item))
     for (const { bytes } of expired) this.#bytes -= bytes
     return expired
   }
 
-  #moveUp(): void {
+  #compact(): void {
     if (this.#head > 0) this.#items = this.#items.slice(this.#head)
     this.#head = 0
   }
@@ -459,12 +470,12 @@ export class ProposalQueue {
 
 export interface CommitAcksDeps {
   /** Entries proposed but not yet applied, by index. */
-  readonly flights: Pick<TransitMap<number, Flight>, 'get' | 'first'>
+  readonly flights: Pick<TransitMap<number, InFlightEntry>, 'get' | 'first'>
   readonly leadership: Pick<Leadership, 'isReady' | 'term'>
 }
 
 /** The amount applied within one turn: less than a state machine batch, and fully in the tail cache. */
-const IN_FLIGHT_MOST_BYTES = 512 * 1024
+const IN_FLIGHT_MAX_BYTES = 512 * 1024
 
 /**
  * Acknowledges records at commit, without waiting for them to be applied to their queues. This is safe as long as they
@@ -485,18 +496,18 @@ export class CommitAcks {
    * Calls `acknowledge` for every in-flight entry committed up to `index`. `flightBytes` is the total in flight.
    * Returns false if a proposer still waits for apply.
    */
-  look(index: number, flightBytes: number, answer: (flight: Flight) => void): boolean {
+  look(index: number, flightBytes: number, answer: (flight: InFlightEntry) => void): boolean {
     const { flights, leadership } = this.#deps
     // A ready leader's log still holds the entries it proposed in this term, since no other leader has written to it.
-    if (!leadership.isReady || flightBytes > IN_FLIGHT_MOST_BYTES) return flightBytes === 0
-    let isAll = true
+    if (!leadership.isReady || flightBytes > IN_FLIGHT_MAX_BYTES) return flightBytes === 0
+    let areAllAcknowledged = true
     for (let at = Math.max(this.#next, flights.first()?.[0] ?? Infinity); at <= index; at++) {
       const flight = flights.get(at)
       if (flight?.term === leadership.term && flight.items[0]?.command === undefined) answer(flight)
-      else if (flight !== undefined) isAll = false
+      else if (flight !== undefined) areAllAcknowledged = false
     }
     this.#next = index + 1
-    return isAll
+    return areAllAcknowledged
   }
 
   /** Indexes may be reused after a role change. */
@@ -516,8 +527,8 @@ export class ExclusiveChanges {
   #flushChange: Command | undefined
 
   /** The error with which these records or this command must be rejected now, if any. */
-  refusal(records: readonly { readonly topic: string }[], command: Command | undefined): Error | undefined {
-    const closing = this.#deletions.size > 0 ? this.#closingOf(records) : undefined
+  rejection(records: readonly { readonly topic: string }[], command: Command | undefined): Error | undefined {
+    const closing = this.#deletions.size > 0 ? this.#findDeleting(records) : undefined
     if (closing !== undefined) return busy(`topic ${closing.topic} is being deleted`)
     if (!changesFlush(command) || this.#flushChange === undefined) return undefined
     return busy('a mode change or a loss report is in progress')
@@ -536,7 +547,7 @@ export class ExclusiveChanges {
     if (command === this.#flushChange) this.#flushChange = undefined
   }
 
-  #closingOf(records: readonly { readonly topic: string }[]): { readonly topic: string } | undefined {
+  #findDeleting(records: readonly { readonly topic: string }[]): { readonly topic: string } | undefined {
     const closing = new Set(this.#deletions.values())
     return records.find(({ topic }) => closing.has(topic))
   }

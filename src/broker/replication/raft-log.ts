@@ -4,7 +4,7 @@ import { assert } from '../../lib/assert.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import { raftErrors } from '../../raft/protocol/errors.ts'
 import { withoutEmpty } from '../../raft/membership/memberships.ts'
-import type { LogState, LogStore, ResetMeta, ResetSource } from '../../raft/protocol/ports.ts'
+import type { LogState, LogStore, SnapshotMeta, SnapshotSource } from '../../raft/protocol/ports.ts'
 import { withIds } from '../../raft/membership/removed-ids.ts'
 import type { Membership, MembershipEntry, RemovedIds } from '../../raft/protocol/types.ts'
 import type { CommitLog } from '../../store/index.ts'
@@ -13,14 +13,14 @@ import type { Draft } from './proposal-flight.ts'
 /** Operations beyond the CommitLog itself, such as sending and installing snapshots. */
 export interface RaftLogPorts {
   /** Whether the remaining disk space is reserved for deleting segments. Rejected entries are resent by the leader. */
-  isRoomTaken(this: void): boolean
+  isSpaceReserved(this: void): boolean
   setDurable(this: void, durable: boolean): void
   /** Called before the log is truncated after `index`. Throws if that is not allowed. */
-  mayCut(this: void, index: number): void
+  checkTruncation(this: void, index: number): void
   /** Throws `RAFT_BAD_ENTRIES` for frames whose contents must not be appended. */
   checkReceived(this: void, frames: readonly Buffer[], announced: readonly MembershipEntry[]): void
-  open(): Promise<ResetSource>
-  apply(meta: ResetMeta, chunks: AsyncIterable<Uint8Array>): Promise<void>
+  open(): Promise<SnapshotSource>
+  apply(meta: SnapshotMeta, chunks: AsyncIterable<Uint8Array>): Promise<void>
 }
 
 export function raftLog(log: CommitLog, ports: RaftLogPorts): LogStore<Draft> {
@@ -41,11 +41,11 @@ export function raftLog(log: CommitLog, ports: RaftLogPorts): LogStore<Draft> {
     appendMembership: (id, membership) => log.appendMembership(id, encodeMembership(membership)),
     appendFrames(entries, runs, memberships) {
       // Only one append may wait for space. More would consume freed space before segments can be deleted.
-      if (ports.isRoomTaken() || (log.isDiskFull && log.pendingBytes > 0))
+      if (ports.isSpaceReserved() || (log.isDiskFull && log.pendingBytes > 0))
         throw raftErrors.create('RAFT_LOG_FULL', 'the disk is full')
       log.appendFrames(entries, runs, (frames) => ports.checkReceived(frames, memberships))
     },
-    framesFault(entries, runs, memberships) {
+    validateFrames(entries, runs, memberships) {
       try {
         const frames = log.verifyFrames(entries, runs)
         if (frames === undefined) return 'the preceding entry is corrupt on this node and awaiting repair'
@@ -56,9 +56,9 @@ export function raftLog(log: CommitLog, ports: RaftLogPorts): LogStore<Draft> {
         return errorMessage(error)
       }
     },
-    conflictsWithCommitted: ports.mayCut,
+    conflictsWithCommitted: ports.checkTruncation,
     truncateAfter(index) {
-      ports.mayCut(index)
+      ports.checkTruncation(index)
       return log.truncateAfter(index)
     },
     stable: () => log.stable(),
@@ -66,8 +66,8 @@ export function raftLog(log: CommitLog, ports: RaftLogPorts): LogStore<Draft> {
     durableIndex: () => log.durableIndex,
     read: (first, last, maxBytes, loan) => log.read(first, last, maxBytes, loan),
     byteLength: (first, last) => log.byteLength(first, last),
-    openReset: () => ports.open(),
-    async applyReset(meta, chunks) {
+    openSnapshot: () => ports.open(),
+    async installSnapshot(meta, chunks) {
       checkMembershipSize(meta.membership.membership)
       await ports.apply(meta, chunks)
       return state()
@@ -78,8 +78,8 @@ export function raftLog(log: CommitLog, ports: RaftLogPorts): LogStore<Draft> {
 export function encodeMembership(membership: Membership): Buffer {
   const { voters, outgoing, learners, clusterId, learnersNext = [], removed = [], places = {} } = membership
   // Compact the ids: older leaders list removed members individually, and the log start file is limited to 4 KiB.
-  const gone = withIds(removed, [])
-  return pack([voters, outgoing, learners, clusterId ?? null, learnersNext, gone, Object.entries(places)])
+  const removedIds = withIds(removed, [])
+  return pack([voters, outgoing, learners, clusterId ?? null, learnersNext, removedIds, Object.entries(places)])
 }
 
 /** The space available for a membership in the 4 KiB log start file. */
@@ -119,12 +119,12 @@ function isPairs(value: unknown): value is (readonly [string, string])[] {
   return Array.isArray(value) && value.every((pair) => isIds(pair) && pair.length === 2)
 }
 
-function isStretch(value: unknown): boolean {
+function isIdRange(value: unknown): boolean {
   return Array.isArray(value) && value.length === 2 && value.every(Number.isInteger)
 }
 
 function isRemovedIds(value: unknown): value is RemovedIds {
-  return Array.isArray(value) && value.every((some) => typeof some === 'string' || isStretch(some))
+  return Array.isArray(value) && value.every((item) => typeof item === 'string' || isIdRange(item))
 }
 
 function isIds(value: unknown): value is string[] {

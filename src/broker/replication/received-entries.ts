@@ -43,8 +43,8 @@ function checkMembership(frame: Buffer, announced: MembershipEntry | undefined):
   if (bytes === undefined || announced?.index !== frameIndex(frame, 0)) throw new Error('a membership is not announced')
   checkMembershipSize(announced.membership)
   unpackBounded(bytes)
-  const [stored, said] = [decodeMembership(bytes), announced.membership].map(encodeMembership)
-  if (!isDeepStrictEqual(stored, said)) throw new Error('a membership differs from the one announced')
+  const [stored, expected] = [decodeMembership(bytes), announced.membership].map(encodeMembership)
+  if (!isDeepStrictEqual(stored, expected)) throw new Error('a membership differs from the one announced')
 }
 
 function checkData(frame: Buffer): void {

@@ -9,7 +9,7 @@
 import type { Clock, Timer } from '../../lib/clock.ts'
 import type { ReplicaStatus } from '../../raft/core/status.ts'
 
-export type SlaveAnswer = 'replicated' | 'unavailable' | 'timeout'
+export type SlaveAckResult = 'replicated' | 'unavailable' | 'timeout'
 
 export interface SlaveAcksDeps {
   readonly replica: { status(): Pick<ReplicaStatus, 'members' | 'progress'> }
@@ -23,7 +23,7 @@ export interface SlaveAcksDeps {
     /** A slave that lags by more than this is not waited for. */
     readonly maxGapBytes: number
     /** A slave with no contact for longer than this counts as disconnected. */
-    readonly silentMs: number
+    readonly contactTimeoutMs: number
   }
 }
 
@@ -36,7 +36,7 @@ interface Slave {
 interface Waiter {
   readonly index: number
   readonly deadlineMs: number
-  readonly done: (answer: SlaveAnswer) => void
+  readonly done: (result: SlaveAckResult) => void
 }
 
 const SWEEP_PERIOD_MS = 50
@@ -50,32 +50,32 @@ export class SlaveAcks {
 
   constructor(deps: SlaveAcksDeps) {
     this.#deps = deps
-    this.#sweep = deps.clock.every(SWEEP_PERIOD_MS, () => this.look())
+    this.#sweep = deps.clock.every(SWEEP_PERIOD_MS, () => this.update())
   }
 
   /** Calls `done` with the replication result for entry `index`, which the master has applied. */
-  confirm(index: number, done: (answer: SlaveAnswer) => void): void {
+  confirm(index: number, done: (result: SlaveAckResult) => void): void {
     const { clock, options } = this.#deps
-    if (index <= this.#held) return done('replicated')
-    if (this.#count((slave) => this.#isNear(slave, index)) < options.needed) return done('unavailable')
+    if (index <= this.#replicatedIndex) return done('replicated')
+    if (this.#count((slave) => this.#isInSync(slave, index)) < options.needed) return done('unavailable')
     this.#waiters.push({ index, deadlineMs: clock.monotonicMs() + options.timeoutMs, done })
   }
 
   /** Re-evaluates the waiters. Called periodically, and when slaves advance, connect or disconnect. */
-  look(): void {
+  update(): void {
     const { replica, clock, options } = this.#deps
     const { members, progress } = replica.status()
     this.#slaves = members.learners.map((id) => {
-      const { match = 0, isLost = true, lastContactMs = Infinity } = progress[id] ?? {}
+      const { match = 0, isDisconnected = true, lastContactMs = Infinity } = progress[id] ?? {}
       // The state of a slave that has not responded in this term is unknown.
-      return { match, isConnected: match > 0 && !isLost && lastContactMs <= options.silentMs }
+      return { match, isConnected: match > 0 && !isDisconnected && lastContactMs <= options.contactTimeoutMs }
     })
-    const held = this.#held
-    const isServed = this.#count(({ isConnected }) => isConnected) >= options.needed
+    const replicatedIndex = this.#replicatedIndex
+    const hasEnoughSlaves = this.#count(({ isConnected }) => isConnected) >= options.needed
     const nowMs = clock.monotonicMs()
     this.#settle(({ index, deadlineMs }) => {
-      if (index <= held) return 'replicated'
-      if (!isServed) return 'unavailable'
+      if (index <= replicatedIndex) return 'replicated'
+      if (!hasEnoughSlaves) return 'unavailable'
       return deadlineMs <= nowMs ? 'timeout' : undefined
     })
   }
@@ -86,26 +86,26 @@ export class SlaveAcks {
   }
 
   /** Completes waiters in order, stopping at the first that must keep waiting. */
-  #settle(answerOf: (waiter: Waiter) => SlaveAnswer | undefined): void {
-    const answers: SlaveAnswer[] = []
+  #settle(resultOf: (waiter: Waiter) => SlaveAckResult | undefined): void {
+    const results: SlaveAckResult[] = []
     for (const waiter of this.#waiters) {
-      const answer = answerOf(waiter)
-      if (answer === undefined) break
-      answers.push(answer)
+      const result = resultOf(waiter)
+      if (result === undefined) break
+      results.push(result)
     }
-    const answered = this.#waiters.slice(0, answers.length)
-    if (answered.length === 0) return
-    this.#waiters = this.#waiters.slice(answers.length)
-    for (const [at, { done }] of answered.entries()) done(answers[at] ?? 'unavailable')
+    const completed = this.#waiters.slice(0, results.length)
+    if (completed.length === 0) return
+    this.#waiters = this.#waiters.slice(results.length)
+    for (const [at, { done }] of completed.entries()) done(results[at] ?? 'unavailable')
   }
 
   /** The highest index that enough slaves have stored. */
-  get #held(): number {
+  get #replicatedIndex(): number {
     const matches = this.#slaves.map(({ match }) => match).sort((a, b) => b - a)
     return matches[this.#deps.options.needed - 1] ?? 0
   }
 
-  #isNear({ match, isConnected }: Slave, index: number): boolean {
+  #isInSync({ match, isConnected }: Slave, index: number): boolean {
     const { byteLength, options } = this.#deps
     return isConnected && (match >= index || byteLength(match + 1, index) < options.maxGapBytes)
   }

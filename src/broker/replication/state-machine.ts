@@ -3,7 +3,7 @@
  * run the same code, and the result depends only on the entry (Raft §2, replicated state machines).
  */
 import { assert } from '../../lib/assert.ts'
-import { Loan } from '../../lib/buffer-pool.ts'
+import { Lease } from '../../lib/buffer-pool.ts'
 import { type Clock, sleep, nextTurn } from '../../lib/clock.ts'
 import { errorCode, toError } from '../../lib/errors.ts'
 import {
@@ -18,7 +18,7 @@ import {
 } from '../../message/entry-frame.ts'
 import type { EntryId } from '../../raft/protocol/types.ts'
 import type { EntryBytes, UnrecoverableEntries } from '../../store/index.ts'
-import { refusal } from '../common/errors.ts'
+import { brokerError } from '../common/errors.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
 import { decodeCommand } from '../metadata/command-codec.ts'
 
@@ -42,7 +42,7 @@ export interface StateMachineDeps {
     first: number,
     last: number,
     maxBytes: number,
-    loan: Loan,
+    loan: Lease,
   ) => readonly AppliedEntry[] | Promise<readonly AppliedEntry[]>
   readonly tables: ReadonlyMap<string, ReplicatedTable>
   /** Called before an entry is applied. */
@@ -56,15 +56,15 @@ export interface StateMachineDeps {
    * Called for a command that the tables already reflect. After a snapshot is installed, queues are rebuilt from the
    * log start while the tables are at a later entry, so a topic deletion must still remove its queues.
    */
-  readonly passedOver: (entry: AppliedEntry, command: Command) => void
+  readonly skipped: (entry: AppliedEntry, command: Command) => void
   /** Called after an entry is applied. `result` is the return value of its command. */
   readonly applied: (entry: AppliedEntry, command: Command | undefined, result: unknown) => void
   /** Called after each batch, to wake held requests. */
-  readonly settled: (index: number) => void
+  readonly batchApplied: (index: number) => void
   /**
    * Backpressure while replaying a long log: returns a promise if memory use is too high, resolved when it has dropped.
    */
-  readonly ease: () => Promise<void> | undefined
+  readonly backpressure: () => Promise<void> | undefined
   readonly fatal: (error: Error) => void
   readonly clock: Clock
 }
@@ -161,7 +161,7 @@ export class StateMachine {
 
   async #run(generation: number): Promise<void> {
     while (this.#appliedIndex < this.#commitIndex) {
-      const loan = new Loan()
+      const loan = new Lease()
       const found = this.#deps.readEntries(this.#appliedIndex + 1, this.#commitIndex, BATCH_BYTES, loan)
       // Entries in the tail cache are applied synchronously. Only disk reads are awaited.
       const entries = found instanceof Promise ? await found : found
@@ -172,10 +172,10 @@ export class StateMachine {
         if (generation !== this.#generation) return
       }
       loan.end()
-      this.#deps.settled(this.#appliedIndex)
+      this.#deps.batchApplied(this.#appliedIndex)
       this.#wake()
-      const ease = this.#deps.ease()
-      if (ease !== undefined) await ease
+      const backpressure = this.#deps.backpressure()
+      if (backpressure !== undefined) await backpressure
       if (generation === this.#generation && this.#appliedIndex < this.#commitIndex) await nextTurn(this.#deps.clock)
       if (generation !== this.#generation) return
     }
@@ -189,7 +189,7 @@ export class StateMachine {
     let command: Command | undefined
     let result: unknown
     if (entry.command !== undefined && entry.id.index <= this.#tablesIndex) {
-      this.#deps.passedOver(entry, decodeCommand(entry.command))
+      this.#deps.skipped(entry, decodeCommand(entry.command))
     } else if (entry.command !== undefined) {
       command = decodeCommand(entry.command)
       const table = this.#deps.tables.get(command.table)
@@ -214,27 +214,32 @@ interface EntryLog {
     first: number,
     last: number,
     maxBytes: number,
-    loan?: Loan,
+    loan?: Lease,
   ): EntryBytes | undefined | Promise<EntryBytes | undefined>
 }
 
-interface DamagedLog extends EntryLog {
+interface LogWithTerms extends EntryLog {
   termAt(index: number): number | undefined
 }
 
 /** How long to wait for a repair from a peer before rereading corrupt entries. */
-const ROT_WAIT_MS = 200
+const REPAIR_WAIT_MS = 200
 
 /** Wraps `log` so that unrecoverable entries are read as empty entries. */
-export function withGivenUp(log: DamagedLog, givenUp: Pick<UnrecoverableEntries, 'ranges' | 'entriesFrom'>): EntryLog {
-  if (givenUp.ranges.length === 0) return log
+export function skippingUnrecoverable(
+  log: LogWithTerms,
+  unrecoverable: Pick<UnrecoverableEntries, 'ranges' | 'entriesFrom'>,
+): EntryLog {
+  if (unrecoverable.ranges.length === 0) return log
   return {
     read(first, last, maxBytes, loan) {
       const found = log.read(first, last, maxBytes, loan)
       if (!(found instanceof Promise)) return found
       return found.catch((error: unknown) => {
         const empty =
-          errorCode(error) === 'STORE_CORRUPT' ? givenUp.entriesFrom(first, last, log.termAt.bind(log)) : undefined
+          errorCode(error) === 'STORE_CORRUPT'
+            ? unrecoverable.entriesFrom(first, last, log.termAt.bind(log))
+            : undefined
         if (empty === undefined) throw error
         return empty
       })
@@ -251,7 +256,7 @@ export function entryReader(log: EntryLog, clock: Clock): StateMachineDeps['read
       (entries) => split(entries, first),
       async (error: unknown) => {
         if (errorCode(error) !== 'STORE_CORRUPT') throw error
-        await sleep(clock, ROT_WAIT_MS)
+        await sleep(clock, REPAIR_WAIT_MS)
         return read(first, last, maxBytes, loan)
       },
     )
@@ -260,7 +265,7 @@ export function entryReader(log: EntryLog, clock: Clock): StateMachineDeps['read
 }
 
 function split(entries: { readonly bytes: readonly Uint8Array[] } | undefined, first: number): readonly AppliedEntry[] {
-  if (entries === undefined) throw refusal('BROKER_REJECTED', `committed entry ${first} is not in the log`)
+  if (entries === undefined) throw brokerError('BROKER_REJECTED', `committed entry ${first} is not in the log`)
   const applied: AppliedEntry[] = []
   for (const bytes of entries.bytes) {
     const buffer = Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength)

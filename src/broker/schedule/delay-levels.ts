@@ -3,7 +3,7 @@
  * properties.
  */
 import { checkPropertiesBytes } from '../../message/properties.ts'
-import { draftFrom, realPlace, withRealPlace } from '../../message/real-destination.ts'
+import { draftFrom, realDestination, withRealDestination } from '../../message/real-destination.ts'
 import type { RecordDraft } from '../../message/record.ts'
 import { SystemTopic } from '../../message/topic-name.ts'
 
@@ -38,7 +38,7 @@ export function delayQueueId(level: number): number {
  * HookUtils.transformDelayLevelMessage). Throws `MESSAGE_BAD_PROPERTIES` if they do not fit.
  */
 export function delayedDraft(draft: RecordDraft, level: number): RecordDraft {
-  const properties = withRealPlace(draft.properties, draft)
+  const properties = withRealDestination(draft.properties, draft)
   checkPropertiesBytes(properties.length + GROWTH_BYTES)
   return { ...draft, topic: SystemTopic.schedule, queueId: delayQueueId(level), properties }
 }
@@ -47,8 +47,8 @@ export function delayedDraft(draft: RecordDraft, level: number): RecordDraft {
  * The message to deliver when `pending` is due (RocketMQ messageTimeUp), or undefined if it has no destination. The
  * delay level property is kept, because RocketMQ removes it only after encoding the properties.
  */
-export function deliveredDraft(waiting: RecordDraft): RecordDraft | undefined {
-  const place = realPlace(waiting)
-  if (place === undefined) return undefined
-  return draftFrom(waiting, { preparedTransactionOffset: 0, properties: waiting.properties, ...place })
+export function deliveredDraft(pending: RecordDraft): RecordDraft | undefined {
+  const destination = realDestination(pending)
+  if (destination === undefined) return undefined
+  return draftFrom(pending, { preparedTransactionOffset: 0, properties: pending.properties, ...destination })
 }

@@ -12,7 +12,7 @@ import { SystemTopic } from '../../message/topic-name.ts'
 import { MessageAgeTracker, type MessageStore, type PullRequest, type PullResult } from '../../store/index.ts'
 import type { Proposals } from '../common/ports.ts'
 import type { CorruptMessages } from '../maintenance/corrupt-messages.ts'
-import { type Topics, whereItIsRead } from '../metadata/topics.ts'
+import { type Topics, toReadableQueue } from '../metadata/topics.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { BrokerStats } from '../stats/broker-stats.ts'
 import { deliveredDraft, delayQueueId, type DelayLevels, highestLevel } from './delay-levels.ts'
@@ -27,7 +27,7 @@ export interface DelayScheduleDeps {
   readonly topics: Pick<Topics, 'get'>
   readonly stats: Pick<BrokerStats, 'delivered'>
   readonly levels: DelayLevels
-  readonly rotten: Pick<CorruptMessages, 'areLost' | 'rowFrom' | 'passedOver'>
+  readonly rotten: Pick<CorruptMessages, 'isUnrecoverable' | 'lostRunLength' | 'recordSkipped'>
   readonly clock: Clock
   readonly log: Log
 }
@@ -39,13 +39,13 @@ interface Level {
   head: { readonly queueOffset: number; readonly dueMs: number } | undefined
   seen: MessageAgeTracker
   /** A delivery with an unknown outcome. It blocks the level until it is applied or the term changes. */
-  undecided: { readonly term: number; readonly next: number } | undefined
+  unresolved: { readonly term: number; readonly next: number } | undefined
 }
 
 /** Selects the prefix of the pending messages to process. */
-type Choose = (waiting: readonly StoredMessage[]) => readonly StoredMessage[]
+type Select = (pending: readonly StoredMessage[]) => readonly StoredMessage[]
 /** Returns the record that replaces a pending message, or undefined to drop it. */
-type Make = (message: StoredMessage) => RecordDraft | undefined
+type Transform = (message: StoredMessage) => RecordDraft | undefined
 
 /** RocketMQ's DELAY_FOR_A_WHILE. */
 const TICK_MS = 100
@@ -58,7 +58,7 @@ export class DelaySchedule {
   readonly #levels: Level[] = []
   readonly #timer: Timer
   readonly #warnings: RateLimitedLogger
-  #storedAgainBytes = 0
+  #rewrittenBytes = 0
   #term = -1
 
   constructor(deps: DelayScheduleDeps) {
@@ -72,20 +72,20 @@ export class DelaySchedule {
   }
 
   /** Total bytes rewritten by `rewriteBefore`. */
-  get storedAgainBytes(): number {
-    return this.#storedAgainBytes
+  get rewrittenBytes(): number {
+    return this.#rewrittenBytes
   }
 
   /**
    * Rewrites the pending messages before `offset` to the end of the log. They become timer messages, since in their
    * level's queue they would wait behind newer messages. Skips levels with a delivery in progress or unresolved.
    */
-  async keepBefore(offset: number): Promise<void> {
-    const choose: Choose = (waiting) => waiting.filter((message) => message.offset < offset)
+  async rewriteBefore(offset: number): Promise<void> {
+    const select: Select = (pending) => pending.filter((message) => message.offset < offset)
     for (const level of this.#levels) {
-      if (level.isBusy || this.#isUndecided(level)) continue
+      if (level.isBusy || this.#isUnresolved(level)) continue
       level.isBusy = true
-      await this.#take(level, choose, (message) => this.#rolled(level, message)).finally(() => {
+      await this.#process(level, select, (message) => this.#rolled(level, message)).finally(() => {
         level.isBusy = false
       })
     }
@@ -98,18 +98,18 @@ export class DelaySchedule {
       this.#term = leadership.term
       const { levels, store } = this.#deps
       const seenOf = (level: number): MessageAgeTracker => new MessageAgeTracker(levels.delayMs(level))
-      for (const level of this.#levels) Object.assign(level, { undecided: undefined, seen: seenOf(level.level) })
+      for (const level of this.#levels) Object.assign(level, { unresolved: undefined, seen: seenOf(level.level) })
       const highest = highestLevel(levels, store)
       for (let level = this.#levels.length + 1; level <= highest; level++) {
-        this.#levels.push({ level, isBusy: false, head: undefined, seen: seenOf(level), undecided: undefined })
+        this.#levels.push({ level, isBusy: false, head: undefined, seen: seenOf(level), unresolved: undefined })
       }
     }
     for (const level of this.#levels) {
       if (level.isBusy || !this.#mayBeDue(level)) continue
       level.isBusy = true
-      this.#take(
+      this.#process(
         level,
-        (waiting) => this.#due(level, waiting),
+        (pending) => this.#due(level, pending),
         (message) => this.#delivered(message),
       )
         .catch((error: unknown) => {
@@ -127,73 +127,73 @@ export class DelaySchedule {
 
   /** Whether the level's queue may have a due message. */
   #mayBeDue(level: Level): boolean {
-    if (this.#isUndecided(level)) return false
+    if (this.#isUnresolved(level)) return false
     const from = this.#nextOf(level)
     if (from === undefined) return false
     return level.head?.queueOffset !== from || level.head.dueMs <= this.#deps.clock.monotonicMs()
   }
 
-  #isUndecided(level: Level): boolean {
-    const { undecided } = level
-    if (undecided !== undefined && this.#deps.offsets.get(level.level) >= undecided.next) level.undecided = undefined
-    return level.undecided !== undefined
+  #isUnresolved(level: Level): boolean {
+    const { unresolved } = level
+    if (unresolved !== undefined && this.#deps.offsets.get(level.level) >= unresolved.next) level.unresolved = undefined
+    return level.unresolved !== undefined
   }
 
   /** The next queueOffset to deliver, or undefined if no message is pending. */
   #nextOf(level: Level): number | undefined {
     const { store, offsets, clock } = this.#deps
     const bounds = store.queueBounds(SystemTopic.schedule, delayQueueId(level.level))
-    level.seen.look(bounds?.max ?? 0, clock.monotonicMs())
+    level.seen.observe(bounds?.max ?? 0, clock.monotonicMs())
     if (bounds === undefined) return undefined
     const from = Math.max(offsets.get(level.level), bounds.min)
     return from < bounds.max ? from : undefined
   }
 
   /** Processes messages from the head of the level's queue until `select` returns none. */
-  async #take(level: Level, choose: Choose, make: Make): Promise<void> {
+  async #process(level: Level, select: Select, transform: Transform): Promise<void> {
     const { leadership } = this.#deps
     const { term } = leadership
     for (;;) {
       const from = this.#nextOf(level)
       if (from === undefined) return
-      const place = { topic: SystemTopic.schedule, queueId: delayQueueId(level.level), queueOffset: from }
-      const read = await this.#read(place)
-      const rotten = read === undefined ? await this.#deps.rotten.rowFrom(place) : 0
+      const position = { topic: SystemTopic.schedule, queueId: delayQueueId(level.level), queueOffset: from }
+      const read = await this.#read(position)
+      const corrupt = read === undefined ? await this.#deps.rotten.lostRunLength(position) : 0
       if (!leadership.isReady || leadership.term !== term) return
       if (read === undefined) {
-        if (!(await this.#advance(level, [], from + rotten))) return
-        const { topic, queueId, queueOffset } = place
-        this.#deps.rotten.passedOver(topic, { queueId, queueOffset }, rotten)
+        if (!(await this.#advance(level, [], from + corrupt))) return
+        const { topic, queueId, queueOffset } = position
+        this.#deps.rotten.recordSkipped(topic, { queueId, queueOffset }, corrupt)
         continue
       }
       if (read.status !== 'found') return
-      const waiting = read.slices.flatMap((slice) => decodeRecords(slice))
-      const taken = choose(waiting)
-      const last = taken.at(-1)
+      const pending = read.slices.flatMap((slice) => decodeRecords(slice))
+      const selected = select(pending)
+      const last = selected.at(-1)
       if (last === undefined) return
-      const drafts = taken.flatMap((message) => make(message) ?? [])
+      const drafts = selected.flatMap((message) => transform(message) ?? [])
       if (!(await this.#advance(level, drafts, last.queueOffset + 1))) return
       if (!leadership.isReady || leadership.term !== term || this.#nextOf(level) === from) return
     }
   }
 
   /** Returns undefined if the first message is unrecoverable. */
-  async #read(place: Pick<PullRequest, 'topic' | 'queueId' | 'queueOffset'>): Promise<PullResult | undefined> {
+  async #read(position: Pick<PullRequest, 'topic' | 'queueId' | 'queueOffset'>): Promise<PullResult | undefined> {
     try {
-      return await this.#deps.store.pull({ ...place, maxCount: BATCH_MESSAGES, maxBytes: BATCH_BYTES })
+      return await this.#deps.store.pull({ ...position, maxCount: BATCH_MESSAGES, maxBytes: BATCH_BYTES })
     } catch (error) {
-      if (this.#deps.rotten.areLost(error)) return undefined
+      if (this.#deps.rotten.isUnrecoverable(error)) return undefined
       throw error
     }
   }
 
   /** Returns the prefix of `pending` that is due, and records the due time of the next message. */
-  #due(level: Level, waiting: readonly StoredMessage[]): StoredMessage[] {
+  #due(level: Level, pending: readonly StoredMessage[]): StoredMessage[] {
     const { clock } = this.#deps
     const due: StoredMessage[] = []
-    for (const message of waiting) {
+    for (const message of pending) {
       const isKnownHead = level.head?.queueOffset === message.queueOffset
-      const dueMs = isKnownHead ? (level.head?.dueMs ?? 0) : clock.monotonicMs() + this.#leftMs(level, message)
+      const dueMs = isKnownHead ? (level.head?.dueMs ?? 0) : clock.monotonicMs() + this.#remainingMs(level, message)
       if (dueMs > clock.monotonicMs()) {
         level.head = { queueOffset: message.queueOffset, dueMs }
         break
@@ -204,7 +204,7 @@ export class DelaySchedule {
   }
 
   /** The remaining delay. The wall clock age is clamped to the bounds observed on the monotonic clock. */
-  #leftMs({ level, seen }: Level, { queueOffset, storeTimestampMs }: StoredMessage): number {
+  #remainingMs({ level, seen }: Level, { queueOffset, storeTimestampMs }: StoredMessage): number {
     const { clock, levels } = this.#deps
     const delayMs = levels.delayMs(level)
     const monotonicMs = clock.monotonicMs()
@@ -215,15 +215,15 @@ export class DelaySchedule {
   /** The record for the destination topic, or undefined if that topic was deleted. */
   #delivered(message: StoredMessage): RecordDraft | undefined {
     const draft = deliveredDraft(message)
-    return draft === undefined ? undefined : whereItIsRead(this.#deps.topics, draft)
+    return draft === undefined ? undefined : toReadableQueue(this.#deps.topics, draft)
   }
 
   /** Converts `pending` to a timer message with the same due time. Undefined if it has no destination. */
-  #rolled(level: Level, waiting: StoredMessage): RecordDraft | undefined {
-    const delivered = deliveredDraft(waiting)
+  #rolled(level: Level, pending: StoredMessage): RecordDraft | undefined {
+    const delivered = deliveredDraft(pending)
     if (delivered === undefined) return undefined
-    const draft = timerDraft(delivered, Math.ceil(this.#deps.clock.nowMs() + this.#leftMs(level, waiting)))
-    this.#storedAgainBytes += recordLength(draft)
+    const draft = timerDraft(delivered, Math.ceil(this.#deps.clock.nowMs() + this.#remainingMs(level, pending)))
+    this.#rewrittenBytes += recordLength(draft)
     return draft
   }
 
@@ -239,7 +239,7 @@ export class DelaySchedule {
       return true
     } catch (error) {
       if (errorCode(error) !== 'BROKER_OUTCOME_UNKNOWN') throw error
-      level.undecided = { term, next }
+      level.unresolved = { term, next }
       return false
     }
   }

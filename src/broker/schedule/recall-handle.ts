@@ -2,7 +2,7 @@
  * The handle with which a producer recalls a timer message (RocketMQ RecallMessageHandle): `v1 topic broker time
  * uniqueKey`.
  */
-import { refusal } from '../common/errors.ts'
+import { brokerError } from '../common/errors.ts'
 
 export interface RecallHandle {
   readonly topic: string
@@ -27,7 +27,7 @@ export function decodeRecallHandle(handle: string): RecallHandle {
     ? Buffer.from(handle, 'base64url').toString().split(' ')
     : []
   if (version !== VERSION || topic === undefined || brokerName === undefined || uniqueKey === undefined) {
-    throw refusal('BROKER_ILLEGAL_OPERATION', 'recall handle is invalid')
+    throw brokerError('BROKER_ILLEGAL_OPERATION', 'recall handle is invalid')
   }
   const timestampMs = /^\d{1,15}$/.test(timestamp ?? '') ? Number(timestamp) : -1
   return { topic, brokerName, timestampMs, uniqueKey }

@@ -21,11 +21,11 @@ import { ScheduledMessages, type ScheduledMessagesDeps } from './scheduled-messa
 import { TimerSchedule, type TimerScheduleDeps } from './timer-schedule.ts'
 
 /** A periodic service that manages pending messages. */
-interface Keeper {
+interface PendingMessageService {
   /** Total bytes rewritten by `rewriteBefore`. */
-  readonly storedAgainBytes: number
+  readonly rewrittenBytes: number
   /** Rewrites the pending messages before `offset`, except those affected by an in-flight entry. */
-  keepBefore(offset: number): Promise<unknown>
+  rewriteBefore(offset: number): Promise<unknown>
   close(): void
 }
 
@@ -52,32 +52,32 @@ export interface ScheduleServicesDeps {
 }
 
 export class ScheduleServices {
-  readonly waiting: ScheduledMessages
+  readonly scheduled: ScheduledMessages
   readonly transactions: Transactions
   readonly timers: TimerSchedule
   readonly levels: ReturnType<typeof delayLevels>
   /** Half messages that an in-flight entry resolves or rewrites. */
   readonly claims: Claims<number>
   readonly #offsets: PinnedOffsets
-  readonly #begin: () => readonly Keeper[]
-  #begun: readonly Keeper[] = []
+  readonly #createServices: () => readonly PendingMessageService[]
+  #services: readonly PendingMessageService[] = []
 
   constructor(deps: ScheduleServicesDeps) {
-    const { tables, store, rotten, options, identity } = deps
+    const { tables, store, rotten: corrupt, options, identity } = deps
     this.levels = delayLevels(options.messageDelayLevel)
-    const delays = { offsets: tables.delayOffsets, topics: tables.topics, levels: this.levels, rotten }
-    const waiting = new ScheduledMessages({ delayLevels: this.levels, clock: deps.clock, options })
-    this.waiting = waiting
+    const delays = { offsets: tables.delayOffsets, topics: tables.topics, levels: this.levels, rotten: corrupt }
+    const scheduled = new ScheduledMessages({ delayLevels: this.levels, clock: deps.clock, options })
+    this.scheduled = scheduled
     this.timers = new TimerSchedule({ ...deps, topics: tables.topics })
     const claims = new Claims<number>(deps.leadership)
     this.claims = claims
     const { halves, topics } = tables
-    const placed = waiting.placed.bind(waiting)
+    const schedule = scheduled.schedule.bind(scheduled)
     const { storeHost, brokerName } = identity
-    this.transactions = new Transactions({ ...deps, halves, topics, claims, placed, storeHost })
+    this.transactions = new Transactions({ ...deps, halves, topics, claims, schedule, storeHost })
     const { clients, relay } = deps.network
     const checks = { ...deps, halves, claims, clients, relay, brokerName }
-    this.#begin = () => [new DelaySchedule({ ...deps, ...delays }), new TransactionChecks(checks)]
+    this.#createServices = () => [new DelaySchedule({ ...deps, ...delays }), new TransactionChecks(checks)]
     this.#offsets = new PinnedOffsets({
       store,
       delayOffsets: tables.delayOffsets,
@@ -88,33 +88,34 @@ export class ScheduleServices {
 
   /** Starts delayed message delivery and transaction status checks. */
   start(): void {
-    this.#begun = this.#begin()
+    this.#services = this.#createServices()
   }
 
   /** Total bytes rewritten by `rewriteBefore`. */
-  get storedAgainBytes(): number {
-    return [this.timers, ...this.#begun].reduce((bytes, { storedAgainBytes }) => bytes + storedAgainBytes, 0)
+  get rewrittenBytes(): number {
+    return [this.timers, ...this.#services].reduce((bytes, { rewrittenBytes }) => bytes + rewrittenBytes, 0)
   }
 
   /** Whether any message before `offset` is pending. */
-  async waitsBefore(offset: number): Promise<boolean> {
-    return (await this.#offsets.lowest()) < offset || this.timers.waitsBefore(offset)
+  async hasPendingBefore(offset: number): Promise<boolean> {
+    return (await this.#offsets.lowest()) < offset || this.timers.hasPendingBefore(offset)
   }
 
   /**
    * Rewrites as many pending messages before `offset` as possible, ahead of their deletion by retention. Resolves with
    * the offset of the oldest message that is still pending.
    */
-  async keepBefore(offset: number): Promise<number> {
+  async rewriteBefore(offset: number): Promise<number> {
     // Usually there are none, and finding the oldest is cheaper than reading the pending messages.
-    if ((await this.#offsets.lowest()) < offset) for (const keeper of this.#begun) await keeper.keepBefore(offset)
+    if ((await this.#offsets.lowest()) < offset)
+      for (const service of this.#services) await service.rewriteBefore(offset)
     const lowest = await this.#offsets.lowest()
     // If those messages still pin the segment, rewriting its timer messages would gain nothing.
-    return lowest < offset ? lowest : this.timers.keepBefore(offset)
+    return lowest < offset ? lowest : this.timers.rewriteBefore(offset)
   }
 
   close(): void {
-    for (const one of this.#begun) one.close()
+    for (const service of this.#services) service.close()
     this.timers.close()
   }
 }

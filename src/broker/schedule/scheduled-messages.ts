@@ -3,7 +3,7 @@ import { decodeProperties, PropertyName, removeProperty, replaceProperty } from 
 import type { RecordDraft } from '../../message/record.ts'
 import { SysFlag, transactionType } from '../../message/sys-flag.ts'
 import { delayedDraft, type DelayLevels } from './delay-levels.ts'
-import { refusal } from '../common/errors.ts'
+import { brokerError } from '../common/errors.ts'
 import { timerDraft } from './timer-messages.ts'
 
 export interface ScheduledMessagesDeps {
@@ -26,7 +26,7 @@ export class ScheduledMessages {
    * `BROKER_MESSAGE_ILLEGAL`, `BROKER_REJECTED` or `BROKER_UNSUPPORTED` for an invalid delay, and
    * `MESSAGE_BAD_PROPERTIES` if the destination does not fit in the properties.
    */
-  placed(draft: RecordDraft): RecordDraft {
+  schedule(draft: RecordDraft): RecordDraft {
     const type = transactionType(draft.sysFlag)
     if (type !== 0 && type !== SysFlag.transactionCommit) return draft
     const properties = decodeProperties(draft.properties)
@@ -42,10 +42,10 @@ export class ScheduledMessages {
   #atTime(draft: RecordDraft, properties: ReadonlyMap<string, string>): RecordDraft {
     const { clock, options } = this.#deps
     if (!options.timerWheelEnable) {
-      throw refusal('BROKER_UNSUPPORTED', 'accurate timer message is not enabled, timerWheelEnable is false')
+      throw brokerError('BROKER_UNSUPPORTED', 'accurate timer message is not enabled, timerWheelEnable is false')
     }
     if (properties.has(PropertyName.TIMER_DEL_UNIQKEY)) {
-      throw refusal(
+      throw brokerError(
         'BROKER_UNSUPPORTED',
         'TIMER_DEL_UNIQKEY is not supported; recall the message with its recall handle (RECALL_MESSAGE)',
       )
@@ -54,7 +54,7 @@ export class ScheduledMessages {
     const deliverMs = deliverMsOf(properties, nowMs)
     const maxMs = options.timerMaxDelaySec * 1_000
     if (deliverMs === undefined || deliverMs - nowMs > maxMs) {
-      throw refusal(
+      throw brokerError(
         'BROKER_MESSAGE_ILLEGAL',
         `timer message illegal, the delay time should not be bigger than the max delay ${maxMs}ms; or if set del msg, ` +
           'the delay time should be bigger than the current time',
@@ -75,13 +75,13 @@ export class ScheduledMessages {
 /** Precedence: delay in seconds, delay in milliseconds, delivery time. Undefined if the value is not an integer. */
 function deliverMsOf(properties: ReadonlyMap<string, string>, nowMs: number): number | undefined {
   const seconds = properties.get(PropertyName.TIMER_DELAY_SEC)
-  if (seconds !== undefined) return whole(seconds, (value) => nowMs + value * 1_000)
+  if (seconds !== undefined) return mapInteger(seconds, (value) => nowMs + value * 1_000)
   const delay = properties.get(PropertyName.TIMER_DELAY_MS)
-  if (delay !== undefined) return whole(delay, (value) => nowMs + value)
-  return whole(properties.get(PropertyName.TIMER_DELIVER_MS) ?? '', (value) => value)
+  if (delay !== undefined) return mapInteger(delay, (value) => nowMs + value)
+  return mapInteger(properties.get(PropertyName.TIMER_DELIVER_MS) ?? '', (value) => value)
 }
 
-function whole(text: string, use: (value: number) => number): number | undefined {
+function mapInteger(text: string, use: (value: number) => number): number | undefined {
   return /^[+-]?\d{1,19}$/.test(text) ? use(Number(text)) : undefined
 }
 
@@ -90,5 +90,5 @@ function levelOf(text: string | undefined): number {
   const level = /^[+-]?\d{1,10}$/.test(text) ? Number(text) : Number.NaN
   // RocketMQ parses the level with Integer.parseInt.
   if (level >= -2_147_483_648 && level <= 2_147_483_647) return level
-  throw refusal('BROKER_REJECTED', `For input string: "${text}" as the delay level`)
+  throw brokerError('BROKER_REJECTED', `For input string: "${text}" as the delay level`)
 }

@@ -12,17 +12,17 @@ import { recordLength } from '../../message/record-writer.ts'
 import { decodeRecord, type RecordDraft, type StoredMessage } from '../../message/record.ts'
 import { SystemTopic } from '../../message/topic-name.ts'
 import {
-  isRot,
+  isCorruption,
   type MessageStore,
   type PendingTimer,
   type RemovalWatch,
   type TimerIndex,
   timerKeyHash,
 } from '../../store/index.ts'
-import { refusal } from '../common/errors.ts'
+import { brokerError } from '../common/errors.ts'
 import type { Proposals } from '../common/ports.ts'
 import type { CorruptMessages } from '../maintenance/corrupt-messages.ts'
-import { type Topics, whereItIsRead } from '../metadata/topics.ts'
+import { type Topics, toReadableQueue } from '../metadata/topics.ts'
 import { Claims } from '../replication/claims.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { BrokerStats } from '../stats/broker-stats.ts'
@@ -36,18 +36,18 @@ export interface TimerScheduleDeps {
   readonly leadership: Pick<Leadership, 'isReady' | 'term'>
   readonly topics: Pick<Topics, 'get'>
   readonly stats: Pick<BrokerStats, 'delivered'>
-  readonly rotten: Pick<CorruptMessages, 'areLost' | 'passedOver'>
+  readonly rotten: Pick<CorruptMessages, 'isUnrecoverable' | 'recordSkipped'>
   readonly clock: Clock
   readonly log: Log
 }
 
-interface Waiting {
+interface LoadedTimer {
   readonly timer: PendingTimer
   /** Undefined if there is no readable record at the timer's offset. */
   readonly message: StoredMessage | undefined
 }
 
-export interface WantedTimer {
+export interface RecallTarget {
   readonly topic: string
   readonly uniqueKey: string
   readonly dueMs: number
@@ -61,7 +61,7 @@ interface Entry {
   readonly until: number
 }
 
-type Make = (message: StoredMessage) => RecordDraft | undefined
+type Transform = (message: StoredMessage) => RecordDraft | undefined
 
 const TICK_MS = 100
 /** Number of timers read from the index at a time. */
@@ -71,7 +71,7 @@ const BATCH_MESSAGES = 1_024
 /** Limit on the records of one entry. A single record may exceed it. */
 const BATCH_BYTES = 512 * 1024
 /** Number of records read concurrently. */
-const READ_AT_ONCE = 64
+const READ_CONCURRENCY = 64
 /** Retry interval and retry count for recalling a message that is claimed by an in-flight entry. */
 const CLAIMED_WAIT_MS = 20
 const CLAIMED_WAITS = 100
@@ -83,7 +83,7 @@ export class TimerSchedule {
   readonly #warnings: RateLimitedLogger
   readonly #timer: Timer
   #isBusy = false
-  #storedAgainBytes = 0
+  #rewrittenBytes = 0
 
   constructor(deps: TimerScheduleDeps) {
     this.#deps = deps
@@ -105,20 +105,20 @@ export class TimerSchedule {
    *    include the message itself.
    * 3. Repeat until no copy is found after such an entry.
    */
-  async recall(wanted: WantedTimer): Promise<boolean> {
+  async recall(target: RecallTarget): Promise<boolean> {
     const { timers, clock } = this.#deps
-    let isBehindEntry = false
+    let isAfterBarrier = false
     let isRecalled = false
     for (let waits = 0; waits < CLAIMED_WAITS; ) {
       const watch = timers.watch()
       try {
-        const copies = await this.#copiesOf(wanted)
-        if (copies.length === 0 && isBehindEntry) return isRecalled
+        const copies = await this.#copiesOf(target)
+        if (copies.length === 0 && isAfterBarrier) return isRecalled
         // A timer that is not free was removed in the meantime, and may have been rewritten.
         if (copies.every(({ timer, message }) => message !== undefined && this.#isFree(timer, watch))) {
           const found = copies.map(({ timer }) => timer)
           await this.#propose(found, [])
-          isBehindEntry = true
+          isAfterBarrier = true
           isRecalled ||= found.length > 0
           continue
         }
@@ -128,20 +128,20 @@ export class TimerSchedule {
       waits++
       await sleep(clock, CLAIMED_WAIT_MS)
     }
-    throw refusal('BROKER_BUSY', 'the message is currently being delivered, recalled or rewritten')
+    throw brokerError('BROKER_BUSY', 'the message is currently being delivered, recalled or rewritten')
   }
 
   /** Total bytes rewritten by `rewriteBefore`. */
-  get storedAgainBytes(): number {
-    return this.#storedAgainBytes
+  get rewrittenBytes(): number {
+    return this.#rewrittenBytes
   }
 
-  async waitsBefore(offset: number): Promise<boolean> {
+  async hasPendingBefore(offset: number): Promise<boolean> {
     return (await this.#deps.timers.before(offset, 1)).length > 0
   }
 
   /** Rewrites the pending timer messages before `offset`. Resolves with the offset of the oldest that remains. */
-  async keepBefore(offset: number): Promise<number> {
+  async rewriteBefore(offset: number): Promise<number> {
     const { timers } = this.#deps
     for (;;) {
       const watch = timers.watch()
@@ -174,8 +174,8 @@ export class TimerSchedule {
   async #deliverDue(): Promise<void> {
     const { leadership, timers, clock } = this.#deps
     const { term } = leadership
-    const leads = (): boolean => leadership.isReady && leadership.term === term
-    while (leads()) {
+    const isLeader = (): boolean => leadership.isReady && leadership.term === term
+    while (isLeader()) {
       const watch = timers.watch()
       try {
         const due = await timers.due(clock.nowMs(), LIST_TIMERS)
@@ -191,7 +191,7 @@ export class TimerSchedule {
 
   #rolled(message: StoredMessage): RecordDraft {
     const draft = rolledTimer(message)
-    this.#storedAgainBytes += recordLength(draft)
+    this.#rewrittenBytes += recordLength(draft)
     return draft
   }
 
@@ -199,22 +199,22 @@ export class TimerSchedule {
   #delivered(message: StoredMessage): RecordDraft | undefined {
     const { topics, clock } = this.#deps
     const draft = deliveredTimer(message, clock.nowMs())
-    return draft === undefined ? undefined : whereItIsRead(topics, draft)
+    return draft === undefined ? undefined : toReadableQueue(topics, draft)
   }
 
   /** Removes `timers`, storing the result of `transform` for each. Returns the number removed. */
-  async #removeAll(timers: readonly PendingTimer[], watch: RemovalWatch, make: Make): Promise<number> {
+  async #removeAll(timers: readonly PendingTimer[], watch: RemovalWatch, transform: Transform): Promise<number> {
     const { leadership } = this.#deps
     const { term } = leadership
     let count = 0
-    for (let from = 0; from < timers.length; from += READ_AT_ONCE) {
-      const read = await Promise.all(timers.slice(from, from + READ_AT_ONCE).map((timer) => this.#read(timer)))
+    for (let from = 0; from < timers.length; from += READ_CONCURRENCY) {
+      const read = await Promise.all(timers.slice(from, from + READ_CONCURRENCY).map((timer) => this.#read(timer)))
       for (let at = 0; at < read.length; ) {
         if (!leadership.isReady || leadership.term !== term) return count
-        const entry = this.#entryOf(read, at, watch, make)
+        const entry = this.#entryOf(read, at, watch, transform)
         at = entry.until
         if (entry.timers.length > 0) await this.#propose(entry.timers, entry.drafts)
-        for (const { offset } of entry.lost) this.#deps.rotten.passedOver(SystemTopic.timer, { offset }, 1)
+        for (const { offset } of entry.lost) this.#deps.rotten.recordSkipped(SystemTopic.timer, { offset }, 1)
         count += entry.timers.length
       }
     }
@@ -222,19 +222,19 @@ export class TimerSchedule {
   }
 
   /** Builds one entry from `read`, starting at position `at`. */
-  #entryOf(read: readonly (Waiting | undefined)[], at: number, watch: RemovalWatch, make: Make): Entry {
+  #entryOf(read: readonly (LoadedTimer | undefined)[], at: number, watch: RemovalWatch, transform: Transform): Entry {
     const timers: PendingTimer[] = []
     const lost: PendingTimer[] = []
     const drafts: RecordDraft[] = []
     let bytes = 0
     let until = at
     for (; until < read.length && bytes < BATCH_BYTES; until++) {
-      const waiting = read[until]
-      if (waiting === undefined || !this.#isFree(waiting.timer, watch)) continue
-      timers.push(waiting.timer)
-      const { message, timer } = waiting
+      const loaded = read[until]
+      if (loaded === undefined || !this.#isFree(loaded.timer, watch)) continue
+      timers.push(loaded.timer)
+      const { message, timer } = loaded
       if (message === undefined) lost.push(timer)
-      const draft = message === undefined ? undefined : make(message)
+      const draft = message === undefined ? undefined : transform(message)
       if (draft === undefined) continue
       drafts.push(draft)
       bytes += recordLength(draft)
@@ -246,15 +246,15 @@ export class TimerSchedule {
    * Returns some pending copies of the message, and none only if there are none. Copies arise when a producer retries a
    * send whose response was lost. An unreadable record counts as a possible copy.
    */
-  async #copiesOf(wanted: WantedTimer): Promise<Waiting[]> {
-    const { dueMs, uniqueKey } = wanted
+  async #copiesOf(target: RecallTarget): Promise<LoadedTimer[]> {
+    const { dueMs, uniqueKey } = target
     let first: PendingTimer = { dueMs, keyHash: timerKeyHash(uniqueKey), offset: 0 }
     for (;;) {
-      const timers = await this.#deps.timers.withHash(first, READ_AT_ONCE)
+      const timers = await this.#deps.timers.withHash(first, READ_CONCURRENCY)
       const read = await Promise.all(
-        timers.map(async (timer): Promise<Waiting> => (await this.#read(timer)) ?? { timer, message: undefined }),
+        timers.map(async (timer): Promise<LoadedTimer> => (await this.#read(timer)) ?? { timer, message: undefined }),
       )
-      const copies = read.filter(({ message }) => message === undefined || isWanted(message, wanted))
+      const copies = read.filter(({ message }) => message === undefined || isTarget(message, target))
       const last = timers.at(-1)
       if (copies.length > 0 || last === undefined) return copies
       first = { ...last, offset: last.offset + 1 }
@@ -280,23 +280,23 @@ export class TimerSchedule {
   }
 
   /** Returns undefined if the record is corrupt but may be repaired from a peer. Other timers do not wait for that. */
-  async #read(timer: PendingTimer): Promise<Waiting | undefined> {
+  async #read(timer: PendingTimer): Promise<LoadedTimer | undefined> {
     let record: Buffer | undefined
     try {
       record = await this.#deps.store.recordAt(timer.offset)
     } catch (error) {
-      if (!isRot(error)) throw error
-      if (!this.#deps.rotten.areLost(error)) return undefined
+      if (!isCorruption(error)) throw error
+      if (!this.#deps.rotten.isUnrecoverable(error)) return undefined
     }
     const message = record === undefined ? undefined : decodeRecord(record, 0)
     return { timer, message: message?.topic === SystemTopic.timer ? message : undefined }
   }
 }
 
-function isWanted(message: StoredMessage, wanted: WantedTimer): boolean {
+function isTarget(message: StoredMessage, target: RecallTarget): boolean {
   const { properties } = message
   return (
-    findProperty(properties, PropertyName.UNIQ_KEY) === wanted.uniqueKey &&
-    findProperty(properties, PropertyName.REAL_TOPIC) === wanted.topic
+    findProperty(properties, PropertyName.UNIQ_KEY) === target.uniqueKey &&
+    findProperty(properties, PropertyName.REAL_TOPIC) === target.topic
   )
 }

@@ -5,18 +5,18 @@
 import { isCount, isNumber, shape } from '../../lib/guards.ts'
 import { type ClientSession, ClientEvent, ClientQuery, ClientReply } from '../api/context.ts'
 import type { LeaderLocator } from '../cluster/leader-locator.ts'
-import { refusal } from '../common/errors.ts'
+import { brokerError } from '../common/errors.ts'
 import { fromPeer } from '../peers/peer-wire.ts'
 import type { Peers, PeerServices } from '../peers/peers.ts'
 import { isClientReport } from './client-reports.ts'
-import type { ClientReport, Clients, Member, Place } from './clients.ts'
+import type { ClientReport, Clients, Member, ClientLocation } from './clients.ts'
 
 export interface ClientRelayDeps {
   readonly ownId: string
   readonly clients: Clients
   readonly locator: Pick<LeaderLocator, 'current'>
   readonly leadership: { readonly isServing: boolean }
-  readonly peers: PeerServices & Pick<Peers, 'tell'>
+  readonly peers: PeerServices & Pick<Peers, 'notify'>
 }
 
 const RelayedEvent = shape({ connectionId: isCount, event: ClientEvent })
@@ -49,12 +49,12 @@ export class ClientRelay {
     })
     peers.handle(METHOD.query, async (_from, meta) => {
       const { connectionId, query, timeoutMs } = fromPeer(RelayedQuery, meta, 'relayed query')
-      return { meta: await this.#queryHere(connectionId, query, timeoutMs) }
+      return { meta: await this.#queryLocal(connectionId, query, timeoutMs) }
     })
   }
 
   /** The registry location of `session`. Assigns a connection id on first use. */
-  placeOf(session: ClientSession): Place {
+  locationOf(session: ClientSession): ClientLocation {
     let id = this.#ids.get(session)
     if (id === undefined) {
       id = this.#nextId++
@@ -64,25 +64,25 @@ export class ClientRelay {
       session.onClose(() => {
         this.#byId.delete(connectionId)
         this.#deps.clients.connectionClosed({ node: undefined, connectionId })
-        this.share({ kind: 'closed', connectionId })
+        this.reportToLeader({ kind: 'closed', connectionId })
       })
     }
     return { node: undefined, connectionId: id }
   }
 
   /** Forwards a change in this node's registry to the leader. */
-  share(report: ClientReport): void {
-    const leader = this.#leaderElsewhere()
-    if (leader !== undefined) this.#deps.peers.tell(leader, METHOD.report, report)
+  reportToLeader(report: ClientReport): void {
+    const leader = this.#remoteLeader()
+    if (leader !== undefined) this.#deps.peers.notify(leader, METHOD.report, report)
   }
 
   /** Reports to the leader how far groups have pulled from this node. */
-  sharePullOffsets(positions: readonly object[]): void {
-    const leader = this.#leaderElsewhere()
-    if (leader !== undefined) this.#deps.peers.tell(leader, METHOD.pullOffsets, positions)
+  reportPullOffsets(positions: readonly object[]): void {
+    const leader = this.#remoteLeader()
+    if (leader !== undefined) this.#deps.peers.notify(leader, METHOD.pullOffsets, positions)
   }
 
-  /** Registers the receiver of other nodes' `sharePullOffsets`, which must validate the report. */
+  /** Registers the receiver of other nodes' `reportPullOffsets`, which must validate the report. */
   onPullOffsets(receive: (report: unknown) => void): void {
     this.#deps.peers.handle(METHOD.pullOffsets, (_from, meta) => {
       receive(meta)
@@ -99,21 +99,21 @@ export class ClientRelay {
    * Reports all local clients to `peer` if it is the leader. Called when it becomes ready or reconnects, because it
    * ignores reports until it is ready.
    */
-  tellAll(peer: string): void {
-    if (peer !== this.#leaderElsewhere()) return
-    for (const report of this.#deps.clients.localReports()) this.#deps.peers.tell(peer, METHOD.report, report)
+  reportAll(peer: string): void {
+    if (peer !== this.#remoteLeader()) return
+    for (const report of this.#deps.clients.localReports()) this.#deps.peers.notify(peer, METHOD.report, report)
   }
 
   /** Best effort: the event is lost if the client has disconnected. */
   notify({ place: { node, connectionId } }: Member, event: ClientEvent): void {
     if (node === undefined) this.#byId.get(connectionId)?.notify(event)
-    else this.#deps.peers.tell(node, METHOD.notify, { connectionId, event })
+    else this.#deps.peers.notify(node, METHOD.notify, { connectionId, event })
   }
 
   /** Rejects with `BROKER_CLIENT_TIMEOUT` if the client has disconnected or does not reply. */
-  async ask(member: Member, query: ClientQuery, timeoutMs: number): Promise<ClientReply> {
+  async query(member: Member, query: ClientQuery, timeoutMs: number): Promise<ClientReply> {
     const { node, connectionId } = member.place
-    if (node === undefined) return this.#queryHere(connectionId, query, timeoutMs)
+    if (node === undefined) return this.#queryLocal(connectionId, query, timeoutMs)
     try {
       const meta = { connectionId, query, timeoutMs }
       const response = await this.#deps.peers.ask(node, {
@@ -124,19 +124,19 @@ export class ClientRelay {
       })
       return fromPeer(ClientReply, response.meta, 'relayed reply')
     } catch (error) {
-      throw refusal('BROKER_CLIENT_TIMEOUT', `client ${member.clientId} cannot be reached: ${String(error)}`)
+      throw brokerError('BROKER_CLIENT_TIMEOUT', `client ${member.clientId} cannot be reached: ${String(error)}`)
     }
   }
 
-  async #queryHere(connectionId: number, query: ClientQuery, timeoutMs: number): Promise<ClientReply> {
+  async #queryLocal(connectionId: number, query: ClientQuery, timeoutMs: number): Promise<ClientReply> {
     const session = this.#byId.get(connectionId)
-    if (session === undefined) throw refusal('BROKER_CLIENT_TIMEOUT', 'the client has disconnected')
+    if (session === undefined) throw brokerError('BROKER_CLIENT_TIMEOUT', 'the client has disconnected')
     return session.query(query, timeoutMs).catch((error: unknown) => {
-      throw refusal('BROKER_CLIENT_TIMEOUT', `the client did not respond: ${String(error)}`)
+      throw brokerError('BROKER_CLIENT_TIMEOUT', `the client did not respond: ${String(error)}`)
     })
   }
 
-  #leaderElsewhere(): string | undefined {
+  #remoteLeader(): string | undefined {
     const leader = this.#deps.locator.current()?.id
     return leader === this.#deps.ownId ? undefined : leader
   }

@@ -15,11 +15,11 @@ import type { SubscriptionGroups } from '../metadata/subscription-groups.ts'
 import type { Topics } from '../metadata/topics.ts'
 import type { ClientRelay } from './client-relay.ts'
 import type { Clients } from './clients.ts'
-import { subscribedApart } from './subscription-mismatch.ts'
+import { findMismatchedTopics } from './subscription-mismatch.ts'
 
 export interface ClientSessionsDeps {
   readonly clients: Clients
-  readonly relay: Pick<ClientRelay, 'placeOf' | 'share' | 'notify'>
+  readonly relay: Pick<ClientRelay, 'locationOf' | 'reportToLeader' | 'notify'>
   readonly autoCreate: AutoCreate
   readonly topics: Topics
   readonly groups: SubscriptionGroups
@@ -35,32 +35,32 @@ export interface ClientSessionsDeps {
 }
 
 /** A client's explicit request to leave groups. */
-export interface Leaving {
+export interface Unregistration {
   readonly clientId: string
   readonly producerGroup: string | undefined
   readonly consumerGroup: string | undefined
 }
 
 /** Rate limit for rebalance notifications, per group. */
-const NOTICES_PER_SECOND = 1_000
+const NOTIFICATIONS_PER_SECOND = 1_000
 /** Each notified member fetches the member list. This limits the total client ids in those lists, per group. */
-const NAMES_PER_SECOND = 200_000
+const LISTED_IDS_PER_SECOND = 200_000
 /** Shorter cooldowns are skipped, so small groups are always notified immediately. */
-const SHORTEST_QUIET_MS = 50
+const COOLDOWN_MIN_MS = 50
 /** Members rebalance on their own at this interval (RocketMQ RebalanceService waitInterval). */
-const LONGEST_QUIET_MS = 20_000
+const COOLDOWN_MAX_MS = 20_000
 
 /** A follower reports an unchanged heartbeat again after this fraction of the expiry time. */
-const TOLD_AGAIN_AFTER = 1 / 3
+const REPORT_INTERVAL_FRACTION = 1 / 3
 
 export class ClientSessions {
   readonly #deps: ClientSessionsDeps
   /** Groups to notify at the end of this event loop turn. */
   readonly #changed = new Set<string>()
   /** Large groups in their cooldown. The value is true if the group has changed since its last notification. */
-  readonly #waiting = new Map<string, boolean>()
+  readonly #coolingDown = new Map<string, boolean>()
   /** The last heartbeat reported to the leader, per session. */
-  readonly #told = new WeakMap<ClientSession, { readonly heartbeat: Heartbeat; readonly atMs: number }>()
+  readonly #lastReported = new WeakMap<ClientSession, { readonly heartbeat: Heartbeat; readonly atMs: number }>()
 
   constructor(deps: ClientSessionsDeps) {
     this.#deps = deps
@@ -70,7 +70,7 @@ export class ClientSessions {
     })
     deps.clients.onReported(({ consumers }) => {
       // After a failure, the client's next reported heartbeat retries the creation.
-      this.#makeWhatIsNeeded(consumers).catch(() => undefined)
+      this.#ensureGroups(consumers).catch(() => undefined)
     })
   }
 
@@ -81,32 +81,32 @@ export class ClientSessions {
   async heartbeat(session: ClientSession, heartbeat: Heartbeat): Promise<ResultOf<'heartbeat'>> {
     const { clients, relay, leadership } = this.#deps
     if (session.closed) return undefined
-    const place = relay.placeOf(session)
-    const apart = leadership.isReady ? subscribedApart(clients, heartbeat) : []
+    const place = relay.locationOf(session)
+    const mismatched = leadership.isReady ? findMismatchedTopics(clients, heartbeat) : []
     clients.heartbeat(heartbeat, place)
-    if (this.#isNews(session, heartbeat))
-      relay.share({ kind: 'heartbeat', connectionId: place.connectionId, heartbeat })
-    await this.#makeWhatIsNeeded(heartbeat.consumers).catch((error: unknown) => {
+    if (this.#shouldReport(session, heartbeat))
+      relay.reportToLeader({ kind: 'heartbeat', connectionId: place.connectionId, heartbeat })
+    await this.#ensureGroups(heartbeat.consumers).catch((error: unknown) => {
       // The consumer can read without them; a later heartbeat creates them.
       if (!leadership.isReadOnly) throw error
     })
     if (!leadership.isReady) return undefined
     const members = heartbeat.consumers.map((consumer) => clients.membersDigest(consumer.groupName))
-    return { memberDigests: members, mismatchedTopics: apart }
+    return { memberDigests: members, mismatchedTopics: mismatched }
   }
 
-  unregister(session: ClientSession, leaving: Leaving): void {
+  unregister(session: ClientSession, request: Unregistration): void {
     const { clients, relay } = this.#deps
-    clients.unregister(leaving)
-    this.#told.delete(session)
-    relay.share({ kind: 'unregister', connectionId: relay.placeOf(session).connectionId, ...leaving })
+    clients.unregister(request)
+    this.#lastReported.delete(session)
+    relay.reportToLeader({ kind: 'unregister', connectionId: relay.locationOf(session).connectionId, ...request })
   }
 
   /**
    * Notifies all groups once the routes name this node as the leader. The previous leader may be paused or partitioned
    * while it holds their pulls; the notification makes consumers switch to this node.
    */
-  leads(): void {
+  onLeaderRegistered(): void {
     for (const group of this.#deps.clients.consumerGroups()) this.#groupChanged(group)
   }
 
@@ -114,23 +114,24 @@ export class ClientSessions {
    * Whether the heartbeat must be reported to the leader. A new leader gets all clients through
    * `ClientRelay.reportAll`.
    */
-  #isNews(session: ClientSession, heartbeat: Heartbeat): boolean {
+  #shouldReport(session: ClientSession, heartbeat: Heartbeat): boolean {
     const { clock, options } = this.#deps
     const atMs = clock.monotonicMs()
-    const told = this.#told.get(session)
-    const isKnown = told?.heartbeat === heartbeat && atMs - told.atMs < options.channelExpiredTimeout * TOLD_AGAIN_AFTER
-    if (!isKnown) this.#told.set(session, { heartbeat, atMs })
+    const last = this.#lastReported.get(session)
+    const isKnown =
+      last?.heartbeat === heartbeat && atMs - last.atMs < options.channelExpiredTimeout * REPORT_INTERVAL_FRACTION
+    if (!isKnown) this.#lastReported.set(session, { heartbeat, atMs })
     return !isKnown
   }
 
   /** On the leader, creates any missing subscription groups and retry topics of the consumers. */
-  async #makeWhatIsNeeded(consumers: readonly ConsumerInfo[]): Promise<void> {
+  async #ensureGroups(consumers: readonly ConsumerInfo[]): Promise<void> {
     const { autoCreate, topics, proposals, leadership } = this.#deps
     if (!leadership.isReady) return
-    const lacking = consumers.filter((consumer) => !this.#hasWhatItNeeds(consumer))
-    if (lacking.length === 0) return
+    const missing = consumers.filter((consumer) => !this.#isProvisioned(consumer))
+    if (missing.length === 0) return
     await Promise.all(
-      lacking.map(async (consumer) => {
+      missing.map(async (consumer) => {
         const group = await autoCreate.group(consumer.groupName)
         if (group === undefined || group.retryQueueNums <= 0) return
         const order = this.#isOrdered(consumer)
@@ -141,7 +142,7 @@ export class ClientSessions {
     )
   }
 
-  #hasWhatItNeeds(consumer: ConsumerInfo): boolean {
+  #isProvisioned(consumer: ConsumerInfo): boolean {
     const { groups, topics } = this.#deps
     const group = groups.get(consumer.groupName)
     if (group === undefined) return false
@@ -161,8 +162,8 @@ export class ClientSessions {
       !this.#deps.options.notifyConsumerIdsChangedEnable
     )
       return
-    if (this.#waiting.has(group)) {
-      this.#waiting.set(group, true)
+    if (this.#coolingDown.has(group)) {
+      this.#coolingDown.set(group, true)
       return
     }
     if (this.#changed.size === 0) clock.endOfTurn(() => this.#notifyAll())
@@ -184,18 +185,18 @@ export class ClientSessions {
     if (groups.get(consumerGroup)?.notifyConsumerIdsChangedEnable === false) return
     const members = clients.consumers(consumerGroup)
     for (const member of members) relay.notify(member, { kind: 'rebalance', group: consumerGroup })
-    const quietMs = quietMsOf(members.length)
-    if (quietMs < SHORTEST_QUIET_MS) return
-    this.#waiting.set(consumerGroup, false)
-    clock.after(quietMs, () => {
-      const isChanged = this.#waiting.get(consumerGroup) === true
-      this.#waiting.delete(consumerGroup)
+    const cooldownMs = cooldownMsOf(members.length)
+    if (cooldownMs < COOLDOWN_MIN_MS) return
+    this.#coolingDown.set(consumerGroup, false)
+    clock.after(cooldownMs, () => {
+      const isChanged = this.#coolingDown.get(consumerGroup) === true
+      this.#coolingDown.delete(consumerGroup)
       if (isChanged) this.#groupChanged(consumerGroup)
     })
   }
 }
 
-function quietMsOf(members: number): number {
-  const seconds = Math.max(members / NOTICES_PER_SECOND, members ** 2 / NAMES_PER_SECOND)
-  return Math.min(seconds * 1_000, LONGEST_QUIET_MS)
+function cooldownMsOf(members: number): number {
+  const seconds = Math.max(members / NOTIFICATIONS_PER_SECOND, members ** 2 / LISTED_IDS_PER_SECOND)
+  return Math.min(seconds * 1_000, COOLDOWN_MAX_MS)
 }

@@ -6,14 +6,14 @@
  */
 import type { Clock, Timer } from '../../lib/clock.ts'
 import type { Heartbeat, ConsumerInfo } from '../api/shapes.ts'
-import { refusal } from '../common/errors.ts'
+import { brokerError } from '../common/errors.ts'
 import { GroupMembers } from './group-members.ts'
 import { GroupsByConnection } from './groups-by-connection.ts'
 import { Producers } from './producers.ts'
 import { type Subscription, subscriptionOf } from './subscription.ts'
 
 /** Identifies a client connection by its node and that node's connection id. */
-export interface Place {
+export interface ClientLocation {
   /** Undefined for this node. */
   readonly node: string | undefined
   readonly connectionId: number
@@ -24,7 +24,7 @@ export interface Member {
   readonly language: number
   readonly version: number
   readonly address: string
-  readonly place: Place
+  readonly place: ClientLocation
   readonly lastHeartbeatMs: number
   /** Wall-clock time of the last heartbeat, for display. */
   readonly lastHeartbeatAtMs: number
@@ -78,7 +78,7 @@ const SWEEP_PERIOD_MS = 10_000
 export class Clients {
   readonly #deps: ClientsDeps
   readonly #consumers = new Map<string, Group>()
-  readonly #groupsAt = new GroupsByConnection()
+  readonly #groupsByConnection = new GroupsByConnection()
   readonly #producers = new Producers((member) => keyOf(member.place))
   readonly #sweep: Timer
   readonly #changeListeners: ((group: string) => void)[] = []
@@ -154,35 +154,35 @@ export class Clients {
   }
 
   /** Registers a heartbeat. Throws `BROKER_BUSY` if the registry is full. */
-  heartbeat(heartbeat: Heartbeat, place: Place): void {
+  heartbeat(heartbeat: Heartbeat, location: ClientLocation): void {
     const { clock, options } = this.#deps
     // Existing members can renew even if the registry is full.
-    const joining = this.#joining(heartbeat, keyOf(place))
+    const joining = this.#newMemberships(heartbeat, keyOf(location))
     if (joining > 0 && this.#memberCount + this.#producers.count + joining > options.maxMembers) {
-      throw refusal('BROKER_BUSY', `the client registry is full: ${this.#memberCount} clients are registered`)
+      throw brokerError('BROKER_BUSY', `the client registry is full: ${this.#memberCount} clients are registered`)
     }
     const { clientId, language, version, address } = heartbeat
     const [lastHeartbeatMs, lastHeartbeatAtMs] = [clock.monotonicMs(), clock.nowMs()]
-    const member = { clientId, language, version, address, place, lastHeartbeatMs, lastHeartbeatAtMs }
+    const member = { clientId, language, version, address, place: location, lastHeartbeatMs, lastHeartbeatAtMs }
     for (const data of heartbeat.consumers) this.#joinConsumer(data, member, heartbeat.withoutSubscriptions)
     for (const group of heartbeat.producerGroups) this.#producers.join(group, member)
   }
 
   /** Removes a client from the given groups, on all of its connections. */
-  unregister(leaving: {
+  unregister(request: {
     readonly clientId: string
     readonly producerGroup: string | undefined
     readonly consumerGroup: string | undefined
   }): void {
-    const isLeaving = (member: Member): boolean => member.clientId === leaving.clientId
-    if (leaving.producerGroup !== undefined) this.#producers.remove(leaving.producerGroup, isLeaving)
-    if (leaving.consumerGroup !== undefined) this.#removeConsumers(leaving.consumerGroup, isLeaving)
+    const isLeaving = (member: Member): boolean => member.clientId === request.clientId
+    if (request.producerGroup !== undefined) this.#producers.remove(request.producerGroup, isLeaving)
+    if (request.consumerGroup !== undefined) this.#removeConsumers(request.consumerGroup, isLeaving)
   }
 
-  connectionClosed(place: Place): void {
-    const key = keyOf(place)
-    this.#producers.left(key)
-    for (const name of this.#groupsAt.of(key)) this.#drop(name, [key])
+  connectionClosed(location: ClientLocation): void {
+    const key = keyOf(location)
+    this.#producers.connectionClosed(key)
+    for (const name of this.#groupsByConnection.of(key)) this.#drop(name, [key])
   }
 
   /** Drops the clients of a node that has disconnected or restarted. */
@@ -197,18 +197,18 @@ export class Clients {
 
   /** Applies a follower's report. */
   report(node: string, report: ClientReport): void {
-    const place: Place = { node, connectionId: report.connectionId }
+    const location: ClientLocation = { node, connectionId: report.connectionId }
     if (report.kind === 'heartbeat') {
-      this.heartbeat(report.heartbeat, place)
+      this.heartbeat(report.heartbeat, location)
       for (const listener of this.#reportListeners) listener(report.heartbeat)
     } else if (report.kind === 'unregister') this.unregister(report)
-    else this.connectionClosed(place)
+    else this.connectionClosed(location)
   }
 
   /** The reports that describe all local clients to a new leader. */
   localReports(): ClientReport[] {
     const reports = new Map<string, { member: Member; producerGroups: string[]; consumers: ConsumerInfo[] }>()
-    const of = (member: Member): { producerGroups: string[]; consumers: ConsumerInfo[] } => {
+    const reportOf = (member: Member): { producerGroups: string[]; consumers: ConsumerInfo[] } => {
       const key = `${keyOf(member.place)}/${member.clientId}`
       let report = reports.get(key)
       if (report === undefined) reports.set(key, (report = { member, producerGroups: [], consumers: [] }))
@@ -216,10 +216,10 @@ export class Clients {
     }
     for (const group of this.#producers.groups()) {
       for (const member of this.#producers.ofGroup(group) ?? [])
-        if (isHere(member)) of(member).producerGroups.push(group)
+        if (isLocal(member)) reportOf(member).producerGroups.push(group)
     }
     for (const group of this.#consumers.values()) {
-      for (const member of group.members) if (isHere(member)) of(member).consumers.push(group.data)
+      for (const member of group.members) if (isLocal(member)) reportOf(member).consumers.push(group.data)
     }
     return [...reports.values()].map(({ member, producerGroups, consumers }) => ({
       kind: 'heartbeat',
@@ -241,7 +241,7 @@ export class Clients {
   }
 
   /** Number of memberships that the heartbeat would add. */
-  #joining({ consumers, producerGroups }: Heartbeat, key: string): number {
+  #newMemberships({ consumers, producerGroups }: Heartbeat, key: string): number {
     const joins = consumers.filter(({ groupName }) => this.#consumers.get(groupName)?.members.has(key) !== true)
     return joins.length + producerGroups.filter((group) => !this.#producers.has(group, key)).length
   }
@@ -259,25 +259,25 @@ export class Clients {
     group.consumeFromWhere = consumeFromWhere
     const key = keyOf(member.place)
     if (!group.members.has(key)) this.#memberCount++
-    this.#groupsAt.add(key, data.groupName)
+    this.#groupsByConnection.add(key, data.groupName)
     let isChanged = group.members.set(key, member)
     if (!withoutSubscriptions) {
       isChanged = updateSubscriptions(group, data) || isChanged
       group.data = data
     }
-    if (isChanged) this.#tell(data.groupName)
+    if (isChanged) this.#emitGroupChanged(data.groupName)
   }
 
-  #remove(isGone: (member: Member) => boolean): void {
-    for (const group of this.#producers.groups()) this.#producers.remove(group, isGone)
-    for (const group of this.#consumers.keys()) this.#removeConsumers(group, isGone)
+  #remove(shouldRemove: (member: Member) => boolean): void {
+    for (const group of this.#producers.groups()) this.#producers.remove(group, shouldRemove)
+    for (const group of this.#consumers.keys()) this.#removeConsumers(group, shouldRemove)
   }
 
-  #removeConsumers(name: string, isGone: (member: Member) => boolean): void {
+  #removeConsumers(name: string, shouldRemove: (member: Member) => boolean): void {
     const group = this.#consumers.get(name)
     if (group === undefined) return
-    const gone = [...group.members.entries()].filter(([, member]) => isGone(member)).map(([key]) => key)
-    if (gone.length > 0) this.#drop(name, gone)
+    const removed = [...group.members.entries()].filter(([, member]) => shouldRemove(member)).map(([key]) => key)
+    if (removed.length > 0) this.#drop(name, removed)
   }
 
   /** A client remains a member if it has another connection. */
@@ -286,15 +286,15 @@ export class Clients {
     if (group === undefined) return
     let isChanged = false
     for (const key of keys) {
-      this.#groupsAt.delete(key, name)
+      this.#groupsByConnection.delete(key, name)
       isChanged = group.members.delete(key) || isChanged
       this.#memberCount--
     }
     if (group.members.size === 0) this.#consumers.delete(name)
-    if (isChanged) this.#tell(name)
+    if (isChanged) this.#emitGroupChanged(name)
   }
 
-  #tell(group: string): void {
+  #emitGroupChanged(group: string): void {
     for (const listener of this.#changeListeners) listener(group)
   }
 
@@ -324,10 +324,10 @@ function updateSubscriptions(group: Group, data: ConsumerInfo): boolean {
   return isChanged
 }
 
-function keyOf(place: Place): string {
-  return `${place.node ?? ''}/${place.connectionId}`
+function keyOf(location: ClientLocation): string {
+  return `${location.node ?? ''}/${location.connectionId}`
 }
 
-function isHere(member: Member): boolean {
+function isLocal(member: Member): boolean {
   return member.place.node === undefined
 }

@@ -10,7 +10,7 @@ const DIGEST_BYTES = 6
 const DIGEST_RANGE = 2 ** (8 * DIGEST_BYTES)
 
 export class GroupMembers {
-  readonly #byPlace = new Map<string, Member>()
+  readonly #byConnection = new Map<string, Member>()
   /** Number of connections by client id. */
   readonly #connections = new Map<string, number>()
   /** Cached; undefined after a client joins or leaves. */
@@ -19,30 +19,30 @@ export class GroupMembers {
 
   /** Number of connections, not of clients. */
   get size(): number {
-    return this.#byPlace.size
+    return this.#byConnection.size
   }
 
-  has(place: string): boolean {
-    return this.#byPlace.has(place)
+  has(connectionKey: string): boolean {
+    return this.#byConnection.has(connectionKey)
   }
 
   [Symbol.iterator](): IterableIterator<Member> {
-    return this.#byPlace.values()
+    return this.#byConnection.values()
   }
 
   entries(): Iterable<readonly [place: string, member: Member]> {
-    return this.#byPlace.entries()
+    return this.#byConnection.entries()
   }
 
   /** Returns true if the client is a new member. */
-  set(place: string, member: Member): boolean {
+  set(connectionKey: string, member: Member): boolean {
     const { clientId } = member
-    if (this.#byPlace.get(place)?.clientId === clientId) {
-      this.#byPlace.set(place, member)
+    if (this.#byConnection.get(connectionKey)?.clientId === clientId) {
+      this.#byConnection.set(connectionKey, member)
       return false
     }
-    this.delete(place)
-    this.#byPlace.set(place, member)
+    this.delete(connectionKey)
+    this.#byConnection.set(connectionKey, member)
     const connections = this.#connections.get(clientId) ?? 0
     this.#connections.set(clientId, connections + 1)
     if (connections > 0) return false
@@ -52,10 +52,10 @@ export class GroupMembers {
   }
 
   /** Returns true if this was the client's last connection. */
-  delete(place: string): boolean {
-    const member = this.#byPlace.get(place)
+  delete(connectionKey: string): boolean {
+    const member = this.#byConnection.get(connectionKey)
     if (member === undefined) return false
-    this.#byPlace.delete(place)
+    this.#byConnection.delete(connectionKey)
     const left = (this.#connections.get(member.clientId) ?? 1) - 1
     if (left > 0) {
       this.#connections.set(member.clientId, left)

@@ -2,19 +2,19 @@
 export class GroupsByConnection {
   readonly #groups = new Map<string, Set<string>>()
 
-  of(place: string): string[] {
-    return [...(this.#groups.get(place) ?? [])]
+  of(connectionKey: string): string[] {
+    return [...(this.#groups.get(connectionKey) ?? [])]
   }
 
-  add(place: string, group: string): void {
-    const groups = this.#groups.get(place)
-    if (groups === undefined) this.#groups.set(place, new Set([group]))
+  add(connectionKey: string, group: string): void {
+    const groups = this.#groups.get(connectionKey)
+    if (groups === undefined) this.#groups.set(connectionKey, new Set([group]))
     else groups.add(group)
   }
 
-  delete(place: string, group: string): void {
-    const groups = this.#groups.get(place)
+  delete(connectionKey: string, group: string): void {
+    const groups = this.#groups.get(connectionKey)
     groups?.delete(group)
-    if (groups?.size === 0) this.#groups.delete(place)
+    if (groups?.size === 0) this.#groups.delete(connectionKey)
   }
 }

@@ -1,6 +1,6 @@
 /** Client registration and group membership (RocketMQ ClientManageProcessor, ConsumerManageProcessor). */
 import type { Handlers } from '../api/broker-api.ts'
-import { refusal } from '../common/errors.ts'
+import { brokerError } from '../common/errors.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { ClientSessions } from './client-sessions.ts'
 import type { Clients } from './clients.ts'
@@ -29,7 +29,7 @@ export function sessionHandlers({ sessions, clients, leadership, options }: Sess
     async listConsumerIds({ group }) {
       await leadership.readBarrier()
       const ids = clients.clientIds(group)
-      if (ids.length === 0) throw refusal('BROKER_REJECTED', `no consumer for this group, ${group}`)
+      if (ids.length === 0) throw brokerError('BROKER_REJECTED', `no consumer for this group, ${group}`)
       return ids
     },
   } satisfies Partial<Handlers>

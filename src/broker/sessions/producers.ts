@@ -10,7 +10,7 @@ export class Producers {
   readonly #groups = new Map<string, Map<string, Member>>()
   /** By client, then by connection and group, with the latest heartbeat last. */
   readonly #byClient = new Map<string, Map<string, Member>>()
-  readonly #groupsAt = new GroupsByConnection()
+  readonly #groupsByConnection = new GroupsByConnection()
   readonly #keyOf: (member: Member) => string
   #count = 0
 
@@ -49,20 +49,21 @@ export class Producers {
     let members = this.#groups.get(group)
     if (members === undefined) this.#groups.set(group, (members = new Map()))
     members.set(key, member)
-    this.#groupsAt.add(key, group)
-    let own = this.#byClient.get(member.clientId)
-    if (own === undefined) this.#byClient.set(member.clientId, (own = new Map()))
-    own.set(`${key} ${group}`, member)
+    this.#groupsByConnection.add(key, group)
+    let memberships = this.#byClient.get(member.clientId)
+    if (memberships === undefined) this.#byClient.set(member.clientId, (memberships = new Map()))
+    memberships.set(`${key} ${group}`, member)
     this.#count++
   }
 
   /** Removes all members on the connection `key`. */
-  left(key: string): void {
-    for (const group of this.#groupsAt.of(key)) this.#drop(group, key)
+  connectionClosed(key: string): void {
+    for (const group of this.#groupsByConnection.of(key)) this.#drop(group, key)
   }
 
-  remove(group: string, isGone: (member: Member) => boolean): void {
-    for (const [key, member] of Array.from(this.#groups.get(group) ?? [])) if (isGone(member)) this.#drop(group, key)
+  remove(group: string, shouldRemove: (member: Member) => boolean): void {
+    for (const [key, member] of Array.from(this.#groups.get(group) ?? []))
+      if (shouldRemove(member)) this.#drop(group, key)
   }
 
   #drop(group: string, key: string): void {
@@ -70,11 +71,11 @@ export class Producers {
     const member = members?.get(key)
     if (members === undefined || member === undefined) return
     members.delete(key)
-    this.#groupsAt.delete(key, group)
+    this.#groupsByConnection.delete(key, group)
     if (members.size === 0) this.#groups.delete(group)
     this.#count--
-    const own = this.#byClient.get(member.clientId)
-    own?.delete(`${key} ${group}`)
-    if (own?.size === 0) this.#byClient.delete(member.clientId)
+    const memberships = this.#byClient.get(member.clientId)
+    memberships?.delete(`${key} ${group}`)
+    if (memberships?.size === 0) this.#byClient.delete(member.clientId)
   }
 }

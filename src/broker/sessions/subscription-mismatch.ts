@@ -14,25 +14,25 @@ const TOPICS_MAX = 20
  * Topics for which this client's subscription differs from the group's current one. Call it before registering the
  * heartbeat.
  */
-export function subscribedApart(
+export function findMismatchedTopics(
   clients: Pick<Clients, 'clientIds' | 'consumerGroup'>,
   { clientId, consumers, withoutSubscriptions }: Heartbeat,
 ): readonly string[] {
   if (withoutSubscriptions) return []
   const topics = consumers.flatMap(({ groupName, messageModel, subscriptionDataSet }) => {
     const known = clients.consumerGroup(groupName)?.subscriptions
-    if (known === undefined || saysTheSame(subscriptionDataSet, known) || messageModel === 'BROADCASTING') return []
+    if (known === undefined || isIdentical(subscriptionDataSet, known) || messageModel === 'BROADCASTING') return []
     if (clients.clientIds(groupName).every((id) => id === clientId)) return []
     const own = new Map(subscriptionDataSet.map((data) => [data.topic, data]))
     return [...new Set([...own.keys(), ...known.keys()])].filter(
-      (topic) => !isRetryTopic(topic) && wishOf(known.get(topic)?.data) !== wishOf(own.get(topic)),
+      (topic) => !isRetryTopic(topic) && canonicalFilter(known.get(topic)?.data) !== canonicalFilter(own.get(topic)),
     )
   })
   return topics.slice(0, TOPICS_MAX)
 }
 
 /** Fast path for the common case of textually identical subscriptions. */
-function saysTheSame(own: readonly SubscriptionInfo[], known: ConsumerGroup['subscriptions']): boolean {
+function isIdentical(own: readonly SubscriptionInfo[], known: ConsumerGroup['subscriptions']): boolean {
   return (
     own.length === known.size &&
     own.every(({ topic, subString, expressionType }) => {
@@ -43,7 +43,7 @@ function saysTheSame(own: readonly SubscriptionInfo[], known: ConsumerGroup['sub
 }
 
 /** A canonical form of the filter, ignoring the order of tags and whitespace. */
-function wishOf(subscription: SubscriptionInfo | undefined): string | undefined {
+function canonicalFilter(subscription: SubscriptionInfo | undefined): string | undefined {
   if (subscription === undefined) return undefined
   const { expressionType, subString } = subscription
   if (!isTagExpression(expressionType)) return `${expressionType} ${subString}`

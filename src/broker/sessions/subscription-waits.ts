@@ -15,14 +15,14 @@ export interface SubscriptionWaitsDeps {
   readonly waitMs: number
 }
 
-interface Waiting {
+interface Waiter {
   readonly resume: () => void
   readonly timer: Timer
 }
 
 export class SubscriptionWaits {
   readonly #deps: SubscriptionWaitsDeps
-  readonly #groups = new Map<string, Set<Waiting>>()
+  readonly #groups = new Map<string, Set<Waiter>>()
   #count = 0
 
   constructor(deps: SubscriptionWaitsDeps) {
@@ -35,36 +35,36 @@ export class SubscriptionWaits {
    */
   wait(group: string, resume: () => void): boolean {
     if (this.#count >= this.#deps.maxWaiting) return false
-    const waiting = this.#groups.get(group) ?? new Set()
-    this.#groups.set(group, waiting)
+    const waiters = this.#groups.get(group) ?? new Set()
+    this.#groups.set(group, waiters)
     const timer = this.#deps.clock.after(this.#deps.waitMs, () => {
-      this.#forget(group, waiting, one)
+      this.#forget(group, waiters, waiter)
       resume()
     })
-    const one: Waiting = { resume, timer }
-    waiting.add(one)
+    const waiter: Waiter = { resume, timer }
+    waiters.add(waiter)
     this.#count += 1
     return true
   }
 
   close(): void {
-    for (const waiting of this.#groups.values()) for (const { timer } of waiting) timer.cancel()
+    for (const waiters of this.#groups.values()) for (const { timer } of waiters) timer.cancel()
     this.#groups.clear()
     this.#count = 0
   }
 
   #wake(group: string): void {
-    const waiting = this.#groups.get(group)
-    for (const one of Array.from(waiting ?? [])) {
-      one.timer.cancel()
-      if (waiting !== undefined) this.#forget(group, waiting, one)
-      one.resume()
+    const waiters = this.#groups.get(group)
+    for (const waiter of Array.from(waiters ?? [])) {
+      waiter.timer.cancel()
+      if (waiters !== undefined) this.#forget(group, waiters, waiter)
+      waiter.resume()
     }
   }
 
-  #forget(group: string, waiting: Set<Waiting>, one: Waiting): void {
-    waiting.delete(one)
+  #forget(group: string, waiters: Set<Waiter>, waiter: Waiter): void {
+    waiters.delete(waiter)
     this.#count -= 1
-    if (waiting.size === 0) this.#groups.delete(group)
+    if (waiters.size === 0) this.#groups.delete(group)
   }
 }

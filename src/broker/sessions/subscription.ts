@@ -3,7 +3,7 @@ import { SqlFilter } from '../../filter/sql-filter.ts'
 import { errorCode } from '../../lib/errors.ts'
 import { javaHashCode } from '../../message/tags-code.ts'
 import type { SubscriptionInfo } from '../api/shapes.ts'
-import { refusal } from '../common/errors.ts'
+import { brokerError } from '../common/errors.ts'
 
 export interface Subscription {
   readonly data: SubscriptionInfo
@@ -25,13 +25,13 @@ export function checkExpressionType(
   options: { readonly enablePropertyFilter: boolean },
 ): void {
   if (options.enablePropertyFilter || isTagExpression(type)) return
-  throw refusal('BROKER_UNSUPPORTED', `The broker does not support consumer to filter message by ${type}`)
+  throw brokerError('BROKER_UNSUPPORTED', `The broker does not support consumer to filter message by ${type}`)
 }
 
 /** Builds a subscription from heartbeat data. */
 export function subscriptionOf(data: SubscriptionInfo): Subscription {
   if (!isTagExpression(data.expressionType)) {
-    return { data, tagsCodes: undefined, filter: readable(data.expressionType, data.subString) }
+    return { data, tagsCodes: undefined, filter: tryCompileFilter(data.expressionType, data.subString) }
   }
   if (data.classFilterMode || data.subString === ALL) return { data, tagsCodes: undefined, filter: undefined }
   // Non-Java clients may omit either the codes or the tags.
@@ -54,9 +54,9 @@ interface Expression {
  * Parses a tag expression (`A || B`, `*` or empty) or an SQL92 expression. Throws `BROKER_SUBSCRIPTION_UNREADABLE` or
  * `FILTER_SYNTAX`.
  */
-export function parseSubscription(given: Expression, compile: typeof compileFilter): Subscription {
-  const { topic, type, version } = given
-  const expression = given.expression?.trim() ?? ''
+export function parseSubscription(source: Expression, compile: typeof compileFilter): Subscription {
+  const { topic, type, version } = source
+  const expression = source.expression?.trim() ?? ''
   const expressionType = type === undefined || type === '' ? 'TAG' : type
   const dataOf = (subString: string, tagsSet: readonly string[] = []): SubscriptionInfo => {
     const codeSet = tagsSet.map((tag) => javaHashCode(tag))
@@ -71,7 +71,10 @@ export function parseSubscription(given: Expression, compile: typeof compileFilt
     .map((tag) => tag.trim())
     .filter((tag) => tag !== '')
   if (tags.length === 0) {
-    throw refusal('BROKER_SUBSCRIPTION_UNREADABLE', "parse the consumer's subscription failed: subString split error")
+    throw brokerError(
+      'BROKER_SUBSCRIPTION_UNREADABLE',
+      "parse the consumer's subscription failed: subString split error",
+    )
   }
   const data = dataOf(expression, tags)
   return { data, tagsCodes: new Set(data.codeSet), filter: undefined }
@@ -80,14 +83,14 @@ export function parseSubscription(given: Expression, compile: typeof compileFilt
 /** Compiles a filter of a type other than TAG. Throws `BROKER_SUBSCRIPTION_UNREADABLE` or `FILTER_SYNTAX`. */
 export function compileFilter(type: string, expression: string): SqlFilter {
   if (type === 'SQL92') return SqlFilter.compile(expression)
-  throw refusal('BROKER_SUBSCRIPTION_UNREADABLE', `unsupported filter type ${type}; use TAG or SQL92`)
+  throw brokerError('BROKER_SUBSCRIPTION_UNREADABLE', `unsupported filter type ${type}; use TAG or SQL92`)
 }
 
 /**
  * As in RocketMQ, a heartbeat with an invalid expression is accepted, so that the client's other subscriptions keep
  * working.
  */
-function readable(type: string, expression: string): SqlFilter | undefined {
+function tryCompileFilter(type: string, expression: string): SqlFilter | undefined {
   try {
     return compileFilter(type, expression)
   } catch (error) {

@@ -131,7 +131,7 @@ export class BrokerStats {
 
   /** Counts messages that the leader wrote itself, such as due or committed ones, each under its own topic. */
   delivered(messages: readonly RecordDraft[]): void {
-    for (const message of messages) this.put(putOf(message))
+    for (const message of messages) this.put(putCountsOf(message))
   }
 
   putFailed(): void {
@@ -218,8 +218,8 @@ export class BrokerStats {
   rates(name: CounterName): number[] {
     const nowMs = this.#deps.clock.monotonicMs()
     return RATE_SECONDS.map((seconds) => {
-      const place = Math.max(0, this.#seconds.length - 1 - seconds)
-      const from = this.#seconds[place]
+      const index = Math.max(0, this.#seconds.length - 1 - seconds)
+      const from = this.#seconds[index]
       if (from === undefined || nowMs <= from.atMs) return 0
       return ((this.#counters[name] - from.counters[name]) * 1_000) / (nowMs - from.atMs)
     })
@@ -234,9 +234,9 @@ export class BrokerStats {
     for (const timer of this.#timers) timer.cancel()
   }
 
-  #forget(is: (key: string) => boolean): void {
+  #forget(matches: (key: string) => boolean): void {
     for (const items of this.#items.values()) {
-      for (const key of items.keys()) if (is(key) && items.delete(key)) this.#itemCount--
+      for (const key of items.keys()) if (matches(key) && items.delete(key)) this.#itemCount--
     }
   }
 
@@ -307,6 +307,6 @@ export interface PutCounts {
 }
 
 /** Call it before proposing, so that the completion callback does not keep the draft in memory. */
-export function putOf(draft: MessagesDraft): PutCounts {
+export function putCountsOf(draft: MessagesDraft): PutCounts {
   return { topic: draft.topic, messages: draftMessages(draft), bytes: draftLength(draft) }
 }

@@ -9,7 +9,12 @@ import {
   removeProperty,
   replaceProperty,
 } from '../../message/properties.ts'
-import { draftFrom, type Place, withoutRealPlace, withRealPlace } from '../../message/real-destination.ts'
+import {
+  draftFrom,
+  type Destination,
+  withoutRealDestination,
+  withRealDestination,
+} from '../../message/real-destination.ts'
 import type { Host, RecordDraft, StoredMessage } from '../../message/record.ts'
 import { recordLength, writeRecord } from '../../message/record-writer.ts'
 import { SysFlag, withTransactionType } from '../../message/sys-flag.ts'
@@ -21,14 +26,14 @@ const REMOVE_TAG = 'd'
  * Space reserved for properties that are added later: the check count, the original queue offset and the due time. A
  * half message that could not hold them would block the checks of all later ones.
  */
-const GROWTH_BYTES = 128
+const RESERVED_PROPERTY_BYTES = 128
 
 /** Converts a message for `draft.topic` into a half message. Throws `MESSAGE_BAD_PROPERTIES`. */
 export function halfDraft(draft: RecordDraft, uniqueKey: string): RecordDraft {
   // A message that is resent after an earlier transaction may still carry that transaction's check count.
   const own = removeProperty(draft.properties, PropertyName.TRANSACTION_CHECK_TIMES)
-  const properties = withRealPlace(replaceProperty(own, PropertyName.TRANSACTION_ID, uniqueKey), draft)
-  checkPropertiesBytes(properties.length + GROWTH_BYTES)
+  const properties = withRealDestination(replaceProperty(own, PropertyName.TRANSACTION_ID, uniqueKey), draft)
+  checkPropertiesBytes(properties.length + RESERVED_PROPERTY_BYTES)
   const sysFlag = withTransactionType(draft.sysFlag, 0)
   return { ...draft, topic: SystemTopic.transactionHalf, queueId: 0, sysFlag, properties }
 }
@@ -37,22 +42,22 @@ export function halfDraft(draft: RecordDraft, uniqueKey: string): RecordDraft {
  * The message of a committed transaction. As in RocketMQ, it keeps the half message's properties except for the
  * destination.
  */
-export function committedDraft(half: StoredMessage, place: Place): RecordDraft {
+export function committedDraft(half: StoredMessage, destination: Destination): RecordDraft {
   const sysFlag = withTransactionType(half.sysFlag, SysFlag.transactionCommit)
-  const properties = withoutRealPlace(half.properties)
-  return draftFrom(half, { sysFlag, preparedTransactionOffset: half.offset, properties, ...place })
+  const properties = withoutRealDestination(half.properties)
+  return draftFrom(half, { sysFlag, preparedTransactionOffset: half.offset, properties, ...destination })
 }
 
 /** A copy of the half message to append to its queue, with its original queueOffset and the number of checks so far. */
 export function renewedHalf(half: StoredMessage, checkTimes: number): RecordDraft {
   let { properties } = half
   if (checkTimes > 0) properties = replaceProperty(properties, PropertyName.TRANSACTION_CHECK_TIMES, String(checkTimes))
-  properties = replaceProperty(properties, PropertyName.TRAN_PREPARED_QUEUE_OFFSET, String(originOf(half)))
+  properties = replaceProperty(properties, PropertyName.TRAN_PREPARED_QUEUE_OFFSET, String(originalQueueOffset(half)))
   return draftFrom(half, { topic: SystemTopic.transactionHalf, queueId: 0, properties })
 }
 
 /** The original queueOffset of the half message, as returned to the producer. */
-export function originOf(half: StoredMessage): number {
+export function originalQueueOffset(half: StoredMessage): number {
   const origin = Number(findProperty(half.properties, PropertyName.TRAN_PREPARED_QUEUE_OFFSET) ?? Number.NaN)
   return Number.isSafeInteger(origin) && origin >= 0 ? origin : half.queueOffset
 }
@@ -80,8 +85,8 @@ export function opDraft(queueOffsets: readonly number[], storeHost: Host, nowMs:
 }
 
 /** The record sent to the producer in a transaction check: the half message under its real topic. */
-export function shownRecord(half: StoredMessage, place: Place): Buffer {
-  const draft = draftFrom(half, place)
+export function checkRecord(half: StoredMessage, destination: Destination): Buffer {
+  const draft = draftFrom(half, destination)
   const record = Buffer.alloc(recordLength(draft))
   writeRecord(draft, record, 0, half)
   return record

@@ -8,7 +8,7 @@ import type { MessageStore } from '../../store/index.ts'
 import type { Handlers } from '../api/broker-api.ts'
 import { onTopic } from '../api/permissions.ts'
 import { type Authorizer, originalTopic } from '../auth/authorizer.ts'
-import { refusal } from '../common/errors.ts'
+import { brokerError } from '../common/errors.ts'
 import type { Proposals } from '../common/ports.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { Transactions } from './transactions.ts'
@@ -43,7 +43,7 @@ export function transactionHandlers(
       } catch (error) {
         // Ending is idempotent, so an attempt that lost its leader is retried at the next one.
         if (errorCode(error) !== 'BROKER_OUTCOME_UNKNOWN' || deps.leadership.isReady) throw error
-        throw refusal('BROKER_NOT_LEADER', errorMessage(error))
+        throw brokerError('BROKER_NOT_LEADER', errorMessage(error))
       }
     },
 
@@ -57,7 +57,10 @@ export function transactionHandlers(
       const message = record === undefined ? undefined : decodeRecord(record, 0)
       // A pending half message is checked anyway, and an ended one must not start again.
       if (message?.topic !== SystemTopic.transactionCheckMax) {
-        throw refusal('BROKER_REJECTED', 'Exception was thrown when putting message back to RMQ_SYS_TRANS_HALF_TOPIC.')
+        throw brokerError(
+          'BROKER_REJECTED',
+          'Exception was thrown when putting message back to RMQ_SYS_TRANS_HALF_TOPIC.',
+        )
       }
       const properties = removeProperty(message.properties, PropertyName.TRAN_PREPARED_QUEUE_OFFSET)
       const draft: RecordDraft = {

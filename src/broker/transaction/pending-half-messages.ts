@@ -16,7 +16,7 @@ import { TableRows } from '../metadata/table-rows.ts'
 
 const TABLE = 'halves'
 const FROM = 'from'
-const HALVES_PER_ROW = 1024
+const MESSAGES_PER_ROW = 1024
 
 export class PendingHalfMessages implements ReplicatedTable {
   readonly name = TABLE
@@ -35,7 +35,7 @@ export class PendingHalfMessages implements ReplicatedTable {
 
   /** The first pending queueOffset in `[at, end)`. */
   next(at: number, end: number): number | undefined {
-    const queueOffset = this.#notEnded(Math.max(at, this.#from))
+    const queueOffset = this.#firstNotEnded(Math.max(at, this.#from))
     return queueOffset < end ? queueOffset : undefined
   }
 
@@ -77,7 +77,7 @@ export class PendingHalfMessages implements ReplicatedTable {
   #isEnded(queueOffset: number): boolean {
     const row = this.#rows.get(keyOf(queueOffset))
     if (!Buffer.isBuffer(row)) return false
-    const bit = queueOffset % HALVES_PER_ROW
+    const bit = queueOffset % MESSAGES_PER_ROW
     return ((row[bit >>> 3] ?? 0) & (1 << (bit & 7))) !== 0
   }
 
@@ -85,12 +85,12 @@ export class PendingHalfMessages implements ReplicatedTable {
    * The first queueOffset from `at` that has not ended; it may not exist yet. Skips whole bytes, because an hour of
    * ended messages may follow one that is still pending.
    */
-  #notEnded(at: number): number {
+  #firstNotEnded(at: number): number {
     let queueOffset = at
     for (;;) {
       const row = this.#rows.get(keyOf(queueOffset))
       if (!Buffer.isBuffer(row)) return queueOffset
-      for (let bit = queueOffset % HALVES_PER_ROW; bit < HALVES_PER_ROW; ) {
+      for (let bit = queueOffset % MESSAGES_PER_ROW; bit < MESSAGES_PER_ROW; ) {
         const rest = (row[bit >>> 3] ?? 0) >>> (bit & 7)
         if ((rest & 1) === 0) return queueOffset
         const step = rest === 0xff ? 8 : 1
@@ -103,26 +103,26 @@ export class PendingHalfMessages implements ReplicatedTable {
   #mark(queueOffset: number): void {
     const key = keyOf(queueOffset)
     let row = this.#rows.get(key)
-    if (!Buffer.isBuffer(row)) this.#rows.set(key, (row = Buffer.alloc(HALVES_PER_ROW / 8)))
+    if (!Buffer.isBuffer(row)) this.#rows.set(key, (row = Buffer.alloc(MESSAGES_PER_ROW / 8)))
     else this.#rows.touch(key)
-    const bit = queueOffset % HALVES_PER_ROW
+    const bit = queueOffset % MESSAGES_PER_ROW
     row[bit >>> 3] = (row[bit >>> 3] ?? 0) | (1 << (bit & 7))
   }
 
   #advance(): void {
     const before = this.#from
-    this.#from = this.#notEnded(before)
+    this.#from = this.#firstNotEnded(before)
     if (this.#from === before) return
-    const kept = Math.floor(this.#from / HALVES_PER_ROW)
-    for (let row = Math.floor(before / HALVES_PER_ROW); row < kept; row++)
-      this.#rows.delete(keyOf(row * HALVES_PER_ROW))
+    const kept = Math.floor(this.#from / MESSAGES_PER_ROW)
+    for (let row = Math.floor(before / MESSAGES_PER_ROW); row < kept; row++)
+      this.#rows.delete(keyOf(row * MESSAGES_PER_ROW))
     this.#rows.set(FROM, this.#from)
   }
 }
 
 /** Keys have a fixed width, so that rows sort in queue order. */
 function keyOf(queueOffset: number): string {
-  return Math.floor(queueOffset / HALVES_PER_ROW)
+  return Math.floor(queueOffset / MESSAGES_PER_ROW)
     .toString(36)
     .padStart(9, '0')
 }

@@ -11,11 +11,17 @@ import { errorCode, errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import { encodeOffsetMessageId } from '../../message/message-id.ts'
 import { findProperty, PropertyName } from '../../message/properties.ts'
-import { realPlace } from '../../message/real-destination.ts'
+import { realDestination } from '../../message/real-destination.ts'
 import { recordLength } from '../../message/record-writer.ts'
 import { decodeRecords, type RecordDraft, type StoredMessage } from '../../message/record.ts'
 import { SystemTopic } from '../../message/topic-name.ts'
-import { isRot, MessageAgeTracker, type MessageStore, type PullResult, RetentionClock } from '../../store/index.ts'
+import {
+  isCorruption,
+  MessageAgeTracker,
+  type MessageStore,
+  type PullResult,
+  RetentionClock,
+} from '../../store/index.ts'
 import type { ClientEvent } from '../api/context.ts'
 import type { Proposals, Stored } from '../common/ports.ts'
 import type { CorruptMessages } from '../maintenance/corrupt-messages.ts'
@@ -24,7 +30,14 @@ import { topicConfig } from '../metadata/topics.ts'
 import type { Claims } from '../replication/claims.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { Member } from '../sessions/clients.ts'
-import { checkTimesOf, discardedDraft, immunityMs, originOf, renewedHalf, shownRecord } from './half-messages.ts'
+import {
+  checkTimesOf,
+  discardedDraft,
+  immunityMs,
+  originalQueueOffset,
+  renewedHalf,
+  checkRecord,
+} from './half-messages.ts'
 import type { PendingHalfMessages } from './pending-half-messages.ts'
 
 export interface TransactionChecksDeps {
@@ -37,7 +50,7 @@ export interface TransactionChecksDeps {
   readonly relay: { notify(member: Member, event: ClientEvent): void }
   readonly autoCreate: Pick<AutoCreate, 'topic'>
   readonly brokerName: string
-  readonly rotten: Pick<CorruptMessages, 'areLost' | 'passedOver'>
+  readonly rotten: Pick<CorruptMessages, 'isUnrecoverable' | 'recordSkipped'>
   readonly clock: Clock
   readonly log: Log
   readonly options: {
@@ -49,12 +62,12 @@ export interface TransactionChecksDeps {
 }
 
 /** The action to take for a pending half message. */
-type Verdict = 'wait' | 'keep' | 'renew' | 'check' | 'recheck' | 'discard'
-type Judge = (half: StoredMessage) => Verdict
+type CheckAction = 'wait' | 'keep' | 'renew' | 'check' | 'recheck' | 'discard'
+type Decide = (half: StoredMessage) => CheckAction
 
-interface Move {
+interface Rewrite {
   readonly half: StoredMessage
-  readonly verdict: 'keep' | 'renew' | 'check' | 'discard'
+  readonly action: 'keep' | 'renew' | 'check' | 'discard'
   readonly draft: RecordDraft
 }
 
@@ -65,7 +78,7 @@ const BATCH_BYTES = 256 * 1024
  */
 const RENEW_AFTER_MS = 3_600_000
 /** A change of the check interval takes effect within this time. */
-const LOOK_MS = 30_000
+const INTERVAL_POLL_MS = 30_000
 
 export class TransactionChecks {
   readonly #deps: TransactionChecksDeps
@@ -73,16 +86,16 @@ export class TransactionChecks {
   #isClosed = false
   #term = -1
   /** The queueOffsets of half messages that were checked in this term. */
-  #asked = new Set<number>()
-  readonly #seen = new MessageAgeTracker(RENEW_AFTER_MS)
-  readonly #time: RetentionClock
+  #checked = new Set<number>()
+  readonly #ages = new MessageAgeTracker(RENEW_AFTER_MS)
+  readonly #retentionClock: RetentionClock
   /** The start of the pass according to `#retentionClock`, so that a wall clock jump does not expire half messages. */
-  #agedMs = 0
-  #storedAgainBytes = 0
+  #passStartMs = 0
+  #rewrittenBytes = 0
 
   constructor(deps: TransactionChecksDeps) {
     this.#deps = deps
-    this.#time = new RetentionClock(timesOf(deps.clock))
+    this.#retentionClock = new RetentionClock(timesOf(deps.clock))
     this.#schedule()
   }
 
@@ -93,34 +106,34 @@ export class TransactionChecks {
 
   /** Makes one pass over the pending half messages. Never rejects: the next pass retries whatever failed. */
   async check(): Promise<void> {
-    const { leadership, log, halves, clock } = this.#deps
+    const { leadership, log, halves: halfMessages, clock } = this.#deps
     if (!leadership.isReady) return
     this.#beginTerm()
-    for (const queueOffset of this.#asked) if (!halves.isPending(queueOffset)) this.#asked.delete(queueOffset)
+    for (const queueOffset of this.#checked) if (!halfMessages.isPending(queueOffset)) this.#checked.delete(queueOffset)
     const startMs = clock.nowMs()
-    this.#agedMs = this.#time.nowMs(timesOf(clock))
+    this.#passStartMs = this.#retentionClock.nowMs(timesOf(clock))
     try {
-      await this.#pass((half) => this.#verdict(half, startMs))
+      await this.#pass((half) => this.#decide(half, startMs))
     } catch (error) {
       if (errorCode(error) === 'RMQ_ASSERTION') throw error
       log.warn({ error: errorMessage(error) }, 'transaction check failed; will retry')
     }
   }
 
-  /** Total bytes that `keepBefore` has re-appended. */
-  get storedAgainBytes(): number {
-    return this.#storedAgainBytes
+  /** Total bytes that `rewriteBefore` has re-appended. */
+  get rewrittenBytes(): number {
+    return this.#rewrittenBytes
   }
 
   /** Re-appends the pending half messages that are stored before `offset`. */
-  async keepBefore(offset: number): Promise<void> {
+  async rewriteBefore(offset: number): Promise<void> {
     this.#beginTerm()
     await this.#pass((half) => (half.offset < offset ? 'keep' : 'wait'), offset)
   }
 
   #beginTerm(): void {
     const { term } = this.#deps.leadership
-    if (this.#term !== term) this.#asked = new Set()
+    if (this.#term !== term) this.#checked = new Set()
     this.#term = term
   }
 
@@ -130,32 +143,32 @@ export class TransactionChecks {
     const leftMs = sinceMs + options.transactionCheckInterval - clock.monotonicMs()
     if (leftMs <= 0) return void this.check().finally(() => this.#schedule())
     // Rounded up, because a timer for a fraction of a millisecond may fire without the clock advancing.
-    this.#timer = clock.after(Math.min(Math.ceil(leftMs), LOOK_MS), () => this.#schedule(sinceMs))
+    this.#timer = clock.after(Math.min(Math.ceil(leftMs), INTERVAL_POLL_MS), () => this.#schedule(sinceMs))
   }
 
   /** Visits the pending half messages, oldest first, until it reaches CommitLog offset `until`. */
-  async #pass(judge: Judge, until = Infinity): Promise<void> {
-    const { halves, store, clock } = this.#deps
+  async #pass(decide: Decide, until = Infinity): Promise<void> {
+    const { halves: halfMessages, store, clock } = this.#deps
     // Messages re-appended during this pass are left for the next one.
     const end = store.queueBounds(SystemTopic.transactionHalf, 0)?.max ?? 0
-    this.#seen.look(end, clock.monotonicMs())
-    let at = halves.next(0, end)
-    while (at !== undefined && this.#leads()) {
+    this.#ages.observe(end, clock.monotonicMs())
+    let at = halfMessages.next(0, end)
+    while (at !== undefined && this.#isLeader()) {
       const read = await this.#read(at)
-      if (!this.#leads()) return
+      if (!this.#isLeader()) return
       if (read === 'lost' || read === 'corrupt') {
-        if (read === 'lost') await this.#giveUp(at)
-        at = halves.next(at + 1, end)
+        if (read === 'lost') await this.#dropUnrecoverable(at)
+        at = halfMessages.next(at + 1, end)
         continue
       }
       if (read.status !== 'found') return
       const found = read.slices.flatMap((slice) => decodeRecords(slice))
       await this.#handle(
         found.filter((half) => half.queueOffset < end),
-        judge,
+        decide,
       )
       if (found.some(({ offset }) => offset >= until)) return
-      at = halves.next(Math.max(at + 1, read.nextQueueOffset), end)
+      at = halfMessages.next(Math.max(at + 1, read.nextQueueOffset), end)
     }
   }
 
@@ -165,8 +178,8 @@ export class TransactionChecks {
     try {
       return await this.#deps.store.pull({ ...place, maxCount: BATCH_MESSAGES, maxBytes: BATCH_BYTES })
     } catch (error) {
-      if (!isRot(error)) throw error
-      return this.#deps.rotten.areLost(error) ? 'lost' : 'corrupt'
+      if (!isCorruption(error)) throw error
+      return this.#deps.rotten.isUnrecoverable(error) ? 'lost' : 'corrupt'
     }
   }
 
@@ -174,54 +187,56 @@ export class TransactionChecks {
    * Ends an unrecoverable half message. It can be neither checked nor delivered, and would block retention while
    * pending.
    */
-  async #giveUp(queueOffset: number): Promise<void> {
-    const { halves, claims, rotten } = this.#deps
-    if (!halves.isPending(queueOffset) || claims.has(queueOffset)) return
+  async #dropUnrecoverable(queueOffset: number): Promise<void> {
+    const { halves: halfMessages, claims, rotten: corrupt } = this.#deps
+    if (!halfMessages.isPending(queueOffset) || claims.has(queueOffset)) return
     await this.#end([queueOffset], [])
-    rotten.passedOver(SystemTopic.transactionHalf, { queueId: 0, queueOffset }, 1)
+    corrupt.recordSkipped(SystemTopic.transactionHalf, { queueId: 0, queueOffset }, 1)
   }
 
-  #leads(): boolean {
+  #isLeader(): boolean {
     const { leadership } = this.#deps
     return !this.#isClosed && leadership.isReady && leadership.term === this.#term
   }
 
-  async #handle(found: readonly StoredMessage[], judge: Judge): Promise<void> {
-    const { halves, claims, autoCreate } = this.#deps
-    const verdictOf: Judge = (half) =>
-      halves.isPending(half.queueOffset) && !claims.has(half.queueOffset) ? judge(half) : 'wait'
-    if (found.some((half) => verdictOf(half) === 'discard')) {
+  async #handle(found: readonly StoredMessage[], decide: Decide): Promise<void> {
+    const { halves: halfMessages, claims, autoCreate } = this.#deps
+    const actionOf: Decide = (half) =>
+      halfMessages.isPending(half.queueOffset) && !claims.has(half.queueOffset) ? decide(half) : 'wait'
+    if (found.some((half) => actionOf(half) === 'discard')) {
       const place = { readQueueNums: 1, writeQueueNums: 1 }
       await autoCreate.topic(topicConfig(SystemTopic.transactionCheckMax, place))
     }
-    const moves: Move[] = []
+    const rewrites: Rewrite[] = []
     // There must be no await between here and the claim.
     for (const half of found) {
-      const verdict = verdictOf(half)
-      if (verdict === 'recheck') this.#ask(half)
-      else if (verdict !== 'wait') moves.push({ half, verdict, draft: draftOf(half, verdict) })
+      const action = actionOf(half)
+      if (action === 'recheck') this.#sendCheck(half)
+      else if (action !== 'wait') rewrites.push({ half, action, draft: draftOf(half, action) })
     }
-    if (moves.length > 0) await this.#move(moves)
+    if (rewrites.length > 0) await this.#rewrite(rewrites)
   }
 
   /**
    * RocketMQ's needDiscard, immunity and needSkip. Age alone does not discard the message of a connected producer,
    * whose clock may be days behind.
    */
-  #verdict(half: StoredMessage, startMs: number): Verdict {
+  #decide(half: StoredMessage, startMs: number): CheckAction {
     const { options, clock } = this.#deps
-    const bornMs = startMs - half.bornTimestampMs
+    const ageMs = startMs - half.bornTimestampMs
     const isLast = checkTimesOf(half) >= options.transactionCheckMax
-    if (isLast && this.#asked.has(half.queueOffset)) return 'discard'
-    const ownMs = immunityMs(half)
+    if (isLast && this.#checked.has(half.queueOffset)) return 'discard'
+    const customImmunityMs = immunityMs(half)
     // The wall-clock age is too low if the producer's clock was ahead or this node's is behind.
-    const seenMs = this.#seen.ageMs(half.queueOffset, clock.monotonicMs())
+    const seenMs = this.#ages.ageMs(half.queueOffset, clock.monotonicMs())
     const isImmune =
-      ownMs === undefined ? bornMs >= 0 && bornMs <= options.transactionTimeOut : Math.max(bornMs, seenMs) <= ownMs
+      customImmunityMs === undefined
+        ? ageMs >= 0 && ageMs <= options.transactionTimeOut
+        : Math.max(ageMs, seenMs) <= customImmunityMs
     // Unlike in RocketMQ, a check counts only if a producer is connected, so an offline producer does not lose its
     // transactions.
     if (this.#producersOf(half).length > 0 && (isLast || !isImmune)) return isLast ? 'recheck' : 'check'
-    if (this.#agedMs - half.bornTimestampMs > options.fileReservedTime * 3_600_000) return 'discard'
+    if (this.#passStartMs - half.bornTimestampMs > options.fileReservedTime * 3_600_000) return 'discard'
     return Math.max(seenMs, startMs - half.storeTimestampMs) > RENEW_AFTER_MS ? 'renew' : 'wait'
   }
 
@@ -229,24 +244,24 @@ export class TransactionChecks {
     return this.#deps.clients.producers(findProperty(half.properties, PropertyName.PGROUP) ?? '') ?? []
   }
 
-  async #move(moves: readonly Move[]): Promise<void> {
-    for (const { verdict, draft } of moves) if (verdict === 'keep') this.#storedAgainBytes += recordLength(draft)
+  async #rewrite(rewrites: readonly Rewrite[]): Promise<void> {
+    for (const { action, draft } of rewrites) if (action === 'keep') this.#rewrittenBytes += recordLength(draft)
     const stored = await this.#end(
-      moves.map(({ half }) => half.queueOffset),
-      moves.map(({ draft }) => draft),
+      rewrites.map(({ half }) => half.queueOffset),
+      rewrites.map(({ draft }) => draft),
     )
-    if (!this.#leads()) return
-    moves.forEach(({ verdict, draft }, at) => {
+    if (!this.#isLeader()) return
+    rewrites.forEach(({ action, draft }, at) => {
       const place = stored[at]
-      if (verdict === 'check' && place !== undefined) this.#ask({ ...draft, ...place, size: 0, bodyCrc: 0 })
+      if (action === 'check' && place !== undefined) this.#sendCheck({ ...draft, ...place, size: 0, bodyCrc: 0 })
     })
   }
 
   async #end(queueOffsets: readonly number[], drafts: readonly RecordDraft[]): Promise<readonly Stored[]> {
-    const { halves, claims, proposals } = this.#deps
+    const { halves: halfMessages, claims, proposals } = this.#deps
     const release = claims.take(queueOffsets)
     try {
-      const stored = await proposals.commandWithRecords(halves.end(queueOffsets), drafts)
+      const stored = await proposals.commandWithRecords(halfMessages.end(queueOffsets), drafts)
       release()
       return stored
     } catch (error) {
@@ -260,12 +275,12 @@ export class TransactionChecks {
    * Sends CHECK_TRANSACTION_STATE to one connection of the producer group. Successive checks rotate through the
    * connections, because some may never respond. If none is connected, the next check retries.
    */
-  #ask(half: StoredMessage): void {
+  #sendCheck(half: StoredMessage): void {
     const { relay, brokerName } = this.#deps
-    this.#asked.add(half.queueOffset)
-    const place = realPlace(half)
+    this.#checked.add(half.queueOffset)
+    const place = realDestination(half)
     const producers = this.#producersOf(half)
-    const producer = producers[(originOf(half) + checkTimesOf(half)) % Math.max(1, producers.length)]
+    const producer = producers[(originalQueueOffset(half) + checkTimesOf(half)) % Math.max(1, producers.length)]
     if (producer === undefined || place === undefined) return
     const uniqueKey = findProperty(half.properties, PropertyName.UNIQ_KEY)
     relay.notify(producer, {
@@ -275,7 +290,7 @@ export class TransactionChecks {
       offset: half.offset,
       messageId: encodeOffsetMessageId(half.storeHost, half.offset),
       uniqueKey,
-      record: shownRecord(half, place),
+      record: checkRecord(half, place),
     })
   }
 }
@@ -284,7 +299,7 @@ function timesOf(clock: Clock): ConstructorParameters<typeof RetentionClock>[0] 
   return { wallMs: clock.nowMs(), monotonicMs: clock.monotonicMs() }
 }
 
-function draftOf(half: StoredMessage, verdict: Move['verdict']): RecordDraft {
-  if (verdict === 'discard') return discardedDraft(half)
-  return renewedHalf(half, checkTimesOf(half) + (verdict === 'check' ? 1 : 0))
+function draftOf(half: StoredMessage, action: Rewrite['action']): RecordDraft {
+  if (action === 'discard') return discardedDraft(half)
+  return renewedHalf(half, checkTimesOf(half) + (action === 'check' ? 1 : 0))
 }

@@ -6,18 +6,18 @@
 import { type Clock, sleep } from '../../lib/clock.ts'
 import { errorCode, toError } from '../../lib/errors.ts'
 import { findProperty, PropertyName } from '../../message/properties.ts'
-import { realPlace } from '../../message/real-destination.ts'
+import { realDestination } from '../../message/real-destination.ts'
 import { recordLength } from '../../message/record-writer.ts'
 import { decodeRecord, type Host, type RecordDraft, type StoredMessage } from '../../message/record.ts'
 import { SystemTopic } from '../../message/topic-name.ts'
 import type { MessageStore } from '../../store/index.ts'
-import { refusal } from '../common/errors.ts'
+import { brokerError } from '../common/errors.ts'
 import type { Proposals } from '../common/ports.ts'
-import { type Topics, whereItIsRead } from '../metadata/topics.ts'
+import { type Topics, toReadableQueue } from '../metadata/topics.ts'
 import type { Claims } from '../replication/claims.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { BrokerStats } from '../stats/broker-stats.ts'
-import { committedDraft, immunityMs, opDraft, originOf } from './half-messages.ts'
+import { committedDraft, immunityMs, opDraft, originalQueueOffset } from './half-messages.ts'
 import type { PendingHalfMessages } from './pending-half-messages.ts'
 
 export interface TransactionsDeps {
@@ -29,7 +29,7 @@ export interface TransactionsDeps {
   readonly leadership: Pick<Leadership, 'isReady'>
   readonly topics: Pick<Topics, 'get'>
   /** Routes a message to its topic or, if it is delayed, to a schedule topic. */
-  readonly placed: (draft: RecordDraft) => RecordDraft
+  readonly schedule: (draft: RecordDraft) => RecordDraft
   readonly stats: Pick<BrokerStats, 'delivered'>
   readonly clock: Clock
   readonly storeHost: Host
@@ -46,7 +46,7 @@ export interface TransactionEnd {
   readonly isFromCheck: boolean
 }
 
-interface Ending {
+interface PendingEnd {
   readonly queueOffset: number
   readonly message: RecordDraft | undefined
   readonly release: () => void
@@ -61,7 +61,7 @@ const CLAIMED_WAITS = 100
 
 export class Transactions {
   readonly #deps: TransactionsDeps
-  #endings: Ending[] = []
+  #pendingEnds: PendingEnd[] = []
 
   constructor(deps: TransactionsDeps) {
     this.#deps = deps
@@ -72,52 +72,53 @@ export class Transactions {
    * does not exist or belongs to another group, `BROKER_ILLEGAL_OPERATION` if its immunity time has passed,
    * `BROKER_TOPIC_NOT_EXIST`, or the errors of `Proposals`.
    */
-  async end(wanted: TransactionEnd): Promise<boolean> {
-    const { claims, clock, leadership, halves } = this.#deps
-    const half = await this.#checked(wanted)
+  async end(request: TransactionEnd): Promise<boolean> {
+    const { claims, clock, leadership, halves: halfMessages } = this.#deps
+    const half = await this.#validate(request)
     for (let waits = 0; waits < CLAIMED_WAITS; waits++) {
       const current = await this.#current(half)
       // Until the leader is ready, unapplied entries of earlier terms may still end the half message.
-      if (!leadership.isReady) throw refusal('BROKER_NOT_LEADER', 'leadership changed before the transaction ended')
+      if (!leadership.isReady) throw brokerError('BROKER_NOT_LEADER', 'leadership changed before the transaction ended')
       if (current === undefined) return false
-      if (!claims.has(current.queueOffset) && halves.isPending(current.queueOffset)) {
-        await this.#propose(current, wanted.isCommit)
+      if (!claims.has(current.queueOffset) && halfMessages.isPending(current.queueOffset)) {
+        await this.#propose(current, request.isCommit)
         return true
       }
       await sleep(clock, CLAIMED_WAIT_MS)
     }
-    throw refusal('BROKER_BUSY', 'the transaction is being ended or checked; retry later')
+    throw brokerError('BROKER_BUSY', 'the transaction is being ended or checked; retry later')
   }
 
-  async #checked({ group, queueOffset, offset, isFromCheck }: TransactionEnd): Promise<StoredMessage> {
+  async #validate({ group, queueOffset, offset, isFromCheck }: TransactionEnd): Promise<StoredMessage> {
     const record = await this.#deps.store.recordAt(offset)
     const half = record === undefined ? undefined : decodeRecord(record, 0)
     if (half?.topic !== SystemTopic.transactionHalf) {
-      throw refusal('BROKER_REJECTED', 'Find prepared transaction message failed')
+      throw brokerError('BROKER_REJECTED', 'Find prepared transaction message failed')
     }
     const { clock, options } = this.#deps
-    const ownMs = immunityMs(half)
+    const customImmunityMs = immunityMs(half)
     const isLate =
-      ownMs !== undefined && clock.nowMs() - half.bornTimestampMs > Math.max(ownMs, options.transactionTimeOut)
+      customImmunityMs !== undefined &&
+      clock.nowMs() - half.bornTimestampMs > Math.max(customImmunityMs, options.transactionTimeOut)
     if (isLate && !isFromCheck) {
-      throw refusal(
+      throw brokerError(
         'BROKER_ILLEGAL_OPERATION',
         'the check immunity time of the half message has passed; wait for the transaction check',
       )
     }
     if (findProperty(half.properties, PropertyName.PGROUP) !== group) {
-      throw refusal('BROKER_REJECTED', 'The producer group wrong')
+      throw brokerError('BROKER_REJECTED', 'The producer group wrong')
     }
     if (half.queueOffset !== queueOffset) {
-      throw refusal('BROKER_REJECTED', 'The transaction state table offset wrong')
+      throw brokerError('BROKER_REJECTED', 'The transaction state table offset wrong')
     }
     return half
   }
 
   /** The half message or its latest re-appended copy; undefined if the transaction has ended. */
   async #current(half: StoredMessage): Promise<StoredMessage | undefined> {
-    const { halves, store } = this.#deps
-    if (halves.isPending(half.queueOffset)) return half
+    const { halves: halfMessages, store } = this.#deps
+    if (halfMessages.isPending(half.queueOffset)) return half
     const key = findProperty(half.properties, PropertyName.UNIQ_KEY)
     if (key === undefined) return undefined
     // Copies follow the original, so the search skips the older part of the index, which may span days.
@@ -125,7 +126,10 @@ export class Transactions {
     const { records } = await store.byKey({ topic: SystemTopic.transactionHalf, key, maxCount: 64, ...range })
     return records
       .map((record) => decodeRecord(record, 0))
-      .findLast((other) => originOf(other) === originOf(half) && halves.isPending(other.queueOffset))
+      .findLast(
+        (other) =>
+          originalQueueOffset(other) === originalQueueOffset(half) && halfMessages.isPending(other.queueOffset),
+      )
   }
 
   #propose(half: StoredMessage, isCommit: boolean): Promise<void> {
@@ -136,49 +140,52 @@ export class Transactions {
         if (error === undefined) resolve()
         else reject(error)
       }
-      if (this.#endings.length === 0) this.#deps.clock.endOfTurn(() => this.#flush())
-      this.#endings.push({ queueOffset: half.queueOffset, message, release, done })
+      if (this.#pendingEnds.length === 0) this.#deps.clock.endOfTurn(() => this.#flush())
+      this.#pendingEnds.push({ queueOffset: half.queueOffset, message, release, done })
     })
   }
 
   #messageOf(half: StoredMessage): RecordDraft {
-    const place = realPlace(half)
-    const message = place === undefined ? undefined : whereItIsRead(this.#deps.topics, committedDraft(half, place))
+    const place = realDestination(half)
+    const message = place === undefined ? undefined : toReadableQueue(this.#deps.topics, committedDraft(half, place))
     if (message === undefined) {
-      throw refusal('BROKER_TOPIC_NOT_EXIST', `topic[${place?.topic ?? ''}] not exist, apply first please!`)
+      throw brokerError('BROKER_TOPIC_NOT_EXIST', `topic[${place?.topic ?? ''}] not exist, apply first please!`)
     }
-    return this.#deps.placed(message)
+    return this.#deps.schedule(message)
   }
 
   #flush(): void {
-    const endings = this.#endings
-    this.#endings = []
+    const ends = this.#pendingEnds
+    this.#pendingEnds = []
     let from = 0
-    while (from < endings.length) {
+    while (from < ends.length) {
       let bytes = 0
       let until = from
-      for (; until < endings.length && until - from < ENDS_PER_ENTRY; until++) {
-        const message = endings[until]?.message
+      for (; until < ends.length && until - from < ENDS_PER_ENTRY; until++) {
+        const message = ends[until]?.message
         bytes += message === undefined ? 0 : recordLength(message)
         if (until > from && bytes > BYTES_PER_ENTRY) break
       }
-      void this.#store(endings.slice(from, until))
+      void this.#store(ends.slice(from, until))
       from = until
     }
   }
 
-  async #store(endings: readonly Ending[]): Promise<void> {
-    const { halves, proposals, stats, storeHost, clock } = this.#deps
-    const ended = endings.map(({ queueOffset }) => queueOffset)
-    const messages = endings.flatMap(({ message }) => message ?? [])
+  async #store(ends: readonly PendingEnd[]): Promise<void> {
+    const { halves: halfMessages, proposals, stats, storeHost, clock } = this.#deps
+    const ended = ends.map(({ queueOffset }) => queueOffset)
+    const messages = ends.flatMap(({ message }) => message ?? [])
     let failure: Error | undefined
     try {
-      await proposals.commandWithRecords(halves.end(ended), [...messages, opDraft(ended, storeHost, clock.nowMs())])
+      await proposals.commandWithRecords(halfMessages.end(ended), [
+        ...messages,
+        opDraft(ended, storeHost, clock.nowMs()),
+      ])
       stats.delivered(messages)
     } catch (error) {
       failure = toError(error)
     }
-    for (const { release, done } of endings) {
+    for (const { release, done } of ends) {
       // The entry may be in the log, so it is not proposed again until its outcome is known.
       if (errorCode(failure) !== 'BROKER_OUTCOME_UNKNOWN') release()
       done(failure)

@@ -3,18 +3,18 @@ import { Access, usernameOf } from '../../client/admin/access.ts'
 import type { BrokerSelector } from '../../client/admin/connection.ts'
 import type { AclInfo } from '../../remoting/bodies/auth.ts'
 import {
-  counted,
+  pluralize,
   jsonOption,
   namesrvOption,
-  note,
+  printStatus,
   print,
   processIo,
-  table,
-  tell,
+  formatTable,
+  reportChange,
   withConnection,
-  withWhich,
-} from './client-io.ts'
-import type { ClientIo } from './client-io.ts'
+  withBrokerFilter,
+} from '../support/client-io.ts'
+import type { ClientIo } from '../support/client-io.ts'
 
 interface AclFlags extends BrokerSelector {
   readonly namesrv: string
@@ -38,16 +38,16 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .description(
       'Manage the permissions of users on brokers that have authorization enabled (docs/operations/security.md).',
     )
-  const command = (words: string, description: string): Command =>
-    acl.command(words).description(description).addOption(namesrvOption()).addOption(jsonOption())
+  const command = (commaList: string, description: string): Command =>
+    acl.command(commaList).description(description).addOption(namesrvOption()).addOption(jsonOption())
 
-  withWhich(command('list', 'list the permissions of all users')).action((flags: AclFlags) =>
-    withConnection(flags, io, async (at) => show(io, flags, await new Access(at).acls(flags))),
+  withBrokerFilter(command('list', 'list the permissions of all users')).action((flags: AclFlags) =>
+    withConnection(flags, io, async (connection) => show(io, flags, await new Access(connection).acls(flags))),
   )
-  withWhich(command('show <user>', 'show the permissions of one user')).action((user: string, flags: AclFlags) =>
-    withConnection(flags, io, async (at) => show(io, flags, [await new Access(at).acl(user, flags)])),
+  withBrokerFilter(command('show <user>', 'show the permissions of one user')).action((user: string, flags: AclFlags) =>
+    withConnection(flags, io, async (connection) => show(io, flags, [await new Access(connection).acl(user, flags)])),
   )
-  withWhich(
+  withBrokerFilter(
     command(
       'set <user> <resources...>',
       'allow or deny actions on resources (Topic:NAME, Group:PREFIX*, Cluster:* or *)',
@@ -66,32 +66,32 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     )
     .option('--deny', 'deny the actions; overrides rules for broader resources')
     .action((user: string, resources: readonly string[], flags: SetFlags) =>
-      withConnection(flags, io, async (at) => {
+      withConnection(flags, io, async (connection) => {
         const { actions, source: sourceIps, deny = false } = flags
         const decision = deny ? 'Deny' : 'Allow'
-        const rights = resources.map((resource) => ({ resource, actions, sourceIps, decision }) as const)
-        await new Access(at).setAcl(user, rights, flags)
+        const permissions = resources.map((resource) => ({ resource, actions, sourceIps, decision }) as const)
+        await new Access(connection).setAcl(user, permissions, flags)
         const line = `${user} ${deny ? 'denied' : 'allowed'} ${actions.join(', ')}: ${resources.join(', ')}`
-        await tell(io, flags, line, { command: 'acl set', user, rights })
+        await reportChange(io, flags, line, { command: 'acl set', user, rights: permissions })
       }),
     )
-  withWhich(
+  withBrokerFilter(
     command('delete <user> [resource]', 'delete the rules of a user for one resource, or for all resources'),
   ).action((user: string, resource: string | undefined, flags: AclFlags) =>
-    withConnection(flags, io, async (at) => {
-      await new Access(at).deleteAcl(user, resource, flags)
+    withConnection(flags, io, async (connection) => {
+      await new Access(connection).deleteAcl(user, resource, flags)
       const line = `deleted the ACL rules of ${user}${resource === undefined ? '' : ` for ${resource}`}`
-      await tell(io, flags, line, { command: 'acl delete', user, resource })
+      await reportChange(io, flags, line, { command: 'acl delete', user, resource })
     }),
   )
   command('copy [users...]', 'copy ACL rules from one broker group to another (default: all users)')
     .requiredOption('--from <broker>', 'source broker group')
     .requiredOption('--to <broker>', 'destination broker group')
     .action((names: readonly string[], { from, to, ...flags }: CopyFlags) =>
-      withConnection(flags, io, async (at) => {
-        const users = await new Access(at).copyAcls(names, from, to)
-        const line = `copied the ACL rules of ${counted(users.length, 'user')} to ${to}`
-        await tell(io, flags, line, { command: 'acl copy', users, from, to })
+      withConnection(flags, io, async (connection) => {
+        const users = await new Access(connection).copyAcls(names, from, to)
+        const line = `copied the ACL rules of ${pluralize(users.length, 'user')} to ${to}`
+        await reportChange(io, flags, line, { command: 'acl copy', users, from, to })
       }),
     )
 }
@@ -99,15 +99,15 @@ export function register(program: Command, io: ClientIo = processIo()): void {
 const words = (text: string): readonly string[] => text.split(',').map((word) => word.trim())
 
 async function show(io: ClientIo, { json = false }: AclFlags, acls: readonly AclInfo[]): Promise<void> {
-  const rights = acls.flatMap(({ subject, policies }) =>
+  const permissions = acls.flatMap(({ subject, policies }) =>
     policies.flatMap(({ policyType, entries }) =>
       entries.map((entry) => ({ user: usernameOf(subject), policyType, ...entry })),
     ),
   )
-  if (json) return print(io, `${JSON.stringify(rights)}\n`)
-  if (rights.length === 0) return note(io, 'no ACL rules found')
-  const rows = rights.map(({ user, policyType = '', resource = '', actions, sourceIps, decision = '' }) => {
+  if (json) return print(io, `${JSON.stringify(permissions)}\n`)
+  if (permissions.length === 0) return printStatus(io, 'no ACL rules found')
+  const rows = permissions.map(({ user, policyType = '', resource = '', actions, sourceIps, decision = '' }) => {
     return [user, resource, actions.join(','), sourceIps.join(',') || 'any', decision, policyType]
   })
-  await print(io, table(['user', 'resource', 'actions', 'source', 'decision', 'policy'], rows))
+  await print(io, formatTable(['user', 'resource', 'actions', 'source', 'decision', 'policy'], rows))
 }

@@ -8,8 +8,16 @@ import type { LatencySummary } from '../../tools/load/latency.ts'
 import { SendLoad } from '../../tools/load/send-load.ts'
 import type { SendReport } from '../../tools/load/send-load.ts'
 import { integerArgument } from '../support/arguments.ts'
-import { findTopic, jsonOption, namesrvOption, note, positive, print, processIo } from './client-io.ts'
-import type { ClientIo } from './client-io.ts'
+import {
+  findTopic,
+  jsonOption,
+  namesrvOption,
+  printStatus,
+  positiveArgument,
+  print,
+  processIo,
+} from '../support/client-io.ts'
+import type { ClientIo } from '../support/client-io.ts'
 
 interface BenchFlags {
   readonly namesrv: string
@@ -31,7 +39,7 @@ interface ConsumeFlags extends BenchFlags {
 
 const TOPIC = 'RaftmqBench'
 /** `bench consume` assumes that it has reached the end of the topic after this much idle time. */
-const CAUGHT_UP_MS = 2_000
+const IDLE_TIMEOUT_MS = 2_000
 
 export function register(program: Command, io: ClientIo = processIo()): void {
   const bench = program
@@ -48,9 +56,9 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .option(
       '--rate <n>',
       'total messages per second; latency is measured from the scheduled send time (default: unlimited)',
-      positive,
+      positiveArgument,
     )
-    .option('--seconds <s>', 'duration of the benchmark', positive, 10)
+    .option('--seconds <s>', 'duration of the benchmark', positiveArgument, 10)
     .addOption(jsonOption())
     .action((flags: SendFlags) => benchSend(flags, io))
   bench
@@ -60,7 +68,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .option('-t, --topic <topic>', 'topic name', TOPIC)
     .option('-g, --group <group>', 'consumer group (default: a new group)')
     .option('--connections <n>', 'number of consumers, each with separate connections', integerArgument(1, 1_000), 1)
-    .option('--seconds <s>', 'maximum duration; stops earlier at the end of the topic', positive, 30)
+    .option('--seconds <s>', 'maximum duration; stops earlier at the end of the topic', positiveArgument, 30)
     .addOption(jsonOption())
     .action((flags: ConsumeFlags) => benchConsume(flags, io))
 }
@@ -91,15 +99,15 @@ async function benchSend(flags: SendFlags, io: ClientIo): Promise<void> {
     }
     const interrupted = io.interrupted()
     const load = new SendLoad({ clock, producers, inFlight, ratePerSecond: rate, message: () => message })
-    let before = 0
+    let previous = 0
     const progress = clock.every(1_000, () => {
-      const { acknowledged, failed, undecided, latencyMs, seconds: since } = load.report()
-      const trouble = failed + undecided > 0 ? `, ${failed} failed, ${undecided} indeterminate` : ''
-      note(
+      const { acknowledged, failed, undecided: indeterminate, latencyMs, seconds: elapsedSeconds } = load.report()
+      const failures = failed + indeterminate > 0 ? `, ${failed} failed, ${indeterminate} indeterminate` : ''
+      printStatus(
         io,
-        `${since.toFixed(0).padStart(4)} s  ${thousands(acknowledged - before)}/s, p99 ${ms(latencyMs.p99)}${trouble}`,
+        `${elapsedSeconds.toFixed(0).padStart(4)} s  ${formatCount(acknowledged - previous)}/s, p99 ${formatMs(latencyMs.p99)}${failures}`,
       )
-      before = acknowledged
+      previous = acknowledged
     })
     await sleep(clock, seconds * 1_000, interrupted).catch(() => undefined)
     const report = load.report()
@@ -133,14 +141,14 @@ async function benchConsume(flags: ConsumeFlags, io: ClientIo): Promise<void> {
     const interrupted = io.interrupted()
     await load.start()
     const endMs = clock.monotonicMs() + seconds * 1_000
-    let before = 0
+    let previous = 0
     let nextMs = clock.monotonicMs() + 1_000
-    while (clock.monotonicMs() < endMs && load.silentMs < CAUGHT_UP_MS && !interrupted.aborted) {
+    while (clock.monotonicMs() < endMs && load.idleMs < IDLE_TIMEOUT_MS && !interrupted.aborted) {
       await sleep(clock, 50, interrupted).catch(() => undefined)
       if (clock.monotonicMs() < nextMs) continue
       nextMs += 1_000
-      note(io, `${thousands(load.messages - before)}/s, ${thousands(load.messages)} messages`)
-      before = load.messages
+      printStatus(io, `${formatCount(load.messages - previous)}/s, ${formatCount(load.messages)} messages`)
+      previous = load.messages
     }
     const report = load.report()
     await print(
@@ -153,24 +161,24 @@ async function benchConsume(flags: ConsumeFlags, io: ClientIo): Promise<void> {
 }
 
 function sendText(report: SendReport): string {
-  const { acksPerSecond, acknowledged, failed, undecided, longestGapMs, errors } = report
-  const trouble = Object.entries(errors).map(([code, count]) => `  ${code}: ${count}\n`)
+  const { acksPerSecond, acknowledged, failed, undecided: indeterminate, longestGapMs, errors } = report
+  const failures = Object.entries(errors).map(([code, count]) => `  ${code}: ${count}\n`)
   return [
-    `${thousands(acksPerSecond)} acknowledged/s (${thousands(acknowledged)} in ${report.seconds.toFixed(1)} s)\n`,
-    `latency ${latencyText(report.latencyMs)}; longest gap ${ms(longestGapMs)}\n`,
-    ...(failed + undecided > 0 ? [`${failed} failed, ${undecided} indeterminate\n`, ...trouble] : []),
+    `${formatCount(acksPerSecond)} acknowledged/s (${formatCount(acknowledged)} in ${report.seconds.toFixed(1)} s)\n`,
+    `latency ${latencyText(report.latencyMs)}; longest gap ${formatMs(longestGapMs)}\n`,
+    ...(failed + indeterminate > 0 ? [`${failed} failed, ${indeterminate} indeterminate\n`, ...failures] : []),
   ].join('')
 }
 
 function consumeText(report: ConsumeReport): string {
   const { messagesPerSecond, messages, bytes, latencyMs } = report
-  const rate = `${thousands(messagesPerSecond)} messages/s, ${(bytes / 1e6 / (report.seconds || 1)).toFixed(1)} MB/s`
-  const live = latencyMs.max > 0 ? `latency from store to handler ${latencyText(latencyMs)}\n` : ''
-  return `${rate} (${thousands(messages)} in ${report.seconds.toFixed(1)} s)\n${live}`
+  const rate = `${formatCount(messagesPerSecond)} messages/s, ${(bytes / 1e6 / (report.seconds || 1)).toFixed(1)} MB/s`
+  const latencyLine = latencyMs.max > 0 ? `latency from store to handler ${latencyText(latencyMs)}\n` : ''
+  return `${rate} (${formatCount(messages)} in ${report.seconds.toFixed(1)} s)\n${latencyLine}`
 }
 
 function latencyText({ p50, p99, p999, max }: LatencySummary): string {
-  return `p50 ${ms(p50)}, p99 ${ms(p99)}, p99.9 ${ms(p999)}, max ${ms(max)}`
+  return `p50 ${formatMs(p50)}, p99 ${formatMs(p99)}, p99.9 ${formatMs(p999)}, max ${formatMs(max)}`
 }
 
 function sendJson({ undecided: indeterminate, ...report }: SendReport): object {
@@ -186,10 +194,10 @@ function rounded(report: object): object {
   )
 }
 
-function ms(value: number): string {
+function formatMs(value: number): string {
   return `${value < 10 ? value.toFixed(2) : value.toFixed(0)} ms`
 }
 
-function thousands(value: number): string {
+function formatCount(value: number): string {
   return Math.round(value).toLocaleString('en-US')
 }

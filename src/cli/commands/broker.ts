@@ -34,7 +34,7 @@ export function register(program: Command): void {
 async function run(
   flags: BrokerFlags,
   args: readonly string[],
-  how: Pick<BrokerProcessOptions, 'verbose' | 'version'>,
+  processOptions: Pick<BrokerProcessOptions, 'verbose' | 'version'>,
 ): Promise<void> {
   const { properties, ...configuration } = await loadBrokerConfiguration(flags)
   const { effective } = configuration
@@ -45,9 +45,9 @@ async function run(
   ]
   if (flags.printConfig === true) {
     for (const warning of warnings) process.stderr.write(`warning: ${warning}\n`)
-    process.stdout.write(describeOptions({ effective, keys: brokerKeys, said: properties }))
+    process.stdout.write(describeOptions({ effective, keys: brokerKeys, configured: properties }))
     return
   }
   const { runBrokerProcess } = await import('../../host/broker-process.ts')
-  await runBrokerProcess({ ...configuration, warnings }, { ...how, configFile: flags.configFile })
+  await runBrokerProcess({ ...configuration, warnings }, { ...processOptions, configFile: flags.configFile })
 }

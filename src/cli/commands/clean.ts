@@ -2,8 +2,8 @@ import { Argument } from 'commander'
 import type { Command } from 'commander'
 import { clean, cleanupTargets } from '../../client/admin/cleanup.ts'
 import type { CleanupTarget } from '../../client/admin/cleanup.ts'
-import { jsonOption, namesrvOption, processIo, tell, withConnection } from './client-io.ts'
-import type { ClientIo } from './client-io.ts'
+import { jsonOption, namesrvOption, processIo, reportChange, withConnection } from '../support/client-io.ts'
+import type { ClientIo } from '../support/client-io.ts'
 
 interface CleanFlags {
   readonly namesrv: string
@@ -12,7 +12,7 @@ interface CleanFlags {
   readonly json?: boolean
 }
 
-const done: Readonly<Record<CleanupTarget, string>> = {
+const descriptions: Readonly<Record<CleanupTarget, string>> = {
   log: 'expired CommitLog segments deleted',
   queues: 'expired consume queues deleted',
   topics: 'queues of deleted topics removed',
@@ -30,10 +30,14 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .option('--broker <name>', 'limit to this broker group')
     .option('--cluster <name>', 'limit to this cluster')
     .addOption(jsonOption())
-    .action((what: CleanupTarget, { broker, cluster, ...flags }: CleanFlags) =>
-      withConnection(flags, io, async (at) => {
-        const brokers = await clean(at, what, { broker, cluster })
-        await tell(io, flags, `${brokers.join(', ')}: ${done[what]}`, { command: 'clean', target: what, brokers })
+    .action((target: CleanupTarget, { broker, cluster, ...flags }: CleanFlags) =>
+      withConnection(flags, io, async (connection) => {
+        const brokers = await clean(connection, target, { broker, cluster })
+        await reportChange(io, flags, `${brokers.join(', ')}: ${descriptions[target]}`, {
+          command: 'clean',
+          target: target,
+          brokers,
+        })
       }),
     )
 }

@@ -1,19 +1,19 @@
 import { join, resolve } from 'node:path'
 import type { Command } from 'commander'
-import { FULL, parametersText, planOf, QUICK, remaining, type Parameters } from '../../tools/compare/plan.ts'
+import { FULL, parametersText, planSteps, QUICK, remaining, type Parameters } from '../../tools/compare/plan.ts'
 import { type Comparison, FORMAT } from '../../tools/compare/results.ts'
 import { runComparison, type Progress } from '../../tools/compare/run.ts'
 import { summaries } from '../../tools/compare/summary.ts'
-import { ALL_IS_WELL, middle, speedRows, troubles } from '../../tools/compare/tables.ts'
-import { folderArgument, integerArgument } from '../support/arguments.ts'
+import { NO_VIOLATIONS, medianCell, speedRows, findViolations } from '../../tools/compare/tables.ts'
+import { directoryArgument, integerArgument } from '../support/arguments.ts'
 import { MAX_NODES } from '../../cluster/cluster-plan.ts'
 import { comparisonWriter, readComparison } from '../support/compare-directory.ts'
 import { ComparedGroups } from '../../tools/launcher/compared-groups.ts'
 import { nodeFileSystem } from '../../store/index.ts'
 import { machineFacts } from '../../host/machine-facts.ts'
-import { makeFolder } from '../../host/make-directory.ts'
-import { note, positive, print, processIo, table } from './client-io.ts'
-import type { ClientIo } from './client-io.ts'
+import { makeDirectory } from '../../host/make-directory.ts'
+import { printStatus, positiveArgument, print, processIo, formatTable } from '../support/client-io.ts'
+import type { ClientIo } from '../support/client-io.ts'
 
 interface CompareFlags {
   readonly quick?: boolean
@@ -43,12 +43,12 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .option('--nodes <n>', 'nodes in the replicated group', integerArgument(1, MAX_NODES))
     .option('--rounds <n>', 'repetitions of each setup', integerArgument(1, 100))
     .option('--kills <n>', 'leader kills and power losses per setup and round', integerArgument(1, 100))
-    .option('--seconds <s>', 'duration of each measurement', positive)
+    .option('--seconds <s>', 'duration of each measurement', positiveArgument)
     .option('--rate <n>', 'messages per second for the latency and fault tests', integerArgument(1, 100_000))
     .option(
       '--out <dir>',
       'output directory; also holds the node data during the run',
-      folderArgument,
+      directoryArgument,
       'raftmq-compare',
     )
     .option('--fresh', 'discard previous results in the output directory')
@@ -60,21 +60,21 @@ export function register(program: Command, io: ClientIo = processIo()): void {
 async function compare(flags: CompareFlags, io: ClientIo, version: string): Promise<void> {
   const parameters = parametersOf(flags)
   const dir = resolve(flags.out)
-  makeFolder(dir)
+  makeDirectory(dir)
   const lock = await nodeFileSystem.lock(dir)
   try {
-    const found = flags.fresh === true ? undefined : readComparison(dir, { parameters, version })
-    const total = planOf(parameters).length
-    if (found !== undefined) note(io, foundText(found, flags.out))
-    const begun = found ?? begin(dir, { parameters, version, clock: io.clock })
+    const existing = flags.fresh === true ? undefined : readComparison(dir, { parameters, version })
+    const total = planSteps(parameters).length
+    if (existing !== undefined) printStatus(io, resumeText(existing, flags.out))
+    const initial = existing ?? newComparison(dir, { parameters, version, clock: io.clock })
     const write = await comparisonWriter(dir)
-    write(begun)
-    const comparison = await run(begun, dir, write, io)
-    if (comparison.results.length < total) return interrupted(comparison, flags.out, io)
-    const isSound = troubles(summaries(comparison)).length === 0
+    write(initial)
+    const comparison = await run(initial, dir, write, io)
+    if (comparison.results.length < total) return exitInterrupted(comparison, flags.out, io)
+    const hasNoViolations = findViolations(summaries(comparison)).length === 0
     await print(io, flags.json === true ? `${JSON.stringify(comparison)}\n` : report(comparison))
-    note(io, `report: ${join(flags.out, 'compare.html')}`)
-    if (!isSound) process.exitCode = 1
+    printStatus(io, `report: ${join(flags.out, 'compare.html')}`)
+    if (!hasNoViolations) process.exitCode = 1
   } finally {
     await lock.release()
   }
@@ -91,7 +91,7 @@ function parametersOf({ quick, nodes, rounds, kills, seconds, rate }: CompareFla
   }
 }
 
-function begin(
+function newComparison(
   dir: string,
   { parameters, version, clock }: Pick<Comparison, 'parameters' | 'version'> & Pick<ClientIo, 'clock'>,
 ): Comparison {
@@ -99,34 +99,34 @@ function begin(
   return { format: FORMAT, version, parameters, machine: machineFacts(dir), begunAt, results: [] }
 }
 
-function foundText({ parameters, results }: Comparison, out: string): string {
-  const [total, left] = [planOf(parameters).length, remaining(parameters, results).length]
+function resumeText({ parameters, results }: Comparison, out: string): string {
+  const [total, left] = [planSteps(parameters).length, remaining(parameters, results).length]
   if (left === 0) return `${out} already contains all ${total} steps; use --fresh to measure again`
   return `resuming from ${out}: ${total - left} of ${total} steps complete (use --fresh to start over)`
 }
 
 /** Resolves with all results, or with the completed ones if interrupted. All child processes have exited by then. */
 async function run(
-  begun: Comparison,
+  initial: Comparison,
   dir: string,
   write: (comparison: Comparison) => void,
   io: ClientIo,
 ): Promise<Comparison> {
   const { clock } = io
-  if (remaining(begun.parameters, begun.results).length === 0) return begun
+  if (remaining(initial.parameters, initial.results).length === 0) return initial
   const signal = io.interrupted()
   const groups = new ComparedGroups({ dir: join(dir, 'groups'), clock, signal })
-  const progress = progressTo(io)
-  let kept = begun
+  const progress = progressDisplay(io)
+  let latest = initial
   const save = (comparison: Comparison): void => {
-    kept = comparison
+    latest = comparison
     write(comparison)
   }
   const aborted = new Promise<undefined>((done) =>
     signal.addEventListener('abort', () => done(undefined), { once: true }),
   )
   try {
-    const running = runComparison(begun, { clock, groups, signal, save, look: progress.look })
+    const running = runComparison(initial, { clock, groups, signal, save, look: progress.update })
     // Ignore errors that occur after an interrupt.
     running.catch(() => undefined)
     await Promise.race([running, aborted])
@@ -136,46 +136,46 @@ async function run(
     progress.end()
     await groups.close()
   }
-  return kept
+  return latest
 }
 
-function interrupted({ parameters, results }: Comparison, out: string, io: ClientIo): void {
-  const done = `${results.length} of ${planOf(parameters).length} steps`
-  note(io, `interrupted after ${done}; results are saved in ${out}. Repeat the command to resume`)
+function exitInterrupted({ parameters, results }: Comparison, out: string, io: ClientIo): void {
+  const done = `${results.length} of ${planSteps(parameters).length} steps`
+  printStatus(io, `interrupted after ${done}; results are saved in ${out}. Repeat the command to resume`)
   // Pending requests to stopped nodes would keep the process alive.
   process.exit(INTERRUPTED_EXIT_CODE)
 }
 
 function report(comparison: Comparison): string {
   const all = summaries(comparison)
-  const [head, ...rows] = speedRows(all, comparison.parameters, middle)
-  const found = troubles(all)
-  const lines = found.length === 0 ? [ALL_IS_WELL] : found
-  return `${table(head, rows)}\n${lines.map((line) => `${line}\n`).join('')}`
+  const [head, ...rows] = speedRows(all, comparison.parameters, medianCell)
+  const existing = findViolations(all)
+  const lines = existing.length === 0 ? [NO_VIOLATIONS] : existing
+  return `${formatTable(head, rows)}\n${lines.map((line) => `${line}\n`).join('')}`
 }
 
-interface ProgressLines {
-  readonly look: (progress: Progress) => void
+interface ProgressDisplay {
+  readonly update: (progress: Progress) => void
   readonly end: () => void
 }
 
 /** Reports progress on one updating line on a TTY, and with one line per step otherwise. */
-function progressTo(io: ClientIo): ProgressLines {
-  const isTerminal = 'isTTY' in io.notes && io.notes.isTTY === true
+function progressDisplay(io: ClientIo): ProgressDisplay {
+  const isTerminal = 'isTTY' in io.stderr && io.stderr.isTTY === true
   // Truncate to the terminal width, because a wrapped line cannot be cleared.
-  const columns = ('columns' in io.notes ? Number(io.notes.columns) : 0) || 80
+  const columns = ('columns' in io.stderr ? Number(io.stderr.columns) : 0) || 80
   let last = 0
   return {
-    look(progress) {
+    update(progress) {
       const { number, total, text, secondsLeft } = progress
       const left = secondsLeft === undefined ? '' : `, ${durationText(secondsLeft)} left`
       const line = `step ${number} of ${total}${left}: ${text}`
-      if (isTerminal) io.notes.write(`${CLEAR_LINE}${line.slice(0, columns - 1)}`)
-      else if (number !== last) note(io, line.replace(/: [^:]*$/, ''))
+      if (isTerminal) io.stderr.write(`${CLEAR_LINE}${line.slice(0, columns - 1)}`)
+      else if (number !== last) printStatus(io, line.replace(/: [^:]*$/, ''))
       last = number
     },
     end() {
-      if (isTerminal) io.notes.write(CLEAR_LINE)
+      if (isTerminal) io.stderr.write(CLEAR_LINE)
     },
   }
 }

@@ -4,8 +4,8 @@ import { Admin } from '../../client/admin/admin.ts'
 import { BrokerStats } from '../../client/admin/broker-stats.ts'
 import { NameServers } from '../../client/admin/name-servers.ts'
 import { unregisteredVoters } from '../../client/admin/node-settings.ts'
-import { jsonOption, namesrvOption, print, processIo, tell, withConnection } from './client-io.ts'
-import type { ClientIo } from './client-io.ts'
+import { jsonOption, namesrvOption, print, processIo, reportChange, withConnection } from '../support/client-io.ts'
+import type { ClientIo } from '../support/client-io.ts'
 
 interface ConfigFlags {
   readonly namesrv: string
@@ -39,15 +39,18 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .action((changes: readonly Pair[], flags: ConfigFlags) => set(changes, flags, io))
 }
 
-function pairs(text: string, before: readonly Pair[] | undefined): readonly Pair[] {
+function pairs(text: string, previous: readonly Pair[] | undefined): readonly Pair[] {
   const equals = text.indexOf('=')
   if (equals < 1) throw new InvalidArgumentError('It must have the form key=value.')
-  return [...(before ?? []), [text.slice(0, equals), text.slice(equals + 1)]]
+  return [...(previous ?? []), [text.slice(0, equals), text.slice(equals + 1)]]
 }
 
 function show({ broker, json = false, ...flags }: ConfigFlags, io: ClientIo): Promise<void> {
-  return withConnection(flags, io, async (at) => {
-    const config = broker === undefined ? await new NameServers(at).config() : await new BrokerStats(at).config(broker)
+  return withConnection(flags, io, async (connection) => {
+    const config =
+      broker === undefined
+        ? await new NameServers(connection).config()
+        : await new BrokerStats(connection).config(broker)
     const rows = [...config].sort(([a], [b]) => (a < b ? -1 : 1))
     if (json) return print(io, `${JSON.stringify(Object.fromEntries(rows))}\n`)
     await print(io, rows.map(([key, value]) => `${key}=${value}\n`).join(''))
@@ -56,15 +59,15 @@ function show({ broker, json = false, ...flags }: ConfigFlags, io: ClientIo): Pr
 
 function set(pairs: readonly Pair[], { broker, ...flags }: ConfigFlags, io: ClientIo): Promise<void> {
   const changes = Object.fromEntries(pairs)
-  return withConnection(flags, io, async (at) => {
-    if (broker !== undefined) await new Admin(at).updateConfig(broker, changes)
-    else await new NameServers(at).updateConfig(pairs.map(([key, value]) => `${key}=${value}\n`).join(''))
+  return withConnection(flags, io, async (connection) => {
+    if (broker !== undefined) await new Admin(connection).updateConfig(broker, changes)
+    else await new NameServers(connection).updateConfig(pairs.map(([key, value]) => `${key}=${value}\n`).join(''))
     const line = `${broker ?? 'name servers'}: ${pairs.map(([key, value]) => `${key}=${value}`).join(', ')}`
-    await tell(io, flags, line, { command: 'config set', broker: broker ?? null, changes })
-    const untold = broker === undefined ? [] : await unregisteredVoters(at, broker, changes)
-    if (untold.length === 0) return
+    await reportChange(io, flags, line, { command: 'config set', broker: broker ?? null, changes })
+    const unreachable = broker === undefined ? [] : await unregisteredVoters(connection, broker, changes)
+    if (unreachable.length === 0) return
     throw new Error(
-      `the change was not applied to unregistered nodes: ${untold.join(', ')}. Repeat the command when they are back online`,
+      `the change was not applied to unregistered nodes: ${unreachable.join(', ')}. Repeat the command when they are back online`,
     )
   })
 }

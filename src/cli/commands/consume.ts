@@ -8,8 +8,8 @@ import { PushConsumer } from '../../client/consumer/push-consumer.ts'
 import { silentLog } from '../../lib/log.ts'
 import { integerArgument, parseTime } from '../support/arguments.ts'
 import { bodyBytes, messageJson } from '../support/message-json.ts'
-import { counted, findTopic, namesrvOption, note, notingLog, print, processIo } from './client-io.ts'
-import type { ClientIo } from './client-io.ts'
+import { pluralize, findTopic, namesrvOption, printStatus, stderrLog, print, processIo } from '../support/client-io.ts'
+import type { ClientIo } from '../support/client-io.ts'
 
 interface ConsumeFlags {
   readonly namesrv: string
@@ -37,7 +37,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .option(
       '--from <position>',
       'start position if there are no committed offsets: first, last, or an ISO 8601 time',
-      place,
+      startPositionArgument,
       'first',
     )
     .option('--filter <tags>', "tag expression, e.g. 'A || B'", '*')
@@ -46,7 +46,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .action((flags: ConsumeFlags) => consume(flags, io))
 }
 
-function place(text: string): ConsumeFrom {
+function startPositionArgument(text: string): ConsumeFrom {
   if (text === 'first' || text === 'last') return text
   const time = parseTime(text)
   if (time !== undefined) return time
@@ -57,13 +57,13 @@ async function consume(flags: ConsumeFlags, io: ClientIo): Promise<void> {
   const { group } = flags
   if (group !== undefined) {
     const printed = await printMessages(flags, { group }, io)
-    return note(io, `${counted(printed, 'message')} consumed by group ${group}`)
+    return printStatus(io, `${pluralize(printed, 'message')} consumed by group ${group}`)
   }
   // A broadcast consumer reads every queue and stores its offsets in a local file, which is discarded here.
   const dir = await mkdtemp(join(tmpdir(), 'raftmq-consume-'))
   try {
     const membership = { group: DEFAULT_GROUP, model: 'broadcast', offsetFile: join(dir, 'offsets.json') } as const
-    note(io, `${counted(await printMessages(flags, membership, io), 'message')} consumed`)
+    printStatus(io, `${pluralize(await printMessages(flags, membership, io), 'message')} consumed`)
   } finally {
     await rm(dir, { recursive: true, force: true })
   }
@@ -76,9 +76,9 @@ async function printMessages(
   io: ClientIo,
 ): Promise<number> {
   const { namesrv, topic, from, count = Number.POSITIVE_INFINITY, json = false } = flags
-  const isThere = (await findTopic(flags, io)) !== undefined
-  if (!isThere) note(io, `topic ${topic} does not exist yet; waiting for it to be created`)
-  const log = isThere ? notingLog(io) : silentLog
+  const topicExists = (await findTopic(flags, io)) !== undefined
+  if (!topicExists) printStatus(io, `topic ${topic} does not exist yet; waiting for it to be created`)
+  const log = topicExists ? stderrLog(io) : silentLog
   const consumer = new PushConsumer({ namesrv, ...membership, from, log, clock: io.clock, ...io.connectionOptions })
   consumer.subscribe(topic, flags.filter)
   const interrupted = io.interrupted()

@@ -3,8 +3,18 @@ import { DeadLetters } from '../../client/admin/dead-letters.ts'
 import type { DeadLetter } from '../../client/admin/dead-letters.ts'
 import { Producer } from '../../client/producer/producer.ts'
 import { integerArgument } from '../support/arguments.ts'
-import { counted, jsonOption, namesrvOption, note, print, processIo, table, tell, withConnection } from './client-io.ts'
-import type { ClientIo } from './client-io.ts'
+import {
+  pluralize,
+  jsonOption,
+  namesrvOption,
+  printStatus,
+  print,
+  processIo,
+  formatTable,
+  reportChange,
+  withConnection,
+} from '../support/client-io.ts'
+import type { ClientIo } from '../support/client-io.ts'
 
 interface DlqFlags {
   readonly namesrv: string
@@ -46,14 +56,14 @@ export function register(program: Command, io: ClientIo = processIo()): void {
 }
 
 function list({ group, count, json = false, ...flags }: ListFlags, io: ClientIo): Promise<void> {
-  return withConnection(flags, io, async (at) => {
+  return withConnection(flags, io, async (connection) => {
     const rows: Row[] = []
-    for await (const letter of new DeadLetters(at, group).list()) {
+    for await (const letter of new DeadLetters(connection, group).list()) {
       if (rows.length === count) {
-        note(io, `output limited to ${count} messages; use --count to see more`)
+        printStatus(io, `output limited to ${count} messages; use --count to see more`)
         break
       }
-      rows.push(rowOf(letter))
+      rows.push(toRow(letter))
     }
     if (json) return print(io, `${JSON.stringify(rows)}\n`)
     if (rows.length === 0) return print(io, `${group} has no dead letters\n`)
@@ -65,7 +75,7 @@ function list({ group, count, json = false, ...flags }: ListFlags, io: ClientIo)
       row.stored,
       row.isResent ? 'resent' : 'pending',
     ])
-    await print(io, table(['id', 'topic', 'keys', 'retries', 'stored', 'state'], cells))
+    await print(io, formatTable(['id', 'topic', 'keys', 'retries', 'stored', 'state'], cells))
   })
 }
 
@@ -81,7 +91,7 @@ interface Row {
   readonly queueOffset: number
 }
 
-function rowOf({ message, topic, isResent }: DeadLetter): Row {
+function toRow({ message, topic, isResent }: DeadLetter): Row {
   return {
     id: message.messageId,
     topic,
@@ -96,8 +106,8 @@ function rowOf({ message, topic, isResent }: DeadLetter): Row {
 }
 
 function resend({ group, id, toTopic = false, ...flags }: ResendFlags, io: ClientIo): Promise<void> {
-  return withConnection(flags, io, async (at) => {
-    const letters = new DeadLetters(at, group)
+  return withConnection(flags, io, async (connection) => {
+    const letters = new DeadLetters(connection, group)
     const producer = new Producer({
       namesrv: flags.namesrv,
       group: 'raftmq_dlq',
@@ -108,9 +118,9 @@ function resend({ group, id, toTopic = false, ...flags }: ResendFlags, io: Clien
     try {
       const options = id === undefined ? { toTopic } : { ids: id, toTopic }
       const count = await letters.resend((message) => producer.send(message), options)
-      const what = `resent ${counted(count, 'message')}`
-      const line = `${what} to ${toTopic ? 'the original topics' : `group ${group}`}`
-      await tell(io, flags, line, { command: 'dlq resend', group, toTopic, count })
+      const summary = `resent ${pluralize(count, 'message')}`
+      const line = `${summary} to ${toTopic ? 'the original topics' : `group ${group}`}`
+      await reportChange(io, flags, line, { command: 'dlq resend', group, toTopic, count })
     } finally {
       await producer.close()
     }

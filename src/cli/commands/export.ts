@@ -2,11 +2,11 @@ import { chmod, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { PRIVATE_FILE } from '../../lib/private-files.ts'
 import type { Command } from 'commander'
-import { folderArgument } from '../support/arguments.ts'
+import { directoryArgument } from '../support/arguments.ts'
 import { exportTables } from '../../client/admin/table-export.ts'
-import { makeFolder } from '../../host/make-directory.ts'
-import { namesrvOption, note, processIo, withConnection } from './client-io.ts'
-import type { ClientIo } from './client-io.ts'
+import { makeDirectory } from '../../host/make-directory.ts'
+import { namesrvOption, printStatus, processIo, withConnection } from '../support/client-io.ts'
+import type { ClientIo } from '../support/client-io.ts'
 
 interface ExportFlags {
   readonly namesrv: string
@@ -22,17 +22,17 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     )
     .addOption(namesrvOption())
     .requiredOption('--broker <name>', 'broker group, for example broker-a')
-    .requiredOption('--dir <dir>', 'output directory; created if it does not exist', folderArgument)
+    .requiredOption('--dir <dir>', 'output directory; created if it does not exist', directoryArgument)
     .action(({ broker, dir, ...flags }: ExportFlags) =>
-      withConnection(flags, io, async (at) => {
-        const files = await exportTables(at, broker)
-        makeFolder(dir)
+      withConnection(flags, io, async (connection) => {
+        const files = await exportTables(connection, broker)
+        makeDirectory(dir)
         for (const { name, text } of files) {
           await writeFile(join(dir, name), text, { mode: PRIVATE_FILE })
           // `mode` does not apply to a file that already existed.
           await chmod(join(dir, name), PRIVATE_FILE)
         }
-        note(io, `wrote ${files.map(({ name }) => name).join(', ')} to ${dir}`)
+        printStatus(io, `wrote ${files.map(({ name }) => name).join(', ')} to ${dir}`)
       }),
     )
 }

@@ -6,25 +6,25 @@ import type { AdminConnection } from '../../client/admin/connection.ts'
 import { GroupOffsets } from '../../client/admin/group-offsets.ts'
 import type { ResetTo } from '../../client/admin/group-offsets.ts'
 import { GroupSettings } from '../../client/admin/group-settings.ts'
-import { integerArgument, misused, parseTime } from '../support/arguments.ts'
+import { integerArgument, usageError, parseTime } from '../support/arguments.ts'
 import { brokerLags } from '../../client/admin/broker-lags.ts'
 import type { QueueLag } from '../../client/admin/broker-lags.ts'
 import { groupClients, haveSameSubscriptions } from '../../client/admin/group-clients.ts'
 import type { ClientState } from '../../client/admin/group-clients.ts'
 import { setRequestMode } from '../../client/admin/request-modes.ts'
 import {
-  counted,
+  pluralize,
   jsonOption,
   namesrvOption,
   print,
   processIo,
-  table,
-  tell,
+  formatTable,
+  reportChange,
   withAdmin,
   withConnection,
-  note,
-} from './client-io.ts'
-import type { ClientIo } from './client-io.ts'
+  printStatus,
+} from '../support/client-io.ts'
+import type { ClientIo } from '../support/client-io.ts'
 
 interface GroupFlags {
   readonly namesrv: string
@@ -59,13 +59,17 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .description('show the members of a group and its lag per queue')
     .addOption(namesrvOption())
     .addOption(jsonOption())
-    .action((name: string, flags: GroupFlags) => withConnection(flags, io, (at) => show(at, name, flags, io)))
+    .action((name: string, flags: GroupFlags) =>
+      withConnection(flags, io, (connection) => show(connection, name, flags, io)),
+    )
   group
     .command('create <group>')
     .description('create a consumer group')
     .addOption(namesrvOption())
     .addOption(jsonOption())
-    .action((name: string, flags: GroupFlags) => withConnection(flags, io, (at) => create(at, name, flags, io)))
+    .action((name: string, flags: GroupFlags) =>
+      withConnection(flags, io, (connection) => create(connection, name, flags, io)),
+    )
   group
     .command('delete <group>')
     .description('delete a consumer group and its offsets')
@@ -80,19 +84,19 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .requiredOption(
       '--to <position>',
       'first, last (skips the backlog), an ISO 8601 time, or a queue offset (requires --broker and --queue)',
-      place,
+      resetTargetArgument,
     )
     .option('--broker <name>', 'broker group of the queue to reset')
     .option('--queue <n>', 'reset only this queue ID', integerArgument(0, 65_535))
     .addOption(jsonOption())
     .action((name: string, flags: ResetFlags, command: Command) => {
       if ((flags.broker === undefined) !== (flags.queue === undefined)) {
-        misused(command, '--broker and --queue must be used together')
+        usageError(command, '--broker and --queue must be used together')
       }
       if (typeof flags.to === 'number' && flags.queue === undefined) {
-        misused(command, 'resetting to a queue offset requires --broker and --queue')
+        usageError(command, 'resetting to a queue offset requires --broker and --queue')
       }
-      return withConnection(flags, io, (at) => reset(new GroupOffsets(at), name, flags, io))
+      return withConnection(flags, io, (connection) => reset(new GroupOffsets(connection), name, flags, io))
     })
   group
     .command('clone <from> <to>')
@@ -101,18 +105,18 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .option('-t, --topic <topic>', 'limit to this topic')
     .addOption(jsonOption())
     .action((from: string, to: string, flags: GroupFlags & { readonly topic?: string }) =>
-      withConnection(flags, io, async (at) => {
-        await existing(new Admin(at), from)
-        await new GroupOffsets(at).clone(from, to, flags.topic)
+      withConnection(flags, io, async (connection) => {
+        await requireGroup(new Admin(connection), from)
+        await new GroupOffsets(connection).clone(from, to, flags.topic)
         const line = `copied the offsets of group ${from} to ${to}${flags.topic === undefined ? '' : ` for topic ${flags.topic}`}`
-        await tell(io, flags, line, { command: 'group clone', from, to, topic: flags.topic ?? null })
+        await reportChange(io, flags, line, { command: 'group clone', from, to, topic: flags.topic ?? null })
       }),
     )
   addGroupInspection(group, io)
   addGroupSettings(group, io)
 }
 
-function place(text: string): ResetTo {
+function resetTargetArgument(text: string): ResetTo {
   if (text === 'first' || text === 'last') return text
   const time = parseTime(text)
   if (time !== undefined) return time
@@ -122,31 +126,36 @@ function place(text: string): ResetTo {
   )
 }
 
-async function create(at: AdminConnection, group: string, flags: GroupFlags, io: ClientIo): Promise<void> {
-  const isMade = await new GroupSettings(at).create(group)
-  const line = `${group}: ${isMade ? 'created' : 'already exists; settings unchanged'}`
-  await tell(io, flags, line, { command: 'group create', group })
+async function create(connection: AdminConnection, group: string, flags: GroupFlags, io: ClientIo): Promise<void> {
+  const isCreated = await new GroupSettings(connection).create(group)
+  const line = `${group}: ${isCreated ? 'created' : 'already exists; settings unchanged'}`
+  await reportChange(io, flags, line, { command: 'group create', group })
 }
 
 async function remove(admin: Admin, group: string, flags: GroupFlags, io: ClientIo): Promise<void> {
-  await existing(admin, group)
+  await requireGroup(admin, group)
   await admin.deleteGroup(group)
-  await tell(io, flags, `${group}: deleted`, { command: 'group delete', group })
+  await reportChange(io, flags, `${group}: deleted`, { command: 'group delete', group })
 }
 
 async function reset(offsets: GroupOffsets, group: string, flags: ResetFlags, io: ClientIo): Promise<void> {
   const { topic, to, broker, queue, json = false } = flags
-  const one = broker === undefined || queue === undefined ? {} : { queue: { brokerName: broker, queueId: queue } }
-  const places = await offsets.reset({ group, topic, to, ...one })
+  const queueFilter =
+    broker === undefined || queue === undefined ? {} : { queue: { brokerName: broker, queueId: queue } }
+  const positions = await offsets.reset({ group, topic, to, ...queueFilter })
   if (json) {
-    const rows = places.map(({ queue: of, queueOffset }) => ({ ...of, queueOffset }))
+    const rows = positions.map(({ queue: messageQueue, queueOffset }) => ({ ...messageQueue, queueOffset }))
     return print(io, `${JSON.stringify(rows)}\n`)
   }
-  const rows = places.map(({ queue: of, queueOffset }) => [of.brokerName, of.queueId, queueOffset])
-  await print(io, table(['broker', 'queue', 'offset'], rows))
+  const rows = positions.map(({ queue: messageQueue, queueOffset }) => [
+    messageQueue.brokerName,
+    messageQueue.queueId,
+    queueOffset,
+  ])
+  await print(io, formatTable(['broker', 'queue', 'offset'], rows))
 }
 
-async function existing(admin: Admin, group: string): Promise<void> {
+async function requireGroup(admin: Admin, group: string): Promise<void> {
   if (!(await admin.groups()).some((row) => row.group === group))
     throw new Error(`consumer group ${group} does not exist`)
 }
@@ -156,17 +165,22 @@ async function list(admin: Admin, { json = false, all = false }: GroupFlags, io:
   await print(io, json ? `${JSON.stringify(groups)}\n` : groups.map(({ group }) => `${group}\n`).join(''))
 }
 
-async function show(at: AdminConnection, group: string, { json = false }: GroupFlags, io: ClientIo): Promise<void> {
-  const admin = new Admin(at)
-  await existing(admin, group)
-  const members = await groupMembers(at, group)
+async function show(
+  connection: AdminConnection,
+  group: string,
+  { json = false }: GroupFlags,
+  io: ClientIo,
+): Promise<void> {
+  const admin = new Admin(connection)
+  await requireGroup(admin, group)
+  const members = await groupMembers(connection, group)
   const stats = await admin.groupStats(group)
   const lag = stats.reduce((sum, row) => sum + row.lag, 0)
   if (json) {
     const queues = stats.map(({ queue, ...row }) => ({ ...queue, ...row }))
     return print(io, `${JSON.stringify({ group, lag, members, queues })}\n`)
   }
-  await print(io, `${group}: ${counted(members.length, 'member')}, lag ${lag}\n`)
+  await print(io, `${group}: ${pluralize(members.length, 'member')}, lag ${lag}\n`)
   for (const { clientId, address, language } of members) await print(io, `  ${clientId} at ${address} (${language})\n`)
   if (stats.length === 0) return
   const rows = stats.map(({ queue, consumerOffset, brokerOffset, lag }) => [
@@ -177,7 +191,7 @@ async function show(at: AdminConnection, group: string, { json = false }: GroupF
     brokerOffset,
     lag,
   ])
-  await print(io, table(['topic', 'broker', 'queue', 'consumer offset', 'broker offset', 'lag'], rows))
+  await print(io, formatTable(['topic', 'broker', 'queue', 'consumer offset', 'broker offset', 'lag'], rows))
 }
 
 interface ClientsFlags {
@@ -187,7 +201,7 @@ interface ClientsFlags {
   readonly json?: boolean
 }
 
-interface LagsFlags {
+interface LagFlags {
   readonly namesrv: string
   readonly broker: string
   readonly minLag: number
@@ -203,7 +217,7 @@ function addGroupInspection(group: Command, io: ClientIo): void {
     .option('--client <id>', 'limit to this client')
     .option('--stacks', 'include thread stack traces if the client provides them')
     .addOption(jsonOption())
-    .action((name: string, flags: ClientsFlags) => clients(name, flags, io))
+    .action((name: string, flags: ClientsFlags) => showClients(name, flags, io))
   group
     .command('lag')
     .description('show the per-queue lag of all consumer groups on a broker group')
@@ -212,28 +226,28 @@ function addGroupInspection(group: Command, io: ClientIo): void {
     .option('--min-lag <n>', 'show only queues with at least this lag', integerArgument(0, Number.MAX_SAFE_INTEGER), 0)
     .option('--ordered', 'show only ordered topics')
     .addOption(jsonOption())
-    .action((flags: LagsFlags) => lags(flags, io))
+    .action((flags: LagFlags) => showLag(flags, io))
 }
 
-function clients(
+function showClients(
   group: string,
   { client: clientId, stacks: withStacks = false, json = false, ...flags }: ClientsFlags,
   io: ClientIo,
 ): Promise<void> {
-  return withConnection(flags, io, async (at) => {
-    const found = await groupClients(at, { group, clientId, withStacks })
-    if (json) await print(io, `${JSON.stringify(found.map(clientJson))}\n`)
-    else await printClients(group, found, io)
-    const silent = found.filter(({ error }) => error !== undefined).length
-    if (silent > 0) throw new Error(`${silent} of ${found.length} clients did not report their state`)
+  return withConnection(flags, io, async (connection) => {
+    const results = await groupClients(connection, { group, clientId, withStacks })
+    if (json) await print(io, `${JSON.stringify(results.map(clientJson))}\n`)
+    else await printClients(group, results, io)
+    const unresponsive = results.filter(({ error }) => error !== undefined).length
+    if (unresponsive > 0) throw new Error(`${unresponsive} of ${results.length} clients did not report their state`)
   })
 }
 
-async function printClients(group: string, found: readonly ClientState[], io: ClientIo): Promise<void> {
-  if (found.length === 0) return note(io, `group ${group} has no connected clients`)
-  for (const client of found) await print(io, clientText(client))
-  if (!haveSameSubscriptions(found)) {
-    note(
+async function printClients(group: string, results: readonly ClientState[], io: ClientIo): Promise<void> {
+  if (results.length === 0) return printStatus(io, `group ${group} has no connected clients`)
+  for (const client of results) await print(io, clientText(client))
+  if (!haveSameSubscriptions(results)) {
+    printStatus(
       io,
       'warning: the clients have inconsistent subscriptions, so some messages may be assigned to a client that does not subscribe to them',
     )
@@ -244,7 +258,7 @@ function clientJson({ member, properties, queues, ...state }: ClientState): obje
   return {
     ...member,
     properties: Object.fromEntries(properties),
-    queues: queues.map(({ queue, ...held }) => ({ ...queue, ...held })),
+    queues: queues.map(({ queue, ...queueState }) => ({ ...queue, ...queueState })),
     ...state,
   }
 }
@@ -256,7 +270,7 @@ function clientText(client: ClientState): string {
   const parts = [`${head}\n`, ...[...properties].map(([name, value]) => `  ${name}=${value}\n`)]
   for (const { topic, expression } of subscriptions) parts.push(`  subscribes to ${topic} (${expression})\n`)
   if (queues.length > 0) parts.push(indented(queueTable(client)))
-  if (rates.length > 0) parts.push(indented(paceTable(client)))
+  if (rates.length > 0) parts.push(indented(rateTable(client)))
   if (stacks !== undefined && stacks !== '') parts.push(`${stacks}\n`)
   return parts.join('')
 }
@@ -274,10 +288,10 @@ function queueTable({ queues }: ClientState): string {
       timeText(lastConsumeMs),
     ],
   )
-  return table(['topic', 'broker', 'queue', 'committed', 'buffered', 'mode', 'last pull', 'last consumed'], rows)
+  return formatTable(['topic', 'broker', 'queue', 'committed', 'buffered', 'mode', 'last pull', 'last consumed'], rows)
 }
 
-function paceTable({ rates }: ClientState): string {
+function rateTable({ rates }: ClientState): string {
   const rows = rates.map((row) => [
     row.topic,
     row.pulledPerSecond.toFixed(1),
@@ -287,22 +301,28 @@ function paceTable({ rates }: ClientState): string {
     row.failedPerSecond.toFixed(1),
     row.failed,
   ])
-  return table(['topic', 'pulled/s', 'pull ms', 'consumed/s', 'consume ms', 'failed/s', 'failed/h'], rows)
+  return formatTable(['topic', 'pulled/s', 'pull ms', 'consumed/s', 'consume ms', 'failed/s', 'failed/h'], rows)
 }
 
-function lags({ broker, minLag, ordered = false, json = false, ...flags }: LagsFlags, io: ClientIo): Promise<void> {
-  return withConnection(flags, io, async (at) => {
-    const all = await brokerLags(at, broker, ordered)
-    const found = all.filter(({ lag }) => lag >= minLag)
-    if (json) return print(io, `${JSON.stringify(found.map(({ queue, ...row }) => ({ ...queue, ...row })))}\n`)
-    if (found.length === 0)
-      return note(io, `no consumer groups${minLag === 0 ? '' : ` with a lag of at least ${minLag}`} on ${broker}`)
+function showLag({ broker, minLag, ordered = false, json = false, ...flags }: LagFlags, io: ClientIo): Promise<void> {
+  return withConnection(flags, io, async (connection) => {
+    const all = await brokerLags(connection, broker, ordered)
+    const results = all.filter(({ lag }) => lag >= minLag)
+    if (json) return print(io, `${JSON.stringify(results.map(({ queue, ...row }) => ({ ...queue, ...row })))}\n`)
+    if (results.length === 0)
+      return printStatus(
+        io,
+        `no consumer groups${minLag === 0 ? '' : ` with a lag of at least ${minLag}`} on ${broker}`,
+      )
     await print(
       io,
-      table(['group', 'topic', 'queue', 'consumer offset', 'broker offset', 'lag', 'last consumed'], found.map(lagRow)),
+      formatTable(
+        ['group', 'topic', 'queue', 'consumer offset', 'broker offset', 'lag', 'last consumed'],
+        results.map(lagRow),
+      ),
     )
-    const behind = found.reduce((sum, { lag }) => sum + lag, 0)
-    note(io, `total lag: ${counted(behind, 'message')}`)
+    const totalLag = results.reduce((sum, { lag }) => sum + lag, 0)
+    printStatus(io, `total lag: ${pluralize(totalLag, 'message')}`)
   })
 }
 
@@ -342,7 +362,7 @@ function addGroupSettings(group: Command, io: ClientIo): void {
     .command('set')
     .description('change the settings of a group, e.g. retryMaxTimes=3')
     .argument('<group>', 'consumer group')
-    .argument('<key=value...>', 'settings to change', change)
+    .argument('<key=value...>', 'settings to change', settingArgument)
     .addOption(namesrvOption())
     .option('--broker <name>', 'limit to this broker group')
     .addOption(jsonOption())
@@ -366,46 +386,53 @@ function addGroupSettings(group: Command, io: ClientIo): void {
 
 type Changes = Readonly<Record<string, string>>
 
-function change(text: string, before: Changes | undefined): Changes {
+function settingArgument(text: string, previous: Changes | undefined): Changes {
   const equals = text.indexOf('=')
   if (equals < 1) throw new InvalidArgumentError('It must have the form key=value.')
-  return { ...before, [text.slice(0, equals)]: text.slice(equals + 1) }
+  return { ...previous, [text.slice(0, equals)]: text.slice(equals + 1) }
 }
 
 function showSettings(group: string, { broker, json = false, ...flags }: SettingsFlags, io: ClientIo): Promise<void> {
-  return withConnection(flags, io, async (at) => {
-    const config = await new GroupSettings(at).get(group, { broker })
+  return withConnection(flags, io, async (connection) => {
+    const config = await new GroupSettings(connection).get(group, { broker })
     const rows = Object.entries(config).map(([key, value]): [string, unknown] => [
       key,
       value instanceof Map ? Object.fromEntries(value) : value,
     ])
     if (json) return print(io, `${JSON.stringify(Object.fromEntries(rows))}\n`)
-    const lines = rows.flatMap(([key, value]) => (value === undefined ? [] : [`${key}=${shown(value)}\n`]))
+    const lines = rows.flatMap(([key, value]) => (value === undefined ? [] : [`${key}=${formatValue(value)}\n`]))
     await print(io, lines.join(''))
   })
 }
 
-function shown(value: unknown): string {
+function formatValue(value: unknown): string {
   return typeof value === 'string' ? value : JSON.stringify(value)
 }
 
 function set(group: string, changes: Changes, { broker, ...flags }: SettingsFlags, io: ClientIo): Promise<void> {
-  return withConnection(flags, io, async (at) => {
-    await new GroupSettings(at).change(group, changes, { broker })
-    const words = Object.entries(changes).map(([key, value]) => `${key}=${value}`)
-    await tell(io, flags, `${group}: ${words.join(', ')}`, { command: 'group set', group, changes })
+  return withConnection(flags, io, async (connection) => {
+    await new GroupSettings(connection).change(group, changes, { broker })
+    const pairs = Object.entries(changes).map(([key, value]) => `${key}=${value}`)
+    await reportChange(io, flags, `${group}: ${pairs.join(', ')}`, { command: 'group set', group, changes })
   })
 }
 
 function mode(
   group: string,
-  { topic, mode: how, popShareQueueNum, broker, ...flags }: ModeFlags,
+  { topic, mode: modeName, popShareQueueNum, broker, ...flags }: ModeFlags,
   io: ClientIo,
 ): Promise<void> {
-  return withConnection(flags, io, async (at) => {
-    const asked = how === 'pop' ? 'POP' : 'PULL'
-    const brokers = await setRequestMode(at, { group, topic, mode: asked, popShareQueueNum, broker })
-    const line = `group ${group} now consumes ${topic} in ${asked} mode on ${brokers.join(', ')}`
-    await tell(io, flags, line, { command: 'group mode', group, topic, mode: how, popShareQueueNum, brokers })
+  return withConnection(flags, io, async (connection) => {
+    const requestMode = modeName === 'pop' ? 'POP' : 'PULL'
+    const brokers = await setRequestMode(connection, { group, topic, mode: requestMode, popShareQueueNum, broker })
+    const line = `group ${group} now consumes ${topic} in ${requestMode} mode on ${brokers.join(', ')}`
+    await reportChange(io, flags, line, {
+      command: 'group mode',
+      group,
+      topic,
+      mode: modeName,
+      popShareQueueNum,
+      brokers,
+    })
   })
 }

@@ -2,8 +2,16 @@ import { readFile } from 'node:fs/promises'
 import type { Command } from 'commander'
 import { TableImport } from '../../client/admin/table-import.ts'
 import type { ImportResult } from '../../client/admin/table-import.ts'
-import { jsonOption, namesrvOption, note, print, processIo, table, withConnection } from './client-io.ts'
-import type { ClientIo } from './client-io.ts'
+import {
+  jsonOption,
+  namesrvOption,
+  printStatus,
+  print,
+  processIo,
+  formatTable,
+  withConnection,
+} from '../support/client-io.ts'
+import type { ClientIo } from '../support/client-io.ts'
 
 interface ImportFlags {
   readonly namesrv: string
@@ -31,14 +39,14 @@ async function importFiles(
   io: ClientIo,
 ): Promise<void> {
   const files = await Promise.all(paths.map(async (path) => ({ name: path, text: await readFile(path) })))
-  await withConnection(flags, io, async (at) => {
+  await withConnection(flags, io, async (connection) => {
     const rows: ImportResult[] = []
-    for await (const row of new TableImport(at).into(broker, files)) rows.push(row)
+    for await (const row of new TableImport(connection).into(broker, files)) rows.push(row)
     if (json) await print(io, `${JSON.stringify(rows)}\n`)
     else {
       const cells = rows.map(({ kind, name, result, detail }) => [kind, name, result, detail])
-      if (rows.length > 0) await print(io, table(['type', 'name', 'result', 'detail'], cells))
-      note(io, summary(rows))
+      if (rows.length > 0) await print(io, formatTable(['type', 'name', 'result', 'detail'], cells))
+      printStatus(io, summary(rows))
     }
     const failed = rows.filter(({ result }) => result === 'failed')
     if (failed.length > 0)

@@ -1,13 +1,23 @@
 import type { Command } from 'commander'
-import { folderArgument } from '../support/arguments.ts'
-import { groupOfFolder, lostMessagesIn } from '../../broker/cluster/lost-directory.ts'
+import { directoryArgument } from '../support/arguments.ts'
+import { groupOfDirectory, lostMessagesIn } from '../../broker/cluster/lost-directory.ts'
 import { decodeProperties, PropertyName } from '../../message/properties.ts'
 import type { StoredMessage } from '../../message/record.ts'
 import { Producer } from '../../client/producer/producer.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
-import { counted, jsonOption, namesrvOption, note, print, processIo, table, tell, findTopic } from './client-io.ts'
-import type { ClientIo } from './client-io.ts'
-import { isWaiting, meantPlace, sentAgain } from './lost-message.ts'
+import {
+  pluralize,
+  jsonOption,
+  namesrvOption,
+  printStatus,
+  print,
+  processIo,
+  formatTable,
+  reportChange,
+  findTopic,
+} from '../support/client-io.ts'
+import type { ClientIo } from '../support/client-io.ts'
+import { isInSystemTopic, originalDestination, messageToResend } from './lost-message.ts'
 
 interface LostFlags {
   readonly dir: string
@@ -28,13 +38,13 @@ export function register(program: Command, io: ClientIo = processIo()): void {
   lost
     .command('list')
     .description('list the lost messages saved on a node')
-    .requiredOption('--dir <dir>', 'data directory of the node (storePathRootDir)', folderArgument)
+    .requiredOption('--dir <dir>', 'data directory of the node (storePathRootDir)', directoryArgument)
     .addOption(jsonOption())
     .action((flags: LostFlags) => list(flags, io))
   lost
     .command('resend')
     .description('resend lost messages and mark them as resent')
-    .requiredOption('--dir <dir>', 'data directory of the node (storePathRootDir)', folderArgument)
+    .requiredOption('--dir <dir>', 'data directory of the node (storePathRootDir)', directoryArgument)
     .addOption(namesrvOption())
     .addOption(jsonOption())
     .action((flags: ResendFlags) => resend(flags, io))
@@ -43,13 +53,13 @@ export function register(program: Command, io: ClientIo = processIo()): void {
 async function list(flags: LostFlags, io: ClientIo): Promise<void> {
   const lost = await lostMessagesIn(flags.dir)
   const rows = (await lost.list()).flatMap(({ messages, resent }) =>
-    messages.map((message) => rowOf(message, resent.has(message.offset))),
+    messages.map((message) => toRow(message, resent.has(message.offset))),
   )
   if (flags.json === true) return print(io, `${JSON.stringify(rows)}\n`)
   if (rows.length === 0) return print(io, 'no lost messages\n')
   await print(
     io,
-    table(
+    formatTable(
       ['topic', 'queue', 'offset', 'keys', 'stored', 'state'],
       rows.map((row) => [
         row.topic,
@@ -74,13 +84,13 @@ interface Row {
   readonly isResent: boolean
 }
 
-function rowOf(message: StoredMessage, isResent: boolean): Row {
-  const { topic, queueId } = meantPlace(message)
+function toRow(message: StoredMessage, isResent: boolean): Row {
+  const { topic, queueId } = originalDestination(message)
   const properties = decodeProperties(message.properties)
   return {
     topic,
     queue: queueId,
-    queueOffset: isWaiting(message) ? null : message.queueOffset,
+    queueOffset: isInSystemTopic(message) ? null : message.queueOffset,
     keys: properties.get(PropertyName.KEYS) ?? '',
     messageId: properties.get(PropertyName.UNIQ_KEY) ?? '',
     stored: new Date(message.storeTimestampMs).toISOString(),
@@ -90,63 +100,63 @@ function rowOf(message: StoredMessage, isResent: boolean): Row {
 
 async function resend(flags: ResendFlags, io: ClientIo): Promise<void> {
   const lost = await lostMessagesIn(flags.dir)
-  const left = (await lost.list()).flatMap(({ name, messages, resent }) =>
+  const pending = (await lost.list()).flatMap(({ name, messages, resent }) =>
     messages.filter(({ offset }) => !resent.has(offset)).map((message) => ({ name, message })),
   )
-  const sender = new LostSender({ ...flags, group: await groupOfFolder(flags.dir) }, io)
-  const refused = new Map<string, number>()
+  const sender = new LostMessageSender({ ...flags, group: await groupOfDirectory(flags.dir) }, io)
+  const rejections = new Map<string, number>()
   let count = 0
   await sender.start()
   try {
     // Send in log order and mark each message after sending, so that an interruption duplicates at most one message and
     // skips none.
-    for (const { name, message } of left) {
-      const refusal = await sender.send(message)
-      if (refusal === undefined) {
+    for (const { name, message } of pending) {
+      const rejection = await sender.send(message)
+      if (rejection === undefined) {
         await lost.markResent(name, message.offset)
         count++
       } else {
-        refused.set(refusal, (refused.get(refusal) ?? 0) + 1)
+        rejections.set(rejection, (rejections.get(rejection) ?? 0) + 1)
       }
     }
   } catch (error) {
-    note(io, `resent ${count} of ${counted(left.length, 'message')}; repeat the command to resend the rest`)
+    printStatus(io, `resent ${count} of ${pluralize(pending.length, 'message')}; repeat the command to resend the rest`)
     throw error
   } finally {
     await sender.close()
   }
-  await tell(io, flags, `resent ${counted(count, 'message')}`, { command: 'lost resend', count })
-  if (refused.size === 0) return
-  const reasons = [...refused].map(([reason, times]) => `${counted(times, 'message')} not sent: ${reason}`)
+  await reportChange(io, flags, `resent ${pluralize(count, 'message')}`, { command: 'lost resend', count })
+  if (rejections.size === 0) return
+  const reasons = [...rejections].map(([reason, times]) => `${pluralize(times, 'message')} not sent: ${reason}`)
   throw new Error(reasons.join('; '))
 }
 
-interface LostSenderDeps {
+interface LostMessageSenderDeps {
   readonly namesrv: string
   /** The broker group that originally stored the messages, if known. */
   readonly group: string | undefined
 }
 
 /** Errors specific to one message. Resending continues with the next message. */
-const ownFaults: ReadonlySet<string | undefined> = new Set([
+const permanentErrors: ReadonlySet<string | undefined> = new Set([
   'CLIENT_REJECTED',
   'CLIENT_MESSAGE_ILLEGAL',
   'MESSAGE_BAD_COMPRESSION',
   'MESSAGE_COMPRESSION_UNSUPPORTED',
 ])
 
-class LostSender {
+class LostMessageSender {
   readonly #producer: Producer
-  readonly #to: LostSenderDeps
+  readonly #deps: LostMessageSenderDeps
   readonly #io: ClientIo
   /** Caches whether topics exist. Sending to a deleted topic would auto-create it. */
   readonly #topics = new Map<string, boolean>()
 
-  constructor(to: LostSenderDeps, io: ClientIo) {
-    this.#to = to
+  constructor(deps: LostMessageSenderDeps, io: ClientIo) {
+    this.#deps = deps
     this.#io = io
     this.#producer = new Producer({
-      namesrv: to.namesrv,
+      namesrv: deps.namesrv,
       group: 'raftmq_lost',
       clock: io.clock,
       ...io.connectionOptions,
@@ -163,23 +173,25 @@ class LostSender {
 
   /** Resolves with undefined on success, or with the reason for a permanent rejection. Throws on transient errors. */
   async send(message: StoredMessage): Promise<string | undefined> {
-    const { topic, queueId } = meantPlace(message)
-    if (!(await this.#isThere(topic))) return `topic ${topic} does not exist`
+    const { topic, queueId } = originalDestination(message)
+    if (!(await this.#topicExists(topic))) return `topic ${topic} does not exist`
     try {
       // Use the original queue to preserve message order.
       const queues = await this.#producer.queues(topic)
-      const queue = queues.find((each) => each.brokerName === this.#to.group && each.queueId === queueId)
-      await this.#producer.send({ ...sentAgain(message), ...(queue && { queue }) })
+      const queue = queues.find(
+        (candidate) => candidate.brokerName === this.#deps.group && candidate.queueId === queueId,
+      )
+      await this.#producer.send({ ...messageToResend(message), ...(queue && { queue }) })
       return undefined
     } catch (error) {
-      if (ownFaults.has(errorCode(error))) return errorMessage(error)
+      if (permanentErrors.has(errorCode(error))) return errorMessage(error)
       throw error
     }
   }
 
-  async #isThere(topic: string): Promise<boolean> {
-    const known = this.#topics.get(topic) ?? (await findTopic({ ...this.#to, topic }, this.#io)) !== undefined
-    this.#topics.set(topic, known)
-    return known
+  async #topicExists(topic: string): Promise<boolean> {
+    const exists = this.#topics.get(topic) ?? (await findTopic({ ...this.#deps, topic }, this.#io)) !== undefined
+    this.#topics.set(topic, exists)
+    return exists
   }
 }

@@ -1,8 +1,8 @@
 import type { Command } from 'commander'
 import type { GroupChange, GroupMembers } from '../../client/admin/member-admin.ts'
 import { integerArgument } from '../support/arguments.ts'
-import { namesrvOption, note, print, processIo, table, withAdmin } from './client-io.ts'
-import type { ClientIo } from './client-io.ts'
+import { namesrvOption, printStatus, print, processIo, formatTable, withAdmin } from '../support/client-io.ts'
+import type { ClientIo } from '../support/client-io.ts'
 
 interface MemberFlags {
   readonly namesrv: string
@@ -38,23 +38,23 @@ export function register(program: Command, io: ClientIo = processIo()): void {
   change('add', 'add a node as a learner (non-voting member)')
     .requiredOption('--address <host:port>', 'peer address of the node, as in dLegerPeers')
     .action((flags: ChangeFlags & { readonly address: string }) =>
-      make({ ...flags, timeout: 0 }, { change: 'add', id: flags.id, peerAddress: flags.address }, io),
+      applyChange({ ...flags, timeout: 0 }, { change: 'add', id: flags.id, peerAddress: flags.address }, io),
     )
   change('move', 'change the peer address of a node')
     .requiredOption('--address <host:port>', 'peer address of the node, as in dLegerPeers')
     .action((flags: ChangeFlags & { readonly address: string }) =>
-      make({ ...flags, timeout: 0 }, { change: 'move', id: flags.id, peerAddress: flags.address }, io),
+      applyChange({ ...flags, timeout: 0 }, { change: 'move', id: flags.id, peerAddress: flags.address }, io),
     )
   withTimeout(change('promote', 'promote a learner to a voter after it has caught up')).action((flags: ChangeFlags) =>
-    make(flags, { change: 'promote', id: flags.id }, io),
+    applyChange(flags, { change: 'promote', id: flags.id }, io),
   )
   change('remove', 'remove a node permanently; a leader transfers leadership first').action((flags: ChangeFlags) =>
-    make({ ...flags, timeout: 0 }, { change: 'remove', id: flags.id }, io),
+    applyChange({ ...flags, timeout: 0 }, { change: 'remove', id: flags.id }, io),
   )
   withTimeout(change('replace', 'atomically replace a voter, running or not, with a learner'))
     .requiredOption('--with <node>', 'ID of the learner to promote')
     .action((flags: ChangeFlags & { readonly with: string }) =>
-      make(flags, { change: 'replace', id: flags.id, by: flags.with }, io),
+      applyChange(flags, { change: 'replace', id: flags.id, by: flags.with }, io),
     )
 }
 
@@ -71,16 +71,16 @@ async function list(flags: MemberFlags, io: ClientIo): Promise<void> {
   await withAdmin(flags, io, async (admin) => show(await admin.members(flags.broker), flags, io))
 }
 
-async function make({ timeout, ...flags }: ChangeFlags, change: GroupChange, io: ClientIo): Promise<void> {
+async function applyChange({ timeout, ...flags }: ChangeFlags, change: GroupChange, io: ClientIo): Promise<void> {
   await withAdmin(flags, io, async (admin) => {
     await admin.changeMembers(flags.broker, change, timeout * 1000)
     const members = await admin.members(flags.broker)
-    if (flags.json !== true) note(io, sentenceOf(change, members))
+    if (flags.json !== true) printStatus(io, describeChange(change, members))
     await show(members, flags, io)
   })
 }
 
-function sentenceOf(change: GroupChange, { broker, members }: GroupMembers): string {
+function describeChange(change: GroupChange, { broker, members }: GroupMembers): string {
   const { id } = change
   if (change.change === 'add') {
     if (members.some((row) => row.id === id && row.role === 'voter')) return `${id} is already a voter in ${broker}`
@@ -103,7 +103,7 @@ async function show(members: GroupMembers, { json = false }: MemberFlags, io: Cl
     row.lagEntries,
     row.isLeader ? '–' : `${row.lastContactMs} ms ago`,
   ])
-  await print(io, table(['node', 'role', 'peer address', 'synced', 'lag entries', 'last contact'], rows))
-  if (members.isChanging) note(io, 'a membership change is in progress')
-  if (members.removed.length > 0) note(io, `removed (IDs cannot be reused): ${members.removed.join(', ')}`)
+  await print(io, formatTable(['node', 'role', 'peer address', 'synced', 'lag entries', 'last contact'], rows))
+  if (members.isChanging) printStatus(io, 'a membership change is in progress')
+  if (members.removed.length > 0) printStatus(io, `removed (IDs cannot be reused): ${members.removed.join(', ')}`)
 }

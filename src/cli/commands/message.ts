@@ -2,41 +2,50 @@ import type { Command } from 'commander'
 import { traceOf } from '../../client/admin/message-traces.ts'
 import { Messages } from '../../client/admin/messages.ts'
 import type { ReceivedMessage } from '../../client/core/received-message.ts'
-import { integerArgument, misused, timeArgument } from '../support/arguments.ts'
+import { integerArgument, usageError, timeArgument } from '../support/arguments.ts'
 import { bodyBytes, messageJson } from '../support/message-json.ts'
-import { counted, jsonOption, namesrvOption, note, print, processIo, table, withConnection } from './client-io.ts'
-import type { ClientIo } from './client-io.ts'
+import {
+  pluralize,
+  jsonOption,
+  namesrvOption,
+  printStatus,
+  print,
+  processIo,
+  formatTable,
+  withConnection,
+} from '../support/client-io.ts'
+import type { ClientIo } from '../support/client-io.ts'
 
 interface Flags {
   readonly namesrv: string
   readonly json?: boolean
 }
 
-interface SpanFlags extends Flags {
+interface TimeRangeFlags extends Flags {
   readonly topic: string
   readonly from?: Date
   readonly to?: Date
   readonly count: number
 }
 
-interface FindFlags extends SpanFlags {
+interface FindFlags extends TimeRangeFlags {
   readonly key?: string
   readonly tag?: string
 }
 
-interface PlaceFlags extends Flags {
+interface PositionFlags extends Flags {
   readonly topic: string
   readonly broker: string
   readonly queue: number
   readonly offset: number
 }
 
-const OFFSETS = integerArgument(0, Number.MAX_SAFE_INTEGER)
+const offsetArgument = integerArgument(0, Number.MAX_SAFE_INTEGER)
 
 export function register(program: Command, io: ClientIo = processIo()): void {
   const message = program.command('message').description('Look up stored messages without consuming them.')
-  const command = (words: string, description: string): Command =>
-    message.command(words).description(description).addOption(namesrvOption())
+  const command = (usage: string, description: string): Command =>
+    message.command(usage).description(description).addOption(namesrvOption())
   command('show <id>', 'show the properties and body of a message by ID')
     .option('-t, --topic <topic>', 'topic of the message; required for a producer-generated message ID')
     .addOption(jsonOption())
@@ -44,23 +53,23 @@ export function register(program: Command, io: ClientIo = processIo()): void {
   command('get', 'show the message at a queue offset')
     .requiredOption('-t, --topic <topic>', 'topic name')
     .requiredOption('--broker <name>', 'broker group, for example broker-a')
-    .requiredOption('--queue <n>', 'queue ID', OFFSETS)
-    .requiredOption('--offset <n>', 'queue offset', OFFSETS)
+    .requiredOption('--queue <n>', 'queue ID', offsetArgument)
+    .requiredOption('--offset <n>', 'queue offset', offsetArgument)
     .addOption(jsonOption())
-    .action((flags: PlaceFlags) => showAt(flags, io))
+    .action((flags: PositionFlags) => showByOffset(flags, io))
   command('trace <id>', 'show the trace of a message; requires clients with trace: true')
     .addOption(jsonOption())
     .action((id: string, flags: Flags) => trace(id, flags, io))
-  span(command('find', 'find messages by key or tag'), 64)
+  withTimeRange(command('find', 'find messages by key or tag'), 64)
     .option('-k, --key <key>', 'message key')
     .option('--tag <tag>', 'message tag')
     .action((flags: FindFlags, self: Command) => find(flags, self, io))
-  span(command('print', 'print the messages of a topic, one queue at a time'), 1_000).action((flags: SpanFlags) =>
-    printAll(flags, io),
+  withTimeRange(command('print', 'print the messages of a topic, one queue at a time'), 1_000).action(
+    (flags: TimeRangeFlags) => printAll(flags, io),
   )
 }
 
-function span(command: Command, count: number): Command {
+function withTimeRange(command: Command, count: number): Command {
   return command
     .requiredOption('-t, --topic <topic>', 'topic name')
     .option('--from <time>', 'earliest store time, inclusive (ISO 8601)', timeArgument)
@@ -70,8 +79,8 @@ function span(command: Command, count: number): Command {
 }
 
 function showById(id: string, { topic, ...flags }: Flags & { readonly topic?: string }, io: ClientIo): Promise<void> {
-  return withConnection(flags, io, async (at) => {
-    const found = await new Messages(at).byId(id, topic)
+  return withConnection(flags, io, async (connection) => {
+    const found = await new Messages(connection).byId(id, topic)
     if (found === undefined) {
       const hint = topic === undefined ? '; specify --topic to look up a producer-generated ID' : ` in topic ${topic}`
       throw new Error(`message ${id} not found${hint}`)
@@ -80,48 +89,51 @@ function showById(id: string, { topic, ...flags }: Flags & { readonly topic?: st
   })
 }
 
-function showAt({ topic, broker, queue, offset, ...flags }: PlaceFlags, io: ClientIo): Promise<void> {
-  return withConnection(flags, io, async (at) => {
-    const found = await new Messages(at).byOffset({ topic, brokerName: broker, queueId: queue }, offset)
+function showByOffset({ topic, broker, queue, offset, ...flags }: PositionFlags, io: ClientIo): Promise<void> {
+  return withConnection(flags, io, async (connection) => {
+    const found = await new Messages(connection).byOffset({ topic, brokerName: broker, queueId: queue }, offset)
     if (found === undefined) throw new Error(`no message at offset ${offset} of queue ${topic}/${queue} on ${broker}`)
     await show(found, flags, io)
   })
 }
 
-async function find(asked: FindFlags, command: Command, io: ClientIo): Promise<void> {
-  const { topic, key, tag, from, to, count, ...flags } = asked
-  if ((key === undefined) === (tag === undefined)) misused(command, 'specify exactly one of --key and --tag')
-  return withConnection(flags, io, async (at) => {
+async function find(findFlags: FindFlags, command: Command, io: ClientIo): Promise<void> {
+  const { topic, key, tag, from, to, count, ...flags } = findFlags
+  if ((key === undefined) === (tag === undefined)) usageError(command, 'specify exactly one of --key and --tag')
+  return withConnection(flags, io, async (connection) => {
     const query = { topic, fromMs: from?.getTime(), toMs: to?.getTime(), max: count }
-    const messages = new Messages(at)
+    const messages = new Messages(connection)
     const found = key === undefined ? messages.byTag({ ...query, tag: tag ?? '' }) : messages.byKey({ ...query, key })
     if (flags.json !== true && (await found).length === 0) {
-      return note(io, `no messages found with that ${key === undefined ? 'tag' : 'key'}`)
+      return printStatus(io, `no messages found with that ${key === undefined ? 'tag' : 'key'}`)
     }
     await list(await found, flags, io)
   })
 }
 
-function printAll({ topic, from, to, count, ...flags }: SpanFlags, io: ClientIo): Promise<void> {
-  return withConnection(flags, io, async (at) => {
+function printAll({ topic, from, to, count, ...flags }: TimeRangeFlags, io: ClientIo): Promise<void> {
+  return withConnection(flags, io, async (connection) => {
     let printed = 0
     const query = { topic, fromMs: from?.getTime(), toMs: to?.getTime() }
-    for await (const message of new Messages(at).range(query)) {
-      if (printed === count) return note(io, `output limited to ${count} messages; use --count to see more`)
-      await print(io, flags.json === true ? `${messageJson(message)}\n` : `${placeOf(message)}  ${textOf(message)}\n`)
+    for await (const message of new Messages(connection).range(query)) {
+      if (printed === count) return printStatus(io, `output limited to ${count} messages; use --count to see more`)
+      await print(
+        io,
+        flags.json === true ? `${messageJson(message)}\n` : `${formatPosition(message)}  ${escapedBody(message)}\n`,
+      )
       printed += 1
     }
-    note(io, counted(printed, 'message'))
+    printStatus(io, pluralize(printed, 'message'))
   })
 }
 
 function trace(id: string, { json = false, ...flags }: Flags, io: ClientIo): Promise<void> {
-  return withConnection(flags, io, async (at) => {
-    const events = await traceOf(at, id)
+  return withConnection(flags, io, async (connection) => {
+    const events = await traceOf(connection, id)
     if (json)
       return print(io, `${JSON.stringify(events.map(({ type: event, ...details }) => ({ event, ...details })))}\n`)
     if (events.length === 0)
-      return note(io, `no trace found for ${id}; only clients created with trace: true record traces`)
+      return printStatus(io, `no trace found for ${id}; only clients created with trace: true record traces`)
     const rows = events.map(({ type, atMs, group, isSuccess, costMs, redeliveries, storeHost }) => [
       new Date(atMs).toISOString(),
       type,
@@ -130,7 +142,7 @@ function trace(id: string, { json = false, ...flags }: Flags, io: ClientIo): Pro
       costMs === undefined ? '–' : `${costMs} ms`,
       storeHost ?? (redeliveries === undefined ? '–' : `redeliveries: ${redeliveries}`),
     ])
-    await print(io, table(['time', 'event', 'group', 'result', 'duration', 'details'], rows))
+    await print(io, formatTable(['time', 'event', 'group', 'result', 'duration', 'details'], rows))
   })
 }
 
@@ -145,7 +157,7 @@ async function list(messages: readonly ReceivedMessage[], { json = false }: Flag
     new Date(message.storeTimestampMs).toISOString(),
     message.storedBodyBytes,
   ])
-  await print(io, table(['id', 'broker', 'queue', 'offset', 'tag', 'stored', 'bytes'], rows))
+  await print(io, formatTable(['id', 'broker', 'queue', 'offset', 'tag', 'stored', 'bytes'], rows))
 }
 
 async function show(message: ReceivedMessage, { json = false }: Flags, io: ClientIo): Promise<void> {
@@ -159,15 +171,15 @@ async function show(message: ReceivedMessage, { json = false }: Flags, io: Clien
     ['redeliveries', `${message.reconsumeTimes}`],
     ...[...message.properties].map(([name, value]) => [`property ${name}`, value]),
   ]
-  await print(io, table(['', ''], rows).trimStart())
+  await print(io, formatTable(['', ''], rows).trimStart())
   await print(io, `\n${bodyBytes(message).toString()}\n`)
 }
 
-function placeOf({ brokerName, queueId, queueOffset }: ReceivedMessage): string {
+function formatPosition({ brokerName, queueId, queueOffset }: ReceivedMessage): string {
   return `${brokerName}/${queueId}/${queueOffset}`
 }
 
 /** Escapes the body so that it prints on one line. */
-function textOf(message: ReceivedMessage): string {
+function escapedBody(message: ReceivedMessage): string {
   return JSON.stringify(bodyBytes(message).toString()).slice(1, -1)
 }

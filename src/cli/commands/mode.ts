@@ -2,9 +2,17 @@ import { Option } from 'commander'
 import type { Command } from 'commander'
 import type { Admin } from '../../client/admin/admin.ts'
 import { groupModes, setGroupMode, type GroupModeChange } from '../../client/admin/group-modes.ts'
-import { misused } from '../support/arguments.ts'
-import { jsonOption, namesrvOption, print, processIo, table, tell, withAdmin } from './client-io.ts'
-import type { ClientIo } from './client-io.ts'
+import { usageError } from '../support/arguments.ts'
+import {
+  jsonOption,
+  namesrvOption,
+  print,
+  processIo,
+  formatTable,
+  reportChange,
+  withAdmin,
+} from '../support/client-io.ts'
+import type { ClientIo } from '../support/client-io.ts'
 
 interface ShowFlags {
   readonly namesrv: string
@@ -51,7 +59,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .addOption(jsonOption())
     .action((flags: SetFlags, command: Command) => {
       if (flags.flush === undefined && flags.replication === undefined) {
-        misused(command, 'specify --flush, --replication or both')
+        usageError(command, 'specify --flush, --replication or both')
       }
       return withAdmin(flags, io, (admin) => set(admin, flags, io))
     })
@@ -65,14 +73,14 @@ async function show(admin: Admin, { broker, json = false }: ShowFlags, io: Clien
     `${flush}${flush === 'async' && isFlushing ? ' (temporarily sync: the group cannot tolerate another node failure)' : ''}`,
     replication,
   ])
-  await print(io, table(['broker', 'flush', 'replication'], rows))
+  await print(io, formatTable(['broker', 'flush', 'replication'], rows))
 }
 
 async function set(admin: Admin, { broker, flush, replication, json = false }: SetFlags, io: ClientIo): Promise<void> {
   const change = { ...(flush && { flush }), ...(replication && { replication }) }
   await setGroupMode(admin, broker, change)
   const [mode] = await groupModes(admin, broker)
-  const now = { flush: mode?.flush ?? flush ?? '?', replication: mode?.replication ?? replication ?? '?' }
-  const line = `${broker}: flush ${now.flush}, replication ${now.replication}`
-  await tell(io, { json }, line, { command: 'mode set', broker, ...now })
+  const current = { flush: mode?.flush ?? flush ?? '?', replication: mode?.replication ?? replication ?? '?' }
+  const line = `${broker}: flush ${current.flush}, replication ${current.replication}`
+  await reportChange(io, { json }, line, { command: 'mode set', broker, ...current })
 }

@@ -2,7 +2,7 @@ import { existsSync } from 'node:fs'
 import { type Command, Option } from 'commander'
 import { reviewArguments } from '../../lib/file-policy.ts'
 import type { Properties } from '../../lib/properties.ts'
-import { namesrvFilePolicy, namesrvKeys, readNamesrvOptions, shownNamesrvOptions } from '../../namesrv/options.ts'
+import { namesrvFilePolicy, namesrvKeys, readNamesrvOptions, maskedNamesrvOptions } from '../../namesrv/options.ts'
 import { javaTlsArguments } from '../support/arguments.ts'
 import { describeOptions } from '../support/option-report.ts'
 import { readPropertiesFile } from '../../host/properties-file.ts'
@@ -30,16 +30,23 @@ export function register(program: Command): void {
 }
 
 async function run(flags: NamesrvFlags, args: readonly string[], verbose: boolean): Promise<void> {
-  const { homeFolder, localAddress } = thisMachine()
+  const { homeDirectory, localAddress } = thisMachine()
   // UPDATE_NAMESRV_CONFIG writes to this file, so the next start must read it.
-  const configFile = flags.configFile ?? `${homeFolder}/namesrv/namesrv.properties`
+  const configFile = flags.configFile ?? `${homeDirectory}/namesrv/namesrv.properties`
   const properties: Properties =
     flags.configFile === undefined && !existsSync(configFile)
       ? { source: 'defaults', entries: [] }
       : readPropertiesFile(configFile, (key) => namesrvKeys.of(key).class !== 'unknown')
-  const { options, warnings: ofFile } = readNamesrvOptions(properties, { homeFolder, localAddress, configFile })
+  const { options, warnings: fileWarnings } = readNamesrvOptions(properties, {
+    homeDirectory,
+    localAddress,
+    configFile,
+  })
   const ignored = [...args, ...javaTlsArguments(process.env)]
-  const warnings = [...ofFile, ...reviewArguments(namesrvFilePolicy, ignored, new Map(shownNamesrvOptions(options)))]
+  const warnings = [
+    ...fileWarnings,
+    ...reviewArguments(namesrvFilePolicy, ignored, new Map(maskedNamesrvOptions(options))),
+  ]
   if (flags.namesrvAddr !== undefined) {
     warnings.push(`-n is ignored by a name server, as in RocketMQ; using listenPort=${options.listenPort}`)
   }
@@ -47,9 +54,9 @@ async function run(flags: NamesrvFlags, args: readonly string[], verbose: boolea
     for (const warning of warnings) process.stderr.write(`warning: ${warning}\n`)
     process.stdout.write(
       describeOptions({
-        effective: shownNamesrvOptions(options),
+        effective: maskedNamesrvOptions(options),
         keys: namesrvKeys,
-        said: properties,
+        configured: properties,
       }),
     )
     return
@@ -58,7 +65,7 @@ async function run(flags: NamesrvFlags, args: readonly string[], verbose: boolea
   const signal = stopSignal()
   for (const warning of warnings) log.warn({}, warning)
   const namesrv = await startNamesrv(options, log)
-  await signal.asked
+  await signal.requested
   await namesrv.close()
   log.info({}, 'stopped')
   // Open handles, such as a half-open client socket, must not delay the exit.

@@ -1,7 +1,7 @@
 import type { Command } from 'commander'
 import { NameServers } from '../../client/admin/name-servers.ts'
-import { counted, jsonOption, namesrvOption, processIo, tell, withConnection } from './client-io.ts'
-import type { ClientIo } from './client-io.ts'
+import { pluralize, jsonOption, namesrvOption, processIo, reportChange, withConnection } from '../support/client-io.ts'
+import type { ClientIo } from '../support/client-io.ts'
 
 interface PermissionFlags {
   readonly namesrv: string
@@ -24,10 +24,10 @@ export function register(program: Command, io: ClientIo = processIo()): void {
       .requiredOption('--broker <name>', 'broker group, for example broker-a')
       .addOption(jsonOption())
       .action(({ broker, ...flags }: PermissionFlags) =>
-        withConnection(flags, io, async (at) => {
-          const topics = await new NameServers(at).allowWrites(broker, isAllowed)
-          const line = `${broker}: ${isAllowed ? 'write permission restored' : 'write permission revoked'}, ${counted(topics, 'topic')}`
-          await tell(io, flags, line, { command: `permission ${name}`, broker, topics })
+        withConnection(flags, io, async (connection) => {
+          const topics = await new NameServers(connection).allowWrites(broker, isAllowed)
+          const line = `${broker}: ${isAllowed ? 'write permission restored' : 'write permission revoked'}, ${pluralize(topics, 'topic')}`
+          await reportChange(io, flags, line, { command: `permission ${name}`, broker, topics })
         }),
       )
   command('wipe', 'revoke write permission, so that producers use other broker groups', false)

@@ -5,8 +5,16 @@ import type { MessageQueue } from '../../client/core/message-queue.ts'
 import { Producer } from '../../client/producer/producer.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { integerArgument } from '../support/arguments.ts'
-import { jsonOption, namesrvOption, note, print, processIo, table, withConnection } from './client-io.ts'
-import type { ClientIo } from './client-io.ts'
+import {
+  jsonOption,
+  namesrvOption,
+  printStatus,
+  print,
+  processIo,
+  formatTable,
+  withConnection,
+} from '../support/client-io.ts'
+import type { ClientIo } from '../support/client-io.ts'
 
 interface ProbeFlags {
   readonly namesrv: string
@@ -42,12 +50,12 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .option('--count <n>', 'messages per broker group', integerArgument(1, 100_000), 10)
     .option('--size <bytes>', 'message body size', integerArgument(1, 4_194_304), 128)
     .addOption(jsonOption())
-    .action((flags: ProbeFlags) => withConnection(flags, io, (at) => probe(at, flags, io)))
+    .action((flags: ProbeFlags) => withConnection(flags, io, (connection) => probe(connection, flags, io)))
 }
 
-async function probe(at: AdminConnection, flags: ProbeFlags, io: ClientIo): Promise<void> {
+async function probe(connection: AdminConnection, flags: ProbeFlags, io: ClientIo): Promise<void> {
   const { namesrv, count, size, json = false } = flags
-  const targets = await queuesOf(at, flags)
+  const targets = await writableQueues(connection, flags)
   const producer = new Producer({
     namesrv,
     group: 'raftmq_probe',
@@ -73,21 +81,21 @@ async function probe(at: AdminConnection, flags: ProbeFlags, io: ClientIo): Prom
   const stored = attempts.filter(({ isStored }) => isStored)
   const sumMs = stored.reduce((sum, { milliseconds }) => sum + milliseconds, 0)
   const mean = stored.length === 0 ? '' : `, ${(sumMs / stored.length).toFixed(2)} ms on average`
-  note(io, `${stored.length} of ${attempts.length} stored${mean}`)
+  printStatus(io, `${stored.length} of ${attempts.length} stored${mean}`)
   if (stored.length < attempts.length)
     throw new Error(`${attempts.length - stored.length} of ${attempts.length} sends failed`)
 }
 
 /** The writable queues of each selected broker group. */
-async function queuesOf(
-  at: AdminConnection,
+async function writableQueues(
+  connection: AdminConnection,
   { topic, broker, cluster }: ProbeFlags,
 ): Promise<readonly (readonly MessageQueue[])[]> {
-  const brokers = await at.brokersOf({ broker, cluster })
+  const brokers = await connection.brokersOf({ broker, cluster })
   const targets: MessageQueue[][] = []
   for (const { brokerName } of brokers) {
     // Every broker has a topic named after it (RocketMQ TopicConfigManager).
-    const route = await at.requireRoute(topic ?? brokerName)
+    const route = await connection.requireRoute(topic ?? brokerName)
     const queues = route.writeQueues.filter((queue) => queue.brokerName === brokerName).sort(compareQueues)
     if (queues.length > 0) targets.push(queues)
   }
@@ -102,12 +110,12 @@ async function queuesOf(
 async function attempt(producer: Producer, queue: MessageQueue, size: number, { clock }: ClientIo): Promise<Attempt> {
   const { topic, brokerName: broker, queueId } = queue
   const startMs = clock.monotonicMs()
-  const since = (): number => Math.round((clock.monotonicMs() - startMs) * 1_000) / 1_000
+  const elapsedMs = (): number => Math.round((clock.monotonicMs() - startMs) * 1_000) / 1_000
   try {
     await producer.send({ topic, body: Buffer.alloc(size, 'a'), queue })
-    return { broker, topic, queueId, isStored: true, milliseconds: since(), error: null }
+    return { broker, topic, queueId, isStored: true, milliseconds: elapsedMs(), error: null }
   } catch (error) {
-    return { broker, topic, queueId, isStored: false, milliseconds: since(), error: errorMessage(error) }
+    return { broker, topic, queueId, isStored: false, milliseconds: elapsedMs(), error: errorMessage(error) }
   }
 }
 
@@ -119,5 +127,5 @@ function attemptTable(attempts: readonly Attempt[]): string {
     milliseconds.toFixed(2),
     error ?? 'stored',
   ])
-  return table(['broker', 'topic', 'queue', 'ms', 'result'], rows)
+  return formatTable(['broker', 'topic', 'queue', 'ms', 'result'], rows)
 }

@@ -2,8 +2,8 @@ import { createInterface } from 'node:readline'
 import type { Command } from 'commander'
 import { Producer } from '../../client/producer/producer.ts'
 import { errorMessage } from '../../lib/errors.ts'
-import { counted, findTopic, namesrvOption, note, processIo } from './client-io.ts'
-import type { ClientIo } from './client-io.ts'
+import { pluralize, findTopic, namesrvOption, printStatus, processIo } from '../support/client-io.ts'
+import type { ClientIo } from '../support/client-io.ts'
 
 interface ProduceFlags {
   readonly namesrv: string
@@ -31,7 +31,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
 
 async function produce(messages: readonly string[], flags: ProduceFlags, io: ClientIo): Promise<void> {
   const { namesrv, topic, tag, key } = flags
-  const more = { ...(tag === undefined ? {} : { tag }), ...(key === undefined ? {} : { keys: key }) }
+  const attributes = { ...(tag === undefined ? {} : { tag }), ...(key === undefined ? {} : { keys: key }) }
   await findTopic(flags, io)
   const producer = new Producer({
     namesrv,
@@ -47,13 +47,13 @@ async function produce(messages: readonly string[], flags: ProduceFlags, io: Cli
   let failed = 0
   let firstFailure: unknown
 
-  const settled = (error: Error | undefined): void => {
+  const onResult = (error: Error | undefined): void => {
     if (error === undefined) {
       acknowledged += 1
       return
     }
     // Report the first failure immediately, because the input may never end (`tail -f`).
-    if (failed === 0) note(io, `send failed, continuing: ${error.message}`)
+    if (failed === 0) printStatus(io, `send failed, continuing: ${error.message}`)
     failed += 1
     firstFailure ??= error
   }
@@ -61,14 +61,14 @@ async function produce(messages: readonly string[], flags: ProduceFlags, io: Cli
   for await (const body of bodies) {
     if (interrupted.aborted) break
     await producer.waitForCapacity()
-    producer.sendCallback({ topic, body, ...more }, settled)
+    producer.sendCallback({ topic, body, ...attributes }, onResult)
   }
   await producer.close()
   const seconds = (io.clock.monotonicMs() - startMs) / 1_000
   const rate = seconds > 0 ? `, ${Math.round(acknowledged / seconds)}/s` : ''
-  note(io, `${counted(acknowledged, 'message')} acknowledged in ${seconds.toFixed(1)} s${rate}`)
+  printStatus(io, `${pluralize(acknowledged, 'message')} acknowledged in ${seconds.toFixed(1)} s${rate}`)
   if (failed > 0)
-    throw new Error(`failed to send ${counted(failed, 'message')}; first error: ${errorMessage(firstFailure)}`)
+    throw new Error(`failed to send ${pluralize(failed, 'message')}; first error: ${errorMessage(firstFailure)}`)
 }
 
 /** The non-empty lines of standard input, byte for byte. */

@@ -1,7 +1,15 @@
 import type { Command } from 'commander'
 import { BrokerStats } from '../../client/admin/broker-stats.ts'
-import { jsonOption, namesrvOption, note, print, processIo, table, withConnection } from './client-io.ts'
-import type { ClientIo } from './client-io.ts'
+import {
+  jsonOption,
+  namesrvOption,
+  printStatus,
+  print,
+  processIo,
+  formatTable,
+  withConnection,
+} from '../support/client-io.ts'
+import type { ClientIo } from '../support/client-io.ts'
 
 interface ProducersFlags {
   readonly namesrv: string
@@ -17,13 +25,13 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .option('-g, --group <group>', 'limit to this producer group')
     .addOption(jsonOption())
     .action(({ group, json = false, ...flags }: ProducersFlags) =>
-      withConnection(flags, io, async (at) => {
-        const all = await new BrokerStats(at).producers()
+      withConnection(flags, io, async (connection) => {
+        const all = await new BrokerStats(connection).producers()
         const found = all.filter((producer) => group === undefined || producer.group === group)
         if (json) return print(io, `${JSON.stringify(found)}\n`)
-        if (found.length === 0) return note(io, 'no connected producers')
+        if (found.length === 0) return printStatus(io, 'no connected producers')
         const rows = found.map((row) => [row.group, row.clientId, row.address, row.language, row.brokerName])
-        await print(io, table(['group', 'client', 'address', 'language', 'broker'], rows))
+        await print(io, formatTable(['group', 'client', 'address', 'language', 'broker'], rows))
       }),
     )
 }

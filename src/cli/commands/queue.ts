@@ -1,8 +1,16 @@
 import type { Command } from 'commander'
 import { queueUnits } from '../../client/admin/queue-units.ts'
 import { integerArgument } from '../support/arguments.ts'
-import { jsonOption, namesrvOption, note, print, processIo, table, withConnection } from './client-io.ts'
-import type { ClientIo } from './client-io.ts'
+import {
+  jsonOption,
+  namesrvOption,
+  printStatus,
+  print,
+  processIo,
+  formatTable,
+  withConnection,
+} from '../support/client-io.ts'
+import type { ClientIo } from '../support/client-io.ts'
 
 interface QueueFlags {
   readonly namesrv: string
@@ -31,14 +39,14 @@ export function register(program: Command, io: ClientIo = processIo()): void {
 }
 
 function show({ topic, broker, queue: queueId, from, count, json = false, ...flags }: QueueFlags, io: ClientIo) {
-  return withConnection(flags, io, async (at) => {
+  return withConnection(flags, io, async (connection) => {
     const queue = { topic, brokerName: broker, queueId }
-    const found = await queueUnits(at, { queue, from, count })
+    const found = await queueUnits(connection, { queue, from, count })
     if (json) return print(io, `${JSON.stringify({ ...queue, ...found })}\n`)
     const { minQueueOffset, maxQueueOffset, units } = found
-    note(io, `${topic}/${queueId} on ${broker}: min offset ${minQueueOffset}, max offset ${maxQueueOffset}`)
-    if (units.length === 0) return note(io, `no entries at offset ${from}`)
+    printStatus(io, `${topic}/${queueId} on ${broker}: min offset ${minQueueOffset}, max offset ${maxQueueOffset}`)
+    if (units.length === 0) return printStatus(io, `no entries at offset ${from}`)
     const rows = units.map((unit) => [unit.queueOffset, unit.offset, unit.bytes, unit.tagsCode])
-    await print(io, table(['queue offset', 'offset', 'bytes', 'tags code'], rows))
+    await print(io, formatTable(['queue offset', 'offset', 'bytes', 'tags code'], rows))
   })
 }

@@ -4,12 +4,12 @@ import type { BrokerOptions } from '../../broker/config/options.ts'
 import { formatAddress, parseAddress } from '../../broker/config/options-values.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { systemRandom } from '../../lib/prng.ts'
-import { nodeSockets, type Place } from '../../net/sockets.ts'
+import { nodeSockets, type HostPort } from '../../net/sockets.ts'
 import { loadBrokerConfiguration } from '../../host/broker-configuration.ts'
-import { bytesText, note, notingLog, table, tell } from './client-io.ts'
-import type { ClientIo } from './client-io.ts'
+import { formatBytes, printStatus, stderrLog, formatTable, reportChange } from '../support/client-io.ts'
+import type { ClientIo } from '../support/client-io.ts'
 
-interface AloneFlags {
+interface SingleNodeFlags {
   readonly configFile: string
   readonly unsafe?: boolean
   readonly confirm?: boolean
@@ -17,51 +17,51 @@ interface AloneFlags {
 }
 
 /** A running host accepts connections quickly; an unreachable one may never respond. */
-const CONNECT_MS = 2_000
+const CONNECT_TIMEOUT_MS = 2_000
 
-export async function recoverAlone(flags: AloneFlags, io: ClientIo): Promise<void> {
+export async function recoverAlone(flags: SingleNodeFlags, io: ClientIo): Promise<void> {
   const { configFile, unsafe = false, confirm = false } = flags
   const { options } = await loadBrokerConfiguration({ configFile })
   const { nodeId, brokerName } = options
-  const parts = { log: notingLog(io), clock: io.clock, random: systemRandom, pid: process.pid }
-  const copy = await SingleNodeRecovery.open(options, parts)
+  const deps = { log: stderrLog(io), clock: io.clock, random: systemRandom, pid: process.pid }
+  const replica = await SingleNodeRecovery.open(options, deps)
   try {
-    const there = await othersThere(copy, options, io.clock)
-    note(io, describe(nodeId, brokerName, copy))
-    if (there.length > 0)
-      note(
+    const reachable = await reachableMembers(replica, options, io.clock)
+    printStatus(io, describe(nodeId, brokerName, replica))
+    if (reachable.length > 0)
+      printStatus(
         io,
-        `WARNING: other nodes are reachable: ${there.join(', ')}. If they belong to this group, start ${nodeId} normally instead.`,
+        `WARNING: other nodes are reachable: ${reachable.join(', ')}. If they belong to this group, start ${nodeId} normally instead.`,
       )
-    const isSafe = copy.flaws.length === 0 && there.length === 0
-    const unsaid = [...(unsafe || isSafe ? [] : ['--unsafe']), ...(confirm ? [] : ['--confirm'])]
-    const left = `Nothing was changed. To recover from this replica, add ${unsaid.join(' ')}`
-    if (!confirm) return note(io, left)
-    if (unsaid.length > 0) throw new Error(left)
-    const { others, isAlone } = copy
-    await copy.goOnAlone()
+    const isSafe = replica.flaws.length === 0 && reachable.length === 0
+    const missingFlags = [...(unsafe || isSafe ? [] : ['--unsafe']), ...(confirm ? [] : ['--confirm'])]
+    const unchangedMessage = `Nothing was changed. To recover from this replica, add ${missingFlags.join(' ')}`
+    if (!confirm) return printStatus(io, unchangedMessage)
+    if (missingFlags.length > 0) throw new Error(unchangedMessage)
+    const { others, isAlone } = replica
+    await replica.forceSingleNode()
     const line = isAlone
       ? `discarded the corrupt entries of ${nodeId}; you can now start it`
       : `${nodeId} is now the only voter in ${brokerName}; start it, then add nodes with raftmq member add`
-    await tell(io, flags, line, { command: 'recover', broker: brokerName, nodes: [nodeId], removed: others })
+    await reportChange(io, flags, line, { command: 'recover', broker: brokerName, nodes: [nodeId], removed: others })
   } finally {
-    await copy.close()
+    await replica.close()
   }
 }
 
-function describe(id: string, broker: string, copy: SingleNodeRecovery): string {
-  const { end, flaws, membership, others, lacks, lackedBytes, isAlone } = copy
+function describe(id: string, broker: string, replica: SingleNodeRecovery): string {
+  const { end, flaws, membership, others, lacks, lackedBytes, isAlone } = replica
   const state = flaws.length === 0 ? 'complete' : 'incomplete'
   const row = [id, state, end.term, end.index, new Date(end.timestampMs).toISOString()]
   const voters = [...new Set([...membership.voters, ...membership.outgoing])].join(', ')
   const entries = lacks.map(({ first, last }) => (first === last ? String(first) : `${first} to ${last}`)).join(', ')
   return [
-    table(['node', 'log', 'term', 'last index', 'stored'], [row]).trimEnd(),
+    formatTable(['node', 'log', 'term', 'last index', 'stored'], [row]).trimEnd(),
     ...flaws.map((flaw) => `The log is incomplete: ${flaw}.`),
     ...(lacks.length === 0
       ? []
       : [
-          `DATA LOSS if you continue: entries ${entries} (${bytesText(lackedBytes)}), which ${id} has not applied, including their messages and ` +
+          `DATA LOSS if you continue: entries ${entries} (${formatBytes(lackedBytes)}), which ${id} has not applied, including their messages and ` +
             'their changes to topics, groups and offsets.',
         ]),
     ...(isAlone
@@ -77,28 +77,28 @@ function describe(id: string, broker: string, copy: SingleNodeRecovery): string 
 /**
  * The other members whose peer ports accept connections. If they are running, the group may recover without data loss.
  */
-async function othersThere(
+async function reachableMembers(
   { membership, others }: SingleNodeRecovery,
   { dialPeers }: BrokerOptions,
   clock: Clock,
 ): Promise<string[]> {
-  const asked = others.map(async (id) => {
-    const place = dialPeers.find((peer) => peer.id === id) ?? parseAddress(membership.places?.[id] ?? '')
-    const isThere = place !== undefined && (await takesConnections(place, clock))
-    return isThere ? [`${id} at ${formatAddress(place)}`] : []
+  const probes = others.map(async (id) => {
+    const address = dialPeers.find((peer) => peer.id === id) ?? parseAddress(membership.places?.[id] ?? '')
+    const isReachable = address !== undefined && (await acceptsConnections(address, clock))
+    return isReachable ? [`${id} at ${formatAddress(address)}`] : []
   })
-  return (await Promise.all(asked)).flat()
+  return (await Promise.all(probes)).flat()
 }
 
-function takesConnections({ host, port }: Place, clock: Clock): Promise<boolean> {
+function acceptsConnections({ host, port }: HostPort, clock: Clock): Promise<boolean> {
   return new Promise((resolve) => {
-    const end = (isThere: boolean): void => {
+    const end = (isReachable: boolean): void => {
       timeout.cancel()
       socket.destroy()
-      resolve(isThere)
+      resolve(isReachable)
     }
     const socket = nodeSockets.connect({ host, port }, () => end(true))
-    const timeout = clock.after(CONNECT_MS, () => end(false))
+    const timeout = clock.after(CONNECT_TIMEOUT_MS, () => end(false))
     socket.once('error', () => end(false))
   })
 }

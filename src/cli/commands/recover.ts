@@ -1,9 +1,17 @@
 import { type Command, Option } from 'commander'
 import type { Admin, BrokerNode } from '../../client/admin/admin.ts'
 import { errorMessage } from '../../lib/errors.ts'
-import { misused } from '../support/arguments.ts'
-import { jsonOption, namesrvOption, note, processIo, table, tell, withAdmin } from './client-io.ts'
-import type { ClientIo } from './client-io.ts'
+import { usageError } from '../support/arguments.ts'
+import {
+  jsonOption,
+  namesrvOption,
+  printStatus,
+  processIo,
+  formatTable,
+  reportChange,
+  withAdmin,
+} from '../support/client-io.ts'
+import type { ClientIo } from '../support/client-io.ts'
 
 interface RecoverFlags {
   readonly namesrv: string
@@ -35,13 +43,13 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .option('--confirm', 'perform the recovery (default: dry run)')
     .addOption(jsonOption())
     .action((flags: RecoverFlags, command: Command) => {
-      return flags.forceSingleNode === true ? alone(flags, command, io) : recover(flags, command, io)
+      return flags.forceSingleNode === true ? forceSingleNode(flags, command, io) : recover(flags, command, io)
     })
 }
 
-async function alone({ configFile, ...flags }: RecoverFlags, command: Command, io: ClientIo): Promise<void> {
+async function forceSingleNode({ configFile, ...flags }: RecoverFlags, command: Command, io: ClientIo): Promise<void> {
   if (configFile === undefined)
-    misused(command, '--force-single-node requires -c with the .properties file of the node')
+    usageError(command, '--force-single-node requires -c with the .properties file of the node')
   // Loaded lazily because it depends on the storage engine.
   const { recoverAlone } = await import('./recover-single-node.ts')
   await recoverAlone({ ...flags, configFile }, io)
@@ -49,69 +57,70 @@ async function alone({ configFile, ...flags }: RecoverFlags, command: Command, i
 
 async function recover(flags: RecoverFlags, command: Command, io: ClientIo): Promise<void> {
   const { broker, unsafe = false, confirm = false } = flags
-  if (broker === undefined) misused(command, 'specify --broker, or --force-single-node if only one node survives')
-  if (!unsafe) misused(command, 'recovery may lose acknowledged messages; add --unsafe to accept this')
+  if (broker === undefined) usageError(command, 'specify --broker, or --force-single-node if only one node survives')
+  if (!unsafe) usageError(command, 'recovery may lose acknowledged messages; add --unsafe to accept this')
   await withAdmin(flags, io, async (admin) => {
     const nodes = (await admin.nodes()).filter(({ brokerName }) => brokerName === broker)
     if (nodes.length === 0) command.error(`error: broker group ${broker} is not registered with any name server`)
-    const answering = nodes.filter(({ runtime }) => runtime !== undefined)
-    const leader = answering.find((node) => valueOf(node, 'role').startsWith('leader'))
-    if (answering.length === 0) command.error(`error: no node of ${broker} responded`)
+    const responding = nodes.filter(({ runtime }) => runtime !== undefined)
+    const leader = responding.find((node) => runtimeValue(node, 'role').startsWith('leader'))
+    if (responding.length === 0) command.error(`error: no node of ${broker} responded`)
     if (leader !== undefined)
-      command.error(`error: ${broker} already has a leader (${valueOf(leader, 'nodeId')}); no recovery is needed`)
+      command.error(`error: ${broker} already has a leader (${runtimeValue(leader, 'nodeId')}); no recovery is needed`)
     // A node with an empty disk cannot vote until it completes its initial sync.
-    const voting = answering.filter((node) => !isEmpty(node))
-    const voters = valueOf(voting[0] ?? answering[0], 'voters').split(',')
-    const missing = voters.filter((id) => !voting.some((node) => valueOf(node, 'nodeId') === id))
+    const voting = responding.filter((node) => !isEmpty(node))
+    const voters = runtimeValue(voting[0] ?? responding[0], 'voters').split(',')
+    const missing = voters.filter((id) => !voting.some((node) => runtimeValue(node, 'nodeId') === id))
     if (2 * missing.length >= voters.length) {
       // The override stays active until a leader is elected. Without a majority now, the next node to return would help
       // decide the election, however incomplete its log is.
-      const there = voters.filter((id) => !missing.includes(id)).join(', ')
-      const empty = answering.filter(isEmpty).map((node) => valueOf(node, 'nodeId'))
-      const voteless = empty.length === 0 ? '' : `. These nodes have empty disks and cannot vote: ${empty.join(', ')}`
+      const available = voters.filter((id) => !missing.includes(id)).join(', ')
+      const empty = responding.filter(isEmpty).map((node) => runtimeValue(node, 'nodeId'))
+      const emptyDisksHint =
+        empty.length === 0 ? '' : `. These nodes have empty disks and cannot vote: ${empty.join(', ')}`
       command.error(
-        `error: the available voters (${there}) are not a majority of the voters (${voters.join(', ')}), so no leader can be elected. Nothing was ` +
-          `changed. Start more nodes and retry${voteless}. If no other node can be restored, use --force-single-node`,
+        `error: the available voters (${available}) are not a majority of the voters (${voters.join(', ')}), so no leader can be elected. Nothing was ` +
+          `changed. Start more nodes and retry${emptyDisksHint}. If no other node can be restored, use --force-single-node`,
       )
     }
-    note(io, describe(answering, voters, missing))
-    if (!confirm) return note(io, 'Nothing was changed. To recover and accept the data loss, add --confirm')
-    const untold = await tellAll(admin, voting)
-    const ids = voting.map((node) => valueOf(node, 'nodeId')).filter((id) => !untold.has(id))
+    printStatus(io, describe(responding, voters, missing))
+    if (!confirm) return printStatus(io, 'Nothing was changed. To recover and accept the data loss, add --confirm')
+    const failures = await overrideAll(admin, voting)
+    const ids = voting.map((node) => runtimeValue(node, 'nodeId')).filter((id) => !failures.has(id))
     const line =
-      untold.size === 0
+      failures.size === 0
         ? `${ids.join(', ')} will now elect the node with the most complete log`
         : `recovery enabled on: ${ids.length === 0 ? 'no nodes' : ids.join(', ')}`
-    await tell(io, flags, line, { command: 'recover', broker, nodes: ids })
-    if (untold.size === 0) return
-    const reasons = [...untold].map(([id, reason]) => `the request to ${id} failed (${reason})`)
+    await reportChange(io, flags, line, { command: 'recover', broker, nodes: ids })
+    if (failures.size === 0) return
+    const reasons = [...failures].map(([id, reason]) => `the request to ${id} failed (${reason})`)
     command.error(`error: ${reasons.join('; ')}. If ${broker} does not elect a leader soon, repeat the command`)
   })
 }
 
 /** Sends the override to every node, even if some fail. Resolves with the error messages by node ID. */
-async function tellAll(admin: Admin, nodes: readonly BrokerNode[]): Promise<ReadonlyMap<string, string>> {
-  const untold = new Map<string, string>()
-  const voters = nodes.map((node) => valueOf(node, 'nodeId'))
-  const tellOne = async (node: BrokerNode): Promise<void> => {
+async function overrideAll(admin: Admin, nodes: readonly BrokerNode[]): Promise<ReadonlyMap<string, string>> {
+  const failures = new Map<string, string>()
+  const voters = nodes.map((node) => runtimeValue(node, 'nodeId'))
+  const overrideOne = async (node: BrokerNode): Promise<void> => {
     try {
       await admin.acceptUntrustedVotes(node.address, voters)
     } catch (error) {
-      untold.set(valueOf(node, 'nodeId'), errorMessage(error))
+      failures.set(runtimeValue(node, 'nodeId'), errorMessage(error))
     }
   }
-  await Promise.all(nodes.map(tellOne))
-  return untold
+  await Promise.all(nodes.map(overrideOne))
+  return failures
 }
 
-function describe(answering: readonly BrokerNode[], voters: readonly string[], missing: readonly string[]): string {
-  const rows = answering.map((node) => [
-    valueOf(node, 'nodeId'),
-    isEmpty(node) ? 'empty' : valueOf(node, 'trusted') === 'true' ? 'complete' : 'possibly incomplete',
-    valueOf(node, 'term'),
-    valueOf(node, 'lastIndex'),
+function describe(responding: readonly BrokerNode[], voters: readonly string[], missing: readonly string[]): string {
+  const rows = responding.map((node) => [
+    runtimeValue(node, 'nodeId'),
+    isEmpty(node) ? 'empty' : runtimeValue(node, 'trusted') === 'true' ? 'complete' : 'possibly incomplete',
+    runtimeValue(node, 'term'),
+    runtimeValue(node, 'lastIndex'),
   ])
-  const text = table(['node', 'log', 'term', 'last index'], rows)
+  const text = formatTable(['node', 'log', 'term', 'last index'], rows)
   if (missing.length === 0) {
     return (
       `${text}All voters (${voters.join(', ')}) are available. The group elects a leader automatically unless the tail of a log is corrupt.\n` +
@@ -126,9 +135,9 @@ function describe(answering: readonly BrokerNode[], voters: readonly string[], m
 }
 
 function isEmpty(node: BrokerNode): boolean {
-  return valueOf(node, 'filled') === 'false'
+  return runtimeValue(node, 'filled') === 'false'
 }
 
-function valueOf(node: BrokerNode | undefined, key: string): string {
+function runtimeValue(node: BrokerNode | undefined, key: string): string {
   return node?.runtime?.get(`raftmq.${key}`) ?? ''
 }

@@ -4,8 +4,8 @@ import { BrokerStats } from '../../client/admin/broker-stats.ts'
 import type { AdminConnection } from '../../client/admin/connection.ts'
 import { topicConsumers } from '../../client/admin/topic-consumers.ts'
 import { isUserTopic } from '../support/user-topics.ts'
-import { jsonOption, namesrvOption, print, processIo, table, withConnection } from './client-io.ts'
-import type { ClientIo } from './client-io.ts'
+import { jsonOption, namesrvOption, print, processIo, formatTable, withConnection } from '../support/client-io.ts'
+import type { ClientIo } from '../support/client-io.ts'
 
 interface StatsFlags {
   readonly namesrv: string
@@ -35,20 +35,20 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .option('-t, --topic <topic>', 'limit to this topic')
     .option('--all', 'include system topics')
     .addOption(jsonOption())
-    .action((flags: StatsFlags) => withConnection(flags, io, (at) => stats(at, flags, io)))
+    .action((flags: StatsFlags) => withConnection(flags, io, (connection) => stats(connection, flags, io)))
 }
 
 async function stats(
-  at: AdminConnection,
+  connection: AdminConnection,
   { topic, all = false, json = false }: StatsFlags,
   io: ClientIo,
 ): Promise<void> {
-  if (topic !== undefined) await at.requireRoute(topic)
-  const brokers = await at.brokers()
-  const topics = topic === undefined ? await new Admin(at).topics() : [topic]
+  if (topic !== undefined) await connection.requireRoute(topic)
+  const brokers = await connection.brokers()
+  const topics = topic === undefined ? await new Admin(connection).topics() : [topic]
   const rows: Row[] = []
   for (const name of topics)
-    if (all || topic !== undefined || isUserTopic(name, brokers)) rows.push(...(await rowsOf(at, name)))
+    if (all || topic !== undefined || isUserTopic(name, brokers)) rows.push(...(await topicRows(connection, name)))
   if (json) return print(io, `${JSON.stringify(rows)}\n`)
   const cells = rows.map((row) => [
     row.topic,
@@ -59,21 +59,21 @@ async function stats(
     row.inLast24h,
     row.outLast24h,
   ])
-  await print(io, table(['topic', 'group', 'lag', 'in/s', 'out/s', 'in 24 h', 'out 24 h'], cells))
+  await print(io, formatTable(['topic', 'group', 'lag', 'in/s', 'out/s', 'in 24 h', 'out 24 h'], cells))
 }
 
-async function rowsOf(at: AdminConnection, topic: string): Promise<Row[]> {
-  const figures = new BrokerStats(at)
-  const incoming = await figures.incoming(topic)
-  const head = { topic, inPerSecond: incoming.perSecond, inLast24h: incoming.last24h }
-  const groups = await topicConsumers(at, topic)
-  if (groups.length === 0) return [{ ...head, group: null, lag: 0, outPerSecond: 0, outLast24h: 0 }]
+async function topicRows(connection: AdminConnection, topic: string): Promise<Row[]> {
+  const brokerStats = new BrokerStats(connection)
+  const incoming = await brokerStats.incoming(topic)
+  const common = { topic, inPerSecond: incoming.perSecond, inLast24h: incoming.last24h }
+  const groups = await topicConsumers(connection, topic)
+  if (groups.length === 0) return [{ ...common, group: null, lag: 0, outPerSecond: 0, outLast24h: 0 }]
   const rows: Row[] = []
   for (const group of groups) {
-    const outgoing = await figures.outgoing(topic, group)
-    const queues = (await new Admin(at).groupStats(group)).filter(({ queue }) => queue.topic === topic)
+    const outgoing = await brokerStats.outgoing(topic, group)
+    const queues = (await new Admin(connection).groupStats(group)).filter(({ queue }) => queue.topic === topic)
     const lag = queues.reduce((sum, { lag }) => sum + lag, 0)
-    rows.push({ ...head, group, lag, outPerSecond: outgoing.perSecond, outLast24h: outgoing.last24h })
+    rows.push({ ...common, group, lag, outPerSecond: outgoing.perSecond, outLast24h: outgoing.last24h })
   }
   return rows
 }

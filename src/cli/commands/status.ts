@@ -5,16 +5,24 @@ import { textOf } from '../../client/core/java-json.ts'
 import { LEADER_ID } from '../../client/core/topic-route.ts'
 import { NamesrvRejections, type NamesrvReport, PeerRefusals } from '../../remoting/bodies/namesrv.ts'
 import {
-  cutQueuesOf,
-  type CutQueueStatus,
-  lossesOf,
+  parseTruncatedQueues,
+  type TruncatedQueueStatus,
+  parseLosses,
   type LossStatus,
-  rottenOf,
-  type RottenStatus,
+  parseCorruptMessages,
+  type CorruptMessagesStatus,
 } from '../../client/admin/loss-status.ts'
-import { cutQueuesText, lossText, rottenText } from './loss-text.ts'
-import { bytesText, jsonOption, namesrvOption, print, processIo, table, withConnection } from './client-io.ts'
-import type { ClientIo } from './client-io.ts'
+import { truncatedQueuesText, lossText, corruptMessagesText } from './data-loss-report.ts'
+import {
+  formatBytes,
+  jsonOption,
+  namesrvOption,
+  print,
+  processIo,
+  formatTable,
+  withConnection,
+} from '../support/client-io.ts'
+import type { ClientIo } from '../support/client-io.ts'
 
 interface StatusFlags {
   readonly namesrv: string
@@ -59,8 +67,8 @@ interface NodeStatus {
   readonly clusterId: string | null
   readonly followers: readonly FollowerStatus[]
   readonly losses: readonly LossStatus[]
-  readonly truncatedQueues: readonly CutQueueStatus[]
-  readonly corruptMessages: readonly RottenStatus[]
+  readonly truncatedQueues: readonly TruncatedQueueStatus[]
+  readonly corruptMessages: readonly CorruptMessagesStatus[]
   readonly error: string | null
 }
 
@@ -81,11 +89,11 @@ export function register(program: Command, io: ClientIo = processIo()): void {
 
 async function status(flags: StatusFlags, io: ClientIo): Promise<void> {
   const { namesrv, json = false } = flags
-  const [found, report] = await withConnection(flags, io, (at) =>
-    Promise.all([new Admin(at).nodes(), new NameServers(at).report()]),
+  const [brokerNodes, report] = await withConnection(flags, io, (connection) =>
+    Promise.all([new Admin(connection).nodes(), new NameServers(connection).report()]),
   )
-  const nodes = found.map(nodeStatus)
-  const problems = problemsOf(found, report)
+  const nodes = brokerNodes.map(nodeStatus)
+  const problems = findProblems(brokerNodes, report)
   const reported = {
     rejected: report.rejected.map(({ isRival: isConflictingMaster, ...broker }) => ({
       ...broker,
@@ -95,7 +103,9 @@ async function status(flags: StatusFlags, io: ClientIo): Promise<void> {
   }
   await print(
     io,
-    json ? `${JSON.stringify({ namesrv, nodes, ...reported, problems })}\n` : `${describe(nodes)}${reportText(report)}`,
+    json
+      ? `${JSON.stringify({ namesrv, nodes, ...reported, problems })}\n`
+      : `${describe(nodes)}${namesrvReportText(report)}`,
   )
   if (problems.length > 0) throw new Error(problems.join('; '))
 }
@@ -106,7 +116,7 @@ function nodeStatus(node: BrokerNode): NodeStatus {
     const value = text(key)
     return value === null || value === '' || Number.isNaN(Number(value)) ? null : Number(value)
   }
-  const truth = (key: string): boolean | null => (text(key) === null ? null : text(key) === 'true')
+  const flag = (key: string): boolean | null => (text(key) === null ? null : text(key) === 'true')
   const { brokerName, cluster, brokerId, address, error } = node
   return {
     broker: brokerName,
@@ -116,7 +126,7 @@ function nodeStatus(node: BrokerNode): NodeStatus {
     pid: number('pid'),
     version: text('version'),
     address,
-    role: text('role') ?? roleOfSilent(node),
+    role: text('role') ?? inferRole(node),
     leader: text('leader'),
     mode: { flush: text('mode.flush'), replication: text('mode.replication') },
     term: number('term'),
@@ -125,13 +135,13 @@ function nodeStatus(node: BrokerNode): NodeStatus {
     stableIndex: number('stableIndex'),
     flushedOffset: number('flushedOffset'),
     bytesOnDisk: number('bytesOnDisk'),
-    trusted: truth('trusted'),
-    diskFull: truth('diskFull'),
+    trusted: flag('trusted'),
+    diskFull: flag('diskFull'),
     clusterId: text('clusterId'),
-    followers: followersOf(text('followers')),
-    losses: lossesOf(text('losses')),
-    truncatedQueues: cutQueuesOf(text('cutQueues')),
-    corruptMessages: rottenOf(text('rottenMessages')),
+    followers: parseFollowers(text('followers')),
+    losses: parseLosses(text('losses')),
+    truncatedQueues: parseTruncatedQueues(text('cutQueues')),
+    corruptMessages: parseCorruptMessages(text('rottenMessages')),
     error: error ?? null,
   }
 }
@@ -140,12 +150,12 @@ function nodeStatus(node: BrokerNode): NodeStatus {
  * The role of a node that reports none: a stock RocketMQ broker, a node that rejected the request, or an unreachable
  * node.
  */
-function roleOfSilent({ brokerId, error, responseCode }: BrokerNode): string {
+function inferRole({ brokerId, error, responseCode }: BrokerNode): string {
   if (error === undefined) return brokerId === 0 ? 'master' : 'slave'
   return responseCode === undefined ? 'unreachable' : 'rejected'
 }
 
-function followersOf(text: string | null): FollowerStatus[] {
+function parseFollowers(text: string | null): FollowerStatus[] {
   if (text === null) return []
   let rows: unknown
   try {
@@ -175,13 +185,13 @@ function describe(nodes: readonly NodeStatus[]): string {
   const groups = [...new Set(nodes.map((node) => node.broker))]
   return groups
     .map((broker) => {
-      const answers = nodes.filter((node) => node.broker === broker)
-      const leader = answers.find((node) => node.role === 'leader' || (node.brokerId === 0 && node.error === null))
-      const members = answers.map((node) => ({ ...node, id: node.id ?? silentId(node, answers, leader) }))
-      const isRefused = leader === undefined && answers.some(({ role }) => role === 'rejected')
-      const head = isRefused ? `${broker}: status request rejected` : heading(broker, leader)
-      const losses = `${lossText(leader)}${cutQueuesText(answers)}${rottenText(answers)}`
-      return `${head}\n${nodeTable(members, leader)}${troubles(members)}${losses}`
+      const groupNodes = nodes.filter((node) => node.broker === broker)
+      const leader = groupNodes.find((node) => node.role === 'leader' || (node.brokerId === 0 && node.error === null))
+      const members = groupNodes.map((node) => ({ ...node, id: node.id ?? inferNodeId(node, groupNodes, leader) }))
+      const isRejected = leader === undefined && groupNodes.some(({ role }) => role === 'rejected')
+      const head = isRejected ? `${broker}: status request rejected` : heading(broker, leader)
+      const losses = `${lossText(leader)}${truncatedQueuesText(groupNodes)}${corruptMessagesText(groupNodes)}`
+      return `${head}\n${nodeTable(members, leader)}${nodeErrors(members)}${losses}`
     })
     .join('\n')
 }
@@ -194,18 +204,23 @@ function heading(broker: string, leader: NodeStatus | undefined): string {
 }
 
 /** Infers the ID of a node that did not report one from the leader's list of followers. */
-function silentId(
+function inferNodeId(
   { brokerId }: NodeStatus,
-  answers: readonly NodeStatus[],
+  groupNodes: readonly NodeStatus[],
   leader: NodeStatus | undefined,
 ): string | null {
-  const free = (leader?.followers ?? []).map(({ id }) => id).filter((id) => !answers.some((node) => node.id === id))
+  const unclaimed = (leader?.followers ?? [])
+    .map(({ id }) => id)
+    .filter((id) => !groupNodes.some((node) => node.id === id))
   // A follower `nK` registers as brokerId K + 1; a former leader may still be registered as 0.
-  return free.find((id) => Number(id.slice(1)) + 1 === brokerId) ?? (free.length === 1 ? (free[0] ?? null) : null)
+  return (
+    unclaimed.find((id) => Number(id.slice(1)) + 1 === brokerId) ??
+    (unclaimed.length === 1 ? (unclaimed[0] ?? null) : null)
+  )
 }
 
 /** The errors of nodes that did not respond, printed below the table. */
-function troubles(members: readonly NodeStatus[]): string {
+function nodeErrors(members: readonly NodeStatus[]): string {
   return members.flatMap((node) => (node.error === null ? [] : [`  ${nodeName(node)}: ${node.error}\n`])).join('')
 }
 
@@ -217,43 +232,47 @@ function nodeName({ id, brokerId }: NodeStatus): string {
 interface Column {
   readonly head: string
   /** `follower` is the leader's view of the node. */
-  readonly of: (node: NodeStatus, follower: FollowerStatus | undefined) => string
+  readonly cell: (node: NodeStatus, follower: FollowerStatus | undefined) => string
   /** The cell for a follower that is not registered with a name server. Defaults to `UNKNOWN`. */
-  readonly ofAbsent?: (follower: FollowerStatus) => string
+  readonly unregisteredCell?: (follower: FollowerStatus) => string
 }
 
 const columns: readonly Column[] = [
-  { head: '  node', of: (node) => `  ${nodeName(node)}`, ofAbsent: ({ id }) => `  ${id}` },
-  { head: 'pid', of: ({ pid }) => shown(pid) },
-  { head: 'address', of: ({ address }) => address },
-  { head: 'role', of: roleText, ofAbsent: (row) => (heard(row) ? 'not registered' : 'down') },
-  { head: 'last index', of: ({ lastIndex }) => shown(lastIndex) },
-  { head: 'commit index', of: ({ commitIndex }) => shown(commitIndex) },
-  { head: 'flushed bytes', of: ({ flushedOffset }) => shown(flushedOffset) },
-  { head: 'lag entries', of: (_node, row) => (row === undefined ? UNKNOWN : lagText(row)), ofAbsent: lagText },
-  { head: 'disk usage', of: ({ bytesOnDisk: bytes }) => (bytes === null ? UNKNOWN : bytesText(bytes)) },
-  { head: 'version', of: ({ version }) => (version === null || version === '' ? UNKNOWN : version) },
+  { head: '  node', cell: (node) => `  ${nodeName(node)}`, unregisteredCell: ({ id }) => `  ${id}` },
+  { head: 'pid', cell: ({ pid }) => formatNumber(pid) },
+  { head: 'address', cell: ({ address }) => address },
+  { head: 'role', cell: roleText, unregisteredCell: (row) => (hasRecentContact(row) ? 'not registered' : 'down') },
+  { head: 'last index', cell: ({ lastIndex }) => formatNumber(lastIndex) },
+  { head: 'commit index', cell: ({ commitIndex }) => formatNumber(commitIndex) },
+  { head: 'flushed bytes', cell: ({ flushedOffset }) => formatNumber(flushedOffset) },
+  {
+    head: 'lag entries',
+    cell: (_node, row) => (row === undefined ? UNKNOWN : lagText(row)),
+    unregisteredCell: lagText,
+  },
+  { head: 'disk usage', cell: ({ bytesOnDisk: bytes }) => (bytes === null ? UNKNOWN : formatBytes(bytes)) },
+  { head: 'version', cell: ({ version }) => (version === null || version === '' ? UNKNOWN : version) },
 ]
 
 function nodeTable(members: readonly NodeStatus[], leader: NodeStatus | undefined): string {
   const followers = leader?.followers ?? []
   const rows = members.map((node) => {
     const follower = followers.find(({ id }) => id === node.id)
-    return columns.map(({ of }) => of(node, follower))
+    return columns.map(({ cell }) => cell(node, follower))
   })
-  const absent = followers
+  const unregistered = followers
     .filter(({ id }) => !members.some((node) => node.id === id))
-    .map((row) => columns.map(({ ofAbsent }) => ofAbsent?.(row) ?? UNKNOWN))
+    .map((row) => columns.map(({ unregisteredCell }) => unregisteredCell?.(row) ?? UNKNOWN))
   const head = columns.map((column) => column.head)
-  return table(head, [...rows, ...absent])
+  return formatTable(head, [...rows, ...unregistered])
 }
 
 function roleText(node: NodeStatus, follower: FollowerStatus | undefined): string {
-  if (node.role !== 'unreachable') return `${node.role}${ailments(node, follower)}`
-  return heard(follower) ? 'no response' : 'down'
+  if (node.role !== 'unreachable') return `${node.role}${conditions(node, follower)}`
+  return hasRecentContact(follower) ? 'no response' : 'down'
 }
 
-function ailments({ trusted, diskFull }: NodeStatus, follower: FollowerStatus | undefined): string {
+function conditions({ trusted, diskFull }: NodeStatus, follower: FollowerStatus | undefined): string {
   const log = trusted === false ? ' (log possibly incomplete)' : follower?.state === 'filling' ? ' (initial sync)' : ''
   return `${log}${diskFull === true ? ' (disk full)' : ''}`
 }
@@ -261,46 +280,46 @@ function ailments({ trusted, diskFull }: NodeStatus, follower: FollowerStatus | 
 /**
  * Followers respond to heartbeats many times per second, so one that is silent for this long is down or partitioned.
  */
-const SILENT_MS = 2_000
+const DOWN_AFTER_MS = 2_000
 
-function heard(follower: FollowerStatus | undefined): boolean {
-  return follower === undefined || follower.lastContactMs < SILENT_MS
+function hasRecentContact(follower: FollowerStatus | undefined): boolean {
+  return follower === undefined || follower.lastContactMs < DOWN_AFTER_MS
 }
 
 function lagText({ lagEntries, lagBytes }: FollowerStatus): string {
-  return lagEntries === 0 ? '0' : `${lagEntries} (${bytesText(lagBytes)})`
+  return lagEntries === 0 ? '0' : `${lagEntries} (${formatBytes(lagBytes)})`
 }
 
-function shown(value: number | null): string {
+function formatNumber(value: number | null): string {
   return value === null ? UNKNOWN : String(value)
 }
 
 /** The problems that make `raftmq status` exit with code 1. */
-export function problemsOf(nodes: readonly BrokerNode[], report: NamesrvReport): string[] {
+export function findProblems(nodes: readonly BrokerNode[], report: NamesrvReport): string[] {
   if (nodes.length === 0) return ['no broker is registered']
   if (nodes.every(({ runtime }) => runtime === undefined)) return ['no node reported its status']
   const groups = [...new Set(nodes.map(({ brokerName }) => brokerName))]
-  const rivalled = new Set(report.rejected.filter(({ isRival }) => isRival).map(({ brokerName }) => brokerName))
+  const conflicting = new Set(report.rejected.filter(({ isRival }) => isRival).map(({ brokerName }) => brokerName))
   return [
     ...groups.flatMap((group) => leaderProblem(group, nodes) ?? []),
-    ...[...rivalled].map((group) => `${group} has conflicting masters`),
+    ...[...conflicting].map((group) => `${group} has conflicting masters`),
     ...nodes.flatMap((node) =>
-      rejectionsOf(node).map(({ namesrv, reason }) => `name server ${namesrv} rejects ${node.address}: ${reason}`),
+      parseRejections(node).map(({ namesrv, reason }) => `name server ${namesrv} rejects ${node.address}: ${reason}`),
     ),
     ...nodes.flatMap((node) =>
-      peerRefusalsOf(node).map(({ peer, reason }) => `${node.address} cannot join its peer ${peer}: ${reason}`),
+      parsePeerRejections(node).map(({ peer, reason }) => `${node.address} cannot join its peer ${peer}: ${reason}`),
     ),
   ]
 }
 
 /** Any client can trigger a rejection, so these lines alone do not fail the command. */
-function reportText({ rejected, authRefusals }: NamesrvReport): string {
+function namesrvReportText({ rejected, authRefusals }: NamesrvReport): string {
   const lines = rejected.map(
     ({ brokerName, address, reason, isRival }) =>
       `${brokerName}: ${isRival ? 'CONFLICTING MASTER' : 'the name server rejected'} ${address}: ${reason}\n`,
   )
-  const refusals = [...authRefusals.values()].reduce((sum, count) => sum + count, 0)
-  if (refusals > 0) lines.push(`name server authentication failures: ${refusals}\n`)
+  const failures = [...authRefusals.values()].reduce((sum, count) => sum + count, 0)
+  if (failures > 0) lines.push(`name server authentication failures: ${failures}\n`)
   return lines.join('')
 }
 
@@ -308,14 +327,14 @@ function leaderProblem(group: string, nodes: readonly BrokerNode[]): string | un
   const leader = nodes.find(({ brokerName, brokerId }) => brokerName === group && brokerId === LEADER_ID)
   if (leader?.responseCode !== undefined) return `the leader of ${group} rejected the status request`
   // Stock brokers report no role.
-  const leads = leader?.runtime !== undefined && (leader.runtime.get('raftmq.role') ?? 'leader') === 'leader'
-  return leads ? undefined : `${group} has no leader`
+  const isLeader = leader?.runtime !== undefined && (leader.runtime.get('raftmq.role') ?? 'leader') === 'leader'
+  return isLeader ? undefined : `${group} has no leader`
 }
 
-function rejectionsOf({ runtime }: BrokerNode): NamesrvRejections {
+function parseRejections({ runtime }: BrokerNode): NamesrvRejections {
   return NamesrvRejections.decode(Buffer.from(runtime?.get('raftmq.namesrvRejections') ?? '[]'))
 }
 
-function peerRefusalsOf({ runtime }: BrokerNode): PeerRefusals {
+function parsePeerRejections({ runtime }: BrokerNode): PeerRefusals {
   return PeerRefusals.decode(Buffer.from(runtime?.get('raftmq.peerRefusals') ?? '[]'))
 }

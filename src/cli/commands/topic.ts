@@ -5,22 +5,22 @@ import type { AdminConnection } from '../../client/admin/connection.ts'
 import { OrderedTopics } from '../../client/admin/ordered-topics.ts'
 import { topicSettings, type TopicSettings } from '../../client/admin/topic-configs.ts'
 import { leaderOf } from '../../client/core/topic-route.ts'
-import { integerArgument, misused } from '../support/arguments.ts'
+import { integerArgument, usageError } from '../support/arguments.ts'
 import { isUserTopic } from '../support/user-topics.ts'
 import { allocateQueuesBy, allocateStrategies } from '../../client/consumer/allocate-queues.ts'
 import {
-  counted,
+  pluralize,
   jsonOption,
   namesrvOption,
-  note,
+  printStatus,
   print,
   processIo,
-  table,
-  tell,
+  formatTable,
+  reportChange,
   withAdmin,
   withConnection,
-} from './client-io.ts'
-import type { ClientIo } from './client-io.ts'
+} from '../support/client-io.ts'
+import type { ClientIo } from '../support/client-io.ts'
 
 interface TopicFlags {
   readonly namesrv: string
@@ -38,9 +38,9 @@ interface CreateFlags extends TopicFlags {
   readonly type?: string
 }
 
-const types = ['NORMAL', 'FIFO', 'DELAY', 'TRANSACTION', 'MIXED', 'UNSPECIFIED']
-const QUEUES = integerArgument(1, 1_024)
-const NEW = { queues: 4, permission: 'rw' } as const
+const messageTypes = ['NORMAL', 'FIFO', 'DELAY', 'TRANSACTION', 'MIXED', 'UNSPECIFIED']
+const queueCountArgument = integerArgument(1, 1_024)
+const DEFAULTS = { queues: 4, permission: 'rw' } as const
 
 export function register(program: Command, io: ClientIo = processIo()): void {
   const topic = program.command('topic').summary('create, list, show or delete topics').description('Manage topics.')
@@ -48,14 +48,15 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .command('create <topic>')
     .description('create a topic, or update the specified settings of an existing topic')
     .addOption(namesrvOption())
-    .option('--queues <n>', `queues per broker group (default for a new topic: ${NEW.queues})`, QUEUES)
-    .option('--read-queues <n>', 'number of read queues; overrides --queues', QUEUES)
-    .option('--write-queues <n>', 'number of write queues; overrides --queues', QUEUES)
+    .option('--queues <n>', `queues per broker group (default for a new topic: ${DEFAULTS.queues})`, queueCountArgument)
+    .option('--read-queues <n>', 'number of read queues; overrides --queues', queueCountArgument)
+    .option('--write-queues <n>', 'number of write queues; overrides --queues', queueCountArgument)
     .option('--broker <name>', 'limit to this broker group')
     .addOption(
-      new Option('--permission <permission>', `client permission (default for a new topic: ${NEW.permission})`).choices(
-        ['r', 'w', 'rw'],
-      ),
+      new Option(
+        '--permission <permission>',
+        `client permission (default for a new topic: ${DEFAULTS.permission})`,
+      ).choices(['r', 'w', 'rw']),
     )
     .option(
       '--ordered',
@@ -66,10 +67,12 @@ export function register(program: Command, io: ClientIo = processIo()): void {
       new Option(
         '--type <type>',
         'the message.type attribute; enforced by a proxy, or with enableTopicMessageTypeCheck=true',
-      ).choices(types),
+      ).choices(messageTypes),
     )
     .addOption(jsonOption())
-    .action((name: string, flags: CreateFlags) => withConnection(flags, io, (at) => create(at, name, flags, io)))
+    .action((name: string, flags: CreateFlags) =>
+      withConnection(flags, io, (connection) => create(connection, name, flags, io)),
+    )
   topic
     .command('list')
     .description('list topics')
@@ -89,43 +92,43 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .addOption(namesrvOption())
     .addOption(jsonOption())
     .action((name: string, flags: TopicFlags) => withAdmin(flags, io, (admin) => remove(admin, name, flags, io)))
-  addTopicQueues(topic, io)
+  addQueueCommands(topic, io)
 }
 
 function queuesText(read: number, write: number): string {
-  return read === write ? counted(read, 'queue') : `${read} read queues, ${write} write queues`
+  return read === write ? pluralize(read, 'queue') : `${read} read queues, ${write} write queues`
 }
 
-async function create(at: AdminConnection, topic: string, flags: CreateFlags, io: ClientIo): Promise<void> {
+async function create(connection: AdminConnection, topic: string, flags: CreateFlags, io: ClientIo): Promise<void> {
   const { queues, readQueues = queues, writeQueues = queues, broker, type: messageType } = flags
   const where = broker === undefined ? {} : { broker }
-  const before = await topicSettings(at, topic, where)
-  const shape = {
-    readQueues: readQueues ?? asBefore(before, 'readQueues') ?? NEW.queues,
-    writeQueues: writeQueues ?? asBefore(before, 'writeQueues') ?? NEW.queues,
-    permission: flags.permission ?? asBefore(before, 'permission') ?? NEW.permission,
-    ordered: flags.ordered ?? asBefore(before, 'ordered') ?? false,
+  const existing = await topicSettings(connection, topic, where)
+  const config = {
+    readQueues: readQueues ?? currentSetting(existing, 'readQueues') ?? DEFAULTS.queues,
+    writeQueues: writeQueues ?? currentSetting(existing, 'writeQueues') ?? DEFAULTS.queues,
+    permission: flags.permission ?? currentSetting(existing, 'permission') ?? DEFAULTS.permission,
+    ordered: flags.ordered ?? currentSetting(existing, 'ordered') ?? false,
   }
-  const brokers = await new Admin(at).createTopic({ topic, ...shape, messageType, ...where })
-  if (flags.ordered === false && broker === undefined) await new OrderedTopics(at).delete(topic)
-  const line = `${topic}: ${queuesText(shape.readQueues, shape.writeQueues)} on ${brokers.join(', ')}`
-  const readBefore = Math.max(0, ...before.map((old) => old.readQueues))
-  if (shape.readQueues < readBefore) {
-    const rest = `warning: queues ${shape.readQueues} and above are no longer consumed, even if they contain messages`
-    note(io, `${rest}; use --read-queues ${readBefore} to consume them again`)
+  const brokers = await new Admin(connection).createTopic({ topic, ...config, messageType, ...where })
+  if (flags.ordered === false && broker === undefined) await new OrderedTopics(connection).delete(topic)
+  const line = `${topic}: ${queuesText(config.readQueues, config.writeQueues)} on ${brokers.join(', ')}`
+  const previousReadQueues = Math.max(0, ...existing.map((old) => old.readQueues))
+  if (config.readQueues < previousReadQueues) {
+    const warning = `warning: queues ${config.readQueues} and above are no longer consumed, even if they contain messages`
+    printStatus(io, `${warning}; use --read-queues ${previousReadQueues} to consume them again`)
   }
-  await tell(io, flags, line, { command: 'topic create', topic, ...shape, type: messageType ?? null, brokers })
+  await reportChange(io, flags, line, { command: 'topic create', topic, ...config, type: messageType ?? null, brokers })
 }
 
 /**
  * The current value of a setting that was not specified. Resetting it to the default could, for example, hide queues
  * that still contain messages.
  */
-function asBefore<Key extends keyof TopicSettings>(
-  shapes: readonly TopicSettings[],
+function currentSetting<Key extends keyof TopicSettings>(
+  configs: readonly TopicSettings[],
   key: Key,
 ): TopicSettings[Key] | undefined {
-  const [value, ...others] = new Set(shapes.map((shape) => shape[key]))
+  const [value, ...others] = new Set(configs.map((config) => config[key]))
   if (others.length === 0) return value
   throw new Error(
     'the topic is configured differently across broker groups; specify --queues, --permission and --ordered, or select one with --broker',
@@ -166,16 +169,16 @@ async function show(admin: Admin, topic: string, { json = false }: TopicFlags, i
     maxOffset - minOffset,
     lastUpdateMs > 0 ? new Date(lastUpdateMs).toISOString() : '–',
   ])
-  await print(io, `${topic}: ${counted(messages, 'message')} in ${counted(stats.length, 'queue')} on ${where}\n`)
-  await print(io, table(['broker', 'queue', 'min offset', 'max offset', 'messages', 'last stored'], rows))
+  await print(io, `${topic}: ${pluralize(messages, 'message')} in ${pluralize(stats.length, 'queue')} on ${where}\n`)
+  await print(io, formatTable(['broker', 'queue', 'min offset', 'max offset', 'messages', 'last stored'], rows))
 }
 
 async function remove(admin: Admin, topic: string, flags: TopicFlags, io: ClientIo): Promise<void> {
   await admin.deleteTopic(topic)
-  await tell(io, flags, `${topic}: deleted`, { command: 'topic delete', topic })
+  await reportChange(io, flags, `${topic}: deleted`, { command: 'topic delete', topic })
 }
 
-interface ShareFlags {
+interface AllocateFlags {
   readonly namesrv: string
   readonly clients: readonly string[]
   readonly strategy: string
@@ -189,15 +192,15 @@ interface OrderFlags {
   readonly json?: boolean
 }
 
-function addTopicQueues(topic: Command, io: ClientIo): void {
+function addQueueCommands(topic: Command, io: ClientIo): void {
   topic
     .command('allocate <topic>')
     .description('preview how the queues would be allocated to a set of consumers')
     .addOption(namesrvOption())
-    .requiredOption('--clients <ids>', 'comma-separated client IDs', names)
+    .requiredOption('--clients <ids>', 'comma-separated client IDs', clientIdsArgument)
     .addOption(new Option('--strategy <name>', 'allocation strategy').choices(allocateStrategies).default('averagely'))
     .addOption(jsonOption())
-    .action((name: string, flags: ShareFlags) => share(name, flags, io))
+    .action((name: string, flags: AllocateFlags) => showAllocation(name, flags, io))
   topic
     .command('order <topic>')
     .description(
@@ -209,43 +212,47 @@ function addTopicQueues(topic: Command, io: ClientIo): void {
     .addOption(jsonOption())
     .action((name: string, flags: OrderFlags, command: Command) => {
       if (flags.set !== undefined && flags.delete === true)
-        misused(command, '--set and --delete cannot be used together')
+        usageError(command, '--set and --delete cannot be used together')
       return order(name, flags, io)
     })
 }
 
-function names(text: string): readonly string[] {
+function clientIdsArgument(text: string): readonly string[] {
   const found = text.split(',').map((name) => name.trim())
   if (found.every((name) => name !== '')) return found
   throw new InvalidArgumentError('It must be a comma-separated list such as a,b,c.')
 }
 
-function share(topic: string, { clients, strategy, json = false, ...flags }: ShareFlags, io: ClientIo): Promise<void> {
-  return withConnection(flags, io, async (at) => {
-    const { readQueues } = await at.requireRoute(topic)
+function showAllocation(
+  topic: string,
+  { clients, strategy, json = false, ...flags }: AllocateFlags,
+  io: ClientIo,
+): Promise<void> {
+  return withConnection(flags, io, async (connection) => {
+    const { readQueues } = await connection.requireRoute(topic)
     const allocate = allocateQueuesBy(strategy)
-    const shares = clients.map((clientId) => ({
+    const allocations = clients.map((clientId) => ({
       clientId,
       queues: allocate({ clientId, queues: readQueues, clientIds: clients }).map(({ brokerName, queueId }) => ({
         brokerName,
         queueId,
       })),
     }))
-    if (json) return print(io, `${JSON.stringify(shares)}\n`)
-    const rows = shares.flatMap(({ clientId, queues }) =>
+    if (json) return print(io, `${JSON.stringify(allocations)}\n`)
+    const rows = allocations.flatMap(({ clientId, queues }) =>
       queues.length === 0 ? [[clientId, '–', '–']] : queues.map((row) => [clientId, row.brokerName, row.queueId]),
     )
-    await print(io, table(['client', 'broker', 'queue'], rows))
+    await print(io, formatTable(['client', 'broker', 'queue'], rows))
   })
 }
 
 function order(topic: string, { set, delete: isDeleted, json = false, ...flags }: OrderFlags, io: ClientIo) {
-  const none = `${topic} has no fixed queue layout`
-  return withConnection(flags, io, async (at) => {
-    const ordered = new OrderedTopics(at)
+  const noLayout = `${topic} has no fixed queue layout`
+  return withConnection(flags, io, async (connection) => {
+    const ordered = new OrderedTopics(connection)
     if (set !== undefined) {
       await ordered.set(topic, set)
-      return tell(io, { json }, `set the queue layout of ${topic} to ${set}`, {
+      return reportChange(io, { json }, `set the queue layout of ${topic} to ${set}`, {
         command: 'topic order',
         topic,
         queues: set,
@@ -253,11 +260,11 @@ function order(topic: string, { set, delete: isDeleted, json = false, ...flags }
     }
     if (isDeleted === true) {
       await ordered.delete(topic)
-      return tell(io, { json }, none, { command: 'topic order', topic, queues: null })
+      return reportChange(io, { json }, noLayout, { command: 'topic order', topic, queues: null })
     }
     const queues = await ordered.get(topic)
     if (json) return print(io, `${JSON.stringify({ topic, queues: queues ?? null })}\n`)
-    if (queues === undefined) return note(io, none)
+    if (queues === undefined) return printStatus(io, noLayout)
     await print(io, `${queues}\n`)
   })
 }

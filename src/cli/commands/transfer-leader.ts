@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
-import { jsonOption, namesrvOption, processIo, tell, withAdmin } from './client-io.ts'
-import type { ClientIo } from './client-io.ts'
+import { jsonOption, namesrvOption, processIo, reportChange, withAdmin } from '../support/client-io.ts'
+import type { ClientIo } from '../support/client-io.ts'
 
 interface TransferFlags {
   readonly namesrv: string
@@ -25,7 +25,7 @@ function transfer({ broker, to, ...flags }: TransferFlags, io: ClientIo): Promis
     const startMs = io.clock.monotonicMs()
     await admin.transferLeader({ broker, to })
     const tookMs = Math.round(io.clock.monotonicMs() - startMs)
-    await tell(io, flags, `${broker}: leadership transferred to ${to} in ${tookMs} ms`, {
+    await reportChange(io, flags, `${broker}: leadership transferred to ${to} in ${tookMs} ms`, {
       command: 'transfer-leader',
       broker,
       to,

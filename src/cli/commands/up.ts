@@ -1,8 +1,8 @@
 import { Option, type Command } from 'commander'
 import { systemClock } from '../../lib/clock.ts'
-import { describeCluster, describeClusterJson, overruledBy } from '../support/cluster-report.ts'
+import { describeCluster, describeClusterJson, modeMismatchWarnings } from '../support/cluster-report.ts'
 import { startLocalCluster, type LocalCluster } from '../../cluster/local-cluster.ts'
-import { folderArgument, integerArgument } from '../support/arguments.ts'
+import { directoryArgument, integerArgument } from '../support/arguments.ts'
 import { MAX_BROKERS, MAX_NODES } from '../../cluster/cluster-plan.ts'
 import { stopSignal } from '../../host/stop-signal.ts'
 import { STANDARD_ERROR, STANDARD_OUTPUT, writeOut } from '../../host/safe-output.ts'
@@ -33,7 +33,7 @@ export function register(program: Command): void {
       'number of broker groups (default: the existing number, or 1)',
       integerArgument(1, MAX_BROKERS),
     )
-    .option('--dir <dir>', 'data directory', folderArgument, '.raftmq')
+    .option('--dir <dir>', 'data directory', directoryArgument, '.raftmq')
     .option('--namesrv-port <port>', 'name server port', integerArgument(1, 65_535), 9876)
     .option('--port <port>', 'first client port', integerArgument(1, 65_535), 10_911)
     .addOption(
@@ -55,7 +55,7 @@ export function register(program: Command): void {
 
 async function run(flags: UpFlags, verbose: boolean): Promise<void> {
   const { json = false } = flags
-  const say = (line: string): void => writeOut(json ? STANDARD_ERROR : STANDARD_OUTPUT, `${line}\n`)
+  const printLine = (line: string): void => writeOut(json ? STANDARD_ERROR : STANDARD_OUTPUT, `${line}\n`)
   let cluster: LocalCluster | undefined
   const signal = stopSignal({ onForce: () => cluster?.kill() })
   cluster = await startLocalCluster(
@@ -67,16 +67,16 @@ async function run(flags: UpFlags, verbose: boolean): Promise<void> {
       replication: flags.replication,
       verbose,
     },
-    { clock: systemClock, say },
+    { clock: systemClock, say: printLine },
   )
   try {
-    const stopped = await Promise.race([cluster.ready, signal.asked])
+    const stopped = await Promise.race([cluster.ready, signal.requested])
     if (stopped === undefined) {
-      for (const warning of overruledBy(cluster, flags)) process.stderr.write(`warning: ${warning}\n`)
+      for (const warning of modeMismatchWarnings(cluster, flags)) process.stderr.write(`warning: ${warning}\n`)
       process.stdout.write(json ? `${describeClusterJson(cluster)}\n` : describeCluster(cluster))
-      await signal.asked
+      await signal.requested
     }
-    if (!json) say('Stopping (Ctrl-C again to force)')
+    if (!json) printLine('Stopping (Ctrl-C again to force)')
   } finally {
     await cluster.stop()
   }

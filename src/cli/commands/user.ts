@@ -5,18 +5,18 @@ import type { UserSettings } from '../../client/admin/access.ts'
 import type { BrokerSelector } from '../../client/admin/connection.ts'
 import { isTerminal, promptSecrets, readSecret } from '../support/secret-input.ts'
 import {
-  counted,
+  pluralize,
   jsonOption,
   namesrvOption,
-  note,
+  printStatus,
   print,
   processIo,
-  table,
-  tell,
+  formatTable,
+  reportChange,
   withConnection,
-  withWhich,
-} from './client-io.ts'
-import type { ClientIo } from './client-io.ts'
+  withBrokerFilter,
+} from '../support/client-io.ts'
+import type { ClientIo } from '../support/client-io.ts'
 
 interface UserFlags extends BrokerSelector {
   readonly namesrv: string
@@ -39,8 +39,8 @@ interface CopyFlags extends UserFlags {
   readonly to: string
 }
 
-const settings = (one: Command): Command =>
-  withWhich(one)
+const withUserSettings = (subcommand: Command): Command =>
+  withBrokerFilter(subcommand)
     .option('--password <text>', 'the password; visible in the process list and the shell history')
     .addOption(new Option('--password-file <file>', 'read the password from a file').conflicts('password'))
     .addOption(
@@ -58,59 +58,63 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .description(
       'Manage the users of brokers that have authentication enabled (docs/operations/security.md). Each broker group stores its users separately.',
     )
-  const command = (words: string, description: string): Command =>
-    user.command(words).description(description).addOption(namesrvOption()).addOption(jsonOption())
+  const command = (usage: string, description: string): Command =>
+    user.command(usage).description(description).addOption(namesrvOption()).addOption(jsonOption())
 
-  withWhich(command('list', 'list all users')).action(({ json = false, ...flags }: UserFlags) =>
-    withConnection(flags, io, async (at) => {
-      const users = (await new Access(at).users(flags)).map(({ username = '', userType = '', userStatus = '' }) => {
-        return { username, userType, userStatus }
-      })
+  withBrokerFilter(command('list', 'list all users')).action(({ json = false, ...flags }: UserFlags) =>
+    withConnection(flags, io, async (connection) => {
+      const users = (await new Access(connection).users(flags)).map(
+        ({ username = '', userType = '', userStatus = '' }) => {
+          return { username, userType, userStatus }
+        },
+      )
       if (json) return print(io, `${JSON.stringify(users)}\n`)
-      if (users.length === 0) return note(io, 'no users found')
+      if (users.length === 0) return printStatus(io, 'no users found')
       const rows = users.map(({ username, userType, userStatus }) => [username, userType, userStatus])
-      await print(io, table(['user', 'type', 'status'], rows))
+      await print(io, formatTable(['user', 'type', 'status'], rows))
     }),
   )
-  withWhich(command('show <name>', 'show one user')).action((name: string, { json = false, ...flags }: UserFlags) =>
-    withConnection(flags, io, async (at) => {
-      const found = await new Access(at).user(name, flags)
-      if (found === undefined) throw new Error(`user ${name} does not exist`)
-      const rows = Object.entries(found)
-        .filter(([, value]) => value !== undefined)
-        .map(([key, value]) => [key, String(value)])
-      await print(io, json ? `${JSON.stringify(found)}\n` : table(['', ''], rows).trimStart())
+  withBrokerFilter(command('show <name>', 'show one user')).action(
+    (name: string, { json = false, ...flags }: UserFlags) =>
+      withConnection(flags, io, async (connection) => {
+        const found = await new Access(connection).user(name, flags)
+        if (found === undefined) throw new Error(`user ${name} does not exist`)
+        const rows = Object.entries(found)
+          .filter(([, value]) => value !== undefined)
+          .map(([key, value]) => [key, String(value)])
+        await print(io, json ? `${JSON.stringify(found)}\n` : formatTable(['', ''], rows).trimStart())
+      }),
+  )
+  withUserSettings(command('create <name>', 'create a user')).action((name: string, flags: SettingFlags) =>
+    withConnection(flags, io, async (connection) => {
+      const password = await readPassword(name, { ...flags, askPassword: true }, io)
+      await new Access(connection).createUser(name, settingsOf(flags, password), flags)
+      await reportChange(io, flags, `created user ${name}`, { command: 'user create', user: name })
     }),
   )
-  settings(command('create <name>', 'create a user')).action((name: string, flags: SettingFlags) =>
-    withConnection(flags, io, async (at) => {
-      const password = await passwordOf(name, { ...flags, askPassword: true }, io)
-      await new Access(at).createUser(name, settingsOf(flags, password), flags)
-      await tell(io, flags, `created user ${name}`, { command: 'user create', user: name })
-    }),
-  )
-  settings(command('set <name>', 'update the specified settings of a user'))
+  withUserSettings(command('set <name>', 'update the specified settings of a user'))
     .option('--enable', 'enable the user')
     .addOption(new Option('--disable', 'disable the user').conflicts('enable'))
     .action((name: string, flags: SettingFlags) =>
-      withConnection(flags, io, async (at) => {
-        await new Access(at).updateUser(name, settingsOf(flags, await passwordOf(name, flags, io)), flags)
-        await tell(io, flags, `updated user ${name}`, { command: 'user set', user: name })
+      withConnection(flags, io, async (connection) => {
+        await new Access(connection).updateUser(name, settingsOf(flags, await readPassword(name, flags, io)), flags)
+        await reportChange(io, flags, `updated user ${name}`, { command: 'user set', user: name })
       }),
     )
-  withWhich(command('delete <name>', 'delete a user and its ACL rules')).action((name: string, flags: UserFlags) =>
-    withConnection(flags, io, async (at) => {
-      await new Access(at).deleteUser(name, flags)
-      await tell(io, flags, `deleted user ${name}`, { command: 'user delete', user: name })
-    }),
+  withBrokerFilter(command('delete <name>', 'delete a user and its ACL rules')).action(
+    (name: string, flags: UserFlags) =>
+      withConnection(flags, io, async (connection) => {
+        await new Access(connection).deleteUser(name, flags)
+        await reportChange(io, flags, `deleted user ${name}`, { command: 'user delete', user: name })
+      }),
   )
   command('copy [names...]', 'copy users from one broker group to another (default: all users)')
     .requiredOption('--from <broker>', 'source broker group')
     .requiredOption('--to <broker>', 'destination broker group')
     .action((names: readonly string[], { from, to, ...flags }: CopyFlags) =>
-      withConnection(flags, io, async (at) => {
-        const users = await new Access(at).copyUsers(names, from, to)
-        await tell(io, flags, `copied ${counted(users.length, 'user')} to ${to}`, {
+      withConnection(flags, io, async (connection) => {
+        const users = await new Access(connection).copyUsers(names, from, to)
+        await reportChange(io, flags, `copied ${pluralize(users.length, 'user')} to ${to}`, {
           command: 'user copy',
           users,
           from,
@@ -120,14 +124,14 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     )
 }
 
-async function passwordOf(name: string, flags: SettingFlags, io: ClientIo): Promise<string | undefined> {
+async function readPassword(name: string, flags: SettingFlags, io: ClientIo): Promise<string | undefined> {
   const file = flags.passwordStdin === true ? '-' : flags.passwordFile
   if (file !== undefined) return readSecret(file, io)
   if (flags.password !== undefined || flags.askPassword !== true) return flags.password
   if (!isTerminal(io))
     throw new Error('no terminal to prompt for the password: use --password-file or --password-stdin')
-  const [password, again] = await promptSecrets([`New password for ${name}: `, 'Confirm password: '], io)
-  if (password !== again) throw new Error('the passwords do not match')
+  const [password, confirmation] = await promptSecrets([`New password for ${name}: `, 'Confirm password: '], io)
+  if (password !== confirmation) throw new Error('the passwords do not match')
   return password
 }
 

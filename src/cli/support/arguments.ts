@@ -1,11 +1,11 @@
 import { type Command, InvalidArgumentError } from 'commander'
 
 /** Exit code for usage errors. Other failures exit with 1. */
-export const MISUSE_EXIT_CODE = 2
+export const USAGE_EXIT_CODE = 2
 
 /** Exits with a usage error, for example for conflicting options. */
-export function misused(command: Command, why: string): never {
-  return command.error(`error: ${why}`, { exitCode: MISUSE_EXIT_CODE })
+export function usageError(command: Command, message: string): never {
+  return command.error(`error: ${message}`, { exitCode: USAGE_EXIT_CODE })
 }
 
 /** Returns a parser for an integer option in the inclusive range `min` to `max`. */
@@ -21,7 +21,7 @@ export function integerArgument(min: number, max: number): (text: string) => num
  * Parses a directory option. Rejects an empty string (often an unset shell variable), which would resolve to the
  * working directory.
  */
-export function folderArgument(text: string): string {
+export function directoryArgument(text: string): string {
   if (text === '') throw new InvalidArgumentError('It must be a non-empty directory path.')
   return text
 }

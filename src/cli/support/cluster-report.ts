@@ -3,10 +3,10 @@ import { HOST } from '../../cluster/cluster-plan.ts'
 import type { LocalCluster } from '../../cluster/local-cluster.ts'
 import type { Mode } from '../../broker/config/mode.ts'
 
-type Described = Pick<LocalCluster, 'namesrv' | 'nodes' | 'dir' | 'shape'>
+type ClusterSummary = Pick<LocalCluster, 'namesrv' | 'nodes' | 'dir' | 'topology'>
 
 /** The `--json` output. */
-export function describeClusterJson({ namesrv, nodes }: Described): string {
+export function describeClusterJson({ namesrv, nodes }: ClusterSummary): string {
   return JSON.stringify({
     namesrv,
     groups: modesOf(nodes).map(({ broker, mode }) => ({ broker, ...mode })),
@@ -21,7 +21,7 @@ export function describeClusterJson({ namesrv, nodes }: Described): string {
 }
 
 /** The mode of each group as reported by its leader. */
-function modesOf(nodes: Described['nodes']): readonly { readonly broker: string; readonly mode: Mode }[] {
+function modesOf(nodes: ClusterSummary['nodes']): readonly { readonly broker: string; readonly mode: Mode }[] {
   return nodes.flatMap(({ plan: { broker }, status }) =>
     status?.role === 'leader' && status.mode !== null ? [{ broker, mode: status.mode }] : [],
   )
@@ -33,37 +33,38 @@ const modeText = ({ flush, replication }: Mode): string => `${flush} flush, ${re
  * One warning for each existing group whose stored mode differs from the requested one. The stored mode takes
  * precedence (docs/concepts/durability.md).
  */
-export function overruledBy({ namesrv, nodes }: Described, asked: Partial<Mode>): readonly string[] {
+export function modeMismatchWarnings({ namesrv, nodes }: ClusterSummary, requested: Partial<Mode>): readonly string[] {
   return modesOf(nodes).flatMap(({ broker, mode }) => {
     const options = (['flush', 'replication'] as const)
-      .filter((key) => asked[key] !== undefined && asked[key] !== mode[key])
-      .map((key) => `--${key} ${asked[key]}`)
+      .filter((key) => requested[key] !== undefined && requested[key] !== mode[key])
+      .map((key) => `--${key} ${requested[key]}`)
       .join(' ')
     if (options === '') return []
-    const says = `${options} applies only to new groups; ${broker} uses ${modeText(mode)}`
-    return [`${says}. To change it: npx raftmq mode set -n ${namesrv} --broker ${broker} ${options}`]
+    const mismatch = `${options} applies only to new groups; ${broker} uses ${modeText(mode)}`
+    return [`${mismatch}. To change it: npx raftmq mode set -n ${namesrv} --broker ${broker} ${options}`]
   })
 }
 
-export function describeCluster({ namesrv, nodes, dir, shape }: Described): string {
+export function describeCluster({ namesrv, nodes, dir, topology }: ClusterSummary): string {
   const rows = nodes.map(({ plan, pid, status }) => {
     const address = `${HOST}:${plan.ports.client}`
     return `  ${plan.broker} ${plan.id}  ${address}  pid ${String(pid).padEnd(7)}  ${status?.role ?? ''}`
   })
   const leader = nodes.find(({ status }) => status?.role === 'leader')
   const raftmq = 'npx raftmq'
-  const groups = shape.brokers === 1 ? '1 broker group' : `${shape.brokers} broker groups`
+  const groups = topology.brokers === 1 ? '1 broker group' : `${topology.brokers} broker groups`
   // Count the actual nodes, because some planned ones may have been removed.
   const names = nodes.map(({ plan }) => plan.broker)
   const sizes = [...new Set(names)].map((name) => names.filter((other) => other === name).length)
-  const [least, most] = [Math.min(...sizes), Math.max(...sizes)]
-  const each = most === 1 ? '1 node' : least === most ? `${most} nodes` : `${least} to ${most} nodes`
+  const [minSize, maxSize] = [Math.min(...sizes), Math.max(...sizes)]
+  const groupSize =
+    maxSize === 1 ? '1 node' : minSize === maxSize ? `${maxSize} nodes` : `${minSize} to ${maxSize} nodes`
   const kill = `  kill -9 ${leader?.pid ?? ''}   # kill the leader to watch a failover and restart`
   const modes = modesOf(nodes)
   const texts = new Set(modes.map(({ mode }) => modeText(mode)))
-  const ofEach = modes.map(({ broker, mode }) => `${broker} ${modeText(mode)}`)
+  const groupModes = modes.map(({ broker, mode }) => `${broker} ${modeText(mode)}`)
   return [
-    `Cluster ready: ${groups} with ${each} (${(texts.size === 1 ? [...texts] : ofEach).join('; ')})`,
+    `Cluster ready: ${groups} with ${groupSize} (${(texts.size === 1 ? [...texts] : groupModes).join('; ')})`,
     '',
     `  name server  ${namesrv}`,
     ...rows,
@@ -74,7 +75,7 @@ export function describeCluster({ namesrv, nodes, dir, shape }: Described): stri
     `  ${raftmq} produce -n ${namesrv} -t demo hello`,
     `  ${raftmq} consume -n ${namesrv} -t demo`,
     `  ${raftmq} status -n ${namesrv}`,
-    ...(least > 1 ? [kill] : []),
+    ...(minSize > 1 ? [kill] : []),
     '',
     'Press Ctrl-C to stop. Data is kept across restarts.',
     '',

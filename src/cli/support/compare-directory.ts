@@ -19,18 +19,20 @@ export const compareErrors = defineErrors({
  */
 export function readComparison(
   dir: string,
-  asked: { readonly parameters: Parameters; readonly version: string },
+  expected: { readonly parameters: Parameters; readonly version: string },
 ): Comparison | undefined {
   const path = join(dir, 'compare.json')
-  const found = parse(path)
-  if (found === undefined) return undefined
-  if (!sameParameters(found.parameters, asked.parameters)) {
-    throw other(`${path} was created with ${parametersText(found.parameters)}, not ${parametersText(asked.parameters)}`)
+  const saved = parse(path)
+  if (saved === undefined) return undefined
+  if (!sameParameters(saved.parameters, expected.parameters)) {
+    throw incompatible(
+      `${path} was created with ${parametersText(saved.parameters)}, not ${parametersText(expected.parameters)}`,
+    )
   }
-  if (found.version !== asked.version) {
-    throw other(`${path} was created by version ${found.version}, not ${asked.version}`)
+  if (saved.version !== expected.version) {
+    throw incompatible(`${path} was created by version ${saved.version}, not ${expected.version}`)
   }
-  return found
+  return saved
 }
 
 /** Returns a function that atomically replaces the results and each report in `dir`. */
@@ -64,14 +66,14 @@ function parse(path: string): Comparison | undefined {
     const comparison: Comparison = JSON.parse(text)
     if (comparison.format === FORMAT) return comparison
   } catch (error) {
-    throw other(`cannot parse ${path}`, error)
+    throw incompatible(`cannot parse ${path}`, error)
   }
-  throw other(`${path} is not a raftmq compare result`)
+  throw incompatible(`${path} is not a raftmq compare result`)
 }
 
-const other = (what: string, cause?: unknown): Error =>
+const incompatible = (reason: string, cause?: unknown): Error =>
   compareErrors.create(
     'COMPARE_DIRECTORY',
-    `${what}; use --fresh to start over or --out to choose another directory`,
+    `${reason}; use --fresh to start over or --out to choose another directory`,
     cause,
   )

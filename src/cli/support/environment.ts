@@ -4,11 +4,11 @@ import type { ClientOptions } from '../../client/core/options.ts'
 import { environmentCredentials } from '../../host/environment-credentials.ts'
 import type { ClientTls } from '../../client/core/client-tls.ts'
 
-export type Connecting = Pick<ClientOptions, 'tls' | 'accessKey' | 'secretKey' | 'securityToken'>
+export type ConnectionOptions = Pick<ClientOptions, 'tls' | 'accessKey' | 'secretKey' | 'securityToken'>
 
 /** @throws the file system error if a certificate or key cannot be read. */
-export function connectingOfEnvironment(environment: Environment): Connecting {
-  return { tls: tlsOfEnvironment(environment), ...environmentCredentials(environment) }
+export function connectionOptionsFromEnv(environment: Environment): ConnectionOptions {
+  return { tls: tlsFromEnv(environment), ...environmentCredentials(environment) }
 }
 
 type Environment = Readonly<Record<string, string | undefined>>
@@ -24,7 +24,7 @@ const variables: readonly {
   { name: 'RAFTMQ_TLS_KEY', option: 'key', read: (path) => readFileSync(path) },
   { name: 'RAFTMQ_TLS_KEY_PASSWORD', option: 'passphrase', read: String },
   { name: 'RAFTMQ_TLS_SERVERNAME', option: 'servername', read: String },
-  { name: 'RAFTMQ_TLS_VERIFY', option: 'rejectUnauthorized', read: (text) => isTrue('RAFTMQ_TLS_VERIFY', text) },
+  { name: 'RAFTMQ_TLS_VERIFY', option: 'rejectUnauthorized', read: (text) => parseBoolean('RAFTMQ_TLS_VERIFY', text) },
 ]
 
 /**
@@ -32,14 +32,14 @@ const variables: readonly {
  * `RAFTMQ_TLS=false` overrides all other variables.
  * @throws the file system error if a certificate or key cannot be read.
  */
-export function tlsOfEnvironment(environment: Environment): ClientTls | undefined {
-  const said = variables.filter(({ name }) => (environment[name] ?? '') !== '')
-  const { RAFTMQ_TLS: isOn = '' } = environment
-  if (isOn === '' ? said.length === 0 : !isTrue('RAFTMQ_TLS', isOn)) return undefined
-  return Object.fromEntries(said.map(({ name, option, read }) => [option, read(environment[name] ?? '')]))
+export function tlsFromEnv(environment: Environment): ClientTls | undefined {
+  const configured = variables.filter(({ name }) => (environment[name] ?? '') !== '')
+  const { RAFTMQ_TLS: enabled = '' } = environment
+  if (enabled === '' ? configured.length === 0 : !parseBoolean('RAFTMQ_TLS', enabled)) return undefined
+  return Object.fromEntries(configured.map(({ name, option, read }) => [option, read(environment[name] ?? '')]))
 }
 
-function isTrue(name: string, text: string): boolean {
+function parseBoolean(name: string, text: string): boolean {
   if (text === 'true' || text === 'false') return text === 'true'
   throw new Error(`${name} is ${JSON.stringify(text)}, it must be true or false`)
 }

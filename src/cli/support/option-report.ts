@@ -3,17 +3,17 @@ import { maskedIfSecret } from '../../lib/options.ts'
 import type { Properties } from '../../lib/properties.ts'
 import type { ServerKeys } from '../../lib/server-keys.ts'
 
-export interface ReportParts {
+export interface OptionReportInput {
   /** Every supported key with its effective value. */
   readonly effective: readonly (readonly [key: string, value: string])[]
   readonly keys: Pick<ServerKeys, 'of' | 'others'>
   /** The contents of the configuration file. */
-  readonly said: Properties
+  readonly configured: Properties
 }
 
 /** Returns `.properties` text in sections: the supported keys, then the ignored keys grouped by reason. */
-export function describeOptions({ effective, keys, said: { entries } }: ReportParts): string {
-  const said = new Map(entries.map(({ key, value }) => [key, maskedIfSecret(key, value)]))
+export function describeOptions({ effective, keys, configured: { entries } }: OptionReportInput): string {
+  const configured = new Map(entries.map(({ key, value }) => [key, maskedIfSecret(key, value)]))
   const sections = new Map<string, string[]>()
   const add = (section: string, key: string, value: string): void => {
     const lines = sections.get(section) ?? []
@@ -21,13 +21,13 @@ export function describeOptions({ effective, keys, said: { entries } }: ReportPa
     sections.set(section, lines)
   }
   for (const [key, value] of effective) add('supported', key, value)
-  for (const [key, value] of said) {
-    const known = keys.of(key)
-    if (known.class === 'unknown') add(`unknown: ${known.why}`, key, value)
+  for (const [key, value] of configured) {
+    const keyInfo = keys.of(key)
+    if (keyInfo.class === 'unknown') add(`unknown: ${keyInfo.why}`, key, value)
   }
-  for (const [key, known] of keys.others) {
-    const label = known.class === 'unsupported' ? 'unsupported' : 'not applicable'
-    add(`${label}: ${known.why}`, key, said.get(key) ?? known.default ?? '')
+  for (const [key, keyInfo] of keys.others) {
+    const label = keyInfo.class === 'unsupported' ? 'unsupported' : 'not applicable'
+    add(`${label}: ${keyInfo.why}`, key, configured.get(key) ?? keyInfo.default ?? '')
   }
   return [...sections].map(([section, lines]) => `# ${section}\n${lines.join('\n')}\n`).join('\n')
 }

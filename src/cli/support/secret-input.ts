@@ -5,7 +5,7 @@ import { text } from 'node:stream/consumers'
 
 export interface SecretIo {
   readonly input: NodeJS.ReadableStream
-  readonly notes: NodeJS.WritableStream
+  readonly stderr: NodeJS.WritableStream
 }
 
 export const isTerminal = ({ input }: SecretIo): boolean => 'isTTY' in input && input.isTTY === true
@@ -18,23 +18,23 @@ export async function readSecret(path: string, io: SecretIo): Promise<string> {
 }
 
 /** Prompts for each secret in turn without echo. Throws if the input is empty or the prompt is cancelled. */
-export async function promptSecrets(questions: readonly string[], { input, notes }: SecretIo): Promise<string[]> {
+export async function promptSecrets(prompts: readonly string[], { input, stderr }: SecretIo): Promise<string[]> {
   // In terminal mode readline does the echoing, and it has no output to echo to.
   const terminal = createInterface({ input, terminal: true, historySize: 0 })
   const lines = terminal[Symbol.asyncIterator]()
-  const answers: string[] = []
+  const secrets: string[] = []
   try {
-    for (const question of questions) {
-      notes.write(question)
+    for (const prompt of prompts) {
+      stderr.write(prompt)
       const line = await lines.next()
-      notes.write('\n')
+      stderr.write('\n')
       if (line.done === true || line.value.trim() === '') throw new Error('no password was entered')
-      answers.push(line.value)
+      secrets.push(line.value)
     }
   } finally {
     terminal.close()
   }
-  return answers
+  return secrets
 }
 
 /** Sets RAFTMQ_SECRET_KEY, if it is missing, from RAFTMQ_SECRET_KEY_FILE or from a prompt. */

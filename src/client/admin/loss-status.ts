@@ -7,7 +7,7 @@ export interface LossStatus {
   /** Upper bound of the loss. Infinity (null in JSON) if unknown. */
   readonly maxBytes: number
   readonly inDoubt: boolean
-  readonly found: (LossCount & { readonly reports: readonly (LossCount & ReportOf)[] }) | null
+  readonly found: (LossCount & { readonly reports: readonly (LossCount & LossReporter)[] }) | null
 }
 
 export interface LossCount {
@@ -17,14 +17,14 @@ export interface LossCount {
   readonly unrecoverableBytes: number
 }
 
-interface ReportOf {
+interface LossReporter {
   readonly node: string
   /** The term in which the node was leader. */
   readonly term: number
 }
 
 /** A queue that was truncated below an offset that consumers had already reached. */
-export interface CutQueueStatus {
+export interface TruncatedQueueStatus {
   readonly topic: string
   readonly queue: number
   readonly consumedOffset: number
@@ -32,52 +32,55 @@ export interface CutQueueStatus {
 }
 
 /** Parses `raftmq.cutQueues` from a node's runtime information. */
-export function cutQueuesOf(text: string | null): CutQueueStatus[] {
+export function parseTruncatedQueues(text: string | null): TruncatedQueueStatus[] {
   return listOf(text === null ? [] : parseBody(Buffer.from(text))).map((row) => ({
     topic: textOf(field(row, 'topic')) ?? '',
-    queue: numberOf(row, 'queueId'),
-    consumedOffset: numberOf(row, 'readTo'),
-    maxOffset: numberOf(row, 'end'),
+    queue: numberField(row, 'queueId'),
+    consumedOffset: numberField(row, 'readTo'),
+    maxOffset: numberField(row, 'end'),
   }))
 }
 
 /** The number of corrupt messages in a topic for which no replica has a valid copy. */
-export interface RottenStatus {
+export interface CorruptMessagesStatus {
   readonly topic: string
   readonly messages: number
 }
 
 /** Parses `raftmq.rottenMessages` from a node's runtime information. */
-export function rottenOf(text: string | null): RottenStatus[] {
+export function parseCorruptMessages(text: string | null): CorruptMessagesStatus[] {
   return listOf(text === null ? [] : parseBody(Buffer.from(text))).map((row) => ({
     topic: textOf(field(row, 'topic')) ?? '',
-    messages: numberOf(row, 'messages'),
+    messages: numberField(row, 'messages'),
   }))
 }
 
 /** Parses `raftmq.losses` from a node's runtime information. */
-export function lossesOf(text: string | null): LossStatus[] {
+export function parseLosses(text: string | null): LossStatus[] {
   return listOf(text === null ? [] : parseBody(Buffer.from(text))).map((row) => {
     const found = field(row, 'found')
     return {
-      term: numberOf(row, 'term'),
+      term: numberField(row, 'term'),
       maxBytes: integerOf(field(row, 'maxBytes')) ?? Infinity,
       inDoubt: field(row, 'inDoubt') === true,
-      found: found === undefined ? null : { ...countOf(found), reports: listOf(field(found, 'reports')).map(reportOf) },
+      found:
+        found === undefined
+          ? null
+          : { ...parseCount(found), reports: listOf(field(found, 'reports')).map(parseReport) },
     }
   })
 }
 
-const numberOf = (row: unknown, name: string): number => integerOf(field(row, name)) ?? 0
+const numberField = (row: unknown, name: string): number => integerOf(field(row, name)) ?? 0
 
-const countOf = (row: unknown): LossCount => ({
-  messages: numberOf(row, 'messages'),
-  bytes: numberOf(row, 'bytes'),
-  unrecoverableBytes: numberOf(row, 'rottenBytes'),
+const parseCount = (row: unknown): LossCount => ({
+  messages: numberField(row, 'messages'),
+  bytes: numberField(row, 'bytes'),
+  unrecoverableBytes: numberField(row, 'rottenBytes'),
 })
 
-const reportOf = (row: unknown): LossCount & ReportOf => ({
+const parseReport = (row: unknown): LossCount & LossReporter => ({
   node: textOf(field(row, 'node')) ?? '',
-  term: numberOf(row, 'term'),
-  ...countOf(row),
+  term: numberField(row, 'term'),
+  ...parseCount(row),
 })

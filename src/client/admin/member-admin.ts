@@ -2,7 +2,7 @@
  * Reads and changes the Raft membership of a broker group through any reachable node; followers forward to the leader.
  */
 import * as z from 'zod/mini'
-import { awake, sleep, type Clock } from '../../lib/clock.ts'
+import { withKeepAlive, sleep, type Clock } from '../../lib/clock.ts'
 import { errorCode, RaftmqError } from '../../lib/errors.ts'
 import { RaftmqCode, ResponseCode } from '../../remoting/codes.ts'
 import type { RemotingCommand } from '../../remoting/command.ts'
@@ -104,7 +104,7 @@ const RETRY_MS = 200
  * @throws `CLIENT_NO_LEADER` or a request error.
  */
 export async function listMembers(deps: MemberAdminDeps, broker: string): Promise<GroupMembers> {
-  const response = await awake(deps.clock, () =>
+  const response = await withKeepAlive(deps.clock, () =>
     retryTransient(deps, () => invokeAnyNode(deps, broker, { code: RaftmqCode.GET_MEMBERS })),
   )
   return membersOf(parseBody(response.body))
@@ -125,7 +125,7 @@ export async function changeMembers(
     'peerAddress' in change ? { change: change.change, id: change.id, place: change.peerAddress } : { ...change }
   const request = { code: RaftmqCode.CHANGE_MEMBERS, header }
   const work = (): Promise<unknown> => retryTransient(deps, () => invokeAnyNode(deps, broker, request))
-  await awake(deps.clock, () => retryUntil(deps, timeoutMs, (code) => code === NOT_CAUGHT_UP, work))
+  await withKeepAlive(deps.clock, () => retryUntil(deps, timeoutMs, (code) => code === NOT_CAUGHT_UP, work))
 }
 
 function retryTransient<T>(deps: MemberAdminDeps, work: () => Promise<T>): Promise<T> {

@@ -5,7 +5,7 @@
  */
 import { AsyncResource } from 'node:async_hooks'
 import { sleep, type Clock, type Timer } from '../../lib/clock.ts'
-import { faultText, toError } from '../../lib/errors.ts'
+import { formatErrorForLog, toError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import { isPromiseLike } from '../../lib/promise-like.ts'
 import { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
@@ -252,7 +252,7 @@ export class Dispatcher {
     const { feed, message } = running.delivery
     this.#recordResult(running, toError(thrown))
     const { messageId, queueOffset } = message
-    const fields = { messageId, queue: feed.queue, queueOffset, error: faultText(thrown) }
+    const fields = { messageId, queue: feed.queue, queueOffset, error: formatErrorForLog(thrown) }
     this.#warnings.warn(fields, 'handler failed; the message will be retried or dead-lettered')
     this.#retry(running)
   }

@@ -1,6 +1,6 @@
 /** Options shared by push and pull consumers. */
 import * as z from 'zod/mini'
-import { logAbout } from '../../lib/log.ts'
+import { childLog } from '../../lib/log.ts'
 import { checkGroupName } from '../core/names.ts'
 import {
   namespacedFields,
@@ -111,7 +111,7 @@ export function resolveGroupOptions(
   const group = common.namespace.wrap(options.group)
   checkGroupName(group)
   const offsetFile = parsed.offsetFile ?? `.raftmq/${group.replaceAll(/[^\w-]/g, '_')}.offsets.json`
-  const log = logAbout({ group: options.group }, common.log)
+  const log = childLog({ group: options.group }, common.log)
   const { allocate = 'averagely' } = options
   allocateQueuesBy(allocate)
   return { ...parsed, ...common, allocate, offsetFile, group, log }

@@ -1,6 +1,6 @@
 /** Options of `PopConsumer`. */
 import * as z from 'zod/mini'
-import { logAbout } from '../../lib/log.ts'
+import { childLog } from '../../lib/log.ts'
 import { checkGroupName } from '../core/names.ts'
 import {
   namespacedFields,
@@ -71,6 +71,6 @@ export function resolvePopOptions(options: PopConsumerOptions): ResolvedPopOptio
   const resolved = { ...parsed, ...resolveClientOptions(options), maxReconsumeTimes }
   const group = resolved.namespace.wrap(resolved.group)
   checkGroupName(group)
-  const log = logAbout({ group: options.group }, resolved.log)
+  const log = childLog({ group: options.group }, resolved.log)
   return { ...resolved, group, log, model: 'cluster', handlerTimeoutMs: Number.POSITIVE_INFINITY }
 }

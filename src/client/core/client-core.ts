@@ -167,14 +167,14 @@ export class ClientCore {
    * connection, which avoids resending in-flight requests; an unresponsive one is disconnected.
    */
   probeIfSilent(address: string): void {
-    if (this.remoting.isSilent(address)) void this.#queueHeartbeat(address)
+    if (this.remoting.isUnresponsive(address)) void this.#queueHeartbeat(address)
   }
 
   #onTimeout(address: string, { code }: Request, timeoutMs: number): void {
     // Name servers never long-poll, so a timeout means that the server is unresponsive.
-    if (this.options.namesrv.includes(address)) this.remoting.leaveSilent(address, timeoutMs)
+    if (this.options.namesrv.includes(address)) this.remoting.closeIfUnresponsive(address, timeoutMs)
     else if (code !== RequestCode.HEART_BEAT && this.#deps.heartbeatData !== undefined) this.probeIfSilent(address)
-    else this.remoting.leaveSilent(address)
+    else this.remoting.closeIfUnresponsive(address)
   }
 
   /** Sends a one-way request. Best effort. */

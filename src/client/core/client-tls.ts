@@ -80,7 +80,7 @@ function tlsConnector(tls: ClientTls): Sockets['connect'] {
   const verification = { rejectUnauthorized, ...(servername !== undefined && { servername }) }
   try {
     if (ca !== undefined) certificateOf(ca)
-    return diallingByTls({ context: fixedContext(parts), how: verification })
+    return diallingByTls({ context: fixedContext(parts), tlsOptions: verification })
   } catch (error) {
     throw clientErrors.create(
       'CLIENT_OPTION',

@@ -1,7 +1,7 @@
 /** Messages received by consumers. */
 import { inspect } from 'node:util'
 import { errorCode, toError } from '../../lib/errors.ts'
-import { restoreBody } from '../../message/compression.ts'
+import { decompressBody } from '../../message/compression.ts'
 import { encodeOffsetMessageId } from '../../message/message-id.ts'
 import { decodeProperties, findProperty, KEY_SEPARATOR, PropertyName } from '../../message/properties.ts'
 import {
@@ -91,7 +91,7 @@ export class ReceivedMessage {
     if (this.#corruption !== undefined) throw this.#corruption
     const stored = recordBody(this.#record, this.#at)
     try {
-      const body = restoreBody(stored, this.sysFlag, RESTORED_BYTES_MAX)
+      const body = decompressBody(stored, this.sysFlag, RESTORED_BYTES_MAX)
       this.#body = body === stored || body.length <= PINNED_BYTES_MAX ? body : new WeakRef(body)
       return body
     } catch (error) {

@@ -1,5 +1,5 @@
 /** Sends several messages as one batch request and splits the response into per-message results. */
-import { Loan } from '../../lib/buffer-pool.ts'
+import { Lease } from '../../lib/buffer-pool.ts'
 import { decodeBatch, encodeBatch } from '../../message/batch.ts'
 import { clientErrors } from '../core/errors.ts'
 import { queueKey } from '../core/message-queue.ts'
@@ -25,7 +25,7 @@ export function sendMembers(
   done: BatchDone<SendResult>,
 ): (error: Error) => void {
   const { clock, namespace, maxBodyBytes } = options
-  const lease = new Loan()
+  const lease = new Lease()
   const request = batchRequest(first, members, { bornMs: clock.nowMs(), namespace, lease })
   // Capture only the IDs in the callback, so that message bodies can be garbage-collected before the response.
   const ids = members.map(({ messageId }) => messageId)
@@ -46,7 +46,7 @@ export function sendMembers(
 function batchRequest(
   { topic, queue, shardingKey }: OutgoingMessage,
   members: readonly PreparedMessage[],
-  { bornMs, namespace, lease }: { readonly bornMs: number; readonly namespace: Namespace; readonly lease: Loan },
+  { bornMs, namespace, lease }: { readonly bornMs: number; readonly namespace: Namespace; readonly lease: Lease },
 ): SendRequest {
   return {
     topic: namespace.wrap(topic),

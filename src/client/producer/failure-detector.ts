@@ -58,7 +58,7 @@ export class FailureDetector {
     pending.requests += 1
     if (pending.requests > 1) return
     pending.sinceMs = this.#deps.clock.monotonicMs()
-    this.#alarm.before(pending.sinceMs + this.#deps.silentMs)
+    this.#alarm.fireBy(pending.sinceMs + this.#deps.silentMs)
   }
 
   /**
@@ -98,14 +98,14 @@ export class FailureDetector {
         this.#pending.delete(address)
         continue
       }
-      const silenceMs = nowMs - sinceMs
-      const isSilent = silenceMs >= silentMs
-      nextCheckMs = Math.min(nextCheckMs, isSilent ? nowMs + silenceMs * RECHECK_FRACTION : sinceMs + silentMs)
+      const gapMs = nowMs - sinceMs
+      const isSilent = gapMs >= silentMs
+      nextCheckMs = Math.min(nextCheckMs, isSilent ? nowMs + gapMs * RECHECK_FRACTION : sinceMs + silentMs)
       isAnySilent ||= isSilent
-      const isExpired = isSilent && silenceMs >= Math.min(TRANSFER_LATENCIES * latencyMs, TRANSFER_MAX_MS)
+      const isExpired = isSilent && gapMs >= Math.min(TRANSFER_LATENCIES * latencyMs, TRANSFER_MAX_MS)
       if (isExpired && !isLeader(address)) disconnect(address)
     }
-    if (this.#pending.size > 0) this.#alarm.before(Math.max(nextCheckMs, nowMs + RECHECK_MS))
+    if (this.#pending.size > 0) this.#alarm.fireBy(Math.max(nextCheckMs, nowMs + RECHECK_MS))
     if (isAnySilent) refreshRoutes()
   }
 

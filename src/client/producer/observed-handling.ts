@@ -1,7 +1,7 @@
 /** Instruments message handling with RocketMQ message traces and OpenTelemetry spans. */
 import { toError } from '../../lib/errors.ts'
 import { isPromiseLike } from '../../lib/promise-like.ts'
-import { uniqueIds } from '../../message/message-id.ts'
+import { uniqueIdGenerator } from '../../message/message-id.ts'
 import { PropertyName } from '../../message/properties.ts'
 import { clientErrors } from '../core/errors.ts'
 import { MessageTrace, type Handled } from '../core/message-trace.ts'
@@ -134,7 +134,7 @@ class HandlerTrace {
     const { clock, log, random, identity, group } = options
     this.#producer = new Producer({ ...clientOptionsOf(options), group: `${GROUP}-${group}` })
     this.#trace = new MessageTrace({ clock, log, send: (message) => this.#producer.send(message) })
-    this.#newRequestId = uniqueIds({ clock, random, ...identity })
+    this.#newRequestId = uniqueIdGenerator({ clock, random, ...identity })
   }
 
   start(): Promise<void> {

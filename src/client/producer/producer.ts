@@ -1,6 +1,6 @@
 /** Producer (RocketMQ DefaultMQProducer). */
 import { toError } from '../../lib/errors.ts'
-import { uniqueIds } from '../../message/message-id.ts'
+import { uniqueIdGenerator } from '../../message/message-id.ts'
 import { PROPERTIES_BYTES_MAX } from '../../message/record.ts'
 import type { Route } from '../../remoting/route.ts'
 import { signalOf, type SendOptions } from '../core/call-options.ts'
@@ -86,7 +86,7 @@ export class Producer {
       (bytes) => this.#state !== 'closed' && this.#inFlight.overload(1, bytes) !== undefined,
     )
     this.#sender = new Sender(this.#core, this.#options, this.#inFlight)
-    this.#newMessageId = uniqueIds({ clock, random, ...this.#core.identity })
+    this.#newMessageId = uniqueIdGenerator({ clock, random, ...this.#core.identity })
     const leader = (brokerName: string): string | undefined => this.#core.routes.leader(brokerName)
     if (trace) this.#traced = new TracedSend({ ...this.#options, leader, send: (rows) => this.#sendTrace(rows) })
     extras?.attach(this.#core, this.#traced)

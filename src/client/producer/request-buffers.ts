@@ -2,8 +2,8 @@
  * Pooled buffers for batch and multi-queue requests (decision 21). Without pooling, sending 100,000 messages per second
  * triggers a full V8 mark phase every second.
  */
-import { BufferPool, type Loan } from '../../lib/buffer-pool.ts'
-import type { Memory } from '../../message/batch.ts'
+import { BufferPool, type Lease } from '../../lib/buffer-pool.ts'
+import type { Allocator } from '../../message/batch.ts'
 
 /** Smaller requests would waste most of a pooled block. */
 const BLOCK_BYTES_MIN = 2_048
@@ -12,12 +12,12 @@ const BLOCK_BYTES_MIN = 2_048
 const blocks = new BufferPool(4 * 1024 * 1024)
 
 /** Returns an allocator whose buffers go back to the pool when the lease ends. */
-export function requestMemory(lease: Loan): Memory {
+export function requestMemory(lease: Lease): Allocator {
   return (length) => {
     if (length < BLOCK_BYTES_MIN) return Buffer.allocUnsafe(length)
-    const block = blocks.take(length)
+    const block = blocks.acquire(length)
     lease.add(block)
-    block.letGo()
+    block.release()
     return block.bytes.subarray(0, length)
   }
 }

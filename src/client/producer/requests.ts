@@ -4,7 +4,7 @@
  */
 import * as z from 'zod/mini'
 import type { Clock } from '../../lib/clock.ts'
-import { restoreBody } from '../../message/compression.ts'
+import { decompressBody } from '../../message/compression.ts'
 import { parseProperties, PropertyName } from '../../message/properties.ts'
 import { replyTopic } from '../../message/topic-name.ts'
 import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
@@ -130,7 +130,7 @@ export class PendingRequests {
     const pending = this.#take(properties.get(PropertyName.CORRELATION_ID) ?? '')
     if (pending === undefined) return
     try {
-      const body = restoreBody(Buffer.from(call.body), header.sysFlag, RESTORED_BYTES_MAX)
+      const body = decompressBody(Buffer.from(call.body), header.sysFlag, RESTORED_BYTES_MAX)
       pending.resolve({ body, properties, flag: header.flag, bornTimestampMs: header.bornTimestamp })
     } catch (error) {
       pending.reject(clientErrors.create('CLIENT_PROTOCOL', 'failed to decompress the reply', error))

@@ -110,7 +110,7 @@ export class RetryQueue {
     let firstMs = Number.POSITIVE_INFINITY
     for (const send of sends) firstMs = Math.min(firstMs, pausedUntilMs(send))
     pause.untilMs = Math.min(pause.untilMs, Math.ceil(firstMs / PAUSE_MS) * PAUSE_MS)
-    this.#alarm.before(pause.untilMs)
+    this.#alarm.fireBy(pause.untilMs)
   }
 
   #endPauses(): void {
@@ -123,7 +123,7 @@ export class RetryQueue {
         end()
       }
     }
-    this.#alarm.before(nextMs)
+    this.#alarm.fireBy(nextMs)
   }
 }
 

@@ -5,12 +5,12 @@
  *
  * Order is preserved per address: pending attempts are flushed before one is sent individually.
  */
-import { Loan } from '../../lib/buffer-pool.ts'
+import { Lease } from '../../lib/buffer-pool.ts'
 import { LanguageCode } from '../../lib/client-versions.ts'
 import { oncePerTurn } from '../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import { decodeOffsetMessageId, offsetMessageIds } from '../../message/message-id.ts'
-import { decodePartAnswers, encodeSendParts, sendPartLength, type PartAnswer } from '../../message/send-parts.ts'
+import { decodePartResults, encodeSendParts, sendPartLength, type PartAnswer } from '../../message/send-parts.ts'
 import { SystemTopic } from '../../message/topic-name.ts'
 import type { RemotingClient } from '../../remoting/client.ts'
 import { RaftmqCode, ResponseCode } from '../../remoting/codes.ts'
@@ -147,9 +147,9 @@ export class SendTransport {
 
   #sendCombined(address: string, { sends, bytes }: PendingParts): void {
     const { onResponse, onFailure, sendAgain } = this.#deps
-    const lease = new Loan()
+    const lease = new Lease()
     const body = encodeSendParts(sends, bytes, requestMemory(lease))
-    this.#invokeMany(address, { body, loan: lease }, this.#timeoutMs(sends), (error, response) => {
+    this.#invokeMany(address, { body, lease }, this.#timeoutMs(sends), (error, response) => {
       if (response === undefined) {
         for (const send of sends) onFailure(send, error)
       } else if (response.code === ResponseCode.REQUEST_CODE_NOT_SUPPORTED) {
@@ -165,7 +165,7 @@ export class SendTransport {
 
   #invokeMany(
     address: string,
-    { body, loan: lease }: Pick<Request, 'body' | 'loan'>,
+    { body, lease }: Pick<Request, 'body' | 'lease'>,
     timeoutMs: number,
     done: OnResponse,
   ): void {
@@ -175,7 +175,7 @@ export class SendTransport {
       defaultTopic: SystemTopic.autoCreate,
       defaultTopicQueueNums: options.autoCreateQueues,
     }
-    const request = { code: RaftmqCode.SEND_TO_MANY_QUEUES, language: LanguageCode.OTHER, header, body, loan: lease }
+    const request = { code: RaftmqCode.SEND_TO_MANY_QUEUES, language: LanguageCode.OTHER, header, body, lease }
     this.#invoke(address, request, timeoutMs, done)
   }
 
@@ -261,7 +261,7 @@ function partResponses(response: RemotingCommand, count: number): (part: number)
   let responses: readonly PartAnswer[]
   let idOf: (offset: number) => string
   try {
-    responses = decodePartAnswers(response.body, count)
+    responses = decodePartResults(response.body, count)
     idOf = offsetMessageIds(decodeOffsetMessageId(`${response.fields.get('storeHost') ?? ''}${NO_OFFSET}`).storeHost)
   } catch (error) {
     const all = errorResponse(ResponseCode.SYSTEM_ERROR, errorMessage(error))

@@ -81,7 +81,7 @@ export class Sender {
     })
     this.#backpressure = new BackpressureQueue({
       clock: options.clock,
-      hasCapacity: (address) => core.remoting.existing(address)?.hasRoom !== false,
+      hasCapacity: (address) => core.remoting.existing(address)?.hasCapacity !== false,
       resume: (send) => this.#attempt(send, true),
     })
     this.#transport = new SendTransport({
@@ -272,7 +272,7 @@ export class Sender {
 
   #checkDeadlinesBy(dueMs: number): void {
     if (dueMs === Number.POSITIVE_INFINITY || this.#core.closing.aborted) return
-    this.#alarm.before(Math.max(dueMs, this.#clock.monotonicMs() + DEADLINE_CHECK_MS))
+    this.#alarm.fireBy(Math.max(dueMs, this.#clock.monotonicMs() + DEADLINE_CHECK_MS))
   }
 
   #expire(send: Send, { error }: Verdict): void {

@@ -8,7 +8,7 @@ import type { PlainAcl } from '../../broker/auth/plain-acl.ts'
 import type { Users, User } from '../../broker/metadata/users.ts'
 import { Version } from '../../lib/client-versions.ts'
 import { errorCode } from '../../lib/errors.ts'
-import { type AuthThrottle, type AuthRefusal, WRONG_SIGNATURE, THROTTLED } from '../../net/auth-throttle.ts'
+import { type AuthThrottle, type AuthRejection, WRONG_SIGNATURE, THROTTLED } from '../../net/auth-throttle.ts'
 import { SigningKey } from '../../net/signing-key.ts'
 import { VerifyAdminBody } from '../../remoting/bodies/namesrv.ts'
 import { requestCodeName, VERIFY_ADMIN, ResponseCode } from '../../remoting/codes.ts'
@@ -42,7 +42,7 @@ export type CheckedCall = RequestFrame & {
 /** Added after signing by old clients (RocketMQ MixAll.UNIQUE_MSG_QUERY_FLAG). */
 const UNSIGNED_FIELD = '_UNIQUE_KEY_QUERY'
 
-type Failure = readonly [kind: AuthRefusal, remark: string]
+type Failure = readonly [kind: AuthRejection, remark: string]
 
 export class AccessCheck {
   readonly #deps: AccessCheckDeps

@@ -16,12 +16,12 @@ import type { Clock } from '../../lib/clock.ts'
 import { RequestCode, ResponseCode, UNREADABLE_OFFSET } from '../../remoting/codes.ts'
 import { type Call, type Reply, retainedBytes } from '../../remoting/route.ts'
 
-const unsaid: ReadonlyMap<number, Reply> = new Map<number, Reply>([
+const fallbackReplies: ReadonlyMap<number, Reply> = new Map<number, Reply>([
   [RequestCode.QUERY_CONSUMER_OFFSET, { code: ResponseCode.SUCCESS, header: { offset: UNREADABLE_OFFSET } }],
   [RequestCode.QUERY_ASSIGNMENT, { code: ResponseCode.SUCCESS, body: Buffer.from('{}') }],
 ])
 
-const refusals: ReadonlySet<number> = new Set([
+const maskedErrorCodes: ReadonlySet<number> = new Set([
   ResponseCode.SYSTEM_ERROR,
   ResponseCode.SYSTEM_BUSY,
   ResponseCode.SERVICE_NOT_AVAILABLE,
@@ -29,22 +29,22 @@ const refusals: ReadonlySet<number> = new Set([
   ResponseCode.NO_PERMISSION,
 ])
 
-const misreadInGo: ReadonlySet<number> = new Set([
+const delayedForGo: ReadonlySet<number> = new Set([
   RequestCode.CONSUMER_SEND_MSG_BACK,
   RequestCode.GET_CONSUMER_LIST_BY_GROUP,
 ])
 
 /** Go clients time out after 3 s and then keep their current state. */
-const GIVEN_UP_MS = 3_200
+const GO_TIMEOUT_DELAY_MS = 3_200
 /** Legitimate requests of these types are small. Delaying large ones would let any client exhaust memory. */
 const DELAYED_BYTES_MAX = 16_384
 
 /** Wraps a call so that error responses its client would misinterpret are replaced or delayed. */
-export function withoutMisreading(call: Call, clock: Pick<Clock, 'after'>): Call {
-  const instead = unsaid.get(call.code)
-  const isLate =
-    call.language === LanguageCode.GO && misreadInGo.has(call.code) && retainedBytes(call) <= DELAYED_BYTES_MAX
-  if (instead === undefined && !isLate) return call
+export function withClientFallbacks(call: Call, clock: Pick<Clock, 'after'>): Call {
+  const fallback = fallbackReplies.get(call.code)
+  const shouldDelay =
+    call.language === LanguageCode.GO && delayedForGo.has(call.code) && retainedBytes(call) <= DELAYED_BYTES_MAX
+  if (fallback === undefined && !shouldDelay) return call
   const { code, version, language, fields, body, oneway, connection } = call
   return {
     code,
@@ -56,9 +56,9 @@ export function withoutMisreading(call: Call, clock: Pick<Clock, 'after'>): Call
     connection,
     hold: () => call.hold(),
     respond(reply) {
-      if (!refusals.has(reply.code) || isForGood(code, reply)) call.respond(reply)
-      else if (instead !== undefined) call.respond({ ...instead, remark: reply.remark })
-      else clock.after(GIVEN_UP_MS, () => call.respond(reply))
+      if (!maskedErrorCodes.has(reply.code) || isPermanentError(code, reply)) call.respond(reply)
+      else if (fallback !== undefined) call.respond({ ...fallback, remark: reply.remark })
+      else clock.after(GO_TIMEOUT_DELAY_MS, () => call.respond(reply))
     },
   }
 }
@@ -67,8 +67,15 @@ export function withoutMisreading(call: Call, clock: Pick<Clock, 'after'>): Call
  * For these requests SYSTEM_ERROR is permanent. Masking it would, for example, cause endless retries for an expired
  * message.
  */
-const refusedForGood: ReadonlySet<number> = new Set([RequestCode.CONSUMER_SEND_MSG_BACK, RequestCode.QUERY_ASSIGNMENT])
+const permanentErrorRequests: ReadonlySet<number> = new Set([
+  RequestCode.CONSUMER_SEND_MSG_BACK,
+  RequestCode.QUERY_ASSIGNMENT,
+])
 
-function isForGood(code: number, { code: answer, remark }: Reply): boolean {
-  return refusedForGood.has(code) && answer === ResponseCode.SYSTEM_ERROR && remark?.startsWith('UNKNOWN') !== true
+function isPermanentError(code: number, { code: responseCode, remark }: Reply): boolean {
+  return (
+    permanentErrorRequests.has(code) &&
+    responseCode === ResponseCode.SYSTEM_ERROR &&
+    remark?.startsWith('UNKNOWN') !== true
+  )
 }

@@ -16,11 +16,11 @@ import type { AccessCheck } from './access-check.ts'
 import { SUCCESS } from './bindings/binding.ts'
 import { errorReplies, errorReply } from './bindings/response-codes.ts'
 import { ForwardedOrigin } from './bindings/session.ts'
-import { withoutMisreading } from './client-fallbacks.ts'
+import { withClientFallbacks } from './client-fallbacks.ts'
 import { FORWARD_METHOD, forwardableCall, decodeForwardedCall, encodeForwardedReply } from './forwarding.ts'
 import { policyOf } from './routes.ts'
 import { StaleRequestFilter } from './stale-request-filter.ts'
-import { refusedBecause } from './unsupported-requests.ts'
+import { unsupportedReason } from './unsupported-requests.ts'
 
 export interface RequestDispatcherDeps {
   readonly leadership: LeadershipState
@@ -58,13 +58,13 @@ export class RequestDispatcher {
 
   constructor(deps: RequestDispatcherDeps) {
     this.#deps = deps
-    this.#staleRequests = new StaleRequestFilter({ ...deps, enter: (call) => this.#dispatch(call) })
+    this.#staleRequests = new StaleRequestFilter({ ...deps, dispatch: (call) => this.#dispatch(call) })
     this.router = new Router({
       routes: [],
       log: deps.log,
-      adapt: (call) => withoutMisreading(call, deps.clock),
+      adapt: (call) => withClientFallbacks(call, deps.clock),
       intercept: (call) => {
-        if (!this.#staleRequests.takes(call)) this.#dispatch(call)
+        if (!this.#staleRequests.intercept(call)) this.#dispatch(call)
         return true
       },
     })
@@ -78,7 +78,7 @@ export class RequestDispatcher {
     this.#routes = new Router({
       routes,
       errors: errorReplies,
-      refusedBecause,
+      unsupportedReason,
       log,
       intercept: (call) => this.#intercept(call),
       recover: this.recover,

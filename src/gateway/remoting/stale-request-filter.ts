@@ -14,22 +14,22 @@ import type { Call, Reply } from '../../remoting/route.ts'
 export interface StaleRequestFilterDeps {
   readonly clock: Clock
   readonly leadership: { readonly isReady: boolean }
-  readonly enter: (call: Call) => void
+  readonly dispatch: (call: Call) => void
 }
 
-const BEAT_MS = 200
+const TICK_MS = 200
 /** Shorter pauses are ignored: no client times out sooner, and an election is unlikely. */
-const STILL_MS = 700
-const READ_WITHIN_MS = 200
+const PAUSE_THRESHOLD_MS = 700
+const SOCKET_DRAIN_MS = 200
 /** The default send timeout of stock producers. Timeouts for metadata changes are at least as long. */
-const PATIENCE_MS = 3_000
+const CLIENT_TIMEOUT_MS = 3_000
 
 const { UPDATE_CONSUMER_OFFSET } = RequestCode
 
 /**
  * By request code, the header field with the client's send time. Requests that are safe to repeat have no such field.
  */
-const bornFields: ReadonlyMap<number, string> = new Map([
+const timestampFields: ReadonlyMap<number, string> = new Map([
   [RequestCode.SEND_MESSAGE, 'bornTimestamp'],
   [RequestCode.SEND_MESSAGE_V2, 'g'],
   [RequestCode.SEND_BATCH_MESSAGE, 'g'],
@@ -42,7 +42,7 @@ const bornFields: ReadonlyMap<number, string> = new Map([
  * Requests that remain valid however late they arrive, even after the client disconnects. They are executed
  * immediately, before related timeouts fire.
  */
-const timeless: ReadonlySet<number> = new Set([
+const neverStale: ReadonlySet<number> = new Set([
   RequestCode.HEART_BEAT,
   RequestCode.END_TRANSACTION,
   RequestCode.ACK_MESSAGE,
@@ -51,7 +51,7 @@ const timeless: ReadonlySet<number> = new Set([
 ])
 
 /** Requests without a timestamp that would overwrite newer changes if executed late. */
-const overriding: ReadonlySet<number> = new Set([
+const overwriting: ReadonlySet<number> = new Set([
   RequestCode.UPDATE_AND_CREATE_TOPIC,
   RequestCode.UPDATE_AND_CREATE_TOPIC_LIST,
   RequestCode.DELETE_TOPIC_IN_BROKER,
@@ -71,7 +71,7 @@ const overriding: ReadonlySet<number> = new Set([
   RequestCode.AUTH_DELETE_ACL,
 ])
 
-const tooLate: Reply = {
+const staleReply: Reply = {
   code: ResponseCode.SERVICE_NOT_AVAILABLE,
   remark: 'service not available now, not executed: the request expired during a process pause',
 }
@@ -80,79 +80,79 @@ export class StaleRequestFilter {
   readonly #deps: StaleRequestFilterDeps
   readonly #timer: Timer
   /** The last time the process was observed running. */
-  #beatMs: number
+  #lastTickMs: number
   /** The duration of the most recent pause. */
-  #stoodMs = 0
+  #pauseMs = 0
   /** Requests held after a pause. Undefined if there was no pause or the sockets have been drained since. */
   #waiting: Call[] | undefined
 
   constructor(deps: StaleRequestFilterDeps) {
     this.#deps = deps
-    this.#beatMs = deps.clock.monotonicMs()
-    this.#timer = deps.clock.every(BEAT_MS, () => {
+    this.#lastTickMs = deps.clock.monotonicMs()
+    this.#timer = deps.clock.every(TICK_MS, () => {
       const nowMs = deps.clock.monotonicMs()
-      if (nowMs - this.#beatMs > STILL_MS) this.#begin()
-      this.#beatMs = nowMs
+      if (nowMs - this.#lastTickMs > PAUSE_THRESHOLD_MS) this.#startHolding()
+      this.#lastTickMs = nowMs
     })
   }
 
   /** Returns true if the call is held, to be dispatched or rejected later. */
-  takes(call: Call): boolean {
+  intercept(call: Call): boolean {
     // After a pause, sockets may be read before the timer fires.
-    if (this.#waiting === undefined && call.connection.heardMs - this.#beatMs <= STILL_MS) return false
+    if (this.#waiting === undefined && call.connection.lastReadMs - this.#lastTickMs <= PAUSE_THRESHOLD_MS) return false
     // Clients never repeat one-way requests, except for consumer offset updates.
-    if (timeless.has(call.code) || (call.oneway && call.code !== UPDATE_CONSUMER_OFFSET)) return false
+    if (neverStale.has(call.code) || (call.oneway && call.code !== UPDATE_CONSUMER_OFFSET)) return false
     // A held request uses memory, so it counts towards flow control even if it is one-way.
     call.hold()
-    this.#begin().push(call)
+    this.#startHolding().push(call)
     return true
   }
 
   close(): void {
     this.#timer.cancel()
-    this.#end(() => true)
+    this.#release(() => true)
   }
 
-  #begin(): Call[] {
+  #startHolding(): Call[] {
     const { clock } = this.#deps
-    const stoodMs = clock.monotonicMs() - this.#beatMs
+    const pauseMs = clock.monotonicMs() - this.#lastTickMs
     if (this.#waiting !== undefined) {
       // Another pause occurred before the sockets were drained.
-      this.#stoodMs = Math.max(this.#stoodMs, stoodMs)
+      this.#pauseMs = Math.max(this.#pauseMs, pauseMs)
       return this.#waiting
     }
-    this.#stoodMs = stoodMs
-    clock.after(READ_WITHIN_MS, () =>
+    this.#pauseMs = pauseMs
+    clock.after(SOCKET_DRAIN_MS, () =>
       clock.endOfTurn(() => {
         const nowMs = clock.nowMs()
-        this.#end((call) => this.#isInVain(call, nowMs))
+        this.#release((call) => this.#isStale(call, nowMs))
       }),
     )
     return (this.#waiting = [])
   }
 
-  #end(isRefused: (call: Call) => boolean): void {
+  #release(shouldReject: (call: Call) => boolean): void {
     const waiting = this.#waiting ?? []
     this.#waiting = undefined
     for (const call of waiting) {
-      if (isRefused(call)) call.respond(tooLate)
-      else this.#deps.enter(call)
+      if (shouldReject(call)) call.respond(staleReply)
+      else this.#deps.dispatch(call)
     }
   }
 
-  #isInVain(call: Call, nowMs: number): boolean {
+  #isStale(call: Call, nowMs: number): boolean {
     // The consumer may have committed a later offset to a new leader, which this update would rewind.
     if (call.code === UPDATE_CONSUMER_OFFSET) return !this.#deps.leadership.isReady
     if (call.connection.closed) return true
     // The client may have timed out without closing its connection.
-    if (overriding.has(call.code)) return this.#stoodMs > PATIENCE_MS
+    if (overwriting.has(call.code)) return this.#pauseMs > CLIENT_TIMEOUT_MS
     const bornMs = bornMsOf(call)
-    return bornMs > 0 && nowMs - bornMs - Number(call.fields.get('pollTime') ?? 0) > PATIENCE_MS
+    return bornMs > 0 && nowMs - bornMs - Number(call.fields.get('pollTime') ?? 0) > CLIENT_TIMEOUT_MS
   }
 }
 
 function bornMsOf({ code, fields, body }: Call): number {
   if (code === RaftmqCode.SEND_TO_MANY_QUEUES) return sendPartsBornMs(body)
-  const field = bornFields.get(code)
+  const field = timestampFields.get(code)
   return field === undefined ? 0 : Number(fields.get(field))
 }

@@ -94,10 +94,10 @@ const reasons: readonly (readonly [why: string, names: readonly Name[]])[] = [
 ]
 
 const byCode: ReadonlyMap<number, string> = new Map(
-  reasons.flatMap(([why, names]) => names.map((name) => [RequestCode[name], why] as const)),
+  reasons.flatMap(([reason, names]) => names.map((name) => [RequestCode[name], reason] as const)),
 )
 
 /** The reason a request code is unsupported. Undefined for supported and unknown codes. */
-export function refusedBecause(code: number): string | undefined {
+export function unsupportedReason(code: number): string | undefined {
   return byCode.get(code)
 }

@@ -37,59 +37,59 @@ export interface Certificates {
 }
 
 /** Minimum interval between checks for changed files. Checks happen only before a handshake. */
-const LOOK_MS = 1_000
+const CHECK_INTERVAL_MS = 1_000
 /** Warn during this final fraction of the validity period; automated renewal happens earlier. */
-const LAST_PART = 0.1
-const LAST_PART_MAX_MS = 14 * 86_400_000
+const EXPIRY_WARNING_FRACTION = 0.1
+const EXPIRY_WARNING_MAX_MS = 14 * 86_400_000
 const WARNING_PERIOD_MS = 86_400_000
 
 export class CertificateFiles {
   readonly #deps: CertificateFilesDeps
   #certificates: Certificates
   /** Fingerprint of the files in use. */
-  #marks: string
+  #fingerprint: string
   /** Fingerprint of the last unusable files, so that they are logged only once. */
-  #refused: string | undefined
-  #lookedMs: number
+  #rejectedFingerprint: string | undefined
+  #checkedMs: number
   /** Time of the last expiry warning. */
   #warnedMs = Number.NEGATIVE_INFINITY
 
   /** @throws `REMOTING_TLS_FILE`, which names the file. */
   constructor(deps: CertificateFilesDeps) {
     this.#deps = deps
-    this.#lookedMs = deps.clock.monotonicMs()
+    this.#checkedMs = deps.clock.monotonicMs()
     // Fingerprint first, so that the next check detects a change made during the read.
-    this.#marks = marksOf(deps.paths)
+    this.#fingerprint = fingerprintOf(deps.paths)
     this.#certificates = this.#read()
-    this.#warnOfAge()
+    this.#warnOfExpiry()
   }
 
   /** The current certificates. Returns a new object after a reload. */
   get current(): Certificates {
     const nowMs = this.#deps.clock.monotonicMs()
-    if (nowMs - this.#lookedMs < LOOK_MS) return this.#certificates
-    this.#lookedMs = nowMs
-    this.#renew()
-    this.#warnOfAge()
+    if (nowMs - this.#checkedMs < CHECK_INTERVAL_MS) return this.#certificates
+    this.#checkedMs = nowMs
+    this.#reload()
+    this.#warnOfExpiry()
     return this.#certificates
   }
 
-  #renew(): void {
+  #reload(): void {
     const { log, paths } = this.#deps
-    const marks = marksOf(paths)
-    if (marks === this.#marks) return
+    const fingerprint = fingerprintOf(paths)
+    if (fingerprint === this.#fingerprint) return
     try {
       this.#certificates = this.#read()
-      this.#marks = marks
+      this.#fingerprint = fingerprint
       this.#warnedMs = Number.NEGATIVE_INFINITY
       log.info({ file: paths.certPath }, 'TLS certificate reloaded for new connections')
     } catch (error) {
       // Retry at the next check: the files may be mid-replacement, or lack a permission that the fingerprint does not
       // cover.
-      if (marks !== this.#refused) {
+      if (fingerprint !== this.#rejectedFingerprint) {
         log.warn({ reason: errorMessage(error) }, 'changed TLS files are unusable; keeping the previous certificate')
       }
-      this.#refused = marks
+      this.#rejectedFingerprint = fingerprint
     }
   }
 
@@ -106,27 +106,27 @@ export class CertificateFiles {
   }
 
   /** Only warns: clients that do not verify certificates keep working, and the others report the error. */
-  #warnOfAge(): void {
+  #warnOfExpiry(): void {
     const { clock, log, paths } = this.#deps
     const { fromMs, toMs } = this.#certificates.valid
     const nowMs = clock.nowMs()
-    const lastMs = Math.min((toMs - fromMs) * LAST_PART, LAST_PART_MAX_MS)
-    if (nowMs >= fromMs && nowMs < toMs - lastMs) return
+    const warningWindowMs = Math.min((toMs - fromMs) * EXPIRY_WARNING_FRACTION, EXPIRY_WARNING_MAX_MS)
+    if (nowMs >= fromMs && nowMs < toMs - warningWindowMs) return
     if (clock.monotonicMs() - this.#warnedMs < WARNING_PERIOD_MS) return
     this.#warnedMs = clock.monotonicMs()
     const validTo = new Date(toMs).toISOString()
     const isValid = nowMs >= fromMs && nowMs <= toMs
-    const what = isValid ? 'the TLS certificate expires soon' : 'the TLS certificate is expired or not yet valid'
-    log.warn({ file: paths.certPath, validFrom: new Date(fromMs).toISOString(), validTo }, what)
+    const message = isValid ? 'the TLS certificate expires soon' : 'the TLS certificate is expired or not yet valid'
+    log.warn({ file: paths.certPath, validFrom: new Date(fromMs).toISOString(), validTo }, message)
   }
 }
 
 /** A value that changes when any of the files does. */
-const marksOf = ({ certPath, keyPath, trustCertPath }: CertificatePaths): string =>
-  [certPath, keyPath, trustCertPath].map(markOf).join('\n')
+const fingerprintOf = ({ certPath, keyPath, trustCertPath }: CertificatePaths): string =>
+  [certPath, keyPath, trustCertPath].map(fileFingerprint).join('\n')
 
 /** Follows symbolic links, which are often used for rotation. Never throws, since it runs on incoming connections. */
-function markOf(path: string): string {
+function fileFingerprint(path: string): string {
   try {
     const { ino, size, mtimeMs } = statSync(path)
     return `${ino} ${size} ${mtimeMs}`
@@ -152,6 +152,6 @@ function contextOf(path: string, files: Omit<Certificates, 'context' | 'valid'>)
   }
 }
 
-function unusable(path: string, why: string, cause?: unknown): Error {
-  return remotingErrors.create('REMOTING_TLS_FILE', `${path} cannot be used for TLS: ${why}`, cause)
+function unusable(path: string, reason: string, cause?: unknown): Error {
+  return remotingErrors.create('REMOTING_TLS_FILE', `${path} cannot be used for TLS: ${reason}`, cause)
 }

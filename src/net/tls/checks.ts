@@ -14,29 +14,29 @@ export interface ClientRule {
 /** RocketMQ TlsHelper: `tls.server.need.client.auth` and `tls.server.authClient`. */
 export function clientCheck({ auth, isVerified }: ClientRule): CertificateCheck {
   return {
-    isAsked: auth !== 'none',
+    requestsCertificate: auth !== 'none',
     fault(socket) {
       if (auth === 'none') return undefined
       if (!hasCertificate(socket)) return auth === 'require' ? 'no certificate was presented' : undefined
-      return isVerified && !socket.authorized ? doubt(socket) : undefined
+      return isVerified && !socket.authorized ? authorizationErrorOf(socket) : undefined
     },
   }
 }
 
 /** `serverAuth` in extendedKeyUsage (RFC 5280 §4.2.1.12). */
-const FOR_SERVERS = '1.3.6.1.5.5.7.3.1'
+const SERVER_AUTH_OID = '1.3.6.1.5.5.7.3.1'
 
 /**
  * The check between nodes. Client certificates may come from the same CA, so a node certificate must allow server
  * authentication.
  */
 export const nodeCheck: CertificateCheck = {
-  isAsked: true,
+  requestsCertificate: true,
   fault(socket) {
     if (!hasCertificate(socket)) return 'no certificate was presented'
-    if (!socket.authorized) return doubt(socket)
+    if (!socket.authorized) return authorizationErrorOf(socket)
     const usages = socket.getPeerCertificate().ext_key_usage
-    return usages === undefined || usages.includes(FOR_SERVERS)
+    return usages === undefined || usages.includes(SERVER_AUTH_OID)
       ? undefined
       : 'the certificate is valid only for client authentication'
   },
@@ -53,8 +53,8 @@ export type NodeNames =
   | { readonly hosts: readonly string[] }
 
 /** Returns the reason why `peer` (DER) is not a node certificate, or undefined if it is. `own` is this node's (PEM). */
-export function nodeNameFault(shown: Buffer, own: Buffer, nodes: NodeNames): string | undefined {
-  const certificate = new X509Certificate(shown)
+export function nodeNameFault(peer: Buffer, own: Buffer, nodes: NodeNames): string | undefined {
+  const certificate = new X509Certificate(peer)
   // Undefined for an empty subject, despite its declared type.
   const subject: string = certificate.subject ?? ''
   const hasAltName = (name: string): boolean =>
@@ -70,4 +70,4 @@ export function nodeNameFault(shown: Buffer, own: Buffer, nodes: NodeNames): str
 const hasCertificate = (socket: TLSSocket): boolean => Object.keys(socket.getPeerCertificate()).length > 0
 
 /** Declared as an Error, but actually an OpenSSL code such as `CERT_HAS_EXPIRED`. */
-const doubt = (socket: TLSSocket): string => String(socket.authorizationError)
+const authorizationErrorOf = (socket: TLSSocket): string => String(socket.authorizationError)

@@ -8,15 +8,15 @@ import {
 } from 'node:tls'
 import type { Sockets } from '../sockets.ts'
 
-export interface DiallingByTls {
+export interface TlsConnectorOptions {
   /** Called for each connection, so that reloaded certificates apply. */
   readonly context: () => SecureContext
-  readonly how?: Pick<ConnectionOptions, 'servername' | 'rejectUnauthorized' | 'checkServerIdentity'>
+  readonly tlsOptions?: Pick<ConnectionOptions, 'servername' | 'rejectUnauthorized' | 'checkServerIdentity'>
 }
 
-export function diallingByTls({ context, how }: DiallingByTls): Sockets['connect'] {
+export function diallingByTls({ context, tlsOptions }: TlsConnectorOptions): Sockets['connect'] {
   return ({ host, port }, connected) => {
-    const socket = connect({ host, port, secureContext: context(), ...how })
+    const socket = connect({ host, port, secureContext: context(), ...tlsOptions })
     socket.once('secureConnect', () => {
       socket.setNoDelay(true)
       socket.setKeepAlive(true)

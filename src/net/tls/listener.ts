@@ -14,18 +14,18 @@ import { reasonOf } from './pem.ts'
 /** A listener's policy for peer certificates. */
 export interface CertificateCheck {
   /** Whether a certificate is requested. */
-  readonly isAsked: boolean
+  readonly requestsCertificate: boolean
   /** Returns the reason to reject the peer, or undefined to accept it. */
   fault(socket: TLSSocket): string | undefined
   /** Whether the certificate is a node's, at a port that serves nodes and clients alike. */
   isNode?(socket: TLSSocket): boolean
 }
 
-export interface ListeningByTls {
+export interface TlsListenerOptions {
   readonly sockets: Sockets
   readonly files: CertificateFiles
   /** Whether plain-text connections are also accepted. */
-  readonly isPlainTaken: boolean
+  readonly acceptsPlaintext: boolean
   readonly check: CertificateCheck
   readonly clock: Clock
   readonly log: Log
@@ -34,40 +34,40 @@ export interface ListeningByTls {
 /** The first byte of a TLS record with a handshake. */
 const HANDSHAKE = 0x16
 /** Handshake timeout, measured from the first byte. */
-const HANDSHAKE_MS = 10_000
+const HANDSHAKE_TIMEOUT_MS = 10_000
 /** Each blocks the event loop for a millisecond or more, and thousands may arrive at once. */
 const HANDSHAKES_PER_TURN = 16
 /** Timeout for the first byte. Equals the idle timeout, because some clients connect long before they send. */
-const SILENT_MS = 120_000
+const FIRST_BYTE_TIMEOUT_MS = 120_000
 
 /** Connections that are not yet accepted, shared by all ports opened from one configuration. */
-interface Arriving {
+interface PendingConnections {
   /** Passed to `admits`. */
-  readonly crowd: ConnectionLimiter
+  readonly limiter: ConnectionLimiter
   /** Keyed by address 4-tuple, because Node does not expose the raw socket under a TLS socket. */
-  readonly byEnds: Map<string, StreamSocket>
+  readonly byAddressPair: Map<string, StreamSocket>
 }
 
-export function listeningByTls(how: ListeningByTls): Sockets['listen'] {
-  const arriving: Arriving = { crowd: new ConnectionLimiter(), byEnds: new Map() }
+export function tlsListener(options: TlsListenerOptions): Sockets['listen'] {
+  const pending: PendingConnections = { limiter: new ConnectionLimiter(), byAddressPair: new Map() }
   return async (deps) => {
-    const door = new Door(how, deps, arriving)
-    const listener = await how.sockets.listen({ ...deps, accept: (socket) => door.arrived(socket) })
+    const acceptor = new TlsAcceptor(options, deps, pending)
+    const listener = await options.sockets.listen({ ...deps, accept: (socket) => acceptor.onSocket(socket) })
     return {
       port: listener.port,
       close() {
         const closed = listener.close()
-        door.close()
+        acceptor.close()
         return closed
       },
     } satisfies Listener
   }
 }
 
-class Door {
-  readonly #how: ListeningByTls
+class TlsAcceptor {
+  readonly #options: TlsListenerOptions
   readonly #deps: ListenDeps
-  readonly #arriving: Arriving
+  readonly #pending: PendingConnections
   /** Timeouts of this port's pending connections. */
   readonly #deadlines = new Map<StreamSocket, Timer>()
   readonly #server: Server
@@ -78,15 +78,15 @@ class Door {
   #certificates: Certificates
   #isClosed = false
 
-  constructor(how: ListeningByTls, deps: ListenDeps, arriving: Arriving) {
-    this.#how = how
+  constructor(options: TlsListenerOptions, deps: ListenDeps, pending: PendingConnections) {
+    this.#options = options
     this.#deps = deps
-    this.#arriving = arriving
-    this.#warnings = new RateLimitedLogger(how)
-    this.#certificates = how.files.current
-    const asking = { requestCert: how.check.isAsked, rejectUnauthorized: false }
+    this.#pending = pending
+    this.#warnings = new RateLimitedLogger(options)
+    this.#certificates = options.files.current
+    const certificateOptions = { requestCert: options.check.requestsCertificate, rejectUnauthorized: false }
     // This server never listens; connections are injected with `emit`.
-    this.#server = createServer({ ...this.#certificates, ...asking })
+    this.#server = createServer({ ...this.#certificates, ...certificateOptions })
     this.#server.on('secureConnection', (socket) => this.#secured(socket))
     this.#server.on('tlsClientError', (error, socket) => {
       this.#warnings.warn({ peer: plainHost(socket.remoteAddress), reason: reasonOf(error) }, 'a TLS handshake failed')
@@ -94,24 +94,24 @@ class Door {
     })
   }
 
-  arrived(socket: StreamSocket): void {
+  onSocket(socket: StreamSocket): void {
     socket.on('error', () => undefined)
     if (this.#isClosed) return void socket.destroy()
-    const { crowd, byEnds } = this.#arriving
-    if (this.#deps.admits?.(socket, crowd) === false) return
-    const ends = endsOf(socket)
-    byEnds.set(ends, socket)
-    crowd.add(socket, plainHost(socket.remoteAddress))
-    this.#endAfter(SILENT_MS, socket)
-    socket.once('close', () => this.#passed(ends, socket))
-    const look = (): void => {
+    const { limiter, byAddressPair } = this.#pending
+    if (this.#deps.admits?.(socket, limiter) === false) return
+    const addressPair = addressPairOf(socket)
+    byAddressPair.set(addressPair, socket)
+    limiter.add(socket, plainHost(socket.remoteAddress))
+    this.#setTimeout(FIRST_BYTE_TIMEOUT_MS, socket)
+    socket.once('close', () => this.#removePending(addressPair, socket))
+    const detectProtocol = (): void => {
       const first: unknown = socket.read()
       if (!Buffer.isBuffer(first)) return
-      socket.off('readable', look)
+      socket.off('readable', detectProtocol)
       socket.unshift(first)
       this.#begin(socket, first[0] === HANDSHAKE)
     }
-    socket.on('readable', look)
+    socket.on('readable', detectProtocol)
   }
 
   /** Destroys all pending connections. */
@@ -120,21 +120,21 @@ class Door {
     for (const socket of this.#deadlines.keys()) socket.destroy()
   }
 
-  #endAfter(ms: number, socket: StreamSocket): void {
+  #setTimeout(ms: number, socket: StreamSocket): void {
     this.#deadlines.get(socket)?.cancel()
-    const timer = this.#how.clock.after(ms, () => socket.destroy())
+    const timer = this.#options.clock.after(ms, () => socket.destroy())
     this.#deadlines.set(socket, timer)
   }
 
   #begin(socket: StreamSocket, isTls: boolean): void {
     if (isTls) {
-      this.#endAfter(HANDSHAKE_MS, socket)
+      this.#setTimeout(HANDSHAKE_TIMEOUT_MS, socket)
       this.#handshakes.push(socket)
       if (this.#handshakesInTurn < HANDSHAKES_PER_TURN) this.#startHandshakes()
       return
     }
-    this.#passed(endsOf(socket), socket)
-    if (this.#how.isPlainTaken) return this.#deps.accept(socket)
+    this.#removePending(addressPairOf(socket), socket)
+    if (this.#options.acceptsPlaintext) return this.#deps.accept(socket)
     this.#warnings.warn({ peer: plainHost(socket.remoteAddress) }, 'connection rejected: the peer does not use TLS')
     socket.destroy()
   }
@@ -146,23 +146,25 @@ class Door {
       if (socket === undefined) break
       if (socket.destroyed) continue
       this.#handshakesInTurn++
-      this.#renew()
+      this.#refreshContext()
       this.#server.emit('connection', socket)
     }
     if (!isFirst || this.#handshakesInTurn === 0) return
-    this.#how.clock.after(1, () => {
+    this.#options.clock.after(1, () => {
       this.#handshakesInTurn = 0
       this.#startHandshakes()
     })
   }
 
   #secured(socket: TLSSocket): void {
-    const ends = endsOf(socket)
-    const below = this.#arriving.byEnds.get(ends)
-    if (below !== undefined) this.#passed(ends, below)
-    const reason = this.#how.check.fault(socket)
+    const addressPair = addressPairOf(socket)
+    const rawSocket = this.#pending.byAddressPair.get(addressPair)
+    if (rawSocket !== undefined) this.#removePending(addressPair, rawSocket)
+    const reason = this.#options.check.fault(socket)
     if (reason === undefined && !this.#isClosed) {
-      return this.#deps.accept(Object.assign(socket, { hasNodeCertificate: this.#how.check.isNode?.(socket) === true }))
+      return this.#deps.accept(
+        Object.assign(socket, { hasNodeCertificate: this.#options.check.isNode?.(socket) === true }),
+      )
     }
     if (reason !== undefined) {
       this.#warnings.warn({ peer: plainHost(socket.remoteAddress), reason }, 'connection rejected: invalid certificate')
@@ -171,23 +173,23 @@ class Door {
     socket.destroy()
   }
 
-  #passed(ends: string, socket: StreamSocket): void {
+  #removePending(addressPair: string, socket: StreamSocket): void {
     this.#deadlines.get(socket)?.cancel()
     this.#deadlines.delete(socket)
-    const { crowd, byEnds } = this.#arriving
-    crowd.delete(socket)
-    if (byEnds.get(ends) === socket) byEnds.delete(ends)
+    const { limiter, byAddressPair } = this.#pending
+    limiter.delete(socket)
+    if (byAddressPair.get(addressPair) === socket) byAddressPair.delete(addressPair)
   }
 
   /** Existing connections keep their context. */
-  #renew(): void {
-    const { current } = this.#how.files
+  #refreshContext(): void {
+    const { current } = this.#options.files
     if (current === this.#certificates) return
     this.#certificates = current
     this.#server.setSecureContext(current)
   }
 }
 
-function endsOf({ remoteAddress, remotePort, localAddress, localPort }: StreamSocket): string {
+function addressPairOf({ remoteAddress, remotePort, localAddress, localPort }: StreamSocket): string {
   return `${remoteAddress} ${remotePort} ${localAddress} ${localPort}`
 }

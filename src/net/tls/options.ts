@@ -2,7 +2,7 @@
  * Server TLS options. The keys are RocketMQ's (TlsSystemConfig), but are set in the main configuration file rather than
  * as system properties or in `tls.properties`.
  */
-import type { Refusal } from '../../lib/file-policy.ts'
+import type { UnsupportedSettingRule } from '../../lib/file-policy.ts'
 import { boolean, must, oneOf, type OptionValues, type Problem, string } from '../../lib/options.ts'
 import type { CertificatePaths } from './certificate-files.ts'
 
@@ -56,10 +56,10 @@ export const tlsRules: readonly ((values: TlsOptions) => Problem<keyof TlsOption
     ),
 ]
 
-export const tlsConfigFileRefusal: Refusal = {
+export const tlsConfigFileRule: UnsupportedSettingRule = {
   keys: ['tls.config.file'],
   applies: () => true,
-  why: 'the TLS settings in that file would not apply. Copy its lines into this file (docs/operations/tls.md).',
+  reason: 'the TLS settings in that file would not apply. Copy its lines into this file (docs/operations/tls.md).',
 }
 
 export function certificatePaths(options: TlsOptions): CertificatePaths {

@@ -7,13 +7,13 @@ import type { Sockets } from '../sockets.ts'
 import { CertificateFiles } from './certificate-files.ts'
 import { clientCheck, nodeCheck, nodeNameFault, type NodeNames } from './checks.ts'
 import { diallingByTls } from './dialer.ts'
-import { type CertificateCheck, listeningByTls } from './listener.ts'
+import { type CertificateCheck, tlsListener } from './listener.ts'
 import { certificatePaths, type TlsOptions } from './options.ts'
 
 export interface ServerSocketsDeps {
   readonly options: TlsOptions
   /** Whether outbound connections use TLS. */
-  readonly isDialling: boolean
+  readonly usesOutboundTls: boolean
   /** Names required in peer certificates, in both directions. Undefined accepts any name. */
   readonly nodeNames?: NodeNames | undefined
   readonly sockets: Sockets
@@ -35,21 +35,21 @@ export interface ServerSockets {
 type TlsMode = TlsOptions['tls.server.mode']
 
 /** @throws `REMOTING_TLS_FILE`. */
-export function serverSockets({ options, isDialling, nodeNames, ...deps }: ServerSocketsDeps): ServerSockets {
+export function serverSockets({ options, usesOutboundTls, nodeNames, ...deps }: ServerSocketsDeps): ServerSockets {
   const { sockets } = deps
   const warnings = new RateLimitedLogger(deps)
   const files = new CertificateFiles({ ...deps, paths: certificatePaths(options) })
   const listening = (check: CertificateCheck, mode = options['tls.server.mode'], log = deps.log): Sockets['listen'] =>
-    listeningByTls({ ...deps, log, files, check, isPlainTaken: mode === 'permissive' })
+    tlsListener({ ...deps, log, files, check, acceptsPlaintext: mode === 'permissive' })
   // Nodes are addressed by IP and may move, so verify the issuer but not the host name.
-  const how = { checkServerIdentity: () => undefined }
-  const dialling = isDialling
-    ? { ...sockets, connect: diallingByTls({ context: () => files.current.context, how }) }
+  const tlsOptions = { checkServerIdentity: () => undefined }
+  const outbound = usesOutboundTls
+    ? { ...sockets, connect: diallingByTls({ context: () => files.current.context, tlsOptions }) }
     : sockets
   const nameFault = ({ raw }: PeerCertificate): string | undefined =>
     nodeNames === undefined ? undefined : nodeNameFault(raw, files.current.cert, nodeNames)
   const peerCheck: CertificateCheck = {
-    isAsked: true,
+    requestsCertificate: true,
     fault: (socket) => nodeCheck.fault(socket) ?? nameFault(socket.getPeerCertificate()),
   }
   const checkServerIdentity = (_host: string, certificate: PeerCertificate): Error | undefined => {
@@ -57,8 +57,11 @@ export function serverSockets({ options, isDialling, nodeNames, ...deps }: Serve
     if (reason !== undefined) warnings.warn({ reason }, 'outbound connection rejected: invalid peer certificate')
     return reason === undefined ? undefined : new Error(reason)
   }
-  const diallingPeers = isDialling
-    ? { ...sockets, connect: diallingByTls({ context: () => files.current.context, how: { checkServerIdentity } }) }
+  const outboundToPeers = usesOutboundTls
+    ? {
+        ...sockets,
+        connect: diallingByTls({ context: () => files.current.context, tlsOptions: { checkServerIdentity } }),
+      }
     : sockets
   const clients = clientCheck({
     auth: options['tls.server.need.client.auth'],
@@ -67,14 +70,16 @@ export function serverSockets({ options, isDialling, nodeNames, ...deps }: Serve
   // Without a CA, nodes cannot be verified, so the peer port stays plain text.
   const hasTrust = options['tls.server.trustCertPath'] !== ''
   return {
-    clients: { ...dialling, listen: listening(clients) },
+    clients: { ...outbound, listen: listening(clients) },
     clientsAndNodes: {
-      ...dialling,
+      ...outbound,
       listen: listening(
-        hasTrust ? { ...clients, isAsked: true, isNode: (socket) => nodeCheck.fault(socket) === undefined } : clients,
+        hasTrust
+          ? { ...clients, requestsCertificate: true, isNode: (socket) => nodeCheck.fault(socket) === undefined }
+          : clients,
       ),
     },
-    nodes: hasTrust ? { ...diallingPeers, listen: listening(peerCheck) } : diallingPeers,
+    nodes: hasTrust ? { ...outboundToPeers, listen: listening(peerCheck) } : outboundToPeers,
     inMode: (mode, log) => (mode === 'disabled' ? sockets : { ...sockets, listen: listening(clients, mode, log) }),
   }
 }

@@ -11,14 +11,14 @@ import { Candidate } from './candidate.ts'
 import { Follower, isFromLeader } from './follower.ts'
 import { Bootstrap } from './bootstrap.ts'
 import { Leader } from './leader.ts'
-import type { ChangeRefusal } from '../membership/member-rules.ts'
+import type { ChangeRejection } from '../membership/change-validation.ts'
 import { Memberships } from '../membership/memberships.ts'
-import type { Message, PreVote, PreVoteReply, ResetChunk, Vote } from '../protocol/message.ts'
+import type { Message, PreVote, PreVoteReply, SnapshotChunk, Vote } from '../protocol/message.ts'
 import { NodeState, type NodeStateInit } from '../state/node-state.ts'
 import type { LogState } from '../protocol/ports.ts'
 import type {
   EntryId,
-  Fitness,
+  NodeHealth,
   HardState,
   Index,
   Membership,
@@ -38,9 +38,9 @@ export interface Ready {
   readonly lastIndex: Index
 }
 
-export type ProposeRefusal = 'notLeader' | 'transferring' | 'busy' | 'diskFull'
+export type ProposalRejection = 'notLeader' | 'transferring' | 'busy' | 'diskFull'
 
-const refusalCodes: Readonly<Record<ProposeRefusal, ChangeRefusal>> = {
+const rejectionCodes: Readonly<Record<ProposalRejection, ChangeRejection>> = {
   notLeader: 'RAFT_NOT_LEADER',
   transferring: 'RAFT_TRANSFERRING',
   busy: 'RAFT_BUSY',
@@ -55,7 +55,7 @@ export interface CoreInit extends Omit<NodeStateInit, 'log' | 'memberships'> {
 
 export class RaftCore {
   readonly #node: NodeState
-  readonly #formation: Bootstrap
+  readonly #bootstrap: Bootstrap
   #role: Follower | Candidate | Leader
   #lastTickMs: number
 
@@ -67,7 +67,7 @@ export class RaftCore {
       log,
       memberships: new Memberships(configured, logState.memberships, logState.start.index),
     })
-    this.#formation = new Bootstrap(this.#node)
+    this.#bootstrap = new Bootstrap(this.#node)
     this.#role = new Follower(this.#node, null)
     this.#lastTickMs = init.nowMs
   }
@@ -88,13 +88,13 @@ export class RaftCore {
     return this.#role instanceof Candidate ? null : this.#role.leader
   }
 
-  get leading(): Leader | undefined {
+  get leaderState(): Leader | undefined {
     return this.#role instanceof Leader ? this.#role : undefined
   }
 
   /** Starts the core. A single voter bootstraps its cluster and campaigns immediately. */
-  begin(): void {
-    this.#formation.tick()
+  start(): void {
+    this.#bootstrap.tick()
     const { voters, outgoing } = this.#node.membership
     if (voters.length === 1 && outgoing.length === 0 && this.#node.mayCampaign) this.#campaign('candidate')
   }
@@ -102,15 +102,15 @@ export class RaftCore {
   /** Advances the monotonic clock and runs expired timers. */
   tick(nowMs: number): void {
     const node = this.#node
-    this.at(nowMs)
+    this.advanceClock(nowMs)
     this.#lastTickMs = nowMs
-    this.#formation.tick()
+    this.#bootstrap.tick()
     if (this.#role instanceof Leader) {
       if (!this.#role.tick()) this.#becomeFollower(null)
     } else if (this.#role.tick()) {
       if (!node.mayCampaign) this.#becomeFollower(null)
       // Voters that did not reply before the timeout are treated as absent (see `Candidate.result`).
-      else if (this.#role instanceof Candidate && this.#role.standing === 'won') this.#count(this.#role)
+      else if (this.#role instanceof Candidate && this.#role.result === 'won') this.#tallyVotes(this.#role)
       else this.#campaign('preCandidate')
     }
   }
@@ -120,7 +120,7 @@ export class RaftCore {
    * messages are read before any peer is considered unreachable. Doing this before each message keeps contact times
    * recorded after the pause from being extended too.
    */
-  at(nowMs: number): void {
+  advanceClock(nowMs: number): void {
     const node = this.#node
     node.nowMs = Math.max(node.nowMs, nowMs)
     const gapMs = nowMs - this.#lastTickMs
@@ -132,22 +132,22 @@ export class RaftCore {
   step(message: Message): void {
     const node = this.#node
     // Ignore removed nodes, including another disk that reuses a removed id.
-    if (message.to !== node.id || node.isOut(message.from)) return
-    if (this.#formationStep(message)) return
-    if (message.term > node.term && !this.#followTerm(message)) return
-    if (message.term < node.term) return this.#answerStale(message)
-    if (message.type === 'preVote') return this.#preVote(message)
-    if (message.type === 'vote') return this.#vote(message)
-    this.#roleStep(message)
+    if (message.to !== node.id || node.isRemoved(message.from)) return
+    if (this.#stepBootstrap(message)) return
+    if (message.term > node.term && !this.#handleHigherTerm(message)) return
+    if (message.term < node.term) return this.#replyToStaleTerm(message)
+    if (message.type === 'preVote') return this.#handlePreVote(message)
+    if (message.type === 'vote') return this.#handleVote(message)
+    this.#stepRole(message)
   }
 
   /** Discards all state about a peer that restarted. */
   peerStarted(peer: NodeId): void {
     const role = this.#role
     if (role instanceof Leader) role.peerStarted(peer)
-    else if (role instanceof Candidate) role.forget(peer)
+    else if (role instanceof Candidate) role.discardVote(peer)
     else if (role.leader === peer) role.leaderLost()
-    this.#formation.peerStarted()
+    this.#bootstrap.peerStarted()
   }
 
   /**
@@ -159,11 +159,11 @@ export class RaftCore {
     else if (role instanceof Follower && role.leader === peer) role.leaderLost()
   }
 
-  proposeRefusal(): ProposeRefusal | undefined {
+  proposalRejection(): ProposalRejection | undefined {
     const role = this.#role
     if (!(role instanceof Leader)) return 'notLeader'
     if (role.isReadOnly) return 'diskFull'
-    if (role.transferTarget !== undefined || !this.#node.isFit) return 'transferring'
+    if (role.transferTarget !== undefined || !this.#node.isHealthy) return 'transferring'
     const { log, commit, config } = this.#node
     return log.lastIndex - commit >= config.maxUncommittedEntries ? 'busy' : undefined
   }
@@ -175,9 +175,9 @@ export class RaftCore {
   }
 
   /** Starts a membership change (thesis §4.3). Returns the index of the joint entry, or an error code. */
-  changeMembership(target: MembershipTarget): Index | ChangeRefusal {
-    const refusal = this.proposeRefusal()
-    if (refusal !== undefined) return refusalCodes[refusal]
+  changeMembership(target: MembershipTarget): Index | ChangeRejection {
+    const rejection = this.proposalRejection()
+    if (rejection !== undefined) return rejectionCodes[rejection]
     assert(this.#role instanceof Leader, 'only a leader can propose')
     return this.#role.changeMembership(target)
   }
@@ -186,11 +186,11 @@ export class RaftCore {
    * Updates this node's health. A node with corrupt entries does not campaign; if it is the leader, it transfers
    * leadership or steps down. For a full disk, see `Leader.isReadOnly`.
    */
-  setFitness(change: Partial<Fitness>): void {
-    const wasSound = this.#node.isSound
-    this.#node.fitness = { ...this.#node.fitness, ...change }
-    this.leading?.yieldIfFull()
-    if (!wasSound || this.#node.isSound) return
+  setHealth(change: Partial<NodeHealth>): void {
+    const wasIntact = this.#node.isIntact
+    this.#node.health = { ...this.#node.health, ...change }
+    this.leaderState?.transferIfDiskFull()
+    if (!wasIntact || this.#node.isIntact) return
     if (this.#role instanceof Candidate) this.#becomeFollower(null)
     if (!(this.#role instanceof Leader)) return
     const successor = this.#role.bestSuccessor()
@@ -202,12 +202,12 @@ export class RaftCore {
    * Forced recovery: counts the votes of `ids` even if their logs are untrusted, until there is a leader. Untrusted
    * nodes that return later are not counted, because the operator has not assessed their logs.
    */
-  acceptDoubt(ids: readonly NodeId[]): void {
-    if (!(this.#role instanceof Leader)) this.#node.acceptsDoubt = new Set(ids)
+  acceptUntrustedVotes(ids: readonly NodeId[]): void {
+    if (!(this.#role instanceof Leader)) this.#node.acceptedUntrustedVoters = new Set(ids)
   }
 
-  setReplacing(replacing: boolean): void {
-    this.#node.replacing = replacing
+  setInstallingSnapshot(replacing: boolean): void {
+    this.#node.installingSnapshot = replacing
   }
 
   /** Marks the log stable up to `index` and durable up to `durable`. */
@@ -222,17 +222,17 @@ export class RaftCore {
   }
 
   /** Records that entries up to `start` were compacted. */
-  logStartMoved(start: EntryId): void {
-    this.#node.log.moveStart(start)
-    this.#node.memberships.moveStart(start.index)
+  logCompacted(start: EntryId): void {
+    this.#node.log.compactTo(start)
+    this.#node.memberships.compactTo(start.index)
   }
 
   /** Acknowledges the bytes below `position` of the snapshot that `message` belongs to. */
-  resetTaken(message: ResetChunk, position: number): void {
+  acknowledgeSnapshotChunk(message: SnapshotChunk, position: number): void {
     const node = this.#node
     if (message.term !== node.term) return
     const { from: to, session, reset } = message
-    const filling = node.filling
+    const filling = node.syncIncarnation
     node.send({
       type: 'resetReply',
       from: node.id,
@@ -255,7 +255,7 @@ export class RaftCore {
   /** Returns and clears the output accumulated since the last call. */
   ready(): Ready {
     const node = this.#node
-    if (this.#role instanceof Leader) this.#role.acknowledgeOwn()
+    if (this.#role instanceof Leader) this.#role.acknowledgeSelf()
     return {
       hardState: node.takeHardState(),
       messages: node.takeMessages(),
@@ -265,20 +265,20 @@ export class RaftCore {
   }
 
   /** Handles bootstrap messages, which have no term. Returns false for any other message. */
-  #formationStep(message: Message): boolean {
-    if (message.type === 'formAsk') this.#formation.asked(message)
-    else if (message.type === 'form') this.#formation.formed(message)
+  #stepBootstrap(message: Message): boolean {
+    if (message.type === 'formAsk') this.#bootstrap.handleQuery(message)
+    else if (message.type === 'form') this.#bootstrap.handleCommand(message)
     else if (message.type === 'formAnswer') {
-      if (this.#formation.answered(message) && this.role === 'follower') this.#campaign('preCandidate')
+      if (this.#bootstrap.handleReply(message) && this.role === 'follower') this.#campaign('preCandidate')
     } else return false
     return true
   }
 
   /** Steps down on a higher term (Raft §5.1). Returns false if the message needs no further handling. */
-  #followTerm(message: Message): boolean {
+  #handleHigherTerm(message: Message): boolean {
     if (message.type === 'preVote' || (message.type === 'preVoteReply' && message.granted)) {
-      if (message.type === 'preVote') this.#preVote(message)
-      else this.#roleStep(message)
+      if (message.type === 'preVote') this.#handlePreVote(message)
+      else this.#stepRole(message)
       return false
     }
     if (message.type === 'vote' && !message.transfer && this.#leaderAlive) return false
@@ -288,7 +288,7 @@ export class RaftCore {
   }
 
   /** Replies to a stale leader or candidate with the current term. */
-  #answerStale(message: Message): void {
+  #replyToStaleTerm(message: Message): void {
     const node = this.#node
     const base = { from: node.id, to: message.from, term: node.term }
     if (message.type === 'preVote') node.send({ ...base, type: 'preVoteReply', granted: false })
@@ -296,13 +296,13 @@ export class RaftCore {
     else if (isFromLeader(message)) node.send({ ...base, type: 'stale' })
   }
 
-  #preVote(message: PreVote): void {
+  #handlePreVote(message: PreVote): void {
     const node = this.#node
     const isUpToDate = node.isUpToDate({ index: message.lastIndex, term: message.lastTerm })
-    const granted = node.filled && message.term > node.term && !this.#leaderAlive && isUpToDate
+    const granted = node.isSynced && message.term > node.term && !this.#leaderAlive && isUpToDate
     // The rejection must not carry a term below the sender's, or the sender would discard it as stale.
     const term = granted ? message.term : Math.max(node.term, message.term - 1)
-    const more: Pick<PreVoteReply, 'hasMore'> = isUpToDate || !node.canGive ? {} : { hasMore: true }
+    const more: Pick<PreVoteReply, 'hasMore'> = isUpToDate || !node.canReplicate ? {} : { hasMore: true }
     node.send({
       type: 'preVoteReply',
       from: node.id,
@@ -312,24 +312,24 @@ export class RaftCore {
       ...node.untrustedFields,
       ...more,
     })
-    if (!isUpToDate && this.#role instanceof Follower && this.#role.standsInFor(message.from))
+    if (!isUpToDate && this.#role instanceof Follower && this.#role.shouldCampaignInsteadOf(message.from))
       this.#campaign('preCandidate')
   }
 
   /** Grants at most one vote per term, and only to a log that is at least as up to date (Raft §5.2, §5.4.1). */
-  #vote(message: Vote): void {
+  #handleVote(message: Vote): void {
     const node = this.#node
     const last = { index: message.lastIndex, term: message.lastTerm }
-    const free = node.vote === null ? this.leader === null : node.vote === message.from
-    const granted = node.filled && free && node.isUpToDate(last)
+    const canVote = node.vote === null ? this.leader === null : node.vote === message.from
+    const granted = node.isSynced && canVote && node.isUpToDate(last)
     if (granted) {
       node.voteFor(message.from)
-      if (this.#role instanceof Follower) this.#role.postpone()
+      if (this.#role instanceof Follower) this.#role.resetElectionTimer()
     }
     node.send({ type: 'voteReply', from: node.id, to: message.from, term: node.term, granted, ...node.untrustedFields })
   }
 
-  #roleStep(message: Message): void {
+  #stepRole(message: Message): void {
     if (isFromLeader(message)) {
       assert(!(this.#role instanceof Leader), 'two leaders in term %: % and this node', this.term, message.from)
       if (this.#role instanceof Candidate) this.#becomeFollower(message.from)
@@ -338,27 +338,27 @@ export class RaftCore {
     }
     if (this.#role instanceof Leader) {
       this.#role.step(message)
-      if (!this.#role.isDone) return
-      this.#role.leave()
+      if (!this.#role.isRemovedFromGroup) return
+      this.#role.transferOnRemoval()
       this.#becomeFollower(null)
-    } else if (this.#role instanceof Candidate) this.#count(this.#role.step(message))
+    } else if (this.#role instanceof Candidate) this.#tallyVotes(this.#role.step(message))
   }
 
-  #count(candidate: Candidate): void {
-    const standing = candidate.standing
-    if (standing === 'pending') return
-    if (standing === 'lost') return this.#becomeFollower(null)
+  #tallyVotes(candidate: Candidate): void {
+    const result = candidate.result
+    if (result === 'pending') return
+    if (result === 'lost') return this.#becomeFollower(null)
     if (candidate.role === 'preCandidate') return this.#campaign('candidate')
-    const leader = new Leader(this.#node, candidate.doubts)
+    const leader = new Leader(this.#node, candidate.untrustedVoters)
     this.#role = leader
-    leader.begin()
+    leader.start()
   }
 
   #campaign(role: 'preCandidate' | 'candidate', transfer = false): void {
     const candidate = new Candidate(this.#node, role, this.#role instanceof Candidate ? this.#role : undefined)
     this.#role = candidate
     candidate.campaign(transfer)
-    this.#count(candidate)
+    this.#tallyVotes(candidate)
   }
 
   #becomeFollower(leader: NodeId | null): void {

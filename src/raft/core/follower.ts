@@ -1,11 +1,19 @@
 /** The follower role: accepts entries from the leader and runs the election timer (Raft §5.2, §5.3). */
 import { assert } from '../../lib/assert.ts'
-import type { Append, Commit, Filled, Heartbeat, Message, ResetChunk, TimeoutNow } from '../protocol/message.ts'
+import type {
+  Append,
+  Commit,
+  InitialSyncComplete,
+  Heartbeat,
+  Message,
+  SnapshotChunk,
+  TimeoutNow,
+} from '../protocol/message.ts'
 import type { NodeState } from '../state/node-state.ts'
 import { hasQuorum } from '../membership/quorum.ts'
 import type { Index, NodeId } from '../protocol/types.ts'
 
-export type FromLeader = Append | Heartbeat | Commit | ResetChunk | Filled | TimeoutNow
+export type LeaderMessage = Append | Heartbeat | Commit | SnapshotChunk | InitialSyncComplete | TimeoutNow
 
 export class Follower {
   readonly role = 'follower'
@@ -18,7 +26,7 @@ export class Follower {
     this.#node = node
     this.#leader = leader
     this.#leaderContactMs = node.nowMs
-    this.#deadlineMs = drawDeadline(node)
+    this.#deadlineMs = randomElectionDeadline(node)
   }
 
   get leader(): NodeId | null {
@@ -36,7 +44,7 @@ export class Follower {
     if (this.#node.nowMs < this.#deadlineMs) return false
     if (this.#node.mayCampaign) return true
     this.#leader = this.leaderAlive ? this.#leader : null
-    this.#deadlineMs = drawDeadline(this.#node)
+    this.#deadlineMs = randomElectionDeadline(this.#node)
     return false
   }
 
@@ -46,12 +54,12 @@ export class Follower {
     this.#leaderContactMs += gapMs
   }
 
-  postpone(): void {
-    this.#deadlineMs = drawDeadline(this.#node)
+  resetElectionTimer(): void {
+    this.#deadlineMs = randomElectionDeadline(this.#node)
   }
 
   /** Shortens the election timeout to a random delay of at most `withinMs`. */
-  hasten(withinMs: number): void {
+  shortenElectionTimer(withinMs: number): void {
     const { nowMs, random } = this.#node
     this.#deadlineMs = Math.min(this.#deadlineMs, nowMs + random.integer(0, withinMs))
   }
@@ -60,7 +68,7 @@ export class Follower {
   leaderLost(): void {
     this.#leader = null
     this.#leaderContactMs = -Infinity
-    if (!this.#node.fitness.diskFull) this.hasten(this.#node.config.heartbeatMs)
+    if (!this.#node.health.diskFull) this.shortenElectionTimer(this.#node.config.heartbeatMs)
   }
 
   /**
@@ -68,53 +76,53 @@ export class Follower {
    * voter). Requires that this node has lost the leader too and that the two form a quorum. In larger groups several
    * nodes would campaign together and split the vote.
    */
-  standsInFor(peer: NodeId): boolean {
+  shouldCampaignInsteadOf(peer: NodeId): boolean {
     const { id, nowMs, config, membership, mayCampaign } = this.#node
     if (!mayCampaign || nowMs - this.#leaderContactMs < config.electionTimeoutMinMs) return false
     return hasQuorum(membership, (voter) => voter === id || voter === peer)
   }
 
   /** Handles a message from the current leader. Returns true if this node must campaign now (TimeoutNow). */
-  step(message: FromLeader): boolean {
-    this.#heard(message.from)
-    if (message.type === 'timeoutNow') return this.#node.mayCampaign && this.#node.trusted && this.#node.isFit
-    this.#take(message)
+  step(message: LeaderMessage): boolean {
+    this.#recordLeaderContact(message.from)
+    if (message.type === 'timeoutNow') return this.#node.mayCampaign && this.#node.trusted && this.#node.isHealthy
+    this.#dispatch(message)
     return false
   }
 
-  #take(message: Exclude<FromLeader, TimeoutNow>): void {
+  #dispatch(message: Exclude<LeaderMessage, TimeoutNow>): void {
     switch (message.type) {
       case 'append':
-        return this.#append(message)
+        return this.#handleAppend(message)
       case 'heartbeat':
-        return this.#heartbeat(message)
+        return this.#handleHeartbeat(message)
       case 'commit':
         return this.#commitTo(message.commit)
       case 'resetChunk':
-        return this.#reset(message)
+        return this.#handleSnapshotChunk(message)
       case 'filled':
-        if (message.filling === this.#node.start) this.#node.becomeFilled()
+        if (message.filling === this.#node.incarnation) this.#node.completeInitialSync()
     }
   }
 
-  #heard(leader: NodeId): void {
+  #recordLeaderContact(leader: NodeId): void {
     assert(this.#leader === null || this.#leader === leader, 'two leaders in term %', this.#node.term)
     this.#leader = leader
     this.#leaderContactMs = this.#node.nowMs
-    this.#deadlineMs = drawDeadline(this.#node)
-    this.#node.acceptsDoubt = undefined
+    this.#deadlineMs = randomElectionDeadline(this.#node)
+    this.#node.acceptedUntrustedVoters = undefined
   }
 
-  #append(message: Append): void {
+  #handleAppend(message: Append): void {
     const node = this.#node
     const { log } = node
-    node.askDurable(message.durable)
+    node.requireFsync(message.durable)
     // Compacted entries are committed and match every leader's log, so acknowledge up to the log start.
     if (message.prevIndex < log.start.index) return this.#ack(message, log.start.index)
     if (log.termAt(message.prevIndex) !== message.prevTerm) return this.#reject(message)
 
     const last = message.runs.at(-1)?.last ?? message.prevIndex
-    const divergence = message.runs.length === 0 ? last + 1 : log.divergence(message.runs)
+    const divergence = message.runs.length === 0 ? last + 1 : log.findConflict(message.runs)
     let match = Math.min(divergence - 1, last)
     if (divergence <= last) {
       // If truncation is not possible yet, drop the append. The leader detects the loss on its next heartbeat and
@@ -146,13 +154,13 @@ export class Follower {
       end: message.runs.at(-1)?.last ?? message.prevIndex,
       // The outbox lowers this to the actual durable index when it sends the reply.
       durable: match,
-      filling: node.filling,
+      filling: node.syncIncarnation,
     })
   }
 
   #reject(message: Append): void {
     const node = this.#node
-    const hint = node.log.sharedAtMost(Math.min(message.prevIndex, node.log.lastIndex), message.prevTerm)
+    const hint = node.log.findConflictByTerm(Math.min(message.prevIndex, node.log.lastIndex), message.prevTerm)
     // Committed entries are in every leader's log.
     const committed = { index: node.commit, term: node.log.termAt(node.commit) ?? 0 }
     const best = hint === undefined || hint.index < committed.index ? committed : hint
@@ -165,14 +173,14 @@ export class Follower {
       prevIndex: message.prevIndex,
       hintIndex: best.index,
       hintTerm: best.term,
-      filling: node.filling,
+      filling: node.syncIncarnation,
     })
   }
 
-  #heartbeat(message: Heartbeat): void {
+  #handleHeartbeat(message: Heartbeat): void {
     const node = this.#node
     this.#commitTo(message.commit)
-    node.askDurable(message.durable)
+    node.requireFsync(message.durable)
     const match = Math.min(node.verified, node.stable)
     node.send({
       type: 'heartbeatReply',
@@ -185,8 +193,8 @@ export class Follower {
       received: node.verified,
       match,
       durable: Math.min(match, node.durable),
-      filling: node.filling,
-      ...node.ailments,
+      filling: node.syncIncarnation,
+      ...node.healthFields,
     })
   }
 
@@ -194,12 +202,13 @@ export class Follower {
     this.#node.commitTo(Math.min(commit, this.#node.verified))
   }
 
-  #reset(message: ResetChunk): void {
+  #handleSnapshotChunk(message: SnapshotChunk): void {
     const node = this.#node
     const { start } = message.meta
-    const isHere = start.index <= node.commit || node.log.has(start)
+    const isCovered = start.index <= node.commit || node.log.has(start)
     // Finish a snapshot that is in progress even if the gap was repaired meanwhile: appends are blocked until it ends.
-    if (!isHere || node.replacing || node.isHelpedBy(start)) return node.sink.resetChunk(message)
+    if (!isCovered || node.installingSnapshot || node.isRepairedBySnapshot(start))
+      return node.sink.snapshotChunk(message)
     // The log already covers the snapshot: an earlier reply was lost, or appends overtook it.
     node.verified = Math.max(node.verified, start.index)
     node.commitTo(start.index)
@@ -213,23 +222,23 @@ export class Follower {
       position: message.meta.byteLength,
       done: true,
       match: start.index,
-      filling: node.filling,
+      filling: node.syncIncarnation,
     })
   }
 }
 
-export function drawDeadline(node: NodeState): number {
+export function randomElectionDeadline(node: NodeState): number {
   const { electionTimeoutMinMs, electionTimeoutMaxMs } = node.config
   // A node with a full disk waits longer, so that nodes with free space campaign first.
-  const delayMs = node.fitness.diskFull ? electionTimeoutMaxMs : 0
+  const delayMs = node.health.diskFull ? electionTimeoutMaxMs : 0
   return node.nowMs + delayMs + node.random.integer(electionTimeoutMinMs, electionTimeoutMaxMs)
 }
 
-export function isFromLeader(message: Message): message is FromLeader {
-  return fromLeader.has(message.type)
+export function isFromLeader(message: Message): message is LeaderMessage {
+  return leaderMessageTypes.has(message.type)
 }
 
-const fromLeader: ReadonlySet<Message['type']> = new Set<FromLeader['type']>([
+const leaderMessageTypes: ReadonlySet<Message['type']> = new Set<LeaderMessage['type']>([
   'append',
   'heartbeat',
   'commit',

@@ -2,79 +2,85 @@
  * The leader role: proposals, commit index, CheckQuorum, membership changes and leadership transfer (Raft §5.4; thesis
  * §3.10, §4.3, §6.2).
  */
-import { canSpareOne, type FlushDemand, FlushRule } from '../replication/flush-rule.ts'
+import { toleratesFailure, type FlushPolicy, FlushRule } from '../replication/flush-rule.ts'
 import { ProgressTracker } from '../replication/progress-tracker.ts'
-import { drawClusterId } from './bootstrap.ts'
-import { ownAck, Replication, saidTo, type Wanted } from '../replication/replication.ts'
-import { changeRefusal, type ChangeRefusal } from '../membership/member-rules.ts'
+import { generateClusterId } from './bootstrap.ts'
+import { selfAck, Replication, headerFor, type SendableRange } from '../replication/replication.ts'
+import { validateChange, type ChangeRejection } from '../membership/change-validation.ts'
 import { enterJoint, isVoter, leaveJoint } from '../membership/memberships.ts'
-import { type Append, isAnswer, type Message, type ResetChunk, type ResetPiece } from '../protocol/message.ts'
+import {
+  type Append,
+  isFollowerReply,
+  type Message,
+  type SnapshotChunk,
+  type SnapshotChunkInfo,
+} from '../protocol/message.ts'
 import type { NodeState } from '../state/node-state.ts'
 import type { Progress } from '../replication/progress.ts'
-import { ReadRounds } from './read-index.ts'
+import { ReadIndexQueue } from './read-index.ts'
 import type { EntryId, Index, Membership, MembershipTarget, NodeId } from '../protocol/types.ts'
 
 export class Leader {
   readonly role = 'leader'
-  readonly reads: ReadRounds
+  readonly reads: ReadIndexQueue
   readonly #node: NodeState
   readonly #followers: ProgressTracker
   readonly #replication: Replication
-  readonly #doubts: ReadonlyMap<NodeId, number>
+  readonly #untrustedVoters: ReadonlyMap<NodeId, number>
   #heartbeatDueMs: number
   #quorumCheckMs: number
   #transfer: Transfer | undefined
   /** The first entry of this term. The commit index advances only once this entry is replicated (Raft §5.4.2). */
   #firstIndex: Index = 0
   /** Starts as `durable`: the configured flush mode is unknown until the first entry of this term is applied. */
-  readonly #flushing: FlushRule
+  readonly #flushPolicy: FlushRule
   /** True if the leader has appended entries that it has not yet acknowledged to itself through the outbox. */
-  #ownAppended = false
+  #selfAckPending = false
   /**
    * True after an unclean election until the possible data loss is recorded in the log. No node becomes trusted before
    * that, so if this leader crashes, the next election is unclean too and its winner reports the loss.
    */
-  #owesWord: boolean
+  #lossReportPending: boolean
 
   /** `untrustedVoters`: the untrusted voters that the election depended on, possibly including this node. */
-  constructor(node: NodeState, doubts: ReadonlyMap<NodeId, number> = new Map()) {
+  constructor(node: NodeState, untrustedVoters: ReadonlyMap<NodeId, number> = new Map()) {
     this.#node = node
-    this.#doubts = doubts
-    this.#owesWord = doubts.size > 0
-    node.acceptsDoubt = undefined
+    this.#untrustedVoters = untrustedVoters
+    this.#lossReportPending = untrustedVoters.size > 0
+    node.acceptedUntrustedVoters = undefined
     this.#heartbeatDueMs = node.nowMs + node.config.heartbeatMs
     this.#quorumCheckMs = node.nowMs + node.config.electionTimeoutMaxMs
-    this.reads = new ReadRounds(node.config.maxReadWaiters)
-    this.#flushing = new FlushRule(node.commit + 1)
+    this.reads = new ReadIndexQueue(node.config.maxReadWaiters)
+    this.#flushPolicy = new FlushRule(node.commit + 1)
     this.#followers = new ProgressTracker(node)
-    this.#replication = new Replication(node, this.#followers, this.#flushing)
-    node.askDurable(true)
+    this.#replication = new Replication(node, this.#followers, this.#flushPolicy)
+    node.requireFsync(true)
   }
 
   /** Appends the no-op entry of the term (Raft §8) or, in an empty log, the membership that assigns the cluster id. */
-  begin(): void {
+  start(): void {
     const node = this.#node
     if (node.log.lastIndex > 0) {
       this.#firstIndex = this.#appendEmpty()
     } else {
-      this.#firstIndex = this.#appendMembership({ ...node.membership, clusterId: drawClusterId(node.random) })
+      this.#firstIndex = this.#appendMembership({ ...node.membership, clusterId: generateClusterId(node.random) })
     }
-    for (const [id, start] of this.#doubts) {
-      if (id !== node.id) this.#followers.get(id)?.absolve(start, this.#firstIndex)
+    for (const [id, start] of this.#untrustedVoters) {
+      if (id !== node.id) this.#followers.get(id)?.countFrom(start, this.#firstIndex)
     }
     this.#replication.probeAll()
   }
 
   /** Whether the election was unclean: it depended on untrusted logs, so acknowledged entries may be lost. */
-  get isInDoubt(): boolean {
-    return this.#doubts.size > 0
+  get isUnclean(): boolean {
+    return this.#untrustedVoters.size > 0
   }
 
   /** Called once the loss report of an unclean election is committed, or nothing was lost. */
-  lossTold(): void {
-    if (!this.#owesWord) return
-    this.#owesWord = false
-    this.#endDoubts()
+  lossReported(): void {
+    if (!this.#lossReportPending) return
+    this.#lossReportPending = false
+    this.#completeInitialSyncs()
   }
 
   get leader(): NodeId {
@@ -93,60 +99,60 @@ export class Leader {
   propose(): EntryId {
     const { log, term } = this.#node
     const index = log.appendOne(term)
-    this.#ownAppended = true
+    this.#selfAckPending = true
     return { index, term }
   }
 
   /** Queues the leader's acknowledgement of its own entries. Like a follower's, it counts once the log is stable. */
-  acknowledgeOwn(): void {
-    if (!this.#ownAppended) return
-    this.#ownAppended = false
+  acknowledgeSelf(): void {
+    if (!this.#selfAckPending) return
+    this.#selfAckPending = false
     const { id, log } = this.#node
-    this.#node.sendStable(ownAck(this.#node, this.#followers.get(id)?.session ?? 0, log.lastIndex))
+    this.#node.sendStable(selfAck(this.#node, this.#followers.get(id)?.session ?? 0, log.lastIndex))
   }
 
   /**
    * Sets the flush policy for new entries; a new leader starts with `durable`. Switching to `durable` applies from the
    * next entry, whose fsync also covers all earlier ones. Switching to `written` applies immediately.
    */
-  demand(demand: FlushDemand): void {
-    this.#flushing.demand(demand)
-    this.#applyFlush()
+  setFlushPolicy(setFlushPolicy: FlushPolicy): void {
+    this.#flushPolicy.setPolicy(setFlushPolicy)
+    this.#updateFlushPolicy()
   }
 
-  get isFlushing(): boolean {
-    return this.#flushing.isDurable
+  get requiresFsync(): boolean {
+    return this.#flushPolicy.isDurable
   }
 
   /** Starts a membership change. Returns the index of the joint entry, or an error code. */
-  changeMembership(target: MembershipTarget): Index | ChangeRefusal {
+  changeMembership(target: MembershipTarget): Index | ChangeRejection {
     const { membership, memberships, commit, nowMs, config } = this.#node
     const sinceMs = nowMs - config.electionTimeoutMaxMs
-    const refusal = changeRefusal(
+    const rejection = validateChange(
       {
         membership,
         isSettled: commit >= Math.max(this.#firstIndex, memberships.currentIndex),
-        isHeard: (id) => this.#followers.isHeard(id, sinceMs) && (this.#followers.get(id)?.match ?? 0) > 0,
+        isActive: (id) => this.#followers.isActive(id, sinceMs) && (this.#followers.get(id)?.match ?? 0) > 0,
         isCaughtUp: (id) => this.#followers.isCaughtUp(id),
       },
       target,
     )
-    return refusal ?? this.#appendMembership(enterJoint(membership, target))
+    return rejection ?? this.#appendMembership(enterJoint(membership, target))
   }
 
   /** Returns false if this node must step down. */
   tick(): boolean {
     const { nowMs, config } = this.#node
-    if (this.#transfer?.isOver(nowMs) === true) {
+    if (this.#transfer?.hasExpired(nowMs) === true) {
       this.#transfer = undefined
-      if (!this.#node.isSound || this.#shouldYield) return false
+      if (!this.#node.isIntact || this.#shouldTransfer) return false
     }
-    this.yieldIfFull()
+    this.transferIfDiskFull()
     if (nowMs >= this.#quorumCheckMs) {
       this.#quorumCheckMs = nowMs + config.heartbeatMs
-      if (!this.#followers.isQuorumHeard(nowMs - config.electionTimeoutMaxMs)) return false
+      if (!this.#followers.isQuorumActive(nowMs - config.electionTimeoutMaxMs)) return false
     }
-    this.#applyFlush()
+    this.#updateFlushPolicy()
     if (nowMs >= this.#heartbeatDueMs) this.heartbeat()
     return true
   }
@@ -160,14 +166,14 @@ export class Leader {
   }
 
   /** Transfers leadership if the local disk is full and the other voters can commit without it. */
-  yieldIfFull(): void {
-    if (this.#transfer !== undefined || !this.#shouldYield) return
+  transferIfDiskFull(): void {
+    if (this.#transfer !== undefined || !this.#shouldTransfer) return
     const successor = this.bestSuccessor()
     if (successor !== undefined) this.transferTo(successor)
   }
 
-  get #shouldYield(): boolean {
-    return this.#node.fitness.diskFull && !this.isReadOnly
+  get #shouldTransfer(): boolean {
+    return this.#node.health.diskFull && !this.isReadOnly
   }
 
   /** Broadcasts a heartbeat. */
@@ -185,15 +191,15 @@ export class Leader {
     const progress = this.#followers.get(peer)
     if (progress === undefined || peer === this.#node.id) return
     this.#followers.restart(progress)
-    this.#applyFlush()
+    this.#updateFlushPolicy()
     this.#replication.probe(progress)
   }
 
   /** Handles a lost connection, which may require entries to be fsynced before they commit. */
   peerLost(peer: NodeId): void {
     const progress = this.#followers.get(peer)
-    if (progress !== undefined) progress.isLost = true
-    this.#applyFlush()
+    if (progress !== undefined) progress.isDisconnected = true
+    this.#updateFlushPolicy()
   }
 
   /** Starts a leadership transfer. Proposals are rejected until it completes or an election timeout elapses. */
@@ -210,50 +216,50 @@ export class Leader {
 
   canTransferTo(to: NodeId): boolean {
     if (to === this.#node.id || !this.#node.membership.voters.includes(to)) return false
-    return this.#followers.get(to)?.filling === 0 && this.#isDispensable
+    return this.#followers.get(to)?.syncIncarnation === 0 && this.#canStepDown
   }
 
   // Used by the driver to send entries, snapshots and commit notifications. See `Replication`.
 
-  wants(peer: NodeId): Wanted | undefined {
-    return this.#replication.wants(peer)
+  sendableRange(peer: NodeId): SendableRange | undefined {
+    return this.#replication.sendableRange(peer)
   }
 
-  append(peer: NodeId, want: Wanted, last: Index, bytes: number): Append | undefined {
-    return this.#replication.append(peer, want, last, bytes)
+  append(peer: NodeId, range: SendableRange, last: Index, bytes: number): Append | undefined {
+    return this.#replication.append(peer, range, last, bytes)
   }
 
-  resetChunk(peer: NodeId, piece: ResetPiece): ResetChunk | undefined {
-    return this.#replication.resetChunk(peer, piece)
+  snapshotChunk(peer: NodeId, chunk: SnapshotChunkInfo): SnapshotChunk | undefined {
+    return this.#replication.snapshotChunk(peer, chunk)
   }
 
-  tellCommit(): void {
-    this.#replication.tellCommit()
+  broadcastCommit(): void {
+    this.#replication.broadcastCommit()
   }
 
-  get hasUntoldCommit(): boolean {
-    return this.#replication.hasUntoldCommit
+  get hasUnsentCommit(): boolean {
+    return this.#replication.hasUnsentCommit
   }
 
   /** Handles a follower's reply in the current term. */
   step(message: Message): void {
-    if (!isAnswer(message)) return
+    if (!isFollowerReply(message)) return
     const progress = this.#followers.get(message.from)
     if (progress === undefined || message.session !== progress.session) return
-    if (message.filling !== progress.filling && !this.#refilling(progress, message.filling)) return
+    if (message.filling !== progress.syncIncarnation && !this.#updateSyncState(progress, message.filling)) return
     progress.lastContactMs = this.#node.nowMs
-    progress.isLost = false
-    this.#replication.answered(progress, message)
+    progress.isDisconnected = false
+    this.#replication.handleReply(progress, message)
     const { commit } = this.#node
     this.#advanceCommit()
-    if (this.#node.commit > commit) this.#endDoubts()
-    else this.#fill(progress)
+    if (this.#node.commit > commit) this.#completeInitialSyncs()
+    else this.#completeInitialSync(progress)
     this.#continueTransfer()
   }
 
   /** Completes the ReadIndex round if a quorum has acknowledged it. */
   confirmReads(): void {
-    if (!this.reads.isAsking || this.#node.commit < this.#firstIndex) return
+    if (!this.reads.isRoundInFlight || this.#node.commit < this.#firstIndex) return
     this.reads.confirm(this.#followers.quorumRound)
   }
 
@@ -269,35 +275,41 @@ export class Leader {
    * Handles a change in a follower's initial sync state. An unknown incarnation starts a new session and appends a
    * barrier entry that must commit without this follower (see `Progress.syncBarrierIndex`).
    */
-  #refilling(progress: Progress, filling: number): boolean {
+  #updateSyncState(progress: Progress, filling: number): boolean {
     if (filling === 0) {
-      progress.filling = 0
+      progress.syncIncarnation = 0
       return true
     }
-    progress.filling = filling
+    progress.syncIncarnation = filling
     this.#followers.restart(progress)
-    progress.fillIndex = this.#appendEmpty()
+    progress.syncBarrierIndex = this.#appendEmpty()
     this.#replication.probe(progress)
     return false
   }
 
   /** Completes the initial sync of this node and of each follower that has caught up with the committed log. */
-  #endDoubts(): void {
+  #completeInitialSyncs(): void {
     const node = this.#node
-    if (!this.#owesWord && node.commit >= this.#firstIndex) node.becomeFilled()
-    for (const each of this.#followers.all.values()) this.#fill(each)
+    if (!this.#lossReportPending && node.commit >= this.#firstIndex) node.completeInitialSync()
+    for (const follower of this.#followers.all.values()) this.#completeInitialSync(follower)
   }
 
-  #fill(progress: Progress): void {
-    const { filling, fillIndex, match } = progress
-    if (this.#owesWord || filling === 0 || match < fillIndex || this.#node.commit < fillIndex) return
-    this.#node.send({ ...saidTo(this.#node, progress), type: 'filled', filling })
+  #completeInitialSync(progress: Progress): void {
+    const { syncIncarnation, syncBarrierIndex, match } = progress
+    if (
+      this.#lossReportPending ||
+      syncIncarnation === 0 ||
+      match < syncBarrierIndex ||
+      this.#node.commit < syncBarrierIndex
+    )
+      return
+    this.#node.send({ ...headerFor(this.#node, progress), type: 'filled', filling: syncIncarnation })
   }
 
   /** Only entries of the current term are committed by counting replicas (Raft §5.4.2, figure 8). */
   #advanceCommit(): void {
     const node = this.#node
-    const match = this.#flushing.committed(this.#followers.quorumMatch, () => this.#followers.quorumDurable)
+    const match = this.#flushPolicy.committableIndex(this.#followers.quorumMatch, () => this.#followers.quorumDurable)
     if (match <= node.commit || node.log.termAt(match) !== node.term) return
     node.commitTo(match)
     this.#finishChange()
@@ -311,34 +323,34 @@ export class Leader {
   }
 
   /** Whether this node's removal is committed and the remaining voters can elect a leader. */
-  get isDone(): boolean {
+  get isRemovedFromGroup(): boolean {
     const { membership, memberships, commit, id } = this.#node
-    return memberships.currentIndex <= commit && !isVoter(membership, id) && this.#isDispensable
+    return memberships.currentIndex <= commit && !isVoter(membership, id) && this.#canStepDown
   }
 
   /** Sends TimeoutNow to the best successor, so that the group need not wait for an election timeout. */
-  leave(): void {
+  transferOnRemoval(): void {
     const successor = this.#successor
-    if (successor !== undefined) this.#node.send({ ...saidTo(this.#node, successor), type: 'timeoutNow' })
+    if (successor !== undefined) this.#node.send({ ...headerFor(this.#node, successor), type: 'timeoutNow' })
   }
 
   #continueTransfer(): void {
     const transfer = this.#transfer
     if (transfer === undefined) return
     const target = this.#followers.get(transfer.to)
-    if (target === undefined || !transfer.asks(target, this.#node.log.lastIndex)) return
-    this.#node.send({ ...saidTo(this.#node, target), type: 'timeoutNow' })
+    if (target === undefined || !transfer.shouldSendTimeoutNow(target, this.#node.log.lastIndex)) return
+    this.#node.send({ ...headerFor(this.#node, target), type: 'timeoutNow' })
   }
 
   get #successor(): Progress | undefined {
-    return this.#isDispensable ? this.#followers.successor : undefined
+    return this.#canStepDown ? this.#followers.successor : undefined
   }
 
   /**
    * An uncleanly elected leader stays until the others can elect a leader; otherwise they would need an operator again.
    */
-  get #isDispensable(): boolean {
-    return !this.isInDoubt || this.#followers.canElect
+  get #canStepDown(): boolean {
+    return !this.isUnclean || this.#followers.canElect
   }
 
   #appendEmpty(): Index {
@@ -351,21 +363,21 @@ export class Leader {
     const id = this.propose()
     this.#node.sink.appendMembership(id, membership)
     this.#node.memberships.append({ index: id.index, membership })
-    this.#followers.meet()
-    this.#applyFlush()
+    this.#followers.syncMembers()
+    this.#updateFlushPolicy()
     return id.index
   }
 
   /** Re-evaluates the flush policy for the voters that are up. Followers get the result with the next message. */
-  #applyFlush(): void {
+  #updateFlushPolicy(): void {
     const { id, membership, memberships, commit, nowMs, config, log, durable } = this.#node
     const changingAt = memberships.currentIndex > commit ? memberships.currentIndex : undefined
     const sinceMs = nowMs - config.electionTimeoutMinMs
-    const own = this.#followers.get(id)
-    if (own !== undefined) own.durable = Math.max(own.durable, Math.min(durable, own.match))
+    const self = this.#followers.get(id)
+    if (self !== undefined) self.durable = Math.max(self.durable, Math.min(durable, self.match))
     const isUp = (voter: NodeId): boolean => this.#followers.isUp(voter, sinceMs)
-    this.#flushing.look(log.lastIndex, changingAt, () => canSpareOne(membership, isUp))
-    this.#node.askDurable(this.#flushing.isDurable)
+    this.#flushPolicy.update(log.lastIndex, changingAt, () => toleratesFailure(membership, isUp))
+    this.#node.requireFsync(this.#flushPolicy.isDurable)
     this.#advanceCommit()
   }
 }
@@ -374,21 +386,21 @@ export class Leader {
 class Transfer {
   readonly to: NodeId
   readonly #deadlineMs: number
-  #isAsked = false
+  #timeoutNowSent = false
 
   constructor(to: NodeId, deadlineMs: number) {
     this.to = to
     this.#deadlineMs = deadlineMs
   }
 
-  isOver(nowMs: number): boolean {
+  hasExpired(nowMs: number): boolean {
     return nowMs >= this.#deadlineMs
   }
 
   /** Returns true once, when the target has caught up to `lastIndex`. */
-  asks(progress: Progress, lastIndex: Index): boolean {
-    if (this.#isAsked || progress.match !== lastIndex) return false
-    this.#isAsked = true
+  shouldSendTimeoutNow(progress: Progress, lastIndex: Index): boolean {
+    if (this.#timeoutNowSent || progress.match !== lastIndex) return false
+    this.#timeoutNowSent = true
     return true
   }
 }

@@ -9,12 +9,12 @@ interface Waiter {
   readonly reject: (error: Error) => void
 }
 
-export class ReadRounds {
+export class ReadIndexQueue {
   readonly #maxWaiters: number
   /** Reads covered by the round in flight. Empty between rounds. */
-  #asking: Waiter[] = []
+  #inFlight: Waiter[] = []
   /** Reads queued for the next round. A round that started before a read arrived cannot confirm it. */
-  #waiting: Waiter[] = []
+  #queued: Waiter[] = []
   #index: Index = 0
   #round = 0
 
@@ -27,26 +27,26 @@ export class ReadRounds {
     return this.#round
   }
 
-  get isAsking(): boolean {
-    return this.#asking.length > 0
+  get isRoundInFlight(): boolean {
+    return this.#inFlight.length > 0
   }
 
-  get isWaiting(): boolean {
-    return this.#waiting.length > 0
+  get hasQueuedReads(): boolean {
+    return this.#queued.length > 0
   }
 
   /** Returns false if the queue is full. */
   add(waiter: Waiter): boolean {
-    if (this.#asking.length + this.#waiting.length >= this.#maxWaiters) return false
-    this.#waiting.push(waiter)
+    if (this.#inFlight.length + this.#queued.length >= this.#maxWaiters) return false
+    this.#queued.push(waiter)
     return true
   }
 
   /** Starts a round at `commit` if reads are queued and no round is in flight. */
   startRound(commit: Index): boolean {
-    if (this.#asking.length > 0 || this.#waiting.length === 0) return false
-    this.#asking = this.#waiting
-    this.#waiting = []
+    if (this.#inFlight.length > 0 || this.#queued.length === 0) return false
+    this.#inFlight = this.#queued
+    this.#queued = []
     this.#index = commit
     this.#round++
     return true
@@ -54,16 +54,16 @@ export class ReadRounds {
 
   /** Resolves the reads in flight if `round`, confirmed by a quorum, covers them. */
   confirm(round: number): void {
-    if (this.#asking.length === 0 || round < this.#round) return
-    const confirmed = this.#asking
-    this.#asking = []
+    if (this.#inFlight.length === 0 || round < this.#round) return
+    const confirmed = this.#inFlight
+    this.#inFlight = []
     for (const waiter of confirmed) waiter.resolve(this.#index)
   }
 
   fail(error: Error): void {
-    const failed = [...this.#asking, ...this.#waiting]
-    this.#asking = []
-    this.#waiting = []
+    const failed = [...this.#inFlight, ...this.#queued]
+    this.#inFlight = []
+    this.#queued = []
     for (const waiter of failed) waiter.reject(error)
   }
 }

@@ -13,9 +13,9 @@ export interface FollowerStatus {
   readonly lagEntries: number
   readonly lastContactMs: number
   /** The connection broke and no message has arrived since. */
-  readonly isLost: boolean
+  readonly isDisconnected: boolean
   /** Its last heartbeat reply reported no slow, full or corrupt disk and no apply lag. */
-  readonly isDiskGood: boolean
+  readonly isHealthy: boolean
 }
 
 export interface ReplicaStatus {
@@ -37,29 +37,29 @@ export interface ReplicaStatus {
   /** False while the log may lack entries that were acknowledged before a power loss. */
   readonly trusted: boolean
   /** Leader only: the election was unclean, so acknowledged entries may be lost. */
-  readonly electedInDoubt: boolean
+  readonly electedUncleanly: boolean
   readonly clusterId: string | null
   readonly members: Membership
   /** Leader only: every other member. `lastContactMs` is the time since its last reply. */
   readonly progress: Readonly<Record<NodeId, FollowerStatus>>
   /** A member without contact for longer than this is considered unreachable. */
-  readonly heardWithinMs: number
+  readonly contactTimeoutMs: number
 }
 
-export function statusOf(core: RaftCore, appliedIndex: Index, nowMs: number): ReplicaStatus {
+export function replicaStatus(core: RaftCore, appliedIndex: Index, nowMs: number): ReplicaStatus {
   const { node } = core
   const progress: Record<NodeId, FollowerStatus> = {}
-  for (const [id, peer] of core.leading?.progress ?? []) {
+  for (const [id, peer] of core.leaderState?.progress ?? []) {
     if (id === node.id) continue
     progress[id] = {
       match: peer.match,
       next: peer.next,
       state: peer.state,
-      filled: peer.filling === 0,
+      filled: peer.syncIncarnation === 0,
       lagEntries: node.log.lastIndex - peer.match,
       lastContactMs: nowMs - peer.lastContactMs,
-      isLost: peer.isLost,
-      isDiskGood: peer.isDiskGood,
+      isDisconnected: peer.isDisconnected,
+      isHealthy: peer.isHealthy,
     }
   }
   return {
@@ -72,14 +72,14 @@ export function statusOf(core: RaftCore, appliedIndex: Index, nowMs: number): Re
     commitIndex: node.commit,
     stableIndex: node.stable,
     durableIndex: node.durable,
-    isFlushing: core.leading?.isFlushing ?? false,
+    isFlushing: core.leaderState?.requiresFsync ?? false,
     appliedIndex,
-    filled: node.filled,
+    filled: node.isSynced,
     trusted: node.trusted,
-    electedInDoubt: core.leading?.isInDoubt ?? false,
+    electedUncleanly: core.leaderState?.isUnclean ?? false,
     clusterId: node.clusterId,
     members: node.membership,
     progress,
-    heardWithinMs: node.config.electionTimeoutMinMs,
+    contactTimeoutMs: node.config.electionTimeoutMinMs,
   }
 }

@@ -10,16 +10,16 @@ export class EventDispatcher {
   #commit: Index
   #stable: Index
   #truncatedTo: Index | undefined
-  #reset: LogState | undefined
+  #installedSnapshot: LogState | undefined
   #isReadOnly = false
-  #members: readonly [current: Index, committed: Index] = [-1, -1]
+  #membershipIndexes: readonly [current: Index, committed: Index] = [-1, -1]
   /** The last reported match index of each learner; -1 if it is disconnected. */
-  #learners: readonly Index[] = []
+  #learnerMatches: readonly Index[] = []
 
   constructor(core: RaftCore, events: ReplicaEvents) {
     this.#core = core
     this.#events = events
-    this.#role = this.#roleNow()
+    this.#role = this.#currentRole()
     this.#commit = core.node.commit
     this.#stable = core.node.stable
   }
@@ -28,32 +28,32 @@ export class EventDispatcher {
     this.#truncatedTo = Math.min(index, this.#truncatedTo ?? index)
   }
 
-  reset(state: LogState): void {
-    this.#reset = state
+  snapshotInstalled(state: LogState): void {
+    this.#installedSnapshot = state
   }
 
   /** Emits truncations and snapshots first, because the other events refer to the resulting log. */
-  tell(): void {
+  dispatch(): void {
     const { node } = this.#core
     if (this.#truncatedTo !== undefined) {
       const index = this.#truncatedTo
       this.#truncatedTo = undefined
       this.#events.truncated(index)
     }
-    if (this.#reset !== undefined) {
-      const state = this.#reset
-      this.#reset = undefined
+    if (this.#installedSnapshot !== undefined) {
+      const state = this.#installedSnapshot
+      this.#installedSnapshot = undefined
       this.#commit = Math.max(this.#commit, state.start.index)
-      this.#events.reset(state)
+      this.#events.snapshotInstalled(state)
     }
-    this.#tellMembers()
-    this.#tellLearners()
-    const role = this.#roleNow()
+    this.#dispatchMembership()
+    this.#dispatchLearnerProgress()
+    const role = this.#currentRole()
     if (role.role !== this.#role.role || role.term !== this.#role.term || role.leader !== this.#role.leader) {
       this.#role = role
       this.#events.roleChanged(role)
     }
-    if ((this.#core.leading?.isReadOnly ?? false) !== this.#isReadOnly) {
+    if ((this.#core.leaderState?.isReadOnly ?? false) !== this.#isReadOnly) {
       this.#isReadOnly = !this.#isReadOnly
       this.#events.readOnly?.(this.#isReadOnly)
     }
@@ -67,29 +67,33 @@ export class EventDispatcher {
     }
   }
 
-  #tellMembers(): void {
+  #dispatchMembership(): void {
     const { memberships, commit } = this.#core.node
     const committed = memberships.at(commit)
-    const [current, before] = this.#members
-    if (memberships.currentIndex === current && committed.index === before) return
-    this.#members = [memberships.currentIndex, committed.index]
+    const [current, lastCommitted] = this.#membershipIndexes
+    if (memberships.currentIndex === current && committed.index === lastCommitted) return
+    this.#membershipIndexes = [memberships.currentIndex, committed.index]
     this.#events.members?.(memberships.at(memberships.currentIndex), committed)
   }
 
-  #tellLearners(): void {
-    const { node, leading } = this.#core
+  #dispatchLearnerProgress(): void {
+    const { node, leaderState } = this.#core
     const { learners } = node.membership
-    if (learners.length === 0 || leading === undefined) return
-    const held = learners.map((id) => {
-      const progress = leading.progress.get(id)
-      return progress === undefined || progress.isLost ? -1 : progress.match
+    if (learners.length === 0 || leaderState === undefined) return
+    const matches = learners.map((id) => {
+      const progress = leaderState.progress.get(id)
+      return progress === undefined || progress.isDisconnected ? -1 : progress.match
     })
-    if (held.length === this.#learners.length && held.every((match, at) => match === this.#learners[at])) return
-    this.#learners = held
-    this.#events.learnersMoved?.()
+    if (
+      matches.length === this.#learnerMatches.length &&
+      matches.every((match, position) => match === this.#learnerMatches[position])
+    )
+      return
+    this.#learnerMatches = matches
+    this.#events.learnerProgress?.()
   }
 
-  #roleNow(): RoleState {
+  #currentRole(): RoleState {
     const { role, term, leader } = this.#core
     return { role: role === 'preCandidate' ? 'follower' : role, term, leader }
   }

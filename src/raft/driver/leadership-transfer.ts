@@ -13,7 +13,7 @@ export interface LeadershipTransferDeps {
   readonly config: RaftConfig
 }
 
-interface UnderWay {
+interface PendingTransfer {
   readonly to: NodeId
   readonly deadlineMs: number
   readonly done: Deferred<void>
@@ -21,46 +21,46 @@ interface UnderWay {
 
 export class LeadershipTransfer {
   readonly #deps: LeadershipTransferDeps
-  #underWay: UnderWay | undefined
+  #pending: PendingTransfer | undefined
 
   constructor(deps: LeadershipTransferDeps) {
     this.#deps = deps
   }
 
   /** `leader` is undefined unless this node is a running leader. See `Replica.transferLeadership`. */
-  begin(leader: Leader | undefined, to: NodeId): Promise<void> {
-    const refusal = this.#refusal(leader, to)
-    if (leader === undefined || refusal !== undefined) return Promise.reject(refusal)
+  start(leader: Leader | undefined, to: NodeId): Promise<void> {
+    const rejection = this.#validate(leader, to)
+    if (leader === undefined || rejection !== undefined) return Promise.reject(rejection)
     const { clock, config } = this.#deps
     const deadlineMs = clock.monotonicMs() + config.electionTimeoutMinMs + config.electionTimeoutMaxMs
     const done = deferred<void>()
-    this.#underWay = { to, deadlineMs, done }
+    this.#pending = { to, deadlineMs, done }
     leader.transferTo(to)
     return done.promise
   }
 
   /** Settles the transfer if it has succeeded, failed or timed out. */
-  look(): void {
-    if (this.#underWay === undefined) return
-    const { to, deadlineMs, done } = this.#underWay
-    const { leading, leader } = this.#deps.core
-    if (leading === undefined && leader === to) done.resolve()
+  poll(): void {
+    if (this.#pending === undefined) return
+    const { to, deadlineMs, done } = this.#pending
+    const { leaderState, leader } = this.#deps.core
+    if (leaderState === undefined && leader === to) done.resolve()
     else {
       const isInTime = leader === null && this.#deps.clock.monotonicMs() < deadlineMs
-      if (leading === undefined ? isInTime : leading.transferTarget === to) return
+      if (leaderState === undefined ? isInTime : leaderState.transferTarget === to) return
       done.reject(raftErrors.create('RAFT_TRANSFER_FAILED', `leadership transfer to ${to} timed out`))
     }
-    this.#underWay = undefined
+    this.#pending = undefined
   }
 
-  abandon(error: Error): void {
-    this.#underWay?.done.reject(error)
-    this.#underWay = undefined
+  abort(error: Error): void {
+    this.#pending?.done.reject(error)
+    this.#pending = undefined
   }
 
-  #refusal(leader: Leader | undefined, to: NodeId): Error | undefined {
+  #validate(leader: Leader | undefined, to: NodeId): Error | undefined {
     if (leader === undefined) return raftErrors.create('RAFT_NOT_LEADER', 'this node is not the leader')
-    if (this.#underWay !== undefined || leader.transferTarget !== undefined) {
+    if (this.#pending !== undefined || leader.transferTarget !== undefined) {
       return raftErrors.create('RAFT_TRANSFERRING', 'a leadership transfer is already in progress')
     }
     if (leader.canTransferTo(to)) return undefined

@@ -4,7 +4,7 @@
  */
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
-import type { Append, ResetChunk, ResetReply } from '../protocol/message.ts'
+import type { Append, SnapshotChunk, SnapshotReply } from '../protocol/message.ts'
 import type { LogSink } from '../state/node-state.ts'
 import type { LogStore } from '../protocol/ports.ts'
 import type { EntryId, Index, Membership } from '../protocol/types.ts'
@@ -14,15 +14,15 @@ export interface LogWriterDeps<Draft> {
   readonly log: Log
   /** Called after the entries following `index` were truncated. */
   readonly truncated: (index: Index) => void
-  readonly resetChunk: (message: ResetChunk, payload: readonly Uint8Array[]) => void
-  readonly resetReply: (message: ResetReply) => void
+  readonly snapshotChunk: (message: SnapshotChunk, payload: readonly Uint8Array[]) => void
+  readonly snapshotReply: (message: SnapshotReply) => void
 }
 
-const nothing: readonly Uint8Array[] = []
+const emptyPayload: readonly Uint8Array[] = []
 
 export class LogWriter<Draft> implements LogSink {
   readonly #deps: LogWriterDeps<Draft>
-  #payload = nothing
+  #payload = emptyPayload
   #hasChanged = false
 
   constructor(deps: LogWriterDeps<Draft>) {
@@ -30,10 +30,10 @@ export class LogWriter<Draft> implements LogSink {
   }
 
   /** Makes `payload` available while `step` passes its message to the core. */
-  holding(payload: readonly Uint8Array[], step: () => void): void {
+  withPayload(payload: readonly Uint8Array[], step: () => void): void {
     this.#payload = payload
     step()
-    this.#payload = nothing
+    this.#payload = emptyPayload
   }
 
   /** Returns whether the log has changed since the last call and needs a sync. */
@@ -90,11 +90,11 @@ export class LogWriter<Draft> implements LogSink {
     this.#deps.store.setDurable(durable)
   }
 
-  resetChunk(message: ResetChunk): void {
-    this.#deps.resetChunk(message, this.#payload)
+  snapshotChunk(message: SnapshotChunk): void {
+    this.#deps.snapshotChunk(message, this.#payload)
   }
 
-  resetReply(message: ResetReply): void {
-    this.#deps.resetReply(message)
+  snapshotReply(message: SnapshotReply): void {
+    this.#deps.snapshotReply(message)
   }
 }

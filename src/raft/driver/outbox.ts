@@ -4,13 +4,13 @@
  * requests made meanwhile share the next one.
  */
 import type { Ready } from '../core/core.ts'
-import { addLeaving, type Message } from '../protocol/message.ts'
+import { pushCoalescingAcks, type Message } from '../protocol/message.ts'
 import type { StableStore } from '../protocol/ports.ts'
 import type { HardState, Index } from '../protocol/types.ts'
 
 interface Batch {
-  readonly hardSequence: number
-  readonly logSequence: number
+  readonly saveSequence: number
+  readonly syncSequence: number
   readonly messages: readonly Message[]
   afterStable: readonly Message[]
   lastIndex: Index
@@ -29,22 +29,22 @@ export interface OutboxDeps {
 }
 
 /** Limit on batches waiting for the hard state. Each heartbeat adds one, and a hung disk may block for days. */
-const UNSPOKEN_MAX = 1_000
+const MAX_UNSENT_BATCHES = 1_000
 
 export class Outbox {
   readonly #deps: OutboxDeps
   #batches: Batch[] = []
   /** The number of leading batches whose `messages` were already sent. */
-  #spoken = 0
-  #hardAsked = 0
-  #hardDone = 0
-  #hardNext: HardState | undefined
+  #sentBatches = 0
+  #saveRequested = 0
+  #saveCompleted = 0
+  #pendingHardState: HardState | undefined
   #saving = false
-  #logAsked = 0
-  #logDone = 0
+  #syncRequested = 0
+  #syncCompleted = 0
   #syncing = false
   #closed = false
-  #idle: (() => void)[] = []
+  #idleWaiters: (() => void)[] = []
 
   constructor(deps: OutboxDeps) {
     this.#deps = deps
@@ -52,18 +52,24 @@ export class Outbox {
 
   put(ready: Ready, logChanged: boolean): void {
     if (ready.hardState !== undefined) {
-      this.#hardAsked++
-      this.#hardNext = ready.hardState
+      this.#saveRequested++
+      this.#pendingHardState = ready.hardState
       this.#save()
     }
     if (logChanged) {
-      this.#logAsked++
+      this.#syncRequested++
       this.#sync()
     }
     const { messages, afterStable, lastIndex } = ready
     if (!logChanged && messages.length === 0 && afterStable.length === 0) return
-    this.#batches.push({ hardSequence: this.#hardAsked, logSequence: this.#logAsked, messages, afterStable, lastIndex })
-    if (this.#batches.length - this.#spoken > UNSPOKEN_MAX) this.#forgetOldest()
+    this.#batches.push({
+      saveSequence: this.#saveRequested,
+      syncSequence: this.#syncRequested,
+      messages,
+      afterStable,
+      lastIndex,
+    })
+    if (this.#batches.length - this.#sentBatches > MAX_UNSENT_BATCHES) this.#dropOldest()
     this.#release()
   }
 
@@ -77,66 +83,66 @@ export class Outbox {
     this.#closed = true
     this.#batches = []
     return new Promise((resolve) => {
-      this.#idle.push(resolve)
-      this.#tellIdle()
+      this.#idleWaiters.push(resolve)
+      this.#notifyIdle()
     })
   }
 
   #release(): void {
     if (this.#closed) return
     const { send, stable } = this.#deps
-    for (let batch = this.#batches[this.#spoken]; batch !== undefined; batch = this.#batches[this.#spoken]) {
-      if (batch.hardSequence > this.#hardDone) break
-      this.#spoken++
+    for (let batch = this.#batches[this.#sentBatches]; batch !== undefined; batch = this.#batches[this.#sentBatches]) {
+      if (batch.saveSequence > this.#saveCompleted) break
+      this.#sentBatches++
       for (const message of batch.messages) send(message)
-      this.#fold()
+      this.#mergeSentBatches()
     }
-    let taken = 0
-    for (; taken < this.#spoken; taken++) {
-      const batch = this.#batches[taken]
-      if (batch === undefined || batch.logSequence > this.#logDone) break
+    let releasedCount = 0
+    for (; releasedCount < this.#sentBatches; releasedCount++) {
+      const batch = this.#batches[releasedCount]
+      if (batch === undefined || batch.syncSequence > this.#syncCompleted) break
       stable(batch.lastIndex)
       for (const message of batch.afterStable) send(message)
     }
-    if (taken === 0) return
-    this.#batches = this.#batches.slice(taken)
-    this.#spoken -= taken
+    if (releasedCount === 0) return
+    this.#batches = this.#batches.slice(releasedCount)
+    this.#sentBatches -= releasedCount
   }
 
   /** Drops the oldest unsent `messages`, as the network might. Their `afterStable` messages move to the next batch. */
-  #forgetOldest(): void {
-    const [oldest, next] = this.#batches.slice(this.#spoken, this.#spoken + 2)
+  #dropOldest(): void {
+    const [oldest, next] = this.#batches.slice(this.#sentBatches, this.#sentBatches + 2)
     if (oldest === undefined || next === undefined) return
-    const afterStable = joined(oldest.afterStable, next.afterStable)
-    this.#batches.splice(this.#spoken, 2, { ...next, afterStable })
+    const afterStable = concatMessages(oldest.afterStable, next.afterStable)
+    this.#batches.splice(this.#sentBatches, 2, { ...next, afterStable })
   }
 
   /**
    * Merges the last sent batch into its predecessor if both wait for the same sync. This bounds memory on a full disk,
    * where ten batches per second can accumulate for days.
    */
-  #fold(): void {
+  #mergeSentBatches(): void {
     // A negative array index would take V8's slow property lookup path.
-    if (this.#spoken < 2) return
-    const before = this.#batches[this.#spoken - 2]
-    const last = this.#batches[this.#spoken - 1]
-    if (before === undefined || last?.logSequence !== before.logSequence) return
+    if (this.#sentBatches < 2) return
+    const before = this.#batches[this.#sentBatches - 2]
+    const last = this.#batches[this.#sentBatches - 1]
+    if (before === undefined || last?.syncSequence !== before.syncSequence) return
     before.lastIndex = last.lastIndex
-    before.afterStable = joined(before.afterStable, last.afterStable)
-    this.#spoken--
-    this.#batches.splice(this.#spoken, 1)
+    before.afterStable = concatMessages(before.afterStable, last.afterStable)
+    this.#sentBatches--
+    this.#batches.splice(this.#sentBatches, 1)
   }
 
   #save(): void {
-    if (this.#saving || this.#hardNext === undefined || this.#closed) return
-    const sequence = this.#hardAsked
-    const hardState = this.#hardNext
-    this.#hardNext = undefined
+    if (this.#saving || this.#pendingHardState === undefined || this.#closed) return
+    const sequence = this.#saveRequested
+    const hardState = this.#pendingHardState
+    this.#pendingHardState = undefined
     this.#saving = true
     this.#deps.stableStore.save(hardState).then(
       () => {
         this.#saving = false
-        this.#hardDone = sequence
+        this.#saveCompleted = sequence
         this.#save()
         this.#done()
       },
@@ -148,20 +154,20 @@ export class Outbox {
   }
 
   #sync(): void {
-    if (this.#syncing || this.#logDone === this.#logAsked || this.#closed) return
-    const sequence = this.#logAsked
+    if (this.#syncing || this.#syncCompleted === this.#syncRequested || this.#closed) return
+    const sequence = this.#syncRequested
     this.#syncing = true
     const work = this.#deps.syncLog()
     if (work === undefined) {
       // The caller releases the dependent messages.
       this.#syncing = false
-      this.#logDone = sequence
+      this.#syncCompleted = sequence
       return
     }
     work.then(
       () => {
         this.#syncing = false
-        this.#logDone = sequence
+        this.#syncCompleted = sequence
         this.#sync()
         this.#done()
       },
@@ -175,7 +181,7 @@ export class Outbox {
   /** A failed operation is no longer in flight, so `close` must stop waiting for it. */
   #failed(error: unknown): void {
     this.#deps.fatal(error)
-    this.#tellIdle()
+    this.#notifyIdle()
   }
 
   #done(): void {
@@ -185,20 +191,20 @@ export class Outbox {
     } catch (error) {
       this.#deps.fatal(error)
     }
-    this.#tellIdle()
+    this.#notifyIdle()
   }
 
-  #tellIdle(): void {
+  #notifyIdle(): void {
     if (!this.#closed || this.#saving || this.#syncing) return
-    const idle = this.#idle
-    this.#idle = []
+    const idle = this.#idleWaiters
+    this.#idleWaiters = []
     for (const resolve of idle) resolve()
   }
 }
 
-function joined(before: readonly Message[], after: readonly Message[]): readonly Message[] {
+function concatMessages(before: readonly Message[], after: readonly Message[]): readonly Message[] {
   if (after.length === 0) return before
   const all = [...before]
-  for (const message of after) addLeaving(all, message)
+  for (const message of after) pushCoalescingAcks(all, message)
   return all
 }

@@ -5,46 +5,52 @@
  * `#run` makes one pass at the end of an event loop turn. It sends appends to followers, syncs the log in parallel
  * (thesis §10.2.1), releases messages as their state becomes durable, and finally emits events.
  */
-import type { Loan } from '../../lib/buffer-pool.ts'
+import type { Lease } from '../../lib/buffer-pool.ts'
 import { oncePerTurn, type Timer } from '../../lib/clock.ts'
 import { errorMessage, toError } from '../../lib/errors.ts'
 import { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
 import { EventDispatcher } from './event-dispatcher.ts'
-import { RaftCore, type ProposeRefusal } from '../core/core.ts'
+import { RaftCore, type ProposalRejection } from '../core/core.ts'
 import { raftErrors } from '../protocol/errors.ts'
-import { refuseOtherCluster } from '../core/bootstrap.ts'
+import { checkClusterId } from '../core/bootstrap.ts'
 import { LeadershipTransfer } from './leadership-transfer.ts'
-import type { FlushDemand } from '../replication/flush-rule.ts'
+import type { FlushPolicy } from '../replication/flush-rule.ts'
 import type { Leader } from '../core/leader.ts'
 import { LogWriter } from './log-writer.ts'
-import { asDurable, isBeforeTerms, type Append, type Message, type ResetChunk } from '../protocol/message.ts'
-import type { ChangeRefusal } from '../membership/member-rules.ts'
-import { INVALID_MESSAGE, messageFault } from '../core/message-rules.ts'
+import {
+  capDurableIndex,
+  isTermIndependent,
+  type Append,
+  type Message,
+  type SnapshotChunk,
+} from '../protocol/message.ts'
+import type { ChangeRejection } from '../membership/change-validation.ts'
+import { INVALID_MESSAGE, validateMessage } from '../core/message-validation.ts'
 import { Outbox } from './outbox.ts'
 import type { Envelope, LogState, ReplicaDeps } from '../protocol/ports.ts'
 import { SnapshotReceiver } from '../snapshot/snapshot-receiver.ts'
 import { EntrySender } from './entry-sender.ts'
-import { statusOf, type ReplicaStatus } from '../core/status.ts'
-import type { EntryId, Fitness, Index, MembershipTarget, NodeId } from '../protocol/types.ts'
+import { replicaStatus, type ReplicaStatus } from '../core/status.ts'
+import type { EntryId, NodeHealth, Index, MembershipTarget, NodeId } from '../protocol/types.ts'
 
 /**
  * An incoming snapshot is aborted after this many election timeouts without a chunk: it blocks appends and campaigns.
  */
-const RESET_IDLE_TIMEOUTS = 10
+const SNAPSHOT_IDLE_TIMEOUTS = 10
 
 export class Replica<Draft> {
   readonly #deps: ReplicaDeps<Draft>
   readonly #core: RaftCore
   readonly #writer: LogWriter<Draft>
   readonly #outbox: Outbox
-  readonly #receiver: SnapshotReceiver
-  readonly #shipper: EntrySender
-  readonly #announcer: EventDispatcher
-  readonly #handover: LeadershipTransfer
+  readonly #snapshotReceiver: SnapshotReceiver
+  readonly #entrySender: EntrySender
+  readonly #eventDispatcher: EventDispatcher
+  readonly #transfer: LeadershipTransfer
   readonly #runAtEndOfTurn: () => void
   readonly #warnings: RateLimitedLogger
   readonly #wallMs = (): number => this.#deps.clock.nowMs()
-  #resetHeardMs = 0
+  #lastSnapshotChunkMs = 0
   #running = false
   #state: 'new' | 'running' | 'stopped' = 'new'
   #ticker: Timer | undefined
@@ -57,21 +63,21 @@ export class Replica<Draft> {
     this.#warnings = new RateLimitedLogger(deps)
     const hardState = stableStore.load()
     const logState = store.state()
-    refuseOtherCluster(hardState.clusterId, logState)
+    checkClusterId(hardState.clusterId, logState)
     const nowMs = clock.monotonicMs()
     this.#writer = new LogWriter({
       store,
       log: deps.log,
       truncated: (index) => {
         this.#outbox.truncateAfter(index)
-        this.#announcer.truncated(index)
+        this.#eventDispatcher.truncated(index)
       },
-      resetChunk: (message, payload) => {
-        this.#resetHeardMs = clock.monotonicMs()
-        this.#receiver.take(message, payload)
-        this.#core.setReplacing(this.#receiver.isActive)
+      snapshotChunk: (message, payload) => {
+        this.#lastSnapshotChunkMs = clock.monotonicMs()
+        this.#snapshotReceiver.receive(message, payload)
+        this.#core.setInstallingSnapshot(this.#snapshotReceiver.isActive)
       },
-      resetReply: (message) => this.#shipper.replied(message),
+      snapshotReply: (message) => this.#entrySender.handleSnapshotReply(message),
     })
     this.#core = new RaftCore({
       id,
@@ -84,14 +90,14 @@ export class Replica<Draft> {
       nowMs,
     })
     this.#applied = logState.start.index
-    this.#announcer = new EventDispatcher(this.#core, deps.events)
-    this.#handover = new LeadershipTransfer({ core: this.#core, clock, config })
+    this.#eventDispatcher = new EventDispatcher(this.#core, deps.events)
+    this.#transfer = new LeadershipTransfer({ core: this.#core, clock, config })
     this.#runAtEndOfTurn = oncePerTurn(clock, () => this.#run())
-    this.#shipper = new EntrySender({
+    this.#entrySender = new EntrySender({
       ...deps,
       core: this.#core,
-      send: (message, payload, loan) => this.#send(message, payload, loan),
-      later: (work) => {
+      send: (message, payload, lease) => this.#send(message, payload, lease),
+      runStep: (work) => {
         this.#guard(work)
         this.#run()
       },
@@ -99,21 +105,21 @@ export class Replica<Draft> {
     this.#outbox = new Outbox({
       stableStore,
       syncLog: () => store.stable(),
-      send: (message) => this.#send(asDurable(message, this.#core.node.durable), []),
+      send: (message) => this.#send(capDurableIndex(message, this.#core.node.durable), []),
       stable: (index) => this.#core.stabilized(index, store.durableIndex()),
       released: () => this.#run(),
       fatal: (error) => this.#fatal(error),
     })
-    this.#receiver = new SnapshotReceiver({
-      apply: (meta, chunks) => store.applyReset(meta, chunks),
-      taken: (message, position) => {
-        this.#core.resetTaken(message, position)
+    this.#snapshotReceiver = new SnapshotReceiver({
+      install: (meta, chunks) => store.installSnapshot(meta, chunks),
+      acknowledge: (message, position) => {
+        this.#core.acknowledgeSnapshotChunk(message, position)
         this.#schedule()
       },
       done: (state, last) => this.#restored(state, last),
-      refused: (error, isNews) => {
-        this.#core.setReplacing(false)
-        if (isNews)
+      failed: (error, isNewError) => {
+        this.#core.setInstallingSnapshot(false)
+        if (isNewError)
           deps.log.warn({ reason: errorMessage(error) }, 'snapshot installation failed; the leader will retry')
       },
       fatal: (error) => this.#fatal(error),
@@ -130,7 +136,7 @@ export class Replica<Draft> {
     this.#state = 'running'
     const { clock, config } = this.#deps
     this.#ticker = clock.every(config.tickMs, () => this.#tick())
-    this.#core.begin()
+    this.#core.start()
     this.#schedule()
   }
 
@@ -140,15 +146,16 @@ export class Replica<Draft> {
   receive(from: NodeId, envelope: Envelope): void {
     const { message } = envelope
     if (this.#state !== 'running' || message.from !== from) return
-    const reason = messageFault(this.#core, message, this.#wallMs)
+    const reason = validateMessage(this.#core, message, this.#wallMs)
     if (reason !== undefined) return this.#drop(message, reason)
     // Appends are dropped while a snapshot is replacing the log.
-    if (message.type === 'append' && this.#receiver.isActive) return this.#receiver.overtakenBy(message)
+    if (message.type === 'append' && this.#snapshotReceiver.isActive)
+      return this.#snapshotReceiver.abortIfSuperseded(message)
     this.#guard(() => {
       if (message.type === 'append' && !this.#mayOverwrite(message, envelope.payload)) return
-      this.#core.at(this.#deps.clock.monotonicMs())
+      this.#core.advanceClock(this.#deps.clock.monotonicMs())
       this.#core.durableTo(this.#deps.store.durableIndex())
-      this.#writer.holding(envelope.payload, () => this.#core.step(message))
+      this.#writer.withPayload(envelope.payload, () => this.#core.step(message))
       this.#schedule()
     })
   }
@@ -166,12 +173,12 @@ export class Replica<Draft> {
   peerLost(peer: NodeId): void {
     if (this.#state !== 'running') return
     this.#core.peerLost(peer)
-    if (this.#core.leading !== undefined) this.#schedule()
+    if (this.#core.leaderState !== undefined) this.#schedule()
   }
 
   /** Leader only: sets the durability that new entries need before they commit (`Leader.setFlushPolicy`). */
-  demand(demand: FlushDemand): void {
-    this.#core.leading?.demand(demand)
+  setFlushPolicy(setFlushPolicy: FlushPolicy): void {
+    this.#core.leaderState?.setFlushPolicy(setFlushPolicy)
     this.#schedule()
   }
 
@@ -179,8 +186,8 @@ export class Replica<Draft> {
    * After an unclean election, reports that the possible data loss is recorded in a committed entry, or that there is
    * none. No node becomes trusted until this is called.
    */
-  lossTold(): void {
-    this.#core.leading?.lossTold()
+  lossReported(): void {
+    this.#core.leaderState?.lossReported()
     this.#schedule()
   }
 
@@ -189,7 +196,7 @@ export class Replica<Draft> {
    * reports the commit; if the entry at that index then has another term, the proposal was lost.
    */
   propose(draft: Draft): EntryId | undefined {
-    if (this.proposeRefusal() !== undefined) return undefined
+    if (this.proposalRejection() !== undefined) return undefined
     const id = this.#core.propose()
     this.#writer.append(id, draft)
     this.#schedule()
@@ -201,10 +208,10 @@ export class Replica<Draft> {
     this.#run()
   }
 
-  proposeRefusal(): ProposeRefusal | undefined {
+  proposalRejection(): ProposalRejection | undefined {
     if (this.#state !== 'running') return 'notLeader'
-    const refusal = this.#core.proposeRefusal()
-    if (refusal !== undefined) return refusal
+    const rejection = this.#core.proposalRejection()
+    if (rejection !== undefined) return rejection
     const { log, commit } = this.#core.node
     if (log.lastIndex === commit) return undefined
     const bytes = this.#deps.store.byteLength(commit + 1, log.lastIndex)
@@ -217,8 +224,8 @@ export class Replica<Draft> {
    * quorum steps down.
    */
   readIndex(): Promise<Index> {
-    const leader = this.#core.leading
-    if (this.#state !== 'running') return Promise.reject(stopped())
+    const leader = this.#core.leaderState
+    if (this.#state !== 'running') return Promise.reject(stoppedError())
     if (leader === undefined) return Promise.reject(raftErrors.create('RAFT_NOT_LEADER', 'this node is not the leader'))
     return new Promise((resolve, reject) => {
       if (!leader.reads.add({ resolve, reject }))
@@ -232,16 +239,16 @@ export class Replica<Draft> {
    * `RAFT_BAD_TARGET`, `RAFT_TRANSFERRING` or `RAFT_TRANSFER_FAILED` within two election timeouts.
    */
   transferLeadership(to: NodeId): Promise<void> {
-    const ended = this.#handover.begin(this.#leading, to)
+    const outcome = this.#transfer.start(this.#leaderState, to)
     this.#schedule()
-    return ended
+    return outcome
   }
 
   /**
    * Changes the membership by joint consensus (thesis §4.3). Returns the index of the joint entry, or an error code.
    * `events.members` reports completion.
    */
-  changeMembership(target: MembershipTarget): Index | ChangeRefusal {
+  changeMembership(target: MembershipTarget): Index | ChangeRejection {
     const index = this.#core.changeMembership(target)
     this.#schedule()
     return index
@@ -253,48 +260,48 @@ export class Replica<Draft> {
   }
 
   /** Records that the store has compacted its log. */
-  logStartMoved(): void {
-    this.#core.logStartMoved(this.#deps.store.state().start)
+  logCompacted(): void {
+    this.#core.logCompacted(this.#deps.store.state().start)
   }
 
   /**
    * Forced recovery, accepting data loss: counts the votes of `ids` even if untrusted, until there is a leader. All of
    * them must reply.
    */
-  acceptDoubt(ids: readonly NodeId[]): void {
-    this.#core.acceptDoubt(ids)
+  acceptUntrustedVotes(ids: readonly NodeId[]): void {
+    this.#core.acceptUntrustedVotes(ids)
   }
 
-  setFitness(change: Partial<Fitness>): void {
+  setHealth(change: Partial<NodeHealth>): void {
     if (this.#state === 'stopped') return
-    this.#core.setFitness(change)
+    this.#core.setHealth(change)
     this.#schedule()
   }
 
   status(): ReplicaStatus {
-    return statusOf(this.#core, this.#applied, this.#deps.clock.monotonicMs())
+    return replicaStatus(this.#core, this.#applied, this.#deps.clock.monotonicMs())
   }
 
   /** Tries to transfer leadership before a shutdown. If that fails, the other nodes hold a normal election. */
-  async leave(): Promise<void> {
-    const successor = this.#leading?.bestSuccessor()
+  async tryTransferLeadership(): Promise<void> {
+    const successor = this.#leaderState?.bestSuccessor()
     if (successor !== undefined) await this.transferLeadership(successor).catch(() => undefined)
   }
 
   /** Stops without transferring leadership. Resolves when no disk operation is in flight. */
   async stop(): Promise<void> {
-    const before = this.#state
+    const previousState = this.#state
     this.#state = 'stopped'
     this.#ticker?.cancel()
-    this.#core.leading?.reads.fail(stopped())
-    this.#handover.abandon(stopped())
-    this.#shipper.stop()
-    this.#receiver.stop()
-    if (before !== 'stopped') await this.#outbox.close()
+    this.#core.leaderState?.reads.fail(stoppedError())
+    this.#transfer.abort(stoppedError())
+    this.#entrySender.stop()
+    this.#snapshotReceiver.stop()
+    if (previousState !== 'stopped') await this.#outbox.close()
   }
 
-  get #leading(): Leader | undefined {
-    return this.#state === 'running' ? this.#core.leading : undefined
+  get #leaderState(): Leader | undefined {
+    return this.#state === 'running' ? this.#core.leaderState : undefined
   }
 
   #tick(): void {
@@ -302,9 +309,9 @@ export class Replica<Draft> {
       const nowMs = this.#deps.clock.monotonicMs()
       this.#core.durableTo(this.#deps.store.durableIndex())
       this.#core.tick(nowMs)
-      this.#shipper.tick(nowMs)
-      const idleMs = nowMs - this.#resetHeardMs
-      if (idleMs > RESET_IDLE_TIMEOUTS * this.#deps.config.electionTimeoutMaxMs) this.#receiver.stop()
+      this.#entrySender.tick(nowMs)
+      const idleMs = nowMs - this.#lastSnapshotChunkMs
+      if (idleMs > SNAPSHOT_IDLE_TIMEOUTS * this.#deps.config.electionTimeoutMaxMs) this.#snapshotReceiver.stop()
     })
     this.#run()
   }
@@ -322,10 +329,10 @@ export class Replica<Draft> {
     const { prevIndex, prevTerm, runs, memberships } = message
     const last = runs.at(-1)?.last
     if (last === undefined || prevIndex >= log.lastIndex || message.term < term) return true
-    const conflict = log.termAt(prevIndex) === prevTerm ? log.divergence(runs) : Infinity
+    const conflict = log.termAt(prevIndex) === prevTerm ? log.findConflict(runs) : Infinity
     if (conflict > Math.min(last, log.lastIndex)) return true
     const { store } = this.#deps
-    const reason = store.framesFault({ first: prevIndex + 1, last, bytes }, runs, memberships)
+    const reason = store.validateFrames({ first: prevIndex + 1, last, bytes }, runs, memberships)
     if (reason === undefined && conflict > commit) return true
     if (reason === undefined) store.conflictsWithCommitted?.(conflict - 1)
     this.#drop(message, reason ?? `conflicts with committed entry ${conflict}`)
@@ -341,38 +348,38 @@ export class Replica<Draft> {
     this.#running = true
     this.#guard(() => {
       do {
-        const leader = this.#core.leading
+        const leader = this.#core.leaderState
         leader?.startReads()
         leader?.confirmReads()
-        if (leader !== undefined) this.#shipper.ship(leader)
+        if (leader !== undefined) this.#entrySender.sendPending(leader)
         this.#outbox.put(this.#core.ready(), this.#writer.takeChange())
       } while (this.#core.node.hasOutput)
-      this.#receiver.abortUnless(this.#core.term)
-      this.#shipper.tidy()
-      this.#handover.look()
+      this.#snapshotReceiver.abortUnless(this.#core.term)
+      this.#entrySender.closeStaleSnapshots()
+      this.#transfer.poll()
     })
     this.#running = false
-    this.#guard(() => this.#announcer.tell())
+    this.#guard(() => this.#eventDispatcher.dispatch())
   }
 
-  #restored(state: LogState, last: ResetChunk): void {
+  #restored(state: LogState, last: SnapshotChunk): void {
     if (this.#state !== 'running') return
     this.#guard(() => {
-      this.#core.setReplacing(false)
+      this.#core.setInstallingSnapshot(false)
       this.#core.restored(state)
       this.#outbox.truncateAfter(this.#core.node.log.lastIndex)
-      this.#announcer.reset(state)
+      this.#eventDispatcher.snapshotInstalled(state)
       // Replay the last chunk: the log now covers the snapshot, so the core acknowledges it.
       this.#core.step(last)
     })
     this.#run()
   }
 
-  #send(message: Message, payload: readonly Uint8Array[], loan?: Loan): void {
+  #send(message: Message, payload: readonly Uint8Array[], lease?: Lease): void {
     if (message.to === this.#deps.id) return this.#core.step(message)
     // Drop messages queued in an earlier term. PreVote and bootstrap messages are not tied to the current term.
-    if (message.term < this.#core.term && !isBeforeTerms(message)) return
-    this.#deps.transport.send(message.to, { message, payload, loan })
+    if (message.term < this.#core.term && !isTermIndependent(message)) return
+    this.#deps.transport.send(message.to, { message, payload, lease })
   }
 
   #guard(run: () => void): void {
@@ -392,4 +399,4 @@ export class Replica<Draft> {
   }
 }
 
-const stopped = (): Error => raftErrors.create('RAFT_STOPPED', 'the replica is stopped')
+const stoppedError = (): Error => raftErrors.create('RAFT_STOPPED', 'the replica is stopped')

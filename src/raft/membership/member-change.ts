@@ -18,64 +18,66 @@ export type MemberChange =
  * Returns the membership that `change` leads to, or undefined if it is already in effect, which makes requests
  * idempotent. Throws `RAFT_ID_USED` or `RAFT_UNKNOWN_MEMBER`.
  */
-export function targetOf(membership: Membership, change: MemberChange): MembershipTarget | undefined {
-  const now = { voters: membership.voters, learners: [...membership.learners, ...(membership.learnersNext ?? [])] }
-  if (change.kind === 'add') return withNew(membership, now, change)
-  if (change.kind === 'move') return withPlace(membership, now, change)
-  if (change.kind === 'promote') return withVote(membership, now, change.id)
+export function targetMembership(membership: Membership, change: MemberChange): MembershipTarget | undefined {
+  const current = { voters: membership.voters, learners: [...membership.learners, ...(membership.learnersNext ?? [])] }
+  if (change.kind === 'add') return withLearner(membership, current, change)
+  if (change.kind === 'move') return withAddress(membership, current, change)
+  if (change.kind === 'promote') return withVoter(membership, current, change.id)
   const { id } = change
-  const isOut = leaves(membership, now, id)
+  const isLeaving = isRemovedOrLeaving(membership, current, id)
   if (change.kind === 'remove') {
-    if (isOut) return undefined
-    known(membership, now, id)
-    return without(now, id)
+    if (isLeaving) return undefined
+    requireMember(membership, current, id)
+    return without(current, id)
   }
-  const replaced = withVote(membership, now, change.by)
-  if (isOut && replaced === undefined) return undefined
-  known(membership, now, id)
+  const replaced = withVoter(membership, current, change.by)
+  if (isLeaving && replaced === undefined) return undefined
+  requireMember(membership, current, id)
   // Proceeding would silently shrink the group by one voter.
   if (replaced === undefined)
     throw raftErrors.create('RAFT_ID_USED', `${change.by} is already a voter and cannot replace ${id}`)
   return without(replaced, id)
 }
 
-function withNew(
+function withLearner(
   { places, ...membership }: Membership,
-  now: MembershipTarget,
+  current: MembershipTarget,
   { id, place }: { readonly id: NodeId; readonly place: string },
 ): MembershipTarget | undefined {
-  if (leaves(membership, now, id)) known(membership, now, id)
-  if (!isIn(now, id)) return { voters: now.voters, learners: [...now.learners, id], places: { [id]: place } }
+  if (isRemovedOrLeaving(membership, current, id)) requireMember(membership, current, id)
+  if (!isMember(current, id))
+    return { voters: current.voters, learners: [...current.learners, id], places: { [id]: place } }
   if (places?.[id] === place) return undefined
   throw raftErrors.create('RAFT_ID_USED', `${id} is already a member, at ${places?.[id] ?? '?'}`)
 }
 
-function withPlace(
+function withAddress(
   membership: Membership,
-  now: MembershipTarget,
+  current: MembershipTarget,
   { id, place }: { readonly id: NodeId; readonly place: string },
 ): MembershipTarget | undefined {
-  known(membership, now, id)
-  return membership.places?.[id] === place ? undefined : { ...now, places: { [id]: place } }
+  requireMember(membership, current, id)
+  return membership.places?.[id] === place ? undefined : { ...current, places: { [id]: place } }
 }
 
-function withVote(membership: Membership, now: MembershipTarget, id: NodeId): MembershipTarget | undefined {
-  known(membership, now, id)
-  return now.voters.includes(id) ? undefined : { ...without(now, id), voters: [...now.voters, id] }
+function withVoter(membership: Membership, current: MembershipTarget, id: NodeId): MembershipTarget | undefined {
+  requireMember(membership, current, id)
+  return current.voters.includes(id) ? undefined : { ...without(current, id), voters: [...current.voters, id] }
 }
 
 function without({ voters, learners }: MembershipTarget, id: NodeId): MembershipTarget {
   return { voters: voters.filter((other) => other !== id), learners: learners.filter((other) => other !== id) }
 }
 
-function known(membership: Membership, now: MembershipTarget, id: NodeId): void {
-  if (leaves(membership, now, id)) throw raftErrors.create('RAFT_ID_USED', `${id} was removed from the group`)
-  if (!isIn(now, id)) throw raftErrors.create('RAFT_UNKNOWN_MEMBER', `the group has no member ${id}`)
+function requireMember(membership: Membership, current: MembershipTarget, id: NodeId): void {
+  if (isRemovedOrLeaving(membership, current, id))
+    throw raftErrors.create('RAFT_ID_USED', `${id} was removed from the group`)
+  if (!isMember(current, id)) throw raftErrors.create('RAFT_UNKNOWN_MEMBER', `the group has no member ${id}`)
 }
 
 /** Whether `id` was removed or is being removed by the change in progress. */
-const leaves = (membership: Membership, now: MembershipTarget, id: NodeId): boolean =>
-  isRemoved(membership, id) || (membership.outgoing.includes(id) && !isIn(now, id))
+const isRemovedOrLeaving = (membership: Membership, current: MembershipTarget, id: NodeId): boolean =>
+  isRemoved(membership, id) || (membership.outgoing.includes(id) && !isMember(current, id))
 
-const isIn = ({ voters, learners }: MembershipTarget, id: NodeId): boolean =>
+const isMember = ({ voters, learners }: MembershipTarget, id: NodeId): boolean =>
   voters.includes(id) || learners.includes(id)

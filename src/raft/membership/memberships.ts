@@ -12,8 +12,8 @@ export class Memberships {
   /** `configured` applies while the log contains no membership entry. */
   constructor(configured: Membership, fromLog: readonly MembershipEntry[], startIndex: Index) {
     const first = fromLog[0]
-    const isBased = first !== undefined && first.index <= startIndex
-    this.#entries = isBased ? [...fromLog] : [{ index: 0, membership: configured }, ...fromLog]
+    const coversLogStart = first !== undefined && first.index <= startIndex
+    this.#entries = coversLogStart ? [...fromLog] : [{ index: 0, membership: configured }, ...fromLog]
   }
 
   get current(): Membership {
@@ -42,18 +42,18 @@ export class Memberships {
   }
 
   /** Drops the memberships before the one in effect at `index`; no truncation can restore them. */
-  moveStart(index: Index): void {
+  compactTo(index: Index): void {
     while ((this.#entries[1]?.index ?? Infinity) <= index) this.#entries.shift()
   }
 
   /** The membership entries in `first..last`. */
   within(first: Index, last: Index): readonly MembershipEntry[] {
-    if (this.currentIndex < first) return none
+    if (this.currentIndex < first) return noEntries
     return this.#entries.filter((entry) => entry.index >= first && entry.index <= last)
   }
 
   /** The highest index up to `last` for which the range from `first` contains at most `count` membership entries. */
-  reach(first: Index, last: Index, count: number): Index {
+  limitRange(first: Index, last: Index, count: number): Index {
     const beyond = this.within(first, last)[count]
     return beyond === undefined ? last : beyond.index - 1
   }
@@ -76,7 +76,7 @@ export class Memberships {
   }
 }
 
-const none: readonly MembershipEntry[] = []
+const noEntries: readonly MembershipEntry[] = []
 
 /** All voters and learners, deduplicated and sorted. */
 export function membersOf(membership: Membership): readonly NodeId[] {
@@ -103,35 +103,35 @@ export function enterJoint(current: Membership, target: MembershipTarget): Membe
   const learnersNext = target.learners.filter((id) => current.voters.includes(id))
   const learners = target.learners.filter((id) => !learnersNext.includes(id))
   const joint = { ...current, voters: target.voters, outgoing: current.voters, learners, learnersNext }
-  return tidied({ ...joint, places: { ...current.places, ...target.places } }, current)
+  return withRemovals({ ...joint, places: { ...current.places, ...target.places } }, current)
 }
 
 /** Leaves the committed joint configuration; only the new majority counts from then on. */
 export function leaveJoint(joint: Membership): Membership {
   assert(joint.outgoing.length > 0, 'the membership is not joint')
   const learners = [...joint.learners, ...(joint.learnersNext ?? [])]
-  return tidied({ ...joint, outgoing: [], learners, learnersNext: [] }, joint)
+  return withRemovals({ ...joint, outgoing: [], learners, learnersNext: [] }, joint)
 }
 
 /**
  * Forced single-node recovery: makes `id` the only voter and permanently removes all other members. Stored addresses
  * are cleared because the disk may have moved to another machine. A leader never proposes this.
  */
-export function leftAlone(current: Membership, id: NodeId): Membership {
+export function forceSingleVoter(current: Membership, id: NodeId): Membership {
   const removed = withoutId(current.removed ?? [], id)
-  return tidied(
+  return withRemovals(
     { ...current, voters: [id], outgoing: [], learners: [], learnersNext: [], removed, places: {} },
     current,
   )
 }
 
 /** Marks the members of `before` that are no longer present as removed, and normalizes the result. */
-function tidied(membership: Membership, before: Membership): Membership {
+function withRemovals(membership: Membership, before: Membership): Membership {
   const members = membersOf(membership)
-  const gone = membersOf(before).filter((id) => !members.includes(id))
-  const removed = withIds(membership.removed ?? [], gone)
-  const kept = Object.entries(membership.places ?? {}).filter(([id]) => members.includes(id))
-  return withoutEmpty({ ...membership, removed, places: Object.fromEntries(kept) })
+  const departed = membersOf(before).filter((id) => !members.includes(id))
+  const removed = withIds(membership.removed ?? [], departed)
+  const addresses = Object.entries(membership.places ?? {}).filter(([id]) => members.includes(id))
+  return withoutEmpty({ ...membership, removed, places: Object.fromEntries(addresses) })
 }
 
 /** Returns the canonical form of a membership, which omits empty optional fields. */

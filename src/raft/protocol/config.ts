@@ -39,7 +39,7 @@ export interface RaftConfig {
   readonly maxUncommittedEntries: number
   readonly maxUncommittedBytes: number
   /** Size of a snapshot chunk. */
-  readonly resetChunkBytes: number
+  readonly snapshotChunkBytes: number
   /** Maximum lag of a learner at promotion. */
   readonly promotionLagEntries: number
   /** Maximum pending ReadIndex requests; further ones are rejected. */
@@ -64,7 +64,7 @@ export const defaultRaftConfig: RaftConfig = {
   maxInflightBytes: 8 * MiB,
   maxUncommittedEntries: 65_536,
   maxUncommittedBytes: 64 * MiB,
-  resetChunkBytes: 256 * 1024,
+  snapshotChunkBytes: 256 * 1024,
   promotionLagEntries: 1_000,
   maxReadWaiters: 10_000,
 }
@@ -93,29 +93,29 @@ export function raftConfig(options: Partial<RaftConfig> = {}): RaftConfig {
   const config = { ...defaultRaftConfig, ...options }
   for (const [name, value] of Object.entries(config)) {
     if (name === 'spareDelayMs' && value === 0) continue
-    if (!Number.isFinite(value) || value <= 0) throw bad(`${name} must be a positive number, got ${value}`)
+    if (!Number.isFinite(value) || value <= 0) throw configError(`${name} must be a positive number, got ${value}`)
   }
-  const broken = rules.find(([holds]) => !holds(config))
-  if (broken !== undefined) throw bad(`${broken[1]}: ${JSON.stringify(config)}`)
+  const violated = rules.find(([holds]) => !holds(config))
+  if (violated !== undefined) throw configError(`${violated[1]}: ${JSON.stringify(config)}`)
   return config
 }
 
 /** Upper bound on the tick interval, and so on how late a timeout can fire. */
-const SLOWEST_TICK_MS = 50
+const MAX_TICK_MS = 50
 
 /**
  * Derives `tickMs` and `stallMs` from the other timeouts. The tick is as long as possible, because ticks dominate the
  * CPU use of an idle node.
  */
-export function watchTimes(
+export function deriveTickTimes(
   times: Pick<RaftConfig, 'heartbeatMs' | 'electionTimeoutMinMs' | 'electionTimeoutMaxMs'>,
 ): Pick<RaftConfig, 'tickMs' | 'stallMs'> {
   const { heartbeatMs, electionTimeoutMinMs, electionTimeoutMaxMs } = times
   return {
-    tickMs: Math.min(SLOWEST_TICK_MS, heartbeatMs / 2, (electionTimeoutMaxMs - electionTimeoutMinMs) / 2),
+    tickMs: Math.min(MAX_TICK_MS, heartbeatMs / 2, (electionTimeoutMaxMs - electionTimeoutMinMs) / 2),
     // Always above tickMs: a tick is at most half a heartbeat, which is at most half an election timeout.
     stallMs: Math.min(defaultRaftConfig.stallMs, electionTimeoutMinMs / 2),
   }
 }
 
-const bad = (why: string): Error => raftErrors.create('RAFT_BAD_CONFIG', why)
+const configError = (reason: string): Error => raftErrors.create('RAFT_BAD_CONFIG', reason)

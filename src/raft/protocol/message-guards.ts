@@ -1,4 +1,4 @@
-/** Type and range checks for decoded Raft messages. Semantic checks are in `message-rules.ts`. */
+/** Type and range checks for decoded Raft messages. Semantic checks are in `message-validation.ts`. */
 import {
   arrayOf,
   between,
@@ -15,7 +15,7 @@ import {
   tupleOf,
 } from '../../lib/guards.ts'
 import type { Message } from './message.ts'
-import type { ResetMeta } from './ports.ts'
+import type { SnapshotMeta } from './ports.ts'
 import type { EntryId, Membership, MembershipEntry, NodeId, TermRun } from './types.ts'
 
 /** Ids are used as object keys (`Membership.places`). */
@@ -38,7 +38,7 @@ export const isMembership = struct<Membership>({
 })
 
 const isMembershipEntry = struct<MembershipEntry>({ index: isIndex, membership: isMembership })
-const isResetMeta = struct<ResetMeta>({
+const isSnapshotMeta = struct<SnapshotMeta>({
   start: struct<EntryId>({ index: isIndex, term: isCount }),
   membership: isMembershipEntry,
   byteLength: isCount,
@@ -84,7 +84,7 @@ const bodies: { readonly [Type in Message['type']]: Guard<Body<Type>> } = {
   commit: struct({ session: isCount, commit: isIndex }),
   stale: isObject,
   timeoutNow: isObject,
-  resetChunk: struct({ session: isCount, reset: isCount, meta: isResetMeta, position: isCount }),
+  resetChunk: struct({ session: isCount, reset: isCount, meta: isSnapshotMeta, position: isCount }),
   resetReply: struct({
     session: isCount,
     reset: isCount,

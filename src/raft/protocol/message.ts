@@ -10,24 +10,24 @@
  * - `filling`, `filled`: initial sync in progress, and complete.
  * - `doubt`: the sender's log is untrusted.
  */
-import type { ResetMeta } from './ports.ts'
+import type { SnapshotMeta } from './ports.ts'
 import type { Index, MembershipEntry, NodeId, Term, TermRun } from './types.ts'
 
-interface Base {
+interface MessageHeader {
   readonly from: NodeId
   readonly to: NodeId
   readonly term: Term
 }
 
 /** Asks whether the receiver would grant its vote in `term`, the sender's next term. Changes no state (thesis §9.6). */
-export interface PreVote extends Base {
+export interface PreVote extends MessageHeader {
   readonly type: 'preVote'
   readonly lastIndex: Index
   readonly lastTerm: Term
 }
 
 /** If granted, `term` is the requested term. Otherwise it is the higher of the two nodes' current terms. */
-export interface PreVoteReply extends Base {
+export interface PreVoteReply extends MessageHeader {
   readonly type: 'preVoteReply'
   readonly granted: boolean
   /** The sender's incarnation. Present only if its log is untrusted. */
@@ -37,7 +37,7 @@ export interface PreVoteReply extends Base {
 }
 
 /** RequestVote (Raft figure 2). */
-export interface Vote extends Base {
+export interface Vote extends MessageHeader {
   readonly type: 'vote'
   readonly lastIndex: Index
   readonly lastTerm: Term
@@ -45,7 +45,7 @@ export interface Vote extends Base {
   readonly transfer: boolean
 }
 
-export interface VoteReply extends Base {
+export interface VoteReply extends MessageHeader {
   readonly type: 'voteReply'
   readonly granted: boolean
   /** As in `PreVoteReply`. */
@@ -53,7 +53,7 @@ export interface VoteReply extends Base {
 }
 
 /** AppendEntries (Raft figure 2). With no runs, it probes for the entry (prevIndex, prevTerm). */
-export interface Append extends Base {
+export interface Append extends MessageHeader {
   readonly type: 'append'
   readonly session: number
   readonly prevIndex: Index
@@ -68,7 +68,7 @@ export interface Append extends Base {
 }
 
 /** The follower's log matches the leader's and is stable up to `match`. */
-export interface AppendReply extends Base {
+export interface AppendReply extends MessageHeader {
   readonly type: 'appendReply'
   readonly session: number
   readonly match: Index
@@ -81,7 +81,7 @@ export interface AppendReply extends Base {
 }
 
 /** The follower lacks the entry (prevIndex, prevTerm). The hint skips whole terms (end of Raft §5.3). */
-export interface AppendReject extends Base {
+export interface AppendReject extends MessageHeader {
   readonly type: 'appendReject'
   readonly session: number
   readonly prevIndex: Index
@@ -91,7 +91,7 @@ export interface AppendReject extends Base {
   readonly filling: number
 }
 
-export interface Heartbeat extends Base {
+export interface Heartbeat extends MessageHeader {
   readonly type: 'heartbeat'
   readonly session: number
   /** The ReadIndex round that the reply will confirm (thesis §6.4). */
@@ -104,7 +104,7 @@ export interface Heartbeat extends Base {
   readonly durable: boolean
 }
 
-export interface HeartbeatReply extends Base {
+export interface HeartbeatReply extends MessageHeader {
   readonly type: 'heartbeatReply'
   readonly session: number
   readonly round: number
@@ -124,37 +124,37 @@ export interface HeartbeatReply extends Base {
 }
 
 /** Announces the commit index when no append is due to carry it. Has no reply. */
-export interface Commit extends Base {
+export interface Commit extends MessageHeader {
   readonly type: 'commit'
   readonly session: number
   readonly commit: Index
 }
 
 /** Informs a stale leader of a higher term. */
-export interface Stale extends Base {
+export interface Stale extends MessageHeader {
   readonly type: 'stale'
 }
 
 /** Makes the target of a leadership transfer campaign immediately (thesis §3.10). */
-export interface TimeoutNow extends Base {
+export interface TimeoutNow extends MessageHeader {
   readonly type: 'timeoutNow'
 }
 
 /** InstallSnapshot (Raft §7): one chunk of a snapshot, for a follower that needs compacted entries. */
-export interface ResetChunk extends Base {
+export interface SnapshotChunk extends MessageHeader {
   readonly type: 'resetChunk'
   readonly session: number
   /** Identifies the snapshot transfer within the session. */
   readonly reset: number
-  readonly meta: ResetMeta
+  readonly meta: SnapshotMeta
   readonly position: number
 }
 
 /** The fields of a snapshot chunk without the message header. */
-export type ResetPiece = Pick<ResetChunk, 'session' | 'reset' | 'meta' | 'position'>
+export type SnapshotChunkInfo = Pick<SnapshotChunk, 'session' | 'reset' | 'meta' | 'position'>
 
 /** Acknowledges the bytes below `position`. `done` means that the snapshot is installed durably. */
-export interface ResetReply extends Base {
+export interface SnapshotReply extends MessageHeader {
   readonly type: 'resetReply'
   readonly session: number
   readonly reset: number
@@ -165,20 +165,20 @@ export interface ResetReply extends Base {
 }
 
 /** Completes a follower's initial sync: it now holds every committed entry. */
-export interface Filled extends Base {
+export interface InitialSyncComplete extends MessageHeader {
   readonly type: 'filled'
   /** The incarnation that the follower reported. A later one, possibly with another disk, ignores the message. */
   readonly filling: number
 }
 
 /** Bootstrap query from the voter with the lowest id: is the receiver empty and configured with the same members? */
-export interface FormAsk extends Base {
+export interface BootstrapQuery extends MessageHeader {
   readonly type: 'formAsk'
   readonly round: number
   readonly members: readonly NodeId[]
 }
 
-export interface FormAnswer extends Base {
+export interface BootstrapReply extends MessageHeader {
   readonly type: 'formAnswer'
   readonly round: number
   readonly empty: boolean
@@ -188,7 +188,7 @@ export interface FormAnswer extends Base {
 }
 
 /** Makes the receiver a voter of the new cluster, once all configured nodes have reported that they are empty. */
-export interface Form extends Base {
+export interface BootstrapCommand extends MessageHeader {
   readonly type: 'form'
   readonly round: number
   /** The incarnation from the receiver's reply. */
@@ -208,19 +208,19 @@ export type Message =
   | Commit
   | Stale
   | TimeoutNow
-  | ResetChunk
-  | ResetReply
-  | Filled
-  | FormAsk
-  | FormAnswer
-  | Form
+  | SnapshotChunk
+  | SnapshotReply
+  | InitialSyncComplete
+  | BootstrapQuery
+  | BootstrapReply
+  | BootstrapCommand
 
 /** Whether the message is valid regardless of the sender's current term, as PreVote and bootstrap messages are. */
-export function isBeforeTerms(message: Message): boolean {
-  return beforeTerms.has(message.type)
+export function isTermIndependent(message: Message): boolean {
+  return termIndependentTypes.has(message.type)
 }
 
-const beforeTerms: ReadonlySet<Message['type']> = new Set<Message['type']>([
+const termIndependentTypes: ReadonlySet<Message['type']> = new Set<Message['type']>([
   'preVote',
   'preVoteReply',
   'formAsk',
@@ -229,13 +229,13 @@ const beforeTerms: ReadonlySet<Message['type']> = new Set<Message['type']>([
 ])
 
 /** Caps the durable index of an acknowledgement at `durable`, its value at send time. */
-export function asDurable(message: Message, durable: Index): Message {
+export function capDurableIndex(message: Message, durable: Index): Message {
   if (message.type !== 'appendReply') return message
   return message.durable <= durable ? message : { ...message, durable }
 }
 
 /** Queues a message. Acknowledgements are cumulative, so a new one replaces the one directly before it. */
-export function addLeaving(messages: Message[], message: Message): void {
+export function pushCoalescingAcks(messages: Message[], message: Message): void {
   const last = messages.at(-1)
   if (
     last?.type === 'appendReply' &&
@@ -251,13 +251,13 @@ export function addLeaving(messages: Message[], message: Message): void {
 }
 
 /** A follower's reply to the leader. */
-export type Answer = AppendReply | AppendReject | HeartbeatReply | ResetReply
+export type FollowerReply = AppendReply | AppendReject | HeartbeatReply | SnapshotReply
 
-export function isAnswer(message: Message): message is Answer {
-  return answers.has(message.type)
+export function isFollowerReply(message: Message): message is FollowerReply {
+  return followerReplyTypes.has(message.type)
 }
 
-const answers: ReadonlySet<Message['type']> = new Set<Answer['type']>([
+const followerReplyTypes: ReadonlySet<Message['type']> = new Set<FollowerReply['type']>([
   'appendReply',
   'appendReject',
   'heartbeatReply',

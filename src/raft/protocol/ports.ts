@@ -2,7 +2,7 @@
  * The interfaces that the Raft driver (`replica.ts`) depends on. The broker implements them with the real store and
  * sockets, the simulator with models. `Draft` is the application's proposal type and is opaque to Raft.
  */
-import type { Loan } from '../../lib/buffer-pool.ts'
+import type { Lease } from '../../lib/buffer-pool.ts'
 import type { Clock } from '../../lib/clock.ts'
 import type { Log } from '../../lib/log.ts'
 import type { Random } from '../../lib/prng.ts'
@@ -46,7 +46,7 @@ export interface LogStore<Draft> {
    */
   appendFrames(entries: EntryBytes, runs: readonly TermRun[], memberships: readonly MembershipEntry[]): void
   /** Returns why `appendFrames` would reject these frames after truncating to their predecessor, or undefined. */
-  framesFault(
+  validateFrames(
     entries: EntryBytes,
     runs: readonly TermRun[],
     memberships: readonly MembershipEntry[],
@@ -79,30 +79,30 @@ export interface LogStore<Draft> {
     first: Index,
     last: Index,
     maxBytes: number,
-    loan: Loan,
+    lease: Lease,
   ): EntryBytes | undefined | Promise<EntryBytes | undefined>
   /** The estimated size of the frames in `first..last`, for flow control. */
   byteLength(first: Index, last: Index): number
   /** Opens a snapshot for a follower that needs compacted entries. */
-  openReset(): Promise<ResetSource>
+  openSnapshot(): Promise<SnapshotSource>
   /**
    * Follower: installs a snapshot atomically and resolves with the new log state once it is durable.
    *
    * These rejections leave the old state unchanged: `RAFT_SNAPSHOT_ABORTED` (thrown by `chunks`), `RAFT_BAD_ENTRIES`
    * (invalid snapshot) and `RAFT_LOG_FULL` (disk full). Any other rejection stops the node.
    */
-  applyReset(meta: ResetMeta, chunks: AsyncIterable<Uint8Array>): Promise<LogState>
+  installSnapshot(meta: SnapshotMeta, chunks: AsyncIterable<Uint8Array>): Promise<LogState>
 }
 
 /** Snapshot metadata. After installation the log starts after `start`, and normal replication resumes. */
-export interface ResetMeta {
+export interface SnapshotMeta {
   readonly start: EntryId
   readonly membership: MembershipEntry
   readonly byteLength: number
 }
 
-export interface ResetSource {
-  readonly meta: ResetMeta
+export interface SnapshotSource {
+  readonly meta: SnapshotMeta
   /** Reads `length` bytes at `position`; fewer only at the end of the snapshot. */
   read(position: number, length: number): Promise<Uint8Array>
   close(): void
@@ -121,7 +121,7 @@ export interface Envelope {
   /** The payload of a received append is not retained after the call. */
   readonly payload: readonly Uint8Array[]
   /** The lease on an outgoing payload. The transport may release it once the bytes are sent. */
-  readonly loan?: Loan | undefined
+  readonly lease?: Lease | undefined
 }
 
 /**
@@ -158,9 +158,9 @@ export interface ReplicaEvents {
   /** The current and the last committed membership. Emitted at startup and whenever either changes. */
   members?(current: MembershipEntry, committed: MembershipEntry): void
   /** Leader only: a learner advanced, connected or disconnected. See `Replica.status` for details. */
-  learnersMoved?(): void
+  learnerProgress?(): void
   /** A snapshot was installed; the state machine must reload. */
-  reset(state: LogState): void
+  snapshotInstalled(state: LogState): void
   /** The disk failed or an invariant was violated; the node must stop. */
   fatal(error: Error): void
 }

@@ -85,14 +85,14 @@ export interface MembershipEntry {
 }
 
 /** Conditions that make a node unsuitable as leader. */
-export interface Fitness {
+export interface NodeHealth {
   /** The disk is full. The node leads only while no quorum has free space, and then read-only (`Leader.isReadOnly`). */
   readonly diskFull: boolean
   /**
    * The first corrupt entry after the commit index that no peer can repair. The node could not replicate it, so
    * elections treat the log as ending before it, and as untrusted because the entry may have been acknowledged.
    */
-  readonly damagedFrom: Index | undefined
+  readonly corruptFrom: Index | undefined
   /**
    * The first committed but unapplied entry that is corrupt and that no peer can repair. It is reported to the leader,
    * which sends a snapshot if it has one that covers the entry.
@@ -101,7 +101,7 @@ export interface Fitness {
   /** The disk is slow or nearly full. Reported to the leader; the node still leads if no healthier voter can. */
   readonly diskSlow: boolean
   /** The apply lag exceeds client timeouts. Treated like a slow disk. */
-  readonly isLate: boolean
+  readonly hasApplyLag: boolean
 }
 
 export type Role = 'follower' | 'preCandidate' | 'candidate' | 'leader'

@@ -11,10 +11,10 @@ import type { Index, Membership, NodeId } from '../protocol/types.ts'
  * - `writtenWhileHealthy`: `written` while the group can tolerate another failure, otherwise `durable` (SAUCR, OSDI
  *   2018).
  */
-export type FlushDemand = 'durable' | 'written' | 'writtenWhileHealthy'
+export type FlushPolicy = 'durable' | 'written' | 'writtenWhileHealthy'
 
 export class FlushRule {
-  #demand: FlushDemand = 'durable'
+  #policy: FlushPolicy = 'durable'
   /** Entries from this index on must be durable; Infinity if none must. */
   #durableFrom: Index
 
@@ -26,8 +26,8 @@ export class FlushRule {
     return this.#durableFrom !== Infinity
   }
 
-  demand(demand: FlushDemand): void {
-    this.#demand = demand
+  setPolicy(setPolicy: FlushPolicy): void {
+    this.#policy = setPolicy
   }
 
   /**
@@ -35,22 +35,22 @@ export class FlushRule {
    * entry, at `pendingChangeIndex`, must always be durable: after losing it, the group would wait for removed members
    * and reject new ones.
    */
-  look(lastIndex: Index, changingAt: Index | undefined, canSpare: () => boolean): void {
-    const isDurable = this.#demand === 'durable' || (this.#demand === 'writtenWhileHealthy' && !canSpare())
-    if (changingAt !== undefined) this.#durableFrom = Math.min(this.#durableFrom, changingAt)
+  update(lastIndex: Index, pendingChangeIndex: Index | undefined, hasRedundancy: () => boolean): void {
+    const isDurable = this.#policy === 'durable' || (this.#policy === 'writtenWhileHealthy' && !hasRedundancy())
+    if (pendingChangeIndex !== undefined) this.#durableFrom = Math.min(this.#durableFrom, pendingChangeIndex)
     else if (!isDurable) this.#durableFrom = Infinity
     else if (this.#durableFrom === Infinity) this.#durableFrom = lastIndex + 1
   }
 
   /** The highest committable index, given that a quorum has written up to `written`. `durable` is evaluated lazily. */
-  committed(written: Index, durable: () => Index): Index {
+  committableIndex(written: Index, durable: () => Index): Index {
     if (written < this.#durableFrom) return written
     return Math.max(this.#durableFrom - 1, durable())
   }
 }
 
 /** Whether all voters are up, or enough that a majority remains after one more failure. */
-export function canSpareOne({ voters, outgoing }: Membership, isUp: (id: NodeId) => boolean): boolean {
+export function toleratesFailure({ voters, outgoing }: Membership, isUp: (id: NodeId) => boolean): boolean {
   return [voters, outgoing].every((group) => {
     const up = group.filter(isUp).length
     return up === group.length || up > majority(group.length)

@@ -15,7 +15,7 @@ export class ProgressTracker {
 
   constructor(node: NodeState) {
     this.#node = node
-    this.meet()
+    this.syncMembers()
   }
 
   get all(): ReadonlyMap<NodeId, Progress> {
@@ -27,10 +27,10 @@ export class ProgressTracker {
   }
 
   /** Adds progress for new members and drops that of removed ones. */
-  meet(): void {
+  syncMembers(): void {
     const { id, membership, log, nowMs, config } = this.#node
     const members = membersOf(membership)
-    for (const gone of this.#progress.keys()) if (!members.includes(gone)) this.#progress.delete(gone)
+    for (const trackedId of this.#progress.keys()) if (!members.includes(trackedId)) this.#progress.delete(trackedId)
     for (const member of new Set([...members, id])) {
       if (this.#progress.has(member)) continue
       const next = log.lastIndex + 1
@@ -48,31 +48,31 @@ export class ProgressTracker {
   }
 
   /** Whether the node has replied since `sinceMs` and counts toward a quorum. */
-  isHeard(id: NodeId, sinceMs: number): boolean {
+  isActive(id: NodeId, sinceMs: number): boolean {
     if (id === this.#node.id) return true
     const progress = this.#progress.get(id)
     if (progress === undefined || progress.lastContactMs <= sinceMs) return false
-    return progress.filling === 0 || progress.absolvedAt > 0
+    return progress.syncIncarnation === 0 || progress.countsFromIndex > 0
   }
 
   /** Whether the node is active and still connected. */
   isUp(id: NodeId, sinceMs: number): boolean {
-    return id === this.#node.id || (this.isHeard(id, sinceMs) && this.#progress.get(id)?.isLost === false)
+    return id === this.#node.id || (this.isActive(id, sinceMs) && this.#progress.get(id)?.isDisconnected === false)
   }
 
   /** CheckQuorum (thesis §6.2). */
-  isQuorumHeard(sinceMs: number): boolean {
-    return hasQuorum(this.#node.membership, (id) => this.isHeard(id, sinceMs))
+  isQuorumActive(sinceMs: number): boolean {
+    return hasQuorum(this.#node.membership, (id) => this.isActive(id, sinceMs))
   }
 
   /** Whether the recently active, fully synced and trusted voters could elect another leader. */
   get canElect(): boolean {
-    const { id, membership, filled, untrustedFields } = this.#node
-    const sinceMs = this.#recentlyMs
+    const { id, membership, isSynced, untrustedFields } = this.#node
+    const sinceMs = this.#activeSinceMs
     return hasQuorum(membership, (voter) => {
-      if (voter === id) return filled && untrustedFields.doubt === undefined
+      if (voter === id) return isSynced && untrustedFields.doubt === undefined
       const progress = this.#progress.get(voter)
-      return progress?.filling === 0 && progress.match > 0 && progress.lastContactMs > sinceMs
+      return progress?.syncIncarnation === 0 && progress.match > 0 && progress.lastContactMs > sinceMs
     })
   }
 
@@ -85,26 +85,28 @@ export class ProgressTracker {
   /** The recently active voter that can take over fastest. Healthy voters are preferred, then those with free space. */
   get successor(): Progress | undefined {
     const { membership, id } = this.#node
-    const sinceMs = this.#recentlyMs
-    const others = membership.voters.filter((voter) => voter !== id && this.isHeard(voter, sinceMs))
-    const filled = others.flatMap((voter) => this.#progress.get(voter) ?? []).filter(({ filling }) => filling === 0)
-    const withRoom = filled.filter(({ isDiskFull }) => !isDiskFull)
-    return furthest(filled.filter(({ isDiskGood }) => isDiskGood)) ?? furthest(withRoom) ?? furthest(filled)
+    const sinceMs = this.#activeSinceMs
+    const others = membership.voters.filter((voter) => voter !== id && this.isActive(voter, sinceMs))
+    const filled = others
+      .flatMap((voter) => this.#progress.get(voter) ?? [])
+      .filter(({ syncIncarnation }) => syncIncarnation === 0)
+    const withSpace = filled.filter(({ isDiskFull }) => !isDiskFull)
+    return mostAdvanced(filled.filter(({ isHealthy }) => isHealthy)) ?? mostAdvanced(withSpace) ?? mostAdvanced(filled)
   }
 
   /** Whether full disks prevent the active voters from storing an entry on a quorum. */
   get isQuorumFull(): boolean {
-    const { id, membership, fitness } = this.#node
-    let isAnyFull = fitness.diskFull
+    const { id, membership, health } = this.#node
+    let isAnyFull = health.diskFull
     for (const progress of this.#progress.values()) isAnyFull ||= progress.isDiskFull
     if (!isAnyFull) return false
-    const hasRoom = (voter: NodeId): boolean =>
-      voter === id ? !fitness.diskFull : this.#progress.get(voter)?.isDiskFull === false
-    return !hasQuorum(membership, (voter) => hasRoom(voter) && this.isHeard(voter, this.#recentlyMs))
+    const hasSpace = (voter: NodeId): boolean =>
+      voter === id ? !health.diskFull : this.#progress.get(voter)?.isDiskFull === false
+    return !hasQuorum(membership, (voter) => hasSpace(voter) && this.isActive(voter, this.#activeSinceMs))
   }
 
   /** Nodes without contact since this time are considered unreachable. */
-  get #recentlyMs(): number {
+  get #activeSinceMs(): number {
     return this.#node.nowMs - this.#node.config.electionTimeoutMinMs
   }
 
@@ -124,13 +126,13 @@ export class ProgressTracker {
     return quorumValue(membership, (voter) => {
       if (voter === id) return Infinity
       const progress = this.#progress.get(voter)
-      return progress === undefined || progress.filling !== 0 ? 0 : progress.round
+      return progress === undefined || progress.syncIncarnation !== 0 ? 0 : progress.round
     })
   }
 }
 
 /** The follower with the highest non-zero match index. */
-function furthest(all: readonly Progress[]): Progress | undefined {
+function mostAdvanced(all: readonly Progress[]): Progress | undefined {
   let best: Progress | undefined
   for (const progress of all) if (progress.match > (best?.match ?? 0)) best = progress
   return best

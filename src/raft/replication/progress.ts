@@ -32,23 +32,23 @@ export class Progress {
   probing = false
   lastContactMs: number
   /** The connection broke and no reply has arrived since. */
-  isLost = false
+  isDisconnected = false
   /** The last heartbeat reply reported no slow, full or corrupt disk and no apply lag. */
-  isDiskGood = false
+  isHealthy = false
   /** The last heartbeat reply reported a full disk. */
   isDiskFull = false
   /**
    * The follower reported a corrupt entry that it cannot apply, and is sent a snapshot until it confirms installation.
    */
-  isHelped = false
+  needsRepairSnapshot = false
   /** The highest commit index sent to the follower. */
-  toldCommit: Index = 0
+  sentCommit: Index = 0
   /** The highest ReadIndex round confirmed by the follower. */
   round = 0
   /** The follower's incarnation while it is in initial sync or untrusted; otherwise 0. */
-  filling = 0
+  syncIncarnation = 0
   /** For an untrusted follower that voted for this leader, the leader's first index; otherwise 0. */
-  absolvedAt: Index = 0
+  countsFromIndex: Index = 0
   /**
    * The barrier entry proposed when the follower's initial sync was first seen. Once the other voters have committed it
    * and the follower has it, every decision involving the follower's old disk is in the leader's log or can no longer
@@ -56,7 +56,7 @@ export class Progress {
    * 1. The quorum that committed the barrier intersects every quorum that included the old disk.
    * 2. The common node rejects candidates that lack the barrier, and the old disk only voted for such candidates.
    */
-  fillIndex: Index = 0
+  syncBarrierIndex: Index = 0
 
   readonly #inflights: Inflights
 
@@ -80,7 +80,7 @@ export class Progress {
 
   /** An untrusted follower that voted for this leader counts once it has the leader's first entry. */
   get #counts(): boolean {
-    return this.filling === 0 || (this.absolvedAt > 0 && this.match >= this.absolvedAt)
+    return this.syncIncarnation === 0 || (this.countsFromIndex > 0 && this.match >= this.countsFromIndex)
   }
 
   get windowOpen(): boolean {
@@ -108,7 +108,7 @@ export class Progress {
     this.state = 'probe'
     this.probing = false
     this.next = Math.max(next, this.match + 1)
-    this.toldCommit = Math.min(this.toldCommit, this.next - 1)
+    this.sentCommit = Math.min(this.sentCommit, this.next - 1)
     this.#inflights.clear()
   }
 
@@ -119,7 +119,7 @@ export class Progress {
     this.#inflights.clear()
   }
 
-  becomeReset(): void {
+  becomeSnapshot(): void {
     this.state = 'snapshot'
     this.probing = false
     this.#inflights.clear()
@@ -131,18 +131,18 @@ export class Progress {
     this.session = session
     this.match = 0
     this.durable = 0
-    this.isLost = false
-    this.isHelped = false
-    this.absolvedAt = 0
+    this.isDisconnected = false
+    this.needsRepairSnapshot = false
+    this.countsFromIndex = 0
     this.round = 0
-    this.toldCommit = 0
+    this.sentCommit = 0
     this.becomeProbe(next)
   }
 
   /** Marks an untrusted voter, identified by its incarnation, as counting from the leader's `firstIndex`. */
-  absolve(filling: number, firstIndex: Index): void {
-    this.filling = filling
-    this.absolvedAt = firstIndex
-    this.fillIndex = firstIndex
+  countFrom(syncIncarnation: number, firstIndex: Index): void {
+    this.syncIncarnation = syncIncarnation
+    this.countsFromIndex = firstIndex
+    this.syncBarrierIndex = firstIndex
   }
 }

@@ -1,25 +1,25 @@
 /** Receives snapshot chunks in order and streams them to the store, buffering at most one. */
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import { raftErrors } from '../protocol/errors.ts'
-import type { Append, ResetChunk } from '../protocol/message.ts'
-import type { LogState, ResetMeta } from '../protocol/ports.ts'
+import type { Append, SnapshotChunk } from '../protocol/message.ts'
+import type { LogState, SnapshotMeta } from '../protocol/ports.ts'
 
 export interface SnapshotReceiverDeps {
-  readonly apply: (meta: ResetMeta, chunks: AsyncIterable<Uint8Array>) => Promise<LogState>
+  readonly install: (meta: SnapshotMeta, chunks: AsyncIterable<Uint8Array>) => Promise<LogState>
   /** Acknowledges the bytes below `position` to the sender of `message`. */
-  readonly taken: (message: ResetChunk, position: number) => void
+  readonly acknowledge: (message: SnapshotChunk, position: number) => void
   /** Called after installation; `last` is the final chunk. */
-  readonly done: (state: LogState, last: ResetChunk) => void
+  readonly done: (state: LogState, last: SnapshotChunk) => void
   /** Installation failed and the log is unchanged; the leader retries. `isNewError` is false for a repeated error. */
-  readonly refused: (error: unknown, isNews: boolean) => void
+  readonly failed: (error: unknown, isNewError: boolean) => void
   readonly fatal: (error: unknown) => void
 }
 
 export class SnapshotReceiver {
   readonly #deps: SnapshotReceiverDeps
-  #current: Reception | undefined
+  #current: IncomingSnapshot | undefined
   /** The last failure. On a full disk the same error can recur twice a second for days. */
-  #refusedFor = ''
+  #lastError = ''
 
   constructor(deps: SnapshotReceiverDeps) {
     this.#deps = deps
@@ -41,83 +41,83 @@ export class SnapshotReceiver {
    * Aborts the transfer when its leader sends an append in a later session. The leader has restarted the session and
    * sends no more chunks, so waiting for them would block appends.
    */
-  overtakenBy({ from, term, session }: Append): void {
+  abortIfSuperseded({ from, term, session }: Append): void {
     const message = this.#current?.message
     if (message?.from === from && message.term === term && session > message.session) this.#current?.abort()
   }
 
-  take(message: ResetChunk, payload: readonly Uint8Array[]): void {
+  receive(message: SnapshotChunk, payload: readonly Uint8Array[]): void {
     const current = this.#current
     if (current === undefined) {
       if (message.position === 0) this.#begin(message, payload)
-      else this.#deps.taken(message, 0)
+      else this.#deps.acknowledge(message, 0)
       return
     }
-    if (!current.belongs(message)) return current.abort()
-    current.take(message, payload)
+    if (!current.isSameTransfer(message)) return current.abort()
+    current.receive(message, payload)
   }
 
   stop(): void {
     this.#current?.abort()
   }
 
-  #begin(message: ResetChunk, payload: readonly Uint8Array[]): void {
-    const reception = new Reception(message, this.#deps.taken)
-    this.#current = reception
-    this.#deps.apply(message.meta, reception).then(
+  #begin(message: SnapshotChunk, payload: readonly Uint8Array[]): void {
+    const incoming = new IncomingSnapshot(message, this.#deps.acknowledge)
+    this.#current = incoming
+    this.#deps.install(message.meta, incoming).then(
       (state) => {
         this.#current = undefined
-        this.#refusedFor = ''
-        this.#deps.done(state, reception.message)
+        this.#lastError = ''
+        this.#deps.done(state, incoming.message)
       },
       (error: unknown) => {
         this.#current = undefined
-        if (!isResetRefusal(error)) return this.#deps.fatal(error)
-        const before = this.#refusedFor
-        this.#refusedFor = errorMessage(error)
-        this.#deps.refused(error, this.#refusedFor !== before)
+        if (!isRetriableSnapshotError(error)) return this.#deps.fatal(error)
+        const previousError = this.#lastError
+        this.#lastError = errorMessage(error)
+        this.#deps.failed(error, this.#lastError !== previousError)
       },
     )
-    reception.take(message, payload)
+    incoming.receive(message, payload)
   }
 }
 
-const refusals: ReadonlySet<string | undefined> = new Set([
+const retriableCodes: ReadonlySet<string | undefined> = new Set([
   'RAFT_SNAPSHOT_ABORTED',
   'RAFT_BAD_ENTRIES',
   'RAFT_LOG_FULL',
 ])
 
 /** Whether the error left the log unchanged, so that the leader can retry. Any other error stops the node. */
-export function isResetRefusal(error: unknown): boolean {
-  return refusals.has(errorCode(error))
+export function isRetriableSnapshotError(error: unknown): boolean {
+  return retriableCodes.has(errorCode(error))
 }
 
 /** One incoming snapshot, exposed to the store as a stream of chunks. */
-class Reception implements AsyncIterable<Uint8Array> {
-  readonly #taken: (message: ResetChunk, position: number) => void
-  #message: ResetChunk
+class IncomingSnapshot implements AsyncIterable<Uint8Array> {
+  readonly #acknowledge: (message: SnapshotChunk, position: number) => void
+  #message: SnapshotChunk
   #position = 0
   #chunks: Uint8Array[] = []
   #aborted = false
   #wake: (() => void) | undefined
 
-  constructor(first: ResetChunk, taken: (message: ResetChunk, position: number) => void) {
+  constructor(first: SnapshotChunk, acknowledge: (message: SnapshotChunk, position: number) => void) {
     this.#message = first
-    this.#taken = taken
+    this.#acknowledge = acknowledge
   }
 
   /** The latest chunk message. */
-  get message(): ResetChunk {
+  get message(): SnapshotChunk {
     return this.#message
   }
 
-  belongs(message: ResetChunk): boolean {
+  isSameTransfer(message: SnapshotChunk): boolean {
     const { term, from, session, reset } = this.#message
     return message.term === term && message.from === from && message.session === session && message.reset === reset
   }
 
-  take(message: ResetChunk, payload: readonly Uint8Array[]): void {
+  receive(message: SnapshotChunk, payload: readonly Uint8Array[]): void {
     this.#message = message
     // Backpressure: a chunk is acknowledged only after the store has consumed it.
     if (this.#chunks.length > 0) return
@@ -126,14 +126,14 @@ class Reception implements AsyncIterable<Uint8Array> {
         this.#chunks.push(chunk)
         this.#position += chunk.byteLength
       }
-      if (this.#chunks.length > 0 || this.#isWhole) return this.#stir()
+      if (this.#chunks.length > 0 || this.#isComplete) return this.#wakeReader()
     }
-    this.#taken(message, this.#position)
+    this.#acknowledge(message, this.#position)
   }
 
   abort(): void {
     this.#aborted = true
-    this.#stir()
+    this.#wakeReader()
   }
 
   async *[Symbol.asyncIterator](): AsyncIterator<Uint8Array> {
@@ -144,8 +144,8 @@ class Reception implements AsyncIterable<Uint8Array> {
       if (chunk !== undefined) {
         yield chunk
         this.#chunks.shift()
-        if (this.#chunks.length === 0 && !this.#isWhole) this.#taken(this.#message, this.#position)
-      } else if (this.#isWhole) {
+        if (this.#chunks.length === 0 && !this.#isComplete) this.#acknowledge(this.#message, this.#position)
+      } else if (this.#isComplete) {
         return
       } else {
         await new Promise<void>((resolve) => (this.#wake = resolve))
@@ -153,11 +153,11 @@ class Reception implements AsyncIterable<Uint8Array> {
     }
   }
 
-  get #isWhole(): boolean {
+  get #isComplete(): boolean {
     return this.#position >= this.#message.meta.byteLength
   }
 
-  #stir(): void {
+  #wakeReader(): void {
     const wake = this.#wake
     this.#wake = undefined
     wake?.()

@@ -1,23 +1,23 @@
 /** Sends a snapshot to a follower one chunk at a time, and resends chunks that are not acknowledged. */
-import type { ResetReply } from '../protocol/message.ts'
-import type { EntryBytes, ResetMeta, ResetSource } from '../protocol/ports.ts'
+import type { SnapshotReply } from '../protocol/message.ts'
+import type { EntryBytes, SnapshotMeta, SnapshotSource } from '../protocol/ports.ts'
 
 export interface SnapshotSenderDeps {
   readonly session: number
-  readonly reset: number
+  readonly transferId: number
   readonly chunkBytes: number
-  readonly repeatMs: number
-  readonly open: () => Promise<ResetSource>
+  readonly retryMs: number
+  readonly open: () => Promise<SnapshotSource>
   /** Sends a chunk. Returns false if the follower no longer needs the snapshot. */
-  readonly send: (meta: ResetMeta, position: number, payload: EntryBytes['bytes']) => boolean
+  readonly send: (meta: SnapshotMeta, position: number, payload: EntryBytes['bytes']) => boolean
   readonly failed: (error: unknown) => void
 }
 
 export class SnapshotSender {
   readonly session: number
-  readonly reset: number
+  readonly transferId: number
   readonly #deps: SnapshotSenderDeps
-  #source: ResetSource | undefined
+  #source: SnapshotSource | undefined
   #position = 0
   #reading = false
   #sentMs = Infinity
@@ -26,7 +26,7 @@ export class SnapshotSender {
   constructor(deps: SnapshotSenderDeps) {
     this.#deps = deps
     this.session = deps.session
-    this.reset = deps.reset
+    this.transferId = deps.transferId
     this.#open()
   }
 
@@ -34,8 +34,8 @@ export class SnapshotSender {
     return this.#closed
   }
 
-  replied(message: ResetReply): void {
-    if (message.reset !== this.reset || this.#closed) return
+  handleReply(message: SnapshotReply): void {
+    if (message.reset !== this.transferId || this.#closed) return
     if (message.done) return this.close()
     // The position returns to 0 if the follower lost the partial snapshot.
     this.#position = message.position
@@ -45,7 +45,7 @@ export class SnapshotSender {
   /** Retries after a missing acknowledgement or a failed read. */
   tick(nowMs: number): void {
     if (this.#sentMs === Infinity && !this.#reading) this.#sentMs = nowMs
-    if (nowMs - this.#sentMs < this.#deps.repeatMs) return
+    if (nowMs - this.#sentMs < this.#deps.retryMs) return
     if (this.#source === undefined) this.#open()
     else this.#read()
   }

@@ -90,15 +90,15 @@ export class LogRuns {
   }
 
   /** Compacts the log up to and including `start`, which must be in the log. */
-  moveStart(start: EntryId): void {
+  compactTo(start: EntryId): void {
     if (start.index <= this.#start.index) return
     assert(this.has(start), 'the new log start % must be in the log', start.index)
-    const kept: Run[] = []
+    const retained: Run[] = []
     for (const run of this.#runs) {
       if (run.last <= start.index) continue
-      kept.push(run.first > start.index ? run : { term: run.term, first: start.index + 1, last: run.last })
+      retained.push(run.first > start.index ? run : { term: run.term, first: start.index + 1, last: run.last })
     }
-    this.#runs = kept
+    this.#runs = retained
     this.#start = start
   }
 
@@ -107,8 +107,8 @@ export class LogRuns {
     assert(first > this.#start.index && last <= this.lastIndex, '%..% is not in the log', first, last)
     const slice: TermRun[] = []
     if (first > last) return slice
-    for (let at = this.#find(first); at < this.#runs.length; at++) {
-      const run = this.#runs[at]
+    for (let position = this.#find(first); position < this.#runs.length; position++) {
+      const run = this.#runs[position]
       if (run === undefined || run.first > last) break
       slice.push({ term: run.term, first: Math.max(run.first, first), last: Math.min(run.last, last) })
     }
@@ -116,19 +116,19 @@ export class LogRuns {
   }
 
   /** The last index of a range that starts at `first` and spans at most `maxRuns` runs. */
-  reach(first: Index, maxRuns: number): Index {
+  limitRange(first: Index, maxRuns: number): Index {
     return this.#runs[this.#find(first) + maxRuns - 1]?.last ?? this.lastIndex
   }
 
   /** The first index in `runs` that is missing or has another term in this log; `last + 1` if all match. */
-  divergence(runs: readonly TermRun[]): Index {
+  findConflict(runs: readonly TermRun[]): Index {
     let next = this.lastIndex + 1
     for (const run of runs) {
       next = run.last + 1
       for (let index = run.first; index <= run.last; ) {
-        const own = index <= this.#start.index ? undefined : this.#runs[this.#find(index)]
-        if (own === undefined || own.first > index || own.last < index || own.term !== run.term) return index
-        index = own.last + 1
+        const local = index <= this.#start.index ? undefined : this.#runs[this.#find(index)]
+        if (local === undefined || local.first > index || local.last < index || local.term !== run.term) return index
+        index = local.last + 1
       }
     }
     return next
@@ -138,10 +138,10 @@ export class LogRuns {
    * The highest entry whose index and term are at most `index` and `term` (etcd findConflictByTerm). This needs one
    * round trip per term instead of one per entry (Raft §5.3). Undefined if all such entries are compacted.
    */
-  sharedAtMost(index: Index, term: Term): EntryId | undefined {
+  findConflictByTerm(index: Index, term: Term): EntryId | undefined {
     if (index < this.#start.index) return undefined
-    for (let at = this.#find(Math.min(index, this.lastIndex)); at >= 0; at--) {
-      const run = this.#runs[at]
+    for (let position = this.#find(Math.min(index, this.lastIndex)); position >= 0; position--) {
+      const run = this.#runs[position]
       if (run !== undefined && run.first <= index && run.term <= term) {
         return { index: Math.min(run.last, index), term: run.term }
       }
@@ -155,8 +155,8 @@ export class LogRuns {
 
   /** The position of the run containing `index`, or -1. Searches backward, because most lookups are near the tail. */
   #find(index: Index): number {
-    let at = this.#runs.length - 1
-    while (at >= 0 && (this.#runs[at]?.first ?? 0) > index) at--
-    return at
+    let position = this.#runs.length - 1
+    while (position >= 0 && (this.#runs[position]?.first ?? 0) > index) position--
+    return position
   }
 }

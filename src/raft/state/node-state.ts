@@ -11,15 +11,15 @@ import type { RaftConfig } from '../protocol/config.ts'
 import { LogRuns } from './log-runs.ts'
 import { isOnlyVoter, isRemoved, isVoter, Memberships } from '../membership/memberships.ts'
 import {
-  addLeaving,
+  pushCoalescingAcks,
   type Append,
   type HeartbeatReply,
   type Message,
-  type ResetChunk,
-  type ResetReply,
+  type SnapshotChunk,
+  type SnapshotReply,
 } from '../protocol/message.ts'
 import type { LogState } from '../protocol/ports.ts'
-import type { EntryId, Fitness, HardState, Index, Membership, NodeId, Term } from '../protocol/types.ts'
+import type { EntryId, NodeHealth, HardState, Index, Membership, NodeId, Term } from '../protocol/types.ts'
 
 /**
  * Executes the core's log operations synchronously and in order. They cannot be deferred to `Ready`: only the store can
@@ -34,13 +34,13 @@ export interface LogSink {
   truncateAfter(index: Index): boolean
   /** Selects whether entries are stable once fsynced or once written. */
   setDurable(durable: boolean): void
-  resetChunk(message: ResetChunk): void
-  resetReply(message: ResetReply): void
+  snapshotChunk(message: SnapshotChunk): void
+  snapshotReply(message: SnapshotReply): void
 }
 
-const none: readonly Message[] = []
-const noDoubt = {}
-const sound = {}
+const noMessages: readonly Message[] = []
+const trustedFields = {}
+const healthyFields = {}
 
 export interface NodeStateInit {
   readonly id: NodeId
@@ -61,30 +61,36 @@ export class NodeState {
   log: LogRuns
   memberships: Memberships
   /** A random number that identifies this process, so that it can ignore messages meant for an earlier one. */
-  readonly start: number
+  readonly incarnation: number
   nowMs: number
   /** Voters whose untrusted votes count until there is a leader. Set by `raftmq recover`. */
-  acceptsDoubt: ReadonlySet<NodeId> | undefined
-  fitness: Fitness = { diskFull: false, damagedFrom: undefined, stuckAt: undefined, diskSlow: false, isLate: false }
+  acceptedUntrustedVoters: ReadonlySet<NodeId> | undefined
+  health: NodeHealth = {
+    diskFull: false,
+    corruptFrom: undefined,
+    stuckAt: undefined,
+    diskSlow: false,
+    hasApplyLag: false,
+  }
   /** A snapshot is being installed; the node neither campaigns nor accepts appends. */
-  replacing = false
+  installingSnapshot = false
   /**
    * The log is known to match the current term's leader up to this index. It is kept for the whole term, even across a
    * failed PreVote: the leader does not probe again, so clearing it would stall the commit index until the next write.
    */
   verified: Index = 0
 
-  #hard: HardState
-  #hardChanged = false
+  #hardState: HardState
+  #hardStateChanged = false
   #commit: Index
   /**
    * If this node starts as the only voter, the index of that membership, which is treated as committed. Otherwise
    * removed nodes that return before the first new commit could truncate it.
    */
-  readonly #ownWord: Index
+  readonly #soleVoterIndex: Index
   #stable: Index
   #durable: Index
-  #isDurableAsked = true
+  #requiresFsync = true
   #messages: Message[] = []
   #afterStable: Message[] = []
 
@@ -96,49 +102,49 @@ export class NodeState {
     this.log = init.log
     this.memberships = init.memberships
     this.nowMs = init.nowMs
-    this.start = init.random.integer(1, 2 ** 31 - 1)
+    this.incarnation = init.random.integer(1, 2 ** 31 - 1)
     const { hardState, log } = init
     // Entries can reach the disk before their term does. No vote was cast in that term, as votes are saved before
     // sending.
-    this.#hard = log.lastTerm > hardState.term ? { ...hardState, term: log.lastTerm, vote: null } : hardState
+    this.#hardState = log.lastTerm > hardState.term ? { ...hardState, term: log.lastTerm, vote: null } : hardState
     this.#commit = log.start.index
-    this.#ownWord = isOnlyVoter(this.membership, this.id) ? this.memberships.currentIndex : 0
+    this.#soleVoterIndex = isOnlyVoter(this.membership, this.id) ? this.memberships.currentIndex : 0
     this.#stable = log.lastIndex
     // Recovery rewrites and fsyncs the log tail before exposing it.
     this.#durable = log.lastIndex
   }
 
   get term(): Term {
-    return this.#hard.term
+    return this.#hardState.term
   }
 
   get vote(): NodeId | null {
-    return this.#hard.vote
+    return this.#hardState.vote
   }
 
-  get filled(): boolean {
-    return this.#hard.filled
+  get isSynced(): boolean {
+    return this.#hardState.filled
   }
 
   /** False while the log may lack entries that this node acknowledged. */
   get trusted(): boolean {
-    return this.#hard.trusted
+    return this.#hardState.trusted
   }
 
   /** The vote reply field that marks an untrusted log. */
   get untrustedFields(): { readonly doubt?: number } {
-    return this.trusted && this.fitness.damagedFrom === undefined ? noDoubt : { doubt: this.start }
+    return this.trusted && this.health.corruptFrom === undefined ? trustedFields : { doubt: this.incarnation }
   }
 
   /** The heartbeat reply fields that report this node's health. */
-  get ailments(): Pick<HeartbeatReply, 'diskBad' | 'diskFull' | 'stuckAt'> {
-    const { diskFull, diskSlow, isLate, stuckAt } = this.fitness
-    if (!diskSlow && !isLate && this.isFit) return sound
+  get healthFields(): Pick<HeartbeatReply, 'diskBad' | 'diskFull' | 'stuckAt'> {
+    const { diskFull, diskSlow, hasApplyLag, stuckAt } = this.health
+    if (!diskSlow && !hasApplyLag && this.isHealthy) return healthyFields
     return { diskBad: true, ...(diskFull && { diskFull }), ...(stuckAt !== undefined && { stuckAt }) }
   }
 
   get clusterId(): string | null {
-    return this.#hard.clusterId
+    return this.#hardState.clusterId
   }
 
   get membership(): Membership {
@@ -160,71 +166,71 @@ export class NodeState {
   }
 
   /** This node's incarnation while it is in initial sync or untrusted; otherwise 0. */
-  get filling(): number {
-    return this.filled && this.trusted ? 0 : this.start
+  get syncIncarnation(): number {
+    return this.isSynced && this.trusted ? 0 : this.incarnation
   }
 
   /** Whether the node has no log, term or vote. */
-  get isVirgin(): boolean {
+  get isEmpty(): boolean {
     return this.log.lastIndex === 0 && this.term === 0 && this.vote === null
   }
 
   get mayCampaign(): boolean {
-    return this.filled && this.isSound && !this.replacing && this.#isNeeded
+    return this.isSynced && this.isIntact && !this.installingSnapshot && this.#isEligible
   }
 
-  get isFit(): boolean {
-    return !this.fitness.diskFull && this.isSound
+  get isHealthy(): boolean {
+    return !this.health.diskFull && this.isIntact
   }
 
   /** Whether this node could replicate its log to others, ignoring a full disk. */
-  get canGive(): boolean {
-    return this.filled && this.isSound
+  get canReplicate(): boolean {
+    return this.isSynced && this.isIntact
   }
 
   /** Whether the log has no unrepairable corrupt entries. */
-  get isSound(): boolean {
-    const { damagedFrom, stuckAt } = this.fitness
-    return damagedFrom === undefined && stuckAt === undefined
+  get isIntact(): boolean {
+    const { corruptFrom, stuckAt } = this.health
+    return corruptFrom === undefined && stuckAt === undefined
   }
 
   /** Whether a log ending in `last` is at least as up to date as the intact part of this log (Raft §5.4.1). */
   isUpToDate(last: EntryId): boolean {
-    const { damagedFrom } = this.fitness
-    return this.log.isUpToDate(last, damagedFrom === undefined ? this.log.lastIndex : damagedFrom - 1)
+    const { corruptFrom } = this.health
+    return this.log.isUpToDate(last, corruptFrom === undefined ? this.log.lastIndex : corruptFrom - 1)
   }
 
   /**
    * True for a voter, and for a former voter whose removal is not known to be committed: it may have the only log that
    * the remaining voters accept (thesis §4.2.2).
    */
-  get #isNeeded(): boolean {
+  get #isEligible(): boolean {
     if (isVoter(this.membership, this.id)) return true
     const { currentIndex, previous } = this.memberships
     return currentIndex > this.#commit && previous !== undefined && isVoter(previous, this.id)
   }
 
   /** Whether the last committed membership lists `id` as removed. */
-  isOut(id: NodeId): boolean {
-    return isRemoved(this.memberships.at(Math.max(this.#commit, this.#ownWord)).membership, id)
+  isRemoved(id: NodeId): boolean {
+    return isRemoved(this.memberships.at(Math.max(this.#commit, this.#soleVoterIndex)).membership, id)
   }
 
   /** Moves to a higher term and clears the vote. */
   enterTerm(term: Term): void {
     assert(term > this.term, 'new term % must be above %', term, this.term)
     this.verified = 0
-    this.#setHard({ ...this.#hard, term, vote: null })
+    this.#setHardState({ ...this.#hardState, term, vote: null })
   }
 
   voteFor(candidate: NodeId): void {
     assert(this.vote === null || this.vote === candidate, 'already voted in term %', this.term)
-    if (this.vote !== candidate) this.#setHard({ ...this.#hard, vote: candidate })
+    if (this.vote !== candidate) this.#setHardState({ ...this.#hardState, vote: candidate })
   }
 
-  becomeFilled(): void {
-    if (this.filled && this.trusted) return
-    const { survivor: _told, ...hard } = this.#hard
-    this.#setHard({ ...hard, filled: true, trusted: true })
+  completeInitialSync(): void {
+    if (this.isSynced && this.trusted) return
+    const { survivor: _survivor, ...hard } = this.#hardState
+    this.#setHardState({ ...hard, filled: true, trusted: true })
   }
 
   commitTo(index: Index): void {
@@ -246,8 +252,8 @@ export class NodeState {
    */
   #joinCluster(): void {
     if (this.clusterId !== null) return
-    const named = this.memberships.at(Math.min(this.#commit, this.#stable)).membership.clusterId
-    if (named !== undefined) this.#setHard({ ...this.#hard, clusterId: named })
+    const clusterId = this.memberships.at(Math.min(this.#commit, this.#stable)).membership.clusterId
+    if (clusterId !== undefined) this.#setHardState({ ...this.#hardState, clusterId })
   }
 
   durableTo(index: Index): void {
@@ -255,9 +261,9 @@ export class NodeState {
   }
 
   /** Applies the leader's flush requirement to the local log. */
-  askDurable(durable: boolean): void {
-    if (durable === this.#isDurableAsked) return
-    this.#isDurableAsked = durable
+  requireFsync(durable: boolean): void {
+    if (durable === this.#requiresFsync) return
+    this.#requiresFsync = durable
     this.sink.setDurable(durable)
   }
 
@@ -270,7 +276,7 @@ export class NodeState {
     assert(index >= this.#commit, 'cannot truncate to %, below commit index %', index, this.#commit)
     this.log.truncateAfter(index)
     this.memberships.truncateAfter(index)
-    if ((this.fitness.damagedFrom ?? 0) > index) this.fitness = { ...this.fitness, damagedFrom: undefined }
+    if ((this.health.corruptFrom ?? 0) > index) this.health = { ...this.health, corruptFrom: undefined }
     this.verified = Math.min(this.verified, index)
     this.#stable = Math.min(this.#stable, index)
     this.#durable = Math.min(this.#durable, index)
@@ -278,18 +284,18 @@ export class NodeState {
   }
 
   /** Whether a snapshot at `start` covers the corrupt entry that this node cannot apply. */
-  isHelpedBy(start: EntryId): boolean {
-    const { stuckAt } = this.fitness
-    return stuckAt !== undefined && stuckAt <= start.index && start.index > this.log.start.index
+  isRepairedBySnapshot(incarnation: EntryId): boolean {
+    const { stuckAt } = this.health
+    return stuckAt !== undefined && stuckAt <= incarnation.index && incarnation.index > this.log.start.index
   }
 
   /** Replaces the log with `state` after a snapshot was installed. */
   replaceLog(state: LogState): void {
     this.log = new LogRuns(state.start, state.runs)
     this.memberships = new Memberships(this.membership, state.memberships, state.start.index)
-    const { damagedFrom = Infinity } = this.fitness
-    const isDamaged = damagedFrom <= this.log.lastIndex
-    this.fitness = { ...this.fitness, damagedFrom: isDamaged ? damagedFrom : undefined, stuckAt: undefined }
+    const { corruptFrom = Infinity } = this.health
+    const isCorrupt = corruptFrom <= this.log.lastIndex
+    this.health = { ...this.health, corruptFrom: isCorrupt ? corruptFrom : undefined, stuckAt: undefined }
     this.#stable = this.log.lastIndex
     this.#durable = this.log.lastIndex
     this.verified = state.start.index
@@ -301,35 +307,35 @@ export class NodeState {
   }
 
   sendStable(message: Message): void {
-    addLeaving(this.#afterStable, message)
+    pushCoalescingAcks(this.#afterStable, message)
   }
 
   get hasOutput(): boolean {
-    return this.#hardChanged || this.#messages.length > 0 || this.#afterStable.length > 0
+    return this.#hardStateChanged || this.#messages.length > 0 || this.#afterStable.length > 0
   }
 
   takeHardState(): HardState | undefined {
-    if (!this.#hardChanged) return undefined
-    this.#hardChanged = false
-    return this.#hard
+    if (!this.#hardStateChanged) return undefined
+    this.#hardStateChanged = false
+    return this.#hardState
   }
 
   takeMessages(): readonly Message[] {
-    if (this.#messages.length === 0) return none
+    if (this.#messages.length === 0) return noMessages
     const messages = this.#messages
     this.#messages = []
     return messages
   }
 
   takeAfterStable(): readonly Message[] {
-    if (this.#afterStable.length === 0) return none
+    if (this.#afterStable.length === 0) return noMessages
     const messages = this.#afterStable
     this.#afterStable = []
     return messages
   }
 
-  #setHard(hard: HardState): void {
-    this.#hard = hard
-    this.#hardChanged = true
+  #setHardState(hard: HardState): void {
+    this.#hardState = hard
+    this.#hardStateChanged = true
   }
 }

@@ -37,7 +37,7 @@ export type RegisterBrokerBody = Of<typeof RegisterBrokerBody>
 export const noRegisterBrokerBody: RegisterBrokerBody = { filterServerList: [], topicConfigSerializeWrapper: noTopics }
 
 /** Maximum decompressed size of a body. */
-const UNPACKED_BYTES_MAX = 16_777_216
+const DECOMPRESSED_BYTES_MAX = 16_777_216
 /** Fixed cost of each part towards the value limit, in addition to its JSON values. */
 const VALUES_PER_PART = 8
 /** A failed parse costs as much as a hundred values, so only the first few unreadable attribute maps are tolerated. */
@@ -87,7 +87,7 @@ export function encodeCompressed(body: RegisterBrokerBody): Buffer {
 function parseTopicConfig(line: string, onUnreadable: () => void): TopicConfig {
   const fields = line.split(' ', 5)
   const [topicName = '', readQueueNums, writeQueueNums, perm, topicFilterType] = fields
-  if (topicFilterType === undefined) throw cutOff()
+  if (topicFilterType === undefined) throw truncated()
   const found = attributesOf(line.slice(fields.join(' ').length + 1), onUnreadable)
   return TopicConfig.read(
     { topicName, readQueueNums, writeQueueNums, perm, topicFilterType, attributes: found },
@@ -114,7 +114,7 @@ function formatTopicConfig(config: TopicConfig): string {
 
 function inflate(body: Buffer): Buffer {
   try {
-    return inflateSync(body, { maxOutputLength: UNPACKED_BYTES_MAX })
+    return inflateSync(body, { maxOutputLength: DECOMPRESSED_BYTES_MAX })
   } catch (error) {
     throw remotingErrors.create(
       'REMOTING_BODY_INVALID',
@@ -134,16 +134,16 @@ class Parts {
   }
 
   count(): number {
-    if (this.#bytes.length - this.#at < 4) throw cutOff()
+    if (this.#bytes.length - this.#at < 4) throw truncated()
     const count = this.#bytes.readInt32BE(this.#at)
-    if (count < 0) throw cutOff()
+    if (count < 0) throw truncated()
     this.#at += 4
     return count
   }
 
   next(): Buffer {
     const length = this.count()
-    if (this.#bytes.length - this.#at < length) throw cutOff()
+    if (this.#bytes.length - this.#at < length) throw truncated()
     this.#at += length
     const part = this.#bytes.subarray(this.#at - length, this.#at)
     // The parts share the limit of an uncompressed body.
@@ -153,12 +153,12 @@ class Parts {
   }
 }
 
-function cutOff(): Error {
+function truncated(): Error {
   return invalid('is truncated')
 }
 
-function invalid(what: string): Error {
-  return remotingErrors.create('REMOTING_BODY_INVALID', `the decompressed body ${what}`)
+function invalid(detail: string): Error {
+  return remotingErrors.create('REMOTING_BODY_INVALID', `the decompressed body ${detail}`)
 }
 
 function int32(value: number): Buffer {

@@ -44,7 +44,7 @@ export interface CheckpointImage extends CheckpointMeta {
 }
 
 export interface CheckpointDraft {
-  readonly isWhole: boolean
+  readonly isFull: boolean
   readonly meta: CheckpointMeta
   readonly removed: readonly number[]
   readonly queues: Iterable<ConsumeQueue>
@@ -58,10 +58,10 @@ export interface CheckpointDraft {
 const ROW_BYTES = 96
 
 export function encodeCheckpoint(draft: CheckpointDraft): Buffer {
-  const { isWhole, meta } = draft
+  const { isFull, meta } = draft
   const tailBytes = Math.min(draft.unitBytes, draft.queueCount * PAGE_BYTES)
   const writer = new ByteWriter(draft.queueCount * ROW_BYTES + tailBytes + draft.keyPart.length)
-  writer.u8(isWhole ? 3 : 4)
+  writer.u8(isFull ? 3 : 4)
   writer.i64(meta.index)
   writer.i64(meta.endOffset)
   writer.i64(meta.logStart)
@@ -74,7 +74,7 @@ export function encodeCheckpoint(draft: CheckpointDraft): Buffer {
   let count = 0
   for (const queue of draft.queues) {
     if (queue.isRemoved) continue
-    writeQueue(writer, queue, isWhole)
+    writeQueue(writer, queue, isFull)
     count++
   }
   writer.setU32(countAt, count)
@@ -91,14 +91,14 @@ function writeClockHistory(writer: ByteWriter, { lastTimestampMs, steps }: Clock
 function readClockHistory(reader: ByteReader): ClockHistory {
   const lastTimestampMs = reader.i64()
   const steps: ClockStep[] = []
-  for (let left = reader.u32(); left > 0; left--) {
+  for (let remaining = reader.u32(); remaining > 0; remaining--) {
     steps.push({ offset: reader.i64(), fromMs: reader.i64(), toMs: reader.i64() })
   }
   return { lastTimestampMs, steps }
 }
 
-function writeQueue(writer: ByteWriter, queue: ConsumeQueue, isWhole: boolean): void {
-  const isNew = isWhole || !queue.isSaved
+function writeQueue(writer: ByteWriter, queue: ConsumeQueue, isFull: boolean): void {
+  const isNew = isFull || !queue.isSaved
   writer.u32(queue.number)
   writer.u8(isNew ? 1 : 0)
   if (isNew) {
@@ -109,11 +109,11 @@ function writeQueue(writer: ByteWriter, queue: ConsumeQueue, isWhole: boolean): 
   writer.i64(queue.next)
   writer.i64(queue.minUnitOffset)
   writer.u32(queue.firstPageIndex)
-  const namedFrom = isNew ? queue.firstPageIndex : Math.min(queue.savedPages, queue.pageEnd)
-  writer.u32(namedFrom)
-  writer.u32(queue.pageEnd - namedFrom)
-  if (queue.pageEnd > namedFrom) {
-    for (const page of queue.pageNumbers(namedFrom - queue.firstPageIndex)) writer.u32(page)
+  const listedFrom = isNew ? queue.firstPageIndex : Math.min(queue.savedPages, queue.pageEnd)
+  writer.u32(listedFrom)
+  writer.u32(queue.pageEnd - listedFrom)
+  if (queue.pageEnd > listedFrom) {
+    for (const page of queue.pageNumbers(listedFrom - queue.firstPageIndex)) writer.u32(page)
   }
   writer.i64(queue.pagedTo)
   writeTail(writer, queue, isNew ? queue.pagedTo : Math.max(queue.pagedTo, queue.savedNext))
@@ -141,7 +141,7 @@ interface Row {
   tail: Tail | undefined
 }
 
-const NOTHING = { min: 0, next: 0, minUnitOffset: 0, firstPageIndex: 0, pages: [], pagedTo: 0, tail: undefined }
+const EMPTY_ROW = { min: 0, next: 0, minUnitOffset: 0, firstPageIndex: 0, pages: [], pagedTo: 0, tail: undefined }
 
 /** Replays checkpoint records into an image. Throws a `RangeError` for a truncated payload. */
 export class CheckpointReader {
@@ -153,16 +153,16 @@ export class CheckpointReader {
   add(payload: Buffer): boolean {
     const reader = new ByteReader(payload)
     const kind = reader.u8()
-    const isWhole = kind === 1 || kind === 3
-    if (!isWhole && ((kind !== 2 && kind !== 4) || this.#meta === undefined)) return false
+    const isFull = kind === 1 || kind === 3
+    if (!isFull && ((kind !== 2 && kind !== 4) || this.#meta === undefined)) return false
     const meta = { index: reader.i64(), endOffset: reader.i64(), logStart: reader.i64(), nextQueueNumber: reader.u32() }
     const clockHistory = kind > 2 ? readClockHistory(reader) : UNKNOWN_CLOCK_HISTORY
-    if (isWhole) {
+    if (isFull) {
       this.#rows.clear()
       this.#keyParts = []
     }
-    for (let left = reader.u32(); left > 0; left--) this.#rows.delete(reader.u32())
-    for (let left = reader.u32(); left > 0; left--) if (!this.#readQueue(reader)) return false
+    for (let remaining = reader.u32(); remaining > 0; remaining--) this.#rows.delete(reader.u32())
+    for (let remaining = reader.u32(); remaining > 0; remaining--) if (!this.#readQueue(reader)) return false
     this.#keyParts.push(reader.rest())
     this.#meta = { ...meta, clockHistory }
     return true
@@ -177,35 +177,35 @@ export class CheckpointReader {
     let row = this.#rows.get(number)
     if (reader.u8() === 1) {
       const topic = reader.text()
-      row = { number, topic, queueId: reader.i32(), ...NOTHING }
+      row = { number, topic, queueId: reader.i32(), ...EMPTY_ROW }
       this.#rows.set(number, row)
     }
     if (row === undefined) return false
-    const before = row.next
+    const previousNext = row.next
     row.min = reader.i64()
     row.next = reader.i64()
     row.minUnitOffset = reader.i64()
     const firstPageIndex = reader.u32()
-    const namedFrom = reader.u32()
+    const listedFrom = reader.u32()
     const count = reader.u32()
     const kept = row.pages.slice(Math.max(0, firstPageIndex - row.firstPageIndex))
-    if (count > 0 && firstPageIndex + kept.length !== namedFrom) {
+    if (count > 0 && firstPageIndex + kept.length !== listedFrom) {
       if (kept.length > 0) return false
-      if (namedFrom !== firstPageIndex) return false
+      if (listedFrom !== firstPageIndex) return false
     }
     row.firstPageIndex = firstPageIndex
     row.pages = kept
-    for (let left = count; left > 0; left--) kept.push(reader.u32())
-    return readTail(reader, row, before)
+    for (let remaining = count; remaining > 0; remaining--) kept.push(reader.u32())
+    return readTail(reader, row, previousNext)
   }
 }
 
 /** Reads a queue's inline units. `previousNext` is its end in the previous record. Returns false if there is a gap. */
-function readTail(reader: ByteReader, row: Row, before: number): boolean {
+function readTail(reader: ByteReader, row: Row, previousNext: number): boolean {
   const pagedTo = reader.i64()
   const count = reader.u32()
   const from = row.next - count
-  if (from !== Math.max(pagedTo, before)) return false
+  if (from !== Math.max(pagedTo, previousNext)) return false
   // Copy the units: they live as long as the queue, and a view would retain the whole file buffer.
   const kept = row.tail?.bytes.subarray(Math.max(0, pagedTo - row.pagedTo) * UNIT_BYTES) ?? EMPTY
   row.pagedTo = pagedTo

@@ -27,18 +27,18 @@ import { DERIVED_DEFAULTS, type DerivedOptions } from './derived-options.ts'
 import type { FileSystem } from '../fs/file-system.ts'
 import { KeyIndex } from '../indexes/key-index.ts'
 import { decodeKeyParts } from '../indexes/key-index-state.ts'
-import { LACK_OF_ROOM } from '../fs/resource-retry.ts'
+import { EXHAUSTION_CODES } from '../fs/resource-retry.ts'
 import type { LogSource } from '../consumequeue/log-source.ts'
 import { PageFiles } from '../pages/page-files.ts'
 import { PAGE_BYTES, pageIndexOf, UNITS_PER_PAGE } from '../pages/page-layout.ts'
 import { PageStore } from '../pages/page-store.ts'
 import { queueStartsOf } from '../snapshot/queue-starts.ts'
 import type { QueueStart } from '../snapshot/snapshot-format.ts'
-import { cutPages, pageOf, writePages } from '../consumequeue/page-writer.ts'
+import { capturePages, pageOf, writePages } from '../consumequeue/page-writer.ts'
 
 export interface CheckpointWriterDeps {
   readonly fileSystem: FileSystem
-  readonly folder: string
+  readonly directory: string
   readonly log: LogSource
   readonly clock: Clock
   readonly logger: Log
@@ -47,15 +47,15 @@ export interface CheckpointWriterDeps {
    * Called when a checkpoint is captured; the function it returns is called once the checkpoint is durable. The
    * companion snapshot is therefore never ahead of the queues (`table-store.ts`).
    */
-  readonly alongside?: () => () => Promise<void>
+  readonly captureCompanion?: () => () => Promise<void>
   /**
    * The timer index, which is stored separately. It is written before the checkpoint record, so it is never behind it.
    * If it is behind at startup, all derived state is rebuilt.
    */
   readonly timers?: {
-    readonly standsAt: number
+    readonly persistedIndex: number
     readonly waitingBytes: number
-    cut(index: number): () => Promise<void>
+    capture(index: number): () => Promise<void>
     clear(): Promise<void>
   }
   readonly fatal: (error: Error) => void
@@ -98,7 +98,7 @@ export class CheckpointWriter {
   #unwrittenBytes = 0
   #running: Promise<void> | undefined
   /** The last checkpoint hit a full disk. Only the timer retries it; otherwise every entry would trigger an attempt. */
-  #isCramped = false
+  #isOutOfSpace = false
   /** The next checkpoint, which has not been captured yet. */
   #next: Promise<void> | undefined
   #isClosed = false
@@ -115,27 +115,27 @@ export class CheckpointWriter {
     this.#savedAtMs = deps.clock.monotonicMs()
     this.#blocks = parts.blocks
     this.#units = new UnitMemory(parts.pages, parts.queues.all())
-    this.#isCompanionSaved = deps.alongside === undefined
+    this.#isCompanionSaved = deps.captureCompanion === undefined
     this.#warnings = new RateLimitedLogger({ clock: deps.clock, log: deps.logger })
   }
 
   /** Loads the last checkpoint. Without a usable one, the state is rebuilt from the start of the log. */
   static async open(deps: CheckpointWriterDeps): Promise<CheckpointWriter> {
-    const { fileSystem, folder, log, logger } = deps
+    const { fileSystem, directory, log, logger } = deps
     const options = { ...DERIVED_DEFAULTS, ...deps.options }
-    const { checkpoint: file, image: found } = await Checkpoint.open(fileSystem, folder)
-    const keyState = found === undefined ? undefined : decodeKeyParts(found.keyParts, found.endOffset)
-    const hasTimers = deps.timers === undefined || (found !== undefined && deps.timers.standsAt >= found.index)
-    const isUsable = keyState !== undefined && found !== undefined && hasTimers && fits(found, log)
-    const image = isUsable ? found : undefined
+    const { checkpoint: file, image: loaded } = await Checkpoint.open(fileSystem, directory)
+    const keyState = loaded === undefined ? undefined : decodeKeyParts(loaded.keyParts, loaded.endOffset)
+    const hasTimers = deps.timers === undefined || (loaded !== undefined && deps.timers.persistedIndex >= loaded.index)
+    const isUsable = keyState !== undefined && loaded !== undefined && hasTimers && matchesLog(loaded, log)
+    const image = isUsable ? loaded : undefined
     if (image === undefined) await deps.timers?.clear()
     const starts = image === undefined ? await queueStartsOf(deps) : undefined
     if (image === undefined && log.endOffset > log.startOffset) {
       logger.info({ startOffset: log.startOffset }, 'rebuilding consume queues and indexes from the log')
     }
-    const files = { fileSystem, maxOpenFiles: options.maxOpenFiles, isAnew: image === undefined }
-    const pageFiles = await PageFiles.open({ ...files, folder: `${folder}/pages`, suffix: '.pages' })
-    const keyFiles = await PageFiles.open({ ...files, folder: `${folder}/keys`, suffix: '.keys' })
+    const files = { fileSystem, maxOpenFiles: options.maxOpenFiles, discardExisting: image === undefined }
+    const pageFiles = await PageFiles.open({ ...files, directory: `${directory}/pages`, suffix: '.pages' })
+    const keyFiles = await PageFiles.open({ ...files, directory: `${directory}/keys`, suffix: '.keys' })
     const pages = new PageStore({
       files: pageFiles,
       pagesPerFile: Math.floor(options.pageFileBytes / PAGE_BYTES),
@@ -193,13 +193,13 @@ export class CheckpointWriter {
     this.keys.moveLogStart(logStart)
   }
 
-  dirtied(queue: ConsumeQueue, grownBytes: number): void {
-    if (!queue.isChanged) this.#change(queue)
+  onUnitAppended(queue: ConsumeQueue, grownBytes: number): void {
+    if (!queue.isChanged) this.#markDirty(queue)
     this.#units.grew(grownBytes)
     this.#unwrittenBytes += UNIT_BYTES
   }
 
-  removed(queue: ConsumeQueue): void {
+  removeQueue(queue: ConsumeQueue): void {
     this.#units.forget(queue)
     this.pages.release(queue.remove())
     this.#changed.delete(queue)
@@ -208,10 +208,10 @@ export class CheckpointWriter {
 
   raiseMin(queue: ConsumeQueue, min: number, minUnitOffset: number): void {
     this.pages.release(queue.raiseMin(min, minUnitOffset))
-    this.#change(queue)
+    this.#markDirty(queue)
   }
 
-  #change(queue: ConsumeQueue): void {
+  #markDirty(queue: ConsumeQueue): void {
     queue.isChanged = true
     this.#changed.add(queue)
   }
@@ -224,11 +224,11 @@ export class CheckpointWriter {
 
   /** Starts a checkpoint if one is due. `byTime` is set by the periodic timer. */
   checkpointIfDue(byTime: boolean): void {
-    if (this.#running !== undefined || this.#next !== undefined || (this.#isCramped && !byTime)) return
-    if (byTime && !this.#isBehind) this.#blocks.dropSpare()
+    if (this.#running !== undefined || this.#next !== undefined || (this.#isOutOfSpace && !byTime)) return
+    if (byTime && !this.#isDirty) this.#blocks.dropSpare()
     const { checkpointBytes, checkpointPeriodMs, dirtyBytes } = this.options
     const isDue = byTime
-      ? this.#isBehind && this.#deps.clock.monotonicMs() - this.#savedAtMs >= checkpointPeriodMs
+      ? this.#isDirty && this.#deps.clock.monotonicMs() - this.#savedAtMs >= checkpointPeriodMs
       : this.#position.endOffset - this.#saved.endOffset >= checkpointBytes || this.#waitingBytes >= dirtyBytes
     // A failure has already been logged or passed to `fatal`.
     if (isDue) this.checkpoint().catch(() => undefined)
@@ -260,7 +260,7 @@ export class CheckpointWriter {
     try {
       await last
     } catch (error) {
-      if (withCheckpoint && !LACK_OF_ROOM.has(errorCode(error) ?? '')) throw error
+      if (withCheckpoint && !EXHAUSTION_CODES.has(errorCode(error) ?? '')) throw error
     } finally {
       this.#isClosed = true
       await this.#closeFiles()
@@ -278,65 +278,65 @@ export class CheckpointWriter {
     return this.#unwrittenBytes + this.keys.waitingBytes + (this.#deps.timers?.waitingBytes ?? 0)
   }
 
-  get #isBehind(): boolean {
+  get #isDirty(): boolean {
     return (
       this.#changed.size > 0 || this.#removed.length > 0 || this.#position !== this.#saved || !this.#isCompanionSaved
     )
   }
 
   async #run(): Promise<void> {
-    if (!this.#isBehind || this.#isClosed) return
+    if (!this.#isDirty || this.#isClosed) return
     const position = this.#position
     // Unpaged units exceed their memory budget: write all of them to pages, including those of unchanged queues.
     const isSpilling = this.#units.bytes > this.options.tailBytes
-    if (isSpilling) for (const queue of this.queues.all()) if (queue.written < queue.next) this.#change(queue)
+    if (isSpilling) for (const queue of this.queues.all()) if (queue.written < queue.next) this.#markDirty(queue)
     const changed = this.#changed
-    const removed = this.#removed
+    const removeQueue = this.#removed
     const released = this.pages.releasedCount
     const unwritten = this.#unwrittenBytes
     this.#changed = new Set()
     for (const queue of changed) queue.isChanged = false
     this.#removed = []
     this.#unwrittenBytes = 0
-    const isWhole = this.file.needsWhole
-    const writeAlongside = this.#deps.alongside?.()
-    this.#isCompanionSaved = writeAlongside === undefined
-    const writeTimers = this.#deps.timers?.cut(position.index)
-    const written = cutPages(changed, this.pages, isSpilling)
-    const keyCut = this.keys.cut(isWhole)
+    const isFull = this.file.needsFullRecord
+    const writeCompanion = this.#deps.captureCompanion?.()
+    this.#isCompanionSaved = writeCompanion === undefined
+    const writeTimers = this.#deps.timers?.capture(position.index)
+    const written = capturePages(changed, this.pages, isSpilling)
+    const keyCapture = this.keys.capture(isFull)
     const payload = encodeCheckpoint({
-      isWhole,
+      isFull,
       meta: { ...position, nextQueueNumber: this.queues.nextNumber },
-      removed: isWhole ? [] : removed,
-      queues: isWhole ? this.queues.all() : changed,
-      keyPart: keyCut.part,
-      queueCount: isWhole ? this.queues.count : changed.size,
-      unitBytes: isWhole ? this.#units.bytes : unwritten,
+      removed: isFull ? [] : removeQueue,
+      queues: isFull ? this.queues.all() : changed,
+      keyPart: keyCapture.part,
+      queueCount: isFull ? this.queues.count : changed.size,
+      unitBytes: isFull ? this.#units.bytes : unwritten,
     })
     try {
       await writePages(written, this.pages)
-      await keyCut.write()
+      await keyCapture.write()
       await this.#deps.log.flushedThrough(position.endOffset)
       await writeTimers?.()
-      await this.file.save(payload, isWhole)
+      await this.file.save(payload, isFull)
     } catch (error) {
-      for (const queue of changed) if (!queue.isRemoved) this.#change(queue)
-      this.#removed.push(...removed)
+      for (const queue of changed) if (!queue.isRemoved) this.#markDirty(queue)
+      this.#removed.push(...removeQueue)
       this.#unwrittenBytes += unwritten
       this.#failed(error)
       throw error
     }
     this.#saved = position
     this.#savedAtMs = this.#deps.clock.monotonicMs()
-    this.#isCramped = false
+    this.#isOutOfSpace = false
     for (const queue of changed) queue.markSaved()
     this.pages.free(released)
     this.#units.dropFull(written)
-    const isTight = isSpilling && this.#units.bytes - this.#unwrittenBytes > this.options.tailBytes
-    if (isTight) this.#units.dropAll(this.queues.all())
+    const isOverBudget = isSpilling && this.#units.bytes - this.#unwrittenBytes > this.options.tailBytes
+    if (isOverBudget) this.#units.dropAll(this.queues.all())
     try {
-      await keyCut.saved()
-      await writeAlongside?.()
+      await keyCapture.saved()
+      await writeCompanion?.()
       this.#isCompanionSaved = true
     } catch (error) {
       this.#failed(error)
@@ -346,8 +346,8 @@ export class CheckpointWriter {
 
   #failed(error: unknown): void {
     if (this.#isClosed) return
-    if (LACK_OF_ROOM.has(errorCode(error) ?? '')) {
-      this.#isCramped = true
+    if (EXHAUSTION_CODES.has(errorCode(error) ?? '')) {
+      this.#isOutOfSpace = true
       this.#warnings.warn(
         { error: errorMessage(error) },
         'cannot write a checkpoint: out of disk space or file descriptors',
@@ -359,7 +359,7 @@ export class CheckpointWriter {
 }
 
 /** Whether the checkpoint's end offset lies within the log. */
-function fits(image: CheckpointImage, log: LogSource): boolean {
+function matchesLog(image: CheckpointImage, log: LogSource): boolean {
   return image.endOffset >= log.startOffset && image.endOffset <= log.endOffset
 }
 
@@ -403,7 +403,7 @@ class UnitMemory {
     const pageNumber = queue.pageNumber(pageIndexOf(chunk.first))
     if (pageNumber === undefined || chunk.count !== UNITS_PER_PAGE) return
     const all = { from: chunk.first, end: chunk.first + chunk.count }
-    cache.put(pageNumber, { bytes: pageOf(queue.number, chunk, all, () => cache.passing), through: all.end })
+    cache.put(pageNumber, { bytes: pageOf(queue.number, chunk, all, () => cache.scratch), through: all.end })
   }
 }
 

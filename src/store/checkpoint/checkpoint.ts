@@ -9,9 +9,9 @@
  */
 import { crc32 } from 'node:zlib'
 import { CheckpointReader, type CheckpointImage } from './checkpoint-codec.ts'
-import { storeErrors, synced } from '../common/errors.ts'
+import { storeErrors, syncOrFail } from '../common/errors.ts'
 import { readFile, type FileSystem, type OpenFile } from '../fs/file-system.ts'
-import { givenBy } from '../fs/tolerant-read.ts'
+import { tolerantReader } from '../fs/tolerant-read.ts'
 
 const MAGIC = 0x524d5143
 const VERSION = 2
@@ -20,31 +20,31 @@ const RECORD_HEADER_BYTES = 8
 /** The file is not compacted below this size. */
 const REWRITE_BYTES_MIN = 4 * 1024 * 1024
 /** The file size limit as a multiple of the full record. Startup reads the whole file. */
-const WHOLES_MAX = 2
+const MAX_GROWTH_FACTOR = 2
 
 export class Checkpoint {
   readonly #fileSystem: FileSystem
-  readonly #folder: string
+  readonly #directory: string
   #file: OpenFile | undefined
   #length = 0
-  #wholeBytes = 0
+  #fullRecordBytes = 0
   /** The next record must be a full one: there is none yet, or a failed write left the file in an unknown state. */
-  #mustBeWhole = true
+  #mustBeFull = true
   #isClosed = false
 
-  private constructor(fileSystem: FileSystem, folder: string) {
+  private constructor(fileSystem: FileSystem, directory: string) {
     this.#fileSystem = fileSystem
-    this.#folder = folder
+    this.#directory = directory
   }
 
   /** Opens the file and replays its valid records. `image` is undefined if there are none. */
   static async open(
     fileSystem: FileSystem,
-    folder: string,
+    directory: string,
   ): Promise<{ readonly checkpoint: Checkpoint; readonly image: CheckpointImage | undefined }> {
-    await fileSystem.mkdir(folder)
-    const checkpoint = new Checkpoint(fileSystem, folder)
-    const bytes = await readFile(fileSystem, checkpoint.#path, givenBy)
+    await fileSystem.mkdir(directory)
+    const checkpoint = new Checkpoint(fileSystem, directory)
+    const bytes = await readFile(fileSystem, checkpoint.#path, tolerantReader)
     const reader = new CheckpointReader()
     let at = FILE_HEADER_BYTES
     if (
@@ -63,8 +63,8 @@ export class Checkpoint {
   }
 
   /** Whether the next record must be a full one. */
-  get needsWhole(): boolean {
-    return this.#mustBeWhole || this.#length > Math.max(REWRITE_BYTES_MIN, WHOLES_MAX * this.#wholeBytes)
+  get needsFullRecord(): boolean {
+    return this.#mustBeFull || this.#length > Math.max(REWRITE_BYTES_MIN, MAX_GROWTH_FACTOR * this.#fullRecordBytes)
   }
 
   get bytesOnDisk(): number {
@@ -72,15 +72,15 @@ export class Checkpoint {
   }
 
   /** Writes and fsyncs a record. On failure the previous checkpoint remains valid. */
-  async save(payload: Buffer, isWhole: boolean): Promise<void> {
+  async save(payload: Buffer, isFull: boolean): Promise<void> {
     if (this.#isClosed) throw storeErrors.create('STORE_CLOSED', 'the checkpoint file is closed')
     const head = Buffer.allocUnsafe(RECORD_HEADER_BYTES)
     head.writeUInt32BE(payload.length, 0)
     head.writeUInt32BE(crc32(payload), 4)
-    this.#mustBeWhole = true
-    if (isWhole) await this.#rewrite([head, payload])
+    this.#mustBeFull = true
+    if (isFull) await this.#rewrite([head, payload])
     else await this.#append([head, payload])
-    this.#mustBeWhole = false
+    this.#mustBeFull = false
   }
 
   async close(): Promise<void> {
@@ -92,23 +92,23 @@ export class Checkpoint {
     const file = this.#file ?? (await this.#fileSystem.open(this.#path, 'write'))
     this.#file = file
     await file.writev(buffers, this.#length)
-    await synced(this.#path, () => file.fdatasync())
+    await syncOrFail(this.#path, () => file.fdatasync())
     for (const buffer of buffers) this.#length += buffer.length
   }
 
   async #rewrite(buffers: readonly Buffer[]): Promise<void> {
     await this.#closeFile()
-    const draft = `${this.#path}.new`
-    await this.#fileSystem.unlink(draft)
-    const file = await this.#fileSystem.open(draft, 'createNew')
+    const tempPath = `${this.#path}.new`
+    await this.#fileSystem.unlink(tempPath)
+    const file = await this.#fileSystem.open(tempPath, 'createNew')
     try {
       const head = Buffer.allocUnsafe(FILE_HEADER_BYTES)
       head.writeUInt32BE(MAGIC, 0)
       head.writeUInt32BE(VERSION, 4)
       await file.writev([head, ...buffers], 0)
-      await synced(this.#path, () => file.fdatasync())
-      await this.#fileSystem.rename(draft, this.#path)
-      await this.#fileSystem.fsyncFolder(this.#folder)
+      await syncOrFail(this.#path, () => file.fdatasync())
+      await this.#fileSystem.rename(tempPath, this.#path)
+      await this.#fileSystem.fsyncDirectory(this.#directory)
     } catch (error) {
       await file.close()
       throw error
@@ -116,7 +116,7 @@ export class Checkpoint {
     this.#file = file
     this.#length = FILE_HEADER_BYTES
     for (const buffer of buffers) this.#length += buffer.length
-    this.#wholeBytes = this.#length
+    this.#fullRecordBytes = this.#length
   }
 
   async #closeFile(): Promise<void> {
@@ -126,7 +126,7 @@ export class Checkpoint {
   }
 
   get #path(): string {
-    return `${this.#folder}/checkpoint`
+    return `${this.#directory}/checkpoint`
   }
 }
 

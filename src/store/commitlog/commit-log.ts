@@ -6,7 +6,7 @@
  * tail cache. Frames are contiguous in offset, index and checksum chain.
  */
 import { assert } from '../../lib/assert.ts'
-import type { Loan } from '../../lib/buffer-pool.ts'
+import type { Lease } from '../../lib/buffer-pool.ts'
 import type { Clock } from '../../lib/clock.ts'
 import {
   type EntryDraft,
@@ -15,19 +15,19 @@ import {
   frameEndsSegment,
   FrameKind,
   frameOffset,
-  type FramePlace,
+  type FramePosition,
   writeEntry,
   writePlainEntry,
 } from '../../message/entry-frame.ts'
 import type { LostMessage } from '../../message/lost-entry.ts'
-import type { BadRange, CorruptRanges } from '../segment/corrupt-ranges.ts'
-import { framesOf, membershipOf } from '../segment/frame-parser.ts'
+import type { CorruptRange, CorruptRanges } from '../segment/corrupt-ranges.ts'
+import { parseFrames, membershipOf } from '../segment/frame-parser.ts'
 import type { FlushMode, GroupCommit } from './group-commit.ts'
 import type { EntryId, LogOutline, MembershipBytes, TermRun } from '../segment/log-outline.ts'
 import { type LogPosition, positionAfter } from '../common/log-position.ts'
 import type { EntryBytes, LogReader } from './log-reader.ts'
 import type { LogRepair } from './log-repair.ts'
-import type { LogReset, ResetTo } from './log-reset.ts'
+import type { LogSnapshotInstaller, SnapshotTarget } from './log-snapshot-installer.ts'
 import type { LogMaintenance } from './log-maintenance.ts'
 import type { PositionLookup } from './position-lookup.ts'
 import type { SegmentList } from '../segment/segment-list.ts'
@@ -65,7 +65,7 @@ export interface RecoveryReport {
   /** Bytes beyond the sync mark that were rewritten and fsynced. */
   readonly rewrittenBytes: number
   /** Bytes of torn tail and padding that were truncated. */
-  readonly cutBytes: number
+  readonly truncatedBytes: number
 }
 
 /** The components wired together by `open-log.ts`. */
@@ -74,12 +74,12 @@ export interface CommitLogParts {
   readonly outline: LogOutline
   readonly segments: SegmentList
   readonly tail: TailCache
-  readonly bad: CorruptRanges
+  readonly corrupt: CorruptRanges
   readonly reader: LogReader
   readonly commit: GroupCommit
-  readonly upkeep: LogMaintenance
+  readonly maintenance: LogMaintenance
   readonly repair: LogRepair
-  readonly reset: LogReset
+  readonly snapshotInstaller: LogSnapshotInstaller
   readonly positions: PositionLookup
   readonly segmentBytes: number
   readonly report: RecoveryReport
@@ -158,10 +158,10 @@ export class CommitLog {
   /** Leader: encodes `draft` as entry `id`. The same buffer serves the disk write, the cache and replication. */
   append(id: EntryId, draft: EntryDraft): Appended {
     const length = entryLength(draft)
-    const place = this.#place(id, length)
+    const placement = this.#nextPlacement(id, length)
     let offsets: readonly number[] = []
-    this.#add(length, (frame) => (offsets = writeEntry(draft, frame, 0, length, place)))
-    return { offsets, timestampMs: place.timestampMs }
+    this.#add(length, (frame) => (offsets = writeEntry(draft, frame, 0, length, placement)))
+    return { offsets, timestampMs: placement.timestampMs }
   }
 
   /** Leader: appends the no-op entry of a new term (Raft §8). */
@@ -184,7 +184,7 @@ export class CommitLog {
     checkContents?: (frames: readonly Buffer[]) => void,
   ): void {
     assert(entries.first === this.end.index + 1, 'entries % to % follow %', entries.first, entries.last, this.end.index)
-    const frames = framesOf(entries, runs, this.end)
+    const frames = parseFrames(entries, runs, this.end)
     checkContents?.(frames)
     for (const frame of frames) this.#add(frame.length, (copy) => copy.set(frame))
   }
@@ -197,8 +197,8 @@ export class CommitLog {
     entries: Parameters<CommitLog['appendFrames']>[0],
     runs: readonly TermRun[],
   ): readonly Buffer[] | undefined {
-    const after = this.#parts.positions.behind(entries.first - 1)
-    return after === undefined ? undefined : framesOf(entries, runs, after)
+    const after = this.#parts.positions.after(entries.first - 1)
+    return after === undefined ? undefined : parseFrames(entries, runs, after)
   }
 
   /**
@@ -206,14 +206,14 @@ export class CommitLog {
    * offset, removes nothing and returns false; `corruptRanges` will then list what needs repair.
    */
   truncateAfter(index: number): boolean {
-    const { outline, segments, tail, bad, reader, commit, positions } = this.#parts
+    const { outline, segments, tail, corrupt, reader, commit, positions } = this.#parts
     if (index === outline.end.index) return true
-    const to = positions.behind(index)
+    const to = positions.after(index)
     if (to === undefined) return false
     outline.truncateAfter(to)
     segments.truncateAfter(to)
     tail.truncateAfter(index)
-    bad.truncateAfter(index, to.offset)
+    corrupt.truncateAfter(index, to.offset)
     reader.truncateAfter(to.offset)
     commit.truncate(to)
     return true
@@ -245,29 +245,29 @@ export class CommitLog {
    * Deletes the segments entirely below `offset`, except the active one. Immediate in memory, durable on resolution.
    */
   dropBefore(offset: number): Promise<void> {
-    return this.#parts.upkeep.dropBefore(offset)
+    return this.#parts.maintenance.dropBefore(offset)
   }
 
   /**
    * Moves the log start to a snapshot at `to.start`. Matching entries after it are kept; otherwise the log is emptied.
    * No other change may be in progress. Atomic across crashes, and durable on resolution.
    */
-  reset(to: ResetTo): Promise<void> {
-    return this.#parts.reset.run(to)
+  snapshotInstaller(to: SnapshotTarget): Promise<void> {
+    return this.#parts.snapshotInstaller.run(to)
   }
 
   /** Stops waiting for disk space: such operations fail with `STORE_CLOSED`, and the log must then be abandoned. */
-  endWaits(): void {
-    this.#parts.commit.endWaits()
+  abortRetries(): void {
+    this.#parts.commit.abortRetries()
   }
 
   /** Flushes the log, saves the indexes and the clean-shutdown marker, and closes the files. */
   async close(): Promise<void> {
-    const { commit, upkeep, close } = this.#parts
+    const { commit, maintenance, close } = this.#parts
     let end: LogPosition | undefined
     try {
       await commit.flush()
-      await upkeep.settle()
+      await maintenance.drain()
       end = commit.flushed
     } finally {
       commit.close()
@@ -286,32 +286,32 @@ export class CommitLog {
    * the range is not in the log. Synchronous on a cache hit. Rejects with `STORE_CORRUPT` if the first entry is
    * corrupt. The bytes stay valid until `lease` is released, or indefinitely without one.
    */
-  read(first: number, last: number, maxBytes: number, loan?: Loan): ReturnType<LogReader['read']> {
-    return this.#parts.reader.read(first, last, maxBytes, loan)
+  read(first: number, last: number, maxBytes: number, lease?: Lease): ReturnType<LogReader['read']> {
+    return this.#parts.reader.read(first, last, maxBytes, lease)
   }
 
   /** The size of the frames `first..last`, estimated if their offsets are not in memory. */
   byteLength(first: number, last: number): number {
     if (last < first) return 0
     const { positions } = this.#parts
-    return Math.max(0, positions.offsetAbout(last + 1) - positions.offsetAbout(first))
+    return Math.max(0, positions.estimateOffset(last + 1) - positions.estimateOffset(first))
   }
 
   /**
    * The frame containing byte `offset`, if it is in memory. Leased as in `read`. Hot path: called per pulled message.
    */
-  frameInMemory(offset: number, loan?: Loan): Buffer | undefined {
-    return this.#parts.reader.frameInMemory(offset, loan)
+  frameInMemory(offset: number, lease?: Lease): Buffer | undefined {
+    return this.#parts.reader.frameInMemory(offset, lease)
   }
 
   /** The verified frame containing byte `offset`, or undefined. Leased as in `read`. Rejects with `STORE_CORRUPT`. */
-  frameAt(offset: number, loan?: Loan): Promise<Buffer | undefined> {
-    return this.#parts.reader.frameAt(offset, loan)
+  frameAt(offset: number, lease?: Lease): Promise<Buffer | undefined> {
+    return this.#parts.reader.frameAt(offset, lease)
   }
 
   /** The known corrupt ranges, in order. */
-  badRanges(): readonly BadRange[] {
-    return this.#parts.bad.all
+  corruptRanges(): readonly CorruptRange[] {
+    return this.#parts.corrupt.all
   }
 
   /**
@@ -324,16 +324,16 @@ export class CommitLog {
   }
 
   /** Rereads a corrupt range in case the read error was transient, and detects any corruption directly after it. */
-  readAgain(range: BadRange): Promise<void> {
-    return this.#parts.repair.readAgain(range)
+  recheck(range: CorruptRange): Promise<void> {
+    return this.#parts.repair.recheck(range)
   }
 
   /** Replaces corrupt entries with placeholders (see `LogRepair.markLost`). Durable on resolution. */
-  giveUp(ranges: readonly BadRange[], messages: readonly LostMessage[]): Promise<boolean> {
-    return this.#parts.repair.giveUp(ranges, messages)
+  markLost(ranges: readonly CorruptRange[], messages: readonly LostMessage[]): Promise<boolean> {
+    return this.#parts.repair.markLost(ranges, messages)
   }
 
-  #place(id: EntryId, length: number): FramePlace {
+  #nextPlacement(id: EntryId, length: number): FramePosition {
     const { outline, segments, clock, segmentBytes } = this.#parts
     const { end } = outline
     const nowMs = Math.floor(clock.nowMs())
@@ -350,8 +350,8 @@ export class CommitLog {
 
   #appendPlain(kind: FrameKind, id: EntryId, command: Uint8Array | undefined): void {
     const length = FRAME_HEADER_BYTES + (command?.length ?? 0)
-    const place = this.#place(id, length)
-    this.#add(length, (frame) => writePlainEntry(kind, command, frame, 0, place))
+    const placement = this.#nextPlacement(id, length)
+    this.#add(length, (frame) => writePlainEntry(kind, command, frame, 0, placement))
   }
 
   /** Appends the frame encoded by `write` to the cache, the outline, the active segment and the write queue. */

@@ -16,7 +16,7 @@ import { assert } from '../../lib/assert.ts'
 import type { Clock, Timer } from '../../lib/clock.ts'
 import { type Deferred, deferred } from '../../lib/deferred.ts'
 import { joinAdjacent } from '../segment/tail-cache.ts'
-import { asFailure, storeErrors } from '../common/errors.ts'
+import { asWriteFailure, storeErrors } from '../common/errors.ts'
 import { ResourceRetry } from '../fs/resource-retry.ts'
 import type { LogPosition } from '../common/log-position.ts'
 
@@ -87,19 +87,19 @@ export class GroupCommit {
   #background: Promise<void> | undefined
   #timer: Timer | undefined
   /** Queued truncations, oldest first. Written and flushed data beyond them is about to be removed. */
-  readonly #cuts: LogPosition[] = []
+  readonly #truncations: LogPosition[] = []
   #isChangingFiles = false
   #failed: Error | undefined
   readonly #closing = new AbortController()
   /** Aborted to stop waiting for disk space. */
-  readonly #patience = new AbortController()
-  readonly #room: ResourceRetry
+  readonly #retryAbort = new AbortController()
+  readonly #retry: ResourceRetry
 
   constructor(deps: GroupCommitDeps, end: LogPosition) {
     this.#deps = deps
     this.#mode = deps.options.mode
     const { clock, options, onDiskFull } = deps
-    this.#room = new ResourceRetry({ clock, retryMs: options.retryMs, onDiskFull, signal: this.#patience.signal })
+    this.#retry = new ResourceRetry({ clock, retryMs: options.retryMs, onDiskFull, signal: this.#retryAbort.signal })
     this.#written = end
     this.#flushed = end
   }
@@ -124,18 +124,18 @@ export class GroupCommit {
 
   /** Whether a truncation is pending. */
   get isTruncating(): boolean {
-    return this.#cuts.length > 0
+    return this.#truncations.length > 0
   }
 
   /** The highest durable index, capped by pending truncations. */
   get durableIndex(): number {
     let lowest = this.#flushed.index
-    for (const { index } of this.#cuts) lowest = Math.min(lowest, index)
+    for (const { index } of this.#truncations) lowest = Math.min(lowest, index)
     return lowest
   }
 
   get isDiskFull(): boolean {
-    return this.#room.isLacking
+    return this.#retry.isExhausted
   }
 
   /** Switching to sync mode starts an fsync of unflushed writes, which `stable` then waits for. */
@@ -162,7 +162,7 @@ export class GroupCommit {
   }
 
   truncate(to: LogPosition): void {
-    this.#cuts.push(to)
+    this.#truncations.push(to)
     this.#steps.push({ kind: 'truncate', to })
   }
 
@@ -170,7 +170,7 @@ export class GroupCommit {
   stable(): Promise<void> | undefined {
     if (this.#failed !== undefined) return Promise.reject(this.#failed)
     if (this.#closing.signal.aborted) return Promise.reject(storeErrors.create('STORE_CLOSED', 'the log is closed'))
-    const isDone = this.#mode === 'sync' ? this.#written.offset === this.#flushed.offset : this.#unflushedShare() < 1
+    const isDone = this.#mode === 'sync' ? this.#written.offset === this.#flushed.offset : this.#unflushedRatio() < 1
     if (!this.#running && this.#steps.length === 0 && isDone) return undefined
     const waiter = deferred<void>()
     this.#waiters.push(waiter)
@@ -203,21 +203,21 @@ export class GroupCommit {
   }
 
   /** Stops retrying on a full disk, so that shutdown cannot block indefinitely. */
-  endWaits(): void {
-    this.#patience.abort(storeErrors.create('STORE_CLOSED', 'the log was closed while the disk was full'))
+  abortRetries(): void {
+    this.#retryAbort.abort(storeErrors.create('STORE_CLOSED', 'the log was closed while the disk was full'))
   }
 
   /** Fails all pending operations. The caller must flush first if it needs them. */
   close(): void {
     this.#closing.abort()
-    this.endWaits()
+    this.abortRetries()
     this.#timer?.cancel()
   }
 
   /** The lowest of `position` and the pending truncations, by offset. The order by index may differ. */
   #capByTruncations(position: LogPosition): LogPosition {
     let lowest = position
-    for (const to of this.#cuts) if (to.offset < lowest.offset) lowest = to
+    for (const to of this.#truncations) if (to.offset < lowest.offset) lowest = to
     return lowest
   }
 
@@ -240,7 +240,7 @@ export class GroupCommit {
           if (work !== undefined) await work
         }
         if (this.#mode === 'sync' && this.#flushed.offset !== this.#written.offset) await this.#flushWritten()
-        if (this.#mode === 'async' && this.#unflushedShare() >= 1) await this.#keepBounds()
+        if (this.#mode === 'async' && this.#unflushedRatio() >= 1) await this.#enforceUnflushedLimits()
         if (this.#mode === 'async') this.#schedule()
       } catch (error) {
         this.#waiters = [...waiters, ...this.#waiters]
@@ -258,15 +258,15 @@ export class GroupCommit {
     const buffers = joinAdjacent(step.buffers)
     // An O_DSYNC write covers only its own bytes, so it suffices only if all earlier writes are durable.
     const isDurable = this.#mode === 'sync' && this.#flushed.offset === this.#written.offset
-    const work = this.#room.waitedOut(() =>
+    const work = this.#retry.run(() =>
       isDurable ? target.writeDurable(buffers, step.offset) : target.write(buffers, step.offset),
     )
-    if (work !== undefined) return work.then(() => this.#wrote(step, isDurable))
-    this.#wrote(step, isDurable)
+    if (work !== undefined) return work.then(() => this.#onWritten(step, isDurable))
+    this.#onWritten(step, isDurable)
     return undefined
   }
 
-  #wrote({ offset, end }: Write, isDurable: boolean): void {
+  #onWritten({ offset, end }: Write, isDurable: boolean): void {
     const { clock, onWritten, onFlushed } = this.#deps
     this.#pendingBytes -= end.offset - offset
     this.#written = end
@@ -280,12 +280,12 @@ export class GroupCommit {
   async #changeFiles(step: FileChange): Promise<void> {
     const { target, onFlushed } = this.#deps
     this.#isChangingFiles = true
-    await this.#settled()
-    await this.#room.waitedOut(() => (step.kind === 'roll' ? target.roll(step.start) : target.truncate(step.to)))
+    await this.#awaitBackgroundSync()
+    await this.#retry.run(() => (step.kind === 'roll' ? target.roll(step.start) : target.truncate(step.to)))
     this.#isChangingFiles = false
     const end = step.kind === 'roll' ? step.start : step.to
     if (step.kind === 'truncate') {
-      this.#cuts.shift()
+      this.#truncations.shift()
       this.#written = end
     }
     this.#allFlushed(end)
@@ -305,15 +305,15 @@ export class GroupCommit {
     this.#unflushedSinceMs = undefined
   }
 
-  async #keepBounds(): Promise<void> {
-    while (this.#unflushedShare() >= 1) {
+  async #enforceUnflushedLimits(): Promise<void> {
+    while (this.#unflushedRatio() >= 1) {
       await (this.#background ?? this.#syncInBackground())
       if (this.#failed !== undefined) throw this.#failed
     }
   }
 
   /** Unflushed data as a fraction of the nearer limit (size or age); 1 when it is reached. */
-  #unflushedShare(): number {
+  #unflushedRatio(): number {
     const { options, clock } = this.#deps
     if (this.#unflushedSinceMs === undefined) return 0
     const bytes = (this.#written.offset - this.#flushed.offset) / options.maxUnflushedBytes
@@ -331,7 +331,7 @@ export class GroupCommit {
   /** Starts the fdatasync at half the limit, so that writers rarely have to wait for it. */
   #schedule(): void {
     if (this.#unflushedSinceMs === undefined || this.#background !== undefined || this.#isChangingFiles) return
-    if (this.#unflushedShare() >= 0.5) {
+    if (this.#unflushedRatio() >= 0.5) {
       void this.#syncInBackground()
       return
     }
@@ -343,7 +343,7 @@ export class GroupCommit {
   }
 
   /** Waits for the background fsync, if any. */
-  async #settled(): Promise<void> {
+  async #awaitBackgroundSync(): Promise<void> {
     if (this.#background !== undefined) await this.#background
     if (this.#failed !== undefined) throw this.#failed
   }
@@ -377,7 +377,8 @@ export class GroupCommit {
   #fail(thrown: unknown): void {
     const isFirst = this.#failed === undefined
     const closed = this.#closing.signal.aborted
-    const error = this.#failed ?? (closed ? storeErrors.create('STORE_CLOSED', 'the log is closed') : asFailure(thrown))
+    const error =
+      this.#failed ?? (closed ? storeErrors.create('STORE_CLOSED', 'the log is closed') : asWriteFailure(thrown))
     this.#failed = error
     this.#running = false
     const waiters = this.#waiters
@@ -388,24 +389,24 @@ export class GroupCommit {
 }
 
 /** Observes each fsync: its start and its successful completion. */
-export interface SyncWatch {
+export interface SyncObserver {
   began(): void
   ended(): void
 }
 
 /** Wraps `target` to report its fsyncs to `watch`. */
-export function watchedTarget(target: CommitTarget, watch: SyncWatch): CommitTarget {
-  const watched = async (work: Promise<void>): Promise<void> => {
-    watch.began()
+export function observedTarget(target: CommitTarget, observer: SyncObserver): CommitTarget {
+  const observed = async (work: Promise<void>): Promise<void> => {
+    observer.began()
     await work
-    watch.ended()
+    observer.ended()
   }
   return {
     write: (buffers, offset) => target.write(buffers, offset),
-    writeDurable: (buffers, offset) => watched(target.writeDurable(buffers, offset)),
-    sync: () => watched(target.sync()),
+    writeDurable: (buffers, offset) => observed(target.writeDurable(buffers, offset)),
+    sync: () => observed(target.sync()),
     // A roll fsyncs both the full segment and the new one.
-    roll: (start) => watched(target.roll(start)),
+    roll: (start) => observed(target.roll(start)),
     truncate: (to) => target.truncate(to),
   }
 }

@@ -2,10 +2,10 @@
 import { present } from '../../lib/assert.ts'
 import { errorCode } from '../../lib/errors.ts'
 import type { DescriptorPool } from '../fs/descriptor-pool.ts'
-import { synced } from '../common/errors.ts'
+import { syncOrFail } from '../common/errors.ts'
 import type { FileSystem, OpenFile } from '../fs/file-system.ts'
 import type { CommitTarget } from './group-commit.ts'
-import { LACK_OF_ROOM } from '../fs/resource-retry.ts'
+import { EXHAUSTION_CODES } from '../fs/resource-retry.ts'
 import type { LogPosition } from '../common/log-position.ts'
 import type { Padding } from '../segment/padding.ts'
 import { listSegments, removeSegment, segmentName } from '../segment/segment.ts'
@@ -15,7 +15,7 @@ import type { MarkContent } from './sync-mark.ts'
 export interface LogFilesDeps {
   readonly fileSystem: FileSystem
   /** The segment directory. */
-  readonly folder: string
+  readonly directory: string
   readonly descriptors: DescriptorPool
   readonly padding: Padding
   /**
@@ -34,7 +34,7 @@ export class LogFiles implements CommitTarget {
    * The truncation for which `beforeTruncate` has run. A retry must skip the hook, as some files may already be
    * deleted.
    */
-  #announced: LogPosition | undefined
+  #preparedTruncation: LogPosition | undefined
 
   constructor(deps: LogFilesDeps, starts: readonly number[], file: OpenFile) {
     this.#deps = deps
@@ -52,12 +52,12 @@ export class LogFiles implements CommitTarget {
     const position = offset - this.#current
     let length = 0
     for (const buffer of buffers) length += buffer.length
-    const ahead = padding.after(position, length)
-    if (ahead === undefined) return file.writevDurable(buffers, position)
+    const paddingBytes = padding.after(position, length)
+    if (paddingBytes === undefined) return file.writevDurable(buffers, position)
     return padding
-      .measured(() => file.writevDurable([...buffers, ahead], position))
+      .measured(() => file.writevDurable([...buffers, paddingBytes], position))
       .catch((error: unknown) => {
-        throwUnlessLackOfRoom(error)
+        throwUnlessExhausted(error)
         // The frames may still fit without the padding.
         return file.writevDurable(buffers, position)
       })
@@ -68,37 +68,37 @@ export class LogFiles implements CommitTarget {
   }
 
   async roll(start: LogPosition): Promise<void> {
-    await endSegment(this.#file, start.offset - this.#current)
-    const next = await beginSegment(this.#deps, start.offset)
+    await sealSegment(this.#file, start.offset - this.#current)
+    const next = await createSegment(this.#deps, start.offset)
     const full = this.#file
     this.#file = next
-    this.#deps.padding.gone()
+    this.#deps.padding.reset()
     if (this.#current !== start.offset) this.#starts.push(start.offset)
     await full.close()
   }
 
   async truncate(to: LogPosition): Promise<void> {
-    const { fileSystem, folder, descriptors, beforeTruncate } = this.#deps
-    if (this.#announced !== to) {
-      const cut = this.#starts.filter((_, at) => (this.#starts[at + 1] ?? Infinity) > to.offset)
-      await beforeTruncate(to, cut)
-      this.#announced = to
+    const { fileSystem, directory, descriptors, beforeTruncate } = this.#deps
+    if (this.#preparedTruncation !== to) {
+      const affected = this.#starts.filter((_, at) => (this.#starts[at + 1] ?? Infinity) > to.offset)
+      await beforeTruncate(to, affected)
+      this.#preparedTruncation = to
     }
     // Delete later segments first, durably, so that a crash never leaves a gap between segments.
     while (this.#current > to.offset) {
       await this.#file.close()
-      const gone = this.#current
-      await fileSystem.unlink(`${folder}/${segmentName(gone)}`)
-      await fileSystem.fsyncFolder(folder)
-      descriptors.forget(gone)
-      const before = present(this.#starts.at(-2), 'previous segment')
-      this.#file = await fileSystem.open(`${folder}/${segmentName(before)}`, 'write')
+      const deleted = this.#current
+      await fileSystem.unlink(`${directory}/${segmentName(deleted)}`)
+      await fileSystem.fsyncDirectory(directory)
+      descriptors.evict(deleted)
+      const previous = present(this.#starts.at(-2), 'previous segment')
+      this.#file = await fileSystem.open(`${directory}/${segmentName(previous)}`, 'write')
       this.#starts.pop()
     }
     await this.#file.truncate(to.offset - this.#current)
-    this.#deps.padding.gone()
+    this.#deps.padding.reset()
     await syncFile(this.#file)
-    this.#announced = undefined
+    this.#preparedTruncation = undefined
   }
 
   /** Switches to a single empty segment at `start`. */
@@ -106,7 +106,7 @@ export class LogFiles implements CommitTarget {
     await this.#file.close()
     this.#starts = [start]
     this.#file = file
-    this.#deps.padding.gone()
+    this.#deps.padding.reset()
   }
 
   /** Forgets the segments before `offset`, which retention has deleted. */
@@ -118,7 +118,7 @@ export class LogFiles implements CommitTarget {
   async close(end: LogPosition | undefined): Promise<void> {
     const length = (end?.offset ?? Infinity) - this.#current
     try {
-      if (this.#deps.padding.isBehind(length)) await this.#file.truncate(length).catch(throwUnlessLackOfRoom)
+      if (this.#deps.padding.extendsBeyond(length)) await this.#file.truncate(length).catch(throwUnlessExhausted)
     } finally {
       await this.#file.close()
     }
@@ -129,30 +129,30 @@ export class LogFiles implements CommitTarget {
   }
 }
 
-function throwUnlessLackOfRoom(error: unknown): void {
-  if (!LACK_OF_ROOM.has(errorCode(error) ?? '')) throw error
+function throwUnlessExhausted(error: unknown): void {
+  if (!EXHAUSTION_CODES.has(errorCode(error) ?? '')) throw error
 }
 
 /**
  * Truncates a full segment to its frames and fsyncs it before the next segment is created. The truncation is
  * unconditional: the page cache may show an earlier truncation whose fsync failed.
  */
-export async function endSegment(file: OpenFile, length: number): Promise<void> {
+export async function sealSegment(file: OpenFile, length: number): Promise<void> {
   await file.truncate(length)
   await syncFile(file)
 }
 
 /** Durably creates an empty segment file. */
-export async function beginSegment(
-  deps: { readonly fileSystem: FileSystem; readonly folder: string; readonly descriptors: DescriptorPool },
+export async function createSegment(
+  deps: { readonly fileSystem: FileSystem; readonly directory: string; readonly descriptors: DescriptorPool },
   offset: number,
 ): Promise<OpenFile> {
-  const path = `${deps.folder}/${segmentName(offset)}`
+  const path = `${deps.directory}/${segmentName(offset)}`
   const file = await open()
   try {
     await file.truncate(0)
     await syncFile(file)
-    await deps.fileSystem.fsyncFolder(deps.folder)
+    await deps.fileSystem.fsyncDirectory(deps.directory)
     return file
   } catch (error) {
     await file.close()
@@ -173,33 +173,33 @@ export async function beginSegment(
 
 /** A failed fsync is fatal: the kernel may have dropped the dirty pages (see docs/internals/store.md). */
 export function syncFile(file: OpenFile): Promise<void> {
-  return synced('the CommitLog', () => file.fdatasync())
+  return syncOrFail('the CommitLog', () => file.fdatasync())
 }
 
 export interface LogSetupDeps {
   readonly fileSystem: FileSystem
   /** The segment directory. */
-  readonly folder: string
+  readonly directory: string
   readonly descriptors: DescriptorPool
   readonly startFile: LogStartFile
   readonly setMark: (content: MarkContent) => Promise<void>
 }
 
 /** Replaces any existing log with an empty one at `start`. Idempotent across crashes. */
-export async function beginLog(deps: LogSetupDeps, start: LogStart): Promise<OpenFile> {
-  const { fileSystem, folder, descriptors, startFile, setMark } = deps
+export async function createLog(deps: LogSetupDeps, start: LogStart): Promise<OpenFile> {
+  const { fileSystem, directory, descriptors, startFile, setMark } = deps
   await startFile.save({ ...start, resetting: true })
-  for (const offset of await listSegments({ fileSystem, folder, startOffset: 0 })) {
-    await removeSegment(fileSystem, folder, offset)
-    descriptors.forget(offset)
+  for (const offset of await listSegments({ fileSystem, directory, startOffset: 0 })) {
+    await removeSegment(fileSystem, directory, offset)
+    descriptors.evict(offset)
   }
-  await fileSystem.fsyncFolder(folder)
+  await fileSystem.fsyncDirectory(directory)
   await setMark({
     position: start.position,
     runs: [],
     memberships: start.membership === undefined ? [] : [start.membership],
   })
-  const file = await beginSegment(deps, start.position.offset)
+  const file = await createSegment(deps, start.position.offset)
   await startFile.save({ ...start, resetting: false })
   return file
 }

@@ -7,7 +7,7 @@ import type { DescriptorPool } from '../fs/descriptor-pool.ts'
 import { SparseIndex } from '../segment/sparse-index.ts'
 import type { FileSystem } from '../fs/file-system.ts'
 import type { GroupCommit } from './group-commit.ts'
-import { LACK_OF_ROOM } from '../fs/resource-retry.ts'
+import { EXHAUSTION_CODES } from '../fs/resource-retry.ts'
 import type { LogFiles } from './log-files.ts'
 import type { LogOutline } from '../segment/log-outline.ts'
 import type { LogPosition } from '../common/log-position.ts'
@@ -22,10 +22,10 @@ import type { VerifiedChunks } from '../segment/verified-chunks.ts'
 export interface LogMaintenanceDeps {
   readonly fileSystem: FileSystem
   /** The segment directory. */
-  readonly folder: string
+  readonly directory: string
   readonly outline: LogOutline
   readonly segments: SegmentList
-  readonly bad: CorruptRanges
+  readonly corrupt: CorruptRanges
   readonly chunks: Pick<VerifiedChunks, 'dropBefore'>
   readonly commit: GroupCommit
   readonly files: LogFiles
@@ -44,7 +44,7 @@ export class LogMaintenance {
   #isIndexing = false
   #dropping: Promise<void> = Promise.resolve()
   /** Dropped segments whose files are not deleted yet. On a full disk even unlink can fail. */
-  readonly #leaving: Segment[] = []
+  readonly #pendingDeletes: Segment[] = []
 
   constructor(deps: LogMaintenanceDeps, indexedOffset: number) {
     this.#deps = deps
@@ -72,9 +72,9 @@ export class LogMaintenance {
   }
 
   /** Durably removes the index files of the affected segments before a truncation. */
-  async truncating(to: LogPosition, cut: readonly number[]): Promise<void> {
-    this.#indexedOffset = Math.min(this.#indexedOffset, cut[0] ?? to.offset)
-    await this.#deps.indexes.remove(cut)
+  async truncating(to: LogPosition, affected: readonly number[]): Promise<void> {
+    this.#indexedOffset = Math.min(this.#indexedOffset, affected[0] ?? to.offset)
+    await this.#deps.indexes.remove(affected)
   }
 
   /** Restarts on an empty log at `offset`. */
@@ -88,17 +88,17 @@ export class LogMaintenance {
    * failure.
    */
   dropBefore(offset: number, install?: () => Promise<void>): Promise<void> {
-    const { segments, outline, bad, chunks, commit } = this.#deps
+    const { segments, outline, corrupt, chunks, commit } = this.#deps
     const dropped = segments.dropBefore(Math.min(offset, commit.flushed.offset))
-    this.#leaving.push(...dropped)
-    if (this.#leaving.length === 0 && install === undefined) return this.#dropping
+    this.#pendingDeletes.push(...dropped)
+    if (this.#pendingDeletes.length === 0 && install === undefined) return this.#dropping
     const start = segments.first.start
     outline.dropBefore(start)
-    bad.dropBefore(start.offset)
+    corrupt.dropBefore(start.offset)
     chunks.dropBefore(start.offset)
     const membership = outline.membershipAt(start.index)
     const work = this.#dropping.then(async () => {
-      const { fileSystem, folder, startFile, descriptors, files } = this.#deps
+      const { fileSystem, directory, startFile, descriptors, files } = this.#deps
       if (install !== undefined) {
         await startFile.save({ position: start, membership, resetting: 'front' })
         await install()
@@ -106,19 +106,19 @@ export class LogMaintenance {
       // Persist the new start before deleting files. After a crash in between, startup removes the leftovers.
       await startFile.save({ position: start, membership, resetting: false })
       files.dropped(start.offset)
-      for (let leaving = this.#leaving[0]; leaving !== undefined; leaving = this.#leaving[0]) {
-        descriptors.forget(leaving.start.offset)
-        await removeSegment(fileSystem, folder, leaving.start.offset)
-        this.#leaving.shift()
+      for (let segment = this.#pendingDeletes[0]; segment !== undefined; segment = this.#pendingDeletes[0]) {
+        descriptors.evict(segment.start.offset)
+        await removeSegment(fileSystem, directory, segment.start.offset)
+        this.#pendingDeletes.shift()
       }
-      await fileSystem.fsyncFolder(folder)
+      await fileSystem.fsyncDirectory(directory)
     })
     this.#dropping = work.catch(() => undefined)
     return work
   }
 
   /** Completes all background work, so that the next start is fast. */
-  async settle(): Promise<void> {
+  async drain(): Promise<void> {
     await this.#dropping
     await this.#deps.indexes.idle()
     await this.#deps.mark.flush()
@@ -134,7 +134,7 @@ export class LogMaintenance {
       }
     } catch (error) {
       // Indexes are derived data: without them the next start scans the log.
-      if (!LACK_OF_ROOM.has(errorCode(error) ?? '')) throw error
+      if (!EXHAUSTION_CODES.has(errorCode(error) ?? '')) throw error
     }
   }
 
@@ -157,7 +157,7 @@ export class LogMaintenance {
     for (const point of segment.points) if (point.index <= end.index) points.addAlways(point.index, point.offset)
     const first = segment.start.index + 1
     this.#indexedOffset = Math.max(this.#indexedOffset, end.offset)
-    if (segment !== segments.last) indexes.keep(segment)
+    if (segment !== segments.last) indexes.markUsed(segment)
     return {
       start: segment.start,
       end,

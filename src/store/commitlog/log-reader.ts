@@ -4,18 +4,18 @@
  * cached, so each frame is checked once rather than per pull.
  */
 import { assert, present } from '../../lib/assert.ts'
-import { Loan } from '../../lib/buffer-pool.ts'
+import { Lease } from '../../lib/buffer-pool.ts'
 import { errorCode } from '../../lib/errors.ts'
 import { frameIndex } from '../../message/entry-frame.ts'
 import { joinAdjacent, type TailCache } from '../segment/tail-cache.ts'
-import type { BadRange, CorruptRanges } from '../segment/corrupt-ranges.ts'
+import type { CorruptRange, CorruptRanges } from '../segment/corrupt-ranges.ts'
 import type { ChunkLoader } from '../segment/chunk-loader.ts'
-import type { EntryPoint, SparseIndex } from '../segment/sparse-index.ts'
+import type { IndexPoint, SparseIndex } from '../segment/sparse-index.ts'
 import { storeErrors } from '../common/errors.ts'
 import type { LogOutline } from '../segment/log-outline.ts'
 import type { Segment } from '../segment/segment.ts'
 import type { SegmentList } from '../segment/segment-list.ts'
-import { frameHolding, lent, type VerifiedChunk, type VerifiedChunks } from '../segment/verified-chunks.ts'
+import { frameContaining, leaseChunk, type VerifiedChunk, type VerifiedChunks } from '../segment/verified-chunks.ts'
 
 /** Consecutive entries: whole frames, spread over one or more buffers. */
 export interface EntryBytes {
@@ -29,25 +29,25 @@ export interface LogReaderDeps {
   readonly segments: SegmentList
   readonly tail: TailCache
   readonly chunks: VerifiedChunks
-  readonly bad: CorruptRanges
+  readonly corrupt: CorruptRanges
   readonly loader: ChunkLoader
   /** Loads the sparse index of a cold segment. */
   readonly loadPoints: (segment: Segment) => Promise<SparseIndex>
   /** Called after a newly found corrupt range was added to `corrupt`. */
-  readonly onRot: (range: BadRange) => void
+  readonly onCorruption: (range: CorruptRange) => void
 }
 
 /** The target of a disk read. */
-interface Wanted {
+interface ReadTarget {
   /** The result stays valid until this is released, or indefinitely without one. */
-  readonly loan: Loan | undefined
+  readonly lease: Lease | undefined
   /** False once the target was deleted or truncated. */
-  isKept(): boolean
+  isRetained(): boolean
   segment(): Segment | undefined
   /** The sparse index point to scan from. */
-  point(points: SparseIndex): EntryPoint | undefined
+  point(points: SparseIndex): IndexPoint | undefined
   isIn(chunk: VerifiedChunk): boolean
-  isInRange(range: BadRange): boolean
+  isInRange(range: CorruptRange): boolean
 }
 
 export class LogReader {
@@ -61,13 +61,13 @@ export class LogReader {
 
   truncateAfter(offset: number): void {
     this.#generation++
-    this.#deps.loader.cut()
+    this.#deps.loader.invalidate()
     this.#deps.chunks.truncateAfter(offset)
   }
 
   clear(): void {
     this.#generation++
-    this.#deps.loader.cut()
+    this.#deps.loader.invalidate()
     this.#deps.chunks.clear()
   }
 
@@ -76,93 +76,93 @@ export class LogReader {
     first: number,
     last: number,
     maxBytes: number,
-    loan?: Loan,
+    lease?: Lease,
   ): EntryBytes | undefined | Promise<EntryBytes | undefined> {
     assert(first <= last, 'the range must not be empty')
-    return this.#readInMemory(first, last, maxBytes, loan) ?? this.#readCold(first, last, maxBytes, loan)
+    return this.#readInMemory(first, last, maxBytes, lease) ?? this.#readCold(first, last, maxBytes, lease)
   }
 
   /** The frame containing byte `offset`, if it is in the tail cache or a cached chunk. */
-  frameInMemory(offset: number, loan?: Loan): Buffer | undefined {
-    if (!this.#isKept(offset)) return undefined
+  frameInMemory(offset: number, lease?: Lease): Buffer | undefined {
+    if (!this.#isRetained(offset)) return undefined
     const { tail, chunks } = this.#deps
     const frame = tail.frameAt(offset)
     if (frame !== undefined) {
       const index = frameIndex(frame, 0)
-      tail.lend(index, index, loan)
+      tail.lend(index, index, lease)
       return frame
     }
-    const chunk = chunks.holding(offset)
-    return chunk === undefined ? undefined : frameHolding(lent(chunk, loan), offset)
+    const chunk = chunks.atOffset(offset)
+    return chunk === undefined ? undefined : frameContaining(leaseChunk(chunk, lease), offset)
   }
 
   /** The verified frame containing byte `offset`; undefined if it is not in the log. */
-  async frameAt(offset: number, loan?: Loan): Promise<Buffer | undefined> {
-    const frame = this.frameInMemory(offset, loan)
-    if (frame !== undefined || !this.#isKept(offset)) return frame
+  async frameAt(offset: number, lease?: Lease): Promise<Buffer | undefined> {
+    const frame = this.frameInMemory(offset, lease)
+    if (frame !== undefined || !this.#isRetained(offset)) return frame
     const chunk = await this.#seek({
-      loan,
-      isKept: () => this.#isKept(offset),
+      lease,
+      isRetained: () => this.#isRetained(offset),
       segment: () => this.#deps.segments.atOffset(offset),
       point: (points) => points.atOffset(offset),
       isIn: (found) => offset >= found.start && offset < found.end,
       isInRange: (range) => offset >= range.offset && offset < range.end,
     })
     // No chunk means that the frame was cached or removed during the disk read.
-    return chunk === undefined ? this.frameInMemory(offset, loan) : frameHolding(chunk, offset)
+    return chunk === undefined ? this.frameInMemory(offset, lease) : frameContaining(chunk, offset)
   }
 
   /**
    * One scrub step: verifies about a chunk of frames at `from` and returns where they end. Corruption is recorded and
    * skipped. Returns undefined at the tail cache or if the log changed meanwhile.
    */
-  async verify(segment: Segment, from: EntryPoint): Promise<EntryPoint | undefined> {
-    const { bad, loader } = this.#deps
+  async verify(segment: Segment, from: IndexPoint): Promise<IndexPoint | undefined> {
+    const { corrupt, loader } = this.#deps
     const generation = this.#generation
     if (from.offset >= loader.diskEnd(segment)) return undefined
-    const known = bad.atOffset(from.offset)
+    const known = corrupt.atOffset(from.offset)
     if (known !== undefined) return { offset: known.end, index: known.last + 1 }
-    const loan = new Loan()
-    const found = await loader.load(segment, from, { loan })
-    loan.end()
+    const lease = new Lease()
+    const found = await loader.load(segment, from, { lease })
+    lease.end()
     if (generation !== this.#generation) return undefined
     if (!('frames' in found)) {
-      bad.add(found)
-      this.#deps.onRot(found)
+      corrupt.add(found)
+      this.#deps.onCorruption(found)
     }
     return { offset: found.end, index: found.last + 1 }
   }
 
-  #readInMemory(first: number, last: number, maxBytes: number, loan?: Loan): EntryBytes | undefined {
+  #readInMemory(first: number, last: number, maxBytes: number, lease?: Lease): EntryBytes | undefined {
     const { outline, tail, chunks } = this.#deps
     if (first <= outline.start.index || last > outline.end.index) return undefined
     if (tail.firstIndex <= first) {
       const entries = gather((index) => tail.frame(index), first, last, maxBytes)
-      tail.lend(first, entries.last, loan)
+      tail.lend(first, entries.last, lease)
       return entries
     }
-    const chunk = chunks.holdingIndex(first)
-    return chunk === undefined ? undefined : gatherFrom(lent(chunk, loan), first, last, maxBytes)
+    const chunk = chunks.atIndex(first)
+    return chunk === undefined ? undefined : gatherFrom(leaseChunk(chunk, lease), first, last, maxBytes)
   }
 
-  #readCold(first: number, last: number, maxBytes: number, loan?: Loan): undefined | Promise<EntryBytes | undefined> {
+  #readCold(first: number, last: number, maxBytes: number, lease?: Lease): undefined | Promise<EntryBytes | undefined> {
     const { outline } = this.#deps
-    const isKept = (): boolean => first > outline.start.index && last <= outline.end.index
-    if (!isKept()) return undefined
-    const wanted: Wanted = {
-      loan,
-      isKept,
+    const isRetained = (): boolean => first > outline.start.index && last <= outline.end.index
+    if (!isRetained()) return undefined
+    const target: ReadTarget = {
+      lease,
+      isRetained,
       segment: () => this.#deps.segments.atIndex(first),
       point: (points) => points.atIndex(first),
       isIn: (chunk) => first >= chunk.first && first <= chunk.last,
       isInRange: (range) => first >= range.first && first <= range.last,
     }
-    return this.#seek(wanted).then((chunk) =>
-      chunk === undefined ? this.#readInMemory(first, last, maxBytes, loan) : gatherFrom(chunk, first, last, maxBytes),
+    return this.#seek(target).then((chunk) =>
+      chunk === undefined ? this.#readInMemory(first, last, maxBytes, lease) : gatherFrom(chunk, first, last, maxBytes),
     )
   }
 
-  #isKept(offset: number): boolean {
+  #isRetained(offset: number): boolean {
     const { outline } = this.#deps
     return offset >= outline.start.offset && offset < outline.end.offset
   }
@@ -171,43 +171,44 @@ export class LogReader {
    * Finds the target on disk, retrying after an unrelated truncation. Returns undefined if it is no longer in the log
    * or is now cached. Throws `STORE_CORRUPT` if it is corrupt.
    */
-  async #seek(wanted: Wanted): Promise<VerifiedChunk | undefined> {
+  async #seek(target: ReadTarget): Promise<VerifiedChunk | undefined> {
     for (;;) {
       const generation = this.#generation
-      const found = await this.#walk(wanted)
-      if (found !== undefined || generation === this.#generation || !wanted.isKept()) return found
+      const found = await this.#scan(target)
+      if (found !== undefined || generation === this.#generation || !target.isRetained()) return found
     }
   }
 
   /** Scans and verifies frames from the preceding index point to the target. Returns undefined if the log changed. */
-  async #walk(wanted: Wanted): Promise<VerifiedChunk | undefined> {
-    const { bad, chunks, loader } = this.#deps
+  async #scan(target: ReadTarget): Promise<VerifiedChunk | undefined> {
+    const { corrupt, chunks, loader } = this.#deps
     const generation = this.#generation
-    const isCurrent = (): boolean => generation === this.#generation && wanted.isKept()
-    const segment = wanted.segment()
+    const isCurrent = (): boolean => generation === this.#generation && target.isRetained()
+    const segment = target.segment()
     if (segment === undefined) return undefined
     try {
       const points = segment.points ?? (await this.#deps.loadPoints(segment))
-      const point = wanted.point(points) ?? { offset: segment.start.offset, index: segment.start.index + 1 }
+      const point = target.point(points) ?? { offset: segment.start.offset, index: segment.start.index + 1 }
       let at = loader.cellStart(points, point)
       while (isCurrent() && at.offset < loader.diskEnd(segment)) {
-        const rot = bad.atOffset(at.offset)
-        if (rot !== undefined && wanted.isInRange(rot)) throw rotError(rot)
-        if (rot !== undefined) {
-          at = { offset: rot.end, index: rot.last + 1 }
+        const corruptRange = corrupt.atOffset(at.offset)
+        if (corruptRange !== undefined && target.isInRange(corruptRange)) throw corruptionError(corruptRange)
+        if (corruptRange !== undefined) {
+          at = { offset: corruptRange.end, index: corruptRange.last + 1 }
           continue
         }
-        const { loan } = wanted
-        const cached = chunks.holding(at.offset)
-        const found = cached === undefined ? await loader.load(segment, at, { points, loan }) : lent(cached, loan)
+        const { lease } = target
+        const cached = chunks.atOffset(at.offset)
+        const found =
+          cached === undefined ? await loader.load(segment, at, { points, lease }) : leaseChunk(cached, lease)
         if (!isCurrent()) return undefined
         if ('frames' in found) {
           chunks.add(found)
-          if (wanted.isIn(found)) return found
+          if (target.isIn(found)) return found
           at = { offset: found.end, index: found.last + 1 }
-        } else if (bad.atOffset(found.offset) === undefined) {
-          bad.add(found)
-          this.#deps.onRot(found)
+        } else if (corrupt.atOffset(found.offset) === undefined) {
+          corrupt.add(found)
+          this.#deps.onCorruption(found)
         }
       }
       return undefined
@@ -219,7 +220,7 @@ export class LogReader {
   }
 }
 
-function rotError(range: BadRange): Error {
+function corruptionError(range: CorruptRange): Error {
   return storeErrors.create(
     'STORE_CORRUPT',
     `entries ${range.first} to ${range.last} (bytes ${range.offset} to ${range.end} of the CommitLog) are corrupt on disk`,

@@ -3,10 +3,10 @@ import { present } from '../../lib/assert.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import { frameIndex, framePreviousCrc, frameTerm, frameTimestampMs } from '../../message/entry-frame.ts'
 import type { LostMessage } from '../../message/lost-entry.ts'
-import type { BadRange, CorruptRanges } from '../segment/corrupt-ranges.ts'
+import type { CorruptRange, CorruptRanges } from '../segment/corrupt-ranges.ts'
 import { storeErrors } from '../common/errors.ts'
 import { type FileSystem, readExactly } from '../fs/file-system.ts'
-import { framesOf, splitFrames } from '../segment/frame-parser.ts'
+import { parseFrames, splitFrames } from '../segment/frame-parser.ts'
 import type { LogOutline } from '../segment/log-outline.ts'
 import { type LogPosition, positionAfter } from '../common/log-position.ts'
 import type { EntryBytes, LogReader } from './log-reader.ts'
@@ -16,10 +16,10 @@ import type { SegmentList } from '../segment/segment-list.ts'
 
 export interface LogRepairDeps {
   readonly fileSystem: FileSystem
-  readonly folder: string
+  readonly directory: string
   readonly outline: LogOutline
   readonly segments: SegmentList
-  readonly bad: CorruptRanges
+  readonly corrupt: CorruptRanges
   readonly reader: LogReader
 }
 
@@ -33,11 +33,11 @@ export class LogRepair {
   }
 
   async run(entries: EntryBytes): Promise<void> {
-    const range = this.#deps.bad.all.find((one) => one.first === entries.first)
+    const range = this.#deps.corrupt.all.find((candidate) => candidate.first === entries.first)
     if (range === undefined || entries.last > range.last) {
-      throw refused(`entries ${entries.first} to ${entries.last} are not in a corrupt range`)
+      throw invalidRepair(`entries ${entries.first} to ${entries.last} are not in a corrupt range`)
     }
-    if (this.#running !== undefined) throw refused('a repair is already in progress')
+    if (this.#running !== undefined) throw invalidRepair('a repair is already in progress')
     const work = this.#repair(range, entries)
     this.#running = work.catch(() => undefined)
     try {
@@ -48,14 +48,14 @@ export class LogRepair {
   }
 
   /** Rereads `range` in case the read error was transient. Entries that verify are no longer marked corrupt. */
-  async readAgain(range: BadRange): Promise<void> {
-    const { bad, outline, reader } = this.#deps
-    if (!bad.all.includes(range)) return
-    bad.repaired(range, range.last + 1, range.end)
+  async recheck(range: CorruptRange): Promise<void> {
+    const { corrupt, outline, reader } = this.#deps
+    if (!corrupt.all.includes(range)) return
+    corrupt.repaired(range, range.last + 1, range.end)
     // Each read detects one range, and the bytes after it may be corrupt too.
-    for (let at = range.offset; at < outline.end.offset; at = bad.atOffset(at)?.end ?? Infinity) {
+    for (let at = range.offset; at < outline.end.offset; at = corrupt.atOffset(at)?.end ?? Infinity) {
       const from = at
-      if ((await this.#sound(() => reader.frameAt(from))) !== undefined) return
+      if ((await this.#readIfValid(() => reader.frameAt(from))) !== undefined) return
     }
   }
 
@@ -64,15 +64,15 @@ export class LogRepair {
    * handled together because their boundary checksums are unknown. Returns false and changes nothing unless `messages`
    * account for all their bytes (`lost-frames.ts`). Throws `RAFT_BAD_ENTRIES` if a neighbouring frame is corrupt too.
    */
-  async giveUp(ranges: readonly BadRange[], messages: readonly LostMessage[]): Promise<boolean> {
+  async markLost(ranges: readonly CorruptRange[], messages: readonly LostMessage[]): Promise<boolean> {
     const { outline, segments } = this.#deps
     const [first, last] = [present(ranges[0], 'damage'), present(ranges.at(-1), 'damage')]
     const before = await this.#before(first)
-    const behind = await this.#behind(last)
-    if (before === undefined || behind === undefined) throw refused('a neighbouring frame is corrupt')
+    const after = await this.#after(last)
+    if (before === undefined || after === undefined) throw invalidRepair('a neighbouring frame is corrupt')
     const ends = new Map(segments.all.flatMap(({ isFull, end }) => (isFull ? [[end.offset, end.crc]] : [])))
     const frames = lostFrames({ ...last, offset: first.offset, first: first.first }, messages, {
-      ...behind,
+      ...after,
       previousCrc: before.crc,
       segmentCrc: (offset) => ends.get(offset),
       termAt: (index) => outline.termAt(index),
@@ -92,19 +92,19 @@ export class LogRepair {
     await this.#running
   }
 
-  async #repair(range: BadRange, entries: EntryBytes): Promise<void> {
-    const { bad, outline, segments, fileSystem, folder } = this.#deps
+  async #repair(range: CorruptRange, entries: EntryBytes): Promise<void> {
+    const { corrupt, outline, segments, fileSystem, directory } = this.#deps
     // Validate offset, index and term here; `#checkEnds` validates the checksum chain.
     const before = { ...outline.start, offset: range.offset, index: range.first - 1, term: 0 }
-    const { first, last: shared, bytes } = this.#sharedPart(entries)
-    const frames = framesOf({ first, last: shared, bytes }, outline.runsBetween(first, shared), before, false)
+    const { first, last: shared, bytes } = this.#matchingPrefix(entries)
+    const frames = parseFrames({ first, last: shared, bytes }, outline.runsBetween(first, shared), before, false)
     const last = frames.at(-1)
-    if (last === undefined) throw refused('no entries')
+    if (last === undefined) throw invalidRepair('no entries')
     const end = positionAfter(last, 0)
     await this.#checkEnds(range, frames[0] ?? last, end)
     const segment = segments.atOffset(range.offset)
-    if (segment === undefined) throw refused('the segment was deleted')
-    const file = await fileSystem.open(`${folder}/${segmentName(segment.start.offset)}`, 'write')
+    if (segment === undefined) throw invalidRepair('the segment was deleted')
+    const file = await fileSystem.open(`${directory}/${segmentName(segment.start.offset)}`, 'write')
     try {
       await file.writev(frames, range.offset - segment.start.offset)
       await file.fdatasync()
@@ -120,52 +120,57 @@ export class LogRepair {
     } finally {
       await file.close()
     }
-    if (bad.all.includes(range)) bad.repaired(range, end.index + 1, end.offset)
+    if (corrupt.all.includes(range)) corrupt.repaired(range, end.index + 1, end.offset)
   }
 
   /** The prefix of the peer's entries whose terms match this log (Log Matching). The peer's log may have diverged. */
-  #sharedPart({ first, bytes }: EntryBytes): EntryBytes {
+  #matchingPrefix({ first, bytes }: EntryBytes): EntryBytes {
     const { outline } = this.#deps
     const frames = splitFrames(bytes)
-    const parting = frames.findIndex((frame) => outline.termAt(frameIndex(frame, 0)) !== frameTerm(frame, 0))
-    const shared = parting < 0 ? frames : frames.slice(0, parting)
-    if (shared.length === 0) throw refused(`entry ${first} has a different term on the peer`)
+    const divergesAt = frames.findIndex((frame) => outline.termAt(frameIndex(frame, 0)) !== frameTerm(frame, 0))
+    const shared = divergesAt < 0 ? frames : frames.slice(0, divergesAt)
+    if (shared.length === 0) throw invalidRepair(`entry ${first} has a different term on the peer`)
     return { first, last: first + shared.length - 1, bytes: shared }
   }
 
   /** Checks that the frames fit between their neighbours in length and checksum chain. */
-  async #checkEnds(range: BadRange, first: Buffer, end: { offset: number; index: number; crc: number }): Promise<void> {
+  async #checkEnds(
+    range: CorruptRange,
+    first: Buffer,
+    end: { offset: number; index: number; crc: number },
+  ): Promise<void> {
     const before = await this.#before(range)
     if (before !== undefined && framePreviousCrc(first, 0) !== before.crc) {
-      throw refused('the first frame does not chain to its predecessor')
+      throw invalidRepair('the first frame does not chain to its predecessor')
     }
     if (end.index < range.last) {
-      if (end.offset >= range.end) throw refused('the frames are too long')
+      if (end.offset >= range.end) throw invalidRepair('the frames are too long')
       return
     }
-    if (end.offset !== range.end) throw refused(`the frames end at ${end.offset}, expected ${range.end}`)
-    const behind = await this.#behind(range)
-    if (behind !== undefined && behind.crc !== end.crc) throw refused('the next frame does not chain to the last frame')
+    if (end.offset !== range.end) throw invalidRepair(`the frames end at ${end.offset}, expected ${range.end}`)
+    const after = await this.#after(range)
+    if (after !== undefined && after.crc !== end.crc)
+      throw invalidRepair('the next frame does not chain to the last frame')
   }
 
   /** The checksum of the frame before the range; undefined if that frame is corrupt. */
-  async #before({ offset }: BadRange): Promise<Pick<LogPosition, 'crc'> | undefined> {
+  async #before({ offset }: CorruptRange): Promise<Pick<LogPosition, 'crc'> | undefined> {
     const { reader, outline } = this.#deps
     if (offset === outline.start.offset) return outline.start
-    const frame = await this.#sound(() => reader.frameAt(offset - 1))
+    const frame = await this.#readIfValid(() => reader.frameAt(offset - 1))
     return frame && positionAfter(frame, 0)
   }
 
   /** The checksum of the range's last frame and an upper bound on its time, from the next frame or the log end. */
-  async #behind({ end }: BadRange): Promise<Pick<LogPosition, 'crc' | 'timestampMs'> | undefined> {
+  async #after({ end }: CorruptRange): Promise<Pick<LogPosition, 'crc' | 'timestampMs'> | undefined> {
     const { reader, outline } = this.#deps
     if (end === outline.end.offset) return outline.end
-    const frame = await this.#sound(() => reader.frameAt(end))
+    const frame = await this.#readIfValid(() => reader.frameAt(end))
     return frame && { crc: framePreviousCrc(frame, 0), timestampMs: frameTimestampMs(frame, 0) }
   }
 
   /** Returns undefined instead of throwing if the frame is corrupt. */
-  async #sound(read: () => Promise<Buffer | undefined>): Promise<Buffer | undefined> {
+  async #readIfValid(read: () => Promise<Buffer | undefined>): Promise<Buffer | undefined> {
     try {
       return await read()
     } catch (error) {
@@ -175,6 +180,6 @@ export class LogRepair {
   }
 }
 
-function refused(message: string): Error {
+function invalidRepair(message: string): Error {
   return storeErrors.create('RAFT_BAD_ENTRIES', message)
 }

@@ -16,10 +16,10 @@ export interface LogStart {
   readonly position: LogPosition
   /** The membership in effect at the log start; undefined for the initial configuration. */
   readonly membership: MembershipBytes | undefined
-  readonly resetting: ResetScope
+  readonly resetting: ReplacementScope
 }
 
-export type ResetScope = false | true | 'front'
+export type ReplacementScope = false | true | 'front'
 
 export class LogStartFile {
   readonly #slots: SlotFile

@@ -9,7 +9,7 @@
  */
 import { FRAME_HEADER_BYTES, frameCrc } from '../../message/entry-frame.ts'
 import { isLost, lostFrame, type LostMessage } from '../../message/lost-entry.ts'
-import type { BadRange } from '../segment/corrupt-ranges.ts'
+import type { CorruptRange } from '../segment/corrupt-ranges.ts'
 import { storeErrors } from '../common/errors.ts'
 
 /** Returns the frame at `offset`, or throws `STORE_LOST` if it is a placeholder. */
@@ -21,7 +21,7 @@ export function unlessLost(frame: Buffer | undefined, offset: number): Buffer | 
   )
 }
 
-export interface Surroundings {
+export interface FrameContext {
   /** Checksum of the preceding frame. */
   readonly previousCrc: number
   /** Checksum of the last frame, as recorded by the following frame or the log end. */
@@ -37,53 +37,53 @@ export interface Surroundings {
  * Returns the placeholders in log order, or undefined if `messages` (in log order) do not account for all of `range`.
  */
 export function lostFrames(
-  range: BadRange,
+  range: CorruptRange,
   messages: readonly LostMessage[],
-  around: Surroundings,
+  context: FrameContext,
 ): readonly Buffer[] | undefined {
   const entries = entriesOf(range, messages)
   if (entries === undefined) return undefined
   const frames: Buffer[] = []
-  let { previousCrc } = around
-  for (const [at, { offset, end, held }] of entries.entries()) {
-    const segmentCrc = around.segmentCrc(end)
-    const crc = at === entries.length - 1 ? around.crc : segmentCrc
+  let { previousCrc } = context
+  for (const [at, { offset, end, contents }] of entries.entries()) {
+    const segmentCrc = context.segmentCrc(end)
+    const crc = at === entries.length - 1 ? context.crc : segmentCrc
     const index = range.first + at
-    const place = {
+    const placement = {
       index,
-      term: around.termAt(index) ?? 0,
+      term: context.termAt(index) ?? 0,
       offset,
-      timestampMs: around.timestampMs,
+      timestampMs: context.timestampMs,
       previousCrc,
       endsSegment: segmentCrc !== undefined,
     }
-    const frame = lostFrame({ place, length: end - offset, messages: held, crc })
+    const frame = lostFrame({ position: placement, length: end - offset, messages: contents, crc })
     previousCrc = frameCrc(frame, 0)
     frames.push(frame)
   }
   return frames
 }
 
-interface Held {
+interface EntryExtent {
   readonly offset: number
   readonly end: number
-  readonly held: readonly LostMessage[]
+  readonly contents: readonly LostMessage[]
 }
 
-function entriesOf(range: BadRange, messages: readonly LostMessage[]): readonly Held[] | undefined {
+function entriesOf(range: CorruptRange, messages: readonly LostMessage[]): readonly EntryExtent[] | undefined {
   const count = range.last - range.first + 1
-  const entries: Held[] = []
+  const entries: EntryExtent[] = []
   let end = range.offset
-  let taken = 0
+  let consumed = 0
   while (end < range.end && entries.length < count) {
     const offset = end
-    const from = taken
+    const from = consumed
     end += FRAME_HEADER_BYTES
-    for (let next = messages[taken]; next?.offset === end; next = messages[taken]) {
+    for (let next = messages[consumed]; next?.offset === end; next = messages[consumed]) {
       end += next.size
-      taken++
+      consumed++
     }
-    entries.push({ offset, end, held: messages.slice(from, taken) })
+    entries.push({ offset, end, contents: messages.slice(from, consumed) })
   }
-  return end === range.end && taken === messages.length && entries.length === count ? entries : undefined
+  return end === range.end && consumed === messages.length && entries.length === count ? entries : undefined
 }

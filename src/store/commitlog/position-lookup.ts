@@ -15,7 +15,7 @@ import {
   headFault,
 } from '../../message/entry-frame.ts'
 import type { FileSystem } from '../fs/file-system.ts'
-import { SCAN_CHUNK_BYTES, likelyFrames } from '../segment/frame-scan.ts'
+import { SCAN_CHUNK_BYTES, candidateFrames } from '../segment/frame-scan.ts'
 import type { LogOutline } from '../segment/log-outline.ts'
 import { type LogPosition, positionAfter } from '../common/log-position.ts'
 import { segmentName } from '../segment/segment.ts'
@@ -26,7 +26,7 @@ import type { VerifiedChunks } from '../segment/verified-chunks.ts'
 
 export interface PositionLookupDeps {
   readonly fileSystem: FileSystem
-  readonly folder: string
+  readonly directory: string
   readonly outline: LogOutline
   readonly segments: SegmentList
   readonly tail: TailCache
@@ -39,7 +39,7 @@ type Read = (target: Uint8Array, offset: number) => number
 
 export class PositionLookup {
   readonly #deps: PositionLookupDeps
-  #isExamining = false
+  #isDetecting = false
 
   constructor(deps: PositionLookupDeps) {
     this.#deps = deps
@@ -49,14 +49,14 @@ export class PositionLookup {
    * The position after the retained entry `index`. If corruption hides it, returns undefined and starts a background
    * read that records the corrupt range for repair.
    */
-  behind(index: number): LogPosition | undefined {
-    const found = known(this.#deps, index) ?? readPosition(this.#deps, index)
-    if (found === undefined) this.#examine(index)
+  after(index: number): LogPosition | undefined {
+    const found = lookupInMemory(this.#deps, index) ?? readPosition(this.#deps, index)
+    if (found === undefined) this.#detectCorruption(index)
     return found
   }
 
   /** The start offset of entry `index`, estimated if it is not in memory. */
-  offsetAbout(index: number): number {
+  estimateOffset(index: number): number {
     const { outline, segments, tail } = this.#deps
     if (index > outline.end.index) return outline.end.offset
     const frame = tail.frame(index)
@@ -66,40 +66,43 @@ export class PositionLookup {
     const point = segment.points?.atIndex(index)
     if (point?.index === index) return point.offset
     // Interpolate, assuming entries of equal size.
-    const share = (index - segment.start.index - 1) / (segment.end.index - segment.start.index)
-    return Math.floor(segment.start.offset + share * (segment.end.offset - segment.start.offset))
+    const fraction = (index - segment.start.index - 1) / (segment.end.index - segment.start.index)
+    return Math.floor(segment.start.offset + fraction * (segment.end.offset - segment.start.offset))
   }
 
-  #examine(index: number): void {
-    if (this.#isExamining) return
-    this.#isExamining = true
+  #detectCorruption(index: number): void {
+    if (this.#isDetecting) return
+    this.#isDetecting = true
     void Promise.resolve(this.#deps.reader.read(index, index, 1))
       // The read only serves to detect corruption. The caller retries after any error.
       .catch(() => undefined)
       .then(() => {
-        this.#isExamining = false
+        this.#isDetecting = false
       })
   }
 }
 
 /** Looks up the position in memory. */
-function known({ outline, segments, tail, chunks }: PositionLookupDeps, index: number): LogPosition | undefined {
+function lookupInMemory(
+  { outline, segments, tail, chunks }: PositionLookupDeps,
+  index: number,
+): LogPosition | undefined {
   assert(index >= outline.start.index && index <= outline.end.index, 'the entry must be in the log')
   if (index === outline.end.index) return outline.end
   if (index === outline.start.index) return outline.start
-  const chunk = chunks.holdingIndex(index)
+  const chunk = chunks.atIndex(index)
   const frame = tail.frame(index) ?? chunk?.frames[index - chunk.first]
   if (frame !== undefined) return positionAfter(frame, 0)
   return segments.all.find((segment) => segment.start.index === index)?.start
 }
 
 function readPosition(
-  { fileSystem, folder, outline, segments, tail }: PositionLookupDeps,
+  { fileSystem, directory, outline, segments, tail }: PositionLookupDeps,
   index: number,
 ): LogPosition | undefined {
   const segment = segments.atIndex(index)
   assert(segment !== undefined, 'every retained entry must be in a segment')
-  const path = `${folder}/${segmentName(segment.start.offset)}`
+  const path = `${directory}/${segmentName(segment.start.offset)}`
   const base = segment.start.offset
   const read: Read = (target, offset) => {
     try {
@@ -156,7 +159,7 @@ function search(
   // Chunks overlap by one header, so that no header is split.
   for (let start = range.offset; start < range.end; start += chunk.length - FRAME_HEADER_BYTES) {
     const length = read(chunk, start)
-    for (const at of likelyFrames(chunk.subarray(0, length), start)) {
+    for (const at of candidateFrames(chunk.subarray(0, length), start)) {
       const frame = frameIndex(chunk, at) === index ? frameAt(read, start + at) : undefined
       if (frame !== undefined) return frame
     }

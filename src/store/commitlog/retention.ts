@@ -40,7 +40,7 @@ export interface RetentionInput {
   /** The offset covered by the durable checkpoint and tables. Nothing beyond it may be deleted. */
   readonly coveredOffset: number
   /** The offset replicated to all followers. Beyond it, only expired segments may be deleted. */
-  readonly heldOffset: number
+  readonly replicatedOffset: number
 }
 
 /** Whether forced deletion is falling behind: disk usage is halfway between `forceUsedRatio` and full. */
@@ -50,14 +50,14 @@ export function isUrgent(diskUsedRatio: number, { forceUsedRatio }: Pick<Retenti
 
 /** The offset below which segments are deleted; undefined if none are. */
 export function retentionOffset(input: RetentionInput, options: RetentionOptions): number | undefined {
-  const { segments, nowMs, agedOffset, diskUsedRatio, coveredOffset, heldOffset } = input
+  const { segments, nowMs, agedOffset, diskUsedRatio, coveredOffset, replicatedOffset } = input
   const isForced = diskUsedRatio > options.forceUsedRatio
-  const isTime = options.deleteHours.includes(input.hour) || diskUsedRatio > options.maxUsedRatio
-  if (!isForced && !isTime) return undefined
+  const isDeletionTime = options.deleteHours.includes(input.hour) || diskUsedRatio > options.maxUsedRatio
+  if (!isForced && !isDeletionTime) return undefined
   let offset: number | undefined
   for (const segment of segments.slice(0, -1).slice(0, options.maxSegments)) {
     const isExpired = segment.endOffset <= agedOffset || nowMs - segment.lastTimestampMs > options.reservedMs
-    if (!isExpired && !(isForced && segment.endOffset <= heldOffset)) break
+    if (!isExpired && !(isForced && segment.endOffset <= replicatedOffset)) break
     if (segment.endOffset > coveredOffset) break
     offset = segment.endOffset
   }
@@ -94,7 +94,7 @@ export function datedSegments(
 
 /** Smaller differences are routine clock adjustments. */
 const JUMP_MS = 60_000
-const BELIEVED_AFTER_MS = 24 * 3_600_000
+const TRUST_JUMP_AFTER_MS = 24 * 3_600_000
 
 /**
  * A clock that keeps wall clock jumps from deleting data. It advances monotonically from the wall time at startup. It
@@ -105,12 +105,12 @@ export class RetentionClock {
   #wallMs: number
   #monotonicMs: number
   /** The last monotonic time at which the wall clock was not ahead. */
-  #inStepMs: number
+  #lastInSyncMs: number
 
   constructor(now: { readonly wallMs: number; readonly monotonicMs: number }) {
     this.#wallMs = now.wallMs
     this.#monotonicMs = now.monotonicMs
-    this.#inStepMs = now.monotonicMs
+    this.#lastInSyncMs = now.monotonicMs
   }
 
   /**
@@ -122,22 +122,22 @@ export class RetentionClock {
     logEndMs: number,
     reservedMs: number,
   ): RetentionClock {
-    const isSuspect = logEndMs > 0 && now.wallMs - logEndMs > Math.max(reservedMs, BELIEVED_AFTER_MS)
+    const isSuspect = logEndMs > 0 && now.wallMs - logEndMs > Math.max(reservedMs, TRUST_JUMP_AFTER_MS)
     return new RetentionClock(isSuspect ? { ...now, wallMs: logEndMs } : now)
   }
 
   /** Must be called periodically, to track how long the wall clock has been ahead. */
   nowMs(now: { readonly wallMs: number; readonly monotonicMs: number }): number {
-    const reckonedMs = this.#wallMs + Math.max(0, now.monotonicMs - this.#monotonicMs)
+    const estimatedMs = this.#wallMs + Math.max(0, now.monotonicMs - this.#monotonicMs)
     this.#monotonicMs = now.monotonicMs
-    if (now.wallMs - reckonedMs < JUMP_MS) this.#inStepMs = now.monotonicMs
-    const isBelieved = now.monotonicMs - this.#inStepMs >= BELIEVED_AFTER_MS
-    this.#wallMs = isBelieved ? now.wallMs : Math.min(now.wallMs, reckonedMs)
+    if (now.wallMs - estimatedMs < JUMP_MS) this.#lastInSyncMs = now.monotonicMs
+    const isTrusted = now.monotonicMs - this.#lastInSyncMs >= TRUST_JUMP_AFTER_MS
+    this.#wallMs = isTrusted ? now.wallMs : Math.min(now.wallMs, estimatedMs)
     return this.#wallMs
   }
 }
 
-interface SeenLog {
+interface LogObservation {
   readonly offset: number
   readonly startOffset: number
   /** Monotonic. */
@@ -148,12 +148,12 @@ interface SeenLog {
  * Tracks a lower bound on segment ages with the monotonic clock. Log timestamps come from past leaders' wall clocks,
  * and one that was a year ahead would block retention for a year. `RetentionClock` handles the local clock.
  */
-export class SeenSegments {
+export class SegmentAgeTracker {
   /** End offsets of sealed segments, ascending, with the time each was first observed. */
   #ends: { readonly offset: number; readonly sinceMs: number }[] = []
 
   /** Records the log start and the end `offset` of the last committed, sealed segment. */
-  look({ offset, startOffset, nowMs }: SeenLog): void {
+  observe({ offset, startOffset, nowMs }: LogObservation): void {
     if (offset > (this.#ends.at(-1)?.offset ?? 0)) this.#ends.push({ offset, sinceMs: nowMs })
     this.#ends = this.#ends.filter((end) => end.offset > startOffset)
   }

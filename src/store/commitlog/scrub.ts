@@ -3,7 +3,7 @@
  */
 import { type Clock, sleep } from '../../lib/clock.ts'
 import { errorCode, toError } from '../../lib/errors.ts'
-import type { EntryPoint } from '../segment/sparse-index.ts'
+import type { IndexPoint } from '../segment/sparse-index.ts'
 import type { LogReader } from './log-reader.ts'
 import type { Segment } from '../segment/segment.ts'
 import type { SegmentList } from '../segment/segment-list.ts'
@@ -67,9 +67,9 @@ export class Scrub {
 
   async #segment(segment: Segment): Promise<void> {
     const { clock, options, reader, segments } = this.#deps
-    let at: EntryPoint | undefined = { offset: segment.start.offset, index: segment.start.index + 1 }
+    let at: IndexPoint | undefined = { offset: segment.start.offset, index: segment.start.index + 1 }
     while (at !== undefined && at.offset < segment.end.offset && segments.all.includes(segment)) {
-      const next: EntryPoint | undefined = await this.#verify(reader, segment, at)
+      const next: IndexPoint | undefined = await this.#verify(reader, segment, at)
       const bytes: number = next === undefined ? 0 : next.offset - at.offset
       this.#verifiedBytes += bytes
       at = next
@@ -77,7 +77,7 @@ export class Scrub {
     }
   }
 
-  async #verify(reader: LogReader, segment: Segment, at: EntryPoint): Promise<EntryPoint | undefined> {
+  async #verify(reader: LogReader, segment: Segment, at: IndexPoint): Promise<IndexPoint | undefined> {
     try {
       return await reader.verify(segment, at)
     } catch (error) {

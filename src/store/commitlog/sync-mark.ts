@@ -9,7 +9,7 @@ import type { Clock, Timer } from '../../lib/clock.ts'
 import { errorCode, toError } from '../../lib/errors.ts'
 import { storeErrors } from '../common/errors.ts'
 import type { FileSystem } from '../fs/file-system.ts'
-import { LACK_OF_ROOM } from '../fs/resource-retry.ts'
+import { EXHAUSTION_CODES } from '../fs/resource-retry.ts'
 import type { LogOutline, MembershipBytes, TermRun } from '../segment/log-outline.ts'
 import { type LogPosition, asPosition, positionFields } from '../common/log-position.ts'
 import { asOutline, outlineFields } from '../segment/segment-index.ts'
@@ -52,7 +52,7 @@ export class SyncMarkFile {
   }
 
   /** False if the data directory was deleted or moved while the node is running. */
-  async hasName(): Promise<boolean> {
+  async exists(): Promise<boolean> {
     // Other disk errors are left to the read and write paths.
     return (await this.#stat().catch(() => true)) !== undefined
   }
@@ -102,7 +102,7 @@ export class SyncMark {
     if (this.#closed) return
     this.#timer ??= this.#deps.clock.after(this.#deps.delayMs, () => {
       this.#timer = undefined
-      this.#follow().catch((error: unknown) => {
+      this.#writeAndCheck().catch((error: unknown) => {
         this.#deps.onFailed(toError(error))
       })
     })
@@ -127,9 +127,9 @@ export class SyncMark {
     await this.#file.close()
   }
 
-  async #follow(): Promise<void> {
+  async #writeAndCheck(): Promise<void> {
     await this.#write()
-    if ((await this.#file.hasName()) || this.#closed) return
+    if ((await this.#file.exists()) || this.#closed) return
     // Data flushed to unlinked files is lost when the process exits.
     throw storeErrors.create('STORE_FILE_MISSING', 'the data directory was deleted or moved while the node was running')
   }
@@ -142,7 +142,7 @@ export class SyncMark {
         await this.#file.advance(content)
       } catch (error) {
         // The old mark remains a valid lower bound; the next flush retries.
-        if (!LACK_OF_ROOM.has(errorCode(error) ?? '')) throw error
+        if (!EXHAUSTION_CODES.has(errorCode(error) ?? '')) throw error
       }
     })
   }

@@ -55,10 +55,10 @@ export class Timeline {
    * `appliedMs` is when the last entry was applied, by the current clock. `queryMs` is the time searched for. If that
    * is in the future too, the local clock may be the wrong one, and all timestamps are taken literally.
    */
-  constructor(history: ClockHistory, times: { nowMs: number; appliedMs: number; askedMs: number }) {
-    const { nowMs, appliedMs, askedMs } = times
+  constructor(history: ClockHistory, times: { nowMs: number; appliedMs: number; queryMs: number }) {
+    const { nowMs, appliedMs, queryMs } = times
     this.steps = [...history.steps, { offset: Infinity, fromMs: history.lastTimestampMs, toMs: appliedMs }]
-    this.horizonMs = askedMs > nowMs + CLOCK_SKEW_MS ? Infinity : Math.max(nowMs, askedMs) + CLOCK_SKEW_MS
+    this.horizonMs = queryMs > nowMs + CLOCK_SKEW_MS ? Infinity : Math.max(nowMs, queryMs) + CLOCK_SKEW_MS
   }
 
   /** The latest possible store time of a record that is stamped `timestampMs` and ends at or before `offset`. */

@@ -77,19 +77,19 @@ export const storeErrors = defineErrors({
 })
 
 /** Whether the error reports corrupt data, repairable or not. */
-export function isRot(thrown: unknown): boolean {
+export function isCorruption(thrown: unknown): boolean {
   const code = errorCode(thrown)
   return code === 'STORE_CORRUPT' || code === 'STORE_LOST'
 }
 
 /** Wraps a system error as `STORE_WRITE_FAILED`. Other errors are returned unchanged. */
-export function asFailure(thrown: unknown): Error {
+export function asWriteFailure(thrown: unknown): Error {
   if (thrown instanceof Error && errorCode(thrown)?.startsWith('E') !== true) return thrown
   return storeErrors.create('STORE_WRITE_FAILED', `disk write failed: ${errorMessage(thrown)}`, thrown)
 }
 
 /** Runs an fsync of `what` and converts a failure to the fatal `STORE_SYNC_FAILED`. */
-export async function synced(what: string, sync: () => Promise<void>): Promise<void> {
+export async function syncOrFail(what: string, sync: () => Promise<void>): Promise<void> {
   try {
     await sync()
   } catch (cause) {

@@ -2,7 +2,7 @@
  * Reads messages through a consume queue (RocketMQ DefaultMessageStore.getMessage): first the units, then their
  * records. Synchronous while the data is in memory; the queue is revalidated after each disk read.
  */
-import type { Loan } from '../../lib/buffer-pool.ts'
+import type { Lease } from '../../lib/buffer-pool.ts'
 import { frameOffset } from '../../message/entry-frame.ts'
 import { isLost } from '../../message/lost-entry.ts'
 import {
@@ -14,10 +14,10 @@ import {
   recordTopicStart,
 } from '../../message/record.ts'
 import type { ConsumeQueue, UnitRun } from './consume-queue.ts'
-import { isRot } from '../common/errors.ts'
+import { isCorruption } from '../common/errors.ts'
 import type { FrameSource } from './log-source.ts'
 import { unlessLost } from '../commitlog/lost-frames.ts'
-import { UNIT_BYTES, isUnitSound, unitOffset, unitSalt, unitSize, unitTagsCode } from '../pages/consume-queue-unit.ts'
+import { UNIT_BYTES, isUnitValid, unitOffset, unitSalt, unitSize, unitTagsCode } from '../pages/consume-queue-unit.ts'
 
 export interface PullRequest {
   readonly topic: string
@@ -31,7 +31,7 @@ export interface PullRequest {
   /** Filters by record content. */
   readonly accept?: ((record: Buffer) => boolean) | undefined
   /** The slices stay valid until this is released, or indefinitely without one. */
-  readonly loan?: Loan
+  readonly lease?: Lease
 }
 
 /** Corresponds to RocketMQ GetMessageStatus. */
@@ -93,8 +93,8 @@ export class QueuePull {
   #frame: Buffer = EMPTY
   #frameOffset = 0
   /** The pending slice of the current frame. Creating a view per record cost a tenth of the pull time. */
-  #takenFrom = 0
-  #takenUntil = 0
+  #sliceStart = 0
+  #sliceEnd = 0
 
   constructor(deps: {
     queue: ConsumeQueue
@@ -142,20 +142,20 @@ export class QueuePull {
         if (found instanceof Promise) return found
         if (!found) return this.#repair()
       }
-      const wait = this.#takeRun()
+      const wait = this.#consumeRun()
       if (wait !== undefined) return wait
     }
     return undefined
   }
 
   /** Consumes one run of units, up to the pull's limits. Returns a promise if a disk read is needed. */
-  #takeRun(): Promise<unknown> | undefined {
+  #consumeRun(): Promise<unknown> | undefined {
     const { bytes, at: from, end } = this.#run
     const { tagsCodes, accept, maxBytes, maxCount } = this.#request
     const { number: queueNumber, minUnitOffset } = this.#queue
     for (let at = from; at < end; at += UNIT_BYTES) {
       if (this.#next >= this.#scanEnd || this.#next >= this.#queue.next) return undefined
-      if (!isUnitSound(bytes, at, unitSalt(queueNumber, this.#next))) return this.#repair()
+      if (!isUnitValid(bytes, at, unitSalt(queueNumber, this.#next))) return this.#repair()
       const size = unitSize(bytes, at)
       if (this.#count > 0 && (this.#count >= maxCount || this.#bytes + size > maxBytes)) {
         this.#isDone = true
@@ -168,17 +168,17 @@ export class QueuePull {
       const offset = unitOffset(bytes, at, minUnitOffset)
       if (!this.#hasFrame(offset)) return this.#readFrame(offset)
       const start = offset - this.#frameOffset
-      if (!this.#isNamed(start, size)) return this.#repair()
+      if (!this.#matchesUnit(start, size)) return this.#repair()
       this.#next++
-      if (accept === undefined || accept(this.#frame.subarray(start, start + size))) this.#take(start, size)
+      if (accept === undefined || accept(this.#frame.subarray(start, start + size))) this.#addRecord(start, size)
     }
     return undefined
   }
 
   /** Adds the record at `start` of the current frame to the result. */
-  #take(start: number, size: number): void {
-    if (start !== this.#takenUntil) this.#beginSlice(start)
-    this.#takenUntil += size
+  #addRecord(start: number, size: number): void {
+    if (start !== this.#sliceEnd) this.#beginSlice(start)
+    this.#sliceEnd += size
     this.#count++
     this.#bytes += size
     this.#status = 'found'
@@ -186,16 +186,16 @@ export class QueuePull {
 
   /** Completes the pending slice and starts a new one. */
   #beginSlice(start: number): void {
-    if (this.#takenUntil > this.#takenFrom) this.#slices.push(this.#frame.subarray(this.#takenFrom, this.#takenUntil))
-    this.#takenFrom = start
-    this.#takenUntil = start
+    if (this.#sliceEnd > this.#sliceStart) this.#slices.push(this.#frame.subarray(this.#sliceStart, this.#sliceEnd))
+    this.#sliceStart = start
+    this.#sliceEnd = start
   }
 
   /** Makes the frame containing `offset` current, if it is in memory. */
   #hasFrame(offset: number): boolean {
     const at = offset - this.#frameOffset
     if (at >= 0 && at < this.#frame.length) return true
-    const frame = this.#log.frameInMemory(offset, this.#request.loan)
+    const frame = this.#log.frameInMemory(offset, this.#request.lease)
     // The disk read path reports the reason.
     if (frame === undefined || isLost(frame)) return false
     this.#useFrame(frame)
@@ -203,8 +203,8 @@ export class QueuePull {
   }
 
   async #readFrame(offset: number): Promise<void> {
-    const found = this.#log.frameAt(offset, this.#request.loan).then((frame) => unlessLost(frame, offset))
-    const frame = await found.catch((error: unknown) => this.#failed(error))
+    const found = this.#log.frameAt(offset, this.#request.lease).then((frame) => unlessLost(frame, offset))
+    const frame = await found.catch((error: unknown) => this.#handleReadError(error))
     if (this.#isDone) return
     if (frame !== undefined) return this.#useFrame(frame)
     // Retention deleted the record. Skip it, as RocketMQ does with MESSAGE_WAS_REMOVING.
@@ -213,8 +213,8 @@ export class QueuePull {
   }
 
   /** Returns the messages before a corrupt one instead of failing the whole pull. */
-  #failed(error: unknown): undefined {
-    if (!isRot(error) || this.#next === this.#request.queueOffset) throw error
+  #handleReadError(error: unknown): undefined {
+    if (!isCorruption(error) || this.#next === this.#request.queueOffset) throw error
     this.#isDone = true
   }
 
@@ -225,7 +225,7 @@ export class QueuePull {
   }
 
   /** Whether the record at `start` of the frame has the topic, queue and queueOffset of the current unit. */
-  #isNamed(start: number, size: number): boolean {
+  #matchesUnit(start: number, size: number): boolean {
     const frame = this.#frame
     const end = start + size
     if (end > frame.length || recordFault(frame, start, end) !== undefined) return false

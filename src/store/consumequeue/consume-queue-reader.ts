@@ -14,7 +14,7 @@ import type { ConsumeQueue, UnitRun } from './consume-queue.ts'
 import type { UnitReader } from './consume-queue-pull.ts'
 import {
   UNIT_BYTES,
-  isUnitSound,
+  isUnitValid,
   unitOffset,
   unitSalt,
   unitSize,
@@ -35,7 +35,7 @@ import type { PageStore } from '../pages/page-store.ts'
 import { newPage } from './page-writer.ts'
 
 /** A decoded unit: the location and tag hash of a record. */
-export interface UnitPlace {
+export interface QueueUnit {
   readonly offset: number
   readonly size: number
   readonly tagsCode: number
@@ -47,7 +47,7 @@ export interface UnitRange {
 }
 
 /** Pages to read ahead. One read per page of 254 messages cost 5% of consumer throughput. */
-const PAGES_AHEAD = 15
+const READ_AHEAD_PAGES = 15
 
 export class ConsumeQueueReader implements UnitReader {
   readonly #pages: PageStore
@@ -71,8 +71,8 @@ export class ConsumeQueueReader implements UnitReader {
     const pageStart = pageIndex * UNITS_PER_PAGE
     const page = this.#pages.cached(pageNumber, queueOffset)
     if (page === undefined) {
-      const behind = this.#pagesAhead(queue, pageIndex, pageNumber)
-      return this.#pages.read(pageNumber, writtenOf(queue, pageIndex), behind).then(() => true)
+      const readAhead = this.#readAheadPages(queue, pageIndex, pageNumber)
+      return this.#pages.read(pageNumber, writtenEnd(queue, pageIndex), readAhead).then(() => true)
     }
     run.bytes = page.bytes
     run.at = unitAt(queueOffset)
@@ -84,18 +84,18 @@ export class ConsumeQueueReader implements UnitReader {
    * The written ends of the pages to read ahead: those of this queue that follow on disk. Read-ahead requires the
    * previous page to be cached, which excludes binary searches and a thrashing cache.
    */
-  #pagesAhead(queue: ConsumeQueue, pageIndex: number, pageNumber: number): number[] {
+  #readAheadPages(queue: ConsumeQueue, pageIndex: number, pageNumber: number): number[] {
     const before = queue.pageNumber(pageIndex - 1)
     if (before === undefined || !this.#pages.cache.has(before)) return []
     const ahead: number[] = []
-    for (let at = 1; at <= PAGES_AHEAD && queue.pageNumber(pageIndex + at) === pageNumber + at; at++) {
-      if ((pageIndex + at) * UNITS_PER_PAGE < queue.written) ahead.push(writtenOf(queue, pageIndex + at))
+    for (let at = 1; at <= READ_AHEAD_PAGES && queue.pageNumber(pageIndex + at) === pageNumber + at; at++) {
+      if ((pageIndex + at) * UNITS_PER_PAGE < queue.written) ahead.push(writtenEnd(queue, pageIndex + at))
     }
     return ahead
   }
 
   /** The unit at `queueOffset`; undefined if it is out of range or cannot be rebuilt. */
-  async unit(queue: ConsumeQueue, queueOffset: number): Promise<UnitPlace | undefined> {
+  async unit(queue: ConsumeQueue, queueOffset: number): Promise<QueueUnit | undefined> {
     const run: UnitRun = { bytes: Buffer.alloc(0), at: 0, end: 0 }
     for (let repairs = 0; repairs < 2; ) {
       if (queue.isRemoved || queueOffset < queue.min || queueOffset >= queue.next) return undefined
@@ -107,7 +107,7 @@ export class ConsumeQueueReader implements UnitReader {
         }
         if (!found) return undefined
       }
-      if (isUnitSound(run.bytes, run.at, unitSalt(queue.number, queueOffset))) {
+      if (isUnitValid(run.bytes, run.at, unitSalt(queue.number, queueOffset))) {
         const { bytes, at } = run
         const offset = unitOffset(bytes, at, queue.minUnitOffset)
         return { offset, size: unitSize(bytes, at), tagsCode: unitTagsCode(bytes, at) }
@@ -119,14 +119,14 @@ export class ConsumeQueueReader implements UnitReader {
   }
 
   /** The units in `range`, stopping at the first one that does not exist. */
-  async unitsOf(queue: ConsumeQueue, { from, count }: UnitRange): Promise<UnitPlace[]> {
-    const places: UnitPlace[] = []
-    for (let queueOffset = from; places.length < count; queueOffset++) {
-      const place = await this.unit(queue, queueOffset)
-      if (place === undefined) break
-      places.push(place)
+  async unitsOf(queue: ConsumeQueue, { from, count }: UnitRange): Promise<QueueUnit[]> {
+    const units: QueueUnit[] = []
+    for (let queueOffset = from; units.length < count; queueOffset++) {
+      const position = await this.unit(queue, queueOffset)
+      if (position === undefined) break
+      units.push(position)
     }
-    return places
+    return units
   }
 
   /** The store time of a page's first unit; undefined if it must be read from the record. */
@@ -136,7 +136,7 @@ export class ConsumeQueueReader implements UnitReader {
     const pageNumber = queue.pageNumber(pageIndex)
     if (pageNumber === undefined || queue.isRemoved) return undefined
     const pageStart = pageIndex * UNITS_PER_PAGE
-    const through = writtenOf(queue, pageIndex)
+    const through = writtenEnd(queue, pageIndex)
     const page = this.#pages.cached(pageNumber, pageStart) ?? (await this.#pages.read(pageNumber, through))
     return readPageHeader(page.bytes, queue.number, pageIndex)?.firstTimestampMs
   }
@@ -158,30 +158,30 @@ export class ConsumeQueueReader implements UnitReader {
 
   async #repair(queue: ConsumeQueue, pageIndex: number, pageNumber: number): Promise<void> {
     const first = Math.max(queue.min, pageIndex * UNITS_PER_PAGE)
-    const end = writtenOf(queue, pageIndex)
+    const end = writtenEnd(queue, pageIndex)
     const from = (await this.#offsetBefore(queue, pageIndex)) ?? this.#log.startOffset
     const until = Math.min(await this.#offsetFrom(queue, end), this.#derivedEnd())
     const units = Buffer.alloc(Math.max(0, end - first) * UNIT_BYTES)
     let firstTimestampMs = 0
     await scanFramesFrom(this.#log, from, (frame) => {
       if (frameOffset(frame, 0) >= until) return false
-      for (const { topic, queueId, queueOffset: place, offset, size, tagsCode } of lostMessages(frame)) {
-        if (place < first || place >= end || queueId !== queue.queueId || topic !== queue.topic) continue
-        if (place === first) firstTimestampMs = frameTimestampMs(frame, 0)
-        writeUnit(units, (place - first) * UNIT_BYTES, offset, size, tagsCode, unitSalt(queue.number, place))
+      for (const { topic, queueId, queueOffset: position, offset, size, tagsCode } of lostMessages(frame)) {
+        if (position < first || position >= end || queueId !== queue.queueId || topic !== queue.topic) continue
+        if (position === first) firstTimestampMs = frameTimestampMs(frame, 0)
+        writeUnit(units, (position - first) * UNIT_BYTES, offset, size, tagsCode, unitSalt(queue.number, position))
       }
       if (isLost(frame)) return true
       const frameEnd = frameLength(frame, 0)
       for (let at = frameRecordsStart(frame, 0); at < frameEnd; at += recordSize(frame, at)) {
         if (recordFault(frame, at, frameEnd) !== undefined) break
-        const place = recordQueueOffset(frame, at)
-        if (place < first || place >= end || recordOffset(frame, at) >= until) continue
+        const position = recordQueueOffset(frame, at)
+        if (position < first || position >= end || recordOffset(frame, at) >= until) continue
         if (recordQueueId(frame, at) !== queue.queueId || recordTopic(frame, at) !== queue.topic) continue
-        if (place === first) firstTimestampMs = recordStoreTimestampMs(frame, at)
-        const salt = unitSalt(queue.number, place)
+        if (position === first) firstTimestampMs = recordStoreTimestampMs(frame, at)
+        const salt = unitSalt(queue.number, position)
         writeUnit(
           units,
-          (place - first) * UNIT_BYTES,
+          (position - first) * UNIT_BYTES,
           recordOffset(frame, at),
           recordSize(frame, at),
           recordTagsCode(frame, at),
@@ -203,27 +203,27 @@ export class ConsumeQueueReader implements UnitReader {
   /** Where the scan starts: the record of the unit before the page, if that unit is valid. */
   async #offsetBefore(queue: ConsumeQueue, pageIndex: number): Promise<number | undefined> {
     const last = pageIndex * UNITS_PER_PAGE - 1
-    return last < queue.min ? undefined : this.#soundOffset(queue, last)
+    return last < queue.min ? undefined : this.#validOffset(queue, last)
   }
 
   /** Where the scan ends: the record of the unit after the page, or Infinity. */
   async #offsetFrom(queue: ConsumeQueue, queueOffset: number): Promise<number> {
-    return queueOffset >= queue.next ? Infinity : ((await this.#soundOffset(queue, queueOffset)) ?? Infinity)
+    return queueOffset >= queue.next ? Infinity : ((await this.#validOffset(queue, queueOffset)) ?? Infinity)
   }
 
   /** The record offset of the unit at `queueOffset` if it is valid, without attempting a repair. */
-  async #soundOffset(queue: ConsumeQueue, queueOffset: number): Promise<number | undefined> {
+  async #validOffset(queue: ConsumeQueue, queueOffset: number): Promise<number | undefined> {
     const run: UnitRun = { bytes: Buffer.alloc(0), at: 0, end: 0 }
     for (;;) {
       const found = queue.findInMemory(queueOffset, run) || this.find(queue, queueOffset, run)
       if (found instanceof Promise) await found
-      else if (!found || !isUnitSound(run.bytes, run.at, unitSalt(queue.number, queueOffset))) return undefined
+      else if (!found || !isUnitValid(run.bytes, run.at, unitSalt(queue.number, queueOffset))) return undefined
       else return unitOffset(run.bytes, run.at, queue.minUnitOffset)
     }
   }
 }
 
 /** The queueOffset below which this page's units are on disk. */
-function writtenOf(queue: ConsumeQueue, pageIndex: number): number {
+function writtenEnd(queue: ConsumeQueue, pageIndex: number): number {
   return Math.min(queue.written, (pageIndex + 1) * UNITS_PER_PAGE)
 }

@@ -76,13 +76,13 @@ export class ConsumeQueue {
   #written: number
   #pagedTo: number
   /** `next` in the checkpoint in progress, and in the last durable one. */
-  #cutNext: number
+  #capturedNext: number
   #savedNext: number
   #pages: Uint32Array
   #pageCount: number
   #firstPageIndex: number
   /** Pages below this index have a header on disk. */
-  #headered: number
+  #headersWrittenTo: number
   /** Pages below this index are listed in the checkpoint. */
   #savedPages: number
   #saved: boolean
@@ -101,14 +101,14 @@ export class ConsumeQueue {
     this.#next = state.next
     this.#written = state.next - (state.tail?.bytes.length ?? 0) / UNIT_BYTES
     this.#pagedTo = this.#written
-    this.#cutNext = state.next
+    this.#capturedNext = state.next
     this.#savedNext = state.next
     this.#minUnitOffset = state.minUnitOffset
     this.#pages = state.pages.length === 0 ? NO_PAGES : Uint32Array.from(state.pages)
     this.#pageCount = state.pages.length
     this.#firstPageIndex = state.firstPageIndex
-    this.#headered = state.firstPageIndex + state.pages.length
-    this.#savedPages = this.#headered
+    this.#headersWrittenTo = state.firstPageIndex + state.pages.length
+    this.#savedPages = this.#headersWrittenTo
     this.#saved = isSaved
     if (state.tail === undefined) return
     const { bytes, firstTimestampMs } = state.tail
@@ -154,8 +154,8 @@ export class ConsumeQueue {
     return this.#last
   }
   /** The index of the first page without a header on disk. */
-  get headered(): number {
-    return this.#headered
+  get headersWrittenTo(): number {
+    return this.#headersWrittenTo
   }
   /** Whether the queue is in the checkpoint. */
   get isSaved(): boolean {
@@ -174,28 +174,28 @@ export class ConsumeQueue {
   append(offset: number, size: number, tagsCode: number, storeTimestampMs: number): number {
     const queueOffset = this.#next
     if (this.#min === queueOffset) this.#minUnitOffset = offset
-    let grown = 0
+    let allocatedBytes = 0
     let chunk = this.#last
     if (chunk === undefined || queueOffset % UNITS_PER_PAGE === 0) {
       // A queue that filled two pages since the last checkpoint will probably fill this one too.
-      const page = this.#chunks.length > 1 ? this.#blocks.take(PAGE_BYTES) : undefined
+      const page = this.#chunks.length > 1 ? this.#blocks.acquire(PAGE_BYTES) : undefined
       const bytes = page?.bytes.subarray(PAGE_HEADER_BYTES) ?? newBytes(SMALLEST_CHUNK_UNITS)
       chunk = { first: queueOffset, firstTimestampMs: storeTimestampMs, count: 0, bytes, page }
       this.#last = chunk
       this.#chunks.push(chunk)
-      grown = chunk.bytes.length
+      allocatedBytes = chunk.bytes.length
     } else if ((chunk.count + 1) * UNIT_BYTES > chunk.bytes.length) {
       const units = Math.min(chunk.count * 2, UNITS_PER_PAGE - (chunk.first % UNITS_PER_PAGE))
       const bytes = newBytes(units)
       bytes.set(chunk.bytes)
-      grown = bytes.length - chunk.bytes.length
+      allocatedBytes = bytes.length - chunk.bytes.length
       // Units are immutable, so existing references to the old buffer stay valid.
       chunk.bytes = bytes
     }
     writeUnit(chunk.bytes, chunk.count * UNIT_BYTES, offset, size, tagsCode, unitSalt(this.number, queueOffset))
     chunk.count++
     this.#next = queueOffset + 1
-    return grown
+    return allocatedBytes
   }
 
   /**
@@ -242,22 +242,22 @@ export class ConsumeQueue {
    * Captures the queue for a checkpoint: its full pages, or all unwritten units with `includeTail`. Returns whether
    * there is anything to write.
    */
-  cut(isWhole: boolean): boolean {
-    this.#cutNext = this.#next
-    this.#pagedTo = isWhole ? this.#next : Math.max(this.#written, this.#next - (this.#next % UNITS_PER_PAGE))
+  capture(includeTail: boolean): boolean {
+    this.#capturedNext = this.#next
+    this.#pagedTo = includeTail ? this.#next : Math.max(this.#written, this.#next - (this.#next % UNITS_PER_PAGE))
     return this.#pagedTo > this.#written
   }
 
   /** Records that the units below `pagedTo` and their page headers are written. */
   markWritten(): void {
     this.#written = this.#pagedTo
-    this.#headered = Math.max(this.#headered, pageIndexOf(this.#written - 1) + 1)
+    this.#headersWrittenTo = Math.max(this.#headersWrittenTo, pageIndexOf(this.#written - 1) + 1)
   }
 
   /** Records that the last captured checkpoint is durable. */
   markSaved(): void {
     this.#saved = true
-    this.#savedNext = this.#cutNext
+    this.#savedNext = this.#capturedNext
     this.#savedPages = Math.max(this.#savedPages, this.pageEnd)
   }
 
@@ -273,7 +273,7 @@ export class ConsumeQueue {
       const isOpen = end === this.#next && end % UNITS_PER_PAGE !== 0
       if (end > this.#written || (isOpen && !alsoTail)) break
       visit?.(chunk)
-      chunk.page?.letGo()
+      chunk.page?.release()
       freed += chunk.bytes.length
       dropped++
     }

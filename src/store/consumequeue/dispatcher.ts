@@ -6,7 +6,7 @@
 import { assert } from '../../lib/assert.ts'
 import { frameTimestampMs } from '../../message/entry-frame.ts'
 import { lostMessages } from '../../message/lost-entry.ts'
-import { findProperty, locateIndexed, PropertyName, type IndexedPlaces } from '../../message/properties.ts'
+import { findProperty, locateIndexed, PropertyName, type IndexedRanges } from '../../message/properties.ts'
 import {
   recordFault,
   recordOffset,
@@ -22,11 +22,11 @@ import {
 import { SystemTopic } from '../../message/topic-name.ts'
 import { SysFlag, takesQueueOffset, transactionType } from '../../message/sys-flag.ts'
 import { javaHashCode, javaHashCodeOfBytes } from '../../message/tags-code.ts'
-import type { BadRange } from '../segment/corrupt-ranges.ts'
+import type { CorruptRange } from '../segment/corrupt-ranges.ts'
 import type { ConsumeQueue } from './consume-queue.ts'
 import { type ConsumeQueues, newTopic, type TopicQueues } from './consume-queues.ts'
 import { type PendingTimer, timerKeyHashOfBytes } from '../metadata/timer-rows.ts'
-import { isSame } from './topic-table.ts'
+import { bytesEqual } from './topic-table.ts'
 
 /** Receives key index entries. */
 export interface KeySink {
@@ -40,7 +40,7 @@ export interface TimerSink {
 }
 
 /** A queue that received messages. Held pulls for queueOffsets below `next` can be resumed. */
-export interface Touched {
+export interface TouchedQueue {
   readonly topic: string
   readonly queueId: number
   readonly next: number
@@ -51,13 +51,13 @@ export interface DispatcherDeps {
   readonly keys: KeySink
   readonly timers: TimerSink | undefined
   /** Log ranges whose records are lost, ascending (`unrecoverable-entries.ts`). */
-  readonly givenUp: readonly Pick<BadRange, 'offset' | 'end'>[]
+  readonly unrecoverable: readonly Pick<CorruptRange, 'offset' | 'end'>[]
   /** Called after a unit was appended, with the number of bytes allocated for it. */
-  readonly dirtied: (queue: ConsumeQueue, grownBytes: number) => void
+  readonly onUnitAppended: (queue: ConsumeQueue, grownBytes: number) => void
 }
 
 /** The queueOffset, CommitLog offset and store time of a record. */
-interface Reached {
+interface RecordPosition {
   readonly queueOffset: number
   readonly offset: number
   readonly timestampMs: number
@@ -77,7 +77,14 @@ export class Dispatcher {
   /** The location of that topic name. Each `dispatch` resets the length to -1, because topics may have been deleted. */
   #topicStart = 0
   #topicLength = -1
-  readonly #places: IndexedPlaces = { tags: -1, tagsEnd: -1, keys: -1, keysEnd: -1, uniqueKey: -1, uniqueKeyEnd: -1 }
+  readonly #propertySpans: IndexedRanges = {
+    tags: -1,
+    tagsEnd: -1,
+    keys: -1,
+    keysEnd: -1,
+    uniqueKey: -1,
+    uniqueKeyEnd: -1,
+  }
   /** Java hash code of `topic#`, the seed for key hashes. */
   #keySeed = 0
   #tagSeed = 0
@@ -101,7 +108,7 @@ export class Dispatcher {
       const fault = recordFault(bytes, at, end)
       assert(fault === undefined, 'invalid record in a committed entry: %', fault)
       const size = recordSize(bytes, at)
-      this.#record(bytes, at, size, touched, round)
+      this.#dispatchRecord(bytes, at, size, touched, round)
       logEnd = recordOffset(bytes, at) + size
       at += size
     }
@@ -109,36 +116,36 @@ export class Dispatcher {
   }
 
   /** Dispatches a placeholder for a lost entry. Its messages keep their queueOffsets and original log offsets. */
-  lost(frame: Buffer, touched: ConsumeQueue[], round: number): void {
-    const { queues, dirtied } = this.#deps
+  dispatchLost(frame: Buffer, touched: ConsumeQueue[], round: number): void {
+    const { queues, onUnitAppended } = this.#deps
     const timestampMs = frameTimestampMs(frame, 0)
     for (const { topic, queueId, queueOffset, offset, size, tagsCode } of lostMessages(frame)) {
       if (offset < this.logStart) continue
       const queue = queues.queue(topic, queueId) ?? queues.create(topic, queueId, queueOffset)
-      this.#reach(queue, { queueOffset, offset, timestampMs })
-      dirtied(queue, queue.append(offset, size, tagsCode, timestampMs))
+      this.#fillLostGap(queue, { queueOffset, offset, timestampMs })
+      onUnitAppended(queue, queue.append(offset, size, tagsCode, timestampMs))
       touch(queue, touched, round)
     }
   }
 
-  #record(bytes: Buffer, at: number, size: number, touched: ConsumeQueue[], round: number): void {
+  #dispatchRecord(bytes: Buffer, at: number, size: number, touched: ConsumeQueue[], round: number): void {
     const offset = recordOffset(bytes, at)
     if (offset < this.logStart) return
     const sysFlag = recordSysFlag(bytes, at)
     const topicStart = recordTopicStart(bytes, at)
     const topicLength = topicLengthBefore(bytes, at, topicStart)
-    this.#enter(bytes, topicStart, topicLength)
+    this.#selectTopic(bytes, topicStart, topicLength)
     const timestampMs = recordStoreTimestampMs(bytes, at)
     const isIndexed = transactionType(sysFlag) !== SysFlag.transactionRollback
     const tags = this.#scan(bytes, topicStart + topicLength + 2, at + size, isIndexed ? offset : -1, timestampMs)
     if (!takesQueueOffset(sysFlag)) return
 
-    if (this.#isTimerTopic) this.#timer(bytes, at, size, offset)
+    if (this.#isTimerTopic) this.#indexTimer(bytes, at, size, offset)
     const queueId = recordQueueId(bytes, at)
     const queueOffset = recordQueueOffset(bytes, at)
-    const queue = this.#find(bytes, topicStart, topicLength, queueId, queueOffset)
-    if (queueOffset !== queue.next) this.#reach(queue, { queueOffset, offset, timestampMs })
-    this.#deps.dirtied(queue, queue.append(offset, size, tags, timestampMs))
+    const queue = this.#findQueue(bytes, topicStart, topicLength, queueId, queueOffset)
+    if (queueOffset !== queue.next) this.#fillLostGap(queue, { queueOffset, offset, timestampMs })
+    this.#deps.onUnitAppended(queue, queue.append(offset, size, tags, timestampMs))
     touch(queue, touched, round)
   }
 
@@ -146,12 +153,12 @@ export class Dispatcher {
    * Fills a gap in `queue` up to `queueOffset` if an earlier unrecoverable range explains it. The new units point into
    * that range, so that readers get a corruption error.
    */
-  #reach(queue: ConsumeQueue, { queueOffset, offset, timestampMs }: Reached): void {
-    const before = this.#deps.givenUp.filter((lost) => lost.end <= offset)
-    const lostBytes = before.reduce((sum, lost) => sum + lost.end - lost.offset, 0)
+  #fillLostGap(queue: ConsumeQueue, { queueOffset, offset, timestampMs }: RecordPosition): void {
+    const before = this.#deps.unrecoverable.filter((dispatchLost) => dispatchLost.end <= offset)
+    const lostBytes = before.reduce((sum, dispatchLost) => sum + dispatchLost.end - dispatchLost.offset, 0)
     const last = before.at(-1)
     if (last !== undefined && queueOffset - queue.next <= lostBytes) {
-      while (queue.next < queueOffset) this.#deps.dirtied(queue, queue.append(last.offset, 1, 0, timestampMs))
+      while (queue.next < queueOffset) this.#deps.onUnitAppended(queue, queue.append(last.offset, 1, 0, timestampMs))
     }
     const { topic, queueId, next } = queue
     // One leader at a time assigns queueOffsets in log order, so any other gap is a bug.
@@ -167,11 +174,11 @@ export class Dispatcher {
   }
 
   /** Makes the record's topic current. */
-  #enter(bytes: Buffer, start: number, length: number): void {
-    if (length === this.#topicLength && isSame(bytes, this.#topicStart, bytes, start, length)) return
+  #selectTopic(bytes: Buffer, start: number, length: number): void {
+    if (length === this.#topicLength && bytesEqual(bytes, this.#topicStart, bytes, start, length)) return
     this.#topicStart = start
     this.#topicLength = length
-    this.#topic = this.#deps.queues.topicOf(bytes, start, length) ?? this.#named(bytes, start, length)
+    this.#topic = this.#deps.queues.topicOf(bytes, start, length) ?? this.#topicByName(bytes, start, length)
     this.#keySeed = javaHashCode('#', this.#topic.hash)
     this.#tagSeed = javaHashCode(TAG_PREFIX, this.#keySeed)
     this.#isTimerTopic = this.#topic.hash === TIMER_TOPIC.hash && this.#topic.topic === TIMER_TOPIC.topic
@@ -179,12 +186,18 @@ export class Dispatcher {
   }
 
   /** Fallback for a topic without queues, or with a name that is not valid UTF-8. */
-  #named(bytes: Buffer, start: number, length: number): TopicQueues {
+  #topicByName(bytes: Buffer, start: number, length: number): TopicQueues {
     const name = bytes.toString('utf8', start, start + length)
     return this.#deps.queues.topic(name) ?? newTopic(name)
   }
 
-  #find(bytes: Buffer, topicStart: number, topicLength: number, queueId: number, queueOffset: number): ConsumeQueue {
+  #findQueue(
+    bytes: Buffer,
+    topicStart: number,
+    topicLength: number,
+    queueId: number,
+    queueOffset: number,
+  ): ConsumeQueue {
     if (this.#queue?.queueId === queueId) return this.#queue
     let queue = this.#topic.queues.get(queueId)
     if (queue === undefined) {
@@ -202,36 +215,36 @@ export class Dispatcher {
 
   /** Indexes the record's keys (unless `offset` is -1) and returns its tags code, in one pass over the properties. */
   #scan(bytes: Buffer, start: number, end: number, offset: number, timestampMs: number): number {
-    const places = this.#places
-    locateIndexed(bytes, start, end, places)
+    const spans = this.#propertySpans
+    locateIndexed(bytes, start, end, spans)
     if (offset >= 0) {
-      if (places.uniqueKey >= 0) this.#key(bytes, places.uniqueKey, places.uniqueKeyEnd, offset, timestampMs)
-      let from = places.keys
-      for (let i = from; from >= 0 && i <= places.keysEnd; i++) {
-        if (i < places.keysEnd && bytes[i] !== SPACE) continue
-        if (i > from) this.#key(bytes, from, i, offset, timestampMs)
+      if (spans.uniqueKey >= 0) this.#indexKey(bytes, spans.uniqueKey, spans.uniqueKeyEnd, offset, timestampMs)
+      let from = spans.keys
+      for (let i = from; from >= 0 && i <= spans.keysEnd; i++) {
+        if (i < spans.keysEnd && bytes[i] !== SPACE) continue
+        if (i > from) this.#indexKey(bytes, from, i, offset, timestampMs)
         from = i + 1
       }
-      if (places.tags >= 0) this.#tag(bytes, places, offset, timestampMs)
+      if (spans.tags >= 0) this.#indexTag(bytes, spans, offset, timestampMs)
     }
-    return places.tags >= 0 ? javaHashCodeOfBytes(bytes, places.tags, places.tagsEnd) : 0
+    return spans.tags >= 0 ? javaHashCodeOfBytes(bytes, spans.tags, spans.tagsEnd) : 0
   }
 
   /** Requires `#scan` to have located this record's properties. */
-  #timer(bytes: Buffer, at: number, size: number, offset: number): void {
+  #indexTimer(bytes: Buffer, at: number, size: number, offset: number): void {
     const properties = bytes.subarray(recordPropertiesStart(bytes, at), at + size)
     const dueMs = Number(findProperty(properties, PropertyName.TIMER_OUT_MS) ?? Number.NaN)
     if (!Number.isSafeInteger(dueMs) || dueMs < 0) return
-    const { uniqueKey, uniqueKeyEnd } = this.#places
+    const { uniqueKey, uniqueKeyEnd } = this.#propertySpans
     const keyHash = uniqueKey < 0 ? 0 : timerKeyHashOfBytes(bytes, uniqueKey, uniqueKeyEnd)
     this.#deps.timers?.add({ dueMs, offset, keyHash })
   }
 
-  #key(bytes: Buffer, start: number, end: number, offset: number, timestampMs: number): void {
+  #indexKey(bytes: Buffer, start: number, end: number, offset: number, timestampMs: number): void {
     this.#deps.keys.add(javaHashCodeOfBytes(bytes, start, end, this.#keySeed), offset, timestampMs)
   }
 
-  #tag(bytes: Buffer, { tags, tagsEnd }: IndexedPlaces, offset: number, timestampMs: number): void {
+  #indexTag(bytes: Buffer, { tags, tagsEnd }: IndexedRanges, offset: number, timestampMs: number): void {
     this.#deps.keys.add(javaHashCodeOfBytes(bytes, tags, tagsEnd, this.#tagSeed), offset, timestampMs)
   }
 }
@@ -244,7 +257,7 @@ function touch(queue: ConsumeQueue, touched: ConsumeQueue[], round: number): voi
 
 /** The tags code of the record at `at`. */
 export function recordTagsCode(bytes: Buffer, at: number): number {
-  const places: IndexedPlaces = { tags: -1, tagsEnd: -1, keys: -1, keysEnd: -1, uniqueKey: -1, uniqueKeyEnd: -1 }
-  locateIndexed(bytes, recordPropertiesStart(bytes, at), at + recordSize(bytes, at), places)
-  return places.tags >= 0 ? javaHashCodeOfBytes(bytes, places.tags, places.tagsEnd) : 0
+  const spans: IndexedRanges = { tags: -1, tagsEnd: -1, keys: -1, keysEnd: -1, uniqueKey: -1, uniqueKeyEnd: -1 }
+  locateIndexed(bytes, recordPropertiesStart(bytes, at), at + recordSize(bytes, at), spans)
+  return spans.tags >= 0 ? javaHashCodeOfBytes(bytes, spans.tags, spans.tagsEnd) : 0
 }

@@ -1,5 +1,5 @@
 /** The CommitLog interface used by the consume queues and indexes. */
-import type { Loan } from '../../lib/buffer-pool.ts'
+import type { Lease } from '../../lib/buffer-pool.ts'
 import { frameOffset } from '../../message/entry-frame.ts'
 
 /** A source of verified frames. */
@@ -8,12 +8,12 @@ export interface FrameSource {
    * The frame containing byte `offset`, if it is in memory. Valid until `lease` is released, or indefinitely without
    * one. Hot path: called per pulled message.
    */
-  frameInMemory(offset: number, loan?: Loan): Buffer | undefined
+  frameInMemory(offset: number, lease?: Lease): Buffer | undefined
   /**
    * Like `frameInMemory`, but reads from disk and caches the following frames. Returns undefined if the offset is not
    * in the log. Rejects with `STORE_CORRUPT`.
    */
-  frameAt(offset: number, loan?: Loan): Promise<Buffer | undefined>
+  frameAt(offset: number, lease?: Lease): Promise<Buffer | undefined>
 }
 
 export interface LogSource extends FrameSource {

@@ -19,7 +19,7 @@ export class MessageAgeTracker {
   }
 
   /** Records the current end of the queue. Must be called periodically. */
-  look(end: number, nowMs: number): void {
+  observe(end: number, nowMs: number): void {
     const ends = this.#ends
     const last = ends.at(-1)
     const isDue = last === undefined || nowMs - last.atMs >= this.#longestMs * STEP
@@ -30,8 +30,8 @@ export class MessageAgeTracker {
 
   /** A lower bound on the message's age. */
   ageMs(queueOffset: number, nowMs: number): number {
-    const seen = this.#ends.find(({ end }) => queueOffset < end)
-    return seen === undefined ? 0 : nowMs - seen.atMs
+    const sample = this.#ends.find(({ end }) => queueOffset < end)
+    return sample === undefined ? 0 : nowMs - sample.atMs
   }
 
   /** An upper bound on the message's age; Infinity if it predates the first observation. */

@@ -16,16 +16,20 @@ import {
 import type { PageStore, PageWrite } from '../pages/page-store.ts'
 
 /** Writes per fsync batch: 8 MiB of disk I/O if each touches a different page. */
-const WRITES_AT_A_TIME = 2_048
-const PAGES_TOGETHER = 64
+const WRITES_PER_BATCH = 2_048
+const PAGES_PER_SLAB = 64
 
 /**
  * Captures each queue (`ConsumeQueue.capture`) and allocates its missing pages. Returns the queues with data to write.
  */
-export function cutPages(queues: Iterable<ConsumeQueue>, pages: PageStore, isWhole: boolean): readonly ConsumeQueue[] {
+export function capturePages(
+  queues: Iterable<ConsumeQueue>,
+  pages: PageStore,
+  includeTail: boolean,
+): readonly ConsumeQueue[] {
   const written: ConsumeQueue[] = []
   for (const queue of queues) {
-    if (queue.isRemoved || !queue.cut(isWhole)) continue
+    if (queue.isRemoved || !queue.capture(includeTail)) continue
     written.push(queue)
     for (let pageIndex = pageIndexOf(queue.written); pageIndex <= pageIndexOf(queue.pagedTo - 1); pageIndex++) {
       if (queue.pageNumber(pageIndex) === undefined) queue.addPage(pageIndex, pages.allocate())
@@ -36,7 +40,7 @@ export function cutPages(queues: Iterable<ConsumeQueue>, pages: PageStore, isWho
 
 /** Writes and fsyncs the captured units, after which they can be evicted from memory. */
 export async function writePages(queues: readonly ConsumeQueue[], pages: PageStore): Promise<void> {
-  for (const writes of writesOf(queues)) {
+  for (const writes of writeBatches(queues)) {
     await pages.write(writes)
     // Keep batches small, because fsyncs of the log wait behind these writes.
     await pages.sync()
@@ -45,13 +49,13 @@ export async function writePages(queues: readonly ConsumeQueue[], pages: PageSto
 }
 
 /** Generates the writes lazily in batches, to bound memory use. */
-function* writesOf(queues: readonly ConsumeQueue[]): Generator<PageWrite[]> {
+function* writeBatches(queues: readonly ConsumeQueue[]): Generator<PageWrite[]> {
   let writes: PageWrite[] = []
-  const room = roomForPages()
+  const allocate = slabAllocator()
   for (const queue of queues) {
     // Skip queues deleted since the capture.
-    if (!queue.isRemoved) addWrites(writes, queue, room)
-    if (writes.length < WRITES_AT_A_TIME) continue
+    if (!queue.isRemoved) addWrites(writes, queue, allocate)
+    if (writes.length < WRITES_PER_BATCH) continue
     yield writes
     writes = []
   }
@@ -65,31 +69,32 @@ interface Span {
 }
 
 /** Returns `length` uninitialized bytes, at most one page. */
-type Room = (length: number) => Buffer
+type Allocator = (length: number) => Buffer
 
 /**
  * Allocates pages in slabs. Thousands of separate buffers would fragment the malloc heap
  * (`cluster/node-environment.ts`).
  */
-function roomForPages(): Room {
+function slabAllocator(): Allocator {
   let rest = Buffer.alloc(0)
   return (length) => {
-    if (rest.length < length) rest = Buffer.allocUnsafeSlow(PAGES_TOGETHER * PAGE_BYTES)
+    if (rest.length < length) rest = Buffer.allocUnsafeSlow(PAGES_PER_SLAB * PAGE_BYTES)
     const bytes = rest.subarray(0, length)
     rest = rest.subarray(length)
     return bytes
   }
 }
 
-function addWrites(writes: PageWrite[], queue: ConsumeQueue, room: Room): void {
+function addWrites(writes: PageWrite[], queue: ConsumeQueue, allocate: Allocator): void {
   for (const chunk of queue.chunks) {
     const end = Math.min(chunk.first + chunk.count, queue.pagedTo)
     const from = Math.max(chunk.first, queue.written)
     if (from >= end) continue
     const pageIndex = pageIndexOf(from)
     const pageNumber = present(queue.pageNumber(pageIndex), 'page allocated at capture')
-    if (pageIndex < queue.headered) writes.push({ pageNumber, at: unitAt(from), bytes: unitsOf(chunk, from, end) })
-    else writes.push({ pageNumber, at: 0, bytes: pageOf(queue.number, chunk, { from, end }, room) })
+    if (pageIndex < queue.headersWrittenTo)
+      writes.push({ pageNumber, at: unitAt(from), bytes: unitsOf(chunk, from, end) })
+    else writes.push({ pageNumber, at: 0, bytes: pageOf(queue.number, chunk, { from, end }, allocate) })
   }
 }
 
@@ -98,20 +103,20 @@ function unitsOf({ first, bytes }: Chunk, from: number, end: number): Buffer {
 }
 
 /** Like `newPage` for the chunk's units `[from, end)`, but reuses the chunk's page buffer if it has one. */
-export function pageOf(queueNumber: number, chunk: Chunk, { from, end }: Span, room: Room): Buffer {
+export function pageOf(queueNumber: number, chunk: Chunk, { from, end }: Span, allocate: Allocator): Buffer {
   const { page, first, firstTimestampMs } = chunk
   if (page === undefined || from !== first) {
-    return newPage(queueNumber, { first: from, firstTimestampMs, bytes: unitsOf(chunk, from, end) }, room)
+    return newPage(queueNumber, { first: from, firstTimestampMs, bytes: unitsOf(chunk, from, end) }, allocate)
   }
   writePageHeader(page.bytes, 0, { queueNumber, pageIndex: pageIndexOf(first), firstTimestampMs, firstUnit: 0 })
   return page.bytes.subarray(0, PAGE_HEADER_BYTES + (end - first) * UNIT_BYTES)
 }
 
 /** Encodes a page up to its last unit. */
-export function newPage(queueNumber: number, units: Omit<Chunk, 'count' | 'page'>, room: Room): Buffer {
+export function newPage(queueNumber: number, units: Omit<Chunk, 'count' | 'page'>, allocate: Allocator): Buffer {
   const { first, firstTimestampMs, bytes } = units
   const firstUnit = first % UNITS_PER_PAGE
-  const page = room(PAGE_HEADER_BYTES + firstUnit * UNIT_BYTES + bytes.length).fill(0, 0, unitAt(first))
+  const page = allocate(PAGE_HEADER_BYTES + firstUnit * UNIT_BYTES + bytes.length).fill(0, 0, unitAt(first))
   writePageHeader(page, 0, { queueNumber, pageIndex: pageIndexOf(first), firstTimestampMs, firstUnit })
   page.set(bytes, unitAt(first))
   return page

@@ -15,10 +15,10 @@ export interface TopicRow {
 
 const SLOTS_MIN = 64
 /** Integers per slot: the hash, the name's offset in `#names`, and its length. */
-const KEY_NUMBERS = 3
+const INTS_PER_SLOT = 3
 
 export class TopicTable<Row extends TopicRow> {
-  #keys = new Int32Array(SLOTS_MIN * KEY_NUMBERS)
+  #keys = new Int32Array(SLOTS_MIN * INTS_PER_SLOT)
   #rows: (Row | undefined)[] = emptySlots(SLOTS_MIN)
   #names = new Uint8Array(0)
   #namesEnd = 0
@@ -30,16 +30,16 @@ export class TopicTable<Row extends TopicRow> {
     for (let slot = spread(hash) & mask; ; slot = (slot + 1) & mask) {
       const row = this.#rows[slot]
       if (row === undefined) return undefined
-      const key = slot * KEY_NUMBERS
+      const key = slot * INTS_PER_SLOT
       if (this.#keys[key] !== hash || this.#keys[key + 2] !== length) continue
-      if (isSame(this.#names, this.#keys[key + 1] ?? 0, bytes, start, length)) return row
+      if (bytesEqual(this.#names, this.#keys[key + 1] ?? 0, bytes, start, length)) return row
     }
   }
 
   /** The topic must not be present yet. */
   add(row: Row): void {
     if (this.#count * 2 >= this.#rows.length) this.#rebuild(this.#rows.length * 2)
-    this.#place(row)
+    this.#insert(row)
   }
 
   remove(row: Row): void {
@@ -47,24 +47,24 @@ export class TopicTable<Row extends TopicRow> {
   }
 
   clear(): void {
-    this.#empty(SLOTS_MIN)
+    this.#reset(SLOTS_MIN)
     this.#names = new Uint8Array(0)
   }
 
-  #place(row: Row): void {
+  #insert(row: Row): void {
     const mask = this.#rows.length - 1
     let slot = spread(row.hash) & mask
     while (this.#rows[slot] !== undefined) slot = (slot + 1) & mask
     this.#rows[slot] = row
-    const key = slot * KEY_NUMBERS
+    const key = slot * INTS_PER_SLOT
     this.#keys[key] = row.hash
-    this.#keys[key + 1] = this.#keepName(row.bytes)
+    this.#keys[key + 1] = this.#storeName(row.bytes)
     this.#keys[key + 2] = row.bytes.length
     this.#count++
   }
 
   /** Copies the name into `#names` and returns its offset. */
-  #keepName(name: Buffer): number {
+  #storeName(name: Buffer): number {
     const at = this.#namesEnd
     this.#namesEnd += name.length
     if (this.#namesEnd > this.#names.length) {
@@ -78,12 +78,12 @@ export class TopicTable<Row extends TopicRow> {
 
   #rebuild(slots: number, without?: Row): void {
     const rows = this.#rows
-    this.#empty(slots)
-    for (const row of rows) if (row !== undefined && row !== without) this.#place(row)
+    this.#reset(slots)
+    for (const row of rows) if (row !== undefined && row !== without) this.#insert(row)
   }
 
-  #empty(slots: number): void {
-    this.#keys = new Int32Array(slots * KEY_NUMBERS)
+  #reset(slots: number): void {
+    this.#keys = new Int32Array(slots * INTS_PER_SLOT)
     this.#rows = emptySlots(slots)
     this.#namesEnd = 0
     this.#count = 0
@@ -95,8 +95,8 @@ export function topicHash(bytes: Buffer, start: number, length: number): number 
 }
 
 /** Compares `length` bytes, starting from the end, where generated topic names usually differ. */
-export function isSame(one: Uint8Array, oneAt: number, other: Uint8Array, otherAt: number, length: number): boolean {
-  for (let i = length - 1; i >= 0; i--) if (one[oneAt + i] !== other[otherAt + i]) return false
+export function bytesEqual(a: Uint8Array, aStart: number, b: Uint8Array, bStart: number, length: number): boolean {
+  for (let i = length - 1; i >= 0; i--) if (a[aStart + i] !== b[bStart + i]) return false
   return true
 }
 

@@ -9,46 +9,46 @@ import { errorCode } from '../../lib/errors.ts'
 import type { FileSystem } from '../fs/file-system.ts'
 
 const MARKER = 'anew'
-const FORMER = 'former'
+const ARCHIVE_NAME = 'former'
 /** Files that stay: the lock, lost messages and their reports, and `lost+found` at the root of a file system. */
-const STAYS = /^(?:lock.*|lost|lost\+found|early.*|former|anew)$/
+const NOT_ARCHIVED = /^(?:lock.*|lost|lost\+found|early.*|former|anew)$/
 
 /** Durably marks the directory for archiving at the next start. */
-export async function leaveForNew(fileSystem: FileSystem, folders: readonly string[]): Promise<void> {
-  for (const folder of folders) await fileSystem.removeFolder(`${folder}/${FORMER}`)
-  const [folder = ''] = folders
+export async function markForArchiving(fileSystem: FileSystem, directories: readonly string[]): Promise<void> {
+  for (const directory of directories) await fileSystem.removeDirectory(`${directory}/${ARCHIVE_NAME}`)
+  const [folder = ''] = directories
   await (await fileSystem.open(`${folder}/${MARKER}`, 'create')).close()
-  await fileSystem.fsyncFolder(folder)
+  await fileSystem.fsyncDirectory(folder)
 }
 
-export async function isLeftForNew(fileSystem: FileSystem, folder: string): Promise<boolean> {
-  return (await fileSystem.stat(`${folder}/${MARKER}`)) !== undefined
+export async function isMarkedForArchiving(fileSystem: FileSystem, directory: string): Promise<boolean> {
+  return (await fileSystem.stat(`${directory}/${MARKER}`)) !== undefined
 }
 
 /**
  * Archives a marked directory, resuming after a crash. `directories`: the data directory and any separate log
  * directory.
  */
-export async function moveFormer(fileSystem: FileSystem, folders: readonly string[]): Promise<void> {
-  const [own = ''] = folders
-  if (!(await isLeftForNew(fileSystem, own))) return
-  for (const folder of folders) {
+export async function archiveIfMarked(fileSystem: FileSystem, directories: readonly string[]): Promise<void> {
+  const [dataDirectory = ''] = directories
+  if (!(await isMarkedForArchiving(fileSystem, dataDirectory))) return
+  for (const directory of directories) {
     // A dangling symlink means that its disk is missing. It must fail here rather than continue on another disk.
-    if ((await fileSystem.stat(folder)) === undefined && !(await fileSystem.isLink(folder))) continue
-    await fileSystem.mkdir(`${folder}/${FORMER}`)
-    for (const name of await fileSystem.readdir(folder)) {
-      if (STAYS.test(name)) continue
-      const path = `${folder}/${name}`
+    if ((await fileSystem.stat(directory)) === undefined && !(await fileSystem.isLink(directory))) continue
+    await fileSystem.mkdir(`${directory}/${ARCHIVE_NAME}`)
+    for (const name of await fileSystem.readdir(directory)) {
+      if (NOT_ARCHIVED.test(name)) continue
+      const path = `${directory}/${name}`
       // Leave a symlink to a separate log disk in place.
-      if (folders.includes(path) && (await fileSystem.isLink(path))) continue
-      await fileSystem.rename(path, `${folder}/${FORMER}/${name}`).catch((error: unknown) => {
+      if (directories.includes(path) && (await fileSystem.isLink(path))) continue
+      await fileSystem.rename(path, `${directory}/${ARCHIVE_NAME}/${name}`).catch((error: unknown) => {
         // A mount point cannot be renamed. Its contents are archived inside it, as the next entry of `directories`.
-        if (errorCode(error) !== 'EBUSY' || !folders.includes(path)) throw error
+        if (errorCode(error) !== 'EBUSY' || !directories.includes(path)) throw error
       })
     }
-    await fileSystem.fsyncFolder(`${folder}/${FORMER}`)
-    await fileSystem.fsyncFolder(folder)
+    await fileSystem.fsyncDirectory(`${directory}/${ARCHIVE_NAME}`)
+    await fileSystem.fsyncDirectory(directory)
   }
-  await fileSystem.unlink(`${own}/${MARKER}`)
-  await fileSystem.fsyncFolder(own)
+  await fileSystem.unlink(`${dataDirectory}/${MARKER}`)
+  await fileSystem.fsyncDirectory(dataDirectory)
 }

@@ -11,28 +11,28 @@ import { crc32 } from 'node:zlib'
 import { assert } from '../../lib/assert.ts'
 import { errorCode } from '../../lib/errors.ts'
 import { storeErrors } from '../common/errors.ts'
-import { type DiskSpace, type FileSystem, type FolderLock, readFile } from '../fs/file-system.ts'
-import { isLeftForNew, leaveForNew, moveFormer } from './archived-data.ts'
-import { givenBy } from '../fs/tolerant-read.ts'
-import { LACK_OF_ROOM } from '../fs/resource-retry.ts'
+import { type DiskSpace, type FileSystem, type DirectoryLock, readFile } from '../fs/file-system.ts'
+import { isMarkedForArchiving, markForArchiving, archiveIfMarked } from './archived-data.ts'
+import { tolerantReader } from '../fs/tolerant-read.ts'
+import { EXHAUSTION_CODES } from '../fs/resource-retry.ts'
 import { type LogPosition, asPosition, positionFields } from '../common/log-position.ts'
 import { segmentOffset } from '../segment/segment.ts'
 import { SlotFile } from '../fs/slot-file.ts'
 
 /** The format version of the whole directory. Incremented when older versions can no longer read it. */
-const FOLDER_FORMAT = 1
+const DIRECTORY_FORMAT = 1
 
-export interface FolderOwner {
+export interface DirectoryOwner {
   readonly nodeId: string
   readonly group: string
 }
 
-export interface FolderDeps {
+export interface DataDirectoryDeps {
   readonly fileSystem: FileSystem
   readonly path: string
   /** The segment directory, if it is not `commitlog` in the data directory (RocketMQ storePathCommitLog). */
-  readonly segmentFolder?: string | undefined
-  readonly owner: FolderOwner
+  readonly segmentDirectory?: string | undefined
+  readonly owner: DirectoryOwner
 }
 
 interface Identity {
@@ -42,18 +42,18 @@ interface Identity {
   readonly clusterId: string | null
 }
 
-export class DataFolder {
+export class DataDirectory {
   readonly fileSystem: FileSystem
   readonly path: string
-  readonly #deps: FolderDeps
+  readonly #deps: DataDirectoryDeps
   readonly #slots: SlotFile
-  readonly #lock: FolderLock
+  readonly #lock: DirectoryLock
   #identity: Identity | undefined
-  #wasLeftInOrder = false
+  #wasShutDownCleanly = false
   /** Serializes saves, because `join` may be called concurrently. */
   #saving: Promise<void> = Promise.resolve()
 
-  private constructor(deps: FolderDeps, lock: FolderLock, slots: SlotFile, identity: Identity | undefined) {
+  private constructor(deps: DataDirectoryDeps, lock: DirectoryLock, slots: SlotFile, identity: Identity | undefined) {
     this.fileSystem = deps.fileSystem
     this.path = deps.path
     this.#deps = deps
@@ -66,17 +66,17 @@ export class DataFolder {
    * Locks and opens the directory, creating it if necessary. Throws `STORE_LOCKED`, `STORE_WRONG_OWNER`,
    * `STORE_IDENTITY_MISSING`, `STORE_NEWER_FORMAT`, `STORE_SLOTS_CORRUPT` or a file system error.
    */
-  static async open(deps: FolderDeps): Promise<DataFolder> {
+  static async open(deps: DataDirectoryDeps): Promise<DataDirectory> {
     await deps.fileSystem.mkdir(deps.path)
     const lock = await lockAll(deps)
     try {
-      await moveFormer(deps.fileSystem, foldersOf(deps))
-      const isNameless = (await SlotFile.peek(deps.fileSystem, `${deps.path}/identity`)) === undefined
-      if (isNameless) await refuseLogOfOthers(deps)
+      await archiveIfMarked(deps.fileSystem, directoriesOf(deps))
+      const hasNoIdentity = (await SlotFile.peek(deps.fileSystem, `${deps.path}/identity`)) === undefined
+      if (hasNoIdentity) await rejectForeignLog(deps)
       const slots = await SlotFile.open(deps.fileSystem, `${deps.path}/identity`)
       try {
         const identity = slots.value === undefined ? undefined : decodeIdentity(slots.value, deps)
-        return new DataFolder(deps, lock, slots, identity)
+        return new DataDirectory(deps, lock, slots, identity)
       } catch (error) {
         await slots.close()
         throw error
@@ -88,17 +88,17 @@ export class DataFolder {
   }
 
   /** Reads the owner without locking; undefined for an uninitialized directory. Throws `STORE_SLOTS_CORRUPT`. */
-  static async ownerOf(fileSystem: FileSystem, path: string): Promise<FolderOwner | undefined> {
+  static async ownerOf(fileSystem: FileSystem, path: string): Promise<DirectoryOwner | undefined> {
     const value = await SlotFile.peek(fileSystem, `${path}/identity`)
-    if (value === undefined || (await isLeftForNew(fileSystem, path))) return undefined
+    if (value === undefined || (await isMarkedForArchiving(fileSystem, path))) return undefined
     const fields: unknown = JSON.parse(value.toString())
     return { nodeId: String(field(fields, 'nodeId')), group: String(field(fields, 'group')) }
   }
 
   /** Disk space for the data directory and for the segments, which may be on a separate disk. */
   async space(): Promise<{ readonly data: DiskSpace; readonly log: DiskSpace }> {
-    const { path, segmentFolder = path } = this.#deps
-    return { data: await this.fileSystem.space(path), log: await this.fileSystem.space(segmentFolder) }
+    const { path, segmentDirectory = path } = this.#deps
+    return { data: await this.fileSystem.space(path), log: await this.fileSystem.space(segmentDirectory) }
   }
 
   /** True until initialization has completed. Nothing has been acknowledged from a new directory. */
@@ -112,10 +112,10 @@ export class DataFolder {
   }
 
   /** Completes initialization. From now on a missing file is an error. */
-  async begun(): Promise<void> {
+  async markInitialized(): Promise<void> {
     assert(this.isNew, 'the directory is already initialized')
-    await this.fileSystem.fsyncFolder(this.path)
-    await this.#save({ format: FOLDER_FORMAT, ...this.#deps.owner, clusterId: null })
+    await this.fileSystem.fsyncDirectory(this.path)
+    await this.#save({ format: DIRECTORY_FORMAT, ...this.#deps.owner, clusterId: null })
   }
 
   /** Records the cluster id permanently. Throws `STORE_WRONG_OWNER` if the directory belongs to another cluster. */
@@ -124,7 +124,7 @@ export class DataFolder {
       const identity = this.#identity
       assert(identity !== undefined, 'the directory must be initialized before joining a cluster')
       if (identity.clusterId === clusterId) return
-      if (identity.clusterId !== null) throw foreign(this.path, 'cluster', identity.clusterId, clusterId)
+      if (identity.clusterId !== null) throw wrongOwnerError(this.path, 'cluster', identity.clusterId, clusterId)
       await this.#save({ ...identity, clusterId })
     })
     this.#saving = joined.catch(() => undefined)
@@ -132,19 +132,19 @@ export class DataFolder {
   }
 
   /** Whether the last shutdown was clean. Valid after `takeCleanMarker`. */
-  get wasLeftInOrder(): boolean {
-    return this.#wasLeftInOrder
+  get wasShutDownCleanly(): boolean {
+    return this.#wasShutDownCleanly
   }
 
   /** Reads and durably removes the clean-shutdown marker. Returns undefined after an unclean shutdown. */
   async takeCleanMarker(): Promise<LogPosition | undefined> {
     const path = `${this.path}/clean`
-    const bytes = await readFile(this.fileSystem, path, givenBy)
+    const bytes = await readFile(this.fileSystem, path, tolerantReader)
     if (bytes === undefined) return undefined
     await this.fileSystem.unlink(path)
-    await this.fileSystem.fsyncFolder(this.path)
+    await this.fileSystem.fsyncDirectory(this.path)
     const marker = decodeMarker(bytes)
-    this.#wasLeftInOrder = marker !== undefined
+    this.#wasShutDownCleanly = marker !== undefined
     return marker
   }
 
@@ -152,17 +152,17 @@ export class DataFolder {
    * Records a clean shutdown with the log durable up to `end`. Skipped on a full disk; the next start then scans the
    * log.
    */
-  async leaveCleanMarker(end: LogPosition): Promise<void> {
+  async markCleanShutdown(end: LogPosition): Promise<void> {
     try {
       await this.#writeCleanMarker(end)
     } catch (error) {
-      if (!LACK_OF_ROOM.has(errorCode(error) ?? '')) throw error
+      if (!EXHAUSTION_CODES.has(errorCode(error) ?? '')) throw error
     }
   }
 
   /** Makes the next start archive the data and begin with an empty directory (`archived-data.ts`). */
-  async leaveForNew(): Promise<void> {
-    await leaveForNew(this.fileSystem, foldersOf(this.#deps))
+  async markForArchiving(): Promise<void> {
+    await markForArchiving(this.fileSystem, directoriesOf(this.#deps))
   }
 
   /** Releases the lock. */
@@ -182,7 +182,7 @@ export class DataFolder {
     } finally {
       await file.close()
     }
-    await this.fileSystem.fsyncFolder(this.path)
+    await this.fileSystem.fsyncDirectory(this.path)
   }
 
   async #save(identity: Identity): Promise<void> {
@@ -192,54 +192,54 @@ export class DataFolder {
 }
 
 /** Also locks a separate segment directory, which two misconfigured nodes could otherwise share. */
-async function lockAll({ fileSystem, path, segmentFolder }: FolderDeps): Promise<FolderLock> {
-  const own = await fileSystem.lock(path)
-  if (segmentFolder === undefined || isWithin(path, segmentFolder)) return own
+async function lockAll({ fileSystem, path, segmentDirectory }: DataDirectoryDeps): Promise<DirectoryLock> {
+  const dataLock = await fileSystem.lock(path)
+  if (segmentDirectory === undefined || isWithin(path, segmentDirectory)) return dataLock
   try {
-    const segments = await fileSystem.lock(segmentFolder)
+    const segments = await fileSystem.lock(segmentDirectory)
     return {
       async release() {
         try {
           await segments.release()
         } finally {
-          await own.release()
+          await dataLock.release()
         }
       },
     }
   } catch (error) {
-    await own.release()
+    await dataLock.release()
     throw error
   }
 }
 
-const isWithin = (folder: string, path: string): boolean => path === folder || path.startsWith(`${folder}/`)
+const isWithin = (directory: string, path: string): boolean => path === directory || path.startsWith(`${directory}/`)
 
-function foldersOf({ path, segmentFolder }: FolderDeps): readonly string[] {
-  return segmentFolder === undefined ? [path] : [path, segmentFolder]
+function directoriesOf({ path, segmentDirectory }: DataDirectoryDeps): readonly string[] {
+  return segmentDirectory === undefined ? [path] : [path, segmentDirectory]
 }
 
-function decodeIdentity(value: Buffer, { path, owner }: FolderDeps): Identity {
+function decodeIdentity(value: Buffer, { path, owner }: DataDirectoryDeps): Identity {
   const fields: unknown = JSON.parse(value.toString())
   const format = field(fields, 'format')
-  if (typeof format !== 'number' || format > FOLDER_FORMAT) {
+  if (typeof format !== 'number' || format > DIRECTORY_FORMAT) {
     throw storeErrors.create(
       'STORE_NEWER_FORMAT',
-      `${path} has format ${String(format)}, but this version supports only ${FOLDER_FORMAT}`,
+      `${path} has format ${String(format)}, but this version supports only ${DIRECTORY_FORMAT}`,
     )
   }
   const nodeId = String(field(fields, 'nodeId'))
   const group = String(field(fields, 'group'))
   const clusterId = field(fields, 'clusterId')
   if (nodeId !== owner.nodeId) {
-    const way =
+    const hint =
       clusterId === null
         ? '; it has never joined a cluster, so delete the directory if the earlier id was a mistake'
         : ''
-    throw foreign(path, 'node', nodeId, `${owner.nodeId} (dLegerSelfId)${way}`)
+    throw wrongOwnerError(path, 'node', nodeId, `${owner.nodeId} (dLegerSelfId)${hint}`)
   }
   if (group !== owner.group) {
     const source = 'dLegerGroup, brokerName or by default the host name, which may have changed'
-    throw foreign(path, 'group', group, `${owner.group} (${source})`)
+    throw wrongOwnerError(path, 'group', group, `${owner.group} (${source})`)
   }
   return { format, nodeId, group, clusterId: typeof clusterId === 'string' ? clusterId : null }
 }
@@ -248,14 +248,18 @@ function decodeIdentity(value: Buffer, { path, owner }: FolderDeps): Identity {
  * Rejects a log without an identity, which initialization would erase: it is a RocketMQ store, or the identity was
  * lost. Our own initialization writes no segment data before the identity.
  */
-async function refuseLogOfOthers({ fileSystem, path, segmentFolder = `${path}/commitlog` }: FolderDeps): Promise<void> {
-  if ((await fileSystem.stat(segmentFolder))?.isFolder !== true) return
-  for (const name of await fileSystem.readdir(segmentFolder)) {
-    const file = await fileSystem.stat(`${segmentFolder}/${name}`)
+async function rejectForeignLog({
+  fileSystem,
+  path,
+  segmentDirectory = `${path}/commitlog`,
+}: DataDirectoryDeps): Promise<void> {
+  if ((await fileSystem.stat(segmentDirectory))?.isDirectory !== true) return
+  for (const name of await fileSystem.readdir(segmentDirectory)) {
+    const file = await fileSystem.stat(`${segmentDirectory}/${name}`)
     if (segmentOffset(name) === undefined || file === undefined || file.size === 0) continue
     throw storeErrors.create(
       'STORE_IDENTITY_MISSING',
-      `${segmentFolder} contains a CommitLog, but ${path} has no identity file: it is a RocketMQ store, or the ` +
+      `${segmentDirectory} contains a CommitLog, but ${path} has no identity file: it is a RocketMQ store, or the ` +
         'file was lost; nothing was modified',
     )
   }
@@ -265,8 +269,8 @@ function field(fields: unknown, name: string): unknown {
   return typeof fields === 'object' && fields !== null ? Reflect.get(fields, name) : undefined
 }
 
-function foreign(path: string, what: string, theirs: string, ours: string): Error {
-  return storeErrors.create('STORE_WRONG_OWNER', `${path} belongs to ${what} ${theirs}, not to ${ours}`)
+function wrongOwnerError(path: string, kind: string, actual: string, expected: string): Error {
+  return storeErrors.create('STORE_WRONG_OWNER', `${path} belongs to ${kind} ${actual}, not to ${expected}`)
 }
 
 function decodeMarker(bytes: Buffer): LogPosition | undefined {

@@ -8,24 +8,24 @@
 import type { FileSystem } from '../fs/file-system.ts'
 import { openSlots, type SlotFile } from '../fs/slot-file.ts'
 
-export interface Early {
+export interface EarlyAckState {
   /** 0 if no early acknowledgement is unaccounted for. */
   readonly term: number
   /** Whether all messages were acknowledged early (async replication), or only those with `WAIT=false`. */
   readonly all: boolean
   /** The range that could not be archived because of corruption or a power loss, if any. */
-  readonly rotten?: RottenSpan
+  readonly rotten?: CorruptSpan
 }
 
 /** A range of log offsets that bounds all corrupt bytes. It may include valid ones. */
-export type RottenSpan = readonly [offset: number, end: number]
+export type CorruptSpan = readonly [offset: number, end: number]
 
 export class EarlyAckFile {
   readonly #slots: SlotFile
-  #value: Early
+  #value: EarlyAckState
   #saving: Promise<void> = Promise.resolve()
 
-  private constructor(slots: SlotFile, value: Early) {
+  private constructor(slots: SlotFile, value: EarlyAckState) {
     this.#slots = slots
     this.#value = value
   }
@@ -36,12 +36,12 @@ export class EarlyAckFile {
   }
 
   /** The durable value. */
-  get value(): Early {
+  get value(): EarlyAckState {
     return this.#value
   }
 
   /** Resolves when the value is durable. A rejection stops the node. */
-  save(value: Early): Promise<void> {
+  save(value: EarlyAckState): Promise<void> {
     const done = this.#saving.then(async () => {
       await this.#slots.save(Buffer.from(JSON.stringify(value)))
       this.#value = value
@@ -52,9 +52,9 @@ export class EarlyAckFile {
   }
 
   /** Durably records that a byte range is lost and cannot be archived. Idempotent. */
-  async rotted(offset: number, end: number): Promise<void> {
+  async markCorrupt(offset: number, end: number): Promise<void> {
     const { rotten } = this.#value
-    const span: RottenSpan = [Math.min(offset, rotten?.[0] ?? offset), Math.max(end, rotten?.[1] ?? end)]
+    const span: CorruptSpan = [Math.min(offset, rotten?.[0] ?? offset), Math.max(end, rotten?.[1] ?? end)]
     if (rotten?.[0] === span[0] && rotten[1] === span[1]) return
     await this.save({ ...this.#value, rotten: span })
   }
@@ -65,7 +65,7 @@ export class EarlyAckFile {
   }
 }
 
-function decode(bytes: Buffer): Early | undefined {
+function decode(bytes: Buffer): EarlyAckState | undefined {
   const fields: unknown = JSON.parse(bytes.toString())
   if (typeof fields !== 'object' || fields === null || !('term' in fields) || !('all' in fields)) return undefined
   const { term, all } = fields
@@ -74,7 +74,7 @@ function decode(bytes: Buffer): Early | undefined {
   return { term, all, ...(rotten === undefined ? {} : { rotten }) }
 }
 
-function spanOf(value: unknown): RottenSpan | undefined {
+function spanOf(value: unknown): CorruptSpan | undefined {
   if (!Array.isArray(value)) return undefined
   const [offset, end]: readonly unknown[] = value
   return typeof offset === 'number' && typeof end === 'number' ? [offset, end] : undefined

@@ -3,7 +3,7 @@
  * restores an older vote. If both are corrupt, the node refuses to start.
  */
 import { storeErrors } from '../common/errors.ts'
-import type { DataFolder } from './data-directory.ts'
+import type { DataDirectory } from './data-directory.ts'
 import { SlotFile } from '../fs/slot-file.ts'
 
 /** Values that survive a JSON round trip. */
@@ -23,12 +23,12 @@ export class HardStateFile {
    * Opens the file, or creates it with `initial` in a new directory. Throws `STORE_FILE_MISSING` if an initialized
    * directory lacks it, and `STORE_SLOTS_CORRUPT` if both copies are corrupt.
    */
-  static async open(folder: DataFolder, initial: HardStateFields): Promise<HardStateFile> {
-    const path = `${folder.path}/hard-state`
-    const slots = await SlotFile.open(folder.fileSystem, path)
+  static async open(directory: DataDirectory, initial: HardStateFields): Promise<HardStateFile> {
+    const path = `${directory.path}/hard-state`
+    const slots = await SlotFile.open(directory.fileSystem, path)
     try {
-      if (slots.value !== undefined && !folder.isNew) return new HardStateFile(slots, decode(slots.value, path))
-      if (!folder.isNew)
+      if (slots.value !== undefined && !directory.isNew) return new HardStateFile(slots, decode(slots.value, path))
+      if (!directory.isNew)
         throw storeErrors.create('STORE_FILE_MISSING', `${path} is missing, so the node's term and vote are unknown`)
       const file = new HardStateFile(slots, initial)
       await file.save(initial)

@@ -21,14 +21,14 @@ export type LastStop = 'clean' | 'unclean'
 export class TrustFile {
   readonly #slots: SlotFile
   readonly #bootId: string | null
-  readonly #found: Trust
+  readonly #initial: Trust
   #current: Trust
   #saving: Promise<void> = Promise.resolve()
 
   private constructor(slots: SlotFile, bootId: string | null, found: Trust) {
     this.#slots = slots
     this.#bootId = bootId
-    this.#found = found
+    this.#initial = found
     this.#current = found
   }
 
@@ -39,15 +39,15 @@ export class TrustFile {
   }
 
   /** Whether the log may lack entries that this node acknowledged. */
-  isInDoubt(lastStop: LastStop): boolean {
-    const { bootId, unsynced } = this.#found
+  isLogUntrusted(lastStop: LastStop): boolean {
+    const { bootId, unsynced } = this.#initial
     if (!unsynced || lastStop === 'clean') return false
     return bootId === null || bootId !== this.#bootId
   }
 
   /** Whether the previous process ran in the current boot. */
   get isSameBoot(): boolean {
-    return this.#bootId !== null && this.#found.bootId === this.#bootId
+    return this.#bootId !== null && this.#initial.bootId === this.#bootId
   }
 
   /** Resolves when unsynced bytes may be acknowledged. A rejection stops the node. */

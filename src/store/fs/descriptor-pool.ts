@@ -10,7 +10,7 @@ interface Descriptor {
   readonly file: Promise<OpenFile>
   users: number
   /** Evicted from the pool; the last user closes it. */
-  isForgotten: boolean
+  isEvicted: boolean
 }
 
 export interface DescriptorPoolDeps {
@@ -21,7 +21,7 @@ export interface DescriptorPoolDeps {
   readonly maxOpen: number
 }
 
-const TRIES = 4
+const MAX_ATTEMPTS = 4
 const RETRY_MS = 20
 
 export class DescriptorPool {
@@ -39,7 +39,7 @@ export class DescriptorPool {
 
   /** Runs `work` with the open file. Also rejects if opening fails. */
   async use<T>(offset: number, work: (file: OpenFile) => Promise<T>): Promise<T> {
-    const descriptor = this.#open.get(offset) ?? { file: this.#openFile(offset), users: 0, isForgotten: false }
+    const descriptor = this.#open.get(offset) ?? { file: this.#openFile(offset), users: 0, isEvicted: false }
     // Reinsert to mark it as most recently used.
     this.#open.delete(offset)
     this.#open.set(offset, descriptor)
@@ -52,13 +52,13 @@ export class DescriptorPool {
       throw error
     } finally {
       descriptor.users--
-      if (descriptor.isForgotten) this.#release(descriptor)
+      if (descriptor.isEvicted) this.#release(descriptor)
       else this.#shrink(this.#deps.maxOpen)
     }
   }
 
   /** Evicts the descriptor of a deleted or replaced file. */
-  forget(offset: number): void {
+  evict(offset: number): void {
     const descriptor = this.#open.get(offset)
     if (descriptor !== undefined) this.#drop(offset, descriptor)
   }
@@ -73,12 +73,12 @@ export class DescriptorPool {
   }
 
   async #openFile(offset: number): Promise<OpenFile> {
-    for (let tries = 1; ; tries++) {
+    for (let attempt = 1; ; attempt++) {
       try {
         return await this.#deps.fileSystem.open(this.#deps.pathOf(offset), 'read')
       } catch (error) {
         const code = errorCode(error)
-        if ((code !== 'EMFILE' && code !== 'ENFILE') || tries === TRIES) throw error
+        if ((code !== 'EMFILE' && code !== 'ENFILE') || attempt === MAX_ATTEMPTS) throw error
         this.closeIdle()
         await sleep(this.#deps.clock, RETRY_MS)
       }
@@ -93,8 +93,8 @@ export class DescriptorPool {
   }
 
   #drop(offset: number, descriptor: Descriptor): void {
-    if (descriptor.isForgotten) return
-    descriptor.isForgotten = true
+    if (descriptor.isEvicted) return
+    descriptor.isEvicted = true
     if (this.#open.get(offset) === descriptor) this.#open.delete(offset)
     this.#release(descriptor)
   }

@@ -8,9 +8,9 @@ import { pid } from 'node:process'
 import { Level } from 'level'
 import { errorCode } from '../../lib/errors.ts'
 import { PRIVATE_FILE, restrictFilesIn } from '../../lib/private-files.ts'
-import { withLackCode } from './resource-retry.ts'
+import { withExhaustionCode } from './resource-retry.ts'
 import { storeErrors } from '../common/errors.ts'
-import type { FileSystem, FolderLock } from './file-system.ts'
+import type { FileSystem, DirectoryLock } from './file-system.ts'
 
 /**
  * Directories locked by this process, by device and inode. An fcntl lock does not exclude its own process, and LevelDB
@@ -19,14 +19,17 @@ import type { FileSystem, FolderLock } from './file-system.ts'
 const held = new Set<string>()
 
 /** Implements `FileSystem.lock` on the real disk. */
-export async function lockFolder(fileSystem: Pick<FileSystem, 'mkdir' | 'stat'>, folder: string): Promise<FolderLock> {
-  const path = `${folder}/lock`
+export async function lockDirectory(
+  fileSystem: Pick<FileSystem, 'mkdir' | 'stat'>,
+  directory: string,
+): Promise<DirectoryLock> {
+  const path = `${directory}/lock`
   // Earlier versions kept a PID file under this name. A concurrent start may have replaced it already.
-  if ((await fileSystem.stat(path))?.isFolder === false) await unlink(path).catch(() => undefined)
+  if ((await fileSystem.stat(path))?.isDirectory === false) await unlink(path).catch(() => undefined)
   await fileSystem.mkdir(path)
   const { dev, ino } = await stat(path, { bigint: true })
   const id = `${dev}:${ino}`
-  if (held.has(id)) throw inUse(folder, String(pid))
+  if (held.has(id)) throw inUse(directory, String(pid))
   held.add(id)
   // Only for error messages. LevelDB ignores files that are not its own.
   const holder = `${path}/holder`
@@ -42,8 +45,8 @@ export async function lockFolder(fileSystem: Pick<FileSystem, 'mkdir' | 'stat'>,
     return { release: () => (released ??= release()) }
   } catch (error) {
     held.delete(id)
-    if (!isLocked(error)) throw withLackCode(causeOf(error))
-    throw inUse(folder, await readFile(holder, 'utf8').catch(() => ''))
+    if (!isLocked(error)) throw withExhaustionCode(causeOf(error))
+    throw inUse(directory, await readFile(holder, 'utf8').catch(() => ''))
   }
 }
 
@@ -63,7 +66,7 @@ async function openEmpty(path: string): Promise<Level> {
 const causeOf = (error: unknown): unknown => (error instanceof Error ? error.cause : undefined) ?? error
 const isLocked = (error: unknown): boolean => errorCode(causeOf(error)) === 'LEVEL_LOCKED'
 
-function inUse(folder: string, holderPid: string): Error {
+function inUse(directory: string, holderPid: string): Error {
   const holder = holderPid === '' ? 'another process' : `process ${holderPid}`
-  return storeErrors.create('STORE_LOCKED', `${folder} is in use by ${holder}; stop it or choose another directory`)
+  return storeErrors.create('STORE_LOCKED', `${directory} is in use by ${holder}; stop it or choose another directory`)
 }

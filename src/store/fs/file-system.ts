@@ -42,7 +42,7 @@ export interface OpenFile {
 
 export type ReadableFile = Pick<OpenFile, 'pread'>
 
-export interface FolderLock {
+export interface DirectoryLock {
   /** Idempotent. */
   release(): Promise<void>
 }
@@ -52,7 +52,7 @@ export interface FileSystem {
    * Locks the directory exclusively, creating it if needed, until the lock is released or the process ends. Rejects
    * with `STORE_LOCKED` while it is held by this or another process.
    */
-  lock(path: string): Promise<FolderLock>
+  lock(path: string): Promise<DirectoryLock>
   open(path: string, mode: OpenMode): Promise<OpenFile>
   /** Durably creates the directory and its parents if they are missing. */
   mkdir(path: string): Promise<void>
@@ -61,7 +61,7 @@ export interface FileSystem {
   /** The sorted names in the directory. */
   readdir(path: string): Promise<string[]>
   /** Undefined if the path does not exist. */
-  stat(path: string): Promise<{ readonly size: number; readonly isFolder: boolean } | undefined>
+  stat(path: string): Promise<{ readonly size: number; readonly isDirectory: boolean } | undefined>
   /** Whether the path is a symbolic link, possibly dangling. */
   isLink(path: string): Promise<boolean>
   /** Overwrites `to` if it exists. */
@@ -69,9 +69,9 @@ export interface FileSystem {
   /** Succeeds if the file does not exist. */
   unlink(path: string): Promise<void>
   /** Removes a directory recursively. Succeeds if it does not exist. */
-  removeFolder(path: string): Promise<void>
+  removeDirectory(path: string): Promise<void>
   /** Makes creations, renames and removals in the directory durable. */
-  fsyncFolder(path: string): Promise<void>
+  fsyncDirectory(path: string): Promise<void>
   /** The capacity of the file system that contains `path`. */
   space(path: string): Promise<DiskSpace>
 }
@@ -91,22 +91,22 @@ export function usedRatio({ totalBytes, freeBytes }: DiskSpace): number {
 /** Reads exactly `length` bytes; undefined if the file is too short. */
 export async function readExactly(file: ReadableFile, position: number, length: number): Promise<Buffer | undefined> {
   const buffer = Buffer.allocUnsafe(length)
-  const got = await file.pread(buffer, position)
-  return got === length ? buffer : undefined
+  const bytesRead = await file.pread(buffer, position)
+  return bytesRead === length ? buffer : undefined
 }
 
 /** Reads the whole file; undefined if it does not exist. `wrap` can add error handling (`tolerant-read.ts`). */
 export async function readFile(
   fileSystem: FileSystem,
   path: string,
-  through: (file: ReadableFile) => ReadableFile = (file) => file,
+  wrap: (file: ReadableFile) => ReadableFile = (file) => file,
 ): Promise<Buffer | undefined> {
   const found = await fileSystem.stat(path)
-  if (found === undefined || found.isFolder) return undefined
+  if (found === undefined || found.isDirectory) return undefined
   const file = await fileSystem.open(path, 'read')
   try {
     const buffer = Buffer.allocUnsafe(await file.size())
-    return buffer.subarray(0, await through(file).pread(buffer, 0))
+    return buffer.subarray(0, await wrap(file).pread(buffer, 0))
   } finally {
     await file.close()
   }

@@ -6,7 +6,7 @@ import { systemClock } from '../../lib/clock.ts'
 import { errorCode, toError } from '../../lib/errors.ts'
 import { PRIVATE_DIRECTORY, PRIVATE_FILE } from '../../lib/private-files.ts'
 import type { FileSystem, OpenFile, OpenMode } from './file-system.ts'
-import { lockFolder } from './directory-lock.ts'
+import { lockDirectory } from './directory-lock.ts'
 import { SmallWrites } from './small-writes.ts'
 
 const FLAGS: Readonly<Record<OpenMode, number>> = {
@@ -26,28 +26,28 @@ class NodeFile implements OpenFile {
   readonly #fd: number
   readonly #path: string
   /** Undefined for O_DSYNC descriptors, whose writes always block on the disk. */
-  readonly #small: SmallWrites | undefined
+  readonly #inlineWrites: SmallWrites | undefined
   /** A second descriptor with O_DSYNC, opened on the first durable write. */
   #durable: NodeFile | undefined
   #opening: Promise<NodeFile> | undefined
   #closed = false
 
-  constructor(fd: number, path: string, small: SmallWrites | undefined) {
+  constructor(fd: number, path: string, inlineWrites: SmallWrites | undefined) {
     this.#fd = fd
     this.#path = path
-    this.#small = small
+    this.#inlineWrites = inlineWrites
   }
 
   async pread(target: Uint8Array, position: number): Promise<number> {
     let done = 0
     while (done < target.length) {
-      const got = await new Promise<number>((resolve, reject) => {
+      const bytesRead = await new Promise<number>((resolve, reject) => {
         fs.read(this.#fd, target, done, target.length - done, position + done, (error, bytes) =>
           error === null ? resolve(bytes) : reject(error),
         )
       })
-      if (got === 0) break
-      done += got
+      if (bytesRead === 0) break
+      done += bytesRead
     }
     return done
   }
@@ -55,10 +55,11 @@ class NodeFile implements OpenFile {
   writev(buffers: readonly Uint8Array[], position: number): Promise<void> | undefined {
     let length = 0
     for (const buffer of buffers) length += buffer.length
-    const small = this.#small
-    if (buffers.length > BUFFERS_PER_CALL || small?.isAtOnce(length) !== true) return this.#writeAll(buffers, position)
+    const inlineWrites = this.#inlineWrites
+    if (buffers.length > BUFFERS_PER_CALL || inlineWrites?.shouldWriteInline(length) !== true)
+      return this.#writeAll(buffers, position)
     try {
-      const written = small.measured(() => writeSync(this.#fd, buffers, position))
+      const written = inlineWrites.measured(() => writeSync(this.#fd, buffers, position))
       return written === length ? undefined : this.#finish(buffers, written, position + written)
     } catch (error) {
       return Promise.reject(toError(error))
@@ -68,11 +69,11 @@ class NodeFile implements OpenFile {
   async #writeAll(buffers: readonly Uint8Array[], position: number): Promise<void> {
     let at = position
     for (let from = 0; from < buffers.length; from += BUFFERS_PER_CALL) {
-      const some = buffers.slice(from, from + BUFFERS_PER_CALL)
+      const batch = buffers.slice(from, from + BUFFERS_PER_CALL)
       let length = 0
-      for (const buffer of some) length += buffer.length
-      const written = await this.#write(some, length, at)
-      if (written < length) await this.#finish(some, written, at + written)
+      for (const buffer of batch) length += buffer.length
+      const written = await this.#write(batch, length, at)
+      if (written < length) await this.#finish(batch, written, at + written)
       at += length
     }
   }
@@ -100,14 +101,14 @@ class NodeFile implements OpenFile {
   /** Completes a short write (full disk, signal). Retrying the remainder surfaces the error, if there is one. */
   async #finish(buffers: readonly Uint8Array[], skip: number, position: number): Promise<void> {
     let at = position
-    let left = skip
+    let skipBytes = skip
     for (const buffer of buffers) {
-      if (left >= buffer.length) {
-        left -= buffer.length
+      if (skipBytes >= buffer.length) {
+        skipBytes -= buffer.length
         continue
       }
-      let rest = buffer.subarray(left)
-      left = 0
+      let rest = buffer.subarray(skipBytes)
+      skipBytes = 0
       while (rest.length > 0) {
         const written = await this.#write([rest], rest.length, at)
         at += written
@@ -119,16 +120,17 @@ class NodeFile implements OpenFile {
   /** Returns the number of bytes written. */
   #write(buffers: readonly Uint8Array[], length: number, position: number): Promise<number> {
     return new Promise((resolve, reject) => {
-      const ended = (error: Error | null, written: number): void => (error === null ? resolve(written) : reject(error))
+      const callback = (error: Error | null, written: number): void =>
+        error === null ? resolve(written) : reject(error)
       const [first] = buffers
-      if (buffers.length === 1 && first !== undefined) fs.write(this.#fd, first, 0, length, position, ended)
-      else fs.writev(this.#fd, buffers, position, ended)
+      if (buffers.length === 1 && first !== undefined) fs.write(this.#fd, first, 0, length, position, callback)
+      else fs.writev(this.#fd, buffers, position, callback)
     })
   }
 
   fdatasync(): Promise<void> {
     const sync = (): Promise<void> => done((callback) => fs.fdatasync(this.#fd, callback))
-    return this.#small === undefined ? sync() : this.#small.during(sync)
+    return this.#inlineWrites === undefined ? sync() : this.#inlineWrites.duringSync(sync)
   }
 
   truncate(length: number): Promise<void> {
@@ -156,10 +158,10 @@ function writeSync(fd: number, buffers: readonly Uint8Array[], position: number)
     : fs.writevSync(fd, buffers, position)
 }
 
-function openFlags(path: string, flags: number, small: SmallWrites | undefined): Promise<NodeFile> {
+function openFlags(path: string, flags: number, inlineWrites: SmallWrites | undefined): Promise<NodeFile> {
   return new Promise((resolve, reject) => {
     fs.open(path, flags, PRIVATE_FILE, (error, fd) =>
-      error === null ? resolve(new NodeFile(fd, path, small)) : reject(error),
+      error === null ? resolve(new NodeFile(fd, path, inlineWrites)) : reject(error),
     )
   })
 }
@@ -171,7 +173,7 @@ function done(call: (callback: (error: NodeJS.ErrnoException | null) => void) =>
 }
 
 /** Maps ENOENT to undefined. */
-async function ifThere<T>(work: Promise<T>): Promise<T | undefined> {
+async function unlessMissing<T>(work: Promise<T>): Promise<T | undefined> {
   try {
     return await work
   } catch (error) {
@@ -181,7 +183,7 @@ async function ifThere<T>(work: Promise<T>): Promise<T | undefined> {
 }
 
 /** Tolerates EEXIST, because nodes that start together may race to create a shared parent. */
-async function mkdirUnlessThere(path: string): Promise<void> {
+async function mkdirIfMissing(path: string): Promise<void> {
   try {
     await fs.promises.mkdir(path, PRIVATE_DIRECTORY)
   } catch (error) {
@@ -190,16 +192,16 @@ async function mkdirUnlessThere(path: string): Promise<void> {
 }
 
 export const nodeFileSystem: FileSystem = {
-  lock: (path) => lockFolder(nodeFileSystem, path),
+  lock: (path) => lockDirectory(nodeFileSystem, path),
   open: (path, mode) => openFlags(path, FLAGS[mode], new SmallWrites(systemClock)),
   readSync(path, target, position) {
     const fd = fs.openSync(path, FLAGS.read)
     try {
       let done = 0
       while (done < target.length) {
-        const got = fs.readSync(fd, target, done, target.length - done, position + done)
-        if (got === 0) break
-        done += got
+        const bytesRead = fs.readSync(fd, target, done, target.length - done, position + done)
+        if (bytesRead === 0) break
+        done += bytesRead
       }
       return done
     } finally {
@@ -209,37 +211,41 @@ export const nodeFileSystem: FileSystem = {
   async mkdir(path) {
     // One level at a time: Node's recursive mkdir loops forever under a parent such as /proc on Linux.
     const missing: string[] = []
-    let folder = resolve(path)
-    let stats = await ifThere(fs.promises.stat(folder))
-    for (; stats === undefined && folder !== dirname(folder); stats = await ifThere(fs.promises.stat(folder))) {
-      missing.push(folder)
-      folder = dirname(folder)
+    let directory = resolve(path)
+    let stats = await unlessMissing(fs.promises.stat(directory))
+    for (
+      ;
+      stats === undefined && directory !== dirname(directory);
+      stats = await unlessMissing(fs.promises.stat(directory))
+    ) {
+      missing.push(directory)
+      directory = dirname(directory)
     }
-    if (stats?.isDirectory() !== true) missing.push(folder)
+    if (stats?.isDirectory() !== true) missing.push(directory)
     for (const name of missing.toReversed()) {
-      await mkdirUnlessThere(name)
+      await mkdirIfMissing(name)
       // A directory is durable only once its entry in the parent is.
-      await this.fsyncFolder(dirname(name))
+      await this.fsyncDirectory(dirname(name))
     }
   },
   async readdir(path) {
     return (await fs.promises.readdir(path)).sort()
   },
   async stat(path) {
-    const stats = await ifThere(fs.promises.stat(path))
-    return stats === undefined ? undefined : { size: stats.size, isFolder: stats.isDirectory() }
+    const stats = await unlessMissing(fs.promises.stat(path))
+    return stats === undefined ? undefined : { size: stats.size, isDirectory: stats.isDirectory() }
   },
   async isLink(path) {
-    return (await ifThere(fs.promises.lstat(path)))?.isSymbolicLink() === true
+    return (await unlessMissing(fs.promises.lstat(path)))?.isSymbolicLink() === true
   },
   rename: (from, to) => fs.promises.rename(from, to),
   async unlink(path) {
-    await ifThere(fs.promises.unlink(path))
+    await unlessMissing(fs.promises.unlink(path))
   },
-  removeFolder: (path) => fs.promises.rm(path, { recursive: true, force: true }),
-  async fsyncFolder(path) {
+  removeDirectory: (path) => fs.promises.rm(path, { recursive: true, force: true }),
+  async fsyncDirectory(path) {
     // Windows cannot open directories; its file systems journal directory changes.
-    const fd = await ifThere(fs.promises.open(path, 'r')).catch((error: unknown) => {
+    const fd = await unlessMissing(fs.promises.open(path, 'r')).catch((error: unknown) => {
       if (['EISDIR', 'EPERM'].includes(errorCode(error) ?? '')) return undefined
       throw error
     })

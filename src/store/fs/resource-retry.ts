@@ -3,17 +3,17 @@ import { type Clock, sleep } from '../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 
 /** Transient resource exhaustion errors. */
-export const LACK_OF_ROOM: ReadonlySet<string> = new Set(['ENOSPC', 'EDQUOT', 'EMFILE', 'ENFILE'])
+export const EXHAUSTION_CODES: ReadonlySet<string> = new Set(['ENOSPC', 'EDQUOT', 'EMFILE', 'ENFILE'])
 
 const RETRY_MS = 500
 
 /** Runs `step`, retrying while resources are exhausted. Rejects with any other error. */
-export async function untilThereIsRoom(clock: Clock, step: () => Promise<void>): Promise<void> {
+export async function retryWhileExhausted(clock: Clock, step: () => Promise<void>): Promise<void> {
   for (;;) {
     try {
       return await step()
     } catch (error) {
-      if (!LACK_OF_ROOM.has(errorCode(error) ?? '')) throw error
+      if (!EXHAUSTION_CODES.has(errorCode(error) ?? '')) throw error
       await sleep(clock, RETRY_MS)
     }
   }
@@ -31,56 +31,56 @@ export interface ResourceRetryDeps {
 
 export class ResourceRetry {
   readonly #deps: ResourceRetryDeps
-  #isLacking = false
+  #isExhausted = false
 
   constructor(deps: ResourceRetryDeps) {
     this.#deps = deps
   }
 
   /** Whether an operation is being retried. */
-  get isLacking(): boolean {
-    return this.#isLacking
+  get isExhausted(): boolean {
+    return this.#isExhausted
   }
 
   /** Runs `step`, retrying while resources are exhausted. Returns undefined if it completed synchronously. */
-  waitedOut(step: () => Promise<void> | undefined): Promise<void> | undefined {
+  run(step: () => Promise<void> | undefined): Promise<void> | undefined {
     const work = step()
-    if (work !== undefined) return this.#waitedOut(work, step)
-    this.#tell(false)
+    if (work !== undefined) return this.#retry(work, step)
+    this.#setExhausted(false)
     return undefined
   }
 
-  async #waitedOut(first: Promise<void>, step: () => Promise<void> | undefined): Promise<void> {
+  async #retry(first: Promise<void>, step: () => Promise<void> | undefined): Promise<void> {
     const { clock, retryMs, signal } = this.#deps
     for (let work: Promise<void> | undefined = first; ; work = step()) {
       try {
         await work
-        this.#tell(false)
+        this.#setExhausted(false)
         return
       } catch (error) {
-        if (!LACK_OF_ROOM.has(errorCode(error) ?? '')) throw error
-        this.#tell(true)
+        if (!EXHAUSTION_CODES.has(errorCode(error) ?? '')) throw error
+        this.#setExhausted(true)
         await sleep(clock, retryMs, signal)
       }
     }
   }
 
-  #tell(isLacking: boolean): void {
-    if (isLacking === this.#isLacking) return
-    this.#isLacking = isLacking
-    this.#deps.onDiskFull(isLacking)
+  #setExhausted(isExhausted: boolean): void {
+    if (isExhausted === this.#isExhausted) return
+    this.#isExhausted = isExhausted
+    this.#deps.onDiskFull(isExhausted)
   }
 }
 
 /** Adds the matching errno code to a LevelDB error about disk space or descriptors. Other errors are unchanged. */
-export function withLackCode(error: unknown): unknown {
-  const code = lackOf(error)
+export function withExhaustionCode(error: unknown): unknown {
+  const code = exhaustionCodeOf(error)
   return code === undefined ? error : Object.assign(new Error(errorMessage(error), { cause: error }), { code })
 }
 
-export function lackOf(cause: unknown): 'ENOSPC' | 'EMFILE' | undefined {
+export function exhaustionCodeOf(cause: unknown): 'ENOSPC' | 'EMFILE' | undefined {
   const text = errorMessage(cause)
   if (/no space left|quota exceeded/i.test(text)) return 'ENOSPC'
   if (/too many open files/i.test(text)) return 'EMFILE'
-  return cause instanceof Error && cause.cause !== undefined ? lackOf(cause.cause) : undefined
+  return cause instanceof Error && cause.cause !== undefined ? exhaustionCodeOf(cause.cause) : undefined
 }

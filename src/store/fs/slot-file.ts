@@ -20,8 +20,8 @@ import { readInt64, writeInt32, writeInt64 } from '../../message/int64.ts'
 import { errorCode } from '../../lib/errors.ts'
 import { storeErrors } from '../common/errors.ts'
 import { type FileSystem, type OpenFile, readFile } from './file-system.ts'
-import { givenBy } from './tolerant-read.ts'
-import { LACK_OF_ROOM } from './resource-retry.ts'
+import { tolerantReader } from './tolerant-read.ts'
+import { EXHAUSTION_CODES } from './resource-retry.ts'
 
 const MAGIC = 0x524d5153
 const HEADER_BYTES = 24
@@ -54,7 +54,7 @@ export class SlotFile {
     const file = await fileSystem.open(path, 'create')
     try {
       const content = Buffer.alloc(2 * SLOT_BYTES)
-      const length = await givenBy(file).pread(content, 0)
+      const length = await tolerantReader(file).pread(content, 0)
       const slots = readSlots(content, path)
       if (length < content.length) {
         await file.writev([Buffer.alloc(content.length - length)], length)
@@ -74,7 +74,7 @@ export class SlotFile {
   /** Reads the last saved value without modifying the file. Throws like `open`. */
   static async peek(fileSystem: FileSystem, path: string): Promise<Buffer | undefined> {
     const content = Buffer.alloc(2 * SLOT_BYTES)
-    const found = await readFile(fileSystem, path, givenBy)
+    const found = await readFile(fileSystem, path, tolerantReader)
     found?.copy(content)
     return newestOf(readSlots(content, path))?.value
   }
@@ -110,7 +110,7 @@ export class SlotFile {
     } catch (error) {
       // A copy-on-write file system can run out of space even here. The other slot is intact, so the write can be
       // retried.
-      if (isWritten || !LACK_OF_ROOM.has(errorCode(error) ?? '')) this.#failure = { error }
+      if (isWritten || !EXHAUSTION_CODES.has(errorCode(error) ?? '')) this.#failure = { error }
       throw error
     } finally {
       this.#busy = false

@@ -10,35 +10,35 @@ const MAX_BYTES = 16_384
 /** A write that takes this long was blocked. */
 const SLOW_MS = 5
 /** After a slow write, all writes use the thread pool for this long. */
-const REST_MS = 2_000
+const BACKOFF_MS = 2_000
 
 export class SmallWrites {
   readonly #clock: Pick<Clock, 'monotonicMs'>
   #syncs = 0
-  #restUntilMs = -Infinity
+  #backoffUntilMs = -Infinity
 
   constructor(clock: Pick<Clock, 'monotonicMs'>) {
     this.#clock = clock
   }
 
   /** Whether a write of `bytes` should run synchronously. */
-  isAtOnce(bytes: number): boolean {
-    return bytes <= MAX_BYTES && this.#syncs === 0 && this.#clock.monotonicMs() >= this.#restUntilMs
+  shouldWriteInline(bytes: number): boolean {
+    return bytes <= MAX_BYTES && this.#syncs === 0 && this.#clock.monotonicMs() >= this.#backoffUntilMs
   }
 
   /** Runs a synchronous write and backs off if it is slow. */
   measured<T>(write: () => T): T {
-    const beganMs = this.#clock.monotonicMs()
+    const startedMs = this.#clock.monotonicMs()
     try {
       return write()
     } finally {
       const nowMs = this.#clock.monotonicMs()
-      if (nowMs - beganMs >= SLOW_MS) this.#restUntilMs = nowMs + REST_MS
+      if (nowMs - startedMs >= SLOW_MS) this.#backoffUntilMs = nowMs + BACKOFF_MS
     }
   }
 
   /** Disables synchronous writes while `sync` is in flight. */
-  async during(sync: () => Promise<void>): Promise<void> {
+  async duringSync(sync: () => Promise<void>): Promise<void> {
     this.#syncs++
     try {
       await sync()

@@ -9,7 +9,7 @@
 import { createCipheriv } from 'node:crypto'
 import { errorCode } from '../../lib/errors.ts'
 import type { FileSystem } from './file-system.ts'
-import { LACK_OF_ROOM } from './resource-retry.ts'
+import { EXHAUSTION_CODES } from './resource-retry.ts'
 
 const NAME = 'reserve'
 /** Bytes per write, which bounds the delay for the log's own writes. */
@@ -28,7 +28,7 @@ const DISK_SHARE = 1 / 8
 export interface SpaceReserveDeps {
   readonly fileSystem: FileSystem
   /** The segment directory. */
-  readonly folder: string
+  readonly directory: string
   /** At most one segment, so that deleting a segment frees enough space to refill it. */
   readonly bytes: number
 }
@@ -36,36 +36,37 @@ export interface SpaceReserveDeps {
 export class SpaceReserve {
   readonly #deps: SpaceReserveDeps
   #length = 0
-  #isGiven = false
-  #isLent = false
+  #isReleased = false
+  #isReclaiming = false
 
   constructor(deps: SpaceReserveDeps) {
     this.#deps = deps
   }
 
   /** The reserve was released and the disk has no other free space. What remains is needed for deleting segments. */
-  get isGiven(): boolean {
-    return this.#isGiven
+  get isReleased(): boolean {
+    return this.#isReleased
   }
 
   /** The free space is being used to delete segments, so the log accepts no entries from the leader. */
-  get isLent(): boolean {
-    return this.#isLent
+  get isReclaiming(): boolean {
+    return this.#isReclaiming
   }
 
   /** Keeps the log from consuming the space that `work` needs to delete segments. */
-  async lend(work: () => Promise<void>): Promise<void> {
-    this.#isLent = true
-    await work().finally(() => (this.#isLent = false))
+  async whileReclaiming(work: () => Promise<void>): Promise<void> {
+    this.#isReclaiming = true
+    await work().finally(() => (this.#isReclaiming = false))
   }
 
   /** Call at startup before any write. Loads the reserve, and releases it if there is too little space to start. */
   async open(): Promise<void> {
-    const { fileSystem, folder, bytes } = this.#deps
-    const found = await fileSystem.stat(`${folder}/${NAME}`)
+    const { fileSystem, directory, bytes } = this.#deps
+    const found = await fileSystem.stat(`${directory}/${NAME}`)
     if (found === undefined) return
-    if (found.size === 0) this.#isGiven = true
-    else if ((await fileSystem.space(folder)).freeBytes < Math.min(found.size, bytes * START_SHARE)) await this.give()
+    if (found.size === 0) this.#isReleased = true
+    else if ((await fileSystem.space(directory)).freeBytes < Math.min(found.size, bytes * START_SHARE))
+      await this.release()
   }
 
   /** Grows the reserve unless it is complete or space is short. `isSmall`: the log has a single segment. */
@@ -75,21 +76,21 @@ export class SpaceReserve {
   }
 
   async #step(wantedBytes: number): Promise<boolean> {
-    const { fileSystem, folder } = this.#deps
-    const { freeBytes, totalBytes } = await fileSystem.space(folder)
+    const { fileSystem, directory } = this.#deps
+    const { freeBytes, totalBytes } = await fileSystem.space(directory)
     const bytes = Math.min(wantedBytes, Math.floor(totalBytes * DISK_SHARE))
     // The released reserve itself does not count as free space.
     if (freeBytes < 1.5 * bytes) return false
-    this.#isGiven = false
-    const file = await fileSystem.open(`${folder}/${NAME}`, 'create')
+    this.#isReleased = false
+    const file = await fileSystem.open(`${directory}/${NAME}`, 'create')
     try {
       const length = await file.size()
       const step = Math.max(0, Math.min(STEP_BYTES, bytes - length))
-      if (step > 0) await file.writevDurable([noise(step, length)], length)
+      if (step > 0) await file.writevDurable([incompressibleBytes(step, length)], length)
       this.#length = length + step
       return step > 0
     } catch (error) {
-      if (!LACK_OF_ROOM.has(errorCode(error) ?? '')) throw error
+      if (!EXHAUSTION_CODES.has(errorCode(error) ?? '')) throw error
       return false
     } finally {
       await file.close()
@@ -97,27 +98,27 @@ export class SpaceReserve {
   }
 
   /** Releases the reserve. Returns false if it is already empty. */
-  give(): Promise<boolean> {
+  release(): Promise<boolean> {
     return this.#shrink(0)
   }
 
   /**
    * Releases half, once per full disk. Returns false if nothing was released, as under a quota or without free inodes.
    */
-  async giveHalf(): Promise<boolean> {
-    const { fileSystem, folder } = this.#deps
-    if (this.#isGiven) return false
-    const half = Math.floor(((await fileSystem.stat(`${folder}/${NAME}`))?.size ?? 0) / 2)
-    return (await fileSystem.space(folder)).freeBytes < half && this.#shrink(half)
+  async releaseHalf(): Promise<boolean> {
+    const { fileSystem, directory } = this.#deps
+    if (this.#isReleased) return false
+    const half = Math.floor(((await fileSystem.stat(`${directory}/${NAME}`))?.size ?? 0) / 2)
+    return (await fileSystem.space(directory)).freeBytes < half && this.#shrink(half)
   }
 
   async #shrink(length: number): Promise<boolean> {
-    const { fileSystem, folder } = this.#deps
-    const found = await fileSystem.stat(`${folder}/${NAME}`)
+    const { fileSystem, directory } = this.#deps
+    const found = await fileSystem.stat(`${directory}/${NAME}`)
     if (found === undefined || found.size === 0) return false
-    this.#isGiven = true
+    this.#isReleased = true
     this.#length = 0
-    const file = await fileSystem.open(`${folder}/${NAME}`, 'write')
+    const file = await fileSystem.open(`${directory}/${NAME}`, 'write')
     try {
       await file.truncate(length)
       await file.fdatasync()
@@ -129,7 +130,7 @@ export class SpaceReserve {
 }
 
 /** Incompressible filler. On a compressing file system (ZFS, Btrfs), zeros would reserve no space. */
-function noise(bytes: number, position: number): Buffer {
+function incompressibleBytes(bytes: number, position: number): Buffer {
   const start = Buffer.alloc(16)
   start.writeBigUInt64BE(BigInt(position))
   return createCipheriv('aes-128-ctr', Buffer.alloc(16), start).update(Buffer.alloc(bytes))

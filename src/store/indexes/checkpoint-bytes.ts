@@ -15,12 +15,12 @@ export class ByteWriter {
   }
 
   u8(value: number): void {
-    this.#room(1)
+    this.#ensureCapacity(1)
     this.#bytes[this.#length++] = value
   }
 
   u32(value: number): void {
-    this.#room(4)
+    this.#ensureCapacity(4)
     writeInt32(this.#bytes, this.#length, value)
     this.#length += 4
   }
@@ -31,7 +31,7 @@ export class ByteWriter {
   }
 
   i64(value: number): void {
-    this.#room(8)
+    this.#ensureCapacity(8)
     writeInt64(this.#bytes, this.#length, value)
     this.#length += 8
   }
@@ -39,14 +39,14 @@ export class ByteWriter {
   /** Writes a 2-byte length followed by UTF-8. */
   text(value: string): void {
     const length = Buffer.byteLength(value)
-    this.#room(2 + length)
+    this.#ensureCapacity(2 + length)
     this.#bytes.writeUInt16BE(length, this.#length)
     this.#bytes.write(value, this.#length + 2)
     this.#length += 2 + length
   }
 
   bytes(value: Uint8Array): void {
-    this.#room(value.length)
+    this.#ensureCapacity(value.length)
     this.#bytes.set(value, this.#length)
     this.#length += value.length
   }
@@ -55,7 +55,7 @@ export class ByteWriter {
     return this.#bytes.subarray(0, this.#length)
   }
 
-  #room(length: number): void {
+  #ensureCapacity(length: number): void {
     if (this.#length + length <= this.#bytes.length) return
     const bytes = Buffer.allocUnsafeSlow(Math.max(this.#bytes.length * 2, this.#length + length))
     bytes.set(this.#bytes.subarray(0, this.#length))

@@ -95,28 +95,28 @@ export class OpenBlock {
 }
 
 /** Encodes the block into the uninitialized `target` with a counting sort, which keeps log order within each bucket. */
-export function encodeBlock(block: OpenBlock, room: Buffer): Buffer {
+export function encodeBlock(block: OpenBlock, target: Buffer): Buffer {
   const { hashes, offsets, count } = block
-  const bytes = room.subarray(0, BLOCK_BYTES).fill(0, ENTRIES_AT + count * ENTRY_BYTES)
+  const bytes = target.subarray(0, BLOCK_BYTES).fill(0, ENTRIES_AT + count * ENTRY_BYTES)
   writeInt32(bytes, 0, 0)
-  const places = new Uint32Array(BUCKETS + 1)
-  for (let i = 0; i < count; i++) count1(places, ((hashes[i] ?? 0) >>> BUCKET_SHIFT) + 1)
+  const positions = new Uint32Array(BUCKETS + 1)
+  for (let i = 0; i < count; i++) increment(positions, ((hashes[i] ?? 0) >>> BUCKET_SHIFT) + 1)
   for (let bucket = 1; bucket <= BUCKETS; bucket++) {
-    places[bucket] = (places[bucket] ?? 0) + (places[bucket - 1] ?? 0)
-    writeInt32(bytes, bucket * 4, places[bucket] ?? 0)
+    positions[bucket] = (positions[bucket] ?? 0) + (positions[bucket - 1] ?? 0)
+    writeInt32(bytes, bucket * 4, positions[bucket] ?? 0)
   }
   for (let i = 0; i < count; i++) {
     const hash = hashes[i] ?? 0
     const bucket = hash >>> BUCKET_SHIFT
-    const place = present(places[bucket], 'bucket position')
-    places[bucket] = place + 1
-    writeEntry(bytes, ENTRIES_AT + place * ENTRY_BYTES, hash, offsets[i] ?? 0)
+    const position = present(positions[bucket], 'bucket position')
+    positions[bucket] = position + 1
+    writeEntry(bytes, ENTRIES_AT + position * ENTRY_BYTES, hash, offsets[i] ?? 0)
   }
   return bytes
 }
 
 /** The position in a block of the start and end indexes of the hash's bucket. */
-export function bucketPlace(hash: number): number {
+export function bucketBoundsPosition(hash: number): number {
   return (hash >>> BUCKET_SHIFT) * 4
 }
 
@@ -150,6 +150,6 @@ export function readEntryOffset(bytes: Buffer, at: number): number {
   return bytes.readUInt16BE(at + 4) * TWO_32 + bytes.readUInt32BE(at + 6)
 }
 
-function count1(counts: Uint32Array, at: number): void {
+function increment(counts: Uint32Array, at: number): void {
   counts[at] = (counts[at] ?? 0) + 1
 }

@@ -9,7 +9,7 @@ import {
   BLOCK_BYTES,
   BLOCK_MEMORY_BYTES,
   OpenBlock,
-  bucketPlace,
+  bucketBoundsPosition,
   bucketRange,
   encodeBlock,
   findInBucket,
@@ -24,7 +24,7 @@ import type { PageFiles } from '../pages/page-files.ts'
 const BLOCKS_PER_FILE = 64
 
 /** The key index state captured for one checkpoint. */
-export interface KeyIndexCut {
+export interface KeyIndexCapture {
   readonly part: Buffer
   /** Writes and fsyncs the finished blocks. */
   write(): Promise<void>
@@ -78,7 +78,7 @@ export class KeyIndex implements KeySink {
     this.#lastOffset = offset
     if (!this.#open.isFull) return
     this.#full.push(this.#open)
-    this.#open = new OpenBlock(this.#open.sequence + 1, this.#memory.take(BLOCK_MEMORY_BYTES))
+    this.#open = new OpenBlock(this.#open.sequence + 1, this.#memory.acquire(BLOCK_MEMORY_BYTES))
   }
 
   /**
@@ -90,7 +90,7 @@ export class KeyIndex implements KeySink {
     const inMemory = [...this.#full, this.#open]
     const onDisk = [...this.#blocks]
     // Pin the blocks permanently: a checkpoint could otherwise recycle them while the caller reads a record.
-    for (const { memory } of inMemory) memory?.hold()
+    for (const { memory } of inMemory) memory?.retain()
     for (const block of inMemory.toReversed()) {
       if (block.count > 0 && mayMatch(block.meta())) yield* block.find(spread)
     }
@@ -105,29 +105,29 @@ export class KeyIndex implements KeySink {
     this.#firstSequence = this.#blocks[0]?.sequence ?? this.#full[0]?.sequence ?? this.#open.sequence
   }
 
-  cut(isWhole: boolean): KeyIndexCut {
+  capture(isFullRecord: boolean): KeyIndexCapture {
     const full = [...this.#full]
     const open = this.#open
     const entries = open.count
     const finished = full.map((block) => block.meta())
-    const from = isWhole || open.sequence !== this.#savedSequence ? 0 : this.#savedEntries
+    const from = isFullRecord || open.sequence !== this.#savedSequence ? 0 : this.#savedEntries
     const part = encodeKeyPart({
       firstSequence: this.#firstSequence,
-      finished: isWhole ? [...this.#blocks, ...finished] : finished,
+      finished: isFullRecord ? [...this.#blocks, ...finished] : finished,
       open,
       from,
     })
-    const firstKept = this.#firstSequence
+    const firstRetained = this.#firstSequence
     return {
       part,
       write: () => this.#write(full),
       saved: async () => {
         this.#full = this.#full.slice(full.length)
-        for (const { memory } of full) memory?.letGo()
+        for (const { memory } of full) memory?.release()
         this.#blocks.push(...finished)
         this.#savedSequence = open.sequence
         this.#savedEntries = entries
-        await this.#removeFilesBelow(firstKept)
+        await this.#removeFilesBelow(firstRetained)
       },
     }
   }
@@ -142,9 +142,9 @@ export class KeyIndex implements KeySink {
 
   async #write(full: readonly OpenBlock[]): Promise<void> {
     for (const block of full) {
-      const room = this.#memory.take(BLOCK_BYTES)
-      await this.#files.write(fileOf(block.sequence), [encodeBlock(block, room.bytes)], positionOf(block.sequence))
-      room.letGo()
+      const buffer = this.#memory.acquire(BLOCK_BYTES)
+      await this.#files.write(fileOf(block.sequence), [encodeBlock(block, buffer.bytes)], positionOf(block.sequence))
+      buffer.release()
     }
     await this.#files.sync()
   }
@@ -152,7 +152,7 @@ export class KeyIndex implements KeySink {
   async #findOnDisk({ sequence, minOffset }: BlockMeta, spread: number): Promise<number[]> {
     const start = positionOf(sequence)
     const bounds = Buffer.allocUnsafe(8)
-    await this.#files.read(fileOf(sequence), bounds, start + bucketPlace(spread))
+    await this.#files.read(fileOf(sequence), bounds, start + bucketBoundsPosition(spread))
     const range = bucketRange(bounds)
     if (range === undefined || range.length === 0) return []
     const bucket = Buffer.allocUnsafe(range.length)

@@ -4,7 +4,7 @@ import { decodeRecord, recordProperties, recordStoreTimestampMs, recordTopic } f
 import { javaHashCode } from '../../message/tags-code.ts'
 import type { Timeline } from '../common/clock-steps.ts'
 import { TAG_PREFIX } from '../consumequeue/dispatcher.ts'
-import { isRot } from '../common/errors.ts'
+import { isCorruption } from '../common/errors.ts'
 import type { BlockMeta } from './key-index-block.ts'
 import type { KeyIndex } from './key-index.ts'
 
@@ -50,7 +50,7 @@ export async function findByKey(
   let bytes = 0
   let candidates = 0
   let previous = -1
-  let damage: unknown
+  let corruption: unknown
   const mayMatch = ({ minTimestampMs, maxTimestampMs, maxOffset }: BlockMeta): boolean =>
     maxOffset >= fromOffset &&
     maxTimestampMs >= beginMs &&
@@ -61,8 +61,8 @@ export async function findByKey(
     if (offset === previous) continue
     previous = offset
     const record = await recordAt(offset).catch((error: unknown) => {
-      if (!isRot(error)) throw error
-      damage = error
+      if (!isCorruption(error)) throw error
+      corruption = error
       return undefined
     })
     if (record === undefined || !(isTag ? hasTag : hasKey)(record, topic, key)) continue
@@ -72,7 +72,7 @@ export async function findByKey(
     bytes += record.length
   }
   // Report corruption only if nothing was found, since the corrupt record may be the requested one.
-  if (records.length === 0 && damage !== undefined) throw damage
+  if (records.length === 0 && corruption !== undefined) throw corruption
   records.reverse()
   const lastUpdateTimestampMs = timeline.latestMs(Infinity, last.timestampMs)
   return { records, bytes, lastUpdateTimestampMs, lastUpdateOffset: last.offset }

@@ -9,7 +9,7 @@ import type { Clock } from '../../lib/clock.ts'
 import { recordStoreTimestampMs } from '../../message/record.ts'
 import type { ConsumeQueueReader } from '../consumequeue/consume-queue-reader.ts'
 import type { ConsumeQueue } from '../consumequeue/consume-queue.ts'
-import { isRot } from '../common/errors.ts'
+import { isCorruption } from '../common/errors.ts'
 
 /**
  * `lower` selects the first message stored at or after the time, `upper` the message before the first one stored after
@@ -94,7 +94,7 @@ export class StoreTimestamps {
   async queueOffset(queue: ConsumeQueue, query: TimeQuery, from: number): Promise<number> {
     const { next } = queue
     const min = Math.min(next, Math.max(queue.min, from))
-    const timeOf = (queueOffset: number): Promise<number | undefined> => this.of(queue, queueOffset)
+    const timeOf = (queueOffset: number): Promise<number | undefined> => this.timeAt(queue, queueOffset)
     const timeOfPage = async (pageIndex: number, first: number): Promise<number | undefined> =>
       (await this.#deps.units.timeOfPage(queue, pageIndex)) ?? timeOf(first)
     const offsetOf = async (queueOffset: number): Promise<number | undefined> =>
@@ -107,16 +107,16 @@ export class StoreTimestamps {
    * The store time of a message; undefined if it does not exist. A corrupt message gets the time of a later one, so
    * that a search by time never skips messages.
    */
-  async of(queue: ConsumeQueue, queueOffset: number): Promise<number | undefined> {
+  async timeAt(queue: ConsumeQueue, queueOffset: number): Promise<number | undefined> {
     const { units, recordAt, clock } = this.#deps
     for (let at = queueOffset, step = 1; ; at += step, step *= 2) {
-      const place = await units.unit(queue, at)
-      if (place === undefined) return at === queueOffset ? undefined : clock.nowMs()
+      const unit = await units.unit(queue, at)
+      if (unit === undefined) return at === queueOffset ? undefined : clock.nowMs()
       try {
-        const record = await recordAt(place.offset)
+        const record = await recordAt(unit.offset)
         return record === undefined ? undefined : recordStoreTimestampMs(record, 0)
       } catch (error) {
-        if (!isRot(error)) throw error
+        if (!isCorruption(error)) throw error
       }
     }
   }

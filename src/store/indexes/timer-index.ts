@@ -19,12 +19,12 @@ import {
   timerOf,
 } from '../metadata/timer-rows.ts'
 
-interface Listing {
+interface TimerQuery {
   readonly range: { readonly gte: string; readonly lt: string }
   readonly limit: number
   /** Narrows the in-memory candidates. Default: all added timers. */
-  readonly among?: (changes: TimerChanges) => Iterable<PendingTimer>
-  readonly isWanted: (timer: PendingTimer) => boolean
+  readonly candidates?: (changes: TimerChanges) => Iterable<PendingTimer>
+  readonly matches: (timer: PendingTimer) => boolean
   readonly order: (a: PendingTimer, b: PendingTimer) => number
 }
 
@@ -43,7 +43,7 @@ export class RemovalWatch {
     return this.#removed.has(offset)
   }
 
-  note(offset: number): void {
+  add(offset: number): void {
     this.#removed.add(offset)
   }
 
@@ -53,35 +53,35 @@ export class RemovalWatch {
 }
 
 export class TimerIndex {
-  readonly #folder: string
+  readonly #directory: string
   readonly #database: Database
-  #standsAt: number
+  #persistedIndex: number
   #current = new TimerChanges()
   /** Changes being written. They override the disk and are overridden by `#current`. */
   #writing: TimerChanges | undefined
   #earliestMs = -Infinity
   readonly #watches = new Set<RemovalWatch>()
 
-  private constructor(folder: string, database: Database, standsAt: number) {
-    this.#folder = folder
+  private constructor(directory: string, database: Database, persistedIndex: number) {
+    this.#directory = directory
     this.#database = database
-    this.#standsAt = standsAt
+    this.#persistedIndex = persistedIndex
   }
 
   /** Throws `STORE_UNREADABLE`. The directory can then be deleted and is rebuilt from the log. */
-  static async open(folder: string, openDatabase: OpenDatabase): Promise<TimerIndex> {
+  static async open(directory: string, openDatabase: OpenDatabase): Promise<TimerIndex> {
     try {
-      const database = await openDatabase(folder)
-      return new TimerIndex(folder, database, Number((await database.get(INDEX_KEY))?.toString() ?? 0))
+      const database = await openDatabase(directory)
+      return new TimerIndex(directory, database, Number((await database.get(INDEX_KEY))?.toString() ?? 0))
     } catch (cause) {
-      const message = `cannot open the timer index in ${folder}; delete the directory to rebuild it: ${errorMessage(cause)}`
+      const message = `cannot open the timer index in ${directory}; delete the directory to rebuild it: ${errorMessage(cause)}`
       throw storeErrors.create('STORE_UNREADABLE', message, cause)
     }
   }
 
   /** The last entry whose changes are on disk. */
-  get standsAt(): number {
-    return this.#standsAt
+  get persistedIndex(): number {
+    return this.#persistedIndex
   }
 
   /** Memory used by unwritten changes, including captured ones whose write failed. */
@@ -101,7 +101,7 @@ export class TimerIndex {
 
   remove(timer: PendingTimer): void {
     this.#current.remove(timer)
-    for (const watch of this.#watches) watch.note(timer.offset)
+    for (const watch of this.#watches) watch.add(timer.offset)
   }
 
   /** Starts tracking removals. The caller must end the watch. */
@@ -114,7 +114,7 @@ export class TimerIndex {
   /** The earliest `limit` timers due by `untilMs`, in due order. */
   due(untilMs: number, limit: number): Promise<PendingTimer[]> {
     const range = { gte: timeKey(this.#earliestMs), lt: timeKey(untilMs + 1) }
-    return this.#list({ range, limit, isWanted: ({ dueMs }) => dueMs <= untilMs, order: byDue })
+    return this.#list({ range, limit, matches: ({ dueMs }) => dueMs <= untilMs, order: byDue })
   }
 
   /**
@@ -126,8 +126,8 @@ export class TimerIndex {
     return this.#list({
       range: { gte: hashKey(first), lt: hashKey({ dueMs, keyHash: keyHash + 1, offset: 0 }) },
       limit,
-      among: (changes) => changes.withHash(keyHash),
-      isWanted: (timer) => timer.dueMs === dueMs && timer.offset >= offset,
+      candidates: (changes) => changes.withHash(keyHash),
+      matches: (timer) => timer.dueMs === dueMs && timer.offset >= offset,
       order: byOffset,
     })
   }
@@ -140,7 +140,7 @@ export class TimerIndex {
     this.#earliestMs = Infinity
     let foundMs = beforeMs
     try {
-      const [first] = await this.#list({ range, limit: 1, isWanted: () => true, order: byDue })
+      const [first] = await this.#list({ range, limit: 1, matches: () => true, order: byDue })
       foundMs = first?.dueMs ?? Infinity
     } finally {
       this.#earliestMs = Math.min(this.#earliestMs, foundMs)
@@ -150,19 +150,19 @@ export class TimerIndex {
   /** The first `limit` timers whose records precede `offset`, in log order. */
   before(offset: number, limit: number): Promise<PendingTimer[]> {
     const range = { gte: offsetKey(0), lt: offsetKey(offset) }
-    return this.#list({ range, limit, isWanted: (timer) => timer.offset < offset, order: byOffset })
+    return this.#list({ range, limit, matches: (timer) => timer.offset < offset, order: byOffset })
   }
 
   /** Captures the changes up to entry `index` and returns a function that writes them. Unwritten changes carry over. */
-  cut(index: number): () => Promise<void> {
-    this.#writing = this.#writing?.with(this.#current) ?? this.#current
+  capture(index: number): () => Promise<void> {
+    this.#writing = this.#writing?.mergedWith(this.#current) ?? this.#current
     this.#current = new TimerChanges()
     const changes = this.#writing
     return async () => {
       // Write the index last, so that a partial write is replayed after a crash.
       for (const batch of changes.batches()) await this.#write(batch)
       await this.#write([{ type: 'put', key: INDEX_KEY, value: Buffer.from(String(index)) }])
-      this.#standsAt = index
+      this.#persistedIndex = index
       if (this.#writing === changes) this.#writing = undefined
     }
   }
@@ -170,7 +170,7 @@ export class TimerIndex {
   /** Deletes all timers before a rebuild from the log start. */
   async clear(): Promise<void> {
     await this.#database.clear()
-    this.#standsAt = 0
+    this.#persistedIndex = 0
     this.#current = new TimerChanges()
     this.#writing = undefined
     this.#earliestMs = -Infinity
@@ -181,8 +181,8 @@ export class TimerIndex {
   }
 
   /** Builds the error for corrupt rows, which persists until the directory is deleted. */
-  #damaged(cause: unknown): Error {
-    const message = `the timer index in ${this.#folder} is corrupt (${errorMessage(cause)}): restart this node to rebuild it from the log`
+  #corruptionError(cause: unknown): Error {
+    const message = `the timer index in ${this.#directory} is corrupt (${errorMessage(cause)}): restart this node to rebuild it from the log`
     return storeErrors.create('STORE_UNREADABLE', message, cause)
   }
 
@@ -194,25 +194,25 @@ export class TimerIndex {
     }
   }
 
-  async #list({ range, limit, among = allAdded, isWanted, order }: Listing): Promise<PendingTimer[]> {
+  async #list({ range, limit, candidates = allAdded, matches, order }: TimerQuery): Promise<PendingTimer[]> {
     // Capture the layers now; later removals are tracked by a `RemovalWatch`.
     const layers = this.#writing === undefined ? [this.#current] : [this.#current, this.#writing]
     const found: PendingTimer[] = []
-    const isOver = (offset: number, above: number): boolean =>
+    const isOverridden = (offset: number, above: number): boolean =>
       layers.slice(0, above).some((changes) => changes.has(offset))
     layers.forEach((changes, at) => {
-      for (const timer of among(changes)) if (isWanted(timer) && !isOver(timer.offset, at)) found.push(timer)
+      for (const timer of candidates(changes)) if (matches(timer) && !isOverridden(timer.offset, at)) found.push(timer)
     })
     let fromDisk = 0
     try {
       for await (const [key, value] of this.#database.rows(range.gte, range.lt)) {
         const timer = timerOf(key, value)
-        if (isOver(timer.offset, layers.length)) continue
+        if (isOverridden(timer.offset, layers.length)) continue
         found.push(timer)
         if (++fromDisk >= limit) break
       }
     } catch (cause) {
-      throw DAMAGED.has(errorCode(cause) ?? '') ? this.#damaged(cause) : cause
+      throw CORRUPTION_CODES.has(errorCode(cause) ?? '') ? this.#corruptionError(cause) : cause
     }
     found.sort(order)
     return found.slice(0, limit)
@@ -220,7 +220,7 @@ export class TimerIndex {
 }
 
 /** LevelDB error codes for unreadable or corrupt rows. */
-const DAMAGED: ReadonlySet<string> = new Set(['LEVEL_CORRUPTION', 'LEVEL_IO_ERROR'])
+const CORRUPTION_CODES: ReadonlySet<string> = new Set(['LEVEL_CORRUPTION', 'LEVEL_IO_ERROR'])
 
 const allAdded = (changes: TimerChanges): Iterable<PendingTimer> => changes.added
 const byDue = (a: PendingTimer, b: PendingTimer): number => a.dueMs - b.dueMs || a.offset - b.offset
@@ -237,7 +237,7 @@ class TimerChanges {
   /** The last added offset for each key hash. */
   readonly #last = new Map<number, number>()
   /** Links each offset to the previous one with the same hash. Removed offsets stay in the chain. */
-  readonly #before = new Map<number, number>()
+  readonly #previous = new Map<number, number>()
 
   get bytes(): number {
     return (this.#added.size + this.#removed.size) * ENTRY_BYTES
@@ -259,7 +259,7 @@ class TimerChanges {
     this.#added.set(offset, timer)
     const last = this.#last.get(keyHash)
     if (last !== undefined && last >= offset) return
-    if (last !== undefined) this.#before.set(offset, last)
+    if (last !== undefined) this.#previous.set(offset, last)
     this.#last.set(keyHash, offset)
   }
 
@@ -270,20 +270,20 @@ class TimerChanges {
 
   /** The added timers with this hash, newest first. */
   *withHash(keyHash: number): Generator<PendingTimer> {
-    for (let offset = this.#last.get(keyHash); offset !== undefined; offset = this.#before.get(offset)) {
+    for (let offset = this.#last.get(keyHash); offset !== undefined; offset = this.#previous.get(offset)) {
       const timer = this.#added.get(offset)
       if (timer !== undefined) yield timer
     }
   }
 
   /** Merges these changes with `newer` ones. */
-  with(newer: TimerChanges): TimerChanges {
-    const both = new TimerChanges()
+  mergedWith(newer: TimerChanges): TimerChanges {
+    const merged = new TimerChanges()
     for (const changes of [this, newer]) {
-      for (const timer of changes.#added.values()) both.add(timer)
-      for (const timer of changes.#removed.values()) both.remove(timer)
+      for (const timer of changes.#added.values()) merged.add(timer)
+      for (const timer of changes.#removed.values()) merged.remove(timer)
     }
-    return both
+    return merged
   }
 
   /** The changes as database batches, removals last. If a crash interrupts them, the log is replayed. */

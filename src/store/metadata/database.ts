@@ -6,7 +6,7 @@
  */
 import { errorMessage } from '../../lib/errors.ts'
 import { storeErrors } from '../common/errors.ts'
-import { lackOf } from '../fs/resource-retry.ts'
+import { exhaustionCodeOf } from '../fs/resource-retry.ts'
 
 export type DatabaseChange =
   | { readonly type: 'put'; readonly key: string; readonly value: Buffer }
@@ -26,7 +26,7 @@ export interface Database {
 }
 
 /** Opens the database in a directory, creating it if necessary. Rejects with `LEVEL_CORRUPTION` if it is corrupt. */
-export type OpenDatabase = (folder: string) => Promise<Database>
+export type OpenDatabase = (directory: string) => Promise<Database>
 
 /** A checksum mismatch, under the code that LevelDB uses for the corruption it detects itself. */
 export function corruption(message: string): Error {
@@ -38,7 +38,7 @@ export function corruption(message: string): Error {
  */
 export function databaseFailure(what: string, cause: unknown): Error {
   const message = `failed to write ${what}: ${errorMessage(cause)}`
-  const code = lackOf(cause)
+  const code = exhaustionCodeOf(cause)
   if (code === undefined) return storeErrors.create('STORE_WRITE_FAILED', message, cause)
   return Object.assign(new Error(message, { cause }), { code })
 }

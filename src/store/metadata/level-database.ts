@@ -140,12 +140,12 @@ class LevelDatabase implements Database {
 }
 
 /** Reads every row once. Rejects with `LEVEL_CORRUPTION` if they do not match the checksum. */
-export const openLevelDatabase: OpenDatabase = async (folder) => {
-  const level = new Level<string, Buffer>(folder, { keyEncoding: 'utf8', valueEncoding: 'buffer' })
+export const openLevelDatabase: OpenDatabase = async (directory) => {
+  const level = new Level<string, Buffer>(directory, { keyEncoding: 'utf8', valueEncoding: 'buffer' })
   await level.open()
   const database = new LevelDatabase(level)
   try {
-    await restrictFilesIn(folder)
+    await restrictFilesIn(directory)
     await database.verify()
   } catch (error) {
     await level.close()

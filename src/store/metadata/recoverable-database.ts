@@ -4,39 +4,43 @@ import type { Log } from '../../lib/log.ts'
 import type { OpenDatabase } from './database.ts'
 import { type FileSystem, readFile } from '../fs/file-system.ts'
 
-export interface RenewedDatabaseDeps {
+export interface RecoverableDatabaseDeps {
   readonly open: OpenDatabase
   readonly fileSystem: FileSystem
   readonly log: Pick<Log, 'warn'>
 }
 
-export function renewedDatabase({ open, fileSystem, log }: RenewedDatabaseDeps): OpenDatabase {
-  return async (folder) => {
+export function recoverableDatabase({ open, fileSystem, log }: RecoverableDatabaseDeps): OpenDatabase {
+  return async (directory) => {
     try {
-      const database = await open(folder)
-      const reason = await leftOut(fileSystem, folder)
-      if (reason !== undefined) log.warn({ folder, reason }, 'LevelDB dropped corrupt changes; some rows may be stale')
+      const database = await open(directory)
+      const reason = await droppedRecords(fileSystem, directory)
+      if (reason !== undefined)
+        log.warn({ directory, reason }, 'LevelDB dropped corrupt changes; some rows may be stale')
       return database
     } catch (error) {
-      if (!saysDamaged(error)) throw error
-      const aside = `${folder}.damaged`
-      log.warn({ folder, aside, reason: reasonOf(error) }, 'moved a corrupt database aside; rebuilding it from the log')
-      await fileSystem.removeFolder(aside)
-      await fileSystem.rename(folder, aside)
-      return open(folder)
+      if (!isCorruptionError(error)) throw error
+      const movedTo = `${directory}.damaged`
+      log.warn(
+        { directory, movedTo, reason: reasonOf(error) },
+        'moved a corrupt database aside; rebuilding it from the log',
+      )
+      await fileSystem.removeDirectory(movedTo)
+      await fileSystem.rename(directory, movedTo)
+      return open(directory)
     }
   }
 }
 
 /** LevelDB skips corrupt records of its write-ahead log on open, and reports that only in the `LOG` file. */
-async function leftOut(fileSystem: FileSystem, folder: string): Promise<string | undefined> {
-  const said = await readFile(fileSystem, `${folder}/LOG`)
-  return /dropping \d+ bytes.*/.exec(said?.toString() ?? '')?.[0]
+async function droppedRecords(fileSystem: FileSystem, directory: string): Promise<string | undefined> {
+  const infoLog = await readFile(fileSystem, `${directory}/LOG`)
+  return /dropping \d+ bytes.*/.exec(infoLog?.toString() ?? '')?.[0]
 }
 
-function saysDamaged(error: unknown): boolean {
+function isCorruptionError(error: unknown): boolean {
   if (errorCode(error) === 'LEVEL_CORRUPTION') return true
-  return error instanceof Error && error.cause !== undefined && saysDamaged(error.cause)
+  return error instanceof Error && error.cause !== undefined && isCorruptionError(error.cause)
 }
 
 /** The innermost error carries LevelDB's actual message. */

@@ -39,26 +39,26 @@ const LAST_KEY = '~'
 const ROWS_PER_BATCH = 4096
 
 export class TableStore {
-  readonly #folder: string
+  readonly #directory: string
   readonly #database: Database
   #appliedIndex: number
   /** Captured changes that are not written yet. The latest change to a row wins. */
   readonly #pending = new Map<string, Buffer | undefined>()
   #writing: Promise<unknown> = Promise.resolve()
 
-  private constructor(deps: { folder: string; database: Database; appliedIndex: number }) {
-    this.#folder = deps.folder
+  private constructor(deps: { directory: string; database: Database; appliedIndex: number }) {
+    this.#directory = deps.directory
     this.#database = deps.database
     this.#appliedIndex = deps.appliedIndex
   }
 
-  static async open(folder: string, openDatabase: OpenDatabase): Promise<TableStore> {
+  static async open(directory: string, openDatabase: OpenDatabase): Promise<TableStore> {
     try {
-      const database = await openDatabase(folder)
+      const database = await openDatabase(directory)
       const index: unknown = decode(await database.get(INDEX_KEY))
-      return new TableStore({ folder, database, appliedIndex: typeof index === 'number' ? index : 0 })
+      return new TableStore({ directory, database, appliedIndex: typeof index === 'number' ? index : 0 })
     } catch (cause) {
-      throw unreadable(folder, cause)
+      throw unreadable(directory, cause)
     }
   }
 
@@ -70,9 +70,9 @@ export class TableStore {
   /** Loads the snapshot into the tables. Rejects with `STORE_UNREADABLE`. */
   async load(tables: Iterable<SnapshotTable>): Promise<void> {
     const rows = await this.#rowsOf([...tables]).catch((cause: unknown) => {
-      throw unreadable(this.#folder, cause)
+      throw unreadable(this.#directory, cause)
     })
-    for (const [table, its] of rows) table.load(its)
+    for (const [table, tableRows] of rows) table.load(tableRows)
   }
 
   async #rowsOf(tables: readonly SnapshotTable[]): Promise<TablesRows> {
@@ -95,8 +95,8 @@ export class TableStore {
    */
   async read<T>(use: (snapshot: TablesSnapshot) => Promise<T>): Promise<T> {
     // The receiver cannot tell corrupt rows from valid ones.
-    await this.#database.verify?.().catch((cause: unknown) => Promise.reject(unreadable(this.#folder, cause)))
-    const { index, first, rows } = await this.#inOrder(async () => {
+    await this.#database.verify?.().catch((cause: unknown) => Promise.reject(unreadable(this.#directory, cause)))
+    const { index, first, rows } = await this.#enqueue(async () => {
       const all = this.#database.rows(FIRST_KEY, LAST_KEY)[Symbol.asyncIterator]()
       return { index: this.#appliedIndex, first: await all.next(), rows: all }
     })
@@ -111,7 +111,7 @@ export class TableStore {
    * Captures the table changes up to entry `index` and returns a function that writes them. Unwritten changes carry
    * over.
    */
-  cut(index: number, tables: Iterable<SnapshotTable>): () => Promise<void> {
+  capture(index: number, tables: Iterable<SnapshotTable>): () => Promise<void> {
     for (const table of tables) {
       for (const [key, value] of table.takeChanges()) {
         this.#pending.set(`${table.name}/${key}`, value === undefined ? undefined : pack(value))
@@ -152,7 +152,7 @@ export class TableStore {
   }
 
   #write(index: number, changes: Map<string, Buffer | undefined>): Promise<void> {
-    return this.#inOrder(async () => {
+    return this.#enqueue(async () => {
       if (changes.size === 0 && index === this.#appliedIndex) return
       const batch: DatabaseChange[] = [{ type: 'put', key: INDEX_KEY, value: pack(index) }]
       for (const [key, value] of changes) {
@@ -168,7 +168,7 @@ export class TableStore {
   }
 
   /** Runs `step` after all earlier steps have settled. */
-  #inOrder<T>(step: () => Promise<T>): Promise<T> {
+  #enqueue<T>(step: () => Promise<T>): Promise<T> {
     const done = this.#writing.catch(() => undefined).then(step)
     this.#writing = done
     return done
@@ -186,8 +186,8 @@ async function* rowsOf(
   }
 }
 
-function unreadable(folder: string, cause: unknown): Error {
-  return storeErrors.create('STORE_UNREADABLE', `cannot read the tables in ${folder}: ${errorMessage(cause)}`, cause)
+function unreadable(directory: string, cause: unknown): Error {
+  return storeErrors.create('STORE_UNREADABLE', `cannot read the tables in ${directory}: ${errorMessage(cause)}`, cause)
 }
 
 function decode(value: Buffer | undefined): unknown {

@@ -81,7 +81,7 @@ function hex(value: number): string {
 }
 
 /** The number in the given zero-based field of a key. */
-function numberIn(key: string, place: number): number {
-  const start = 1 + place * DIGITS
+function numberIn(key: string, field: number): number {
+  const start = 1 + field * DIGITS
   return Number.parseInt(key.slice(start, start + DIGITS), 16)
 }

@@ -25,7 +25,7 @@ export function writeUnit(
   salt: number,
 ): void {
   const high = Math.floor(offset / TWO_32) & 0xffff
-  writeInt32(target, at, (checkOf(high, offset | 0, size, tagsCode, salt) << 16) | high)
+  writeInt32(target, at, (checksumOf(high, offset | 0, size, tagsCode, salt) << 16) | high)
   writeInt32(target, at + 4, offset)
   writeInt32(target, at + 8, size)
   writeInt32(target, at + 12, tagsCode)
@@ -36,16 +36,16 @@ export function unitSalt(queueNumber: number, queueOffset: number): number {
   return Math.imul(queueNumber, 0x2c1b3c6d) ^ Math.imul(queueOffset | 0, 0x297a2d39)
 }
 
-export function isUnitSound(bytes: Buffer, at: number, salt: number): boolean {
+export function isUnitValid(bytes: Buffer, at: number, salt: number): boolean {
   const first = readInt32(bytes, at)
-  const check = checkOf(
+  const checksum = checksumOf(
     first & 0xffff,
     readInt32(bytes, at + 4),
     readInt32(bytes, at + 8),
     unitTagsCode(bytes, at),
     salt,
   )
-  return check === first >>> 16
+  return checksum === first >>> 16
 }
 
 /** Restores the full offset. `from` is the offset of this or any earlier unit of the queue. */
@@ -62,7 +62,7 @@ export function unitTagsCode(bytes: Buffer, at: number): number {
 }
 
 /** Multiplying by an odd constant is a bijection, so changing one field always changes the value being mixed. */
-function checkOf(high: number, low: number, size: number, tagsCode: number, salt: number): number {
+function checksumOf(high: number, low: number, size: number, tagsCode: number, salt: number): number {
   let hash =
     Math.imul(low, 0x85ebca6b) ^
     Math.imul(size, 0xc2b2ae35) ^

@@ -9,7 +9,7 @@ export interface CachedPage {
 }
 
 /** Large enough for malloc to use mmap instead of its heap (`cluster/node-environment.ts`). */
-const PAGES_PER_BLOCK = 32
+const PAGES_PER_SLAB = 32
 
 /**
  * An LRU cache of at most `maxPages` pages.
@@ -19,7 +19,7 @@ const PAGES_PER_BLOCK = 32
  */
 export class PageCache {
   /** Scratch space for building a page that is passed to `put` immediately. */
-  readonly passing = Buffer.allocUnsafeSlow(PAGE_BYTES)
+  readonly scratch = Buffer.allocUnsafeSlow(PAGE_BYTES)
   readonly #pages: LRUCache<number, CachedPage>
   /** Unused page buffers. */
   readonly #free: Buffer[] = []
@@ -61,7 +61,7 @@ export class PageCache {
   }
 
   #allocate(): Buffer {
-    const slab = Buffer.allocUnsafeSlow(PAGES_PER_BLOCK * PAGE_BYTES)
+    const slab = Buffer.allocUnsafeSlow(PAGES_PER_SLAB * PAGE_BYTES)
     for (let at = PAGE_BYTES; at < slab.length; at += PAGE_BYTES) this.#free.push(slab.subarray(at, at + PAGE_BYTES))
     return slab.subarray(0, PAGE_BYTES)
   }

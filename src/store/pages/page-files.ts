@@ -1,9 +1,9 @@
 /**
  * A set of large numbered files with random access. At most `maxOpenFiles` stay open; files in use are never closed.
  */
-import { storeErrors, synced } from '../common/errors.ts'
+import { storeErrors, syncOrFail } from '../common/errors.ts'
 import type { FileSystem, OpenFile } from '../fs/file-system.ts'
-import { givenBy } from '../fs/tolerant-read.ts'
+import { tolerantReader } from '../fs/tolerant-read.ts'
 
 interface Handle {
   readonly opened: Promise<OpenFile>
@@ -14,12 +14,12 @@ interface Handle {
 
 export interface PageFilesOptions {
   readonly fileSystem: FileSystem
-  readonly folder: string
+  readonly directory: string
   /** File name suffix. */
   readonly suffix: string
   readonly maxOpenFiles: number
   /** Deletes existing files. Numbering restarts at 0, so high-numbered ones would otherwise linger. */
-  readonly isAnew?: boolean
+  readonly discardExisting?: boolean
 }
 
 export class PageFiles {
@@ -30,7 +30,7 @@ export class PageFiles {
   readonly #unsynced = new Set<number>()
   readonly #known: Set<number>
   /** A file was created since the directory's last fsync. */
-  #folderUnsynced = false
+  #directoryUnsynced = false
   #isClosed = false
 
   private constructor(options: PageFilesOptions, known: Set<number>) {
@@ -39,11 +39,11 @@ export class PageFiles {
   }
 
   static async open(options: PageFilesOptions): Promise<PageFiles> {
-    const { fileSystem, folder, suffix, isAnew = false } = options
-    if (isAnew) await fileSystem.removeFolder(folder)
-    await fileSystem.mkdir(folder)
+    const { fileSystem, directory, suffix, discardExisting = false } = options
+    if (discardExisting) await fileSystem.removeDirectory(directory)
+    await fileSystem.mkdir(directory)
     const known = new Set<number>()
-    for (const name of await fileSystem.readdir(folder)) {
+    for (const name of await fileSystem.readdir(directory)) {
       if (name.endsWith(suffix)) known.add(Number.parseInt(name, 10))
     }
     return new PageFiles(options, known)
@@ -59,16 +59,16 @@ export class PageFiles {
 
   /** Reads into `target`, zero-filling beyond the end of the file. Unreadable sectors appear as corrupt data. */
   async read(fileNumber: number, target: Buffer, position: number): Promise<void> {
-    const got = this.#known.has(fileNumber)
-      ? await this.#use(fileNumber, (file) => givenBy(file).pread(target, position))
+    const bytesRead = this.#known.has(fileNumber)
+      ? await this.#use(fileNumber, (file) => tolerantReader(file).pread(target, position))
       : 0
-    if (got < target.length) target.fill(0, got)
+    if (bytesRead < target.length) target.fill(0, bytesRead)
   }
 
   async write(fileNumber: number, buffers: readonly Uint8Array[], position: number): Promise<void> {
     if (!this.#known.has(fileNumber)) {
       this.#known.add(fileNumber)
-      this.#folderUnsynced = true
+      this.#directoryUnsynced = true
     }
     this.#unsynced.add(fileNumber)
     await this.#use(fileNumber, async (file) => file.writev(buffers, position))
@@ -77,13 +77,13 @@ export class PageFiles {
   /** Makes all earlier writes durable. Rejects with the fatal `STORE_SYNC_FAILED`. */
   async sync(): Promise<void> {
     const unsynced = [...this.#unsynced]
-    const isFolderUnsynced = this.#folderUnsynced
+    const isDirectoryUnsynced = this.#directoryUnsynced
     this.#unsynced.clear()
-    this.#folderUnsynced = false
-    const { fileSystem, folder } = this.#options
-    await synced(folder, async () => {
+    this.#directoryUnsynced = false
+    const { fileSystem, directory } = this.#options
+    await syncOrFail(directory, async () => {
       for (const fileNumber of unsynced) await this.#use(fileNumber, (file) => file.fdatasync())
-      if (isFolderUnsynced) await fileSystem.fsyncFolder(folder)
+      if (isDirectoryUnsynced) await fileSystem.fsyncDirectory(directory)
     })
   }
 
@@ -114,7 +114,7 @@ export class PageFiles {
   }
 
   async #use<T>(fileNumber: number, work: (file: OpenFile) => Promise<T>): Promise<T> {
-    if (this.#isClosed) throw storeErrors.create('STORE_CLOSED', `${this.#options.folder} is closed`)
+    if (this.#isClosed) throw storeErrors.create('STORE_CLOSED', `${this.#options.directory} is closed`)
     const handle = this.#handle(fileNumber)
     handle.users++
     try {
@@ -151,7 +151,7 @@ export class PageFiles {
   }
 
   #path(fileNumber: number): string {
-    return `${this.#options.folder}/${String(fileNumber).padStart(8, '0')}${this.#options.suffix}`
+    return `${this.#options.directory}/${String(fileNumber).padStart(8, '0')}${this.#options.suffix}`
   }
 }
 

@@ -21,7 +21,7 @@ export interface PageWrite {
   readonly bytes: Buffer
 }
 
-const WRITES_AT_ONCE = 8
+const MAX_CONCURRENT_WRITES = 8
 /** Maximum adjacent new pages coalesced into one write. */
 const PAGES_PER_WRITE = 256
 
@@ -104,33 +104,33 @@ export class PageStore {
    * Reads a page whose units are written up to `through`. `readAhead` gives the same bound for the following pages on
    * disk; consecutive uncached ones are included in the same read.
    */
-  read(pageNumber: number, through: number, behind: readonly number[] = []): Promise<CachedPage> {
+  read(pageNumber: number, through: number, readAhead: readonly number[] = []): Promise<CachedPage> {
     const running = this.#reading.get(pageNumber)
     if (running !== undefined) return running
-    const end = behind.findIndex((_, at) => !this.#comesAlong(pageNumber, at + 1))
-    const along = end < 0 ? behind : behind.slice(0, end)
-    const bytes = Buffer.allocUnsafeSlow((1 + along.length) * PAGE_BYTES)
+    const end = readAhead.findIndex((_, at) => !this.#canReadAhead(pageNumber, at + 1))
+    const extraPages = end < 0 ? readAhead : readAhead.slice(0, end)
+    const bytes = Buffer.allocUnsafeSlow((1 + extraPages.length) * PAGE_BYTES)
     const read = this.#files.read(this.#fileOf(pageNumber), bytes, this.#positionOf(pageNumber))
     const pageAt = (at: number, through: number): Promise<CachedPage> => {
       const page = { bytes: bytes.subarray(at * PAGE_BYTES, (at + 1) * PAGE_BYTES), through }
-      return this.#keep(
+      return this.#cacheWhenRead(
         pageNumber + at,
         read.then(() => page),
       )
     }
     // Cache the requested page last, so that it is evicted last.
-    for (const [at, next] of along.entries()) void pageAt(at + 1, next)
+    for (const [at, next] of extraPages.entries()) void pageAt(at + 1, next)
     return pageAt(0, through)
   }
 
-  #comesAlong(first: number, at: number): boolean {
+  #canReadAhead(first: number, at: number): boolean {
     const pageNumber = first + at
     return (
       this.#fileOf(pageNumber) === this.#fileOf(first) && !this.#reading.has(pageNumber) && !this.cache.has(pageNumber)
     )
   }
 
-  #keep(pageNumber: number, reading: Promise<CachedPage>): Promise<CachedPage> {
+  #cacheWhenRead(pageNumber: number, reading: Promise<CachedPage>): Promise<CachedPage> {
     this.#reading.set(pageNumber, reading)
     const isCurrent = (): boolean => this.#reading.get(pageNumber) === reading && this.#reading.delete(pageNumber)
     reading.then((page) => {
@@ -151,7 +151,7 @@ export class PageStore {
         await this.#writeGroup(writes, from, next)
       }
     }
-    await allSettled(Array.from({ length: Math.min(WRITES_AT_ONCE, writes.length) }, worker))
+    await allSettled(Array.from({ length: Math.min(MAX_CONCURRENT_WRITES, writes.length) }, worker))
   }
 
   sync(): Promise<void> {
@@ -206,7 +206,7 @@ const EMPTY = Buffer.alloc(0)
 const ZEROS = Buffer.alloc(PAGE_BYTES)
 
 /** Waits for all writes before throwing the first error, so that none is in flight when the caller sees it. */
-async function allSettled(works: readonly Promise<void>[]): Promise<void> {
-  const results = await Promise.allSettled(works)
+async function allSettled(writes: readonly Promise<void>[]): Promise<void> {
+  const results = await Promise.allSettled(writes)
   for (const result of results) if (result.status === 'rejected') throw result.reason
 }

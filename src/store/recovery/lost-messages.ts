@@ -20,9 +20,9 @@ import {
 } from '../../message/entry-frame.ts'
 import { findProperty, PropertyName } from '../../message/properties.ts'
 import { decodeRecords, type StoredMessage } from '../../message/record.ts'
-import type { Early } from '../directory/early-ack-file.ts'
+import type { EarlyAckState } from '../directory/early-ack-file.ts'
 import { type FileSystem, readFile } from '../fs/file-system.ts'
-import { soundFrames } from '../segment/frame-parser.ts'
+import { validFrames } from '../segment/frame-parser.ts'
 
 export const LOST_FILES_MAX = 64
 
@@ -41,18 +41,18 @@ const LINE_BYTES = OFFSET_DIGITS + 1
 
 export class LostMessages {
   readonly #fileSystem: FileSystem
-  readonly #folder: string
+  readonly #directory: string
 
   /** The directory is created on first use. */
-  constructor(fileSystem: FileSystem, folder: string) {
+  constructor(fileSystem: FileSystem, directory: string) {
     this.#fileSystem = fileSystem
-    this.#folder = folder
+    this.#directory = directory
   }
 
   /** Durably archives the `frames`, starting at log `offset`, that were acknowledged before commit. Idempotent. */
-  async setAside(offset: number, frames: readonly Buffer[], early: Early): Promise<void> {
+  async archive(offset: number, frames: readonly Buffer[], early: EarlyAckState): Promise<void> {
     const isOfTerm = (frame: Buffer): boolean => frameTerm(frame, 0) === early.term
-    await this.#keep(
+    await this.#archive(
       offset,
       frames.filter((frame) => isOfTerm(frame) && mayBeAcknowledged(frame, early.all)),
       early,
@@ -60,26 +60,26 @@ export class LostMessages {
   }
 
   /** Archives committed frames of any term, and reports them as lost in `term`. */
-  async setAsideCommitted(offset: number, frames: readonly Buffer[], term: number): Promise<void> {
-    await this.#keep(
+  async archiveCommitted(offset: number, frames: readonly Buffer[], term: number): Promise<void> {
+    await this.#archive(
       offset,
       frames.filter((frame) => mayBeAcknowledged(frame, true)),
       { term, all: true },
     )
   }
 
-  async #keep(offset: number, kept: readonly Buffer[], early: Early): Promise<void> {
-    if (kept.length === 0) return
-    await this.#fileSystem.mkdir(this.#folder)
+  async #archive(offset: number, frames: readonly Buffer[], early: EarlyAckState): Promise<void> {
+    if (frames.length === 0) return
+    await this.#fileSystem.mkdir(this.#directory)
     const name = `${offsetText(offset)}-${early.term}-${early.all ? 'all' : 'wait'}.pending`
-    await this.#write(`${this.#folder}/${name}`, kept)
+    await this.#write(`${this.#directory}/${name}`, frames)
   }
 
   async #write(path: string, frames: readonly Buffer[]): Promise<void> {
     const bytes = Buffer.concat(frames)
-    const before = await readFile(this.#fileSystem, path.replace(/pending$/, 'frames'))
+    const existing = await readFile(this.#fileSystem, path.replace(/pending$/, 'frames'))
     // A peer restored a prefix of an earlier truncation, now truncated again. Keep the existing, more complete file.
-    if (before?.subarray(0, bytes.length).equals(bytes) === true) return
+    if (existing?.subarray(0, bytes.length).equals(bytes) === true) return
     const file = await this.#fileSystem.open(`${path}.part`, 'create')
     try {
       await file.truncate(0)
@@ -89,41 +89,42 @@ export class LostMessages {
       await file.close()
     }
     await this.#fileSystem.rename(`${path}.part`, path)
-    await this.#fileSystem.fsyncFolder(this.#folder)
+    await this.#fileSystem.fsyncDirectory(this.#directory)
   }
 
   /**
    * Resolves pending files; `isTruncated` reports whether a frame has left the log. After a crash that deleted only the
    * last segments, just their frames are archived. The others either stay in the log or are truncated again.
    */
-  async settle(isCut: (index: number, term: number) => boolean): Promise<void> {
+  async resolvePending(isTruncated: (index: number, term: number) => boolean): Promise<void> {
     for (const name of await this.#names()) {
-      const path = `${this.#folder}/${name}`
+      const path = `${this.#directory}/${name}`
       if (name.endsWith('.part')) await this.#fileSystem.unlink(path)
       if (!name.endsWith('.pending')) continue
-      const frames = soundFrames((await readFile(this.#fileSystem, path)) ?? Buffer.alloc(0))
-      const gone = frames.filter((frame) => isCut(frameIndex(frame, 0), frameTerm(frame, 0)))
-      const [first] = gone
-      if (first !== undefined && gone.length === frames.length) {
+      const frames = validFrames((await readFile(this.#fileSystem, path)) ?? Buffer.alloc(0))
+      const truncated = frames.filter((frame) => isTruncated(frameIndex(frame, 0), frameTerm(frame, 0)))
+      const [first] = truncated
+      if (first !== undefined && truncated.length === frames.length) {
         await this.#fileSystem.rename(path, path.replace(/pending$/, 'frames'))
         continue
       }
       const rest = name.slice(OFFSET_DIGITS).replace(/pending$/, 'frames')
-      if (first !== undefined) await this.#write(`${this.#folder}/${offsetText(frameOffset(first, 0))}${rest}`, gone)
+      if (first !== undefined)
+        await this.#write(`${this.#directory}/${offsetText(frameOffset(first, 0))}${rest}`, truncated)
       await this.#fileSystem.unlink(path)
     }
     const old = (await this.#names()).filter((name) => NAME.test(name)).slice(0, -LOST_FILES_MAX)
     for (const name of old) {
-      await this.#fileSystem.unlink(`${this.#folder}/${name}`)
+      await this.#fileSystem.unlink(`${this.#directory}/${name}`)
       await this.#fileSystem.unlink(this.#resentPath(name))
     }
-    if (old.length > 0) await this.#fileSystem.fsyncFolder(this.#folder)
+    if (old.length > 0) await this.#fileSystem.fsyncDirectory(this.#directory)
   }
 
   /** All completed files, oldest first. */
   async list(): Promise<LostFile[]> {
     const files: LostFile[] = []
-    for await (const file of this.#settled()) files.push({ ...file, resent: await this.#resent(file.name) })
+    for await (const file of this.#completedFiles()) files.push({ ...file, resent: await this.#resent(file.name) })
     return files
   }
 
@@ -133,7 +134,7 @@ export class LostMessages {
    */
   async count(term: number): Promise<{ readonly messages: number; readonly bytes: number }> {
     const sum = { messages: 0, bytes: 0 }
-    for await (const { messages } of this.#settled(term)) {
+    for await (const { messages } of this.#completedFiles(term)) {
       sum.messages += messages.length
       for (const { body } of messages) sum.bytes += body.length
     }
@@ -141,13 +142,13 @@ export class LostMessages {
   }
 
   /** Yields the completed files, oldest first, optionally for one term. */
-  async *#settled(ofTerm?: number): AsyncGenerator<Omit<LostFile, 'resent'>> {
+  async *#completedFiles(ofTerm?: number): AsyncGenerator<Omit<LostFile, 'resent'>> {
     for (const name of await this.#names()) {
-      const [, , digits, which, state] = NAME.exec(name) ?? []
+      const [, , digits, scope, state] = NAME.exec(name) ?? []
       const term = Number(digits)
       if (digits === undefined || state === 'pending' || (ofTerm !== undefined && term !== ofTerm)) continue
-      const bytes = (await readFile(this.#fileSystem, `${this.#folder}/${name}`)) ?? Buffer.alloc(0)
-      yield { name, term, messages: soundFrames(bytes).flatMap((frame) => messagesOf(frame, which === 'all')) }
+      const bytes = (await readFile(this.#fileSystem, `${this.#directory}/${name}`)) ?? Buffer.alloc(0)
+      yield { name, term, messages: validFrames(bytes).flatMap((frame) => messagesOf(frame, scope === 'all')) }
     }
   }
 
@@ -161,7 +162,7 @@ export class LostMessages {
     } finally {
       await file.close()
     }
-    await this.#fileSystem.fsyncFolder(this.#folder)
+    await this.#fileSystem.fsyncDirectory(this.#directory)
   }
 
   async #resent(name: string): Promise<ReadonlySet<number>> {
@@ -171,12 +172,12 @@ export class LostMessages {
   }
 
   #resentPath(name: string): string {
-    return `${this.#folder}/${name.replace(/frames$|pending$/, 'resent')}`
+    return `${this.#directory}/${name.replace(/frames$|pending$/, 'resent')}`
   }
 
   async #names(): Promise<readonly string[]> {
     try {
-      return await this.#fileSystem.readdir(this.#folder)
+      return await this.#fileSystem.readdir(this.#directory)
     } catch (error) {
       if (errorCode(error) === 'ENOENT') return []
       throw error

@@ -2,31 +2,31 @@
 import { unreachable } from '../../lib/assert.ts'
 import { BufferPool } from '../../lib/buffer-pool.ts'
 import type { Clock } from '../../lib/clock.ts'
-import type { BadRange } from '../segment/corrupt-ranges.ts'
+import type { CorruptRange } from '../segment/corrupt-ranges.ts'
 import { ChunkLoader } from '../segment/chunk-loader.ts'
 import { CommitLog } from '../commitlog/commit-log.ts'
 import { DescriptorPool } from '../fs/descriptor-pool.ts'
 import { storeErrors } from '../common/errors.ts'
-import type { DataFolder } from '../directory/data-directory.ts'
-import { GroupCommit, type GroupCommitOptions, type SyncWatch, watchedTarget } from '../commitlog/group-commit.ts'
-import { beginLog, LogFiles, type LogSetupDeps } from '../commitlog/log-files.ts'
-import { framesBehind, type TailFrames } from '../segment/tail-frames.ts'
+import type { DataDirectory } from '../directory/data-directory.ts'
+import { GroupCommit, type GroupCommitOptions, type SyncObserver, observedTarget } from '../commitlog/group-commit.ts'
+import { createLog, LogFiles, type LogSetupDeps } from '../commitlog/log-files.ts'
+import { readFramesAfter, type TailFrames } from '../segment/tail-frames.ts'
 import { LOG_ORIGIN, type LogPosition } from '../common/log-position.ts'
 import { LogReader } from '../commitlog/log-reader.ts'
 import { LogRepair } from '../commitlog/log-repair.ts'
-import { LogReset } from '../commitlog/log-reset.ts'
+import { LogSnapshotInstaller } from '../commitlog/log-snapshot-installer.ts'
 import { LogStartFile } from '../commitlog/log-start.ts'
 import { LogMaintenance } from '../commitlog/log-maintenance.ts'
 import { Padding } from '../segment/padding.ts'
 import { PositionLookup } from '../commitlog/position-lookup.ts'
 import { type RecoveredLog, recoverLog } from './recovery.ts'
 import { listSegments, segmentName } from '../segment/segment.ts'
-import { decide, FOLDER_CASES } from './recovery-table.ts'
+import { decide, DIRECTORY_CASES } from './recovery-table.ts'
 import { Scrub, type ScrubOptions } from '../commitlog/scrub.ts'
 import { SegmentIndexes } from '../segment/segment-indexes.ts'
 import { type MarkContent, markContent, SyncMark, SyncMarkFile } from '../commitlog/sync-mark.ts'
 import { TailCache } from '../segment/tail-cache.ts'
-import type { TailDamage } from './tail-damage.ts'
+import type { TailCorruption } from './tail-corruption.ts'
 import { VerifiedChunks } from '../segment/verified-chunks.ts'
 
 export interface CommitLogOptions extends GroupCommitOptions, ScrubOptions {
@@ -69,28 +69,28 @@ export interface CommitLogHooks {
   /** The disk failed; the node must stop. */
   readonly onFailed: (error: Error) => void
   /** A read found corruption. */
-  readonly onRot: (range: BadRange) => void
+  readonly onCorruption: (range: CorruptRange) => void
   /** Observes each fsync. */
-  readonly syncWatch?: SyncWatch
+  readonly syncObserver?: SyncObserver
   /** Called with the frames that a truncation to `to` will remove. The truncation waits for it. */
-  readonly beforeCut?: (to: LogPosition, found: TailFrames) => Promise<void>
+  readonly beforeTruncate?: (to: LogPosition, opened: TailFrames) => Promise<void>
   /** Called during recovery before truncating a tail that a process crash alone cannot explain. */
-  readonly onDamagedTail?: (damage: TailDamage) => Promise<void>
-  /** Installs the staged snapshot (`log-reset.ts`). Rerun after a crash. */
-  readonly installReset: () => Promise<void>
+  readonly onCorruptTail?: (corruption: TailCorruption) => Promise<void>
+  /** Installs the staged snapshot (`log-snapshot-installer.ts`). Rerun after a crash. */
+  readonly installSnapshot: () => Promise<void>
 }
 
 export interface OpenLogDeps {
-  readonly folder: DataFolder
+  readonly directory: DataDirectory
   /** The segment directory, if it is not `commitlog` in the data directory (RocketMQ storePathCommitLog). */
-  readonly segmentFolder?: string
+  readonly segmentDirectory?: string
   readonly clock: Clock
   readonly options: CommitLogOptions
   readonly hooks: CommitLogHooks
 }
 
 /** The metadata files opened before the segments are recovered. */
-interface LogFolder extends LogSetupDeps {
+interface LogDirectory extends LogSetupDeps {
   readonly indexes: SegmentIndexes
   readonly markFile: SyncMarkFile
   /** The log end recorded by a clean shutdown; otherwise undefined. */
@@ -99,46 +99,52 @@ interface LogFolder extends LogSetupDeps {
 
 /** Opens or creates the log. Rejects with a store error (see `recovery-table.ts`) or a file system error. */
 export async function openCommitLog(deps: OpenLogDeps): Promise<CommitLog> {
-  const folder = await openLogFolder(deps)
-  const recovered = await recover(deps, folder)
-  return putTogether(deps, folder, recovered)
+  const directory = await openLogDirectory(deps)
+  const recovered = await recover(deps, directory)
+  return assemble(deps, directory, recovered)
 }
 
-async function openLogFolder({ folder, clock, options, ...deps }: OpenLogDeps): Promise<LogFolder> {
-  const { fileSystem } = folder
-  const segmentFolder = deps.segmentFolder ?? `${folder.path}/commitlog`
-  await fileSystem.mkdir(segmentFolder)
-  const pathOf = (offset: number): string => `${segmentFolder}/${segmentName(offset)}`
+async function openLogDirectory({ directory, clock, options, ...deps }: OpenLogDeps): Promise<LogDirectory> {
+  const { fileSystem } = directory
+  const segmentDirectory = deps.segmentDirectory ?? `${directory.path}/commitlog`
+  await fileSystem.mkdir(segmentDirectory)
+  const pathOf = (offset: number): string => `${segmentDirectory}/${segmentName(offset)}`
   const descriptors = new DescriptorPool({ fileSystem, clock, pathOf, maxOpen: options.maxOpenSegments })
   const indexes = new SegmentIndexes({
     fileSystem,
-    folder: segmentFolder,
+    directory: segmentDirectory,
     descriptors,
     maxLoaded: options.maxOpenSegments,
   })
-  const startFile = await LogStartFile.open(fileSystem, `${folder.path}/log-start`)
-  const markFile = await SyncMarkFile.open(fileSystem, `${folder.path}/sync-mark`)
-  const cleanEnd = await folder.takeCleanMarker()
+  const startFile = await LogStartFile.open(fileSystem, `${directory.path}/log-start`)
+  const markFile = await SyncMarkFile.open(fileSystem, `${directory.path}/sync-mark`)
+  const cleanEnd = await directory.takeCleanMarker()
   // Directory entries created by a killed process may be visible but not yet durable.
-  await fileSystem.fsyncFolder(folder.path)
-  await fileSystem.fsyncFolder(segmentFolder)
+  await fileSystem.fsyncDirectory(directory.path)
+  await fileSystem.fsyncDirectory(segmentDirectory)
   const setMark = (content: MarkContent): Promise<void> => markFile.set(content)
-  return { fileSystem, folder: segmentFolder, descriptors, indexes, startFile, markFile, setMark, cleanEnd }
+  return { fileSystem, directory: segmentDirectory, descriptors, indexes, startFile, markFile, setMark, cleanEnd }
 }
 
 /** Recovers the segments and makes their contents durable. */
-async function recover(deps: OpenLogDeps, found: LogFolder): Promise<RecoveredLog> {
-  const offsets = await prepare(deps, found)
+async function recover(deps: OpenLogDeps, opened: LogDirectory): Promise<RecoveredLog> {
+  const offsets = await prepare(deps, opened)
   const { hooks } = deps
-  const { startFile, markFile, cleanEnd } = found
+  const { startFile, markFile, cleanEnd } = opened
   const start = startFile.value
   const mark = markFile.content
   if (start === undefined || mark === undefined)
-    throw storeErrors.create('STORE_FILE_MISSING', `${deps.folder.path} is incomplete`)
+    throw storeErrors.create('STORE_FILE_MISSING', `${deps.directory.path} is incomplete`)
   const { position } = mark
   const isClean = cleanEnd !== undefined && cleanEnd.offset === position.offset && cleanEnd.crc === position.crc
   const recovered = await recoverLog(
-    { ...found, start, mark, isClean, onDamagedTail: (damage) => hooks.onDamagedTail?.(damage) ?? Promise.resolve() },
+    {
+      ...opened,
+      start,
+      mark,
+      isClean,
+      onCorruptTail: (corruption) => hooks.onCorruptTail?.(corruption) ?? Promise.resolve(),
+    },
     offsets,
   )
   const { outline } = recovered
@@ -146,10 +152,10 @@ async function recover(deps: OpenLogDeps, found: LogFolder): Promise<RecoveredLo
   return recovered
 }
 
-function putTogether(deps: OpenLogDeps, found: LogFolder, recovered: RecoveredLog): CommitLog {
+function assemble(deps: OpenLogDeps, opened: LogDirectory, recovered: RecoveredLog): CommitLog {
   const { clock, options, hooks } = deps
-  const { fileSystem, folder, descriptors, indexes, startFile } = found
-  const { outline, segments, bad, file } = recovered
+  const { fileSystem, directory, descriptors, indexes, startFile } = opened
+  const { outline, segments, corrupt, file } = recovered
   const tail = new TailCache(options.tailCacheBytes)
   const chunks = new VerifiedChunks(options.readCacheBytes)
   // Each read returns one block to the pool; sent responses return several at a time.
@@ -158,24 +164,25 @@ function putTogether(deps: OpenLogDeps, found: LogFolder, recovered: RecoveredLo
     outline,
     segments,
     tail,
-    bad,
+    corrupt,
     chunks,
-    loader: new ChunkLoader({ tail, bad, descriptors, chunkBytes: options.readChunkBytes, blocks }),
+    loader: new ChunkLoader({ tail, corrupt, descriptors, chunkBytes: options.readChunkBytes, blocks }),
     loadPoints: (segment) => indexes.loadPoints(segment),
-    onRot: hooks.onRot,
+    onCorruption: hooks.onCorruption,
   })
-  const repair = new LogRepair({ fileSystem, folder, outline, segments, bad, reader })
+  const repair = new LogRepair({ fileSystem, directory, outline, segments, corrupt, reader })
   const files = new LogFiles(
     {
       fileSystem,
-      folder,
+      directory,
       descriptors,
       padding: new Padding(clock, options.segmentBytes),
-      async beforeTruncate(to, cut) {
+      async beforeTruncate(to, affected) {
         await repair.idle()
-        if (hooks.beforeCut !== undefined) await hooks.beforeCut(to, await framesBehind(descriptors, to, cut))
+        if (hooks.beforeTruncate !== undefined)
+          await hooks.beforeTruncate(to, await readFramesAfter(descriptors, to, affected))
         await mark.lower(markContent(outline, to))
-        await upkeep.truncating(to, cut)
+        await maintenance.truncating(to, affected)
       },
     },
     segments.all.map((segment) => segment.start.offset),
@@ -183,29 +190,29 @@ function putTogether(deps: OpenLogDeps, found: LogFolder, recovered: RecoveredLo
   )
   const commit = new GroupCommit(
     {
-      target: hooks.syncWatch === undefined ? files : watchedTarget(files, hooks.syncWatch),
+      target: hooks.syncObserver === undefined ? files : observedTarget(files, hooks.syncObserver),
       clock,
       options,
-      onFlushed: (position) => upkeep.flushed(position),
+      onFlushed: (position) => maintenance.flushed(position),
       onWritten: (offset) => tail.evict(offset),
       onDiskFull: hooks.onDiskFull,
       onFailed: hooks.onFailed,
     },
     outline.end,
   )
-  const mark = new SyncMark(found.markFile, {
+  const mark = new SyncMark(opened.markFile, {
     clock,
     delayMs: options.markDelayMs,
     content: () => (commit.isTruncating ? undefined : markContent(outline, commit.flushed)),
     onFailed: hooks.onFailed,
   })
-  const upkeep = new LogMaintenance(
+  const maintenance = new LogMaintenance(
     {
       fileSystem,
-      folder,
+      directory,
       outline,
       segments,
-      bad,
+      corrupt,
       chunks,
       commit,
       files,
@@ -225,13 +232,23 @@ function putTogether(deps: OpenLogDeps, found: LogFolder, recovered: RecoveredLo
     outline,
     segments,
     tail,
-    bad,
+    corrupt,
     reader,
     commit,
-    upkeep,
+    maintenance,
     repair,
-    reset: new LogReset({ setup: found, outline, segments, tail, bad, reader, commit, files, upkeep }),
-    positions: new PositionLookup({ fileSystem, folder, outline, segments, tail, chunks, reader }),
+    snapshotInstaller: new LogSnapshotInstaller({
+      setup: opened,
+      outline,
+      segments,
+      tail,
+      corrupt,
+      reader,
+      commit,
+      files,
+      maintenance,
+    }),
+    positions: new PositionLookup({ fileSystem, directory, outline, segments, tail, chunks, reader }),
     segmentBytes: options.segmentBytes,
     report: recovered.report,
     async close(end) {
@@ -240,27 +257,27 @@ function putTogether(deps: OpenLogDeps, found: LogFolder, recovered: RecoveredLo
       await startFile.close()
       await files.close(end)
       descriptors.close()
-      if (end !== undefined) await deps.folder.leaveCleanMarker(end)
+      if (end !== undefined) await deps.directory.markCleanShutdown(end)
     },
   })
 }
 
 /** Creates the log or completes an interrupted snapshot installation, and returns the segment offsets. */
-async function prepare({ folder, hooks }: OpenLogDeps, setup: LogFolder): Promise<readonly number[]> {
+async function prepare({ directory, hooks }: OpenLogDeps, setup: LogDirectory): Promise<readonly number[]> {
   const { fileSystem, startFile, markFile } = setup
   if (startFile.value?.resetting === 'front') {
-    await hooks.installReset()
+    await hooks.installSnapshot()
     await startFile.save({ ...startFile.value, resetting: false })
   }
   const start = startFile.value
   const mark = markFile.content
   const startOffset = start?.position.offset ?? 0
   const offsets =
-    folder.isNew || start?.resetting === true
+    directory.isNew || start?.resetting === true
       ? []
-      : await listSegments({ fileSystem, folder: setup.folder, startOffset })
-  const action = decide(FOLDER_CASES, {
-    directory: folder.isNew ? 'new' : 'initialized',
+      : await listSegments({ fileSystem, directory: setup.directory, startOffset })
+  const action = decide(DIRECTORY_CASES, {
+    directory: directory.isNew ? 'new' : 'initialized',
     start: start === undefined ? 'none' : start.resetting === true ? 'resetting' : 'valid',
     mark: mark === undefined ? 'none' : 'valid',
     // Gaps between segments are detected later, from their lengths.
@@ -268,25 +285,25 @@ async function prepare({ folder, hooks }: OpenLogDeps, setup: LogFolder): Promis
   })
   switch (action) {
     case 'create': {
-      const file = await beginLog(setup, { position: LOG_ORIGIN, membership: undefined, resetting: false })
+      const file = await createLog(setup, { position: LOG_ORIGIN, membership: undefined, resetting: false })
       await file.close()
       return [LOG_ORIGIN.offset]
     }
     case 'finishSnapshot': {
-      await hooks.installReset()
+      await hooks.installSnapshot()
       const position = start?.position ?? LOG_ORIGIN
-      const file = await beginLog(setup, { position, membership: start?.membership, resetting: false })
+      const file = await createLog(setup, { position, membership: start?.membership, resetting: false })
       await file.close()
       return [position.offset]
     }
     case 'open':
       return offsets
     case 'rejectFileMissing':
-      throw storeErrors.create('STORE_FILE_MISSING', `${folder.path}: log-start or sync-mark is missing`)
+      throw storeErrors.create('STORE_FILE_MISSING', `${directory.path}: log-start or sync-mark is missing`)
     case 'rejectSegmentMissing':
       throw storeErrors.create(
         'STORE_SEGMENT_MISSING',
-        `${setup.folder}: a segment is missing; found ${offsets.map(segmentName).join(', ')}`,
+        `${setup.directory}: a segment is missing; found ${offsets.map(segmentName).join(', ')}`,
       )
     default:
       return unreachable(action)

@@ -8,20 +8,20 @@ export interface Case<Action extends string> {
   readonly do: Action
 }
 
-export function matches(one: Case<string>, facts: Facts): boolean {
-  return Object.entries(one.when).every(([fact, allowed]) => allowed.includes(facts[fact] ?? ''))
+export function matches(row: Case<string>, facts: Facts): boolean {
+  return Object.entries(row.when).every(([fact, allowed]) => allowed.includes(facts[fact] ?? ''))
 }
 
 /** The action of the matching row. The tables are exhaustive, so no match is a bug. */
 export function decide<Action extends string>(table: readonly Case<Action>[], facts: Facts): Action {
   return present(
-    table.find((one) => matches(one, facts)),
+    table.find((row) => matches(row, facts)),
     `recovery case for ${JSON.stringify(facts)}`,
   ).do
 }
 
 /** Facts about the data directory. */
-export const FOLDER_FACTS = {
+export const DIRECTORY_FACTS = {
   /** `new` until the identity file is written. */
   directory: ['new', 'initialized'],
   start: ['none', 'valid', 'resetting'],
@@ -30,9 +30,9 @@ export const FOLDER_FACTS = {
   segments: ['none', 'complete', 'gap'],
 } as const
 
-export type FolderAction = 'create' | 'open' | 'finishSnapshot' | 'rejectFileMissing' | 'rejectSegmentMissing'
+export type DirectoryAction = 'create' | 'open' | 'finishSnapshot' | 'rejectFileMissing' | 'rejectSegmentMissing'
 
-export const FOLDER_CASES: readonly Case<FolderAction>[] = [
+export const DIRECTORY_CASES: readonly Case<DirectoryAction>[] = [
   // Nothing was acknowledged from a directory without an identity, so an interrupted initialization starts over.
   { when: { directory: ['new'] }, do: 'create' },
   { when: { directory: ['initialized'], start: ['none'] }, do: 'rejectFileMissing' },

@@ -12,13 +12,13 @@ import {
   frameTerm,
   headFault,
 } from '../../message/entry-frame.ts'
-import { type BadRange, CorruptRanges } from '../segment/corrupt-ranges.ts'
+import { type CorruptRange, CorruptRanges } from '../segment/corrupt-ranges.ts'
 import type { DescriptorPool } from '../fs/descriptor-pool.ts'
 import { storeErrors } from '../common/errors.ts'
 import { type FileSystem, type OpenFile, type ReadableFile, readExactly } from '../fs/file-system.ts'
 import { findFrame, SCAN_CHUNK_BYTES, scanFrames } from '../segment/frame-scan.ts'
-import { givenBy } from '../fs/tolerant-read.ts'
-import { beginSegment, endSegment, syncFile } from '../commitlog/log-files.ts'
+import { tolerantReader } from '../fs/tolerant-read.ts'
+import { createSegment, sealSegment, syncFile } from '../commitlog/log-files.ts'
 import { LogOutline, type TermRun } from '../segment/log-outline.ts'
 import type { LogPosition } from '../common/log-position.ts'
 import type { LogStart } from '../commitlog/log-start.ts'
@@ -28,14 +28,14 @@ import type { SegmentIndexes } from '../segment/segment-indexes.ts'
 import { SegmentList } from '../segment/segment-list.ts'
 import { Segment, segmentName } from '../segment/segment.ts'
 import type { MarkContent } from '../commitlog/sync-mark.ts'
-import { tailDamage, type TailDamage } from './tail-damage.ts'
+import { classifyTail, type TailCorruption } from './tail-corruption.ts'
 import { membershipOf } from '../segment/frame-parser.ts'
 import type { RecoveryReport } from '../commitlog/commit-log.ts'
 
 export interface RecoveryDeps {
   readonly fileSystem: FileSystem
   /** The segment directory. */
-  readonly folder: string
+  readonly directory: string
   readonly descriptors: DescriptorPool
   readonly indexes: SegmentIndexes
   readonly start: LogStart
@@ -43,13 +43,13 @@ export interface RecoveryDeps {
   /** The last shutdown was clean, so there is no unsynced data beyond the sync mark. */
   readonly isClean: boolean
   /** Called before truncating a tail that a process crash alone cannot explain. */
-  readonly onDamagedTail: (damage: TailDamage) => Promise<void>
+  readonly onCorruptTail: (corruption: TailCorruption) => Promise<void>
 }
 
 export interface RecoveredLog {
   readonly outline: LogOutline
   readonly segments: SegmentList
-  readonly bad: CorruptRanges
+  readonly corrupt: CorruptRanges
   /** The last segment, open for writing. */
   readonly file: OpenFile
   /** The offset up to which index files cover the log. */
@@ -67,11 +67,11 @@ class Recovery {
   readonly #deps: RecoveryDeps
   readonly #offsets: readonly number[]
   readonly #outline: LogOutline
-  readonly #bad = new CorruptRanges()
+  readonly #corrupt = new CorruptRanges()
   readonly #segments: Segment[] = []
   #scannedBytes = 0
   #rewrittenBytes = 0
-  #cutBytes = 0
+  #truncatedBytes = 0
   #indexedOffset: number | undefined
 
   constructor(deps: RecoveryDeps, offsets: readonly number[]) {
@@ -87,21 +87,21 @@ class Recovery {
   }
 
   async run(): Promise<RecoveredLog> {
-    const { fileSystem, folder } = this.#deps
+    const { fileSystem, directory } = this.#deps
     assert(this.#offsets[0] === this.#outline.start.offset, 'the first segment must begin at the log start')
     for (const [at, offset] of this.#offsets.entries()) {
       const next = this.#offsets[at + 1]
-      if (next !== undefined) await this.#inner(offset, next)
+      if (next !== undefined) await this.#recoverInner(offset, next)
     }
     const lastOffset = present(this.#offsets.at(-1), 'last segment')
-    let file = await fileSystem.open(`${folder}/${segmentName(lastOffset)}`, 'write')
+    let file = await fileSystem.open(`${directory}/${segmentName(lastOffset)}`, 'write')
     try {
-      const segment = await this.#last(lastOffset, file)
+      const segment = await this.#recoverLast(lastOffset, file)
       if (segment.isFull) {
         // The crash came before the roll. The truncation of the padding may not be durable, so repeat it.
-        await endSegment(file, segment.end.offset - lastOffset)
+        await sealSegment(file, segment.end.offset - lastOffset)
         await file.close()
-        file = await beginSegment(this.#deps, segment.end.offset)
+        file = await createSegment(this.#deps, segment.end.offset)
         this.#segments.push(new Segment(segment.end))
       }
     } catch (error) {
@@ -111,49 +111,49 @@ class Recovery {
     return {
       outline: this.#outline,
       segments: new SegmentList(this.#segments),
-      bad: this.#bad,
+      corrupt: this.#corrupt,
       file,
       indexedOffset: this.#indexedOffset ?? lastOffset,
       report: {
         segmentCount: this.#segments.length,
         scannedBytes: this.#scannedBytes,
         rewrittenBytes: this.#rewrittenBytes,
-        cutBytes: this.#cutBytes,
+        truncatedBytes: this.#truncatedBytes,
       },
     }
   }
 
   /** Recovers a segment that has a successor and was therefore fully durable. */
-  async #inner(offset: number, next: number): Promise<void> {
-    const { fileSystem, folder, indexes, descriptors } = this.#deps
-    const path = `${folder}/${segmentName(offset)}`
+  async #recoverInner(offset: number, next: number): Promise<void> {
+    const { fileSystem, directory, indexes, descriptors } = this.#deps
+    const path = `${directory}/${segmentName(offset)}`
     const size = (await fileSystem.stat(path))?.size ?? 0
     const index = await this.#indexOf(offset)
-    const segment = this.#begin(offset)
+    const segment = this.#addSegment(offset)
     const action = decide(SEGMENT_CASES, {
       place: 'inner',
       length: size < next - offset ? 'shorter' : size > next - offset ? 'longer' : 'right',
       index: index === undefined || index.end.offset > next ? 'none' : index.end.offset === next ? 'all' : 'part',
     })
     if (action === 'rejectLength') throw lengthError(path, size, next - offset, index)
-    if (index !== undefined && action !== 'scan') this.#trust(segment, index)
+    if (index !== undefined && action !== 'scan') this.#loadIndex(segment, index)
     if (action !== 'trustIndex') {
       this.#indexedOffset ??= offset
-      await descriptors.use(offset, (file) => this.#scan(segment, givenBy(file), next, next))
+      await descriptors.use(offset, (file) => this.#scan(segment, tolerantReader(file), next, next))
       if (this.#outline.end.offset !== next) throw lengthError(path, this.#outline.end.offset - offset, next - offset)
     }
     // Indexes loaded from disk may be evicted. Scanned ones stay in memory until they are saved.
-    if (action === 'trustIndex') indexes.keep(segment)
+    if (action === 'trustIndex') indexes.markUsed(segment)
   }
 
-  async #last(offset: number, file: OpenFile): Promise<Segment> {
-    const { mark, isClean, folder, onDamagedTail } = this.#deps
+  async #recoverLast(offset: number, file: OpenFile): Promise<Segment> {
+    const { mark, isClean, directory, onCorruptTail } = this.#deps
     const size = await file.size()
     // This segment's existence proves that the previous one is durable, even if the sync mark lags.
     const durableEnd = Math.max(mark.position.offset, offset)
     const index = await this.#indexOf(offset)
-    const segment = this.#begin(offset)
-    const path = `${folder}/${segmentName(offset)}`
+    const segment = this.#addSegment(offset)
+    const path = `${directory}/${segmentName(offset)}`
     const action = decide(SEGMENT_CASES, {
       place: 'last',
       length: offset + size < durableEnd ? 'shorter' : offset + size > durableEnd ? 'longer' : 'right',
@@ -165,14 +165,14 @@ class Recovery {
             : 'part',
     })
     if (action === 'rejectLength') throw lengthError(path, size, durableEnd - offset, index)
-    if (index !== undefined && action !== 'scan') this.#trust(segment, index)
-    const given = givenBy(file)
-    if (action !== 'trustIndex') await this.#scan(segment, given, offset + size, durableEnd)
+    if (index !== undefined && action !== 'scan') this.#loadIndex(segment, index)
+    const reader = tolerantReader(file)
+    if (action !== 'trustIndex') await this.#scan(segment, reader, offset + size, durableEnd)
     const end = segment.end.offset
     if (end < offset + size) {
-      this.#cutBytes = offset + size - end
-      const damage = await tailDamage({ file: given, base: offset, from: end, until: offset + size })
-      if (damage !== undefined) await onDamagedTail(damage)
+      this.#truncatedBytes = offset + size - end
+      const corruption = await classifyTail({ file: reader, base: offset, from: end, until: offset + size })
+      if (corruption !== undefined) await onCorruptTail(corruption)
       await file.truncate(end - offset)
       await syncFile(file)
     }
@@ -180,7 +180,7 @@ class Recovery {
     return segment
   }
 
-  #begin(offset: number): Segment {
+  #addSegment(offset: number): Segment {
     assert(offset === this.#outline.end.offset, 'segments must be contiguous')
     const segment = new Segment(this.#outline.end)
     this.#segments.push(segment)
@@ -197,7 +197,7 @@ class Recovery {
     return isNext ? index : undefined
   }
 
-  #trust(segment: Segment, index: SegmentIndex): void {
+  #loadIndex(segment: Segment, index: SegmentIndex): void {
     segment.load(index.end, index.isFull, index.points)
     this.#outline.addRuns(index.end, index.runs, index.memberships)
   }
@@ -221,47 +221,47 @@ class Recovery {
       const at = segment.end.offset
       const action = decide(FRAME_CASES, { zone: at < durableEnd ? 'durable' : 'open', frame: 'invalid' })
       if (action === 'end') break
-      await this.#skipRot(segment, file, durableEnd)
+      await this.#skipCorruption(segment, file, durableEnd)
     }
     this.#scannedBytes += segment.end.offset - from
   }
 
   /** Records a corrupt range in the durable part and resumes after it. */
-  async #skipRot(segment: Segment, file: ReadableFile, durableEnd: number): Promise<void> {
+  async #skipCorruption(segment: Segment, file: ReadableFile, durableEnd: number): Promise<void> {
     const base = segment.start.offset
     const before = segment.end
-    const sound = await findFrame(file, base, before.offset + 1, durableEnd)
+    const nextValid = await findFrame(file, base, before.offset + 1, durableEnd)
     const end =
-      sound === undefined
-        ? await this.#endOfRot(before, durableEnd)
-        : placeBefore(present(await readExactly(file, sound.offset - base, FRAME_HEADER_BYTES), 'head'), before)
-    const range: BadRange = { offset: before.offset, end: end.offset, first: before.index + 1, last: end.index }
+      nextValid === undefined
+        ? await this.#endOfCorruption(before, durableEnd)
+        : positionBefore(present(await readExactly(file, nextValid.offset - base, FRAME_HEADER_BYTES), 'head'), before)
+    const range: CorruptRange = { offset: before.offset, end: end.offset, first: before.index + 1, last: end.index }
     if (range.first > range.last) throw unreadable(range, 'the neighbouring frames leave no index for it')
     const runs = this.#runsOf(range, before.term, end.term)
     const memberships = this.#deps.mark.memberships.filter(({ index }) => index >= range.first && index <= range.last)
-    segment.skip(end, sound === undefined && durableEnd !== this.#deps.mark.position.offset)
+    segment.skip(end, nextValid === undefined && durableEnd !== this.#deps.mark.position.offset)
     this.#outline.addRuns({ ...end, term: runs.at(-1)?.term ?? end.term }, runs, memberships)
-    this.#bad.add(range)
+    this.#corrupt.add(range)
   }
 
   /** The end position of corruption that extends to the sync mark or the next segment. */
-  async #endOfRot(before: LogPosition, durableEnd: number): Promise<LogPosition> {
-    const { mark, indexes, fileSystem, folder } = this.#deps
+  async #endOfCorruption(before: LogPosition, durableEnd: number): Promise<LogPosition> {
+    const { mark, indexes, fileSystem, directory } = this.#deps
     if (mark.position.offset === durableEnd) return mark.position
     const index = await indexes.read(durableEnd)
     if (index !== undefined) return index.start
     const head = Buffer.alloc(FRAME_HEADER_BYTES)
-    const got = fileSystem.readSync(`${folder}/${segmentName(durableEnd)}`, head, 0)
-    if (got === head.length && headFault(head, 0, got) === undefined) return placeBefore(head, before)
+    const bytesRead = fileSystem.readSync(`${directory}/${segmentName(durableEnd)}`, head, 0)
+    if (bytesRead === head.length && headFault(head, 0, bytesRead) === undefined) return positionBefore(head, before)
     throw unreadable({ offset: before.offset, end: durableEnd }, 'the index of the last entry cannot be determined')
   }
 
   /** The terms of corrupt entries, from equal terms on both sides or from the sync mark. */
-  #runsOf(range: BadRange, termBefore: number, termBehind: number): TermRun[] {
-    if (termBefore === termBehind) return [{ term: termBefore, first: range.first, last: range.last }]
+  #runsOf(range: CorruptRange, termBefore: number, termAfter: number): TermRun[] {
+    if (termBefore === termAfter) return [{ term: termBefore, first: range.first, last: range.last }]
     const runs: TermRun[] = []
     for (let next = range.first; next <= range.last; ) {
-      const run = this.#deps.mark.runs.find((one) => next >= one.first && next <= one.last)
+      const run = this.#deps.mark.runs.find((candidate) => next >= candidate.first && next <= candidate.last)
       if (run === undefined) break
       const last = Math.min(run.last, range.last)
       runs.push({ term: run.term, first: next, last })
@@ -297,7 +297,7 @@ function lengthError(path: string, size: number, expected: number, index?: Segme
 /**
  * The position before the frame with this header. The frame's own term serves as an upper bound on the previous term.
  */
-function placeBefore(head: Buffer, before: LogPosition): LogPosition {
+function positionBefore(head: Buffer, before: LogPosition): LogPosition {
   return {
     offset: frameOffset(head, 0),
     index: frameIndex(head, 0) - 1,
@@ -307,9 +307,9 @@ function placeBefore(head: Buffer, before: LogPosition): LogPosition {
   }
 }
 
-function unreadable(range: Pick<BadRange, 'offset' | 'end'>, why: string): Error {
+function unreadable(range: Pick<CorruptRange, 'offset' | 'end'>, reason: string): Error {
   return storeErrors.create(
     'STORE_UNREADABLE',
-    `bytes ${range.offset} to ${range.end} of the CommitLog are corrupt: ${why}`,
+    `bytes ${range.offset} to ${range.end} of the CommitLog are corrupt: ${reason}`,
   )
 }

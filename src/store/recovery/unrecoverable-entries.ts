@@ -4,7 +4,7 @@
  * [[offset,end,first,last],…] in ascending order.
  */
 import { FRAME_HEADER_BYTES, FrameKind, writePlainEntry } from '../../message/entry-frame.ts'
-import type { BadRange } from '../segment/corrupt-ranges.ts'
+import type { CorruptRange } from '../segment/corrupt-ranges.ts'
 import { storeErrors } from '../common/errors.ts'
 import type { FileSystem } from '../fs/file-system.ts'
 import type { EntryBytes } from '../commitlog/log-reader.ts'
@@ -16,9 +16,9 @@ const ENTRIES_MAX = 1_024
 export class UnrecoverableEntries {
   readonly #fileSystem: FileSystem
   readonly #path: string
-  #ranges: readonly BadRange[]
+  #ranges: readonly CorruptRange[]
 
-  private constructor(fileSystem: FileSystem, path: string, ranges: readonly BadRange[]) {
+  private constructor(fileSystem: FileSystem, path: string, ranges: readonly CorruptRange[]) {
     this.#fileSystem = fileSystem
     this.#path = path
     this.#ranges = ranges
@@ -30,12 +30,12 @@ export class UnrecoverableEntries {
   }
 
   /** Ascending. */
-  get ranges(): readonly BadRange[] {
+  get ranges(): readonly CorruptRange[] {
     return this.#ranges
   }
 
   /** Durable on resolution. Throws `STORE_UNREADABLE` if the ranges do not fit the slot file. */
-  async add(ranges: readonly BadRange[]): Promise<void> {
+  async add(ranges: readonly CorruptRange[]): Promise<void> {
     const all = [...this.#ranges, ...ranges].sort((a, b) => a.offset - b.offset)
     const value = Buffer.from(JSON.stringify(all.map(({ offset, end, first, last }) => [offset, end, first, last])))
     if (value.length > SLOT_VALUE_BYTES_MAX) {
@@ -51,13 +51,13 @@ export class UnrecoverableEntries {
       await slots.close()
     }
     // The file may be new, so its directory entry must be durable too.
-    await this.#fileSystem.fsyncFolder(this.#path.slice(0, this.#path.lastIndexOf('/')))
+    await this.#fileSystem.fsyncDirectory(this.#path.slice(0, this.#path.lastIndexOf('/')))
     this.#ranges = all
   }
 
   /** Placeholders for the entries from `first` up to `last`; undefined if `first` is not unrecoverable. */
   entriesFrom(first: number, last: number, termAt: (index: number) => number | undefined): EntryBytes | undefined {
-    const range = this.#ranges.find((one) => first >= one.first && first <= one.last)
+    const range = this.#ranges.find((candidate) => first >= candidate.first && first <= candidate.last)
     if (range === undefined) return undefined
     const end = Math.min(last, range.last, first + ENTRIES_MAX - 1)
     const bytes: Buffer[] = []
@@ -65,15 +65,15 @@ export class UnrecoverableEntries {
       const frame = Buffer.alloc(FRAME_HEADER_BYTES)
       // The last placeholder ends where the range does, so that the applied offset is correct.
       const offset = index === range.last ? range.end - frame.length : range.offset
-      const place = { index, term: termAt(index) ?? 0, offset, timestampMs: 0, previousCrc: 0, endsSegment: false }
-      writePlainEntry(FrameKind.empty, undefined, frame, 0, place)
+      const placement = { index, term: termAt(index) ?? 0, offset, timestampMs: 0, previousCrc: 0, endsSegment: false }
+      writePlainEntry(FrameKind.empty, undefined, frame, 0, placement)
       bytes.push(frame)
     }
     return { first, last: end, bytes }
   }
 }
 
-function decode(value: Buffer, path: string): BadRange[] {
+function decode(value: Buffer, path: string): CorruptRange[] {
   const rows: unknown = JSON.parse(value.toString())
   const ranges = Array.isArray(rows) ? rows.flatMap(rangeOf) : []
   if (!Array.isArray(rows) || ranges.length < rows.length) {
@@ -82,7 +82,7 @@ function decode(value: Buffer, path: string): BadRange[] {
   return ranges
 }
 
-function rangeOf(row: unknown): BadRange[] {
+function rangeOf(row: unknown): CorruptRange[] {
   if (!Array.isArray(row)) return []
   const [offset, end, first, last]: readonly unknown[] = row
   const isRange =

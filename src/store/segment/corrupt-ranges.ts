@@ -1,5 +1,5 @@
 /** Known corrupt ranges of the log. They are not served until a peer has repaired them. */
-export interface BadRange {
+export interface CorruptRange {
   /** The first byte of the first corrupt frame. */
   readonly offset: number
   /** Exclusive: the start of the next valid frame, or the segment end. */
@@ -10,9 +10,9 @@ export interface BadRange {
 }
 
 export class CorruptRanges {
-  #ranges: BadRange[] = []
+  #ranges: CorruptRange[] = []
 
-  get all(): readonly BadRange[] {
+  get all(): readonly CorruptRange[] {
     return this.#ranges
   }
 
@@ -20,10 +20,10 @@ export class CorruptRanges {
     return this.#ranges.length === 0
   }
 
-  add(range: BadRange): void {
-    const apart = this.#ranges.filter((other) => other.end <= range.offset || other.offset >= range.end)
+  add(range: CorruptRange): void {
+    const disjoint = this.#ranges.filter((other) => other.end <= range.offset || other.offset >= range.end)
     const merged = this.#ranges
-      .filter((other) => !apart.includes(other))
+      .filter((other) => !disjoint.includes(other))
       .reduce(
         (all, other) => ({
           offset: Math.min(all.offset, other.offset),
@@ -33,19 +33,19 @@ export class CorruptRanges {
         }),
         range,
       )
-    this.#ranges = [...apart, merged].sort((a, b) => a.offset - b.offset)
+    this.#ranges = [...disjoint, merged].sort((a, b) => a.offset - b.offset)
   }
 
-  atOffset(offset: number): BadRange | undefined {
+  atOffset(offset: number): CorruptRange | undefined {
     return this.#ranges.find((range) => offset >= range.offset && offset < range.end)
   }
 
-  atIndex(index: number): BadRange | undefined {
+  atIndex(index: number): CorruptRange | undefined {
     return this.#ranges.find((range) => index >= range.first && index <= range.last)
   }
 
   /** Marks `range` as repaired up to, but excluding, entry `next` at `offset`. */
-  repaired(range: BadRange, next: number, offset: number): void {
+  repaired(range: CorruptRange, next: number, offset: number): void {
     this.#ranges = this.#ranges.filter((other) => other !== range)
     if (next <= range.last) this.#ranges.push({ ...range, first: next, offset })
     this.#ranges.sort((a, b) => a.offset - b.offset)

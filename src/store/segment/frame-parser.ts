@@ -9,7 +9,7 @@ import {
   frameLength,
   frameTerm,
   headFault,
-  placeFault,
+  positionFault,
 } from '../../message/entry-frame.ts'
 import { storeErrors } from '../common/errors.ts'
 import type { TermRun } from './log-outline.ts'
@@ -25,7 +25,7 @@ export interface ReceivedEntries {
  * Returns the frames of `entries` after checking their checksums, indexes, terms and chain from `after`. Throws
  * `RAFT_BAD_ENTRIES`. A frame within one buffer is a view; a frame that spans buffers is copied.
  */
-export function framesOf(
+export function parseFrames(
   entries: ReceivedEntries,
   runs: readonly TermRun[],
   after: LogPosition,
@@ -33,7 +33,7 @@ export function framesOf(
 ): Buffer[] {
   const frames = splitFrames(entries.bytes)
   if (frames.length !== entries.last - entries.first + 1) {
-    throw bad(`${frames.length} frames for entries ${entries.first} to ${entries.last}`)
+    throw badEntriesError(`${frames.length} frames for entries ${entries.first} to ${entries.last}`)
   }
   let position = after
   let chained = isChained
@@ -45,12 +45,12 @@ export function framesOf(
       previousCrc: chained ? position.crc : undefined,
       minTerm: chained ? position.term : 0,
     }
-    const fault = frameFault(frame, 0, frame.length) ?? placeFault(frame, 0, expected)
-    if (fault !== undefined) throw bad(`entry ${expected.index}: ${fault}`)
+    const fault = frameFault(frame, 0, frame.length) ?? positionFault(frame, 0, expected)
+    if (fault !== undefined) throw badEntriesError(`entry ${expected.index}: ${fault}`)
     while ((runs[run]?.last ?? Infinity) < expected.index) run++
-    const announced = runs[run]
-    if (announced === undefined || expected.index < announced.first || frameTerm(frame, 0) !== announced.term) {
-      throw bad(`entry ${expected.index} has term ${frameTerm(frame, 0)}, which does not match the append`)
+    const expectedRun = runs[run]
+    if (expectedRun === undefined || expected.index < expectedRun.first || frameTerm(frame, 0) !== expectedRun.term) {
+      throw badEntriesError(`entry ${expected.index} has term ${frameTerm(frame, 0)}, which does not match the append`)
     }
     position = positionAfter(frame, 0)
     chained = true
@@ -70,7 +70,7 @@ export function splitFrames(bytes: readonly Uint8Array[]): Buffer[] {
     let at = 0
     while (buffer.length - at >= FRAME_HEADER_BYTES) {
       const fault = headFault(buffer, at, buffer.length)
-      if (fault !== undefined) throw bad(`invalid frame header: ${fault}`)
+      if (fault !== undefined) throw badEntriesError(`invalid frame header: ${fault}`)
       const end = at + frameLength(buffer, at)
       if (end > buffer.length) break
       frames.push(buffer.subarray(at, end))
@@ -78,12 +78,12 @@ export function splitFrames(bytes: readonly Uint8Array[]): Buffer[] {
     }
     rest = buffer.subarray(at)
   }
-  if (rest.length > 0) throw bad(`${rest.length} trailing bytes after the last frame`)
+  if (rest.length > 0) throw badEntriesError(`${rest.length} trailing bytes after the last frame`)
   return frames
 }
 
 /** Views of the consecutive valid frames at the start of `bytes`. Chaining is not checked. */
-export function soundFrames(bytes: Buffer): Buffer[] {
+export function validFrames(bytes: Buffer): Buffer[] {
   const frames: Buffer[] = []
   for (let at = 0; at < bytes.length && frameFault(bytes, at, bytes.length) === undefined; ) {
     const end = at + frameLength(bytes, at)
@@ -93,7 +93,7 @@ export function soundFrames(bytes: Buffer): Buffer[] {
   return frames
 }
 
-function bad(message: string): Error {
+function badEntriesError(message: string): Error {
   return storeErrors.create('RAFT_BAD_ENTRIES', message)
 }
 

@@ -8,9 +8,9 @@ import {
   frameLength,
   frameOffset,
   headFault,
-  placeFault,
+  positionFault,
 } from '../../message/entry-frame.ts'
-import type { EntryPoint } from './sparse-index.ts'
+import type { IndexPoint } from './sparse-index.ts'
 import type { ReadableFile } from '../fs/file-system.ts'
 import { type LogPosition, positionAfter } from '../common/log-position.ts'
 
@@ -31,7 +31,7 @@ export interface Scan {
   readonly until: number
   readonly chunkBytes?: number
   /** Allocates read buffers. By default they are garbage-collected. */
-  readonly memory?: ((length: number) => Buffer) | undefined
+  readonly allocate?: ((length: number) => Buffer) | undefined
   /** Receives a view of each valid frame. Returning false stops the scan. */
   readonly onFrame: (frame: Buffer, end: LogPosition) => boolean
 }
@@ -45,28 +45,28 @@ export interface ScanEnd {
 
 /** Reports all valid frames from `from` up to `until` or the first invalid one. */
 export async function scanFrames(scan: Scan): Promise<ScanEnd> {
-  const { file, base, until, onFrame, memory = (length: number) => Buffer.allocUnsafe(length) } = scan
+  const { file, base, until, onFrame, allocate = (length: number) => Buffer.allocUnsafe(length) } = scan
   const chunkBytes = scan.chunkBytes ?? SCAN_CHUNK_BYTES
   let { position, isChained } = scan.from
   // A fractional length would cause a short read, which is treated as the end of the file.
   assert(Number.isInteger(chunkBytes), 'chunkBytes must be an integer')
-  let wanted = chunkBytes
+  let readBytes = chunkBytes
   while (position.offset < until) {
-    const length = Math.min(wanted, until - position.offset)
-    const chunk = memory(length)
-    const got = await file.pread(chunk, position.offset - base)
-    const isAll = got < length || position.offset + got >= until
+    const length = Math.min(readBytes, until - position.offset)
+    const chunk = allocate(length)
+    const bytesRead = await file.pread(chunk, position.offset - base)
+    const isAtEnd = bytesRead < length || position.offset + bytesRead >= until
     let at = 0
     for (;;) {
-      const missing = missingBytes(chunk, at, got)
-      if (missing > 0 && !isAll) {
-        wanted = Math.max(chunkBytes, got - at + missing)
+      const missing = missingBytes(chunk, at, bytesRead)
+      if (missing > 0 && !isAtEnd) {
+        readBytes = Math.max(chunkBytes, bytesRead - at + missing)
         break
       }
-      if (at === got && got === length) return { position, fault: undefined }
+      if (at === bytesRead && bytesRead === length) return { position, fault: undefined }
       const fault =
-        frameFault(chunk, at, got) ??
-        placeFault(chunk, at, {
+        frameFault(chunk, at, bytesRead) ??
+        positionFault(chunk, at, {
           index: position.index + 1,
           offset: position.offset,
           previousCrc: isChained ? position.crc : undefined,
@@ -84,10 +84,10 @@ export async function scanFrames(scan: Scan): Promise<ScanEnd> {
 }
 
 /** How many more bytes are needed to verify the frame at `at`. */
-function missingBytes(chunk: Buffer, at: number, got: number): number {
-  if (got - at < FRAME_HEADER_BYTES) return FRAME_HEADER_BYTES - (got - at)
-  if (headFault(chunk, at, got) !== undefined) return 0
-  return Math.max(0, frameLength(chunk, at) - (got - at))
+function missingBytes(chunk: Buffer, at: number, bytesRead: number): number {
+  if (bytesRead - at < FRAME_HEADER_BYTES) return FRAME_HEADER_BYTES - (bytesRead - at)
+  if (headFault(chunk, at, bytesRead) !== undefined) return 0
+  return Math.max(0, frameLength(chunk, at) - (bytesRead - at))
 }
 
 const MAGIC_BYTES = Buffer.from([
@@ -105,24 +105,24 @@ export async function findFrame(
   base: number,
   from: number,
   until: number,
-): Promise<EntryPoint | undefined> {
+): Promise<IndexPoint | undefined> {
   let start = from
   while (start + FRAME_HEADER_BYTES <= until) {
     const length = Math.min(SCAN_CHUNK_BYTES, until - start)
     const chunk = Buffer.allocUnsafeSlow(length)
-    const got = await file.pread(chunk, start - base)
-    for (const at of likelyFrames(chunk.subarray(0, got), start)) {
+    const bytesRead = await file.pread(chunk, start - base)
+    for (const at of candidateFrames(chunk.subarray(0, bytesRead), start)) {
       const offset = start + at
-      if (await isSound(file, base, offset, until)) return { offset, index: frameIndex(chunk, at) }
+      if (await isValidFrame(file, base, offset, until)) return { offset, index: frameIndex(chunk, at) }
     }
-    if (got < length || start + got >= until) return undefined
-    start += got - FRAME_HEADER_BYTES
+    if (bytesRead < length || start + bytesRead >= until) return undefined
+    start += bytesRead - FRAME_HEADER_BYTES
   }
   return undefined
 }
 
 /** Yields the positions of complete headers that record their own offset. `start` is the log offset of `chunk`. */
-export function* likelyFrames(chunk: Buffer, start: number): Generator<number> {
+export function* candidateFrames(chunk: Buffer, start: number): Generator<number> {
   let at = chunk.indexOf(MAGIC_BYTES)
   while (at !== -1 && at + FRAME_HEADER_BYTES <= chunk.length) {
     if (frameOffset(chunk, at) === start + at) yield at
@@ -130,13 +130,13 @@ export function* likelyFrames(chunk: Buffer, start: number): Generator<number> {
   }
 }
 
-async function isSound(file: ReadableFile, base: number, offset: number, until: number): Promise<boolean> {
+async function isValidFrame(file: ReadableFile, base: number, offset: number, until: number): Promise<boolean> {
   const head = Buffer.allocUnsafe(FRAME_HEADER_BYTES)
   await file.pread(head, offset - base)
   if (headFault(head, 0, head.length) !== undefined) return false
   const length = frameLength(head, 0)
   if (offset + length > until) return false
   const frame = Buffer.allocUnsafeSlow(length)
-  const got = await file.pread(frame, offset - base)
-  return got === length && frameFault(frame, 0, length) === undefined
+  const bytesRead = await file.pread(frame, offset - base)
+  return bytesRead === length && frameFault(frame, 0, length) === undefined
 }

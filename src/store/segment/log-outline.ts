@@ -117,8 +117,8 @@ export class LogOutline {
       if (run.last > start.index) runs.push({ ...run, first: Math.max(run.first, start.index + 1) })
     }
     this.#runs = runs
-    const standing = this.#memberships.findLastIndex((membership) => membership.index <= start.index)
-    if (standing > 0) this.#memberships = this.#memberships.slice(standing)
+    const inEffect = this.#memberships.findLastIndex((membership) => membership.index <= start.index)
+    if (inEffect > 0) this.#memberships = this.#memberships.slice(inEffect)
     this.#start = start
   }
 

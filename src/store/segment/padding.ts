@@ -15,7 +15,7 @@ export const PADDING_BYTE = 0xfe
 
 /** Padded bytes are written twice, which pays off only after a run of small writes. */
 const SMALL_BYTES = 32 * 1024
-const SMALL_IN_A_ROW = 16
+const MIN_SMALL_WRITE_STREAK = 16
 const MIN_BYTES = 32 * 1024
 const MAX_BYTES = 256 * 1024
 /**
@@ -25,42 +25,42 @@ const MAX_BYTES = 256 * 1024
 const SEGMENT_SHARE = 1 / 8
 /** A padded write this slow indicates a bandwidth-limited disk. The padding is halved, and suspended at its minimum. */
 const SLOW_MS = 10
-const REST_MS = 10_000
+const BACKOFF_MS = 10_000
 
 let source: Buffer | undefined
 
 /** Decides when and how much to pad the active segment. Positions are relative to its file. */
 export class Padding {
   readonly #clock: Pick<Clock, 'monotonicMs'>
-  readonly #mostBytes: number
+  readonly #maxBytes: number
   #end = 0
   #bytes = MIN_BYTES
-  #smallInARow = 0
-  #restUntilMs = -Infinity
+  #smallWriteStreak = 0
+  #backoffUntilMs = -Infinity
 
   constructor(clock: Pick<Clock, 'monotonicMs'>, segmentBytes: number) {
     this.#clock = clock
-    this.#mostBytes = segmentBytes * SEGMENT_SHARE
+    this.#maxBytes = segmentBytes * SEGMENT_SHARE
   }
 
   /** Whether padding may extend beyond `position`. */
-  isBehind(position: number): boolean {
+  extendsBeyond(position: number): boolean {
     return this.#end > position
   }
 
   /** Call when the padding was removed or the active file changed. */
-  gone(): void {
+  reset(): void {
     this.#end = 0
   }
 
   /** The padding, if any, to append to a durable write of `length` bytes at `position`. Write it through `measured`. */
   after(position: number, length: number): Buffer | undefined {
-    this.#smallInARow = length <= SMALL_BYTES ? this.#smallInARow + 1 : 0
+    this.#smallWriteStreak = length <= SMALL_BYTES ? this.#smallWriteStreak + 1 : 0
     const from = position + length
-    if (from <= this.#end || this.#smallInARow < SMALL_IN_A_ROW) return undefined
+    if (from <= this.#end || this.#smallWriteStreak < MIN_SMALL_WRITE_STREAK) return undefined
     // End on a sector boundary, so that no sector is shared by two paddings.
-    const to = Math.floor((from + Math.min(this.#bytes, this.#mostBytes)) / SECTOR_BYTES) * SECTOR_BYTES
-    if (to <= from || this.#clock.monotonicMs() < this.#restUntilMs) return undefined
+    const to = Math.floor((from + Math.min(this.#bytes, this.#maxBytes)) / SECTOR_BYTES) * SECTOR_BYTES
+    if (to <= from || this.#clock.monotonicMs() < this.#backoffUntilMs) return undefined
     this.#end = to
     source ??= Buffer.alloc(MAX_BYTES, PADDING_BYTE)
     return source.subarray(0, to - from)
@@ -68,21 +68,21 @@ export class Padding {
 
   /** Runs a padded write and adapts the padding size to its latency. */
   async measured(write: () => Promise<void>): Promise<void> {
-    const beganMs = this.#clock.monotonicMs()
+    const startedMs = this.#clock.monotonicMs()
     try {
       await write()
     } catch (error) {
-      this.#rest()
+      this.#backOff()
       throw error
     }
-    if (this.#clock.monotonicMs() - beganMs < SLOW_MS) this.#bytes = Math.min(2 * this.#bytes, MAX_BYTES)
+    if (this.#clock.monotonicMs() - startedMs < SLOW_MS) this.#bytes = Math.min(2 * this.#bytes, MAX_BYTES)
     else if (this.#bytes > MIN_BYTES) this.#bytes /= 2
-    else this.#rest()
+    else this.#backOff()
   }
 
-  #rest(): void {
+  #backOff(): void {
     this.#bytes = MIN_BYTES
-    this.#restUntilMs = this.#clock.monotonicMs() + REST_MS
+    this.#backoffUntilMs = this.#clock.monotonicMs() + BACKOFF_MS
   }
 }
 

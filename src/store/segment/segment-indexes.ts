@@ -3,14 +3,14 @@ import type { DescriptorPool } from '../fs/descriptor-pool.ts'
 import { SparseIndex } from './sparse-index.ts'
 import { type FileSystem, readFile } from '../fs/file-system.ts'
 import { findFrame, type ScanEnd, scanFrames } from './frame-scan.ts'
-import { givenBy } from '../fs/tolerant-read.ts'
+import { tolerantReader } from '../fs/tolerant-read.ts'
 import type { LogPosition } from '../common/log-position.ts'
 import { type SegmentIndex, decodeSegmentIndex, encodeSegmentIndex } from './segment-index.ts'
 import { type Segment, segmentName } from './segment.ts'
 
 export interface SegmentIndexesDeps {
   readonly fileSystem: FileSystem
-  readonly folder: string
+  readonly directory: string
   readonly descriptors: DescriptorPool
   /** Maximum sparse indexes in memory, in addition to the active segment's. */
   readonly maxLoaded: number
@@ -28,14 +28,14 @@ export class SegmentIndexes {
 
   /** Reads the index of the segment at `offset`; undefined if it is missing or corrupt. */
   async read(offset: number): Promise<SegmentIndex | undefined> {
-    const bytes = await readFile(this.#deps.fileSystem, this.#path(offset), givenBy)
+    const bytes = await readFile(this.#deps.fileSystem, this.#path(offset), tolerantReader)
     return bytes === undefined ? undefined : decodeSegmentIndex(bytes)
   }
 
   /** Queues a save of the index returned by `build`, unless that is undefined. */
-  save(make: () => SegmentIndex | undefined): Promise<void> {
-    return this.#inTurn(async () => {
-      const index = make()
+  save(build: () => SegmentIndex | undefined): Promise<void> {
+    return this.#enqueue(async () => {
+      const index = build()
       if (index === undefined) return
       const { fileSystem } = this.#deps
       const path = this.#path(index.start.offset)
@@ -55,26 +55,26 @@ export class SegmentIndexes {
 
   /** Removes the index files of these segments, durably. */
   remove(offsets: readonly number[]): Promise<void> {
-    return this.#inTurn(async () => {
-      const { fileSystem, folder } = this.#deps
+    return this.#enqueue(async () => {
+      const { fileSystem, directory } = this.#deps
       for (const offset of offsets) await fileSystem.unlink(this.#path(offset))
-      await fileSystem.fsyncFolder(folder)
+      await fileSystem.fsyncDirectory(directory)
     })
   }
 
   /** Loads a cold segment's sparse index from its index file, or by scanning the segment. */
   async loadPoints(segment: Segment): Promise<SparseIndex> {
     const index = await this.read(segment.start.offset)
-    const isOfSegment =
+    const matchesSegment =
       index !== undefined && index.end.offset === segment.end.offset && index.end.crc === segment.end.crc
-    const points = isOfSegment ? index.points : await this.#scan(segment)
+    const points = matchesSegment ? index.points : await this.#scan(segment)
     segment.setPoints(points)
-    this.keep(segment)
+    this.markUsed(segment)
     return points
   }
 
   /** Marks a segment's sparse index as recently used and evicts the oldest ones over the limit. */
-  keep(segment: Segment): void {
+  markUsed(segment: Segment): void {
     this.#loaded.delete(segment)
     this.#loaded.add(segment)
     for (const other of this.#loaded) {
@@ -94,7 +94,7 @@ export class SegmentIndexes {
     const base = segment.start.offset
     const until = segment.end.offset
     await this.#deps.descriptors.use(base, async (opened) => {
-      const file = givenBy(opened)
+      const file = tolerantReader(opened)
       let from: LogPosition | undefined = segment.start
       while (from !== undefined) {
         const { position }: ScanEnd = await scanFrames({
@@ -108,18 +108,18 @@ export class SegmentIndexes {
           },
         })
         // Continue after corruption. Otherwise every read beyond it would have to scan from here.
-        const sound = position.offset < until ? await findFrame(file, base, position.offset + 1, until) : undefined
-        from = sound && { ...position, offset: sound.offset, index: sound.index - 1 }
+        const nextValid = position.offset < until ? await findFrame(file, base, position.offset + 1, until) : undefined
+        from = nextValid && { ...position, offset: nextValid.offset, index: nextValid.index - 1 }
       }
     })
     return points
   }
 
   #path(offset: number): string {
-    return `${this.#deps.folder}/${segmentName(offset)}.index`
+    return `${this.#deps.directory}/${segmentName(offset)}.index`
   }
 
-  #inTurn(work: () => Promise<void>): Promise<void> {
+  #enqueue(work: () => Promise<void>): Promise<void> {
     const done = this.#work.then(work)
     this.#work = done.catch(() => undefined)
     return done

@@ -61,12 +61,12 @@ export class SegmentList {
     this.#segments = [segment]
   }
 
-  #lastWhere(holds: (segment: Segment) => boolean): Segment | undefined {
+  #lastWhere(predicate: (segment: Segment) => boolean): Segment | undefined {
     let low = -1
     let high = this.#segments.length - 1
     while (low < high) {
       const middle = (low + high + 1) >> 1
-      if (holds(present(this.#segments[middle], 'segment'))) low = middle
+      if (predicate(present(this.#segments[middle], 'segment'))) low = middle
       else high = middle - 1
     }
     return this.#segments[low]

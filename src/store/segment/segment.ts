@@ -88,26 +88,26 @@ export class Segment {
 /** The segment offsets in ascending order. Deletes segments below the log start, left by an interrupted retention. */
 export async function listSegments(deps: {
   readonly fileSystem: FileSystem
-  readonly folder: string
+  readonly directory: string
   readonly startOffset: number
 }): Promise<number[]> {
-  const { fileSystem, folder, startOffset } = deps
+  const { fileSystem, directory, startOffset } = deps
   const offsets: number[] = []
-  for (const name of await fileSystem.readdir(folder)) {
+  for (const name of await fileSystem.readdir(directory)) {
     const offset = segmentOffset(name)
     if (offset !== undefined) offsets.push(offset)
   }
   offsets.sort((a, b) => a - b)
   const kept = offsets.filter((offset) => offset >= startOffset)
   for (const offset of offsets) {
-    if (offset < startOffset) await removeSegment(fileSystem, folder, offset)
+    if (offset < startOffset) await removeSegment(fileSystem, directory, offset)
   }
-  if (kept.length < offsets.length) await fileSystem.fsyncFolder(folder)
+  if (kept.length < offsets.length) await fileSystem.fsyncDirectory(directory)
   return kept
 }
 
-export async function removeSegment(fileSystem: FileSystem, folder: string, offset: number): Promise<void> {
-  const path = `${folder}/${segmentName(offset)}`
+export async function removeSegment(fileSystem: FileSystem, directory: string, offset: number): Promise<void> {
+  const path = `${directory}/${segmentName(offset)}`
   await fileSystem.unlink(`${path}.index`)
   await fileSystem.unlink(path)
 }

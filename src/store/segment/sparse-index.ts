@@ -7,7 +7,7 @@ import { assert } from '../../lib/assert.ts'
 /** Minimum distance between points. */
 const POINT_STRIDE_BYTES = 64 * 1024
 
-export interface EntryPoint {
+export interface IndexPoint {
   readonly index: number
   readonly offset: number
 }
@@ -35,17 +35,17 @@ export class SparseIndex {
   }
 
   /** The last point whose offset is at most `offset`. */
-  atOffset(offset: number): EntryPoint | undefined {
+  atOffset(offset: number): IndexPoint | undefined {
     return this.#point(lastAtMost(this.#offsets, offset))
   }
 
   /** The last point whose index is at most `index`. */
-  atIndex(index: number): EntryPoint | undefined {
+  atIndex(index: number): IndexPoint | undefined {
     return this.#point(lastAtMost(this.#indexes, index))
   }
 
   /** The first point beyond `offset`. */
-  after(offset: number): EntryPoint | undefined {
+  after(offset: number): IndexPoint | undefined {
     return this.#point(lastAtMost(this.#offsets, offset) + 1)
   }
 
@@ -55,14 +55,14 @@ export class SparseIndex {
     this.#offsets.length = keep
   }
 
-  *[Symbol.iterator](): Generator<EntryPoint> {
+  *[Symbol.iterator](): Generator<IndexPoint> {
     for (let at = 0; at < this.#offsets.length; at++) {
       const point = this.#point(at)
       if (point !== undefined) yield point
     }
   }
 
-  #point(at: number): EntryPoint | undefined {
+  #point(at: number): IndexPoint | undefined {
     const index = this.#indexes[at]
     const offset = this.#offsets[at]
     return index === undefined || offset === undefined ? undefined : { index, offset }

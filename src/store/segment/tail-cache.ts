@@ -3,14 +3,14 @@
  * caller that keeps a frame beyond the next log change needs a lease. Invariant: every unwritten frame is cached.
  */
 import { assert, present } from '../../lib/assert.ts'
-import { type Block, BufferPool, lend, type Loan } from '../../lib/buffer-pool.ts'
+import { type Block, BufferPool, addToLease, type Lease } from '../../lib/buffer-pool.ts'
 import { frameIndex, frameLength, frameOffset } from '../../message/entry-frame.ts'
 
 /** Approximate size of a Buffer object, counted so that many small frames cannot exceed the memory budget. */
 const FRAME_OVERHEAD_BYTES = 160
 const COMPACT_FROM = 1024
 /** Replaces an evicted frame, so that its memory is freed before the array is compacted. */
-const GONE = Buffer.alloc(0)
+const EVICTED = Buffer.alloc(0)
 
 export class TailCache {
   readonly #maxBytes: number
@@ -49,7 +49,7 @@ export class TailCache {
 
   /** Allocates `length` bytes, lets `write` encode the next frame into them, and returns the frame. */
   push(length: number, write: (frame: Buffer) => void): Buffer {
-    const { frame, block } = this.#arena.take(length)
+    const { frame, block } = this.#arena.allocate(length)
     write(frame)
     assert(frameLength(frame, 0) === frame.length, 'the buffer must hold exactly one frame')
     const last = this.#frames.at(-1)
@@ -63,10 +63,10 @@ export class TailCache {
   }
 
   /** Keeps the cached frames `first..last` valid until `lease` is released, or indefinitely without one. */
-  lend(first: number, last: number, loan: Loan | undefined): void {
-    const before = this.#head - this.firstIndex
+  lend(first: number, last: number, lease: Lease | undefined): void {
+    const base = this.#head - this.firstIndex
     for (let index = first; index <= last; index++) {
-      lend(present(this.#blocks[before + index], 'block of a cached frame'), loan)
+      addToLease(present(this.#blocks[base + index], 'block of a cached frame'), lease)
     }
   }
 
@@ -96,9 +96,9 @@ export class TailCache {
       const first = present(this.#frames[this.#head], 'cached frame')
       if (frameOffset(first, 0) + first.length > writtenOffset) break
       this.#bytes -= first.length + FRAME_OVERHEAD_BYTES
-      this.#blocks[this.#head]?.letGo()
+      this.#blocks[this.#head]?.release()
       this.#blocks[this.#head] = undefined
-      this.#frames[this.#head++] = GONE
+      this.#frames[this.#head++] = EVICTED
     }
     if (this.#head >= COMPACT_FROM && this.#head * 2 >= this.#frames.length) {
       this.#frames = this.#frames.slice(this.#head)
@@ -132,7 +132,7 @@ const BLOCK_BYTES_MAX = 1024 * 1024 + 4_096
 const SPARE_BLOCKS = 4
 
 /** Memory for one frame. The caller holds a reference to `block`. */
-interface FrameRoom {
+interface FrameAllocation {
   readonly frame: Buffer
   readonly block: Block
 }
@@ -149,22 +149,22 @@ class Arena {
   #used = 0
 
   /** `cacheBytes` is the size of the tail cache. */
-  constructor(keptBytes: number) {
-    this.#blockBytes = Math.min(Math.ceil(keptBytes / 2), BLOCK_BYTES_MAX)
+  constructor(cacheBytes: number) {
+    this.#blockBytes = Math.min(Math.ceil(cacheBytes / 2), BLOCK_BYTES_MAX)
     this.#blocks = new BufferPool(SPARE_BLOCKS * this.#blockBytes)
   }
 
   /** Allocates uninitialized memory. */
-  take(length: number): FrameRoom {
+  allocate(length: number): FrameAllocation {
     if (this.#block === undefined || this.#used + length > this.#block.bytes.length) {
-      this.#block?.letGo()
-      this.#block = this.#blocks.take(Math.max(length, this.#blockBytes))
+      this.#block?.release()
+      this.#block = this.#blocks.acquire(Math.max(length, this.#blockBytes))
       this.#used = 0
     }
     const block = this.#block
     const start = this.#used
     this.#used += length
-    block.hold()
+    block.retain()
     return { frame: block.bytes.subarray(start, this.#used), block }
   }
 }

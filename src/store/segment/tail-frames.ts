@@ -1,30 +1,30 @@
 import type { DescriptorPool } from '../fs/descriptor-pool.ts'
 import { findFrame, scanFrames } from './frame-scan.ts'
 import type { OpenFile, ReadableFile } from '../fs/file-system.ts'
-import { givenBy } from '../fs/tolerant-read.ts'
+import { tolerantReader } from '../fs/tolerant-read.ts'
 import type { LogPosition } from '../common/log-position.ts'
 import { endBeforePadding } from './padding.ts'
 
 export interface TailFrames {
   readonly frames: readonly Buffer[]
   /** Corrupt or unreadable byte ranges between the frames, ascending. */
-  readonly damaged: readonly { readonly offset: number; readonly end: number }[]
+  readonly corruptRanges: readonly { readonly offset: number; readonly end: number }[]
 }
 
 /** Reads the frames after `to` from the segments with the given start offsets. */
-export async function framesBehind(
+export async function readFramesAfter(
   descriptors: Pick<DescriptorPool, 'use'>,
   to: LogPosition,
   segments: readonly number[],
 ): Promise<TailFrames> {
-  const walk = new Walk(to)
-  for (const base of segments) await descriptors.use(base, (file) => walk.through(file, base))
-  return walk
+  const scan = new TailScan(to)
+  for (const base of segments) await descriptors.use(base, (file) => scan.scanSegment(file, base))
+  return scan
 }
 
-class Walk implements TailFrames {
+class TailScan implements TailFrames {
   readonly frames: Buffer[] = []
-  readonly damaged: { readonly offset: number; readonly end: number }[] = []
+  readonly corruptRanges: { readonly offset: number; readonly end: number }[] = []
   #position: LogPosition
   /** False after corruption, when the previous checksum is unknown. */
   #isChained = true
@@ -33,14 +33,14 @@ class Walk implements TailFrames {
     this.#position = from
   }
 
-  async through(file: OpenFile, base: number): Promise<void> {
+  async scanSegment(file: OpenFile, base: number): Promise<void> {
     const until = base + (await file.size())
-    const given = givenBy(file)
+    const reader = tolerantReader(file)
     while (this.#position.offset < until) {
-      const next = await this.#next(given, base, until)
+      const next = await this.#next(reader, base, until)
       const { offset } = this.#position
-      const end = next?.offset ?? base + (await endBeforePadding(given, offset - base, until - base))
-      if (end > offset) this.damaged.push({ offset, end })
+      const end = next?.offset ?? base + (await endBeforePadding(reader, offset - base, until - base))
+      if (end > offset) this.corruptRanges.push({ offset, end })
       this.#position = { ...this.#position, offset: next?.offset ?? until, index: (next?.index ?? 0) - 1 }
       this.#isChained = false
     }

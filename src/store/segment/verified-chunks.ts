@@ -2,7 +2,7 @@
  * A bounded LRU cache of verified frames read from disk, for consumers that are catching up. A chunk's blocks are
  * recycled after eviction, so a caller that keeps a frame beyond the current turn needs a lease (`leaseChunk`).
  */
-import { type Block, lend, type Loan } from '../../lib/buffer-pool.ts'
+import { type Block, addToLease, type Lease } from '../../lib/buffer-pool.ts'
 import { frameIndex, frameOffset } from '../../message/entry-frame.ts'
 
 /** Consecutive valid frames. Never empty. */
@@ -32,50 +32,50 @@ export class VerifiedChunks {
 
   /** The caller must hold a lease on the chunk. */
   add(chunk: VerifiedChunk): void {
-    if (this.#use(this.#chunks.find((other) => other === chunk)) !== undefined) return
-    this.#keep((other) => other.end <= chunk.start || other.start >= chunk.end)
-    for (const block of chunk.blocks) block.hold()
+    if (this.#touch(this.#chunks.find((other) => other === chunk)) !== undefined) return
+    this.#retain((other) => other.end <= chunk.start || other.start >= chunk.end)
+    for (const block of chunk.blocks) block.retain()
     this.#chunks.push(chunk)
     this.#bytes += chunk.end - chunk.start
     while (this.#bytes > this.#maxBytes && this.#chunks.length > 1) {
       const oldest = this.#chunks.shift()
-      if (oldest !== undefined) this.#left(oldest)
+      if (oldest !== undefined) this.#release(oldest)
     }
   }
 
-  holding(offset: number): VerifiedChunk | undefined {
-    return this.#use(this.#chunks.findLast((chunk) => offset >= chunk.start && offset < chunk.end))
+  atOffset(offset: number): VerifiedChunk | undefined {
+    return this.#touch(this.#chunks.findLast((chunk) => offset >= chunk.start && offset < chunk.end))
   }
 
-  holdingIndex(index: number): VerifiedChunk | undefined {
-    return this.#use(this.#chunks.findLast((chunk) => index >= chunk.first && index <= chunk.last))
+  atIndex(index: number): VerifiedChunk | undefined {
+    return this.#touch(this.#chunks.findLast((chunk) => index >= chunk.first && index <= chunk.last))
   }
 
   /** Evicts the chunks that extend beyond `offset`. */
   truncateAfter(offset: number): void {
-    this.#keep((chunk) => chunk.end <= offset)
+    this.#retain((chunk) => chunk.end <= offset)
   }
 
   /** Evicts the chunks before `offset`, which would otherwise stay cached on an idle node. */
   dropBefore(offset: number): void {
-    this.#keep((chunk) => chunk.end > offset)
+    this.#retain((chunk) => chunk.end > offset)
   }
 
   clear(): void {
-    this.#keep(() => false)
+    this.#retain(() => false)
   }
 
-  #keep(isKept: (chunk: VerifiedChunk) => boolean): void {
-    for (const chunk of this.#chunks) if (!isKept(chunk)) this.#left(chunk)
-    this.#chunks = this.#chunks.filter(isKept)
+  #retain(predicate: (chunk: VerifiedChunk) => boolean): void {
+    for (const chunk of this.#chunks) if (!predicate(chunk)) this.#release(chunk)
+    this.#chunks = this.#chunks.filter(predicate)
   }
 
-  #left({ start, end, blocks }: VerifiedChunk): void {
+  #release({ start, end, blocks }: VerifiedChunk): void {
     this.#bytes -= end - start
-    for (const block of blocks) block.letGo()
+    for (const block of blocks) block.release()
   }
 
-  #use(chunk: VerifiedChunk | undefined): VerifiedChunk | undefined {
+  #touch(chunk: VerifiedChunk | undefined): VerifiedChunk | undefined {
     if (chunk !== undefined && this.#chunks.at(-1) !== chunk) {
       this.#chunks.splice(this.#chunks.indexOf(chunk), 1)
       this.#chunks.push(chunk)
@@ -85,13 +85,13 @@ export class VerifiedChunks {
 }
 
 /** Keeps the chunk valid until `lease` is released, or indefinitely without one. The chunk must still be referenced. */
-export function lent(chunk: VerifiedChunk, loan: Loan | undefined): VerifiedChunk {
-  for (const block of chunk.blocks) lend(block, loan)
+export function leaseChunk(chunk: VerifiedChunk, lease: Lease | undefined): VerifiedChunk {
+  for (const block of chunk.blocks) addToLease(block, lease)
   return chunk
 }
 
 /** The frame containing byte `offset`, which must be within the chunk. */
-export function frameHolding(chunk: VerifiedChunk, offset: number): Buffer | undefined {
+export function frameContaining(chunk: VerifiedChunk, offset: number): Buffer | undefined {
   let low = 0
   let high = chunk.frames.length - 1
   while (low < high) {

@@ -9,7 +9,7 @@ import { storeErrors } from '../common/errors.ts'
 import type { FileSystem } from '../fs/file-system.ts'
 import { LOG_ORIGIN } from '../common/log-position.ts'
 import type { LogSource } from '../consumequeue/log-source.ts'
-import { encodeResetState, readResetState, stageResetState, type QueueStart } from './snapshot-format.ts'
+import { encodeSnapshot, readSnapshot, stageSnapshot, type QueueStart } from './snapshot-format.ts'
 
 interface QueueStarts {
   readonly logStart: number
@@ -21,12 +21,12 @@ const NAME = 'queue-starts'
 /** Replaces the file durably. `queues` is read synchronously. */
 export async function saveQueueStarts(
   fileSystem: FileSystem,
-  folder: string,
+  directory: string,
   logStart: number,
   queues: Iterable<QueueStart>,
 ): Promise<void> {
   const start = { position: LOG_ORIGIN, logStart, tablesIndex: 0 }
-  await stageResetState(fileSystem, `${folder}/${NAME}`, encodeResetState(start, [...queues], []))
+  await stageSnapshot(fileSystem, `${directory}/${NAME}`, encodeSnapshot(start, [...queues], []))
 }
 
 /**
@@ -35,25 +35,25 @@ export async function saveQueueStarts(
  */
 export async function queueStartsOf(deps: {
   readonly fileSystem: FileSystem
-  readonly folder: string
+  readonly directory: string
   readonly log: Pick<LogSource, 'startOffset'>
 }): Promise<QueueStarts | undefined> {
-  const starts = await loadQueueStarts(deps.fileSystem, deps.folder)
+  const starts = await loadQueueStarts(deps.fileSystem, deps.directory)
   if (starts === undefined && deps.log.startOffset > 0) {
     throw storeErrors.create(
       'STORE_FILE_MISSING',
-      `${deps.folder} has neither a usable checkpoint nor a queue-starts file`,
+      `${deps.directory} has neither a usable checkpoint nor a queue-starts file`,
     )
   }
   return starts
 }
 
 /** Returns undefined if the file is missing. Throws `STORE_SNAPSHOT_CORRUPT` if it is unreadable. */
-async function loadQueueStarts(fileSystem: FileSystem, folder: string): Promise<QueueStarts | undefined> {
-  if ((await fileSystem.stat(`${folder}/${NAME}`)) === undefined) return undefined
+async function loadQueueStarts(fileSystem: FileSystem, directory: string): Promise<QueueStarts | undefined> {
+  if ((await fileSystem.stat(`${directory}/${NAME}`)) === undefined) return undefined
   let logStart = 0
   const queues: QueueStart[] = []
-  for await (const part of readResetState(fileSystem, `${folder}/${NAME}`)) {
+  for await (const part of readSnapshot(fileSystem, `${directory}/${NAME}`)) {
     if (part.kind === 'start') logStart = part.start.logStart
     if (part.kind === 'queues') queues.push(...part.queues)
   }

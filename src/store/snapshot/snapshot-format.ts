@@ -17,11 +17,11 @@ import { unpackBounded } from '../../lib/bounded-msgpack.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import { storeErrors } from '../common/errors.ts'
 import { readExactly, type FileSystem, type OpenFile } from '../fs/file-system.ts'
-import { LACK_OF_ROOM } from '../fs/resource-retry.ts'
+import { EXHAUSTION_CODES } from '../fs/resource-retry.ts'
 import { asPosition, positionFields, type LogPosition } from '../common/log-position.ts'
 import type { TableRow, TablesSnapshot } from '../metadata/table-store.ts'
 
-export interface ResetStart {
+export interface SnapshotHeader {
   /** The position before the first entry of the log. */
   readonly position: LogPosition
   /** The retention start offset that the queue minimums refer to; at or after `position`. */
@@ -33,8 +33,8 @@ export interface ResetStart {
 /** A queue's minimum queueOffset, which equals the number of its deleted messages. */
 export type QueueStart = readonly [topic: string, queueId: number, queueOffset: number]
 
-export type ResetPart =
-  | { readonly kind: 'start'; readonly start: ResetStart }
+export type SnapshotPart =
+  | { readonly kind: 'start'; readonly start: SnapshotHeader }
   | { readonly kind: 'queues'; readonly queues: readonly QueueStart[] }
   | { readonly kind: 'rows'; readonly table: string; readonly rows: readonly (readonly [string, unknown])[] }
 
@@ -45,26 +45,26 @@ const ROWS_PER_PART = 512
 const PART_BYTES_MAX = 64 * 1024 * 1024
 
 /** Streams a snapshot in bounded parts, because tables may have millions of rows. */
-export async function* encodeResetState(
-  start: ResetStart,
+export async function* encodeSnapshot(
+  start: SnapshotHeader,
   queues: readonly QueueStart[],
   rows: AsyncIterable<TableRow> | readonly TableRow[],
 ): AsyncGenerator<Buffer> {
   let parts = 1
   yield encodePart(['start', VERSION, positionFields(start.position), start.logStart, start.tablesIndex])
-  for (const some of chunked(queues)) {
+  for (const batch of chunked(queues)) {
     parts++
-    yield encodePart(['queues', some])
+    yield encodePart(['queues', batch])
   }
-  for await (const [table, some] of byTable(rows)) {
+  for await (const [table, batch] of byTable(rows)) {
     parts++
-    yield encodePart(['rows', table, some])
+    yield encodePart(['rows', table, batch])
   }
   yield encodePart(['end', parts])
 }
 
 /** Yields the parts of a snapshot file. Throws `STORE_SNAPSHOT_CORRUPT` if it is incomplete or invalid. */
-export async function* readResetState(fileSystem: FileSystem, path: string): AsyncGenerator<ResetPart> {
+export async function* readSnapshot(fileSystem: FileSystem, path: string): AsyncGenerator<SnapshotPart> {
   const file = await fileSystem.open(path, 'read')
   try {
     let position = 0
@@ -72,13 +72,13 @@ export async function* readResetState(fileSystem: FileSystem, path: string): Asy
       const payload = await readPart(file, position)
       position += PART_HEADER_BYTES + payload.length
       const fields = decodePart(payload)
-      if (!Array.isArray(fields)) throw damaged('a part is not an array')
+      if (!Array.isArray(fields)) throw corruptSnapshot('a part is not an array')
       const part = asPart(fields)
       if (part === undefined) {
         if (fields[0] === 'end' && fields[1] === parts && position === (await file.size())) return
-        throw damaged(`part ${parts} is invalid`)
+        throw corruptSnapshot(`part ${parts} is invalid`)
       }
-      if ((part.kind === 'start') !== (parts === 0)) throw damaged('the header is missing or misplaced')
+      if ((part.kind === 'start') !== (parts === 0)) throw corruptSnapshot('the header is missing or misplaced')
       yield part
     }
   } finally {
@@ -87,14 +87,14 @@ export async function* readResetState(fileSystem: FileSystem, path: string): Asy
 }
 
 /** Writes, verifies and atomically renames a snapshot to `path`. On failure, an existing file is unchanged. */
-export async function stageResetState(
+export async function stageSnapshot(
   fileSystem: FileSystem,
   path: string,
   chunks: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
-): Promise<ResetStart> {
-  const draft = `${path}.new`
-  await fileSystem.unlink(draft)
-  const file = await fileSystem.open(draft, 'createNew')
+): Promise<SnapshotHeader> {
+  const tempPath = `${path}.new`
+  await fileSystem.unlink(tempPath)
+  const file = await fileSystem.open(tempPath, 'createNew')
   try {
     let position = 0
     for await (const chunk of chunks) {
@@ -104,33 +104,33 @@ export async function stageResetState(
     await file.fdatasync()
   } catch (error) {
     // Free the space taken by the partial snapshot.
-    if (LACK_OF_ROOM.has(errorCode(error) ?? '')) await fileSystem.unlink(draft)
+    if (EXHAUSTION_CODES.has(errorCode(error) ?? '')) await fileSystem.unlink(tempPath)
     throw error
   } finally {
     await file.close()
   }
-  let start: ResetStart | undefined
-  for await (const part of readResetState(fileSystem, draft)) if (part.kind === 'start') start = part.start
-  if (start === undefined) throw damaged('the header is missing')
-  await fileSystem.rename(draft, path)
-  await fileSystem.fsyncFolder(path.slice(0, path.lastIndexOf('/')))
+  let start: SnapshotHeader | undefined
+  for await (const part of readSnapshot(fileSystem, tempPath)) if (part.kind === 'start') start = part.start
+  if (start === undefined) throw corruptSnapshot('the header is missing')
+  await fileSystem.rename(tempPath, path)
+  await fileSystem.fsyncDirectory(path.slice(0, path.lastIndexOf('/')))
   return start
 }
 
 /** An outgoing snapshot in a temporary file, which is deleted on close. */
-export class ResetFile {
+export class SnapshotFile {
   readonly #fileSystem: FileSystem
   readonly #path: string
   readonly #file: OpenFile
   readonly byteLength: number
-  readonly start: ResetStart
+  readonly start: SnapshotHeader
 
   private constructor(deps: {
     fileSystem: FileSystem
     path: string
     file: OpenFile
     byteLength: number
-    start: ResetStart
+    start: SnapshotHeader
   }) {
     this.#fileSystem = deps.fileSystem
     this.#path = deps.path
@@ -139,26 +139,26 @@ export class ResetFile {
     this.start = deps.start
   }
 
-  static async make(
+  static async create(
     fileSystem: FileSystem,
     path: string,
     content: {
-      readonly start: Omit<ResetStart, 'tablesIndex'>
+      readonly start: Omit<SnapshotHeader, 'tablesIndex'>
       readonly queues: readonly QueueStart[]
       readonly tables: TablesSnapshot
     },
-  ): Promise<ResetFile> {
+  ): Promise<SnapshotFile> {
     const { queues, tables } = content
     const start = { ...content.start, tablesIndex: tables.index }
     await fileSystem.unlink(path)
     const file = await fileSystem.open(path, 'createNew')
     try {
       let byteLength = 0
-      for await (const part of encodeResetState(start, queues, tables.rows)) {
+      for await (const part of encodeSnapshot(start, queues, tables.rows)) {
         await file.writev([part], byteLength)
         byteLength += part.length
       }
-      return new ResetFile({ fileSystem, path, file, byteLength, start })
+      return new SnapshotFile({ fileSystem, path, file, byteLength, start })
     } catch (error) {
       await file.close()
       await fileSystem.unlink(path)
@@ -181,12 +181,12 @@ export class ResetFile {
 
 async function readPart(file: OpenFile, position: number): Promise<Buffer> {
   const head = await readExactly(file, position, PART_HEADER_BYTES)
-  if (head === undefined) throw damaged('unexpected end of file')
+  if (head === undefined) throw corruptSnapshot('unexpected end of file')
   const length = head.readUInt32BE(0)
-  if (length > PART_BYTES_MAX) throw damaged('a part length exceeds the limit')
+  if (length > PART_BYTES_MAX) throw corruptSnapshot('a part length exceeds the limit')
   const payload = await readExactly(file, position + PART_HEADER_BYTES, length)
-  if (payload === undefined) throw damaged('unexpected end of file')
-  if (crc32(payload) !== head.readUInt32BE(4)) throw damaged('checksum mismatch')
+  if (payload === undefined) throw corruptSnapshot('unexpected end of file')
+  if (crc32(payload) !== head.readUInt32BE(4)) throw corruptSnapshot('checksum mismatch')
   return payload
 }
 
@@ -194,7 +194,7 @@ function decodePart(payload: Buffer): unknown {
   try {
     return unpackBounded(payload)
   } catch (error) {
-    throw damaged(errorMessage(error))
+    throw corruptSnapshot(errorMessage(error))
   }
 }
 
@@ -207,7 +207,7 @@ function encodePart(fields: readonly unknown[]): Buffer {
   return part
 }
 
-function asPart(fields: readonly unknown[]): ResetPart | undefined {
+function asPart(fields: readonly unknown[]): SnapshotPart | undefined {
   const [kind, a, b, c, d] = fields
   if (kind === 'start') {
     const position = asPosition(b)
@@ -223,8 +223,8 @@ function isOffset(value: unknown): value is number {
   return typeof value === 'number' && Number.isSafeInteger(value) && value >= 0
 }
 
-function isArrayOf<T>(value: unknown, isOne: (one: unknown) => one is T): value is T[] {
-  return Array.isArray(value) && value.every(isOne)
+function isArrayOf<T>(value: unknown, isItem: (item: unknown) => item is T): value is T[] {
+  return Array.isArray(value) && value.every(isItem)
 }
 
 function isQueueStart(value: unknown): value is QueueStart {
@@ -240,29 +240,29 @@ async function* byTable(
   rows: AsyncIterable<TableRow> | readonly TableRow[],
 ): AsyncGenerator<readonly [table: string, rows: readonly (readonly [key: string, value: unknown])[]]> {
   let last = ''
-  let some: (readonly [string, unknown])[] = []
+  let batch: (readonly [string, unknown])[] = []
   for await (const [table, key, value] of rows) {
-    if (some.length === ROWS_PER_PART || (some.length > 0 && table !== last)) {
-      yield [last, some]
-      some = []
+    if (batch.length === ROWS_PER_PART || (batch.length > 0 && table !== last)) {
+      yield [last, batch]
+      batch = []
     }
     last = table
-    some.push([key, value])
+    batch.push([key, value])
   }
-  if (some.length > 0) yield [last, some]
+  if (batch.length > 0) yield [last, batch]
 }
 
 function* chunked<T>(all: Iterable<T>): Generator<T[]> {
-  let some: T[] = []
-  for (const one of all) {
-    some.push(one)
-    if (some.length < ROWS_PER_PART) continue
-    yield some
-    some = []
+  let batch: T[] = []
+  for (const item of all) {
+    batch.push(item)
+    if (batch.length < ROWS_PER_PART) continue
+    yield batch
+    batch = []
   }
-  if (some.length > 0) yield some
+  if (batch.length > 0) yield batch
 }
 
-function damaged(why: string): Error {
-  return storeErrors.create('STORE_SNAPSHOT_CORRUPT', `invalid snapshot: ${why}`)
+function corruptSnapshot(reason: string): Error {
+  return storeErrors.create('STORE_SNAPSHOT_CORRUPT', `invalid snapshot: ${reason}`)
 }

@@ -1,12 +1,12 @@
 /** The broker group interface that the comparison drives. `src/tools/launcher` implements it with processes. */
-import type { DeclaredLoss } from './results.ts'
+import type { ReportedLoss } from './results.ts'
 import type { Fault, Setup } from './setups.ts'
 
-export interface Victims {
+export interface FaultTargets {
   /** Resolves when the processes have exited. */
   kill(): Promise<void>
   /** Restarts the processes. */
-  revive(): void
+  restart(): void
 }
 
 export interface Group {
@@ -14,11 +14,11 @@ export interface Group {
   /** Total bytes written by all nodes since they started. */
   bytesWritten(): Promise<{ readonly bytes: number; readonly from: 'system' | 'logs' }>
   /** The nodes that a fault affects: the leader, or all nodes. */
-  victims(fault: Fault): Promise<Victims>
+  faultTargets(fault: Fault): Promise<FaultTargets>
   /** Resolves when all nodes are up and the group has a leader. */
-  serving(): Promise<void>
+  waitUntilReady(): Promise<void>
   /** The losses that the leader reports for past elections. */
-  losses(): Promise<readonly DeclaredLoss[]>
+  losses(): Promise<readonly ReportedLoss[]>
   /** Stops the processes and deletes their data directory. */
   close(): Promise<void>
 }
@@ -28,5 +28,5 @@ export interface Groups {
    * Resolves when the group is ready. With `discardUnsynced`, the nodes buffer unsynced writes in memory, so that
    * killing them simulates a power loss.
    */
-  start(setup: Setup, how: { readonly discardUnsynced: boolean }): Promise<Group>
+  start(setup: Setup, options: { readonly discardUnsynced: boolean }): Promise<Group>
 }

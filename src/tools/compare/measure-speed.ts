@@ -4,7 +4,7 @@ import { type Clock, sleep } from '../../lib/clock.ts'
 import { SendLoad } from '../load/send-load.ts'
 import type { Group } from './group.ts'
 import { LOAD, type Parameters } from './plan.ts'
-import type { LoadFigures, SpeedResult } from './results.ts'
+import type { LoadStats, SpeedResult } from './results.ts'
 
 export interface SpeedDeps {
   readonly clock: Clock
@@ -17,10 +17,10 @@ export interface SpeedDeps {
 
 const TOPIC = 'compare'
 /** Warm-up time as a fraction of the measurement time. */
-const WARM_UP = 0.4
+const WARM_UP_FRACTION = 0.4
 
 export async function measureSpeed(deps: SpeedDeps): Promise<Pick<SpeedResult, 'saturated' | 'paced' | 'bytesFrom'>> {
-  const { clock, group, parameters, say } = deps
+  const { clock, group, parameters, say: reportActivity } = deps
   const { namesrv } = group
   const admin = new Admin({ namesrv, clock })
   await admin.createTopic({ topic: TOPIC, queues: 4 }).finally(() => admin.close())
@@ -30,9 +30,9 @@ export async function measureSpeed(deps: SpeedDeps): Promise<Pick<SpeedResult, '
   )
   try {
     await Promise.all(producers.map((producer) => producer.start()))
-    say('maximum rate')
+    reportActivity('maximum rate')
     const saturated = await measure(deps, producers, undefined)
-    say(`${parameters.ratePerSecond.toLocaleString('en-US')} messages/s`)
+    reportActivity(`${parameters.ratePerSecond.toLocaleString('en-US')} messages/s`)
     const paced = await measure(deps, producers, parameters.ratePerSecond)
     return { saturated, paced, bytesFrom: (await group.bytesWritten()).from }
   } finally {
@@ -47,14 +47,14 @@ async function measure(
   { clock, group, parameters, signal }: SpeedDeps,
   producers: readonly Producer[],
   ratePerSecond: number | undefined,
-): Promise<LoadFigures> {
+): Promise<LoadStats> {
   const ms = parameters.seconds * 1_000
   const message = { topic: TOPIC, body: Buffer.alloc(LOAD.bodyBytes, 0x61) }
   const load = (): SendLoad =>
     new SendLoad({ clock, producers, inFlight: LOAD.inFlight, ratePerSecond, message: () => message })
-  const warming = load()
-  await sleep(clock, ms * WARM_UP, signal).finally(() => void warming.stop())
-  await warming.stop()
+  const warmUp = load()
+  await sleep(clock, ms * WARM_UP_FRACTION, signal).finally(() => void warmUp.stop())
+  await warmUp.stop()
   const before = await group.bytesWritten()
   const measured = load()
   await sleep(clock, ms, signal).finally(() => void measured.stop())

@@ -31,8 +31,8 @@ export interface Step {
 const KINDS: readonly StepKind[] = ['speed', 'kill', 'power']
 
 /** Rounds are the outer loop, so that background noise affects all setups equally. */
-export function planOf({ nodes, rounds }: Parameters): readonly Step[] {
-  return Array.from({ length: rounds }, (_, at) => at + 1).flatMap((round) =>
+export function planSteps({ nodes, rounds }: Parameters): readonly Step[] {
+  return Array.from({ length: rounds }, (_, index) => index + 1).flatMap((round) =>
     setupsOf(nodes).flatMap((setup) => KINDS.map((kind): Step => ({ round, setup, kind }))),
   )
 }
@@ -42,7 +42,7 @@ export const stepKey = ({ round, setup, kind }: Step): string => `${round}/${set
 /** The steps that have no result yet, in plan order. */
 export function remaining(parameters: Parameters, done: readonly Step[]): readonly Step[] {
   const keys = new Set(done.map(stepKey))
-  return planOf(parameters).filter((step) => !keys.has(stepKey(step)))
+  return planSteps(parameters).filter((step) => !keys.has(stepKey(step)))
 }
 
 export function sameParameters(a: Parameters, b: Parameters): boolean {

@@ -4,7 +4,7 @@ import type { Parameters, Step } from './plan.ts'
 import type { Fault } from './setups.ts'
 
 /** The measurements of one load run. */
-export interface LoadFigures {
+export interface LoadStats {
   readonly seconds: number
   readonly acknowledged: number
   /** Sends that were rejected or have an unknown outcome. */
@@ -21,15 +21,15 @@ export interface LoadFigures {
 export interface SpeedResult extends Step {
   readonly kind: 'speed'
   /** At maximum throughput. */
-  readonly saturated: LoadFigures
+  readonly saturated: LoadStats
   /** At `Parameters.ratePerSecond`. */
-  readonly paced: LoadFigures
+  readonly paced: LoadStats
   /** The source of the byte count: `/proc/PID/io`, or log growth if that is unavailable. */
   readonly bytesFrom: 'system' | 'logs'
 }
 
 /** A possible loss that a leader reported for its election. */
-export interface DeclaredLoss {
+export interface ReportedLoss {
   readonly term: number
   readonly maxBytes: number
   readonly inDoubt: boolean
@@ -49,7 +49,7 @@ export interface FaultOutcome {
   /** Messages acknowledged within the mode's loss window before the fault. */
   readonly atRisk: number
   /** The losses that leaders reported after the fault. */
-  readonly declared: readonly DeclaredLoss[]
+  readonly declared: readonly ReportedLoss[]
   /**
    * Acknowledgements per `TIMELINE.stepMs`, from `TIMELINE.fromMs` relative to the fault until at most the next fault.
    */

@@ -1,9 +1,9 @@
 /** Runs the remaining steps of a comparison and saves the result of each. */
 import type { Clock } from '../../lib/clock.ts'
-import { breakGroup } from './inject-faults.ts'
+import { injectFaults } from './inject-faults.ts'
 import type { Groups } from './group.ts'
 import { measureSpeed } from './measure-speed.ts'
-import { planOf, remaining, type Step } from './plan.ts'
+import { planSteps, remaining, type Step } from './plan.ts'
 import type { Comparison, StepResult } from './results.ts'
 import { setupName } from './setups.ts'
 
@@ -30,21 +30,21 @@ export interface Progress {
 const TITLES = { speed: 'speed', kill: 'kills', power: 'power losses' } as const
 
 /** Resolves with all results. Rejects with the abort reason or with the error of a failed step. */
-export async function runComparison(before: Comparison, deps: RunDeps): Promise<Comparison> {
-  const { clock, signal, save, look } = deps
-  const { parameters } = before
-  const steps = remaining(parameters, before.results)
-  const total = planOf(parameters).length
+export async function runComparison(initial: Comparison, deps: RunDeps): Promise<Comparison> {
+  const { clock, signal, save, look: onProgress } = deps
+  const { parameters } = initial
+  const steps = remaining(parameters, initial.results)
+  const total = planSteps(parameters).length
   const startMs = clock.monotonicMs()
-  let comparison = before
-  for (const [at, step] of steps.entries()) {
+  let comparison = initial
+  for (const [index, step] of steps.entries()) {
     const seconds = (clock.monotonicMs() - startMs) / 1_000
-    const secondsLeft = at === 0 ? undefined : Math.round((seconds / at) * (steps.length - at))
-    const number = total - steps.length + at + 1
+    const secondsLeft = index === 0 ? undefined : Math.round((seconds / index) * (steps.length - index))
+    const number = total - steps.length + index + 1
     const title = `${setupName(step.setup)}, ${TITLES[step.kind]}`
-    const say = (text: string): void => look({ number, total, text: `${title}: ${text}`, secondsLeft })
+    const reportActivity = (text: string): void => onProgress({ number, total, text: `${title}: ${text}`, secondsLeft })
     signal.throwIfAborted()
-    const result = await runStep(step, comparison, { ...deps, say })
+    const result = await runStep(step, comparison, { ...deps, reportActivity })
     comparison = { ...comparison, results: [...comparison.results, result] }
     save(comparison)
   }
@@ -54,15 +54,15 @@ export async function runComparison(before: Comparison, deps: RunDeps): Promise<
 async function runStep(
   step: Step,
   { parameters }: Comparison,
-  { clock, groups, signal, say }: RunDeps & { readonly say: (text: string) => void },
+  { clock, groups, signal, reportActivity }: RunDeps & { readonly reportActivity: (text: string) => void },
 ): Promise<StepResult> {
   const { setup, kind } = step
-  say('starting')
+  reportActivity('starting')
   const group = await groups.start(setup, { discardUnsynced: kind === 'power' })
-  const shared = { clock, group, parameters, signal, say }
+  const shared = { clock, group, parameters, signal, say: reportActivity }
   try {
     if (kind === 'speed') return { ...step, kind, ...(await measureSpeed(shared)) }
-    return { ...step, kind, ...(await breakGroup({ ...shared, setup, fault: kind })) }
+    return { ...step, kind, ...(await injectFaults({ ...shared, setup, fault: kind })) }
   } finally {
     await group.close()
   }

@@ -1,12 +1,12 @@
 /** The setups to compare: a replicated group in each mode, and a single node. */
 
-export type When = 'sync' | 'async'
+export type SyncMode = 'sync' | 'async'
 
 export interface Setup {
   readonly nodes: number
-  readonly flush: When
+  readonly flush: SyncMode
   /** Always `sync` for a single node. */
-  readonly replication: When
+  readonly replication: SyncMode
 }
 
 /** `kill`: `kill -9` of the leader. `power`: a simultaneous power loss on all nodes, which discards unsynced writes. */
@@ -15,14 +15,14 @@ export type Fault = 'kill' | 'power'
 /** The loss bounds used in every setup. They equal the broker defaults (docs/reference/options.md). */
 export const BOUNDS = { maxUnflushedMs: 500, maxUnreplicatedMs: 1_000 } as const
 
-const WHENS: readonly When[] = ['sync', 'async']
+const SYNC_MODES: readonly SyncMode[] = ['sync', 'async']
 
 /** All mode combinations for a group of `nodes`, followed by both flush modes for a single node. */
 export function setupsOf(nodes: number): readonly Setup[] {
-  const alone = WHENS.map((flush): Setup => ({ nodes: 1, flush, replication: 'sync' }))
-  if (nodes === 1) return alone
-  const group = WHENS.flatMap((replication) => WHENS.map((flush): Setup => ({ nodes, flush, replication })))
-  return [...group, ...alone]
+  const singleNode = SYNC_MODES.map((flush): Setup => ({ nodes: 1, flush, replication: 'sync' }))
+  if (nodes === 1) return singleNode
+  const group = SYNC_MODES.flatMap((replication) => SYNC_MODES.map((flush): Setup => ({ nodes, flush, replication })))
+  return [...group, ...singleNode]
 }
 
 export function setupName({ nodes, flush, replication }: Setup): string {
@@ -38,7 +38,7 @@ export function shortName({ nodes, flush, replication }: Setup): string {
  * The loss window: messages acknowledged within this time before the fault may be lost (docs/concepts/durability.md). 0
  * means that no loss is allowed.
  */
-export function windowMs({ nodes, flush, replication }: Setup, fault: Fault): number {
+export function lossWindowMs({ nodes, flush, replication }: Setup, fault: Fault): number {
   const unreplicated = nodes > 1 && replication === 'async' ? BOUNDS.maxUnreplicatedMs : 0
   // A process crash does not lose writes that are in the page cache.
   const unflushed = fault === 'power' && flush === 'async' ? BOUNDS.maxUnflushedMs : 0
@@ -46,7 +46,7 @@ export function windowMs({ nodes, flush, replication }: Setup, fault: Fault): nu
 }
 
 /** Describes the condition for acknowledging a send. */
-export function acknowledgedWhen({ nodes, flush, replication }: Setup): string {
+export function acknowledgementCondition({ nodes, flush, replication }: Setup): string {
   if (nodes === 1) return flush === 'sync' ? 'on disk' : 'in the page cache'
   const where = flush === 'sync' ? 'on disk' : 'in the page cache'
   if (replication === 'sync') return `${where} on a majority of nodes`

@@ -1,6 +1,6 @@
 /** Aggregates the results of each setup. */
-import type { Comparison, FaultOutcome, FaultsResult, LoadFigures, SpeedResult, StepResult } from './results.ts'
-import { setupName, setupsOf, windowMs, type Fault, type Setup } from './setups.ts'
+import type { Comparison, FaultOutcome, FaultsResult, LoadStats, SpeedResult, StepResult } from './results.ts'
+import { setupName, setupsOf, lossWindowMs, type Fault, type Setup } from './setups.ts'
 
 export interface LossSummary {
   readonly windowMs: number
@@ -16,7 +16,7 @@ export interface LossSummary {
   readonly mostAtRisk: number
   /** The number of faults that lost messages without a leader reporting it. */
   readonly undeclared: number
-  readonly isBeyondBound: boolean
+  readonly exceedsBound: boolean
   readonly violations: readonly string[]
 }
 
@@ -41,48 +41,49 @@ export function summaries({
   results,
 }: Pick<Comparison, 'parameters' | 'results'>): readonly SetupSummary[] {
   return setupsOf(parameters.nodes).map((setup) => {
-    const own = results.filter((result) => setupName(result.setup) === setupName(setup))
-    const speeds = own.filter(isSpeed)
-    const of = (read: (speed: SpeedResult) => number): readonly number[] => speeds.map(read)
-    const kill = lossSummary(setup, 'kill', own)
+    const matching = results.filter((result) => setupName(result.setup) === setupName(setup))
+    const speeds = matching.filter(isSpeed)
+    const select = (read: (speed: SpeedResult) => number): readonly number[] => speeds.map(read)
+    const kill = lossSummary(setup, 'kill', matching)
     return {
       setup,
-      acksPerSecond: of(({ saturated }) => saturated.acknowledged / saturated.seconds),
-      p50Ms: of(({ paced }) => paced.p50Ms),
-      p99Ms: of(({ paced }) => paced.p99Ms),
-      bytesSaturated: of(({ saturated }) => bytesEach(saturated)),
-      bytesPaced: of(({ paced }) => bytesEach(paced)),
+      acksPerSecond: select(({ saturated }) => saturated.acknowledged / saturated.seconds),
+      p50Ms: select(({ paced }) => paced.p50Ms),
+      p99Ms: select(({ paced }) => paced.p99Ms),
+      bytesSaturated: select(({ saturated }) => bytesPerMessage(saturated)),
+      bytesPaced: select(({ paced }) => bytesPerMessage(paced)),
       gapsMs: kill.outcomes.map(({ gapMs }) => gapMs),
       kill,
-      power: lossSummary(setup, 'power', own),
+      power: lossSummary(setup, 'power', matching),
     }
   })
 }
 
 function lossSummary(setup: Setup, fault: Fault, results: readonly StepResult[]): LossSummary {
-  const own = results.filter((result): result is FaultsResult => result.kind === fault)
-  const outcomes = own.flatMap((result) => result.outcomes)
-  const allowedMs = windowMs(setup, fault)
-  const most = (of: (outcome: FaultOutcome) => number): number =>
-    outcomes.reduce((high, one) => Math.max(high, of(one)), 0)
-  const sum = (of: (outcome: FaultOutcome) => number): number => outcomes.reduce((all, one) => all + of(one), 0)
-  const losing = outcomes.filter(({ lost }) => lost > 0)
+  const matching = results.filter((result): result is FaultsResult => result.kind === fault)
+  const outcomes = matching.flatMap((result) => result.outcomes)
+  const allowedMs = lossWindowMs(setup, fault)
+  const max = (select: (outcome: FaultOutcome) => number): number =>
+    outcomes.reduce((highest, outcome) => Math.max(highest, select(outcome)), 0)
+  const sum = (select: (outcome: FaultOutcome) => number): number =>
+    outcomes.reduce((all, outcome) => all + select(outcome), 0)
+  const lossyFaults = outcomes.filter(({ lost }) => lost > 0)
   return {
     windowMs: allowedMs,
     outcomes,
     acknowledged: sum(({ acknowledged }) => acknowledged),
     lost: sum(({ lost }) => lost),
-    losing: losing.length,
-    worst: most(({ lost }) => lost),
-    oldestLostMs: most(({ oldestLostMs }) => oldestLostMs),
-    mostAtRisk: most(({ atRisk }) => atRisk),
-    undeclared: losing.filter(({ declared }) => declared.length === 0).length,
-    isBeyondBound: losing.some(({ oldestLostMs }) => allowedMs === 0 || oldestLostMs > allowedMs),
-    violations: own.flatMap(({ violations }) => violations),
+    losing: lossyFaults.length,
+    worst: max(({ lost }) => lost),
+    oldestLostMs: max(({ oldestLostMs }) => oldestLostMs),
+    mostAtRisk: max(({ atRisk }) => atRisk),
+    undeclared: lossyFaults.filter(({ declared }) => declared.length === 0).length,
+    exceedsBound: lossyFaults.some(({ oldestLostMs }) => allowedMs === 0 || oldestLostMs > allowedMs),
+    violations: matching.flatMap(({ violations }) => violations),
   }
 }
 
 const isSpeed = (result: StepResult): result is SpeedResult => result.kind === 'speed'
 
-const bytesEach = ({ bytesWritten, acknowledged }: LoadFigures): number =>
+const bytesPerMessage = ({ bytesWritten, acknowledged }: LoadStats): number =>
   acknowledged === 0 ? 0 : bytesWritten / acknowledged

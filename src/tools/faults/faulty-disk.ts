@@ -9,7 +9,7 @@
  *     a read-only file system     { on: 'write', code: 'EROFS' }, { on: 'name', code: 'EROFS' }
  */
 import { type Clock, sleep } from '../../lib/clock.ts'
-import type { FileSystem, FolderLock, OpenFile, OpenMode } from '../../store/index.ts'
+import type { FileSystem, DirectoryLock, OpenFile, OpenMode } from '../../store/index.ts'
 
 /** `name`: creating, renaming or removing a file or directory. */
 export type DiskOperation = 'read' | 'write' | 'sync' | 'name'
@@ -60,7 +60,7 @@ export class FaultyDisk implements FileSystem {
     this.#active = faults.map((fault) => ({ fault, left: fault.times ?? Infinity, freeAtMs: 0 }))
   }
 
-  lock(path: string): Promise<FolderLock> {
+  lock(path: string): Promise<DirectoryLock> {
     return this.#disk.lock(path)
   }
 
@@ -83,7 +83,7 @@ export class FaultyDisk implements FileSystem {
     return this.#disk.readdir(path)
   }
 
-  stat(path: string): Promise<{ readonly size: number; readonly isFolder: boolean } | undefined> {
+  stat(path: string): Promise<{ readonly size: number; readonly isDirectory: boolean } | undefined> {
     return this.#disk.stat(path)
   }
 
@@ -97,14 +97,14 @@ export class FaultyDisk implements FileSystem {
     await this.#disk.unlink(path)
   }
 
-  async removeFolder(path: string): Promise<void> {
+  async removeDirectory(path: string): Promise<void> {
     await this.#inject('name', path, 0)
-    await this.#disk.removeFolder(path)
+    await this.#disk.removeDirectory(path)
   }
 
-  async fsyncFolder(path: string): Promise<void> {
+  async fsyncDirectory(path: string): Promise<void> {
     await this.#inject('sync', path, 0)
-    await this.#disk.fsyncFolder(path)
+    await this.#disk.fsyncDirectory(path)
   }
 
   isLink(path: string): Promise<boolean> {

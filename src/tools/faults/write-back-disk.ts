@@ -4,7 +4,7 @@
  *
  * Name changes take effect at once and writes are never torn; the simulator covers those cases.
  */
-import type { FileSystem, FolderLock, OpenFile, OpenMode } from '../../store/index.ts'
+import type { FileSystem, DirectoryLock, OpenFile, OpenMode } from '../../store/index.ts'
 
 type Change =
   | { readonly kind: 'write'; readonly position: number; readonly bytes: Buffer }
@@ -24,7 +24,7 @@ export class WriteBackDisk implements FileSystem {
     this.#disk = disk
   }
 
-  lock(path: string): Promise<FolderLock> {
+  lock(path: string): Promise<DirectoryLock> {
     return this.#disk.lock(path)
   }
 
@@ -46,9 +46,9 @@ export class WriteBackDisk implements FileSystem {
     return this.#disk.readdir(path)
   }
 
-  async stat(path: string): Promise<{ readonly size: number; readonly isFolder: boolean } | undefined> {
+  async stat(path: string): Promise<{ readonly size: number; readonly isDirectory: boolean } | undefined> {
     const found = await this.#disk.stat(path)
-    if (found === undefined || found.isFolder) return found
+    if (found === undefined || found.isDirectory) return found
     return { ...found, size: sizeWith(this.#overlays.get(path)?.held ?? [], found.size) }
   }
 
@@ -65,13 +65,13 @@ export class WriteBackDisk implements FileSystem {
     this.#overlays.delete(path)
   }
 
-  async removeFolder(path: string): Promise<void> {
-    await this.#disk.removeFolder(path)
+  async removeDirectory(path: string): Promise<void> {
+    await this.#disk.removeDirectory(path)
     for (const file of this.#overlays.keys()) if (file.startsWith(`${path}/`)) this.#overlays.delete(file)
   }
 
-  fsyncFolder(path: string): Promise<void> {
-    return this.#disk.fsyncFolder(path)
+  fsyncDirectory(path: string): Promise<void> {
+    return this.#disk.fsyncDirectory(path)
   }
 
   isLink(path: string): Promise<boolean> {

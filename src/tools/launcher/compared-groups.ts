@@ -3,10 +3,10 @@ import { readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { Admin } from '../../client/index.ts'
 import type { Group, Groups } from '../compare/group.ts'
-import type { DeclaredLoss } from '../compare/results.ts'
+import type { ReportedLoss } from '../compare/results.ts'
 import type { Setup } from '../compare/setups.ts'
 import { type Clock, sleep } from '../../lib/clock.ts'
-import { lossesOf } from '../../client/admin/loss-status.ts'
+import { parseLosses } from '../../client/admin/loss-status.ts'
 import { ProcessCluster } from './process-cluster.ts'
 
 export interface ComparedGroupsDeps {
@@ -92,25 +92,25 @@ class ComparedGroup implements Group {
     return { bytes: ends.reduce((sum, end) => sum + end, 0), from: 'logs' }
   }
 
-  async victims(fault: 'kill' | 'power'): Promise<{ kill(): Promise<void>; revive(): void }> {
+  async faultTargets(fault: 'kill' | 'power'): Promise<{ kill(): Promise<void>; restart(): void }> {
     const nodes = fault === 'kill' ? [await this.#cluster.waitForLeader()] : this.#cluster.nodes
     return {
       async kill() {
         await Promise.all(nodes.map((node) => node.kill()))
       },
-      revive() {
+      restart() {
         for (const node of nodes) node.start()
       },
     }
   }
 
-  serving(): Promise<void> {
+  waitUntilReady(): Promise<void> {
     return this.#cluster.waitUntilServing()
   }
 
-  losses(): Promise<readonly DeclaredLoss[]> {
+  losses(): Promise<readonly ReportedLoss[]> {
     return this.#pollLeader((runtime) =>
-      lossesOf(runtime.get('raftmq.losses') ?? null).map(({ term, maxBytes, inDoubt, found }) => ({
+      parseLosses(runtime.get('raftmq.losses') ?? null).map(({ term, maxBytes, inDoubt, found }) => ({
         term,
         maxBytes,
         inDoubt,

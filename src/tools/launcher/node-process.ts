@@ -4,7 +4,7 @@ import { closeSync, openSync } from 'node:fs'
 import { join } from 'node:path'
 import { writeNodeProperties } from '../../cluster/cluster-directory.ts'
 import type { NodePlan } from '../../cluster/cluster-plan.ts'
-import { nodeSurroundings } from '../../cluster/node-environment.ts'
+import { nodeProcessOptions } from '../../cluster/node-environment.ts'
 import { readFromChild, type ToChild } from '../../host/child-channel.ts'
 import { assert, present } from '../../lib/assert.ts'
 import type { BrokerStatus } from '../../server/running-broker.ts'
@@ -70,7 +70,7 @@ export class NodeProcess {
     const log = openSync(join(this.plan.dir, 'node.log'), 'a')
     const child = fork(join(distDir, program), args, {
       stdio: ['ignore', log, log, 'ipc'],
-      ...nodeSurroundings({ env: { ...process.env, ...environment }, execArgv: [] }),
+      ...nodeProcessOptions({ env: { ...process.env, ...environment }, execArgv: [] }),
     })
     closeSync(log)
     this.#child = child

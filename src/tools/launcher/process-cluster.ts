@@ -8,7 +8,7 @@ import { closeSync, openSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { localNamesrvOptions } from '../../cluster/cluster-directory.ts'
-import { HOST, type NodePlan, planCluster, planJoining } from '../../cluster/cluster-plan.ts'
+import { HOST, type NodePlan, planCluster, planNewNode } from '../../cluster/cluster-plan.ts'
 import { unusedPorts } from '../../cluster/free-ports.ts'
 import { isServing } from '../../cluster/readiness.ts'
 import { startNamesrv } from '../../host/start-namesrv.ts'
@@ -136,7 +136,7 @@ export class ProcessCluster {
   async add(): Promise<NodeProcess> {
     const members = this.nodes.filter(({ isRemoved }) => !isRemoved).map(({ plan }) => plan)
     const [client = 0, peer = 0] = await unusedPorts(2, systemRandom)
-    return this.#launch(planJoining(members, `n${this.nodes.length}`, { client, peer }))
+    return this.#launch(planNewNode(members, `n${this.nodes.length}`, { client, peer }))
   }
 
   /** Shuts the nodes down cleanly. */

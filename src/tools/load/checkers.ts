@@ -15,7 +15,7 @@
  * Messages from other producers and the padding of bodies are not checked.
  */
 import type { HistoryEvent } from './history.ts'
-import type { MessageName } from './workload.ts'
+import type { WorkloadMessageId } from './workload.ts'
 
 export type FindingKind = 'lost' | 'duplicated' | 'resurrected' | 'moved' | 'changed' | 'disordered' | 'hole'
 
@@ -30,7 +30,7 @@ export interface Report {
   readonly findings: readonly Finding[]
   readonly counts: Readonly<Record<FindingKind, number>>
   /** The distinct messages that at least one reader missed. */
-  readonly lost: readonly MessageName[]
+  readonly lost: readonly WorkloadMessageId[]
   readonly sent: number
   readonly acknowledged: number
   readonly failed: number
@@ -39,7 +39,7 @@ export interface Report {
   /** Repeated deliveries of a position to the same reader, which at-least-once delivery allows. */
   readonly redelivered: number
   /** Messages stored twice because a send was retried after a lost response, which is allowed. */
-  readonly doubled: number
+  readonly allowedDuplicates: number
 }
 
 export interface CheckOptions {
@@ -54,7 +54,7 @@ export interface CheckOptions {
    * Whether retention may have deleted old messages. If true, offsets below a reader's first one are not reported as
    * lost.
    */
-  readonly beginsLate?: boolean
+  readonly hasRetention?: boolean
   readonly maxFindings?: number
 }
 
@@ -62,13 +62,13 @@ export interface CheckOptions {
 type MessageNumber = number
 const SEQUENCES = 2 ** 40
 
-type Fate = 'acknowledged' | 'failed' | 'undecided' | 'acknowledgedAfterRetry'
+type SendOutcome = 'acknowledged' | 'failed' | 'undecided' | 'acknowledgedAfterRetry'
 
 interface Reader {
   /** queue → queueOffset → message. */
-  readonly places: Map<string, Map<number, MessageNumber>>
+  readonly positions: Map<string, Map<number, MessageNumber>>
   /** queue → lowest queueOffset received. */
-  readonly firsts: Map<string, number>
+  readonly firstOffsets: Map<string, number>
   redelivered: number
 }
 
@@ -87,14 +87,14 @@ export async function checkHistory(
   events: AsyncIterable<HistoryEvent> | Iterable<HistoryEvent>,
   options: CheckOptions,
 ): Promise<Report> {
-  const book = new Book(options)
-  for await (const event of events) book.take(event)
-  return book.report()
+  const checker = new HistoryChecker(options)
+  for await (const event of events) checker.add(event)
+  return checker.report()
 }
 
-class Book {
+class HistoryChecker {
   readonly #options: CheckOptions
-  readonly #fates = new Map<MessageNumber, Fate>()
+  readonly #outcomes = new Map<MessageNumber, SendOutcome>()
   /** In acknowledgement order. */
   readonly #acknowledgedAt = new Map<MessageNumber, string>()
   readonly #readers = new Map<string, Reader>()
@@ -108,69 +108,72 @@ class Book {
     this.#options = options
   }
 
-  take(event: HistoryEvent): void {
+  add(event: HistoryEvent): void {
     if (event.type === 'note') return
     if (event.type === 'sent') {
       this.#sent += 1
       return
     }
     const message = event.producer * SEQUENCES + event.sequence
-    if (event.type === 'received') return this.#takeReceived(event, message)
+    if (event.type === 'received') return this.#addReceived(event, message)
     if (event.type === 'acknowledged') {
-      this.#fates.set(message, event.mayBeTwice ? 'acknowledgedAfterRetry' : 'acknowledged')
-      this.#acknowledgedAt.set(message, place(event.queue, event.queueOffset))
+      this.#outcomes.set(message, event.mayBeTwice ? 'acknowledgedAfterRetry' : 'acknowledged')
+      this.#acknowledgedAt.set(message, position(event.queue, event.queueOffset))
       return
     }
-    this.#fates.set(message, event.type)
+    this.#outcomes.set(message, event.type)
   }
 
-  #takeReceived(event: Extract<HistoryEvent, { type: 'received' }>, message: MessageNumber): void {
+  #addReceived(event: Extract<HistoryEvent, { type: 'received' }>, message: MessageNumber): void {
     this.#received += 1
-    const reader = this.#readers.get(event.reader) ?? { places: new Map(), firsts: new Map(), redelivered: 0 }
+    const reader = this.#readers.get(event.reader) ?? { positions: new Map(), firstOffsets: new Map(), redelivered: 0 }
     this.#readers.set(event.reader, reader)
-    const queue = reader.places.get(event.queue) ?? new Map<number, MessageNumber>()
-    reader.places.set(event.queue, queue)
-    reader.firsts.set(event.queue, Math.min(event.queueOffset, reader.firsts.get(event.queue) ?? Infinity))
+    const queue = reader.positions.get(event.queue) ?? new Map<number, MessageNumber>()
+    reader.positions.set(event.queue, queue)
+    reader.firstOffsets.set(event.queue, Math.min(event.queueOffset, reader.firstOffsets.get(event.queue) ?? Infinity))
     const before = queue.get(event.queueOffset)
     if (before === undefined) queue.set(event.queueOffset, message)
     else if (before === message) reader.redelivered += 1
     else {
-      const at = place(event.queue, event.queueOffset)
-      this.#find('changed', `${at} held ${name(before)}, then ${name(message)}, for reader ${event.reader}`)
+      const at = position(event.queue, event.queueOffset)
+      this.#addFinding(
+        'changed',
+        `${at} held ${describeMessage(before)}, then ${describeMessage(message)}, for reader ${event.reader}`,
+      )
     }
   }
 
   report(): Report {
-    const doubled = new Set<MessageNumber>()
-    for (const [readerName, reader] of this.#readers) this.#judgeReader(readerName, reader, doubled)
+    const allowedDuplicates = new Set<MessageNumber>()
+    for (const [readerName, reader] of this.#readers) this.#checkReader(readerName, reader, allowedDuplicates)
     this.#compareReaders()
     this.#checkOrder()
-    const fates = [...this.#fates.values()]
-    const countOf = (...wanted: Fate[]): number => fates.filter((fate) => wanted.includes(fate)).length
+    const outcomes = [...this.#outcomes.values()]
+    const countOf = (...kinds: SendOutcome[]): number => outcomes.filter((outcome) => kinds.includes(outcome)).length
     return {
       findings: this.#findings,
       counts: this.#counts,
-      lost: [...this.#lost].map(nameOf),
+      lost: [...this.#lost].map(unpackMessage),
       sent: this.#sent,
       acknowledged: countOf('acknowledged', 'acknowledgedAfterRetry'),
       failed: countOf('failed'),
       undecided: countOf('undecided'),
       received: this.#received,
       redelivered: [...this.#readers.values()].reduce((sum, reader) => sum + reader.redelivered, 0),
-      doubled: doubled.size,
+      allowedDuplicates: allowedDuplicates.size,
     }
   }
 
-  #judgeReader(readerName: string, reader: Reader, doubled: Set<MessageNumber>): void {
+  #checkReader(readerName: string, reader: Reader, allowedDuplicates: Set<MessageNumber>): void {
     const seen = new Map<MessageNumber, string>()
-    for (const [queue, offsets] of reader.places) {
+    for (const [queue, offsets] of reader.positions) {
       for (const [queueOffset, message] of offsets) {
-        const here = place(queue, queueOffset)
-        const elsewhere = seen.get(message)
-        if (elsewhere === undefined) seen.set(message, here)
-        else this.#judgeTwice(message, elsewhere, here, doubled)
-        if (this.#fates.get(message) === 'failed') {
-          this.#find('resurrected', `${name(message)} was reported as not stored and is at ${here}`)
+        const current = position(queue, queueOffset)
+        const earlier = seen.get(message)
+        if (earlier === undefined) seen.set(message, current)
+        else this.#checkDuplicate(message, earlier, current, allowedDuplicates)
+        if (this.#outcomes.get(message) === 'failed') {
+          this.#addFinding('resurrected', `${describeMessage(message)} was reported as not stored and is at ${current}`)
         }
       }
       if (this.#options.isComplete) this.#findHoles(readerName, queue, offsets)
@@ -180,24 +183,27 @@ class Book {
       if (at === undefined) {
         if (this.#options.isComplete && !this.#isDropped(reader, acknowledgedAt)) {
           this.#lost.add(message)
-          this.#find('lost', `${name(message)}, acknowledged at ${acknowledgedAt}, for reader ${readerName}`)
+          this.#addFinding(
+            'lost',
+            `${describeMessage(message)}, acknowledged at ${acknowledgedAt}, for reader ${readerName}`,
+          )
         }
-      } else if (at !== acknowledgedAt && this.#fates.get(message) === 'acknowledged') {
-        this.#find('moved', `${name(message)} was acknowledged at ${acknowledgedAt} and is at ${at}`)
+      } else if (at !== acknowledgedAt && this.#outcomes.get(message) === 'acknowledged') {
+        this.#addFinding('moved', `${describeMessage(message)} was acknowledged at ${acknowledgedAt} and is at ${at}`)
       }
     }
   }
 
   #isDropped(reader: Reader, acknowledgedAt: string): boolean {
-    if (this.#options.beginsLate !== true) return false
-    const { queue, queueOffset } = placeOf(acknowledgedAt)
-    return queueOffset < (reader.firsts.get(queue) ?? 0)
+    if (this.#options.hasRetention !== true) return false
+    const { queue, queueOffset } = parsePosition(acknowledgedAt)
+    return queueOffset < (reader.firstOffsets.get(queue) ?? 0)
   }
 
-  #judgeTwice(message: MessageNumber, first: string, second: string, doubled: Set<MessageNumber>): void {
-    const fate = this.#fates.get(message)
-    if (fate === 'acknowledgedAfterRetry' || fate === 'undecided') doubled.add(message)
-    else this.#find('duplicated', `${name(message)} is at ${first} and at ${second}`)
+  #checkDuplicate(message: MessageNumber, first: string, second: string, allowedDuplicates: Set<MessageNumber>): void {
+    const outcome = this.#outcomes.get(message)
+    if (outcome === 'acknowledgedAfterRetry' || outcome === 'undecided') allowedDuplicates.add(message)
+    else this.#addFinding('duplicated', `${describeMessage(message)} is at ${first} and at ${second}`)
   }
 
   #findHoles(readerName: string, queue: string, offsets: ReadonlyMap<number, MessageNumber>): void {
@@ -205,45 +211,45 @@ class Book {
     for (const [at, queueOffset] of sorted.entries()) {
       const before = sorted[at - 1]
       if (before !== undefined && queueOffset !== before + 1) {
-        this.#find('hole', `${queue}: reader ${readerName} saw ${before}, then ${queueOffset}`)
+        this.#addFinding('hole', `${queue}: reader ${readerName} saw ${before}, then ${queueOffset}`)
       }
     }
   }
 
   /** Skips lost messages, because their positions are reused. */
   #checkOrder(): void {
-    const lasts = new Map<string, { readonly sequence: number; readonly queueOffset: number }>()
+    const latest = new Map<string, { readonly sequence: number; readonly queueOffset: number }>()
     for (const [message, acknowledgedAt] of this.#acknowledgedAt) {
-      const { producer, sequence } = nameOf(message)
+      const { producer, sequence } = unpackMessage(message)
       if (!this.#options.isOrdered(producer) || this.#lost.has(message)) continue
-      const { queue, queueOffset } = placeOf(acknowledgedAt)
+      const { queue, queueOffset } = parsePosition(acknowledgedAt)
       const key = `${queue}\n${producer}`
-      const last = lasts.get(key)
+      const last = latest.get(key)
       if (last !== undefined && last.sequence < sequence && last.queueOffset >= queueOffset) {
-        this.#find(
+        this.#addFinding(
           'disordered',
           `${queue}: sequence ${sequence} of producer ${producer} at ${queueOffset}, ` +
             `sequence ${last.sequence} at ${last.queueOffset}`,
         )
       }
-      if (last === undefined || last.sequence < sequence) lasts.set(key, { sequence, queueOffset })
+      if (last === undefined || last.sequence < sequence) latest.set(key, { sequence, queueOffset })
     }
   }
 
   /** Checks that all readers received the same message at each position. */
   #compareReaders(): void {
-    const everybody = new Map<string, Map<number, MessageNumber>>()
+    const merged = new Map<string, Map<number, MessageNumber>>()
     for (const reader of this.#readers.values()) {
-      for (const [queue, offsets] of reader.places) {
-        const known = everybody.get(queue) ?? new Map<number, MessageNumber>()
-        everybody.set(queue, known)
+      for (const [queue, offsets] of reader.positions) {
+        const known = merged.get(queue) ?? new Map<number, MessageNumber>()
+        merged.set(queue, known)
         for (const [queueOffset, message] of offsets) {
           const other = known.get(queueOffset)
           if (other === undefined) known.set(queueOffset, message)
           else if (other !== message) {
-            this.#find(
+            this.#addFinding(
               'changed',
-              `${place(queue, queueOffset)} is ${name(other)} for one reader, ${name(message)} for another`,
+              `${position(queue, queueOffset)} is ${describeMessage(other)} for one reader, ${describeMessage(message)} for another`,
             )
           }
         }
@@ -251,26 +257,26 @@ class Book {
     }
   }
 
-  #find(kind: FindingKind, text: string): void {
+  #addFinding(kind: FindingKind, text: string): void {
     this.#counts[kind] += 1
     if (this.#counts[kind] <= (this.#options.maxFindings ?? 100)) this.#findings.push({ kind, text })
   }
 }
 
-function place(queue: string, queueOffset: number): string {
+function position(queue: string, queueOffset: number): string {
   return `${queue}:${queueOffset}`
 }
 
-function placeOf(text: string): { readonly queue: string; readonly queueOffset: number } {
+function parsePosition(text: string): { readonly queue: string; readonly queueOffset: number } {
   const colon = text.lastIndexOf(':')
   return { queue: text.slice(0, colon), queueOffset: Number(text.slice(colon + 1)) }
 }
 
-function nameOf(message: MessageNumber): MessageName {
+function unpackMessage(message: MessageNumber): WorkloadMessageId {
   return { producer: Math.floor(message / SEQUENCES), sequence: message % SEQUENCES }
 }
 
-function name(message: MessageNumber): string {
-  const { producer, sequence } = nameOf(message)
+function describeMessage(message: MessageNumber): string {
+  const { producer, sequence } = unpackMessage(message)
   return `message ${producer}/${sequence}`
 }

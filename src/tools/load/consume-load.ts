@@ -40,7 +40,7 @@ export class ConsumeLoad {
   }
 
   async start(): Promise<void> {
-    await Promise.all(this.#deps.consumers.map((consumer) => consumer.run((message) => this.#take(message))))
+    await Promise.all(this.#deps.consumers.map((consumer) => consumer.run((message) => this.#record(message))))
   }
 
   get messages(): number {
@@ -48,7 +48,7 @@ export class ConsumeLoad {
   }
 
   /** The time since the last message; 0 before the first. */
-  get silentMs(): number {
+  get idleMs(): number {
     return this.#firstMs === undefined ? 0 : this.#deps.clock.monotonicMs() - this.#lastMs
   }
 
@@ -64,7 +64,7 @@ export class ConsumeLoad {
     }
   }
 
-  #take(message: ReceivedMessage): void {
+  #record(message: ReceivedMessage): void {
     const { clock } = this.#deps
     const nowMs = clock.monotonicMs()
     this.#firstMs ??= nowMs

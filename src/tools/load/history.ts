@@ -53,7 +53,7 @@ export interface HistoryWriter {
   close(): void
 }
 
-const BUFFER_CHARACTERS = 64 * 1024
+const BUFFER_LENGTH = 64 * 1024
 
 /** Appends to the file at `path`, which must not exist yet. */
 export function historyWriter(path: string): HistoryWriter {
@@ -66,7 +66,7 @@ export function historyWriter(path: string): HistoryWriter {
   return {
     append(event) {
       buffer += `${JSON.stringify(event)}\n`
-      if (buffer.length >= BUFFER_CHARACTERS) flush()
+      if (buffer.length >= BUFFER_LENGTH) flush()
     },
     flush,
     close() {
@@ -81,12 +81,12 @@ export function historyWriter(path: string): HistoryWriter {
 export async function* readHistory(path: string): AsyncGenerator<HistoryEvent> {
   const file = await open(path)
   try {
-    let held: string | undefined
+    let previousLine: string | undefined
     for await (const line of file.readLines()) {
-      if (held !== undefined) yield parseEvent(held)
-      held = line
+      if (previousLine !== undefined) yield parseEvent(previousLine)
+      previousLine = line
     }
-    if (held !== undefined && held.endsWith('}')) yield parseEvent(held)
+    if (previousLine !== undefined && previousLine.endsWith('}')) yield parseEvent(previousLine)
   } finally {
     await file.close()
   }

@@ -9,7 +9,7 @@ export interface Note {
   readonly text: string
 }
 
-const LOOK_EVERY_MS = 10
+const POLL_INTERVAL_MS = 10
 const SLOT_MS = 100
 
 export class LoadRecord {
@@ -33,7 +33,7 @@ export class LoadRecord {
   }
 
   /** Records an acknowledgement. Times must be monotonic. */
-  took(atMs: number): void {
+  recordAck(atMs: number): void {
     this.#acknowledged += 1
     this.#gap.mark(atMs)
     const slot = Math.max(0, Math.floor((atMs - this.#startMs) / SLOT_MS))
@@ -59,14 +59,14 @@ export class LoadRecord {
   }
 
   /** Resolves after `count` more acknowledgements. Rejects on timeout or abort. */
-  more(count: number, withinMs: number, signal?: AbortSignal): Promise<void> {
-    const now = (): number => this.#acknowledged
-    return soMany({ clock: this.#clock, count, withinMs, done: 'acknowledged', now, signal })
+  waitForAcks(count: number, timeoutMs: number, signal?: AbortSignal): Promise<void> {
+    const current = (): number => this.#acknowledged
+    return waitForCount({ clock: this.#clock, count, withinMs: timeoutMs, done: 'acknowledged', now: current, signal })
   }
 }
 
 /** Resolves when the counter has increased by `count`. Rejects on timeout or abort. */
-export async function soMany(deps: {
+export async function waitForCount(deps: {
   readonly clock: Clock
   readonly count: number
   readonly withinMs: number
@@ -75,13 +75,13 @@ export async function soMany(deps: {
   readonly now: () => number
   readonly signal?: AbortSignal | undefined
 }): Promise<void> {
-  const { clock, count, withinMs, done, now, signal } = deps
-  const goal = now() + count
-  const endMs = clock.monotonicMs() + withinMs
-  while (now() < goal) {
+  const { clock, count, withinMs: timeoutMs, done: label, now: current, signal } = deps
+  const goal = current() + count
+  const endMs = clock.monotonicMs() + timeoutMs
+  while (current() < goal) {
     if (clock.monotonicMs() > endMs) {
-      throw new Error(`${goal - now()} of ${count} messages were not ${done} in ${withinMs} ms`)
+      throw new Error(`${goal - current()} of ${count} messages were not ${label} in ${timeoutMs} ms`)
     }
-    await sleep(clock, LOOK_EVERY_MS, signal)
+    await sleep(clock, POLL_INTERVAL_MS, signal)
   }
 }

@@ -1,7 +1,7 @@
 /** Reads a topic from beginning to end. */
 import { Admin, PushConsumer, type ReceivedMessage } from '../../client/index.ts'
 import { type Clock, sleep } from '../../lib/clock.ts'
-import { untilAnswered } from './retry-until.ts'
+import { retryUntilSuccess } from './retry-until.ts'
 
 export interface ReadTopicDeps {
   readonly clock: Clock
@@ -15,17 +15,17 @@ export interface ReadTopicDeps {
   readonly signal?: AbortSignal
 }
 
-const LOOK_EVERY_MS = 10
-const SILENCE_MS = 30_000
+const POLL_INTERVAL_MS = 10
+const IDLE_TIMEOUT_MS = 30_000
 
 /**
  * Resolves with the message count when every queue has been read up to the leader's max offset. Rejects if reading
  * stalls.
  */
 export async function readTopic(deps: ReadTopicDeps): Promise<number> {
-  const { clock, namesrv, topic, group, silenceMs = SILENCE_MS, signal } = deps
+  const { clock, namesrv, topic, group, silenceMs: idleTimeoutMs = IDLE_TIMEOUT_MS, signal } = deps
   /** queue → next offset to read. */
-  const reached = new Map<string, number>()
+  const nextOffsets = new Map<string, number>()
   let count = 0
   let lastMs = clock.monotonicMs()
   const consumer = new PushConsumer({ namesrv, group, from: 'first', clock }).subscribe(topic)
@@ -34,21 +34,21 @@ export async function readTopic(deps: ReadTopicDeps): Promise<number> {
     await consumer.run((message) => {
       count += 1
       lastMs = clock.monotonicMs()
-      const key = placeOf(message)
-      reached.set(key, Math.max(reached.get(key) ?? 0, message.queueOffset + 1))
+      const key = queueName(message)
+      nextOffsets.set(key, Math.max(nextOffsets.get(key) ?? 0, message.queueOffset + 1))
       deps.onMessage(message)
     })
     for (;;) {
-      const ends = await untilAnswered(clock, () => admin.topicStats(topic), signal)
+      const ends = await retryUntilSuccess(clock, () => admin.topicStats(topic), signal)
       const unread = (): boolean =>
-        ends.some((end) => end.maxOffset > (reached.get(placeOf(end.queue)) ?? end.minOffset))
+        ends.some((end) => end.maxOffset > (nextOffsets.get(queueName(end.queue)) ?? end.minOffset))
       // Fetch the max offsets again after catching up, to include messages committed in the meantime.
       if (!unread()) return count
       while (unread()) {
-        if (clock.monotonicMs() - lastMs > silenceMs) {
-          throw new Error(`failed to read ${topic} to the end: no messages for ${silenceMs} ms`)
+        if (clock.monotonicMs() - lastMs > idleTimeoutMs) {
+          throw new Error(`failed to read ${topic} to the end: no messages for ${idleTimeoutMs} ms`)
         }
-        await sleep(clock, LOOK_EVERY_MS, signal)
+        await sleep(clock, POLL_INTERVAL_MS, signal)
       }
     }
   } finally {
@@ -57,5 +57,5 @@ export async function readTopic(deps: ReadTopicDeps): Promise<number> {
   }
 }
 
-const placeOf = ({ brokerName, queueId }: { readonly brokerName: string; readonly queueId: number }): string =>
+const queueName = ({ brokerName, queueId }: { readonly brokerName: string; readonly queueId: number }): string =>
   `${brokerName}@${queueId}`

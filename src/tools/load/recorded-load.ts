@@ -53,17 +53,17 @@ export class RecordedLoad {
     await Promise.all(this.#producers.map((producer) => producer.start()))
     const queueOf = (producer: number): MessageQueue | undefined => orderedQueues[producer - FIRST_ORDERED]
     const workload = new Workload({ clock, run, topic, bodyBytes: BODY_BYTES, history, queueOf })
-    const start = (from: number, how: Pick<SendLoadDeps, 'producers' | 'inFlight' | 'ratePerSecond'>): SendLoad =>
+    const start = (from: number, options: Pick<SendLoadDeps, 'producers' | 'inFlight' | 'ratePerSecond'>): SendLoad =>
       new SendLoad({
-        ...how,
+        ...options,
         clock,
-        message: (who, sequence) => workload.message(from + who, sequence),
-        onOutcome: (who, sequence, error, result) => {
-          workload.outcome(from + who, sequence, error, result)
-          if (error === undefined) record.took(clock.monotonicMs())
+        message: (producerIndex, sequence) => workload.message(from + producerIndex, sequence),
+        onOutcome: (producerIndex, sequence, error, result) => {
+          workload.outcome(from + producerIndex, sequence, error, result)
+          if (error === undefined) record.recordAck(clock.monotonicMs())
         },
       })
-    const inOrder = orderedQueues.map((_, at) => present(this.#producers[at % PRODUCERS], 'a producer'))
+    const inOrder = orderedQueues.map((_, index) => present(this.#producers[index % PRODUCERS], 'a producer'))
     this.#loads = [
       start(0, { producers: this.#producers, inFlight: IN_FLIGHT, ratePerSecond }),
       ...(inOrder.length === 0
@@ -78,8 +78,8 @@ export class RecordedLoad {
     const reports = this.#loads.map((load) => load.report())
     await Promise.all(this.#producers.map((producer) => producer.close()))
     if (reports.length === 0) return undefined
-    const sum = (what: 'acknowledged' | 'failed' | 'undecided'): number =>
-      reports.reduce((all, one) => all + one[what], 0)
+    const sum = (counter: 'acknowledged' | 'failed' | 'undecided'): number =>
+      reports.reduce((total, report) => total + report[counter], 0)
     return { acknowledged: sum('acknowledged'), failed: sum('failed'), undecided: sum('undecided') }
   }
 }

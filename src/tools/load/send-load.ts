@@ -11,12 +11,12 @@ import type { LatencySummary } from './latency.ts'
 import { closedLoop, openLoop } from './rate.ts'
 import type { Loop } from './rate.ts'
 
-type Sending = Pick<Producer, 'sendCallback'>
+type Sender = Pick<Producer, 'sendCallback'>
 
 export interface SendLoadDeps {
   readonly clock: Clock
   /** Must already be started. Each producer has separate connections. */
-  readonly producers: readonly Sending[]
+  readonly producers: readonly Sender[]
   /** Messages in flight per producer. */
   readonly inFlight: number
   /** The total rate of all producers. If undefined, only `inFlight` limits the rate. */
@@ -38,7 +38,7 @@ export interface SendReport {
   readonly errors: Readonly<Record<string, number>>
 }
 
-const REFUSED_PAUSE_MS = 20
+const OVERLOAD_BACKOFF_MS = 20
 
 export class SendLoad {
   readonly #deps: SendLoadDeps
@@ -80,7 +80,7 @@ export class SendLoad {
   }
 
   /** Resets the statistics without stopping the load. Sends in flight are counted when they complete. */
-  measureAnew(): void {
+  resetStats(): void {
     this.#startMs = this.#deps.clock.monotonicMs()
     this.#gap.reset(this.#startMs)
     this.#latency.reset()
@@ -95,7 +95,7 @@ export class SendLoad {
     await Promise.all(this.#loops.map((loop) => loop.stop()))
   }
 
-  #send(producer: Sending, n: number, sequence: number, dueMs: number, done: () => void): void {
+  #send(producer: Sender, n: number, sequence: number, dueMs: number, done: () => void): void {
     const { clock } = this.#deps
     producer.sendCallback(this.#deps.message(n, sequence), (error, result) => {
       if (error === undefined) {
@@ -106,7 +106,7 @@ export class SendLoad {
       } else this.#countError(error)
       this.#deps.onOutcome?.(n, sequence, error, result)
       // Overload is reported synchronously. Without a pause the loop would spin and starve response handling.
-      if (errorCode(error) === 'CLIENT_OVERLOADED') clock.after(REFUSED_PAUSE_MS, done)
+      if (errorCode(error) === 'CLIENT_OVERLOADED') clock.after(OVERLOAD_BACKOFF_MS, done)
       else done()
     })
   }

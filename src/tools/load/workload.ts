@@ -24,7 +24,7 @@ export interface WorkloadDeps {
   queueOf?(producer: number): MessageQueue | undefined
 }
 
-export interface MessageName {
+export interface WorkloadMessageId {
   readonly producer: number
   readonly sequence: number
 }
@@ -49,10 +49,10 @@ export class Workload {
   /** Records the outcome of a send. Used as `SendLoad`'s `onOutcome`. */
   outcome(producer: number, sequence: number, error: Error | undefined, result: SendResult | undefined): void {
     const { clock, history } = this.#deps
-    const named = { atMs: clock.monotonicMs(), producer, sequence }
+    const common = { atMs: clock.monotonicMs(), producer, sequence }
     if (result === undefined) {
       const code = errorCode(error) ?? 'UNKNOWN'
-      history.append({ type: mayBeStored(error) ? 'undecided' : 'failed', code, ...named })
+      history.append({ type: mayBeStored(error) ? 'undecided' : 'failed', code, ...common })
       return
     }
     const { queueOffset, mayBeDuplicate } = result
@@ -61,7 +61,7 @@ export class Workload {
       queue: queueKey(result.queue),
       queueOffset,
       mayBeTwice: mayBeDuplicate,
-      ...named,
+      ...common,
     })
   }
 
@@ -77,7 +77,7 @@ export class Workload {
   }
 }
 
-export function workloadBody(run: string, { producer, sequence }: MessageName, bytes: number): Buffer {
+export function workloadBody(run: string, { producer, sequence }: WorkloadMessageId, bytes: number): Buffer {
   const name = `${run}/${producer}/${sequence}/`
   const body = Buffer.alloc(Math.max(bytes, name.length), 0x2e)
   body.write(name)
@@ -85,7 +85,7 @@ export function workloadBody(run: string, { producer, sequence }: MessageName, b
 }
 
 /** Returns undefined for a body from another run or in another format. */
-export function parseWorkloadBody(run: string, body: Buffer): MessageName | undefined {
+export function parseWorkloadBody(run: string, body: Buffer): WorkloadMessageId | undefined {
   const text = body.toString('latin1', 0, run.length + 40)
   if (!text.startsWith(`${run}/`)) return undefined
   const match = /^(\d+)\/(\d+)\//.exec(text.slice(run.length + 1))

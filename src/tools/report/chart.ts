@@ -3,7 +3,7 @@ import { barY, dot, lineY, plot, ruleX, ruleY, text } from '@observablehq/plot'
 import type { Markish, ScaleOptions } from '@observablehq/plot'
 import { parseHTML } from 'linkedom'
 import type { Points } from './statistics.ts'
-import { figure } from './text.ts'
+import { formatNumber } from './text.ts'
 
 export interface Axis {
   readonly label: string
@@ -11,7 +11,7 @@ export interface Axis {
   /** Use a logarithmic scale. All values must be positive. */
   readonly isLog?: boolean
   /** Show only integer ticks. */
-  readonly isWhole?: boolean
+  readonly isInteger?: boolean
 }
 
 export interface Series {
@@ -19,10 +19,10 @@ export interface Series {
   /** Sorted by x. */
   readonly points: Points
   /** For bar charts: the minimum and maximum of each bar, drawn as an error bar. */
-  readonly spreads?: readonly (readonly [x: number, low: number, high: number])[]
+  readonly ranges?: readonly (readonly [x: number, low: number, high: number])[]
 }
 
-export interface Plot {
+export interface Chart {
   readonly title: string
   /** In a bar chart, the x value of a point is an index into `categories`. */
   readonly kind: 'lines' | 'bars'
@@ -46,7 +46,7 @@ const compactFormat = new Intl.NumberFormat('en-US', { notation: 'compact', maxi
 const compact = (value: number): string => compactFormat.format(value)
 
 /** Returns an `<svg>` element, or an empty string if the chart has no data. */
-export function drawPlot(chart: Plot): string {
+export function renderChart(chart: Chart): string {
   if (chart.series.every(({ points }) => points.length === 0)) return ''
   const { categories = [], bar: reference } = chart
   const { document } = parseHTML('<html></html>')
@@ -90,16 +90,16 @@ function scale(axis: Axis): ScaleOptions {
   const common = { label: axisLabel(axis), labelAnchor: 'center', labelArrow: 'none', grid: true } as const
   if (axis.isLog === true) return { ...common, type: 'log' }
   const tickFormat = (value: number): string =>
-    axis.isWhole === true && !Number.isInteger(value) ? '' : compact(value)
+    axis.isInteger === true && !Number.isInteger(value) ? '' : compact(value)
   return { ...common, type: 'linear', zero: true, nice: true, ticks: 5, tickFormat }
 }
 
-function barMarks({ series, categories = [], y: axis }: Plot): Markish[] {
-  const bars = series.flatMap(({ name, points, spreads = [] }, index) =>
+function barMarks({ series, categories = [], y: axis }: Chart): Markish[] {
+  const bars = series.flatMap(({ name, points, ranges: spreads = [] }, index) =>
     points.map(([x, value]) => {
       const [, min, max] = spreads.find(([spreadX]) => spreadX === x) ?? []
       const category = categories[x] ?? ''
-      const title = `${name === '' ? '' : `${name}, `}${category}: ${figure(value)} ${axis.unit}`.trimEnd()
+      const title = `${name === '' ? '' : `${name}, `}${category}: ${formatNumber(value)} ${axis.unit}`.trimEnd()
       return {
         index,
         category,
@@ -124,12 +124,12 @@ function barMarks({ series, categories = [], y: axis }: Plot): Markish[] {
   ]
 }
 
-function lineMarks({ series, x: xAxis, y: yAxis }: Plot): Markish[] {
+function lineMarks({ series, x: xAxis, y: yAxis }: Chart): Markish[] {
   return series.flatMap(({ name, points }, index) => {
     const data = points.map(([x, y]) => ({
       x,
       y,
-      title: `${name}: ${figure(y)} ${yAxis.unit} at ${figure(x)} ${xAxis.unit}`.trim(),
+      title: `${name}: ${formatNumber(y)} ${yAxis.unit} at ${formatNumber(x)} ${xAxis.unit}`.trim(),
     }))
     const color = seriesColor(index)
     return [

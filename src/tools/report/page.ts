@@ -1,6 +1,6 @@
 /** Renders self-contained HTML reports: one file with no scripts or external resources, in light and dark themes. */
-import type { Plot } from './chart.ts'
-import { seriesColor, drawPlot } from './chart.ts'
+import type { Chart } from './chart.ts'
+import { seriesColor, renderChart } from './chart.ts'
 
 const STYLE = `
 :root { color-scheme: light dark; --ink: #1c1c1c; --page: #fff; --soft: #666; --line: #ddd; --good: #00734f; --bad: #b3261e }
@@ -38,11 +38,11 @@ export function page({ title, style, body }: PageContent): string {
 <head>
 <meta charset="utf-8">
 <meta name="viewport" content="width=device-width, initial-scale=1">
-<title>${escape(title)}</title>
+<title>${escapeHtml(title)}</title>
 <style>${STYLE}${style}</style>
 </head>
 <body>
-<h1>${escape(title)}</h1>
+<h1>${escapeHtml(title)}</h1>
 ${body}
 </body>
 </html>
@@ -50,13 +50,13 @@ ${body}
 }
 
 /** Renders a chart with its caption and legend. */
-export function drawFigure(plot: Plot): string {
+export function renderFigure(plot: Chart): string {
   const legend = plot.series.map(
-    ({ name }, at) => `<span><i style="background:${seriesColor(at)}"></i>${escape(name)}</span>`,
+    ({ name }, index) => `<span><i style="background:${seriesColor(index)}"></i>${escapeHtml(name)}</span>`,
   )
-  const named = plot.series.length > 1 || plot.series.some(({ name }) => name !== '')
-  return `<figure><figcaption>${escape(plot.title)}</figcaption>${named ? `<div class="legend">${legend.join('')}</div>` : ''}${drawPlot(plot)}</figure>`
+  const hasLegend = plot.series.length > 1 || plot.series.some(({ name }) => name !== '')
+  return `<figure><figcaption>${escapeHtml(plot.title)}</figcaption>${hasLegend ? `<div class="legend">${legend.join('')}</div>` : ''}${renderChart(plot)}</figure>`
 }
 
-export const escape = (content: string): string =>
+export const escapeHtml = (content: string): string =>
   content.replaceAll('&', '&amp;').replaceAll('<', '&lt;').replaceAll('>', '&gt;').replaceAll('"', '&quot;')

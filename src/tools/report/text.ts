@@ -3,7 +3,7 @@ import { markdownTable as formatMarkdownTable } from 'markdown-table'
 import { spreadOf } from './statistics.ts'
 
 /** Formats a number with thousands separators and a precision that suits its magnitude. */
-export function figure(value: number): string {
+export function formatNumber(value: number): string {
   const size = Math.abs(value)
   if (Number.isInteger(value) || size >= 1000) return Math.round(value).toLocaleString('en-US')
   return value.toFixed(size >= 100 ? 0 : size >= 10 ? 1 : 2)
@@ -12,7 +12,8 @@ export function figure(value: number): string {
 /** Formats samples as `median (min–max)`, or as the value if there is only one. */
 export function spreadText({ values, unit }: { readonly values: readonly number[]; readonly unit: string }): string {
   const { median, min, max } = spreadOf(values)
-  const spread = values.length === 1 ? figure(median) : `${figure(median)} (${figure(min)}–${figure(max)})`
+  const spread =
+    values.length === 1 ? formatNumber(median) : `${formatNumber(median)} (${formatNumber(min)}–${formatNumber(max)})`
   return `${spread} ${unit}`.trimEnd()
 }
 

@@ -8,20 +8,20 @@ import { SigningKey } from '../../../src/net/signing-key.ts'
 const MiB = 1024 * 1024
 
 /** The heap bytes retained by the value that `work` returns. */
-async function leftBy(work: () => { readonly isThere: () => boolean }): Promise<number> {
+async function retainedBytes(work: () => { readonly isAlive: () => boolean }): Promise<number> {
   await collectGarbage()
   const before = process.memoryUsage().heapUsed
   const kept = work()
   await collectGarbage()
   const after = process.memoryUsage().heapUsed
-  expect(kept.isThere()).toBe(true)
+  expect(kept.isAlive()).toBe(true)
   return after - before
 }
 
 const longName = (at: number): string => Buffer.alloc(2 * MiB, `${at} `).toString()
 
 test('the signature cache does not retain oversized header field names', async () => {
-  const left = await leftBy(() => {
+  const retained = await retainedBytes(() => {
     const signatures = new Signatures()
     const key = new SigningKey('secret')
     const sign = (fields: number): string => {
@@ -29,17 +29,17 @@ test('the signature cache does not retain oversized header field names', async (
       return signatures.sign(key, Object.fromEntries([...short, [longName(fields), 'x']]))
     }
     for (let fields = 0; fields < 10; fields++) sign(fields)
-    return { isThere: () => sign(0) !== '' }
+    return { isAlive: () => sign(0) !== '' }
   })
-  expect(left).toBeLessThan(10 * MiB)
+  expect(retained).toBeLessThan(10 * MiB)
 })
 
 test('the decision cache does not retain oversized topic names', async () => {
-  const left = await leftBy(() => {
-    const rights = new AclPolicy([])
-    const decide = (at: number): string => rights.decide({ type: 'Topic', name: longName(at), actions: [] }, '::1')
+  const retained = await retainedBytes(() => {
+    const policy = new AclPolicy([])
+    const decide = (at: number): string => policy.decide({ type: 'Topic', name: longName(at), actions: [] }, '::1')
     for (let at = 0; at < 10; at++) decide(at)
-    return { isThere: () => decide(0) === 'undecided' }
+    return { isAlive: () => decide(0) === 'undecided' }
   })
-  expect(left).toBeLessThan(10 * MiB)
+  expect(retained).toBeLessThan(10 * MiB)
 })

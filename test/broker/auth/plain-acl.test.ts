@@ -35,7 +35,7 @@ accounts:
     admin: yes
   - {accessKey: limited-admin, secretKey: "${SECRET}", admin: true, topicPerms: [b=PUB]}
 `
-const machine = { hostName: 'h', homeFolder: '/h', localAddress: '10.0.0.9', namesrvAddr: undefined, memoryBytes: 1 }
+const machine = { hostName: 'h', homeDirectory: '/h', localAddress: '10.0.0.9', namesrvAddr: undefined, memoryBytes: 1 }
 const properties = propertiesOf({ aclEnable: 'true', clusterSecretFile: '/secret' }, 'broker.conf')
 
 async function setUp(files: Readonly<Record<string, string>>) {
@@ -52,21 +52,26 @@ async function setUp(files: Readonly<Record<string, string>>) {
   const none = { get: () => undefined }
   const access = { users: none, acls: none, options, plainAcl, authThrottle: new AuthThrottle(deps) }
   const check = new AccessCheck({ ...access, authorizer: new Authorizer(access) })
-  const ask = (accessKey: string, code: number, given = {}, { secretKey = SECRET, remoteHost = '10.0.0.1' } = {}) => {
-    const header = { ...requiredFields, ...given }
+  const authorize = (
+    accessKey: string,
+    code: number,
+    overrides = {},
+    { secretKey = SECRET, remoteHost = '10.0.0.1' } = {},
+  ) => {
+    const header = { ...requiredFields, ...overrides }
     const signed = accessKey === '' ? { header } : requestSigner({ accessKey, secretKey })({ code, header })
     const texts = Object.entries(signed.header ?? {}).filter(([, value]) => value !== undefined)
     const fields = Fields.ofRecord(Object.fromEntries(texts.map(([name, value]) => [name, String(value)])))
     const call = { code, version: 479, fields, body: Buffer.alloc(0), connection: { remoteHost } }
     return check.precheck(call)?.remark ?? 'allowed'
   }
-  return { ask, write, plainAcl, errors }
+  return { ask: authorize, write, plainAcl, errors }
 }
 
 const { SEND_MESSAGE_V2: SEND, PULL_MESSAGE: PULL } = RequestCode
 
 test('topic, group and default permissions are enforced', async () => {
-  const { ask } = await setUp({ 'plain_acl.yml': ACL })
+  const { ask: authorize } = await setUp({ 'plain_acl.yml': ACL })
   const cases: readonly (readonly [account: string, code: number, header: object, outcome: string])[] = [
     ['shop-app', SEND, { b: 'b' }, 'allowed'],
     ['shop-app', SEND, { b: 'a' }, 'No default permission for topic a'],
@@ -94,13 +99,14 @@ test('topic, group and default permissions are enforced', async () => {
     ['unknown', SEND, { b: 'b' }, 'check signature failed.'],
   ]
   for (const [account, code, header, outcome] of cases) {
-    expect(ask(account, code, header), `${account} ${code} ${JSON.stringify(header)}`).toContain(outcome)
+    expect(authorize(account, code, header), `${account} ${code} ${JSON.stringify(header)}`).toContain(outcome)
   }
 })
 
 test('allowlisted addresses skip every check', async () => {
-  const { ask } = await setUp({ 'plain_acl.yml': ACL })
-  const from = (account: string, remoteHost: string) => ask(account, SEND, { b: 'a' }, { secretKey: 'x', remoteHost })
+  const { ask: authorize } = await setUp({ 'plain_acl.yml': ACL })
+  const from = (account: string, remoteHost: string) =>
+    authorize(account, SEND, { b: 'a' }, { secretKey: 'x', remoteHost })
   expect([from('', '10.10.103.7'), from('operator', '192.168.1.7')]).toEqual(['allowed', 'allowed'])
   expect([from('shop-app', '192.168.1.7'), from('operator', '192.168.10.7')]).not.toContain('allowed')
 })
@@ -128,16 +134,19 @@ test('malformed address patterns are rejected', () => {
 
 test('conf/acl is searched recursively, and its accounts come first', async () => {
   const team = `accounts: [{accessKey: shop-app, secretKey: ${SECRET}, defaultTopicPerm: PUB}]`
-  const { ask } = await setUp({ 'plain_acl.yml': ACL, 'acl/team/a.yaml': team, 'acl/notes.txt': '{' })
-  expect([ask('shop-app', SEND, { b: 'a' }), ask('operator', SEND, { b: 'a' })]).toEqual(['allowed', 'allowed'])
+  const { ask: authorize } = await setUp({ 'plain_acl.yml': ACL, 'acl/team/a.yaml': team, 'acl/notes.txt': '{' })
+  expect([authorize('shop-app', SEND, { b: 'a' }), authorize('operator', SEND, { b: 'a' })]).toEqual([
+    'allowed',
+    'allowed',
+  ])
 })
 
 test('a change is reloaded, and an invalid one keeps the last valid version', async () => {
-  const { ask, write, plainAcl, errors } = await setUp({ 'plain_acl.yml': ACL })
+  const { ask: authorize, write, plainAcl, errors } = await setUp({ 'plain_acl.yml': ACL })
   for (const text of [ACL.replace('a=DENY', 'a=PUB'), 'accounts: [', 'accounts: [', '']) {
     write('plain_acl.yml', text)
     await plainAcl.reload()
-    expect(ask('shop-app', SEND, { b: 'a' })).toBe('allowed')
+    expect(authorize('shop-app', SEND, { b: 'a' })).toBe('allowed')
   }
   expect(errors).toHaveLength(2)
 })

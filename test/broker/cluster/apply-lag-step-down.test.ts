@@ -9,8 +9,8 @@ const status = leaderStatus({
   id: 'n0',
   members: { voters: ['n0', 'n1', 'n2'], outgoing: [], learners: [] },
   progress: {
-    n1: { ...follower, isLost: false, isDiskGood: false },
-    n2: { ...follower, isLost: false, isDiskGood: true },
+    n1: { ...follower, isDisconnected: false, isHealthy: false },
+    n2: { ...follower, isDisconnected: false, isHealthy: true },
   },
 })
 
@@ -18,66 +18,66 @@ const status = leaderStatus({
 function setup(role: 'leader' | 'follower', isStarting = false) {
   const clock = new ManualClock()
   const machine = { appliedIndex: 0, committedIndex: 0 }
-  const led = { leader: isStarting ? null : 'n0' }
-  const said: boolean[] = []
-  const asked: string[] = []
-  const leaver = new ApplyLagStepDown({
+  const leaderView = { leader: isStarting ? null : 'n0' }
+  const reported: boolean[] = []
+  const transfers: string[] = []
+  const monitor = new ApplyLagStepDown({
     machine,
     replica: {
-      status: () => ({ ...status, ...led, role }),
-      setFitness: ({ isLate }) => said.push(isLate),
-      transferLeadership: (to) => Promise.resolve(void asked.push(to)),
+      status: () => ({ ...status, ...leaderView, role }),
+      setHealth: ({ hasApplyLag }) => reported.push(hasApplyLag),
+      transferLeadership: (to) => Promise.resolve(void transfers.push(to)),
     },
     clock,
     log: silentLog,
   })
   if (!isStarting) {
     clock.advance(1_500)
-    expect(said.splice(0)).toEqual([true, false])
+    expect(reported.splice(0)).toEqual([true, false])
   }
-  return { clock, machine, led, said, asked, leaver }
+  return { clock, machine, leaderView, reported, transfers, monitor }
 }
 
 test('a leader whose apply lag exceeds the client timeout transfers leadership to a healthy member', () => {
-  const { clock, machine, said, asked, leaver } = setup('leader')
+  const { clock, machine, reported, transfers, monitor } = setup('leader')
   machine.committedIndex = 1_000
   for (let halfSecond = 0; halfSecond < 6; halfSecond++) {
     clock.advance(500)
     machine.appliedIndex += 100
     machine.committedIndex += 1_000
   }
-  expect([said, asked]).toEqual([[], []])
+  expect([reported, transfers]).toEqual([[], []])
   clock.advance(500)
-  expect([said, asked]).toEqual([[true], ['n2']])
-  leaver.close()
+  expect([reported, transfers]).toEqual([[true], ['n2']])
+  monitor.close()
 })
 
 test('a follower reports apply lag until it catches up, and reports nothing while it keeps up', () => {
-  const { clock, machine, said, asked, leaver } = setup('follower')
+  const { clock, machine, reported, transfers, monitor } = setup('follower')
   for (let halfSecond = 0; halfSecond < 20; halfSecond++) {
     machine.appliedIndex = machine.committedIndex
     machine.committedIndex += 1_000
     clock.advance(500)
   }
-  expect(said).toEqual([])
+  expect(reported).toEqual([])
   clock.advance(10_000)
-  expect(said).toEqual([true])
+  expect(reported).toEqual([true])
   machine.appliedIndex = machine.committedIndex
   clock.advance(500)
-  expect([said, asked]).toEqual([[true, false], []])
-  leaver.close()
+  expect([reported, transfers]).toEqual([[true, false], []])
+  monitor.close()
 })
 
 test('a starting node counts as lagging until it has caught up once', () => {
-  const { clock, machine, led, said, leaver } = setup('follower', true)
+  const { clock, machine, leaderView, reported, monitor } = setup('follower', true)
   clock.advance(2_000)
-  led.leader = 'n1'
+  leaderView.leader = 'n1'
   clock.advance(500)
   machine.committedIndex = 1_000
   clock.advance(1_500)
-  expect(said).toEqual([true])
+  expect(reported).toEqual([true])
   machine.appliedIndex = 1_000
   clock.advance(500)
-  expect(said).toEqual([true, false])
-  leaver.close()
+  expect(reported).toEqual([true, false])
+  monitor.close()
 })

@@ -14,36 +14,36 @@ function group(isReady: boolean, own: string, other: string) {
   const [clock, log] = [new ManualClock(), new RecordedLog()]
   const read = (lines: string): LiveConfiguration =>
     new LiveConfiguration(readBrokerOptions(parseProperties(lines, 'f'), machine), { clock, log: silentLog })
-  const [here, there] = [read(own), read(other)]
-  let answer: ServiceHandler | undefined
+  const [local, remote] = [read(own), read(other)]
+  let registered: ServiceHandler | undefined
   const common = { leadership: { isReady }, clock }
-  const nobody = { ids: [], ask: () => Promise.reject(new Error('nobody')) }
-  const peers = { ...nobody, handle: (_method: string, handler: ServiceHandler) => void (answer = handler) }
-  void new ConfigDrift({ ...common, log: silentLog, configuration: there, peers })
-  const ask = async () => ({ meta: (await answer?.('n0', null, Buffer.alloc(0)))?.meta, payload: Buffer.alloc(0) })
-  void new ConfigDrift({ ...common, log, configuration: here, peers: { ids: ['n1'], handle: () => undefined, ask } })
-  const look = async (times: number): Promise<readonly object[]> => {
-    for (let looks = 0; looks < times; looks++) {
+  const noPeers = { ids: [], ask: () => Promise.reject(new Error('nobody')) }
+  const peers = { ...noPeers, handle: (_method: string, handler: ServiceHandler) => void (registered = handler) }
+  void new ConfigDrift({ ...common, log: silentLog, configuration: remote, peers })
+  const ask = async () => ({ meta: (await registered?.('n0', null, Buffer.alloc(0)))?.meta, payload: Buffer.alloc(0) })
+  void new ConfigDrift({ ...common, log, configuration: local, peers: { ids: ['n1'], handle: () => undefined, ask } })
+  const check = async (times: number): Promise<readonly object[]> => {
+    for (let checks = 0; checks < times; checks++) {
       clock.advance(120_000)
       await new Promise((resolve) => setImmediate(resolve))
     }
     return log.warnings.map(({ fields }) => fields)
   }
-  return { look, there }
+  return { check, remote }
 }
 
 test('the leader warns once about a member whose group-wide settings differ', async () => {
-  const { look, there } = group(true, 'fileReservedTime=1\nflushDiskType=ASYNC_FLUSH', 'maxMessageSize=1000')
-  expect(await look(1)).toEqual([])
+  const { check, remote } = group(true, 'fileReservedTime=1\nflushDiskType=ASYNC_FLUSH', 'maxMessageSize=1000')
+  expect(await check(1)).toEqual([])
   const size = { member: 'n1', differs: 'maxMessageSize is 4194304 on this node and 1000 on the member' }
-  expect(await look(3)).toEqual([size])
-  there.update('maxMessageSize=4194304\nautoCreateTopicEnable=false')
-  expect(await look(3)).toEqual([
+  expect(await check(3)).toEqual([size])
+  remote.update('maxMessageSize=4194304\nautoCreateTopicEnable=false')
+  expect(await check(3)).toEqual([
     size,
     { member: 'n1', differs: 'autoCreateTopicEnable is true on this node and false on the member' },
   ])
 })
 
 test('a follower does not compare settings', async () => {
-  expect(await group(false, '', 'maxMessageSize=1000').look(3)).toEqual([])
+  expect(await group(false, '', 'maxMessageSize=1000').check(3)).toEqual([])
 })

@@ -5,12 +5,12 @@ import { forwardCommands } from '../../../src/broker/cluster/forwarded-commands.
 import { modeCommands } from '../../../src/broker/metadata/group-mode.ts'
 import { lossCommands } from '../../../src/broker/metadata/losses.ts'
 
-const refused = (): Promise<never> => Promise.reject(new Error('not the leader'))
+const rejected = (): Promise<never> => Promise.reject(new Error('not the leader'))
 
 test('forwards a command in the oldest version that has its table, for a leader that is not upgraded yet', async () => {
   const sent: unknown[] = []
   const proposals = forwardCommands({
-    local: { refusalOf: () => undefined, records() {}, command: refused, commandWithRecords: refused },
+    local: { admissionError: () => undefined, records() {}, command: rejected, commandWithRecords: rejected },
     leadership: { isReady: false },
     locator: { current: () => ({ id: 'n1', term: 1 }) },
     peers: {

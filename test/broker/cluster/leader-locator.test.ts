@@ -1,54 +1,54 @@
 import { describe, expect, test } from 'vitest'
-import { LeaderLocator, type LeaderPlace } from '../../../src/broker/cluster/leader-locator.ts'
+import { LeaderLocator, type KnownLeader } from '../../../src/broker/cluster/leader-locator.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 
 function locator() {
   const clock = new ManualClock()
   const found: (string | undefined)[] = []
-  const made = new LeaderLocator({ ownId: 'n0', clock, maxWaiting: 2 })
-  const locate = (not?: LeaderPlace): void => made.locate(2000, not, (place) => found.push(place?.id))
-  return { made, clock, found, locate }
+  const subject = new LeaderLocator({ ownId: 'n0', clock, maxWaiting: 2 })
+  const locate = (exclude?: KnownLeader): void => subject.locate(2000, exclude, (known) => found.push(known?.id))
+  return { subject, clock, found, locate }
 }
 
-const leads = (leader: string | null, term: number) => ({ role: 'follower', term, leader }) as const
+const viewOf = (leader: string | null, term: number) => ({ role: 'follower', term, leader }) as const
 
 describe('LeaderLocator', () => {
   test('picks the leader with the highest term', () => {
-    const { made } = locator()
-    made.learn('n1', leads('n1', 3))
-    made.learn('n2', leads('n2', 4))
-    made.learn('n0', leads('n1', 3))
-    expect(made.current()).toEqual({ id: 'n2', term: 4 })
+    const { subject } = locator()
+    subject.learn('n1', viewOf('n1', 3))
+    subject.learn('n2', viewOf('n2', 4))
+    subject.learn('n0', viewOf('n1', 3))
+    expect(subject.current()).toEqual({ id: 'n2', term: 4 })
   })
 
   test('wakes a waiting caller when a leader is known or the timeout expires', () => {
-    const { made, clock, found, locate } = locator()
+    const { subject, clock, found, locate } = locator()
     locate()
     expect(found).toEqual([])
-    made.learn('n1', leads('n1', 1))
+    subject.learn('n1', viewOf('n1', 1))
     expect(found).toEqual(['n1'])
-    made.forget('n1')
+    subject.forget('n1')
     locate()
     clock.advance(2100)
     expect(found).toEqual(['n1', undefined])
   })
 
   test('does not return an excluded leader until its term changes', () => {
-    const { made, found, locate } = locator()
-    made.learn('n1', leads('n1', 1))
+    const { subject, found, locate } = locator()
+    subject.learn('n1', viewOf('n1', 1))
     locate({ id: 'n1', term: 1 })
-    made.learn('n2', leads('n1', 1))
+    subject.learn('n2', viewOf('n1', 1))
     expect(found).toEqual([])
-    made.learn('n1', leads('n1', 2))
+    subject.learn('n1', viewOf('n1', 2))
     expect(found).toEqual(['n1'])
   })
 
   test('ignores a peer’s claim that this node leads, so that an unready leader does not forward to itself', () => {
-    const { made, found, locate } = locator()
-    made.learn('n1', leads('n0', 3))
+    const { subject, found, locate } = locator()
+    subject.learn('n1', viewOf('n0', 3))
     locate()
-    expect([made.current(), found]).toEqual([undefined, []])
-    made.learn('n0', leads('n0', 3))
+    expect([subject.current(), found]).toEqual([undefined, []])
+    subject.learn('n0', viewOf('n0', 3))
     expect(found).toEqual(['n0'])
   })
 
@@ -59,10 +59,10 @@ describe('LeaderLocator', () => {
   })
 
   test('drops all views that name a disconnected peer as the leader', () => {
-    const { made } = locator()
-    made.learn('n0', leads('n1', 1))
-    made.learn('n1', leads('n1', 1))
-    made.forget('n1')
-    expect(made.current()).toBeUndefined()
+    const { subject } = locator()
+    subject.learn('n0', viewOf('n1', 1))
+    subject.learn('n1', viewOf('n1', 1))
+    subject.forget('n1')
+    expect(subject.current()).toBeUndefined()
   })
 })

@@ -9,25 +9,25 @@ test('warns once per leaderless period and lists the unreachable voters', () => 
   const group: { leader: string | null } = { leader: 'n1' }
   const clock = new ManualClock()
   const log = new RecordedLog()
-  const watch = new LeaderlessMonitor({
+  const monitor = new LeaderlessMonitor({
     replica: { status: () => leaderStatus({ id: 'n0', members, leader: group.leader }) },
     peers: { isConnected: (peer) => peer === 'n2' },
     clock,
     log,
   })
-  const pass = (seconds: number): void => {
+  const advance = (seconds: number): void => {
     for (let second = 0; second < seconds; second++) clock.advance(1_000)
   }
-  pass(20)
+  advance(20)
   group.leader = null
-  pass(9)
+  advance(9)
   expect(log.warnings).toEqual([])
-  pass(60)
+  advance(60)
   expect(log.warnings.map(({ fields }) => fields)).toEqual([{ voters: ['n0', 'n1', 'n2'], unreachable: ['n1'] }])
   group.leader = 'n2'
-  pass(1)
+  advance(1)
   group.leader = null
-  pass(10)
+  advance(10)
   expect(log.warnings).toHaveLength(2)
-  watch.close()
+  monitor.close()
 })

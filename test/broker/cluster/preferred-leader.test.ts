@@ -11,15 +11,15 @@ const follower = {
   filled: true,
   lagEntries: 0,
   lastContactMs: 10,
-  isLost: false,
-  isDiskGood: true,
+  isDisconnected: false,
+  isHealthy: true,
 } as const
 const members = { voters: ['n0', 'n1', 'n2'], outgoing: [], learners: [] }
 
 const better = (
-  given: Parameters<typeof betterLeader>[0],
+  options: Parameters<typeof betterLeader>[0],
   status: Partial<Parameters<typeof betterLeader>[1]>,
-): string | undefined => betterLeader(given, { progress: {}, members, heardWithinMs: 500, ...status })
+): string | undefined => betterLeader(options, { progress: {}, members, contactTimeoutMs: 500, ...status })
 
 describe('a preferred leader', () => {
   test('is the first caught-up member in the list', () => {
@@ -27,7 +27,7 @@ describe('a preferred leader', () => {
   })
 
   test('is skipped if it lags, is unreachable, is in initial sync, has a slow disk or is not a voter', () => {
-    for (const bad of [{ lagEntries: 100_000 }, { lastContactMs: 2_000 }, { filled: false }, { isDiskGood: false }]) {
+    for (const bad of [{ lagEntries: 100_000 }, { lastContactMs: 2_000 }, { filled: false }, { isHealthy: false }]) {
       const progress = { n0: { ...follower, ...bad }, n1: follower }
       expect(better({ ownId: 'n2', preferred: ['n0', 'n1'] }, { progress })).toBe('n1')
     }
@@ -37,7 +37,7 @@ describe('a preferred leader', () => {
 
   test('is not considered unreachable between heartbeats, however long the interval', () => {
     const progress = { n0: { ...follower, lastContactMs: 900 } }
-    expect(better({ ownId: 'n2', preferred: ['n0'] }, { progress, heardWithinMs: 2_000 })).toBe('n0')
+    expect(better({ ownId: 'n2', preferred: ['n0'] }, { progress, contactTimeoutMs: 2_000 })).toBe('n0')
   })
 
   test('is not chosen if no higher-ranked member can lead', () => {
@@ -49,9 +49,9 @@ describe('a preferred leader', () => {
   test.each([
     ['fails to take over', () => Promise.reject(new Error('transfer failed')), [1_000, 3_000, 7_000, 15_000]],
     ['immediately returns leadership', () => Promise.resolve(), [1_000, 4_000, 9_000, 18_000]],
-  ])('that %s is retried with exponential backoff', async (_what, transfer, expectedMs) => {
+  ])('that %s is retried with exponential backoff', async (_name, transfer, expectedMs) => {
     const clock = new ManualClock()
-    const askedMs: number[] = []
+    const attemptsMs: number[] = []
     const leader = new PreferredLeader({
       ownId: 'n1',
       preferred: ['n0'],
@@ -59,7 +59,7 @@ describe('a preferred leader', () => {
       replica: {
         status: () => status,
         transferLeadership() {
-          askedMs.push(clock.monotonicMs())
+          attemptsMs.push(clock.monotonicMs())
           return transfer()
         },
       },
@@ -70,7 +70,7 @@ describe('a preferred leader', () => {
       clock.advance(1_000)
       for (let turn = 0; turn < 5; turn++) await Promise.resolve()
     }
-    expect(askedMs).toEqual(expectedMs)
+    expect(attemptsMs).toEqual(expectedMs)
     leader.close()
   })
 })

@@ -8,7 +8,7 @@ import { ManualClock } from '../../support/manual-clock.ts'
 import { RecordedLog } from '../../support/recorded-log.ts'
 import { leaderStatus } from '../../support/replica-status.ts'
 
-function follower(given: Partial<FollowerStatus>): FollowerStatus {
+function follower(overrides: Partial<FollowerStatus>): FollowerStatus {
   return {
     match: 9,
     next: 10,
@@ -16,123 +16,129 @@ function follower(given: Partial<FollowerStatus>): FollowerStatus {
     filled: true,
     lagEntries: 0,
     lastContactMs: 10,
-    isLost: false,
-    isDiskGood: true,
-    ...given,
+    isDisconnected: false,
+    isHealthy: true,
+    ...overrides,
   }
 }
 
 const group = { voters: ['n0', 'n1', 'n2'], outgoing: [], learners: [] }
 
-function among(progress: ReplicaStatus['progress']): string | undefined {
-  return successor({ id: 'n0', members: group, progress, heardWithinMs: 500 })
+function successorOf(progress: ReplicaStatus['progress']): string | undefined {
+  return successor({ id: 'n0', members: group, progress, contactTimeoutMs: 500 })
 }
 
 test('picks the most up-to-date voter that is reachable and has completed its initial sync', () => {
-  expect(among({ n1: follower({ match: 8 }), n2: follower({}) })).toBe('n2')
-  expect(among({ n1: follower({ match: 8 }), n2: follower({ lastContactMs: 900 }) })).toBe('n1')
-  expect(among({ n1: follower({ filled: false }), n2: follower({ match: 0 }) })).toBeUndefined()
+  expect(successorOf({ n1: follower({ match: 8 }), n2: follower({}) })).toBe('n2')
+  expect(successorOf({ n1: follower({ match: 8 }), n2: follower({ lastContactMs: 900 }) })).toBe('n1')
+  expect(successorOf({ n1: follower({ filled: false }), n2: follower({ match: 0 }) })).toBeUndefined()
 })
 
 test('picks no successor if no other disk is known to be healthy', () => {
-  expect(among({ n1: follower({ match: 8 }), n2: follower({ isDiskGood: false }) })).toBe('n1')
-  expect(among({ n1: follower({ isDiskGood: false }), n2: follower({ isDiskGood: false }) })).toBeUndefined()
+  expect(successorOf({ n1: follower({ match: 8 }), n2: follower({ isHealthy: false }) })).toBe('n1')
+  expect(successorOf({ n1: follower({ isHealthy: false }), n2: follower({ isHealthy: false }) })).toBeUndefined()
 })
 
 test('reports when the disk becomes slow and when it recovers, even on a follower', () => {
   const clock = new ManualClock()
   let isSlow = false
-  const said: boolean[] = []
-  const leaver = new SlowDiskStepDown({
-    state: { slowDisk: { isSlow: () => isSlow, isTooSlow: () => false, stoodStill() {} }, reserve: { isGiven: false } },
+  const reported: boolean[] = []
+  const monitor = new SlowDiskStepDown({
+    state: {
+      slowDisk: { isSlow: () => isSlow, isTooSlow: () => false, processPaused() {} },
+      reserve: { isReleased: false },
+    },
     leadership: { isReady: false },
     replica: {
       status: () => base,
-      setFitness: ({ diskSlow }) => said.push(diskSlow),
+      setHealth: ({ diskSlow }) => reported.push(diskSlow),
       transferLeadership: () => Promise.reject(new Error('not the leader')),
     },
     clock,
     log: silentLog,
   })
   clock.advance(400)
-  expect(said).toEqual([])
+  expect(reported).toEqual([])
   isSlow = true
   clock.advance(400)
   isSlow = false
   clock.advance(400)
-  expect(said).toEqual([true, false])
-  leaver.close()
+  expect(reported).toEqual([true, false])
+  monitor.close()
 })
 
 test('a leader with a slow disk attempts one transfer at a time, and a follower attempts none', async () => {
   const clock = new ManualClock()
-  const slowDisk = { isSlow: () => true, isTooSlow: () => true, stoodStill() {} }
+  const slowDisk = { isSlow: () => true, isTooSlow: () => true, processPaused() {} }
   const leadership = { isReady: false }
-  const asked: string[] = []
+  const transfers: string[] = []
   // Only the fields that the monitor reads.
   const status = { id: 'n0', members: group, progress: { n1: follower({}) } }
-  const leaver = new SlowDiskStepDown({
-    state: { slowDisk, reserve: { isGiven: false } },
+  const monitor = new SlowDiskStepDown({
+    state: { slowDisk, reserve: { isReleased: false } },
     leadership,
     replica: {
       status: () => ({ ...base, ...status }),
-      setFitness: () => undefined,
+      setHealth: () => undefined,
       transferLeadership(to) {
-        asked.push(to)
-        return asked.length === 1 ? Promise.reject(new Error('transfer failed')) : Promise.resolve()
+        transfers.push(to)
+        return transfers.length === 1 ? Promise.reject(new Error('transfer failed')) : Promise.resolve()
       },
     },
     clock,
     log: silentLog,
   })
   clock.advance(200)
-  expect(asked).toEqual([])
+  expect(transfers).toEqual([])
   leadership.isReady = true
   clock.advance(200)
   clock.advance(200)
-  expect(asked).toEqual(['n1'])
+  expect(transfers).toEqual(['n1'])
   await Promise.resolve()
   await Promise.resolve()
   clock.advance(200)
-  expect(asked).toEqual(['n1', 'n1'])
-  leaver.close()
+  expect(transfers).toEqual(['n1', 'n1'])
+  monitor.close()
 })
 
 test('a leader with a full disk reports it and transfers leadership to a member with free space', () => {
   const clock = new ManualClock()
-  const reserve = { isGiven: false }
-  const [said, asked]: [boolean[], string[]] = [[], []]
-  const leaver = new SlowDiskStepDown({
-    state: { slowDisk: { isSlow: () => false, isTooSlow: () => false, stoodStill() {} }, reserve },
+  const reserve = { isReleased: false }
+  const [reported, transfers]: [boolean[], string[]] = [[], []]
+  const monitor = new SlowDiskStepDown({
+    state: { slowDisk: { isSlow: () => false, isTooSlow: () => false, processPaused() {} }, reserve },
     leadership: { isReady: true },
     replica: {
-      status: () => ({ ...base, progress: { n1: follower({ isDiskGood: false }), n2: follower({}) } }),
-      setFitness: ({ diskSlow }) => said.push(diskSlow),
-      transferLeadership: (to) => Promise.resolve(void asked.push(to)),
+      status: () => ({ ...base, progress: { n1: follower({ isHealthy: false }), n2: follower({}) } }),
+      setHealth: ({ diskSlow }) => reported.push(diskSlow),
+      transferLeadership: (to) => Promise.resolve(void transfers.push(to)),
     },
     clock,
     log: silentLog,
   })
   clock.advance(400)
-  expect([said, asked]).toEqual([[], []])
-  reserve.isGiven = true
+  expect([reported, transfers]).toEqual([[], []])
+  reserve.isReleased = true
   clock.advance(200)
-  expect([said, asked]).toEqual([[true], ['n2']])
-  reserve.isGiven = false
+  expect([reported, transfers]).toEqual([[true], ['n2']])
+  reserve.isReleased = false
   clock.advance(200)
-  expect([said, asked]).toEqual([[true, false], ['n2']])
-  leaver.close()
+  expect([reported, transfers]).toEqual([[true, false], ['n2']])
+  monitor.close()
 })
 
 test('warns once a minute about a slow disk if there is no successor', () => {
   const clock = new ManualClock()
   const log = new RecordedLog()
-  const leaver = new SlowDiskStepDown({
-    state: { slowDisk: { isSlow: () => true, isTooSlow: () => true, stoodStill() {} }, reserve: { isGiven: false } },
+  const monitor = new SlowDiskStepDown({
+    state: {
+      slowDisk: { isSlow: () => true, isTooSlow: () => true, processPaused() {} },
+      reserve: { isReleased: false },
+    },
     leadership: { isReady: true },
     replica: {
       status: () => base,
-      setFitness: () => undefined,
+      setHealth: () => undefined,
       transferLeadership: () => Promise.reject(new Error('no successor')),
     },
     clock,
@@ -142,40 +148,40 @@ test('warns once a minute about a slow disk if there is no successor', () => {
   expect(log.texts).toEqual(["this leader's disk is too slow, but no other member is fit to lead"])
   clock.advance(20_000)
   expect(log.texts).toHaveLength(2)
-  leaver.close()
+  monitor.close()
 })
 
 /** A leader without followers that has an fsync in flight. */
 function syncing() {
   const clock = new ManualClock()
   const log = new RecordedLog()
-  const slowDisk = new SlowDisk({ limitMs: 500, forMs: 2_000 })
-  const said: boolean[] = []
-  const leaver = new SlowDiskStepDown({
-    state: { slowDisk, reserve: { isGiven: false } },
+  const slowDisk = new SlowDisk({ limitMs: 500, windowMs: 2_000 })
+  const reported: boolean[] = []
+  const monitor = new SlowDiskStepDown({
+    state: { slowDisk, reserve: { isReleased: false } },
     leadership: { isReady: true },
     replica: {
       status: () => base,
-      setFitness: ({ diskSlow }) => said.push(diskSlow),
+      setHealth: ({ diskSlow }) => reported.push(diskSlow),
       transferLeadership: () => Promise.reject(new Error('no successor')),
     },
     clock,
     log,
   })
-  onTestFinished(() => leaver.close())
-  slowDisk.began(clock.monotonicMs())
-  return { clock, log, slowDisk, said }
+  onTestFinished(() => monitor.close())
+  slowDisk.syncStarted(clock.monotonicMs())
+  return { clock, log, slowDisk, reported }
 }
 
 test.each([
   ['before', 100],
   ['after', 300],
 ])('does not blame the disk for a process pause when the fsync completes %s the next check', (_, atMs) => {
-  const { clock, log, slowDisk, said } = syncing()
-  clock.after(atMs, () => slowDisk.ended(clock.monotonicMs()))
+  const { clock, log, slowDisk, reported } = syncing()
+  clock.after(atMs, () => slowDisk.syncEnded(clock.monotonicMs()))
   clock.stall(2_500)
   clock.advance(3_000)
-  expect([said, log.texts]).toEqual([[], []])
+  expect([reported, log.texts]).toEqual([[], []])
 })
 
 test('times a hung fsync from the end of a process pause', () => {

@@ -1,16 +1,16 @@
 import { describe, expect, test } from 'vitest'
 import { SlowDisk } from '../../../src/broker/cluster/slow-disk.ts'
 
-const options = { limitMs: 500, forMs: 2000 }
+const options = { limitMs: 500, windowMs: 2000 }
 
 /** Runs consecutive fsyncs of the given durations until `untilMs`. Returns when the disk was first found too slow. */
-function run(disk: SlowDisk, tookMs: (at: number) => number, untilMs: number): number | undefined {
+function run(disk: SlowDisk, durationMs: (at: number) => number, untilMs: number): number | undefined {
   let nowMs = 0
   for (let at = 0; nowMs < untilMs; at++) {
-    disk.began(nowMs)
-    const endMs = nowMs + tookMs(at)
+    disk.syncStarted(nowMs)
+    const endMs = nowMs + durationMs(at)
     for (; nowMs < endMs; nowMs = Math.min(endMs, nowMs + 100)) if (disk.isTooSlow(nowMs)) return nowMs
-    disk.ended(nowMs)
+    disk.syncEnded(nowMs)
     if (disk.isTooSlow(nowMs)) return nowMs
   }
   return undefined
@@ -18,14 +18,14 @@ function run(disk: SlowDisk, tookMs: (at: number) => number, untilMs: number): n
 
 describe('SlowDisk', () => {
   test('detects a slow disk two seconds after its fsyncs become slow', () => {
-    const foundMs = run(new SlowDisk(options), (at) => (at < 100 ? 2 : 600), 10_000)
-    expect(foundMs).toBeGreaterThanOrEqual(2_200)
-    expect(foundMs).toBeLessThanOrEqual(2_900)
+    const detectedMs = run(new SlowDisk(options), (at) => (at < 100 ? 2 : 600), 10_000)
+    expect(detectedMs).toBeGreaterThanOrEqual(2_200)
+    expect(detectedMs).toBeLessThanOrEqual(2_900)
   })
 
   test('detects a hung fsync just as quickly', () => {
     const disk = new SlowDisk(options)
-    disk.began(0)
+    disk.syncStarted(0)
     expect([400, 600].map((at) => disk.isSlow(at))).toEqual([false, true])
     expect(disk.isTooSlow(1_900)).toBe(false)
     expect(disk.isTooSlow(2_000)).toBe(true)
@@ -45,8 +45,8 @@ describe('SlowDisk', () => {
 
   test('restarts the window if the disk recovers in time', () => {
     const disk = new SlowDisk(options)
-    const foundMs = run(disk, (at) => (at < 2 || at >= 1_000 ? 600 : 3), 20_000)
+    const detectedMs = run(disk, (at) => (at < 2 || at >= 1_000 ? 600 : 3), 20_000)
     // Two slow fsyncs (1.2 s), about 3 s of fast ones, then slow again.
-    expect(foundMs).toBeGreaterThanOrEqual(1_200 + 2_994 + 2_000)
+    expect(detectedMs).toBeGreaterThanOrEqual(1_200 + 2_994 + 2_000)
   })
 })

@@ -95,10 +95,10 @@ describe('LiveConfiguration', () => {
     ['that is misspelled', 'maxmessagesize=1024\n', 'a broker has no maxmessagesize; did you mean maxMessageSize?'],
     ['that has no effect', 'maxMessageSize=1024\nuseTLS=true\n', 'useTLS has no effect: '],
     ['with an invalid value', 'maxMessageSize=1024\nbrokerPermission=9\n', 'brokerPermission=9'],
-  ])('rejects the whole update for a key %s', (_what, text, named) => {
+  ])('rejects the whole update for a key %s', (_name, text, expected) => {
     const { configuration } = live()
     expect(() => configuration.update(text)).toThrow(
-      expect.objectContaining({ code: 'BROKER_INVALID_PARAMETER', message: expect.stringContaining(named) }),
+      expect.objectContaining({ code: 'BROKER_INVALID_PARAMETER', message: expect.stringContaining(expected) }),
     )
     expect(configuration.options.maxMessageSize).toBe(4_194_304)
     expect(configuration.version.counter).toBe(0)

@@ -267,10 +267,10 @@ describe('broker options', () => {
       // These are read by code shared between all servers.
       ...Object.keys(tlsOptions),
     ]
-    const folder = new URL('../../../src/broker/', import.meta.url)
-    const code = readdirSync(folder, { recursive: true, encoding: 'utf8' })
+    const directory = new URL('../../../src/broker/', import.meta.url)
+    const code = readdirSync(directory, { recursive: true, encoding: 'utf8' })
       .filter((file) => file.endsWith('.ts') && !file.startsWith('options'))
-      .map((file) => readFileSync(new URL(file, folder), 'utf8'))
+      .map((file) => readFileSync(new URL(file, directory), 'utf8'))
       .join('\n')
     const ignored = Object.keys(brokerOptionTable).filter((key) => !new RegExp(`\\b${key}\\b`).test(code))
     expect(ignored.filter((key) => !resolved.includes(key))).toEqual([])

@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, test } from 'vitest'
-import { refusal } from '../../../src/broker/common/errors.ts'
-import { withOffsets } from '../../../src/broker/cluster/leadership-transfer.ts'
+import { brokerError } from '../../../src/broker/common/errors.ts'
+import { withOffsetFlush } from '../../../src/broker/cluster/leadership-transfer.ts'
 import { OffsetCommits } from '../../../src/broker/consume/offset-commits.ts'
 import { deferred, type Deferred } from '../../../src/lib/deferred.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
@@ -11,21 +11,21 @@ let leadership: { isReady: boolean; term: number; onChange: (listener: () => voi
 let roleChanged: () => void
 let proposed: Deferred<unknown>[]
 /** Events, in order. */
-let seen: string[]
+let events: string[]
 
 beforeEach(() => {
   clock = new ManualClock()
   proposed = []
-  seen = []
+  events = []
   leadership = { isReady: true, term: 1, onChange: (listener) => (roleChanged = listener) }
   commits = new OffsetCommits({
     offsets: { get: () => -1 },
     proposals: {
       command: (command) => {
-        seen.push(`proposed ${JSON.stringify(command.args)}`)
-        const answer = deferred<unknown>()
-        proposed.push(answer)
-        return answer.promise
+        events.push(`proposed ${JSON.stringify(command.args)}`)
+        const outcome = deferred<unknown>()
+        proposed.push(outcome)
+        return outcome.promise
       },
     },
     leadership,
@@ -41,13 +41,13 @@ const settle = async (): Promise<void> => {
 }
 
 const transfer = (): Promise<void> =>
-  withOffsets(
+  withOffsetFlush(
     {
       status: () => {
         throw new Error('unexpected call')
       },
       transferLeadership: (to) => {
-        seen.push(`transfer to ${to}`)
+        events.push(`transfer to ${to}`)
         return Promise.resolve()
       },
     },
@@ -58,17 +58,17 @@ describe('before a leadership transfer', () => {
   test('flushes pending offsets immediately and delays the transfer until they commit', async () => {
     commits.offer(offsetOf(0, 5))
     clock.advance(1)
-    expect(seen).toHaveLength(1)
+    expect(events).toHaveLength(1)
     proposed[0]?.resolve(undefined)
     await settle()
     commits.offer(offsetOf(0, 6))
     const transferred = transfer()
     await settle()
-    expect(seen).toHaveLength(2)
-    expect(seen[1]).toContain('6')
+    expect(events).toHaveLength(2)
+    expect(events[1]).toContain('6')
     proposed[1]?.resolve(undefined)
     await transferred
-    expect(seen[2]).toBe('transfer to n1')
+    expect(events[2]).toBe('transfer to n1')
   })
 
   test('waits for an in-flight command, then flushes later offsets in a second one', async () => {
@@ -83,7 +83,7 @@ describe('before a leadership transfer', () => {
     expect(proposed).toHaveLength(2)
     proposed[1]?.resolve(undefined)
     await transferred
-    expect(seen.at(-1)).toBe('transfer to n1')
+    expect(events.at(-1)).toBe('transfer to n1')
   })
 
   test('rejects new commits during the transfer', async () => {
@@ -101,18 +101,18 @@ describe('before a leadership transfer', () => {
     await settle()
     clock.advance(199)
     await settle()
-    expect(seen).toHaveLength(1)
+    expect(events).toHaveLength(1)
     clock.advance(1)
     await transferred
-    expect(seen[1]).toBe('transfer to n1')
+    expect(events[1]).toBe('transfer to n1')
   })
 
   test('resumes committing after a failed transfer', async () => {
     commits.offer(offsetOf(0, 5))
-    const handedOver = commits.handOver(200)
+    const prepared = commits.prepareTransfer(200)
     await settle()
-    proposed[0]?.reject(refusal('BROKER_BUSY', 'busy'))
-    await handedOver
+    proposed[0]?.reject(brokerError('BROKER_BUSY', 'busy'))
+    await prepared
     commits.resume()
     clock.advance(200)
     expect(proposed).toHaveLength(2)
@@ -120,7 +120,7 @@ describe('before a leadership transfer', () => {
   })
 })
 
-function lead(isReady: boolean, term: number): void {
+function setLeadership(isReady: boolean, term: number): void {
   Object.assign(leadership, { isReady, term })
   roleChanged()
 }
@@ -129,20 +129,20 @@ describe('after a leadership change', () => {
   test('discards pending offsets, because another leader may have newer ones', async () => {
     commits.offer(offsetOf(0, 5))
     clock.advance(1)
-    const heard: (string | undefined)[] = []
-    commits.commit(offsetOf(1, 7), (error) => heard.push(error?.message))
-    lead(false, 2)
-    expect(heard).toEqual(['leadership changed before the offset was committed'])
+    const errors: (string | undefined)[] = []
+    commits.commit(offsetOf(1, 7), (error) => errors.push(error?.message))
+    setLeadership(false, 2)
+    expect(errors).toEqual(['leadership changed before the offset was committed'])
     // The in-flight command has an unknown outcome.
-    proposed[0]?.reject(refusal('BROKER_OUTCOME_UNKNOWN', 'timed out waiting for a quorum'))
+    proposed[0]?.reject(brokerError('BROKER_OUTCOME_UNKNOWN', 'timed out waiting for a quorum'))
     await settle()
     clock.advance(1_000)
     await settle()
-    expect(seen).toHaveLength(1)
-    lead(true, 3)
+    expect(events).toHaveLength(1)
+    setLeadership(true, 3)
     expect(commits.pending('t', 'g', 0)).toBeUndefined()
     commits.offer(offsetOf(0, 9))
     clock.advance(1_000)
-    expect(seen).toHaveLength(2)
+    expect(events).toHaveLength(2)
   })
 })

@@ -8,7 +8,7 @@ import type { MemoryEntry } from '../../gateway/remoting/bindings/memory-log.ts'
 
 /** Allowed lateness: for a tick, a read and a commit, plus an allowance per leader failure. */
 const LATE_MS = 300
-const LATE_PER_LOSS_MS = 700
+const LATE_PER_FAILURE_MS = 700
 
 export function topicEntry(topic: string, queues = 1): MemoryEntry {
   const row = topicConfig(topic, { readQueueNums: queues, writeQueueNums: queues })
@@ -24,21 +24,21 @@ export function messagesEntry(topic: string, texts: readonly string[]): MemoryEn
 }
 
 /** Asserts that each pending message was delivered exactly once, in order per key, neither early nor too late. */
-export function expectOnceAndInTime(given: {
-  readonly waiting: readonly StoredMessage[]
-  readonly come: readonly StoredMessage[]
-  readonly dueMs: (waiting: StoredMessage) => number
+export function expectDeliveredOnceOnTime(params: {
+  readonly pending: readonly StoredMessage[]
+  readonly delivered: readonly StoredMessage[]
+  readonly dueMs: (pending: StoredMessage) => number
   readonly losses: number
 }): void {
-  const { waiting, come, dueMs, losses } = given
-  expect(come.map(nameOf).toSorted()).toEqual(waiting.map(nameOf).toSorted())
-  for (const name of new Set(waiting.map(nameOf))) {
-    const arrived = come.filter((message) => nameOf(message) === name)
-    const due = waiting.filter((message) => nameOf(message) === name).map(dueMs)
+  const { pending, delivered, dueMs, losses: failureCount } = params
+  expect(delivered.map(nameOf).toSorted()).toEqual(pending.map(nameOf).toSorted())
+  for (const name of new Set(pending.map(nameOf))) {
+    const arrived = delivered.filter((message) => nameOf(message) === name)
+    const due = pending.filter((message) => nameOf(message) === name).map(dueMs)
     for (const [at, { storeTimestampMs }] of arrived.entries()) {
       expect(storeTimestampMs, `${name} is early`).toBeGreaterThanOrEqual(due[at] ?? Infinity)
-      const late = LATE_MS + LATE_PER_LOSS_MS * losses
-      expect(storeTimestampMs, `${name} is late`).toBeLessThanOrEqual((due[at] ?? 0) + late)
+      const allowedMs = LATE_MS + LATE_PER_FAILURE_MS * failureCount
+      expect(storeTimestampMs, `${name} is late`).toBeLessThanOrEqual((due[at] ?? 0) + allowedMs)
     }
   }
 }

@@ -3,33 +3,33 @@
  * in-flight entries surviving on a majority.
  */
 import { errorMessage } from '../../../src/lib/errors.ts'
-import { Group, type Setting } from './group.ts'
-import type { End, Step } from './leader.ts'
+import { Group, type GroupSetup } from './group.ts'
+import type { Failure, Step } from './leader.ts'
 
-export interface Scenario<Seen> extends Setting {
+export interface Scenario<Result> extends GroupSetup {
   /** Performs the client actions and advances time. */
-  run(group: Group): Promise<Seen>
+  run(group: Group): Promise<Result>
   /** Throws if the outcome is wrong. */
-  check(group: Group, seen: Seen): void
+  check(group: Group, result: Result): void
 }
 
 /**
  * The failure modes: one crash, three consecutive crashes at the same step, or a deposed leader that is re-elected
  * immediately or after another node has led for a while.
  */
-export const losses = [
+export const failureModes = [
   'one leader crashes',
   'three leaders crash',
   'a leader is deposed briefly',
   'a leader is deposed for a while',
 ] as const
-export type Losses = (typeof losses)[number]
+export type FailureMode = (typeof failureModes)[number]
 
-const ends: Readonly<Record<Losses, (end: Pick<End, 'step' | 'kept'>) => readonly End[]>> = {
-  'one leader crashes': (end) => [{ ...end, way: 'crashes' }],
-  'three leaders crash': (end) => Array.from({ length: 3 }, () => ({ ...end, way: 'crashes' })),
-  'a leader is deposed briefly': (end) => [{ ...end, way: 'deposed', returnMs: 0 }],
-  'a leader is deposed for a while': (end) => [{ ...end, way: 'deposed', returnMs: 700 }],
+const failurePlans: Readonly<Record<FailureMode, (end: Pick<Failure, 'step' | 'kept'>) => readonly Failure[]>> = {
+  'one leader crashes': (end) => [{ ...end, kind: 'crashes' }],
+  'three leaders crash': (end) => Array.from({ length: 3 }, () => ({ ...end, kind: 'crashes' })),
+  'a leader is deposed briefly': (end) => [{ ...end, kind: 'deposed', returnMs: 0 }],
+  'a leader is deposed for a while': (end) => [{ ...end, kind: 'deposed', returnMs: 700 }],
 }
 
 export interface Explored {
@@ -38,17 +38,17 @@ export interface Explored {
 }
 
 /** Throws an error that lists the first failing runs. */
-export async function explore<Seen>(scenario: Scenario<Seen>, how: Losses): Promise<Explored> {
+export async function explore<Result>(scenario: Scenario<Result>, mode: FailureMode): Promise<Explored> {
   const steps = await runOnce(scenario, [])
   const failures: string[] = []
   let runs = 0
-  for (const [at, { what, inFlight }] of steps.entries()) {
+  for (const [at, { action, inFlight }] of steps.entries()) {
     for (let kept = 0; kept <= inFlight; kept++) {
       runs++
       try {
-        await runOnce(scenario, ends[how]({ step: at + 1, kept }))
+        await runOnce(scenario, failurePlans[mode]({ step: at + 1, kept }))
       } catch (error) {
-        failures.push(`at step ${at + 1} (${what}), ${kept} of ${inFlight} entries kept: ${errorMessage(error)}`)
+        failures.push(`at step ${at + 1} (${action}), ${kept} of ${inFlight} entries kept: ${errorMessage(error)}`)
       }
     }
   }
@@ -58,11 +58,11 @@ export async function explore<Seen>(scenario: Scenario<Seen>, how: Losses): Prom
   return { runs, steps }
 }
 
-async function runOnce<Seen>(scenario: Scenario<Seen>, all: readonly End[]): Promise<readonly Step[]> {
+async function runOnce<Result>(scenario: Scenario<Result>, all: readonly Failure[]): Promise<readonly Step[]> {
   const group = new Group(scenario, all)
   try {
-    const seen = await scenario.run(group)
-    scenario.check(group, seen)
+    const result = await scenario.run(group)
+    scenario.check(group, result)
     const differences = group.differences()
     if (differences.length > 0)
       throw new Error(`the last leader's tables differ from a replay of the log: ${differences.join()}`)

@@ -4,38 +4,38 @@ import { ResponseCode } from '../../../src/remoting/codes.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { createHarness, type Harness, type TestReply } from '../../gateway/remoting/bindings/harness.ts'
 import type { MemoryEntry } from '../../gateway/remoting/bindings/memory-log.ts'
-import { type End, Leader, type Step } from './leader.ts'
+import { type Failure, Leader, type Step } from './leader.ts'
 
-export interface Setting {
+export interface GroupSetup {
   readonly options?: Readonly<Record<string, boolean | number>>
   /** The initial log entries. */
-  readonly prepared: readonly MemoryEntry[]
+  readonly initialEntries: readonly MemoryEntry[]
   /** Called when a node becomes the leader, so that clients can connect to it. */
-  joined?(leader: Leader): void
+  onElected?(leader: Leader): void
 }
 
 /** Duration of the leaderless period after a failure. */
 const ELECTION_MS = 400
-const TURNS_PER_ANSWER = 100
+const TURNS_PER_RESPONSE = 100
 const ATTEMPTS = 50
 
 export class Group {
   readonly clock = new ManualClock()
   readonly shared: MemoryEntry[] = []
-  readonly #setting: Setting
-  readonly #ends: readonly End[]
-  readonly #all: Leader[] = []
+  readonly #setup: GroupSetup
+  readonly #failures: readonly Failure[]
+  readonly #leaders: Leader[] = []
   #leader: Leader
   #term = 1
   #lostMs: number | undefined
   #returning: { readonly leader: Leader; readonly atMs: number } | undefined
 
   /** `failures[n]` is the failure of the nth leader. Leaders without one do not fail. */
-  constructor(setting: Setting, ends: readonly End[]) {
-    this.#setting = setting
-    this.#ends = ends
-    this.shared.push(...setting.prepared)
-    this.#leader = this.#begin()
+  constructor(setup: GroupSetup, failures: readonly Failure[]) {
+    this.#setup = setup
+    this.#failures = failures
+    this.shared.push(...setup.initialEntries)
+    this.#leader = this.#startLeader()
   }
 
   get leader(): Leader {
@@ -44,10 +44,10 @@ export class Group {
 
   /** The steps of the first leader. */
   get steps(): readonly Step[] {
-    return this.#all[0]?.steps ?? []
+    return this.#leaders[0]?.steps ?? []
   }
 
-  get losses(): number {
+  get failovers(): number {
     return this.#term - 1
   }
 
@@ -56,14 +56,14 @@ export class Group {
     for (let passed = 0; passed < ms; passed += stepMs) {
       this.clock.advance(Math.min(stepMs, ms - passed))
       for (let turns = 0; turns < 3; turns++) await this.#turn()
-      this.#look()
+      this.#checkLeader()
     }
   }
 
   /** Retries a request until it gets a response with a definite outcome. */
-  async ask(...request: Parameters<Harness['send']>): Promise<TestReply> {
+  async request(...request: Parameters<Harness['send']>): Promise<TestReply> {
     for (let attempt = 0; attempt < ATTEMPTS; attempt++) {
-      const reply = await this.try(...request)
+      const reply = await this.tryRequest(...request)
       if (reply !== undefined) return reply
       await this.wait(100)
     }
@@ -71,16 +71,16 @@ export class Group {
   }
 
   /** Sends a request once. Returns undefined if there is no response, or it is unknown, busy or not-leader. */
-  async try(...request: Parameters<Harness['send']>): Promise<TestReply | undefined> {
+  async tryRequest(...request: Parameters<Harness['send']>): Promise<TestReply | undefined> {
     const leader = this.#leader
-    if (!leader.leads) return undefined
+    if (!leader.isLeader) return undefined
     const replies = leader.harness.send(...request)
-    for (let turns = 0; turns < TURNS_PER_ANSWER && replies.length === 0 && leader.leads; turns++) {
+    for (let turns = 0; turns < TURNS_PER_RESPONSE && replies.length === 0 && leader.isLeader; turns++) {
       await this.#turn()
       this.clock.advance(1)
     }
     const [reply] = replies
-    if (reply === undefined || !leader.leads || !leader.step('respond')) return undefined
+    if (reply === undefined || !leader.isLeader || !leader.step('respond')) return undefined
     const isUnknown =
       reply.code === ResponseCode.SERVICE_NOT_AVAILABLE ||
       reply.code === ResponseCode.SYSTEM_BUSY ||
@@ -90,7 +90,7 @@ export class Group {
 
   /** The tables in which the last leader differs from a fresh replay of the log. */
   differences(): string[] {
-    const replica = createHarness(this.#given())
+    const replica = createHarness(this.#harnessOptions())
     for (const entry of this.shared) replica.log.apply(entry)
     return ['delayOffsets', 'halves', 'popCheckpoints', 'consumerOffsets'].filter((name) => {
       const [own, other] = [this.#leader.harness, replica].map(({ log }) => log.tables.get(name)?.rows() ?? [])
@@ -99,51 +99,51 @@ export class Group {
   }
 
   close(): void {
-    for (const leader of this.#all) leader.close()
+    for (const leader of this.#leaders) leader.close()
   }
 
-  #given(): { readonly options: Readonly<Record<string, boolean | number>> } {
-    return { options: this.#setting.options ?? {} }
+  #harnessOptions(): { readonly options: Readonly<Record<string, boolean | number>> } {
+    return { options: this.#setup.options ?? {} }
   }
 
-  #begin(): Leader {
+  #startLeader(): Leader {
     const { shared, clock } = this
-    const end = this.#ends[this.#all.length]
-    const fromSnapshot = this.#all.length % 2 === 1
-    const leader = new Leader({ shared, clock, ...this.#given(), end, fromSnapshot })
-    this.#all.push(leader)
+    const end = this.#failures[this.#leaders.length]
+    const fromSnapshot = this.#leaders.length % 2 === 1
+    const leader = new Leader({ shared, clock, ...this.#harnessOptions(), end, fromSnapshot })
+    this.#leaders.push(leader)
     leader.lead(this.#term)
-    this.#setting.joined?.(leader)
+    this.#setup.onElected?.(leader)
     return leader
   }
 
-  #look(): void {
+  #checkLeader(): void {
     const nowMs = this.clock.monotonicMs()
-    if (!this.#leader.leads) {
+    if (!this.#leader.isLeader) {
       this.#lostMs ??= nowMs
       if (nowMs - this.#lostMs >= ELECTION_MS) this.#elect(nowMs)
-    } else if (this.#returning !== undefined && nowMs >= this.#returning.atMs) this.#return(this.#returning.leader)
+    } else if (this.#returning !== undefined && nowMs >= this.#returning.atMs) this.#reelect(this.#returning.leader)
   }
 
   #elect(nowMs: number): void {
     const lost = this.#leader
     this.#lostMs = undefined
     this.#term++
-    this.#leader = this.#begin()
+    this.#leader = this.#startLeader()
     lost.follow()
-    const returnMs = this.#ends[this.#all.length - 2]?.returnMs
+    const returnMs = this.#failures[this.#leaders.length - 2]?.returnMs
     if (returnMs !== undefined) this.#returning = { leader: lost, atMs: nowMs + returnMs }
   }
 
-  #return(leader: Leader): void {
+  #reelect(leader: Leader): void {
     const other = this.#leader
-    other.lose('deposed', Infinity)
+    other.fail('deposed', Infinity)
     this.#returning = undefined
     this.#term++
     this.#leader = leader
     leader.lead(this.#term)
     other.follow()
-    this.#setting.joined?.(leader)
+    this.#setup.onElected?.(leader)
   }
 
   async #turn(): Promise<void> {

@@ -2,7 +2,7 @@
  * A real leader, apart from its log and disk, that fails at a chosen step. A step is any action that is externally
  * visible or waits: a read, a proposal, a commit, notifying the proposer, a request to a client, or a response.
  */
-import { refusal } from '../../../src/broker/common/errors.ts'
+import { brokerError } from '../../../src/broker/common/errors.ts'
 import type { Command, Proposals, Stored } from '../../../src/broker/common/ports.ts'
 import { DelaySchedule } from '../../../src/broker/schedule/delay-schedule.ts'
 import { isTimerRemoval } from '../../../src/broker/schedule/timer-removals.ts'
@@ -14,24 +14,24 @@ import { createHarness, type Harness, identity } from '../../gateway/remoting/bi
 import type { MemoryEntry } from '../../gateway/remoting/bindings/memory-log.ts'
 
 /** A `deposed` leader continues as a follower and keeps its in-memory state. */
-export type Way = 'crashes' | 'deposed'
+export type FailureKind = 'crashes' | 'deposed'
 
-export interface End {
+export interface Failure {
   /** The 1-based number of the step at which the leader fails, without taking it. */
   readonly step: number
   /** How many of its in-flight entries, from the first, have reached a majority at that point. */
   readonly kept: number
-  readonly way: Way
+  readonly kind: FailureKind
   /** A deposed leader is re-elected after its successor has led for this long. */
   readonly returnMs?: number
 }
 
 export interface Step {
-  readonly what: 'read' | 'propose' | 'commit' | 'notify' | 'request' | 'respond'
+  readonly action: 'read' | 'propose' | 'commit' | 'notify' | 'request' | 'respond'
   readonly inFlight: number
 }
 
-interface Flight {
+interface InFlightProposal {
   readonly entry: MemoryEntry
   readonly done: (error: Error | undefined, stored: readonly Stored[], result: unknown) => void
 }
@@ -41,7 +41,7 @@ export interface LeaderDeps {
   readonly shared: MemoryEntry[]
   readonly clock: ManualClock
   readonly options: Readonly<Record<string, boolean | number>>
-  readonly end: End | undefined
+  readonly end: Failure | undefined
   /** Starts from a snapshot plus the rest of the log, like a restarted node. */
   readonly fromSnapshot: boolean
 }
@@ -55,7 +55,7 @@ export class Leader implements Proposals {
   readonly checks: TransactionChecks
   readonly #deps: LeaderDeps
   readonly #closing: { close(): void }[]
-  #flights: Flight[] = []
+  #proposals: InFlightProposal[] = []
   #applied = 0
   #state: 'leader' | 'follower' | 'dead' = 'follower'
 
@@ -85,7 +85,7 @@ export class Leader implements Proposals {
     this.#closing = [timers, pop, this.delays, this.checks]
   }
 
-  get leads(): boolean {
+  get isLeader(): boolean {
     return this.#state === 'leader'
   }
 
@@ -100,27 +100,27 @@ export class Leader implements Proposals {
   }
 
   /** Records the next step. Returns false if the leader fails instead of taking it. */
-  step(what: Step['what']): boolean {
+  step(action: Step['action']): boolean {
     if (this.#state !== 'leader') return this.#state === 'follower'
-    this.steps.push({ what, inFlight: this.#flights.length })
-    const { end } = this.#deps
-    if (this.steps.length !== end?.step) return true
-    this.lose(end.way, end.kept)
+    this.steps.push({ action, inFlight: this.#proposals.length })
+    const { end: failure } = this.#deps
+    if (this.steps.length !== failure?.step) return true
+    this.fail(failure.kind, failure.kept)
     return false
   }
 
-  lose(way: Way, kept: number): void {
+  fail(kind: FailureKind, kept: number): void {
     this.harness.leadership.isReady = false
-    this.#state = way === 'crashes' ? 'dead' : 'follower'
-    this.#deps.shared.push(...this.#flights.slice(0, kept).map(({ entry }) => entry))
-    if (way === 'crashes') this.close()
+    this.#state = kind === 'crashes' ? 'dead' : 'follower'
+    this.#deps.shared.push(...this.#proposals.slice(0, kept).map(({ entry }) => entry))
+    if (kind === 'crashes') this.close()
   }
 
   /** Becomes a follower: applies committed entries and fails its remaining proposals with an unknown outcome. */
   follow(): void {
     this.catchUp()
-    for (const { done } of this.#flights.splice(0))
-      done(refusal('BROKER_OUTCOME_UNKNOWN', 'another node is the leader'), [], undefined)
+    for (const { done } of this.#proposals.splice(0))
+      done(brokerError('BROKER_OUTCOME_UNKNOWN', 'another node is the leader'), [], undefined)
   }
 
   catchUp(): void {
@@ -129,14 +129,14 @@ export class Leader implements Proposals {
       const entry = shared[this.#applied++]
       if (entry === undefined) throw new Error('the log has a gap')
       const { stored, result } = this.harness.log.apply(entry)
-      if (this.#flights[0]?.entry !== entry) continue
-      const [flight] = this.#flights.splice(0, 1)
+      if (this.#proposals[0]?.entry !== entry) continue
+      const [proposal] = this.#proposals.splice(0, 1)
       this.step('notify')
-      if (!this.#isDead) flight?.done(undefined, stored, result)
+      if (!this.#isDead) proposal?.done(undefined, stored, result)
     }
   }
 
-  refusalOf(): undefined {}
+  admissionError(): undefined {}
 
   records(
     drafts: readonly RecordDraft[],
@@ -158,22 +158,22 @@ export class Leader implements Proposals {
   }
 
   close(): void {
-    for (const one of this.#closing) one.close()
+    for (const service of this.#closing) service.close()
   }
 
-  #propose(command: Command | undefined, drafts: readonly RecordDraft[], done: Flight['done']): void {
+  #propose(command: Command | undefined, drafts: readonly RecordDraft[], done: InFlightProposal['done']): void {
     const { clock } = this.#deps
     if (!this.step('propose') && this.#isDead) return
-    if (!this.leads) return done(refusal('BROKER_NOT_LEADER', 'deposed'), [], undefined)
-    this.#flights.push({ entry: { command, drafts, timestampMs: clock.nowMs() }, done })
+    if (!this.isLeader) return done(brokerError('BROKER_NOT_LEADER', 'deposed'), [], undefined)
+    this.#proposals.push({ entry: { command, drafts, timestampMs: clock.nowMs() }, done })
     clock.after(COMMIT_MS, () => this.#commit())
   }
 
   #commit(): void {
-    if (!this.leads || !this.step('commit')) return
-    const [flight] = this.#flights
-    if (flight === undefined) throw new Error('a committed entry must be in flight')
-    this.#deps.shared.push(flight.entry)
+    if (!this.isLeader || !this.step('commit')) return
+    const [proposal] = this.#proposals
+    if (proposal === undefined) throw new Error('a committed entry must be in flight')
+    this.#deps.shared.push(proposal.entry)
     this.catchUp()
   }
 
@@ -190,7 +190,7 @@ export class Leader implements Proposals {
     this.#applied = Math.max(0, shared.length - 1)
     for (const entry of shared.slice(0, this.#applied)) {
       first.log.apply(entry)
-      for (const [name, table] of first.log.tables) keep(snapshots.get(name), table.takeChanges())
+      for (const [name, table] of first.log.tables) mergeChanges(snapshots.get(name), table.takeChanges())
       const isDerived = entry.command !== undefined && isTimerRemoval(entry.command)
       this.harness.log.apply({ ...entry, command: isDerived ? entry.command : undefined })
     }
@@ -199,7 +199,7 @@ export class Leader implements Proposals {
 }
 
 /** Applies changes like the table store does. */
-function keep(rows: Map<string, unknown> | undefined, changes: ReadonlyMap<string, unknown>): void {
+function mergeChanges(rows: Map<string, unknown> | undefined, changes: ReadonlyMap<string, unknown>): void {
   for (const [key, value] of changes) {
     if (value === undefined) rows?.delete(key)
     else rows?.set(key, structuredClone(value))

@@ -6,7 +6,7 @@ import { RequestCode } from '../../../src/remoting/codes.ts'
 import type { MemoryEntry } from '../../gateway/remoting/bindings/memory-log.ts'
 import type { TestReply } from '../../gateway/remoting/bindings/harness.ts'
 import { messagesEntry, topicEntry } from './expectations.ts'
-import { explore, losses, type Scenario } from './explore.ts'
+import { explore, failureModes, type Scenario } from './explore.ts'
 import type { Group } from './group.ts'
 
 const INVISIBLE_MS = 2_000
@@ -48,7 +48,7 @@ class Consumer {
   async pop(): Promise<Delivery[]> {
     const header = { consumerGroup: 'CG', topic: 'T', queueId: this.#isOrdered ? 0 : -1, maxMsgNums: 2 }
     const times = { invisibleTime: INVISIBLE_MS, pollTime: 0, bornTime: 0, initMode: 0 }
-    const reply = await this.#group.try(RequestCode.POP_MESSAGE, { ...header, ...times, order: this.#isOrdered })
+    const reply = await this.#group.tryRequest(RequestCode.POP_MESSAGE, { ...header, ...times, order: this.#isOrdered })
     if (reply?.code !== 0) return []
     const found = decodeRecords(reply.bytes).map((message) => this.#delivery(reply, message))
     this.deliveries.push(...found)
@@ -56,14 +56,16 @@ class Consumer {
   }
 
   async acknowledge(delivery: Delivery): Promise<void> {
-    expect((await this.#group.ask(RequestCode.ACK_MESSAGE, { consumerGroup: 'CG', ...delivery.receipt })).code).toBe(0)
+    expect(
+      (await this.#group.request(RequestCode.ACK_MESSAGE, { consumerGroup: 'CG', ...delivery.receipt })).code,
+    ).toBe(0)
     delivery.ackedMs = this.#group.clock.nowMs()
   }
 
-  async hideLonger(delivery: Delivery): Promise<void> {
+  async extendInvisibility(delivery: Delivery): Promise<void> {
     const { receipt } = delivery
-    const asked = { consumerGroup: 'CG', ...receipt, invisibleTime: LONGER_MS }
-    const { code } = await this.#group.ask(RequestCode.CHANGE_MESSAGE_INVISIBLETIME, asked)
+    const header = { consumerGroup: 'CG', ...receipt, invisibleTime: LONGER_MS }
+    const { code } = await this.#group.request(RequestCode.CHANGE_MESSAGE_INVISIBLETIME, header)
     expect(code).toBe(0)
     // A retry after a lost response succeeds without changing anything.
     delivery.visibleMs = delivery.atMs + LONGER_MS
@@ -114,7 +116,7 @@ const texts = ['acked', 'extended', 'ignored', 'ignored too']
  */
 const popped = (isV2: boolean): Scenario<Consumer> => ({
   options: { enableRetryTopicV2: isV2 },
-  prepared: [topicEntry('T'), groupEntry, topicEntry(popRetryTopic('T', 'CG', isV2)), messagesEntry('T', texts)],
+  initialEntries: [topicEntry('T'), groupEntry, topicEntry(popRetryTopic('T', 'CG', isV2)), messagesEntry('T', texts)],
   async run(group) {
     const consumer = new Consumer(group, false)
     const touched = new Set<string>()
@@ -124,7 +126,7 @@ const popped = (isV2: boolean): Scenario<Consumer> => ({
         const isNew = !touched.has(delivery.text)
         touched.add(delivery.text)
         if (delivery.text === 'acked' || !isNew) await consumer.acknowledge(delivery)
-        else if (delivery.text === 'extended') await consumer.hideLonger(delivery)
+        else if (delivery.text === 'extended') await consumer.extendInvisibility(delivery)
       }
     }
     return consumer
@@ -134,26 +136,26 @@ const popped = (isV2: boolean): Scenario<Consumer> => ({
     expectLeases(deliveries, texts)
     expect([...checkpoints.all()]).toEqual([])
     // Each message is redelivered once per missed acknowledgement.
-    const again = log
+    const retries = log
       .messages(popRetryTopic('T', 'CG', isV2), 0)
       .map(({ body, reconsumeTimes }) => `${body.toString()} ${reconsumeTimes}`)
-    expect(again.length).toBeGreaterThan(0)
-    expect(new Set(again).size, again.join()).toBe(again.length)
+    expect(retries.length).toBeGreaterThan(0)
+    expect(new Set(retries).size, retries.join()).toBe(retries.length)
     expect(log.messages(popRetryTopic('T', 'CG', !isV2), 0)).toEqual([])
   },
 })
 
 /** Pops two messages at a time in order and acknowledges them one by one, skipping one acknowledgement once. */
 const inOrder: Scenario<Consumer> = {
-  prepared: [topicEntry('T'), groupEntry, messagesEntry('T', texts)],
+  initialEntries: [topicEntry('T'), groupEntry, messagesEntry('T', texts)],
   async run(group) {
     const consumer = new Consumer(group, true)
-    let wasLeft = false
+    let wasSkipped = false
     for (let passed = 0; passed < 12_000; passed += 250) {
       await group.wait(250, 125)
       for (const delivery of await consumer.pop()) {
         await group.wait(50)
-        if (delivery.text === 'extended' && !wasLeft) wasLeft = true
+        if (delivery.text === 'extended' && !wasSkipped) wasSkipped = true
         else await consumer.acknowledge(delivery)
       }
     }
@@ -167,19 +169,19 @@ const inOrder: Scenario<Consumer> = {
   },
 }
 
-describe.each(losses)('when %s between any two steps', (how) => {
+describe.each(failureModes)('when %s between any two steps', (mode) => {
   describe.each([
     ['V1', false],
     ['V2', true],
   ])('with retry topics %s', (_version, isV2) => {
     test('an acknowledged message is never redelivered, and any other is redelivered once after its invisible time', async () => {
-      const { steps } = await explore(popped(isV2), how)
+      const { steps } = await explore(popped(isV2), mode)
       expect(steps.length).toBeGreaterThan(60)
     })
   })
 
   test('an ordered pop preserves order and returns nothing while earlier messages are unacknowledged', async () => {
-    const { steps } = await explore(inOrder, how)
+    const { steps } = await explore(inOrder, mode)
     expect(steps.length).toBeGreaterThan(60)
   })
 })

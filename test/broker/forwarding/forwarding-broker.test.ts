@@ -2,20 +2,20 @@ import { pack } from 'msgpackr'
 import { expect, test } from 'vitest'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { ForwardedSession } from '../../../src/broker/api/context.ts'
-import type { ServiceAnswer } from '../../../src/broker/peers/peer-link.ts'
+import type { ServiceResponse } from '../../../src/broker/peers/peer-link.ts'
 import { LeaderLocator } from '../../../src/broker/cluster/leader-locator.ts'
 import { Forwarder } from '../../../src/broker/forwarding/forwarder.ts'
 import { ForwardingBroker } from '../../../src/broker/forwarding/forwarding-broker.ts'
 import type { OperationName, RequestOf } from '../../../src/broker/api/operations.ts'
 import { callAsync } from '../../../src/broker/api/broker-api.ts'
-import { refusal } from '../../../src/broker/common/errors.ts'
+import { brokerError } from '../../../src/broker/common/errors.ts'
 
 const context = { principal: { username: 'app' }, session: new ForwardedSession('10.0.0.1', 1) }
 const message = { topic: 'T', queueId: 0, body: Buffer.from('a'), bornMs: 1 }
 const queue = { topic: 'T', queueId: 0 }
 
 /** Node n0 in a group led by n1. `respond` simulates the leader. */
-function follower(respond: (attempt: number) => Error | ServiceAnswer) {
+function follower(respond: (attempt: number) => Error | ServiceResponse) {
   const clock = new ManualClock()
   const locator = new LeaderLocator({ ownId: 'n0', clock, maxWaiting: 10 })
   locator.learn('n1', { role: 'leader', leader: 'n1', term: 1 })
@@ -46,8 +46,8 @@ function follower(respond: (attempt: number) => Error | ServiceAnswer) {
 }
 
 const peerError = (code: string): Error => Object.assign(new Error(code), { code })
-const bounds: ServiceAnswer = { meta: {}, payload: pack({ min: 0, max: 7 }) }
-const notLeader: ServiceAnswer = {
+const bounds: ServiceResponse = { meta: {}, payload: pack({ min: 0, max: 7 }) }
+const notLeader: ServiceResponse = {
   meta: { error: { code: 'BROKER_NOT_LEADER', message: '' } },
   payload: Buffer.alloc(0),
 }
@@ -88,6 +88,8 @@ test('an operation that concerns this node fails as busy during recovery', async
 test('an operation is forwarded if this node loses leadership before executing it', async () => {
   const { broker, leadership, call } = follower(() => bounds)
   leadership.isReady = true
-  broker.open({ call: (_operation, _context, _request, done) => done(refusal('BROKER_NOT_LEADER', 'stepped down')) })
+  broker.open({
+    call: (_operation, _context, _request, done) => done(brokerError('BROKER_NOT_LEADER', 'stepped down')),
+  })
   expect(await call('getQueueBounds', queue)).toEqual({ min: 0, max: 7 })
 })

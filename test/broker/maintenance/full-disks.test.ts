@@ -1,121 +1,121 @@
 import { expect, test } from 'vitest'
-import { begin, used } from './retention-world.ts'
+import { setup, used } from './retention-fixture.ts'
 
 test('releases the space reserve only if a full disk is blocking segment deletion', async () => {
-  const { world, disks, table, pass } = begin()
-  await pass()
-  expect(world.reserve).toBe('reserved')
+  const { state, disks, table, advance } = setup()
+  await advance()
+  expect(state.reserve).toBe('reserved')
   // Writes fail because of a quota, but the disk is not full, so no segment would be deleted.
-  world.isDiskFull = true
-  await pass()
-  expect(world.reserve).toBe('reserved')
+  state.isDiskFull = true
+  await advance()
+  expect(state.reserve).toBe('reserved')
   disks.log = used(100)
-  await pass(1000)
-  expect(world.reserve).toBe('released')
+  await advance(1000)
+  expect(state.reserve).toBe('released')
   // The log has no pending write, but deleting its first segments needs one.
-  Object.assign(world, { isDiskFull: false, reserve: 'reserved' })
-  world.failure = Object.assign(new Error('no space left on device'), { code: 'ENOSPC' })
+  Object.assign(state, { isDiskFull: false, reserve: 'reserved' })
+  state.failure = Object.assign(new Error('no space left on device'), { code: 'ENOSPC' })
   table.offset = 200
-  await pass()
-  await pass(1000)
-  expect(world.reserve).toBe('released')
-  world.failure = undefined
-  await pass(1000)
-  expect(world.log).toBe(200)
+  await advance()
+  await advance(1000)
+  expect(state.reserve).toBe('released')
+  state.failure = undefined
+  await advance(1000)
+  expect(state.log).toBe(200)
 })
 
 test('keeps the reserve on the log disk if only the separate data disk is full', async () => {
-  const { world, disks, table, pass } = begin()
-  await pass()
+  const { state, disks, table, advance } = setup()
+  await advance()
   table.offset = 200
   disks.data = used(100)
-  world.failure = Object.assign(new Error('no space left on device'), { code: 'ENOSPC' })
-  await pass()
-  await pass(1000)
-  expect(world.reserve).toBe('reserved')
+  state.failure = Object.assign(new Error('no space left on device'), { code: 'ENOSPC' })
+  await advance()
+  await advance(1000)
+  expect(state.reserve).toBe('reserved')
 })
 
 test('a follower with a full disk deletes up to the leader’s log start without having the entry that moved it', async () => {
-  const { world, leadership, disks, table, pass } = begin()
+  const { state, leadership, disks, table, advance } = setup()
   leadership.isReady = false
   disks.log = used(50)
-  world.isDiskFull = true
-  world.told = 250
-  await pass(1000)
-  await pass(1000)
-  expect([world.reserve, world.store, world.log]).toEqual(['released', 200, 200])
+  state.isDiskFull = true
+  state.leaderLogStart = 250
+  await advance(1000)
+  await advance(1000)
+  expect([state.reserve, state.store, state.log]).toEqual(['released', 200, 200])
   // The node's whole log precedes the group's start. It needs a snapshot, for which there is now space.
-  world.told = 5000
-  await pass(1000)
-  await pass(1000)
-  expect([world.log, table.offset]).toEqual([300, 0])
+  state.leaderLogStart = 5000
+  await advance(1000)
+  await advance(1000)
+  expect([state.log, table.offset]).toEqual([300, 0])
 })
 
 test('restores the reserve once there is space, even with a single segment', async () => {
-  const { world, segments, pass } = begin()
-  world.reserve = 'released'
+  const { state, segments, advance } = setup()
+  state.reserve = 'released'
   segments.splice(0, 3)
-  await pass(1000)
-  expect(world.reserve).toBe('reserved')
+  await advance(1000)
+  expect(state.reserve).toBe('reserved')
 })
 
 test('retries creating the reserve after EMFILE', async () => {
-  const { world, fatals, pass } = begin()
-  world.reserveFailure = Object.assign(new Error('too many open files'), { code: 'EMFILE' })
-  await pass(1000)
+  const { state, fatals, advance } = setup()
+  state.reserveFailure = Object.assign(new Error('too many open files'), { code: 'EMFILE' })
+  await advance(1000)
   expect(fatals).toEqual([])
-  world.reserveFailure = undefined
-  await pass(1000)
-  expect(world.reserve).toBe('reserved')
+  state.reserveFailure = undefined
+  await advance(1000)
+  expect(state.reserve).toBe('reserved')
 })
 
 test('waits only 30 seconds for a lagging member when disks are nearly full', async () => {
-  const { disks, proposed, pass } = begin({ held: 15 })
+  const { disks, proposed, advance } = setup({ followerMatch: 15 })
   disks.log = used(93)
-  for (let i = 0; i < 4; i++) await pass()
+  for (let i = 0; i < 4; i++) await advance()
   expect(proposed.map(({ args }) => args)).toEqual([[100], [100], [100], [300]])
 })
 
 test('rejects sends while only the headroom for deleting segments remains', async () => {
-  const { world, disks, service, pass } = begin({ voters: ['n0'] })
+  const { state, disks, service, advance } = setup({ voters: ['n0'] })
   const mb = 1_000_000
   disks.log = { totalBytes: 1000 * mb, freeBytes: 120 * mb }
-  await pass()
-  expect(service.refusesSends).toBe(false)
-  world.written = 111 * mb
-  expect(service.refusesSends).toBe(false)
-  world.written = 112 * mb
-  expect(service.refusesSends).toBe(true)
+  await advance()
+  expect(service.rejectsSends).toBe(false)
+  state.written = 111 * mb
+  expect(service.rejectsSends).toBe(false)
+  state.written = 112 * mb
+  expect(service.rejectsSends).toBe(true)
   disks.log = { totalBytes: 1000 * mb, freeBytes: 400 * mb }
-  await pass(1000)
-  expect(service.refusesSends).toBe(false)
+  await advance(1000)
+  expect(service.rejectsSends).toBe(false)
 })
 
 test('rejects sends earlier if the oldest segment has pending messages to rewrite', async () => {
-  const { world, segments, disks, service, pass } = begin({ voters: ['n0'] })
+  const { state, segments, disks, service, advance } = setup({ voters: ['n0'] })
   const mb = 1_000_000
   const ends = [40, 80, 120, 160].map((end) => end * mb)
   segments.forEach((segment, at) => {
     segments[at] = { ...segment, startOffset: ends[at - 1] ?? 0, endOffset: ends[at] ?? 0 }
   })
   disks.log = { totalBytes: 1000 * mb, freeBytes: 120 * mb }
-  for (const isWaitedFor of [false, true]) {
-    Object.assign(world, { isWaitedFor, written: 0 })
-    await pass()
-    world.written = 60 * mb
-    expect(service.refusesSends).toBe(isWaitedFor)
+  for (const hasPending of [false, true]) {
+    Object.assign(state, { hasPending, written: 0 })
+    await advance()
+    state.written = 60 * mb
+    expect(service.rejectsSends).toBe(hasPending)
   }
 })
 
 test('keeps the reserve on a full disk until the log start moves, if the group can write without this node', async () => {
-  const { world, leadership, disks, pass } = begin()
-  await pass()
+  const { state, leadership, disks, advance } = setup()
+  await advance()
   leadership.isReady = false
-  Object.assign(world, { isDiskFull: true, isSpared: true })
+  Object.assign(state, { isDiskFull: true, isSpared: true })
   disks.log = used(100)
-  await pass(1000)
-  expect(world.reserve).toBe('reserved')
-  world.told = 200
-  await pass(1000)
-  expect([world.reserve, world.log]).toEqual(['released', 200])
+  await advance(1000)
+  expect(state.reserve).toBe('reserved')
+  state.leaderLogStart = 200
+  await advance(1000)
+  expect([state.reserve, state.log]).toEqual(['released', 200])
 })

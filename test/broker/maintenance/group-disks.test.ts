@@ -1,5 +1,10 @@
 import { expect, test } from 'vitest'
-import { canSpare, type NodeDisks, roomForLog, settled } from '../../../src/broker/maintenance/group-disks.ts'
+import {
+  canSpare,
+  type NodeDisks,
+  availableForLog,
+  afterDeletion,
+} from '../../../src/broker/maintenance/group-disks.ts'
 
 const MB = 1_000_000
 const disks = (freeBytes: number, totalBytes = 1000 * MB): NodeDisks => {
@@ -13,8 +18,8 @@ const follower = {
   filled: true,
   lagEntries: 0,
   lastContactMs: 0,
-  isLost: false,
-  isDiskGood: true,
+  isDisconnected: false,
+  isHealthy: true,
 } as const
 
 /** n0 leads three voters. `others` are the disk reports it received. */
@@ -37,12 +42,12 @@ test('a group can write without a full follower only if a quorum of other member
 })
 
 test('the space available to the log is that of a quorum, and unlimited on a file system without a size', () => {
-  const kept = (): number => 10 * MB
-  expect(roomForLog(group({ n1: disks(0), n2: disks(50 * MB) }), kept)).toBe(40 * MB)
-  expect(roomForLog(group({ n1: disks(0), n2: disks(0, 0) }), kept)).toBe(490 * MB)
+  const reserved = (): number => 10 * MB
+  expect(availableForLog(group({ n1: disks(0), n2: disks(50 * MB) }), reserved)).toBe(40 * MB)
+  expect(availableForLog(group({ n1: disks(0), n2: disks(0, 0) }), reserved)).toBe(490 * MB)
 })
 
 test('counts segments that are about to be deleted as free space', () => {
-  const { log } = settled({ ...disks(5), startOffset: 100 }, 140)
-  expect([log.freeBytes, settled(disks(5), 0).log.freeBytes]).toEqual([45, 5])
+  const { log } = afterDeletion({ ...disks(5), startOffset: 100 }, 140)
+  expect([log.freeBytes, afterDeletion(disks(5), 0).log.freeBytes]).toEqual([45, 5])
 })

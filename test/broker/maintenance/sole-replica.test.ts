@@ -2,25 +2,32 @@ import { expect, test } from 'vitest'
 import { isOnlyCopy } from '../../../src/broker/maintenance/sole-replica.ts'
 import type { FollowerStatus } from '../../../src/raft/core/status.ts'
 
-const rotten = [{ first: 50 }, { first: 90 }]
+const corrupt = [{ first: 50 }, { first: 90 }]
 
 function learnerAt(match: number, lastContactMs = 100): Readonly<Record<string, FollowerStatus>> {
-  const rest = { next: 0, state: 'probe', filled: false, lagEntries: 0, isLost: false, isDiskGood: true } as const
+  const rest = {
+    next: 0,
+    state: 'probe',
+    filled: false,
+    lagEntries: 0,
+    isDisconnected: false,
+    isHealthy: true,
+  } as const
   return { n1: { match, lastContactMs, ...rest } }
 }
 
-const isAlone = (progress: Readonly<Record<string, FollowerStatus>>, voters = ['n0'], peers = ['n1']): boolean =>
-  isOnlyCopy({ id: 'n0', members: { voters, outgoing: [], learners: ['n1'] }, progress }, peers, rotten)
+const hasOnlyCopy = (progress: Readonly<Record<string, FollowerStatus>>, voters = ['n0'], peers = ['n1']): boolean =>
+  isOnlyCopy({ id: 'n0', members: { voters, outgoing: [], learners: ['n1'] }, progress }, peers, corrupt)
 
 test('a node has the only copy if it has no peers, or only learners that have not reached the corrupt entry', () => {
-  expect(isAlone({}, ['n0'], [])).toBe(true)
-  expect(isAlone(learnerAt(49))).toBe(true)
+  expect(hasOnlyCopy({}, ['n0'], [])).toBe(true)
+  expect(hasOnlyCopy(learnerAt(49))).toBe(true)
 })
 
 test('a node does not have the only copy if another member has, or may have, the corrupt entry', () => {
-  expect(isAlone(learnerAt(50))).toBe(false)
+  expect(hasOnlyCopy(learnerAt(50))).toBe(false)
   // An unreachable slave, and one that has never responded.
-  expect(isAlone(learnerAt(0, 60_000))).toBe(false)
-  expect(isAlone({})).toBe(false)
-  expect(isAlone(learnerAt(49), ['n0', 'n1'])).toBe(false)
+  expect(hasOnlyCopy(learnerAt(0, 60_000))).toBe(false)
+  expect(hasOnlyCopy({})).toBe(false)
+  expect(hasOnlyCopy(learnerAt(49), ['n0', 'n1'])).toBe(false)
 })

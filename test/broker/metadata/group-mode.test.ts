@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { asksForFlush, changesFlush } from '../../../src/broker/replication/flush-changes.ts'
+import { requiresSyncFlush, changesFlush } from '../../../src/broker/replication/flush-changes.ts'
 import { GroupMode, modeCommands } from '../../../src/broker/metadata/group-mode.ts'
 import { ModeSwitch } from '../../../src/broker/cluster/mode-switch.ts'
 import type { Command } from '../../../src/broker/common/ports.ts'
@@ -49,15 +49,15 @@ describe('GroupMode', () => {
     ['an early-acknowledgement announcement', lossCommands.early({ term: 3, maxBytes: 9 }), true, true],
     ['a loss declaration', lossCommands.open({ term: 3, maxBytes: 9, inDoubt: false }), false, false],
     ['a topic command', { table: 'topics', op: 'set', args: ['sync'] }, false, false],
-  ])('classifies the flush requirement of %s (case %#)', (_what, command, asks, changes) => {
-    expect([asksForFlush(command), changesFlush(command)]).toEqual([asks, changes])
+  ])('classifies the flush requirement of %s (case %#)', (_name, command, requiresSync, changes) => {
+    expect([requiresSyncFlush(command), changesFlush(command)]).toEqual([requiresSync, changes])
   })
 })
 
 interface Setup {
   readonly clock: ManualClock
   /** One command is rejected per element. */
-  readonly refusals: string[]
+  readonly rejections: string[]
   readonly table: GroupMode
   readonly demands: string[]
   readonly warnings: string[]
@@ -68,7 +68,7 @@ interface Setup {
 function setup(file: ConstructorParameters<typeof ModeSwitch>[0]['file'] = {}, flushWhenPeerDown = true): Setup {
   const table = new GroupMode()
   const demands: string[] = []
-  const refusals: string[] = []
+  const rejections: string[] = []
   const warnings: string[] = []
   const leadership = { isReady: true }
   const clock = new ManualClock()
@@ -76,10 +76,10 @@ function setup(file: ConstructorParameters<typeof ModeSwitch>[0]['file'] = {}, f
   const modeSwitch = new ModeSwitch({
     table,
     leadership,
-    replica: { demand: (demand) => demands.push(demand) },
+    replica: { setFlushPolicy: (demand) => demands.push(demand) },
     proposals: {
       command: (command) => {
-        if (refusals.splice(0, 1).length > 0) return Promise.reject(new Error('not supported by all nodes'))
+        if (rejections.splice(0, 1).length > 0) return Promise.reject(new Error('not supported by all nodes'))
         apply(table, command)
         return Promise.resolve(undefined)
       },
@@ -90,7 +90,7 @@ function setup(file: ConstructorParameters<typeof ModeSwitch>[0]['file'] = {}, f
     clock,
     log,
   })
-  return { clock, refusals, table, demands, warnings, leadership, modeSwitch }
+  return { clock, rejections, table, demands, warnings, leadership, modeSwitch }
 }
 
 describe('ModeSwitch', () => {
@@ -136,8 +136,8 @@ describe('ModeSwitch', () => {
   })
 
   test('a leader initializes the mode from its configuration, and retries while the command is rejected', async () => {
-    const { clock, table, demands, modeSwitch, refusals } = setup()
-    refusals.push('once')
+    const { clock, table, demands, modeSwitch, rejections } = setup()
+    rejections.push('once')
     modeSwitch.settle()
     modeSwitch.settle()
     for (let round = 0; round < 4; round++) await Promise.resolve()

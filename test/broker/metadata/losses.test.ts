@@ -9,11 +9,11 @@ function apply(table: Losses, ...commands: readonly Command[]): void {
 type Found = NonNullable<Loss['found']>
 
 function foundBy(...reports: Found['reports']): Found {
-  const sum = (of: 'messages' | 'bytes'): number => reports.reduce((all, report) => all + report[of], 0)
+  const sum = (field: 'messages' | 'bytes'): number => reports.reduce((all, report) => all + report[field], 0)
   return { messages: sum('messages'), bytes: sum('bytes'), reports }
 }
 
-const none = { node: 'n0', messages: 0, bytes: 0 }
+const lossless = { node: 'n0', messages: 0, bytes: 0 }
 
 describe('Losses', () => {
   test('an election declares an upper bound, and the former leader’s report gives the actual loss', () => {
@@ -31,7 +31,7 @@ describe('Losses', () => {
     apply(table, lossCommands.open({ term: 5, maxBytes: 100, inDoubt: true }))
     apply(table, lossCommands.open({ term: 8, maxBytes: 100, inDoubt: false }))
     expect(table.lastTerm).toBe(8)
-    apply(table, lossCommands.seen(7, none))
+    apply(table, lossCommands.seen(7, lossless))
     expect(table.lastTerm).toBe(5)
     apply(table, lossCommands.open({ term: 11, maxBytes: 100, inDoubt: false }))
     apply(table, lossCommands.seen(10, { node: 'n0', messages: 1, bytes: 7 }))
@@ -41,7 +41,7 @@ describe('Losses', () => {
   test('a report applies only to the election that followed its term', () => {
     const table = new Losses()
     for (const term of [5, 8, 11]) apply(table, lossCommands.open({ term, maxBytes: 100, inDoubt: false }))
-    apply(table, lossCommands.seen(7, none))
+    apply(table, lossCommands.seen(7, lossless))
     expect(table.all.map(({ term, found }) => [term, found !== undefined])).toEqual([
       [5, false],
       [8, true],
@@ -51,7 +51,7 @@ describe('Losses', () => {
 
   test('reports cannot clear a loss from incomplete logs, and an undeclared loss still gets a row', () => {
     const table = new Losses()
-    apply(table, lossCommands.open({ term: 5, maxBytes: 100, inDoubt: true }), lossCommands.seen(4, none))
+    apply(table, lossCommands.open({ term: 5, maxBytes: 100, inDoubt: true }), lossCommands.seen(4, lossless))
     expect(table.all).toEqual([{ term: 5, maxBytes: 100, inDoubt: true, found: undefined }])
     apply(table, lossCommands.seen(6, { node: 'n1', messages: 1, bytes: 7 }))
     expect(table.all.at(-1)).toEqual({
@@ -64,9 +64,9 @@ describe('Losses', () => {
 
   test('unrecoverable bytes count as a loss, add to the bound and survive a restart', () => {
     const table = new Losses()
-    const rotten = { node: 'n1', messages: 0, bytes: 0, rottenBytes: 40 }
-    apply(table, lossCommands.seen(6, rotten))
-    const found = { messages: 0, bytes: 0, rottenBytes: 40, reports: [{ term: 6, ...rotten }] }
+    const unrecoverable = { node: 'n1', messages: 0, bytes: 0, rottenBytes: 40 }
+    apply(table, lossCommands.seen(6, unrecoverable))
+    const found = { messages: 0, bytes: 0, rottenBytes: 40, reports: [{ term: 6, ...unrecoverable }] }
     expect(table.all).toEqual([{ term: 7, maxBytes: 40, inDoubt: false, found }])
     // A later declaration sets the row's bound.
     apply(table, lossCommands.open({ term: 7, maxBytes: 100, inDoubt: false }))
@@ -86,12 +86,12 @@ describe('Losses', () => {
 
   test('combines the reports of several former leaders for one election, ignoring duplicates', () => {
     const table = new Losses()
-    apply(table, lossCommands.open({ term: 8, maxBytes: 100, inDoubt: false }), lossCommands.seen(3, none))
+    apply(table, lossCommands.open({ term: 8, maxBytes: 100, inDoubt: false }), lossCommands.seen(3, lossless))
     const [one, two] = [
       { node: 'n1', messages: 1, bytes: 7 },
       { node: 'n2', messages: 10, bytes: 70 },
     ]
-    apply(table, lossCommands.seen(7, two), lossCommands.seen(7, two), lossCommands.seen(6, none))
+    apply(table, lossCommands.seen(7, two), lossCommands.seen(7, two), lossCommands.seen(6, lossless))
     expect(table.all).toEqual([{ term: 8, maxBytes: 100, inDoubt: false, found: foundBy({ term: 7, ...two }) }])
     apply(table, lossCommands.seen(6, one), lossCommands.seen(6, one), lossCommands.seen(7, two))
     const found = foundBy({ term: 7, ...two }, { term: 6, ...one })
@@ -141,14 +141,14 @@ describe('Losses', () => {
 
   test('a lossless report applies only to the next election', () => {
     const table = new Losses()
-    apply(table, lossCommands.open({ term: 4, maxBytes: 100, inDoubt: false }), lossCommands.seen(3, none))
-    apply(table, lossCommands.open({ term: 8, maxBytes: 100, inDoubt: false }), lossCommands.seen(3, none))
+    apply(table, lossCommands.open({ term: 4, maxBytes: 100, inDoubt: false }), lossCommands.seen(3, lossless))
+    apply(table, lossCommands.open({ term: 8, maxBytes: 100, inDoubt: false }), lossCommands.seen(3, lossless))
     expect(table.all.map(({ found }) => found !== undefined)).toEqual([true, false])
   })
 
   test('tracks an early-acknowledging term until the next election is declared or its leader reports', () => {
     const table = new Losses()
-    apply(table, lossCommands.early({ term: 4, maxBytes: 70 }), lossCommands.seen(3, none))
+    apply(table, lossCommands.early({ term: 4, maxBytes: 70 }), lossCommands.seen(3, lossless))
     expect(table.early.term).toBe(4)
     const copy = new Losses()
     copy.load(table.takeChanges())
@@ -158,7 +158,7 @@ describe('Losses', () => {
       0,
       ['early', undefined],
     ])
-    apply(copy, lossCommands.seen(4, none))
+    apply(copy, lossCommands.seen(4, lossless))
     expect([copy.early.term, copy.all]).toEqual([0, []])
   })
 

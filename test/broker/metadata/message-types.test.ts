@@ -17,14 +17,14 @@ function withType(type: string | undefined): Harness {
   return harness
 }
 
-async function taken(harness: Harness): Promise<string[]> {
-  const kept: string[] = []
+async function acceptedKinds(harness: Harness): Promise<string[]> {
+  const accepted: string[] = []
   for (const [kind, properties] of Object.entries(kinds)) {
     const { code, remark } = await harness.ask(10, sendHeader('T', { properties }), 'x')
-    if (code === 0) kept.push(kind)
+    if (code === 0) accepted.push(kind)
     else expect([code, remark]).toEqual([13, expect.stringContaining(`but actual type is ${kind}`)])
   }
-  return kept
+  return accepted
 }
 
 describe('a topic', () => {
@@ -37,30 +37,30 @@ describe('a topic', () => {
     ['UNSPECIFIED', Object.keys(kinds)],
     [undefined, Object.keys(kinds)],
   ])('with message.type %s accepts only matching messages when types are checked', async (type, expected) => {
-    expect(await taken(withType(type))).toEqual(expected)
+    expect(await acceptedKinds(withType(type))).toEqual(expected)
   })
 
   test('checks a batch by the type in its header, as the proxy does', async () => {
     const body = encodeBatch([{ flag: 0, body: Buffer.from('x'), properties: kinds['FIFO'] ?? '' }])
-    const asked = async (type: string, properties: string): Promise<number> =>
+    const request = async (type: string, properties: string): Promise<number> =>
       (await withType(type).ask(10, sendHeader('T', { properties, batch: true }), body)).code
-    expect(await asked('NORMAL', '')).toBe(0)
-    expect(await asked('NORMAL', kinds['FIFO'] ?? '')).toBe(13)
-    expect(await asked('DELAY', '')).toBe(13)
+    expect(await request('NORMAL', '')).toBe(0)
+    expect(await request('NORMAL', kinds['FIFO'] ?? '')).toBe(13)
+    expect(await request('DELAY', '')).toBe(13)
   })
 
   test('accepts every type when the check is off', async () => {
     const harness = withType('NORMAL')
     harness.options.enableTopicMessageTypeCheck = false
-    expect(await taken(harness)).toEqual(Object.keys(kinds))
+    expect(await acceptedKinds(harness)).toEqual(Object.keys(kinds))
   })
 
   test('can be MIXED only with enableMixedMessageType', async () => {
     const harness = createHarness()
     const header = { topic: 'M', defaultTopic: 'TBW102', readQueueNums: 1, writeQueueNums: 1, perm: 6, order: false }
-    const asked = { ...header, topicFilterType: 'SINGLE_TAG', attributes: '+message.type=MIXED' }
-    expect((await harness.ask(17, asked)).code).toBe(29)
+    const request = { ...header, topicFilterType: 'SINGLE_TAG', attributes: '+message.type=MIXED' }
+    expect((await harness.ask(17, request)).code).toBe(29)
     harness.options.enableMixedMessageType = true
-    expect((await harness.ask(17, asked)).code).toBe(0)
+    expect((await harness.ask(17, request)).code).toBe(0)
   })
 })

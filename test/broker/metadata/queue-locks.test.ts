@@ -6,7 +6,7 @@ const HOUR_MS = 3_600_000
 const queue = { topic: 'T', queueId: 0 }
 
 /** The lock table of a new leader that inherited a lock. */
-function found(): { locks: QueueLocks; clock: ManualClock } {
+function setup(): { locks: QueueLocks; clock: ManualClock } {
   const clock = new ManualClock()
   const locks: QueueLocks = new QueueLocks({
     proposals: { commandWithRecords: async ({ op, args }) => locks.apply(op, args) ?? [] },
@@ -19,14 +19,14 @@ function found(): { locks: QueueLocks; clock: ManualClock } {
 }
 
 test('an inherited lock expires a minute after the election, regardless of when it is requested', async () => {
-  const { locks, clock } = found()
+  const { locks, clock } = setup()
   expect(await locks.lock('CG', 'new', [queue])).toEqual([])
   clock.advance(HOUR_MS)
   expect(await locks.lock('CG', 'new', [queue])).toEqual([queue])
 })
 
 test('a group counts as locked only after a member acquires or renews a lock on this leader', async () => {
-  const { locks } = found()
+  const { locks } = setup()
   expect(locks.isGroupLocked('CG')).toBe(false)
   await locks.lock('CG', 'gone', [queue])
   expect(locks.isGroupLocked('CG')).toBe(true)

@@ -45,7 +45,7 @@ class Replica {
     table.apply(command.op, args, { timestampMs })
   }
 
-  writeDown(): void {
+  saveSnapshot(): void {
     for (const table of this.tables) {
       const rows = this.snapshot.get(table.name) ?? new Map<string, unknown>()
       this.snapshot.set(table.name, rows)
@@ -116,26 +116,26 @@ describe('the replicated tables', () => {
     'are equal on replicas that applied the same commands',
     (commands) => {
       const [first, second] = [new Replica(), new Replica()]
-      commands.forEach((one, at) => first.apply(one, at))
-      commands.forEach((one, at) => second.apply(one, at))
+      commands.forEach((next, at) => first.apply(next, at))
+      commands.forEach((next, at) => second.apply(next, at))
       expect(first.digests()).toEqual(second.digests())
     },
   )
 
   test.prop([fc.array(command, { maxLength: 40 }), fc.array(fc.nat(40)), fc.array(command, { maxLength: 10 })])(
     'are restored exactly from incremental snapshots',
-    (commands, writeDowns, more) => {
+    (commands, snapshotPoints, more) => {
       const replica = new Replica()
-      commands.forEach((one, at) => {
-        replica.apply(one, at)
-        if (writeDowns.includes(at)) replica.writeDown()
+      commands.forEach((next, at) => {
+        replica.apply(next, at)
+        if (snapshotPoints.includes(at)) replica.saveSnapshot()
       })
-      replica.writeDown()
+      replica.saveSnapshot()
       const loaded = Replica.from(replica.snapshot)
       expect(loaded.digests()).toEqual(replica.digests())
-      more.forEach((one) => {
-        replica.apply(one, 1_000)
-        loaded.apply(one, 1_000)
+      more.forEach((next) => {
+        replica.apply(next, 1_000)
+        loaded.apply(next, 1_000)
       })
       expect(loaded.digests()).toEqual(replica.digests())
     },
@@ -145,7 +145,7 @@ describe('the replicated tables', () => {
     'return their rows in key order, in the format that `load` accepts',
     (commands) => {
       const replica = new Replica()
-      commands.forEach((one, at) => replica.apply(one, at))
+      commands.forEach((next, at) => replica.apply(next, at))
       for (const table of replica.tables) {
         const keys = [...table.rows()].map(([key]) => key)
         expect(keys).toEqual([...keys].sort())

@@ -15,11 +15,11 @@ import { silentLog } from '../../../src/lib/log.ts'
 import { systemRandom } from '../../../src/lib/prng.ts'
 import { nodeSockets } from '../../../src/net/sockets.ts'
 import { pem, tlsProperties } from '../../support/certificates.ts'
-import { StandingClock } from '../../support/standing-clock.ts'
+import { FrozenClock } from '../../support/frozen-clock.ts'
 import { until } from '../../support/until.ts'
 
 const host = '127.0.0.1'
-const lack = (): Promise<undefined> => Promise.resolve(undefined)
+const notReadyReason = (): Promise<undefined> => Promise.resolve(undefined)
 const disk = { totalBytes: 4, freeBytes: 1 }
 const runtime = {
   bootTimestampMs: 0,
@@ -67,8 +67,8 @@ async function render(...args: Parameters<typeof exposition>): Promise<string[]>
 
 async function serverOf(deps: Partial<MetricsServerDeps>): Promise<MetricsServer & { readonly port: number }> {
   const [port = 0] = deps.port === undefined ? await unusedPorts(1, systemRandom) : [deps.port]
-  const world = { sockets: nodeSockets, clock: systemClock, log: silentLog }
-  const server = new MetricsServer({ host, port, ...world, ...deps })
+  const defaults = { sockets: nodeSockets, clock: systemClock, log: silentLog }
+  const server = new MetricsServer({ host, port, ...defaults, ...deps })
   onTestFinished(() => server.close())
   await server.listen()
   return Object.assign(server, { port })
@@ -77,11 +77,11 @@ async function serverOf(deps: Partial<MetricsServerDeps>): Promise<MetricsServer
 /** The HTTP status of a scrape over TLS. */
 function statusByTls(port: number): Promise<number | undefined> {
   return new Promise((resolve, reject) => {
-    const asked = get({ host, port, path: '/metrics', ca: pem('authority.pem'), agent: false }, (response) => {
+    const request = get({ host, port, path: '/metrics', ca: pem('authority.pem'), agent: false }, (response) => {
       response.resume()
       resolve(response.statusCode)
     })
-    asked.on('error', reject)
+    request.on('error', reject)
   })
 }
 
@@ -190,8 +190,8 @@ describe('Prometheus metrics', () => {
       { id: 'n2', lagBytes: 5_000, lastContactMs: 60_000 },
     ]
     const text = await metricsText({ ...idle, nodeRuntime: () => Promise.resolve({ ...runtime, followers }) })
-    const told = text.split('\n').filter((line) => line.startsWith('raftmq_follower_'))
-    expect(told.map((line) => line.replace(/\{.*follower="(n\d)"\}/, ' of $1'))).toEqual([
+    const read = text.split('\n').filter((line) => line.startsWith('raftmq_follower_'))
+    expect(read.map((line) => line.replace(/\{.*follower="(n\d)"\}/, ' of $1'))).toEqual([
       'raftmq_follower_lag_bytes of n1 0',
       'raftmq_follower_lag_bytes of n2 5000',
       'raftmq_follower_last_contact_seconds of n1 0.012',
@@ -215,12 +215,12 @@ describe('Prometheus metrics', () => {
   test('log an error if their port is in use, and stop with the node', async () => {
     const first = await serverOf({})
     const { port } = first
-    const said: string[] = []
-    await serverOf({ port, log: { ...silentLog, error: (_, text) => void said.push(text) } })
-    expect(said).toEqual(['metrics are disabled: cannot listen on the metrics port'])
+    const logged: string[] = []
+    await serverOf({ port, log: { ...silentLog, error: (_, text) => void logged.push(text) } })
+    expect(logged).toEqual(['metrics are disabled: cannot listen on the metrics port'])
     const status = async (path: string): Promise<number> => (await fetch(`http://${host}:${port}${path}`)).status
     expect(await status('/metrics')).toBe(503)
-    first.serve({ figures: () => Promise.resolve('a 1\n'), lack })
+    first.serve({ metrics: () => Promise.resolve('a 1\n'), notReadyReason })
     expect([await status('/metrics'), await status('/'), await status('/else')]).toEqual([200, 200, 404])
     await first.close()
     await expect(status('/metrics')).rejects.toThrow('fetch failed')
@@ -228,29 +228,29 @@ describe('Prometheus metrics', () => {
 
   test('are served next to the readiness endpoint', async () => {
     const server = await serverOf({})
-    const told = async (): Promise<readonly unknown[]> => {
+    const read = async (): Promise<readonly unknown[]> => {
       const response = await fetch(`http://${host}:${server.port}/ready`)
       return [response.status, await response.text()]
     }
-    expect(await told()).toEqual([503, 'the node is starting\n'])
-    const lacks = ['no leader', undefined]
-    server.serve({ figures: () => Promise.resolve(''), lack: () => Promise.resolve(lacks.shift()) })
-    expect(await told()).toEqual([503, 'no leader\n'])
-    expect(await told()).toEqual([200, 'ready\n'])
+    expect(await read()).toEqual([503, 'the node is starting\n'])
+    const reasons = ['no leader', undefined]
+    server.serve({ metrics: () => Promise.resolve(''), notReadyReason: () => Promise.resolve(reasons.shift()) })
+    expect(await read()).toEqual([503, 'no leader\n'])
+    expect(await read()).toEqual([200, 'ready\n'])
   })
 
   test('limit connections and close idle ones', async () => {
-    const clock = new StandingClock()
+    const clock = new FrozenClock()
     const { port } = await serverOf({ clock })
     const begin = (): Socket => connect(port, host).on('error', () => undefined)
     const ends = Array.from({ length: 17 }, () => once(begin().resume(), 'close'))
     // The seventeenth connection exceeds the limit.
     await Promise.race(ends)
-    const asked = (): Promise<number> => fetch(`http://${host}:${port}/metrics`).then(({ status }) => status)
-    await expect(asked()).rejects.toThrow('fetch failed')
+    const request = (): Promise<number> => fetch(`http://${host}:${port}/metrics`).then(({ status }) => status)
+    await expect(request()).rejects.toThrow('fetch failed')
     clock.advance(10_000)
     await Promise.all(ends)
-    expect(await asked()).toBe(503)
+    expect(await request()).toBe(503)
   })
 
   test('use TLS according to metricsPromExporterTls', async () => {
@@ -265,7 +265,7 @@ describe('Prometheus metrics', () => {
       { node: undefined, connectionId: 1 },
       { node: 'n1', connectionId: 1 },
     ]
-    const told = async (isReady: boolean): Promise<readonly string[]> => {
+    const read = async (isReady: boolean): Promise<readonly string[]> => {
       const text = await metricsText({
         ...idle,
         clients: {
@@ -277,11 +277,11 @@ describe('Prometheus metrics', () => {
         store: { queueBounds: () => ({ min: 0, max: 9 }), timeOfQueueOffset: () => Promise.resolve(0) },
         leadership: { isReady },
       })
-      const told = text.split('\n').filter((line) => /^rocketmq_(producer_conn|consumer_lag_messages)/.test(line))
-      return told.map((line) => line.replace(/\{.*\}/, ''))
+      const read = text.split('\n').filter((line) => /^rocketmq_(producer_conn|consumer_lag_messages)/.test(line))
+      return read.map((line) => line.replace(/\{.*\}/, ''))
     }
-    expect(await told(true)).toEqual(['rocketmq_consumer_lag_messages 4', 'rocketmq_producer_connections 1'])
-    expect(await told(false)).toEqual(['rocketmq_producer_connections 1'])
+    expect(await read(true)).toEqual(['rocketmq_consumer_lag_messages 4', 'rocketmq_producer_connections 1'])
+    expect(await read(false)).toEqual(['rocketmq_producer_connections 1'])
   })
 
   test('yield to the event loop while rendering thousands of topics', async () => {

@@ -5,10 +5,10 @@ import { expect, onTestFinished, test, vi } from 'vitest'
 import { type PeerSocket, streamPeerNetwork } from '../../../src/broker/peers/peer-socket.ts'
 import { encodePeerFrame, PeerFrameKind } from '../../../src/broker/peers/peer-wire.ts'
 import { nodeSockets } from '../../../src/net/sockets.ts'
-import { StandingClock } from '../../support/standing-clock.ts'
+import { FrozenClock } from '../../support/frozen-clock.ts'
 
 test('closes a peer connection after a ten-second handshake timeout, and keeps at most 64 pending', async () => {
-  const clock = new StandingClock()
+  const clock = new FrozenClock()
   const limits = { maxFrameBytes: 1_000, maxOutgoingBytes: 1_000 }
   const accepted: PeerSocket[] = []
   const frames: unknown[] = []
@@ -23,16 +23,16 @@ test('closes a peer connection after a ten-second handshake timeout, and keeps a
   })
   onTestFinished(() => listener.close())
   const sockets: Socket[] = []
-  const call = async (): Promise<Socket> => {
+  const open = async (): Promise<Socket> => {
     const socket = connect(listener.port, '127.0.0.1').on('error', () => undefined)
     onTestFinished(() => void socket.destroy())
     await once(socket, 'connect')
     await vi.waitFor(() => expect(accepted).toHaveLength(sockets.length + 1))
     return socket
   }
-  for (let calls = 0; calls < 66; calls++) sockets.push(await call())
-  const areGone = (): boolean[] => sockets.map(({ destroyed }) => destroyed)
-  await vi.waitFor(() => expect(areGone().indexOf(false)).toBe(2))
+  for (let calls = 0; calls < 66; calls++) sockets.push(await open())
+  const closedFlags = (): boolean[] => sockets.map(({ destroyed }) => destroyed)
+  await vi.waitFor(() => expect(closedFlags().indexOf(false)).toBe(2))
   const [peer] = sockets.slice(-1)
   for (const part of encodePeerFrame(PeerFrameKind.hello, 'valid hello', [])) peer?.write(part)
   await vi.waitFor(() => expect(frames).toEqual(['valid hello']))
@@ -40,7 +40,7 @@ test('closes a peer connection after a ten-second handshake timeout, and keeps a
   for (const part of encodePeerFrame(PeerFrameKind.hello, 'chatter', [])) sockets[10]?.write(part)
   await vi.waitFor(() => expect(frames).toHaveLength(2))
   clock.advance(9_999)
-  expect(areGone().lastIndexOf(true)).toBe(1)
+  expect(closedFlags().lastIndexOf(true)).toBe(1)
   clock.advance(1)
-  await vi.waitFor(() => expect(areGone().indexOf(false, 2)).toBe(65))
+  await vi.waitFor(() => expect(closedFlags().indexOf(false, 2)).toBe(65))
 })

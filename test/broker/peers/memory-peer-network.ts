@@ -7,21 +7,21 @@ class MemorySocket implements PeerSocket {
   readonly remoteHost = 'memory'
   other: MemorySocket | undefined
   #events: PeerSocketEvents | undefined
-  #early: Buffer[] = []
+  #buffered: Buffer[] = []
   #open = true
   readonly #splitter = new PeerFrameSplitter(1 << 20)
 
   send: PeerSocket['send'] = (kind, meta, payload) => {
     if (!this.#open) return false
-    this.other?.arrive(Buffer.concat(encodePeerFrame(kind, meta, payload)))
+    this.other?.receive(Buffer.concat(encodePeerFrame(kind, meta, payload)))
     return true
   }
 
   listen(events: PeerSocketEvents): void {
     this.#events = events
-    const early = this.#early
-    this.#early = []
-    for (const bytes of early) this.arrive(bytes)
+    const buffered = this.#buffered
+    this.#buffered = []
+    for (const bytes of buffered) this.receive(bytes)
   }
 
   admit(): void {}
@@ -31,14 +31,14 @@ class MemorySocket implements PeerSocket {
   }
 
   /** Simulates a power loss: the other end is not notified. */
-  vanish(): void {
+  losePower(): void {
     this.#open = false
     if (this.other !== undefined) this.other.other = undefined
   }
 
-  arrive(bytes: Buffer): void {
+  receive(bytes: Buffer): void {
     if (!this.#open) return
-    if (this.#events === undefined) this.#early.push(bytes)
+    if (this.#events === undefined) this.#buffered.push(bytes)
     else for (const frame of this.#framesOf(bytes)) this.#events.frame(frame)
   }
 
@@ -76,21 +76,21 @@ export class MemoryPeerNetwork implements PeerNetwork {
   }
 
   /** Connects to `port` and sends raw `bytes`, which need not be valid frames. */
-  call(port: number, bytes: Buffer): void {
+  sendRaw(port: number, bytes: Buffer): void {
     const far = new MemorySocket()
     this.#accepts.get(port)?.(far)
-    far.arrive(bytes)
+    far.receive(bytes)
   }
 
   /** Simulates a power loss of the listener on `port`. Its connections are not notified. */
-  vanish(port: number): void {
+  losePower(port: number): void {
     this.#accepts.delete(port)
-    this.strand(port)
+    this.blackhole(port)
   }
 
   /** Existing connections to `port` silently drop all data but stay open. New connections work. */
-  strand(port: number): void {
-    for (const socket of this.#accepted.get(port) ?? []) socket.vanish()
+  blackhole(port: number): void {
+    for (const socket of this.#accepted.get(port) ?? []) socket.losePower()
     this.#accepted.delete(port)
   }
 

@@ -28,7 +28,7 @@ const identityOf = (id: string): Identity => ({
   nowMs: 0,
 })
 
-class World {
+class Fixture {
   readonly clock = new ManualClock()
   readonly network = new MemoryPeerNetwork()
   readonly log = new RecordedLog()
@@ -68,11 +68,11 @@ test.each<[string, PeerAuth | undefined, PeerAuth | undefined, boolean]>([
   ['rotation, step 2', required(OLD, NEW), required(NEW, OLD), true],
   ['rotation, step 3', required(NEW, OLD), required(NEW), true],
 ])('peers with %s', async (_, first, second, isLinked) => {
-  const world = new World()
-  const [a, b] = [await world.start(0, first), await world.start(1, second)]
-  await world.settle()
+  const fixture = new Fixture()
+  const [a, b] = [await fixture.start(0, first), await fixture.start(1, second)]
+  await fixture.settle()
   expect([a.isReachable('n1'), b.isReachable('n0')]).toEqual([isLinked, isLinked])
-  expect(world.log.warnings.length === 0).toBe(isLinked)
+  expect(fixture.log.warnings.length === 0).toBe(isLinked)
 })
 
 describe('an attacker connecting to a node', () => {
@@ -81,38 +81,39 @@ describe('an attacker connecting to a node', () => {
   const empty: Buffer = Buffer.alloc(0)
 
   test('is not served, learns nothing and displaces no member', async () => {
-    const world = new World()
-    const [a, b] = [await world.start(0, required(OLD)), await world.start(1, required(OLD))]
-    const heard: string[] = []
-    a.handle('say', (from) => Promise.resolve({ meta: heard.push(from) }))
-    a.onLost((peer) => heard.push(`lost ${peer}`))
-    await world.settle()
+    const fixture = new Fixture()
+    const [a, b] = [await fixture.start(0, required(OLD)), await fixture.start(1, required(OLD))]
+    const events: string[] = []
+    a.handle('say', (from) => Promise.resolve({ meta: events.push(from) }))
+    a.onLost((peer) => events.push(`lost ${peer}`))
+    await fixture.settle()
     for (const nonce of [[], [newNonce()]]) {
-      const { socket, frames } = await world.dial(0)
+      const { socket, frames } = await fixture.dial(0)
       socket.send(PeerFrameKind.hello, { ...hello, commandVersion: 1, clusterId: 'guess' }, nonce)
       for (let id = 0; id < 2; id++) socket.send(PeerFrameKind.request, { id, method: 'say' }, [])
-      expect(frames.at(-1)).toMatchObject({ kind: PeerFrameKind.refusal, payload: empty })
+      expect(frames.at(-1)).toMatchObject({ kind: PeerFrameKind.rejection, payload: empty })
       expect(frames.at(-1)?.meta).toMatchObject({ reason: expect.stringMatching(/^authentication failed/) })
     }
-    expect([heard, a.commandVersionOf(['n1'], 2), b.isReachable('n0')]).toEqual([[], 2, true])
-    expect(world.log.texts).toEqual(['a connection to the peer port failed authentication'])
+    expect([events, a.commandVersionOf(['n1'], 2), b.isReachable('n0')]).toEqual([[], 2, true])
+    expect(fixture.log.texts).toEqual(['a connection to the peer port failed authentication'])
   })
 
   test('cannot replay a proof, reuse it for another hello, or reflect the acceptor’s proof', async () => {
-    const world = new World()
-    await world.start(0, required(OLD))
+    const fixture = new Fixture()
+    await fixture.start(0, required(OLD))
     const dialler = newNonce()
     const attempt = async (prove: (acceptor: Buffer) => Buffer): Promise<unknown> => {
-      const { socket, frames } = await world.dial(0)
+      const { socket, frames } = await fixture.dial(0)
       socket.send(PeerFrameKind.hello, hello, [dialler])
       socket.send(PeerFrameKind.proof, null, [prove(frames[0]?.payload ?? empty)])
       return frames[1]?.kind
     }
     let recorded = empty
-    const proofs = (acceptor: Buffer, said = hello): PeerProofs => new PeerProofs(secret, said, { dialler, acceptor })
+    const proofs = (acceptor: Buffer, signed = hello): PeerProofs =>
+      new PeerProofs(secret, signed, { dialler, acceptor })
     expect(await attempt((acceptor) => (recorded = proofs(acceptor).ofDialler()))).toBe(PeerFrameKind.welcome)
-    expect(await attempt(() => recorded)).toBe(PeerFrameKind.refusal)
-    expect(await attempt((acceptor) => proofs(acceptor).ofAcceptor(hello))).toBe(PeerFrameKind.refusal)
+    expect(await attempt(() => recorded)).toBe(PeerFrameKind.rejection)
+    expect(await attempt((acceptor) => proofs(acceptor).ofAcceptor(hello))).toBe(PeerFrameKind.rejection)
     for (const change of [
       { from: 'n2' },
       { to: 'n2' },
@@ -121,7 +122,7 @@ describe('an attacker connecting to a node', () => {
       { lane: 'raft' as const },
     ]) {
       expect(await attempt((acceptor) => proofs(acceptor, { ...hello, ...change }).ofDialler())).toBe(
-        PeerFrameKind.refusal,
+        PeerFrameKind.rejection,
       )
     }
   })
@@ -129,21 +130,22 @@ describe('an attacker connecting to a node', () => {
 
 test.each([
   ['a welcome', PeerFrameKind.welcome, helloOf(identityOf('n1'), 'n0', 'service')],
-  ['a removal', PeerFrameKind.refusal, { reason: 'removed', isRemoved: true }],
-])('%s from an attacker posing as a peer is ignored', async (_, kind, answer) => {
+  ['a removal', PeerFrameKind.rejection, { reason: 'removed', isRemoved: true }],
+])('%s from an attacker posing as a peer is ignored', async (_, kind, response) => {
   for (const isChallenging of [false, true]) {
-    const world = new World()
-    await world.network.listen('h', 1, (socket) => {
-      const frame = (got: PeerFrame): void => {
-        if (isChallenging && got.kind === PeerFrameKind.hello) socket.send(PeerFrameKind.challenge, null, [got.payload])
-        else socket.send(kind, answer, [got.payload])
+    const fixture = new Fixture()
+    await fixture.network.listen('h', 1, (socket) => {
+      const frame = (received: PeerFrame): void => {
+        if (isChallenging && received.kind === PeerFrameKind.hello)
+          socket.send(PeerFrameKind.challenge, null, [received.payload])
+        else socket.send(kind, response, [received.payload])
       }
       socket.listen({ frame, closed: () => undefined })
     })
-    const node = await world.start(0, required(OLD))
+    const node = await fixture.start(0, required(OLD))
     let isRemoved = false
     node.onRemoved(() => (isRemoved = true))
-    await world.settle()
+    await fixture.settle()
     expect([node.isReachable('n1'), isRemoved]).toEqual([false, false])
   }
 })

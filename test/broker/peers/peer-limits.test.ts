@@ -12,23 +12,23 @@ const bounds = { raftMaxInflightBytes: 8 * MIB, forwardMaxInFlightBytes: 16 * MI
 type Bounds = typeof bounds
 
 /** Sockets to a peer that accepts connections but never reads. */
-const standing: Sockets = {
-  connect(_place, connected) {
+const stalled: Sockets = {
+  connect(_address, connected) {
     queueMicrotask(connected)
-    const place = { remoteAddress: 'b', remotePort: 2, localAddress: 'a', localPort: 1 }
-    return Object.assign(new Duplex({ read() {}, write() {} }), place, { setNoDelay: () => undefined })
+    const endpoints = { remoteAddress: 'b', remotePort: 2, localAddress: 'a', localPort: 1 }
+    return Object.assign(new Duplex({ read() {}, write() {} }), endpoints, { setNoDelay: () => undefined })
   },
   listen: () => Promise.reject(new Error('not used')),
 }
 
-function toStandingPeer(options: Partial<Bounds>): Promise<PeerSocket> {
-  const deps = { sockets: standing, clock: new ManualClock(), limits: peerSocketLimits({ ...bounds, ...options }) }
+function dialStalledPeer(options: Partial<Bounds>): Promise<PeerSocket> {
+  const deps = { sockets: stalled, clock: new ManualClock(), limits: peerSocketLimits({ ...bounds, ...options }) }
   return streamPeerNetwork(deps).dial('b', 2, 1_000)
 }
 
 test('buffers raftMaxInflightBytes plus heartbeats for a stalled follower', async () => {
   const raftMaxInflightBytes = 100 * MIB
-  const socket = await toStandingPeer({ raftMaxInflightBytes })
+  const socket = await dialStalledPeer({ raftMaxInflightBytes })
   const append = Buffer.alloc(MIB)
   const isSent = Array.from({ length: 100 }, () => socket.send(PeerFrameKind.raft, null, [append]))
   expect(isSent).not.toContain(false)
@@ -36,7 +36,7 @@ test('buffers raftMaxInflightBytes plus heartbeats for a stalled follower', asyn
 })
 
 test('bounds the send buffer for a stalled peer', async () => {
-  const socket = await toStandingPeer({})
+  const socket = await dialStalledPeer({})
   const body = Buffer.alloc(MIB)
   const isSent = Array.from({ length: 40 }, () => socket.send(PeerFrameKind.response, null, [body]))
   expect(isSent.indexOf(false)).toBe(32)

@@ -9,7 +9,7 @@ import {
   PeerFrameKind,
   PeerFrameSplitter,
 } from '../../../src/broker/peers/peer-wire.ts'
-import { refusalOf, helloOf, readHello } from '../../../src/broker/peers/peer-handshake.ts'
+import { rejectionOf, helloOf, readHello } from '../../../src/broker/peers/peer-handshake.ts'
 import type { Envelope } from '../../../src/raft/protocol/ports.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { RecordedLog } from '../../support/recorded-log.ts'
@@ -90,34 +90,34 @@ describe('Peers', () => {
     const clock = new ManualClock()
     const network = new MemoryPeerNetwork()
     const [a, b] = [node('n0', network, clock), node('n1', network, clock)]
-    const heard: string[] = []
+    const events: string[] = []
     b.attachRaft({
       receive: (from, { message, payload }) =>
-        heard.push(`${from} ${message.type} ${Buffer.concat(payload).toString()}`),
-      peerStarted: (peer, incarnation) => heard.push(`${peer} is ${incarnation}`),
+        events.push(`${from} ${message.type} ${Buffer.concat(payload).toString()}`),
+      peerStarted: (peer, incarnation) => events.push(`${peer} is ${incarnation}`),
       peerLost,
     })
     await a.start()
     await b.start()
     await settle(clock)
     a.send('n1', envelope('n0', 'n1'))
-    expect(heard).toEqual(['n0 is n0-1', 'n0 timeoutNow frames'])
+    expect(events).toEqual(['n0 is n0-1', 'n0 timeoutNow frames'])
   })
 
   test('reports a restarted peer before its first message', async () => {
     const { clock, network, a, b } = await pair()
-    const heard: string[] = []
+    const events: string[] = []
     b.attachRaft({
-      receive: (from) => heard.push(`${from} speaks`),
-      peerStarted: (_, incarnation) => heard.push(incarnation),
+      receive: (from) => events.push(`${from} speaks`),
+      peerStarted: (_, incarnation) => events.push(incarnation),
       peerLost,
     })
     await a.close()
-    const again = node('n0', network, clock, { incarnation: 'n0-2' })
-    await again.start()
+    const restarted = node('n0', network, clock, { incarnation: 'n0-2' })
+    await restarted.start()
     await settle(clock)
-    again.send('n1', envelope('n0', 'n1'))
-    expect(heard).toEqual(['n0-1', 'n0-2', 'n0 speaks'])
+    restarted.send('n1', envelope('n0', 'n1'))
+    expect(events).toEqual(['n0-1', 'n0-2', 'n0 speaks'])
   })
 
   test('a request succeeds, fails with the remote error, times out, or finds the peer unreachable', async () => {
@@ -130,8 +130,8 @@ describe('Peers', () => {
     await a.start()
     await b.start()
     await settle(clock)
-    const answer = await a.ask('n1', { method: 'echo', meta: 7, payload: [Buffer.from('x')], timeoutMs: 1000 })
-    expect([answer.meta, answer.payload.toString()]).toEqual([['n0', 7], 'x'])
+    const response = await a.ask('n1', { method: 'echo', meta: 7, payload: [Buffer.from('x')], timeoutMs: 1000 })
+    expect([response.meta, response.payload.toString()]).toEqual([['n0', 7], 'x'])
     await expect(a.ask('n1', { method: 'fail', timeoutMs: 1000 })).rejects.toMatchObject({
       code: 'PEER_FAILED',
       message: 'because',
@@ -150,18 +150,18 @@ describe('Peers', () => {
     const clock = new ManualClock()
     const network = new MemoryPeerNetwork()
     const [a, b] = [node('n0', network, clock), node('n1', network, clock)]
-    const answers: (() => void)[] = []
-    b.handle('slow', () => new Promise((resolve) => answers.push(() => resolve({ meta: 'done', payload: [] }))))
+    const responses: (() => void)[] = []
+    b.handle('slow', () => new Promise((resolve) => responses.push(() => resolve({ meta: 'done', payload: [] }))))
     await a.start()
     await b.start()
     await settle(clock)
-    const asked = a.ask('n1', { method: 'slow', timeoutMs: 1000 })
+    const pending = a.ask('n1', { method: 'slow', timeoutMs: 1000 })
     await settle(clock)
     clock.stall(3_000)
-    for (const answer of answers) answer()
+    for (const response of responses) response()
     for (let step = 0; step < 10; step++) await Promise.resolve()
     clock.turn()
-    expect((await asked).meta).toBe('done')
+    expect((await pending).meta).toBe('done')
   })
 
   test('carries large metadata, such as a forwarded header or subscription list', async () => {
@@ -186,13 +186,13 @@ describe('Peers', () => {
     await settle(clock)
     await silent.close()
     const b = node('n1', network, clock)
-    const heard: string[] = []
-    b.attachRaft({ receive: () => heard.push('raft'), peerStarted: (peer) => heard.push(peer), peerLost })
+    const events: string[] = []
+    b.attachRaft({ receive: () => events.push('raft'), peerStarted: (peer) => events.push(peer), peerLost })
     await b.start()
     clock.advance(link.dialTimeoutMs)
     await settle(clock)
     a.send('n1', envelope('n0', 'n1'))
-    expect(heard).toEqual(['n0', 'raft'])
+    expect(events).toEqual(['n0', 'raft'])
   })
 
   test('falls back to the configured address if the peer is not at the address in the log', async () => {
@@ -201,7 +201,7 @@ describe('Peers', () => {
     const [a, b] = [node('n0', network, clock), node('n1', network, clock)]
     await a.start()
     a.setMembers({
-      addresses: new Map([['n1', { host: 'gone', port: 7, otherwise: { host: 'b', port: 2 } }]]),
+      addresses: new Map([['n1', { host: 'gone', port: 7, fallback: { host: 'b', port: 2 } }]]),
       removed: new Set(),
     })
     await settle(clock)
@@ -215,31 +215,31 @@ describe('Peers', () => {
 
   test('reconnects after a peer’s power loss as soon as its new process sends a hello', async () => {
     const { clock, network, a } = await pair()
-    network.vanish(2)
-    const heard: string[] = []
-    const again = node('n1', network, clock, { incarnation: 'n1-2' })
-    again.attachRaft({ receive: () => heard.push('raft'), peerStarted: (peer) => heard.push(peer), peerLost })
-    await again.start()
+    network.losePower(2)
+    const events: string[] = []
+    const restarted = node('n1', network, clock, { incarnation: 'n1-2' })
+    restarted.attachRaft({ receive: () => events.push('raft'), peerStarted: (peer) => events.push(peer), peerLost })
+    await restarted.start()
     await settle(clock)
     a.send('n1', envelope('n0', 'n1'))
-    expect(heard).toEqual(['n0', 'raft'])
+    expect(events).toEqual(['n0', 'raft'])
   })
 
   test('replaces a connection that stays open but passes no data', async () => {
     const { clock, network, a, b } = await pair()
-    const heard: string[] = []
-    b.attachRaft({ receive: () => heard.push('raft'), peerStarted: () => undefined, peerLost })
+    const events: string[] = []
+    b.attachRaft({ receive: () => events.push('raft'), peerStarted: () => undefined, peerLost })
     // An idle connection stays open, because pings are answered.
     clock.advance(60_000)
     a.send('n1', envelope('n0', 'n1'))
-    expect(heard).toEqual(['raft'])
-    network.strand(2)
+    expect(events).toEqual(['raft'])
+    network.blackhole(2)
     a.send('n1', envelope('n0', 'n1'))
-    expect([heard.length, a.isReachable('n1')]).toEqual([1, true])
+    expect([events.length, a.isReachable('n1')]).toEqual([1, true])
     clock.advance(12_000)
     await settle(clock)
     a.send('n1', envelope('n0', 'n1'))
-    expect(heard).toHaveLength(2)
+    expect(events).toHaveLength(2)
     expect(await a.ask('n1', { method: 'nothing', timeoutMs: 1000 }).catch((error: unknown) => error)).toMatchObject({
       code: 'PEER_FAILED',
     })
@@ -249,42 +249,42 @@ describe('Peers', () => {
     const clock = new ManualClock()
     const network = new MemoryPeerNetwork()
     const b = node('n1', network, clock)
-    const told: string[] = []
-    b.handle('say', (_from, meta) => Promise.resolve({ meta: told.push(String(meta)) }))
-    b.onLost((peer) => told.push(`${peer} is lost`))
+    const calls: string[] = []
+    b.handle('say', (_from, meta) => Promise.resolve({ meta: calls.push(String(meta)) }))
+    b.onLost((peer) => calls.push(`${peer} is lost`))
     await b.start()
     const connect = async (name: string, incarnation: string): Promise<PeerSocket> => {
       const socket = await network.dial('b', 2)
-      socket.listen({ frame: () => undefined, closed: () => told.push(`${name} is closed`) })
-      const said = { group: 'broker-a', id: 'n0', clusterId: undefined, place: 'a:1', maxUnflushedBytes: 1, nowMs: 0 }
-      const identity = { ...said, incarnation }
+      socket.listen({ frame: () => undefined, closed: () => calls.push(`${name} is closed`) })
+      const fields = { group: 'broker-a', id: 'n0', clusterId: undefined, place: 'a:1', maxUnflushedBytes: 1, nowMs: 0 }
+      const identity = { ...fields, incarnation }
       socket.send(PeerFrameKind.hello, helloOf(identity, 'n1', 'service'), [])
       return socket
     }
     await connect('one', 'n0-1')
     const two = await connect('two', 'n0-2')
     two.send(PeerFrameKind.oneway, { method: 'say', meta: 'hello' }, [])
-    expect(told).toEqual(['one is closed', 'n0 is lost', 'hello'])
+    expect(calls).toEqual(['one is closed', 'n0 is lost', 'hello'])
     two.close()
-    expect(told.slice(3)).toEqual(['two is closed', 'n0 is lost'])
+    expect(calls.slice(3)).toEqual(['two is closed', 'n0 is lost'])
   })
 
   test('reports a lost peer again after its last Raft message if the service connection closed first', async () => {
     const clock = new ManualClock()
     const network = new MemoryPeerNetwork()
     const b = node('n1', network, clock)
-    const told: string[] = []
-    const is = (what: string) => (): unknown => told.push(what)
-    b.attachRaft({ receive: is('heard'), peerStarted: () => undefined, peerLost: is('lost') })
+    const calls: string[] = []
+    const record = (what: string) => (): unknown => calls.push(what)
+    b.attachRaft({ receive: record('heard'), peerStarted: () => undefined, peerLost: record('lost') })
     await b.start()
-    const said = { group: 'broker-a', id: 'n0', clusterId: undefined, place: 'a:1', maxUnflushedBytes: 1, nowMs: 0 }
+    const fields = { group: 'broker-a', id: 'n0', clusterId: undefined, place: 'a:1', maxUnflushedBytes: 1, nowMs: 0 }
     const [raft, service] = [await network.dial('b', 2), await network.dial('b', 2)]
-    raft.send(PeerFrameKind.hello, helloOf({ ...said, incarnation: 'n0-1' }, 'n1', 'raft'), [])
-    service.send(PeerFrameKind.hello, helloOf({ ...said, incarnation: 'n0-1' }, 'n1', 'service'), [])
+    raft.send(PeerFrameKind.hello, helloOf({ ...fields, incarnation: 'n0-1' }, 'n1', 'raft'), [])
+    service.send(PeerFrameKind.hello, helloOf({ ...fields, incarnation: 'n0-1' }, 'n1', 'service'), [])
     service.close()
     raft.send(PeerFrameKind.raft, envelope('n0', 'n1').message, [])
     raft.close()
-    expect(told).toEqual(['lost', 'heard', 'lost'])
+    expect(calls).toEqual(['lost', 'heard', 'lost'])
   })
 
   test('limits the number of requests in flight to a peer', async () => {
@@ -307,8 +307,8 @@ describe('Peers', () => {
     const a = node('n0', network, clock, { clusterId: 'c', known: new Map([['n0', { host: 'a', port: 1 }]]) })
     const log = new RecordedLog()
     const b = node('n1', network, clock, { log })
-    const told: string[] = []
-    b.onRemoved(() => told.push('removed'))
+    const calls: string[] = []
+    b.onRemoved(() => calls.push('removed'))
     b.handle('slow', () => new Promise((resolve) => clock.after(2000, () => resolve({ meta: 'done' }))))
     await a.start()
     await b.start()
@@ -318,32 +318,32 @@ describe('Peers', () => {
     a.setMembers({ addresses, removed: new Set() })
     for (let round = 0; round < 10; round++) await settle(clock)
     expect([a.isReachable('n1'), b.isReachable('n0')]).toEqual([true, true])
-    const [asked, warned] = [a.ask('n1', { method: 'slow', timeoutMs: 3000 }), log.warnings.length]
+    const [pending, warned] = [a.ask('n1', { method: 'slow', timeoutMs: 3000 }), log.warnings.length]
     a.setMembers({ addresses: new Map([['n0', { host: 'a', port: 1 }]]), removed: new Set(['n1']) })
     await settle(clock)
-    expect([told, a.ids, log.warnings.slice(warned)]).toEqual([['removed', 'removed'], [], []])
+    expect([calls, a.ids, log.warnings.slice(warned)]).toEqual([['removed', 'removed'], [], []])
     // In-flight requests still complete.
     clock.advance(2000)
-    expect((await asked).meta).toBe('done')
+    expect((await pending).meta).toBe('done')
     clock.advance(5000)
     await settle(clock)
     expect(b.isReachable('n0')).toBe(true)
     // A node that reconnects with the removed id is notified again.
     await b.close()
-    const again = node('n1', network, clock, { incarnation: 'n1-2' })
-    again.onRemoved(() => told.push('again'))
-    await again.start()
+    const restarted = node('n1', network, clock, { incarnation: 'n1-2' })
+    restarted.onRemoved(() => calls.push('again'))
+    await restarted.start()
     await settle(clock)
-    expect(told.at(-1)).toBe('again')
+    expect(calls.at(-1)).toBe('again')
   })
 
   test('delivers a removal received during recovery when the listener is registered', async () => {
     const { clock, a, b } = await pair()
     a.setMembers({ addresses: new Map([['n0', { host: 'a', port: 1 }]]), removed: new Set(['n1']) })
     await settle(clock)
-    const told: string[] = []
-    b.onRemoved(() => told.push('removed'))
-    expect(told).toEqual(['removed'])
+    const calls: string[] = []
+    b.onRemoved(() => calls.push('removed'))
+    expect(calls).toEqual(['removed'])
   })
 
   test('a lagging node links back to an unknown member of its cluster', async () => {
@@ -393,11 +393,11 @@ describe('a node of another version', () => {
     const network = new MemoryPeerNetwork()
     await node('n1', network, new ManualClock()).start()
     const socket = await network.dial('b', 2)
-    const heard: unknown[] = []
-    socket.listen({ frame: ({ kind, meta }) => heard.push(kind, meta), closed: () => undefined })
+    const events: unknown[] = []
+    socket.listen({ frame: ({ kind, meta }) => events.push(kind, meta), closed: () => undefined })
     socket.send(PeerFrameKind.hello, { formatVersion: PEER_FORMAT_VERSION + 1, whoever: 'n0' }, [])
     const reason = `format version mismatch: got ${PEER_FORMAT_VERSION + 1}, expected ${PEER_FORMAT_VERSION}`
-    expect(heard).toEqual([PeerFrameKind.refusal, { reason, isRemoved: false }])
+    expect(events).toEqual([PeerFrameKind.rejection, { reason, isRemoved: false }])
   })
 
   test('with incompatible framing is logged once', async () => {
@@ -408,7 +408,7 @@ describe('a node of another version', () => {
     // A format 2 hello, whose meta length had two bytes.
     const meta = pack({ formatVersion: 2 })
     const head = Buffer.from([0, 0, 0, 3 + meta.length, PeerFrameKind.hello, 0, meta.length])
-    for (let calls = 0; calls < 3; calls++) network.call(2, Buffer.concat([head, meta]))
+    for (let calls = 0; calls < 3; calls++) network.sendRaw(2, Buffer.concat([head, meta]))
     expect(warnings).toEqual([expect.stringContaining('uses an incompatible protocol')])
   })
 })
@@ -416,7 +416,7 @@ describe('a node of another version', () => {
 test.each([
   [4_999, []],
   [3_600_000, ['n0: 3600000', 'n1: -3600000']],
-])('warns once about a clock skew of %i ms only if it exceeds the threshold', async (aheadMs, told) => {
+])('warns once about a clock skew of %i ms only if it exceeds the threshold', async (aheadMs, calls) => {
   const [network, warnings] = [new MemoryPeerNetwork(), new Array<string>()]
   const clocks = [new ManualClock(1e12), new ManualClock(1e12 + aheadMs)]
   for (const [at, clock] of clocks.entries()) {
@@ -424,7 +424,7 @@ test.each([
     await node(`n${at}`, network, clock, { log: { ...silentLog, warn } }).start()
   }
   for (const clock of [...clocks, ...clocks]) await settle(clock)
-  expect(warnings.toSorted()).toEqual(told)
+  expect(warnings.toSorted()).toEqual(calls)
 })
 
 describe('the peer handshake', () => {
@@ -440,14 +440,14 @@ describe('the peer handshake', () => {
     ['a removed node', { ...hello, from: 'n8' }],
     ['a hello addressed to another node', { ...hello, to: 'n1' }],
   ])('rejects %s', (_, other) => {
-    expect(refusalOf(own, other, members)).toMatchObject({ isRemoved: other.from === 'n8' })
+    expect(rejectionOf(own, other, members)).toMatchObject({ isRemoved: other.from === 'n8' })
   })
 
   test('accepts nodes of its cluster, members without a cluster id, and any node if it has no cluster id itself', () => {
-    expect(refusalOf(own, hello, members)).toBeUndefined()
-    expect(refusalOf(own, { ...hello, from: 'n7' }, members)).toBeUndefined()
-    expect(refusalOf({ ...own, clusterId: undefined }, { ...hello, from: 'n7' }, members)).toBeUndefined()
-    expect(refusalOf(own, { ...hello, clusterId: undefined }, members)).toBeUndefined()
+    expect(rejectionOf(own, hello, members)).toBeUndefined()
+    expect(rejectionOf(own, { ...hello, from: 'n7' }, members)).toBeUndefined()
+    expect(rejectionOf({ ...own, clusterId: undefined }, { ...hello, from: 'n7' }, members)).toBeUndefined()
+    expect(rejectionOf(own, { ...hello, clusterId: undefined }, members)).toBeUndefined()
   })
 
   test('rejects malformed hellos', () => {
@@ -458,9 +458,9 @@ describe('the peer handshake', () => {
 
 describe('the peer frame splitter', () => {
   test('keeps the hello framing stable, so that different versions can reject each other', () => {
-    const [greeting] = encodePeerFrame(PeerFrameKind.hello, { formatVersion: 4 }, [])
-    expect(Buffer.from(greeting ?? []).toString('hex')).toBe('000000170100000012de0001ad666f726d617456657273696f6e04')
-    expect(PeerFrameKind).toMatchObject({ hello: 1, refusal: 7 })
+    const [helloFrame] = encodePeerFrame(PeerFrameKind.hello, { formatVersion: 4 }, [])
+    expect(Buffer.from(helloFrame ?? []).toString('hex')).toBe('000000170100000012de0001ad666f726d617456657273696f6e04')
+    expect(PeerFrameKind).toMatchObject({ hello: 1, rejection: 7 })
   })
 
   test('yields the same frames however the stream is chunked', () => {
@@ -489,9 +489,9 @@ describe('the peer frame splitter', () => {
     tooLong.writeUInt32BE(2 ** 21, 0)
     const unknown = Buffer.from(good)
     unknown.writeUInt8(99, 4)
-    const lying = Buffer.from(good)
-    lying.writeUInt32BE(60_000, 5)
-    for (const bytes of [tooLong, unknown, lying]) {
+    const badMetaLength = Buffer.from(good)
+    badMetaLength.writeUInt32BE(60_000, 5)
+    for (const bytes of [tooLong, unknown, badMetaLength]) {
       expect(() => new PeerFrameSplitter(1 << 20).push(bytes)).toThrow(
         expect.objectContaining({ code: 'PEER_BAD_FRAME' }),
       )

@@ -16,10 +16,10 @@ test('finds a moved message without scanning the checkpoints of other queues', (
   onTestFinished(() => has.mockRestore())
   const moved = table.movedTo(queue, 6, 1_000)
   const none = [table.movedTo(queue, 7, 999), table.movedTo(queue, 6, 2_000)]
-  const looks = has.mock.calls.length
+  const lookups = has.mock.calls.length
   has.mockRestore()
   expect([moved?.popTimeMs, moved?.invisibleMs, none]).toEqual([2_000, 50, [undefined, undefined]])
-  expect(looks).toBeLessThan(10)
+  expect(lookups).toBeLessThan(10)
   expect([table.inFlight(queue), table.inFlight({ ...queue, queueId: 5 })]).toEqual([400, 0])
 })
 

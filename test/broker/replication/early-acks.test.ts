@@ -26,7 +26,7 @@ interface Sent {
 }
 
 /** Proposals over a scripted log, with a record of all sends. */
-class World {
+class Fixture {
   readonly clock = new ManualClock()
   readonly proposals: LocalProposals
   readonly sent: Sent[] = []
@@ -47,14 +47,14 @@ class World {
           this.lastIndex++
           this.proposedMs.set(this.lastIndex, this.clock.monotonicMs())
           this.#terms.set(this.lastIndex, this.leadership.term)
-          for (const one of recordDrafts(draft.entry.records)) {
-            const sent = this.#byRecord.get(one)
+          for (const item of recordDrafts(draft.entry.records)) {
+            const sent = this.#byRecord.get(item)
             if (sent !== undefined) sent.index = this.lastIndex
           }
           draft.placed = { offsets: draft.entry.records.map(() => 0), timestampMs: 1 }
           return { index: this.lastIndex, term: this.leadership.term }
         },
-        proposeRefusal: () => (this.leadership.isReady ? undefined : 'notLeader'),
+        proposalRejection: () => (this.leadership.isReady ? undefined : 'notLeader'),
         flush: () => {},
       },
       leadership: this.leadership,
@@ -95,8 +95,8 @@ class World {
 
   unreplicated(): number {
     return this.sent
-      .filter((one) => one.acknowledged && one.index > this.commit)
-      .reduce((sum, one) => sum + one.bytes, 0)
+      .filter((item) => item.acknowledged && item.index > this.commit)
+      .reduce((sum, item) => sum + item.bytes, 0)
   }
 
   sync(count: number): void {
@@ -114,15 +114,15 @@ class World {
   }
 
   /** Another leader takes over for a while and truncates this node's log after `lastIndex`. */
-  cutOff(lastIndex: number): void {
+  truncateAfter(lastIndex: number): void {
     this.leadership.isReady = false
     this.proposals.roleChanged()
     this.lastIndex = this.stable = lastIndex
-    this.leave()
+    this.loseLeadership()
   }
 
   /** Another leader takes over and commits the log, and then this node is re-elected. */
-  leave(): void {
+  loseLeadership(): void {
     this.leadership.isReady = false
     this.proposals.roleChanged()
     this.clock.turn()
@@ -153,93 +153,93 @@ describe('early acknowledgements', () => {
   test.prop([fc.array(step, { maxLength: 80 })], { numRuns: 400 })(
     'never exceed their bounds, in any mode and across mode and leader changes',
     (steps) => {
-      const world = new World()
+      const fixture = new Fixture()
       for (const each of steps) {
-        if (each[0] === 'send') world.send(each[1], each[2])
-        else if (each[0] === 'sync') world.sync(each[1])
-        else if (each[0] === 'commit') world.commitNext(each[1])
-        else if (each[0] === 'wait') world.clock.advance(each[1])
-        else if (each[0] === 'mode') world.mode = each[1]
-        else world.leave()
-        world.clock.turn()
-        expect(world.proposals.unreplicatedBytes).toBe(world.unreplicated())
-        expect(world.unreplicated()).toBeLessThanOrEqual(MAX_BYTES)
+        if (each[0] === 'send') fixture.send(each[1], each[2])
+        else if (each[0] === 'sync') fixture.sync(each[1])
+        else if (each[0] === 'commit') fixture.commitNext(each[1])
+        else if (each[0] === 'wait') fixture.clock.advance(each[1])
+        else if (each[0] === 'mode') fixture.mode = each[1]
+        else fixture.loseLeadership()
+        fixture.clock.turn()
+        expect(fixture.proposals.unreplicatedBytes).toBe(fixture.unreplicated())
+        expect(fixture.unreplicated()).toBeLessThanOrEqual(MAX_BYTES)
       }
-      world.commitNext(world.lastIndex)
-      expect(world.proposals.unreplicatedBytes).toBe(0)
-      world.proposals.close()
+      fixture.commitNext(fixture.lastIndex)
+      expect(fixture.proposals.unreplicatedBytes).toBe(0)
+      fixture.proposals.close()
     },
   )
 
   test('stop at the bound without followers, and resume after the commit', () => {
-    const world = new World()
-    world.mode = 'async'
+    const fixture = new Fixture()
+    fixture.mode = 'async'
     for (let at = 0; at < 10; at++) {
-      world.send(500, false)
-      world.clock.turn()
-      world.sync(1)
+      fixture.send(500, false)
+      fixture.clock.turn()
+      fixture.sync(1)
     }
-    const held = world.sent.filter(({ acknowledged }) => acknowledged)
-    expect(held.length).toBeGreaterThan(0)
-    expect(held.length).toBeLessThan(10)
-    world.commitNext(10)
-    expect(world.sent.every(({ acknowledged }) => acknowledged)).toBe(true)
+    const acknowledgedSends = fixture.sent.filter(({ acknowledged }) => acknowledged)
+    expect(acknowledgedSends.length).toBeGreaterThan(0)
+    expect(acknowledgedSends.length).toBeLessThan(10)
+    fixture.commitNext(10)
+    expect(fixture.sent.every(({ acknowledged }) => acknowledged)).toBe(true)
   })
 
   test('apply to a message sent without waiting, but not to another in the same entry', () => {
-    const world = new World()
-    world.send(10, true)
-    world.send(10, false)
-    world.clock.turn()
-    expect(world.sent.map(({ acknowledged }) => acknowledged)).toEqual([false, false])
-    world.sync(1)
-    expect(world.sent.map(({ acknowledged }) => acknowledged)).toEqual([true, false])
-    world.commitNext(1)
-    expect(world.sent.map(({ acknowledged }) => acknowledged)).toEqual([true, true])
+    const fixture = new Fixture()
+    fixture.send(10, true)
+    fixture.send(10, false)
+    fixture.clock.turn()
+    expect(fixture.sent.map(({ acknowledged }) => acknowledged)).toEqual([false, false])
+    fixture.sync(1)
+    expect(fixture.sent.map(({ acknowledged }) => acknowledged)).toEqual([true, false])
+    fixture.commitNext(1)
+    expect(fixture.sent.map(({ acknowledged }) => acknowledged)).toEqual([true, true])
   })
 
   test('never apply to a half message', () => {
-    const world = new World()
-    world.mode = 'async'
-    const heard: unknown[] = []
-    world.proposals.records([record(10)], (error) => heard.push(error), 'applied')
-    world.clock.turn()
-    world.sync(1)
-    expect(heard).toEqual([])
-    world.commitNext(1)
-    expect(heard).toEqual([undefined])
+    const fixture = new Fixture()
+    fixture.mode = 'async'
+    const results: unknown[] = []
+    fixture.proposals.records([record(10)], (error) => results.push(error), 'applied')
+    fixture.clock.turn()
+    fixture.sync(1)
+    expect(results).toEqual([])
+    fixture.commitNext(1)
+    expect(results).toEqual([undefined])
   })
 
   test('do not apply to entries after a pending switch to sync replication', async () => {
-    const world = new World()
-    world.mode = 'async'
-    const acknowledged = (): boolean[] => world.sent.map((one) => one.acknowledged)
-    world.send(10, false)
-    const change = world.proposals.command(modeCommands.set({ replication: 'sync' }))
-    for (const isEarly of [false, true]) world.send(10, isEarly)
-    world.clock.turn()
-    world.sync(3)
+    const fixture = new Fixture()
+    fixture.mode = 'async'
+    const acknowledged = (): boolean[] => fixture.sent.map((item) => item.acknowledged)
+    fixture.send(10, false)
+    const change = fixture.proposals.command(modeCommands.set({ replication: 'sync' }))
+    for (const isEarly of [false, true]) fixture.send(10, isEarly)
+    fixture.clock.turn()
+    fixture.sync(3)
     expect(acknowledged()).toEqual([true, false, false])
     // Another leader truncates the switch and what follows. This node is re-elected, still with async replication.
     change.catch(() => undefined)
-    world.cutOff(1)
-    world.send(10, false)
-    world.clock.turn()
-    world.sync(1)
+    fixture.truncateAfter(1)
+    fixture.send(10, false)
+    fixture.clock.turn()
+    fixture.sync(1)
     expect(acknowledged()).toEqual([true, false, false, true])
     await expect(change).rejects.toThrow('truncated by another leader')
   })
 
   test('never apply to commands', async () => {
-    const world = new World()
-    world.mode = 'async'
+    const fixture = new Fixture()
+    fixture.mode = 'async'
     let isDone = false
-    const done = world.proposals.command(modeCommands.set({ replication: 'sync' })).then(() => (isDone = true))
-    world.clock.turn()
-    world.sync(1)
+    const done = fixture.proposals.command(modeCommands.set({ replication: 'sync' })).then(() => (isDone = true))
+    fixture.clock.turn()
+    fixture.sync(1)
     await Promise.resolve()
     expect(isDone).toBe(false)
-    world.commitNext(1)
+    fixture.commitNext(1)
     await done
   })
 })

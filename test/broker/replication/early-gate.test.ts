@@ -1,54 +1,54 @@
 import { assert, expect, test } from 'vitest'
 import { EarlyGate } from '../../../src/broker/replication/early-gate.ts'
-import type { Early } from '../../../src/store/directory/early-ack-file.ts'
+import type { EarlyAckState } from '../../../src/store/directory/early-ack-file.ts'
 
-interface World {
+interface Fixture {
   readonly gate: EarlyGate
-  readonly file: { value: Early }
+  readonly file: { value: EarlyAckState }
   readonly group: { early: number; isReachable: boolean }
-  readonly saved: Early[]
+  readonly saved: EarlyAckState[]
   readonly opened: () => number
 }
 
-function world(value: Early, early = 0): World {
-  const saved: Early[] = []
+function setup(value: EarlyAckState, early = 0): Fixture {
+  const saved: EarlyAckState[] = []
   const group = { early, isReachable: true }
   let opened = 0
   const file = {
     value,
-    save(next: Early) {
+    save(next: EarlyAckState) {
       saved.push(next)
       file.value = next
       return Promise.resolve()
     },
   }
-  const told = {
+  const groupPort = {
     earlyTerm: () => group.early,
-    tell(term: number) {
+    announce(term: number) {
       if (!group.isReachable) return Promise.reject(new Error('no leader'))
       group.early = term
       return Promise.resolve()
     },
   }
-  const gate = new EarlyGate({ file, group: told, opened: () => opened++, fatal: () => assert.fail() })
+  const gate = new EarlyGate({ file, group: groupPort, opened: () => opened++, fatal: () => assert.fail() })
   return { gate, file, group, saved, opened: () => opened }
 }
 
 /** Waits for all pending promise callbacks. */
-const done = (): Promise<void> => new Promise((resolve) => setImmediate(resolve))
+const flushPromises = (): Promise<void> => new Promise((resolve) => setImmediate(resolve))
 
 test('stays closed until the term is recorded on disk', async () => {
-  const { gate, opened } = world({ term: 0, all: false })
+  const { gate, opened } = setup({ term: 0, all: false })
   expect(gate.isOpen(5, false)).toBe(false)
-  await done()
+  await flushPromises()
   expect([gate.isOpen(5, false), opened()]).toEqual([true, 1])
   expect(gate.isOpen(5, true)).toBe(false)
-  await done()
+  await flushPromises()
   expect([gate.isOpen(5, true), opened()]).toEqual([true, 2])
 })
 
 test('stays closed until this node’s older term is accounted for', () => {
-  const { gate, file, saved } = world({ term: 3, all: true })
+  const { gate, file, saved } = setup({ term: 3, all: true })
   expect(gate.isOpen(5, false)).toBe(false)
   expect(saved).toEqual([])
   file.value = { term: 0, all: false }
@@ -57,29 +57,29 @@ test('stays closed until this node’s older term is accounted for', () => {
 })
 
 test.each([true, false])('stays closed until the term is announced to the group (all: %s)', async (all) => {
-  const { gate, group, opened } = world({ term: 0, all: false })
+  const { gate, group, opened } = setup({ term: 0, all: false })
   group.isReachable = false
   expect(gate.isOpen(5, all)).toBe(false)
-  await done()
+  await flushPromises()
   expect([gate.isOpen(5, all), opened()]).toEqual([false, 0])
-  await done()
+  await flushPromises()
   group.isReachable = true
   expect(gate.isOpen(5, all)).toBe(false)
-  await done()
+  await flushPromises()
   expect([gate.isOpen(5, all), opened(), group.early]).toEqual([true, 1, 5])
 })
 
 test.each([true, false])(
   'stays closed until the previous leader’s possible loss is declared (all: %s)',
   async (all) => {
-    const { gate, group, saved } = world({ term: 0, all: false }, 4)
+    const { gate, group, saved } = setup({ term: 0, all: false }, 4)
     expect(gate.isOpen(5, all)).toBe(false)
-    await done()
+    await flushPromises()
     expect([group.early, saved]).toEqual([4, []])
     // The election's possible loss has now been declared.
     group.early = 0
     expect(gate.isOpen(5, all)).toBe(false)
-    await done()
+    await flushPromises()
     expect([gate.isOpen(5, all), group.early]).toEqual([true, 5])
   },
 )

@@ -19,7 +19,7 @@ function nodeTables(): NodeTables {
     leaseMs: 60_000,
   })
   const timers = new TimerRemovals(() => undefined)
-  return new NodeTables({ locks, timers, topicGoes: () => {}, topicDeleted: () => {} })
+  return new NodeTables({ locks, timers, beforeTopicDeleted: () => {}, topicDeleted: () => {} })
 }
 
 test.each([
@@ -27,7 +27,7 @@ test.each([
   ['a switch by a later leader does not account for the previous leader’s', 5, { replication: 'sync' }, 4],
   ['a switch to sync flush does not account for early acknowledgements', 4, { flush: 'sync' }, 4],
   ['a switch to async replication does not account for early acknowledgements', 4, { replication: 'async' }, 4],
-] as const)('%s', (_what, term, mode, earlyTerm) => {
+] as const)('%s', (_name, term, mode, earlyTerm) => {
   const tables = nodeTables()
   const first = modeCommands.form({ flush: 'async', replication: 'async' })
   const entries = [
@@ -35,8 +35,8 @@ test.each([
     [4, lossCommands.early({ term: 4, maxBytes: 100 })],
     [term, modeCommands.set(mode)],
   ] as const
-  for (const [at, [of, { table, op, args }]] of entries.entries()) {
-    tables.begin({ index: at + 1, term: of })
+  for (const [at, [entryTerm, { table, op, args }]] of entries.entries()) {
+    tables.begin({ index: at + 1, term: entryTerm })
     tables.byName.get(table)?.apply(op, args, { timestampMs: 0 })
   }
   expect(tables.losses.early.term).toBe(earlyTerm)
@@ -58,29 +58,29 @@ test.each([true, false])(
   'deleting a group removes its POP checkpoints only together with its offsets: %s',
   (withOffsets) => {
     const { groups, checkpoints } = nodeTables()
-    const taken = { popTimeMs: 1, invisibleMs: 1, from: undefined, next: 1, offsets: [0] }
-    checkpoints.apply('apply', [[popChanges.pop({ topic: 'T', group: 'CG', queueId: 0 }, taken)]])
+    const popped = { popTimeMs: 1, invisibleMs: 1, from: undefined, next: 1, offsets: [0] }
+    checkpoints.apply('apply', [[popChanges.pop({ topic: 'T', group: 'CG', queueId: 0 }, popped)]])
     const { op, args } = groups.commands.delete('CG', withOffsets)
     groups.apply(op, args, { timestampMs: 0 })
     expect([...checkpoints.all()]).toHaveLength(withOffsets ? 0 : 1)
   },
 )
 
-test.each(['topic', 'group'])('a recreated %s does not inherit an offset committed after its deletion', (what) => {
+test.each(['topic', 'group'])('a recreated %s does not inherit an offset committed after its deletion', (kind) => {
   const tables = nodeTables()
   const apply = ({ table, op, args }: Command): void => {
     tables.byName.get(table)?.apply(op, args, { timestampMs: 0 })
   }
   const { topics, groups, offsets } = tables
   const commit = offsetCommands.commit([{ topic: 'T', group: 'CG', offsets: new Map([[0, 9]]) }])
-  const [made, gone] =
-    what === 'topic'
+  const [create, remove] =
+    kind === 'topic'
       ? [topics.commands.create(topicConfig('T')), topics.commands.delete('T')]
       : [groups.commands.create(subscriptionGroup('CG')), groups.commands.delete('CG', true)]
   for (const command of [topics.commands.create(topicConfig('T')), groups.commands.create(subscriptionGroup('CG'))])
     apply(command)
   apply(commit)
   expect(offsets.get('T', 'CG', 0)).toBe(9)
-  for (const command of [gone, commit, made]) apply(command)
+  for (const command of [remove, commit, create]) apply(command)
   expect(offsets.get('T', 'CG', 0)).toBeUndefined()
 })

@@ -5,28 +5,28 @@ import type { RecordDraft } from '../../../src/message/record.ts'
 import { encodeBatch } from '../../../src/message/batch.ts'
 import { batchDraft } from '../../../src/message/batch-draft.ts'
 import { collectGarbage } from '../../support/collect-garbage.ts'
-import { record, setup } from './proposing.ts'
+import { record, setup } from './proposals-fixture.ts'
 import { recordDrafts } from '../../message/drafts.ts'
 
 describe('LocalProposals', () => {
   test('acknowledges records at commit, but commands and large entries after apply', async () => {
-    const { proposals, send, heard, clock } = setup({ maxInFlightBytes: 2 ** 30, maxEntryBytes: 2 ** 21 })
+    const { proposals, send, outcomes, clock } = setup({ maxInFlightBytes: 2 ** 30, maxEntryBytes: 2 ** 21 })
     send('a')
     clock.turn()
     const command = proposals.command(lossCommands.open({ term: 1, maxBytes: 1, inDoubt: false }))
     clock.turn()
     proposals.committed(2)
-    expect(heard).toEqual(['stored 0'])
+    expect(outcomes).toEqual(['stored 0'])
     proposals.applied({ index: 1, term: 3 }, undefined)
     proposals.applied({ index: 2, term: 3 }, 'done')
-    expect(heard).toEqual(['stored 0'])
+    expect(outcomes).toEqual(['stored 0'])
     await expect(command).resolves.toBe('done')
     send('a', 1, 2 ** 20)
     clock.turn()
     proposals.committed(3)
-    expect(heard).toEqual(['stored 0'])
+    expect(outcomes).toEqual(['stored 0'])
     proposals.applied({ index: 3, term: 3 }, undefined)
-    expect(heard).toEqual(['stored 0', 'stored 1'])
+    expect(outcomes).toEqual(['stored 0', 'stored 1'])
   })
 
   test('does not retain the draft of an in-flight send', async () => {
@@ -45,21 +45,21 @@ describe('LocalProposals', () => {
   })
 
   test('batches one turn’s sends into one entry with consecutive queueOffsets per queue', () => {
-    const { send, clock, log, proposals, heard } = setup()
+    const { send, clock, log, proposals, outcomes } = setup()
     send('a')
     send('b')
     send('a', 2)
     expect(log.entries).toHaveLength(0)
     clock.turn()
     expect(log.entries.map((draft) => draft.entry.queueOffsets)).toEqual([[0, 0, 1, 2]])
-    expect(heard).toEqual([])
+    expect(outcomes).toEqual([])
     proposals.applied({ index: 1, term: 3 }, undefined)
-    expect(heard).toEqual(['stored 0', 'stored 0', 'stored 1,2'])
+    expect(outcomes).toEqual(['stored 0', 'stored 0', 'stored 1,2'])
     expect(proposals.inFlightBytes).toBe(0)
   })
 
   test('fails truncated entries with an unknown outcome as soon as this node leads again', () => {
-    const { send, clock, log, leadership, proposals, heard } = setup()
+    const { send, clock, log, leadership, proposals, outcomes } = setup()
     for (const topic of ['a', 'b', 'c']) {
       send(topic)
       clock.turn()
@@ -72,16 +72,16 @@ describe('LocalProposals', () => {
     leadership.isReady = true
     leadership.term = log.term = 5
     proposals.roleChanged()
-    expect(heard).toEqual(['stored 0', 'BROKER_OUTCOME_UNKNOWN', 'BROKER_OUTCOME_UNKNOWN'])
+    expect(outcomes).toEqual(['stored 0', 'BROKER_OUTCOME_UNKNOWN', 'BROKER_OUTCOME_UNKNOWN'])
     send('d')
     clock.turn()
     proposals.applied({ index: 2, term: 5 }, undefined)
-    expect(heard.slice(3)).toEqual(['stored 0'])
+    expect(outcomes.slice(3)).toEqual(['stored 0'])
     expect(proposals.inFlightBytes).toBe(0)
   })
 
   test('does not count truncated entries against the backlog after re-election', () => {
-    const { send, clock, log, leadership, proposals, heard } = setup({
+    const { send, clock, log, leadership, proposals, outcomes } = setup({
       queueWaitMs: 200,
       maxEntryBytes: 1_000_000,
       maxInFlightBytes: 10_000_000,
@@ -104,7 +104,7 @@ describe('LocalProposals', () => {
     clock.turn()
     expect(log.entries).toHaveLength(2)
     proposals.applied({ index: 2, term: 6 }, undefined)
-    expect(heard.at(-1)).toBe('stored 0')
+    expect(outcomes.at(-1)).toBe('stored 0')
   })
 
   test('limits an entry to maxEntryBytes', () => {
@@ -117,7 +117,7 @@ describe('LocalProposals', () => {
   test('puts a command in its own entry, in order with the surrounding records', async () => {
     const { send, clock, log, proposals } = setup()
     send('a')
-    const made = proposals.command({ table: 't', op: 'o', args: [1] })
+    const created = proposals.command({ table: 't', op: 'o', args: [1] })
     send('a')
     clock.turn()
     expect(log.entries.map((draft) => [draft.entry.records.length, draft.entry.command !== undefined])).toEqual([
@@ -126,35 +126,35 @@ describe('LocalProposals', () => {
       [1, false],
     ])
     proposals.applied({ index: 2, term: 3 }, 'result')
-    await expect(made).resolves.toBe('result')
+    await expect(created).resolves.toBe('result')
   })
 
   test('rejects a second mode change until the first is resolved', async () => {
-    const { proposals, clock, log, heard } = setup()
+    const { proposals, clock, log, outcomes } = setup()
     const first = proposals.command(modeCommands.set({ flush: 'sync' }))
     await expect(proposals.command(modeCommands.set({ flush: 'async' }))).rejects.toThrow('is in progress')
     clock.turn()
     expect(log.proposing).toEqual(['mode'])
     // The first change timed out, but may still be in the log.
-    const undecided = first.catch(() => heard.push('undecided'))
+    const timedOut = first.catch(() => outcomes.push('undecided'))
     clock.advance(2600)
-    await undecided
+    await timedOut
     await expect(proposals.command(modeCommands.set({ flush: 'async' }))).rejects.toThrow('is in progress')
     proposals.applied({ index: 1, term: 3 }, undefined)
     const second = proposals.command(modeCommands.set({ flush: 'async' }))
     clock.turn()
     proposals.applied({ index: 2, term: 3 }, undefined)
     await second
-    expect(heard).toEqual(['undecided'])
+    expect(outcomes).toEqual(['undecided'])
   })
 
   test('rejects a mode change while a loss report is in flight', async () => {
     const { proposals, clock } = setup()
-    const told = proposals.command(lossCommands.seen(2, { node: 'n1', messages: 1, bytes: 1 }))
+    const report = proposals.command(lossCommands.seen(2, { node: 'n1', messages: 1, bytes: 1 }))
     await expect(proposals.command(modeCommands.set({ flush: 'sync' }))).rejects.toThrow('a loss report is in progress')
     clock.turn()
     proposals.applied({ index: 1, term: 3 }, undefined)
-    await told
+    await report
     const change = proposals.command(modeCommands.set({ flush: 'sync' }))
     clock.turn()
     proposals.applied({ index: 2, term: 3 }, undefined)
@@ -176,100 +176,100 @@ describe('LocalProposals', () => {
   })
 
   test('rejects sends beyond maxInFlightBytes with BROKER_BUSY instead of queueing them', () => {
-    const { send, heard, clock, log } = setup({ maxInFlightBytes: 500 })
+    const { send, outcomes, clock, log } = setup({ maxInFlightBytes: 500 })
     for (let at = 0; at < 10; at++) send('a', 1, 100)
-    expect(heard.filter((code) => code === 'BROKER_BUSY')).toHaveLength(8)
+    expect(outcomes.filter((code) => code === 'BROKER_BUSY')).toHaveLength(8)
     clock.turn()
     expect(log.entries[0]?.entry.records).toHaveLength(2)
   })
 
   test('admits a single send larger than maxInFlightBytes, which could otherwise never be stored', () => {
-    const { send, heard, clock, log } = setup({ maxInFlightBytes: 500 })
+    const { send, outcomes, clock, log } = setup({ maxInFlightBytes: 500 })
     for (const bytes of [600, 1]) send('a', 1, bytes)
     clock.turn()
     expect(log.entries.flatMap(({ entry }) => recordDrafts(entry.records).map(({ body }) => body.length))).toEqual([
       600,
     ])
-    expect(heard).toEqual(['BROKER_BUSY'])
+    expect(outcomes).toEqual(['BROKER_BUSY'])
   })
 
   test('fails with BROKER_NOT_LEADER on a follower, or if leadership is lost before proposing', () => {
-    const { send, heard, leadership, clock, proposals, log } = setup()
+    const { send, outcomes, leadership, clock, proposals, log } = setup()
     send('a')
     leadership.isReady = false
     proposals.roleChanged()
     clock.turn()
     send('a')
-    expect(heard).toEqual(['BROKER_NOT_LEADER', 'BROKER_NOT_LEADER'])
-    expect(proposals.refusalOf(0)).toMatchObject({ code: 'BROKER_NOT_LEADER' })
+    expect(outcomes).toEqual(['BROKER_NOT_LEADER', 'BROKER_NOT_LEADER'])
+    expect(proposals.admissionError(0)).toMatchObject({ code: 'BROKER_NOT_LEADER' })
     expect(log.entries).toEqual([])
   })
 
   test('holds requests during a leadership transfer, then fails them with BROKER_NOT_LEADER', () => {
-    const { send, heard, clock, proposals, log, leadership } = setup()
-    log.refusal = 'transferring'
+    const { send, outcomes, clock, proposals, log, leadership } = setup()
+    log.rejection = 'transferring'
     send('a')
     clock.turn()
-    expect(heard).toEqual([])
+    expect(outcomes).toEqual([])
     leadership.isReady = false
     proposals.roleChanged()
     clock.turn()
-    expect(heard).toEqual(['BROKER_NOT_LEADER'])
+    expect(outcomes).toEqual(['BROKER_NOT_LEADER'])
   })
 
   test('reports an entry overwritten by another leader as not stored', () => {
-    const { send, heard, clock, proposals, leadership } = setup()
+    const { send, outcomes, clock, proposals, leadership } = setup()
     send('a')
     clock.turn()
     leadership.isReady = false
     proposals.roleChanged()
-    expect(heard).toEqual([])
+    expect(outcomes).toEqual([])
     proposals.applied({ index: 1, term: 4 }, undefined)
-    expect(heard).toEqual(['BROKER_NOT_LEADER'])
+    expect(outcomes).toEqual(['BROKER_NOT_LEADER'])
   })
 
   test('reports a deposed leader’s entry as stored if the next leader commits it', () => {
-    const { send, heard, clock, proposals, leadership } = setup()
+    const { send, outcomes, clock, proposals, leadership } = setup()
     send('a')
     clock.turn()
     leadership.isReady = false
     proposals.roleChanged()
     proposals.applied({ index: 1, term: 3 }, undefined)
-    expect(heard).toEqual(['stored 0'])
+    expect(outcomes).toEqual(['stored 0'])
   })
 
   test('without a quorum, a proposed request has an unknown outcome after 2.5 s and a queued one is busy', () => {
-    const { send, heard, clock, log, proposals } = setup()
+    const { send, outcomes, clock, log, proposals } = setup()
     send('a')
     clock.turn()
-    log.refusal = 'busy'
+    log.rejection = 'busy'
     send('b')
     clock.advance(70)
-    expect(heard).toEqual([])
+    expect(outcomes).toEqual([])
     clock.advance(30)
-    expect(heard).toEqual(['BROKER_BUSY'])
+    expect(outcomes).toEqual(['BROKER_BUSY'])
     clock.advance(2_350)
-    expect(heard).toEqual(['BROKER_BUSY'])
+    expect(outcomes).toEqual(['BROKER_BUSY'])
     clock.advance(100)
-    expect(heard).toEqual(['BROKER_BUSY', 'BROKER_OUTCOME_UNKNOWN'])
+    expect(outcomes).toEqual(['BROKER_BUSY', 'BROKER_OUTCOME_UNKNOWN'])
     // The unresolved entry is still in the log, so its bytes still count.
     expect(proposals.inFlightBytes).toBeGreaterThan(0)
     proposals.applied({ index: 1, term: 3 }, undefined)
     expect(proposals.inFlightBytes).toBe(0)
-    expect(heard).toHaveLength(2)
+    expect(outcomes).toHaveLength(2)
   })
 
   test('a backlogged log rejects records beyond its drain rate on arrival, but admits commands', async () => {
-    const { send, heard, clock, log, proposals } = setup({ maxInFlightBytes: 10_000_000, maxEntryBytes: 1_000_000 })
+    const { send, outcomes, clock, log, proposals } = setup({ maxInFlightBytes: 10_000_000, maxEntryBytes: 1_000_000 })
     send('a', 1, 500_000)
     clock.advance(350)
     proposals.applied({ index: 1, term: 3 }, undefined)
-    expect(heard).toEqual(['stored 0'])
+    expect(outcomes).toEqual(['stored 0'])
     // 500,000 bytes drained in 350 ms, which equals the allowance of 300 ms in the log plus 50 ms in the queue.
     for (let at = 0; at < 10; at++) send('a', 1, 100_000)
-    expect(heard.filter((code) => code === 'BROKER_BUSY')).toHaveLength(6)
-    expect(proposals.refusalOf(100_000)).toMatchObject({ code: 'BROKER_BUSY' })
-    expect(proposals.refusalOf(10_000)).toBeUndefined()
+    expect(outcomes.filter((code) => code === 'BROKER_BUSY')).toHaveLength(6)
+    expect(proposals.admissionError(100_000)).toMatchObject({ code: 'BROKER_BUSY' })
+    expect(proposals.admissionError(10_000)).toBeUndefined()
     const command = proposals.command({ table: 't', op: 'o', args: [1] })
     clock.turn()
     clock.advance(100)
@@ -278,37 +278,37 @@ describe('LocalProposals', () => {
       clock.turn()
     }
     await expect(command).resolves.toBe('result')
-    expect(heard.filter((code) => code.startsWith('stored'))).toHaveLength(5)
+    expect(outcomes.filter((code) => code.startsWith('stored'))).toHaveLength(5)
   })
 
   test('a stalled log rejects queued sends within 100 ms and new sends immediately', () => {
-    const { send, heard, clock, log } = setup({ maxInFlightBytes: 100_000_000, maxEntryBytes: 4_000_000 })
+    const { send, outcomes, clock, log } = setup({ maxInFlightBytes: 100_000_000, maxEntryBytes: 4_000_000 })
     for (let at = 0; at < 3; at++) send('a', 1, 1_100_000)
     clock.advance(70)
     expect(log.entries).toHaveLength(1)
-    expect(heard).toEqual([])
+    expect(outcomes).toEqual([])
     clock.advance(30)
-    expect(heard).toEqual(['BROKER_BUSY', 'BROKER_BUSY'])
+    expect(outcomes).toEqual(['BROKER_BUSY', 'BROKER_BUSY'])
     send('a')
-    expect(heard).toHaveLength(3)
+    expect(outcomes).toHaveLength(3)
   })
 
   test('after a process pause, handles completed I/O before checking timeouts', () => {
-    const { send, heard, clock, log, proposals } = setup({ maxInFlightBytes: 100_000_000, maxEntryBytes: 4_000_000 })
+    const { send, outcomes, clock, log, proposals } = setup({ maxInFlightBytes: 100_000_000, maxEntryBytes: 4_000_000 })
     for (let at = 0; at < 3; at++) send('a', 1, 1_100_000)
     clock.turn()
     clock.stall(250)
-    expect(heard).toEqual([])
+    expect(outcomes).toEqual([])
     for (let index = 1; index <= log.entries.length; index++) {
       proposals.applied({ index, term: 3 }, undefined)
       clock.turn()
     }
     clock.advance(20)
-    expect(heard).toEqual(['stored 0', 'stored 1', 'stored 2'])
+    expect(outcomes).toEqual(['stored 0', 'stored 1', 'stored 2'])
   })
 
   test('appends a record of any size when the log has no backlog', () => {
-    const { send, heard, clock, log, proposals } = setup({ maxInFlightBytes: 100_000_000 })
+    const { send, outcomes, clock, log, proposals } = setup({ maxInFlightBytes: 100_000_000 })
     send('a', 1, 4_000_000)
     send('a', 1, 4_000_000)
     clock.turn()
@@ -316,52 +316,52 @@ describe('LocalProposals', () => {
     proposals.applied({ index: 1, term: 3 }, undefined)
     clock.turn()
     proposals.applied({ index: 2, term: 3 }, undefined)
-    expect(heard).toEqual(['stored 0', 'stored 1'])
+    expect(outcomes).toEqual(['stored 0', 'stored 1'])
   })
 
   test('does not mistake a leadership transfer for a backlog', () => {
-    const { send, heard, clock, log, proposals } = setup({ maxInFlightBytes: 10_000_000 })
+    const { send, outcomes, clock, log, proposals } = setup({ maxInFlightBytes: 10_000_000 })
     send('a', 1, 1_000)
     clock.advance(20)
-    log.refusal = 'transferring'
+    log.rejection = 'transferring'
     clock.advance(600)
     proposals.applied({ index: 1, term: 3 }, undefined)
     for (let at = 0; at < 100; at++) send('a', 1, 5_000)
     clock.advance(400)
-    expect(heard).toEqual(['stored 0'])
-    log.refusal = undefined
+    expect(outcomes).toEqual(['stored 0'])
+    log.rejection = undefined
     clock.advance(50)
     for (let index = 2; index <= log.entries.length; index++) proposals.applied({ index, term: 3 }, undefined)
-    expect(heard).toHaveLength(101)
-    expect(heard.every((what) => what.startsWith('stored'))).toBe(true)
+    expect(outcomes).toHaveLength(101)
+    expect(outcomes.every((outcome) => outcome.startsWith('stored'))).toBe(true)
   })
 
   test('rejects records for a topic until its deletion is resolved', async () => {
-    const { send, heard, clock, proposals } = setup()
+    const { send, outcomes, clock, proposals } = setup()
     const deleted = (): Promise<unknown> => proposals.command({ table: 'topics', op: 'delete', args: ['a'] })
-    const undecided = expect(deleted()).rejects.toMatchObject({ code: 'BROKER_OUTCOME_UNKNOWN' })
+    const timedOut = expect(deleted()).rejects.toMatchObject({ code: 'BROKER_OUTCOME_UNKNOWN' })
     send('a')
     send('b')
-    expect(heard).toEqual(['BROKER_BUSY'])
+    expect(outcomes).toEqual(['BROKER_BUSY'])
     clock.advance(2_600)
-    await undecided
+    await timedOut
     send('a')
     // A retried deletion is queued after the first.
-    const again = deleted()
+    const retried = deleted()
     for (const index of [1, 2]) proposals.applied({ index, term: 3 }, undefined)
     clock.turn()
     send('a')
-    expect(heard.filter((what) => what === 'BROKER_BUSY')).toHaveLength(3)
+    expect(outcomes.filter((outcome) => outcome === 'BROKER_BUSY')).toHaveLength(3)
     proposals.applied({ index: 3, term: 3 }, undefined)
-    await again
+    await retried
     send('a')
-    expect(heard.filter((what) => what === 'BROKER_BUSY')).toHaveLength(3)
+    expect(outcomes.filter((outcome) => outcome === 'BROKER_BUSY')).toHaveLength(3)
   })
 
   test('async replication acknowledges locally stable records, but commands only after their commit', async () => {
-    const made = setup({ maxUnreplicatedBytes: 10_000 })
-    const { send, heard, clock, proposals } = made
-    made.mode = 'async'
+    const created = setup({ maxUnreplicatedBytes: 10_000 })
+    const { send, outcomes, clock, proposals } = created
+    created.mode = 'async'
     const command = proposals.command({ table: 't', op: 'o', args: [] })
     let decided = false
     void command.then(() => (decided = true))
@@ -369,15 +369,15 @@ describe('LocalProposals', () => {
     clock.turn()
     proposals.stable(2)
     await Promise.resolve()
-    expect([heard, decided]).toEqual([['stored 0'], false])
+    expect([outcomes, decided]).toEqual([['stored 0'], false])
     proposals.applied({ index: 1, term: 3 }, undefined)
     await expect(command).resolves.toBeUndefined()
   })
 
   test('async replication does not mistake another leader’s stable entry for its own', () => {
-    const made = setup({ maxUnreplicatedBytes: 10_000 })
-    const { send, heard, clock, proposals, leadership } = made
-    made.mode = 'async'
+    const created = setup({ maxUnreplicatedBytes: 10_000 })
+    const { send, outcomes, clock, proposals, leadership } = created
+    created.mode = 'async'
     send('a')
     clock.turn()
     leadership.isReady = false
@@ -385,64 +385,64 @@ describe('LocalProposals', () => {
     leadership.isReady = true
     leadership.term = 5
     proposals.stable(1)
-    expect(heard).toEqual([])
+    expect(outcomes).toEqual([])
   })
 
   test('async replication respects maxUnreplicatedBytes and maxUnreplicatedMs', () => {
-    const made = setup({ maxUnreplicatedBytes: 1_000 })
-    const { send, heard, clock, proposals } = made
-    made.mode = 'async'
+    const created = setup({ maxUnreplicatedBytes: 1_000 })
+    const { send, outcomes, clock, proposals } = created
+    created.mode = 'async'
     send('a', 1, 600)
     clock.turn()
     proposals.stable(1)
     send('a', 1, 600)
     clock.turn()
     proposals.stable(2)
-    expect(heard).toEqual(['stored 0'])
+    expect(outcomes).toEqual(['stored 0'])
     proposals.applied({ index: 1, term: 3 }, undefined)
     proposals.stable(2)
-    expect(heard).toEqual(['stored 0', 'stored 1'])
+    expect(outcomes).toEqual(['stored 0', 'stored 1'])
     clock.advance(1_100)
     send('a')
     clock.turn()
     proposals.stable(3)
-    expect(heard).toHaveLength(2)
+    expect(outcomes).toHaveLength(2)
   })
 
   test('runs its timer only while proposals are pending', () => {
-    const { send, heard, clock, proposals } = setup()
+    const { send, outcomes, clock, proposals } = setup()
     expect(clock.armed).toBe(0)
     send('a')
     clock.advance(100)
     expect(clock.armed).toBe(1)
     proposals.applied({ index: 1, term: 3 }, undefined)
     clock.advance(100)
-    expect([heard, clock.armed]).toEqual([['stored 0'], 0])
+    expect([outcomes, clock.armed]).toEqual([['stored 0'], 0])
     send('b')
     clock.advance(2_600)
-    expect(heard).toEqual(['stored 0', 'BROKER_OUTCOME_UNKNOWN'])
+    expect(outcomes).toEqual(['stored 0', 'BROKER_OUTCOME_UNKNOWN'])
   })
 
   test('fails every pending request on close', () => {
-    const { send, heard, clock, proposals } = setup()
+    const { send, outcomes, clock, proposals } = setup()
     send('a')
     clock.turn()
     send('b')
     proposals.close()
-    expect(heard.toSorted()).toEqual(['BROKER_NOT_LEADER', 'BROKER_OUTCOME_UNKNOWN'])
+    expect(outcomes.toSorted()).toEqual(['BROKER_NOT_LEADER', 'BROKER_OUTCOME_UNKNOWN'])
   })
 })
 
 test('assigns each message of a batch its own queueOffset, and continues after them', () => {
-  const { proposals, clock, heard, send } = setup()
+  const { proposals, clock, outcomes, send } = setup()
   const one = { flag: 0, body: Buffer.from('x'), properties: '' }
   const batch = encodeBatch([one, one, one])
   send('T')
   proposals.records([batchDraft(record('T'), batch, { start: 0, end: batch.length })], (_error, stored) => {
-    heard.push(`batch ${stored?.map(({ queueOffset, offset }) => `${queueOffset}@${offset}`).join()}`)
+    outcomes.push(`batch ${stored?.map(({ queueOffset, offset }) => `${queueOffset}@${offset}`).join()}`)
   })
   send('T')
   clock.advance(0)
   proposals.applied({ index: 1, term: 3 }, undefined)
-  expect(heard).toEqual(['stored 0', 'batch 1@100,2@200,3@300', 'stored 4'])
+  expect(outcomes).toEqual(['stored 0', 'batch 1@100,2@200,3@300', 'stored 4'])
 })

@@ -28,8 +28,8 @@ test('a membership fits in the log start file after 1,000 slaves were replaced i
   const random = seededRandom(1)
   let current: Membership = { ...membership, learners: Array.from({ length: 14 }, (_, at) => `n${at + 1}`) }
   for (let next = 15; next < 1_015; next++) {
-    const away = random.integer(0, 13)
-    const learners = current.learners.map((id, at) => (at === away ? `n${next}` : id))
+    const replaced = random.integer(0, 13)
+    const learners = current.learners.map((id, at) => (at === replaced ? `n${next}` : id))
     const all = Object.fromEntries(['n0', ...learners].map((id) => [id, places.n0]))
     current = leaveJoint(enterJoint(current, { voters: ['n0'], learners, places: all }))
   }
@@ -59,7 +59,7 @@ test('round-trips removed ids in any order and format', () => {
   expect(['n0', 'n2', 'n6', 'n10', 'n07'].filter((id) => isRemoved(read, id))).toEqual([])
 })
 
-function nothing(): never {
+function unused(): never {
   throw new Error('not used')
 }
 
@@ -68,29 +68,29 @@ test('on a full disk, lets one append wait for space and rejects further ones', 
   for (let index = 1; index <= 3; index++) leader.log.append({ index, term: 1 }, draftOf(index, 100))
   const disk = new FaultyFileSystem()
   const { log, clock } = await openNode(disk)
-  let isRoomTaken = false
+  let isSpaceReserved = false
   const store = raftLog(log, {
-    isRoomTaken: () => isRoomTaken,
-    setDurable: nothing,
-    mayCut: nothing,
+    isSpaceReserved: () => isSpaceReserved,
+    setDurable: unused,
+    checkTruncation: unused,
     checkReceived: () => undefined,
-    open: nothing,
-    apply: nothing,
+    open: unused,
+    apply: unused,
   })
-  const take = async (index: number): Promise<string | undefined> => {
+  const append = async (index: number): Promise<string | undefined> => {
     const { bytes } = present(await leader.log.read(index, index, Infinity), 'the entry')
     const run = { term: 1, first: index, last: index }
     return thrown(() => store.appendFrames({ first: index, last: index, bytes }, [run], []))
   }
   disk.capacityBytes = disk.paths().reduce((sum, path) => sum + disk.content(path).length, 0)
-  expect(await take(1)).toBeUndefined()
+  expect(await append(1)).toBeUndefined()
   const stable = log.stable()
   await until('the disk is full', () => log.isDiskFull)
-  expect(await take(2)).toBe('RAFT_LOG_FULL')
+  expect(await append(2)).toBe('RAFT_LOG_FULL')
   disk.capacityBytes = Infinity
   clock.advance(500)
   await stable
-  expect(await take(2)).toBeUndefined()
-  isRoomTaken = true
-  expect(await take(3)).toBe('RAFT_LOG_FULL')
+  expect(await append(2)).toBeUndefined()
+  isSpaceReserved = true
+  expect(await append(3)).toBe('RAFT_LOG_FULL')
 })

@@ -15,11 +15,11 @@ function entry(index: number, more: Partial<AppliedEntry> = {}): AppliedEntry {
   }
 }
 
-function table(heard: string[]): ReplicatedTable {
+function table(events: string[]): ReplicatedTable {
   return {
     name: 't',
     apply: (op, args) => {
-      heard.push(`${op} ${args.join()}`)
+      events.push(`${op} ${args.join()}`)
       return `did ${op}`
     },
     takeChanges: () => new Map(),
@@ -31,24 +31,24 @@ function table(heard: string[]): ReplicatedTable {
 type Read = ConstructorParameters<typeof StateMachine>[0]['readEntries']
 
 function machine(entries: readonly AppliedEntry[], tablesIndex = 0, read?: Read) {
-  const heard: string[] = []
+  const events: string[] = []
   const clock = new ManualClock()
-  const made = new StateMachine(
+  const subject = new StateMachine(
     {
       readEntries: read ?? ((first, last) => entries.slice(first - 1, Math.min(last, first + 1))),
-      tables: new Map([['t', table(heard)]]),
+      tables: new Map([['t', table(events)]]),
       begin: () => {},
-      dispatch: (one) => one.recordCount > 0 && heard.push(`queues ${one.id.index}`),
-      passedOver: (one, passed) => heard.push(`skipped ${one.id.index} ${passed.op}`),
-      applied: (one, command, result) => heard.push(`applied ${one.id.index} ${command?.op ?? ''} ${String(result)}`),
-      settled: (index) => heard.push(`settled ${index}`),
-      ease: () => undefined,
-      fatal: (error) => heard.push(`fatal ${error.message}`),
+      dispatch: (one) => one.recordCount > 0 && events.push(`queues ${one.id.index}`),
+      skipped: (one, skippedCommand) => events.push(`skipped ${one.id.index} ${skippedCommand.op}`),
+      applied: (one, command, result) => events.push(`applied ${one.id.index} ${command?.op ?? ''} ${String(result)}`),
+      batchApplied: (index) => events.push(`settled ${index}`),
+      backpressure: () => undefined,
+      fatal: (error) => events.push(`fatal ${error.message}`),
       clock,
     },
     { appliedIndex: 0, tablesIndex },
   )
-  return { made, heard, clock }
+  return { subject, events, clock }
 }
 
 const command = encodeCommand({ table: 't', op: 'put', args: [1] }, 1)
@@ -56,44 +56,44 @@ const command = encodeCommand({ table: 't', op: 'put', args: [1] }, 1)
 describe('StateMachine', () => {
   test('stops immediately during a pending read, and ignores that read’s result', async () => {
     const reads: ((entries: readonly AppliedEntry[]) => void)[] = []
-    const { made, heard, clock } = machine([], 0, () => new Promise((resolve) => reads.push(resolve)))
-    made.committed(2)
+    const { subject, events, clock } = machine([], 0, () => new Promise((resolve) => reads.push(resolve)))
+    subject.committed(2)
     clock.turn()
-    made.stop()
-    made.restart({ appliedIndex: 1, tablesIndex: 1 })
+    subject.stop()
+    subject.restart({ appliedIndex: 1, tablesIndex: 1 })
     reads[0]?.([entry(1)])
     reads[1]?.([entry(2)])
     await Promise.resolve()
     await Promise.resolve()
-    expect(heard).toEqual(['applied 2  undefined', 'settled 2'])
+    expect(events).toEqual(['applied 2  undefined', 'settled 2'])
   })
 
   test('applies an entry’s command, then its records, then notifies, all at the end of the turn', () => {
-    const { made, heard, clock } = machine([entry(1, { command, recordCount: 2 })])
-    made.committed(1)
-    expect(heard).toEqual([])
+    const { subject, events, clock } = machine([entry(1, { command, recordCount: 2 })])
+    subject.committed(1)
+    expect(events).toEqual([])
     clock.turn()
-    expect(heard).toEqual(['put 1', 'queues 1', 'applied 1 put did put', 'settled 1'])
+    expect(events).toEqual(['put 1', 'queues 1', 'applied 1 put did put', 'settled 1'])
   })
 
   test('yields to the event loop between batches and wakes callers waiting for an index', async () => {
-    const { made, heard, clock } = machine([entry(1), entry(2), entry(3)])
+    const { subject, events, clock } = machine([entry(1), entry(2), entry(3)])
     let woken = false
-    const waiting = made.whenApplied(3).then(() => (woken = true))
-    made.committed(3)
+    const waiting = subject.whenApplied(3).then(() => (woken = true))
+    subject.committed(3)
     clock.turn()
-    expect(made.appliedIndex).toBe(2)
+    expect(subject.appliedIndex).toBe(2)
     expect(woken).toBe(false)
     await waiting
-    expect(heard.filter((line) => line.startsWith('settled'))).toEqual(['settled 2', 'settled 3'])
-    await expect(made.whenApplied(2)).resolves.toBeUndefined()
+    expect(events.filter((line) => line.startsWith('settled'))).toEqual(['settled 2', 'settled 3'])
+    await expect(subject.whenApplied(2)).resolves.toBeUndefined()
   })
 
   test('skips commands covered by a snapshot, but still dispatches their records', () => {
-    const { made, heard, clock } = machine([entry(1, { command, recordCount: 1 }), entry(2, { command })], 1)
-    made.committed(2)
+    const { subject, events, clock } = machine([entry(1, { command, recordCount: 1 }), entry(2, { command })], 1)
+    subject.committed(2)
     clock.turn()
-    expect(heard).toEqual([
+    expect(events).toEqual([
       'skipped 1 put',
       'queues 1',
       'applied 1  undefined',
@@ -104,11 +104,11 @@ describe('StateMachine', () => {
   })
 
   test('treats an out-of-order entry as fatal', async () => {
-    const { made, heard, clock } = machine([entry(2)])
-    made.committed(1)
+    const { subject, events, clock } = machine([entry(2)])
+    subject.committed(1)
     clock.turn()
     await Promise.resolve()
     await Promise.resolve()
-    expect(heard).toEqual([expect.stringContaining('fatal')])
+    expect(events).toEqual([expect.stringContaining('fatal')])
   })
 })

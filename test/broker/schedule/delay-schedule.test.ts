@@ -4,7 +4,7 @@ import { silentLog } from '../../../src/lib/log.ts'
 import { decodeProperties } from '../../../src/message/properties.ts'
 import { delayLevels } from '../../../src/broker/schedule/delay-levels.ts'
 import { DelaySchedule } from '../../../src/broker/schedule/delay-schedule.ts'
-import { refusal } from '../../../src/broker/common/errors.ts'
+import { brokerError } from '../../../src/broker/common/errors.ts'
 import { topicConfig } from '../../../src/broker/metadata/topics.ts'
 import { createHarness, type Harness, sendHeader } from '../../gateway/remoting/bindings/harness.ts'
 
@@ -99,8 +99,8 @@ describe('a delayed message', () => {
   test('that is corrupt is skipped on a single node, but waited for if a peer may have a copy', async () => {
     const harness = scheduled()
     for (const text of ['before', 'lost', 'lost, too', 'behind']) await send(harness, text, 1)
-    const waiting = harness.log.messages('SCHEDULE_TOPIC_XXXX', 0)
-    for (const { offset } of waiting.slice(1, 3)) harness.store.rotten.add(offset)
+    const pending = harness.log.messages('SCHEDULE_TOPIC_XXXX', 0)
+    for (const { offset } of pending.slice(1, 3)) harness.store.corruptOffsets.add(offset)
     harness.peers.push('n1')
     await wait(harness, 2_000)
     expect(delivered(harness)).toEqual(['before'])
@@ -115,10 +115,10 @@ describe('a delayed message', () => {
   test('is delivered after a transient read failure, even on a single node', async () => {
     const harness = scheduled()
     await send(harness, 'm', 1)
-    harness.store.rotten.add(harness.log.messages('SCHEDULE_TOPIC_XXXX', 0)[0]?.offset ?? -1)
+    harness.store.corruptOffsets.add(harness.log.messages('SCHEDULE_TOPIC_XXXX', 0)[0]?.offset ?? -1)
     await wait(harness, 30_000)
     expect(delivered(harness)).toEqual([])
-    harness.store.rotten.clear()
+    harness.store.corruptOffsets.clear()
     await wait(harness, 300)
     expect(delivered(harness)).toEqual(['m'])
     expect(harness.stats.sums('CORRUPT_NUMS')).toEqual([])
@@ -127,7 +127,7 @@ describe('a delayed message', () => {
   test('is retried if its delivery is rejected as busy', async () => {
     const harness = scheduled()
     await send(harness, 'm', 1)
-    harness.log.failure = refusal('BROKER_BUSY', 'full')
+    harness.log.failure = brokerError('BROKER_BUSY', 'full')
     await wait(harness, 2_000)
     harness.log.failure = undefined
     await wait(harness, 200)
@@ -140,7 +140,7 @@ describe('a delayed message', () => {
     harness.log.isHolding = true
     await wait(harness, 1_200)
     const [late] = harness.log.held.splice(0)
-    harness.log.failure = refusal('BROKER_OUTCOME_UNKNOWN', 'timed out waiting for a quorum')
+    harness.log.failure = brokerError('BROKER_OUTCOME_UNKNOWN', 'timed out waiting for a quorum')
     late?.()
     harness.log.failure = undefined
     harness.log.isHolding = false
@@ -157,8 +157,8 @@ describe('a delayed message', () => {
       await send(harness, text, 2)
       await wait(harness, 1_000)
     }
-    const stays = harness.log.messages('SCHEDULE_TOPIC_XXXX', 1)[1]
-    await harness.schedule.keepBefore(stays?.offset ?? 0)
+    const retained = harness.log.messages('SCHEDULE_TOPIC_XXXX', 1)[1]
+    await harness.schedule.rewriteBefore(retained?.offset ?? 0)
     expect(harness.log.messages('rmq_sys_wheel_timer', 0).map(({ body }) => body.toString())).toEqual(['first'])
     expect(harness.delayOffsets.get(2)).toBe(1)
     await wait(harness, 2_900)
@@ -243,14 +243,14 @@ describe('a delayed message', () => {
 describe('a sent-back message', () => {
   test('is redelivered through the retry topic after 10 s, with its original topic and id', async () => {
     const harness = await consumed()
-    expect((await harness.ask(36, back({ offset: harness.offset }))).code).toBe(0)
+    expect((await harness.ask(36, sendBackHeader({ offset: harness.offset }))).code).toBe(0)
     await wait(harness, 9_900)
     expect(harness.log.messages('%RETRY%CG', 0)).toEqual([])
     await wait(harness, 300)
-    const [again] = harness.log.messages('%RETRY%CG', 0)
-    expect(again).toMatchObject({ reconsumeTimes: 1, bornTimestampMs: 1_600_000_000_000 })
-    expect(again?.body.toString()).toBe('x')
-    expect(Object.fromEntries(decodeProperties(again?.properties ?? Buffer.alloc(0)))).toMatchObject({
+    const [retried] = harness.log.messages('%RETRY%CG', 0)
+    expect(retried).toMatchObject({ reconsumeTimes: 1, bornTimestampMs: 1_600_000_000_000 })
+    expect(retried?.body.toString()).toBe('x')
+    expect(Object.fromEntries(decodeProperties(retried?.properties ?? Buffer.alloc(0)))).toMatchObject({
       RETRY_TOPIC: 'T',
       ORIGIN_MESSAGE_ID: '7F00000100002A9F0000000000000000',
       UNIQ_KEY: 'U1',
@@ -261,10 +261,10 @@ describe('a sent-back message', () => {
 
   test('uses the next delay level on its second retry and keeps its original topic and id', async () => {
     const harness = await consumed()
-    await harness.ask(36, back({ offset: harness.offset }))
+    await harness.ask(36, sendBackHeader({ offset: harness.offset }))
     await wait(harness, 10_200)
     const first = harness.log.messages('%RETRY%CG', 0)[0]
-    await harness.ask(36, back({ offset: first?.offset ?? -1 }))
+    await harness.ask(36, sendBackHeader({ offset: first?.offset ?? -1 }))
     await wait(harness, 29_800)
     expect(harness.log.messages('%RETRY%CG', 0)).toHaveLength(1)
     await wait(harness, 400)
@@ -278,16 +278,16 @@ describe('a sent-back message', () => {
   test.each([
     ['with no retries left', { maxReconsumeTimes: 0 }],
     ['with a negative delay', { delayLevel: -1 }],
-  ])('%s goes directly to the dead-letter topic', async (_what, given) => {
+  ])('%s goes directly to the dead-letter topic', async (_name, overrides) => {
     const harness = await consumed()
-    expect((await harness.ask(36, back({ offset: harness.offset, ...given }))).code).toBe(0)
+    expect((await harness.ask(36, sendBackHeader({ offset: harness.offset, ...overrides }))).code).toBe(0)
     expect(harness.log.messages('%DLQ%CG', 0)[0]?.reconsumeTimes).toBe(1)
     expect(harness.log.messages('SCHEDULE_TOPIC_XXXX', 2)).toEqual([])
   })
 
   test('fails with SYSTEM_ERROR if it is not in the log', async () => {
     const harness = await consumed()
-    expect(await harness.ask(36, back({ offset: 12_345 }))).toMatchObject({
+    expect(await harness.ask(36, sendBackHeader({ offset: 12_345 }))).toMatchObject({
       code: 1,
       remark: 'look message by offset failed, 12345',
     })
@@ -295,14 +295,14 @@ describe('a sent-back message', () => {
 
   test('gets an UNKNOWN remark if the outcome is unknown', async () => {
     const harness = await consumed()
-    await harness.ask(36, back({ offset: harness.offset }))
-    harness.log.failure = refusal('BROKER_OUTCOME_UNKNOWN', 'timed out waiting for a quorum')
-    expect((await harness.ask(36, back({ offset: harness.offset }))).remark).toMatch(/^UNKNOWN/)
+    await harness.ask(36, sendBackHeader({ offset: harness.offset }))
+    harness.log.failure = brokerError('BROKER_OUTCOME_UNKNOWN', 'timed out waiting for a quorum')
+    expect((await harness.ask(36, sendBackHeader({ offset: harness.offset }))).remark).toMatch(/^UNKNOWN/)
   })
 
   test('advances the delay offsets', async () => {
     const harness = await consumed()
-    await harness.ask(36, back({ offset: harness.offset, delayLevel: 1 }))
+    await harness.ask(36, sendBackHeader({ offset: harness.offset, delayLevel: 1 }))
     await wait(harness, 1_200)
     expect((await harness.ask(45)).bytes.toString()).toContain('"offsetTable":{1:1}')
   })
@@ -314,6 +314,6 @@ async function consumed(): Promise<Harness & { offset: number }> {
   return Object.assign(harness, { offset: harness.log.messages('T', 1)[0]?.offset ?? -1 })
 }
 
-function back(given: Record<string, number | string>): Record<string, number | string> {
-  return { group: 'CG', delayLevel: 0, ...given }
+function sendBackHeader(overrides: Record<string, number | string>): Record<string, number | string> {
+  return { group: 'CG', delayLevel: 0, ...overrides }
 }

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { sendHeader } from '../../gateway/remoting/bindings/harness.ts'
 import { wait, withTopic } from '../../gateway/remoting/bindings/topic-harness.ts'
-import { COMMIT, endHeader, sendHalf, texts } from '../transaction/transaction-world.ts'
+import { COMMIT, endHeader, sendHalf, texts } from '../transaction/transaction-fixture.ts'
 
 test('rewrites each pending delayed, timer and half message once, and still delivers them on time', async () => {
   const harness = withTopic()
@@ -14,9 +14,9 @@ test('rewrites each pending delayed, timer and half message once, and still deli
   await send('timer', 'TIMER_DELAY_SEC\u00016')
   const half = await sendHalf(harness)
   const end = store.endOffset
-  for (let looks = 0; looks < 2; looks++) {
-    expect(await timed.keepBefore(end)).toBe(Infinity)
-    expect(timed.storedAgainBytes).toBe(store.endOffset - end)
+  for (let passes = 0; passes < 2; passes++) {
+    expect(await timed.rewriteBefore(end)).toBe(Infinity)
+    expect(timed.rewrittenBytes).toBe(store.endOffset - end)
   }
   expect((await harness.ask(37, endHeader(half, COMMIT))).code).toBe(0)
   await wait(harness, 4_900)

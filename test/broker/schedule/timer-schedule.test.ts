@@ -1,6 +1,6 @@
 import { describe, expect, test, vi } from 'vitest'
 import { wait } from '../../gateway/remoting/bindings/topic-harness.ts'
-import { refusal } from '../../../src/broker/common/errors.ts'
+import { brokerError } from '../../../src/broker/common/errors.ts'
 import type { Proposals } from '../../../src/broker/common/ports.ts'
 import { encodeRecallHandle } from '../../../src/broker/schedule/recall-handle.ts'
 import { TimerSchedule } from '../../../src/broker/schedule/timer-schedule.ts'
@@ -53,10 +53,10 @@ describe('a timer message', () => {
     const harness = withTopic()
     harness.peers.push('n1')
     for (const key of ['U1', 'U2', 'U3']) await send(harness, 'TIMER_DELAY_MS\u00011000', key)
-    harness.store.rotten.add(harness.log.messages(TIMER, 0)[1]?.offset ?? 0)
+    harness.store.corruptOffsets.add(harness.log.messages(TIMER, 0)[1]?.offset ?? 0)
     await wait(harness, 2_000)
     expect(delivered(harness)).toEqual(['U1', 'U3'])
-    harness.store.rotten.clear()
+    harness.store.corruptOffsets.clear()
     await wait(harness, 300)
     expect(delivered(harness)).toEqual(['U1', 'U3', 'U2'])
     expect(harness.stats.sums('CORRUPT_NUMS')).toEqual([])
@@ -65,12 +65,12 @@ describe('a timer message', () => {
   test('that is corrupt on a single node is skipped and counted', async () => {
     const harness = withTopic()
     for (const key of ['U1', 'U2']) await send(harness, 'TIMER_DELAY_MS\u00011000', key)
-    harness.store.rotten.add(harness.log.messages(TIMER, 0)[0]?.offset ?? 0)
+    harness.store.corruptOffsets.add(harness.log.messages(TIMER, 0)[0]?.offset ?? 0)
     await wait(harness, 2_000)
     expect(delivered(harness)).toEqual(['U2'])
     expect(harness.stats.sums('CORRUPT_NUMS')).toEqual([])
     await wait(harness, 62_000)
-    harness.store.rotten.clear()
+    harness.store.corruptOffsets.clear()
     await wait(harness, 300)
     expect(delivered(harness)).toEqual(['U2'])
     expect(harness.stats.sums('CORRUPT_NUMS')).toEqual([[TIMER, 1]])
@@ -159,7 +159,7 @@ describe('a timer message', () => {
   test('is retried if its delivery is rejected as busy', async () => {
     const harness = withTopic()
     await send(harness, 'TIMER_DELAY_SEC\u00011')
-    harness.log.failure = refusal('BROKER_BUSY', 'full')
+    harness.log.failure = brokerError('BROKER_BUSY', 'full')
     await wait(harness, 2_000)
     harness.log.failure = undefined
     await wait(harness, 200)
@@ -172,7 +172,7 @@ describe('a timer message', () => {
     harness.timers.close()
     const schedule = new TimerSchedule({ ...harness, timers: harness.timerIndex, proposals: harness.log, log })
     await send(harness, 'TIMER_DELAY_SEC\u00011')
-    harness.log.failure = refusal('BROKER_BUSY', 'full')
+    harness.log.failure = brokerError('BROKER_BUSY', 'full')
     await wait(harness, 50_000)
     schedule.close()
     expect(log.texts).toEqual(['failed to deliver timer messages; will retry'])
@@ -181,7 +181,7 @@ describe('a timer message', () => {
   test('is not redelivered in the same term if the outcome of its delivery is unknown', async () => {
     const harness = withTopic()
     await send(harness, 'TIMER_DELAY_SEC\u00011')
-    harness.log.failure = refusal('BROKER_OUTCOME_UNKNOWN', 'timed out waiting for a quorum')
+    harness.log.failure = brokerError('BROKER_OUTCOME_UNKNOWN', 'timed out waiting for a quorum')
     await wait(harness, 1_200)
     harness.log.failure = undefined
     await wait(harness, 3_000)
@@ -196,12 +196,15 @@ describe('a timer message', () => {
     await send(harness, 'TIMER_DELAY_SEC\u00015')
     await send(harness, 'TIMER_DELAY_SEC\u00016', 'U2')
     const end = harness.log.messages(TIMER, 0)[1]?.offset ?? 0
-    expect(await harness.timers.keepBefore(end)).toBe(Infinity)
-    const [first, second, again, ...more] = harness.log.messages(TIMER, 0)
+    expect(await harness.timers.rewriteBefore(end)).toBe(Infinity)
+    const [first, second, rewritten, ...more] = harness.log.messages(TIMER, 0)
     expect(more).toEqual([])
-    expect([...harness.timerIndex.pending.keys()].toSorted((a, b) => a - b)).toEqual([second?.offset, again?.offset])
+    expect([...harness.timerIndex.pending.keys()].toSorted((a, b) => a - b)).toEqual([
+      second?.offset,
+      rewritten?.offset,
+    ])
     expect(first?.offset).toBe(0)
-    expect(decodeProperties(again?.properties ?? Buffer.alloc(0)).get('TIMER_ROLL_TIMES')).toBe('1')
+    expect(decodeProperties(rewritten?.properties ?? Buffer.alloc(0)).get('TIMER_ROLL_TIMES')).toBe('1')
     await wait(harness, 4_900)
     expect(delivered(harness)).toEqual([])
     await wait(harness, 1_300)
@@ -210,21 +213,21 @@ describe('a timer message', () => {
 })
 
 describe('when the leader crashes during a delivery', () => {
-  test.each(['lost', 'kept'] as const)('and the entry is %s, the messages are delivered once', async (fate) => {
+  test.each(['lost', 'kept'] as const)('and the entry is %s, the messages are delivered once', async (outcome) => {
     const harness = withTopic()
     harness.timers.close()
-    const dying: Pick<Proposals, 'commandWithRecords'> = {
+    const crashing: Pick<Proposals, 'commandWithRecords'> = {
       commandWithRecords(command, drafts) {
-        if (fate === 'kept') void harness.log.commandWithRecords(command, drafts)
+        if (outcome === 'kept') void harness.log.commandWithRecords(command, drafts)
         return new Promise(() => undefined)
       },
     }
     const parts = { ...harness, timers: harness.timerIndex, log: silentLog }
-    const first = new TimerSchedule({ ...parts, proposals: dying })
+    const first = new TimerSchedule({ ...parts, proposals: crashing })
     for (const key of ['a', 'b', 'c']) await send(harness, 'TIMER_DELAY_SEC\u00011', key)
     await wait(harness, 1_200)
     first.close()
-    expect(delivered(harness)).toEqual(fate === 'kept' ? ['a', 'b', 'c'] : [])
+    expect(delivered(harness)).toEqual(outcome === 'kept' ? ['a', 'b', 'c'] : [])
     harness.leadership.term = 2
     const next = new TimerSchedule({ ...parts, proposals: harness.log })
     await wait(harness, 500)
@@ -233,24 +236,24 @@ describe('when the leader crashes during a delivery', () => {
   })
 })
 
-async function waiting(harness: Harness, delayMs = 5_000): Promise<string> {
+async function sendTimer(harness: Harness, delayMs = 5_000): Promise<string> {
   const reply = await send(harness, `TIMER_DELAY_MS\u0001${delayMs}`)
   return String(reply.fields['recallHandle'])
 }
 
-const handle = (given: Record<string, string | number> = {}): string =>
+const handle = (overrides: Record<string, string | number> = {}): string =>
   encodeRecallHandle({
     topic: 'T',
     brokerName: 'broker-a',
     timestampMs: 1_700_000_005_001,
     uniqueKey: 'U1',
-    ...given,
+    ...overrides,
   })
 
 describe('a recall', () => {
   test('with the handle from the send prevents delivery', async () => {
     const harness = withTopic()
-    const recallHandle = await waiting(harness)
+    const recallHandle = await sendTimer(harness)
     expect(Buffer.from(recallHandle, 'base64url').toString()).toBe('v1 T broker-a 1700000005001 U1')
     const reply = await harness.ask(370, { topic: 'T', recallHandle })
     expect(reply).toMatchObject({ code: 0, fields: { msgId: 'U1' } })
@@ -272,7 +275,7 @@ describe('a recall', () => {
 
   test('works for a pending message whose delay exceeds a since-lowered timerMaxDelaySec', async () => {
     const harness = withTopic()
-    const recallHandle = await waiting(harness)
+    const recallHandle = await sendTimer(harness)
     harness.options.timerMaxDelaySec = 1
     expect((await harness.ask(370, { topic: 'T', recallHandle })).code).toBe(0)
     expect(harness.timerIndex.pending.size).toBe(0)
@@ -281,7 +284,7 @@ describe('a recall', () => {
 
   test('does not affect other messages due at the same time', async () => {
     const harness = withTopic()
-    const recallHandle = await waiting(harness)
+    const recallHandle = await sendTimer(harness)
     await send(harness, 'TIMER_DELAY_MS\u00015000', 'U2')
     await harness.ask(370, { topic: 'T', recallHandle })
     await wait(harness, 5_200)
@@ -334,7 +337,7 @@ describe('a recall', () => {
 
   test('fails if the delivery of its message is already in flight', async () => {
     const harness = withTopic()
-    const recallHandle = await waiting(harness, 1_000)
+    const recallHandle = await sendTimer(harness, 1_000)
     await wait(harness, 900)
     harness.log.isHolding = true
     harness.clock.advance(100)
@@ -352,7 +355,7 @@ describe('a recall', () => {
 
   test('proposed before the message is due prevents a delivery from being proposed', async () => {
     const harness = withTopic()
-    const recallHandle = await waiting(harness, 1_000)
+    const recallHandle = await sendTimer(harness, 1_000)
     await wait(harness, 900)
     harness.log.isHolding = true
     const replies = harness.send(370, { topic: 'T', recallHandle })
@@ -379,9 +382,9 @@ describe('a recall', () => {
       604,
       'recall failed, timestamp invalid',
     ],
-  ])('with a handle %s is rejected', async (_what, recallHandle, code, remark) => {
+  ])('with a handle %s is rejected', async (_name, recallHandle, code, remark) => {
     const harness = withTopic()
-    await waiting(harness)
+    await sendTimer(harness)
     expect(await harness.ask(370, { topic: 'T', recallHandle })).toMatchObject({ code, remark })
     expect(harness.timerIndex.pending.size).toBe(1)
   })

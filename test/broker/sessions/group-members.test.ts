@@ -51,7 +51,7 @@ describe('GroupMembers', () => {
     expect([members.digest, others.digest]).toEqual([two, two])
     members.set('/a', member('c'))
     expect(members.digest).not.toBe(two)
-    for (const place of ['/a', '/b', '/other']) members.delete(place)
+    for (const location of ['/a', '/b', '/other']) members.delete(location)
     expect(members.digest).toBe(new GroupMembers().digest)
   })
 
@@ -69,7 +69,7 @@ test('a full registry still accepts heartbeats from existing members', () => {
   const clients = new Clients({ clock, options: { expireMs: 120_000, maxMembers: 2 } })
   const group = { groupName: 'CG', consumeType: 'CONSUME_PASSIVELY', messageModel: 'CLUSTERING', unitMode: false }
   const consumers = [{ ...group, consumeFromWhere: undefined, subscriptionDataSet: [] }]
-  const beat = (clientId: string, connectionId: number): void =>
+  const heartbeat = (clientId: string, connectionId: number): void =>
     clients.heartbeat(
       {
         clientId,
@@ -82,11 +82,11 @@ test('a full registry still accepts heartbeats from existing members', () => {
       },
       { node: undefined, connectionId },
     )
-  beat('a', 1)
-  expect(() => beat('b', 2)).toThrow('clients are registered')
+  heartbeat('a', 1)
+  expect(() => heartbeat('b', 2)).toThrow('clients are registered')
   for (let minute = 0; minute < 5; minute++) {
     clock.advance(60_000)
-    beat('a', 1)
+    heartbeat('a', 1)
   }
   expect([clients.clientIds('CG'), clients.producers('PG')?.length]).toEqual([['a'], 1])
   clients.close()
@@ -94,27 +94,27 @@ test('a full registry still accepts heartbeats from existing members', () => {
 
 test('removing a producer does not scan the other producers', () => {
   const clients = new Clients({ clock: new ManualClock(), options: { expireMs: 120_000, maxMembers: 1_000 } })
-  let looks = 0
+  let lookups = 0
   for (let id = 0; id < 500; id++) {
-    const place = {
+    const location = {
       node: undefined,
       get connectionId() {
-        looks++
+        lookups++
         return id
       },
     }
     const producer = { clientId: `c${id}`, producerGroups: ['PG'], consumers: [], withoutSubscriptions: false }
-    clients.heartbeat({ ...producer, language: 0, version: 0, address: '' }, place)
+    clients.heartbeat({ ...producer, language: 0, version: 0, address: '' }, location)
   }
-  looks = 0
+  lookups = 0
   clients.connectionClosed({ node: undefined, connectionId: 7 })
-  expect([clients.producers('PG')?.length, clients.producer('c7'), looks < 10]).toEqual([499, undefined, true])
+  expect([clients.producers('PG')?.length, clients.producer('c7'), lookups < 10]).toEqual([499, undefined, true])
   clients.close()
 })
 
 test('finds a producer by its latest heartbeat, and falls back to another connection after a disconnect', () => {
   const clients = new Clients({ clock: new ManualClock(), options: { expireMs: 120_000, maxMembers: 1_000 } })
-  const beat = (producerGroup: string, connectionId: number): void =>
+  const heartbeat = (producerGroup: string, connectionId: number): void =>
     clients.heartbeat(
       {
         clientId: 'p',
@@ -128,11 +128,11 @@ test('finds a producer by its latest heartbeat, and falls back to another connec
       { node: undefined, connectionId },
     )
   const found = (): number | undefined => clients.producer('p')?.place.connectionId
-  beat('A', 1)
-  beat('B', 2)
-  beat('A', 3)
+  heartbeat('A', 1)
+  heartbeat('B', 2)
+  heartbeat('A', 3)
   expect(found()).toBe(3)
-  beat('B', 2)
+  heartbeat('B', 2)
   expect(found()).toBe(2)
   clients.connectionClosed({ node: undefined, connectionId: 2 })
   expect(found()).toBe(3)
@@ -153,13 +153,13 @@ test('processes buffered heartbeats after a process pause before expiring client
     subscriptionDataSet: [],
   }
   const client = { clientId: 'c', producerGroups: [], consumers: [consumer], withoutSubscriptions: false }
-  const beat = (): void =>
+  const heartbeat = (): void =>
     clients.heartbeat({ ...client, language: 0, version: 0, address: '' }, { node: undefined, connectionId: 1 })
-  beat()
+  heartbeat()
   let changes = 0
   clients.onGroupChanged(() => changes++)
   clock.stall(130_000)
-  beat()
+  heartbeat()
   clock.turn()
   expect([clients.clientIds('CG'), changes]).toEqual([['c'], 0])
   clients.close()
@@ -176,13 +176,13 @@ test('closing a connection does not scan unrelated groups', () => {
   const [has, get] = [vi.spyOn(Map.prototype, 'has'), vi.spyOn(Map.prototype, 'get')]
   onTestFinished(() => void vi.restoreAllMocks())
   clients.connectionClosed({ node: undefined, connectionId: 7 })
-  const looks = has.mock.calls.length + get.mock.calls.length
+  const lookups = has.mock.calls.length + get.mock.calls.length
   vi.restoreAllMocks()
   expect([clients.clientIds('CG7'), clients.producers('PG7'), clients.clientIds('CG8')]).toEqual([
     [],
     undefined,
     ['c8'],
   ])
-  expect(looks).toBeLessThan(50)
+  expect(lookups).toBeLessThan(50)
   clients.close()
 })

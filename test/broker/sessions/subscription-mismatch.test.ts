@@ -1,18 +1,18 @@
 import { expect, onTestFinished, test } from 'vitest'
 import { Clients } from '../../../src/broker/sessions/clients.ts'
-import { subscribedApart } from '../../../src/broker/sessions/subscription-mismatch.ts'
+import { findMismatchedTopics } from '../../../src/broker/sessions/subscription-mismatch.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import type { Heartbeat } from '../../../src/broker/api/shapes.ts'
 
 /** The mismatched topics reported to `clientId` for `topics`, after another member has subscribed to `others`. */
-function told(
+function mismatches(
   others: readonly string[],
   topics: readonly string[],
   { clientId = 'b', messageModel = 'CLUSTERING' } = {},
 ): readonly string[] {
   const clients = new Clients({ clock: new ManualClock(), options: { expireMs: 120_000, maxMembers: 10 } })
   onTestFinished(() => clients.close())
-  const heartbeat = (id: string, wanted: readonly string[]): Heartbeat => ({
+  const heartbeat = (id: string, subscribed: readonly string[]): Heartbeat => ({
     clientId: id,
     language: 0,
     version: 0,
@@ -25,7 +25,7 @@ function told(
         consumeType: 'CONSUME_PASSIVELY',
         messageModel,
         unitMode: false,
-        subscriptionDataSet: wanted.map((topic) => ({
+        subscriptionDataSet: subscribed.map((topic) => ({
           topic,
           classFilterMode: false,
           codeSet: [],
@@ -39,19 +39,19 @@ function told(
     withoutSubscriptions: false,
   })
   clients.heartbeat(heartbeat('a', others), { node: undefined, connectionId: 1 })
-  return subscribedApart(clients, heartbeat(clientId, topics))
+  return findMismatchedTopics(clients, heartbeat(clientId, topics))
 }
 
 test('reports topics that only one of two members subscribes to, except retry topics', () => {
-  expect(told(['T', 'U', '%RETRY%G'], ['U', 'V'])).toEqual(['V', 'T'])
+  expect(mismatches(['T', 'U', '%RETRY%G'], ['U', 'V'])).toEqual(['V', 'T'])
 })
 
 test('reports nothing for a sole member or a broadcast group', () => {
-  expect(told(['T'], ['U'], { clientId: 'a' })).toEqual([])
-  expect(told(['T'], ['U'], { messageModel: 'BROADCASTING' })).toEqual([])
+  expect(mismatches(['T'], ['U'], { clientId: 'a' })).toEqual([])
+  expect(mismatches(['T'], ['U'], { messageModel: 'BROADCASTING' })).toEqual([])
 })
 
 test('reports at most 20 topics', () => {
   const many = Array.from({ length: 1_000 }, (_, n) => `T${n}`)
-  expect(told(many, ['U'])).toHaveLength(20)
+  expect(mismatches(many, ['U'])).toHaveLength(20)
 })

@@ -16,7 +16,7 @@ test('checks valid half messages despite corrupt ones, and drops those once no r
     await harness.ask(RequestCode.SEND_MESSAGE, sendHeader('T', { properties, bornTimestamp: clock.nowMs() }), 'x')
   }
   const halves = log.messages('RMQ_SYS_TRANS_HALF_TOPIC', 0)
-  for (const at of [1, 2, 4]) store.rotten.add(halves[at]?.offset ?? 0)
+  for (const at of [1, 2, 4]) store.corruptOffsets.add(halves[at]?.offset ?? 0)
   harness.peers.push('n1')
   clock.jumpWall(harness.options.transactionTimeOut + 1)
   const check = async (): Promise<void> => {
@@ -25,10 +25,10 @@ test('checks valid half messages despite corrupt ones, and drops those once no r
     await checking
   }
   await check()
-  const asked = producer.received
+  const checked = producer.received
     .filter(({ code }) => code === RequestCode.CHECK_TRANSACTION_STATE)
     .map(({ header }) => header?.['transactionId'])
-  expect(asked).toEqual(['U0', 'U3', 'U5'])
+  expect(checked).toEqual(['U0', 'U3', 'U5'])
   const pending = (): readonly boolean[] => [1, 2, 4].map((at) => harness.halves.isPending(at))
   expect(pending()).toEqual([true, true, true])
 

@@ -1,10 +1,10 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, beforeAll, beforeEach, expect, test } from 'vitest'
-import { planOf } from '../../../src/tools/compare/plan.ts'
+import { planSteps } from '../../../src/tools/compare/plan.ts'
 import type { Comparison } from '../../../src/tools/compare/results.ts'
 import { buildPackage, PackageProcesses } from '../../support/package-processes.ts'
-import { temporaryFolder } from '../../support/temporary-folder.ts'
+import { temporaryDirectory } from '../../support/temporary-directory.ts'
 
 const processes = new PackageProcesses()
 let dir = ''
@@ -12,7 +12,7 @@ let dir = ''
 beforeAll(buildPackage, 120_000)
 
 beforeEach(() => {
-  dir = temporaryFolder()
+  dir = temporaryDirectory()
 })
 
 afterEach(() => processes.end())
@@ -27,7 +27,7 @@ function comparison(): Comparison {
 
 test('resumes an interrupted comparison and does not repeat a completed one', async () => {
   const first = processes.raftmq(dir, TINY)
-  await first.said('step 2 of 6')
+  await first.waitForOutput('step 2 of 6')
   first.child.kill('SIGINT')
   expect(await first.exit).toBe(130)
   expect(first.errors()).toMatch(
@@ -39,24 +39,24 @@ test('resumes an interrupted comparison and does not repeat a completed one', as
     'compare.md',
     'lock',
   ])
-  const kept = comparison()
-  expect(kept.results).toHaveLength(1)
+  const partial = comparison()
+  expect(partial.results).toHaveLength(1)
 
   const second = processes.raftmq(dir, TINY)
   expect(await second.exit, second.errors()).toBe(0)
   expect(second.errors()).toContain('resuming from raftmq-compare: 1 of 6 steps complete (use --fresh to start over)\n')
   expect(second.output()).toMatch(/^1 node, async {2,}[\d,]+ {2,}/m)
   const done = comparison()
-  expect(done.results.slice(0, 1)).toEqual(kept.results)
-  expect(done.results.map(({ kind }) => kind)).toEqual(planOf(done.parameters).map(({ kind }) => kind))
+  expect(done.results.slice(0, 1)).toEqual(partial.results)
+  expect(done.results.map(({ kind }) => kind)).toEqual(planSteps(done.parameters).map(({ kind }) => kind))
   // With sync flush, a power loss must not lose acknowledged messages.
-  const cuts = done.results.flatMap((result) => (result.kind === 'power' ? [result] : []))
-  expect(cuts.map(({ outcomes, violations }) => [outcomes.length, violations])).toEqual([
+  const powerLosses = done.results.flatMap((result) => (result.kind === 'power' ? [result] : []))
+  expect(powerLosses.map(({ outcomes, violations }) => [outcomes.length, violations])).toEqual([
     [1, []],
     [1, []],
   ])
-  expect(cuts[0]?.outcomes[0]).toMatchObject({ lost: 0, declared: [] })
-  expect(cuts[0]?.outcomes[0]?.acknowledged).toBeGreaterThan(100)
+  expect(powerLosses[0]?.outcomes[0]).toMatchObject({ lost: 0, declared: [] })
+  expect(powerLosses[0]?.outcomes[0]?.acknowledged).toBeGreaterThan(100)
   expect(existsSync(join(dir, 'raftmq-compare/groups'))).toBe(false)
 
   const third = processes.raftmq(dir, [...TINY, '--json'])

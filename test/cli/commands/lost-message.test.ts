@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { sentAgain } from '../../../src/cli/commands/lost-message.ts'
+import { messageToResend } from '../../../src/cli/commands/lost-message.ts'
 import { compressBody, compressionSysFlag } from '../../../src/message/compression.ts'
 import { encodeProperties } from '../../../src/message/properties.ts'
 import type { RecordDraft, StoredMessage } from '../../../src/message/record.ts'
@@ -35,8 +35,8 @@ const stored = (draft: RecordDraft): StoredMessage => ({
 })
 
 test('restores the original message and keeps its ID', () => {
-  const made = { WAIT: 'false', MSG_REGION: 'DefaultRegion', TRACE_ON: 'true', CLUSTER: 'C' }
-  expect(sentAgain(stored(sent({ KEYS: 'k', colour: 'red', ...made })))).toEqual({
+  const generated = { WAIT: 'false', MSG_REGION: 'DefaultRegion', TRACE_ON: 'true', CLUSTER: 'C' }
+  expect(messageToResend(stored(sent({ KEYS: 'k', colour: 'red', ...generated })))).toEqual({
     topic: 'demo',
     body: Buffer.from('hello'),
     flag: 7,
@@ -47,21 +47,24 @@ test('restores the original message and keeps its ID', () => {
 test('decompresses the body', () => {
   const body = compressBody(Buffer.from('hello'), 'zlib')
   const message = stored({ ...sent({}), body, sysFlag: compressionSysFlag('zlib') })
-  expect(sentAgain(message).body.toString()).toBe('hello')
+  expect(messageToResend(message).body.toString()).toBe('hello')
 })
 
 test('resends a timer message to its original topic with the same delivery time', () => {
   const message = stored(timerDraft(sent({ TIMER_DELAY_MS: '3000' }), 5_000))
-  expect(sentAgain(message)).toMatchObject({ topic: 'demo', properties: { UNIQ_KEY: 'id', TIMER_DELIVER_MS: '5000' } })
-  expect(Object.keys(sentAgain(message).properties)).toEqual(['UNIQ_KEY', 'TIMER_DELIVER_MS'])
+  expect(messageToResend(message)).toMatchObject({
+    topic: 'demo',
+    properties: { UNIQ_KEY: 'id', TIMER_DELIVER_MS: '5000' },
+  })
+  expect(Object.keys(messageToResend(message).properties)).toEqual(['UNIQ_KEY', 'TIMER_DELIVER_MS'])
 })
 
 test('keeps the delay level of a delayed message and the transaction flag of a half message', () => {
-  expect(sentAgain(stored(delayedDraft(sent({ DELAY: '2' }), 2)))).toMatchObject({
+  expect(messageToResend(stored(delayedDraft(sent({ DELAY: '2' }), 2)))).toMatchObject({
     topic: 'demo',
     properties: { UNIQ_KEY: 'id', DELAY: '2' },
   })
-  const half = sentAgain(stored(halfDraft(sent({ TRAN_MSG: 'true', PGROUP: 'p' }), 'id')))
+  const half = messageToResend(stored(halfDraft(sent({ TRAN_MSG: 'true', PGROUP: 'p' }), 'id')))
   expect(half.topic).toBe('demo')
   expect(half.properties['TRAN_MSG']).toBe('true')
 })

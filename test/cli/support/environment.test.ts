@@ -1,20 +1,20 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
-import { tlsOfEnvironment } from '../../../src/cli/support/environment.ts'
+import { tlsFromEnv } from '../../../src/cli/support/environment.ts'
 import { certificatePath, pem } from '../../support/certificates.ts'
 
 test('uses plaintext unless a TLS variable is set', () => {
   const file = certificatePath('authority.pem')
-  expect(tlsOfEnvironment({})).toBeUndefined()
-  expect(tlsOfEnvironment({ RAFTMQ_TLS_CA: '' })).toBeUndefined()
-  expect(tlsOfEnvironment({ RAFTMQ_TLS: 'false', RAFTMQ_TLS_CA: file })).toBeUndefined()
-  expect(tlsOfEnvironment({ RAFTMQ_TLS: 'true' })).toEqual({})
-  expect(tlsOfEnvironment({ RAFTMQ_TLS_CA: file })).toEqual({ ca: pem('authority.pem') })
+  expect(tlsFromEnv({})).toBeUndefined()
+  expect(tlsFromEnv({ RAFTMQ_TLS_CA: '' })).toBeUndefined()
+  expect(tlsFromEnv({ RAFTMQ_TLS: 'false', RAFTMQ_TLS_CA: file })).toBeUndefined()
+  expect(tlsFromEnv({ RAFTMQ_TLS: 'true' })).toEqual({})
+  expect(tlsFromEnv({ RAFTMQ_TLS_CA: file })).toEqual({ ca: pem('authority.pem') })
 })
 
 test('maps every TLS variable to its client option', () => {
   expect(
-    tlsOfEnvironment({
+    tlsFromEnv({
       RAFTMQ_TLS_CA: certificatePath('authority.pem'),
       RAFTMQ_TLS_CERT: certificatePath('client.pem'),
       RAFTMQ_TLS_KEY: certificatePath('client.key'),
@@ -33,19 +33,19 @@ test('maps every TLS variable to its client option', () => {
 })
 
 test('rejects an invalid boolean and a missing file', () => {
-  expect(() => tlsOfEnvironment({ RAFTMQ_TLS: 'yes' })).toThrow('RAFTMQ_TLS is "yes", it must be true or false')
-  expect(() => tlsOfEnvironment({ RAFTMQ_TLS_CA: 'no/such/file' })).toThrow('no/such/file')
+  expect(() => tlsFromEnv({ RAFTMQ_TLS: 'yes' })).toThrow('RAFTMQ_TLS is "yes", it must be true or false')
+  expect(() => tlsFromEnv({ RAFTMQ_TLS_CA: 'no/such/file' })).toThrow('no/such/file')
 })
 
 test('every client created by a command uses the connection settings from the environment', () => {
-  const folder = new URL('../../../src/cli/commands/', import.meta.url)
-  const made = readdirSync(folder).flatMap((file) => {
-    const code = readFileSync(new URL(file, folder), 'utf8')
+  const directory = new URL('../../../src/cli/commands/', import.meta.url)
+  const clients = readdirSync(directory).flatMap((file) => {
+    const code = readFileSync(new URL(file, directory), 'utf8')
     return [...code.matchAll(/new (?:Admin|AdminConnection|Producer|PushConsumer)\(\{.*?\}\)/gs)].map(
       ([client]) => client,
     )
   })
   // Most commands share the connection created in `client-io.ts`.
-  expect(made.length).toBeGreaterThan(5)
-  expect(made.filter((client) => !client.includes('...io.connectionOptions'))).toEqual([])
+  expect(clients.length).toBeGreaterThan(5)
+  expect(clients.filter((client) => !client.includes('...io.connectionOptions'))).toEqual([])
 })

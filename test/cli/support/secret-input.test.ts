@@ -4,13 +4,13 @@ import { completeCredentials, promptSecrets } from '../../../src/cli/support/sec
 import { maskedIfSecret } from '../../../src/lib/options.ts'
 
 function ioOf(typed: string, isTTY: boolean) {
-  return { input: Object.assign(new PassThrough().end(typed), { isTTY }), notes: new PassThrough() }
+  return { input: Object.assign(new PassThrough().end(typed), { isTTY }), stderr: new PassThrough() }
 }
 
 test('a prompt does not echo', async () => {
   const io = ioOf('first\rsecond\r', true)
   expect(await promptSecrets(['One: ', 'Two: '], io)).toEqual(['first', 'second'])
-  expect(String(io.notes.read())).toBe('One: \nTwo: \n')
+  expect(String(io.stderr.read())).toBe('One: \nTwo: \n')
   await expect(promptSecrets(['One: '], ioOf('\u0003', true))).rejects.toThrow('no password')
 })
 

@@ -3,7 +3,7 @@ import { Admin } from '../../../src/client/admin/admin.ts'
 import type { Clock } from '../../../src/lib/clock.ts'
 import { errorCode } from '../../../src/lib/errors.ts'
 import { FakeCluster } from '../../support/fake-broker.ts'
-import { AwakeClock } from '../../support/awake-clock.ts'
+import { KeepAliveClock } from '../../support/keep-alive-clock.ts'
 import { opened } from '../../support/open.ts'
 import { clusterWithTopic } from '../../support/sending.ts'
 
@@ -24,7 +24,7 @@ test('reports a topic as missing if no reachable name server has it', async () =
 })
 
 test('keeps the process alive only while retrying a request', async () => {
-  const awake = new AwakeClock()
+  const awake = new KeepAliveClock()
   let nowMs = 0
   const clock: Clock = { ...awake.clock, monotonicMs: () => (nowMs += 100) }
   const admin = opened(new Admin({ namesrv: '127.0.0.1:1', clock }))

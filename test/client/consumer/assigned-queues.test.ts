@@ -14,7 +14,7 @@ import { deferred } from '../../../src/lib/deferred.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { LockBatchResponseBody } from '../../../src/remoting/bodies/queue.ts'
 import { RequestCode } from '../../../src/remoting/codes.ts'
-import { answerWith } from '../../support/answer.ts'
+import { responseWith } from '../../support/response.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { opened } from '../../support/open.ts'
 import { clusterWithTopic } from '../../support/sending.ts'
@@ -37,7 +37,7 @@ test('restarts a queue that is reassigned while its lock is being released', asy
           unlocks += 1
           await unlocked.promise
         }
-        return answerWith(LockBatchResponseBody.encode({ lockOKMQSet: [queue] }))
+        return responseWith(LockBatchResponseBody.encode({ lockOKMQSet: [queue] }))
       },
       callLeader: (_at, call) => call('a:2', {}),
     },
@@ -119,7 +119,7 @@ test('revoking an ordered queue leaves no abort listener', async () => {
       options: core.options,
       clientId: 'me',
       closing: signal,
-      invoke: () => Promise.resolve(answerWith(LockBatchResponseBody.encode({ lockOKMQSet: [queue] }))),
+      invoke: () => Promise.resolve(responseWith(LockBatchResponseBody.encode({ lockOKMQSet: [queue] }))),
       callLeader: (_at, call) => call('a:2', {}),
     },
     group: 'G',

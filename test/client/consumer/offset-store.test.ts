@@ -2,12 +2,12 @@ import { readFileSync, readdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { beforeEach, expect, test } from 'vitest'
 import { localOffsetStore } from '../../../src/client/consumer/offset-store.ts'
-import { temporaryFolder } from '../../support/temporary-folder.ts'
+import { temporaryDirectory } from '../../support/temporary-directory.ts'
 
 const queue = { topic: 'T', brokerName: 'broker-a', queueId: 0 }
 let directory = ''
 beforeEach(() => {
-  directory = temporaryFolder()
+  directory = temporaryDirectory()
 })
 
 test('persists commits and leaves no temporary file', async () => {

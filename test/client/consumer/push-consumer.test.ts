@@ -11,7 +11,7 @@ import { RequestCode } from '../../../src/remoting/codes.ts'
 import { FakeCluster } from '../../support/fake-broker.ts'
 import { opened } from '../../support/open.ts'
 import { clusterWithTopic } from '../../support/sending.ts'
-import { temporaryFolder } from '../../support/temporary-folder.ts'
+import { temporaryDirectory } from '../../support/temporary-directory.ts'
 
 function consumerOf(fake: FakeCluster, options: Partial<PushConsumerOptions> = {}): PushConsumer {
   const consumer = opened(
@@ -377,7 +377,7 @@ describe('group members', () => {
 
 describe('broadcast', () => {
   test('delivers every message to every member and stores offsets in a file', async () => {
-    const directory = temporaryFolder()
+    const directory = temporaryDirectory()
     const fake = await clusterWithTopic()
     for (let n = 0; n < 8; n++) fake.put('T', n % 4, `${n}`)
     const members = ['a', 'b'].map((name) => {

@@ -7,7 +7,7 @@ import { resolveClientOptions } from '../../../src/client/core/options.ts'
 import { LockBatchRequestBody, LockBatchResponseBody } from '../../../src/remoting/bodies/queue.ts'
 import { RequestCode } from '../../../src/remoting/codes.ts'
 import { RemotingCommand } from '../../../src/remoting/command.ts'
-import { answerWith } from '../../support/answer.ts'
+import { responseWith } from '../../support/response.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 
 const queue: MessageQueue = { topic: 'T', brokerName: 'a', queueId: 0 }
@@ -23,7 +23,7 @@ function locksAt(clock: ManualClock) {
     const { mqSet } = LockBatchRequestBody.decode(body ?? Buffer.alloc(0))
     if (code === RequestCode.UNLOCK_BATCH_MQ) broker.unlocked.push(...mqSet)
     const lockOKMQSet = broker.granted.filter(({ queueId }) => mqSet.some((requested) => requested.queueId === queueId))
-    return answerWith(LockBatchResponseBody.encode({ lockOKMQSet: [...lockOKMQSet] }))
+    return responseWith(LockBatchResponseBody.encode({ lockOKMQSet: [...lockOKMQSet] }))
   }
   const locks = new QueueLocks({
     core: {

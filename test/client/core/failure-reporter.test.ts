@@ -4,7 +4,7 @@ import { FailureReporter } from '../../../src/client/core/failure-reporter.ts'
 import { clientErrors } from '../../../src/client/core/errors.ts'
 import { warningLog } from '../../../src/client/core/options.ts'
 import { systemClock, type Clock } from '../../../src/lib/clock.ts'
-import { logAbout, silentLog } from '../../../src/lib/log.ts'
+import { childLog, silentLog } from '../../../src/lib/log.ts'
 import { RequestCode } from '../../../src/remoting/codes.ts'
 import { PopConsumer, PullConsumer, PushConsumer, sql } from '../../../src/client/index.ts'
 import { startCluster } from '../../../src/index.ts'
@@ -78,7 +78,7 @@ test('warns once per failing broker, not once per queue', async () => {
 
 test('the default logger emits process warnings', async () => {
   const warned = once(process, 'warning')
-  logAbout({ group: 'g' }, warningLog).warn({ topic: 'T' }, 'operation failed')
+  childLog({ group: 'g' }, warningLog).warn({ topic: 'T' }, 'operation failed')
   expect((await warned)[0]).toMatchObject({
     name: 'RaftmqWarning',
     message: 'operation failed {"group":"g","topic":"T"}',

@@ -1,6 +1,6 @@
 /** The ways to reach a broker that the contract suite covers. A new gateway adds a driver here. */
 import type { Request } from '../../../src/remoting/connection.ts'
-import { type BrokerErrorCode, refusal } from '../../../src/broker/common/errors.ts'
+import { type BrokerErrorCode, brokerError } from '../../../src/broker/common/errors.ts'
 import type { Receipt, ConsumerInfo } from '../../../src/broker/api/shapes.ts'
 import { type StoredMessage, decodeRecords } from '../../../src/message/record.ts'
 import type { ClientSession, ClientEvent, ClientQuery, ClientReply } from '../../../src/broker/api/context.ts'
@@ -45,7 +45,7 @@ export interface Driver {
   pull(
     queue: Queue,
     queueOffset: number,
-    how?: { readonly waitMs?: number; readonly tags?: string },
+    options?: { readonly waitMs?: number; readonly tags?: string },
   ): Promise<StoredMessage[]>
   deadLetter(group: string, offset: number): Promise<unknown>
   commitOffset(queue: Queue, queueOffset: number): Promise<unknown>
@@ -203,7 +203,7 @@ function remotingDriver({ listens }: RunningBroker, accessKey: string): Driver {
     const request = { code, header, body: Buffer.from(typeof body === 'string' ? body : JSON.stringify(body)) }
     const response = await client.invoke(`127.0.0.1:${listens.port}`, request, 60_000)
     if (NOT_ERRORS.has(response.code)) return response
-    throw refusal(ERROR_CODES.get(response.code) ?? 'BROKER_REJECTED', response.remark ?? '')
+    throw brokerError(ERROR_CODES.get(response.code) ?? 'BROKER_REJECTED', response.remark ?? '')
   }
   return {
     createTopic: (topic) =>

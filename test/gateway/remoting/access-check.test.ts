@@ -14,7 +14,7 @@ import { type AuthorizerDeps, Authorizer } from '../../../src/broker/auth/author
 
 type Entry = Partial<PolicyEntry> & { readonly resource: string }
 
-interface How {
+interface RequestOptions {
   readonly by?: string
   readonly secretKey?: string
   readonly from?: string
@@ -24,7 +24,7 @@ interface How {
   readonly more?: Readonly<Record<string, string>>
 }
 
-function worldOf(options: Partial<AccessCheckDeps['options'] & AuthorizerDeps['options']> = {}) {
+function createFixture(options: Partial<AccessCheckDeps['options'] & AuthorizerDeps['options']> = {}) {
   const acls: Acls = new Acls((name) => users.has(name))
   const users = new Users((name) => acls.forget(name))
   const user = { password: 'secret', userType: 'Normal', userStatus: 'enable' }
@@ -50,18 +50,26 @@ function worldOf(options: Partial<AccessCheckDeps['options'] & AuthorizerDeps['o
     check,
     counts: authThrottle.counts,
     allow(...entries: readonly Entry[]): void {
-      const whole = entries.map((entry) => ({ actions: ['All'], sourceIps: [], decision: 'Allow', ...entry }))
-      acls.apply('update', ['app', [{ policyType: 'Custom', entries: whole }]])
+      const complete = entries.map((entry) => ({ actions: ['All'], sourceIps: [], decision: 'Allow', ...entry }))
+      acls.apply('update', ['app', [{ policyType: 'Custom', entries: complete }]])
     },
-    byDefault(entry: Entry): void {
-      const whole = { actions: ['All'], sourceIps: [], decision: 'Allow', ...entry }
-      acls.apply('update', ['app', [{ policyType: 'Default', entries: [whole] }]])
+    setDefault(entry: Entry): void {
+      const complete = { actions: ['All'], sourceIps: [], decision: 'Allow', ...entry }
+      acls.apply('update', ['app', [{ policyType: 'Default', entries: [complete] }]])
     },
-    ask(code: number, given: Readonly<Record<string, string>> = {}, how: How = {}) {
-      const { by = 'app', secretKey = 'secret', from = '10.0.0.1', body = Buffer.alloc(0), version = 479, more } = how
-      const header = { ...requiredFields, ...given }
-      const signed = by === '' ? { header } : requestSigner({ accessKey: by, secretKey })({ code, header, body })
-      const texts = Object.entries({ ...signed.header, ...more }).filter(([, value]) => value !== undefined)
+    request(code: number, overrides: Readonly<Record<string, string>> = {}, requestOptions: RequestOptions = {}) {
+      const {
+        by: username = 'app',
+        secretKey = 'secret',
+        from = '10.0.0.1',
+        body = Buffer.alloc(0),
+        version = 479,
+        more: unsignedFields,
+      } = requestOptions
+      const header = { ...requiredFields, ...overrides }
+      const signed =
+        username === '' ? { header } : requestSigner({ accessKey: username, secretKey })({ code, header, body })
+      const texts = Object.entries({ ...signed.header, ...unsignedFields }).filter(([, value]) => value !== undefined)
       const fields = Fields.ofRecord(Object.fromEntries(texts.map(([name, value]) => [name, String(value)])))
       return check.precheck({ code, version, fields, body, connection: { remoteHost: from } })
     },
@@ -83,53 +91,58 @@ const SEND = RequestCode.SEND_MESSAGE_V2
 
 describe('authentication', () => {
   test('requires a valid signature from an enabled user', () => {
-    const world = worldOf({ authorizationEnabled: false })
-    expect(world.ask(SEND, { b: 'T' })).toBeUndefined()
-    const refused = (how: Parameters<typeof world.ask>[2]) => world.ask(SEND, { b: 'T' }, how)
-    expect(refused({ by: '' })).toEqual({ code: 16, remark: 'username cannot be null.' })
-    expect(refused({ by: 'nobody' })).toEqual({ code: 16, remark: 'check signature failed.' })
-    expect(refused({ secretKey: 'wrong' })).toEqual({ code: 16, remark: 'check signature failed.' })
-    expect(refused({ more: { b: 'U' } })).toEqual({ code: 16, remark: 'check signature failed.' })
-    world.users.apply('update', ['app', { password: 'other' }, true])
-    expect(refused({})).toEqual({ code: 16, remark: 'check signature failed.' })
-    expect(refused({ secretKey: 'other' })).toBeUndefined()
-    world.users.apply('update', ['app', { userStatus: 'disable' }, true])
-    expect(refused({ secretKey: 'other' })).toEqual({ code: 16, remark: 'User:app is disabled.' })
-    expect(refused({})).toEqual({ code: 16, remark: 'check signature failed.' })
+    const fixture = createFixture({ authorizationEnabled: false })
+    expect(fixture.request(SEND, { b: 'T' })).toBeUndefined()
+    const attempt = (requestOptions: Parameters<typeof fixture.request>[2]) =>
+      fixture.request(SEND, { b: 'T' }, requestOptions)
+    expect(attempt({ by: '' })).toEqual({ code: 16, remark: 'username cannot be null.' })
+    expect(attempt({ by: 'nobody' })).toEqual({ code: 16, remark: 'check signature failed.' })
+    expect(attempt({ secretKey: 'wrong' })).toEqual({ code: 16, remark: 'check signature failed.' })
+    expect(attempt({ more: { b: 'U' } })).toEqual({ code: 16, remark: 'check signature failed.' })
+    fixture.users.apply('update', ['app', { password: 'other' }, true])
+    expect(attempt({})).toEqual({ code: 16, remark: 'check signature failed.' })
+    expect(attempt({ secretKey: 'other' })).toBeUndefined()
+    fixture.users.apply('update', ['app', { userStatus: 'disable' }, true])
+    expect(attempt({ secretKey: 'other' })).toEqual({ code: 16, remark: 'User:app is disabled.' })
+    expect(attempt({})).toEqual({ code: 16, remark: 'check signature failed.' })
   })
 
   test('is throttled after too many wrong signatures, and counts every rejection', () => {
-    const world = worldOf()
-    world.ask(SEND, { b: 'T' })
-    for (let i = 0; i < 3_000; i++) world.ask(SEND, { b: 'T' }, { by: 'root', secretKey: `guess ${i}` })
-    expect(world.counts).toEqual({ failed: 40, throttled: 2_960, denied: 1 })
-    expect(world.ask(SEND, { b: 'T' }, { by: 'root' })?.remark).toContain('too many times')
-    expect(world.ask(SEND, { b: 'T' }, { by: 'root', from: '10.0.0.2' })).toBeUndefined()
+    const fixture = createFixture()
+    fixture.request(SEND, { b: 'T' })
+    for (let i = 0; i < 3_000; i++) fixture.request(SEND, { b: 'T' }, { by: 'root', secretKey: `guess ${i}` })
+    expect(fixture.counts).toEqual({ failed: 40, throttled: 2_960, denied: 1 })
+    expect(fixture.request(SEND, { b: 'T' }, { by: 'root' })?.remark).toContain('too many times')
+    expect(fixture.request(SEND, { b: 'T' }, { by: 'root', from: '10.0.0.2' })).toBeUndefined()
   })
 
   test('is skipped for whitelisted request codes', () => {
-    const world = worldOf({ authorizationEnabled: false, authenticationWhitelist: ['34', String(SEND)] })
-    expect(world.ask(SEND, { b: 'T' }, { by: '' })).toBeUndefined()
-    expect(world.ask(RequestCode.PULL_MESSAGE, {}, { by: '' })).toMatchObject({ code: 16 })
+    const fixture = createFixture({ authorizationEnabled: false, authenticationWhitelist: ['34', String(SEND)] })
+    expect(fixture.request(SEND, { b: 'T' }, { by: '' })).toBeUndefined()
+    expect(fixture.request(RequestCode.PULL_MESSAGE, {}, { by: '' })).toMatchObject({ code: 16 })
   })
 
   test('accepts the unsigned query flag from clients up to 4.9.3', () => {
-    const world = worldOf({ authorizationEnabled: false })
-    const more = { _UNIQUE_KEY_QUERY: 'true' }
-    expect(world.ask(RequestCode.QUERY_MESSAGE, { topic: 'T' }, { version: 399, more })).toBeUndefined()
-    expect(world.ask(RequestCode.QUERY_MESSAGE, { topic: 'T' }, { version: 401, more })).toMatchObject({ code: 16 })
+    const fixture = createFixture({ authorizationEnabled: false })
+    const unsignedFields = { _UNIQUE_KEY_QUERY: 'true' }
+    expect(
+      fixture.request(RequestCode.QUERY_MESSAGE, { topic: 'T' }, { version: 399, more: unsignedFields }),
+    ).toBeUndefined()
+    expect(
+      fixture.request(RequestCode.QUERY_MESSAGE, { topic: 'T' }, { version: 401, more: unsignedFields }),
+    ).toMatchObject({ code: 16 })
   })
 })
 
 describe('authorization', () => {
   test('denies by default and allows everything for a super user', () => {
-    const world = worldOf()
-    expect(world.ask(SEND, { b: 'T' })).toEqual({
+    const fixture = createFixture()
+    expect(fixture.request(SEND, { b: 'T' })).toEqual({
       code: 16,
       remark: 'User:app has no permission to access Topic:T from 10.0.0.1, no matched policies.',
     })
-    expect(world.ask(SEND, { b: 'T' }, { by: 'root' })).toBeUndefined()
-    expect(world.ask(RequestCode.UPDATE_BROKER_CONFIG, {}, { by: 'root' })).toBeUndefined()
+    expect(fixture.request(SEND, { b: 'T' }, { by: 'root' })).toBeUndefined()
+    expect(fixture.request(RequestCode.UPDATE_BROKER_CONFIG, {}, { by: 'root' })).toBeUndefined()
   })
 
   test.each<[string, readonly Entry[], boolean]>([
@@ -156,27 +169,27 @@ describe('authorization', () => {
       true,
     ],
   ])('evaluates a policy with %s', (_what, entries, isAllowed) => {
-    const world = worldOf()
-    world.allow(...entries)
-    expect(world.ask(SEND, { b: 'orders' }) === undefined).toBe(isAllowed)
+    const fixture = createFixture()
+    fixture.allow(...entries)
+    expect(fixture.request(SEND, { b: 'orders' }) === undefined).toBe(isAllowed)
     // The second check is served from the cache.
-    expect(world.ask(SEND, { b: 'orders' }) === undefined).toBe(isAllowed)
+    expect(fixture.request(SEND, { b: 'orders' }) === undefined).toBe(isAllowed)
   })
 
   test('uses the default policy if no custom policy matches', () => {
-    const world = worldOf()
-    world.byDefault({ resource: '*', decision: 'Deny' })
-    expect(world.ask(SEND, { b: 'T' })?.remark).toContain('the decision is deny.')
-    world.allow({ resource: 'Topic:T' })
-    expect(world.ask(SEND, { b: 'T' })).toBeUndefined()
-    expect(world.ask(SEND, { b: 'U' })?.remark).toContain('the decision is deny.')
+    const fixture = createFixture()
+    fixture.setDefault({ resource: '*', decision: 'Deny' })
+    expect(fixture.request(SEND, { b: 'T' })?.remark).toContain('the decision is deny.')
+    fixture.allow({ resource: 'Topic:T' })
+    expect(fixture.request(SEND, { b: 'T' })).toBeUndefined()
+    expect(fixture.request(SEND, { b: 'U' })?.remark).toContain('the decision is deny.')
   })
 
   test('checks every topic and group in a request', () => {
-    const world = worldOf()
-    world.allow({ resource: 'Topic:T', actions: ['Sub'] }, { resource: 'Group:G', actions: ['Sub'] })
+    const fixture = createFixture()
+    fixture.allow({ resource: 'Topic:T', actions: ['Sub'] }, { resource: 'Group:G', actions: ['Sub'] })
     const pull = (topic: string, consumerGroup: string) =>
-      world.ask(RequestCode.PULL_MESSAGE, { topic, consumerGroup })?.remark ?? 'done'
+      fixture.request(RequestCode.PULL_MESSAGE, { topic, consumerGroup })?.remark ?? 'done'
     expect(pull('T', 'G')).toBe('done')
     expect(pull('%RETRY%G', 'G')).toBe('done')
     expect(pull('T', 'H')).toContain('Group:H')
@@ -184,70 +197,72 @@ describe('authorization', () => {
     const heartbeat = (topic: string) => {
       const consumerDataSet = [{ groupName: 'G', subscriptionDataSet: [{ topic }, { topic: '%RETRY%G' }] }]
       const body = Buffer.from(JSON.stringify({ clientID: 'c', consumerDataSet }))
-      return world.ask(RequestCode.HEART_BEAT, {}, { body })?.remark ?? 'done'
+      return fixture.request(RequestCode.HEART_BEAT, {}, { body })?.remark ?? 'done'
     }
     expect(heartbeat('T')).toBe('done')
     expect(heartbeat('U')).toContain('Topic:U')
     const ack = { consumerGroup: 'G', topic: '%RETRY%G_T' }
-    expect(world.ask(RequestCode.ACK_MESSAGE, ack)).toBeUndefined()
+    expect(fixture.request(RequestCode.ACK_MESSAGE, ack)).toBeUndefined()
   })
 
   test('lets a consumer send to its retry topic', () => {
-    const world = worldOf()
-    world.allow({ resource: 'Group:G', actions: ['Sub'] })
-    expect(world.ask(SEND, { a: 'CLIENT_INNER_PRODUCER', b: '%RETRY%G' })).toBeUndefined()
-    expect(world.ask(RequestCode.SEND_MESSAGE, { topic: '%RETRY%G' })).toBeUndefined()
-    expect(world.ask(RaftmqCode.SEND_TO_MANY_QUEUES, {}, { body: bodyOf('%RETRY%G') })).toBeUndefined()
-    expect(world.ask(SEND, { a: 'G', b: '%RETRY%H' })?.remark).toContain('Group:H')
+    const fixture = createFixture()
+    fixture.allow({ resource: 'Group:G', actions: ['Sub'] })
+    expect(fixture.request(SEND, { a: 'CLIENT_INNER_PRODUCER', b: '%RETRY%G' })).toBeUndefined()
+    expect(fixture.request(RequestCode.SEND_MESSAGE, { topic: '%RETRY%G' })).toBeUndefined()
+    expect(fixture.request(RaftmqCode.SEND_TO_MANY_QUEUES, {}, { body: bodyOf('%RETRY%G') })).toBeUndefined()
+    expect(fixture.request(SEND, { a: 'G', b: '%RETRY%H' })?.remark).toContain('Group:H')
   })
 
   test('lets a producer respond to a transaction check that names the half message topic', () => {
-    const world = worldOf()
-    world.allow({ resource: 'Topic:T', actions: ['Pub'] })
-    const end = (topic: string) => world.ask(RequestCode.END_TRANSACTION, { topic })
+    const fixture = createFixture()
+    fixture.allow({ resource: 'Topic:T', actions: ['Pub'] })
+    const end = (topic: string) => fixture.request(RequestCode.END_TRANSACTION, { topic })
     expect(end('RMQ_SYS_TRANS_HALF_TOPIC')).toBeUndefined()
     expect(end('T')).toBeUndefined()
     expect(end('U')?.remark).toContain('Topic:U')
   })
 
   test('allows replies to the reply topic only', () => {
-    const world = worldOf()
+    const fixture = createFixture()
     const { SEND_REPLY_MESSAGE, SEND_REPLY_MESSAGE_V2 } = RequestCode
-    expect(world.ask(SEND_REPLY_MESSAGE, { topic: 'C_REPLY_TOPIC' })).toBeUndefined()
-    expect(world.ask(SEND_REPLY_MESSAGE_V2, { b: 'C_REPLY_TOPIC' })).toBeUndefined()
-    expect(world.ask(SEND_REPLY_MESSAGE_V2, { b: 'space%C_REPLY_TOPIC' })).toBeUndefined()
-    expect(world.ask(SEND_REPLY_MESSAGE, { topic: 'T' })?.remark).toContain('Topic:T')
-    expect(world.ask(SEND_REPLY_MESSAGE_V2, { b: 'T' })?.remark).toContain('Topic:T')
+    expect(fixture.request(SEND_REPLY_MESSAGE, { topic: 'C_REPLY_TOPIC' })).toBeUndefined()
+    expect(fixture.request(SEND_REPLY_MESSAGE_V2, { b: 'C_REPLY_TOPIC' })).toBeUndefined()
+    expect(fixture.request(SEND_REPLY_MESSAGE_V2, { b: 'space%C_REPLY_TOPIC' })).toBeUndefined()
+    expect(fixture.request(SEND_REPLY_MESSAGE, { topic: 'T' })?.remark).toContain('Topic:T')
+    expect(fixture.request(SEND_REPLY_MESSAGE_V2, { b: 'T' })?.remark).toContain('Topic:T')
   })
 
   test('lets a producer unregister with an empty consumer group', () => {
-    const world = worldOf()
+    const fixture = createFixture()
     const leaving = { clientID: 'c', producerGroup: 'P' }
-    expect(world.ask(RequestCode.UNREGISTER_CLIENT, { ...leaving, consumerGroup: '' })).toBeUndefined()
-    expect(world.ask(RequestCode.UNREGISTER_CLIENT, { ...leaving, consumerGroup: 'G' })?.remark).toContain('Group:G')
+    expect(fixture.request(RequestCode.UNREGISTER_CLIENT, { ...leaving, consumerGroup: '' })).toBeUndefined()
+    expect(fixture.request(RequestCode.UNREGISTER_CLIENT, { ...leaving, consumerGroup: 'G' })?.remark).toContain(
+      'Group:G',
+    )
   })
 
   test('reports SEND_TO_MANY_QUEUES as unsupported if a topic is denied, so that the producer falls back to single sends', () => {
-    const world = worldOf()
-    world.allow({ resource: 'Topic:T' })
-    expect(world.ask(RaftmqCode.SEND_TO_MANY_QUEUES, {}, { body: bodyOf('T', 'T') })).toBeUndefined()
-    expect(world.ask(RaftmqCode.SEND_TO_MANY_QUEUES, {}, { body: bodyOf('T', 'U') })).toMatchObject({ code: 3 })
+    const fixture = createFixture()
+    fixture.allow({ resource: 'Topic:T' })
+    expect(fixture.request(RaftmqCode.SEND_TO_MANY_QUEUES, {}, { body: bodyOf('T', 'T') })).toBeUndefined()
+    expect(fixture.request(RaftmqCode.SEND_TO_MANY_QUEUES, {}, { body: bodyOf('T', 'U') })).toMatchObject({ code: 3 })
   })
 
   test('is skipped for whitelisted request codes, and uses the unverified user name if authentication is disabled', () => {
-    const world = worldOf({ authenticationEnabled: false, authorizationWhitelist: ['17'] })
-    expect(world.ask(17, { topic: 'T' })).toBeUndefined()
-    expect(world.ask(SEND, { b: 'T' }, { by: '' })?.remark).toContain('Authorization failed')
-    expect(world.ask(SEND, { b: 'T' }, { by: 'nobody' })?.remark).toBe('User:nobody not found.')
-    expect(world.ask(SEND, { b: 'T' }, { by: 'root', secretKey: 'wrong' })).toBeUndefined()
+    const fixture = createFixture({ authenticationEnabled: false, authorizationWhitelist: ['17'] })
+    expect(fixture.request(17, { topic: 'T' })).toBeUndefined()
+    expect(fixture.request(SEND, { b: 'T' }, { by: '' })?.remark).toContain('Authorization failed')
+    expect(fixture.request(SEND, { b: 'T' }, { by: 'nobody' })?.remark).toBe('User:nobody not found.')
+    expect(fixture.request(SEND, { b: 'T' }, { by: 'root', secretKey: 'wrong' })).toBeUndefined()
   })
 
   test('denies a malformed request that is verified for a name server', () => {
-    const world = worldOf({ authenticationEnabled: false })
-    world.allow({ resource: '*' })
+    const fixture = createFixture({ authenticationEnabled: false })
+    fixture.allow({ resource: '*' })
     const { DELETE_TOPIC_IN_BROKER: code, DELETE_TOPIC_IN_NAMESRV: signedCode } = RequestCode
     const call = { code, signedCode, version: 479, body: Buffer.alloc(0), connection: { remoteHost: '10.0.0.1' } }
-    expect(world.check.precheck({ ...call, fields: Fields.ofRecord({ AccessKey: 'app' }) })).toEqual({
+    expect(fixture.check.precheck({ ...call, fields: Fields.ofRecord({ AccessKey: 'app' }) })).toEqual({
       code: 16,
       remark: 'parse authorization context error.',
     })

@@ -2,7 +2,7 @@ import { describe, expect, onTestFinished, test } from 'vitest'
 import { encodeForwardedReply, forwardableCall } from '../../../src/gateway/remoting/forwarding.ts'
 import { RequestDispatcher, type RequestDispatcherDeps } from '../../../src/gateway/remoting/request-dispatcher.ts'
 import { LeaderLocator } from '../../../src/broker/cluster/leader-locator.ts'
-import { withoutMisreading } from '../../../src/gateway/remoting/client-fallbacks.ts'
+import { withClientFallbacks } from '../../../src/gateway/remoting/client-fallbacks.ts'
 import { systemClock } from '../../../src/lib/clock.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { encodeSendParts, sendPartLength } from '../../../src/message/send-parts.ts'
@@ -17,13 +17,13 @@ import { FakeOrigin } from './bindings/harness.ts'
 import { LanguageCode } from '../../../src/lib/client-versions.ts'
 import { type ForwarderDeps, Forwarder } from '../../../src/broker/forwarding/forwarder.ts'
 
-const WITHIN_MS = 2_500
+const TIMEOUT_MS = 2_500
 
 function callOf({
   code,
   language = LanguageCode.JAVA,
   connection = new FakeOrigin(),
-  said = {},
+  header = {},
   body = Buffer.alloc(0),
   oneway = false,
   respond = () => undefined,
@@ -31,18 +31,18 @@ function callOf({
   readonly code: number
   readonly language?: number
   readonly connection?: FakeOrigin
-  readonly said?: Readonly<Record<string, string>>
+  readonly header?: Readonly<Record<string, string>>
   readonly body?: Buffer
   readonly oneway?: boolean
   readonly respond?: (reply: Reply) => void
 }): Call {
   const version = 479
-  const fields = Fields.ofRecord(said)
+  const fields = Fields.ofRecord(header)
   return { code, version, language, fields, body, oneway, connection, hold() {}, respond }
 }
 
 /** The dispatcher of a starting node that knows no leader. */
-function newDoor({
+function createDispatcher({
   clock,
   leadership = { isReady: false, isAlone: false, isReadOnly: false },
   isDiskFull = () => false,
@@ -57,13 +57,13 @@ function newDoor({
     },
     isDiskFull,
     clock,
-    options: { withinMs: WITHIN_MS, maxInFlight: 1, maxInFlightBytes: 1_000 },
+    options: { withinMs: TIMEOUT_MS, maxInFlight: 1, maxInFlightBytes: 1_000 },
   })
   return new RequestDispatcher({ leadership, forwarder, peers: { handle() {} }, clock, log: silentLog })
 }
 
 /** The response that a client receives if no leader is found within the forwarding timeout. */
-function answerWithoutLeader({
+function responseWithoutLeader({
   code = RequestCode.SEND_MESSAGE,
   language = LanguageCode.JAVA,
   isDiskFull = false,
@@ -73,11 +73,11 @@ function answerWithoutLeader({
   readonly isDiskFull?: boolean
 } = {}): Reply | undefined {
   const clock = new ManualClock()
-  const door = newDoor({ clock, isDiskFull: () => isDiskFull })
+  const dispatcher = createDispatcher({ clock, isDiskFull: () => isDiskFull })
   const replies: Reply[] = []
   const call = callOf({ code, language, respond: (reply) => replies.push(reply) })
-  door.router.dispatch(call)
-  clock.advance(WITHIN_MS - 100)
+  dispatcher.router.dispatch(call)
+  clock.advance(TIMEOUT_MS - 100)
   expect(replies).toEqual([])
   clock.advance(200)
   return replies[0]
@@ -85,16 +85,16 @@ function answerWithoutLeader({
 
 describe('a request without a leader', () => {
   test('is rejected as not stored after the timeout', () => {
-    const reply = answerWithoutLeader()
+    const reply = responseWithoutLeader()
     expect(reply).toMatchObject({ code: 14, remark: 'service not available now, not stored: no leader is known' })
   })
 
   test('reports a full disk', () => {
-    expect(answerWithoutLeader({ isDiskFull: true })?.remark).toContain('no leader is known; disk full on n0')
+    expect(responseWithoutLeader({ isDiskFull: true })?.remark).toContain('no leader is known; disk full on n0')
   })
 
   test('for a consumer offset returns -2, because old clients would skip to the end of the queue on an error', () => {
-    const reply = answerWithoutLeader({ code: RequestCode.QUERY_CONSUMER_OFFSET })
+    const reply = responseWithoutLeader({ code: RequestCode.QUERY_CONSUMER_OFFSET })
     expect(reply).toMatchObject({ code: 0, header: { offset: -2 } })
   })
 
@@ -102,12 +102,12 @@ describe('a request without a leader', () => {
     ['the consumer list', RequestCode.GET_CONSUMER_LIST_BY_GROUP],
     ['a message retry', RequestCode.CONSUMER_SEND_MSG_BACK],
   ])('for %s is rejected, with a delay for Go clients, which misinterpret the error', (_what, code) => {
-    expect(answerWithoutLeader({ code, language: LanguageCode.JAVA })?.code).toBe(14)
-    expect(answerWithoutLeader({ code, language: LanguageCode.GO })).toBeUndefined()
+    expect(responseWithoutLeader({ code, language: LanguageCode.JAVA })?.code).toBe(14)
+    expect(responseWithoutLeader({ code, language: LanguageCode.GO })).toBeUndefined()
   })
 
   test('for an assignment returns no list, because some clients would switch to client-side assignment on an error', () => {
-    const reply = answerWithoutLeader({ code: RequestCode.QUERY_ASSIGNMENT })
+    const reply = responseWithoutLeader({ code: RequestCode.QUERY_ASSIGNMENT })
     expect([reply?.code, String(reply?.body)]).toEqual([0, '{}'])
   })
 })
@@ -124,12 +124,12 @@ test.each([
     0,
   ],
   ['an assignment request with malformed JSON', 'immediately', QUERY_ASSIGNMENT, 'the body is no JSON', 1],
-])('%s from a Go client is rejected %s', (_what, _when, code, remark, answersAtOnce) => {
+])('%s from a Go client is rejected %s', (_what, _when, code, remark, immediateResponses) => {
   const clock = new ManualClock()
   const replies: Reply[] = []
   const call = callOf({ code, language: LanguageCode.GO, respond: (reply) => replies.push(reply) })
-  withoutMisreading(call, clock).respond({ code: 1, remark })
-  expect(replies).toHaveLength(answersAtOnce)
+  withClientFallbacks(call, clock).respond({ code: 1, remark })
+  expect(replies).toHaveLength(immediateResponses)
   clock.advance(4_000)
   expect(replies).toEqual([{ code: 1, remark }])
 })
@@ -138,29 +138,29 @@ test.each([
  * A follower of n1. `requests` records the forwarded body sizes and `targets` the peers. Without `responseFrom`, peers never
  * respond.
  */
-function follower(answer?: (peer: string) => Reply) {
+function follower(responseFrom?: (peer: string) => Reply) {
   const clock = new ManualClock()
   const locator = new LeaderLocator({ ownId: 'n0', clock, maxWaiting: 2 })
   const requests: number[] = []
-  const asked: string[] = []
+  const targets: string[] = []
   const forwarder = new Forwarder({
     ownId: 'n0',
     locator,
     peers: {
       request(peer, { payload = [] }, done) {
-        asked.push(peer)
+        targets.push(peer)
         requests.push(payload[0]?.byteLength ?? 0)
-        if (answer !== undefined)
-          done(undefined, { meta: encodeForwardedReply(answer(peer)).meta, payload: Buffer.alloc(0) })
+        if (responseFrom !== undefined)
+          done(undefined, { meta: encodeForwardedReply(responseFrom(peer)).meta, payload: Buffer.alloc(0) })
       },
     },
     isDiskFull: () => false,
     clock,
-    options: { withinMs: WITHIN_MS, maxInFlight: 2, maxInFlightBytes: 1_000 },
+    options: { withinMs: TIMEOUT_MS, maxInFlight: 2, maxInFlightBytes: 1_000 },
   })
   locator.learn('n1', { role: 'leader', leader: 'n1', term: 2 })
   const forwarding = { forward: (call: Call) => forwarder.forward(forwardableCall(call, false, () => undefined)) }
-  return { clock, forwarding, locator, requests, asked }
+  return { clock, forwarding, locator, requests, asked: targets }
 }
 
 test.each([
@@ -170,13 +170,13 @@ test.each([
     1,
   ],
   ['END_TRANSACTION is forwarded even if its client disconnected', RequestCode.END_TRANSACTION, 2],
-])('%s', (_what, code, sentOn) => {
+])('%s', (_what, code, forwardedCount) => {
   const { clock, forwarding, requests } = follower()
-  const [here, gone] = [new FakeOrigin(), new FakeOrigin()]
-  for (const connection of [here, gone]) forwarding.forward(callOf({ code, connection }))
-  gone.close()
+  const [connected, disconnected] = [new FakeOrigin(), new FakeOrigin()]
+  for (const connection of [connected, disconnected]) forwarding.forward(callOf({ code, connection }))
+  disconnected.close()
   clock.turn()
-  expect(requests).toHaveLength(sentOn)
+  expect(requests).toHaveLength(forwardedCount)
 })
 
 test.each([
@@ -191,17 +191,17 @@ test.each([
 })
 
 test('a request rejected by a stale leader is retried after a backoff, or immediately at a new leader', () => {
-  const { clock, forwarding, locator, asked } = follower((peer) => ({ code: peer === 'n2' ? 0 : 14 }))
+  const { clock, forwarding, locator, asked: targets } = follower((peer) => ({ code: peer === 'n2' ? 0 : 14 }))
   const replies: Reply[] = []
   forwarding.forward(callOf({ code: RequestCode.GET_MAX_OFFSET, respond: (reply) => replies.push(reply) }))
   clock.advance(49)
-  expect(asked).toEqual(['n1'])
+  expect(targets).toEqual(['n1'])
   clock.advance(1)
-  expect(asked).toEqual(['n1', 'n1'])
+  expect(targets).toEqual(['n1', 'n1'])
   locator.learn('n2', { role: 'leader', leader: 'n2', term: 3 })
-  expect([asked, replies.map(({ code }) => code)]).toEqual([['n1', 'n1', 'n2'], [0]])
+  expect([targets, replies.map(({ code }) => code)]).toEqual([['n1', 'n1', 'n2'], [0]])
   clock.advance(200)
-  expect(asked).toHaveLength(3)
+  expect(targets).toHaveLength(3)
 })
 
 test('a request larger than the in-flight byte limit is forwarded alone', () => {
@@ -217,37 +217,37 @@ test('a request larger than the in-flight byte limit is forwarded alone', () => 
 })
 
 test('a one-way request that waits for recovery counts towards flow control', () => {
-  const door = newDoor({ clock: new ManualClock() })
+  const dispatcher = createDispatcher({ clock: new ManualClock() })
   const replies: Reply[] = []
   const call = callOf({ code: RequestCode.HEART_BEAT, respond: (reply) => replies.push(reply) })
   let holds = 0
-  door.router.dispatch({ ...call, oneway: true, hold: () => void holds++ })
+  dispatcher.router.dispatch({ ...call, oneway: true, hold: () => void holds++ })
   expect([holds, replies]).toEqual([1, []])
-  door.close()
+  dispatcher.close()
   expect(replies).toHaveLength(1)
 })
 
 test('an overloaded node returns the fallback offset instead of rejecting QUERY_CONSUMER_OFFSET', async () => {
-  const world = { clock: systemClock, log: silentLog }
-  const door = newDoor(world)
+  const deps = { clock: systemClock, log: silentLog }
+  const dispatcher = createDispatcher(deps)
   const server = new RemotingServer({
-    ...world,
+    ...deps,
     host: '127.0.0.1',
     port: 0,
-    router: door.router,
+    router: dispatcher.router,
     requestBytesInFlightMax: 1,
   })
   await server.listen()
   onTestFinished(() => server.close())
-  const client = new RemotingClient(world)
+  const client = new RemotingClient(deps)
   onTestFinished(() => client.close())
-  const ask = (code: number) => client.invoke(`127.0.0.1:${server.port}`, { code }, 5_000)
+  const request = (code: number) => client.invoke(`127.0.0.1:${server.port}`, { code }, 5_000)
   // Waits for recovery and uses up the in-flight budget until then.
-  const waiting = ask(RequestCode.HEART_BEAT)
-  expect((await ask(RequestCode.GET_MAX_OFFSET)).code).toBe(2)
-  const place = await ask(RequestCode.QUERY_CONSUMER_OFFSET)
-  expect([place.code, place.fields.get('offset')]).toEqual([0, '-2'])
-  door.close()
+  const waiting = request(RequestCode.HEART_BEAT)
+  expect((await request(RequestCode.GET_MAX_OFFSET)).code).toBe(2)
+  const offsetResponse = await request(RequestCode.QUERY_CONSUMER_OFFSET)
+  expect([offsetResponse.code, offsetResponse.fields.get('offset')]).toEqual([0, '-2'])
+  dispatcher.close()
   expect((await waiting).code).toBe(14)
 })
 
@@ -259,23 +259,25 @@ describe('a node that resumes after a process pause', () => {
    * A leader after a pause. `read` dispatches a request and returns its response codes. `handled` lists the executed
    * request codes.
    */
-  function resumed({ stoodMs = 10_000 } = {}) {
+  function resumed({ stoodMs: pauseMs = 10_000 } = {}) {
     const clock = new ManualClock()
     const leadership = { isReady: true, isAlone: false, isReadOnly: false }
-    const door = newDoor({ clock, leadership })
+    const dispatcher = createDispatcher({ clock, leadership })
     const handled: number[] = []
     const handle = (_header: unknown, { code }: Call): Reply => {
       handled.push(code)
       return { code: 0 }
     }
     const codes = [SEND_MESSAGE_V2, POP_MESSAGE, DELETE_TOPIC_IN_BROKER, UPDATE_CONSUMER_OFFSET, END_TRANSACTION]
-    door.open([...codes, SEND_TO_MANY_QUEUES].map((code) => route({ code, request: EmptyHeader, handle })))
-    clock.stall(stoodMs)
-    const read = (code: number, how: Partial<Parameters<typeof callOf>[0]> = {}): readonly number[] => {
-      const connection = how.connection ?? new FakeOrigin()
-      connection.heardMs = clock.monotonicMs()
+    dispatcher.open([...codes, SEND_TO_MANY_QUEUES].map((code) => route({ code, request: EmptyHeader, handle })))
+    clock.stall(pauseMs)
+    const read = (code: number, callOptions: Partial<Parameters<typeof callOf>[0]> = {}): readonly number[] => {
+      const connection = callOptions.connection ?? new FakeOrigin()
+      connection.lastReadMs = clock.monotonicMs()
       const replies: number[] = []
-      door.router.dispatch(callOf({ ...how, code, connection, respond: (reply) => replies.push(reply.code) }))
+      dispatcher.router.dispatch(
+        callOf({ ...callOptions, code, connection, respond: (reply) => replies.push(reply.code) }),
+      )
       return replies
     }
     const bornAgo = (ms: number): string => String(clock.nowMs() - ms)
@@ -293,9 +295,9 @@ describe('a node that resumes after a process pause', () => {
   test('rejects sends older than the client timeout, which would be duplicates of their retries', () => {
     const { clock, read, bornAgo, handled } = resumed()
     const replies = [
-      read(SEND_MESSAGE_V2, { said: { g: bornAgo(9_000) } }),
+      read(SEND_MESSAGE_V2, { header: { g: bornAgo(9_000) } }),
       read(SEND_TO_MANY_QUEUES, { body: partOf(clock.nowMs() - 9_000) }),
-      read(POP_MESSAGE, { said: { bornTime: bornAgo(9_000), pollTime: '1000' } }),
+      read(POP_MESSAGE, { header: { bornTime: bornAgo(9_000), pollTime: '1000' } }),
     ]
     clock.advance(250)
     expect([replies, handled]).toEqual([[[14], [14], [14]], []])
@@ -304,10 +306,10 @@ describe('a node that resumes after a process pause', () => {
   test('executes requests that have not timed out, and one-way requests', () => {
     const { clock, read, bornAgo } = resumed()
     const replies = [
-      read(SEND_MESSAGE_V2, { said: { g: bornAgo(2_000) } }),
+      read(SEND_MESSAGE_V2, { header: { g: bornAgo(2_000) } }),
       read(SEND_TO_MANY_QUEUES, { body: partOf(clock.nowMs() - 2_000) }),
-      read(POP_MESSAGE, { said: { bornTime: bornAgo(9_000), pollTime: '15000' } }),
-      read(SEND_MESSAGE_V2, { said: { g: bornAgo(9_000) }, oneway: true }),
+      read(POP_MESSAGE, { header: { bornTime: bornAgo(9_000), pollTime: '15000' } }),
+      read(SEND_MESSAGE_V2, { header: { g: bornAgo(9_000) }, oneway: true }),
     ]
     clock.advance(250)
     expect(replies).toEqual([[0], [0], [0], [0]])
@@ -343,7 +345,7 @@ describe('a node that resumes after a process pause', () => {
   test('responds immediately once the sockets are drained, or after a short pause', () => {
     const { clock, read, bornAgo } = resumed()
     clock.advance(300)
-    expect(read(SEND_MESSAGE_V2, { said: { g: bornAgo(9_000) } })).toEqual([0])
+    expect(read(SEND_MESSAGE_V2, { header: { g: bornAgo(9_000) } })).toEqual([0])
     expect(resumed({ stoodMs: 400 }).read(SEND_MESSAGE_V2)).toEqual([0])
   })
 })

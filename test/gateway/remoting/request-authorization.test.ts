@@ -13,20 +13,20 @@ import { FakeOrigin } from './bindings/harness.ts'
 import { LanguageCode } from '../../../src/lib/client-versions.ts'
 import { Forwarder } from '../../../src/broker/forwarding/forwarder.ts'
 
-const refusal = { code: 16, remark: 'check signature failed.' }
-const done = { code: 0 }
-const { GET_TOPIC_CONFIG: OF_LEADER, GET_BROKER_CONFIG: OF_ANYBODY } = RequestCode
+const rejection = { code: 16, remark: 'check signature failed.' }
+const success = { code: 0 }
+const { GET_TOPIC_CONFIG: LEADER_REQUEST, GET_BROKER_CONFIG: LOCAL_REQUEST } = RequestCode
 
 /** A node that rejects all credentials until `state.isKnown` is set. The leader is this node or n1. */
-function doorOf({ leads }: { readonly leads: boolean }) {
+function createNode({ isLeader }: { readonly isLeader: boolean }) {
   const clock = new ManualClock()
   const locator = new LeaderLocator({ ownId: 'n0', clock, maxWaiting: 2 })
-  const leader = leads ? 'n0' : 'n1'
+  const leader = isLeader ? 'n0' : 'n1'
   locator.learn(leader, { role: 'leader', term: 1, leader })
   const services = new Map<string, ServiceHandler>()
   const forwarded: unknown[] = []
-  const door = new RequestDispatcher({
-    leadership: { isReady: leads, isAlone: false, isReadOnly: false },
+  const dispatcher = new RequestDispatcher({
+    leadership: { isReady: isLeader, isAlone: false, isReadOnly: false },
     forwarder: new Forwarder({
       ownId: 'n0',
       locator,
@@ -39,23 +39,25 @@ function doorOf({ leads }: { readonly leads: boolean }) {
     clock,
     log: silentLog,
   })
-  const state = { isKnown: false, asked: 0 }
-  const check = () => (state.asked++, state.isKnown ? undefined : refusal)
+  const state = { isKnown: false, checks: 0 }
+  const check = () => (state.checks++, state.isKnown ? undefined : rejection)
   const open = (): void => {
-    const routes = [OF_LEADER, OF_ANYBODY].map((code) => route({ code, request: EmptyHeader, handle: () => done }))
-    door.open(routes, { authenticate: check, precheck: check })
+    const routes = [LEADER_REQUEST, LOCAL_REQUEST].map((code) =>
+      route({ code, request: EmptyHeader, handle: () => success }),
+    )
+    dispatcher.open(routes, { authenticate: check, precheck: check })
   }
-  const ask = (code: number): Reply[] => {
+  const dispatch = (code: number): Reply[] => {
     const replies: Reply[] = []
     const parts = { code, version: 479, language: LanguageCode.JAVA, fields: Fields.ofRecord({}) }
     const body = Buffer.alloc(0)
     const respond = (reply: Reply): void => void replies.push(reply)
-    door.router.dispatch({ ...parts, body, oneway: false, connection: new FakeOrigin(), hold() {}, respond })
+    dispatcher.router.dispatch({ ...parts, body, oneway: false, connection: new FakeOrigin(), hold() {}, respond })
     return replies
   }
   const fromPeer = async (isChecked?: boolean): Promise<unknown> => {
     const head = {
-      code: OF_LEADER,
+      code: LEADER_REQUEST,
       language: 0,
       version: 479,
       oneway: false,
@@ -65,53 +67,53 @@ function doorOf({ leads }: { readonly leads: boolean }) {
     }
     return (await services.get(FORWARD_METHOD)?.('n1', { ...head, isChecked }, Buffer.alloc(0)))?.meta
   }
-  return { clock, state, forwarded, open, ask, fromPeer }
+  return { clock, state, forwarded, open, ask: dispatch, fromPeer }
 }
 
 test('a leader rejects immediately', () => {
-  const { open, ask, state } = doorOf({ leads: true })
+  const { open, ask: dispatch, state } = createNode({ isLeader: true })
   open()
-  expect(ask(OF_LEADER)).toEqual([refusal])
+  expect(dispatch(LEADER_REQUEST)).toEqual([rejection])
   state.isKnown = true
-  expect(ask(OF_LEADER)).toEqual([done])
+  expect(dispatch(LEADER_REQUEST)).toEqual([success])
 })
 
 test('a follower checks again before rejecting, because a new user may still be replicating', () => {
-  const { open, ask, state, clock } = doorOf({ leads: false })
+  const { open, ask: dispatch, state, clock } = createNode({ isLeader: false })
   open()
-  const [stranger, newcomer] = [ask(OF_ANYBODY), ask(OF_ANYBODY)]
-  expect(stranger).toEqual([])
+  const [first, second] = [dispatch(LOCAL_REQUEST), dispatch(LOCAL_REQUEST)]
+  expect(first).toEqual([])
   clock.advance(400)
-  expect([stranger, newcomer]).toEqual([[refusal], [refusal]])
-  const late = ask(OF_ANYBODY)
+  expect([first, second]).toEqual([[rejection], [rejection]])
+  const late = dispatch(LOCAL_REQUEST)
   state.isKnown = true
   clock.advance(400)
-  expect(late).toEqual([done])
+  expect(late).toEqual([success])
 })
 
 test('a forwarded request is marked as checked, except during recovery', () => {
-  const { open, ask, state, forwarded } = doorOf({ leads: false })
-  ask(OF_LEADER)
+  const { open, ask: dispatch, state, forwarded } = createNode({ isLeader: false })
+  dispatch(LEADER_REQUEST)
   state.isKnown = true
   open()
-  ask(OF_LEADER)
-  expect(forwarded).toMatchObject([{ code: OF_LEADER }, { code: OF_LEADER, isChecked: true }])
+  dispatch(LEADER_REQUEST)
+  expect(forwarded).toMatchObject([{ code: LEADER_REQUEST }, { code: LEADER_REQUEST, isChecked: true }])
   expect(forwarded[0]).not.toHaveProperty('isChecked')
 })
 
 test('a request that waited for recovery is checked afterwards', () => {
-  const { open, ask, clock } = doorOf({ leads: false })
-  const waited = ask(OF_ANYBODY)
+  const { open, ask: dispatch, clock } = createNode({ isLeader: false })
+  const waited = dispatch(LOCAL_REQUEST)
   open()
   clock.advance(400)
-  expect(waited).toEqual([refusal])
+  expect(waited).toEqual([rejection])
 })
 
 test('a leader checks a forwarded request unless the peer already did', async () => {
-  const { open, fromPeer, state } = doorOf({ leads: true })
+  const { open, fromPeer, state } = createNode({ isLeader: true })
   open()
-  expect(await fromPeer()).toMatchObject(refusal)
-  expect(state.asked).toBe(1)
-  expect(await fromPeer(true)).toMatchObject(done)
-  expect(state.asked).toBe(1)
+  expect(await fromPeer()).toMatchObject(rejection)
+  expect(state.checks).toBe(1)
+  expect(await fromPeer(true)).toMatchObject(success)
+  expect(state.checks).toBe(1)
 })

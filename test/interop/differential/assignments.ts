@@ -1,9 +1,9 @@
 /** Broker-side queue assignment, message request modes and long-polling POP requests. */
-import { ask } from '../../../testkit/raw-request.ts'
+import { sendRaw } from '../../../testkit/raw-request.ts'
 import { parseJson } from '../../../testkit/json.ts'
 import { pause } from '../support/scenario.ts'
-import type { SeenFrame } from '../../../testkit/frames.ts'
-import { asking, type Asking, type Place, type Step, variants } from './steps.ts'
+import type { CapturedFrame } from '../../../testkit/frames.ts'
+import { rawRequest, type RawRequest, type StepContext, type Step, variants } from './steps.ts'
 
 interface Assigned {
   readonly messageQueueAssignments?: readonly {
@@ -12,7 +12,7 @@ interface Assigned {
   }[]
 }
 
-const assigned = ({ body }: SeenFrame): string =>
+const assigned = ({ body }: CapturedFrame): string =>
   body.length === 0
     ? 'no body'
     : (parseJson<Assigned>(body.toString())
@@ -20,7 +20,7 @@ const assigned = ({ body }: SeenFrame): string =>
         .toSorted()
         .join(', ') ?? 'no assignments')
 
-interface Question {
+interface AssignmentQuery {
   readonly topic?: string
   readonly consumerGroup?: string
   readonly clientId?: string
@@ -28,7 +28,7 @@ interface Question {
   readonly messageModel?: string
 }
 
-const question = (changes: Question = {}): { readonly body: string } => ({
+const query = (changes: AssignmentQuery = {}): { readonly body: string } => ({
   body: JSON.stringify({
     topic: '#topic',
     consumerGroup: '#shared',
@@ -38,7 +38,7 @@ const question = (changes: Question = {}): { readonly body: string } => ({
     ...changes,
   }),
 })
-const sharing: Asking = { code: 400, tell: assigned, ...question() }
+const assignment: RawRequest = { code: 400, describe: assigned, ...query() }
 
 const mode = (changes: Readonly<Record<string, string | number>> = {}): { readonly body: string } => ({
   body: JSON.stringify({ topic: '#topic', consumerGroup: '#shared', mode: 'POP', popShareQueueNum: 0, ...changes }),
@@ -47,14 +47,14 @@ const mode = (changes: Readonly<Record<string, string | number>> = {}): { readon
 /** Starts a stock consumer and waits until the broker lists it. */
 const joins: Step = {
   name: 'start a group member',
-  async run(place: Place) {
-    const [group, topic] = [place.name('shared'), place.name('topic')]
-    await place.driver.call('push', { id: 'sharer', group, topic, instance: 'sharer' })
-    for (let times = 0; times < 40; times++) {
-      const { body } = await ask(place.address, 38, { consumerGroup: group })
+  async run(context: StepContext) {
+    const [group, topic] = [context.name('shared'), context.name('topic')]
+    await context.driver.call('push', { id: 'sharer', group, topic, instance: 'sharer' })
+    for (let attempt = 0; attempt < 40; attempt++) {
+      const { body } = await sendRaw(context.address, 38, { consumerGroup: group })
       const [id] = body.length === 0 ? [] : parseJson<{ consumerIdList: string[] }>(body.toString()).consumerIdList
       if (id !== undefined) {
-        place.notes.set('member', id)
+        context.notes.set('member', id)
         return 'registered'
       }
       await new Promise((resolve) => setTimeout(resolve, 250))
@@ -71,19 +71,19 @@ const leaves: Step = {
   },
 }
 
-const sharings: readonly Step[] = [
-  asking('create a group for broker-side assignment', { code: 200, body: '{"groupName":"#shared"}' }),
+const assignmentSteps: readonly Step[] = [
+  rawRequest('create a group for broker-side assignment', { code: 200, body: '{"groupName":"#shared"}' }),
   joins,
-  ...variants(sharing, {
+  ...variants(assignment, {
     'assignment for the only member': {},
-    'assignment with AVG_BY_CIRCLE': question({ strategyName: 'AVG_BY_CIRCLE' }),
-    'assignment with an unknown strategy': question({ strategyName: 'BY_MOON' }),
-    'assignment for a non-member': question({ clientId: 'stranger' }),
-    'assignment for an empty group': question({ consumerGroup: '#nobody' }),
-    'assignment of an unknown topic': question({ topic: '#nowhere' }),
-    'assignment of a nonexistent retry topic': question({ topic: '%RETRY%#nobody' }),
-    'broadcast assignment': question({ messageModel: 'BROADCASTING' }),
-    'broadcast assignment of an unknown topic': question({ messageModel: 'BROADCASTING', topic: '#nowhere' }),
+    'assignment with AVG_BY_CIRCLE': query({ strategyName: 'AVG_BY_CIRCLE' }),
+    'assignment with an unknown strategy': query({ strategyName: 'BY_MOON' }),
+    'assignment for a non-member': query({ clientId: 'stranger' }),
+    'assignment for an empty group': query({ consumerGroup: '#nobody' }),
+    'assignment of an unknown topic': query({ topic: '#nowhere' }),
+    'assignment of a nonexistent retry topic': query({ topic: '%RETRY%#nobody' }),
+    'broadcast assignment': query({ messageModel: 'BROADCASTING' }),
+    'broadcast assignment of an unknown topic': query({ messageModel: 'BROADCASTING', topic: '#nowhere' }),
     'assignment request without fields': { body: '{}' },
     'assignment request with malformed JSON': { body: '{' },
   }),
@@ -98,21 +98,21 @@ const sharings: readonly Step[] = [
       'set a request mode without a body': {},
     },
   ),
-  ...variants(sharing, {
+  ...variants(assignment, {
     'assignment in POP mode': {},
-    'assignment for a non-member in POP mode': question({ clientId: 'stranger' }),
+    'assignment for a non-member in POP mode': query({ clientId: 'stranger' }),
   }),
   ...variants({ code: 401 }, { 'set POP mode with three shared queues': mode({ popShareQueueNum: 3 }) }),
-  ...variants(sharing, { 'assignment in POP mode with shared queues': {} }),
+  ...variants(assignment, { 'assignment in POP mode with shared queues': {} }),
   ...variants({ code: 401 }, { 'set PULL mode': mode({ mode: 'PULL' }) }),
-  ...variants(sharing, { 'assignment after returning to PULL mode': {} }),
+  ...variants(assignment, { 'assignment after returning to PULL mode': {} }),
   leaves,
 ]
 
 /** Polls POLLING_INFO until a POP request is held, or until its 2 s poll time has passed. */
-async function onceOneWaits(address: string, about: Readonly<Record<string, string>>): Promise<SeenFrame> {
+async function untilPopIsHeld(address: string, fields: Readonly<Record<string, string>>): Promise<CapturedFrame> {
   for (const endMs = performance.now() + 2_000; ; await pause(50)) {
-    const answer = await ask(address, 200_055, about)
+    const answer = await sendRaw(address, 200_055, fields)
     if (answer.extFields?.['pollingNum'] !== '0' || performance.now() > endMs) return answer
   }
 }
@@ -129,15 +129,15 @@ const pollings: readonly Step[] = [
   ),
   {
     name: 'polling info with one held request',
-    async run(place) {
-      const { address } = place
-      const about = { consumerGroup: place.name('poppers'), topic: place.name('empty'), queueId: '0' }
+    async run(context) {
+      const { address } = context
+      const fields = { consumerGroup: context.name('poppers'), topic: context.name('empty'), queueId: '0' }
       const time = { invisibleTime: '60000', pollTime: '2000', bornTime: String(Date.now()), initMode: '0' }
-      const waiting = ask(address, 200_050, { ...about, ...time, maxMsgNums: '1', expType: 'TAG', exp: '*' })
-      const [{ code, extFields }, popped] = await Promise.all([onceOneWaits(address, about), waiting])
+      const waiting = sendRaw(address, 200_050, { ...fields, ...time, maxMsgNums: '1', expType: 'TAG', exp: '*' })
+      const [{ code, extFields }, popped] = await Promise.all([untilPopIsHeld(address, fields), waiting])
       return `code=${code} pollingNum=${extFields?.['pollingNum']}; then ${popped.code}`
     },
   },
 ]
 
-export const assignments: readonly Step[] = [...sharings, ...pollings]
+export const assignments: readonly Step[] = [...assignmentSteps, ...pollings]

@@ -1,9 +1,9 @@
 /** Topic and group attributes, and message type checks. */
-import { ask } from '../../../testkit/raw-request.ts'
+import { sendRaw } from '../../../testkit/raw-request.ts'
 import { sendFields } from './sends.ts'
-import { asking, type Asking, type Place, type Step, variants } from './steps.ts'
+import { rawRequest, type RawRequest, type StepContext, type Step, variants } from './steps.ts'
 
-const making: Asking = {
+const createTopic: RawRequest = {
   code: 17,
   fields: {
     topic: '#attributed',
@@ -16,22 +16,24 @@ const making: Asking = {
     order: false,
   },
 }
-const having = (attributes: string, topic = '#attributed'): Partial<Asking> => ({ fields: { topic, attributes } })
+const withAttributes = (attributes: string, topic = '#attributed'): Partial<RawRequest> => ({
+  fields: { topic, attributes },
+})
 
-const changes: readonly Step[] = variants(making, {
-  'remove an attribute from a new topic': having('-message.type'),
-  'create a NORMAL topic': having('+message.type=NORMAL'),
-  'change message.type': having('+message.type=FIFO'),
-  'change message.type to an invalid value': having('+message.type=ANY'),
-  'an attribute without a + or - prefix': having('message.type=NORMAL'),
-  'an attribute without a value': having('+message.type'),
-  'a duplicate attribute': having('+message.type=NORMAL,+message.type=FIFO'),
-  'change queue.type': having('+queue.type=SimpleCQ'),
-  'remove an attribute that is not set': having('-cleanup.policy'),
-  'remove message.type': having('-message.type'),
-  'a topic with reserve.time': having('+reserve.time=5', '#reserved'),
-  'a compacted topic': having('+cleanup.policy=COMPACTION', '#compacted'),
-  'a BatchCQ topic': having('+queue.type=BatchCQ', '#batched'),
+const changes: readonly Step[] = variants(createTopic, {
+  'remove an attribute from a new topic': withAttributes('-message.type'),
+  'create a NORMAL topic': withAttributes('+message.type=NORMAL'),
+  'change message.type': withAttributes('+message.type=FIFO'),
+  'change message.type to an invalid value': withAttributes('+message.type=ANY'),
+  'an attribute without a + or - prefix': withAttributes('message.type=NORMAL'),
+  'an attribute without a value': withAttributes('+message.type'),
+  'a duplicate attribute': withAttributes('+message.type=NORMAL,+message.type=FIFO'),
+  'change queue.type': withAttributes('+queue.type=SimpleCQ'),
+  'remove an attribute that is not set': withAttributes('-cleanup.policy'),
+  'remove message.type': withAttributes('-message.type'),
+  'a topic with reserve.time': withAttributes('+reserve.time=5', '#reserved'),
+  'a compacted topic': withAttributes('+cleanup.policy=COMPACTION', '#compacted'),
+  'a BatchCQ topic': withAttributes('+queue.type=BatchCQ', '#batched'),
 })
 
 const groups: readonly Step[] = variants(
@@ -46,7 +48,7 @@ const groups: readonly Step[] = variants(
 
 const types = ['NORMAL', 'FIFO', 'DELAY', 'TRANSACTION', 'MIXED'] as const
 /** The properties that identify each message type. */
-const marks = [
+const typeProperties = [
   '',
   '__SHARDINGKEY\u0001k\u0002',
   'DELAY\u00011\u0002',
@@ -57,20 +59,20 @@ const marks = [
 /** Collects the response code of each topic type for each message type. */
 const typed: Step = {
   name: 'messages of every type to topics of every type',
-  async run(place: Place) {
-    const told: string[] = []
+  async run(context: StepContext) {
+    const results: string[] = []
     for (const type of types) {
-      const topic = place.name(`typed-${type.toLowerCase()}`)
-      const made = { ...making.fields, topic, attributes: `+message.type=${type}` }
-      await ask(place.address, 17, texts(made))
+      const topic = context.name(`typed-${type.toLowerCase()}`)
+      const request = { ...createTopic.fields, topic, attributes: `+message.type=${type}` }
+      await sendRaw(context.address, 17, texts(request))
       const codes: number[] = []
-      for (const mark of marks.slice(0, 4)) {
+      for (const mark of typeProperties.slice(0, 4)) {
         const fields = { ...sendFields, topic, properties: `UNIQ_KEY\u0001${type}${codes.length}\u0002${mark}` }
-        codes.push((await ask(place.address, 10, texts(fields), 'x')).code)
+        codes.push((await sendRaw(context.address, 10, texts(fields), 'x')).code)
       }
-      told.push(`${type} ${codes.join(',')}`)
+      results.push(`${type} ${codes.join(',')}`)
     }
-    return told.join('; ')
+    return results.join('; ')
   },
 }
 
@@ -78,10 +80,10 @@ function texts(fields: Readonly<Record<string, string | number | boolean>>): Rec
   return Object.fromEntries(Object.entries(fields).map(([name, value]) => [name, String(value)]))
 }
 
-const shown: Step = asking('the remaining attributes of a topic', {
+const shown: Step = rawRequest('the remaining attributes of a topic', {
   code: 351,
   fields: { topic: '#attributed' },
-  tell: ({ body }) => /"attributes":\{[^}]*\}/.exec(body.toString())?.[0] ?? 'none',
+  describe: ({ body }) => /"attributes":\{[^}]*\}/.exec(body.toString())?.[0] ?? 'none',
 })
 
 export const attributes: readonly Step[] = [...changes, shown, ...groups, typed]

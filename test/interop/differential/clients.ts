@@ -4,18 +4,18 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { ClientError, type Received, type Sent } from '../support/driver.ts'
 import { checkout } from '../../../testkit/paths.ts'
-import type { Place, Step } from './steps.ts'
+import type { StepContext, Step } from './steps.ts'
 
 const execute = promisify(execFile)
 
-async function until(holds: () => boolean, withinMs: number): Promise<void> {
-  for (const endMs = performance.now() + withinMs; !holds() && performance.now() < endMs; ) {
+async function until(condition: () => boolean, withinMs: number): Promise<void> {
+  for (const endMs = performance.now() + withinMs; !condition() && performance.now() < endMs; ) {
     await new Promise((resolve) => setTimeout(resolve, 100))
   }
 }
 
 /** The message fields that applications may rely on. */
-function seen({ body, tags, keys, reconsumeTimes, queueOffset, properties, flag }: Received): string {
+function describeMessage({ body, tags, keys, reconsumeTimes, queueOffset, properties, flag }: Received): string {
   const names = Object.keys(properties).filter((name) => name !== 'CONSUME_START_TIME')
   // Redeliveries of several messages come in any order.
   const at = reconsumeTimes === 0 ? queueOffset : 'again'
@@ -30,35 +30,40 @@ function sent({ status, queueId, queueOffset, msgId, offsetMsgId, recallHandle }
 const failure = (error: unknown): string =>
   error instanceof ClientError ? `${error.failure.class} ${error.failure.code}` : String(error)
 
-function step(name: string, run: (place: Place) => Promise<string>, waits = false): Step {
-  return { name, waits, run: (place) => run(place).catch((error: unknown) => failure(error)) }
+function step(name: string, run: (context: StepContext) => Promise<string>, waits = false): Step {
+  return { name, waits, run: (context) => run(context).catch((error: unknown) => failure(error)) }
 }
 
-const topicOf = (place: Place): string => place.name('client')
+const topicOf = (context: StepContext): string => context.name('client')
 
 /** Runs a push consumer until `count` messages have arrived and lists them sorted. */
-function consumed(name: string, given: Readonly<Record<string, string | number>>, count: number): Step {
-  const run = async (place: Place): Promise<string> => {
+function consumed(name: string, options: Readonly<Record<string, string | number>>, count: number): Step {
+  const run = async (context: StepContext): Promise<string> => {
     const id = name.replaceAll(' ', '-')
-    const { driver } = place
+    const { driver } = context
     const messages = (): Received[] => driver.received(id)
-    await driver.call('push', { id, group: place.name(`g-${id}`), topic: topicOf(place), instance: id, ...given })
+    await driver.call('push', { id, group: context.name(`g-${id}`), topic: topicOf(context), instance: id, ...options })
     await until(() => messages().length >= count, 60_000)
     await new Promise((resolve) => setTimeout(resolve, 1_000))
     await driver.call('close', { id })
-    return messages().map(seen).toSorted().join('; ')
+    return messages().map(describeMessage).toSorted().join('; ')
   }
   return step(name, run, true)
 }
 
-const sending = (values: Readonly<Record<string, string | number>>) => async (place: Place) => {
-  const results = await place.driver.send('p', { topic: topicOf(place), ...values })
+const sending = (values: Readonly<Record<string, string | number>>) => async (context: StepContext) => {
+  const results = await context.driver.send('p', { topic: topicOf(context), ...values })
   return results.map((one) => (one === null ? 'sent' : sent(one))).join('; ')
 }
 
 export const clients: readonly Step[] = [
-  step('a producer starts', async (place) => {
-    await place.driver.call('producer', { id: 'p', group: place.name('producers'), transactions: 1, timeoutMs: 20_000 })
+  step('a producer starts', async (context) => {
+    await context.driver.call('producer', {
+      id: 'p',
+      group: context.name('producers'),
+      transactions: 1,
+      timeoutMs: 20_000,
+    })
     return 'started'
   }),
   step('synchronous sends to one queue', sending({ body: 'sync', tags: 'A', keys: 'k', count: 3, shards: 1 })),
@@ -66,10 +71,10 @@ export const clients: readonly Step[] = [
     'a send with a flag and a property',
     sending({ body: 'p', flag: 7, 'prop.colour': 'grün', shards: 1, count: 1 }),
   ),
-  step('a batch', async (place) => {
-    const one = await place.driver.call<Sent>('batch', {
+  step('a batch', async (context) => {
+    const one = await context.driver.call<Sent>('batch', {
       id: 'p',
-      topic: topicOf(place),
+      topic: topicOf(context),
       body: 'b',
       tags: 'B',
       count: 4,
@@ -81,34 +86,42 @@ export const clients: readonly Step[] = [
   step('a client’s send to a topic with an illegal name', ({ driver }) =>
     driver.send('p', { topic: 'a b', body: 'x' }).then(() => 'sent'),
   ),
-  step('a transaction that is committed', async (place) => {
-    const values = { id: 'p', topic: topicOf(place), body: 'committed', 'prop.first': 'COMMIT_MESSAGE' }
-    const one = await place.driver.call<Sent>('transaction', values)
+  step('a transaction that is committed', async (context) => {
+    const values = { id: 'p', topic: topicOf(context), body: 'committed', 'prop.first': 'COMMIT_MESSAGE' }
+    const one = await context.driver.call<Sent>('transaction', values)
     return `${one.status} ${one.state}`
   }),
-  step('a transaction that is rolled back', async (place) => {
-    const values = { id: 'p', topic: topicOf(place), body: 'rolled back', 'prop.first': 'ROLLBACK_MESSAGE' }
-    const one = await place.driver.call<Sent>('transaction', values)
+  step('a transaction that is rolled back', async (context) => {
+    const values = { id: 'p', topic: topicOf(context), body: 'rolled back', 'prop.first': 'ROLLBACK_MESSAGE' }
+    const one = await context.driver.call<Sent>('transaction', values)
     return `${one.status} ${one.state}`
   }),
-  step('sends in a namespace', async (place) => {
-    const namespace = place.name('space')
+  step('sends in a namespace', async (context) => {
+    const namespace = context.name('space')
     const timeoutMs = 20_000
-    await place.driver.call('producer', { id: 'n', group: place.name('inside'), instance: 'n', namespace, timeoutMs })
-    const results = await place.driver.send('n', { topic: topicOf(place), body: 'inside', shards: 1, count: 2 })
+    await context.driver.call('producer', {
+      id: 'n',
+      group: context.name('inside'),
+      instance: 'n',
+      namespace,
+      timeoutMs,
+    })
+    const results = await context.driver.send('n', { topic: topicOf(context), body: 'inside', shards: 1, count: 2 })
     return results.map((one) => sent(one)).join('; ')
   }),
   step(
     'a push consumer in a namespace whose listener fails once',
-    async (place) => {
-      const { driver } = place
-      const [id, topic, namespace] = ['spaced', topicOf(place), place.name('space')]
-      const group = place.name('g-spaced')
+    async (context) => {
+      const { driver } = context
+      const [id, topic, namespace] = ['spaced', topicOf(context), context.name('space')]
+      const group = context.name('g-spaced')
       await driver.call('push', { id, group, topic, namespace, instance: id, failBelow: 1 })
       await until(() => driver.received(id).length >= 4, 60_000)
       await driver.call('close', { id })
-      const told = driver.received(id).map((one) => `${one.topic === topic ? 'its topic' : one.topic} ${seen(one)}`)
-      return told.toSorted().join('; ')
+      const lines = driver
+        .received(id)
+        .map((one) => `${one.topic === topic ? 'its topic' : one.topic} ${describeMessage(one)}`)
+      return lines.toSorted().join('; ')
     },
     true,
   ),
@@ -116,19 +129,19 @@ export const clients: readonly Step[] = [
   consumed('a push consumer in order', { orderly: 1, tags: 'A || B' }, 7),
   consumed('a push consumer whose listener fails once', { failBelow: 1, tags: 'A' }, 6),
   consumed('a push consumer by SQL', { sql: "colour = 'grün'" }, 1),
-  step('a client’s query by key', async (place) => {
-    const found = await place.driver.call<Received[]>('query', { id: 'p', topic: topicOf(place), key: 'k-1' })
+  step('a client’s query by key', async (context) => {
+    const found = await context.driver.call<Received[]>('query', { id: 'p', topic: topicOf(context), key: 'k-1' })
     return found.map(({ body }) => body).join()
   }),
-  step('a client’s query by an unknown key', async (place) => {
-    const found = await place.driver.call<Received[]>('query', { id: 'p', topic: topicOf(place), key: 'none' })
+  step('a client’s query by an unknown key', async (context) => {
+    const found = await context.driver.call<Received[]>('query', { id: 'p', topic: topicOf(context), key: 'none' })
     return String(found.length)
   }),
   step(
     'RaftMQ’s own client',
-    async (place) => {
+    async (context) => {
       const program = join(checkout, 'test/interop/node/own-client.mjs')
-      const args = [program, place.namesrv, place.name('own'), place.name('own-g')]
+      const args = [program, context.namesrv, context.name('own'), context.name('own-g')]
       const { stdout } = await execute(process.execPath, args, { timeout: 120_000 })
       return stdout.trim().split('\n').join('\n          ')
     },

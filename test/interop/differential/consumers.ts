@@ -1,17 +1,17 @@
 /** Send-back, POP and queue lock requests. */
 import { pullFields } from './pulls.ts'
-import { told, recordsIn } from './records.ts'
-import { asking, type Asking, type Place, type Step, variants } from './steps.ts'
+import { describeRecords, recordsIn } from './records.ts'
+import { rawRequest, type RawRequest, type StepContext, type Step, variants } from './steps.ts'
 
 /** Polls `probe` for up to 20 s and returns its first defined result. */
-function waiting(name: string, look: (place: Place) => Promise<string | undefined>): Step {
+function waiting(name: string, probe: (context: StepContext) => Promise<string | undefined>): Step {
   return {
     name,
     waits: true,
-    async run(place) {
-      for (let times = 0; times < 80; times++) {
-        const said = await look(place)
-        if (said !== undefined) return said
+    async run(context) {
+      for (let attempt = 0; attempt < 80; attempt++) {
+        const result = await probe(context)
+        if (result !== undefined) return result
         await new Promise((resolve) => setTimeout(resolve, 250))
       }
       return 'not within 20 s'
@@ -21,12 +21,12 @@ function waiting(name: string, look: (place: Place) => Promise<string | undefine
 
 /** Lists queue 0 of the topic once it holds `count` messages. */
 function arrived(name: string, topic: string, count: number): Step {
-  return waiting(name, async (place) => {
+  return waiting(name, async (context) => {
     let text: string | undefined
-    const step = asking(name, {
+    const step = rawRequest(name, {
       code: 11,
       fields: { ...pullFields, topic },
-      tell: ({ body }) => {
+      describe: ({ body }) => {
         const records = recordsIn(body)
         if (records.length >= count) {
           const lines = records.map(
@@ -37,26 +37,26 @@ function arrived(name: string, topic: string, count: number): Step {
         return ''
       },
     })
-    await step.run(place)
+    await step.run(context)
     return text
   })
 }
 
-const back: Asking = {
+const sendBack: RawRequest = {
   code: 36,
   fields: { group: '#group', offset: '$back', delayLevel: 1, originTopic: '#topic', unitMode: false },
 }
 
-const backs: readonly Step[] = [
-  asking('pull a message to send back', {
+const sendBacks: readonly Step[] = [
+  rawRequest('pull a message to send back', {
     code: 11,
     fields: { ...pullFields, topic: '#topic', maxMsgNums: 1 },
-    tell: ({ body }, { notes }) => {
+    describe: ({ body }, { notes }) => {
       notes.set('back', String(recordsIn(body)[0]?.offset))
-      return told(body)
+      return describeRecords(body)
     },
   }),
-  ...variants(back, {
+  ...variants(sendBack, {
     'send back a message': {},
     'send back to the dead letter queue': { fields: { delayLevel: -1 } },
     'send back beyond maxReconsumeTimes': { fields: { maxReconsumeTimes: 0 } },
@@ -70,7 +70,7 @@ const backs: readonly Step[] = [
   arrived('delayed and undelayed messages arrive', '#delayed', 5),
 ]
 
-const popping: Asking = {
+const popping: RawRequest = {
   code: 200_050,
   fields: {
     consumerGroup: '#poppers',
@@ -86,13 +86,13 @@ const popping: Asking = {
     exp: '*',
   },
   show: ['restNum', 'invisibleTime', 'startOffsetInfo', 'msgOffsetInfo'],
-  tell: (answer, { notes }) => {
+  describe: (answer, { notes }) => {
     const { popTime, invisibleTime, reviveQid } = answer.extFields ?? {}
     notes.set('pop', `0 ${popTime} ${invisibleTime} ${reviveQid} 0 broker-a 0`)
-    return told(answer.body)
+    return describeRecords(answer.body)
   },
 }
-const acking: Asking = {
+const acking: RawRequest = {
   code: 200_051,
   fields: { consumerGroup: '#poppers', topic: '#topic', queueId: 0, offset: 0, extraInfo: '$receipt 0' },
 }
@@ -104,31 +104,31 @@ function batchAck(changes: Readonly<Record<string, string | number>> = {}): stri
 }
 
 /** Pops a message with one second of invisible time and does not acknowledge it. */
-const revived = waiting('an unacknowledged message is redelivered', async (place) => {
+const revived = waiting('an unacknowledged message is redelivered', async (context) => {
   let text: string | undefined
   const fields = { ...popping.fields, consumerGroup: '#forgetful', topic: '#revived', invisibleTime: 1_000 }
-  const step = asking('', {
+  const step = rawRequest('', {
     ...popping,
     fields,
-    tell: ({ body, extFields }) => {
-      const again = recordsIn(body).filter(({ reconsumeTimes }) => reconsumeTimes > 0)
-      if (again.length > 0) {
+    describe: ({ body, extFields }) => {
+      const redelivered = recordsIn(body).filter(({ reconsumeTimes }) => reconsumeTimes > 0)
+      if (redelivered.length > 0) {
         const [start, messages] = [extFields?.['startOffsetInfo'], extFields?.['msgOffsetInfo']]
-        const told = again.map(
+        const told = redelivered.map(
           (one) =>
-            `${one.body} ${one.reconsumeTimes} ${one.topic === place.name('revived')} ${[...one.properties.keys()].toSorted().join(',')}`,
+            `${one.body} ${one.reconsumeTimes} ${one.topic === context.name('revived')} ${[...one.properties.keys()].toSorted().join(',')}`,
         )
         text = `${start} ${messages} ${told.join('; ')}`
       }
       return ''
     },
   })
-  await step.run(place)
+  await step.run(context)
   return text
 })
 
 const pops: readonly Step[] = [
-  asking('create a POP group', { code: 200, body: '{"groupName":"#poppers"}' }),
+  rawRequest('create a POP group', { code: 200, body: '{"groupName":"#poppers"}' }),
   ...variants(popping, { 'a pop of two': {} }),
   {
     name: 'the receipt handle of the pop',
@@ -225,9 +225,9 @@ const pops: readonly Step[] = [
     },
   ),
   revived,
-  asking('an empty batch of acknowledgements', { code: 200_151, body: '{"brokerName":"broker-a","acks":[]}' }),
-  asking('a batch of acknowledgements with malformed JSON', { code: 200_151, body: '{' }),
-  asking('a batch of acknowledgements without a body', { code: 200_151 }),
+  rawRequest('an empty batch of acknowledgements', { code: 200_151, body: '{"brokerName":"broker-a","acks":[]}' }),
+  rawRequest('a batch of acknowledgements with malformed JSON', { code: 200_151, body: '{' }),
+  rawRequest('a batch of acknowledgements without a body', { code: 200_151 }),
   ...variants(
     {
       code: 200_054,
@@ -256,7 +256,7 @@ const queues = (clientId: string): string =>
   })
 
 const locks: readonly Step[] = variants(
-  { code: 41, tell: ({ body }) => `held=${body.toString().split('queueId').length - 1}` },
+  { code: 41, describe: ({ body }) => `held=${body.toString().split('queueId').length - 1}` },
   {
     'lock two queues': { body: queues('one') },
     'lock them as another client': { body: queues('two') },
@@ -267,27 +267,27 @@ const locks: readonly Step[] = variants(
 )
 
 const administration: readonly Step[] = [
-  asking('the members of an empty group', { code: 38, fields: { consumerGroup: '#nobody' } }),
-  asking('the configuration of an unknown topic', { code: 351, fields: { topic: '#nowhere' } }),
-  asking('the configuration of an unknown group', { code: 352, fields: { group: '#strangers' } }),
-  asking('an unknown topic is deleted', { code: 215, fields: { topic: '#nowhere' } }),
-  asking('a topic without a name is deleted', { code: 215 }),
-  asking('an unknown group is deleted', { code: 207, fields: { groupName: '#strangers' } }),
-  asking('a malformed heartbeat', { code: 34, body: '{' }),
-  asking('an unknown request code', { code: 9_999 }),
+  rawRequest('the members of an empty group', { code: 38, fields: { consumerGroup: '#nobody' } }),
+  rawRequest('the configuration of an unknown topic', { code: 351, fields: { topic: '#nowhere' } }),
+  rawRequest('the configuration of an unknown group', { code: 352, fields: { group: '#strangers' } }),
+  rawRequest('an unknown topic is deleted', { code: 215, fields: { topic: '#nowhere' } }),
+  rawRequest('a topic without a name is deleted', { code: 215 }),
+  rawRequest('an unknown group is deleted', { code: 207, fields: { groupName: '#strangers' } }),
+  rawRequest('a malformed heartbeat', { code: 34, body: '{' }),
+  rawRequest('an unknown request code', { code: 9_999 }),
 ]
 
-const peeks: Asking = {
+const peeks: RawRequest = {
   code: 200_052,
   fields: { consumerGroup: '#peekers', topic: '#topic', queueId: 0, maxMsgNums: 2 },
   show: ['restNum'],
-  tell: ({ body }) => told(body),
+  describe: ({ body }) => describeRecords(body),
 }
 
 const peeking = { consumerGroup: '#unretried', topic: '#topic', queueId: 0, maxMsgNums: 1, pollTime: 0, bornTime: 0 }
 
 const others: readonly Step[] = [
-  asking('a peek at an unknown topic', { code: 200_052, fields: { ...peeking, topic: '#nowhere' } }),
+  rawRequest('a peek at an unknown topic', { code: 200_052, fields: { ...peeking, topic: '#nowhere' } }),
   ...variants(peeks, {
     'a peek at two': {},
     'a peek at two again': {},
@@ -297,9 +297,9 @@ const others: readonly Step[] = [
     'a peek by a group with an illegal name': { fields: { consumerGroup: 'a b' }, show: [] },
     'a peek of a group that popped': { fields: { consumerGroup: '#timeless' } },
   }),
-  asking('a peek at a nonexistent queue', { code: 200_052, fields: { ...peeking, queueId: 9 } }),
-  asking('an assignment without a body', { code: 400 }),
-  asking('end an unknown transaction', {
+  rawRequest('a peek at a nonexistent queue', { code: 200_052, fields: { ...peeking, queueId: 9 } }),
+  rawRequest('an assignment without a body', { code: 400 }),
+  rawRequest('end an unknown transaction', {
     code: 37,
     fields: {
       producerGroup: 'differential',
@@ -312,26 +312,26 @@ const others: readonly Step[] = [
       transactionId: 'none',
     },
   }),
-  asking('a recall with a malformed handle', {
+  rawRequest('a recall with a malformed handle', {
     code: 370,
     fields: { producerGroup: 'differential', topic: '#topic', recallHandle: 'none' },
   }),
-  asking('a recall in an unknown topic', {
+  rawRequest('a recall in an unknown topic', {
     code: 370,
     fields: { producerGroup: 'differential', topic: '#nowhere', recallHandle: 'none' },
   }),
-  asking('offsets of an unknown topic are reset', {
+  rawRequest('offsets of an unknown topic are reset', {
     code: 222,
     fields: { group: '#group', topic: '#nowhere', timestamp: -1, isForce: true },
   }),
-  asking('offsets of a nonexistent queue are reset', {
+  rawRequest('offsets of a nonexistent queue are reset', {
     code: 222,
     fields: { group: '#group', topic: '#topic', timestamp: 0, isForce: true, queueId: 9, offset: 0 },
   }),
-  asking('unregister an unknown client', {
+  rawRequest('unregister an unknown client', {
     code: 35,
     fields: { clientID: 'nobody', producerGroup: '#nobody', consumerGroup: '#nobody' },
   }),
 ]
 
-export const consumers: readonly Step[] = [...backs, ...pops, ...locks, ...others, ...administration]
+export const consumers: readonly Step[] = [...sendBacks, ...pops, ...locks, ...others, ...administration]

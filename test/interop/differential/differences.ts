@@ -2,12 +2,12 @@
 
 export interface Difference {
   /** What RaftMQ does differently. */
-  readonly documented: string
+  readonly reason: string
   readonly stock: string
-  readonly here: string
+  readonly raftmq: string
 }
 
-const nowhere = 'queueId=- queueOffset=- transactionId=-'
+const noPosition = 'queueId=- queueOffset=- transactionId=-'
 const unreadable = 'An invalid expression in a pull is rejected with SUBSCRIPTION_PARSE_FAILED'
 const passed = 'code=0 nextBeginOffset=3 minOffset=0 maxOffset=3 messages=[one@0 two@1 three@2]'
 const refused = 'code=23 nextBeginOffset=- minOffset=- maxOffset=- messages=[]'
@@ -15,119 +15,120 @@ const refused = 'code=23 nextBeginOffset=- minOffset=- maxOffset=- messages=[]'
 const ended = (text: string): string => `${text} CLUSTER,MSG_REGION,PGROUP,TRACE_ON,TRAN_MSG,UNIQ_KEY,__transactionId__`
 
 const unknownAttribute: Difference = {
-  documented: 'Attributes of unsupported features are rejected with SYSTEM_ERROR',
+  reason: 'Attributes of unsupported features are rejected with SYSTEM_ERROR',
   stock: 'code=0',
-  here: 'code=1',
+  raftmq: 'code=1',
 }
 
 const emptyQueue: Difference = {
-  documented: 'A group without an offset in an empty queue gets the queue’s minimum offset',
+  reason: 'A group without an offset in an empty queue gets the queue’s minimum offset',
   stock: 'code=22 offset=-',
-  here: 'code=0 offset=0',
+  raftmq: 'code=0 offset=0',
 }
 
 export const differences: Readonly<Record<string, Difference>> = {
   'the offset in a nonexistent queue': emptyQueue,
   'the offset in an unknown topic': emptyQueue,
   'a negative number of redeliveries': {
-    documented: 'A negative reconsumeTimes is rejected with INVALID_PARAMETER',
+    reason: 'A negative reconsumeTimes is rejected with INVALID_PARAMETER',
     stock: 'code=0 queueId=0 queueOffset=0 transactionId=U1',
-    here: `code=29 ${nowhere}`,
+    raftmq: `code=29 ${noPosition}`,
   },
   'a timer of four days': {
-    documented: 'Up to 366 days (`timerMaxDelaySec`; RocketMQ: 3 days)',
-    stock: `code=13 ${nowhere}`,
-    here: 'code=0 queueId=0 queueOffset=1 transactionId=M3',
+    reason: 'Up to 366 days (`timerMaxDelaySec`; RocketMQ: 3 days)',
+    stock: `code=13 ${noPosition}`,
+    raftmq: 'code=0 queueId=0 queueOffset=1 transactionId=M3',
   },
   'an empty batch': {
-    documented: 'A malformed, oversized or empty batch is rejected with MESSAGE_ILLEGAL',
-    stock: `code=1 ${nowhere}`,
-    here: `code=13 ${nowhere}`,
+    reason: 'A malformed, oversized or empty batch is rejected with MESSAGE_ILLEGAL',
+    stock: `code=1 ${noPosition}`,
+    raftmq: `code=13 ${noPosition}`,
   },
   'a truncated batch': {
-    documented: 'A malformed, oversized or empty batch is rejected with MESSAGE_ILLEGAL',
-    stock: `code=1 ${nowhere}`,
-    here: `code=13 ${nowhere}`,
+    reason: 'A malformed, oversized or empty batch is rejected with MESSAGE_ILLEGAL',
+    stock: `code=1 ${noPosition}`,
+    raftmq: `code=13 ${noPosition}`,
   },
   'a message without a body': {
-    documented: 'An empty body is accepted; RocketMQ accepts it only inside a batch',
-    stock: `code=1 ${nowhere}`,
-    here: 'code=0 queueId=0 queueOffset=0 transactionId=U1',
+    reason: 'An empty body is accepted; RocketMQ accepts it only inside a batch',
+    stock: `code=1 ${noPosition}`,
+    raftmq: 'code=0 queueId=0 queueOffset=0 transactionId=U1',
   },
   'a batch of more than 4 MiB': {
-    documented: 'A malformed, oversized or empty batch is rejected with MESSAGE_ILLEGAL',
-    stock: `code=1 ${nowhere}`,
-    here: `code=13 ${nowhere}`,
+    reason: 'A malformed, oversized or empty batch is rejected with MESSAGE_ILLEGAL',
+    stock: `code=1 ${noPosition}`,
+    raftmq: `code=13 ${noPosition}`,
   },
   'a pop of zero messages': {
-    documented: 'maxMsgNums below 1 is rejected with INVALID_PARAMETER',
+    reason: 'maxMsgNums below 1 is rejected with INVALID_PARAMETER',
     stock: 'code=210 messages=[]',
-    here: 'code=29 messages=[]',
+    raftmq: 'code=29 messages=[]',
   },
   'a pop of a negative number': {
-    documented: 'maxMsgNums below 1 is rejected with INVALID_PARAMETER',
+    reason: 'maxMsgNums below 1 is rejected with INVALID_PARAMETER',
     stock: 'code=1 messages=[]',
-    here: 'code=29 messages=[]',
+    raftmq: 'code=29 messages=[]',
   },
   'a pop with an old bornTime': {
-    documented: 'The poll time counts from the request’s arrival, not from the client’s bornTime',
+    reason: 'The poll time counts from the request’s arrival, not from the client’s bornTime',
     stock: 'code=210 messages=[]',
-    here: 'code=0 messages=[one@0 two@1]',
+    raftmq: 'code=0 messages=[one@0 two@1]',
   },
   'a pop by tag': {
-    documented: 'The start offset is that of the first returned message, not of the first scanned one',
+    reason: 'The start offset is that of the first returned message, not of the first scanned one',
     stock: 'code=0 restNum=0 startOffsetInfo=0 0 0 msgOffsetInfo=0 0 1 messages=[two@1]',
-    here: 'code=0 restNum=0 startOffsetInfo=0 0 1 msgOffsetInfo=0 0 1 messages=[two@1]',
+    raftmq: 'code=0 restNum=0 startOffsetInfo=0 0 1 msgOffsetInfo=0 0 1 messages=[two@1]',
   },
   'a pop by SQL': {
-    documented: 'The start offset is that of the first returned message, not of the first scanned one',
+    reason: 'The start offset is that of the first returned message, not of the first scanned one',
     stock: 'code=0 restNum=0 invisibleTime=60000 startOffsetInfo=0 0 0 msgOffsetInfo=0 0 1 messages=[two@1]',
-    here: 'code=0 restNum=0 invisibleTime=60000 startOffsetInfo=0 0 1 msgOffsetInfo=0 0 1 messages=[two@1]',
+    raftmq: 'code=0 restNum=0 invisibleTime=60000 startOffsetInfo=0 0 1 msgOffsetInfo=0 0 1 messages=[two@1]',
   },
   'an unacknowledged message is redelivered': {
-    documented: 'A redelivered message keeps the retry topic as its topic',
+    reason: 'A redelivered message keeps the retry topic as its topic',
     stock:
       '1 0 0 1 0 0 forgotten 1 true 1ST_POP_TIME,CLUSTER,KEYS,MSG_REGION,ORIGIN_GROUP,POP_CK,TAGS,TRACE_ON,UNIQ_KEY',
-    here: '1 0 0 1 0 0 forgotten 1 false 1ST_POP_TIME,CLUSTER,KEYS,MSG_REGION,ORIGIN_GROUP,RETRY_TOPIC,TAGS,TRACE_ON,UNIQ_KEY',
+    raftmq:
+      '1 0 0 1 0 0 forgotten 1 false 1ST_POP_TIME,CLUSTER,KEYS,MSG_REGION,ORIGIN_GROUP,RETRY_TOPIC,TAGS,TRACE_ON,UNIQ_KEY',
   },
   'a notification by an unmatched tag': {
-    documented: 'NOTIFICATION ignores the filter',
+    reason: 'NOTIFICATION ignores the filter',
     stock: 'code=0 hasMsg=false',
-    here: 'code=0 hasMsg=true',
+    raftmq: 'code=0 hasMsg=true',
   },
   'a compacted topic': unknownAttribute,
   'a BatchCQ topic': unknownAttribute,
   'a group with an attribute of priority topics': unknownAttribute,
-  'a pull by bad SQL': { documented: unreadable, stock: passed, here: refused },
-  'a pull by an unknown kind of filter': { documented: unreadable, stock: passed, here: refused },
+  'a pull by bad SQL': { reason: unreadable, stock: passed, raftmq: refused },
+  'a pull by an unknown kind of filter': { reason: unreadable, stock: passed, raftmq: refused },
   'offsets of a nonexistent queue are reset': {
-    documented: 'A nonexistent queue is rejected with SYSTEM_ERROR',
-    here: 'code=1',
+    reason: 'A nonexistent queue is rejected with SYSTEM_ERROR',
+    raftmq: 'code=1',
     stock: 'code=0',
   },
   'end a transaction with state UNKNOWN': {
-    documented: 'END_TRANSACTION with an unknown state returns SUCCESS; RocketMQ sends no response',
+    reason: 'END_TRANSACTION with an unknown state returns SUCCESS; RocketMQ sends no response',
     stock: 'failed: Error: the broker did not answer 37 within 5 s',
-    here: 'code=0',
+    raftmq: 'code=0',
   },
   'the messages after all transactions': {
-    documented: 'A repeated END_TRANSACTION succeeds and stores nothing; RocketMQ stores the message again',
+    reason: 'A repeated END_TRANSACTION succeeds and stores nothing; RocketMQ stores the message again',
     stock: `code=0 ${['guarded@0', 'committed@1', 'committed@2', 'revoked@3'].map(ended).join('; ')}`,
-    here: `code=0 ${['guarded@0', 'committed@1'].map(ended).join('; ')}`,
+    raftmq: `code=0 ${['guarded@0', 'committed@1'].map(ended).join('; ')}`,
   },
   'offsets are cloned to a group with an illegal name': {
-    documented: 'CLONE_GROUP_OFFSET rejects an illegal group name with SUBSCRIPTION_GROUP_NOT_EXIST',
+    reason: 'CLONE_GROUP_OFFSET rejects an illegal group name with SUBSCRIPTION_GROUP_NOT_EXIST',
     stock: 'code=0',
-    here: 'code=26',
+    raftmq: 'code=26',
   },
   'an offset that was cloned in all topics': {
-    documented: 'CLONE_GROUP_OFFSET without a topic clones all topics; RocketMQ clones nothing',
+    reason: 'CLONE_GROUP_OFFSET without a topic clones all topics; RocketMQ clones nothing',
     stock: 'code=22 offset=-',
-    here: 'code=0 offset=2',
+    raftmq: 'code=0 offset=2',
   },
   'set an invalid request mode': {
-    documented: 'A mode other than PULL or POP is rejected with INVALID_PARAMETER',
+    reason: 'A mode other than PULL or POP is rejected with INVALID_PARAMETER',
     stock: 'code=0',
-    here: 'code=29',
+    raftmq: 'code=29',
   },
 }

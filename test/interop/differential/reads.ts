@@ -1,19 +1,19 @@
 /** Pull, offset and query requests for the messages that `sends.ts` stored. */
-import type { SeenFrame } from '../../../testkit/frames.ts'
+import type { CapturedFrame } from '../../../testkit/frames.ts'
 import { pullFields } from './pulls.ts'
-import { recordsIn, told } from './records.ts'
-import { asking, type Asking, type Step, variants } from './steps.ts'
+import { recordsIn, describeRecords } from './records.ts'
+import { rawRequest, type RawRequest, type Step, variants } from './steps.ts'
 
 const bounds = ['nextBeginOffset', 'minOffset', 'maxOffset']
 
-const pulling: Asking = {
+const pulling: RawRequest = {
   code: 11,
   fields: { ...pullFields, topic: '#topic', expressionType: 'TAG' },
   show: bounds,
-  tell: ({ body }) => told(body),
+  describe: ({ body }) => describeRecords(body),
 }
 
-const sql = (subscription: string): Partial<Asking> => ({ fields: { expressionType: 'SQL92', subscription } })
+const sql = (subscription: string): Partial<RawRequest> => ({ fields: { expressionType: 'SQL92', subscription } })
 
 const pulls: readonly Step[] = variants(pulling, {
   'a pull from the start': {},
@@ -44,7 +44,7 @@ const pulls: readonly Step[] = variants(pulling, {
   'a pull of the other queue': { fields: { queueId: 1 } },
   'a pull of a batch': {
     fields: { topic: '#batch' },
-    tell: ({ body }) =>
+    describe: ({ body }) =>
       recordsIn(body)
         .map(
           (one) => `${one.body}@${one.queueOffset}/${one.sysFlag} ${[...one.properties.keys()].toSorted().join(',')}`,
@@ -54,11 +54,11 @@ const pulls: readonly Step[] = variants(pulling, {
   'a pull of the messages of batches by their tag': { fields: { topic: '#batch', subscription: 'B' } },
   'a pull of a batch sent without the batch flag': {
     fields: { topic: '#unsaid' },
-    tell: ({ body }) => `${recordsIn(body).length} message`,
+    describe: ({ body }) => `${recordsIn(body).length} message`,
   },
   'a pull of compressed messages': {
     fields: { topic: '#squeezed' },
-    tell: ({ body }) =>
+    describe: ({ body }) =>
       recordsIn(body)
         .map((one) => `${one.body} ${one.sysFlag.toString(16)}`)
         .join('; '),
@@ -66,9 +66,9 @@ const pulls: readonly Step[] = variants(pulling, {
 })
 
 const queue = { topic: '#topic', queueId: 0 }
-const offset: Pick<Asking, 'show'> = { show: ['offset'] }
+const offset: Pick<RawRequest, 'show'> = { show: ['offset'] }
 
-const bars: readonly Step[] = [
+const queueBounds: readonly Step[] = [
   ...variants(
     { code: 30, fields: queue, ...offset },
     {
@@ -101,7 +101,7 @@ const bars: readonly Step[] = [
     { code: 32, fields: queue },
     {
       'the store time of the first message': {
-        tell: ({ extFields }) => String(Number(extFields?.['timestamp']) > 1_700_000_000_000),
+        describe: ({ extFields }) => String(Number(extFields?.['timestamp']) > 1_700_000_000_000),
       },
       'the store time in a nonexistent queue': { fields: { queueId: 9 }, show: ['timestamp'] },
       'the store time in an unknown topic': { fields: { topic: '#nowhere' }, show: ['timestamp'] },
@@ -110,11 +110,11 @@ const bars: readonly Step[] = [
   ),
 ]
 
-const committing: Asking = {
+const committing: RawRequest = {
   code: 15,
   fields: { consumerGroup: '#group', topic: '#topic', queueId: 0, commitOffset: 2 },
 }
-const committed: Asking = {
+const committed: RawRequest = {
   code: 14,
   fields: { consumerGroup: '#group', topic: '#topic', queueId: 0 },
   ...offset,
@@ -136,8 +136,8 @@ const consumers: readonly Step[] = [
     'a commit beyond the end': { fields: { commitOffset: 1_000, queueId: 1 } },
     'a commit of a non-numeric offset': { fields: { commitOffset: 'x' } },
     'a commit with a non-numeric queueId': { fields: { queueId: 'x' } },
-    'a commit without an offset': { leave: ['commitOffset'] },
-    'a commit without a queueId': { leave: ['queueId'] },
+    'a commit without an offset': { omit: ['commitOffset'] },
+    'a commit without a queueId': { omit: ['queueId'] },
   }),
   ...variants(committed, {
     'the offset that was committed': {},
@@ -145,7 +145,7 @@ const consumers: readonly Step[] = [
   }),
 ]
 
-const cloning: Asking = {
+const cloning: RawRequest = {
   code: 314,
   fields: { srcGroup: '#group', destGroup: '#clones', topic: '#topic', offline: true },
 }
@@ -174,17 +174,21 @@ const clones: readonly Step[] = [
   }),
 ]
 
-const moved = ({ body }: SeenFrame): string =>
+const describeOffsets = ({ body }: CapturedFrame): string =>
   [...body.toString().matchAll(/"queueId":(\d+)[^}]*\}:(-?\d+)/g)]
     .map(([, queueId, to]) => `${queueId}@${to}`)
     .toSorted()
     .join(' ')
 
-const moves: readonly Step[] = [
-  asking('create a group for offset resets', { code: 200, body: '{"groupName":"#movers"}' }),
+const resets: readonly Step[] = [
+  rawRequest('create a group for offset resets', { code: 200, body: '{"groupName":"#movers"}' }),
   ...variants(committing, { 'commit before the resets': { fields: { consumerGroup: '#movers', commitOffset: 1 } } }),
   ...variants(
-    { code: 222, fields: { group: '#movers', topic: '#topic', timestamp: -1, isForce: true }, tell: moved },
+    {
+      code: 222,
+      fields: { group: '#movers', topic: '#topic', timestamp: -1, isForce: true },
+      describe: describeOffsets,
+    },
     {
       'reset to the end': {},
       'reset to time zero': { fields: { timestamp: 0 } },
@@ -220,10 +224,10 @@ const litePulls: readonly Step[] = variants(
   },
 )
 
-const querying: Asking = {
+const querying: RawRequest = {
   code: 12,
   fields: { topic: '#topic', key: 'k1', maxNum: 10, beginTimestamp: 0, endTimestamp: 4_000_000_000_000 },
-  tell: ({ body }) => told(body),
+  describe: ({ body }) => describeRecords(body),
 }
 
 const queries: readonly Step[] = [
@@ -265,4 +269,12 @@ const queries: readonly Step[] = [
   ),
 ]
 
-export const reads: readonly Step[] = [...pulls, ...litePulls, ...bars, ...consumers, ...clones, ...moves, ...queries]
+export const reads: readonly Step[] = [
+  ...pulls,
+  ...litePulls,
+  ...queueBounds,
+  ...consumers,
+  ...clones,
+  ...resets,
+  ...queries,
+]

@@ -1,6 +1,6 @@
 /** A record from a pull or POP response, decoded independently of the code under test. */
 
-export interface SeenRecord {
+export interface DecodedRecord {
   readonly queueId: number
   readonly queueOffset: number
   readonly offset: number
@@ -11,21 +11,21 @@ export interface SeenRecord {
   readonly properties: ReadonlyMap<string, string>
 }
 
-export function recordsIn(bytes: Buffer): SeenRecord[] {
-  const records: SeenRecord[] = []
+export function recordsIn(bytes: Buffer): DecodedRecord[] {
+  const records: DecodedRecord[] = []
   for (let at = 0; at + 4 <= bytes.length; at += bytes.readInt32BE(at)) records.push(recordAt(bytes, at))
   return records
 }
 
 /** Formats the records as `body@queueOffset`, in response order. */
-export function told(bytes: Buffer): string {
+export function describeRecords(bytes: Buffer): string {
   return `messages=[${recordsIn(bytes)
     .map(({ body, queueOffset }) => `${body}@${queueOffset}`)
     .join(' ')}]`
 }
 
 /** Assumes IPv4 hosts: both sides run on loopback. */
-function recordAt(bytes: Buffer, at: number): SeenRecord {
+function recordAt(bytes: Buffer, at: number): DecodedRecord {
   const isV2 = bytes.readUInt32BE(at + 4) === 0xdaa320ab
   const bodyEnd = at + 88 + bytes.readInt32BE(at + 84)
   const topicAt = bodyEnd + (isV2 ? 2 : 1)

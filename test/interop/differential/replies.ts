@@ -1,25 +1,27 @@
 /** Raw SEND_REPLY_MESSAGE requests for connected and unknown requesters. */
-import { ask } from '../../../testkit/raw-request.ts'
+import { sendRaw } from '../../../testkit/raw-request.ts'
 import { parseJson } from '../../../testkit/json.ts'
 import { sendFields, shortened } from './sends.ts'
-import { type Asking, type Step, variants } from './steps.ts'
+import { type RawRequest, type Step, variants } from './steps.ts'
 
 const to = (client: string): string =>
   `REPLY_TO_CLIENT\u0001${client}\u0002CORRELATION_ID\u0001none\u0002MSG_TYPE\u0001reply\u0002`
 
 const fields = { ...sendFields, topic: '#replies', properties: to('nobody') }
-const replying: Asking = { code: 324, fields, body: 'reply', show: ['queueId', 'queueOffset'] }
+const replying: RawRequest = { code: 324, fields, body: 'reply', show: ['queueId', 'queueOffset'] }
 
 const requester: Step = {
   name: 'start a requester',
-  async run(place) {
-    const { address, driver, notes } = place
-    const group = place.name('requesters')
+  async run(context) {
+    const { address, driver, notes } = context
+    const group = context.name('requesters')
     await driver.call('producer', { id: 'requester', group })
-    for (let times = 0; times < 40; times++) {
+    for (let attempt = 0; attempt < 40; attempt++) {
       // A producer registers its group with its first heartbeat.
-      await driver.send('requester', { topic: place.name('replies'), body: 'first', shards: 1 }).catch(() => undefined)
-      const { code, body } = await ask(address, 204, { producerGroup: group })
+      await driver
+        .send('requester', { topic: context.name('replies'), body: 'first', shards: 1 })
+        .catch(() => undefined)
+      const { code, body } = await sendRaw(address, 204, { producerGroup: group })
       if (code === 0) {
         const [connection] = parseJson<{ connectionSet: { clientId: string }[] }>(body.toString()).connectionSet
         notes.set('requester', connection?.clientId ?? '')

@@ -1,5 +1,5 @@
 /** Send requests: where messages are stored, and which requests are rejected. */
-import { asking, type Asking, type Step, variants } from './steps.ts'
+import { rawRequest, type RawRequest, type Step, variants } from './steps.ts'
 
 export const sendFields = {
   producerGroup: 'differential',
@@ -16,8 +16,8 @@ export const sendFields = {
   batch: false,
 }
 
-const place = ['queueId', 'queueOffset', 'transactionId']
-const sending: Asking = { code: 10, fields: sendFields, body: 'one', show: place }
+const positionFields = ['queueId', 'queueOffset', 'transactionId']
+const sending: RawRequest = { code: 10, fields: sendFields, body: 'one', show: positionFields }
 
 const topicFields = {
   defaultTopic: 'TBW102',
@@ -62,7 +62,7 @@ export const creations: readonly Step[] = [
   ),
 ]
 
-const delayed = (properties: string): Partial<Asking> => ({ fields: { topic: '#delayed', properties } })
+const delayed = (properties: string): Partial<RawRequest> => ({ fields: { topic: '#delayed', properties } })
 
 export const sends: readonly Step[] = [
   ...variants(sending, {
@@ -103,7 +103,7 @@ export const sends: readonly Step[] = [
     'a body over 4 MiB': { fields: { topic: '#large' }, body: Buffer.alloc((4 << 20) + 1, 'x') },
     'properties over 32 KiB': { fields: { properties: `a\u0001${'x'.repeat(33_000)}\u0002` } },
     'a send without a topic': { fields: { topic: '' } },
-    'a send without a default topic': { fields: { topic: '#made' }, leave: ['defaultTopic'] },
+    'a send without a default topic': { fields: { topic: '#made' }, omit: ['defaultTopic'] },
     'a non-numeric bornTimestamp': { fields: { bornTimestamp: 'x' } },
     'a non-numeric queueId': { fields: { queueId: 'x' } },
     'a negative number of redeliveries': { fields: { topic: '#forged', reconsumeTimes: -5 } },
@@ -127,33 +127,33 @@ export const sends: readonly Step[] = [
     'a non-numeric timer': delayed('TIMER_DELAY_MS\u0001soon\u0002UNIQ_KEY\u0001M5\u0002'),
   }),
   ...variants(
-    { code: 320, fields: shortened({ ...sendFields, topic: '#batch', batch: true }), show: place },
+    { code: 320, fields: shortened({ ...sendFields, topic: '#batch', batch: true }), show: positionFields },
     {
-      'a batch of three': { body: batchOf(['b1', 'b2', 'b3']), tell: idsIn },
-      'a batch of one': { body: batchOf(['b4']), tell: idsIn },
+      'a batch of three': { body: batchOf(['b1', 'b2', 'b3']), describe: idsIn },
+      'a batch of one': { body: batchOf(['b4']), describe: idsIn },
       'an empty batch': { body: Buffer.alloc(0) },
       'a truncated batch': { body: batchOf(['b5', 'b6']).subarray(0, -5) },
       'a batch to a retry topic': { body: batchOf(['b7']), fields: { b: '%RETRY%#group' }, show: [] },
-      'a batch to any queue': { body: batchOf(['any']), fields: { b: '#any', e: -1 }, show: [], tell: idsIn },
+      'a batch to any queue': { body: batchOf(['any']), fields: { b: '#any', e: -1 }, show: [], describe: idsIn },
       'a batch to a nonexistent queue': { body: batchOf(['b8']), fields: { e: 9 } },
       'a batch to the schedule topic': { body: batchOf(['b8']), fields: { b: 'SCHEDULE_TOPIC_XXXX' } },
       'a batch with a forged transaction flag': { body: batchOf(['b8']), fields: { f: 4 } },
       'a delayed batch': { body: batchOf(['b8']), fields: { i: 'DELAY\u00011\u0002' } },
       'a batch of more than 4 MiB': { body: batchOf(['x'.repeat((4 << 20) - 20)]) },
-      'a batch without header properties': { body: batchOf(['b8', 'b9']), fields: { i: '' }, tell: idsIn },
+      'a batch without header properties': { body: batchOf(['b8', 'b9']), fields: { i: '' }, describe: idsIn },
       'a batch whose messages have delay and transaction properties': {
         body: batchOf(
           ['b10', 'b11'],
           'DELAY\u00013\u0002TIMER_DELAY_SEC\u00019\u0002TRAN_MSG\u0001true\u0002TAGS\u0001B\u0002KEYS\u0001kb\u0002',
         ),
-        tell: idsIn,
+        describe: idsIn,
       },
-      'a batch of messages without bodies': { body: batchOf(['', '']), tell: idsIn },
+      'a batch of messages without bodies': { body: batchOf(['', '']), describe: idsIn },
       'a batch without the batch flag': { body: batchOf(['b12', 'b13']), fields: { b: '#unsaid', m: false } },
-      'a batch sent as SEND_MESSAGE_V2': { body: batchOf(['b14', 'b15']), code: 310, tell: idsIn },
+      'a batch sent as SEND_MESSAGE_V2': { body: batchOf(['b14', 'b15']), code: 310, describe: idsIn },
     },
   ),
-  asking('a V2 send header without a topic', { code: 310, fields: { a: 'differential', e: 0 } }),
+  rawRequest('a V2 send header without a topic', { code: 310, fields: { a: 'differential', e: 0 } }),
 ]
 
 function idsIn(answer: { readonly extFields: Readonly<Record<string, string>> | null }): string {

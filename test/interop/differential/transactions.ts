@@ -1,9 +1,9 @@
 /** Half messages and valid and invalid END_TRANSACTION requests. */
-import type { SeenFrame } from '../../../testkit/frames.ts'
+import type { CapturedFrame } from '../../../testkit/frames.ts'
 import { pullFields } from './pulls.ts'
 import { recordsIn } from './records.ts'
 import { sendFields } from './sends.ts'
-import { asking, type Asking, type Place, type Step, variants } from './steps.ts'
+import { rawRequest, type RawRequest, type StepContext, type Step, variants } from './steps.ts'
 
 const properties = (id: string): string =>
   `UNIQ_KEY\u0001${id}\u0002TRAN_MSG\u0001true\u0002PGROUP\u0001differential\u0002`
@@ -13,12 +13,12 @@ const bornTimestamp = Date.now()
 
 /** Sends a half message and saves its offset and queueOffset as `$NAME-log` and `$NAME-queue`. */
 function half(name: string): Step {
-  return asking(`half message ${name}`, {
+  return rawRequest(`half message ${name}`, {
     code: 10,
     fields: { ...sendFields, topic: '#transacted', sysFlag: 4, bornTimestamp, properties: properties(name) },
     body: name,
     show: ['queueId', 'transactionId'],
-    tell: ({ extFields }: SeenFrame, { notes }: Place) => {
+    describe: ({ extFields }: CapturedFrame, { notes }: StepContext) => {
       notes.set(`${name}-log`, String(BigInt(`0x${extFields?.['msgId']?.slice(-16) ?? 0}`)))
       notes.set(`${name}-queue`, extFields?.['queueOffset'] ?? '')
       return ''
@@ -29,7 +29,7 @@ function half(name: string): Step {
 const COMMIT = 8
 const ROLLBACK = 12
 
-function ending(name: string, commitOrRollback: number): Asking {
+function ending(name: string, commitOrRollback: number): RawRequest {
   return {
     code: 37,
     fields: {
@@ -47,7 +47,7 @@ function ending(name: string, commitOrRollback: number): Asking {
 
 /** These run before any END_TRANSACTION, so that the half queue offsets are equal on both brokers. */
 export const halves: readonly Step[] = [
-  asking('a topic for transactions is created', {
+  rawRequest('a topic for transactions is created', {
     code: 17,
     fields: {
       topic: '#transacted',
@@ -81,10 +81,10 @@ export const ends: readonly Step[] = [
     'end a transaction with state UNKNOWN': {},
     'end a transaction with an invalid state': { fields: { commitOrRollback: 5 } },
   }),
-  asking('the messages after all transactions', {
+  rawRequest('the messages after all transactions', {
     code: 11,
     fields: { ...pullFields, topic: '#transacted' },
-    tell: ({ body }) =>
+    describe: ({ body }) =>
       recordsIn(body)
         .map((one) => `${one.body}@${one.queueOffset} ${[...one.properties.keys()].toSorted().join(',')}`)
         .join('; '),

@@ -33,9 +33,9 @@ async function administer({ namesrv }: Target, ...commands: readonly string[]): 
 }
 
 /** Sends with a stock producer. Returns the send status, or the response code and remark of the error. */
-async function send(driver: Driver, namesrv: string, who: Signer, topic: string): Promise<string> {
-  const id = `p-${who.secretKey}-${topic}`
-  await driver.call('producer', { id, group: id, instance: id, namesrv, retries: 0, ...who })
+async function send(driver: Driver, namesrv: string, credentials: Signer, topic: string): Promise<string> {
+  const id = `p-${credentials.secretKey}-${topic}`
+  await driver.call('producer', { id, group: id, instance: id, namesrv, retries: 0, ...credentials })
   try {
     const [sent] = await driver.send(id, { topic, body: 'x' })
     return sent?.status ?? ''
@@ -47,7 +47,7 @@ async function send(driver: Driver, namesrv: string, who: Signer, topic: string)
   }
 }
 
-async function usersAndRights(context: Context, serializer: 'JSON' | 'ROCKETMQ'): Promise<void> {
+async function usersAndPermissions(context: Context, serializer: 'JSON' | 'ROCKETMQ'): Promise<void> {
   const target = await startRaftmq({ settings })
   const { namesrv, cluster } = target
   try {
@@ -61,8 +61,8 @@ async function usersAndRights(context: Context, serializer: 'JSON' | 'ROCKETMQ')
     assert.match(await send(driver, namesrv, { ...app, secretKey: 'wrong' }, 'orders'), /^16 .*check signature failed/s)
     assert.match(await send(driver, namesrv, app, 'orders'), /^16 .*User:app has no permission to access Topic:orders/s)
 
-    const rights = `-s User:app -r Topic:orders,Group:readers -a Pub,Sub,Get`
-    await administer(target, `createAcl -c ${cluster} ${rights} -i 127.0.0.1,10.0.0.0/8 -d Allow`)
+    const permissions = `-s User:app -r Topic:orders,Group:readers -a Pub,Sub,Get`
+    await administer(target, `createAcl -c ${cluster} ${permissions} -i 127.0.0.1,10.0.0.0/8 -d Allow`)
     assert.equal(await send(driver, namesrv, app, 'orders'), 'SEND_OK')
     assert.match(await send(driver, namesrv, app, 'others'), /^16 .*no matched policies/s)
     assert.match(
@@ -101,14 +101,14 @@ async function usersAndRights(context: Context, serializer: 'JSON' | 'ROCKETMQ')
     await administer(target, `deleteUser -c ${cluster} -u app`)
     assert.match(await send(driver, namesrv, app, 'orders'), /^16 .*check signature failed/s)
   } catch (error) {
-    throw new Error(`${error instanceof Error ? error.message : String(error)}\n${target.said()}`, { cause: error })
+    throw new Error(`${error instanceof Error ? error.message : String(error)}\n${target.output()}`, { cause: error })
   } finally {
     await target.close()
   }
 }
 
 /** Covers the requests that stock clients issue implicitly while producing and consuming. */
-async function whatRightsAreFor(context: Context): Promise<void> {
+async function implicitRequests(context: Context): Promise<void> {
   const checks = ['transactionTimeOut=1000', 'transactionCheckInterval=1000']
   const target = await startRaftmq({ settings: [...settings, ...checks] })
   const { namesrv, cluster } = target
@@ -150,8 +150,8 @@ async function whatRightsAreFor(context: Context): Promise<void> {
     await driver.call('push', { id: 'w', group: 'app-popping', ...orders, serverRebalance: 1, failBelow: 1 })
     const times = (): readonly number[] => driver.received('w').map(({ reconsumeTimes }) => reconsumeTimes)
     await until('the POP redelivery', () => times().length >= 2, times, 60_000)
-    const asking = { id: 'p', topic: 'orders', body: 'question', withinMs: 20_000 }
-    assert.deepEqual(await driver.call('request', asking), { body: 'question!' })
+    const request = { id: 'p', topic: 'orders', body: 'question', withinMs: 20_000 }
+    assert.deepEqual(await driver.call('request', request), { body: 'question!' })
     await until('two deliveries of the request', () => times().length >= 4, times)
     await pause(11_000)
     assert.deepEqual(
@@ -160,7 +160,7 @@ async function whatRightsAreFor(context: Context): Promise<void> {
       'acknowledged messages are not redelivered',
     )
   } catch (error) {
-    throw new Error(`${error instanceof Error ? error.message : String(error)}\n${target.said()}`, { cause: error })
+    throw new Error(`${error instanceof Error ? error.message : String(error)}\n${target.output()}`, { cause: error })
   } finally {
     await target.close()
   }
@@ -214,7 +214,7 @@ async function byPlainAcl(context: Context): Promise<void> {
       await pause(500)
     }
   } catch (error) {
-    throw new Error(`${error instanceof Error ? error.message : String(error)}\n${target.said()}`, { cause: error })
+    throw new Error(`${error instanceof Error ? error.message : String(error)}\n${target.output()}`, { cause: error })
   } finally {
     await target.close()
     rmSync(folder, { recursive: true })
@@ -249,14 +249,17 @@ async function byProxy(): Promise<void> {
       innerClientAuthenticationCredentials: '{"accessKey":"proxy","secretKey":"proxy-secret"}',
     })
     const classPath = await programClassPath('grpc-5.2', join(javaSources, 'GrpcClient.java'))
-    const run = (...who: readonly string[]) =>
-      runJava({ classPath, main: 'GrpcClient', arguments: [proxy?.endpoint ?? '', 'app', '10', ...who] }, 240_000)
+    const run = (...credentials: readonly string[]) =>
+      runJava(
+        { classPath, main: 'GrpcClient', arguments: [proxy?.endpoint ?? '', 'app', '10', ...credentials] },
+        240_000,
+      )
     const { code, stdout, stderr } = await run('app', 'app-secret')
     assert.equal(code, 0, stdout.slice(-2_000) + stderr.slice(-4_000))
     assert.match(stdout, /^settled forgotten$/m)
     assert.notEqual((await run('app', 'wrong')).code, 0)
   } catch (error) {
-    const said = `${target.said()}\nProxy output:\n${proxy?.said().slice(-4_000) ?? ''}`
+    const said = `${target.output()}\nProxy output:\n${proxy?.output().slice(-4_000) ?? ''}`
     throw new Error(`${error instanceof Error ? error.message : String(error)}\n${said}`, { cause: error })
   } finally {
     await proxy?.close()
@@ -264,7 +267,7 @@ async function byProxy(): Promise<void> {
   }
 }
 
-const own: Pick<Scenario, 'skip' | 'timeoutMs'> = {
+const raftmqOnly: Pick<Scenario, 'skip' | 'timeoutMs'> = {
   skip: (target) => (target.name === 'raftmq' ? undefined : 'only applies to RaftMQ'),
   timeoutMs: 240_000,
 }
@@ -282,8 +285,8 @@ async function nameServerAdministration(): Promise<void> {
       'wipeWritePerm -b broker-a',
       'addWritePerm -b broker-a',
     ]
-    const words = changes.map((command) => command.split(' '))
-    const refused = await mqadminAs({ ...root, secretKey: 'wrong' }, namesrv, words)
+    const args = changes.map((command) => command.split(' '))
+    const refused = await mqadminAs({ ...root, secretKey: 'wrong' }, namesrv, args)
     for (const [at, text] of refused.entries()) assert.match(text, /needs admin credentials/, changes[at])
     await administer(target, ...changes, 'topicRoute -t orders', `deleteTopic -c ${cluster} -t orders`)
     assert.doesNotMatch(await administer(target, 'topicList'), /^orders$/m)
@@ -293,29 +296,29 @@ async function nameServerAdministration(): Promise<void> {
 }
 
 export const access: readonly Scenario[] = [
-  { ...own, name: 'access: mqadmin needs admin credentials at the name server', run: nameServerAdministration },
-  { ...own, name: 'access: ACL 1.0 is enforced from plain_acl.yml, and reloaded', run: byPlainAcl },
+  { ...raftmqOnly, name: 'access: mqadmin needs admin credentials at the name server', run: nameServerAdministration },
+  { ...raftmqOnly, name: 'access: ACL 1.0 is enforced from plain_acl.yml, and reloaded', run: byPlainAcl },
   {
-    ...own,
+    ...raftmqOnly,
     name: 'access: stock clients get the permissions set by mqadmin, also after a failover',
-    run: (context) => usersAndRights(context, 'JSON'),
+    run: (context) => usersAndPermissions(context, 'JSON'),
   },
   {
-    ...own,
+    ...raftmqOnly,
     name: 'access: Pub and Sub permissions cover the implicit requests of stock clients',
-    run: whatRightsAreFor,
+    run: implicitRequests,
   },
   {
-    ...own,
+    ...raftmqOnly,
     name: 'access: RocketMQ’s proxy authorizes gRPC clients with the brokers’ users and ACLs',
     timeoutMs: 400_000,
     isLong: true,
     run: byProxy,
   },
   {
-    ...own,
+    ...raftmqOnly,
     name: 'access: signatures work with the binary header',
     isLong: true,
-    run: (context) => usersAndRights(context, 'ROCKETMQ'),
+    run: (context) => usersAndPermissions(context, 'ROCKETMQ'),
   },
 ]

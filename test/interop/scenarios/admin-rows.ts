@@ -4,7 +4,7 @@
  */
 
 /** Values for the placeholders in the commands. */
-export interface Place {
+export interface Placeholders {
   readonly leader: string
   readonly cluster: string
   readonly broker: string

@@ -3,9 +3,9 @@ import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { mqadminAll, mqadminCommands } from '../support/admin.ts'
 import { Driver } from '../support/driver.ts'
-import { areCommitted } from '../support/committed.ts'
-import { isConnected } from '../support/connected.ts'
-import { type Place, table } from './admin-rows.ts'
+import { untilCommitted } from '../support/committed.ts'
+import { untilConnected } from '../support/connected.ts'
+import { type Placeholders, table } from './admin-rows.ts'
 import { checkout, temporaryFolder } from '../../../testkit/paths.ts'
 import { leaderAddress, startRaftmq } from '../support/raftmq.ts'
 import { pause, type Scenario, until } from '../support/scenario.ts'
@@ -83,18 +83,18 @@ async function printedBy(target: Target, names: readonly string[]): Promise<stri
       () => driver.received('c').length,
     )
     const leader = await leaderAddress(target.namesrv)
-    await areCommitted(leader, topic, group)
+    await untilCommitted(leader, topic, group)
     // Traces are sent by a separate client with its own heartbeats (AsyncTraceDispatcher).
-    for (const name of [producers, `_INNER_TRACE_PRODUCER-${producers}-PRODUCE-1`]) await isConnected(leader, name)
+    for (const name of [producers, `_INNER_TRACE_PRODUCER-${producers}-PRODUCE-1`]) await untilConnected(leader, name)
     const [broker = ''] = target.brokers
     const [messageId, storedId] = [sent[1]?.msgId ?? '', sent[1]?.offsetMsgId ?? '']
     const named = { topic, group, idle, made, producers, messageId, storedId }
-    const place = { leader, cluster: target.cluster, broker, folder, ...named }
+    const placeholders = { leader, cluster: target.cluster, broker, folder, ...named }
     writeFileSync(join(folder, 'topics.json'), JSON.stringify([{ topicName: `${topic}-2`, readQueueNums: 2 }]))
     writeFileSync(join(folder, 'groups.json'), JSON.stringify([{ groupName: `${group}-2`, retryMaxTimes: 3 }]))
     const printed = await mqadminAll(
       target.namesrv,
-      table.map(({ command }) => wordsOf(command, place)),
+      table.map(({ command }) => argumentsFor(command, placeholders)),
     )
     return printed.map((text) =>
       text.replaceAll(broker, 'BROKER').replaceAll(target.cluster, 'CLUSTER').replaceAll(folder, 'FOLDER'),
@@ -105,21 +105,21 @@ async function printedBy(target: Target, names: readonly string[]): Promise<stri
   }
 }
 
-function wordsOf(command: string, place: Place): string[] {
-  const words: Readonly<Record<string, string>> = {
-    LEADER: place.leader,
-    CLUSTER: place.cluster,
-    BROKER: place.broker,
-    TOPIC: place.topic,
-    GROUP: place.group,
-    IDLE: place.idle,
-    MADE: place.made,
-    PRODUCERS: place.producers,
-    MESSAGE: place.messageId,
-    STORED: place.storedId,
-    FOLDER: place.folder,
+function argumentsFor(command: string, placeholders: Placeholders): string[] {
+  const values: Readonly<Record<string, string>> = {
+    LEADER: placeholders.leader,
+    CLUSTER: placeholders.cluster,
+    BROKER: placeholders.broker,
+    TOPIC: placeholders.topic,
+    GROUP: placeholders.group,
+    IDLE: placeholders.idle,
+    MADE: placeholders.made,
+    PRODUCERS: placeholders.producers,
+    MESSAGE: placeholders.messageId,
+    STORED: placeholders.storedId,
+    FOLDER: placeholders.folder,
   }
-  return command.split(' ').map((word) => word.replace(/[A-Z]{4,}/, (name) => words[name] ?? name))
+  return command.split(' ').map((word) => word.replace(/[A-Z]{4,}/, (name) => values[name] ?? name))
 }
 
 /** Masks run-dependent text and removes duplicate lines. */

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { mqadminAll } from '../support/admin.ts'
-import { areCommitted } from '../support/committed.ts'
-import { isConnected } from '../support/connected.ts'
+import { untilCommitted } from '../support/committed.ts'
+import { untilConnected } from '../support/connected.ts'
 import { parseJson } from '../../../testkit/json.ts'
 import type { Release } from '../../../testkit/java/maven.ts'
 import { leaderAddress } from '../support/raftmq.ts'
@@ -16,15 +16,15 @@ function rows(printed: string): string[][] {
     .map((line) => line.trim().split(/\s{2,}|\s(?=\S+$)/))
 }
 
-type Look = readonly [command: string, printsAtLeast: string]
+type Expectation = readonly [command: string, printsAtLeast: string]
 
 /** Runs the commands sequentially in one process and checks their output. */
-async function prints(namesrv: string, looks: readonly Look[], release?: Release): Promise<void> {
-  const words = looks.map(([command]) => command.split(' '))
-  const printed = await mqadminAll(namesrv, words, release)
-  for (const [at, [command, least]] of looks.entries()) {
+async function prints(namesrv: string, expectations: readonly Expectation[], release?: Release): Promise<void> {
+  const args = expectations.map(([command]) => command.split(' '))
+  const printed = await mqadminAll(namesrv, args, release)
+  for (const [at, [command, substring]] of expectations.entries()) {
     const text = printed[at] ?? ''
-    assert.ok(text.includes(least) && !/Exception/.test(text), `${command} prints\n${text}`)
+    assert.ok(text.includes(substring) && !/Exception/.test(text), `${command} prints\n${text}`)
   }
 }
 
@@ -151,9 +151,9 @@ export const administer: readonly Scenario[] = [
         () => 0,
       )
       const leader = await leaderAddress(target.namesrv)
-      await isConnected(leader, producerGroup)
+      await untilConnected(leader, producerGroup)
       const made = context.name('made-group')
-      const looks: readonly Look[] = [
+      const expectations: readonly Expectation[] = [
         [`consumerConnection -g ${group}`, consumer],
         [`producerConnection -g ${producerGroup} -t ${topic}`, client],
         [`brokerStatus -b ${leader}`, 'brokerVersionDesc'],
@@ -165,7 +165,7 @@ export const administer: readonly Scenario[] = [
         [`getConsumerConfig -g ${made}`, made],
         [`deleteSubGroup -c ${target.cluster} -g ${made}`, 'success'],
       ]
-      await prints(target.namesrv, looks)
+      await prints(target.namesrv, expectations)
       await driver.call('close', { id: 'c' })
       await driver.call('close', { id: 'p' })
       await prints(target.namesrv, [[`deleteTopic -c ${target.cluster} -t ${topic}`, 'success']])
@@ -188,8 +188,8 @@ export const administer: readonly Scenario[] = [
         () => driver.received('c').length >= 8,
         () => driver.received('c').length,
       )
-      await areCommitted(await leaderAddress(target.namesrv), topic ?? '', group ?? '')
-      const looks: readonly Look[] = [
+      await untilCommitted(await leaderAddress(target.namesrv), topic ?? '', group ?? '')
+      const expectations: readonly Expectation[] = [
         [`updateTopic -c ${target.cluster} -t ${made} -r 2 -w 2`, 'success'],
         [`topicRoute -t ${made}`, 'queueDatas'],
         [`topicStatus -t ${topic}`, target.brokers[0] ?? ''],
@@ -205,8 +205,8 @@ export const administer: readonly Scenario[] = [
         [`deleteSubGroup -c ${target.cluster} -g ${made}`, 'success'],
         [`deleteTopic -c ${target.cluster} -t ${made}`, 'success'],
       ]
-      await prints(target.namesrv, looks, 'tools-4.9')
-      context.note(`${looks.length} commands`)
+      await prints(target.namesrv, expectations, 'tools-4.9')
+      context.note(`${expectations.length} commands`)
     },
   },
 ]

@@ -8,7 +8,7 @@ const numbered = (stem: string, count: number): string[] =>
   Array.from({ length: count }, (_, i) => `${stem}-${i}`).sort()
 
 /** Waits until the group has `count` dead letters. */
-async function areDead(driver: Driver, group: string, broker: string, count: number): Promise<void> {
+async function untilDeadLetters(driver: Driver, group: string, broker: string, count: number): Promise<void> {
   const end = { id: 'p', topic: `%DLQ%${group}`, broker, queueId: 0, of: 'max' }
   let found = 0
   for (let i = 0; i < 50 && found < count; i++) {
@@ -103,7 +103,7 @@ export const consume: readonly Scenario[] = [
       assert.equal(second.properties['ORIGIN_MESSAGE_ID'], sent?.offsetMsgId)
       context.note(`redelivered after ${((second.t - first.t) / 1_000).toFixed(1)} s`)
       assert.ok(second.t - first.t > 9_000, 'the first redelivery waits 10 s')
-      await areDead(driver, group, sent?.broker ?? '', 1)
+      await untilDeadLetters(driver, group, sent?.broker ?? '', 1)
     },
   },
   {
@@ -152,7 +152,7 @@ export const consume: readonly Scenario[] = [
         driver.received('c').map(({ body, reconsumeTimes }) => `${body} ${reconsumeTimes}`),
         [0, 1, 2].flatMap((step) => [0, 1, 2].map((times) => `step-${step} ${times}`)),
       )
-      await areDead(driver, group, sent[0]?.broker ?? '', 3)
+      await untilDeadLetters(driver, group, sent[0]?.broker ?? '', 3)
     },
   },
   {

@@ -20,14 +20,14 @@ const first: readonly Step[] = [...creations, ...sends, ...halves]
 const then: readonly Step[] = [...reads, ...consumers, ...ends, ...assignments, ...replies, ...attributes]
 const script: readonly Step[] = [...first, ...then, ...clients]
 /** On a slow machine, either broker could reject a send as busy before validating it. */
-const patient = 'brokerFastFailureEnable=false'
+const noLoadShedding = 'brokerFastFailureEnable=false'
 const properties = [
   // Disabled by default in a stock broker, but enabled by `raftmq up`.
   'enablePropertyFilter=true',
   'recallMessageEnable=true',
   // Each check stores the open half messages again, which would make query results depend on timing.
   'transactionCheckInterval=3600000',
-  patient,
+  noLoadShedding,
 ]
 
 export const differential: readonly Scenario[] = [
@@ -38,11 +38,14 @@ export const differential: readonly Scenario[] = [
     async run(context) {
       assert.equal(new Set(script.map(({ name }) => name)).size, script.length, 'step names are unique')
       // Use dedicated clusters: all delayed messages share the same queues.
-      const targets = await startAll([() => startRaftmq({ settings: [patient] }), () => startStock({ properties })])
+      const targets = await startAll([
+        () => startRaftmq({ settings: [noLoadShedding] }),
+        () => startStock({ properties }),
+      ])
       try {
         const name = (stem: string): string => context.name(`diff-${stem}`)
-        const [here = [], there = []] = await Promise.all(targets.map((target) => runAgainst(target, name)))
-        const wrong = script.flatMap((step, at) => faultOf(step, here[at] ?? '', there[at] ?? ''))
+        const [raftmq = [], stock = []] = await Promise.all(targets.map((target) => runAgainst(target, name)))
+        const wrong = script.flatMap((step, at) => mismatchOf(step, raftmq[at] ?? '', stock[at] ?? ''))
         assert.equal(wrong.length, 0, `${wrong.length} of ${script.length} steps:\n${wrong.join('\n')}`)
         context.note(`${script.length} steps, ${Object.keys(differences).length} known to differ`)
       } finally {
@@ -57,21 +60,21 @@ async function runAgainst(target: Target, name: (stem: string) => string): Promi
   try {
     // A stock broker indexes messages and registers topics asynchronously.
     const { namesrv } = target
-    const place = { address: await leaderAddress(namesrv), namesrv, driver, name, notes: new Map<string, string>() }
-    const made = await runSteps(first, place)
+    const context = { address: await leaderAddress(namesrv), namesrv, driver, name, notes: new Map<string, string>() }
+    const made = await runSteps(first, context)
     await pause(1_500)
-    const rest = await Promise.all([runSteps(then, place), runSteps(clients, place)])
+    const rest = await Promise.all([runSteps(then, context), runSteps(clients, context)])
     return [...made, ...rest.flat()]
   } finally {
     await driver.close()
   }
 }
 
-function faultOf({ name }: Step, here: string, stock: string): string[] {
+function mismatchOf({ name }: Step, raftmq: string, stock: string): string[] {
   const known = differences[name]
-  if (known === undefined) return here === stock ? [] : [`${name}\n    stock ${stock}\n    here  ${here}`]
-  if (known.here === here && known.stock === stock) return []
+  if (known === undefined) return raftmq === stock ? [] : [`${name}\n    stock ${stock}\n    here  ${raftmq}`]
+  if (known.raftmq === raftmq && known.stock === stock) return []
   return [
-    `${name} does not match its known difference (${known.documented})\n    stock ${stock}, known as ${known.stock}\n    here  ${here}, known as ${known.here}`,
+    `${name} does not match its known difference (${known.reason})\n    stock ${stock}, known as ${known.stock}\n    here  ${raftmq}, known as ${known.raftmq}`,
   ]
 }

@@ -5,14 +5,14 @@ import { mqadmin } from '../support/stock.ts'
 import { type Context, longestGap, pause, type Scenario, until } from '../support/scenario.ts'
 import type { Target } from '../support/target.ts'
 
-const bars = { sendMs: 5_000, deliveryMs: 8_000 }
+const limits = { sendMs: 5_000, deliveryMs: 8_000 }
 
-interface Trouble {
+interface FaultOptions {
   readonly release: Release
   /** Each thread sends to one queue, and the consumer is orderly. */
   readonly ordered?: boolean
   readonly seconds: number
-  readonly happen: (target: Target) => Promise<void>
+  readonly inject: (target: Target) => Promise<void>
 }
 
 interface Outcome {
@@ -24,7 +24,10 @@ interface Outcome {
 }
 
 /** Runs a steady producer and a push consumer with default settings, injects a fault and returns the results. */
-async function loaded(context: Context, { release, ordered = false, seconds, happen }: Trouble): Promise<Outcome> {
+async function runWithFault(
+  context: Context,
+  { release, ordered = false, seconds, inject }: FaultOptions,
+): Promise<Outcome> {
   const topic = context.name('failover')
   const producing = await context.driver({ release })
   const consuming = await context.driver({ release })
@@ -39,8 +42,8 @@ async function loaded(context: Context, { release, ordered = false, seconds, hap
   )
   await producing.call('load', { id: 'p', topic, perSecond: 400, threads: 4, ...(ordered ? { sharded: 1 } : {}) })
   await pause(3_000)
-  const troubled = Date.now()
-  await happen(context.target)
+  const faultAtMs = Date.now()
+  await inject(context.target)
   await pause(seconds * 1_000)
   await producing.call('stopLoad', { id: 'p' })
   const loads = producing.events.filter((event): event is LoadEvent => event.ev !== 'message')
@@ -57,20 +60,20 @@ async function loaded(context: Context, { release, ordered = false, seconds, hap
     60_000,
   )
   const received = consuming.received('c')
-  const since = (times: number[]): number => longestGap(times.filter((t) => t > troubled - 1_000))
+  const since = (times: number[]): number => longestGap(times.filter((t) => t > faultAtMs - 1_000))
   const sendGapMs = since(acks.map(({ t }) => t))
   const deliveryGapMs = since(received.map(({ t }) => t))
-  const again = received.length - new Set(received.map(({ body }) => body)).size
-  context.note(`${acks.length} acknowledged, ${nacks.length} failed, ${again} redelivered`)
+  const redelivered = received.length - new Set(received.map(({ body }) => body)).size
+  context.note(`${acks.length} acknowledged, ${nacks.length} failed, ${redelivered} redelivered`)
   context.note(`longest gap ${sendGapMs} ms in sends, ${deliveryGapMs} ms in deliveries`)
   for (const text of new Set(nacks.map(({ error }) => `${error?.class} ${error?.code}`)))
     context.note(`failed: ${text}`)
   const last = acks.at(-1)?.t ?? 0
-  assert.ok(last > troubled + (seconds - 1) * 1_000, 'sends succeed until the end of the run')
+  assert.ok(last > faultAtMs + (seconds - 1) * 1_000, 'sends succeed until the end of the run')
   return { acks, nacks, received, sendGapMs, deliveryGapMs }
 }
 
-function place(message: Received | undefined): string {
+function describePosition(message: Received | undefined): string {
   return `${message?.body} of queue ${message?.queueId} at ${message?.queueOffset}`
 }
 
@@ -85,14 +88,14 @@ async function moveLeaderEightTimes(target: Target): Promise<void> {
   }
 }
 
-function killed(release: Release, name: string, deliveryMs = bars.deliveryMs): Scenario {
+function killed(release: Release, name: string, deliveryMs = limits.deliveryMs): Scenario {
   return {
     name,
     timeoutMs: 180_000,
     async run(context) {
-      const { sendGapMs, deliveryGapMs } = await loaded(context, { release, seconds: 15, happen: killLeader })
+      const { sendGapMs, deliveryGapMs } = await runWithFault(context, { release, seconds: 15, inject: killLeader })
       if (context.target.name === 'stock') return
-      assert.ok(sendGapMs <= bars.sendMs, `gap in sends of ${sendGapMs} ms, at most ${bars.sendMs}`)
+      assert.ok(sendGapMs <= limits.sendMs, `gap in sends of ${sendGapMs} ms, at most ${limits.sendMs}`)
       assert.ok(deliveryGapMs <= deliveryMs, `gap in deliveries of ${deliveryGapMs} ms, at most ${deliveryMs}`)
     },
   }
@@ -112,11 +115,11 @@ export const failover: readonly Scenario[] = [
     name: 'kill -9 of the leader under an ordered producer and consumer: every shard stays in order',
     timeoutMs: 180_000,
     async run(context) {
-      const { received } = await loaded(context, {
+      const { received } = await runWithFault(context, {
         release: 'client-5.5',
         ordered: true,
         seconds: 15,
-        happen: killLeader,
+        inject: killLeader,
       })
       const last = new Map<string, Received>()
       const seen = new Set<string | null>()
@@ -128,7 +131,7 @@ export const failover: readonly Scenario[] = [
         const before = last.get(shard)
         assert.ok(
           Number(number) > Number(before?.body?.split('-')[1] ?? -1),
-          `${place(message)} after ${place(before)}`,
+          `${describePosition(message)} after ${describePosition(before)}`,
         )
         last.set(shard, message)
       }
@@ -139,7 +142,7 @@ export const failover: readonly Scenario[] = [
     skip: (target) => (target.moveLeader === undefined ? 'this target cannot transfer leadership' : undefined),
     timeoutMs: 180_000,
     async run(context) {
-      const { nacks } = await loaded(context, { release: 'client-5.5', seconds: 5, happen: moveLeaderEightTimes })
+      const { nacks } = await runWithFault(context, { release: 'client-5.5', seconds: 5, inject: moveLeaderEightTimes })
       assert.deepEqual(nacks, [])
     },
   },
@@ -149,10 +152,10 @@ export const failover: readonly Scenario[] = [
     skip: (target) => (target.restartAll === undefined ? 'this target has no rolling restart' : undefined),
     timeoutMs: 240_000,
     async run(context) {
-      const { nacks } = await loaded(context, {
+      const { nacks } = await runWithFault(context, {
         release: 'client-5.5',
         seconds: 5,
-        happen: async (target) => target.restartAll?.(),
+        inject: async (target) => target.restartAll?.(),
       })
       assert.deepEqual(nacks, [])
     },

@@ -1,6 +1,6 @@
 /** Less common features of the stock client. */
 import assert from 'node:assert/strict'
-import { areCommitted } from '../support/committed.ts'
+import { untilCommitted } from '../support/committed.ts'
 import type { Driver, Received } from '../support/driver.ts'
 import { leaderAddress } from '../support/raftmq.ts'
 import { type Context, pause, type Scenario, until } from '../support/scenario.ts'
@@ -12,14 +12,14 @@ const numbered = (stem: string, count: number): string[] => Array.from({ length:
 const stems = (received: readonly Received[]): Set<string> =>
   new Set(received.map(({ body }) => body?.split('-')[0] ?? ''))
 
-async function producing(context: Context, stem: string, given: Readonly<Record<string, string>> = {}) {
+async function producing(context: Context, stem: string, options: Readonly<Record<string, string>> = {}) {
   const driver = await context.driver({ release })
   // The first send includes class loading, and up to ten JVMs may start at the same time.
-  await driver.call('producer', { id: 'p', group: context.name(`p-${stem}`), timeoutMs: 20_000, ...given })
+  await driver.call('producer', { id: 'p', group: context.name(`p-${stem}`), timeoutMs: 20_000, ...options })
   return { driver, topic: context.name(stem), group: context.name(`c-${stem}`) }
 }
 
-async function came(driver: Driver, id: string, count: number): Promise<Received[]> {
+async function untilReceived(driver: Driver, id: string, count: number): Promise<Received[]> {
   await until(
     `${count} messages`,
     () => driver.received(id).length >= count,
@@ -40,9 +40,9 @@ export const features: readonly Scenario[] = [
           const other = await context.driver({ release })
           await driver.send('p', { topic, body: 'first' })
           const [broker = ''] = context.target.brokers
-          const given = { id: 'c', group, topic, strategy, broker }
-          await driver.call('push', { ...given, queues: '0,1' })
-          await other.call('push', { ...given, queues: '2,3' })
+          const options = { id: 'c', group, topic, strategy, broker }
+          await driver.call('push', { ...options, queues: '0,1' })
+          await other.call('push', { ...options, queues: '2,3' })
           // NOTIFY_CONSUMER_IDS_CHANGED makes both rebalance immediately instead of after 20 s.
           await pause(4_000)
           await driver.send('p', { topic, body: 'shared', count: 40 })
@@ -94,7 +94,7 @@ export const features: readonly Scenario[] = [
       await driver.call('producer', { id: 'raw', group: context.name('p-raw'), instance: 'raw', compressOver: 1 << 20 })
       await driver.send('raw', { topic, bodyBytes: 200_000, tags: 'raw' })
       await driver.call('push', { id: 'c', group, topic, tags: 'zlib || lz4 || zstd || raw' })
-      const received = await came(driver, 'c', 4)
+      const received = await untilReceived(driver, 'c', 4)
       assert.deepEqual(new Set(received.map(({ tags }) => tags)), new Set(['zlib', 'lz4', 'zstd', 'raw']))
       assert.equal(new Set(received.map(({ bodyHash }) => bodyHash)).size, 1)
     },
@@ -106,7 +106,7 @@ export const features: readonly Scenario[] = [
       // "Aa" and "BB" have the same hash code in Java.
       for (const name of ['Aa', 'BB']) await driver.send('p', { topic, body: name, tags: name, keys: name })
       await driver.call('push', { id: 'c', group, topic, tags: 'Aa' })
-      assert.deepEqual(bodiesOf(await came(driver, 'c', 1)), ['Aa'])
+      assert.deepEqual(bodiesOf(await untilReceived(driver, 'c', 1)), ['Aa'])
       for (const key of ['Aa', 'BB']) {
         let found: Received[] = []
         // The index of a stock broker may trail the acknowledgement a little.
@@ -127,11 +127,11 @@ export const features: readonly Scenario[] = [
       const { driver, topic, group } = await producing(context, 'reset')
       await driver.send('p', { topic, body: 'again', count: 10 })
       await driver.call('push', { id: 'c', group, topic })
-      await came(driver, 'c', 10)
-      await areCommitted(await leaderAddress(context.target.namesrv), topic, group)
+      await untilReceived(driver, 'c', 10)
+      await untilCommitted(await leaderAddress(context.target.namesrv), topic, group)
       const printed = await mqadmin(context.target.namesrv, 'resetOffsetByTime', '-g', group, '-t', topic, '-s', '0')
       context.note(printed.trim().split('\n')[0] ?? '')
-      const received = await came(driver, 'c', 20)
+      const received = await untilReceived(driver, 'c', 20)
       assert.equal(new Set(bodiesOf(received)).size, 10)
     },
   },
@@ -143,8 +143,8 @@ export const features: readonly Scenario[] = [
       const doomed = await context.driver({ release })
       await driver.send('p', { topic, body: 'again', count: 10 })
       await doomed.call('push', { id: 'c', group, topic })
-      await came(doomed, 'c', 10)
-      await areCommitted(await leaderAddress(context.target.namesrv), topic, group)
+      await untilReceived(doomed, 'c', 10)
+      await untilCommitted(await leaderAddress(context.target.namesrv), topic, group)
       await mqadmin(context.target.namesrv, 'resetOffsetByTime', '-g', group, '-t', topic, '-s', '0')
       // A stock client commits every five seconds, also while it processes the reset.
       await pause(6_000)
@@ -171,8 +171,8 @@ export const features: readonly Scenario[] = [
       assert.ok(sent.every(({ status }) => status === 'SEND_OK'))
       await driver.call('push', { id: 'c', group, topic })
       await inside.call('push', { id: 'c', group, topic, namespace })
-      assert.deepEqual(stems(await came(driver, 'c', 5)), new Set(['outside']))
-      assert.deepEqual(stems(await came(inside, 'c', 5)), new Set(['inside']))
+      assert.deepEqual(stems(await untilReceived(driver, 'c', 5)), new Set(['outside']))
+      assert.deepEqual(stems(await untilReceived(inside, 'c', 5)), new Set(['inside']))
       await pause(500)
       assert.deepEqual(
         [driver, inside].map((one) => one.received('c').length),
@@ -187,7 +187,7 @@ export const features: readonly Scenario[] = [
       const { driver, topic, group } = await producing(context, 'traced', { trace: '1' })
       const [sent] = await driver.send('p', { topic, body: 'traced' })
       await driver.call('push', { id: 'c', group, topic, trace: 1 })
-      await came(driver, 'c', 1)
+      await untilReceived(driver, 'c', 1)
       const key = sent?.msgId ?? ''
       const traces = async (): Promise<string[]> => {
         const ask = { id: 'p', topic: 'RMQ_SYS_TRACE_TOPIC', key }

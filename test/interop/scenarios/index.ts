@@ -1,7 +1,7 @@
 /** All scenarios, grouped by the isolation that they need. */
 import { access } from './access.ts'
-import { adminEndless } from './admin-endless.ts'
-import { adminRefusals } from './admin-refusals.ts'
+import { adminLongRunning } from './admin-long-running.ts'
+import { adminUnsupported } from './admin-unsupported.ts'
 import { adminTable } from './admin-table.ts'
 import { administer } from './administer.ts'
 import { configFiles } from './config-files.ts'
@@ -13,7 +13,7 @@ import { go } from './go.ts'
 import { kill } from './kill/kill.ts'
 import { orderly } from './kill/orderly.ts'
 import { requestsOverTwoNodes } from './kill/requests.ts'
-import { moving } from './moving.ts'
+import { migration } from './migration.ts'
 import { orderedPop, orderedPopFailover } from './ordered-pop.ts'
 import { packed } from './package.ts'
 import { pop, popFailover } from './pop.ts'
@@ -31,7 +31,7 @@ import { traces } from './traces.ts'
 import type { Scenario } from '../support/scenario.ts'
 
 /** These run concurrently in one cluster. */
-export const together: readonly Scenario[] = [
+export const concurrent: readonly Scenario[] = [
   ...smokes,
   ...consume,
   ...produce,
@@ -43,9 +43,9 @@ export const together: readonly Scenario[] = [
   ...packed,
   ...administer,
   ...adminTable,
-  ...adminRefusals,
-  ...adminEndless,
-  ...moving,
+  ...adminUnsupported,
+  ...adminLongRunning,
+  ...migration,
   ...traces,
   ...differential,
   ...go,
@@ -58,7 +58,7 @@ export const together: readonly Scenario[] = [
 ]
 
 /** These stop nodes or transfer leadership, so each needs a cluster to itself. */
-export const alone: readonly Scenario[] = [
+export const exclusive: readonly Scenario[] = [
   ...popFailover,
   ...orderedPopFailover,
   ...timedFailover,
@@ -72,4 +72,4 @@ export const alone: readonly Scenario[] = [
 /** These measure client stalls under load, so no other scenario may run at the same time. */
 export const measured: readonly Scenario[] = failover
 
-export const all: readonly Scenario[] = [...together, ...alone, ...measured]
+export const all: readonly Scenario[] = [...concurrent, ...exclusive, ...measured]

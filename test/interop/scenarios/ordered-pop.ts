@@ -3,7 +3,7 @@
  * these requests.
  */
 import assert from 'node:assert/strict'
-import { ask } from '../../../testkit/raw-request.ts'
+import { sendRaw } from '../../../testkit/raw-request.ts'
 import { OrderedPopper } from '../support/ordered-popper.ts'
 import { leaderAddress } from '../support/raftmq.ts'
 import { type Context, type Scenario, pause } from '../support/scenario.ts'
@@ -17,8 +17,11 @@ async function popperOf(context: Context, stem: string, count: number): Promise<
   const leader = await leaderAddress(namesrv)
   const queues = { readQueueNums: '1', writeQueueNums: '1', perm: '6', topicFilterType: 'SINGLE_TAG' }
   const made = { topic, defaultTopic: 'TBW102', topicSysFlag: '0', order: 'false', ...queues }
-  assert.equal((await ask(leader, 17, made)).code, 0)
-  assert.equal((await ask(leader, 200, {}, JSON.stringify({ groupName: group, consumeMessageOrderly: true }))).code, 0)
+  assert.equal((await sendRaw(leader, 17, made)).code, 0)
+  assert.equal(
+    (await sendRaw(leader, 200, {}, JSON.stringify({ groupName: group, consumeMessageOrderly: true }))).code,
+    0,
+  )
   const driver = await context.driver({ release: 'client-5.5' })
   await driver.call('producer', { id: 'p', group: context.name(`p-${stem}`) })
   await driver.send('p', { topic, body: 'm', count, shards: 1 })
@@ -38,7 +41,7 @@ export const orderedPop: readonly Scenario[] = [
         assert.equal(await popper.acknowledge(1), 'OK')
         assert.equal(await popper.pop(2), '2 m-2 0; 3 m-3 0')
         assert.equal(await popper.acknowledge(2), 'OK')
-        assert.equal(await popper.hide(3, 4_000), 'OK')
+        assert.equal(await popper.changeInvisibleTime(3, 4_000), 'OK')
         assert.equal(await popper.pop(2), NONE)
         await pause(4_500)
         assert.equal(await popper.pop(2), '4 m-3 1; 5 m-4 0')

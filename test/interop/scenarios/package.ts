@@ -46,19 +46,19 @@ export const packed: readonly Scenario[] = [
     name: 'the installed package provides its modules, CLI and types, and traces a message end to end',
     timeoutMs: 180_000,
     async run(context) {
-      const installed = await InstalledPackage.beside('opentelemetry')
+      const installed = await InstalledPackage.withExample('opentelemetry')
       try {
-        const said = await installed.runs('main.mjs', context.target.namesrv)
+        const said = await installed.run('main.mjs', context.target.namesrv)
         assert.deepEqual(said.trim().split('\n'), spans)
         installed.write(
           'modules.mjs',
           `for (const name of ['raftmq', 'raftmq/client', 'raftmq/raft']) console.log(Object.keys(await import(name)).length > 0)`,
         )
-        assert.equal(await installed.runs('modules.mjs'), 'true\n'.repeat(3))
+        assert.equal(await installed.run('modules.mjs'), 'true\n'.repeat(3))
         const command = 'node_modules/raftmq/dist/cli/main.js'
-        assert.match(await installed.runs(command, 'topic', 'list', '-n', context.target.namesrv), new RegExp(T))
+        assert.match(await installed.run(command, 'topic', 'list', '-n', context.target.namesrv), new RegExp(T))
         installed.write('typed.mts', typed)
-        for (const how of compilers) assert.equal(await installed.faults('typed.mts', how), '', JSON.stringify(how))
+        for (const how of compilers) assert.equal(await installed.typeErrors('typed.mts', how), '', JSON.stringify(how))
       } finally {
         installed.remove()
       }

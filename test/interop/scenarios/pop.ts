@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { ask } from '../../../testkit/raw-request.ts'
+import { sendRaw } from '../../../testkit/raw-request.ts'
 import type { Driver, Received } from '../support/driver.ts'
 import { leaderAddress } from '../support/raftmq.ts'
 import { type Context, pause, type Scenario, until } from '../support/scenario.ts'
@@ -10,15 +10,15 @@ const release = 'client-5.5'
 async function popping(
   context: Context,
   driver: Driver,
-  given: { readonly topic: string; readonly group: string; readonly failBelow?: number },
+  options: { readonly topic: string; readonly group: string; readonly failBelow?: number },
 ): Promise<void> {
-  const { topic, group } = given
+  const { topic, group } = options
   const leader = await leaderAddress(context.target.namesrv)
-  await ask(leader, 200, {}, JSON.stringify({ groupName: group }))
+  await sendRaw(leader, 200, {}, JSON.stringify({ groupName: group }))
   const mode = { topic, consumerGroup: group, mode: 'POP', popShareQueueNum: 0 }
-  const set = await ask(leader, 401, {}, JSON.stringify(mode))
+  const set = await sendRaw(leader, 401, {}, JSON.stringify(mode))
   assert.equal(set.code, 0)
-  await driver.call('push', { id: 'c', serverRebalance: 1, ...given })
+  await driver.call('push', { id: 'c', serverRebalance: 1, ...options })
 }
 
 const bodiesOf = (received: readonly Received[]): string[] => received.map(({ body }) => body ?? '').sort()

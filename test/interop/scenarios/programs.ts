@@ -68,9 +68,9 @@ export const programs: readonly Scenario[] = [
           },
           90_000,
         )
-        const said = producer.stdout
-        assert.equal(producer.code, 0, said.slice(-2_000) + producer.stderr.slice(-2_000))
-        const complete = said.split('\n').find((line) => line.includes('[Complete]')) ?? ''
+        const output = producer.stdout
+        assert.equal(producer.code, 0, output.slice(-2_000) + producer.stderr.slice(-2_000))
+        const complete = output.split('\n').find((line) => line.includes('[Complete]')) ?? ''
         assert.match(complete, /Send Total: 20000 .*Send Failed: 0 .*Response Failed: 0/)
         context.note(complete.trim())
         const taken = (): number => Math.max(0, ...reports.map((line) => Number(/TPS: (\d+)/.exec(line)?.[1] ?? 0)))

@@ -1,7 +1,7 @@
 /** RocketMQ 5 gRPC clients through the unmodified RocketMQ proxy. */
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
-import { ask } from '../../../testkit/raw-request.ts'
+import { sendRaw } from '../../../testkit/raw-request.ts'
 import { runJava } from '../../../testkit/java/jvm.ts'
 import { parseJson } from '../../../testkit/json.ts'
 import { programClassPath } from '../../../testkit/java/maven.ts'
@@ -19,7 +19,7 @@ async function withProxy(context: Context, use: (proxy: Proxy) => Promise<void>)
   try {
     await use(proxy)
   } catch (error) {
-    throw new Error(`${String(error)}\nProxy output:\n${proxy.said().slice(-4_000)}`, { cause: error })
+    throw new Error(`${String(error)}\nProxy output:\n${proxy.output().slice(-4_000)}`, { cause: error })
   } finally {
     await proxy.close()
   }
@@ -28,7 +28,7 @@ async function withProxy(context: Context, use: (proxy: Proxy) => Promise<void>)
 const numbered = (stem: string): string[] => Array.from({ length: COUNT }, (_, at) => `${stem}-${at}`)
 
 /** Groups the output lines of java/GrpcClient.java by their first word. */
-function saidOf(stdout: string): (word: string) => string[] {
+function linesByPrefix(stdout: string): (word: string) => string[] {
   const lines = stdout.trim().split('\n')
   return (word) => lines.filter((line) => line.startsWith(`${word} `)).map((line) => line.slice(word.length + 1))
 }
@@ -44,15 +44,15 @@ export const proxy: readonly Scenario[] = [
         await makeTopic(context, `${stem}-${name}`, `+message.type=${type}`)
       }
       const ordered = JSON.stringify({ groupName: `${stem}-fifo`, consumeMessageOrderly: true })
-      assert.equal((await ask(await leaderAddress(context.target.namesrv), 200, {}, ordered)).code, 0)
+      assert.equal((await sendRaw(await leaderAddress(context.target.namesrv), 200, {}, ordered)).code, 0)
       await withProxy(context, async ({ endpoint }) => {
         const classPath = await programClassPath('grpc-5.2', join(javaSources, 'GrpcClient.java'))
         const options = { classPath, main: 'GrpcClient', arguments: [endpoint, stem, String(COUNT)] }
         const { code, stdout, stderr } = await runJava(options, 240_000)
         assert.equal(code, 0, stdout.slice(-2_000) + stderr.slice(-4_000))
-        const said = saidOf(stdout)
+        const lines = linesByPrefix(stdout)
         const taken = new Map(
-          said('took').map((line) => {
+          lines('took').map((line) => {
             const [body = '', ...rest] = line.split(' ')
             return [body, rest] as const
           }),
@@ -60,21 +60,21 @@ export const proxy: readonly Scenario[] = [
         assert.deepEqual([...taken.keys()].sort(), numbered('normal').toSorted())
         assert.deepEqual(taken.get('normal-3'), ['odd', 'key-3', '2'])
         assert.deepEqual(taken.get('normal-4'), ['even', 'key-4', '1'])
-        const simple = new Set(said('simple'))
+        const simple = new Set(lines('simple'))
         const even = numbered('normal').filter((_, at) => at % 2 === 0)
         assert.deepEqual([...simple].sort(), even.map((body) => `${body} ${body === 'normal-4' ? 2 : 1}`).toSorted())
         for (let shard = 0; shard < 3; shard++) {
-          const steps = said('ordered').filter((line) => line.startsWith(`shard${shard} `))
+          const steps = lines('ordered').filter((line) => line.startsWith(`shard${shard} `))
           assert.deepEqual(
             steps.map((line) => Number(line.split(' ')[1])),
             Array.from({ length: COUNT / 3 }, (_, at) => at),
           )
         }
-        assert.deepEqual(said('recalled'), [])
-        const [lateMs = Number.NaN] = said('delayed').map(Number)
+        assert.deepEqual(lines('recalled'), [])
+        const [lateMs = Number.NaN] = lines('delayed').map(Number)
         assert.ok(lateMs >= 0 && lateMs < 3_000, `${lateMs} ms late`)
-        assert.deepEqual(said('settled').sort(), ['committed', 'forgotten'])
-        assert.deepEqual([...new Set(said('asked'))], ['forgotten'])
+        assert.deepEqual(lines('settled').sort(), ['committed', 'forgotten'])
+        assert.deepEqual([...new Set(lines('asked'))], ['forgotten'])
         context.note(`delayed message ${lateMs} ms late`)
       })
     },

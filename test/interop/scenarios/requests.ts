@@ -10,17 +10,17 @@ export const requests: readonly Scenario[] = [
     async run(context) {
       const topic = context.name('request')
       await makeTopic(context, topic)
-      const asking = await context.driver({ release })
-      const answering = await context.driver({ release })
-      await answering.call('producer', { id: 'r', group: context.name('p-replies') })
-      await answering.call('push', { id: 'c', group: context.name('c-replies'), topic, replyBy: 'r' })
-      await asking.call('producer', { id: 'p', group: context.name('p-asks') })
+      const requester = await context.driver({ release })
+      const replier = await context.driver({ release })
+      await replier.call('producer', { id: 'r', group: context.name('p-replies') })
+      await replier.call('push', { id: 'c', group: context.name('c-replies'), topic, replyBy: 'r' })
+      await requester.call('producer', { id: 'p', group: context.name('p-asks') })
       const ask = { id: 'p', topic, withinMs: 15_000 }
-      const first = await asking.call<{ body: string }>('request', { ...ask, body: 'how' })
+      const first = await requester.call<{ body: string }>('request', { ...ask, body: 'how' })
       assert.equal(first.body, 'how!')
       const bodies = Array.from({ length: 20 }, (_, at) => `q${at}`)
       const replies = await Promise.all(
-        bodies.map((body) => asking.call<{ body: string }>('request', { ...ask, body })),
+        bodies.map((body) => requester.call<{ body: string }>('request', { ...ask, body })),
       )
       assert.deepEqual(
         replies.map(({ body }) => body),

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { ask } from '../../../testkit/raw-request.ts'
+import { sendRaw } from '../../../testkit/raw-request.ts'
 import type { Sent } from '../support/driver.ts'
 import { type Context, pause, type Scenario } from '../support/scenario.ts'
 import { makePair, type MasterRole, PAIR, type Pair } from '../support/slaves.ts'
@@ -15,13 +15,18 @@ const ROOMS_BROKER = 'room@broker-c'
 const CONSUMER_STARTS_MS = 90_000
 
 /** Polls `probe` until it returns a value. */
-async function comes<T>(what: string, pair: Pair, look: () => Promise<T | undefined>, withinMs = 30_000): Promise<T> {
+async function eventually<T>(
+  what: string,
+  pair: Pair,
+  probe: () => Promise<T | undefined>,
+  withinMs = 30_000,
+): Promise<T> {
   for (let tries = 0; tries < withinMs / 200; tries++) {
-    const found = await look().catch(() => undefined)
+    const found = await probe().catch(() => undefined)
     if (found !== undefined) return found
     await pause(200)
   }
-  throw new Error(`timed out waiting until ${what}\n${pair.said()}`)
+  throw new Error(`timed out waiting until ${what}\n${pair.output()}`)
 }
 
 interface Kind {
@@ -45,10 +50,10 @@ async function withPair(
 }
 
 /** Starts the master and waits for the route of the topic that is named after it. */
-async function leads({ target }: Context, pair: Pair, broker: string): Promise<void> {
+async function startMaster({ target }: Context, pair: Pair, broker: string): Promise<void> {
   pair.master.start()
-  await comes('the master is registered', pair, async () => {
-    const answer = await ask(target.namesrv, 105, { topic: broker })
+  await eventually('the master is registered', pair, async () => {
+    const answer = await sendRaw(target.namesrv, 105, { topic: broker })
     return answer.code === 0 ? true : undefined
   })
 }
@@ -67,17 +72,17 @@ async function readsWithoutMaster(
   expected: readonly string[],
 ): Promise<void> {
   pair.master.signal('SIGKILL')
-  await comes('the name server unregisters the master', pair, async () => {
-    const answer = await ask(context.target.namesrv, 105, { topic })
+  await eventually('the name server unregisters the master', pair, async () => {
+    const answer = await sendRaw(context.target.namesrv, 105, { topic })
     return answer.body.toString().includes(pair.master.address) ? undefined : true
   })
   const reader = await context.driver({ release })
   await reader.call('push', { id: 'c', group: context.name('c-slaves'), topic })
-  const isAllThere = async (): Promise<true | undefined> => {
+  const hasAll = async (): Promise<true | undefined> => {
     const bodies = new Set(reader.received('c').map(({ body }) => body))
     return expected.every((body) => bodies.has(body)) ? true : undefined
   }
-  await comes('everything is read from the slave', pair, isAllThere, CONSUMER_STARTS_MS)
+  await eventually('everything is read from the slave', pair, hasAll, CONSUMER_STARTS_MS)
 }
 
 export const slaves: readonly Scenario[] = [
@@ -89,32 +94,32 @@ export const slaves: readonly Scenario[] = [
         const { slave } = pair
         const { namesrv } = context.target
         const topic = context.name('slaves')
-        await leads(context, pair, PAIR)
+        await startMaster(context, pair, PAIR)
         await makeTopic(context, pair, topic)
         const driver = await context.driver({ release })
         await driver.call('producer', { id: 'p', group: context.name('p-slaves') })
         const send = async (body: string, count = 10): Promise<readonly string[]> =>
           statuses(await driver.send('p', { topic, body, count }))
-        const answers = (status: string, body: string): Promise<true> =>
-          comes(`a send returns ${status}`, pair, async () =>
+        const untilStatus = (status: string, body: string): Promise<true> =>
+          eventually(`a send returns ${status}`, pair, async () =>
             (await send(body, 1)).join() === status ? true : undefined,
           )
 
         assert.deepEqual(await send('alone'), ['SLAVE_NOT_AVAILABLE'])
         slave.start()
-        await answers('SEND_OK', 'coming')
+        await untilStatus('SEND_OK', 'coming')
         assert.deepEqual(await send('both', 50), ['SEND_OK'])
 
         slave.signal('SIGSTOP')
         assert.deepEqual(await send('still', 1), ['FLUSH_SLAVE_TIMEOUT'])
         slave.signal('SIGCONT')
-        await answers('SEND_OK', 'going on')
+        await untilStatus('SEND_OK', 'going on')
 
         slave.signal('SIGKILL')
-        await answers('SLAVE_NOT_AVAILABLE', 'gone')
+        await untilStatus('SLAVE_NOT_AVAILABLE', 'gone')
         assert.deepEqual(await send('without', 50), ['SLAVE_NOT_AVAILABLE'])
         slave.start()
-        await answers('SEND_OK', 'back')
+        await untilStatus('SEND_OK', 'back')
         assert.deepEqual(await send('again', 50), ['SEND_OK'])
         const listed = await mqadmin(namesrv, 'clusterList')
         assert.ok(listed.includes(slave.address), `mqadmin lists the slave: ${listed}`)
@@ -135,14 +140,14 @@ export const slaves: readonly Scenario[] = [
     run: (context) =>
       withPair(context, { masterRole: 'ASYNC_MASTER' }, async (pair) => {
         const topic = context.name('slaves-async')
-        await leads(context, pair, PAIR)
+        await startMaster(context, pair, PAIR)
         await makeTopic(context, pair, topic)
         const driver = await context.driver({ release })
         await driver.call('producer', { id: 'p', group: context.name('p-slaves-async') })
         assert.deepEqual(statuses(await driver.send('p', { topic, body: 'alone', count: 10 })), ['SEND_OK'])
         pair.slave.start()
-        await comes('the slave is in the route', pair, async () => {
-          const answer = await ask(context.target.namesrv, 105, { topic })
+        await eventually('the slave is in the route', pair, async () => {
+          const answer = await sendRaw(context.target.namesrv, 105, { topic })
           return answer.body.toString().includes(pair.slave.address) ? true : undefined
         })
         assert.deepEqual(statuses(await driver.send('p', { topic, body: 'both', count: 50 })), ['SEND_OK'])
@@ -156,16 +161,16 @@ export const slaves: readonly Scenario[] = [
     run: (context) =>
       withPair(context, { masterRole: 'ASYNC_MASTER', broker: ROOMS_BROKER }, async (pair) => {
         const topic = context.name('rooms')
-        await leads(context, pair, ROOMS_BROKER)
+        await startMaster(context, pair, ROOMS_BROKER)
         await makeTopic(context, pair, topic)
         const [near, far] = [await context.driver({ release }), await context.driver({ release })]
         await near.call('producer', { id: 'p', group: context.name('p-rooms') })
         // Use separate groups: this strategy counts members of other machine rooms but assigns them no queue.
-        const given = { id: 'c', topic, strategy: 'ByMachineRoom' }
-        await near.call('push', { ...given, group: context.name('c-near'), room: 'room' })
-        await far.call('push', { ...given, group: context.name('c-far'), room: 'elsewhere' })
+        const options = { id: 'c', topic, strategy: 'ByMachineRoom' }
+        await near.call('push', { ...options, group: context.name('c-near'), room: 'room' })
+        await far.call('push', { ...options, group: context.name('c-far'), room: 'elsewhere' })
         assert.deepEqual(statuses(await near.send('p', { topic, body: 'near', count: 20 })), ['SEND_OK'])
-        await comes('the local consumer has all messages', pair, async () =>
+        await eventually('the local consumer has all messages', pair, async () =>
           near.received('c').length === 20 ? true : undefined,
         )
         assert.equal(far.received('c').length, 0)

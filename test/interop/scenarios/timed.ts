@@ -11,15 +11,15 @@ const release = 'client-5.5'
 /** Checks run every 30 s, for half messages that are at least 6 s old. */
 const CHECKED_WITHIN_MS = 75_000
 
-interface World {
+interface Fixture {
   readonly driver: Driver
   readonly topic: string
   received(): readonly Received[]
   /** Bodies of the half messages that the broker checked back on. */
-  asked(): readonly string[]
+  checked(): readonly string[]
 }
 
-async function begin(context: Context, stem: string): Promise<World> {
+async function begin(context: Context, stem: string): Promise<Fixture> {
   const topic = context.name(stem)
   const driver = await context.driver({ release })
   await driver.call('producer', { id: 'p', group: context.name(`p-${stem}`), transactions: 1 })
@@ -34,17 +34,17 @@ async function begin(context: Context, stem: string): Promise<World> {
     driver,
     topic,
     received: () => driver.received('c').filter(({ body }) => body !== 'first'),
-    asked: () => driver.received('p').map(({ body }) => body ?? ''),
+    checked: () => driver.received('p').map(({ body }) => body ?? ''),
   }
 }
 
-function say(world: World, body: string, first: string, asked: string): Promise<Sent> {
-  return world.driver.call<Sent>('transaction', {
+function transact(fixture: Fixture, body: string, first: string, checked: string): Promise<Sent> {
+  return fixture.driver.call<Sent>('transaction', {
     id: 'p',
-    topic: world.topic,
+    topic: fixture.topic,
     body,
     'prop.first': first,
-    'prop.asked': asked,
+    'prop.asked': checked,
   })
 }
 
@@ -55,38 +55,38 @@ export const timed: readonly Scenario[] = [
     name: 'transactions are committed, rolled back and resolved by check-back',
     timeoutMs: 180_000,
     async run(context) {
-      const world = await begin(context, 'transaction')
-      const sent = await say(world, 'committed', 'COMMIT_MESSAGE', 'ROLLBACK_MESSAGE')
+      const fixture = await begin(context, 'transaction')
+      const sent = await transact(fixture, 'committed', 'COMMIT_MESSAGE', 'ROLLBACK_MESSAGE')
       assert.equal(sent.state, 'COMMIT_MESSAGE')
-      await say(world, 'rolled back', 'ROLLBACK_MESSAGE', 'COMMIT_MESSAGE')
-      await say(world, 'unknown, then committed', 'UNKNOW', 'COMMIT_MESSAGE')
-      await say(world, 'unknown, then rolled back', 'UNKNOW', 'ROLLBACK_MESSAGE')
+      await transact(fixture, 'rolled back', 'ROLLBACK_MESSAGE', 'COMMIT_MESSAGE')
+      await transact(fixture, 'unknown, then committed', 'UNKNOW', 'COMMIT_MESSAGE')
+      await transact(fixture, 'unknown, then rolled back', 'UNKNOW', 'ROLLBACK_MESSAGE')
       await until(
         'the committed one',
-        () => bodies(world.received()).includes('committed'),
-        () => world.received(),
+        () => bodies(fixture.received()).includes('committed'),
+        () => fixture.received(),
         5_000,
       )
       await until(
         'two check-backs and one more delivery',
-        () => world.received().length >= 2 && world.asked().length >= 2,
-        () => [world.asked(), world.received()],
+        () => fixture.received().length >= 2 && fixture.checked().length >= 2,
+        () => [fixture.checked(), fixture.received()],
         CHECKED_WITHIN_MS,
       )
       await pause(3_000)
-      assert.deepEqual(bodies(world.received()), ['committed', 'unknown, then committed'])
-      assert.deepEqual([...world.asked()].sort(), ['unknown, then committed', 'unknown, then rolled back'])
-      const checked = world.driver.received('p').map(({ properties }) => properties['TRANSACTION_CHECK_TIMES'])
+      assert.deepEqual(bodies(fixture.received()), ['committed', 'unknown, then committed'])
+      assert.deepEqual([...fixture.checked()].sort(), ['unknown, then committed', 'unknown, then rolled back'])
+      const checked = fixture.driver.received('p').map(({ properties }) => properties['TRANSACTION_CHECK_TIMES'])
       assert.deepEqual(checked, ['1', '1'])
-      assert.equal(world.received().find(({ body }) => body === 'committed')?.queueId, sent.queueId)
+      assert.equal(fixture.received().find(({ body }) => body === 'committed')?.queueId, sent.queueId)
     },
   },
   {
     name: 'timer messages arrive on time with setDelayTimeMs, setDelayTimeSec and setDeliverTimeMs',
     timeoutMs: 60_000,
     async run(context) {
-      const world = await begin(context, 'timer')
-      const { driver, topic } = world
+      const fixture = await begin(context, 'timer')
+      const { driver, topic } = fixture
       const wanted: readonly (readonly [body: string, set: string, value: number, afterMs: number])[] = [
         ['ms', 'setDelayTimeMs', 2_500, 2_500],
         ['sec', 'setDelayTimeSec', 4, 4_000],
@@ -101,17 +101,17 @@ export const timed: readonly Scenario[] = [
       }
       await until(
         'all three',
-        () => world.received().length >= 3,
-        () => world.received(),
+        () => fixture.received().length >= 3,
+        () => fixture.received(),
         20_000,
       )
       // RocketMQ rounds to a second and RaftMQ does not. Neither may deliver early.
-      for (const message of world.received()) {
+      for (const message of fixture.received()) {
         const late = message.t - (sentAt.get(message.body ?? '') ?? 0)
         context.note(`${message.body}: ${late} ms late`)
         assert.ok(late > -50 && late < 3_000, `${message.body} is ${late} ms late`)
       }
-      assert.deepEqual(bodies(world.received()), ['at', 'ms', 'sec'])
+      assert.deepEqual(bodies(fixture.received()), ['at', 'ms', 'sec'])
     },
   },
   {
@@ -119,20 +119,20 @@ export const timed: readonly Scenario[] = [
     timeoutMs: 60_000,
     skip: ({ name }) => (name === 'stock' ? 'recallMessageEnable is off in the stock broker' : undefined),
     async run(context) {
-      const world = await begin(context, 'recall')
-      const { driver, topic } = world
+      const fixture = await begin(context, 'recall')
+      const { driver, topic } = fixture
       const [taken] = await driver.send('p', { topic, body: 'recalled', setDelayTimeMs: 5_000 })
       await driver.send('p', { topic, body: 'not recalled', setDelayTimeMs: 5_000 })
       const handle = taken?.recallHandle ?? ''
       assert.equal(await driver.call('recall', { id: 'p', topic, handle }), taken?.msgId)
       await until(
         'the other one',
-        () => world.received().length > 0,
+        () => fixture.received().length > 0,
         () => 0,
         15_000,
       )
       await pause(2_000)
-      assert.deepEqual(bodies(world.received()), ['not recalled'])
+      assert.deepEqual(bodies(fixture.received()), ['not recalled'])
       await assert.rejects(driver.call('recall', { id: 'p', topic, handle }), /InvocationTarget/)
     },
   },
@@ -185,18 +185,18 @@ export const timedFailover: readonly Scenario[] = [
     timeoutMs: 240_000,
     skip: ({ nodes }) => (nodes < 3 ? 'needs at least three nodes' : undefined),
     async run(context) {
-      const world = await begin(context, 'timed-failover')
-      const { driver, topic } = world
+      const fixture = await begin(context, 'timed-failover')
+      const { driver, topic } = fixture
       const expected: string[] = []
       for (let i = 0; i < 20; i++) {
         expected.push(`committed ${i}`, `checked ${i}`, `timer ${i}`)
-        await say(world, `checked ${i}`, 'UNKNOW', 'COMMIT_MESSAGE')
-        await say(world, `dropped ${i}`, 'UNKNOW', 'ROLLBACK_MESSAGE')
+        await transact(fixture, `checked ${i}`, 'UNKNOW', 'COMMIT_MESSAGE')
+        await transact(fixture, `dropped ${i}`, 'UNKNOW', 'ROLLBACK_MESSAGE')
         await driver.send('p', { topic, body: `timer ${i}`, setDelayTimeMs: 4_000 + i * 100 })
-        await say(world, `committed ${i}`, 'COMMIT_MESSAGE', 'COMMIT_MESSAGE')
+        await transact(fixture, `committed ${i}`, 'COMMIT_MESSAGE', 'COMMIT_MESSAGE')
       }
       await context.target.killLeader()
-      const distinct = (): Set<string> => new Set(bodies(world.received()))
+      const distinct = (): Set<string> => new Set(bodies(fixture.received()))
       await until(
         'everything that was committed',
         () => distinct().size >= expected.length,
@@ -206,12 +206,12 @@ export const timedFailover: readonly Scenario[] = [
       await pause(5_000)
       assert.deepEqual([...distinct()].sort(), expected.toSorted())
       // A consumer may see duplicates, but the broker must have stored each message only once.
-      const places = new Map<string, Set<string>>()
-      for (const { body, queueId, queueOffset } of world.received()) {
-        const seen = places.get(body ?? '') ?? new Set()
-        places.set(body ?? '', seen.add(`${queueId}/${queueOffset}`))
+      const positions = new Map<string, Set<string>>()
+      for (const { body, queueId, queueOffset } of fixture.received()) {
+        const seen = positions.get(body ?? '') ?? new Set()
+        positions.set(body ?? '', seen.add(`${queueId}/${queueOffset}`))
       }
-      const twice = [...places].filter(([, seen]) => seen.size > 1).map(([body]) => body)
+      const twice = [...positions].filter(([, seen]) => seen.size > 1).map(([body]) => body)
       assert.deepEqual(twice, [])
     },
   },

@@ -10,9 +10,9 @@ import { certificatePath, startTlsServers, trusting, verifying } from '../suppor
 const run = promisify(execFile)
 
 /** Runs the `raftmq` CLI with the test CA in its environment. */
-async function raftmq(...words: readonly string[]): Promise<string> {
+async function raftmq(...args: readonly string[]): Promise<string> {
   const env = { ...process.env, RAFTMQ_TLS_CA: certificatePath('authority.pem') }
-  return (await run(process.execPath, [raftmqProgram(), ...words], { env, timeout: 20_000 })).stdout
+  return (await run(process.execPath, [raftmqProgram(), ...args], { env, timeout: 20_000 })).stdout
 }
 
 export const tls: readonly Scenario[] = [
@@ -38,7 +38,7 @@ export const tls: readonly Scenario[] = [
         for (let tries = 0; ; tries++) {
           const status = await raftmq('status', '-n', namesrv).catch(String)
           if ([pair.master, pair.slave].every(({ address }) => status.includes(address))) break
-          if (tries > 100) throw new Error(`the master and slave did not register:\n${status}\n${pair.said()}`)
+          if (tries > 100) throw new Error(`the master and slave did not register:\n${status}\n${pair.output()}`)
           await pause(200)
         }
         const topic = context.name('tls')
@@ -55,15 +55,15 @@ export const tls: readonly Scenario[] = [
           await producer.call('producer', { id: 'p', group: context.name('p-tls') })
           // SEND_OK from a SYNC_MASTER means that the slave has the message too.
           const sent = await producer.send('p', { topic, body: release, count: 50 })
-          assert.deepEqual([...new Set(sent.map(({ status }) => status))], ['SEND_OK'], pair.said())
+          assert.deepEqual([...new Set(sent.map(({ status }) => status))], ['SEND_OK'], pair.output())
         }
         const received = (): number => new Set(consumer.received('c').map(({ body }) => body)).size
         await until('everything is consumed', () => received() === 100, received, 90_000)
 
-        const clear = await Driver.start({ release: 'client-5.5', namesrv })
-        drivers.push(clear)
-        await clear.call('producer', { id: 'p', group: context.name('p-clear') })
-        await assert.rejects(clear.send('p', { topic, body: 'plaintext' }))
+        const plaintext = await Driver.start({ release: 'client-5.5', namesrv })
+        drivers.push(plaintext)
+        await plaintext.call('producer', { id: 'p', group: context.name('p-clear') })
+        await assert.rejects(plaintext.send('p', { topic, body: 'plaintext' }))
       } finally {
         await Promise.all(drivers.map((one) => one.close()))
         await servers.close()

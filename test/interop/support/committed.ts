@@ -1,4 +1,4 @@
-import { ask } from '../../../testkit/raw-request.ts'
+import { sendRaw } from '../../../testkit/raw-request.ts'
 import { pause } from './scenario.ts'
 
 const QUEUES = 4
@@ -8,11 +8,11 @@ const WITHIN_MS = 30_000
  * Waits until the group has committed an offset of at least `least` in each of the topic's four queues. A stock client
  * first commits ten seconds after it starts, and also with some pulls. `leader` is `host:port`.
  */
-export async function areCommitted(leader: string, topic: string, group: string, least = 0): Promise<void> {
+export async function untilCommitted(leader: string, topic: string, group: string, least = 0): Promise<void> {
   const deadline = performance.now() + WITHIN_MS
   for (let queueId = 0; queueId < QUEUES; ) {
-    const asked = { consumerGroup: group, topic, queueId: String(queueId), setZeroIfNotFound: 'false' }
-    const { code, extFields } = await ask(leader, 14, asked)
+    const query = { consumerGroup: group, topic, queueId: String(queueId), setZeroIfNotFound: 'false' }
+    const { code, extFields } = await sendRaw(leader, 14, query)
     if (code === 0 && Number(extFields?.['offset']) >= least) queueId++
     else if (performance.now() > deadline)
       throw new Error(`queue ${queueId} has no committed offset of ${least} or more after 30 s`)

@@ -1,4 +1,4 @@
-import { ask } from '../../../testkit/raw-request.ts'
+import { sendRaw } from '../../../testkit/raw-request.ts'
 import { pause } from './scenario.ts'
 
 const WITHIN_MS = 40_000
@@ -7,9 +7,9 @@ const WITHIN_MS = 40_000
  * Waits until the broker at `leader` (`host:port`) lists a producer of the group. A stock client sends its first
  * heartbeat one second after it starts, to the brokers it knows by then, and the next one 30 s later.
  */
-export async function isConnected(leader: string, producerGroup: string): Promise<void> {
+export async function untilConnected(leader: string, producerGroup: string): Promise<void> {
   const deadline = performance.now() + WITHIN_MS
-  while ((await ask(leader, 204, { producerGroup })).code !== 0) {
+  while ((await sendRaw(leader, 204, { producerGroup })).code !== 0) {
     if (performance.now() > deadline) throw new Error(`no producer of ${producerGroup} is connected after 40 s`)
     await pause(200)
   }

@@ -1,7 +1,7 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { ask } from '../../../testkit/raw-request.ts'
+import { sendRaw } from '../../../testkit/raw-request.ts'
 import { stop } from '../../../testkit/java/jvm.ts'
 import { temporaryFolder } from '../../../testkit/paths.ts'
 import { freePorts } from '../../../testkit/ports.ts'
@@ -38,14 +38,14 @@ export async function startDledger(): Promise<Target> {
   const namesrv = await startStockNamesrv()
   const ports = { client: (await freePorts(16)) + 2, peer: await freePorts(3) }
   const nodes: ChildProcess[] = []
-  let said = ''
+  let output = ''
   let closing = false
   const start = (self: number): void => {
     const file = join(folder, `broker-n${self}.conf`)
     const child = spawn(process.execPath, [program, 'broker', '-c', file], {
       stdio: ['ignore', 'ignore', 'pipe'],
     })
-    child.stderr.on('data', (chunk: Buffer) => (said = (said + chunk.toString()).slice(-16_384)))
+    child.stderr.on('data', (chunk: Buffer) => (output = (output + chunk.toString()).slice(-16_384)))
     child.once('exit', () => {
       if (!closing) start(self)
     })
@@ -61,10 +61,10 @@ export async function startDledger(): Promise<Target> {
     writeFileSync(join(folder, `broker-n${self}.conf`), sample(self, ports, namesrv.address, folder))
     start(self)
   }
-  for (let i = 0; (await ask(namesrv.address, 105, { topic: 'TBW102' })).code !== 0; i++) {
+  for (let i = 0; (await sendRaw(namesrv.address, 105, { topic: 'TBW102' })).code !== 0; i++) {
     if (i > 300) {
       await close()
-      throw new Error(`the group did not register:\n${said}`)
+      throw new Error(`the group did not register:\n${output}`)
     }
     await new Promise((resolve) => setTimeout(resolve, 100))
   }
@@ -74,7 +74,7 @@ export async function startDledger(): Promise<Target> {
     cluster: 'RaftCluster',
     brokers: [group],
     nodes: 3,
-    said: () => said,
+    output: () => output,
     async killLeader() {
       const port = Number((await leaderAddress(namesrv.address)).split(':')[1])
       nodes[(port - ports.client) / 4]?.kill('SIGKILL')

@@ -85,7 +85,7 @@ export class Driver {
   readonly #waiting = new Map<number, Waiting>()
   #next = 1
   #stderr = ''
-  #down: Error | undefined
+  #exitError: Error | undefined
 
   private constructor(child: ChildProcess, fixed: Readonly<Record<string, string>>) {
     this.#child = child
@@ -119,29 +119,29 @@ export class Driver {
       linesOf(child, (line) => {
         if (!line.startsWith('{')) return
         // The driver prints JSON lines with the shapes declared above.
-        const said = parseJson<{ ev?: string; re?: number; value?: unknown; error?: Failure }>(line)
-        if (said.re !== undefined) this.#answer(said.re, said)
-        else if (said.ev === 'ready') resolve()
-        else this.events.push(shaped<Event>(said))
+        const output = parseJson<{ ev?: string; re?: number; value?: unknown; error?: Failure }>(line)
+        if (output.re !== undefined) this.#settle(output.re, output)
+        else if (output.ev === 'ready') resolve()
+        else this.events.push(shaped<Event>(output))
       })
       child.once('exit', (code) => {
-        this.#down = new Error(`the Java client exited with code ${code}\n${this.#stderr}`)
-        for (const waiting of this.#waiting.values()) waiting.reject(this.#down)
-        reject(this.#down)
+        this.#exitError = new Error(`the Java client exited with code ${code}\n${this.#stderr}`)
+        for (const waiting of this.#waiting.values()) waiting.reject(this.#exitError)
+        reject(this.#exitError)
       })
     })
   }
 
-  #answer(seq: number, said: { value?: unknown; error?: Failure }): void {
+  #settle(seq: number, output: { value?: unknown; error?: Failure }): void {
     const waiting = this.#waiting.get(seq)
     this.#waiting.delete(seq)
-    if (said.error === undefined) waiting?.resolve(said.value)
-    else waiting?.reject(new ClientError(said.error))
+    if (output.error === undefined) waiting?.resolve(output.value)
+    else waiting?.reject(new ClientError(output.error))
   }
 
   /** Calls one operation of Driver.java. `T` is the result shape that the operation documents. */
   async call<T>(op: string, values: Readonly<Record<string, string | number>> = {}): Promise<T> {
-    if (this.#down !== undefined) throw this.#down
+    if (this.#exitError !== undefined) throw this.#exitError
     const seq = this.#next++
     const fields = Object.entries({ ...this.#fixed, ...values }).map(
       ([key, value]) => `${key}=${encodeURIComponent(value)}`,
@@ -159,7 +159,7 @@ export class Driver {
     return this.events.filter((event): event is Received => event.ev === 'message' && event.consumer === consumer)
   }
 
-  get said(): string {
+  get output(): string {
     return this.#stderr
   }
 

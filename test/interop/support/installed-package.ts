@@ -26,7 +26,7 @@ export class InstalledPackage {
   }
 
   /** Installs the package together with an example and its dependencies. */
-  static async beside(example: string): Promise<InstalledPackage> {
+  static async withExample(example: string): Promise<InstalledPackage> {
     const folder = temporaryFolder('package')
     const source = join(checkout, 'examples', example)
     const [packed] = parseJson<{ filename: string }[]>(
@@ -51,17 +51,17 @@ export class InstalledPackage {
   }
 
   /** Runs a program in the directory and resolves with its output. Rejects on failure or timeout. */
-  async runs(program: string, ...rest: string[]): Promise<string> {
+  async run(program: string, ...rest: string[]): Promise<string> {
     const { stdout } = await run(process.execPath, [program, ...rest], { cwd: this.folder, timeout: 60_000 })
     return stdout
   }
 
   /** Type-checks a source file. Resolves with the compiler's errors, or an empty string. */
-  async faults(source: string, how: Compiler): Promise<string> {
+  async typeErrors(source: string, compiler: Compiler): Promise<string> {
     const options = ['--noEmit', '--strict', '--exactOptionalPropertyTypes', '--target', 'es2022', '--types', 'node']
     const types = ['--typeRoots', join(checkout, 'node_modules/@types')]
-    const modules = ['--module', how.module, '--moduleResolution', how.moduleResolution]
-    const tsc = join(how.isOldest === true ? this.folder : checkout, 'node_modules/typescript/bin/tsc')
+    const modules = ['--module', compiler.module, '--moduleResolution', compiler.moduleResolution]
+    const tsc = join(compiler.isOldest === true ? this.folder : checkout, 'node_modules/typescript/bin/tsc')
     try {
       await run(process.execPath, [tsc, ...options, ...types, ...modules, source], { cwd: this.folder })
       return ''

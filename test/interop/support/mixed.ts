@@ -29,7 +29,7 @@ export async function startMixed(): Promise<Target> {
     const stock = await startStock({ namesrv: `127.0.0.1:${port}` })
     return {
       ...stock,
-      said: () => `${said}\n${stock.said()}`,
+      output: () => `${said}\n${stock.output()}`,
       async close() {
         await stock.close()
         await close()

@@ -7,7 +7,7 @@ import { javaSources } from '../../../testkit/paths.ts'
 import { leaderAddress } from './raftmq.ts'
 import { pause } from './scenario.ts'
 
-export interface PopPlace {
+export interface PopTarget {
   readonly namesrv: string
   readonly topic: string
   readonly group: string
@@ -18,18 +18,18 @@ const INVISIBLE_MS = 60_000
 
 export class OrderedPopper {
   readonly #child: ChildProcess
-  readonly #place: PopPlace
+  readonly #target: PopTarget
   readonly #waiting: ((line: string) => void)[] = []
 
-  private constructor(child: ChildProcess, place: PopPlace) {
+  private constructor(child: ChildProcess, target: PopTarget) {
     this.#child = child
-    this.#place = place
+    this.#target = target
     linesOf(child, (line) => this.#waiting.shift()?.(line))
   }
 
-  static async start(place: PopPlace): Promise<OrderedPopper> {
+  static async start(target: PopTarget): Promise<OrderedPopper> {
     const classPath = await programClassPath('client-5.5', join(javaSources, 'OrderedPop.java'))
-    return new OrderedPopper(startJava({ classPath, main: 'OrderedPop' }), place)
+    return new OrderedPopper(startJava({ classPath, main: 'OrderedPop' }), target)
   }
 
   /**
@@ -37,23 +37,23 @@ export class OrderedPopper {
    * message.
    */
   pop(max: number): Promise<string> {
-    const { topic, group } = this.#place
-    return this.#says('pop', topic, group, 0, max, INVISIBLE_MS)
+    const { topic, group } = this.#target
+    return this.#call('pop', topic, group, 0, max, INVISIBLE_MS)
   }
 
   /** `n` is the zero-based position among all messages popped so far. */
   acknowledge(n: number): Promise<string> {
-    return this.#says('ack', this.#place.group, n)
+    return this.#call('ack', this.#target.group, n)
   }
 
   /** Acknowledges several messages in one request. */
   acknowledgeAll(...n: readonly number[]): Promise<string> {
-    return this.#says('batch', this.#place.group, ...n)
+    return this.#call('batch', this.#target.group, ...n)
   }
 
   /** Changes the invisible time of a message. */
-  hide(n: number, invisibleMs: number): Promise<string> {
-    return this.#says('hide', this.#place.group, n, invisibleMs)
+  changeInvisibleTime(n: number, invisibleMs: number): Promise<string> {
+    return this.#call('hide', this.#target.group, n, invisibleMs)
   }
 
   close(): Promise<void> {
@@ -61,18 +61,18 @@ export class OrderedPopper {
   }
 
   /** Sends a command to the current leader, retrying while there is no leader. */
-  async #says(verb: string, ...rest: readonly (string | number)[]): Promise<string> {
-    let said = 'no leader'
+  async #call(verb: string, ...rest: readonly (string | number)[]): Promise<string> {
+    let result = 'no leader'
     for (let attempt = 0; attempt < ATTEMPTS; attempt++) {
-      const address = await leaderAddress(this.#place.namesrv).catch(() => undefined)
+      const address = await leaderAddress(this.#target.namesrv).catch(() => undefined)
       if (address !== undefined) {
         const answer = new Promise<string>((resolve) => this.#waiting.push(resolve))
         this.#child.stdin?.write(`${[verb, address, ...rest].join(' ')}\n`)
-        said = await answer
-        if (!said.startsWith('failed: ')) return said
+        result = await answer
+        if (!result.startsWith('failed: ')) return result
       }
       await pause(200)
     }
-    throw new Error(said)
+    throw new Error(result)
   }
 }

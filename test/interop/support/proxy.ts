@@ -12,14 +12,14 @@ const START_WITHIN_MS = 60_000
 export interface Proxy {
   /** `host:port` for clients. */
   readonly endpoint: string
-  said(): string
+  output(): string
   close(): Promise<void>
 }
 
 /** Starts the proxy in cluster mode with default settings, except for names, ports and `overrides`. */
 export async function startProxy(
   target: Pick<Target, 'cluster' | 'namesrv'>,
-  own: Readonly<Record<string, string | boolean>> = {},
+  overrides: Readonly<Record<string, string | boolean>> = {},
 ): Promise<Proxy> {
   const home = temporaryFolder('proxy')
   const port = await freePorts(2)
@@ -31,7 +31,7 @@ export async function startProxy(
     namesrvAddr: target.namesrv,
     grpcServerPort: port,
     remotingListenPort: port + 1,
-    ...own,
+    ...overrides,
   }
   writeFileSync(join(home, 'conf/rmq-proxy.json'), JSON.stringify(configuration))
   const child = startJava({
@@ -41,14 +41,14 @@ export async function startProxy(
     home,
     environment: { RMQ_PROXY_HOME: home },
   })
-  let said = ''
+  let output = ''
   const close = async (): Promise<void> => {
     await stop(child)
     rmSync(home, { recursive: true, force: true })
   }
   try {
     await new Promise<void>((resolve, reject) => {
-      const fail = (why: string): void => reject(new Error(`RocketMQ's proxy ${why}:\n${said}`))
+      const fail = (why: string): void => reject(new Error(`RocketMQ's proxy ${why}:\n${output}`))
       const timer = setTimeout(() => fail('did not start in a minute'), START_WITHIN_MS)
       child.once('exit', (code) => {
         clearTimeout(timer)
@@ -56,8 +56,8 @@ export async function startProxy(
       })
       for (const stream of [child.stdout, child.stderr]) {
         stream?.on('data', (chunk: Buffer) => {
-          said = (said + chunk.toString()).slice(-65_536)
-          if (!said.includes('rocketmq-proxy startup successfully')) return
+          output = (output + chunk.toString()).slice(-65_536)
+          if (!output.includes('rocketmq-proxy startup successfully')) return
           clearTimeout(timer)
           resolve()
         })
@@ -67,5 +67,5 @@ export async function startProxy(
     await close()
     throw error
   }
-  return { endpoint: `127.0.0.1:${port}`, said: () => said, close }
+  return { endpoint: `127.0.0.1:${port}`, output: () => output, close }
 }

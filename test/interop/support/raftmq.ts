@@ -5,7 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { parseJson } from '../../../testkit/json.ts'
 import { temporaryFolder } from '../../../testkit/paths.ts'
 import { raftmqUp, runRaftmq, type UpCluster, type UpNode } from '../../../testkit/raftmq-up.ts'
-import { ask } from '../../../testkit/raw-request.ts'
+import { sendRaw } from '../../../testkit/raw-request.ts'
 import type { Target } from './target.ts'
 
 export { raftmqProgram } from '../../../testkit/raftmq-up.ts'
@@ -17,7 +17,7 @@ const ROUTE_REFRESH_MS = 32_000
 
 /** The leader as clients see it: broker ID 0 in the route. */
 export async function leaderAddress(namesrv: string): Promise<string> {
-  const { body } = await ask(namesrv, GET_ROUTEINFO_BY_TOPIC, { topic: 'TBW102', acceptStandardJsonOnly: 'true' })
+  const { body } = await sendRaw(namesrv, GET_ROUTEINFO_BY_TOPIC, { topic: 'TBW102', acceptStandardJsonOnly: 'true' })
   const route = parseJson<{ brokerDatas: { brokerAddrs: Record<string, string> }[] }>(body.toString())
   const address = route.brokerDatas[0]?.brokerAddrs['0']
   if (address === undefined) throw new Error('the route has no leader')
@@ -61,7 +61,7 @@ function targetOf(cluster: UpCluster): Omit<Target, 'close' | 'clusterSecretFile
     cluster: 'DefaultCluster',
     brokers: [...new Set(nodes.map(({ broker }) => broker))],
     nodes: nodes.length,
-    said: () => cluster.stderr(),
+    output: () => cluster.stderr(),
     async moveLeader() {
       const leader = await leaderAddress(namesrv)
       await transferTo(nodes.filter(({ address }) => address !== leader)[transfers++ % (nodes.length - 1)])

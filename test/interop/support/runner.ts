@@ -10,13 +10,13 @@ export interface Result {
   readonly reason?: string
 }
 
-async function limited(work: Promise<void>, timeoutMs: number): Promise<void> {
+async function withTimeout(work: Promise<void>, timeoutMs: number): Promise<void> {
   let timer: NodeJS.Timeout | undefined
-  const late = new Promise<never>((_, reject) => {
+  const timeout = new Promise<never>((_, reject) => {
     timer = setTimeout(() => reject(new Error(`timed out after ${timeoutMs} ms`)), timeoutMs)
   })
   try {
-    await Promise.race([work, late])
+    await Promise.race([work, timeout])
   } finally {
     clearTimeout(timer)
   }
@@ -40,10 +40,10 @@ async function runOne(scenario: Scenario, target: Target, run: string): Promise<
   const begun = performance.now()
   const seconds = (): number => (performance.now() - begun) / 1_000
   try {
-    await limited(scenario.run(context), scenario.timeoutMs ?? 90_000)
+    await withTimeout(scenario.run(context), scenario.timeoutMs ?? 90_000)
     return { name: scenario.name, outcome: 'passed', seconds: seconds(), notes }
   } catch (error) {
-    const said = drivers.map((driver) => driver.said.trim()).filter((text) => text !== '')
+    const said = drivers.map((driver) => driver.output.trim()).filter((text) => text !== '')
     const text = error instanceof Error ? (error.stack ?? error.message) : String(error)
     return { name: scenario.name, outcome: 'failed', seconds: seconds(), notes, reason: [text, ...said].join('\n') }
   } finally {

@@ -26,15 +26,15 @@ export interface Scenario {
  * which a stock client retries a missing route.
  */
 export async function until(
-  what: string,
-  holds: () => boolean,
+  description: string,
+  condition: () => boolean,
   found: () => unknown,
   timeoutMs = 45_000,
 ): Promise<void> {
   const deadline = performance.now() + timeoutMs
-  while (!holds()) {
+  while (!condition()) {
     if (performance.now() > deadline)
-      throw new Error(`waited ${timeoutMs} ms for ${what}; found ${JSON.stringify(found())}`)
+      throw new Error(`waited ${timeoutMs} ms for ${description}; found ${JSON.stringify(found())}`)
     await new Promise((resolve) => setTimeout(resolve, 100))
   }
 }

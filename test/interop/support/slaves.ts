@@ -41,7 +41,7 @@ export interface PairNode {
 export interface Pair {
   readonly master: PairNode
   readonly slave: PairNode
-  said(): string
+  output(): string
   close(): Promise<void>
 }
 
@@ -58,7 +58,7 @@ export async function makePair({ namesrv, masterRole, broker = PAIR, more = '' }
   const folder = temporaryFolder('slaves')
   // Each node also uses listenPort + 1 for replication.
   const first = await freePorts(4)
-  let said = ''
+  let output = ''
   const children: ChildProcess[] = []
   const node = (role: MasterRole | 'SLAVE', port: number): PairNode => {
     const file = join(folder, `${role}.properties`)
@@ -70,7 +70,7 @@ export async function makePair({ namesrv, masterRole, broker = PAIR, more = '' }
         child = spawn(process.execPath, [raftmqProgram(), 'broker', '-c', file, '-n', namesrv], {
           stdio: ['ignore', 'ignore', 'pipe'],
         })
-        child.stderr?.on('data', (chunk: Buffer) => (said = (said + chunk.toString()).slice(-16_384)))
+        child.stderr?.on('data', (chunk: Buffer) => (output = (output + chunk.toString()).slice(-16_384)))
         children.push(child)
       },
       signal(signal) {
@@ -81,7 +81,7 @@ export async function makePair({ namesrv, masterRole, broker = PAIR, more = '' }
   return {
     master: node(masterRole, first),
     slave: node('SLAVE', first + 2),
-    said: () => said,
+    output: () => output,
     async close() {
       for (const child of children) child.kill('SIGCONT')
       await Promise.all(children.map(stop))

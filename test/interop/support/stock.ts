@@ -2,7 +2,7 @@ import type { ChildProcess } from 'node:child_process'
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { connect } from 'node:net'
 import { join } from 'node:path'
-import { ask } from '../../../testkit/raw-request.ts'
+import { sendRaw } from '../../../testkit/raw-request.ts'
 import { runJava, startJava, stop } from '../../../testkit/java/jvm.ts'
 import { classPath } from '../../../testkit/java/maven.ts'
 import { temporaryFolder } from '../../../testkit/paths.ts'
@@ -32,7 +32,7 @@ async function reachable(host: string, port: number): Promise<boolean> {
 
 /** The broker registers a few seconds after it logs its start. TBW102 has a route from then on. */
 async function registered(namesrv: string): Promise<boolean> {
-  const answer = await ask(namesrv, 105, { topic: 'TBW102' }).catch(() => undefined)
+  const answer = await sendRaw(namesrv, 105, { topic: 'TBW102' }).catch(() => undefined)
   return answer?.code === 0
 }
 
@@ -44,7 +44,7 @@ export interface StockTarget extends Target {
 interface Server {
   readonly child: ChildProcess
   readonly folder: string
-  said(): string
+  output(): string
   close(): Promise<void>
 }
 
@@ -66,17 +66,17 @@ async function launch(main: string, folder: string, file: string, serializer: st
     home: folder,
     properties: { 'rocketmq.serialize.type': serializer },
   })
-  let said = ''
+  let output = ''
   for (const stream of [child.stdout, child.stderr]) {
     stream?.on('data', (chunk: Buffer) => {
       // Drop Logback's status lines, which contain `|-`.
-      said = (said + chunk.toString()).slice(-65_536).replaceAll(/^.*\|-.*\n/gm, '')
+      output = (output + chunk.toString()).slice(-65_536).replaceAll(/^.*\|-.*\n/gm, '')
     })
   }
   return {
     child,
     folder,
-    said: () => said,
+    output: () => output,
     async close() {
       await stop(child)
       rmSync(folder, { recursive: true, force: true })
@@ -85,16 +85,16 @@ async function launch(main: string, folder: string, file: string, serializer: st
 }
 
 /** Waits until the server is ready. The error includes its output. */
-async function started(server: Server, isThere: () => Promise<boolean>): Promise<void> {
-  for (let i = 0; !(await isThere()); i++) {
-    if (i > 600 || server.child.exitCode !== null) throw new Error(`a stock server did not start:\n${server.said()}`)
+async function started(server: Server, isReady: () => Promise<boolean>): Promise<void> {
+  for (let i = 0; !(await isReady()); i++) {
+    if (i > 600 || server.child.exitCode !== null) throw new Error(`a stock server did not start:\n${server.output()}`)
     await new Promise((resolve) => setTimeout(resolve, 100))
   }
 }
 
 export interface StockNamesrv {
   readonly address: string
-  said(): string
+  output(): string
   close(): Promise<void>
 }
 
@@ -108,7 +108,7 @@ export async function startStockNamesrv(options: StockOptions = {}): Promise<Sto
     await server.close()
     throw error
   }
-  return { address: `127.0.0.1:${namesrvPort}`, said: () => server.said(), close: () => server.close() }
+  return { address: `127.0.0.1:${namesrvPort}`, output: () => server.output(), close: () => server.close() }
 }
 
 const brokerMain = 'org.apache.rocketmq.broker.BrokerStartup'
@@ -153,7 +153,7 @@ async function startStockBroker(namesrv: string, options: StockOptions): Promise
     cluster: 'DefaultCluster',
     brokers: ['broker-a'],
     nodes: 1,
-    said: () => server.said(),
+    output: () => server.output(),
     configuration: (file) => readFileSync(join(server.folder, 'store/config', file)),
     async killLeader() {
       const { child, folder } = server
@@ -175,7 +175,7 @@ export async function startStock(options: StockOptions = {}): Promise<StockTarge
     const broker = await startStockBroker(namesrv.address, options)
     return {
       ...broker,
-      said: () => `${namesrv.said()}\n${broker.said()}`,
+      output: () => `${namesrv.output()}\n${broker.output()}`,
       async close() {
         await broker.close()
         await namesrv.close()
@@ -195,18 +195,18 @@ export function mqadmin(namesrv: string, command: string, ...rest: string[]): Pr
 /** Like `mqadmin`, with JVM system properties. */
 export async function mqadminWith(
   properties: Readonly<Record<string, string>>,
-  words: readonly string[],
+  args: readonly string[],
 ): Promise<string> {
   const finished = await runJava(
     {
       classPath: await classPath('tools-5.5'),
       main: 'org.apache.rocketmq.tools.command.MQAdminStartup',
-      arguments: words,
+      arguments: args,
       properties,
     },
     60_000,
   )
   const text = finished.stdout + finished.stderr
-  if (finished.code !== 0) throw new Error(`mqadmin ${words[0]} exited with code ${finished.code}:\n${text}`)
+  if (finished.code !== 0) throw new Error(`mqadmin ${args[0]} exited with code ${finished.code}:\n${text}`)
   return text
 }

@@ -10,7 +10,7 @@ export interface Target {
   /** Nodes per broker group. */
   readonly nodes: number
   /** Recent server output, for failure reports. */
-  said(): string
+  output(): string
   /** Kills the leader with SIGKILL. Its supervisor restarts it. */
   killLeader(): Promise<void>
   /** Transfers leadership. Defined only for groups with more than one node. */

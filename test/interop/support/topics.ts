@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { ask } from '../../../testkit/raw-request.ts'
+import { sendRaw } from '../../../testkit/raw-request.ts'
 import { leaderAddress } from './raftmq.ts'
 import type { Context } from './scenario.ts'
 
@@ -10,6 +10,6 @@ import type { Context } from './scenario.ts'
 export async function makeTopic({ target }: Context, topic: string, attributes = ''): Promise<void> {
   const queues = { readQueueNums: '4', writeQueueNums: '4', perm: '6', topicFilterType: 'SINGLE_TAG' }
   const rest = { defaultTopic: 'TBW102', topicSysFlag: '0', order: 'false', attributes }
-  const { code, remark } = await ask(await leaderAddress(target.namesrv), 17, { topic, ...queues, ...rest })
+  const { code, remark } = await sendRaw(await leaderAddress(target.namesrv), 17, { topic, ...queues, ...rest })
   assert.equal(code, 0, remark ?? '')
 }

@@ -13,10 +13,10 @@ const oldCodes = new Set([11, 14, 15, 34, 36, 38, 40, 105, 310, 320])
 /** Request codes recorded with the binary header. They cover every field type. */
 const binaryCodes = new Set([11, 12, 14, 15, 34, 36, 38, 40, 103, 105, 310, 320, 361])
 /** Background requests from brokers and consumers while mqadmin runs. */
-const unasked = new Set([11, 14, 15, 34, 38, 103])
+const backgroundCodes = new Set([11, 14, 15, 34, 38, 103])
 
-async function until(what: string, holds: () => boolean): Promise<void> {
-  for (let i = 0; !holds(); i++) {
+async function until(what: string, condition: () => boolean): Promise<void> {
+  for (let i = 0; !condition(); i++) {
     if (i > 600) throw new Error(`waited a minute for ${what}`)
     await new Promise((resolve) => setTimeout(resolve, 100))
   }
@@ -118,7 +118,7 @@ function choose(frames: readonly Recorded[]): Map<string, Recorded> {
     if (label === 'background' || requestCode < 0 || bytes.length > largestBytes) continue
     if (label === '4.9.8' && !oldCodes.has(requestCode)) continue
     if (frame.serialize === 'rocketmq' && !binaryCodes.has(requestCode)) continue
-    if (label.startsWith('mqadmin') && unasked.has(requestCode)) continue
+    if (label.startsWith('mqadmin') && backgroundCodes.has(requestCode)) continue
     if (label.startsWith('broker') !== (registration || requestCode === 904)) continue
     const answer = kind === 'response' && frame.code !== 0 ? `-${frame.code}` : ''
     const file = `${label}-${frame.serialize}-${requestCode}-${kind}${answer}.bin`

@@ -1,5 +1,5 @@
 import { connect, createServer, type Server, type Socket } from 'node:net'
-import { decodeFrame, frameCutter, type SeenFrame } from '../../../testkit/frames.ts'
+import { decodeFrame, frameSplitter, type CapturedFrame } from '../../../testkit/frames.ts'
 
 export interface Recorded {
   /** The client that was active when the frame was captured. */
@@ -7,7 +7,7 @@ export interface Recorded {
   readonly kind: 'request' | 'response'
   /** The request code, also for responses. */
   readonly requestCode: number
-  readonly frame: SeenFrame
+  readonly frame: CapturedFrame
   readonly bytes: Buffer
 }
 
@@ -30,26 +30,26 @@ function pass(sockets: Set<Socket>, from: Socket, to: Socket, take: (chunk: Buff
 
 /** A TCP proxy that records every remoting frame in both directions. */
 export async function startRecorder(
-  ways: readonly { listen: { host: string; port: number }; to: { host: string; port: number } }[],
+  routes: readonly { listen: { host: string; port: number }; to: { host: string; port: number } }[],
 ): Promise<Recorder> {
   const sockets = new Set<Socket>()
   const recorder = { label: '', frames: [] as Recorded[] }
   const servers: Server[] = []
 
-  const watch = (asked: Map<number, { code: number; label: string }>, answered: typeof asked) =>
-    frameCutter((bytes) => {
+  const watch = (sent: Map<number, { code: number; label: string }>, received: typeof sent) =>
+    frameSplitter((bytes) => {
       const frame = decodeFrame(bytes)
       const response = (frame.flag & 1) === 1
-      const question = answered.get(frame.opaque)
-      const label = response ? (question?.label ?? recorder.label) : recorder.label
-      const requestCode = response ? (question?.code ?? -1) : frame.code
-      if (!response) asked.set(frame.opaque, { code: frame.code, label })
+      const request = received.get(frame.opaque)
+      const label = response ? (request?.label ?? recorder.label) : recorder.label
+      const requestCode = response ? (request?.code ?? -1) : frame.code
+      if (!response) sent.set(frame.opaque, { code: frame.code, label })
       recorder.frames.push({ label, kind: response ? 'response' : 'request', requestCode, frame, bytes })
     })
 
-  for (const way of ways) {
+  for (const route of routes) {
     const server = createServer((client) => {
-      const upstream = connect(way.to)
+      const upstream = connect(route.to)
       // Both sides send requests, each with its own opaque counter.
       const fromClient = new Map<number, { code: number; label: string }>()
       const fromServer = new Map<number, { code: number; label: string }>()
@@ -58,7 +58,7 @@ export async function startRecorder(
     })
     await new Promise<void>((resolve, reject) => {
       server.once('error', reject)
-      server.listen(way.listen, () => resolve())
+      server.listen(route.listen, () => resolve())
     })
     servers.push(server)
   }

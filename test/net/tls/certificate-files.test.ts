@@ -8,27 +8,27 @@ import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { nodeSockets, type StreamSocket } from '../../../src/net/sockets.ts'
 import { CertificateFiles, type CertificatePaths } from '../../../src/net/tls/certificate-files.ts'
 import { clientCheck } from '../../../src/net/tls/checks.ts'
-import { listeningByTls } from '../../../src/net/tls/listener.ts'
+import { tlsListener } from '../../../src/net/tls/listener.ts'
 import { certificatePath, nodePaths, pem } from '../../support/certificates.ts'
 import { RecordedLog } from '../../support/recorded-log.ts'
-import { StandingClock } from '../../support/standing-clock.ts'
+import { FrozenClock } from '../../support/frozen-clock.ts'
 
-function folder(): string {
+function temporaryDirectory(): string {
   const dir = mkdtempSync(join(tmpdir(), 'raftmq-test-'))
   onTestFinished(() => rmSync(dir, { recursive: true, force: true }))
   return dir
 }
 
 const read = (paths: Partial<CertificatePaths>): CertificateFiles =>
-  new CertificateFiles({ paths: { ...nodePaths, ...paths }, clock: new StandingClock(), log: new RecordedLog() })
+  new CertificateFiles({ paths: { ...nodePaths, ...paths }, clock: new FrozenClock(), log: new RecordedLog() })
 
 describe('unusable files', () => {
-  const here = certificatePath('make.sh')
+  const notPem = certificatePath('make.sh')
   const encrypted = certificatePath('node-encrypted.key')
   test.for<readonly [string, Partial<CertificatePaths>, string]>([
-    ['a missing certificate', { certPath: `${here}.pem` }, `${here}.pem cannot be used for TLS: ENOENT`],
-    ['a malformed certificate', { certPath: here }, `${here} cannot be used for TLS: `],
-    ['a malformed key', { keyPath: here }, `${here} cannot be used for TLS: `],
+    ['a missing certificate', { certPath: `${notPem}.pem` }, `${notPem}.pem cannot be used for TLS: ENOENT`],
+    ['a malformed certificate', { certPath: notPem }, `${notPem} cannot be used for TLS: `],
+    ['a malformed key', { keyPath: notPem }, `${notPem} cannot be used for TLS: `],
     [
       'the key of another certificate',
       { keyPath: certificatePath('client.key') },
@@ -36,7 +36,7 @@ describe('unusable files', () => {
     ],
     ['an encrypted key without its password', { keyPath: encrypted }, `${encrypted} cannot be used for TLS: `],
     ['a wrong password', { keyPath: encrypted, keyPassword: 'x' }, `${encrypted} cannot be used for TLS: bad decrypt`],
-    ['a malformed CA file', { trustCertPath: here }, `${here} cannot be used for TLS: `],
+    ['a malformed CA file', { trustCertPath: notPem }, `${notPem} cannot be used for TLS: `],
   ])('reports %s with its path', (row) => {
     const [, paths, message] = row
     expect(() => read(paths)).toThrow(expect.objectContaining({ code: 'REMOTING_TLS_FILE' }))
@@ -51,7 +51,7 @@ test('loads an encrypted key', () => {
 
 test('warns daily before and after the certificate expires', () => {
   const day = 86_400_000
-  const [clock, log] = [new StandingClock(), new RecordedLog()]
+  const [clock, log] = [new FrozenClock(), new RecordedLog()]
   const endMs = Date.parse('2086-01-01T00:00:00Z')
   let nowMs = endMs - 15 * day
   clock.nowMs = () => nowMs
@@ -72,10 +72,10 @@ test('warns daily before and after the certificate expires', () => {
 
 describe('reloading', () => {
   test('keeps the current certificate if stat fails', () => {
-    const dir = folder()
+    const dir = temporaryDirectory()
     const certPath = join(dir, 'tls.pem')
     copyFileSync(certificatePath('node.pem'), certPath)
-    const [clock, log] = [new StandingClock(), new RecordedLog()]
+    const [clock, log] = [new FrozenClock(), new RecordedLog()]
     const files = new CertificateFiles({ paths: { ...nodePaths, certPath }, clock, log })
     const { current } = files
     rmSync(certPath)
@@ -86,11 +86,11 @@ describe('reloading', () => {
   })
 
   test('retries unusable files even if their fingerprint is unchanged', () => {
-    const certPath = join(folder(), 'tls.pem')
+    const certPath = join(temporaryDirectory(), 'tls.pem')
     copyFileSync(certificatePath('node.pem'), certPath)
-    const [clock, log] = [new StandingClock(), new RecordedLog()]
+    const [clock, log] = [new FrozenClock(), new RecordedLog()]
     const files = new CertificateFiles({ paths: { ...nodePaths, certPath }, clock, log })
-    const former = files.current
+    const previous = files.current
     const write = (bytes: Buffer): void => {
       writeFileSync(certPath, bytes)
       utimesSync(certPath, 1, 1)
@@ -98,25 +98,25 @@ describe('reloading', () => {
     }
     const renewed = pem('node.pem')
     write(Buffer.alloc(renewed.length))
-    expect(files.current).toBe(former)
+    expect(files.current).toBe(previous)
     clock.advance(1_000)
-    expect(files.current).toBe(former)
+    expect(files.current).toBe(previous)
     expect(log.warnings).toHaveLength(1)
     write(renewed)
-    expect(files.current).not.toBe(former)
+    expect(files.current).not.toBe(previous)
   })
 
   test('applies a matching certificate and key to new connections only', async () => {
-    const dir = folder()
+    const dir = temporaryDirectory()
     const paths = { ...nodePaths, certPath: join(dir, 'tls.pem'), keyPath: join(dir, 'tls.key') }
     copyFileSync(certificatePath('node.pem'), paths.certPath)
     copyFileSync(certificatePath('node.key'), paths.keyPath)
-    const [clock, log] = [new StandingClock(), new RecordedLog()]
+    const [clock, log] = [new FrozenClock(), new RecordedLog()]
     const accepted: StreamSocket[] = []
-    const listen = listeningByTls({
+    const listen = tlsListener({
       sockets: nodeSockets,
       files: new CertificateFiles({ paths, clock, log }),
-      isPlainTaken: false,
+      acceptsPlaintext: false,
       check: clientCheck({ auth: 'none', isVerified: false }),
       clock,
       log,
@@ -130,8 +130,8 @@ describe('reloading', () => {
       return socket
     }
     const nameNow = async (): Promise<unknown> => (await dial()).getPeerCertificate().subject.CN
-    const replace = (file: string, by: Buffer): void => {
-      writeFileSync(`${file}.new`, by)
+    const replace = (file: string, content: Buffer): void => {
+      writeFileSync(`${file}.new`, content)
       renameSync(`${file}.new`, file)
       clock.advance(1_000)
     }

@@ -5,17 +5,18 @@ import { raftConfig } from '../../../src/raft/protocol/config.ts'
 import type { EntryBytes } from '../../../src/raft/protocol/ports.ts'
 import { EntrySender } from '../../../src/raft/driver/entry-sender.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
-import { only, OneCore } from '../one-core.ts'
+import { ofType, CoreHarness } from '../core-harness.ts'
 
 test('warns once per follower when opening a snapshot keeps failing', async () => {
-  const node = new OneCore({ log: [1, 1, 1] })
+  const node = new CoreHarness({ log: [1, 1, 1] })
   node.elect()
-  node.core.logStartMoved({ index: 3, term: 1 })
-  const leader = present(node.core.leading, 'a leader')
-  for (const beat of only(node.wait(100), 'heartbeat')) node.answer(beat.to, beat, { stuckAt: 1 })
+  node.core.logCompacted({ index: 3, term: 1 })
+  const leader = present(node.core.leaderState, 'a leader')
+  for (const heartbeat of ofType(node.wait(100), 'heartbeat'))
+    node.replyToHeartbeat(heartbeat.to, heartbeat, { stuckAt: 1 })
   const warnings: string[] = []
   let opened = 0
-  const shipper = new EntrySender({
+  const sender = new EntrySender({
     core: node.core,
     config: raftConfig(),
     clock: new ManualClock(),
@@ -23,19 +24,19 @@ test('warns once per follower when opening a snapshot keeps failing', async () =
     store: {
       byteLength: () => 0,
       read: () => undefined,
-      openReset() {
+      openSnapshot() {
         opened++
         return Promise.reject(new Error('no space left on device'))
       },
       state: () => ({ start: { index: 3, term: 1 }, runs: [], memberships: [] }),
     },
     send() {},
-    later: (work) => work(),
+    runStep: (work) => work(),
   })
   for (let nowMs = 0; nowMs < 60_000; nowMs += 100) {
-    shipper.ship(leader)
+    sender.sendPending(leader)
     for (let turn = 0; turn < 10; turn++) await Promise.resolve()
-    shipper.tick(nowMs)
+    sender.tick(nowMs)
   }
   expect(opened).toBeGreaterThan(50)
   // One warning per follower.
@@ -43,15 +44,15 @@ test('warns once per follower when opening a snapshot keeps failing', async () =
 })
 
 test('retries a failing read for a follower and warns once', async () => {
-  const node = new OneCore({ log: [1] })
+  const node = new CoreHarness({ log: [1] })
   node.elect()
   node.ack('b', 1)
-  const leader = present(node.core.leading, 'a leader')
+  const leader = present(node.core.leaderState, 'a leader')
   const warnings: string[] = []
   const log: Log = { ...silentLog, warn: (_fields, text) => warnings.push(text) }
   let reads = 0
-  let found: Promise<EntryBytes | undefined> = Promise.reject(new Error('entry 2 is corrupt'))
-  const shipper = new EntrySender({
+  let readResult: Promise<EntryBytes | undefined> = Promise.reject(new Error('entry 2 is corrupt'))
+  const sender = new EntrySender({
     core: node.core,
     config: raftConfig(),
     clock: new ManualClock(),
@@ -60,28 +61,28 @@ test('retries a failing read for a follower and warns once', async () => {
       byteLength: () => 0,
       read() {
         reads++
-        return found
+        return readResult
       },
-      openReset: () => Promise.reject(new Error('unexpected call')),
+      openSnapshot: () => Promise.reject(new Error('unexpected call')),
       state: () => ({ start: { index: 0, term: 0 }, runs: [], memberships: [] }),
     },
     send() {},
-    later: (work) => work(),
+    runStep: (work) => work(),
   })
-  const tryFor = async (ticks: number): Promise<void> => {
+  const retryFor = async (ticks: number): Promise<void> => {
     for (let tick = 0; tick < ticks; tick++) {
-      shipper.ship(leader)
+      sender.sendPending(leader)
       for (let turn = 0; turn < 10; turn++) await Promise.resolve()
-      shipper.tick(tick)
+      sender.tick(tick)
     }
   }
-  await tryFor(100)
+  await retryFor(100)
   expect([reads, warnings.length]).toEqual([100, 1])
   // A successful read clears the error, so the next failure is logged again.
-  const damaged = found
-  found = Promise.resolve(undefined)
-  await tryFor(1)
-  found = damaged
-  await tryFor(100)
+  const failedRead = readResult
+  readResult = Promise.resolve(undefined)
+  await retryFor(1)
+  readResult = failedRead
+  await retryFor(100)
   expect(warnings).toHaveLength(2)
 })

@@ -4,7 +4,7 @@ import { deferred, type Deferred } from '../../../src/lib/deferred.ts'
 import type { AppendReply, Message } from '../../../src/raft/protocol/message.ts'
 import { Outbox } from '../../../src/raft/driver/outbox.ts'
 
-interface Opened {
+interface Fixture {
   readonly outbox: Outbox
   readonly save: Deferred<void>
   readonly sync: Deferred<void>
@@ -15,7 +15,7 @@ interface Opened {
 }
 
 /** Creates an outbox with one save and one sync in flight. */
-function busy(): Opened {
+function busyOutbox(): Fixture {
   const save = deferred<void>()
   const sync = deferred<void>()
   const fatal: unknown[] = []
@@ -38,7 +38,7 @@ function busy(): Opened {
 }
 
 test('close waits for in-flight operations and resolves even if they fail', async () => {
-  const { outbox, save, sync, fatal } = busy()
+  const { outbox, save, sync, fatal } = busyOutbox()
   let isClosed = false
   const closed = outbox.close().then(() => (isClosed = true))
   save.reject(new Error('save failed'))
@@ -51,7 +51,7 @@ test('close waits for in-flight operations and resolves even if they fail', asyn
 })
 
 test('keeps only the latest acknowledgement while a sync is blocked', async () => {
-  const { outbox, save, sync, sent, stable } = busy()
+  const { outbox, save, sync, sent, stable } = busyOutbox()
   save.resolve()
   await turns()
   const to = { from: 'a', to: 'b', term: 1, session: 1 }
@@ -72,7 +72,7 @@ test('keeps only the latest acknowledgement while a sync is blocked', async () =
 })
 
 test('bounds queued messages while a hard state save is blocked, keeping the latest', async () => {
-  const { outbox, save, sync, sent, stable } = busy()
+  const { outbox, save, sync, sent, stable } = busyOutbox()
   sync.resolve()
   const to = { from: 'a', to: 'b', term: 1, session: 1 }
   for (let round = 1; round <= 10_000; round++) {

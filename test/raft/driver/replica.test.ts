@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest'
 import { silentLog } from '../../../src/lib/log.ts'
 import { seededRandom } from '../../../src/lib/prng.ts'
-import { raftConfig, watchTimes, type RaftConfig } from '../../../src/raft/protocol/config.ts'
+import { raftConfig, deriveTickTimes, type RaftConfig } from '../../../src/raft/protocol/config.ts'
 import type { Envelope, ReplicaEvents } from '../../../src/raft/protocol/ports.ts'
 import { Replica } from '../../../src/raft/driver/replica.ts'
 import type { Membership } from '../../../src/raft/protocol/types.ts'
@@ -14,7 +14,7 @@ import { ManualClock } from '../../support/manual-clock.ts'
 /** Shared by all simulated disks, whose entries refer to memberships by position in this list. */
 const memberships: Membership[] = []
 
-interface Lone {
+interface Fixture {
   readonly replica: Replica<number>
   readonly clock: ManualClock
   readonly events: string[]
@@ -23,7 +23,11 @@ interface Lone {
   readonly sync: () => Promise<void>
 }
 
-function lone(voters: readonly string[] = ['n0'], config: Partial<RaftConfig> = {}, disk = new Disk(0)): Lone {
+function createReplica(
+  voters: readonly string[] = ['n0'],
+  config: Partial<RaftConfig> = {},
+  disk = new Disk(0),
+): Fixture {
   const clock = new ManualClock()
   const events: string[] = []
   const sent: Envelope[] = []
@@ -40,12 +44,12 @@ function lone(voters: readonly string[] = ['n0'], config: Partial<RaftConfig> = 
     },
     () => calmDisk,
   )
-  const told: ReplicaEvents = {
+  const handlers: ReplicaEvents = {
     committed: (index) => events.push(`committed ${index}`),
     roleChanged: (state) => events.push(`${state.role} ${state.term}`),
     truncated: (index) => events.push(`truncated ${index}`),
     stable: (index) => events.push(`stable ${index}`),
-    reset: (state) => events.push(`snapshot ${state.start.index}`),
+    snapshotInstalled: (state) => events.push(`snapshot ${state.start.index}`),
     fatal: (error) => events.push(`fatal ${error.message}`),
   }
   const replica = new Replica<number>({
@@ -57,7 +61,7 @@ function lone(voters: readonly string[] = ['n0'], config: Partial<RaftConfig> = 
     transport: { send: (_to, envelope) => sent.push(envelope) },
     clock,
     random: seededRandom(2),
-    events: told,
+    events: handlers,
     log: silentLog,
   })
   const settle = async (): Promise<void> => {
@@ -79,7 +83,7 @@ function lone(voters: readonly string[] = ['n0'], config: Partial<RaftConfig> = 
 }
 
 test('emits role, stable and commit events in order and never re-entrantly', async () => {
-  const { replica, events, sync } = lone()
+  const { replica, events, sync } = createReplica()
   replica.start()
   expect(events).toEqual([])
   await sync()
@@ -92,57 +96,57 @@ test('emits role, stable and commit events in order and never re-entrantly', asy
 
 test('the cluster id is set when the first entry commits and survives a restart', async () => {
   const disk = new Disk(0)
-  const first = lone(['n0'], {}, disk)
+  const first = createReplica(['n0'], {}, disk)
   first.replica.start()
   expect(first.replica.clusterId).toBeNull()
   await first.sync()
   const { clusterId } = first.replica
   expect(clusterId).toMatch(/^[0-9a-f]{32}$/)
   await first.replica.stop()
-  const again = lone(['n0'], {}, disk)
-  expect(again.replica.clusterId).toBe(clusterId)
+  const restarted = createReplica(['n0'], {}, disk)
+  expect(restarted.replica.clusterId).toBe(clusterId)
 })
 
 test('rejects a log whose cluster id differs from the hard state', async () => {
   const disk = new Disk(0)
-  const first = lone(['n0'], {}, disk)
+  const first = createReplica(['n0'], {}, disk)
   first.replica.start()
   await first.sync()
   disk.endSave({ ...disk.hard, clusterId: 'another' })
-  expect(() => lone(['n0'], {}, disk)).toThrow('the hard state to another')
+  expect(() => createReplica(['n0'], {}, disk)).toThrow('the hard state to another')
 })
 
 test('rejects proposals above maxUncommittedEntries as busy until entries commit', async () => {
-  const { replica, sync } = lone(['n0'], { maxUncommittedEntries: 3 })
+  const { replica, sync } = createReplica(['n0'], { maxUncommittedEntries: 3 })
   replica.start()
   await sync()
-  for (let each = 0; each < 3; each++) expect(replica.propose(each)).toBeDefined()
+  for (let value = 0; value < 3; value++) expect(replica.propose(value)).toBeDefined()
   expect(replica.propose(3)).toBeUndefined()
-  expect(replica.proposeRefusal()).toBe('busy')
+  expect(replica.proposalRejection()).toBe('busy')
   await sync()
-  expect(replica.proposeRefusal()).toBeUndefined()
+  expect(replica.proposalRejection()).toBeUndefined()
 })
 
 test('rejects proposals above maxUncommittedBytes as busy', async () => {
-  const { replica, sync } = lone(['n0'], { maxUncommittedBytes: 64, maxAppendBytes: 32, maxInflightBytes: 64 })
+  const { replica, sync } = createReplica(['n0'], { maxUncommittedBytes: 64, maxAppendBytes: 32, maxInflightBytes: 64 })
   replica.start()
   await sync()
   replica.propose(1)
   replica.propose(2)
-  expect(replica.proposeRefusal()).toBe('busy')
+  expect(replica.proposalRejection()).toBe('busy')
 })
 
 test('a follower rejects proposals, reads and leadership transfers', async () => {
-  const { replica } = lone(['n0', 'n1', 'n2'])
+  const { replica } = createReplica(['n0', 'n1', 'n2'])
   replica.start()
-  expect(replica.proposeRefusal()).toBe('notLeader')
+  expect(replica.proposalRejection()).toBe('notLeader')
   expect(replica.propose(1)).toBeUndefined()
   expect(await codeOf(replica.readIndex())).toBe('RAFT_NOT_LEADER')
   expect(await codeOf(replica.transferLeadership('n1'))).toBe('RAFT_NOT_LEADER')
 })
 
 test('rejects a leadership transfer to itself or to a non-member', async () => {
-  const { replica, sync } = lone()
+  const { replica, sync } = createReplica()
   replica.start()
   await sync()
   expect(await codeOf(replica.transferLeadership('n0'))).toBe('RAFT_BAD_TARGET')
@@ -150,7 +154,7 @@ test('rejects a leadership transfer to itself or to a non-member', async () => {
 })
 
 test('rejects reads above maxReadWaiters, and pending reads on stop', async () => {
-  const { replica, sync } = lone(['n0'], { maxReadWaiters: 2 })
+  const { replica, sync } = createReplica(['n0'], { maxReadWaiters: 2 })
   replica.start()
   await sync()
   const waiting = [codeOf(replica.readIndex()), codeOf(replica.readIndex())]
@@ -161,7 +165,7 @@ test('rejects reads above maxReadWaiters, and pending reads on stop', async () =
 })
 
 test('flush processes proposals without waiting for the end of the turn', async () => {
-  const { replica, events, sync } = lone()
+  const { replica, events, sync } = createReplica()
   replica.start()
   await sync()
   replica.propose(1)
@@ -172,19 +176,19 @@ test('flush processes proposals without waiting for the end of the turn', async 
 })
 
 test('a leader with a full disk and no successor is read-only until space is freed', async () => {
-  const { replica, clock, sync } = lone()
+  const { replica, clock, sync } = createReplica()
   replica.start()
   await sync()
-  replica.setFitness({ diskFull: true })
+  replica.setHealth({ diskFull: true })
   clock.advance(5000)
   await sync()
-  expect([replica.status().role, replica.proposeRefusal()]).toEqual(['leader', 'diskFull'])
-  replica.setFitness({ diskFull: false })
-  expect(replica.proposeRefusal()).toBeUndefined()
+  expect([replica.status().role, replica.proposalRejection()]).toEqual(['leader', 'diskFull'])
+  replica.setHealth({ diskFull: false })
+  expect(replica.proposalRejection()).toBeUndefined()
 })
 
 test('stop waits for in-flight disk operations', async () => {
-  const { replica, sync } = lone()
+  const { replica, sync } = createReplica()
   replica.start()
   await sync()
   replica.propose(1)
@@ -209,7 +213,7 @@ test('derives the longest tick interval that the timeouts allow', () => {
     [{ heartbeatMs: 10, electionTimeoutMinMs: 20, electionTimeoutMaxMs: 21 }, 0.5, 10],
   ] as const) {
     const all = { ...times, ...change }
-    expect(raftConfig({ ...all, ...watchTimes(all) })).toMatchObject({ tickMs, stallMs })
+    expect(raftConfig({ ...all, ...deriveTickTimes(all) })).toMatchObject({ tickMs, stallMs })
   }
 })
 

@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest'
-import { targetOf, type MemberChange } from '../../../src/raft/membership/member-change.ts'
+import { targetMembership, type MemberChange } from '../../../src/raft/membership/member-change.ts'
 import { enterJoint, leaveJoint } from '../../../src/raft/membership/memberships.ts'
-import { OneCore } from '../one-core.ts'
+import { CoreHarness } from '../core-harness.ts'
 
 test('rejects a change that depends on a voter until that voter has reported its match index', () => {
-  const node = new OneCore({ log: [1] })
+  const node = new CoreHarness({ log: [1] })
   node.elect()
   node.ack('b', 2)
   expect(node.core.node.commit).toBe(2)
@@ -16,7 +16,7 @@ test('rejects a change that depends on a voter until that voter has reported its
 
 test.each(['b', 'c'])('rejects replacing c by %s, which is already a voter', (by) => {
   const before = { voters: ['a', 'b', 'c'], outgoing: [], learners: ['d'] }
-  expect(() => targetOf(before, { kind: 'replace', id: 'c', by })).toThrow(`${by} is already a voter`)
+  expect(() => targetMembership(before, { kind: 'replace', id: 'c', by })).toThrow(`${by} is already a voter`)
 })
 
 test.each<MemberChange>([
@@ -24,9 +24,9 @@ test.each<MemberChange>([
   { kind: 'replace', id: 'c', by: 'd' },
 ])('a $kind request is idempotent during and after the change', (change) => {
   const before = { voters: ['a', 'b', 'c'], outgoing: [], learners: ['d'] }
-  const target = targetOf(before, change)
+  const target = targetMembership(before, change)
   expect(target?.voters).not.toContain('c')
-  const underWay = enterJoint(before, target ?? before)
-  expect(targetOf(underWay, change)).toBeUndefined()
-  expect(targetOf(leaveJoint(underWay), change)).toBeUndefined()
+  const joint = enterJoint(before, target ?? before)
+  expect(targetMembership(joint, change)).toBeUndefined()
+  expect(targetMembership(leaveJoint(joint), change)).toBeUndefined()
 })

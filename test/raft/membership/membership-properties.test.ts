@@ -1,18 +1,18 @@
 /** Checks membership changes against a model of plain sets. */
 import { fc, test } from '@fast-check/vitest'
 import { describe, expect } from 'vitest'
-import { changeRefusal } from '../../../src/raft/membership/member-rules.ts'
+import { validateChange } from '../../../src/raft/membership/change-validation.ts'
 import { enterJoint, leaveJoint, membersOf, Memberships } from '../../../src/raft/membership/memberships.ts'
 import { lastIds } from '../../../src/raft/membership/removed-ids.ts'
 import type { Membership, MembershipTarget } from '../../../src/raft/protocol/types.ts'
 
 const ids = ['a', 'b', 'c', 'n3', 'n4', 'n5']
-const everybodyIsWell = { isSettled: true, isHeard: () => true, isCaughtUp: () => true }
+const allHealthy = { isSettled: true, isActive: () => true, isCaughtUp: () => true }
 
 /** The target role of each node, and which nodes are active and caught up. */
 const step = fc.record({
   roles: fc.array(fc.constantFrom('voter', 'learner', 'none'), { minLength: ids.length, maxLength: ids.length }),
-  heard: fc.subarray(ids),
+  active: fc.subarray(ids),
   caughtUp: fc.subarray(ids),
 })
 
@@ -27,44 +27,44 @@ const majority = (of: Iterable<string>, has: (id: string) => boolean): boolean =
   return all.filter(has).length * 2 > all.length
 }
 
-function mayBegin(model: Model, voters: string[], learners: string[], heard: string[], caughtUp: string[]): boolean {
+function isAllowed(model: Model, voters: string[], learners: string[], active: string[], caughtUp: string[]): boolean {
   if ([...voters, ...learners].some((id) => model.removed.has(id))) return false
   for (const id of voters) {
     if (model.voters.has(id)) continue
-    if (!model.learners.has(id) || !heard.includes(id) || !caughtUp.includes(id)) return false
+    if (!model.learners.has(id) || !active.includes(id) || !caughtUp.includes(id)) return false
   }
-  const isHeard = (id: string): boolean => heard.includes(id)
-  return voters.length > 0 && majority(voters, isHeard) && majority(model.voters, isHeard)
+  const isActive = (id: string): boolean => active.includes(id)
+  return voters.length > 0 && majority(voters, isActive) && majority(model.voters, isActive)
 }
 
 /** Validates a change to `learners` for a master with two slaves and the given removed ids. */
-function refusal(left: readonly string[], learners: readonly string[]): string | undefined {
-  const membership = { voters: ['n0'], outgoing: [], learners: ['n2000', 'n3000'], removed: left }
-  return changeRefusal({ ...everybodyIsWell, membership }, { voters: ['n0'], learners })
+function rejection(removedIds: readonly string[], learners: readonly string[]): string | undefined {
+  const membership = { voters: ['n0'], outgoing: [], learners: ['n2000', 'n3000'], removed: removedIds }
+  return validateChange({ ...allHealthy, membership }, { voters: ['n0'], learners })
 }
 
 describe('membership changes', () => {
   test('replace ephemeral slaves thousands of times and never readmit a removed id', () => {
     let membership: Membership = { voters: ['n0'], outgoing: [], learners: ['n1', 'n2', 'n3'] }
-    const refusalOf = (learners: readonly string[]): string | undefined =>
-      changeRefusal({ ...everybodyIsWell, membership }, { voters: ['n0'], learners })
+    const rejectionOf = (learners: readonly string[]): string | undefined =>
+      validateChange({ ...allHealthy, membership }, { voters: ['n0'], learners })
     for (let next = 4; next <= 3_000; next++) {
       const learners = [...membership.learners.slice(1), `n${next}`]
-      expect(refusalOf(learners)).toBeUndefined()
+      expect(rejectionOf(learners)).toBeUndefined()
       membership = leaveJoint(enterJoint(membership, { voters: ['n0'], learners }))
     }
     expect(membership.removed).toEqual([[1, 2_997]])
-    for (const gone of ['n1', 'n777', 'n2997']) expect(refusalOf([gone])).toBe('RAFT_ID_USED')
+    for (const removedId of ['n1', 'n777', 'n2997']) expect(rejectionOf([removedId])).toBe('RAFT_ID_USED')
   })
 
   test('reject a removal that exceeds the range limit, but still allow other changes', () => {
     const removed = Array.from({ length: 199 }, (_, at) => `n${2 * at + 2}`)
-    expect(refusal(removed, ['n2000'])).toBeUndefined()
-    expect(refusal(removed, [])).toBe('RAFT_TOO_MANY_MEMBERS')
+    expect(rejection(removed, ['n2000'])).toBeUndefined()
+    expect(rejection(removed, [])).toBe('RAFT_TOO_MANY_MEMBERS')
     const all = [...removed, 'n1000']
-    expect(refusal(all, ['n2000'])).toBe('RAFT_TOO_MANY_MEMBERS')
-    expect(refusal(all, ['n2000', 'n3000'])).toBeUndefined()
-    expect(refusal(all, ['n2000', 'n3000', 'n3001'])).toBeUndefined()
+    expect(rejection(all, ['n2000'])).toBe('RAFT_TOO_MANY_MEMBERS')
+    expect(rejection(all, ['n2000', 'n3000'])).toBeUndefined()
+    expect(rejection(all, ['n2000', 'n3000', 'n3001'])).toBeUndefined()
   })
 
   test.prop([fc.array(step, { maxLength: 12 })], { numRuns: 500 })(
@@ -72,7 +72,7 @@ describe('membership changes', () => {
     (steps) => {
       const model: Model = { voters: new Set(['a', 'b', 'c']), learners: new Set(), removed: new Set() }
       let membership: Membership = { voters: ['a', 'b', 'c'], outgoing: [], learners: [], clusterId: 'x' }
-      for (const { roles, heard, caughtUp } of steps) {
+      for (const { roles, active, caughtUp } of steps) {
         const voters = ids.filter((_, at) => roles[at] === 'voter')
         const learners = ids.filter((_, at) => roles[at] === 'learner')
         const places = Object.fromEntries([...voters, ...learners].map((id) => [id, `${id}:1`]))
@@ -80,12 +80,12 @@ describe('membership changes', () => {
         const view = {
           membership,
           isSettled: true,
-          isHeard: (id: string) => heard.includes(id),
+          isActive: (id: string) => active.includes(id),
           isCaughtUp: (id: string) => caughtUp.includes(id),
         }
-        const begins = changeRefusal(view, target) === undefined
-        expect(begins).toBe(mayBegin(model, voters, learners, heard, caughtUp))
-        if (!begins) continue
+        const allowed = validateChange(view, target) === undefined
+        expect(allowed).toBe(isAllowed(model, voters, learners, active, caughtUp))
+        if (!allowed) continue
         const joint = enterJoint(membership, target)
         // The joint configuration needs both majorities and gives learners no vote.
         expect(new Set(joint.voters)).toEqual(new Set(voters))
@@ -115,7 +115,7 @@ describe('membership changes', () => {
       for (const index of indexes) memberships.append({ index, membership: memberships.current })
       const seen: number[] = []
       for (let first = 1; first <= 60; ) {
-        const last = memberships.reach(first, 60, count)
+        const last = memberships.limitRange(first, 60, count)
         const part = memberships.within(first, last)
         expect(last).toBeGreaterThanOrEqual(first)
         expect(part.length).toBeLessThanOrEqual(count)

@@ -11,14 +11,14 @@ const id = fc.oneof(
 
 test.prop([fc.array(fc.array(id, { maxLength: 5 }), { maxLength: 10 }), id])(
   'behaves like a set regardless of how ranges are merged',
-  (some, one) => {
-    const model = new Set(some.flat())
-    const ids = some.reduce<RemovedIds>(withIds, [])
+  (batches, probe) => {
+    const model = new Set(batches.flat())
+    const ids = batches.reduce<RemovedIds>(withIds, [])
     expect(new Set(lastIds(ids, 100))).toEqual(model)
     expect(lastIds(ids, 100)).toHaveLength(model.size)
-    expect(hasId(ids, one)).toBe(model.has(one))
-    model.delete(one)
-    expect(new Set(lastIds(withoutId(ids, one), 100))).toEqual(model)
+    expect(hasId(ids, probe)).toBe(model.has(probe))
+    model.delete(probe)
+    expect(new Set(lastIds(withoutId(ids, probe), 100))).toEqual(model)
   },
 )
 

@@ -1,22 +1,22 @@
 /** Tests the flush rule through the leader: which entries must be fsynced before they commit. */
 import { describe, expect, test } from 'vitest'
-import { canSpareOne } from '../../../src/raft/replication/flush-rule.ts'
-import { OneCore, only } from '../one-core.ts'
+import { toleratesFailure } from '../../../src/raft/replication/flush-rule.ts'
+import { CoreHarness, ofType } from '../core-harness.ts'
 
 /** A leader of `a`, `b`, `c` in term 2, with its no-op entry committed and the given flush policy. */
-function leader(demand: 'durable' | 'written' | 'writtenWhileHealthy'): OneCore {
-  const node = new OneCore({ log: [1], hardState: { term: 1 } })
+function leader(policy: 'durable' | 'written' | 'writtenWhileHealthy'): CoreHarness {
+  const node = new CoreHarness({ log: [1], hardState: { term: 1 } })
   node.elect(['b', 'c'])
   node.ack('b', 2)
   node.ack('c', 2)
   expect(node.core.node.commit).toBe(2)
-  node.core.leading?.demand(demand)
+  node.core.leaderState?.setFlushPolicy(policy)
   return node
 }
 
 describe('the flush rule', () => {
   test('a new leader commits its first entry only once it is durable on a quorum, whatever the mode was', () => {
-    const node = new OneCore({ log: [1], hardState: { term: 1 } })
+    const node = new CoreHarness({ log: [1], hardState: { term: 1 } })
     node.elect()
     node.ack('b', 2, 1)
     expect(node.core.node.commit).toBe(0)
@@ -31,14 +31,14 @@ describe('the flush rule', () => {
     node.drain()
     node.ack('b', 3, 2)
     expect(node.core.node.commit).toBe(3)
-    expect(node.flushAsked.at(-1)).toBe(false)
+    expect(node.setDurableCalls.at(-1)).toBe(false)
   })
 
   test('a membership change must be durable on a quorum even under async flush', () => {
     const node = leader('written')
     node.isDurable = false
-    node.core.leading?.changeMembership({ voters: ['a', 'b', 'c'], learners: ['d'] })
-    expect(node.flushAsked.at(-1)).toBe(true)
+    node.core.leaderState?.changeMembership({ voters: ['a', 'b', 'c'], learners: ['d'] })
+    expect(node.setDurableCalls.at(-1)).toBe(true)
     node.drain()
     node.ack('b', 3, 2)
     expect(node.core.node.commit).toBe(2)
@@ -48,7 +48,7 @@ describe('the flush rule', () => {
     node.drain()
     for (const peer of ['b', 'c']) node.ack(peer, 4, 4)
     node.wait(20)
-    expect(node.flushAsked.at(-1)).toBe(false)
+    expect(node.setDurableCalls.at(-1)).toBe(false)
   })
 
   test('after a switch to sync flush, new entries commit only once all earlier ones are durable', () => {
@@ -58,7 +58,7 @@ describe('the flush rule', () => {
     node.drain()
     node.ack('b', 3, 2)
     expect(node.core.node.commit).toBe(3)
-    node.core.leading?.demand('durable')
+    node.core.leaderState?.setFlushPolicy('durable')
     node.propose() // 4: the mode change
     node.drain()
     node.ack('b', 4, 2)
@@ -77,7 +77,7 @@ describe('the flush rule', () => {
     node.isDurable = false
     node.propose() // 3
     node.drain()
-    node.core.leading?.demand('durable')
+    node.core.leaderState?.setFlushPolicy('durable')
     node.propose() // 4
     node.drain()
     node.ack('b', 4, 2)
@@ -86,21 +86,21 @@ describe('the flush rule', () => {
 
   test('appends and heartbeats carry the flush requirement to followers', () => {
     const node = leader('written')
-    expect(only(node.wait(120), 'heartbeat').map(({ durable }) => durable)).toEqual([false, false])
-    node.core.leading?.demand('durable')
-    expect(only(node.wait(120), 'heartbeat').map(({ durable }) => durable)).toEqual([true, true])
-    const follower = new OneCore({ id: 'b', log: [1] })
+    expect(ofType(node.wait(120), 'heartbeat').map(({ durable }) => durable)).toEqual([false, false])
+    node.core.leaderState?.setFlushPolicy('durable')
+    expect(ofType(node.wait(120), 'heartbeat').map(({ durable }) => durable)).toEqual([true, true])
+    const follower = new CoreHarness({ id: 'b', log: [1] })
     follower.append('a', { term: 2, after: [1, 1], terms: [2], durable: false })
     follower.append('a', { term: 2, after: [2, 2], terms: [2] })
-    expect(follower.flushAsked).toEqual([false, true])
+    expect(follower.setDurableCalls).toEqual([false, true])
   })
 
   test('a reply reports only fsynced entries as durable', () => {
-    const follower = new OneCore({ id: 'b', log: [1] })
+    const follower = new CoreHarness({ id: 'b', log: [1] })
     follower.isDurable = false
     follower.append('a', { term: 2, after: [1, 1], terms: [2, 2], durable: false })
-    const [beat] = only(
-      follower.hear<'heartbeat'>('a', {
+    const [reply] = ofType(
+      follower.receive<'heartbeat'>('a', {
         type: 'heartbeat',
         term: 2,
         session: 1,
@@ -111,11 +111,11 @@ describe('the flush rule', () => {
       }),
       'heartbeatReply',
     )
-    expect(beat).toMatchObject({ match: 3, durable: 1 })
+    expect(reply).toMatchObject({ match: 3, durable: 1 })
   })
 
   test('truncation lowers the durable index', () => {
-    const follower = new OneCore({ id: 'b', log: [1, 1, 1] })
+    const follower = new CoreHarness({ id: 'b', log: [1, 1, 1] })
     expect(follower.core.node.durable).toBe(3)
     follower.isDurable = false
     follower.append('a', { term: 2, after: [1, 1], terms: [2, 2], durable: false })
@@ -136,7 +136,7 @@ describe('async flush while a peer is down', () => {
     expect(node.core.node.commit).toBe(3)
 
     node.core.peerLost('c')
-    expect(node.core.leading?.isFlushing).toBe(true)
+    expect(node.core.leaderState?.requiresFsync).toBe(true)
     node.propose() // 4
     node.drain()
     node.ack('b', 4, 2)
@@ -151,19 +151,19 @@ describe('async flush while a peer is down', () => {
 
     node.ack('c', 5, 3)
     node.wait(20)
-    expect(node.core.leading?.isFlushing).toBe(false)
+    expect(node.core.leaderState?.requiresFsync).toBe(false)
   })
 
   test('treats a peer as down after an election timeout without contact', () => {
     const node = leader('writtenWhileHealthy')
     node.wait(20)
-    expect(node.core.leading?.isFlushing).toBe(false)
+    expect(node.core.leaderState?.requiresFsync).toBe(false)
     for (let ms = 0; ms < 600; ms += 100) {
       node.wait(100)
       node.ack('b', 2)
     }
     node.wait(20)
-    expect(node.core.leading?.isFlushing).toBe(true)
+    expect(node.core.leaderState?.requiresFsync).toBe(true)
   })
 
   test.each([
@@ -172,8 +172,8 @@ describe('async flush while a peer is down', () => {
     [3, 2, false],
     [5, 4, true],
     [5, 3, false],
-  ])('%i voters with %i up tolerate another failure: %s', (count, up, can) => {
+  ])('%i voters with %i up tolerate another failure: %s', (count, up, expected) => {
     const voters = Array.from({ length: count }, (_, at) => `n${at}`)
-    expect(canSpareOne({ voters, outgoing: [], learners: [] }, (id) => voters.indexOf(id) < up)).toBe(can)
+    expect(toleratesFailure({ voters, outgoing: [], learners: [] }, (id) => voters.indexOf(id) < up)).toBe(expected)
   })
 })

@@ -7,7 +7,7 @@ import { draftOf, openNode } from './log-support.ts'
 
 function frame(index: number): Buffer {
   const bytes = Buffer.allocUnsafeSlow(FRAME_HEADER_BYTES)
-  const place = {
+  const placement = {
     index,
     term: 1,
     offset: (index - 1) * FRAME_HEADER_BYTES,
@@ -15,19 +15,19 @@ function frame(index: number): Buffer {
     previousCrc: 0,
     endsSegment: false,
   }
-  writePlainEntry(FrameKind.empty, undefined, bytes, 0, place)
+  writePlainEntry(FrameKind.empty, undefined, bytes, 0, placement)
   return bytes
 }
 
 test('frames evicted from the tail cache can be garbage-collected immediately', async () => {
   const cache = new TailCache(FRAME_HEADER_BYTES * 20)
-  const held: WeakRef<Buffer>[] = []
+  const references: WeakRef<Buffer>[] = []
   for (let index = 1; index <= 100; index++) {
-    held.push(new WeakRef(cache.push(FRAME_HEADER_BYTES, (bytes) => bytes.set(frame(index)))))
+    references.push(new WeakRef(cache.push(FRAME_HEADER_BYTES, (bytes) => bytes.set(frame(index)))))
     cache.evict(index * FRAME_HEADER_BYTES)
   }
   await collectGarbage()
-  expect(held.filter((reference) => reference.deref() !== undefined)).toHaveLength(cache.frameCount)
+  expect(references.filter((reference) => reference.deref() !== undefined)).toHaveLength(cache.frameCount)
 })
 
 test('cached chunks of deleted segments can be garbage-collected immediately', async () => {

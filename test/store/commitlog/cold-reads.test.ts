@@ -1,7 +1,7 @@
 /** Changes to the log while a disk read is in flight. */
 import { expect, test } from 'vitest'
 import { present } from '../../../src/lib/assert.ts'
-import { Loan } from '../../../src/lib/buffer-pool.ts'
+import { Lease } from '../../../src/lib/buffer-pool.ts'
 import { deferred } from '../../../src/lib/deferred.ts'
 import { frameTerm } from '../../../src/message/entry-frame.ts'
 import type { CommitLog } from '../../../src/store/commitlog/commit-log.ts'
@@ -13,7 +13,7 @@ import { closeNode, draftOf, openNode } from './log-support.ts'
 const FIRST_SEGMENT = 'data/commitlog/00000000000000000000'
 
 function append(log: CommitLog, count: number, term: number, bodyBytes?: number): void {
-  for (let left = count; left > 0; left--) {
+  for (let remaining = count; remaining > 0; remaining--) {
     const index = log.end.index + 1
     log.append({ index, term }, draftOf(index, bodyBytes))
   }
@@ -30,26 +30,26 @@ async function coldLog(options: Partial<CommitLogOptions> = {}, bodyBytes?: numb
 }
 
 /** Blocks the next `operation` on a matching file (by default a segment) until it is released. */
-function holdNext(disk: FaultyFileSystem, wanted: string, file = /\d{20}$/) {
-  const [asked, released] = [deferred<void>(), deferred<void>()]
+function blockNext(disk: FaultyFileSystem, blockedOperation: string, file = /\d{20}$/) {
+  const [started, released] = [deferred<void>(), deferred<void>()]
   disk.before = (operation, path) => {
-    if (operation !== wanted || !file.test(path)) return undefined
+    if (operation !== blockedOperation || !file.test(path)) return undefined
     disk.before = undefined
-    asked.resolve()
+    started.resolve()
     return released.promise
   }
-  return { asked: asked.promise, release: () => released.resolve() }
+  return { started: started.promise, release: () => released.resolve() }
 }
 
-async function entry(log: CommitLog, index: number, loan?: Loan): Promise<Buffer> {
-  return present((await log.read(index, index, 1, loan))?.bytes[0], 'an entry')
+async function entry(log: CommitLog, index: number, lease?: Lease): Promise<Buffer> {
+  return present((await log.read(index, index, 1, lease))?.bytes[0], 'an entry')
 }
 
 test('does not cache stale bytes read beyond a pending truncation', async () => {
   const { disk, log } = await coldLog()
-  const read = holdNext(disk, 'pread')
+  const read = blockNext(disk, 'pread')
   const reading = entry(log, 1)
-  await read.asked
+  await read.started
   log.truncateAfter(2)
   append(log, 1, 2)
   read.release()
@@ -61,11 +61,11 @@ test('does not cache stale bytes read beyond a pending truncation', async () => 
 
 test.each(['open', 'pread'])('returns undefined for an entry deleted while its reader waits for %s', async (step) => {
   const { disk, log } = await coldLog()
-  const held = holdNext(disk, step)
+  const blocked = blockNext(disk, step)
   const reading = log.read(1, 1, 1)
-  await held.asked
+  await blocked.started
   await log.dropBefore(log.end.offset / 2)
-  held.release()
+  blocked.release()
   expect(await reading).toBeUndefined()
 })
 
@@ -76,29 +76,29 @@ test('fails on an externally removed segment instead of treating it as deleted b
 })
 
 test('reports corruption once when two readers find it concurrently', async () => {
-  const { disk, log, rot } = await coldLog()
+  const { disk, log, corruptions } = await coldLog()
   disk.flip(FIRST_SEGMENT, 100, 1)
   const codes = await Promise.all([codeOf(() => entry(log, 1)), codeOf(() => entry(log, 1))])
   expect(codes).toEqual(['STORE_CORRUPT', 'STORE_CORRUPT'])
-  expect(rot).toMatchObject([{ first: 1, last: 1 }])
+  expect(corruptions).toMatchObject([{ first: 1, last: 1 }])
 })
 
 test('leases a frame that another reader cached while this one waited for the index', async () => {
   const { disk, log } = await coldLog({ segmentBytes: 500_000, readCacheBytes: 512 * 1024 }, 20_000)
-  const readAndGiveBack = async (first: number, last: number): Promise<void> => {
+  const readAndRelease = async (first: number, last: number): Promise<void> => {
     for (let index = first; index <= last; index++) {
-      const loan = new Loan()
-      await entry(log, index, loan)
-      loan.end()
+      const lease = new Lease()
+      await entry(log, index, lease)
+      lease.end()
     }
   }
-  const index = holdNext(disk, 'open', /\.index$/)
-  const reading = entry(log, 1, new Loan())
-  await index.asked
-  await readAndGiveBack(1, 1)
+  const index = blockNext(disk, 'open', /\.index$/)
+  const reading = entry(log, 1, new Lease())
+  await index.started
+  await readAndRelease(1, 1)
   index.release()
   const frame = await reading
   const copy = Buffer.from(frame)
-  await readAndGiveBack(2, 100)
+  await readAndRelease(2, 100)
   expect(frame.equals(copy)).toBe(true)
 })

@@ -12,7 +12,7 @@ import { readFile } from '../../../src/store/fs/file-system.ts'
 import { LOG_ORIGIN } from '../../../src/store/common/log-position.ts'
 import { codeOf } from '../../support/error-code.ts'
 import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
-import { type OpenedNode, closeNode, draftOf, framesAfter, openNode, pumped, readAll } from './log-support.ts'
+import { type OpenedNode, closeNode, draftOf, framesAfter, openNode, withClockRunning, readAll } from './log-support.ts'
 import { recordDrafts } from '../../message/drafts.ts'
 
 async function fill(node: OpenedNode, count: number, bodyBytes = 150): Promise<Buffer[]> {
@@ -28,7 +28,7 @@ async function turns(count = 50): Promise<void> {
   for (let i = 0; i < count; i++) await Promise.resolve()
 }
 
-const nothing = (): void => undefined
+const noop = (): void => undefined
 
 /** The log offset of a frame's first record. */
 function firstRecord(frame: Buffer = Buffer.alloc(0)): number {
@@ -47,7 +47,7 @@ function resize(disk: FaultyFileSystem, at: number, by: number): void {
   const content = disk.content(path)
   disk.put(path, by < 0 ? content.subarray(0, content.length + by) : Buffer.concat([content, Buffer.alloc(by)]))
 }
-function ruin(disk: FaultyFileSystem, path: string): void {
+function overwrite(disk: FaultyFileSystem, path: string): void {
   disk.put(path, Buffer.alloc(8192, 0x5a))
 }
 
@@ -85,10 +85,10 @@ describe('appending', () => {
     const frames = framesAfter({ ...LOG_ORIGIN, timestampMs: future }, 1, [draftOf(1)])
     node.log.appendFrames({ first: 1, last: 1, bytes: frames }, [{ term: 1, first: 1, last: 1 }])
     await closeNode(node)
-    const again = await openNode(disk)
-    again.log.appendEmpty({ index: 2, term: 2 })
-    const [, last] = await readAll(again.log)
-    expect(frameTimestampMs(last ?? Buffer.alloc(0), 0)).toBe(again.clock.nowMs())
+    const reopened = await openNode(disk)
+    reopened.log.appendEmpty({ index: 2, term: 2 })
+    const [, last] = await readAll(reopened.log)
+    expect(frameTimestampMs(last ?? Buffer.alloc(0), 0)).toBe(reopened.clock.nowMs())
   })
 
   test('gives followers identical bytes and segments regardless of their segment size', async () => {
@@ -138,9 +138,9 @@ describe('appending', () => {
       [good, [{ term: 1, first: 1, last: 3 }]],
       [good, []],
     ]
-    for (const [entries, announced] of cases) {
+    for (const [entries, announcedRuns] of cases) {
       const node = await openNode(new FaultyFileSystem())
-      expect(await codeOf(() => node.log.appendFrames(entries, announced))).toBe('RAFT_BAD_ENTRIES')
+      expect(await codeOf(() => node.log.appendFrames(entries, announcedRuns))).toBe('RAFT_BAD_ENTRIES')
       expect(node.log.end.index).toBe(0)
     }
   })
@@ -151,8 +151,8 @@ describe('reading', () => {
     const node = await openNode(new FaultyFileSystem(), { options: { tailCacheBytes: 1e6 } })
     const frames = await fill(node, 10)
     const length = frames[0]?.length ?? 0
-    const some = node.log.read(2, 9, length * 3 + 10)
-    expect(some).toMatchObject({ first: 2, last: 4 })
+    const entries = node.log.read(2, 9, length * 3 + 10)
+    expect(entries).toMatchObject({ first: 2, last: 4 })
     expect(node.log.read(2, 9, 1)).toMatchObject({ first: 2, last: 2 })
     expect(node.log.read(5, 10, 1e9)).toMatchObject({ first: 5, last: 10 })
     expect(node.log.read(0, 5, 1e9)).toBeUndefined()
@@ -204,10 +204,10 @@ describe('reading', () => {
   test('returns undefined for deleted or truncated records', async () => {
     const node = await openNode(new FaultyFileSystem())
     const frames = await fill(node, 60)
-    const places = [frames[0], frames[30], frames[59]].map((frame) => firstRecord(frame))
+    const offsets = [frames[0], frames[30], frames[59]].map((frame) => firstRecord(frame))
     await node.log.dropBefore(node.log.end.offset / 3)
     node.log.truncateAfter(50)
-    const found = await Promise.all(places.map((offset) => node.log.frameAt(offset)))
+    const found = await Promise.all(offsets.map((offset) => node.log.frameAt(offset)))
     expect(found.map((frame) => frame !== undefined)).toEqual([false, true, false])
   })
 
@@ -215,7 +215,7 @@ describe('reading', () => {
     const disk = new FaultyFileSystem()
     const node = await openNode(disk)
     await fill(node, 60)
-    let release = nothing
+    let release = noop
     disk.before = (operation) => (operation === 'pread' ? new Promise((resolve) => (release = resolve)) : undefined)
     const reading = node.log.read(20, 60, 1e6)
     await turns()
@@ -223,22 +223,22 @@ describe('reading', () => {
     disk.before = undefined
     release()
     expect(await reading).toBeUndefined()
-    expect(node.log.badRanges()).toEqual([])
+    expect(node.log.corruptRanges()).toEqual([])
   })
 
   test('still returns entries when a later part of the log is truncated during the disk read', async () => {
     const disk = new FaultyFileSystem()
     const node = await openNode(disk)
     const frames = await fill(node, 60)
-    const held: (() => void)[] = []
-    disk.before = (operation) => (operation === 'pread' ? new Promise((resolve) => held.push(resolve)) : undefined)
+    const blocked: (() => void)[] = []
+    disk.before = (operation) => (operation === 'pread' ? new Promise((resolve) => blocked.push(resolve)) : undefined)
     const entries = node.log.read(5, 5, 1)
     const found = node.log.frameAt(firstRecord(frames[35]))
     await turns()
-    expect(held).toHaveLength(2)
+    expect(blocked).toHaveLength(2)
     node.log.truncateAfter(50)
     disk.before = undefined
-    for (const release of held) release()
+    for (const release of blocked) release()
     expect(Buffer.concat((await entries)?.bytes ?? [])).toEqual(frames[4])
     expect(await found).toEqual(frames[35])
   })
@@ -258,9 +258,9 @@ describe('reading', () => {
     const node = await openNode(disk)
     await fill(node, 60)
     disk.fail('open', 'EMFILE', { path: /\d{20}$/, times: 2 })
-    expect(await pumped(node.clock, Promise.resolve(node.log.read(1, 1, 1)))).toMatchObject({ first: 1 })
+    expect(await withClockRunning(node.clock, Promise.resolve(node.log.read(1, 1, 1)))).toMatchObject({ first: 1 })
     disk.fail('open', 'EMFILE', { path: /\d{20}$/, times: 1e9 })
-    expect(await codeOf(() => pumped(node.clock, Promise.resolve(node.log.read(20, 20, 1))))).toBe('EMFILE')
+    expect(await codeOf(() => withClockRunning(node.clock, Promise.resolve(node.log.read(20, 20, 1))))).toBe('EMFILE')
     disk.heal()
     await fill(node, 2)
     expect(node.failures).toEqual([])
@@ -282,9 +282,9 @@ describe('truncation', () => {
       const kept = await readAll(log)
       expect(Buffer.concat(kept.slice(0, -1)).equals(Buffer.concat(frames.slice(0, index)))).toBe(true)
       await closeNode({ log, ...rest })
-      const again = await openNode(disk)
-      expect(Buffer.concat(await readAll(again.log)).equals(Buffer.concat(kept))).toBe(true)
-      expect(again.log.recovery.scannedBytes).toBe(0)
+      const reopened = await openNode(disk)
+      expect(Buffer.concat(await readAll(reopened.log)).equals(Buffer.concat(kept))).toBe(true)
+      expect(reopened.log.recovery.scannedBytes).toBe(0)
     }
   })
 })
@@ -311,7 +311,7 @@ describe('opening', () => {
     const frames = await fill(node, 100)
     await closeNode(node)
     const clean = await openNode(disk)
-    expect(clean.log.recovery).toMatchObject({ scannedBytes: 0, rewrittenBytes: 0, cutBytes: 0 })
+    expect(clean.log.recovery).toMatchObject({ scannedBytes: 0, rewrittenBytes: 0, truncatedBytes: 0 })
     expect(await readAll(clean.log)).toHaveLength(100)
     await fill(clean, 60)
     clean.clock.advance(500)
@@ -337,9 +337,9 @@ describe('opening', () => {
     disk.put('data/sync-mark', mark)
     disk.put(path, content)
     disk.remove('data/clean')
-    const again = await openNode(disk)
-    expect(again.log.end.index).toBe(10)
-    expect(await readAll(again.log)).toHaveLength(10)
+    const reopened = await openNode(disk)
+    expect(reopened.log.end.index).toBe(10)
+    expect(await readAll(reopened.log)).toHaveLength(10)
   })
 
   test('rebuilds missing index files', async () => {
@@ -348,10 +348,10 @@ describe('opening', () => {
     const frames = await fill(node, 60)
     await closeNode(node)
     for (const path of disk.paths()) if (path.endsWith('.index')) disk.remove(path)
-    const again = await openNode(disk)
-    expect(again.log.recovery.scannedBytes).toBeGreaterThan(0)
-    expect(Buffer.concat(await readAll(again.log)).equals(Buffer.concat(frames))).toBe(true)
-    await closeNode(again)
+    const reopened = await openNode(disk)
+    expect(reopened.log.recovery.scannedBytes).toBeGreaterThan(0)
+    expect(Buffer.concat(await readAll(reopened.log)).equals(Buffer.concat(frames))).toBe(true)
+    await closeNode(reopened)
     expect((await openNode(disk)).log.recovery.scannedBytes).toBe(0)
   })
 
@@ -387,26 +387,26 @@ describe('opening', () => {
     ['the log start is missing', (disk: FaultyFileSystem) => disk.remove('data/log-start'), 'STORE_FILE_MISSING'],
     [
       'both copies of the sync mark are corrupt',
-      (disk: FaultyFileSystem) => ruin(disk, 'data/sync-mark'),
+      (disk: FaultyFileSystem) => overwrite(disk, 'data/sync-mark'),
       'STORE_SLOTS_CORRUPT',
     ],
     [
       'both copies of the log start are corrupt',
-      (disk: FaultyFileSystem) => ruin(disk, 'data/log-start'),
+      (disk: FaultyFileSystem) => overwrite(disk, 'data/log-start'),
       'STORE_SLOTS_CORRUPT',
     ],
     [
       'both copies of the identity are corrupt',
-      (disk: FaultyFileSystem) => ruin(disk, 'data/identity'),
+      (disk: FaultyFileSystem) => overwrite(disk, 'data/identity'),
       'STORE_SLOTS_CORRUPT',
     ],
     ['the identity is missing', (disk: FaultyFileSystem) => disk.remove('data/identity'), 'STORE_IDENTITY_MISSING'],
-  ] as const)('rejects a directory in which %s', async (_what, harm, code) => {
+  ] as const)('rejects a directory in which %s', async (_what, corrupt, code) => {
     const disk = new FaultyFileSystem()
     const node = await openNode(disk)
     await fill(node, 60)
     await closeNode(node)
-    harm(disk)
+    corrupt(disk)
     // Nothing is deleted, so an operator can inspect it. Missing metadata files may have been recreated empty.
     const kept = (): string[] => disk.paths().filter((path) => !/^data\/(clean|sync-mark|log-start)$/.test(path))
     const before = kept()
@@ -418,9 +418,9 @@ describe('opening', () => {
     const disk = new FaultyFileSystem()
     await disk.mkdir('data')
     await disk.mkdir('data/commitlog')
-    const theirs = await disk.open('data/commitlog/00000000001073741824', 'create')
-    await theirs.writev([Buffer.from('messages')], 0)
-    await theirs.close()
+    const rocketMqSegment = await disk.open('data/commitlog/00000000001073741824', 'create')
+    await rocketMqSegment.writev([Buffer.from('messages')], 0)
+    await rocketMqSegment.close()
     expect(await codeOf(() => openNode(disk))).toBe('STORE_IDENTITY_MISSING')
     expect(await codeOf(() => openNode(disk))).toBe('STORE_IDENTITY_MISSING')
     expect((await readFile(disk, 'data/commitlog/00000000001073741824'))?.toString()).toBe('messages')
@@ -435,12 +435,12 @@ describe('opening', () => {
     node.log.appendFrames({ first: 1, last: 3, bytes: before }, [{ term: 1, first: 1, last: 3 }])
     await node.log.stable()
     node.log.truncateAfter(2)
-    const behind = framesAfter(node.log.end, 2, [draftOf(4), draftOf(5)])
+    const following = framesAfter(node.log.end, 2, [draftOf(4), draftOf(5)])
     disk.kill()
     const path = 'data/commitlog/00000000000000000000'
-    disk.put(path, Buffer.concat([...before, behind[1] ?? Buffer.alloc(0)]))
-    const again = await openNode(disk)
-    expect(again.log.end.index).toBe(3)
+    disk.put(path, Buffer.concat([...before, following[1] ?? Buffer.alloc(0)]))
+    const reopened = await openNode(disk)
+    expect(reopened.log.end.index).toBe(3)
   })
 })
 
@@ -459,9 +459,9 @@ describe('deleting old segments', () => {
     expect(disk.paths().filter((path) => /\d{20}$/.test(path))).toHaveLength(segments.length - 2)
     const state = node.log.state()
     await closeNode(node)
-    const again = await openNode(disk)
-    expect(again.log.state()).toEqual(state)
-    expect(again.log.read(1, 1, 1)).toBeUndefined()
+    const reopened = await openNode(disk)
+    expect(reopened.log.state()).toEqual(state)
+    expect(reopened.log.read(1, 1, 1)).toBeUndefined()
   })
 
   test('never removes the active segment or unflushed data', async () => {

@@ -11,7 +11,7 @@ import { type OpenedNode, closeNode, draftOf, framesAfter, openNode, readAll } f
 const ENTRIES = 60
 
 /** A log with several segments and terms, fully durable and below the sync mark. */
-async function grown(stop: 'clean' | 'killed'): Promise<{ disk: FaultyFileSystem; frames: Buffer[] }> {
+async function populatedLog(stop: 'clean' | 'killed'): Promise<{ disk: FaultyFileSystem; frames: Buffer[] }> {
   const disk = new FaultyFileSystem()
   const node = await openNode(disk)
   for (let index = 1; index <= ENTRIES; index++) {
@@ -20,11 +20,11 @@ async function grown(stop: 'clean' | 'killed'): Promise<{ disk: FaultyFileSystem
     else node.log.append({ index, term }, draftOf(index, 100 + (index % 7) * 40, 1 + (index % 3)))
     if (index % 5 === 0) await node.log.stable()
   }
-  return { disk, frames: await stopped(node, disk, stop) }
+  return { disk, frames: await stopNode(node, disk, stop) }
 }
 
 /** Stops the node and returns the frames of its log. */
-async function stopped(
+async function stopNode(
   node: Awaited<ReturnType<typeof openNode>>,
   disk: FaultyFileSystem,
   stop: 'clean' | 'killed',
@@ -40,7 +40,7 @@ async function stopped(
 
 /** Checks that every read returns the written frame or `STORE_CORRUPT`. Returns the number of corrupt entries. */
 async function checkReads(log: CommitLog, frames: readonly Buffer[]): Promise<number> {
-  let damaged = 0
+  let affected = 0
   for (const frame of frames) {
     const index = frameIndex(frame, 0)
     const read = await outcome(async () => log.read(index, index, 1))
@@ -50,9 +50,9 @@ async function checkReads(log: CommitLog, frames: readonly Buffer[]): Promise<nu
     const at = await outcome(async () => log.frameAt(frameOffset(frame, 0) + frame.length - 1))
     expect(at.code).toBe(read.code)
     if (at.code === undefined) expect(at.value?.equals(frame), `frame of entry ${index}`).toBe(true)
-    else damaged++
+    else affected++
   }
-  return damaged
+  return affected
 }
 
 async function outcome<T>(work: () => Promise<T>): Promise<{ value?: T; code?: string }> {
@@ -64,23 +64,23 @@ async function outcome<T>(work: () => Promise<T>): Promise<{ value?: T; code?: s
 }
 
 async function repairAll(log: CommitLog, frames: readonly Buffer[]): Promise<void> {
-  for (let tries = 0; log.badRanges().length > 0 && tries < 100; tries++) {
-    const range = log.badRanges()[0]
+  for (let tries = 0; log.corruptRanges().length > 0 && tries < 100; tries++) {
+    const range = log.corruptRanges()[0]
     if (range === undefined) break
     // A peer may repair only part of a range at a time.
     const last = Math.min(range.last, range.first + 2)
     await log.repairEntries({ first: range.first, last, bytes: frames.slice(range.first - 1, last) })
   }
-  expect(log.badRanges()).toEqual([])
+  expect(log.corruptRanges()).toEqual([])
 }
 
 function flipSomewhere(random: Random, times: number): (disk: FaultyFileSystem) => void {
-  return (damaged) => {
-    const paths = damaged.paths().filter((path) => !path.endsWith('lock'))
+  return (affected) => {
+    const paths = affected.paths().filter((path) => !path.endsWith('lock'))
     for (let i = 0; i < times; i++) {
       const path = paths[random.integer(0, paths.length - 1)] ?? ''
-      const length = damaged.content(path).length
-      if (length > 0) damaged.flip(path, random.integer(0, length - 1), random.integer(0, 7))
+      const length = affected.content(path).length
+      if (length > 0) affected.flip(path, random.integer(0, length - 1), random.integer(0, 7))
     }
   }
 }
@@ -90,22 +90,22 @@ describe.each(['clean', 'killed'] as const)('after a %s stop', (stop) => {
   let frames: Buffer[]
 
   beforeAll(async () => {
-    ;({ disk, frames } = await grown(stop))
+    ;({ disk, frames } = await populatedLog(stop))
   })
 
-  async function openDamaged(
-    harm: (disk: FaultyFileSystem) => void,
+  async function openCorrupted(
+    inject: (disk: FaultyFileSystem) => void,
   ): Promise<{ node: OpenedNode; disk: FaultyFileSystem }> {
-    const damaged = disk.copy()
-    damaged.kill()
-    harm(damaged)
-    return { node: await openNode(damaged), disk: damaged }
+    const affected = disk.copy()
+    affected.kill()
+    inject(affected)
+    return { node: await openNode(affected), disk: affected }
   }
 
   test.each(Array.from({ length: 150 }, (_, i) => i))(
     'one flipped bit anywhere never yields wrong data or loses an entry (seed %i)',
     async (seed) => {
-      const { node, disk: damaged } = await openDamaged(flipSomewhere(seededRandom(seed), 1))
+      const { node, disk: affected } = await openCorrupted(flipSomewhere(seededRandom(seed), 1))
       expect(node.log.end.index).toBe(ENTRIES)
       expect(node.log.state().runs.map((run) => [run.term, run.first, run.last])).toEqual([
         [1, 1, 20],
@@ -121,8 +121,8 @@ describe.each(['clean', 'killed'] as const)('after a %s stop', (stop) => {
         false,
       )
       // The repair must survive a crash.
-      damaged.crash(seededRandom(1), 0)
-      const again = await openNode(damaged)
+      affected.crash(seededRandom(1), 0)
+      const again = await openNode(affected)
       expect(await checkReads(again.log, frames)).toBe(0)
     },
   )
@@ -131,7 +131,7 @@ describe.each(['clean', 'killed'] as const)('after a %s stop', (stop) => {
     'many flipped bits never yield wrong data, and a log that opens is complete (seed %i)',
     async (seed) => {
       const random = seededRandom(1000 + seed)
-      const opened = await outcome(() => openDamaged(flipSomewhere(random, random.integer(2, 30))))
+      const opened = await outcome(() => openCorrupted(flipSomewhere(random, random.integer(2, 30))))
       if (opened.value === undefined) {
         expect(opened.code).toMatch(/^STORE_/)
         return
@@ -146,11 +146,11 @@ describe.each(['clean', 'killed'] as const)('after a %s stop', (stop) => {
 
   test('detects zeroed, lost and misplaced blocks', async () => {
     const name = disk.paths().filter((path) => /\d{20}$/.test(path))[1] ?? ''
-    const { node } = await openDamaged((damaged) => {
-      const content = damaged.content(name)
+    const { node } = await openCorrupted((affected) => {
+      const content = affected.content(name)
       content.fill(0, 700, 1500)
       content.copy(content, 2000, 300, 900)
-      damaged.put(name, content)
+      affected.put(name, content)
     })
     const damaged = await checkReads(node.log, frames)
     expect(damaged).toBeGreaterThan(2)
@@ -159,24 +159,24 @@ describe.each(['clean', 'killed'] as const)('after a %s stop', (stop) => {
   })
 
   test('repairs an unreadable sector from a peer', async () => {
-    const { node, disk: damaged } = await openDamaged(() => undefined)
-    damaged.spoil('data/commitlog/00000000000000000000', frameOffset(frames[2] ?? Buffer.alloc(0), 0))
+    const { node, disk: affected } = await openCorrupted(() => undefined)
+    affected.spoil('data/commitlog/00000000000000000000', frameOffset(frames[2] ?? Buffer.alloc(0), 0))
     expect((await outcome(async () => node.log.read(3, 3, 1))).code).toBe('STORE_CORRUPT')
-    expect(node.rot).toHaveLength(1)
+    expect(node.corruptions).toHaveLength(1)
     await repairAll(node.log, frames)
     expect(await checkReads(node.log, frames)).toBe(0)
   })
 
   test('a recheck clears transient read errors and keeps real corruption', async () => {
-    const { node, disk: damaged } = await openDamaged((disk) =>
-      rot(disk, frameOffset(frames[50] ?? Buffer.alloc(0), 0)),
+    const { node, disk: affected } = await openCorrupted((disk) =>
+      flipBitAt(disk, frameOffset(frames[50] ?? Buffer.alloc(0), 0)),
     )
-    damaged.fail('pread', 'EIO', { path: /\/0{20}$/, times: Infinity })
+    affected.fail('pread', 'EIO', { path: /\/0{20}$/, times: Infinity })
     expect((await outcome(async () => node.log.read(3, 3, 1))).code).toBe('STORE_CORRUPT')
-    damaged.heal()
+    affected.heal()
     expect(await checkReads(node.log, frames)).toBeGreaterThan(1)
-    for (const range of node.log.badRanges()) await node.log.readAgain(range)
-    expect(node.log.badRanges()).toMatchObject([{ first: 51, last: 51 }])
+    for (const range of node.log.corruptRanges()) await node.log.recheck(range)
+    expect(node.log.corruptRanges()).toMatchObject([{ first: 51, last: 51 }])
     expect(await checkReads(node.log, frames)).toBe(1)
   })
 })
@@ -186,7 +186,7 @@ describe('an unreadable sector', () => {
   const PAGE_BYTES = 4096
 
   /** A log with a bad sector in its first segment, and the entries that overlap its page. */
-  async function spoiled(stop: 'clean' | 'killed'): Promise<{
+  async function logWithBadSector(stop: 'clean' | 'killed'): Promise<{
     readonly disk: FaultyFileSystem
     readonly frames: readonly Buffer[]
     readonly lost: readonly number[]
@@ -194,10 +194,10 @@ describe('an unreadable sector', () => {
     const disk = new FaultyFileSystem()
     const node = await openNode(disk, { options })
     for (let index = 1; index <= 250; index++) node.log.append({ index, term: 1 }, draftOf(index, 400))
-    const frames = await stopped(node, disk, stop)
-    const place = frameOffset(frames[99] ?? Buffer.alloc(0), 0)
-    disk.spoil('data/commitlog/00000000000000000000', place)
-    const page = place - (place % PAGE_BYTES)
+    const frames = await stopNode(node, disk, stop)
+    const position = frameOffset(frames[99] ?? Buffer.alloc(0), 0)
+    disk.spoil('data/commitlog/00000000000000000000', position)
+    const page = position - (position % PAGE_BYTES)
     const lost = frames.filter((frame) => {
       const offset = frameOffset(frame, 0)
       return offset < page + PAGE_BYTES && offset + frame.length > page
@@ -206,18 +206,18 @@ describe('an unreadable sector', () => {
   }
 
   test.each(['clean', 'killed'] as const)('affects only the entries in its page after a %s stop', async (stop) => {
-    const { disk, frames, lost } = await spoiled(stop)
+    const { disk, frames, lost } = await logWithBadSector(stop)
     // Without the index files, recovery has to scan the segment.
     if (stop === 'killed') for (const path of disk.paths()) if (path.endsWith('.index')) disk.remove(path)
     const { log } = await openNode(disk, { options })
     expect(await checkReads(log, frames)).toBe(lost.length)
-    expect(log.badRanges()).toMatchObject([{ first: lost[0], last: lost.at(-1) }])
+    expect(log.corruptRanges()).toMatchObject([{ first: lost[0], last: lost.at(-1) }])
     await repairAll(log, frames)
     expect(await checkReads(log, frames)).toBe(0)
   })
 
   test('in a segment index does not prevent startup', async () => {
-    const { disk, frames, lost } = await spoiled('clean')
+    const { disk, frames, lost } = await logWithBadSector('clean')
     for (const path of disk.paths()) if (path.endsWith('.index')) disk.spoil(path, 0)
     const { log } = await openNode(disk, { options })
     expect(await checkReads(log, frames)).toBe(lost.length)
@@ -238,20 +238,20 @@ test('a corrupt range next to the tail cache excludes frames evicted during the 
   await grow(40)
   const lost = starts.findLastIndex((offset) => log.frameInMemory(offset) === undefined)
   const offset = starts[lost] ?? 0
-  rot(disk, offset)
+  flipBitAt(disk, offset)
   await log.frameAt(starts[lost - 1] ?? 0)
-  const [asked, given] = [deferred<void>(), deferred<void>()]
+  const [started, released] = [deferred<void>(), deferred<void>()]
   disk.before = (operation) => {
     if (operation !== 'pread') return undefined
-    asked.resolve()
-    return given.promise
+    started.resolve()
+    return released.promise
   }
   const reading = outcome(async () => log.frameAt(offset))
-  await asked.promise
+  await started.promise
   await grow(20)
-  given.resolve()
+  released.resolve()
   expect((await reading).code).toBe('STORE_CORRUPT')
-  expect(log.badRanges()).toMatchObject([{ first: lost + 1, last: lost + 1, end: starts[lost + 1] }])
+  expect(log.corruptRanges()).toMatchObject([{ first: lost + 1, last: lost + 1, end: starts[lost + 1] }])
   const codes = await Promise.all(
     starts.map(async (_, at) => (await outcome(async () => log.read(at + 1, at + 1, 1))).code),
   )
@@ -259,12 +259,12 @@ test('a corrupt range next to the tail cache excludes frames evicted during the 
 })
 
 async function damaged(): Promise<{ log: CommitLog; frames: Buffer[]; first: number; last: number }> {
-  const { disk, frames } = await grown('clean')
+  const { disk, frames } = await populatedLog('clean')
   const frame = frames[3] ?? Buffer.alloc(0)
   disk.flip('data/commitlog/00000000000000000000', frameOffset(frame, 0) + 60, 1)
   const { log } = await openNode(disk)
   await checkReads(log, frames)
-  const range = log.badRanges()[0]
+  const range = log.corruptRanges()[0]
   return { log, frames, first: range?.first ?? 0, last: range?.last ?? 0 }
 }
 
@@ -272,47 +272,47 @@ describe('a repair', () => {
   test('accepts only the exact corrupt entries', async () => {
     const { log, frames, first, last } = await damaged()
     expect([first, last]).toEqual([4, 4])
-    const refuse = async (at: number, bytes: Buffer): Promise<void> => {
+    const expectRejected = async (at: number, bytes: Buffer): Promise<void> => {
       const { code } = await outcome(() => log.repairEntries({ first: at, last: at, bytes: [bytes] }))
       expect(code).toBe('RAFT_BAD_ENTRIES')
     }
-    await refuse(3, frames[2] ?? Buffer.alloc(0))
-    await refuse(4, frames[4] ?? Buffer.alloc(0))
-    await refuse(4, Buffer.alloc(0))
+    await expectRejected(3, frames[2] ?? Buffer.alloc(0))
+    await expectRejected(4, frames[4] ?? Buffer.alloc(0))
+    await expectRejected(4, Buffer.alloc(0))
     const flipped = Buffer.from(frames[3] ?? [])
     flipped[70] = (flipped[70] ?? 0) ^ 1
-    await refuse(4, flipped)
+    await expectRejected(4, flipped)
     // A valid frame with the same index, length and offset, but not the one that the next frame chains to.
     const before = positionAfter(frames[2] ?? Buffer.alloc(0), 0)
     const [other] = framesAfter(before, 1, [draftOf(99, 100 + 4 * 40, 2)])
     expect(other?.length).toBe(frames[3]?.length)
-    await refuse(4, other ?? Buffer.alloc(0))
-    expect(log.badRanges()).toHaveLength(1)
+    await expectRejected(4, other ?? Buffer.alloc(0))
+    expect(log.corruptRanges()).toHaveLength(1)
     await log.repairEntries({ first: 4, last: 4, bytes: [frames[3] ?? Buffer.alloc(0)] })
-    expect(log.badRanges()).toHaveLength(0)
+    expect(log.corruptRanges()).toHaveLength(0)
     expect(await checkReads(log, frames)).toBe(0)
   })
 
   test('in progress does not overwrite entries appended after a truncation', async () => {
-    const { disk, frames } = await grown('clean')
-    const rotten = frames[3] ?? Buffer.alloc(0)
-    rot(disk, frameOffset(rotten, 0) + 60)
+    const { disk, frames } = await populatedLog('clean')
+    const target = frames[3] ?? Buffer.alloc(0)
+    flipBitAt(disk, frameOffset(target, 0) + 60)
     const { log } = await openNode(disk)
     await checkReads(log, frames)
-    const medium = deferred<void>()
+    const blockedWrite = deferred<void>()
     disk.before = (operation) => {
       if (operation !== 'writev') return undefined
       disk.before = undefined
-      return medium.promise
+      return blockedWrite.promise
     }
-    const repair = log.repairEntries({ first: 4, last: 4, bytes: [rotten] })
+    const repair = log.repairEntries({ first: 4, last: 4, bytes: [target] })
     await vi.waitUntil(() => disk.before === undefined, { interval: 1 })
     // A new leader overwrites the log from entry 3.
     log.truncateAfter(2)
     log.append({ index: 3, term: 9 }, draftOf(3, 1000))
     const stable = log.stable()
     for (let i = 0; i < 500; i++) await Promise.resolve()
-    medium.resolve()
+    blockedWrite.resolve()
     await Promise.all([repair, stable])
     const kept = await readAll(log)
     disk.kill()
@@ -323,20 +323,20 @@ describe('a repair', () => {
 
 describe('truncation in a corrupt segment', () => {
   test('uses the next frame to find the position when any earlier bit is flipped', async () => {
-    const { disk, frames } = await grown('clean')
+    const { disk, frames } = await populatedLog('clean')
     const random = seededRandom(11)
     for (let round = 0; round < 120; round++) {
-      const rotten = disk.copy()
+      const target = disk.copy()
       const index = random.integer(1, ENTRIES - 2)
       const kept = frames[index - 1] ?? Buffer.alloc(0)
-      const node = await openNode(rotten)
+      const node = await openNode(target)
       const end = frameOffset(kept, 0) + kept.length
-      const { base } = segmentOf(rotten, frameOffset(kept, 0))
-      rot(rotten, random.integer(base, end - 1))
+      const { base } = segmentOf(target, frameOffset(kept, 0))
+      flipBitAt(target, random.integer(base, end - 1))
       expect(node.log.truncateAfter(index)).toBe(true)
-      const { timestampMs, ...place } = node.log.end
+      const { timestampMs, ...position } = node.log.end
       const { timestampMs: written, ...wanted } = positionAfter(kept, 0)
-      expect(place).toEqual(wanted)
+      expect(position).toEqual(wanted)
       expect(timestampMs).toBeGreaterThanOrEqual(written)
       node.log.append({ index: index + 1, term: 9 }, draftOf(index + 1, 50))
       await node.log.stable()
@@ -347,23 +347,23 @@ describe('truncation in a corrupt segment', () => {
   })
 
   test('succeeds after repair from the leader when the next frame is corrupt too', async () => {
-    const { disk, frames } = await grown('clean')
+    const { disk, frames } = await populatedLog('clean')
     const random = seededRandom(12)
     for (let round = 0; round < 60; round++) {
-      const rotten = disk.copy()
-      const node = await openNode(rotten)
+      const target = disk.copy()
+      const node = await openNode(target)
       const index = random.integer(1, ENTRIES - 2)
       const kept = frames[index - 1] ?? Buffer.alloc(0)
       const leader = [...frames.slice(0, index), ...framesAfter(positionAfter(kept, 0), 9, [draftOf(index, 60)])]
       for (const frame of frames.slice(random.integer(0, index - 1), index + random.integer(1, 2))) {
-        rot(rotten, frameOffset(frame, 0) + random.integer(0, frame.length - 1))
+        flipBitAt(target, frameOffset(frame, 0) + random.integer(0, frame.length - 1))
       }
       // No repair is needed if the position is a segment boundary or is cached.
       for (let tries = 0; !node.log.truncateAfter(index); tries++) {
         expect(node.log.end.index).toBe(ENTRIES)
         expect(tries, `entry ${index}`).toBeLessThan(20)
-        await vi.waitUntil(() => node.log.badRanges().length > 0, { interval: 1 })
-        const range = node.log.badRanges()[0] ?? { first: 0, last: 0 }
+        await vi.waitUntil(() => node.log.corruptRanges().length > 0, { interval: 1 })
+        const range = node.log.corruptRanges()[0] ?? { first: 0, last: 0 }
         const last = Math.min(range.last, leader.length)
         await node.log.repairEntries({ first: range.first, last, bytes: leader.slice(range.first - 1, last) })
       }
@@ -379,10 +379,10 @@ describe('truncation in a corrupt segment', () => {
 })
 
 test('truncation uses a cached position when the frames on disk are corrupt', async () => {
-  const { disk, frames } = await grown('clean')
+  const { disk, frames } = await populatedLog('clean')
   const node = await openNode(disk)
   await node.log.read(2, 2, 1)
-  for (const frame of frames.slice(0, 8)) rot(disk, frameOffset(frame, 0) + 1)
+  for (const frame of frames.slice(0, 8)) flipBitAt(disk, frameOffset(frame, 0) + 1)
   expect(node.log.truncateAfter(2)).toBe(true)
   expect(node.log.end.offset).toBe(frameOffset(frames[2] ?? Buffer.alloc(0), 0))
 })
@@ -397,7 +397,7 @@ function segmentOf(disk: FaultyFileSystem, offset: number): { readonly path: str
 }
 
 /** Flips a bit of byte `offset` of the CommitLog. */
-function rot(disk: FaultyFileSystem, offset: number): void {
+function flipBitAt(disk: FaultyFileSystem, offset: number): void {
   const { path, base } = segmentOf(disk, offset)
   disk.flip(path, offset - base, 1)
 }

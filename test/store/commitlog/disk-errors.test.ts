@@ -12,7 +12,7 @@ function append(node: OpenedNode, count = 1, bodyBytes = 100): void {
   }
 }
 
-const nothing = (): void => undefined
+const noop = (): void => undefined
 
 async function turns(count = 60): Promise<void> {
   for (let i = 0; i < count; i++) await Promise.resolve()
@@ -102,17 +102,17 @@ describe('a full disk', () => {
   })
 
   test('is not retried once the node is stopping', async () => {
-    for (const isMetFirst of [true, false]) {
+    for (const isFullBeforeStop of [true, false]) {
       const disk = new FaultyFileSystem()
       const node = await openNode(disk)
       append(node, 2)
       await node.log.stable()
       disk.fail('writev', 'ENOSPC', { path: /\d{20}$/, times: 1e9 })
-      if (!isMetFirst) node.log.endWaits()
+      if (!isFullBeforeStop) node.log.abortRetries()
       append(node, 2)
       const stable = node.log.stable()
-      expect(await isDone(stable)).toBe(!isMetFirst)
-      node.log.endWaits()
+      expect(await isDone(stable)).toBe(!isFullBeforeStop)
+      node.log.abortRetries()
       expect(await codeOf(stable)).toBe('STORE_CLOSED')
       await node.log.abandon()
       disk.kill()
@@ -137,7 +137,7 @@ describe('a disk failure', () => {
     ['fdatasync', 'EIO', 'STORE_WRITE_FAILED'],
     ['writev', 'EIO', 'STORE_WRITE_FAILED'],
     ['writev', 'EROFS', 'STORE_WRITE_FAILED'],
-  ] as const)('in %s with %s fails the log permanently', async (operation, code, told) => {
+  ] as const)('in %s with %s fails the log permanently', async (operation, code, expectedCode) => {
     const disk = new FaultyFileSystem()
     const node = await openNode(disk)
     append(node, 3)
@@ -147,12 +147,12 @@ describe('a disk failure', () => {
     const first = node.log.stable()
     append(node, 1)
     const second = node.log.stable()
-    expect(await codeOf(first)).toBe(told)
-    expect(await codeOf(second)).toBe(told)
-    expect(await codeOf(node.log.stable())).toBe(told)
-    expect(node.failures.map(errorCode)).toEqual([told])
+    expect(await codeOf(first)).toBe(expectedCode)
+    expect(await codeOf(second)).toBe(expectedCode)
+    expect(await codeOf(node.log.stable())).toBe(expectedCode)
+    expect(node.failures.map(errorCode)).toEqual([expectedCode])
     expect(node.log.flushed.index).toBe(3)
-    expect(await codeOf(node.log.close())).toBe(told)
+    expect(await codeOf(node.log.close())).toBe(expectedCode)
     expect(disk.paths()).not.toContain('data/clean')
   })
 
@@ -180,9 +180,9 @@ describe('a disk failure', () => {
     await codeOf(node.log.stable())
     disk.kill()
     // The page cache holds five entries, marked clean; the disk has three.
-    const again = await openNode(disk)
-    expect(again.log.end.index).toBe(5)
-    expect(again.log.recovery.rewrittenBytes).toBeGreaterThan(0)
+    const reopened = await openNode(disk)
+    expect(reopened.log.end.index).toBe(5)
+    expect(reopened.log.recovery.rewrittenBytes).toBeGreaterThan(0)
     disk.crash(seededRandom(1), 0)
     expect((await openNode(disk)).log.end.index).toBe(5)
   })
@@ -207,15 +207,16 @@ describe('a disk failure', () => {
     const node = await openNode(disk, { options: { mode: 'async', maxUnflushedMs: 1000 } })
     append(node, 1)
     await node.log.stable()
-    const held: (() => void)[] = []
-    disk.before = (operation) => (operation === 'fdatasync' ? new Promise((resolve) => held.push(resolve)) : undefined)
+    const blocked: (() => void)[] = []
+    disk.before = (operation) =>
+      operation === 'fdatasync' ? new Promise((resolve) => blocked.push(resolve)) : undefined
     disk.fail('fdatasync', 'EIO', { path: /\d{20}$/ })
     node.clock.advance(afterMs)
     if (what.includes('change')) node.log.setFlushMode('sync')
     append(node, 1)
     const stable = codeOf(node.log.stable())
     await turns()
-    for (const release of held) release()
+    for (const release of blocked) release()
     expect(await stable).toBe('STORE_SYNC_FAILED')
     expect(node.failures).toHaveLength(1)
   })
@@ -226,7 +227,7 @@ describe('group commit', () => {
     const disk = new FaultyFileSystem()
     const node = await openNode(disk)
     let syncs = 0
-    let release = nothing
+    let release = noop
     disk.before = (operation, path) => {
       if (operation !== 'fdatasync' || !/\d{20}$/.test(path)) return undefined
       syncs++
@@ -312,12 +313,12 @@ describe('async flush', () => {
   test.each([
     ['bytes', { maxUnflushedBytes: 500, maxUnflushedMs: 1e9 }],
     ['time', { maxUnflushedBytes: 1e9, maxUnflushedMs: 1000 }],
-  ] as const)('waits for the fsync when the unflushed %s limit is reached', async (_what, bounds) => {
+  ] as const)('waits for the fsync when the unflushed %s limit is reached', async (_what, limits) => {
     const disk = new FaultyFileSystem()
-    const node = await openNode(disk, { options: { mode: 'async', segmentBytes: 1e6, ...bounds } })
-    const held: (() => void)[] = []
+    const node = await openNode(disk, { options: { mode: 'async', segmentBytes: 1e6, ...limits } })
+    const blocked: (() => void)[] = []
     disk.before = (operation, path) =>
-      operation === 'fdatasync' && /\d{20}$/.test(path) ? new Promise((resolve) => held.push(resolve)) : undefined
+      operation === 'fdatasync' && /\d{20}$/.test(path) ? new Promise((resolve) => blocked.push(resolve)) : undefined
     append(node, 1)
     expect(await isDone(node.log.stable())).toBe(true)
     node.clock.advance(600)
@@ -326,7 +327,7 @@ describe('async flush', () => {
     append(node, 3)
     const stable = node.log.stable()
     expect(await isDone(stable)).toBe(false)
-    while (!(await isDone(stable))) held.shift()?.()
+    while (!(await isDone(stable))) blocked.shift()?.()
     expect(node.log.flushed.index).toBeGreaterThan(0)
   })
 })

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
-import { closeNode, draftOf, openNode, pumped } from './log-support.ts'
+import { closeNode, draftOf, openNode, withClockRunning } from './log-support.ts'
 
 const lazy = { mode: 'async', maxUnflushedBytes: 1 << 20, maxUnflushedMs: 10_000 } as const
 
@@ -12,7 +12,7 @@ test('stable entries are not durable under async flush until the switch to sync 
   expect(node.log.durableIndex).toBe(0)
   node.log.setFlushMode('sync')
   // No further append is needed to trigger the fsync.
-  await pumped(node.clock, Promise.resolve(node.log.stable()))
+  await withClockRunning(node.clock, Promise.resolve(node.log.stable()))
   expect(node.log.durableIndex).toBe(1)
   await closeNode(node)
 })

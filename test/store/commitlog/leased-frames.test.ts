@@ -1,7 +1,7 @@
 /** Cached frames use pooled buffers (decision 21). A frame must not change while a reader holds a lease on it. */
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { present } from '../../../src/lib/assert.ts'
-import { Loan } from '../../../src/lib/buffer-pool.ts'
+import { Lease } from '../../../src/lib/buffer-pool.ts'
 import { deferred } from '../../../src/lib/deferred.ts'
 import type { CommitLog } from '../../../src/store/commitlog/commit-log.ts'
 import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
@@ -23,39 +23,39 @@ function append(log: CommitLog, term = 1): number {
   return index
 }
 
-async function goOn(log: CommitLog): Promise<void> {
+async function appendMany(log: CommitLog): Promise<void> {
   for (let n = 0; n < MANY; n++) {
     append(log)
     await log.stable()
   }
 }
 
-type Read = (log: CommitLog, loan?: Loan) => Promise<Buffer | undefined> | Buffer | undefined
+type Read = (log: CommitLog, lease?: Lease) => Promise<Buffer | undefined> | Buffer | undefined
 
-const ways: readonly (readonly [string, Read])[] = [
-  ['by index', async (log, loan) => (await log.read(1, 1, 1, loan))?.bytes[0]],
-  ['by offset, from memory if possible', (log, loan) => log.frameInMemory(0, loan) ?? log.frameAt(0, loan)],
-  ['with frameAt', (log, loan) => log.frameAt(0, loan)],
+const readMethods: readonly (readonly [string, Read])[] = [
+  ['by index', async (log, lease) => (await log.read(1, 1, 1, lease))?.bytes[0]],
+  ['by offset, from memory if possible', (log, lease) => log.frameInMemory(0, lease) ?? log.frameAt(0, lease)],
+  ['with frameAt', (log, lease) => log.frameAt(0, lease)],
 ]
 
-describe.for(ways)('a cached frame read %s', ([, read]) => {
-  test.for([undefined, new Loan()])('stays unchanged while the log grows, with lease %o', async (loan) => {
+describe.for(readMethods)('a cached frame read %s', ([, read]) => {
+  test.for([undefined, new Lease()])('stays unchanged while the log grows, with lease %o', async (lease) => {
     const log = await newLog()
     append(log)
-    const frame = present(await read(log, loan), 'a frame')
+    const frame = present(await read(log, lease), 'a frame')
     const copy = Buffer.from(frame)
-    await goOn(log)
+    await appendMany(log)
     expect(frame).toEqual(copy)
   })
 
   test('is recycled after its lease is released', async () => {
     const log = await newLog()
     append(log)
-    const loan = new Loan()
-    const frame = present(await read(log, loan), 'a frame')
+    const lease = new Lease()
+    const frame = present(await read(log, lease), 'a frame')
     const copy = Buffer.from(frame)
-    loan.end()
-    await goOn(log)
+    lease.end()
+    await appendMany(log)
     expect(frame).not.toEqual(copy)
   })
 })
@@ -71,41 +71,41 @@ async function longLog(): Promise<CommitLog> {
 /** Reads the whole log like a lagging consumer. */
 async function readThrough(log: CommitLog): Promise<void> {
   for (let index = 2; index <= log.end.index; index++) {
-    const loan = new Loan()
-    await log.read(index, index, 1, loan)
-    loan.end()
+    const lease = new Lease()
+    await log.read(index, index, 1, lease)
+    lease.end()
   }
 }
 
 /** Another reader that starts before the frame is read and is awaited afterward. */
-const others: readonly (readonly [string, (log: CommitLog, loan: Loan) => Promise<{ read?: unknown }>])[] = [
+const others: readonly (readonly [string, (log: CommitLog, lease: Lease) => Promise<{ read?: unknown }>])[] = [
   ['alone', () => Promise.resolve({})],
-  ['concurrently with another reader', (log, loan) => Promise.resolve({ read: log.frameAt(0, loan) })],
-  ['after another reader', async (log, loan) => ({ read: await log.frameAt(0, loan) })],
+  ['concurrently with another reader', (log, lease) => Promise.resolve({ read: log.frameAt(0, lease) })],
+  ['after another reader', async (log, lease) => ({ read: await log.frameAt(0, lease) })],
 ]
 
-describe.for(ways)('a cold frame read %s', ([, read]) => {
+describe.for(readMethods)('a cold frame read %s', ([, read]) => {
   describe.for(others)('%s', ([, other]) => {
-    async function isKept(loan: Loan | undefined, meanwhile: () => void = () => undefined): Promise<boolean> {
+    async function staysUnchanged(lease: Lease | undefined, meanwhile: () => void = () => undefined): Promise<boolean> {
       const log = await longLog()
-      const othersLoan = new Loan()
-      const others = await other(log, othersLoan)
-      const frame = present(await read(log, loan), 'a frame')
+      const otherLease = new Lease()
+      const others = await other(log, otherLease)
+      const frame = present(await read(log, lease), 'a frame')
       const copy = Buffer.from(frame)
       await others.read
-      othersLoan.end()
+      otherLease.end()
       meanwhile()
       await readThrough(log)
       return frame.equals(copy)
     }
 
     test('stays unchanged while leased, and indefinitely without a lease', async () => {
-      expect([await isKept(new Loan()), await isKept(undefined)]).toEqual([true, true])
+      expect([await staysUnchanged(new Lease()), await staysUnchanged(undefined)]).toEqual([true, true])
     })
 
     test('is recycled after its lease is released', async () => {
-      const loan = new Loan()
-      expect(await isKept(loan, () => loan.end())).toBe(false)
+      const lease = new Lease()
+      expect(await staysUnchanged(lease, () => lease.end())).toBe(false)
     })
   })
 })
@@ -116,11 +116,11 @@ test('concurrent readers get correct data when their chunks exceed the cache', a
   const readers = Array.from({ length: 40 }, async (_, reader) => {
     for (let at = 0; at < frames.length; at++) {
       const index = 1 + ((at + 5 * (reader >> 1)) % frames.length)
-      const loan = new Loan()
-      const { bytes } = present(await log.read(index, index, 1, loan), 'an entry')
-      if (reader % 3 === 0) await log.read(1, 1, 1, new Loan())
+      const lease = new Lease()
+      const { bytes } = present(await log.read(index, index, 1, lease), 'an entry')
+      if (reader % 3 === 0) await log.read(1, 1, 1, new Lease())
       expect(Buffer.concat(bytes).equals(present(frames[index - 1], 'its frame'))).toBe(true)
-      loan.end()
+      lease.end()
     }
   })
   await Promise.all(readers)
@@ -129,9 +129,9 @@ test('concurrent readers get correct data when their chunks exceed the cache', a
 test('a follower does not retain the buffer in which frames arrived', async () => {
   const log = await newLog()
   const frames = framesAfter(log.end, 1, [draftOf(1), draftOf(2)])
-  const came = Buffer.concat(frames)
-  log.appendFrames({ first: 1, last: 2, bytes: [came] }, [{ term: 1, first: 1, last: 2 }])
-  came.fill(0)
+  const received = Buffer.concat(frames)
+  log.appendFrames({ first: 1, last: 2, bytes: [received] }, [{ term: 1, first: 1, last: 2 }])
+  received.fill(0)
   await log.flush()
   expect(await readAll(log)).toEqual(frames)
 })
@@ -139,19 +139,19 @@ test('a follower does not retain the buffer in which frames arrived', async () =
 test('truncated frames are not recycled while their write is queued', async () => {
   const disk = new FaultyFileSystem()
   const log = await newLog(disk)
-  const lent = new Loan()
-  const cut = Array.from({ length: 40 }, () =>
-    present(log.frameInMemory((append(log), log.end.offset - 1), lent), 'it'),
+  const frameLease = new Lease()
+  const truncated = Array.from({ length: 40 }, () =>
+    present(log.frameInMemory((append(log), log.end.offset - 1), frameLease), 'it'),
   )
-  lent.end()
-  const asMade = Buffer.concat(cut)
+  frameLease.end()
+  const original = Buffer.concat(truncated)
   const slow = deferred<void>()
   disk.before = () => slow.promise
   const written = log.stable()
   log.truncateAfter(0)
   for (let n = 0; n < MANY; n++) append(log, 2)
-  const asWritten = Buffer.concat(cut)
+  const asWritten = Buffer.concat(truncated)
   slow.resolve()
   await written
-  expect(asWritten.equals(asMade)).toBe(true)
+  expect(asWritten.equals(original)).toBe(true)
 })

@@ -3,7 +3,7 @@ import { fc, test as property } from '@fast-check/vitest'
 import { seededRandom } from '../../../src/lib/prng.ts'
 import type { CommitLog } from '../../../src/store/commitlog/commit-log.ts'
 import { LOG_ORIGIN } from '../../../src/store/common/log-position.ts'
-import type { ResetTo } from '../../../src/store/commitlog/log-reset.ts'
+import type { SnapshotTarget } from '../../../src/store/commitlog/log-snapshot-installer.ts'
 import { present } from '../../../src/lib/assert.ts'
 import { DEFAULT_RETENTION_OPTIONS, RetentionClock, retentionOffset } from '../../../src/store/commitlog/retention.ts'
 import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
@@ -30,15 +30,15 @@ describe('the scrub', () => {
       await turns()
     }
     // The first pass is only half done.
-    expect(node.rot).toHaveLength(1)
+    expect(node.corruptions).toHaveLength(1)
     for (let i = 0; i < steps * 2; i++) {
       node.clock.advance(100)
       await turns()
     }
-    expect(node.rot).toHaveLength(1)
-    expect(node.log.badRanges()).toEqual(node.rot)
-    expect(node.rot[0]?.offset).toBeLessThanOrEqual(700)
-    expect(node.rot[0]?.end).toBeGreaterThan(700)
+    expect(node.corruptions).toHaveLength(1)
+    expect(node.log.corruptRanges()).toEqual(node.corruptions)
+    expect(node.corruptions[0]?.offset).toBeLessThanOrEqual(700)
+    expect(node.corruptions[0]?.end).toBeGreaterThan(700)
     await closeNode(node)
   })
 })
@@ -47,7 +47,7 @@ describe('retention', () => {
   const hourMs = 3_600_000
   const segments = [1, 2, 3, 4].map((i) => ({ endOffset: i * 100, lastTimestampMs: i * hourMs }))
   const options = { ...DEFAULT_RETENTION_OPTIONS, reservedMs: 10 * hourMs }
-  const all = { coveredOffset: 1e9, heldOffset: 1e9 }
+  const all = { coveredOffset: 1e9, replicatedOffset: 1e9 }
   const input = { segments, nowMs: 12.5 * hourMs, agedOffset: 0, hour: 4, diskUsedRatio: 0.5, ...all }
 
   test('deletes expired segments only at the configured hour', () => {
@@ -65,8 +65,8 @@ describe('retention', () => {
 
   test('deletes only expired segments on a full disk while a voter lacks the rest', () => {
     const full = { ...input, hour: 5, diskUsedRatio: 0.86 }
-    expect(retentionOffset({ ...full, heldOffset: 0 }, options)).toBe(200)
-    expect(retentionOffset({ ...full, heldOffset: 299 }, options)).toBe(200)
+    expect(retentionOffset({ ...full, replicatedOffset: 0 }, options)).toBe(200)
+    expect(retentionOffset({ ...full, replicatedOffset: 299 }, options)).toBe(200)
   })
 
   test('respects the checkpointed offset and the batch limit', () => {
@@ -94,16 +94,16 @@ describe('retention', () => {
 
   test('accepts a clock that has been ahead for a day, as after booting with an unset clock', () => {
     const clock = new RetentionClock({ wallMs: 0, monotonicMs: 0 })
-    const shown = Array.from({ length: 26 }, (_, hour) =>
+    const readings = Array.from({ length: 26 }, (_, hour) =>
       clock.nowMs({ wallMs: 1e12 + hour * hourMs, monotonicMs: hour * hourMs }),
     )
-    expect(shown.filter((nowMs) => nowMs < 1e12)).toHaveLength(24)
-    expect(shown.at(-1)).toBe(1e12 + 25 * hourMs)
+    expect(readings.filter((nowMs) => nowMs < 1e12)).toHaveLength(24)
+    expect(readings.at(-1)).toBe(1e12 + 25 * hourMs)
   })
 })
 
 test('retries deleting a segment whose unlink failed with ENOSPC', async () => {
-  const { disk } = await behind()
+  const { disk } = await laggingLog()
   const node = await openNode(disk)
   const { endOffset } = present(node.log.segments()[1], 'second segment')
   const files = (): readonly number[] =>
@@ -116,7 +116,7 @@ test('retries deleting a segment whose unlink failed with ENOSPC', async () => {
   expect(node.failures).toEqual([])
 })
 
-async function behind(): Promise<{ disk: FaultyFileSystem }> {
+async function laggingLog(): Promise<{ disk: FaultyFileSystem }> {
   const disk = new FaultyFileSystem()
   const node = await openNode(disk)
   for (let index = 1; index <= 40; index++) node.log.append({ index, term: 1 }, draftOf(index, 150))
@@ -125,7 +125,10 @@ async function behind(): Promise<{ disk: FaultyFileSystem }> {
 }
 
 /** A snapshot target at the start of the third segment, and the number of entries after it. */
-function within(log: CommitLog): { readonly to: Pick<ResetTo, 'start' | 'membership'>; readonly kept: number } {
+function snapshotWithin(log: CommitLog): {
+  readonly to: Pick<SnapshotTarget, 'start' | 'membership'>
+  readonly kept: number
+} {
   const { startOffset } = present(log.segments()[2], 'third segment')
   const { lastIndex } = present(log.segments()[1], 'second segment')
   const position = { offset: startOffset, index: lastIndex, term: 1, crc: 0, timestampMs: 0 }
@@ -137,11 +140,11 @@ describe('installing a snapshot', () => {
   const membership = { index: 450, bytes: Buffer.from('voters') }
 
   test('replaces the log with an empty one at the snapshot position', async () => {
-    const { disk } = await behind()
+    const { disk } = await laggingLog()
     const node = await openNode(disk)
     await readAll(node.log)
     let installed = 0
-    await node.log.reset({ start, membership, install: async () => void installed++ })
+    await node.log.snapshotInstaller({ start, membership, install: async () => void installed++ })
     expect(installed).toBe(1)
     expect(node.log.state()).toEqual({ start: { index: 500, term: 9 }, runs: [], memberships: [membership] })
     expect(node.log.read(1, 1, 1)).toBeUndefined()
@@ -155,19 +158,19 @@ describe('installing a snapshot', () => {
   })
 
   test('keeps matching later entries and drops earlier corrupt ones', async () => {
-    const { disk } = await behind()
+    const { disk } = await laggingLog()
     disk.flip('data/commitlog/00000000000000000000', 700, 2)
     const node = await openNode(disk)
-    const { to, kept } = within(node.log)
+    const { to, kept } = snapshotWithin(node.log)
     await expect(readAll(node.log)).rejects.toThrow()
-    expect(node.log.badRanges()).toHaveLength(1)
+    expect(node.log.corruptRanges()).toHaveLength(1)
     let installed = 0
-    await node.log.reset({ ...to, install: async () => void installed++ })
+    await node.log.snapshotInstaller({ ...to, install: async () => void installed++ })
     expect(installed).toBe(1)
-    expect(node.log.badRanges()).toEqual([])
+    expect(node.log.corruptRanges()).toEqual([])
     expect(node.log.start).toMatchObject({ index: to.start.index, offset: to.start.offset })
     expect(await readAll(node.log)).toHaveLength(kept)
-    const again = node.log.reset({ ...to, start: LOG_ORIGIN, install: () => Promise.resolve() })
+    const again = node.log.snapshotInstaller({ ...to, start: LOG_ORIGIN, install: () => Promise.resolve() })
     await expect(again).rejects.toThrow('is older than the log start')
     await closeNode(node)
     const reopened = await openNode(disk)
@@ -177,16 +180,16 @@ describe('installing a snapshot', () => {
   test('keeps matching later entries across a crash at any step', async () => {
     const outcomes = new Set<string>()
     for (let at = 0; at < 30; at++) {
-      const { disk } = await behind()
+      const { disk } = await laggingLog()
       const node = await openNode(disk)
-      const { to, kept } = within(node.log)
+      const { to, kept } = snapshotWithin(node.log)
       let installed = false
       disk.crashAfter(at)
-      const reset = node.log.reset({ ...to, install: async () => void (installed = true) })
+      const reset = node.log.snapshotInstaller({ ...to, install: async () => void (installed = true) })
       await Promise.race([reset, disk.whenDown])
       disk.crash(seededRandom(at))
       let installedAgain = false
-      const again = await openNode(disk, { installReset: async () => void (installedAgain = true) })
+      const again = await openNode(disk, { installSnapshot: async () => void (installedAgain = true) })
       const isNew = again.log.start.index > 0
       outcomes.add(`${isNew} ${installedAgain}`)
       expect(isNew).toBe(installed || installedAgain)
@@ -198,16 +201,16 @@ describe('installing a snapshot', () => {
   test('leaves either the complete old log or the new one after a crash at any step', async () => {
     const outcomes = new Set<string>()
     for (let at = 0; at < 60; at++) {
-      const { disk } = await behind()
+      const { disk } = await laggingLog()
       const node = await openNode(disk)
       let installed = false
       disk.crashAfter(at)
-      const reset = node.log.reset({ start, membership, install: async () => void (installed = true) })
+      const reset = node.log.snapshotInstaller({ start, membership, install: async () => void (installed = true) })
       let isDone = false
       await Promise.race([reset.then(() => (isDone = true)), disk.whenDown])
       disk.crash(seededRandom(at))
       let installedAgain = false
-      const again = await openNode(disk, { installReset: async () => void (installedAgain = true) })
+      const again = await openNode(disk, { installSnapshot: async () => void (installedAgain = true) })
       const { index } = again.log.start
       outcomes.add(`${index} ${installedAgain}`)
       if (index === 0) {

@@ -9,9 +9,9 @@ import {
   writePlainEntry,
 } from '../../../src/message/entry-frame.ts'
 import type { RecordDraft } from '../../../src/message/record.ts'
-import type { BadRange } from '../../../src/store/segment/corrupt-ranges.ts'
+import type { CorruptRange } from '../../../src/store/segment/corrupt-ranges.ts'
 import type { CommitLog } from '../../../src/store/commitlog/commit-log.ts'
-import { DataFolder } from '../../../src/store/directory/data-directory.ts'
+import { DataDirectory } from '../../../src/store/directory/data-directory.ts'
 import { type LogPosition, positionAfter } from '../../../src/store/common/log-position.ts'
 import {
   type CommitLogHooks,
@@ -19,11 +19,11 @@ import {
   DEFAULT_COMMIT_LOG_OPTIONS,
   openCommitLog,
 } from '../../../src/store/recovery/open-log.ts'
-import type { TailDamage } from '../../../src/store/recovery/tail-damage.ts'
+import type { TailCorruption } from '../../../src/store/recovery/tail-corruption.ts'
 import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 
-const FOLDER = 'data'
+const DIRECTORY = 'data'
 
 /** Limits small enough to be reached within a few entries. */
 const SMALL: CommitLogOptions = {
@@ -37,20 +37,20 @@ const SMALL: CommitLogOptions = {
 }
 
 export interface OpenedNode {
-  readonly folder: DataFolder
+  readonly directory: DataDirectory
   readonly log: CommitLog
   readonly clock: ManualClock
   readonly diskFull: boolean[]
   readonly failures: Error[]
-  readonly rot: BadRange[]
+  readonly corruptions: CorruptRange[]
 }
 
 export interface OpenOptions {
   readonly clock?: ManualClock
   readonly options?: Partial<CommitLogOptions>
-  readonly installReset?: () => Promise<void>
-  readonly onDamagedTail?: (damage: TailDamage) => Promise<void>
-  readonly beforeCut?: CommitLogHooks['beforeCut']
+  readonly installSnapshot?: () => Promise<void>
+  readonly onCorruptTail?: (corruption: TailCorruption) => Promise<void>
+  readonly beforeTruncate?: CommitLogHooks['beforeTruncate']
   readonly nodeId?: string
 }
 
@@ -59,42 +59,42 @@ export async function openNode(disk: FaultyFileSystem, open: OpenOptions = {}): 
   const clock = open.clock ?? new ManualClock()
   // Each call simulates a new process.
   disk.locks.clear()
-  const folder = await pumped(
+  const directory = await withClockRunning(
     clock,
-    DataFolder.open({
+    DataDirectory.open({
       fileSystem: disk,
-      path: FOLDER,
+      path: DIRECTORY,
       owner: { nodeId: open.nodeId ?? 'n0', group: 'broker-a' },
     }),
     disk,
   )
   const diskFull: boolean[] = []
   const failures: Error[] = []
-  const rot: BadRange[] = []
+  const corruptions: CorruptRange[] = []
   try {
     const log = await openCommitLog({
-      folder,
+      directory,
       clock,
       options: { ...SMALL, ...open.options },
       hooks: {
         onDiskFull: (full) => diskFull.push(full),
         onFailed: (error) => failures.push(error),
-        onRot: (range) => rot.push(range),
-        onDamagedTail: open.onDamagedTail ?? (() => Promise.resolve()),
-        ...(open.beforeCut && { beforeCut: open.beforeCut }),
-        installReset: open.installReset ?? (() => Promise.resolve()),
+        onCorruption: (range) => corruptions.push(range),
+        onCorruptTail: open.onCorruptTail ?? (() => Promise.resolve()),
+        ...(open.beforeTruncate && { beforeTruncate: open.beforeTruncate }),
+        installSnapshot: open.installSnapshot ?? (() => Promise.resolve()),
       },
     })
-    if (folder.isNew) await folder.begun()
-    return { folder, log, clock, diskFull, failures, rot }
+    if (directory.isNew) await directory.markInitialized()
+    return { directory, log, clock, diskFull, failures, corruptions }
   } catch (error) {
-    await folder.close()
+    await directory.close()
     throw error
   }
 }
 
 /** Advances the clock until `work` settles or `disk` goes down. For operations that sleep between retries. */
-export async function pumped<T>(clock: ManualClock, work: Promise<T>, disk?: FaultyFileSystem): Promise<T> {
+export async function withClockRunning<T>(clock: ManualClock, work: Promise<T>, disk?: FaultyFileSystem): Promise<T> {
   const state = { isDone: false }
   const settle = (): void => {
     state.isDone = true
@@ -110,7 +110,7 @@ export async function pumped<T>(clock: ManualClock, work: Promise<T>, disk?: Fau
 
 export async function closeNode(node: OpenedNode): Promise<void> {
   await node.log.close()
-  await node.folder.close()
+  await node.directory.close()
 }
 
 const HOST = { ip: Buffer.from([127, 0, 0, 1]), port: 10911 }
@@ -155,7 +155,7 @@ export function framesAfter(
   for (const [at, draft] of drafts.entries()) {
     const length = Buffer.isBuffer(draft) ? FRAME_HEADER_BYTES + draft.length : entryLength(draft)
     const frame = Buffer.alloc(length)
-    const place = {
+    const placement = {
       index: position.index + 1,
       term,
       offset: position.offset,
@@ -163,8 +163,8 @@ export function framesAfter(
       previousCrc: position.crc,
       endsSegment: endsSegment(at),
     }
-    if (Buffer.isBuffer(draft)) writePlainEntry(FrameKind.membership, draft, frame, 0, place)
-    else writeEntry(draft, frame, 0, length, place)
+    if (Buffer.isBuffer(draft)) writePlainEntry(FrameKind.membership, draft, frame, 0, placement)
+    else writeEntry(draft, frame, 0, length, placement)
     frames.push(frame)
     position = positionAfter(frame, 0)
   }

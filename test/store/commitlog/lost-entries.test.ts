@@ -13,7 +13,7 @@ import { isLost, lostMessages, type LostMessage } from '../../../src/message/los
 import { recordOffset, recordQueueOffset, recordSize } from '../../../src/message/record.ts'
 import type { CommitLog } from '../../../src/store/commitlog/commit-log.ts'
 import { LOG_ORIGIN } from '../../../src/store/common/log-position.ts'
-import { framesOf } from '../../../src/store/segment/frame-parser.ts'
+import { parseFrames } from '../../../src/store/segment/frame-parser.ts'
 import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
 import { type OpenedNode, closeNode, draftOf, openNode, readAll } from './log-support.ts'
 
@@ -55,38 +55,38 @@ function messagesOf(lost: readonly Buffer[]): LostMessage[] {
   return found
 }
 
-const isRead = (log: CommitLog, index: number): Promise<boolean> =>
+const isReadable = (log: CommitLog, index: number): Promise<boolean> =>
   (async () => log.read(index, index, 1))().then(
     () => true,
     () => false,
   )
 
 /** Opens a node on which entries `first` to `last` are corrupt. */
-async function rotten(first: number, last: number): Promise<OpenedNode & { readonly disk: FaultyFileSystem }> {
-  const damaged = disk.copy()
+async function openCorrupted(first: number, last: number): Promise<OpenedNode & { readonly disk: FaultyFileSystem }> {
+  const corrupt = disk.copy()
   // Persist all pending writes first, or a later simulated power loss would overwrite the corruption.
-  damaged.crash(seededRandom(1), 1)
-  const segments = damaged.paths().filter((path) => /\/\d{20}$/.test(path))
+  corrupt.crash(seededRandom(1), 1)
+  const segments = corrupt.paths().filter((path) => /\/\d{20}$/.test(path))
   for (const frame of frames.slice(first - 1, last)) {
     const offset = frameOffset(frame, 0)
     const path = present(
-      segments.findLast((one) => Number(one.slice(-20)) <= offset),
+      segments.findLast((segment) => Number(segment.slice(-20)) <= offset),
       'a segment',
     )
-    damaged.flip(path, offset - Number(path.slice(-20)) + 20, 3)
+    corrupt.flip(path, offset - Number(path.slice(-20)) + 20, 3)
   }
-  const node = await openNode(damaged)
-  for (let index = first; index <= last; index++) expect(await isRead(node.log, index)).toBe(false)
-  return { ...node, disk: damaged }
+  const node = await openNode(corrupt)
+  for (let index = first; index <= last; index++) expect(await isReadable(node.log, index)).toBe(false)
+  return { ...node, disk: corrupt }
 }
 
 /** Marks each contiguous corrupt span as lost. */
-async function giveUp(log: CommitLog): Promise<boolean> {
-  for (let damaged = log.badRanges(); damaged.length > 0; damaged = log.badRanges()) {
-    const gap = damaged.findIndex((range, at) => at > 0 && range.offset !== damaged[at - 1]?.end)
-    const span = damaged.slice(0, gap < 0 ? damaged.length : gap)
+async function markAllLost(log: CommitLog): Promise<boolean> {
+  for (let corrupt = log.corruptRanges(); corrupt.length > 0; corrupt = log.corruptRanges()) {
+    const gap = corrupt.findIndex((range, at) => at > 0 && range.offset !== corrupt[at - 1]?.end)
+    const span = corrupt.slice(0, gap < 0 ? corrupt.length : gap)
     const lost = frames.slice((span[0]?.first ?? 0) - 1, span.at(-1)?.last)
-    if (!(await log.giveUp(span, messagesOf(lost)))) return false
+    if (!(await log.markLost(span, messagesOf(lost)))) return false
   }
   return true
 }
@@ -95,17 +95,17 @@ async function giveUp(log: CommitLog): Promise<boolean> {
 async function check(log: CommitLog, first: number, last: number): Promise<void> {
   const now = await readAll(log)
   for (const [at, frame] of now.entries()) {
-    const [before, isGone] = [present(frames[at], 'a frame'), at + 1 >= first && at + 1 <= last]
+    const [before, isPlaceholder] = [present(frames[at], 'a frame'), at + 1 >= first && at + 1 <= last]
     const place = [at + 1, frameOffset(before, 0), before.length]
     expect([frameIndex(frame, 0), frameOffset(frame, 0), frame.length]).toEqual(place)
-    if (isGone) expect([isLost(frame), lostMessages(frame)]).toEqual([true, messagesOf([before])])
+    if (isPlaceholder) expect([isLost(frame), lostMessages(frame)]).toEqual([true, messagesOf([before])])
     else expect(frame.equals(before), `entry ${at + 1}`).toBe(true)
     // This checksum identifies the log start if the segment is deleted later.
     if (endsSegment(before)) expect(frameCrc(frame, 0)).toBe(frameCrc(before, 0))
   }
   // The checksum chain is intact, so a follower would accept the log.
-  expect(framesOf({ first: 1, last: ENTRIES, bytes: now }, log.state().runs, LOG_ORIGIN)).toHaveLength(ENTRIES)
-  expect(log.badRanges()).toEqual([])
+  expect(parseFrames({ first: 1, last: ENTRIES, bytes: now }, log.state().runs, LOG_ORIGIN)).toHaveLength(ENTRIES)
+  expect(log.corruptRanges()).toEqual([])
 }
 
 const endsSegment = (frame: Buffer): boolean => (frame.readUInt8(12) & 0x80) !== 0
@@ -121,32 +121,32 @@ test.each([
   ['entries spanning several segments', () => [34, 55]],
 ])('replaces %s with placeholders and changes nothing else', async (_name, span) => {
   const [first = 0, last = 0] = span()
-  const node = await rotten(first, last)
+  const node = await openCorrupted(first, last)
   const { end } = node.log
-  expect(await giveUp(node.log)).toBe(true)
+  expect(await markAllLost(node.log)).toBe(true)
   await check(node.log, first, last)
   await closeNode(node)
   for (const path of node.disk.paths()) if (path.endsWith('.index')) await node.disk.unlink(path)
-  const again = await openNode(node.disk)
-  await check(again.log, first, last)
-  expect(again.log.end).toEqual(end)
-  await closeNode(again)
+  const reopened = await openNode(node.disk)
+  await check(reopened.log, first, last)
+  expect(reopened.log.end).toEqual(end)
+  await closeNode(reopened)
 })
 
 test('completes after a power loss while writing placeholders', async () => {
   let torn = 0
   for (let seed = 0; seed < 60; seed++) {
-    const { log, disk: damaged } = await rotten(34, 55)
-    damaged.crashAfter(seed % 10)
-    await Promise.race([giveUp(log), damaged.whenDown])
-    damaged.crash(seededRandom(seed))
-    const again = await openNode(damaged)
+    const { log, disk: corrupt } = await openCorrupted(34, 55)
+    corrupt.crashAfter(seed % 10)
+    await Promise.race([markAllLost(log), corrupt.whenDown])
+    corrupt.crash(seededRandom(seed))
+    const reopened = await openNode(corrupt)
     for (let index = 34; index <= 55; index++) {
-      if (await isRead(again.log, index)) torn++
+      if (await isReadable(reopened.log, index)) torn++
     }
-    expect(await giveUp(again.log)).toBe(true)
-    await check(again.log, 34, 55)
-    await closeNode(again)
+    expect(await markAllLost(reopened.log)).toBe(true)
+    await check(reopened.log, 34, 55)
+    await closeNode(reopened)
   }
   expect(torn).toBeGreaterThan(60)
   expect(torn).toBeLessThan(60 * 22)
@@ -156,15 +156,15 @@ test.each([
   ['a membership', MEMBERSHIP],
   ['a command', COMMAND],
 ])('does not replace %s, whose effect is unknown', async (_name, index) => {
-  const node = await rotten(index, index)
-  const before = node.log.badRanges()
-  expect(await giveUp(node.log)).toBe(false)
-  expect(node.log.badRanges()).toEqual(before)
+  const node = await openCorrupted(index, index)
+  const before = node.log.corruptRanges()
+  expect(await markAllLost(node.log)).toBe(false)
+  expect(node.log.corruptRanges()).toEqual(before)
   await closeNode(node)
 })
 
 test('does not replace an entry with a message from a deleted topic', async () => {
-  const node = await rotten(11, 11)
-  expect(await node.log.giveUp(node.log.badRanges(), messagesOf(frames.slice(10, 11)).slice(1))).toBe(false)
+  const node = await openCorrupted(11, 11)
+  expect(await node.log.markLost(node.log.corruptRanges(), messagesOf(frames.slice(10, 11)).slice(1))).toBe(false)
   await closeNode(node)
 })

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { type CommitTarget, watchedTarget } from '../../../src/store/commitlog/group-commit.ts'
+import { type CommitTarget, observedTarget } from '../../../src/store/commitlog/group-commit.ts'
 import { LOG_ORIGIN } from '../../../src/store/common/log-position.ts'
 
 /** A target whose operations complete immediately. */
@@ -11,15 +11,15 @@ const target: CommitTarget = {
   truncate: () => Promise.resolve(),
 }
 
-test.each<[string, (watched: CommitTarget) => Promise<void>]>([
-  ['a durable write', (watched) => watched.writeDurable([], 0)],
-  ['a sync', (watched) => watched.sync()],
-  ['a segment roll', (watched) => watched.roll(LOG_ORIGIN)],
-])('%s is reported to the observer, so that a hung disk can be detected', async (_what, wait) => {
-  const told: string[] = []
-  const watched = watchedTarget(target, { began: () => told.push('began'), ended: () => told.push('ended') })
-  const waited = wait(watched)
-  expect(told).toEqual(['began'])
-  await waited
-  expect(told).toEqual(['began', 'ended'])
+test.each<[string, (observed: CommitTarget) => Promise<void>]>([
+  ['a durable write', (observed) => observed.writeDurable([], 0)],
+  ['a sync', (observed) => observed.sync()],
+  ['a segment roll', (observed) => observed.roll(LOG_ORIGIN)],
+])('%s is reported to the observer, so that a hung disk can be detected', async (_what, operation) => {
+  const events: string[] = []
+  const observed = observedTarget(target, { began: () => events.push('began'), ended: () => events.push('ended') })
+  const pending = operation(observed)
+  expect(events).toEqual(['began'])
+  await pending
+  expect(events).toEqual(['began', 'ended'])
 })

@@ -10,7 +10,7 @@ const MAX_BYTES = 1_000
 const MAX_MS = 100
 
 /** A `GroupCommit` on a disk that writes immediately and completes fsyncs on demand. */
-class World {
+class Harness {
   readonly clock = new ManualClock()
   readonly commit: GroupCommit
   readonly failures: string[] = []
@@ -110,7 +110,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
 )
 
 /** A flush starts while a background fsync is in flight and another is due. */
-const FLUSH_MEETS_A_SYNC: Step[] = [
+const FLUSH_DURING_FSYNC: Step[] = [
   ['append', 1],
   ['wait', 50],
   ['append', 108],
@@ -118,7 +118,7 @@ const FLUSH_MEETS_A_SYNC: Step[] = [
 ]
 
 /** The async timer fires in sync mode, during the fsync started by the mode switch. */
-const SYNC_MODE_MEETS_THE_TIMER: Step[] = [
+const TIMER_IN_SYNC_MODE: Step[] = [
   ['append', 288],
   ['append', 33],
   ['append', 179],
@@ -129,27 +129,27 @@ const SYNC_MODE_MEETS_THE_TIMER: Step[] = [
 
 test.prop([fc.array(step, { maxLength: 60 })], {
   numRuns: 300,
-  examples: [[FLUSH_MEETS_A_SYNC], [SYNC_MODE_MEETS_THE_TIMER]],
+  examples: [[FLUSH_DURING_FSYNC], [TIMER_IN_SYNC_MODE]],
 })('stable data never exceeds the unflushed limits, for any disk speed and mode changes', async (steps) => {
-  const world = new World()
+  const harness = new Harness()
   for (const [kind, amount] of steps) {
-    if (kind === 'append') world.append(amount)
-    else if (kind === 'wait') world.clock.advance(amount)
-    else if (kind === 'sync') world.finishSync()
-    else world.setMode(kind === 'durable' ? 'sync' : 'async')
-    await world.settle()
+    if (kind === 'append') harness.append(amount)
+    else if (kind === 'wait') harness.clock.advance(amount)
+    else if (kind === 'sync') harness.finishSync()
+    else harness.setMode(kind === 'durable' ? 'sync' : 'async')
+    await harness.settle()
   }
-  expect(world.failures).toEqual([])
+  expect(harness.failures).toEqual([])
   // Once the disk recovers, everything becomes stable.
-  const last = world.commit.flush()
+  const last = harness.commit.flush()
   const state = { isDone: false }
   void last.then(() => (state.isDone = true))
   for (let round = 0; round < 200 && !state.isDone; round++) {
-    world.finishSync()
-    world.clock.advance(5)
-    await world.settle()
+    harness.finishSync()
+    harness.clock.advance(5)
+    await harness.settle()
   }
   expect(state.isDone).toBe(true)
-  expect(world.isSyncing).toBe(false)
-  world.commit.close()
+  expect(harness.isSyncing).toBe(false)
+  harness.commit.close()
 })

@@ -1,12 +1,12 @@
 import { test } from '@fast-check/vitest'
 import { describe, expect } from 'vitest'
 import { PAGE_BYTES, UNITS_PER_PAGE } from '../../../src/store/pages/page-layout.ts'
-import { expectEqualToModel } from './compare.ts'
-import { World } from './world.ts'
+import { expectEqualToModel } from './model-assertions.ts'
+import { StoreHarness } from './store-harness.ts'
 
 describe('40,000 queues', () => {
   test('use little memory and few descriptors, survive a crash, and can be pulled', async () => {
-    const world = await World.create(1, {
+    const harness = await StoreHarness.create(1, {
       checkpointBytes: 1e9,
       dirtyBytes: 1e9,
       maxOpenFiles: 4,
@@ -15,7 +15,7 @@ describe('40,000 queues', () => {
     const queues = 40_000
     for (let round = 0; round < 2; round++) {
       for (let queue = 0; queue < queues; queue += 100) {
-        world.send(
+        harness.send(
           ...Array.from({ length: 100 }, (_, i) => ({
             topic: `t${(queue + i) % 10}`,
             queueId: Math.floor((queue + i) / 10),
@@ -23,14 +23,14 @@ describe('40,000 queues', () => {
           })),
         )
       }
-      expect((await world.store.stats()).memoryBytes).toBeLessThan(queues * 4 * 64)
-      await world.store.checkpoint()
-      expect((await world.store.stats()).memoryBytes).toBeLessThanOrEqual(queues * 64)
+      expect((await harness.store.stats()).memoryBytes).toBeLessThan(queues * 4 * 64)
+      await harness.store.checkpoint()
+      expect((await harness.store.stats()).memoryBytes).toBeLessThanOrEqual(queues * 64)
     }
-    expect((await world.store.stats()).queues).toBe(queues)
-    await world.crash(0)
-    expect((await world.store.stats()).queues).toBe(queues)
-    expect(world.disk.maxOpenFiles).toBeLessThan(20)
+    expect((await harness.store.stats()).queues).toBe(queues)
+    await harness.crash(0)
+    expect((await harness.store.stats()).queues).toBe(queues)
+    expect(harness.disk.maxOpenFiles).toBeLessThan(20)
     for (let queue = 0; queue < queues; queue += 777) {
       const at = {
         topic: `t${queue % 10}`,
@@ -39,54 +39,54 @@ describe('40,000 queues', () => {
         maxCount: 8,
         maxBytes: 1e6,
       }
-      expect((await world.store.pull(at)).count).toBe(2)
+      expect((await harness.store.pull(at)).count).toBe(2)
     }
   }, 120_000)
 })
 
 describe('a checkpoint', () => {
   test('writes only full pages and stores the tails of thousands of queues inline', async () => {
-    const world = await World.create(1, { checkpointBytes: 1e9, dirtyBytes: 1e9 })
+    const harness = await StoreHarness.create(1, { checkpointBytes: 1e9, dirtyBytes: 1e9 })
     const queues = 2_000
     for (let round = 0; round < 3; round++) {
-      for (let n = 0; n < queues; n++) world.send({ topic: 'T', queueId: n, bodyBytes: 0 })
-      await world.store.checkpoint()
+      for (let n = 0; n < queues; n++) harness.send({ topic: 'T', queueId: n, bodyBytes: 0 })
+      await harness.store.checkpoint()
     }
-    expect((await world.store.stats()).pageBytes).toBe(0)
-    for (let n = 0; n < UNITS_PER_PAGE; n++) world.send({ topic: 'T', queueId: 7, bodyBytes: 0 })
-    await world.store.checkpoint()
-    expect((await world.store.stats()).pageBytes).toBe(PAGE_BYTES)
-    await world.crash(0)
-    await expectEqualToModel(world)
+    expect((await harness.store.stats()).pageBytes).toBe(0)
+    for (let n = 0; n < UNITS_PER_PAGE; n++) harness.send({ topic: 'T', queueId: 7, bodyBytes: 0 })
+    await harness.store.checkpoint()
+    expect((await harness.store.stats()).pageBytes).toBe(PAGE_BYTES)
+    await harness.crash(0)
+    await expectEqualToModel(harness)
   })
 
   test('recycles the buffers of written pages without corrupting queues', async () => {
-    const world = await World.create(1, { checkpointBytes: 1e9, dirtyBytes: 1e9, cacheBytes: 2 * PAGE_BYTES })
+    const harness = await StoreHarness.create(1, { checkpointBytes: 1e9, dirtyBytes: 1e9, cacheBytes: 2 * PAGE_BYTES })
     const fillPage = (queueId: number): void =>
-      world.send(...Array.from({ length: UNITS_PER_PAGE + 3 }, () => ({ topic: 'a', queueId, bodyBytes: 0 })))
+      harness.send(...Array.from({ length: UNITS_PER_PAGE + 3 }, () => ({ topic: 'a', queueId, bodyBytes: 0 })))
     for (let round = 0; round < 4; round++) {
       for (let page = 0; page < 8; page++) fillPage(page % 2)
-      const written = world.store.checkpoint()
+      const written = harness.store.checkpoint()
       for (let page = 0; page < 12; page++) {
         await Promise.resolve()
         fillPage(page % 2)
       }
       await written
     }
-    await expectEqualToModel(world)
+    await expectEqualToModel(harness)
     // A repair would silently hide corruption.
-    expect((await world.store.stats()).repairedPages).toBe(0)
-    await world.restart()
-    await expectEqualToModel(world)
-    expect((await world.store.stats()).repairedPages).toBe(0)
+    expect((await harness.store.stats()).repairedPages).toBe(0)
+    await harness.restart()
+    await expectEqualToModel(harness)
+    expect((await harness.store.stats()).repairedPages).toBe(0)
   }, 60_000)
 
   test('is fsynced in batches, so that the log never waits for all of it', async () => {
-    const world = await World.create(1, { checkpointBytes: 1e9, dirtyBytes: 1e9, tailBytes: 0 })
-    for (let n = 0; n < 5_000; n++) world.send({ topic: 'T', queueId: n, bodyBytes: 0 })
+    const harness = await StoreHarness.create(1, { checkpointBytes: 1e9, dirtyBytes: 1e9, tailBytes: 0 })
+    for (let n = 0; n < 5_000; n++) harness.send({ topic: 'T', queueId: n, bodyBytes: 0 })
     let syncs = 0
-    world.disk.before = (operation) => void (syncs += operation === 'fdatasync' ? 1 : 0)
-    await world.store.checkpoint()
+    harness.disk.before = (operation) => void (syncs += operation === 'fdatasync' ? 1 : 0)
+    await harness.store.checkpoint()
     // 5,000 pages in three batches, then the keys and the checkpoint record.
     expect(syncs).toBeGreaterThanOrEqual(4)
   })

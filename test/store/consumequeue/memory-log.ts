@@ -25,13 +25,13 @@ export class MemoryLog implements LogSource {
   append(records: readonly RecordDraft[], queueOffsets: readonly number[], command?: Buffer): Buffer {
     const draft = { records, queueOffsets, command }
     const frame = Buffer.alloc(entryLength(draft))
-    writeEntry(draft, frame, 0, frame.length, this.#place())
+    writeEntry(draft, frame, 0, frame.length, this.#placement())
     return this.#push(frame)
   }
 
   appendEmpty(): Buffer {
     const frame = Buffer.alloc(56)
-    writePlainEntry(FrameKind.empty, undefined, frame, 0, this.#place())
+    writePlainEntry(FrameKind.empty, undefined, frame, 0, this.#placement())
     return this.#push(frame)
   }
 
@@ -91,7 +91,7 @@ export class MemoryLog implements LogSource {
     return frame
   }
 
-  #place() {
+  #placement() {
     const { timestampMs, endOffset: offset } = this
     return { index: this.lastIndex + 1, term: 1, offset, timestampMs, previousCrc: 0, endsSegment: false }
   }

@@ -1,7 +1,7 @@
 import { fc, it } from '@fast-check/vitest'
 import { expect } from 'vitest'
 import { javaHashCode } from '../../../src/message/tags-code.ts'
-import { isSame, topicHash, type TopicRow, TopicTable } from '../../../src/store/consumequeue/topic-table.ts'
+import { bytesEqual, topicHash, type TopicRow, TopicTable } from '../../../src/store/consumequeue/topic-table.ts'
 
 const name = fc.oneof(
   fc.string({ minLength: 1, maxLength: 12 }),
@@ -41,5 +41,5 @@ it.prop([fc.array(step, { maxLength: 300 })])('finds exactly the added topics by
 it('detects a difference in any byte and ignores the surrounding bytes', () => {
   const name = Buffer.from('(abc)')
   const others = ['[[abc]]', '[[Xbc]]', '[[aXc]]', '[[abX]]'].map((other) => Buffer.from(other))
-  expect(others.map((other) => isSame(name, 1, other, 2, 3))).toEqual([true, false, false, false])
+  expect(others.map((other) => bytesEqual(name, 1, other, 2, 3))).toEqual([true, false, false, false])
 })

@@ -1,52 +1,52 @@
 import { describe, expect, test } from 'vitest'
 import { seededRandom } from '../../../src/lib/prng.ts'
-import { DataFolder } from '../../../src/store/directory/data-directory.ts'
+import { DataDirectory } from '../../../src/store/directory/data-directory.ts'
 import { HardStateFile } from '../../../src/store/directory/hard-state.ts'
 import { SlotFile } from '../../../src/store/fs/slot-file.ts'
 import { codeOf } from '../../support/error-code.ts'
 import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
 
-interface Opening {
+interface OpenOptions {
   readonly nodeId?: string
   readonly group?: string
   readonly path?: string
-  readonly segmentFolder?: string
+  readonly segmentDirectory?: string
 }
 
 function open(
   disk: FaultyFileSystem,
-  { nodeId = 'n0', group = 'broker-a', path = 'data', segmentFolder }: Opening = {},
-): Promise<DataFolder> {
-  return DataFolder.open({ fileSystem: disk, path, segmentFolder, owner: { nodeId, group } })
+  { nodeId = 'n0', group = 'broker-a', path = 'data', segmentDirectory }: OpenOptions = {},
+): Promise<DataDirectory> {
+  return DataDirectory.open({ fileSystem: disk, path, segmentDirectory, owner: { nodeId, group } })
 }
 
 describe('the data directory lock', () => {
   test('is acquired before any change and held until close', async () => {
     const disk = new FaultyFileSystem()
-    const folder = await open(disk)
-    await folder.begun()
-    await folder.leaveForNew()
+    const directory = await open(disk)
+    await directory.markInitialized()
+    await directory.markForArchiving()
     const before = disk.changeCount
     expect(await codeOf(open(disk))).toBe('STORE_LOCKED')
     expect(disk.changeCount).toBe(before)
-    await folder.close()
+    await directory.close()
     await (await open(disk)).close()
   })
 
   test('covers a separate segment directory, which another node could be configured with', async () => {
     const disk = new FaultyFileSystem()
-    const first = await open(disk, { segmentFolder: 'log' })
-    expect(await codeOf(open(disk, { path: 'other', segmentFolder: 'log' }))).toBe('STORE_LOCKED')
+    const first = await open(disk, { segmentDirectory: 'log' })
+    expect(await codeOf(open(disk, { path: 'other', segmentDirectory: 'log' }))).toBe('STORE_LOCKED')
     await first.close()
-    await (await open(disk, { path: 'other', segmentFolder: 'log' })).close()
+    await (await open(disk, { path: 'other', segmentDirectory: 'log' })).close()
     expect([...disk.locks]).toEqual([])
   })
 
   test('is released when opening fails', async () => {
     const disk = new FaultyFileSystem()
-    const folder = await open(disk)
-    await folder.begun()
-    await folder.close()
+    const directory = await open(disk)
+    await directory.markInitialized()
+    await directory.close()
     expect(await codeOf(open(disk, { nodeId: 'n1' }))).toBe('STORE_WRONG_OWNER')
     expect([...disk.locks]).toEqual([])
   })
@@ -55,26 +55,26 @@ describe('the data directory lock', () => {
 describe('the data directory identity', () => {
   test('is bound permanently to one node, group and cluster', async () => {
     const disk = new FaultyFileSystem()
-    const folder = await open(disk)
-    expect(folder.isNew).toBe(true)
-    await folder.begun()
-    expect(folder.clusterId).toBeNull()
-    await folder.join('c1')
-    await folder.join('c1')
-    expect(await codeOf(folder.join('c2'))).toBe('STORE_WRONG_OWNER')
-    await folder.close()
+    const directory = await open(disk)
+    expect(directory.isNew).toBe(true)
+    await directory.markInitialized()
+    expect(directory.clusterId).toBeNull()
+    await directory.join('c1')
+    await directory.join('c1')
+    expect(await codeOf(directory.join('c2'))).toBe('STORE_WRONG_OWNER')
+    await directory.close()
     expect(await codeOf(open(disk, { nodeId: 'n1' }))).toBe('STORE_WRONG_OWNER')
     expect(await codeOf(open(disk, { group: 'broker-b' }))).toBe('STORE_WRONG_OWNER')
-    const again = await open(disk)
-    expect(again.isNew).toBe(false)
-    expect(again.clusterId).toBe('c1')
+    const reopened = await open(disk)
+    expect(reopened.isNew).toBe(false)
+    expect(reopened.clusterId).toBe('c1')
   })
 
   test('suggests deleting a directory with the wrong node id only if it never joined a cluster', async () => {
     const disk = new FaultyFileSystem()
-    const folder = await open(disk)
-    await folder.begun()
-    await folder.close()
+    const directory = await open(disk)
+    await directory.markInitialized()
+    await directory.close()
     await expect(open(disk, { nodeId: 'n1' })).rejects.toThrow('it has never joined a cluster')
     const joined = await open(disk)
     await joined.join('c1')
@@ -83,11 +83,11 @@ describe('the data directory identity', () => {
   })
 
   test('handles concurrent joins', async () => {
-    const folder = await open(new FaultyFileSystem())
-    await folder.begun()
-    await Promise.all([folder.join('c1'), folder.join('c1'), folder.join('c1')])
-    expect(folder.clusterId).toBe('c1')
-    await folder.close()
+    const directory = await open(new FaultyFileSystem())
+    await directory.markInitialized()
+    await Promise.all([directory.join('c1'), directory.join('c1'), directory.join('c1')])
+    expect(directory.clusterId).toBe('c1')
+    await directory.close()
   })
 
   test('is not written again after a disk failure', async () => {
@@ -112,11 +112,11 @@ describe('the data directory identity', () => {
 
   test('can be read without the lock while at least one copy is intact', async () => {
     const disk = new FaultyFileSystem()
-    expect(await DataFolder.ownerOf(disk, 'data')).toBeUndefined()
-    const folder = await open(disk, { nodeId: 'n7' })
-    expect(await DataFolder.ownerOf(disk, 'data')).toBeUndefined()
-    await folder.begun()
-    expect(await DataFolder.ownerOf(disk, 'data')).toEqual({ nodeId: 'n7', group: 'broker-a' })
+    expect(await DataDirectory.ownerOf(disk, 'data')).toBeUndefined()
+    const directory = await open(disk, { nodeId: 'n7' })
+    expect(await DataDirectory.ownerOf(disk, 'data')).toBeUndefined()
+    await directory.markInitialized()
+    expect(await DataDirectory.ownerOf(disk, 'data')).toEqual({ nodeId: 'n7', group: 'broker-a' })
     for (const [at, expected] of [
       [30, undefined],
       [4096 + 30, 'STORE_SLOTS_CORRUPT'],
@@ -124,7 +124,7 @@ describe('the data directory identity', () => {
       const file = await disk.open('data/identity', 'create')
       await file.writev([Buffer.from('rot')], at)
       await file.close()
-      expect(await codeOf(DataFolder.ownerOf(disk, 'data'))).toBe(expected)
+      expect(await codeOf(DataDirectory.ownerOf(disk, 'data'))).toBe(expected)
     }
   })
 
@@ -140,52 +140,52 @@ describe('the clean-shutdown marker', () => {
 
   test('is read once', async () => {
     const disk = new FaultyFileSystem()
-    const folder = await open(disk)
-    await folder.leaveCleanMarker(end)
+    const directory = await open(disk)
+    await directory.markCleanShutdown(end)
     disk.crash(seededRandom(1), 0)
-    const again = await open(disk)
-    expect(await again.takeCleanMarker()).toEqual(end)
+    const reopened = await open(disk)
+    expect(await reopened.takeCleanMarker()).toEqual(end)
     disk.crash(seededRandom(1), 0)
     expect(await (await open(disk)).takeCleanMarker()).toBeUndefined()
   })
 
   test('is ignored if torn', async () => {
     const disk = new FaultyFileSystem()
-    const folder = await open(disk)
-    await folder.leaveCleanMarker(end)
+    const directory = await open(disk)
+    await directory.markCleanShutdown(end)
     disk.flip('data/clean', 10, 0)
-    expect(await folder.takeCleanMarker()).toBeUndefined()
+    expect(await directory.takeCleanMarker()).toBeUndefined()
   })
 })
 
-async function voted(disk: FaultyFileSystem): Promise<HardStateFile> {
-  const folder = await open(disk)
-  const file = await HardStateFile.open(folder, { term: 0, vote: null })
-  if (folder.isNew) await folder.begun()
+async function openHardState(disk: FaultyFileSystem): Promise<HardStateFile> {
+  const directory = await open(disk)
+  const file = await HardStateFile.open(directory, { term: 0, vote: null })
+  if (directory.isNew) await directory.markInitialized()
   return file
 }
 
 describe('term and vote', () => {
   test('survive a crash once saved', async () => {
     const disk = new FaultyFileSystem()
-    const file = await voted(disk)
+    const file = await openHardState(disk)
     for (let term = 1; term < 6; term++) await file.save({ term, vote: 'n1' })
     disk.crash(seededRandom(1), 0)
-    expect((await voted(disk)).value).toEqual({ term: 5, vote: 'n1' })
+    expect((await openHardState(disk)).value).toEqual({ term: 5, vote: 'n1' })
   })
 
   test('are saved atomically across a crash at any step', async () => {
     for (let at = 0; at < 6; at++) {
       for (let seed = 0; seed < 20; seed++) {
         const disk = new FaultyFileSystem()
-        const file = await voted(disk)
+        const file = await openHardState(disk)
         await file.save({ term: 1, vote: 'n1' })
         disk.crashAfter(at)
         let isSaved = false
         const saving = file.save({ term: 2, vote: 'n2' }).then(() => (isSaved = true))
         await Promise.race([saving, disk.whenDown])
         disk.crash(seededRandom(seed))
-        const { value } = await voted(disk)
+        const { value } = await openHardState(disk)
         expect(isSaved ? [2] : [1, 2]).toContain(value['term'])
       }
     }
@@ -193,59 +193,59 @@ describe('term and vote', () => {
 
   test('survive corruption of either copy, but not of both', async () => {
     const disk = new FaultyFileSystem()
-    const file = await voted(disk)
+    const file = await openHardState(disk)
     await file.save({ term: 7, vote: 'n2' })
     for (const position of [30, 4096 + 30]) {
-      const one = disk.copy()
-      one.kill()
-      one.flip('data/hard-state', position, 3)
-      expect((await voted(one)).value).toEqual({ term: 7, vote: 'n2' })
+      const copy = disk.copy()
+      copy.kill()
+      copy.flip('data/hard-state', position, 3)
+      expect((await openHardState(copy)).value).toEqual({ term: 7, vote: 'n2' })
     }
     disk.kill()
     disk.flip('data/hard-state', 30, 3)
     disk.flip('data/hard-state', 4096 + 30, 3)
-    expect(await codeOf(voted(disk))).toBe('STORE_SLOTS_CORRUPT')
+    expect(await codeOf(openHardState(disk))).toBe('STORE_SLOTS_CORRUPT')
   })
 
   test('survive an unreadable sector in either copy, but not in both', async () => {
     const disk = new FaultyFileSystem()
-    const file = await voted(disk)
+    const file = await openHardState(disk)
     await file.save({ term: 7, vote: 'n2' })
     for (const position of [0, 4096]) {
-      const one = disk.copy()
-      one.kill()
-      for (const name of ['identity', 'hard-state']) one.spoil(`data/${name}`, position)
-      expect((await voted(one)).value).toEqual({ term: 7, vote: 'n2' })
+      const copy = disk.copy()
+      copy.kill()
+      for (const name of ['identity', 'hard-state']) copy.spoil(`data/${name}`, position)
+      expect((await openHardState(copy)).value).toEqual({ term: 7, vote: 'n2' })
     }
     disk.kill()
     for (const position of [0, 4096]) disk.spoil('data/hard-state', position)
-    expect(await codeOf(voted(disk))).toBe('STORE_SLOTS_CORRUPT')
+    expect(await codeOf(openHardState(disk))).toBe('STORE_SLOTS_CORRUPT')
   })
 
   test('left unsynced by a killed process are made durable on open', async () => {
     const disk = new FaultyFileSystem()
-    const file = await voted(disk)
+    const file = await openHardState(disk)
     await file.save({ term: 1, vote: 'n1' })
     disk.crashAfter(1)
     void file.save({ term: 2, vote: 'n2' })
     await disk.whenDown
     disk.kill()
-    const { value } = await voted(disk)
+    const { value } = await openHardState(disk)
     disk.crash(seededRandom(1), 0)
-    expect((await voted(disk)).value).toEqual(value)
+    expect((await openHardState(disk)).value).toEqual(value)
   })
 
   test('must exist in an initialized directory', async () => {
     const disk = new FaultyFileSystem()
-    await voted(disk)
+    await openHardState(disk)
     disk.kill()
     disk.remove('data/hard-state')
-    expect(await codeOf(voted(disk))).toBe('STORE_FILE_MISSING')
+    expect(await codeOf(openHardState(disk))).toBe('STORE_FILE_MISSING')
   })
 
   test('fail permanently after a disk error', async () => {
     const disk = new FaultyFileSystem()
-    const file = await voted(disk)
+    const file = await openHardState(disk)
     disk.fail('fdatasync', 'EIO')
     expect(await codeOf(file.save({ term: 1, vote: null }))).toBe('EIO')
     expect(await codeOf(file.save({ term: 2, vote: null }))).toBe('EIO')
@@ -253,7 +253,7 @@ describe('term and vote', () => {
   })
 
   test('are saved in call order', async () => {
-    const file = await voted(new FaultyFileSystem())
+    const file = await openHardState(new FaultyFileSystem())
     const saves = [1, 2, 3].map((term) => file.save({ term, vote: null }))
     await Promise.all(saves)
     expect(file.value).toEqual({ term: 3, vote: null })

@@ -7,10 +7,10 @@ test('persists the span covering all corrupt ranges until it is cleared', async 
   await disk.mkdir('d')
   const early = await EarlyAckFile.open(disk, 'd/early')
   await early.save({ term: 3, all: true })
-  await early.rotted(500, 600)
-  await early.rotted(900, 950)
+  await early.markCorrupt(500, 600)
+  await early.markCorrupt(900, 950)
   const changes = disk.changeCount
-  await early.rotted(500, 600)
+  await early.markCorrupt(500, 600)
   expect(disk.changeCount).toBe(changes)
   await early.close()
   const again = await EarlyAckFile.open(disk, 'd/early')

@@ -5,12 +5,12 @@ import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
 const PATH = 'data/trust'
 
 async function disk(): Promise<FaultyFileSystem> {
-  const made = new FaultyFileSystem()
-  await made.mkdir('data')
-  return made
+  const fileSystem = new FaultyFileSystem()
+  await fileSystem.mkdir('data')
+  return fileSystem
 }
 
-async function left(files: FaultyFileSystem, bootId: string | null, unsynced: boolean): Promise<void> {
+async function writeTrustFile(files: FaultyFileSystem, bootId: string | null, unsynced: boolean): Promise<void> {
   const trust = await TrustFile.open(files, PATH, bootId)
   await trust.beginUnsynced()
   if (!unsynced) await trust.endUnsynced()
@@ -29,44 +29,44 @@ describe('an untrusted log', () => {
     [null, null, true, 'clean', false],
     [null, 'b', true, 'unclean', true],
     ['a', null, true, 'unclean', true],
-  ] as const)('boot %s, then %s; unsynced %s; %s: %s', async (before, now, unsynced, lastStop, isInDoubt) => {
+  ] as const)('boot %s, then %s; unsynced %s; %s: %s', async (before, now, unsynced, lastStop, isUntrusted) => {
     const files = await disk()
-    await left(files, before, unsynced)
+    await writeTrustFile(files, before, unsynced)
     const trust = await TrustFile.open(files, PATH, now)
-    expect(trust.isInDoubt(lastStop)).toBe(isInDoubt)
+    expect(trust.isLogUntrusted(lastStop)).toBe(isUntrusted)
     await trust.close()
   })
 
   test('is never reported for a new directory', async () => {
     const trust = await TrustFile.open(await disk(), PATH, 'a')
-    expect(trust.isInDoubt('unclean')).toBe(false)
+    expect(trust.isLogUntrusted('unclean')).toBe(false)
     await trust.close()
   })
 
   test('is determined by the boot of the last unsynced acknowledgement', async () => {
     const files = await disk()
-    await left(files, 'a', true)
-    await left(files, 'b', true)
+    await writeTrustFile(files, 'a', true)
+    await writeTrustFile(files, 'b', true)
     const trust = await TrustFile.open(files, PATH, 'b')
-    expect(trust.isInDoubt('unclean')).toBe(false)
+    expect(trust.isLogUntrusted('unclean')).toBe(false)
     await trust.close()
   })
 })
 
 test('records the last boot id even under sync flush', async () => {
   const files = await disk()
-  const ran = async (bootId: string | null): Promise<boolean> => {
+  const startIn = async (bootId: string | null): Promise<boolean> => {
     const trust = await TrustFile.open(files, PATH, bootId)
     const { isSameBoot } = trust
     await trust.endUnsynced()
     await trust.close()
     return isSameBoot
   }
-  expect([await ran('a'), await ran('a'), await ran('b'), await ran(null), await ran(null)]).toEqual([
-    false,
-    true,
-    false,
-    false,
-    false,
-  ])
+  expect([
+    await startIn('a'),
+    await startIn('a'),
+    await startIn('b'),
+    await startIn(null),
+    await startIn(null),
+  ]).toEqual([false, true, false, false, false])
 })

@@ -4,9 +4,9 @@ import { usedRatio } from '../../../src/store/fs/file-system.ts'
 import { nodeFileSystem } from '../../../src/store/fs/node-file-system.ts'
 
 test('excludes reserved blocks from disk usage, as df does', async () => {
-  const figures = { type: 0, bsize: 4_096, blocks: 1_000, bfree: 900, bavail: 300, files: 0, ffree: 0 }
-  const asked = vi.spyOn(fs.promises, 'statfs').mockResolvedValue(figures)
-  onTestFinished(() => asked.mockRestore())
+  const stats = { type: 0, bsize: 4_096, blocks: 1_000, bfree: 900, bavail: 300, files: 0, ffree: 0 }
+  const statfs = vi.spyOn(fs.promises, 'statfs').mockResolvedValue(stats)
+  onTestFinished(() => statfs.mockRestore())
   const space = await nodeFileSystem.space('anywhere')
   expect(space).toEqual({ totalBytes: 400 * 4_096, freeBytes: 300 * 4_096 })
   expect(usedRatio(space)).toBe(0.25)

@@ -7,24 +7,24 @@ import { readFile } from '../../../src/store/fs/file-system.ts'
 import { nodeFileSystem } from '../../../src/store/fs/node-file-system.ts'
 import { fileSystemSuite } from '../../suites/file-system.ts'
 import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
-import { temporaryFolder } from '../../support/temporary-folder.ts'
+import { temporaryDirectory } from '../../support/temporary-directory.ts'
 
 fileSystemSuite('the real file system', async () => {
-  const folder = temporaryFolder()
-  return { fileSystem: nodeFileSystem, folder }
+  const directory = temporaryDirectory()
+  return { fileSystem: nodeFileSystem, directory }
 })
 
 fileSystemSuite('the fault-injecting file system without faults', async () => {
   const fileSystem = new FaultyFileSystem()
   await fileSystem.mkdir('data')
-  return { fileSystem, folder: 'data' }
+  return { fileSystem, directory: 'data' }
 })
 
 test.runIf(process.platform === 'linux')(
   'a durable write starts synchronously once its descriptor is open',
   async () => {
-    const folder = temporaryFolder()
-    const file = await nodeFileSystem.open(join(folder, 'a'), 'create')
+    const directory = temporaryDirectory()
+    const file = await nodeFileSystem.open(join(directory, 'a'), 'create')
     const write = vi.spyOn(fs, 'write')
     try {
       await file.writevDurable([Buffer.from('a')], 0)
@@ -40,22 +40,22 @@ test.runIf(process.platform === 'linux')(
 )
 
 test('a durable write retries opening its descriptor after a failure', async () => {
-  const folder = temporaryFolder()
-  const [path, away] = [join(folder, 'a'), join(folder, 'b')]
+  const directory = temporaryDirectory()
+  const [path, movedPath] = [join(directory, 'a'), join(directory, 'b')]
   const file = await nodeFileSystem.open(path, 'create')
-  await nodeFileSystem.rename(path, away)
+  await nodeFileSystem.rename(path, movedPath)
   // On systems without O_DSYNC the file is not reopened, so this succeeds.
   await file.writevDurable([Buffer.from('a')], 0).catch(() => undefined)
-  await nodeFileSystem.rename(away, path)
+  await nodeFileSystem.rename(movedPath, path)
   await file.writevDurable([Buffer.from('b')], 0)
   expect((await readFile(nodeFileSystem, path))?.toString()).toBe('b')
   await file.close()
 })
 
 test('recognizes system errors by code, even from another realm such as a Jest sandbox', async () => {
-  const gone: unknown = runInNewContext("Object.assign(new Error('gone'), { code: 'ENOENT' })")
-  expect(gone).not.toBeInstanceOf(Error)
-  const unlink = vi.spyOn(fs.promises, 'unlink').mockRejectedValueOnce(gone)
+  const foreignError: unknown = runInNewContext("Object.assign(new Error('gone'), { code: 'ENOENT' })")
+  expect(foreignError).not.toBeInstanceOf(Error)
+  const unlink = vi.spyOn(fs.promises, 'unlink').mockRejectedValueOnce(foreignError)
   onTestFinished(() => unlink.mockRestore())
   await nodeFileSystem.unlink('a')
 })
@@ -72,7 +72,7 @@ describe('the fault-injecting file system', () => {
     const file = await fileSystem.open('d/a', 'create')
     await file.writev([Buffer.from('kept')], 0)
     await file.fdatasync()
-    await fileSystem.fsyncFolder('d')
+    await fileSystem.fsyncDirectory('d')
     await file.writev([Buffer.from('lost')], 4)
     fileSystem.crash(seededRandom(1), 0)
     expect(fileSystem.content('d/a').toString()).toBe('kept')
@@ -81,7 +81,7 @@ describe('the fault-injecting file system', () => {
   test('keeps a durable write but not an earlier plain one', async () => {
     const fileSystem = await disk()
     const file = await fileSystem.open('d/a', 'create')
-    await fileSystem.fsyncFolder('d')
+    await fileSystem.fsyncDirectory('d')
     await file.writev([Buffer.from('aaaa')], 0)
     await file.writevDurable([Buffer.from('bb')], 4)
     fileSystem.crash(seededRandom(1), 0)
@@ -109,7 +109,7 @@ describe('the fault-injecting file system', () => {
     for (let seed = 0; seed < 40; seed++) {
       const fileSystem = await disk()
       const file = await fileSystem.open('d/a', 'create')
-      await fileSystem.fsyncFolder('d')
+      await fileSystem.fsyncDirectory('d')
       await file.writev([Buffer.alloc(512, 1)], 0)
       await file.writev([Buffer.alloc(1024, 2)], 512)
       fileSystem.crash(seededRandom(seed), 0.5)
@@ -125,7 +125,7 @@ describe('the fault-injecting file system', () => {
   test('still serves data from the cache that a failed fsync never persisted', async () => {
     const fileSystem = await disk()
     const file = await fileSystem.open('d/a', 'create')
-    await fileSystem.fsyncFolder('d')
+    await fileSystem.fsyncDirectory('d')
     await file.writev([Buffer.from('abc')], 0)
     fileSystem.fail('fdatasync', 'EIO')
     await expect(file.fdatasync()).rejects.toMatchObject({ code: 'EIO' })
@@ -157,9 +157,9 @@ describe('the fault-injecting file system', () => {
 })
 
 test('isLink is true for a dangling symlink', async () => {
-  const folder = temporaryFolder()
-  fs.symlinkSync(join(folder, 'elsewhere'), join(folder, 'a'))
-  fs.mkdirSync(join(folder, 'b'))
-  const names = ['a', 'b', 'c'].map((name) => nodeFileSystem.isLink(join(folder, name)))
+  const directory = temporaryDirectory()
+  fs.symlinkSync(join(directory, 'elsewhere'), join(directory, 'a'))
+  fs.mkdirSync(join(directory, 'b'))
+  const names = ['a', 'b', 'c'].map((name) => nodeFileSystem.isLink(join(directory, name)))
   expect(await Promise.all(names)).toEqual([true, false, false])
 })

@@ -2,12 +2,12 @@ import { expect, test } from 'vitest'
 import { frameTerm } from '../../../src/message/entry-frame.ts'
 import { LostMessages } from '../../../src/store/recovery/lost-messages.ts'
 import { FaultyFileSystem, type Operation } from '../../../testkit/disk/faulty-file-system.ts'
-import { closeNode, draftOf, openNode, pumped, readAll } from '../commitlog/log-support.ts'
+import { closeNode, draftOf, openNode, withClockRunning, readAll } from '../commitlog/log-support.ts'
 
 const ENTRIES = 60
 
 /** Several segments of term 3. */
-async function filled(): Promise<FaultyFileSystem> {
+async function populatedDisk(): Promise<FaultyFileSystem> {
   const disk = new FaultyFileSystem()
   const node = await openNode(disk)
   for (let index = 1; index <= ENTRIES; index++) node.log.append({ index, term: 3 }, draftOf(index, 150))
@@ -22,21 +22,21 @@ test.each(operations)(
   'a multi-segment truncation retries when %s runs out of resources, and archives all truncated messages',
   async (operation) => {
     for (let nth = 0; nth < 25; nth++) {
-      const disk = await filled()
+      const disk = await populatedDisk()
       const lost = new LostMessages(disk, 'data/lost')
       const node = await openNode(disk, {
-        beforeCut: (to, { frames }) => lost.setAside(to.offset, frames, { term: 3, all: true }),
+        beforeTruncate: (to, { frames }) => lost.archive(to.offset, frames, { term: 3, all: true }),
       })
-      let met = 0
+      let calls = 0
       disk.before = (other) => {
-        if (other === operation && met++ === nth) disk.fail(operation, operation === 'open' ? 'EMFILE' : 'ENOSPC')
+        if (other === operation && calls++ === nth) disk.fail(operation, operation === 'open' ? 'EMFILE' : 'ENOSPC')
         return undefined
       }
       node.log.truncateAfter(5)
       node.log.appendEmpty({ index: 6, term: 4 })
-      await pumped(node.clock, node.log.stable() ?? Promise.resolve())
+      await withClockRunning(node.clock, node.log.stable() ?? Promise.resolve())
       disk.before = undefined
-      await lost.settle(() => true)
+      await lost.resolvePending(() => true)
       const kept = (await readAll(node.log)).filter((frame) => frameTerm(frame, 0) === 3).length
       const { messages } = await lost.count(3)
       expect({ nth, failures: node.failures, kept, messages }).toEqual({ nth, failures: [], kept: 5, messages: 55 })
@@ -45,15 +45,17 @@ test.each(operations)(
 )
 
 test('calls the hook before every truncation, even for the same position twice', async () => {
-  const told: number[] = []
-  const node = await openNode(await filled(), { beforeCut: async ({ index }) => void told.push(index) })
+  const hookCalls: number[] = []
+  const node = await openNode(await populatedDisk(), {
+    beforeTruncate: async ({ index }) => void hookCalls.push(index),
+  })
   const { lastIndex } = node.log.segments()[0] ?? { lastIndex: 0 }
   for (const term of [4, 5]) {
     node.log.truncateAfter(lastIndex)
     node.log.appendEmpty({ index: lastIndex + 1, term })
     await node.log.stable()
   }
-  expect(told).toEqual([lastIndex, lastIndex])
+  expect(hookCalls).toEqual([lastIndex, lastIndex])
 })
 
 test('skips the sync mark on a full disk and writes it after a later flush', async () => {
@@ -80,7 +82,7 @@ test('skips the sync mark on a full disk and writes it after a later flush', asy
 })
 
 test('deletes segments once the log start can be written', async () => {
-  const disk = await filled()
+  const disk = await populatedDisk()
   const node = await openNode(disk)
   const { endOffset } = node.log.segments()[1] ?? { endOffset: 0 }
   disk.fail('writev', 'ENOSPC', { path: /log-start/ })

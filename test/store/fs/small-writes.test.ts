@@ -6,35 +6,35 @@ import { ManualClock } from '../../support/manual-clock.ts'
 describe('small writes', () => {
   test('run synchronously up to the size limit', () => {
     const small = new SmallWrites(new ManualClock())
-    expect(small.isAtOnce(16_384)).toBe(true)
-    expect(small.isAtOnce(16_385)).toBe(false)
+    expect(small.shouldWriteInline(16_384)).toBe(true)
+    expect(small.shouldWriteInline(16_385)).toBe(false)
   })
 
   test('use the thread pool during an fsync, whether it succeeds or fails', async () => {
     const small = new SmallWrites(new ManualClock())
     const sync = deferred<void>()
-    const synced = small.during(() => sync.promise)
-    expect(small.isAtOnce(1)).toBe(false)
-    const failed = small.during(() => Promise.reject(new Error('EIO')))
+    const synced = small.duringSync(() => sync.promise)
+    expect(small.shouldWriteInline(1)).toBe(false)
+    const failed = small.duringSync(() => Promise.reject(new Error('EIO')))
     await expect(failed).rejects.toThrow('EIO')
-    expect(small.isAtOnce(1)).toBe(false)
+    expect(small.shouldWriteInline(1)).toBe(false)
     sync.resolve()
     await synced
-    expect(small.isAtOnce(1)).toBe(true)
+    expect(small.shouldWriteInline(1)).toBe(true)
   })
 
   test('back off after a slow write', async () => {
     const clock = new ManualClock()
     const small = new SmallWrites(clock)
-    const begun = clock.monotonicMs()
+    const startedMs = clock.monotonicMs()
     // Advancing the clock during the write simulates the kernel blocking it.
     expect(small.measured(() => clock.advance(5))).toBeUndefined()
-    expect(clock.monotonicMs() - begun).toBe(5)
-    expect(small.isAtOnce(1)).toBe(false)
+    expect(clock.monotonicMs() - startedMs).toBe(5)
+    expect(small.shouldWriteInline(1)).toBe(false)
     clock.advance(1_999)
-    expect(small.isAtOnce(1)).toBe(false)
+    expect(small.shouldWriteInline(1)).toBe(false)
     clock.advance(1)
-    expect(small.isAtOnce(1)).toBe(true)
+    expect(small.shouldWriteInline(1)).toBe(true)
   })
 
   test('back off after a slow write that fails', () => {
@@ -46,6 +46,6 @@ describe('small writes', () => {
         throw new Error('ENOSPC')
       }),
     ).toThrow('ENOSPC')
-    expect(small.isAtOnce(1)).toBe(false)
+    expect(small.shouldWriteInline(1)).toBe(false)
   })
 })

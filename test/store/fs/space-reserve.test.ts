@@ -12,81 +12,81 @@ let reserve: SpaceReserve
 beforeEach(async () => {
   disk = new FaultyFileSystem()
   await disk.mkdir('log')
-  reserve = new SpaceReserve({ fileSystem: disk, folder: 'log', bytes: 3 * MIB })
+  reserve = new SpaceReserve({ fileSystem: disk, directory: 'log', bytes: 3 * MIB })
 })
 
 const sizeOf = async (): Promise<number | undefined> => (await disk.stat('log/reserve'))?.size
 
-async function grown(steps: number): Promise<number | undefined> {
+async function sizeAfterGrowing(steps: number): Promise<number | undefined> {
   for (let i = 0; i < steps; i++) await reserve.grow()
   return sizeOf()
 }
 
 test('grows in steps and continues after a restart', async () => {
-  const whole = { fileSystem: disk, folder: 'log', bytes: 20 * MIB }
-  reserve = new SpaceReserve(whole)
-  expect(await grown(1)).toBe(16 * MIB)
-  reserve = new SpaceReserve(whole)
-  expect(await grown(2)).toBe(20 * MIB)
+  const deps = { fileSystem: disk, directory: 'log', bytes: 20 * MIB }
+  reserve = new SpaceReserve(deps)
+  expect(await sizeAfterGrowing(1)).toBe(16 * MIB)
+  reserve = new SpaceReserve(deps)
+  expect(await sizeAfterGrowing(2)).toBe(20 * MIB)
 })
 
 test('is incompressible', async () => {
-  await grown(1)
+  await sizeAfterGrowing(1)
   const kept = await readFile(disk, 'log/reserve')
   expect(deflateSync(kept ?? Buffer.alloc(0), { level: 1 }).length).toBeGreaterThanOrEqual(3 * MIB)
 })
 
 test('is marked as reclaiming during the work, and cleared even if that fails', async () => {
   const seen: boolean[] = []
-  await reserve.lend(() => Promise.resolve(void seen.push(reserve.isLent)))
-  await reserve.lend(() => Promise.reject(new Error('no'))).catch(() => undefined)
-  expect([seen, reserve.isLent]).toEqual([[true], false])
+  await reserve.whileReclaiming(() => Promise.resolve(void seen.push(reserve.isReclaiming)))
+  await reserve.whileReclaiming(() => Promise.reject(new Error('no'))).catch(() => undefined)
+  expect([seen, reserve.isReclaiming]).toEqual([[true], false])
 })
 
 test('it takes at most an eighth of a small disk', async () => {
   disk.capacityBytes = 4 * MIB
-  expect(await grown(3)).toBe(MIB / 2)
+  expect(await sizeAfterGrowing(3)).toBe(MIB / 2)
 })
 
 test('is not created on a nearly full disk', async () => {
   disk.capacityBytes = 4 * MIB
   disk.put('other', Buffer.alloc(3.5 * MIB))
-  expect(await grown(3)).toBeUndefined()
-  expect([await reserve.give(), reserve.isGiven]).toEqual([false, false])
+  expect(await sizeAfterGrowing(3)).toBeUndefined()
+  expect([await reserve.release(), reserve.isReleased]).toEqual([false, false])
 })
 
 test('stays released until other space is free', async () => {
-  await grown(3)
+  await sizeAfterGrowing(3)
   disk.put('other', Buffer.alloc(21 * MIB))
   disk.capacityBytes = 24 * MIB
-  expect(await reserve.give()).toBe(true)
-  expect(await grown(3)).toBe(0)
-  expect([reserve.isGiven, await reserve.give()]).toEqual([true, false])
+  expect(await reserve.release()).toBe(true)
+  expect(await sizeAfterGrowing(3)).toBe(0)
+  expect([reserve.isReleased, await reserve.release()]).toEqual([true, false])
   // The state survives a restart; otherwise the next process would accept sends.
-  reserve = new SpaceReserve({ fileSystem: disk, folder: 'log', bytes: 3 * MIB })
+  reserve = new SpaceReserve({ fileSystem: disk, directory: 'log', bytes: 3 * MIB })
   await reserve.open()
-  expect(reserve.isGiven).toBe(true)
+  expect(reserve.isReleased).toBe(true)
   disk.capacityBytes = 26 * MIB
-  expect(await grown(1)).toBeGreaterThan(0)
-  expect(reserve.isGiven).toBe(false)
+  expect(await sizeAfterGrowing(1)).toBeGreaterThan(0)
+  expect(reserve.isReleased).toBe(false)
 })
 
 test('ignores ENOSPC while growing and propagates other errors', async () => {
   disk.fail('writev', 'ENOSPC')
-  expect(await grown(1)).toBe(0)
+  expect(await sizeAfterGrowing(1)).toBe(0)
   disk.fail('writev', 'EIO')
   await expect(reserve.grow()).rejects.toMatchObject({ code: 'EIO' })
 })
 
 test('is released at startup only if the disk is full', async () => {
-  await grown(3)
+  await sizeAfterGrowing(3)
   for (const [freeBytes, size] of [
     [MIB, 3 * MIB],
     [0, 0],
   ] as const) {
     disk.capacityBytes = 3 * MIB + freeBytes
-    reserve = new SpaceReserve({ fileSystem: disk, folder: 'log', bytes: 3 * MIB })
+    reserve = new SpaceReserve({ fileSystem: disk, directory: 'log', bytes: 3 * MIB })
     await reserve.open()
-    expect([await sizeOf(), reserve.isGiven]).toEqual([size, size === 0])
+    expect([await sizeOf(), reserve.isReleased]).toEqual([size, size === 0])
   }
 })

@@ -3,7 +3,7 @@ import { describe, expect } from 'vitest'
 import { CheckpointReader, encodeCheckpoint } from '../../../src/store/checkpoint/checkpoint-codec.ts'
 import { EMPTY_CLOCK_HISTORY, UNKNOWN_CLOCK_HISTORY, withEntry } from '../../../src/store/common/clock-steps.ts'
 import { datedSegments, RetentionClock } from '../../../src/store/commitlog/retention.ts'
-import { World } from '../consumequeue/world.ts'
+import { StoreHarness } from '../consumequeue/store-harness.ts'
 
 const HOUR_MS = 3_600_000
 const YEAR_MS = 365 * 24 * HOUR_MS
@@ -11,77 +11,78 @@ const YEAR_MS = 365 * 24 * HOUR_MS
 /**
  * Sends `count` messages a minute after the previous ones, with a clock error of `errorMs`. Returns a time just before.
  */
-function send(world: World, errorMs: number, count = 1): number {
-  world.clock.stall(60_000)
-  world.log.timestampMs = world.clock.nowMs() + errorMs - 3
-  world.send(...Array.from({ length: count }, () => ({ topic: 'a', queueId: 0, keys: ['k'] })))
-  return world.clock.nowMs() - 10
+function send(harness: StoreHarness, errorMs: number, count = 1): number {
+  harness.clock.stall(60_000)
+  harness.log.timestampMs = harness.clock.nowMs() + errorMs - 3
+  harness.send(...Array.from({ length: count }, () => ({ topic: 'a', queueId: 0, keys: ['k'] })))
+  return harness.clock.nowMs() - 10
 }
 
-const search = (world: World, timestampMs: number): Promise<number> =>
-  world.store.queueOffsetByTime('a', 0, timestampMs, 'lower')
+const search = (harness: StoreHarness, timestampMs: number): Promise<number> =>
+  harness.store.queueOffsetByTime('a', 0, timestampMs, 'lower')
 
-async function countByKey(world: World, beginMs: number): Promise<number> {
-  const query = { topic: 'a', key: 'k', maxCount: 64, beginMs, endMs: world.clock.nowMs() }
-  return (await world.store.byKey(query)).records.length
+async function countByKey(harness: StoreHarness, beginMs: number): Promise<number> {
+  const query = { topic: 'a', key: 'k', maxCount: 64, beginMs, endMs: harness.clock.nowMs() }
+  return (await harness.store.byKey(query)).records.length
 }
 
-const lives = ['running', 'restart', 'rebuild'] as const
+const scenarios = ['running', 'restart', 'rebuild'] as const
 
-describe.each(lives)('queries by time (%s)', (life) => {
-  const settle = async (world: World): Promise<void> => (life === 'running' ? undefined : world[life]())
+describe.each(scenarios)('queries by time (%s)', (scenario) => {
+  const settle = async (harness: StoreHarness): Promise<void> =>
+    scenario === 'running' ? undefined : harness[scenario]()
 
   test.each([8 * HOUR_MS, YEAR_MS, -8 * HOUR_MS, -YEAR_MS])(
     'are not misled by an outlier of %i ms',
     async (errorMs) => {
-      const world = await World.create()
+      const harness = await StoreHarness.create()
       const times = [
-        send(world, 0, 300),
-        send(world, 0),
-        send(world, errorMs, 600),
-        send(world, 0),
-        send(world, 0, 300),
+        send(harness, 0, 300),
+        send(harness, 0),
+        send(harness, errorMs, 600),
+        send(harness, 0),
+        send(harness, 0, 300),
       ]
-      await settle(world)
-      const found = await Promise.all([...times, world.clock.nowMs() + 1].map((time) => search(world, time)))
+      await settle(harness)
+      const found = await Promise.all([...times, harness.clock.nowMs() + 1].map((time) => search(harness, time)))
       // Messages stamped in the future may have been stored up to the correction; those stamped in the past count as
       // old.
       const around = errorMs > 0 ? 301 : 901
       expect(found).toEqual([0, 300, around, around, 902, 1_202])
-      expect(await world.store.queueOffsetByTime('a', 0, (times[4] ?? 0) - 1, 'upper')).toBe(901)
+      expect(await harness.store.queueOffsetByTime('a', 0, (times[4] ?? 0) - 1, 'upper')).toBe(901)
     },
   )
 
   test.each([YEAR_MS, -YEAR_MS])('find keys on both sides of an outlier of %i ms', async (errorMs) => {
-    const world = await World.create()
-    const beforeMs = send(world, 0)
-    send(world, errorMs)
-    send(world, 0)
-    const lastMs = send(world, 0)
-    await settle(world)
-    expect(await countByKey(world, beforeMs)).toBe(errorMs > 0 ? 4 : 3)
-    expect(await countByKey(world, lastMs)).toBe(1)
+    const harness = await StoreHarness.create()
+    const beforeMs = send(harness, 0)
+    send(harness, errorMs)
+    send(harness, 0)
+    const lastMs = send(harness, 0)
+    await settle(harness)
+    expect(await countByKey(harness, beforeMs)).toBe(errorMs > 0 ? 4 : 3)
+    expect(await countByKey(harness, lastMs)).toBe(1)
   })
 
   test('distinguish now from 30 s ago when the outlier is the last entry', async () => {
-    const world = await World.create()
-    send(world, 0)
-    send(world, YEAR_MS)
-    await settle(world)
-    world.clock.stall(100)
-    expect(await search(world, world.clock.nowMs() - 20)).toBe(2)
-    expect(await search(world, world.clock.nowMs() - 30_000)).toBe(1)
-    expect(await countByKey(world, world.clock.nowMs() - 30_000)).toBe(1)
+    const harness = await StoreHarness.create()
+    send(harness, 0)
+    send(harness, YEAR_MS)
+    await settle(harness)
+    harness.clock.stall(100)
+    expect(await search(harness, harness.clock.nowMs() - 20)).toBe(2)
+    expect(await search(harness, harness.clock.nowMs() - 30_000)).toBe(1)
+    expect(await countByKey(harness, harness.clock.nowMs() - 30_000)).toBe(1)
   })
 })
 
 test('timestamps are taken literally while the local clock is behind the queried time', async () => {
-  const world = await World.create()
-  send(world, 0)
-  const secondMs = send(world, 0)
-  world.clock.jumpWall(-8 * HOUR_MS)
-  send(world, 0)
-  expect(await search(world, secondMs)).toBe(1)
+  const harness = await StoreHarness.create()
+  send(harness, 0)
+  const secondMs = send(harness, 0)
+  harness.clock.jumpWall(-8 * HOUR_MS)
+  send(harness, 0)
+  expect(await search(harness, secondMs)).toBe(1)
 })
 
 const burst = fc.tuple(fc.constantFrom(0, 0, 0, -90_000, -YEAR_MS, 90_000, YEAR_MS), fc.integer({ min: 1, max: 200 }))
@@ -89,13 +90,13 @@ const burst = fc.tuple(fc.constantFrom(0, 0, 0, -90_000, -YEAR_MS, 90_000, YEAR_
 test.prop([fc.array(burst, { minLength: 1, maxLength: 10 })], { numRuns: 25 })(
   'a search skips no message with a plausible later timestamp, and starts at none with an earlier one',
   async (bursts) => {
-    const world = await World.create()
-    const times = bursts.map(([errorMs, count]) => send(world, errorMs, count))
-    await world.restart()
-    const stamps = world.modelQueue('a', 0).messages.map(({ timestampMs }) => timestampMs)
+    const harness = await StoreHarness.create()
+    const times = bursts.map(([errorMs, count]) => send(harness, errorMs, count))
+    await harness.restart()
+    const stamps = harness.modelQueue('a', 0).messages.map(({ timestampMs }) => timestampMs)
     for (const time of times) {
-      const found = await search(world, time)
-      expect(stamps.slice(0, found).filter((stamp) => stamp >= time && stamp <= world.clock.nowMs())).toEqual([])
+      const found = await search(harness, time)
+      expect(stamps.slice(0, found).filter((stamp) => stamp >= time && stamp <= harness.clock.nowMs())).toEqual([])
       expect(stamps[found] ?? time).toBeGreaterThanOrEqual(time)
     }
   },
@@ -104,7 +105,7 @@ test.prop([fc.array(burst, { minLength: 1, maxLength: 10 })], { numRuns: 25 })(
 
 test('a checkpoint without a clock history is read, and the next entry ends its sorted run', () => {
   const meta = { index: 7, endOffset: 900, logStart: 0, nextQueueNumber: 1, clockHistory: EMPTY_CLOCK_HISTORY }
-  const draft = { isWhole: true, meta, removed: [], queues: [], keyPart: Buffer.alloc(0), queueCount: 0, unitBytes: 0 }
+  const draft = { isFull: true, meta, removed: [], queues: [], keyPart: Buffer.alloc(0), queueCount: 0, unitBytes: 0 }
   const bytes = encodeCheckpoint(draft)
   const reader = new CheckpointReader()
   expect(reader.add(Buffer.concat([Buffer.of(1), bytes.subarray(1, 29), bytes.subarray(41)]))).toBe(true)

@@ -11,10 +11,10 @@ import { EMPTY_CLOCK_HISTORY, Timeline } from '../../../src/store/common/clock-s
 import { PageFiles } from '../../../src/store/pages/page-files.ts'
 import { draft } from '../../message/drafts.ts'
 import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
-import { World } from '../consumequeue/world.ts'
+import { StoreHarness } from '../consumequeue/store-harness.ts'
 
 async function open(disk: FaultyFileSystem, parts?: Buffer[]): Promise<KeyIndex> {
-  const files = await PageFiles.open({ fileSystem: disk, folder: '/keys', suffix: '.keys', maxOpenFiles: 2 })
+  const files = await PageFiles.open({ fileSystem: disk, directory: '/keys', suffix: '.keys', maxOpenFiles: 2 })
   return new KeyIndex(
     files,
     new BufferPool(2 ** 24),
@@ -22,12 +22,12 @@ async function open(disk: FaultyFileSystem, parts?: Buffer[]): Promise<KeyIndex>
   )
 }
 
-async function save(index: KeyIndex, parts: Buffer[], isWhole: boolean): Promise<void> {
-  const cut = index.cut(isWhole)
-  await cut.write()
-  if (isWhole) parts.length = 0
-  parts.push(cut.part)
-  await cut.saved()
+async function save(index: KeyIndex, parts: Buffer[], isFullRecord: boolean): Promise<void> {
+  const capture = index.capture(isFullRecord)
+  await capture.write()
+  if (isFullRecord) parts.length = 0
+  parts.push(capture.part)
+  await capture.saved()
 }
 
 async function offsets(index: KeyIndex, key: string, beginMs = 0): Promise<number[]> {
@@ -71,8 +71,8 @@ describe('the key index', () => {
     }
     fill(4, 'wanted')
     const found: number[] = []
-    for await (const one of index.find(javaHashCode('wanted'), () => true)) {
-      found.push(one)
+    for await (const match of index.find(javaHashCode('wanted'), () => true)) {
+      found.push(match)
       await save(index, [], true)
       fill(4, 'other')
     }
@@ -104,7 +104,7 @@ describe('the key index', () => {
     writeRecord(sent, record, 0, { queueOffset: 0, offset: 0, storeTimestampMs: 5 })
     for (const offset of [0, 1, 2]) index.add(javaHashCode('a#k'), offset, 5)
     const query = { topic: 'a', key: 'k', maxCount: 64, beginMs: 0, endMs: Infinity }
-    const timeline = new Timeline(EMPTY_CLOCK_HISTORY, { nowMs: 5, appliedMs: 5, askedMs: 0 })
+    const timeline = new Timeline(EMPTY_CLOCK_HISTORY, { nowMs: 5, appliedMs: 5, queryMs: 0 })
     expect((await findByKey(query, index, timeline, () => Promise.resolve(record))).records).toHaveLength(2)
   })
 
@@ -114,14 +114,14 @@ describe('the key index', () => {
   })
 
   test('finds a record once by each key within an inclusive time range, ignoring hash collisions', async () => {
-    const world = await World.create()
+    const harness = await StoreHarness.create()
     // 'Aa' and 'BB' both have the Java hash code 2112.
-    world.send({ topic: 'a', queueId: 0, keys: ['Aa', 'x'] })
-    world.log.timestampMs += 1000
-    world.send({ topic: 'a', queueId: 0, keys: ['BB', 'BB'] })
-    const [first, second] = world.modelQueue('a', 0).messages
+    harness.send({ topic: 'a', queueId: 0, keys: ['Aa', 'x'] })
+    harness.log.timestampMs += 1000
+    harness.send({ topic: 'a', queueId: 0, keys: ['BB', 'BB'] })
+    const [first, second] = harness.modelQueue('a', 0).messages
     const find = async (key: string, beginMs: number, endMs: number) =>
-      (await world.store.byKey({ topic: 'a', key, maxCount: 32, beginMs, endMs })).records
+      (await harness.store.byKey({ topic: 'a', key, maxCount: 32, beginMs, endMs })).records
     expect(javaHashCode('a#Aa')).toBe(javaHashCode('a#BB'))
     expect(await find('Aa', 0, Infinity)).toEqual([first?.record])
     expect(await find('BB', 0, Infinity)).toEqual([second?.record])
@@ -132,13 +132,13 @@ describe('the key index', () => {
   })
 
   test('keeps tags and keys separate', async () => {
-    const world = await World.create()
-    world.send({ topic: 'a', queueId: 0, tag: 'Aa', keys: ['T#Aa'] })
-    world.send({ topic: 'a', queueId: 1, tag: 'BB', keys: ['Aa'] })
-    const [first] = world.modelQueue('a', 0).messages
-    const [second] = world.modelQueue('a', 1).messages
+    const harness = await StoreHarness.create()
+    harness.send({ topic: 'a', queueId: 0, tag: 'Aa', keys: ['T#Aa'] })
+    harness.send({ topic: 'a', queueId: 1, tag: 'BB', keys: ['Aa'] })
+    const [first] = harness.modelQueue('a', 0).messages
+    const [second] = harness.modelQueue('a', 1).messages
     const find = async (key: string, isTag: boolean) =>
-      (await world.store.byKey({ topic: 'a', key, isTag, maxCount: 32, beginMs: 0, endMs: Infinity })).records
+      (await harness.store.byKey({ topic: 'a', key, isTag, maxCount: 32, beginMs: 0, endMs: Infinity })).records
     expect(await find('Aa', true)).toEqual([first?.record])
     expect(await find('BB', true)).toEqual([second?.record])
     expect(await find('T#Aa', true)).toEqual([])
@@ -147,12 +147,12 @@ describe('the key index', () => {
   })
 
   test('returns the newest maxCount records in log order', async () => {
-    const world = await World.create()
-    for (let i = 0; i < 50; i++) world.send({ topic: 'a', queueId: i % 3, keys: ['k'] })
+    const harness = await StoreHarness.create()
+    for (let i = 0; i < 50; i++) harness.send({ topic: 'a', queueId: i % 3, keys: ['k'] })
     const all = [0, 1, 2]
-      .flatMap((queueId) => world.modelQueue('a', queueId).messages)
+      .flatMap((queueId) => harness.modelQueue('a', queueId).messages)
       .sort((a, b) => a.offset - b.offset)
-    const { records, lastUpdateOffset } = await world.store.byKey({
+    const { records, lastUpdateOffset } = await harness.store.byKey({
       topic: 'a',
       key: 'k',
       maxCount: 5,

@@ -11,7 +11,7 @@ import { TimerIndex } from '../../../src/store/indexes/timer-index.ts'
 import { type PendingTimer, timerKeyHash } from '../../../src/store/metadata/timer-rows.ts'
 import { draft } from '../../message/drafts.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
-import { temporaryFolder } from '../../support/temporary-folder.ts'
+import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
 import { MemoryLog } from '../consumequeue/memory-log.ts'
 
@@ -24,11 +24,11 @@ const step = fc.oneof(
 
 const byDue = (a: PendingTimer, b: PendingTimer): number => a.dueMs - b.dueMs || a.offset - b.offset
 
-const oneOfMany = (at: number): PendingTimer => ({ dueMs: 5, offset: at * 100, keyHash: timerKeyHash(`key ${at}`) })
+const sameDueTimer = (at: number): PendingTimer => ({ dueMs: 5, offset: at * 100, keyHash: timerKeyHash(`key ${at}`) })
 
 const done = (): Promise<undefined> => Promise.resolve(undefined)
 
-function damagedRows(): never {
+function corruptRows(): never {
   throw Object.assign(new Error('corrupted compressed block contents'), { code: 'LEVEL_CORRUPTION' })
 }
 
@@ -36,22 +36,22 @@ describe('the timer index', () => {
   test.prop([fc.array(step, { maxLength: 60 })], { numRuns: 40 })(
     'lists pending timers in order across memory, captured changes and disk',
     async (steps) => {
-      const index = await TimerIndex.open(temporaryFolder(), openLevelDatabase)
+      const index = await TimerIndex.open(temporaryDirectory(), openLevelDatabase)
       const model = new Map<number, PendingTimer>()
       let offset = 0
-      for (const [entry, { do: what, at }] of steps.entries()) {
-        if (what === 'add') {
+      for (const [entry, { do: action, at }] of steps.entries()) {
+        if (action === 'add') {
           offset += 100
           const timer = { dueMs: at, offset, keyHash: at % 2 === 0 ? 7 : 0xffff_ffff }
           model.set(offset, timer)
           index.add(timer)
-        } else if (what === 'remove') {
+        } else if (action === 'remove') {
           const [chosen] = [...model].slice(at % Math.max(1, model.size))
           if (chosen === undefined) continue
           model.delete(chosen[0])
           index.remove(chosen[1])
-        } else if (what === 'write') await index.cut(entry)()
-        else index.cut(entry)
+        } else if (action === 'write') await index.capture(entry)()
+        else index.capture(entry)
         const all = [...model.values()]
         expect(await index.due(25, 1000)).toEqual(all.filter(({ dueMs }) => dueMs <= 25).toSorted(byDue))
         expect(await index.due(100, 3)).toEqual(all.toSorted(byDue).slice(0, 3))
@@ -70,18 +70,18 @@ describe('the timer index', () => {
   )
 
   test('counts captured but unwritten changes in waitingBytes', async () => {
-    const index = await TimerIndex.open(temporaryFolder(), openLevelDatabase)
-    for (let at = 0; at < 10; at++) index.add(oneOfMany(at))
+    const index = await TimerIndex.open(temporaryDirectory(), openLevelDatabase)
+    for (let at = 0; at < 10; at++) index.add(sameDueTimer(at))
     const { waitingBytes } = index
-    index.cut(1)
+    index.capture(1)
     expect(index.waitingBytes).toBe(waitingBytes)
-    await index.cut(2)()
+    await index.capture(2)()
     expect(index.waitingBytes).toBe(0)
     await index.close()
   })
 
   test('finds one of 70,000 timers due in the same millisecond without scanning the others', async () => {
-    const folder = temporaryFolder()
+    const directory = temporaryDirectory()
     let rows = 0
     const counted: OpenDatabase = async (path) => {
       const level = await openLevelDatabase(path)
@@ -98,30 +98,30 @@ describe('the timer index', () => {
         close: () => level.close(),
       }
     }
-    let index = await TimerIndex.open(folder, counted)
-    for (let at = 0; at < 70_000; at++) index.add(oneOfMany(at))
-    expect(await index.withHash({ ...oneOfMany(69_999), offset: 0 }, 10)).toEqual([oneOfMany(69_999)])
-    await index.cut(1)()
+    let index = await TimerIndex.open(directory, counted)
+    for (let at = 0; at < 70_000; at++) index.add(sameDueTimer(at))
+    expect(await index.withHash({ ...sameDueTimer(69_999), offset: 0 }, 10)).toEqual([sameDueTimer(69_999)])
+    await index.capture(1)()
     await index.close()
 
-    index = await TimerIndex.open(folder, counted)
-    expect(await index.withHash({ ...oneOfMany(69_999), offset: 0 }, 10)).toEqual([oneOfMany(69_999)])
+    index = await TimerIndex.open(directory, counted)
+    expect(await index.withHash({ ...sameDueTimer(69_999), offset: 0 }, 10)).toEqual([sameDueTimer(69_999)])
     expect(rows).toBe(1)
-    index.remove(oneOfMany(69_999))
-    await index.cut(2)()
-    expect(await index.withHash({ ...oneOfMany(69_999), offset: 0 }, 10)).toEqual([])
+    index.remove(sameDueTimer(69_999))
+    await index.capture(2)()
+    expect(await index.withHash({ ...sameDueTimer(69_999), offset: 0 }, 10)).toEqual([])
     expect(rows).toBe(1)
     await index.close()
   })
 
   test('explains how to rebuild it when it is corrupt', async () => {
-    const folder = '/data/timers'
-    const index = await TimerIndex.open(folder, () =>
-      Promise.resolve({ get: done, rows: damagedRows, write: done, clear: done, close: done }),
+    const directory = '/data/timers'
+    const index = await TimerIndex.open(directory, () =>
+      Promise.resolve({ get: done, rows: corruptRows, write: done, clear: done, close: done }),
     )
     const error = await index.due(9, 10).catch((thrown: unknown) => thrown)
     expect(error).toMatchObject({ code: 'STORE_UNREADABLE' })
-    expect(errorMessage(error)).toContain(`the timer index in ${folder} is corrupt`)
+    expect(errorMessage(error)).toContain(`the timer index in ${directory} is corrupt`)
     expect(errorMessage(error)).toContain('restart this node')
   })
 
@@ -140,9 +140,9 @@ describe('the timer index', () => {
         close: () => level.close(),
       }
     }
-    const index = await TimerIndex.open(temporaryFolder(), failing)
-    index.add(oneOfMany(1))
-    await index.cut(1)()
+    const index = await TimerIndex.open(temporaryDirectory(), failing)
+    index.add(sameDueTimer(1))
+    await index.capture(1)()
     isOpen = false
     await expect(index.findEarliest()).rejects.toThrow('not open')
     isOpen = true
@@ -153,7 +153,7 @@ describe('the timer index', () => {
   })
 
   test('reports removals to an open watch', async () => {
-    const index = await TimerIndex.open(temporaryFolder(), openLevelDatabase)
+    const index = await TimerIndex.open(temporaryDirectory(), openLevelDatabase)
     const timer = { dueMs: 1, offset: 100, keyHash: 3 }
     index.add(timer)
     const watch = index.watch()
@@ -172,7 +172,7 @@ const timerAt = (dueMs: number) =>
 
 function openStore(log: MemoryLog, disk: FaultyFileSystem, timers: TimerIndex): Promise<MessageStore> {
   const options = { checkpointBytes: 1e9, dirtyBytes: 1e9 }
-  const deps = { fileSystem: disk, folder: '/derived', log, clock: new ManualClock(), logger: silentLog, options }
+  const deps = { fileSystem: disk, directory: '/derived', log, clock: new ManualClock(), logger: silentLog, options }
   return MessageStore.open({ ...deps, timers, fatal: (error) => expect(error).toBeUndefined() })
 }
 
@@ -187,8 +187,8 @@ describe('the message store', () => {
   test('recovers pending timers after a crash, a clean stop and the loss of the index', async () => {
     const log = new MemoryLog()
     const disk = new FaultyFileSystem()
-    const folder = temporaryFolder()
-    let timers = await TimerIndex.open(folder, openLevelDatabase)
+    const directory = temporaryDirectory()
+    let timers = await TimerIndex.open(directory, openLevelDatabase)
     let store = await openStore(log, disk, timers)
     for (const [at, dueMs] of [30, 10, 20].entries()) log.append([timerAt(dueMs)], [at])
     replay(log, store)
@@ -201,7 +201,7 @@ describe('the message store', () => {
     disk.crash(seededRandom(1))
     await store.abandon()
     await timers.close()
-    timers = await TimerIndex.open(folder, openLevelDatabase)
+    timers = await TimerIndex.open(directory, openLevelDatabase)
     expect(await due()).toEqual([10, 20, 30])
     store = await openStore(log, disk, timers)
     replay(log, store)
@@ -209,11 +209,11 @@ describe('the message store', () => {
 
     await store.close()
     await timers.close()
-    timers = await TimerIndex.open(folder, openLevelDatabase)
+    timers = await TimerIndex.open(directory, openLevelDatabase)
     expect(await due()).toEqual([5, 10, 20, 30])
     await timers.close()
 
-    timers = await TimerIndex.open(temporaryFolder(), openLevelDatabase)
+    timers = await TimerIndex.open(temporaryDirectory(), openLevelDatabase)
     store = await openStore(log, disk, timers)
     expect(store.appliedIndex).toBe(0)
     replay(log, store)

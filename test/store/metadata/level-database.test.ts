@@ -9,20 +9,20 @@ import { openLevelDatabase } from '../../../src/store/metadata/level-database.ts
 import { TableStore } from '../../../src/store/metadata/table-store.ts'
 import { rowsAdded, timerOf } from '../../../src/store/metadata/timer-rows.ts'
 import { opened } from '../../support/open.ts'
-import { temporaryFolder } from '../../support/temporary-folder.ts'
+import { temporaryDirectory } from '../../support/temporary-directory.ts'
 
 const put = (key: string, value: string): DatabaseChange => ({ type: 'put', key, value: Buffer.from(value) })
 
-async function write(folder: string, ...batches: readonly DatabaseChange[][]): Promise<void> {
-  const database = await openLevelDatabase(folder)
+async function write(directory: string, ...batches: readonly DatabaseChange[][]): Promise<void> {
+  const database = await openLevelDatabase(directory)
   await Promise.all(batches.map((batch) => database.write(batch)))
   await database.close()
 }
 
 /** All rows as text, or 'corrupt'. */
-async function read(folder: string): Promise<string> {
+async function read(directory: string): Promise<string> {
   try {
-    const database = await openLevelDatabase(folder)
+    const database = await openLevelDatabase(directory)
     const rows: string[] = []
     for await (const [key, value] of database.rows('A', '~')) rows.push(`${key}=${value.toString()}`)
     await database.close()
@@ -33,11 +33,11 @@ async function read(folder: string): Promise<string> {
   }
 }
 
-const fileIn = (folder: string, suffix: string): string =>
+const fileIn = (directory: string, suffix: string): string =>
   join(
-    folder,
+    directory,
     present(
-      readdirSync(folder).find((name) => name.endsWith(suffix)),
+      readdirSync(directory).find((name) => name.endsWith(suffix)),
       `a ${suffix} file`,
     ),
   )
@@ -49,7 +49,7 @@ function flip(path: string, position: number): void {
 }
 
 test('a flipped bit anywhere in a table file is detected or harmless', { timeout: 120_000 }, async () => {
-  const [original, copy] = [temporaryFolder(), temporaryFolder()]
+  const [original, copy] = [temporaryDirectory(), temporaryDirectory()]
   await write(original, [put('a', '1'), put('gone', 'x')], [put('b', 'two'), { type: 'del', key: 'gone' }])
   // Reopening turns LevelDB's log into a table file.
   expect(await read(original)).toBe('a=1,b=two')
@@ -64,31 +64,31 @@ test('a flipped bit anywhere in a table file is detected or harmless', { timeout
 })
 
 test('a batch that LevelDB skips in the middle of its log is detected', async () => {
-  const folder = temporaryFolder()
-  await write(folder, ...['a', 'b', 'c'].map((key) => [put(key, key.repeat(40_000))]))
-  flip(fileIn(folder, '.log'), 50_000)
-  expect(await read(folder)).toBe('corrupt')
+  const directory = temporaryDirectory()
+  await write(directory, ...['a', 'b', 'c'].map((key) => [put(key, key.repeat(40_000))]))
+  flip(fileIn(directory, '.log'), 50_000)
+  expect(await read(directory)).toBe('corrupt')
 })
 
 test('a database without a checksum stays readable and is protected from its next batch on', async () => {
-  const folder = temporaryFolder()
-  const plain = new Level(folder)
+  const directory = temporaryDirectory()
+  const plain = new Level(directory)
   await plain.put('a', '1')
   await plain.close()
-  expect(await read(folder)).toBe('a=1')
-  await write(folder, [put('b', '2'), put('b', '3')])
-  expect(await read(folder)).toBe('a=1,b=3')
+  expect(await read(directory)).toBe('a=1')
+  await write(directory, [put('b', '2'), put('b', '3')])
+  expect(await read(directory)).toBe('a=1,b=3')
   await plain.open()
   await plain.put('a', '2')
   await plain.close()
-  expect(await read(folder)).toBe('corrupt')
+  expect(await read(directory)).toBe('corrupt')
 })
 
 test('tables that became corrupt while open are not sent to a follower', async () => {
-  const folder = temporaryFolder()
-  await write(folder, [put('t/a', '1')])
-  const store = opened(await TableStore.open(folder, openLevelDatabase))
-  const path = fileIn(folder, '.ldb')
+  const directory = temporaryDirectory()
+  await write(directory, [put('t/a', '1')])
+  const store = opened(await TableStore.open(directory, openLevelDatabase))
+  const path = fileIn(directory, '.ldb')
   const bytes = readFileSync(path)
   bytes.write('t/b', bytes.indexOf('t/a'))
   writeFileSync(path, bytes, { flag: 'r+' })

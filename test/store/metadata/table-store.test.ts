@@ -9,19 +9,19 @@ import { errorCode } from '../../../src/lib/errors.ts'
 import type { OpenDatabase } from '../../../src/store/metadata/database.ts'
 import { openLevelDatabase } from '../../../src/store/metadata/level-database.ts'
 import { nodeFileSystem } from '../../../src/store/fs/node-file-system.ts'
-import { renewedDatabase } from '../../../src/store/metadata/recoverable-database.ts'
+import { recoverableDatabase } from '../../../src/store/metadata/recoverable-database.ts'
 import { TableStore } from '../../../src/store/metadata/table-store.ts'
 import { PlainTable } from './tables.ts'
 
-const folders: string[] = []
+const directories: string[] = []
 async function temporary(): Promise<string> {
-  const folder = await mkdtemp(join(tmpdir(), 'tables-'))
-  folders.push(folder)
-  return folder
+  const directory = await mkdtemp(join(tmpdir(), 'tables-'))
+  directories.push(directory)
+  return directory
 }
 
 afterEach(async () => {
-  for (const folder of folders.splice(0)) await rm(folder, { recursive: true, force: true })
+  for (const directory of directories.splice(0)) await rm(directory, { recursive: true, force: true })
 })
 
 const change = fc.record({
@@ -35,21 +35,21 @@ describe('the table snapshot', () => {
   test.prop([fc.array(change, { maxLength: 30 })], { numRuns: 25 })(
     'matches the tables at the last save, including earlier unwritten captures',
     async (changes) => {
-      const folder = await temporary()
+      const directory = await temporary()
       const tables = [new PlainTable('topics'), new PlainTable('topics2')]
-      let store = await TableStore.open(folder, openLevelDatabase)
+      let store = await TableStore.open(directory, openLevelDatabase)
       let index = 0
       for (const { table, key, value, isSaved } of changes) {
         index++
         if (value === undefined) tables[table]?.delete(key)
         else tables[table]?.set(key, value)
         // A capture whose checkpoint failed is never written on its own.
-        const write = store.cut(index, tables)
+        const write = store.capture(index, tables)
         if (isSaved) await write()
       }
-      await store.cut(index, tables)()
+      await store.capture(index, tables)()
       await store.close()
-      store = await TableStore.open(folder, openLevelDatabase)
+      store = await TableStore.open(directory, openLevelDatabase)
       const loaded = [new PlainTable('topics'), new PlainTable('topics2')]
       await store.load(loaded)
       expect(store.appliedIndex).toBe(index)
@@ -63,7 +63,7 @@ describe('the table snapshot', () => {
     const table = new PlainTable('t')
     const row = { count: 1 }
     table.set('k', row)
-    const write = store.cut(1, [table])
+    const write = store.capture(1, [table])
     row.count = 2
     await write()
     const loaded = new PlainTable('t')
@@ -76,12 +76,12 @@ describe('the table snapshot', () => {
     const store = await TableStore.open(await temporary(), openLevelDatabase)
     const table = new PlainTable('t')
     for (let i = 0; i < 20_000; i++) table.set(`k${i}`, 1)
-    await store.cut(5, [table])()
+    await store.capture(5, [table])()
     let turns = 0
     const ticking = systemClock.every(1, () => turns++)
     const read = await store.read(async ({ index, rows }) => {
       for (let i = 0; i < 20_000; i++) table.set(`k${i}`, 2)
-      await store.cut(6, [table])()
+      await store.capture(6, [table])()
       turns = 0
       let sum = 0
       for await (const [, , value] of rows) sum += Number(value)
@@ -98,11 +98,11 @@ describe('the table snapshot', () => {
     const store = await TableStore.open(await temporary(), openLevelDatabase)
     const table = new PlainTable('t')
     table.set('old', 1)
-    await store.cut(5, [table])()
+    await store.capture(5, [table])()
     table.set('never', 1)
-    store.cut(6, [table])
+    store.capture(6, [table])
     await store.replace(9, rows())
-    await store.cut(10, [])()
+    await store.capture(10, [])()
     const loaded = new PlainTable('t')
     await store.load([loaded])
     expect([...loaded.rows()]).toEqual([['new', 2]])
@@ -112,12 +112,12 @@ describe('the table snapshot', () => {
 })
 
 test('replace syncs every batch, because LevelDB syncs only its current log file', async () => {
-  const folder = await temporary()
-  const store = await TableStore.open(join(folder, 'tables'), openLevelDatabase)
+  const directory = await temporary()
+  const store = await TableStore.open(join(directory, 'tables'), openLevelDatabase)
   const table = new PlainTable('t')
   for (let i = 0; i < 5_000; i++) table.set(`old ${i}`, i)
-  await store.cut(5, [table])()
-  const batches = vi.spyOn(await prototypeOfBatches(join(folder, 'other')), 'write')
+  await store.capture(5, [table])()
+  const batches = vi.spyOn(await prototypeOfBatches(join(directory, 'other')), 'write')
   const clear = vi.spyOn(Level.prototype, 'clear')
   await store.replace(9, rows(5_000))
   expect(batches.mock.calls.map(([options]) => options)).toEqual(Array.from({ length: 4 }, () => ({ sync: true })))
@@ -131,8 +131,8 @@ test('replace syncs every batch, because LevelDB syncs only its current log file
 
 describe('a failed snapshot write', () => {
   test('reports resource exhaustion by errno code and is included in the next write', async () => {
-    const folder = await temporary()
-    let store = await TableStore.open(folder, openLevelDatabase)
+    const directory = await temporary()
+    let store = await TableStore.open(directory, openLevelDatabase)
     const table = new PlainTable('t')
     table.set('a', 1)
     const batch = vi.spyOn(Level.prototype, 'batch')
@@ -142,17 +142,17 @@ describe('a failed snapshot write', () => {
       })
     }
     failWith('IO error: 000005.log: No space left on device')
-    expect(await store.cut(1, [table])().catch(errorCode)).toBe('ENOSPC')
+    expect(await store.capture(1, [table])().catch(errorCode)).toBe('ENOSPC')
     failWith('IO error: 000005.log: Too many open files')
-    expect(await store.cut(1, [table])().catch(errorCode)).toBe('EMFILE')
+    expect(await store.capture(1, [table])().catch(errorCode)).toBe('EMFILE')
     failWith('IO error: 000005.log: Input/output error')
-    expect(await store.cut(1, [table])().catch(errorCode)).toBe('STORE_WRITE_FAILED')
+    expect(await store.capture(1, [table])().catch(errorCode)).toBe('STORE_WRITE_FAILED')
     batch.mockRestore()
     expect(store.appliedIndex).toBe(0)
     table.set('b', 2)
-    await store.cut(2, [table])()
+    await store.capture(2, [table])()
     await store.close()
-    store = await TableStore.open(folder, openLevelDatabase)
+    store = await TableStore.open(directory, openLevelDatabase)
     const loaded = new PlainTable('t')
     await store.load([loaded])
     expect([...loaded.rows()]).toEqual([
@@ -164,66 +164,73 @@ describe('a failed snapshot write', () => {
 })
 
 /** A database large enough to have table files, with a corrupt sector in each. */
-async function damaged(): Promise<{
+async function corruptDatabase(): Promise<{
   readonly folder: string
   readonly open: OpenDatabase
   readonly warnings: string[]
 }> {
-  const folder = join(await temporary(), 'tables')
-  let store = await TableStore.open(folder, openLevelDatabase)
+  const directory = join(await temporary(), 'tables')
+  let store = await TableStore.open(directory, openLevelDatabase)
   const table = new PlainTable('t')
   for (let i = 0; i < 20_000; i++) table.set(`k${i}`, { name: `row ${i}` })
-  await store.cut(5, [table])()
+  await store.capture(5, [table])()
   // LevelDB converts its log to a table file at the next start.
   for (let starts = 0; starts < 2; starts++) {
     await store.close()
-    store = await TableStore.open(folder, openLevelDatabase)
+    store = await TableStore.open(directory, openLevelDatabase)
   }
   await store.close()
-  const names = await readdir(folder)
+  const names = await readdir(directory)
   for (const name of names.filter((one) => one.endsWith('.ldb'))) {
-    const file = await openFile(join(folder, name), 'r+')
+    const file = await openFile(join(directory, name), 'r+')
     const { size } = await file.stat()
     await file.write(Buffer.alloc(4_096, 0xff), 0, 4_096, Math.floor(size / 2))
     await file.close()
   }
   const warnings: string[] = []
   const log = { warn: (_fields: object, text: string) => void warnings.push(text) }
-  return { folder, open: renewedDatabase({ open: openLevelDatabase, fileSystem: nodeFileSystem, log }), warnings }
+  return {
+    folder: directory,
+    open: recoverableDatabase({ open: openLevelDatabase, fileSystem: nodeFileSystem, log }),
+    warnings,
+  }
 }
 
 test('a corrupt snapshot is moved aside and starts empty', async () => {
-  const { folder, open, warnings } = await damaged()
-  const store = await TableStore.open(folder, open)
+  const { folder: directory, open, warnings } = await corruptDatabase()
+  const store = await TableStore.open(directory, open)
   const table = new PlainTable('t')
   await store.load([table])
   expect([[...table.rows()], store.appliedIndex]).toEqual([[], 0])
   expect(warnings).toHaveLength(1)
   await store.close()
-  expect((await readdir(`${folder}.damaged`)).length).toBeGreaterThan(0)
+  expect((await readdir(`${directory}.damaged`)).length).toBeGreaterThan(0)
 })
 
 test('warns when LevelDB drops corrupt records from its log', async () => {
-  const folder = join(await temporary(), 'tables')
-  let store = await TableStore.open(folder, openLevelDatabase)
+  const directory = join(await temporary(), 'tables')
+  let store = await TableStore.open(directory, openLevelDatabase)
   const table = new PlainTable('t')
-  await store.cut(1, [table])()
+  await store.capture(1, [table])()
   await store.close()
-  store = await TableStore.open(folder, openLevelDatabase)
+  store = await TableStore.open(directory, openLevelDatabase)
   for (let index = 2; index <= 5; index++) {
     table.set('k', `value ${index}`)
-    await store.cut(index, [table])()
+    await store.capture(index, [table])()
   }
   await store.close()
-  for (const name of (await readdir(folder)).filter((one) => one.endsWith('.log'))) {
-    const file = await openFile(join(folder, name), 'r+')
+  for (const name of (await readdir(directory)).filter((one) => one.endsWith('.log'))) {
+    const file = await openFile(join(directory, name), 'r+')
     await file.write(Buffer.alloc(8, 0xff), 0, 8, 20)
     await file.close()
   }
   const warnings: unknown[] = []
   const log = { warn: (fields: object) => void warnings.push(fields) }
-  store = await TableStore.open(folder, renewedDatabase({ open: openLevelDatabase, fileSystem: nodeFileSystem, log }))
-  expect(warnings).toEqual([{ folder, reason: expect.stringContaining('dropping') }])
+  store = await TableStore.open(
+    directory,
+    recoverableDatabase({ open: openLevelDatabase, fileSystem: nodeFileSystem, log }),
+  )
+  expect(warnings).toEqual([{ directory, reason: expect.stringContaining('dropping') }])
   await store.close()
 })
 
@@ -235,8 +242,8 @@ async function* rows(count = 1) {
 type Batch = ReturnType<Level['batch']>
 
 /** The prototype of the batch class, which the package does not export. */
-async function prototypeOfBatches(folder: string): Promise<Batch> {
-  const level = new Level(folder)
+async function prototypeOfBatches(directory: string): Promise<Batch> {
+  const level = new Level(directory)
   await level.open()
   const batch = level.batch()
   await batch.close()

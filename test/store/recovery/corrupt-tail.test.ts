@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest'
 import { seededRandom } from '../../../src/lib/prng.ts'
 import { frameOffset } from '../../../src/message/entry-frame.ts'
 import { PADDING_BYTE } from '../../../src/store/segment/padding.ts'
-import type { TailDamage } from '../../../src/store/recovery/tail-damage.ts'
+import type { TailCorruption } from '../../../src/store/recovery/tail-corruption.ts'
 import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
 import { draftOf, openNode, readAll } from '../commitlog/log-support.ts'
 
@@ -10,7 +10,7 @@ const SECTOR_BYTES = 512
 const SEGMENT = 'data/commitlog/00000000000000000000'
 
 /** A log whose process was killed before the sync mark caught up with its last flushes. */
-async function killedBefore(paddingBytes: number): Promise<{ disk: FaultyFileSystem; frames: Buffer[] }> {
+async function killedLog(paddingBytes: number): Promise<{ disk: FaultyFileSystem; frames: Buffer[] }> {
   const disk = new FaultyFileSystem()
   const node = await openNode(disk, { options: { indexEveryBytes: 100_000 } })
   for (let index = 1; index <= 4; index++) node.log.append({ index, term: 1 }, draftOf(index, 300))
@@ -21,33 +21,33 @@ async function killedBefore(paddingBytes: number): Promise<{ disk: FaultyFileSys
   return { disk, frames }
 }
 
-interface Told {
-  readonly damage: TailDamage | undefined
+interface TailReport {
+  readonly corruption: TailCorruption | undefined
   /** The file length when the hook was called. */
   readonly length: number | undefined
   readonly lastIndex: number
 }
 
 /** Opens the log and returns what recovery reported about its tail. */
-async function toldAt(disk: FaultyFileSystem): Promise<Told> {
-  let told: { readonly damage: TailDamage | undefined; readonly length: number | undefined } = nothing
+async function recoverTail(disk: FaultyFileSystem): Promise<TailReport> {
+  let report: { readonly corruption: TailCorruption | undefined; readonly length: number | undefined } = noReport
   const node = await openNode(disk, {
-    onDamagedTail(damage) {
-      told = { damage, length: disk.content(SEGMENT).length }
+    onCorruptTail(corruption) {
+      report = { corruption, length: disk.content(SEGMENT).length }
       return Promise.resolve()
     },
   })
-  return { ...told, lastIndex: node.log.end.index }
+  return { ...report, lastIndex: node.log.end.index }
 }
 
-const nothing = { damage: undefined, length: undefined } as const
+const noReport = { corruption: undefined, length: undefined } as const
 
 describe.each([
   { where: 'without padding', paddingBytes: 0, blank: 0 },
   { where: 'with earlier padding', paddingBytes: 3_000, blank: PADDING_BYTE },
   { where: 'with padding written together with the last frames', paddingBytes: 3_000, blank: 0 },
 ])('beyond the sync mark, $where', ({ paddingBytes, blank }) => {
-  const killed = () => killedBefore(paddingBytes)
+  const killed = () => killedLog(paddingBytes)
 
   test.each([
     ['the last frame', 4, 60],
@@ -59,7 +59,7 @@ describe.each([
     const { disk, frames } = await killed()
     const { length } = disk.content(SEGMENT)
     disk.flip(SEGMENT, frameOffset(frames[index - 1] ?? Buffer.alloc(0), 0) + byte, 0)
-    expect(await toldAt(disk)).toEqual({ damage: 'corrupt', length, lastIndex: index - 1 })
+    expect(await recoverTail(disk)).toEqual({ corruption: 'corrupt', length, lastIndex: index - 1 })
   })
 
   test('never classifies a torn write as corruption', async () => {
@@ -67,13 +67,13 @@ describe.each([
     for (let seed = 1; seed <= 300; seed++) {
       const random = seededRandom(seed)
       const { disk, frames } = await killed()
-      const whole = disk.content(SEGMENT)
+      const content = disk.content(SEGMENT)
       const from = frameOffset(frames[random.integer(1, 3)] ?? Buffer.alloc(0), 0)
-      const torn = withoutSectors(whole, from, () => random.next() < 0.5, blank)
+      const torn = withoutSectors(content, from, () => random.next() < 0.5, blank)
       disk.put(SEGMENT, torn)
-      const { damage } = await toldAt(disk)
-      expect(damage, `seed ${seed}`).not.toBe('corrupt')
-      seen.add(String(damage))
+      const { corruption } = await recoverTail(disk)
+      expect(corruption, `seed ${seed}`).not.toBe('corrupt')
+      seen.add(String(corruption))
     }
     expect([...seen].sort()).toEqual(['undefined', 'unwritten'])
   })
@@ -81,33 +81,33 @@ describe.each([
 
 describe('beyond the sync mark', () => {
   test('a partial write of any length is not reported', async () => {
-    const { disk, frames } = await killedBefore(0)
-    const whole = disk.content(SEGMENT)
+    const { disk, frames } = await killedLog(0)
+    const content = disk.content(SEGMENT)
     const last = frameOffset(frames[3] ?? Buffer.alloc(0), 0)
-    for (let length = last; length < whole.length; length++) {
-      const { disk: other } = await killedBefore(0)
-      other.put(SEGMENT, Buffer.from(whole.subarray(0, length)))
-      expect(await toldAt(other), `${length} bytes`).toEqual({ ...nothing, lastIndex: 3 })
+    for (let length = last; length < content.length; length++) {
+      const { disk: other } = await killedLog(0)
+      other.put(SEGMENT, Buffer.from(content.subarray(0, length)))
+      expect(await recoverTail(other), `${length} bytes`).toEqual({ ...noReport, lastIndex: 3 })
     }
   })
 
   test('padding, and a write over it that ends at any sector, are not reported', async () => {
-    const { disk, frames } = await killedBefore(3_000)
-    const whole = disk.content(SEGMENT)
-    expect(await toldAt(disk)).toEqual({ ...nothing, lastIndex: 4 })
-    for (let length = SECTOR_BYTES; length < whole.length - 3_000; length += SECTOR_BYTES) {
-      const { disk: other } = await killedBefore(0)
-      other.put(SEGMENT, Buffer.from(whole).fill(PADDING_BYTE, length))
+    const { disk, frames } = await killedLog(3_000)
+    const content = disk.content(SEGMENT)
+    expect(await recoverTail(disk)).toEqual({ ...noReport, lastIndex: 4 })
+    for (let length = SECTOR_BYTES; length < content.length - 3_000; length += SECTOR_BYTES) {
+      const { disk: other } = await killedLog(0)
+      other.put(SEGMENT, Buffer.from(content).fill(PADDING_BYTE, length))
       const lastIndex = frames.filter((frame) => frameOffset(frame, 0) + frame.length <= length).length
-      expect(await toldAt(other), `${length} bytes`).toEqual({ ...nothing, lastIndex })
+      expect(await recoverTail(other), `${length} bytes`).toEqual({ ...noReport, lastIndex })
     }
   })
 
   test('a zeroed last frame is not mistaken for padding', async () => {
-    const { disk, frames } = await killedBefore(3_000)
-    const whole = disk.content(SEGMENT)
-    disk.put(SEGMENT, whole.fill(0, frameOffset(frames[3] ?? Buffer.alloc(0), 0), whole.length - 3_000))
-    expect(await toldAt(disk)).toMatchObject({ damage: 'unwritten', lastIndex: 3 })
+    const { disk, frames } = await killedLog(3_000)
+    const content = disk.content(SEGMENT)
+    disk.put(SEGMENT, content.fill(0, frameOffset(frames[3] ?? Buffer.alloc(0), 0), content.length - 3_000))
+    expect(await recoverTail(disk)).toMatchObject({ corruption: 'unwritten', lastIndex: 3 })
   })
 
   test('a corrupt frame whose last sector holds only a padding byte is not mistaken for a partial write', async () => {
@@ -118,7 +118,7 @@ describe('beyond the sync mark', () => {
     expect(disk.content(SEGMENT)).toHaveLength(SECTOR_BYTES + 1)
     disk.kill()
     disk.flip(SEGMENT, 100, 0)
-    expect(await toldAt(disk)).toMatchObject({ damage: 'unwritten', lastIndex: 0 })
+    expect(await recoverTail(disk)).toMatchObject({ corruption: 'unwritten', lastIndex: 0 })
   })
 
   test.each([
@@ -132,16 +132,16 @@ describe('beyond the sync mark', () => {
     disk.kill()
     disk.put(SEGMENT, Buffer.concat([disk.content(SEGMENT), Buffer.alloc(3_000, PADDING_BYTE)]))
     disk.flip(SEGMENT, byte, 0)
-    expect(await toldAt(disk)).toMatchObject({ damage: 'corrupt', lastIndex: 0 })
+    expect(await recoverTail(disk)).toMatchObject({ corruption: 'corrupt', lastIndex: 0 })
   })
 })
 
 /** Tears a write at `from`: lost sectors are filled with `blank` or missing from the end of the file. */
-function withoutSectors(whole: Buffer, from: number, isLost: () => boolean, blank: number): Buffer {
-  const torn = Buffer.from(whole)
+function withoutSectors(content: Buffer, from: number, isLost: () => boolean, blank: number): Buffer {
+  const torn = Buffer.from(content)
   let length = from
-  for (let at = from; at < whole.length; ) {
-    const next = Math.min(whole.length, (Math.floor(at / SECTOR_BYTES) + 1) * SECTOR_BYTES)
+  for (let at = from; at < content.length; ) {
+    const next = Math.min(content.length, (Math.floor(at / SECTOR_BYTES) + 1) * SECTOR_BYTES)
     if (isLost()) torn.fill(blank, at, next)
     else length = next
     at = next

@@ -55,18 +55,18 @@ function scriptOf(seed: number, length: number, disk: () => FaultyFileSystem, mo
   let term = 1
   const steps: Step[] = []
   const kinds: ((random: Random) => Step)[] = [
-    (draw) => appendStep(term, draw.integer(0, 700), draw.integer(1, 3), draw.integer(0, 1e9)),
-    (draw) => appendStep(term, draw.integer(0, 200), 1, draw.integer(0, 1e9)),
-    (draw) => receiveStep(term, draw.integer(1, 4), draw.integer(0, 1e9), draw.next() < 0.2),
+    (rng) => appendStep(term, rng.integer(0, 700), rng.integer(1, 3), rng.integer(0, 1e9)),
+    (rng) => appendStep(term, rng.integer(0, 200), 1, rng.integer(0, 1e9)),
+    (rng) => receiveStep(term, rng.integer(1, 4), rng.integer(0, 1e9), rng.next() < 0.2),
     () => stableStep,
     () => stableStep,
-    () => unsettledStep,
-    (draw) => {
+    () => unawaitedFlushStep,
+    (rng) => {
       term++
-      return truncateStep(draw.next(), term)
+      return truncateStep(rng.next(), term)
     },
-    (draw) => membershipStep(term, draw.integer(0, 1e9)),
-    (draw) => dropStep(draw.next()),
+    (rng) => membershipStep(term, rng.integer(0, 1e9)),
+    (rng) => dropStep(rng.next()),
     () => clockStep,
     () => reopenStep(disk, mode),
   ]
@@ -129,18 +129,18 @@ const stableStep: Step = async (node, model) => {
 }
 
 /** Starts a flush without waiting for it. */
-const unsettledStep: Step = (node, model) => {
+const unawaitedFlushStep: Step = (node, model) => {
   const state = model.states.length - 1
   void Promise.resolve(node.log.stable()).then(() => (model.stable = Math.max(model.stable, state)))
   return node
 }
 
-function truncateStep(share: number, term: number): Step {
+function truncateStep(fraction: number, term: number): Step {
   return (node, model) => {
     const { log } = node
     // Most truncations remove a few entries; some go far back.
-    const reach = share < 0.7 ? Math.ceil(share * 6) : Math.ceil(share * (log.end.index - log.start.index))
-    const index = Math.max(log.start.index, log.end.index - reach)
+    const depth = fraction < 0.7 ? Math.ceil(fraction * 6) : Math.ceil(fraction * (log.end.index - log.start.index))
+    const index = Math.max(log.start.index, log.end.index - depth)
     log.truncateAfter(index)
     model.truncateAfter(index)
     log.appendEmpty({ index: index + 1, term: Math.max(term, log.end.term + 1) })
@@ -149,10 +149,10 @@ function truncateStep(share: number, term: number): Step {
   }
 }
 
-function dropStep(share: number): Step {
+function dropStep(fraction: number): Step {
   return async (node, model) => {
     const { log } = node
-    const dropping = log.dropBefore(Math.floor(log.end.offset * share))
+    const dropping = log.dropBefore(Math.floor(log.end.offset * fraction))
     model.starts.push(log.start.index)
     const start = log.start.index
     await dropping
@@ -200,27 +200,30 @@ async function checkRecovered(node: OpenedNode, model: Model): Promise<Buffer[]>
       state.length > start.index + kept.length - 1 &&
       kept.every((frame, at) => state[start.index + at]?.equals(frame) === true),
   )
-  const whole = [...(dropped ?? model.current).slice(0, start.index), ...kept]
-  if (!model.allows(whole)) expect(told(whole)).toEqual(model.states.slice(model.stable).map(told))
-  expect(start.term).toBe(start.index === 0 ? 0 : frameTerm(whole[start.index - 1] ?? Buffer.alloc(0), 0))
-  const terms = runs.flatMap((one) => Array.from({ length: one.last - one.first + 1 }, () => one.term))
+  const fullLog = [...(dropped ?? model.current).slice(0, start.index), ...kept]
+  if (!model.allows(fullLog))
+    expect(describeFrames(fullLog)).toEqual(model.states.slice(model.stable).map(describeFrames))
+  expect(start.term).toBe(start.index === 0 ? 0 : frameTerm(fullLog[start.index - 1] ?? Buffer.alloc(0), 0))
+  const terms = runs.flatMap((termRun) => Array.from({ length: termRun.last - termRun.first + 1 }, () => termRun.term))
   expect(terms).toEqual(kept.map((frame) => frameTerm(frame, 0)))
-  const wanted = whole
+  const expected = fullLog
     .filter((frame) => frameKind(frame, 0) === 3)
     .map((frame) => [frameIndex(frame, 0), frameCommand(frame, 0)?.toString()])
-  const standing = wanted.findLastIndex(([index]) => Number(index) <= start.index)
-  expect(memberships.map(({ index, bytes }) => [index, bytes.toString()])).toEqual(wanted.slice(Math.max(0, standing)))
-  expect(log.badRanges()).toEqual([])
+  const inEffect = expected.findLastIndex(([index]) => Number(index) <= start.index)
+  expect(memberships.map(({ index, bytes }) => [index, bytes.toString()])).toEqual(
+    expected.slice(Math.max(0, inEffect)),
+  )
+  expect(log.corruptRanges()).toEqual([])
   return kept
 }
 
 /** Describes frames for readable assertion diffs. */
-function told(frames: readonly Buffer[]): string[] {
+function describeFrames(frames: readonly Buffer[]): string[] {
   return frames.map((frame) => `${frameIndex(frame, 0)} of term ${frameTerm(frame, 0)}, ${frameCrc(frame, 0)}`)
 }
 
 /** Checks that the recovered log accepts two more entries and survives another power loss. */
-async function checkGoesOn(
+async function checkStillWritable(
   disk: FaultyFileSystem,
   node: OpenedNode,
   found: readonly Buffer[],
@@ -231,10 +234,10 @@ async function checkGoesOn(
   log.append({ index: log.end.index + 1, term: log.end.term }, draftOf(2, 50))
   await log.stable()
   const frames = await readAll(log)
-  expect(told(frames.slice(0, found.length))).toEqual(told(found))
+  expect(describeFrames(frames.slice(0, found.length))).toEqual(describeFrames(found))
   disk.crash(random, 0)
-  const again = await openNode(disk)
-  expect(told(await readAll(again.log))).toEqual(told(frames))
+  const reopened = await openNode(disk)
+  expect(describeFrames(await readAll(reopened.log))).toEqual(describeFrames(frames))
 }
 
 /** Enough small flushes to enable padding. */
@@ -265,10 +268,10 @@ describe.each([
         else disk.kill()
         const node = await openNode(disk, {
           clock: new ManualClock(),
-          onDamagedTail: (damage) => Promise.resolve(expect(damage, `crash at ${at}`).not.toBe('corrupt')),
+          onCorruptTail: (corruption) => Promise.resolve(expect(corruption, `crash at ${at}`).not.toBe('corrupt')),
         })
         const found = await checkRecovered(node, model)
-        await checkGoesOn(disk, node, found, random)
+        await checkStillWritable(disk, node, found, random)
       }
     },
   )

@@ -16,10 +16,10 @@ const bodies = async (lost: LostMessages): Promise<string[]> =>
 test('archives durably before the truncation and lists messages only after it', async () => {
   const disk = new FaultyFileSystem()
   const lost = new LostMessages(disk, 'data/lost')
-  await lost.setAside(0, framesAfter(LOG_ORIGIN, 3, [draft('one'), draft('two')]), { term: 3, all: true })
+  await lost.archive(0, framesAfter(LOG_ORIGIN, 3, [draft('one'), draft('two')]), { term: 3, all: true })
   disk.crash(seededRandom(1), 0)
   expect(await bodies(lost)).toEqual([])
-  await lost.settle(() => true)
+  await lost.resolvePending(() => true)
   expect(await bodies(lost)).toEqual(['one', 'two'])
   const [file] = await lost.list()
   expect(file).toMatchObject({ term: 3, resent: new Set() })
@@ -28,11 +28,11 @@ test('archives durably before the truncation and lists messages only after it', 
 test('tracks resent messages individually, even after a torn write', async () => {
   const disk = new FaultyFileSystem()
   const lost = new LostMessages(disk, 'data/lost')
-  await lost.setAside(0, framesAfter(LOG_ORIGIN, 3, [draft('one'), draft('two'), draft('three')]), {
+  await lost.archive(0, framesAfter(LOG_ORIGIN, 3, [draft('one'), draft('two'), draft('three')]), {
     term: 3,
     all: true,
   })
-  await lost.settle(() => true)
+  await lost.resolvePending(() => true)
   const [file] = await lost.list()
   const [one = 0, two = 0, three = 0] = file?.messages.map(({ offset }) => offset) ?? []
   const name = file?.name ?? ''
@@ -43,7 +43,7 @@ test('tracks resent messages individually, even after a torn write', async () =>
   expect((await lost.list())[0]?.resent).toEqual(new Set([one]))
   await lost.markResent(name, three)
   disk.crash(seededRandom(1), 0)
-  await lost.settle(() => true)
+  await lost.resolvePending(() => true)
   expect((await lost.list())[0]?.resent).toEqual(new Set([one, three]))
   expect(two).toBeGreaterThan(one)
 })
@@ -51,21 +51,21 @@ test('tracks resent messages individually, even after a torn write', async () =>
 test('does not archive records of an entry with a command, which the next leader recreates', async () => {
   const lost = new LostMessages(new FaultyFileSystem(), 'data/lost')
   const delivered = { ...draft('delivered'), command: Buffer.from('progress') }
-  await lost.setAside(0, framesAfter(LOG_ORIGIN, 3, [delivered, draft('sent')]), { term: 3, all: true })
-  await lost.settle(() => true)
+  await lost.archive(0, framesAfter(LOG_ORIGIN, 3, [delivered, draft('sent')]), { term: 3, all: true })
+  await lost.resolvePending(() => true)
   expect(await bodies(lost)).toEqual(['sent'])
 })
 
 test('discards the archive if the truncation did not happen', async () => {
   const disk = new FaultyFileSystem()
   const lost = new LostMessages(disk, 'data/lost')
-  await lost.setAside(0, framesAfter(LOG_ORIGIN, 3, [draft('one')]), { term: 3, all: true })
-  const asked: number[][] = []
-  await lost.settle((index, term) => {
-    asked.push([index, term])
+  await lost.archive(0, framesAfter(LOG_ORIGIN, 3, [draft('one')]), { term: 3, all: true })
+  const checked: number[][] = []
+  await lost.resolvePending((index, term) => {
+    checked.push([index, term])
     return false
   })
-  expect(asked).toEqual([[1, 3]])
+  expect(checked).toEqual([[1, 3]])
   expect(await bodies(lost)).toEqual([])
 })
 
@@ -73,9 +73,9 @@ test('keeps the full archive when a restored prefix is truncated again', async (
   const disk = new FaultyFileSystem()
   const lost = new LostMessages(disk, 'data/lost')
   const frames = framesAfter(LOG_ORIGIN, 3, [draft('one'), draft('two')])
-  for (const some of [frames.slice(0, 1), frames, frames.slice(0, 1)]) {
-    await lost.setAside(0, some, { term: 3, all: true })
-    await lost.settle(() => true)
+  for (const truncated of [frames.slice(0, 1), frames, frames.slice(0, 1)]) {
+    await lost.archive(0, truncated, { term: 3, all: true })
+    await lost.resolvePending(() => true)
   }
   expect(await bodies(lost)).toEqual(['one', 'two'])
 })
@@ -84,9 +84,9 @@ test('archives only messages of the early-acknowledged term, and only WAIT=false
   const disk = new FaultyFileSystem()
   const lost = new LostMessages(disk, 'data/lost')
   const drafts = [draft('waits'), draft('does not', 'WAIT\u0001false\u0002'), draft('does', 'WAIT\u0001true\u0002')]
-  await lost.setAside(0, framesAfter(LOG_ORIGIN, 3, drafts), { term: 2, all: true })
-  await lost.setAside(0, framesAfter(LOG_ORIGIN, 3, drafts), { term: 3, all: false })
-  await lost.settle(() => true)
+  await lost.archive(0, framesAfter(LOG_ORIGIN, 3, drafts), { term: 2, all: true })
+  await lost.archive(0, framesAfter(LOG_ORIGIN, 3, drafts), { term: 3, all: false })
+  await lost.resolvePending(() => true)
   expect(await bodies(lost)).toEqual(['does not'])
 })
 
@@ -94,9 +94,9 @@ test('deletes the oldest files above the limit', async () => {
   const disk = new FaultyFileSystem()
   const lost = new LostMessages(disk, 'data/lost')
   for (let at = 0; at < LOST_FILES_MAX + 3; at++) {
-    await lost.setAside(at, framesAfter(LOG_ORIGIN, 3, [draft(String(at))]), { term: 3, all: true })
+    await lost.archive(at, framesAfter(LOG_ORIGIN, 3, [draft(String(at))]), { term: 3, all: true })
   }
-  await lost.settle(() => true)
+  await lost.resolvePending(() => true)
   expect((await bodies(lost))[0]).toBe('3')
 })
 
@@ -105,9 +105,9 @@ test('counts one term without reading the files of other terms', async () => {
   const lost = new LostMessages(disk, 'data/lost')
   for (const [offset, term] of [3, 4, 4].entries()) {
     const frames = framesAfter(LOG_ORIGIN, term, [draft('one'), draft('two and more')])
-    await lost.setAside(offset, frames, { term, all: true })
+    await lost.archive(offset, frames, { term, all: true })
   }
-  await lost.settle(() => true)
+  await lost.resolvePending(() => true)
   const read: string[] = []
   disk.before = (operation, path) => {
     if (operation === 'pread') read.push(path)

@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'vitest'
 import {
   type Case,
-  FOLDER_CASES,
-  FOLDER_FACTS,
+  DIRECTORY_CASES,
+  DIRECTORY_FACTS,
   FRAME_CASES,
   FRAME_FACTS,
   SEGMENT_CASES,
@@ -15,30 +15,30 @@ import {
 function combinations(facts: Readonly<Record<string, readonly string[]>>): Record<string, string>[] {
   let all: Record<string, string>[] = [{}]
   for (const [fact, values] of Object.entries(facts)) {
-    all = all.flatMap((one) => values.map((value) => ({ ...one, [fact]: value })))
+    all = all.flatMap((row) => values.map((value) => ({ ...row, [fact]: value })))
   }
   return all
 }
 
 const TABLES: [string, readonly Case<string>[], Readonly<Record<string, readonly string[]>>][] = [
-  ['directory', FOLDER_CASES, FOLDER_FACTS],
+  ['directory', DIRECTORY_CASES, DIRECTORY_FACTS],
   ['segment', SEGMENT_CASES, SEGMENT_FACTS],
   ['frame', FRAME_CASES, FRAME_FACTS],
 ]
 
 describe.each(TABLES)('the %s recovery table', (_name, table, facts) => {
   test('matches every combination of facts with exactly one row', () => {
-    for (const found of combinations(facts)) {
+    for (const combination of combinations(facts)) {
       expect(
-        table.filter((one) => matches(one, found)),
-        JSON.stringify(found),
+        table.filter((row) => matches(row, combination)),
+        JSON.stringify(combination),
       ).toHaveLength(1)
     }
   })
 
   test('uses only declared facts and values', () => {
-    for (const one of table) {
-      for (const [fact, values] of Object.entries(one.when)) {
+    for (const row of table) {
+      for (const [fact, values] of Object.entries(row.when)) {
         for (const value of values) expect(facts[fact]).toContain(value)
       }
     }

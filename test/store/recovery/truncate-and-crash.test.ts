@@ -20,8 +20,8 @@ test('after a crash at any point of a multi-segment truncation, every message is
   for (let at = 0; at < 45; at++) {
     const disk = new FaultyFileSystem()
     const lost = new LostMessages(disk, 'data/lost')
-    const beforeCut: CommitLogHooks['beforeCut'] = (to, { frames }) => lost.setAside(to.offset, frames, EARLY)
-    const cut = ({ log }: OpenedNode): Promise<void> | undefined => {
+    const beforeTruncate: CommitLogHooks['beforeTruncate'] = (to, { frames }) => lost.archive(to.offset, frames, EARLY)
+    const truncate = ({ log }: OpenedNode): Promise<void> | undefined => {
       log.truncateAfter(KEPT)
       log.appendEmpty({ index: KEPT + 1, term: EARLY.term + 1 })
       return log.stable()
@@ -30,24 +30,24 @@ test('after a crash at any point of a multi-segment truncation, every message is
     for (let index = 1; index <= ENTRIES; index++) first.log.append({ index, term: EARLY.term }, draftOf(index, 150))
     const all = offsetsOf(await readAll(first.log))
     await closeNode(first)
-    const heldBy = async ({ log }: OpenedNode): Promise<number[]> => {
+    const knownOffsets = async ({ log }: OpenedNode): Promise<number[]> => {
       const kept = (await readAll(log)).filter((frame) => frameTerm(frame, 0) === EARLY.term)
-      const aside = (await lost.list()).flatMap(({ messages }) => messages.map(({ offset }) => offset))
-      return [...offsetsOf(kept), ...aside].sort((a, b) => a - b)
+      const archived = (await lost.list()).flatMap(({ messages }) => messages.map(({ offset }) => offset))
+      return [...offsetsOf(kept), ...archived].sort((a, b) => a - b)
     }
 
-    const second = await openNode(disk, { beforeCut })
+    const second = await openNode(disk, { beforeTruncate })
     disk.crashAfter(at)
-    await Promise.race([cut(second), disk.whenDown])
+    await Promise.race([truncate(second), disk.whenDown])
     disk.crash(seededRandom(at))
-    const third = await openNode(disk, { beforeCut })
-    await lost.settle((index, term) => third.log.termAt(index) !== term)
-    expect([at, await heldBy(third)]).toEqual([at, all])
+    const third = await openNode(disk, { beforeTruncate })
+    await lost.resolvePending((index, term) => third.log.termAt(index) !== term)
+    expect([at, await knownOffsets(third)]).toEqual([at, all])
     ends.add(third.log.end.index)
 
-    if (third.log.termAt(KEPT + 1) === EARLY.term) await cut(third)
-    await lost.settle(() => true)
-    expect([at, await heldBy(third)]).toEqual([at, all])
+    if (third.log.termAt(KEPT + 1) === EARLY.term) await truncate(third)
+    await lost.resolvePending(() => true)
+    expect([at, await knownOffsets(third)]).toEqual([at, all])
   }
   expect(ends.size).toBeGreaterThan(2)
 })

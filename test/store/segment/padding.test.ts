@@ -121,7 +121,7 @@ describe('padding is removed', () => {
     await flush(node, 20)
     const frames = await readAll(node.log)
     disk.kill()
-    const again = await openNode(disk, { onDamagedTail: (damage) => Promise.reject(new Error(damage)) })
+    const again = await openNode(disk, { onCorruptTail: (corruption) => Promise.reject(new Error(corruption)) })
     expect(await readAll(again.log)).toEqual(frames)
     expect(paddingBytes()).toBe(0)
   })
@@ -142,18 +142,18 @@ describe('padding is removed', () => {
   test('durably before recovery rolls a segment whose sealing was interrupted', async () => {
     const { disk, node } = await opened({ options: { segmentBytes: 64 * KIB } })
     await flush(node, 15)
-    const cutOff = deferred<void>()
-    let isCut = false
+    const truncated = deferred<void>()
+    let isTruncated = false
     disk.before = (operation, path) => {
-      isCut ||= operation === 'truncate' && path === SEGMENT
-      if (!isCut || operation !== 'fdatasync' || path !== SEGMENT) return undefined
-      cutOff.resolve()
+      isTruncated ||= operation === 'truncate' && path === SEGMENT
+      if (!isTruncated || operation !== 'fdatasync' || path !== SEGMENT) return undefined
+      truncated.resolve()
       return new Promise(() => undefined)
     }
     const bytes = framesAfter(node.log.end, 1, [draftOf(1)], () => true)
     node.log.appendFrames({ first: 16, last: 16, bytes }, [{ term: 1, first: 16, last: 16 }])
     void node.log.stable()
-    await cutOff.promise
+    await truncated.promise
     // The sync mark reaches the segment end, so recovery has nothing to rewrite.
     node.clock.advance(150)
     await new Promise((resolve) => setImmediate(resolve))
@@ -165,11 +165,13 @@ describe('padding is removed', () => {
 
   test('by a truncation, without being reported as corruption', async () => {
     const found: TailFrames[] = []
-    const { node, paddingBytes } = await opened({ beforeCut: (_to, cut) => Promise.resolve(void found.push(cut)) })
+    const { node, paddingBytes } = await opened({
+      beforeTruncate: (_to, tail) => Promise.resolve(void found.push(tail)),
+    })
     await flush(node, 20)
     node.log.truncateAfter(18)
     await node.log.stable()
-    expect(found.map(({ frames, damaged }) => [frames.length, damaged])).toEqual([[2, []]])
+    expect(found.map(({ frames, corruptRanges }) => [frames.length, corruptRanges])).toEqual([[2, []]])
     expect(paddingBytes()).toBe(0)
     await flush(node, 1)
     expect(paddingBytes()).toBeGreaterThan(0)

@@ -21,7 +21,7 @@ test('rebuilds a missing index past corruption in the segment', async () => {
   for (const frame of frames) segment.add(positionAfter(frame, 0), false)
   segment.setPoints(undefined)
   const descriptors = new DescriptorPool({ fileSystem: disk, clock: new ManualClock(), pathOf, maxOpen: 1 })
-  const indexes = new SegmentIndexes({ fileSystem: disk, folder: 'log', descriptors, maxLoaded: 1 })
+  const indexes = new SegmentIndexes({ fileSystem: disk, directory: 'log', descriptors, maxLoaded: 1 })
   const points = await indexes.loadPoints(segment)
   // Points are about 64 KiB apart.
   expect(points.atIndex(ENTRIES)?.index).toBeGreaterThan(ENTRIES - 5)

@@ -1,7 +1,13 @@
 import { expect, test } from 'vitest'
 import { durability } from '../../../src/broker/config/options-durability.ts'
-import { FULL, planOf, QUICK, remaining, sameParameters, stepKey } from '../../../src/tools/compare/plan.ts'
-import { acknowledgedWhen, BOUNDS, setupName, setupsOf, windowMs } from '../../../src/tools/compare/setups.ts'
+import { FULL, planSteps, QUICK, remaining, sameParameters, stepKey } from '../../../src/tools/compare/plan.ts'
+import {
+  acknowledgementCondition,
+  BOUNDS,
+  setupName,
+  setupsOf,
+  lossWindowMs,
+} from '../../../src/tools/compare/setups.ts'
 
 test('the setups cover every mode of a group and a single node', () => {
   expect(setupsOf(3).map(setupName)).toEqual([
@@ -16,14 +22,14 @@ test('the setups cover every mode of a group and a single node', () => {
 })
 
 test('every round runs each step of each setup once', () => {
-  const steps = planOf({ ...FULL, rounds: 2 })
+  const steps = planSteps({ ...FULL, rounds: 2 })
   expect(steps).toHaveLength(2 * 6 * 3)
   expect(new Set(steps.map(stepKey)).size).toBe(steps.length)
   expect(steps.map(({ round }) => round)).toEqual(steps.map(({ round }) => round).toSorted((a, b) => a - b))
 })
 
 test('skips completed steps regardless of result order', () => {
-  const steps = planOf(QUICK)
+  const steps = planSteps(QUICK)
   const [first, second, third, ...rest] = steps
   expect(
     remaining(
@@ -46,7 +52,7 @@ test('the loss windows follow the broker defaults', () => {
     maxUnflushedMs: durability.maxUnflushedMs.default,
     maxUnreplicatedMs: durability.maxUnreplicatedMs.default,
   })
-  expect(setupsOf(3).map((setup) => [windowMs(setup, 'kill'), windowMs(setup, 'power')])).toEqual([
+  expect(setupsOf(3).map((setup) => [lossWindowMs(setup, 'kill'), lossWindowMs(setup, 'power')])).toEqual([
     [0, 0],
     [0, 500],
     [1_000, 1_000],
@@ -54,5 +60,5 @@ test('the loss windows follow the broker defaults', () => {
     [0, 0],
     [0, 500],
   ])
-  expect(new Set(setupsOf(3).map(acknowledgedWhen)).size).toBe(6)
+  expect(new Set(setupsOf(3).map(acknowledgementCondition)).size).toBe(6)
 })

@@ -1,5 +1,5 @@
 /** Fixtures for comparison results. */
-import { planOf, type Parameters, type Step } from '../../../src/tools/compare/plan.ts'
+import { planSteps, type Parameters, type Step } from '../../../src/tools/compare/plan.ts'
 import type { Comparison, FaultOutcome, StepResult } from '../../../src/tools/compare/results.ts'
 import { setupName, type Fault } from '../../../src/tools/compare/setups.ts'
 
@@ -29,7 +29,7 @@ const load = (acknowledged: number) => ({
 /** `lossesOf` returns the outcome overrides for the faults of a step. */
 export function comparisonOf(
   lossesOf: (setup: string, fault: Fault) => readonly Partial<FaultOutcome>[] = () => [],
-  steps: readonly Step[] = planOf(parameters),
+  steps: readonly Step[] = planSteps(parameters),
 ): Comparison {
   const results = steps.map(({ kind, round, setup }): StepResult => {
     if (kind === 'speed') {
@@ -37,7 +37,7 @@ export function comparisonOf(
       return { kind, round, setup, saturated, paced: load(10_000), bytesFrom: 'system' }
     }
     const losses = lossesOf(setupName(setup), kind)
-    const outcomes = Array.from({ length: parameters.kills }, (_, at) => ({ ...outcome, ...losses[at] }))
+    const outcomes = Array.from({ length: parameters.kills }, (_, index) => ({ ...outcome, ...losses[index] }))
     return { kind, round, setup, outcomes, undecided: 0, violations: [] }
   })
   return {

@@ -1,6 +1,6 @@
 import { afterEach, describe, expect, test } from 'vitest'
 import type { Group, Groups } from '../../../src/tools/compare/group.ts'
-import { planOf, remaining, stepKey, type Parameters } from '../../../src/tools/compare/plan.ts'
+import { planSteps, remaining, stepKey, type Parameters } from '../../../src/tools/compare/plan.ts'
 import type { Comparison } from '../../../src/tools/compare/results.ts'
 import { runComparison, type Progress } from '../../../src/tools/compare/run.ts'
 import { setupName } from '../../../src/tools/compare/setups.ts'
@@ -10,12 +10,12 @@ import { FakeCluster } from '../../support/fake-broker.ts'
 import { comparisonOf } from './results.ts'
 
 const parameters: Parameters = { nodes: 1, rounds: 1, kills: 1, seconds: 0.2, ratePerSecond: 400 }
-const begun: Comparison = { ...comparisonOf(() => [], []), parameters }
+const initial: Comparison = { ...comparisonOf(() => [], []), parameters }
 /** A comparison in which all steps except those at the given indexes are complete. */
-const allBut = (...places: readonly number[]): Comparison => ({
+const completeExcept = (...indexes: readonly number[]): Comparison => ({
   ...comparisonOf(
     () => [],
-    planOf(parameters).filter((_, at) => !places.includes(at)),
+    planSteps(parameters).filter((_, index) => !indexes.includes(index)),
   ),
   parameters,
 })
@@ -39,8 +39,8 @@ function fakeGroups(onKill: (fake: FakeCluster) => void = () => {}): Groups & { 
       return {
         namesrv: fake.namesrv,
         bytesWritten: () => Promise.resolve({ bytes: (bytes += 1_000), from: 'system' }),
-        victims: () => Promise.resolve({ kill: () => Promise.resolve(onKill(fake)), revive: () => {} }),
-        serving: () => Promise.resolve(),
+        faultTargets: () => Promise.resolve({ kill: () => Promise.resolve(onKill(fake)), restart: () => {} }),
+        waitUntilReady: () => Promise.resolve(),
         losses: () => Promise.resolve([]),
         close: () => fake.close(),
       }
@@ -48,7 +48,7 @@ function fakeGroups(onKill: (fake: FakeCluster) => void = () => {}): Groups & { 
   }
 }
 
-interface Ran {
+interface RunLog {
   readonly saved: Comparison[]
   readonly lines: string[]
 }
@@ -58,19 +58,19 @@ async function run(
   groups: Groups,
   {
     signal = new AbortController().signal,
-    look = () => {},
-  }: { signal?: AbortSignal; look?: (p: Progress) => void } = {},
-): Promise<Ran & { readonly comparison: Comparison }> {
+    onProgress = () => {},
+  }: { signal?: AbortSignal; onProgress?: (p: Progress) => void } = {},
+): Promise<RunLog & { readonly comparison: Comparison }> {
   const saved: Comparison[] = []
   const lines: string[] = []
   const comparison = await runComparison(before, {
     clock: systemClock,
     groups,
     signal,
-    save: (one) => saved.push(one),
+    save: (snapshot) => saved.push(snapshot),
     look(progress) {
       lines.push(`${progress.number}/${progress.total} ${progress.text}`)
-      look(progress)
+      onProgress(progress)
     },
   })
   return { saved, lines, comparison }
@@ -79,8 +79,8 @@ async function run(
 describe('a comparison', () => {
   test('runs every step and saves each result immediately', async () => {
     const groups = fakeGroups()
-    const { saved, lines, comparison } = await run(begun, groups)
-    expect(comparison.results.map(stepKey)).toEqual(planOf(parameters).map(stepKey))
+    const { saved, lines, comparison } = await run(initial, groups)
+    expect(comparison.results.map(stepKey)).toEqual(planSteps(parameters).map(stepKey))
     expect(saved.map(({ results }) => results.length)).toEqual([1, 2, 3, 4, 5, 6])
     expect(groups.started.slice(0, 3)).toEqual([
       '1 node, sync',
@@ -92,38 +92,38 @@ describe('a comparison', () => {
     for (const line of lines) expect(line.replace(/^.*sync, /, '').length).toBeLessThan(28)
     const [sync] = summaries(comparison)
     expect(sync?.acksPerSecond).toHaveLength(1)
-    expect(sync?.kill).toMatchObject({ lost: 0, undeclared: 0, isBeyondBound: false, violations: [] })
+    expect(sync?.kill).toMatchObject({ lost: 0, undeclared: 0, exceedsBound: false, violations: [] })
     expect(sync?.kill.acknowledged).toBeGreaterThan(0)
   })
 
   test('resumes with the unfinished step after an interrupt', async () => {
     const controller = new AbortController()
     const saved: Comparison[] = []
-    const before = allBut(1, 2, 4)
+    const before = completeExcept(1, 2, 4)
     const stopping = runComparison(before, {
       clock: systemClock,
       groups: fakeGroups(),
       signal: controller.signal,
-      save: (one) => saved.push(one),
+      save: (snapshot) => saved.push(snapshot),
       look: ({ number }) => number === 5 && controller.abort(new Error('Ctrl-C')),
     })
     await expect(stopping).rejects.toThrow('Ctrl-C')
-    const [kept = before] = saved.slice(-1)
-    expect(kept.results).toHaveLength(4)
-    const again = await run(kept, fakeGroups())
-    expect(again.lines[0]).toBe('5/6 1 node, sync, power losses: starting')
-    expect(again.comparison.results.slice(0, 4)).toEqual(kept.results)
-    expect(remaining(parameters, again.comparison.results)).toEqual([])
+    const [partial = before] = saved.slice(-1)
+    expect(partial.results).toHaveLength(4)
+    const resumed = await run(partial, fakeGroups())
+    expect(resumed.lines[0]).toBe('5/6 1 node, sync, power losses: starting')
+    expect(resumed.comparison.results.slice(0, 4)).toEqual(partial.results)
+    expect(remaining(parameters, resumed.comparison.results)).toEqual([])
   })
 
   test('detects an unreported loss of acknowledged messages', async () => {
     const groups = fakeGroups((fake) => {
       for (const queue of fake.topics.get('compare')?.queues ?? []) queue.splice(-2)
     })
-    const { comparison } = await run(allBut(1, 5), groups)
+    const { comparison } = await run(completeExcept(1, 5), groups)
     const [sync, async] = summaries(comparison)
     expect(sync?.kill.lost).toBeGreaterThan(0)
-    expect(sync?.kill).toMatchObject({ losing: 1, undeclared: 1, isBeyondBound: true })
-    expect(async?.power).toMatchObject({ losing: 1, undeclared: 1, isBeyondBound: false })
+    expect(sync?.kill).toMatchObject({ losing: 1, undeclared: 1, exceedsBound: true })
+    expect(async?.power).toMatchObject({ losing: 1, undeclared: 1, exceedsBound: false })
   })
 })

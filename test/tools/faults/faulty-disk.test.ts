@@ -5,12 +5,12 @@ import { nodeFileSystem } from '../../../src/store/fs/node-file-system.ts'
 import { fileSystemSuite } from '../../suites/file-system.ts'
 import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
-import { temporaryFolder } from '../../support/temporary-folder.ts'
+import { temporaryDirectory } from '../../support/temporary-directory.ts'
 
 fileSystemSuite('a disk without faults set', async () => {
-  const folder = temporaryFolder()
+  const directory = temporaryDirectory()
   const fileSystem = new FaultyDisk(nodeFileSystem, new ManualClock())
-  return { fileSystem, folder }
+  return { fileSystem, directory }
 })
 
 describe('faults in front of a disk', () => {
@@ -65,7 +65,7 @@ describe('faults in front of a disk', () => {
     await expect(file.writevDurable([Buffer.from('abc')], 0)).rejects.toMatchObject({ code: 'EIO' })
     expect(memory.content('d/a').toString()).toBe('abc')
     await expect(file.fdatasync()).rejects.toMatchObject({ code: 'EIO' })
-    await expect(disk.fsyncFolder('d')).rejects.toMatchObject({ code: 'EIO' })
+    await expect(disk.fsyncDirectory('d')).rejects.toMatchObject({ code: 'EIO' })
   })
 
   test('a write that fails writes nothing', async () => {
@@ -93,7 +93,7 @@ describe('faults in front of a disk', () => {
 
   test('a fault is met as often as it says, on the paths it names', async () => {
     const file = await open({ on: 'sync', code: 'EIO', times: 2, path: 'd/a' })
-    await disk.fsyncFolder('d')
+    await disk.fsyncDirectory('d')
     await expect(file.fdatasync()).rejects.toThrow('EIO')
     await expect(file.fdatasync()).rejects.toThrow('EIO')
     await file.fdatasync()

@@ -4,16 +4,16 @@ import { WriteBackDisk } from '../../../src/tools/faults/write-back-disk.ts'
 import { readFile } from '../../../src/store/fs/file-system.ts'
 import { nodeFileSystem } from '../../../src/store/fs/node-file-system.ts'
 import { fileSystemSuite } from '../../suites/file-system.ts'
-import { temporaryFolder } from '../../support/temporary-folder.ts'
+import { temporaryDirectory } from '../../support/temporary-directory.ts'
 
 fileSystemSuite('a disk that keeps back what was not synced, while no power is cut', async () => {
-  const folder = temporaryFolder()
-  return { fileSystem: new WriteBackDisk(nodeFileSystem), folder }
+  const directory = temporaryDirectory()
+  return { fileSystem: new WriteBackDisk(nodeFileSystem), directory }
 })
 
 describe('a power cut', () => {
   test('leaves what was synced, and of the rest what was written durably by itself', async () => {
-    const folder = temporaryFolder()
+    const folder = temporaryDirectory()
     const disk = new WriteBackDisk(nodeFileSystem)
     const path = join(folder, 'a')
     const file = await disk.open(path, 'create')

@@ -33,7 +33,7 @@ const ended = (type: 'failed' | 'undecided', sequence: number): HistoryEvent => 
 
 const check = (events: readonly HistoryEvent[]): Promise<Report> =>
   checkHistory(events, { isOrdered: () => true, isComplete: true })
-const found = (report: Report): FindingKind[] => report.findings.map((finding) => finding.kind)
+const findingKinds = (report: Report): FindingKind[] => report.findings.map((finding) => finding.kind)
 
 describe('a clean history', () => {
   test('has no findings', async () => {
@@ -46,13 +46,13 @@ describe('a clean history', () => {
       received(1, 1),
     ])
     expect(report.findings).toEqual([])
-    expect(report).toMatchObject({ sent: 2, acknowledged: 2, received: 2, redelivered: 0, doubled: 0 })
+    expect(report).toMatchObject({ sent: 2, acknowledged: 2, received: 2, redelivered: 0, allowedDuplicates: 0 })
   })
 
   test('may contain redeliveries and duplicates of a retried send', async () => {
     const report = await check([acknowledged(0, 1, true), received(0, 0), received(0, 1), received(0, 1)])
     expect(report.findings).toEqual([])
-    expect(report).toMatchObject({ redelivered: 1, doubled: 1 })
+    expect(report).toMatchObject({ redelivered: 1, allowedDuplicates: 1 })
   })
 
   test('may or may not contain a message whose send had an unknown outcome', async () => {
@@ -61,18 +61,18 @@ describe('a clean history', () => {
   })
 })
 
-const checkLate = (events: readonly HistoryEvent[]): Promise<Report> =>
-  checkHistory(events, { isOrdered: () => true, isComplete: true, beginsLate: true })
+const checkWithRetention = (events: readonly HistoryEvent[]): Promise<Report> =>
+  checkHistory(events, { isOrdered: () => true, isComplete: true, hasRetention: true })
 
 describe('with retention enabled', () => {
   const late = [sent(1), acknowledged(1, 0), sent(2), acknowledged(2, 1), sent(3), acknowledged(3, 2)]
 
   test('messages below the first offset received are not lost', async () => {
-    expect((await checkLate([...late, received(2, 1), received(3, 2)])).findings).toEqual([])
+    expect((await checkWithRetention([...late, received(2, 1), received(3, 2)])).findings).toEqual([])
   })
 
   test('later messages, and messages in a queue that was never read, are lost', async () => {
-    expect(found(await checkLate([...late, received(2, 1)]))).toEqual(['lost'])
+    expect(findingKinds(await checkWithRetention([...late, received(2, 1)]))).toEqual(['lost'])
     const elsewhere: HistoryEvent = {
       type: 'received',
       atMs: 9,
@@ -82,12 +82,12 @@ describe('with retention enabled', () => {
       queue: 'T@b@1',
       queueOffset: 0,
     }
-    expect(found(await checkLate([...late, elsewhere]))).toEqual(['lost', 'lost', 'lost'])
+    expect(findingKinds(await checkWithRetention([...late, elsewhere]))).toEqual(['lost', 'lost', 'lost'])
   })
 })
 
 describe('detects the violation', () => {
-  const breaches: [FindingKind, HistoryEvent[]][] = [
+  const violations: [FindingKind, HistoryEvent[]][] = [
     ['lost', [acknowledged(0, 0), acknowledged(1, 1), received(0, 0)]],
     ['duplicated', [acknowledged(0, 0), received(0, 0), received(0, 1)]],
     ['resurrected', [ended('failed', 0), received(0, 0)]],
@@ -96,9 +96,9 @@ describe('detects the violation', () => {
     ['disordered', [acknowledged(0, 5), acknowledged(1, 4), received(0, 5), received(1, 4)]],
     ['hole', [received(0, 0), received(1, 2)]],
   ]
-  test.each(breaches)('%s', async (kind, events) => {
+  test.each(violations)('%s', async (kind, events) => {
     const report = await check(events)
-    expect(found(report)).toEqual([kind])
+    expect(findingKinds(report)).toEqual([kind])
     expect(report.counts[kind]).toBe(1)
   })
 
@@ -113,22 +113,22 @@ describe('detects the violation', () => {
       isOrdered: () => false,
       isComplete: false,
     })
-    expect(found(report)).toEqual(['changed'])
+    expect(findingKinds(report)).toEqual(['changed'])
   })
 
   test('disordered, ignoring lost messages whose positions were reused', async () => {
-    const again = [acknowledged(0, 0), acknowledged(1, 1), acknowledged(2, 2), acknowledged(3, 1), acknowledged(4, 2)]
+    const reused = [acknowledged(0, 0), acknowledged(1, 1), acknowledged(2, 2), acknowledged(3, 1), acknowledged(4, 2)]
     const kept = [received(0, 0), received(3, 1), received(4, 2)]
-    expect(new Set(found(await check([...again, ...kept])))).toEqual(new Set(['lost']))
+    expect(new Set(findingKinds(await check([...reused, ...kept])))).toEqual(new Set(['lost']))
     const swapped = [acknowledged(5, 4), acknowledged(6, 3), received(6, 3), received(5, 4)]
-    const report = await check([...again, ...kept, ...swapped])
+    const report = await check([...reused, ...kept, ...swapped])
     expect(report.counts).toMatchObject({ lost: 2, disordered: 1 })
   })
 
   test('of one kind even if another kind exceeds maxFindings', async () => {
     const lost = Array.from({ length: 500 }, (_, n) => acknowledged(n + 10, n + 10))
     const report = await check([...lost, acknowledged(0, 5), received(0, 5), acknowledged(1, 4), received(1, 4)])
-    expect(found(report)).toContain('disordered')
+    expect(findingKinds(report)).toContain('disordered')
   })
 
   test('and limits the list of findings but not the counts', async () => {

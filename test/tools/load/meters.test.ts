@@ -6,7 +6,7 @@ import { historyWriter, readHistory } from '../../../src/tools/load/history.ts'
 import { LatencyMeter } from '../../../src/tools/load/latency.ts'
 import { closedLoop, openLoop } from '../../../src/tools/load/rate.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
-import { temporaryFolder } from '../../support/temporary-folder.ts'
+import { temporaryDirectory } from '../../support/temporary-directory.ts'
 
 describe('GapMeter', () => {
   test('reports the longest gap and its start', () => {
@@ -101,8 +101,8 @@ describe('openLoop', () => {
 
 describe('a history', () => {
   test('round-trips events and skips a truncated last line', async () => {
-    const folder = temporaryFolder()
-    const path = join(folder, 'run.ndjson')
+    const directory = temporaryDirectory()
+    const path = join(directory, 'run.ndjson')
     const writer = historyWriter(path)
     writer.append({ type: 'sent', atMs: 1, producer: 0, sequence: 0 })
     writer.append({ type: 'note', atMs: 2, text: 'kill n0' })

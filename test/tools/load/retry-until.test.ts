@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest'
 import type { Timer } from '../../../src/lib/clock.ts'
-import { untilAnswered } from '../../../src/tools/load/retry-until.ts'
+import { retryUntilSuccess } from '../../../src/tools/load/retry-until.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 
 /** A clock whose timers fire immediately. */
-class HastyClock extends ManualClock {
+class InstantClock extends ManualClock {
   override after(delayMs: number, run: () => void): Timer {
     const timer = super.after(delayMs, run)
     queueMicrotask(() => this.advance(delayMs))
@@ -13,11 +13,11 @@ class HastyClock extends ManualClock {
 }
 
 test('retries for at most ten seconds while there is no leader', async () => {
-  const clock = new HastyClock()
-  const leadsFromMs = (fromMs: number) => (): Promise<string> =>
+  const clock = new InstantClock()
+  const leaderFrom = (fromMs: number) => (): Promise<string> =>
     clock.monotonicMs() < fromMs ? Promise.reject(new Error('no leader')) : Promise.resolve('n1')
-  expect(await untilAnswered(clock, leadsFromMs(3_000))).toBe('n1')
-  await expect(untilAnswered(clock, leadsFromMs(Infinity))).rejects.toThrow('no leader')
+  expect(await retryUntilSuccess(clock, leaderFrom(3_000))).toBe('n1')
+  await expect(retryUntilSuccess(clock, leaderFrom(Infinity))).rejects.toThrow('no leader')
   expect(clock.monotonicMs()).toBeGreaterThan(13_000)
   expect(clock.monotonicMs()).toBeLessThan(14_000)
 })

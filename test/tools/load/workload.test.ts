@@ -15,7 +15,7 @@ import type { Fault } from '../../support/fake-broker.ts'
 import { opened } from '../../support/open.ts'
 
 /** Sends 400 messages through two producers under `fault`, reads them back and checks the history. */
-async function judged(fault: Fault | undefined): Promise<Report> {
+async function runAndCheck(fault: Fault | undefined): Promise<Report> {
   const fake = opened(await FakeCluster.start())
   fake.createTopic('T', 2)
   fake.fault = fault
@@ -60,7 +60,7 @@ const isSend = (code: number): boolean => code === RequestCode.SEND_MESSAGE_V2
 describe('a workload', () => {
   test('has no findings when the broker drops connections or returns errors', async () => {
     const random = seededRandom(7)
-    const report = await judged((call) => {
+    const report = await runAndCheck((call) => {
       if (!isSend(call.code) || random.next() > 0.04) return undefined
       return random.next() < 0.5 ? 'disconnect' : { code: random.next() < 0.5 ? 2 : 1, remark: 'UNKNOWN' }
     })
@@ -70,7 +70,7 @@ describe('a workload', () => {
 
   test('detects a message that was acknowledged but not stored', async () => {
     let sends = 0
-    const report = await judged((call) => {
+    const report = await runAndCheck((call) => {
       if (!isSend(call.code)) return undefined
       sends += 1
       const header = { msgId: '', queueId: call.fields.get('e'), queueOffset: 1_000_000, transactionId: '' }

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
-import { drawPlot, type Plot } from '../../../src/tools/report/chart.ts'
+import { renderChart, type Chart } from '../../../src/tools/report/chart.ts'
 
 const axis = { label: 'x', unit: '' }
-const lines: Plot = {
+const lines: Chart = {
   title: 'Rate "<b>',
   kind: 'lines',
   x: { ...axis, isLog: true },
@@ -18,7 +18,7 @@ const lines: Plot = {
   ],
   bar: { value: 95, text: 'target' },
 }
-const bars: Plot = {
+const bars: Chart = {
   title: 'Modes',
   kind: 'bars',
   categories: ['sync', 'async'],
@@ -31,19 +31,19 @@ const bars: Plot = {
         [0, 50],
         [1, 20_000],
       ],
-      spreads: [[0, 40, 90]],
+      ranges: [[0, 40, 90]],
     },
   ],
 }
 
 test('a line chart shows units, series names and the reference line, and escapes text', () => {
-  const svg = drawPlot(lines)
+  const svg = renderChart(lines)
   for (const text of ['rate (/s)', 'Rate &quot;', 'a &amp; &lt;b&gt;: 90 /s', 'target']) expect(svg).toContain(text)
   expect(svg).not.toContain('NaN')
 })
 
 test.each([false, true])('a bar chart has labeled bars and an error bar per range (log scale: %s)', (isLog) => {
-  const svg = drawPlot({ ...bars, y: { ...axis, isLog } })
+  const svg = renderChart({ ...bars, y: { ...axis, isLog } })
   expect(svg.match(/<rect/g)).toHaveLength(2)
   expect(/aria-label="rule".*?<\/g>/.exec(svg)?.[0].match(/<line/g)).toHaveLength(1)
   expect(svg).toContain('>50<')
@@ -52,11 +52,11 @@ test.each([false, true])('a bar chart has labeled bars and an error bar per rang
 })
 
 test('an integer axis has no fractional tick labels', () => {
-  const svg = drawPlot({ ...bars, y: { ...axis, isWhole: true }, series: [{ name: '', points: [[0, 2]] }] })
+  const svg = renderChart({ ...bars, y: { ...axis, isInteger: true }, series: [{ name: '', points: [[0, 2]] }] })
   expect(svg).toContain('>1<')
   expect(svg).not.toMatch(/>\d\.\d</)
 })
 
 test('a chart without data renders as an empty string', () => {
-  expect(drawPlot({ ...lines, series: [] })).toBe('')
+  expect(renderChart({ ...lines, series: [] })).toBe('')
 })

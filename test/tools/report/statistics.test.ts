@@ -1,6 +1,6 @@
 import { fc, test } from '@fast-check/vitest'
 import { describe, expect } from 'vitest'
-import { median, percentile, spreadOf, slopeOf, thinned } from '../../../src/tools/report/statistics.ts'
+import { median, percentile, spreadOf, slope, downsample } from '../../../src/tools/report/statistics.ts'
 
 /** Adding 0 normalizes -0. */
 const sample = fc.double({ noNaN: true, min: -1e9, max: 1e9 }).map((value) => value + 0)
@@ -21,7 +21,7 @@ describe('order statistics', () => {
   })
 
   test('percentiles use the nearest-rank method', () => {
-    const hundred = Array.from({ length: 100 }, (_, at) => at + 1)
+    const hundred = Array.from({ length: 100 }, (_, index) => index + 1)
     expect(percentile(hundred, 0.99)).toBe(99)
     expect(percentile(hundred, 1)).toBe(100)
     expect(percentile(hundred, 0)).toBe(1)
@@ -38,16 +38,16 @@ describe('order statistics', () => {
 
 describe('trends', () => {
   test('computes the least-squares slope', () => {
-    expect(slopeOf([0, 1, 2, 3].map((x) => [x, 5 + 2 * x] as const))).toBeCloseTo(2)
-    expect(slopeOf([[1, 5]])).toBe(0)
-    expect(slopeOf([5, 9].map((y) => [1, y] as const))).toBe(0)
+    expect(slope([0, 1, 2, 3].map((x) => [x, 5 + 2 * x] as const))).toBeCloseTo(2)
+    expect(slope([[1, 5]])).toBe(0)
+    expect(slope([5, 9].map((y) => [1, y] as const))).toBe(0)
   })
 
   test('downsampling preserves the slope', () => {
     const points = Array.from({ length: 1_000 }, (_, x) => [x, 3 * x] as const)
-    const sampled = thinned(points, 100)
+    const sampled = downsample(points, 100)
     expect(sampled).toHaveLength(100)
-    expect(slopeOf(sampled)).toBeCloseTo(3)
-    expect(thinned(points.slice(0, 50), 100)).toHaveLength(50)
+    expect(slope(sampled)).toBeCloseTo(3)
+    expect(downsample(points.slice(0, 50), 100)).toHaveLength(50)
   })
 })

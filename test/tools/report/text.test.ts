@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { figure, markdownTable, spreadText } from '../../../src/tools/report/text.ts'
+import { formatNumber, markdownTable, spreadText } from '../../../src/tools/report/text.ts'
 
 test.each([
   [81_234.4, '81,234'],
@@ -9,7 +9,7 @@ test.each([
   [20, '20'],
   [0, '0'],
 ])('formats %d as %s', (value, text) => {
-  expect(figure(value)).toBe(text)
+  expect(formatNumber(value)).toBe(text)
 })
 
 test('shows a range only for multiple samples', () => {

@@ -10,7 +10,7 @@ import type {
 import type { OperationName, RequestOf, ResultOf } from '../../../broker/api/operations.ts'
 import type { Authorizer } from '../../../broker/auth/authorizer.ts'
 import type { BrokerIdentity } from '../../../broker/common/identity.ts'
-import { errorCode, faultText, toError } from '../../../lib/errors.ts'
+import { errorCode, formatErrorForLog, toError } from '../../../lib/errors.ts'
 import type { Log } from '../../../lib/log.ts'
 import { ResponseCode, requestCodeName } from '../../../remoting/codes.ts'
 import type { HeaderRecord } from '../../../remoting/fields.ts'
@@ -83,12 +83,13 @@ export function bind<Name extends OperationName, Header>(operation: Name, spec: 
         if (recover(error, call)) return
         if (failure === undefined)
           log.error(
-            { error: faultText(error), request: protocolRequest.name },
+            { error: formatErrorForLog(error), request: protocolRequest.name },
             'a request failed with an unexpected error',
           )
         call.respond(encodeError?.(toError(error)) ?? errorReply(error))
         // Under overload most sends end here. They never reached the log, so their buffers are free.
-        if (releasesFrame !== undefined && (failure === 'BROKER_BUSY' || failure === 'BROKER_DISK_FULL')) call.letGo?.()
+        if (releasesFrame !== undefined && (failure === 'BROKER_BUSY' || failure === 'BROKER_DISK_FULL'))
+          call.release?.()
       }
 
       return route({
@@ -107,7 +108,7 @@ export function bind<Name extends OperationName, Header>(operation: Name, spec: 
               return respondWithError(call, error)
             }
             call.respond(reply)
-            if (releasesFrame?.(outcome[1]) === true) call.letGo?.()
+            if (releasesFrame?.(outcome[1]) === true) call.release?.()
           })
           return undefined
         },

@@ -72,7 +72,7 @@ const pull = (code: number): Binding =>
         groupSysFlag: result.groupSysFlag,
       },
       body: result.outcome === 'found' ? result.slices : undefined,
-      loan: result.lease,
+      lease: result.lease,
     }),
   })
 

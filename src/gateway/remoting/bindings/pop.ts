@@ -9,7 +9,7 @@
  */
 import type { RequestOf } from '../../../broker/api/operations.ts'
 import type { Receipt, PopResult, PoppedQueue } from '../../../broker/api/shapes.ts'
-import { refusal } from '../../../broker/common/errors.ts'
+import { brokerError } from '../../../broker/common/errors.ts'
 import { ACKS_MAX } from '../../../broker/pop/ack.ts'
 import { popRetryTopic, retryFlag } from '../../../message/pop-retries.ts'
 import { BatchAckMessageRequestBody } from '../../../remoting/bodies/queue.ts'
@@ -34,7 +34,7 @@ function parseReceipt(text: string): Receipt & { readonly reviveQid: number } {
     .split(' ', 4)
     .map((part) => (/^\d{1,16}$/.test(part) && Number.isSafeInteger(Number(part)) ? Number(part) : undefined))
   if (start === undefined || popTimeMs === undefined || invisibleMs === undefined || reviveQid === undefined) {
-    throw refusal('BROKER_REJECTED', `invalid receipt handle ${JSON.stringify(text.slice(0, 100))}`)
+    throw brokerError('BROKER_REJECTED', `invalid receipt handle ${JSON.stringify(text.slice(0, 100))}`)
   }
   return { start, popTimeMs, reviveQid, ordered: reviveQid === ORDER_REVIVE_QID }
 }
@@ -54,7 +54,7 @@ function decodeAckBatch(_header: unknown, { body }: RequestFrame): RequestOf<'ac
   const entries = body.length === 0 ? [] : BatchAckMessageRequestBody.decode(body).acks.slice(0, ACKS_MAX + 1)
   const acks = entries.map(
     ({ c: group, t: topic, r: flag, so: start, q: queueId, rq, pt: popTimeMs, b: bitSet = '' }) => {
-      if (bitSet === '') throw refusal('BROKER_REJECTED', 'an acknowledgement has an empty bit set')
+      if (bitSet === '') throw brokerError('BROKER_REJECTED', 'an acknowledgement has an empty bit set')
       // The bytes of a Java BitSet.
       const bits = Buffer.from(bitSet, 'base64')
       const queueOffsets: number[] = []
@@ -76,7 +76,7 @@ function decodeAckBatch(_header: unknown, { body }: RequestFrame): RequestOf<'ac
 function topicOfFlag(flag: string, topic: string, group: string): string {
   if (flag === '0') return topic
   if (flag === '1' || flag === '2') return popRetryTopic(topic, group, flag === '2')
-  throw refusal('BROKER_REJECTED', `invalid retry flag ${JSON.stringify(flag.slice(0, 20))}`)
+  throw brokerError('BROKER_REJECTED', `invalid retry flag ${JSON.stringify(flag.slice(0, 20))}`)
 }
 
 function encodePop(

@@ -1,9 +1,9 @@
 /** Sends, replies, recalls and transactions. */
 import type { RequestOf } from '../../../broker/api/operations.ts'
 import type { SendStatus, SendRequest, PartResult } from '../../../broker/api/shapes.ts'
-import { refusal } from '../../../broker/common/errors.ts'
+import { brokerError } from '../../../broker/common/errors.ts'
 import { errorCode } from '../../../lib/errors.ts'
-import { type PartAnswer, encodePartAnswers } from '../../../message/send-parts.ts'
+import { type PartAnswer, encodePartResults } from '../../../message/send-parts.ts'
 import { SysFlag } from '../../../message/sys-flag.ts'
 import { ResponseCode, RequestCode, RaftmqCode } from '../../../remoting/codes.ts'
 import type { HeaderSchema } from '../../../remoting/header.ts'
@@ -104,7 +104,7 @@ export const produceBindings: readonly Binding[] = [
     }),
     encode: ({ parts, messageIdPrefix }) => ({
       ...withHeader({ storeHost: messageIdPrefix }),
-      body: encodePartAnswers(parts.map(encodePart)),
+      body: encodePartResults(parts.map(encodePart)),
     }),
     encodeError: (error) =>
       errorCode(error) === 'BROKER_NO_PERMISSION'
@@ -124,7 +124,7 @@ export const produceBindings: readonly Binding[] = [
     decode({ producerGroup, topic, commitLogOffset, tranStateTableOffset, commitOrRollback, fromTransactionCheck }) {
       const outcome = TRANSACTION_OUTCOMES.get(commitOrRollback)
       if (outcome === undefined)
-        throw refusal('BROKER_REJECTED', `commitOrRollback must be 0, 8 or 12, got ${commitOrRollback}`)
+        throw brokerError('BROKER_REJECTED', `commitOrRollback must be 0, 8 or 12, got ${commitOrRollback}`)
       return {
         producerGroup,
         topic,

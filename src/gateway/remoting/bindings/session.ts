@@ -7,7 +7,7 @@ import {
   type ClientReply,
   ForwardedSession,
 } from '../../../broker/api/context.ts'
-import { refusal } from '../../../broker/common/errors.ts'
+import { brokerError } from '../../../broker/common/errors.ts'
 import { LanguageCode } from '../../../lib/client-versions.ts'
 import { SystemTopic } from '../../../message/topic-name.ts'
 import { GetConsumerStatusBody, ResetOffsetBodyForC, ResetOffsetBody } from '../../../remoting/bodies/queue.ts'
@@ -61,7 +61,7 @@ class RemotingSession implements ClientSession {
 /** The origin of a request that another node forwarded. It is its own session. */
 export class ForwardedOrigin extends ForwardedSession implements Origin {
   readonly localAddress = ''
-  readonly heardMs = 0
+  readonly lastReadMs = 0
   /** The forwarding node has authenticated the request. */
   readonly isChecked: boolean
 
@@ -75,7 +75,7 @@ export class ForwardedOrigin extends ForwardedSession implements Origin {
   }
 
   invokeCallback(_request: Request, _timeoutMs: number, done: OnResponse): void {
-    done(refusal('BROKER_CONSUMER_OFFLINE', 'the client is connected to another node'), undefined)
+    done(brokerError('BROKER_CONSUMER_OFFLINE', 'the client is connected to another node'), undefined)
   }
 
   invokeOneway(): boolean {

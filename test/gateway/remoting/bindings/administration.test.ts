@@ -9,7 +9,7 @@ import { parseJson } from '../../../../src/net/json-dialect.ts'
 import { createHarness, FakeOrigin, type Harness, pullHeader, sendHeader, type TestReply } from './harness.ts'
 import { policyOf } from '../../../../src/gateway/remoting/routes.ts'
 
-const create = (topic: string, given: Record<string, string | number | boolean> = {}) => ({
+const create = (topic: string, overrides: Record<string, string | number | boolean> = {}) => ({
   topic,
   defaultTopic: 'TBW102',
   readQueueNums: 4,
@@ -18,7 +18,7 @@ const create = (topic: string, given: Record<string, string | number | boolean> 
   topicFilterType: 'SINGLE_TAG',
   topicSysFlag: 0,
   order: false,
-  ...given,
+  ...overrides,
 })
 
 // oxlint-disable-next-line typescript/no-explicit-any -- tests assert on individual fields
@@ -172,13 +172,13 @@ describe('a topic', () => {
 })
 
 test.each([
-  ['topics', 21, { from: 'topicSeq', most: 'maxTopicNum', total: 'totalTopicNum', table: 'topicConfigTable' }],
-  ['groups', 201, { from: 'groupSeq', most: 'maxGroupNum', total: 'totalGroupNum', table: 'subscriptionGroupTable' }],
+  ['topics', 21, { from: 'topicSeq', limit: 'maxTopicNum', total: 'totalTopicNum', table: 'topicConfigTable' }],
+  ['groups', 201, { from: 'groupSeq', limit: 'maxGroupNum', total: 'totalGroupNum', table: 'subscriptionGroupTable' }],
 ])('a page of %s includes a single remaining item, because tools never request it', async (_what, code, name) => {
   const harness = createHarness()
   const count = Number((await harness.ask(code)).fields[name.total])
-  const page = async (from: number, most: number): Promise<number> => {
-    const reply = await harness.ask(code, { [name.from]: from, [name.most]: most })
+  const page = async (from: number, limit: number): Promise<number> => {
+    const reply = await harness.ask(code, { [name.from]: from, [name.limit]: limit })
     return Object.keys(json(reply)[name.table]).length
   }
   expect([await page(0, count - 2), await page(count - 2, 2)]).toEqual([count - 2, 2])
@@ -354,7 +354,7 @@ describe('a request relayed to a consumer', () => {
   test('for running info passes the fields and the response through unchanged', async () => {
     const harness = createHarness()
     const origin = await withConsumer(harness, 'c1')
-    origin.answer = answer('{"info":1}')
+    origin.response = clientResponse('{"info":1}')
     const reply = await harness.ask(307, { consumerGroup: 'CG', clientId: 'c1', jstackEnable: 'true', extra: 'e' })
     expect(reply).toMatchObject({ code: 0 })
     expect(reply.bytes.toString()).toBe('{"info":1}')
@@ -368,7 +368,7 @@ describe('a request relayed to a consumer', () => {
   test('omits the signature of the requester', async () => {
     const harness = createHarness()
     const origin = await withConsumer(harness, 'c1')
-    origin.answer = answer('{}')
+    origin.response = clientResponse('{}')
     const signed = { AccessKey: 'admin', SecurityToken: 't', Signature: 's' }
     await harness.ask(307, { consumerGroup: 'CG', clientId: 'c1', ...signed })
     expect(origin.received.at(-1)?.header).toEqual({ consumerGroup: 'CG', clientId: 'c1' })
@@ -377,7 +377,7 @@ describe('a request relayed to a consumer', () => {
   test('to consume a message directly includes the message', async () => {
     const harness = createHarness()
     const origin = await withConsumer(harness, 'c1')
-    origin.answer = answer('{}')
+    origin.response = clientResponse('{}')
     const { fields } = await harness.ask(10, sendHeader('T'), 'x')
     await harness.ask(309, { consumerGroup: 'CG', clientId: 'c1', msgId: String(fields['msgId']), topic: 'T' })
     expect(origin.received.at(-1)).toMatchObject({
@@ -391,7 +391,7 @@ describe('a request relayed to a consumer', () => {
     const harness = createHarness()
     const origin = await withConsumer(harness, 'c1')
     const table = '{{"brokerName":"broker-a","queueId":0,"topic":"T"}:4}'
-    origin.answer = answer(`{"messageQueueTable":${table},"consumerTable":{}}`)
+    origin.response = clientResponse(`{"messageQueueTable":${table},"consumerTable":{}}`)
     const reply = await harness.ask(223, { topic: 'T', group: 'CG' })
     expect(reply.bytes.toString()).toContain(`"consumerTable":{"c1":${table}}`)
   })
@@ -476,7 +476,7 @@ function groupList(...names: string[]): string {
 }
 
 /** Builds a successful client response. */
-function answer(body: string): RemotingCommand {
+function clientResponse(body: string): RemotingCommand {
   const head = { form: 0, code: 0, language: 0, version: 1, opaque: 1, flag: 1 } as const
   return new RemotingCommand({ ...head, remark: undefined, fields: noFields, body: Buffer.from(body) })
 }

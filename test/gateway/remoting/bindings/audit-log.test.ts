@@ -20,26 +20,26 @@ test.each([
   [25, {}, 'fileReservedTime=48\n', 'configuration changed', { to: 'fileReservedTime=48' }],
   [3001, { username: 'u' }, { username: 'u', password: 'secret' }, 'user created', { username: 'u' }],
 ])('request %i is audited with its client and user', async (code, header, body, text, fields) => {
-  const told: { readonly text: string; readonly fields: object }[] = []
-  const harness = createHarness({ log: { ...silentLog, info: (fields, text) => void told.push({ text, fields }) } })
+  const logged: { readonly text: string; readonly fields: object }[] = []
+  const harness = createHarness({ log: { ...silentLog, info: (fields, text) => void logged.push({ text, fields }) } })
   await harness.ask(17, topic)
   await harness.ask(200, {}, JSON.stringify({ groupName: 'G' }))
-  told.length = 0
-  const asked = { ...header, AccessKey: 'admin' }
-  expect(await harness.ask(code, asked, typeof body === 'string' ? body : JSON.stringify(body))).toMatchObject({
+  logged.length = 0
+  const request = { ...header, AccessKey: 'admin' }
+  expect(await harness.ask(code, request, typeof body === 'string' ? body : JSON.stringify(body))).toMatchObject({
     code: 0,
   })
-  expect(told).toMatchObject([{ text, fields: { client: harness.origin.remoteAddress, user: 'admin', ...fields } }])
-  expect(JSON.stringify(told)).not.toContain('secret')
+  expect(logged).toMatchObject([{ text, fields: { client: harness.origin.remoteAddress, user: 'admin', ...fields } }])
+  expect(JSON.stringify(logged)).not.toContain('secret')
 })
 
 test('rejected and read-only requests are not audited', async () => {
-  const told: string[] = []
-  const harness = createHarness({ log: { ...silentLog, info: (_, text) => void told.push(text) } })
+  const logged: string[] = []
+  const harness = createHarness({ log: { ...silentLog, info: (_, text) => void logged.push(text) } })
   await harness.ask(200, {}, JSON.stringify({ groupName: 'G' }))
   expect(await harness.ask(215, { topic: 'TBW102' })).not.toMatchObject({ code: 0 })
   expect(await harness.ask(353, { group: 'G', topic: 'T' })).toMatchObject({ code: 0 })
-  expect(told).toEqual(['group created or updated'])
+  expect(logged).toEqual(['group created or updated'])
 })
 
 test('every operation that needs Update on the cluster is audited, except no-ops and slave joins', () => {

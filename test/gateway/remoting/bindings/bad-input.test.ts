@@ -17,28 +17,28 @@ async function withTopic(): Promise<Harness> {
 const short = { a: 'PG', b: 'T', c: 'TBW102', d: 4, e: 0, f: 0, g: 5, h: 0, m: true }
 
 /** A batch of two messages, where the first overstates its property length by `extraBytes`. */
-function lyingBatch(by: number): Buffer {
+function malformedBatch(extraBytes: number): Buffer {
   const properties = 'TAGS\u0001A\u0002'
   const batch = encodeBatch([
     { flag: 0, body: Buffer.from('one'), properties },
     { flag: 0, body: Buffer.from('two'), properties },
   ])
   const at = 20 + 'one'.length
-  batch.writeInt16BE(batch.readInt16BE(at) + by, at)
+  batch.writeInt16BE(batch.readInt16BE(at) + extraBytes, at)
   return batch
 }
 
 describe('a batch', () => {
   test.each([
-    ['with an overstated property length', lyingBatch(7)],
-    ['with an understated property length', lyingBatch(-3)],
-    ['with a negative property length', lyingBatch(-1_000)],
-    ['that is truncated', lyingBatch(0).subarray(0, -5)],
+    ['with an overstated property length', malformedBatch(7)],
+    ['with an understated property length', malformedBatch(-3)],
+    ['with a negative property length', malformedBatch(-1_000)],
+    ['that is truncated', malformedBatch(0).subarray(0, -5)],
     ['that is empty', Buffer.alloc(0)],
     ['with arbitrary bytes', Buffer.from('no batch at all, just some text that is long enough')],
     [
       'with an oversized first message length',
-      Buffer.concat([Buffer.of(0x7f, 0xff, 0xff, 0xff), lyingBatch(0).subarray(4)]),
+      Buffer.concat([Buffer.of(0x7f, 0xff, 0xff, 0xff), malformedBatch(0).subarray(4)]),
     ],
   ])('%s is rejected entirely with MESSAGE_ILLEGAL', async (_what, batch) => {
     const harness = await withTopic()
@@ -52,9 +52,9 @@ describe('batch-level properties', () => {
     ['a transaction flag', { f: 4 }],
     ['a delay level', { i: 'DELAY\u00013\u0002' }],
     ['a timer', { i: 'WAIT\u0001true\u0002TIMER_DELAY_MS\u00015000\u0002' }],
-  ])('rejects %s with MESSAGE_ILLEGAL and stores nothing', async (_what, given) => {
+  ])('rejects %s with MESSAGE_ILLEGAL and stores nothing', async (_what, overrides) => {
     const harness = await withTopic()
-    expect((await harness.ask(320, { ...short, ...given }, lyingBatch(0))).code).toBe(13)
+    expect((await harness.ask(320, { ...short, ...overrides }, malformedBatch(0))).code).toBe(13)
     expect(harness.log.all()).toHaveLength(1)
   })
 })
@@ -99,7 +99,7 @@ describe('a forged reconsumeTimes', () => {
     expect((await harness.ask(36, { group: 'CG', offset, delayLevel: 0 })).code).toBe(0)
     expect(harness.log.messages('%DLQ%CG', 0).map(({ reconsumeTimes }) => reconsumeTimes)).toEqual([INT_MAX])
     expect((await harness.ask(36, { group: 'CG', offset, delayLevel: 0, maxReconsumeTimes: INT_MAX })).code).toBe(0)
-    expect(harness.log.broken).toBeUndefined()
+    expect(harness.log.encodingError).toBeUndefined()
   })
 
   test('sent to a retry topic goes to the dead-letter topic', async () => {
@@ -146,7 +146,7 @@ describe('an invalid delay level', () => {
   })
 })
 
-const locking = (group: string, mqSet: readonly object[]) =>
+const lockBody = (group: string, mqSet: readonly object[]) =>
   JSON.stringify({ clientId: 'c', consumerGroup: group, mqSet })
 
 describe('a lock', () => {
@@ -159,7 +159,7 @@ describe('a lock', () => {
       { topic: 'T', brokerName, queueId: -1 },
       { topic: 'Made up', brokerName, queueId: 0 },
     ]
-    const reply = await harness.ask(41, {}, locking('CG', queues))
+    const reply = await harness.ask(41, {}, lockBody('CG', queues))
     expect(JSON.parse(reply.bytes.toString())).toEqual({ lockOKMQSet: [queues[0]] })
     expect([...harness.locks.rows()]).toHaveLength(1)
   })
@@ -167,7 +167,7 @@ describe('a lock', () => {
   test('for an illegal group name is rejected', async () => {
     const harness = await withTopic()
     const queue = { topic: 'T', brokerName: 'broker-a', queueId: 0 }
-    expect((await harness.ask(41, {}, locking('a@T', [queue]))).code).toBe(29)
+    expect((await harness.ask(41, {}, lockBody('a@T', [queue]))).code).toBe(29)
     expect([...harness.locks.rows()]).toEqual([])
   })
 })
@@ -193,8 +193,8 @@ test.each(['toString', 'constructor', '__proto__'])(
     const harness = await withTopic()
     const consumer = { groupName: 'CG', consumeType: 'CONSUME_PASSIVELY', messageModel: 'CLUSTERING' }
     await harness.ask(34, {}, JSON.stringify({ clientID: 'c', consumerDataSet: [consumer] }))
-    const asked = { topic: 'T', consumerGroup: 'CG', clientId: 'c', messageModel: 'CLUSTERING', strategyName }
-    expect(await harness.ask(400, {}, JSON.stringify(asked))).toMatchObject({ code: 0, bytes: Buffer.from('{}') })
+    const request = { topic: 'T', consumerGroup: 'CG', clientId: 'c', messageModel: 'CLUSTERING', strategyName }
+    expect(await harness.ask(400, {}, JSON.stringify(request))).toMatchObject({ code: 0, bytes: Buffer.from('{}') })
   },
 )
 
@@ -207,10 +207,10 @@ describe('a nonexistent group', () => {
     ['an offset clone', 314, { srcGroup: 'Nobody', destGroup: 'CG' }, 0],
     ['a read permission change', 353, { group: 'Nobody', readable: false }, 26],
     ['a connection list request', 203, {}, 206],
-  ])('%s returns the expected code and creates nothing', async (_what, code, given, expected) => {
+  ])('%s returns the expected code and creates nothing', async (_what, code, overrides, expected) => {
     const harness = await withTopic()
     const before = harness.groups.size
-    expect((await harness.ask(code, { consumerGroup: 'Nobody', topic: 'T', ...given })).code).toBe(expected)
+    expect((await harness.ask(code, { consumerGroup: 'Nobody', topic: 'T', ...overrides })).code).toBe(expected)
     expect(harness.groups.size).toBe(before)
     expect(harness.offsets.groupsOfTopic('T')).toEqual([])
   })
@@ -275,10 +275,10 @@ describe('a malformed header', () => {
       '<queueId> is not a 32-bit integer: x',
     ],
     ['a send without a topic', 310, { ...short, b: undefined }, 1, '<b> is null'],
-  ])('is rejected with the RocketMQ response code: %s', async (_what, code, header, answer, remark) => {
+  ])('is rejected with the RocketMQ response code: %s', async (_what, code, header, responseCode, remark) => {
     const harness = await withTopic()
     const fields = Object.fromEntries(Object.entries(header).filter(([, value]) => value !== undefined))
-    expect(await harness.ask(code, fields)).toMatchObject({ code: answer, remark: `the custom field ${remark}` })
+    expect(await harness.ask(code, fields)).toMatchObject({ code: responseCode, remark: `the custom field ${remark}` })
     expect(harness.offsets.get('T', 'CG', 0)).toBeUndefined()
     expect(harness.log.messages('T', 0)).toHaveLength(1)
   })
@@ -298,8 +298,8 @@ describe('an SQL92 expression', () => {
     const reply = await harness.ask(11, pullHeader('T', { expressionType: 'SQL92', subscription }))
     expect(reply).toMatchObject({ code: 23, remark: expect.stringContaining('column') })
     const pop = { consumerGroup: 'CG', topic: 'T', queueId: 0, maxMsgNums: 1, invisibleTime: 1_000, pollTime: 0 }
-    const popping = { ...pop, bornTime: 0, initMode: 0, expType: 'SQL92', exp: subscription }
-    expect((await harness.ask(200_050, popping)).code).toBe(23)
+    const popRequest = { ...pop, bornTime: 0, initMode: 0, expType: 'SQL92', exp: subscription }
+    expect((await harness.ask(200_050, popRequest)).code).toBe(23)
     const data = { topic: 'T', expressionType: 'SQL92', subString: subscription }
     const check = JSON.stringify({ clientId: 'c', group: 'CG', subscriptionData: data })
     expect((await harness.ask(46, {}, check)).code).toBe(23)

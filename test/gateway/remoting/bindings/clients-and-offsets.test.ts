@@ -1,24 +1,25 @@
 import { describe, expect, test } from 'vitest'
 import { LockBatchResponseBody } from '../../../../src/remoting/bodies/queue.ts'
-import { refusal } from '../../../../src/broker/common/errors.ts'
+import { brokerError } from '../../../../src/broker/common/errors.ts'
 import { FakeOrigin, type Harness, sendHeader } from './harness.ts'
 import { withTopic } from './topic-harness.ts'
-import { beat } from './request-headers.ts'
+import { heartbeatBody } from './request-headers.ts'
 
-const NOTICE = 40
+const NOTIFY_CONSUMER_IDS_CHANGED = 40
 
 const listOf = async (harness: Harness, consumerGroup: string): Promise<unknown> => {
   const reply = await harness.ask(38, { consumerGroup })
   return reply.code === 0 ? JSON.parse(reply.bytes.toString()).consumerIdList : reply.code
 }
 
-const told = (origin: FakeOrigin): number => origin.received.filter(({ code }) => code === NOTICE).length
+const notificationCount = (origin: FakeOrigin): number =>
+  origin.received.filter(({ code }) => code === NOTIFY_CONSUMER_IDS_CHANGED).length
 
 describe('a heartbeat', () => {
   test('creates the group and its retry topic before responding', async () => {
     const harness = withTopic()
     harness.log.isHolding = true
-    const replies = harness.send(34, {}, beat('c1', 'CG'))
+    const replies = harness.send(34, {}, heartbeatBody('c1', 'CG'))
     await harness.turn()
     expect(replies).toHaveLength(0)
     harness.log.isHolding = false
@@ -31,16 +32,16 @@ describe('a heartbeat', () => {
 
   test('proposes nothing when repeated', async () => {
     const harness = withTopic()
-    await harness.ask(34, {}, beat('c1', 'CG'))
+    await harness.ask(34, {}, heartbeatBody('c1', 'CG'))
     const proposed = harness.log.commands.length
-    await harness.ask(34, {}, beat('c1', 'CG'))
+    await harness.ask(34, {}, heartbeatBody('c1', 'CG'))
     expect(harness.log.commands).toHaveLength(proposed)
   })
 
   test('on a follower is accepted and reported to the leader without a proposal', async () => {
     const harness = withTopic()
     harness.leadership.isReady = false
-    expect((await harness.ask(34, {}, beat('c1', 'CG'))).code).toBe(0)
+    expect((await harness.ask(34, {}, heartbeatBody('c1', 'CG'))).code).toBe(0)
     expect(harness.clients.clientIds('CG')).toEqual(['c1'])
     expect(harness.relay.reports).toMatchObject([{ kind: 'heartbeat', heartbeat: { clientId: 'c1', language: 0 } }])
     expect(harness.log.commands).toHaveLength(0)
@@ -48,23 +49,25 @@ describe('a heartbeat', () => {
 
   test('on the leader returns a digest of the group members', async () => {
     const harness = withTopic()
-    const said = async (clientID: string): Promise<unknown> =>
-      (await harness.ask(34, {}, beat(clientID, 'CG'), { origin: new FakeOrigin(clientID) })).fields['groupMembers']
-    const alone = await said('c1')
+    const memberDigest = async (clientID: string): Promise<unknown> =>
+      (await harness.ask(34, {}, heartbeatBody(clientID, 'CG'), { origin: new FakeOrigin(clientID) })).fields[
+        'groupMembers'
+      ]
+    const alone = await memberDigest('c1')
     expect(alone).toMatch(/^\w+$/)
-    expect(await said('c1')).toBe(alone)
-    const both = await said('c2')
+    expect(await memberDigest('c1')).toBe(alone)
+    const both = await memberDigest('c2')
     expect(both).not.toBe(alone)
-    expect(await said('c1')).toBe(both)
+    expect(await memberDigest('c1')).toBe(both)
     harness.leadership.isReady = false
-    expect(await said('c1')).toBeUndefined()
+    expect(await memberDigest('c1')).toBeUndefined()
   })
 
   test('reported by another node also creates the group', async () => {
     const harness = withTopic()
     const follower = withTopic()
     follower.leadership.isReady = false
-    await follower.ask(34, {}, beat('c9', 'CG'))
+    await follower.ask(34, {}, heartbeatBody('c9', 'CG'))
     for (const report of follower.clients.localReports()) harness.clients.report('n1', report)
     await harness.turn(5)
     expect(harness.topics.has('%RETRY%CG')).toBe(true)
@@ -81,8 +84,8 @@ describe('a heartbeat', () => {
 describe('the consumers of a group', () => {
   test('are listed in order without duplicates across connections', async () => {
     const harness = withTopic()
-    await harness.ask(34, {}, beat('c2', 'CG'), { origin: new FakeOrigin('1.1.1.1') })
-    await harness.ask(34, {}, beat('c1', 'CG'), { origin: new FakeOrigin('2.2.2.2') })
+    await harness.ask(34, {}, heartbeatBody('c2', 'CG'), { origin: new FakeOrigin('1.1.1.1') })
+    await harness.ask(34, {}, heartbeatBody('c1', 'CG'), { origin: new FakeOrigin('2.2.2.2') })
     harness.clients.report('n1', {
       kind: 'heartbeat',
       connectionId: 5,
@@ -98,75 +101,75 @@ describe('the consumers of a group', () => {
   test('are notified when a member joins, leaves or disconnects', async () => {
     const harness = withTopic()
     const [first, second] = [new FakeOrigin('1.1.1.1'), new FakeOrigin('2.2.2.2')]
-    await harness.ask(34, {}, beat('c1', 'CG'), { origin: first })
+    await harness.ask(34, {}, heartbeatBody('c1', 'CG'), { origin: first })
     await harness.turn()
-    const before = told(first)
-    await harness.ask(34, {}, beat('c2', 'CG'), { origin: second })
+    const before = notificationCount(first)
+    await harness.ask(34, {}, heartbeatBody('c2', 'CG'), { origin: second })
     await harness.turn()
-    expect(told(first)).toBe(before + 1)
-    expect(told(second)).toBe(1)
+    expect(notificationCount(first)).toBe(before + 1)
+    expect(notificationCount(second)).toBe(1)
     await harness.ask(35, { clientID: 'c2', consumerGroup: 'CG' }, '', { origin: second })
     await harness.turn()
-    expect(told(first)).toBe(before + 2)
+    expect(notificationCount(first)).toBe(before + 2)
     expect(await listOf(harness, 'CG')).toEqual(['c1'])
-    await harness.ask(34, {}, beat('c2', 'CG'), { origin: second })
+    await harness.ask(34, {}, heartbeatBody('c2', 'CG'), { origin: second })
     second.close()
     await harness.turn()
     expect(await listOf(harness, 'CG')).toEqual(['c1'])
-    expect(told(first)).toBeGreaterThanOrEqual(before + 3)
+    expect(notificationCount(first)).toBeGreaterThanOrEqual(before + 3)
   })
 
   test('are notified only when the subscription changes', async () => {
     const harness = withTopic()
-    await harness.ask(34, {}, beat('c1', 'CG'))
+    await harness.ask(34, {}, heartbeatBody('c1', 'CG'))
     await harness.turn()
-    const before = told(harness.origin)
-    await harness.ask(34, {}, beat('c1', 'CG'))
+    const before = notificationCount(harness.origin)
+    await harness.ask(34, {}, heartbeatBody('c1', 'CG'))
     await harness.turn()
-    expect(told(harness.origin)).toBe(before)
-    await harness.ask(34, {}, beat('c1', 'CG', { subscriptionDataSet: [{ topic: 'Other', subVersion: 2 }] }))
+    expect(notificationCount(harness.origin)).toBe(before)
+    await harness.ask(34, {}, heartbeatBody('c1', 'CG', { subscriptionDataSet: [{ topic: 'Other', subVersion: 2 }] }))
     await harness.turn()
-    expect(told(harness.origin)).toBe(before + 1)
+    expect(notificationCount(harness.origin)).toBe(before + 1)
   })
 
   test('are not notified in broadcast mode or by a follower', async () => {
     const harness = withTopic()
-    await harness.ask(34, {}, beat('c1', 'BG', { messageModel: 'BROADCASTING' }))
+    await harness.ask(34, {}, heartbeatBody('c1', 'BG', { messageModel: 'BROADCASTING' }))
     harness.leadership.isReady = false
-    await harness.ask(34, {}, beat('c1', 'CG'))
+    await harness.ask(34, {}, heartbeatBody('c1', 'CG'))
     await harness.turn()
-    expect(told(harness.origin)).toBe(0)
+    expect(notificationCount(harness.origin)).toBe(0)
   })
 
   test('are notified once of a new leader, even in broadcast mode, because their pulls may be held on another node', async () => {
     const harness = withTopic()
     const [one, other] = [new FakeOrigin('c1'), new FakeOrigin('c2')]
     harness.leadership.isReady = false
-    await harness.ask(34, {}, beat('c1', 'CG'), { origin: one })
-    await harness.ask(34, {}, beat('c2', 'BG', { messageModel: 'BROADCASTING' }), { origin: other })
+    await harness.ask(34, {}, heartbeatBody('c1', 'CG'), { origin: one })
+    await harness.ask(34, {}, heartbeatBody('c2', 'BG', { messageModel: 'BROADCASTING' }), { origin: other })
     harness.leadership.isReady = true
-    harness.sessions.leads()
+    harness.sessions.onLeaderRegistered()
     await harness.turn()
-    expect([told(one), told(other)]).toEqual([1, 1])
+    expect([notificationCount(one), notificationCount(other)]).toEqual([1, 1])
   })
 
   test('are notified by a slave while its master is unreachable', async () => {
     const harness = withTopic()
     Object.assign(harness.leadership, { isReady: false, isAlone: true })
     const [one, other] = [new FakeOrigin('1.1.1.1'), new FakeOrigin('2.2.2.2')]
-    await harness.ask(34, {}, beat('c1', 'CG'), { origin: one })
+    await harness.ask(34, {}, heartbeatBody('c1', 'CG'), { origin: one })
     await harness.turn()
-    expect(told(one)).toBe(1)
-    await harness.ask(34, {}, beat('c2', 'CG'), { origin: other })
+    expect(notificationCount(one)).toBe(1)
+    await harness.ask(34, {}, heartbeatBody('c2', 'CG'), { origin: other })
     await harness.turn()
-    expect([told(one), told(other)]).toEqual([2, 1])
+    expect([notificationCount(one), notificationCount(other)]).toEqual([2, 1])
   })
 
   test('get one notification for a burst of joins in a large group', async () => {
     const harness = withTopic()
     const origins = Array.from({ length: 80 }, (_, at) => new FakeOrigin('1.1.1.1', 1_000 + at))
     const join = async (origin: FakeOrigin, at: number): Promise<void> => {
-      const consumer = { ...JSON.parse(beat(`c${at}`, 'CG')), producerDataSet: [] }
+      const consumer = { ...JSON.parse(heartbeatBody(`c${at}`, 'CG')), producerDataSet: [] }
       await harness.ask(34, {}, JSON.stringify(consumer), { origin })
       await harness.turn()
     }
@@ -176,15 +179,15 @@ describe('the consumers of a group', () => {
     const [first] = origins
     if (first === undefined) throw new Error('expected at least one connection')
     await join(new FakeOrigin('2.2.2.2'), 100)
-    const before = told(first)
+    const before = notificationCount(first)
     for (const [at, origin] of origins.slice(60).entries()) await join(origin, 60 + at)
-    expect(told(first)).toBe(before)
+    expect(notificationCount(first)).toBe(before)
     harness.clock.advance(1_000)
     await harness.turn()
-    expect(told(first)).toBe(before + 1)
+    expect(notificationCount(first)).toBe(before + 1)
     harness.clock.advance(1_000)
     await harness.turn()
-    expect(told(first)).toBe(before + 1)
+    expect(notificationCount(first)).toBe(before + 1)
   })
 
   test('get rate-limited notifications in a very large group, but an isolated join is announced immediately', async () => {
@@ -195,36 +198,36 @@ describe('the consumers of a group', () => {
         connectionId,
         heartbeat: { ...JSON.parse(heartbeatText(`${node}-${connectionId}`)), address: '1.1.1.1:1' },
       })
-    await harness.ask(34, {}, beat('c1', 'CG'))
+    await harness.ask(34, {}, heartbeatBody('c1', 'CG'))
     for (let at = 1; at < 1_000; at++) join('n1', at)
     harness.clock.advance(30_000)
     await harness.turn()
-    const before = told(harness.origin)
+    const before = notificationCount(harness.origin)
     join('n2', 1)
     await harness.turn()
-    expect(told(harness.origin)).toBe(before + 1)
+    expect(notificationCount(harness.origin)).toBe(before + 1)
     join('n2', 2)
     // 1,000 members each fetch 1,000 ids, which takes five seconds at 200,000 ids per second.
     harness.clock.advance(4_000)
     await harness.turn()
-    expect(told(harness.origin)).toBe(before + 1)
+    expect(notificationCount(harness.origin)).toBe(before + 1)
     harness.clock.advance(1_100)
     await harness.turn()
-    expect(told(harness.origin)).toBe(before + 2)
+    expect(notificationCount(harness.origin)).toBe(before + 2)
   })
 
   test('expire when their heartbeats stop', async () => {
     const harness = withTopic()
-    await harness.ask(34, {}, beat('c1', 'CG'))
+    await harness.ask(34, {}, heartbeatBody('c1', 'CG'))
     harness.clock.advance(100_000)
-    await harness.ask(34, {}, beat('c2', 'CG'), { origin: new FakeOrigin('2.2.2.2') })
+    await harness.ask(34, {}, heartbeatBody('c2', 'CG'), { origin: new FakeOrigin('2.2.2.2') })
     harness.clock.advance(40_000)
     expect(await listOf(harness, 'CG')).toEqual(['c2'])
   })
 
   test('are removed when the node that reported them is lost', async () => {
     const harness = withTopic()
-    await harness.ask(34, {}, beat('c1', 'CG'))
+    await harness.ask(34, {}, heartbeatBody('c1', 'CG'))
     const report = harness.clients.localReports()[0]
     if (report?.kind !== 'heartbeat') throw new Error('a heartbeat')
     harness.clients.report('n1', { ...report, heartbeat: { ...report.heartbeat, clientId: 'c7' } })
@@ -239,7 +242,7 @@ describe('a consumer offset', () => {
 
   test('is readable before its command is applied', async () => {
     const harness = withTopic()
-    await harness.ask(34, {}, beat('c1', 'CG'))
+    await harness.ask(34, {}, heartbeatBody('c1', 'CG'))
     harness.log.isHolding = true
     await harness.ask(15, commit, '', { oneway: true })
     expect((await harness.ask(14, commit)).fields).toEqual({ offset: 42 })
@@ -252,7 +255,7 @@ describe('a consumer offset', () => {
 
   test('is batched with others into one command every 200 ms', async () => {
     const harness = withTopic()
-    await harness.ask(34, {}, beat('c1', 'CG'))
+    await harness.ask(34, {}, heartbeatBody('c1', 'CG'))
     await harness.ask(15, { ...commit, commitOffset: 1 }, '', { oneway: true })
     harness.clock.advance(1)
     const before = harness.log.commands.length
@@ -270,7 +273,7 @@ describe('a consumer offset', () => {
 
   test('is not proposed again if unchanged', async () => {
     const harness = withTopic()
-    await harness.ask(34, {}, beat('c1', 'CG'))
+    await harness.ask(34, {}, heartbeatBody('c1', 'CG'))
     await harness.ask(15, commit, '', { oneway: true })
     harness.clock.advance(500)
     await harness.turn()
@@ -282,7 +285,7 @@ describe('a consumer offset', () => {
 
   test('in a two-way request is acknowledged after the commit', async () => {
     const harness = withTopic()
-    await harness.ask(34, {}, beat('c1', 'CG'))
+    await harness.ask(34, {}, heartbeatBody('c1', 'CG'))
     harness.log.isHolding = true
     const replies = harness.send(15, commit)
     harness.clock.advance(300)
@@ -295,8 +298,8 @@ describe('a consumer offset', () => {
 
   test('is retried after BROKER_BUSY without overwriting newer offsets', async () => {
     const harness = withTopic()
-    await harness.ask(34, {}, beat('c1', 'CG'))
-    harness.log.failure = refusal('BROKER_BUSY', 'full')
+    await harness.ask(34, {}, heartbeatBody('c1', 'CG'))
+    harness.log.failure = brokerError('BROKER_BUSY', 'full')
     await harness.ask(15, commit, '', { oneway: true })
     await harness.ask(15, { ...commit, queueId: 2 }, '', { oneway: true })
     harness.clock.advance(0)
@@ -315,12 +318,12 @@ describe('a consumer offset', () => {
 
   test('is not overwritten by an older offset whose proposal failed', async () => {
     const harness = withTopic()
-    await harness.ask(34, {}, beat('c1', 'CG'))
+    await harness.ask(34, {}, heartbeatBody('c1', 'CG'))
     harness.log.isHolding = true
     await harness.ask(15, commit, '', { oneway: true })
     harness.clock.advance(0)
     await harness.ask(15, { ...commit, commitOffset: 50 }, '', { oneway: true })
-    harness.log.failure = refusal('BROKER_BUSY', 'full')
+    harness.log.failure = brokerError('BROKER_BUSY', 'full')
     harness.log.isHolding = false
     harness.log.release()
     await harness.turn()
@@ -333,7 +336,7 @@ describe('a consumer offset', () => {
   test('is rejected for an unknown group or topic', async () => {
     const harness = withTopic()
     expect((await harness.ask(15, commit)).code).toBe(26)
-    await harness.ask(34, {}, beat('c1', 'CG'))
+    await harness.ask(34, {}, heartbeatBody('c1', 'CG'))
     expect((await harness.ask(15, { ...commit, topic: 'Nope' })).code).toBe(17)
   })
 
@@ -354,7 +357,7 @@ describe('a consumer offset', () => {
 
   test('is not served by a node that cannot confirm its leadership', async () => {
     const harness = withTopic()
-    harness.leadership.readBarrier = () => Promise.reject(refusal('BROKER_NOT_LEADER', 'deposed'))
+    harness.leadership.readBarrier = () => Promise.reject(brokerError('BROKER_NOT_LEADER', 'deposed'))
     expect((await harness.ask(14, commit)).code).toBe(14)
     expect((await harness.ask(38, { consumerGroup: 'CG' })).code).toBe(14)
     expect((await harness.ask(30, { topic: 'T', queueId: 0 })).code).toBe(14)
@@ -362,7 +365,7 @@ describe('a consumer offset', () => {
 
   test('list is encoded in fastjson format', async () => {
     const harness = withTopic()
-    await harness.ask(34, {}, beat('c1', 'CG'))
+    await harness.ask(34, {}, heartbeatBody('c1', 'CG'))
     await harness.ask(15, commit, '', { oneway: true })
     harness.clock.advance(500)
     const reply = await harness.ask(43)
@@ -412,7 +415,7 @@ describe('a queue lock', () => {
     const harness = withTopic()
     harness.log.command = () => Promise.reject(new Error('unexpected forwarding'))
     expect(await lock(harness, 'c1', [0])).toEqual([0])
-    harness.log.failure = refusal('BROKER_NOT_LEADER', 'leadership moved')
+    harness.log.failure = brokerError('BROKER_NOT_LEADER', 'leadership moved')
     expect((await harness.ask(41, {}, lockBody('c1', [1]))).code).toBe(14)
     harness.log.failure = undefined
     expect(await lock(harness, 'c2', [0, 1])).toEqual([1])
@@ -461,7 +464,7 @@ describe('a queue lock', () => {
 })
 
 function heartbeatText(clientId: string): string {
-  const { consumerDataSet } = JSON.parse(beat(clientId, 'CG'))
+  const { consumerDataSet } = JSON.parse(heartbeatBody(clientId, 'CG'))
   const consumers = consumerDataSet
   return JSON.stringify({
     clientId,

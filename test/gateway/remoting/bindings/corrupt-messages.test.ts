@@ -4,10 +4,10 @@ import { type Harness, pullHeader, sendHeader, type TestReply } from './harness.
 import { wait, withTopic } from './topic-harness.ts'
 
 /** A queue of six messages, of which the third and fourth are corrupt. */
-async function damaged(): Promise<Harness> {
+async function withCorruptMessages(): Promise<Harness> {
   const harness = withTopic(1)
   for (let at = 0; at < 6; at++) await harness.ask(10, sendHeader('T'), `m${at}`)
-  for (const { offset } of harness.log.messages('T', 0).slice(2, 4)) harness.store.rotten.add(offset)
+  for (const { offset } of harness.log.messages('T', 0).slice(2, 4)) harness.store.corruptOffsets.add(offset)
   return harness
 }
 
@@ -23,7 +23,7 @@ const bodies = ({ bytes }: TestReply): string[] => decodeRecords(bytes).map(({ b
 
 describe('corrupt messages', () => {
   test('on a single node are skipped after a minute of failed reads and counted once', async () => {
-    const harness = await damaged()
+    const harness = await withCorruptMessages()
     expect(bodies(await pull(harness, 0))).toEqual(['m0', 'm1'])
     expect((await pull(harness, 2)).code).toBe(1)
     harness.clock.advance(59_000)
@@ -37,31 +37,31 @@ describe('corrupt messages', () => {
   })
 
   test('on a single node block neither POP nor the completion of checkpoints', async () => {
-    const harness = await damaged()
+    const harness = await withCorruptMessages()
     expect(bodies(await pop(harness, 2))).toEqual(['m0', 'm1'])
     expect((await pop(harness, 2)).code).toBe(1)
-    harness.store.rotten.add(harness.log.messages('T', 0)[0]?.offset ?? -1)
+    harness.store.corruptOffsets.add(harness.log.messages('T', 0)[0]?.offset ?? -1)
     await wait(harness, 75_000)
     expect(bodies(await pop(harness, 32)).sort()).toEqual(['m1', 'm4', 'm5'])
     expect(Array.from(harness.checkpoints.all()).flatMap(({ pending }) => Array.from(pending))).toHaveLength(3)
   })
 
   test('are not skipped while a peer may have a valid copy', async () => {
-    const harness = await damaged()
+    const harness = await withCorruptMessages()
     harness.peers.push('n1')
     expect((await pull(harness, 2)).code).toBe(1)
     harness.clock.advance(600_000)
     expect((await pull(harness, 2)).code).toBe(1)
-    harness.store.rotten.clear()
+    harness.store.corruptOffsets.clear()
     expect(bodies(await pull(harness, 2))).toEqual(['m2', 'm3', 'm4', 'm5'])
     expect(harness.stats.sums('CORRUPT_NUMS')).toEqual([])
   })
 })
 
 test('consumers immediately skip messages that no replica has a valid copy of', async () => {
-  const harness = await damaged()
+  const harness = await withCorruptMessages()
   harness.peers.push('n1')
-  harness.store.isRotLost = true
+  harness.store.isUnrecoverable = true
   expect(await pull(harness, 2)).toMatchObject({ code: 20, fields: { nextBeginOffset: 4, maxOffset: 6 } })
   expect(harness.stats.sums('CORRUPT_NUMS')).toEqual([['T', 2]])
 })

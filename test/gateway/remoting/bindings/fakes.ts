@@ -2,7 +2,7 @@
 import type { RemotingCommand } from '../../../../src/remoting/command.ts'
 import type { Request } from '../../../../src/remoting/connection.ts'
 import type { Origin } from '../../../../src/remoting/route.ts'
-import type { ClientReport, Clients, Member, Place } from '../../../../src/broker/sessions/clients.ts'
+import type { ClientReport, Clients, Member, ClientLocation } from '../../../../src/broker/sessions/clients.ts'
 import type { ClientSession, ClientEvent, ClientQuery, ClientReply } from '../../../../src/broker/api/context.ts'
 
 /** A client connection that records broker-to-client requests in `received`. */
@@ -12,8 +12,8 @@ export class FakeOrigin implements Origin {
   readonly remotePort: number
   readonly localAddress = '127.0.0.1:10911'
   readonly received: Request[] = []
-  answer: RemotingCommand | undefined
-  heardMs = 0
+  response: RemotingCommand | undefined
+  lastReadMs = 0
   closed = false
   readonly #listeners: (() => void)[] = []
 
@@ -34,9 +34,9 @@ export class FakeOrigin implements Origin {
 
   invoke(request: Request): Promise<RemotingCommand> {
     this.received.push(request)
-    return this.answer === undefined
+    return this.response === undefined
       ? Promise.reject(new Error('no response configured'))
-      : Promise.resolve(this.answer)
+      : Promise.resolve(this.response)
   }
 
   invokeCallback(): void {
@@ -59,7 +59,7 @@ export class FakeRelay {
     this.#clients = clients
   }
 
-  placeOf(session: ClientSession): Place {
+  locationOf(session: ClientSession): ClientLocation {
     let at = this.#sessions.indexOf(session)
     if (at < 0) {
       at = this.#sessions.push(session) - 1
@@ -69,7 +69,7 @@ export class FakeRelay {
     return { node: undefined, connectionId: at }
   }
 
-  share(report: ClientReport): void {
+  reportToLeader(report: ClientReport): void {
     this.reports.push(report)
   }
 
@@ -77,11 +77,11 @@ export class FakeRelay {
     this.#sessions[member.place.connectionId]?.notify(event)
   }
 
-  ask(member: Member, query: ClientQuery, timeoutMs: number): Promise<ClientReply> {
+  query(member: Member, query: ClientQuery, timeoutMs: number): Promise<ClientReply> {
     return this.#sessions[member.place.connectionId]?.query(query, timeoutMs) ?? Promise.reject(new Error('gone'))
   }
 
-  sharePullOffsets(): void {}
+  reportPullOffsets(): void {}
 
   onPullOffsets(): void {}
 }

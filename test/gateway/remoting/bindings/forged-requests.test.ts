@@ -16,7 +16,7 @@ import { withTopic } from './topic-harness.ts'
 const routes = createHarness().routes
 
 /** Valid values by field name. Other fields use `validByKind`. */
-const sane: Readonly<Record<string, string>> = {
+const validByName: Readonly<Record<string, string>> = {
   topic: 'T',
   consumerGroup: 'CG',
   group: 'CG',
@@ -45,7 +45,7 @@ const sane: Readonly<Record<string, string>> = {
   properties: 'TAGS\u0001A\u0002',
   commitOrRollback: '8',
 }
-const saneByKind = { string: 'T', text: 'x', int: '1', long: '1', boolean: 'true', double: '1' } as const
+const validByKind = { string: 'T', text: 'x', int: '1', long: '1', boolean: 'true', double: '1' } as const
 
 const numbers = ['-1', '0', '2147483647', '-2147483648', '9223372036854775807', '-9223372036854775808', 'NaN', '1e3']
 const texts = [
@@ -85,25 +85,25 @@ const bodies = [
   Buffer.alloc(64),
 ]
 
-interface World extends Harness {
+interface Fixture extends Harness {
   /** Unexpected errors that were logged. */
-  readonly said: string[]
+  readonly errors: string[]
 }
 
-async function begin(): Promise<World> {
-  const said: string[] = []
+async function createFixture(): Promise<Fixture> {
+  const errors: string[] = []
   const log: Log = {
     ...silentLog,
-    error: (fields, message) => said.push(`${message}: ${JSON.stringify(fields)}`),
+    error: (fields, message) => errors.push(`${message}: ${JSON.stringify(fields)}`),
   }
   const harness = withTopic(2, { log })
   harness.groups.apply('create', [subscriptionGroup('CG')], { timestampMs: 1 })
   for (const text of ['one', 'two']) await harness.ask(10, sendHeader('T'), text)
-  return { ...harness, said }
+  return { ...harness, errors }
 }
 
 /** As in RocketMQ, these requests auto-create the group and its retry topic even if they are then rejected. */
-const makingGroups: ReadonlySet<number> = new Set([
+const groupCreatingRequests: ReadonlySet<number> = new Set([
   RequestCode.PULL_MESSAGE,
   RequestCode.LITE_PULL_MESSAGE,
   RequestCode.CONSUMER_SEND_MSG_BACK,
@@ -111,10 +111,11 @@ const makingGroups: ReadonlySet<number> = new Set([
 
 /** A digest of the replicated state that a rejected request must not change. */
 function stateOf({ log }: Harness, code: number): string {
-  const isMade = (table: string, key: string): boolean =>
-    makingGroups.has(code) && (table === 'subscriptionGroups' || (table === 'topics' && /^@|^%RETRY%/.test(key)))
+  const isAutoCreated = (table: string, key: string): boolean =>
+    groupCreatingRequests.has(code) &&
+    (table === 'subscriptionGroups' || (table === 'topics' && /^@|^%RETRY%/.test(key)))
   const rows = [...log.tables.values()].map(
-    (table) => `${table.name} ${digestRows([...table.rows()].filter(([key]) => !isMade(table.name, key)))}`,
+    (table) => `${table.name} ${digestRows([...table.rows()].filter(([key]) => !isAutoCreated(table.name, key)))}`,
   )
   return [...rows, `${log.all().length} records`].join('\n')
 }
@@ -131,39 +132,43 @@ function tableOf(fields: unknown): FieldTable {
   return fields as FieldTable
 }
 
-const saneShort = new Map(
-  Object.entries(SendMessageRequestHeader.fields).map(([name, { short }]) => [short ?? name, sane[name]]),
+const validByShortName = new Map(
+  Object.entries(SendMessageRequestHeader.fields).map(([name, { short }]) => [short ?? name, validByName[name]]),
 )
 
-function saneFields(route: (typeof routes)[number]): Record<string, string> {
+function validFields(route: (typeof routes)[number]): Record<string, string> {
   const isShort = !('fields' in route.request)
   return Object.fromEntries(
-    fieldsOf(route).map(({ name, kind }) => [name, (isShort ? saneShort.get(name) : sane[name]) ?? saneByKind[kind]]),
+    fieldsOf(route).map(({ name, kind }) => [
+      name,
+      (isShort ? validByShortName.get(name) : validByName[name]) ?? validByKind[kind],
+    ]),
   )
 }
 
 /** Describes the fault that the request caused, if any. */
-async function faultOf(world: World, code: number, fields: Record<string, string>, body: Buffer | string = '') {
-  const before = stateOf(world, code)
-  const replies = world.send(code, fields, body)
-  await world.turn(12)
+async function faultOf(fixture: Fixture, code: number, fields: Record<string, string>, body: Buffer | string = '') {
+  const before = stateOf(fixture, code)
+  const replies = fixture.send(code, fields, body)
+  await fixture.turn(12)
   const [reply] = replies
-  const unforeseen = world.said.splice(0)
-  if (unforeseen.length > 0) return unforeseen.join('\n').slice(0, 400)
-  if (world.log.broken !== undefined) return `the record cannot be encoded: ${world.log.broken.message}`
-  const isRefused = reply !== undefined && reply.code !== 0 && reply.header === undefined
-  if (isRefused && stateOf(world, code) !== before)
+  const unexpected = fixture.errors.splice(0)
+  if (unexpected.length > 0) return unexpected.join('\n').slice(0, 400)
+  if (fixture.log.encodingError !== undefined)
+    return `the record cannot be encoded: ${fixture.log.encodingError.message}`
+  const isRejected = reply !== undefined && reply.code !== 0 && reply.header === undefined
+  if (isRejected && stateOf(fixture, code) !== before)
     return `state changed although the request was rejected (${reply.code})`
   return undefined
 }
 
 describe.each(routes.map((route) => [requestCodeName(route.code), route] as const))('%s', (_name, route) => {
   test('handles invalid values in every field', async () => {
-    const world = await begin()
+    const fixture = await createFixture()
     const faults: string[] = []
     for (const { name, kind } of fieldsOf(route)) {
       for (const value of forged[kind]) {
-        const fault = await faultOf(world, route.code, { ...saneFields(route), [name]: value }, 'body')
+        const fault = await faultOf(fixture, route.code, { ...validFields(route), [name]: value }, 'body')
         if (fault !== undefined) faults.push(`${name}=${value.slice(0, 40)}: ${fault}`)
       }
     }
@@ -171,13 +176,13 @@ describe.each(routes.map((route) => [requestCodeName(route.code), route] as cons
   })
 
   test('handles malformed bodies and missing fields', async () => {
-    const world = await begin()
+    const fixture = await createFixture()
     const faults: string[] = []
     for (const body of bodies) {
-      const fault = await faultOf(world, route.code, saneFields(route), body)
+      const fault = await faultOf(fixture, route.code, validFields(route), body)
       if (fault !== undefined) faults.push(`${body.toString().slice(0, 40)}: ${fault}`)
     }
-    const fault = await faultOf(world, route.code, {})
+    const fault = await faultOf(fixture, route.code, {})
     expect([...faults, ...(fault === undefined ? [] : [fault])]).toEqual([])
   })
 })

@@ -60,8 +60,8 @@ export interface TestReply extends Reply {
   readonly bytes: Buffer
 }
 
-export interface Asking {
-  readonly letGo?: () => void
+export interface CallOptions {
+  readonly release?: () => void
   /** A LanguageCode. Defaults to Java. */
   readonly language?: number
   readonly version?: number
@@ -72,7 +72,7 @@ export interface Asking {
 export type Harness = ReturnType<typeof createHarness>
 
 export function createHarness(
-  given: {
+  overrides: {
     readonly autoCreate?: boolean
     readonly maxSends?: number
     readonly slaveAcks?: Pick<SlaveAcks, 'confirm'>
@@ -85,10 +85,10 @@ export function createHarness(
     readonly log?: Log
   } = {},
 ) {
-  const clock = given.clock ?? new ManualClock()
+  const clock = overrides.clock ?? new ManualClock()
   const log = new MemoryLog(clock)
-  const proposals = given.proposals?.(log) ?? log
-  const store = new MemoryStore(log, given.beforeRead)
+  const proposals = overrides.proposals?.(log) ?? log
+  const store = new MemoryStore(log, overrides.beforeRead)
   const leadership = {
     isReady: true,
     isAlone: false,
@@ -103,12 +103,12 @@ export function createHarness(
   const tables = new NodeTables({
     locks: new QueueLocks({ proposals, clock, leaseMs: 60_000 }),
     timers: new TimerRemovals(() => timerIndex),
-    topicGoes: (topic) => clientServices.topicGoes(topic),
+    beforeTopicDeleted: (topic) => clientServices.beforeTopicDeleted(topic),
     topicDeleted: () => undefined,
   })
   for (const [name, table] of tables.byName) log.tables.set(name, table)
   const { topics, groups, offsets, delayOffsets, halves, requestModes, checkpoints, locks, access } = tables
-  const autoCreateTopicEnable = given.autoCreate ?? true
+  const autoCreateTopicEnable = overrides.autoCreate ?? true
   const system = systemTopics({
     clusterName: identity.clusterName,
     brokerName: identity.brokerName,
@@ -133,7 +133,7 @@ export function createHarness(
     options: { autoCreateTopicEnable, autoCreateSubscriptionGroup: true },
   })
   const dropped: number[] = []
-  const admission = new Admission({ max: given.maxSends ?? 1_000, what: 'sends' })
+  const admission = new Admission({ max: overrides.maxSends ?? 1_000, label: 'sends' })
   const options = {
     authorizationEnabled: false,
     authenticationEnabled: false,
@@ -173,18 +173,18 @@ export function createHarness(
     transactionCheckInterval: 30_000,
     transactionCheckMax: 15,
     fileReservedTime: 72,
-    ...given.options,
+    ...overrides.options,
   }
   /** Other nodes that have a replica of the log. */
   const peers: string[] = []
-  const rotten = new CorruptMessages({ isAlone: () => peers.length === 0, store, stats, clock, log: silentLog })
+  const rotten = new CorruptMessages({ isOnlyCopy: () => peers.length === 0, store, stats, clock, log: silentLog })
   const shared = { clock, random, log: silentLog, tables, store, rotten, stats }
   const answers = { isBackedUp: false }
   const common = { ...shared, proposals, leadership, autoCreate, options, answers }
   const clientServices = new ClientServices({ ...common, clients, relay, identity, isElectedInDoubt: () => true })
   const { hold, commits, cutQueues, sessions } = clientServices
   // Not started: tests start and stop the scheduled jobs individually.
-  const timed = new ScheduleServices({
+  const schedule = new ScheduleServices({
     ...common,
     timers: timerIndex,
     network: { clients, relay },
@@ -225,10 +225,10 @@ export function createHarness(
       authThrottle,
       options: { ...options, brokerClusterName: identity.clusterName },
     }),
-    ...handlerDeps({ tables, clients: clientServices, timed, pop }),
+    ...handlerDeps({ tables, clients: clientServices, schedule, pop }),
     stats,
     corruptMessages: rotten,
-    warnings: new RateLimitedLogger({ clock, log: given.log ?? silentLog }),
+    warnings: new RateLimitedLogger({ clock, log: overrides.log ?? silentLog }),
     clients,
     autoCreate,
     admission,
@@ -247,7 +247,7 @@ export function createHarness(
     random,
     uniqueId: () => `BROKERMADE${unique++}`,
     clock,
-    log: given.log ?? silentLog,
+    log: overrides.log ?? silentLog,
     relay,
     configuration,
     nodeRuntime: () => Promise.resolve(runtime),
@@ -257,20 +257,20 @@ export function createHarness(
     members: {
       list: () => ({ term: 1, isChanging: false, members: [], removed: [] }),
       change: () => Promise.reject(new Error('not supported in a single-node group')),
-      followerFor: (told) => told,
+      followerFor: (brokerId) => brokerId,
     },
     slaves: { join: () => Promise.reject(new Error('slaves are not supported in this harness')) },
-    slaveAcks: given.slaveAcks,
+    slaveAcks: overrides.slaveAcks,
     options,
   })
   const routes = brokerRoutes({
     broker: checkingShapes(broker),
     identity,
     recover: () => false,
-    log: given.log ?? silentLog,
+    log: overrides.log ?? silentLog,
     options,
   })
-  const router = new Router({ routes, errors: errorReplies, log: given.log ?? silentLog })
+  const router = new Router({ routes, errors: errorReplies, log: overrides.log ?? silentLog })
   const origin = new FakeOrigin()
 
   /** Sends a request. The returned array receives the response. */
@@ -278,21 +278,21 @@ export function createHarness(
     code: number,
     fields: Readonly<Record<string, string | number | boolean | undefined>> = {},
     body: Buffer | string = '',
-    asking: Asking = {},
+    callOptions: CallOptions = {},
   ): TestReply[] {
     const replies: TestReply[] = []
     const texts: Record<string, string> = {}
     for (const [name, value] of Object.entries(fields)) if (value !== undefined) texts[name] = String(value)
     const call: Call = {
       code,
-      version: asking.version ?? 479,
-      language: asking.language ?? LanguageCode.JAVA,
+      version: callOptions.version ?? 479,
+      language: callOptions.language ?? LanguageCode.JAVA,
       fields: Fields.ofRecord(texts),
       body: Buffer.isBuffer(body) ? body : Buffer.from(body),
-      oneway: asking.oneway ?? false,
-      connection: asking.origin ?? origin,
+      oneway: callOptions.oneway ?? false,
+      connection: callOptions.origin ?? origin,
       hold: () => undefined,
-      letGo: () => asking.letGo?.(),
+      release: () => callOptions.release?.(),
       respond(reply) {
         if (replies.length > 0) throw new Error('responded twice')
         const parts = reply.body === undefined ? [] : Buffer.isBuffer(reply.body) ? [reply.body] : [...reply.body]
@@ -303,11 +303,11 @@ export function createHarness(
     return replies
   }
 
-  async function ask(...request: Parameters<typeof send>): Promise<TestReply> {
-    const replies = send(...request)
+  async function ask(...args: Parameters<typeof send>): Promise<TestReply> {
+    const replies = send(...args)
     for (let turns = 0; turns < 50 && replies.length === 0; turns++) await turn()
     const reply = replies[0]
-    if (reply === undefined) throw new Error(`no response to request ${request[0]}`)
+    if (reply === undefined) throw new Error(`no response to request ${args[0]}`)
     return reply
   }
 
@@ -346,14 +346,14 @@ export function createHarness(
     sessions,
     admission,
     autoCreate,
-    delayLevels: timed.levels,
+    delayLevels: schedule.levels,
     delayOffsets,
     halves,
     timerIndex,
-    timed,
-    timers: timed.timers,
-    claims: timed.claims,
-    transactions: timed.transactions,
+    timed: schedule,
+    timers: schedule.timers,
+    claims: schedule.claims,
+    transactions: schedule.transactions,
     options,
     routes,
     origin,
@@ -368,10 +368,10 @@ export function createHarness(
 /** Makes every test also verify that its requests and results would pass validation if they were forwarded. */
 function checkingShapes(broker: BrokerApi): BrokerApi {
   return {
-    call(operation, context, request, done) {
+    call(operation, context, args, done) {
       const spec = operations[operation]
-      assert(spec.request(request), 'the request of % has its declared shape', operation)
-      broker.call(operation, context, request, (...outcome) => {
+      assert(spec.request(args), 'the request of % has its declared shape', operation)
+      broker.call(operation, context, args, (...outcome) => {
         assert(outcome[0] !== undefined || spec.result(outcome[1]), 'the result of % has its declared shape', operation)
         done(...outcome)
       })

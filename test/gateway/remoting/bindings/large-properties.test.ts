@@ -36,7 +36,7 @@ describe('a message with maximum-size properties', () => {
     const harness = withTopic(1)
     await sendBoth(harness, 'TIMER_DELAY_SEC\u00013600\u0002')
     const last = harness.log.messages(TIMER, 0).at(-1)?.offset ?? 0
-    expect(await harness.timers.keepBefore(last + 1)).toBe(Infinity)
+    expect(await harness.timers.rewriteBefore(last + 1)).toBe(Infinity)
     expect(texts(harness, TIMER)).toEqual(['large', 'small', 'large', 'small'])
   })
 
@@ -46,7 +46,7 @@ describe('a message with maximum-size properties', () => {
     const schedule = new DelaySchedule({ ...harness, offsets, levels, proposals: harness.log, log: silentLog })
     await sendBoth(harness, 'DELAY\u000118\u0002')
     await wait(harness, 200)
-    await schedule.keepBefore(Infinity)
+    await schedule.rewriteBefore(Infinity)
     schedule.close()
     expect(texts(harness, TIMER)).toEqual(['large', 'small'])
   })

@@ -25,7 +25,7 @@ export class MemoryLog implements Proposals {
   /** If set, admission checks return this error. */
   full: Error | undefined
   /** The error from a record that could not be encoded, which would stop a real node. */
-  broken: Error | undefined
+  encodingError: Error | undefined
   /** While true, proposals wait in `held`. */
   isHolding = false
   /** The acknowledgement condition of each send. */
@@ -40,7 +40,7 @@ export class MemoryLog implements Proposals {
     this.#clock = clock
   }
 
-  refusalOf(): Error | undefined {
+  admissionError(): Error | undefined {
     return this.full
   }
 
@@ -50,19 +50,19 @@ export class MemoryLog implements Proposals {
     when: AckWhen = 'byMode',
   ): void {
     this.acks.push(when)
-    this.#decide(() =>
+    this.#runOrHold(() =>
       this.failure === undefined
-        ? done(undefined, this.#now(undefined, recordDrafts(drafts)).stored)
+        ? done(undefined, this.#applyNow(undefined, recordDrafts(drafts)).stored)
         : done(this.failure, undefined),
     )
   }
 
   command(command: Command): Promise<unknown> {
-    return this.#later(() => this.#now(command, []).result)
+    return this.#propose(() => this.#applyNow(command, []).result)
   }
 
   commandWithRecords(command: Command, drafts: readonly RecordDraft[]): Promise<readonly Stored[]> {
-    return this.#later(() => this.#now(command, drafts).stored)
+    return this.#propose(() => this.#applyNow(command, drafts).stored)
   }
 
   /** Applies the command before the records, as a replica does. */
@@ -72,7 +72,7 @@ export class MemoryLog implements Proposals {
   }
 
   release(): void {
-    for (const decide of this.held.splice(0)) decide()
+    for (const complete of this.held.splice(0)) complete()
   }
 
   messages(topic: string, queueId: number): StoredMessage[] {
@@ -88,18 +88,18 @@ export class MemoryLog implements Proposals {
     return [...this.queues.values()].flat()
   }
 
-  #later<T>(decide: () => T): Promise<T> {
+  #propose<T>(complete: () => T): Promise<T> {
     return new Promise((resolve, reject) => {
-      this.#decide(() => (this.failure === undefined ? resolve(decide()) : reject(this.failure)))
+      this.#runOrHold(() => (this.failure === undefined ? resolve(complete()) : reject(this.failure)))
     })
   }
 
-  #decide(decide: () => void): void {
-    if (this.isHolding) this.held.push(decide)
-    else decide()
+  #runOrHold(complete: () => void): void {
+    if (this.isHolding) this.held.push(complete)
+    else complete()
   }
 
-  #now(command: Command | undefined, drafts: readonly RecordDraft[]): ReturnType<MemoryLog['apply']> {
+  #applyNow(command: Command | undefined, drafts: readonly RecordDraft[]): ReturnType<MemoryLog['apply']> {
     return this.apply({ command, drafts, timestampMs: this.#clock.nowMs() })
   }
 
@@ -124,7 +124,7 @@ export class MemoryLog implements Proposals {
         this.#end += writeRecord(draft, record, 0, stored)
         checkWritten(draft, decodeRecord(record, 0))
       } catch (error) {
-        this.broken = error instanceof Error ? error : new Error(String(error))
+        this.encodingError = error instanceof Error ? error : new Error(String(error))
         throw error
       }
       queue.push(record)

@@ -15,9 +15,9 @@ export class MemoryStore {
   /** Simulates queues whose first message is far behind the end of the log. */
   isOld = false
   /** Offsets of corrupt records. */
-  readonly rotten = new Set<number>()
+  readonly corruptOffsets = new Set<number>()
   /** No replica has a valid copy of the corrupt records. */
-  isRotLost = false
+  isUnrecoverable = false
   readonly #beforeRead: () => Promise<void> | undefined
 
   /** Every record read waits for the promise that `beforeRead` returns. */
@@ -42,7 +42,8 @@ export class MemoryStore {
 
   pull(request: PullRequest): PullResult | Promise<PullResult> {
     const first = this.#log.queues.get(`${request.topic}@${request.queueId}`)?.[request.queueOffset]
-    if (first !== undefined && this.rotten.has(decodeRecord(first, 0).offset)) return Promise.reject(this.#rot())
+    if (first !== undefined && this.corruptOffsets.has(decodeRecord(first, 0).offset))
+      return Promise.reject(this.#corruptionError())
     const wait = this.#beforeRead()
     if (wait !== undefined) return wait.then(() => this.#pull(request))
     const result = this.#pull(request)
@@ -50,8 +51,8 @@ export class MemoryStore {
     return new Promise((resolve) => this.waiting.push(() => resolve(result)))
   }
 
-  #rot(): Error {
-    return storeErrors.create(this.isRotLost ? 'STORE_LOST' : 'STORE_CORRUPT', 'the record is corrupt')
+  #corruptionError(): Error {
+    return storeErrors.create(this.isUnrecoverable ? 'STORE_LOST' : 'STORE_CORRUPT', 'the record is corrupt')
   }
 
   read(): void {
@@ -60,7 +61,7 @@ export class MemoryStore {
 
   async recordAt(offset: number): Promise<Buffer | undefined> {
     await this.#beforeRead()
-    if (this.rotten.has(offset)) throw this.#rot()
+    if (this.corruptOffsets.has(offset)) throw this.#corruptionError()
     return this.#log.all().find((record) => decodeRecord(record, 0).offset === offset)
   }
 
@@ -130,12 +131,12 @@ export class MemoryStore {
     let bytes = 0
     let next = queueOffset
     for (const record of (this.#log.queues.get(`${topic}@${queueId}`) ?? []).slice(queueOffset)) {
-      if (this.rotten.has(decodeRecord(record, 0).offset)) break
+      if (this.corruptOffsets.has(decodeRecord(record, 0).offset)) break
       const tags = findProperty(decodeRecord(record, 0).properties, 'TAGS')
-      const isWanted = (tagsCodes?.has(tagsCode(tags)) ?? true) && (accept?.(record) ?? true)
-      if (isWanted && slices.length > 0 && (slices.length >= maxCount || bytes + record.length > maxBytes)) break
+      const isExpected = (tagsCodes?.has(tagsCode(tags)) ?? true) && (accept?.(record) ?? true)
+      if (isExpected && slices.length > 0 && (slices.length >= maxCount || bytes + record.length > maxBytes)) break
       next++
-      if (!isWanted) continue
+      if (!isExpected) continue
       slices.push(record)
       bytes += record.length
     }

@@ -20,7 +20,7 @@ export class MemoryTimers {
 
   remove({ offset }: PendingTimer): void {
     this.pending.delete(offset)
-    for (const watch of this.#watches) watch.note(offset)
+    for (const watch of this.#watches) watch.add(offset)
   }
 
   watch(): RemovalWatch {
@@ -34,9 +34,9 @@ export class MemoryTimers {
   }
 
   withHash(first: PendingTimer, limit: number): Promise<PendingTimer[]> {
-    const isWanted = ({ dueMs, keyHash, offset }: PendingTimer): boolean =>
+    const isExpected = ({ dueMs, keyHash, offset }: PendingTimer): boolean =>
       dueMs === first.dueMs && keyHash === first.keyHash && offset >= first.offset
-    return this.#list(isWanted, limit)
+    return this.#list(isExpected, limit)
   }
 
   async before(before: number, limit: number): Promise<PendingTimer[]> {
@@ -48,9 +48,9 @@ export class MemoryTimers {
     return Promise.resolve()
   }
 
-  #list(isWanted: (timer: PendingTimer) => boolean, limit: number): Promise<PendingTimer[]> {
+  #list(isExpected: (timer: PendingTimer) => boolean, limit: number): Promise<PendingTimer[]> {
     const found = [...this.pending.values()]
-      .filter(isWanted)
+      .filter(isExpected)
       .toSorted((a, b) => a.dueMs - b.dueMs || a.offset - b.offset)
     return Promise.resolve(found.slice(0, limit))
   }

@@ -4,10 +4,10 @@ import { decodeOffsetMessageId, encodeOffsetMessageId } from '../../../../src/me
 import { RequestCode } from '../../../../src/remoting/codes.ts'
 import { createHarness, identity, sendHeader } from './harness.ts'
 
-const by = { AccessKey: 'app' }
+const asApp = { AccessKey: 'app' }
 
 /** A broker with a user who may access topic `mine` and group G. */
-function world() {
+function createFixture() {
   const harness = createHarness({ options: { authorizationEnabled: true } })
   const { ask, access } = harness
   const { users, acls } = access
@@ -30,45 +30,45 @@ function world() {
 const theirs = 'User:app has no permission to access Topic:theirs from 10.0.0.7, no matched policies.'
 
 test('viewing a message requires permission on its actual topic', async () => {
-  const { ask, send } = world()
+  const { ask, send } = createFixture()
   const [mine, other] = [await send('mine'), await send('theirs')]
   const delayed = await send('theirs', 'DELAY\u00013\u0002')
-  const view = (offset: number) => ask(RequestCode.VIEW_MESSAGE_BY_ID, { ...by, topic: 'mine', offset })
+  const view = (offset: number) => ask(RequestCode.VIEW_MESSAGE_BY_ID, { ...asApp, topic: 'mine', offset })
   expect(await view(mine)).toMatchObject({ code: 0 })
   expect(await view(other)).toMatchObject({ code: 16, remark: theirs })
   expect(await view(delayed)).toMatchObject({ code: 16, remark: theirs })
 })
 
 test('sending a message back or consuming it directly requires permission on its actual topic', async () => {
-  const { ask, send } = world()
+  const { ask, send } = createFixture()
   const [mine, other] = [await send('mine'), await send('theirs')]
-  const back = (offset: number) =>
-    ask(RequestCode.CONSUMER_SEND_MSG_BACK, { ...by, group: 'G', offset, delayLevel: -1, originTopic: 'mine' })
-  expect(await back(mine)).toMatchObject({ code: 0 })
-  expect(await back(other)).toMatchObject({ code: 16, remark: theirs })
-  const again = await send('%RETRY%G')
-  expect(await back(again)).toMatchObject({ code: 0 })
+  const sendBack = (offset: number) =>
+    ask(RequestCode.CONSUMER_SEND_MSG_BACK, { ...asApp, group: 'G', offset, delayLevel: -1, originTopic: 'mine' })
+  expect(await sendBack(mine)).toMatchObject({ code: 0 })
+  expect(await sendBack(other)).toMatchObject({ code: 16, remark: theirs })
+  const retried = await send('%RETRY%G')
+  expect(await sendBack(retried)).toMatchObject({ code: 0 })
   const msgId = encodeOffsetMessageId(identity.storeHost, other)
-  const directly = await ask(RequestCode.CONSUME_MESSAGE_DIRECTLY, { ...by, consumerGroup: 'G', msgId })
+  const directly = await ask(RequestCode.CONSUME_MESSAGE_DIRECTLY, { ...asApp, consumerGroup: 'G', msgId })
   expect(directly).toMatchObject({ code: 16, remark: theirs })
 })
 
 test('a group cannot send back the retries of another group whose name starts with its own', async () => {
-  const { ask, send } = world()
-  const back = (offset: number) =>
-    ask(RequestCode.CONSUMER_SEND_MSG_BACK, { ...by, group: 'G', offset, delayLevel: -1 })
-  expect(await back(await send('%RETRY%G_2', 'RETRY_TOPIC\u0001theirs\u0002'))).toMatchObject({
+  const { ask, send } = createFixture()
+  const sendBack = (offset: number) =>
+    ask(RequestCode.CONSUMER_SEND_MSG_BACK, { ...asApp, group: 'G', offset, delayLevel: -1 })
+  expect(await sendBack(await send('%RETRY%G_2', 'RETRY_TOPIC\u0001theirs\u0002'))).toMatchObject({
     code: 16,
     remark: theirs,
   })
-  expect(await back(await send('%RETRY%G', 'RETRY_TOPIC\u0001mine\u0002'))).toMatchObject({ code: 0 })
+  expect(await sendBack(await send('%RETRY%G', 'RETRY_TOPIC\u0001mine\u0002'))).toMatchObject({ code: 0 })
 })
 
 test('ending a transaction requires permission on its actual topic', async () => {
-  const { ask, send } = world()
+  const { ask, send } = createFixture()
   const half = 'TRAN_MSG\u0001true\u0002PGROUP\u0001P\u0002'
   const end = (commitLogOffset: number, tranStateTableOffset: number) => {
-    const header = { ...by, producerGroup: 'P', tranStateTableOffset, commitLogOffset, commitOrRollback: 8 }
+    const header = { ...asApp, producerGroup: 'P', tranStateTableOffset, commitLogOffset, commitOrRollback: 8 }
     return ask(RequestCode.END_TRANSACTION, header)
   }
   const [mine, other] = [await send('mine', half), await send('theirs', half)]

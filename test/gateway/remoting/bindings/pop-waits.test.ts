@@ -5,7 +5,7 @@ import { emptyResult } from '../../../../src/store/consumequeue/consume-queue-pu
 import { type Harness, sendHeader, type TestReply } from './harness.ts'
 import { withTopic } from './topic-harness.ts'
 
-type Given = Readonly<Record<string, string | number | boolean>>
+type HeaderFields = Readonly<Record<string, string | number | boolean>>
 
 async function withMessages(count: number): Promise<Harness> {
   const harness = withTopic(1)
@@ -14,22 +14,22 @@ async function withMessages(count: number): Promise<Harness> {
   return harness
 }
 
-const ask = { consumerGroup: 'CG', topic: 'T', queueId: -1, bornTime: 0 }
+const baseHeader = { consumerGroup: 'CG', topic: 'T', queueId: -1, bornTime: 0 }
 
-const popHeader = (given: Given = {}): Given => ({
-  ...ask,
+const popHeader = (overrides: HeaderFields = {}): HeaderFields => ({
+  ...baseHeader,
   maxMsgNums: 32,
   invisibleTime: 10_000,
   pollTime: 0,
   initMode: 0,
-  ...given,
+  ...overrides,
 })
 
 const bodies = (reply: TestReply | undefined): string[] =>
   decodeRecords(reply?.bytes ?? Buffer.alloc(0)).map(({ body }) => body.toString())
 
 /** Advances past the invisibility timeout so that popped messages are redelivered. */
-async function comeAgain(harness: Harness): Promise<void> {
+async function expireInvisibility(harness: Harness): Promise<void> {
   harness.clock.advance(10_000)
   await harness.turn(10)
   harness.clock.advance(200)
@@ -74,12 +74,12 @@ describe('a held pop', () => {
 
   test('receives a message that also triggered a notification', async () => {
     const harness = await withMessages(0)
-    const notices = harness.send(200_054, { ...ask, pollTime: 15_000 })
+    const notifications = harness.send(200_054, { ...baseHeader, pollTime: 15_000 })
     const replies = harness.send(200_050, popHeader({ pollTime: 15_000 }))
     await harness.turn(10)
     harness.send(10, sendHeader('T'), 'one')
     await harness.turn(10)
-    expect(notices[0]?.fields).toMatchObject({ hasMsg: true })
+    expect(notifications[0]?.fields).toMatchObject({ hasMsg: true })
     expect(bodies(replies[0])).toEqual(['one'])
   })
 
@@ -105,7 +105,7 @@ describe('a held pop', () => {
     await harness.turn(10)
     expect(replies).toEqual([])
     const extraInfo = `0 ${String(popTime)} 10000 0 0 broker-a 0 0`
-    expect((await harness.ask(200_051, { ...ask, queueId: 0, offset: 0, extraInfo })).code).toBe(0)
+    expect((await harness.ask(200_051, { ...baseHeader, queueId: 0, offset: 0, extraInfo })).code).toBe(0)
     await harness.turn(10)
     expect(bodies(replies[0])).toEqual(['m10'])
   })
@@ -114,7 +114,7 @@ describe('a held pop', () => {
     const harness = await withMessages(1)
     await harness.ask(200_050, popHeader({ order: true, attemptId: 'a' }))
     const hasMsg = async (attemptId: string): Promise<unknown> =>
-      (await harness.ask(200_054, { ...ask, order: true, pollTime: 0, attemptId })).fields['hasMsg']
+      (await harness.ask(200_054, { ...baseHeader, order: true, pollTime: 0, attemptId })).fields['hasMsg']
     expect([await hasMsg('a'), await hasMsg('b')]).toEqual([true, false])
   })
 
@@ -122,13 +122,13 @@ describe('a held pop', () => {
     const harness = await withMessages(2)
     await harness.ask(200_050, popHeader({ order: true }))
     const replies = harness.send(200_050, popHeader({ order: true, pollTime: 60_000 }))
-    const notices = harness.send(200_054, { ...ask, order: true, pollTime: 60_000 })
+    const notifications = harness.send(200_054, { ...baseHeader, order: true, pollTime: 60_000 })
     await harness.turn(10)
     harness.clock.advance(9_900)
     await harness.turn(10)
-    expect([replies, notices]).toEqual([[], []])
+    expect([replies, notifications]).toEqual([[], []])
     harness.clock.advance(400)
-    expect(notices[0]?.fields).toMatchObject({ hasMsg: true })
+    expect(notifications[0]?.fields).toMatchObject({ hasMsg: true })
     await harness.turn(10)
     expect(bodies(replies[0])).toEqual(['m0', 'm1'])
   })
@@ -139,7 +139,13 @@ describe('a held pop', () => {
     const replies = harness.send(200_050, popHeader({ order: true, pollTime: 60_000 }))
     await harness.turn(10)
     const extraInfo = `0 ${String(popTime)} 10000 999 0 broker-a 0 0`
-    const changed = await harness.ask(200_053, { ...ask, queueId: 0, offset: 0, extraInfo, invisibleTime: 1_000 })
+    const changed = await harness.ask(200_053, {
+      ...baseHeader,
+      queueId: 0,
+      offset: 0,
+      extraInfo,
+      invisibleTime: 1_000,
+    })
     expect(changed.code).toBe(0)
     await harness.turn(10)
     expect(replies).toEqual([])
@@ -163,13 +169,13 @@ test('a popped message with maximum-size properties is redelivered and does not 
   expect((await harness.ask(10, sendHeader('T', { properties }), 'full')).code).toBe(0)
   await harness.ask(10, sendHeader('T'), 'behind')
   expect(bodies(await harness.ask(200_050, popHeader()))).toEqual(['full', 'behind'])
-  await comeAgain(harness)
+  await expireInvisibility(harness)
   expect(bodies(await harness.ask(200_050, popHeader()))).toEqual(['full', 'behind'])
 })
 
 /** The receipt for the first message, popped at `popTime`. */
-const receipt = (popTime: unknown): Given => ({
-  ...ask,
+const receipt = (popTime: unknown): HeaderFields => ({
+  ...baseHeader,
   queueId: 0,
   offset: 0,
   extraInfo: `0 ${String(popTime)} 1 0 0 broker-a 0 0`,
@@ -196,12 +202,12 @@ test('concurrent invisibility changes return receipts that both acknowledge the 
 test('an acknowledgement received during a process pause is handled before redelivery', async () => {
   const harness = await withMessages(2)
   await harness.ask(200_050, popHeader({ maxMsgNums: 1 }))
-  await comeAgain(harness)
+  await expireInvisibility(harness)
   const { popTime } = (await harness.ask(200_050, popHeader())).fields
   harness.clock.stall(60_000)
   for (let step = 0; step < 50; step++) await Promise.resolve()
   const extraInfo = `1 ${String(popTime)} 10000 0 0 broker-a 0 1`
-  const replies = harness.send(200_051, { ...ask, queueId: 0, offset: 1, extraInfo })
+  const replies = harness.send(200_051, { ...baseHeader, queueId: 0, offset: 1, extraInfo })
   await harness.turn(10)
   expect(replies[0]?.code).toBe(0)
   expect(harness.log.messages('%RETRY%CG_T', 0).map(({ body }) => body.toString())).toEqual(['m0', 'm0'])
@@ -224,7 +230,7 @@ test.each([
   harness.clock.advance(9_000)
   await harness.turn(10)
   expect(harness.log.messages('%RETRY%CG_T', 0)).toEqual([])
-  await comeAgain(harness)
+  await expireInvisibility(harness)
   expect(harness.log.messages('%RETRY%CG_T', 0)).toHaveLength(1)
 })
 
@@ -237,14 +243,14 @@ test('an ordered pop with a skewed clock blocks the queue only for the invisibil
   harness.clock.advance(9_000)
   await harness.turn(10)
   expect(replies).toEqual([])
-  await comeAgain(harness)
+  await expireInvisibility(harness)
   expect(bodies(replies[0])).toEqual(['m0'])
 })
 
 test('deleting a topic deletes its POP retry topics', async () => {
   const harness = await withMessages(1)
   await harness.ask(200_050, popHeader())
-  await comeAgain(harness)
+  await expireInvisibility(harness)
   expect(harness.topics.has('%RETRY%CG_T')).toBe(true)
   expect((await harness.ask(215, { topic: 'T' })).code).toBe(0)
   expect(harness.topics.has('%RETRY%CG_T')).toBe(false)
@@ -253,7 +259,7 @@ test('deleting a topic deletes its POP retry topics', async () => {
 test('deleting a topic keeps a POP retry topic whose name is also the retry topic of another group', async () => {
   const harness = await withMessages(1)
   await harness.ask(200_050, popHeader())
-  await comeAgain(harness)
+  await expireInvisibility(harness)
   harness.groups.apply('create', [subscriptionGroup('CG_T')], { timestampMs: 1 })
   await harness.ask(215, { topic: 'T' })
   expect(harness.topics.has('%RETRY%CG_T')).toBe(true)
@@ -264,11 +270,11 @@ test.each([true, false])(
   async (cleanOffset) => {
     const harness = await withMessages(1)
     await harness.ask(200_050, popHeader())
-    await comeAgain(harness)
+    await expireInvisibility(harness)
     await harness.ask(10, sendHeader('%RETRY%CG'), 'sent back')
-    const left = (): boolean[] => ['%RETRY%CG', '%RETRY%CG_T'].map((topic) => harness.topics.has(topic))
-    expect(left()).toEqual([true, true])
+    const remaining = (): boolean[] => ['%RETRY%CG', '%RETRY%CG_T'].map((topic) => harness.topics.has(topic))
+    expect(remaining()).toEqual([true, true])
     expect((await harness.ask(207, { groupName: 'CG', cleanOffset })).code).toBe(0)
-    expect(left()).toEqual([!cleanOffset, !cleanOffset])
+    expect(remaining()).toEqual([!cleanOffset, !cleanOffset])
   },
 )

@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest'
 import { findProperty } from '../../../../src/message/properties.ts'
 import { decodeRecords } from '../../../../src/message/record.ts'
 import { QueryAssignmentResponseBody } from '../../../../src/remoting/bodies/queue.ts'
-import { refusal } from '../../../../src/broker/common/errors.ts'
+import { brokerError } from '../../../../src/broker/common/errors.ts'
 import { PopCheckpoints } from '../../../../src/broker/pop/checkpoints.ts'
 import { digestRows } from '../../../../src/broker/metadata/table-rows.ts'
 import { subscriptionGroup } from '../../../../src/broker/metadata/subscription-groups.ts'
@@ -25,7 +25,7 @@ async function withMessages(count: number, queues = 1, options: Options = {}): P
 const send = (harness: Harness, body: string, queueId = 0, tag = 'A') =>
   harness.ask(10, sendHeader('T', { queueId, properties: `TAGS\u0001${tag}\u0002` }), body)
 
-const popHeader = (given: Readonly<Record<string, string | number | boolean>> = {}) => ({
+const popHeader = (overrides: Readonly<Record<string, string | number | boolean>> = {}) => ({
   consumerGroup: 'CG',
   topic: 'T',
   queueId: -1,
@@ -34,11 +34,11 @@ const popHeader = (given: Readonly<Record<string, string | number | boolean>> = 
   pollTime: 0,
   bornTime: 0,
   initMode: 0,
-  ...given,
+  ...overrides,
 })
 
-const pop = (harness: Harness, given: Readonly<Record<string, string | number | boolean>> = {}) =>
-  harness.ask(200_050, popHeader(given))
+const pop = (harness: Harness, overrides: Readonly<Record<string, string | number | boolean>> = {}) =>
+  harness.ask(200_050, popHeader(overrides))
 
 const bodies = (reply: TestReply | undefined): string[] =>
   decodeRecords(reply?.bytes ?? Buffer.alloc(0)).map(({ body }) => body.toString())
@@ -79,7 +79,7 @@ function receiptsOf(reply: TestReply): Receipt[] {
 const ack = (harness: Harness, receipt: Receipt | undefined) => harness.ask(200_051, { ...receipt })
 
 /** Advances the clock and lets due messages be redelivered. */
-async function pass(harness: Harness, ms: number): Promise<void> {
+async function advance(harness: Harness, ms: number): Promise<void> {
   harness.clock.advance(ms)
   await harness.turn(10)
   harness.clock.advance(200)
@@ -102,8 +102,8 @@ const assigned = async (harness: Harness, clientId: string, strategyName = 'AVG'
   const { messageQueueAssignments } = QueryAssignmentResponseBody.decode(reply.bytes)
   return messageQueueAssignments.map(({ mode, messageQueue }) => `${mode} ${messageQueue?.queueId}`)
 }
-const setMode = (harness: Harness, popShareQueueNum: number, given: Record<string, string> = {}) =>
-  harness.ask(401, {}, JSON.stringify({ topic: 'T', consumerGroup: 'CG', mode: 'POP', popShareQueueNum, ...given }))
+const setMode = (harness: Harness, popShareQueueNum: number, overrides: Record<string, string> = {}) =>
+  harness.ask(401, {}, JSON.stringify({ topic: 'T', consumerGroup: 'CG', mode: 'POP', popShareQueueNum, ...overrides }))
 
 describe('a pop', () => {
   test('returns each message of all queues once and tracks it until it is acknowledged', async () => {
@@ -117,7 +117,7 @@ describe('a pop', () => {
       expect((await ack(harness, receipt)).code).toBe(0)
     }
     expect([...harness.checkpoints.all()]).toEqual([])
-    await pass(harness, 60_000)
+    await advance(harness, 60_000)
     expect((await pop(harness)).code).toBe(210)
   })
 
@@ -141,7 +141,7 @@ describe('a pop', () => {
   test('waits for a message until pollTime expires', async () => {
     const harness = await withMessages(0)
     const replies = harness.send(200_050, popHeader({ pollTime: 15_000 }))
-    await pass(harness, 0)
+    await advance(harness, 0)
     expect((await harness.ask(200_055, { topic: 'T', consumerGroup: 'CG', queueId: -1 })).fields).toEqual({
       pollingNum: 1,
     })
@@ -150,9 +150,9 @@ describe('a pop', () => {
     await send(harness, 'late')
     await harness.turn(5)
     expect(bodies(replies[0])).toEqual(['late'])
-    const fruitless = harness.send(200_050, popHeader({ pollTime: 15_000 }))
-    await pass(harness, 15_000)
-    expect(fruitless[0]?.code).toBe(210)
+    const timedOut = harness.send(200_050, popHeader({ pollTime: 15_000 }))
+    await advance(harness, 15_000)
+    expect(timedOut[0]?.code).toBe(210)
   })
 
   test('from a disconnected client yields to the next held pop', async () => {
@@ -198,8 +198,8 @@ describe('a pop', () => {
     ['with a negative invisibleTime', { invisibleTime: -5 }, 29],
     ['with an invalid filter', { exp: 'a >', expType: 'SQL92' }, 23],
     ['with an illegal group name', { consumerGroup: 'a b' }, 26],
-  ])('%s is rejected', async (_what, given, code) => {
-    expect((await pop(await withMessages(1), given)).code).toBe(code)
+  ])('%s is rejected', async (_what, overrides, code) => {
+    expect((await pop(await withMessages(1), overrides)).code).toBe(code)
   })
 })
 
@@ -208,16 +208,16 @@ describe('a popped message', () => {
     const harness = await withMessages(2)
     const [first] = receiptsOf(await pop(harness))
     await ack(harness, first)
-    await pass(harness, 10_000)
-    const again = await pop(harness)
-    expect(bodies(again)).toEqual(['m1'])
-    expect(again.fields['startOffsetInfo']).toBe('1 0 0')
-    const [message] = decodeRecords(again.bytes)
+    await advance(harness, 10_000)
+    const redelivered = await pop(harness)
+    expect(bodies(redelivered)).toEqual(['m1'])
+    expect(redelivered.fields['startOffsetInfo']).toBe('1 0 0')
+    const [message] = decodeRecords(redelivered.bytes)
     expect(message).toMatchObject({ topic: RETRY, reconsumeTimes: 1 })
     expect(findProperty(message?.properties ?? Buffer.alloc(0), '1ST_POP_TIME')).toBeDefined()
     expect(findProperty(message?.properties ?? Buffer.alloc(0), 'ORIGIN_GROUP')).toBe('CG')
-    expect((await ack(harness, receiptsOf(again)[0])).code).toBe(0)
-    await pass(harness, 60_000)
+    expect((await ack(harness, receiptsOf(redelivered)[0])).code).toBe(0)
+    await advance(harness, 60_000)
     expect((await pop(harness)).code).toBe(210)
     expect(harness.log.messages(RETRY, 0)).toHaveLength(1)
   })
@@ -226,7 +226,7 @@ describe('a popped message', () => {
     const harness = await withMessages(1)
     for (let times = 0; times < 3; times++) {
       expect(decodeRecords((await pop(harness)).bytes)[0]?.reconsumeTimes).toBe(times)
-      await pass(harness, 10_000)
+      await advance(harness, 10_000)
     }
   })
 
@@ -234,7 +234,7 @@ describe('a popped message', () => {
     const harness = await withMessages(1)
     await pop(harness)
     const replies = harness.send(200_050, popHeader({ pollTime: 30_000 }))
-    await pass(harness, 10_000)
+    await advance(harness, 10_000)
     expect(bodies(replies[0])).toEqual(['m0'])
   })
 
@@ -245,11 +245,11 @@ describe('a popped message', () => {
     const changed = await harness.ask(200_053, { ...one, invisibleTime: 60_000 })
     expect(changed).toMatchObject({ code: 0, fields: { invisibleTime: 60_000, reviveQid: 0 } })
     await ack(harness, two)
-    await pass(harness, 30_000)
+    await advance(harness, 30_000)
     expect((await pop(harness)).code).toBe(210)
     const { popTime } = changed.fields
     await ack(harness, { ...one, extraInfo: `${one.offset} ${String(popTime)} 60000 0 0 broker-a 0 0` })
-    await pass(harness, 60_000)
+    await advance(harness, 60_000)
     expect((await pop(harness)).code).toBe(210)
   })
 
@@ -272,7 +272,7 @@ describe('a popped message', () => {
     const harness = await withMessages(1)
     const [one] = receiptsOf(await pop(harness))
     await harness.ask(200_053, { ...one, invisibleTime: 0 })
-    await pass(harness, 0)
+    await advance(harness, 0)
     expect(bodies(await pop(harness))).toEqual(['m0'])
   })
 
@@ -282,10 +282,10 @@ describe('a popped message', () => {
     const [one] = receiptsOf(await pop(harness))
     harness.log.isHolding = true
     const replies = harness.send(200_051, { ...one })
-    await pass(harness, 10_000)
+    await advance(harness, 10_000)
     harness.log.isHolding = false
     harness.log.release()
-    await pass(harness, 10_000)
+    await advance(harness, 10_000)
     expect(replies[0]?.code).toBe(0)
     expect(harness.log.messages(RETRY, 0)).toEqual([])
   })
@@ -294,7 +294,8 @@ describe('a popped message', () => {
     const harness = await withMessages(1)
     const receipt = receiptsOf(await pop(harness))[0]
     const unknown = receipt && { ...receipt, extraInfo: receipt.extraInfo.replace(/^\d+ \d+/, '0 1') }
-    harness.leadership.readBarrier = () => Promise.reject(refusal('BROKER_NOT_LEADER', 'another node is the leader'))
+    harness.leadership.readBarrier = () =>
+      Promise.reject(brokerError('BROKER_NOT_LEADER', 'another node is the leader'))
     expect((await ack(harness, unknown)).code).not.toBe(0)
     expect((await harness.ask(200_053, { ...unknown, invisibleTime: 60_000 })).code).not.toBe(0)
     expect((await ack(harness, receipt)).code).toBe(0)
@@ -309,7 +310,7 @@ describe('a popped message', () => {
     const b = Buffer.of(0b1111_1011, 0b11).toString('base64')
     const body = JSON.stringify({ brokerName: 'broker-a', acks: [{ ...batch, b }] })
     expect((await harness.ask(200_151, {}, body)).code).toBe(0)
-    await pass(harness, 10_000)
+    await advance(harness, 10_000)
     expect(bodies(await pop(harness))).toEqual(['m2'])
     expect((await harness.ask(200_151)).code).toBe(208)
   })
@@ -326,12 +327,12 @@ describe('an invalid receipt', () => {
     ['from another pop', { extraInfo: '0 1 2 3 0 broker-a 0 0' }, 0],
     ['for a message that was not popped', { offset: 1 }, 0],
     ['wrongly marked as ordered', { extraInfo: '0 1 2 999 0 broker-a 0 0' }, 0],
-  ])('%s gets the RocketMQ response code and changes nothing', async (_what, given, code) => {
+  ])('%s gets the RocketMQ response code and changes nothing', async (_what, overrides, code) => {
     const harness = await withMessages(2)
     const [one] = receiptsOf(await pop(harness, { maxMsgNums: 1 }))
     const before = digestRows(harness.checkpoints.rows())
-    expect((await harness.ask(200_051, { ...one, ...given })).code).toBe(code)
-    expect((await harness.ask(200_053, { ...one, ...given, invisibleTime: 5 })).code).toBe(code)
+    expect((await harness.ask(200_051, { ...one, ...overrides })).code).toBe(code)
+    expect((await harness.ask(200_053, { ...one, ...overrides, invisibleTime: 5 })).code).toBe(code)
     expect(digestRows(harness.checkpoints.rows())).toBe(before)
   })
 })
@@ -348,10 +349,11 @@ test('a batch acknowledgement with an empty bit set is rejected entirely', async
   const [one] = receiptsOf(await pop(harness))
   const [so, pt, it] = one?.extraInfo.split(' ').map(Number) ?? []
   const ack = { c: 'CG', t: 'T', r: '0', so, q: 0, rq: 0, pt, it, b: 'Aw==' }
-  const ask = (...acks: readonly object[]) => harness.ask(200_151, {}, JSON.stringify({ brokerName: 'broker-a', acks }))
-  expect((await ask(ack, { ...ack, b: '' })).code).toBe(1)
+  const request = (...acks: readonly object[]) =>
+    harness.ask(200_151, {}, JSON.stringify({ brokerName: 'broker-a', acks }))
+  expect((await request(ack, { ...ack, b: '' })).code).toBe(1)
   expect([...harness.checkpoints.all()]).toHaveLength(1)
-  expect((await ask(ack)).code).toBe(0)
+  expect((await request(ack)).code).toBe(0)
   expect([...harness.checkpoints.all()]).toEqual([])
 })
 
@@ -383,10 +385,10 @@ describe('an ordered pop', () => {
     const [one] = receiptsOf(await pop(harness, ordered))
     await ack(harness, one)
     expect(harness.offsets.get('T', 'CG', 0)).toBe(1)
-    await pass(harness, 10_000)
-    const again = await pop(harness, ordered)
-    expect(bodies(again)).toEqual(['m1', 'm2'])
-    expect(again.fields['orderCountInfo']).toBe('0 qo0%1 1')
+    await advance(harness, 10_000)
+    const redelivered = await pop(harness, ordered)
+    expect(bodies(redelivered)).toEqual(['m1', 'm2'])
+    expect(redelivered.fields['orderCountInfo']).toBe('0 qo0%1 1')
   })
 
   test('returns the same messages for the same attemptId', async () => {
@@ -409,16 +411,16 @@ describe('an ordered pop', () => {
 
 test('a notification reports available messages immediately or when they arrive', async () => {
   const harness = await withMessages(1)
-  const ask = { consumerGroup: 'CG', topic: 'T', queueId: -1, pollTime: 10_000, bornTime: 0 }
-  expect((await harness.ask(200_054, ask)).fields).toMatchObject({ hasMsg: true })
+  const request = { consumerGroup: 'CG', topic: 'T', queueId: -1, pollTime: 10_000, bornTime: 0 }
+  expect((await harness.ask(200_054, request)).fields).toMatchObject({ hasMsg: true })
   await pop(harness)
-  const replies = harness.send(200_054, ask)
+  const replies = harness.send(200_054, request)
   await send(harness, 'new')
   expect(replies[0]?.fields).toMatchObject({ hasMsg: true })
   await pop(harness)
-  const fruitless = harness.send(200_054, ask)
+  const timedOut = harness.send(200_054, request)
   harness.clock.advance(10_250)
-  expect(fruitless[0]?.fields).toMatchObject({ hasMsg: false })
+  expect(timedOut[0]?.fields).toMatchObject({ hasMsg: false })
 })
 
 test('a peek includes retried messages and the remaining count', async () => {
@@ -426,7 +428,7 @@ test('a peek includes retried messages and the remaining count', async () => {
   await pop(harness, { invisibleTime: 1_000 })
   const peek = (maxMsgNums: number) => harness.ask(200_052, { topic: 'T', consumerGroup: 'CG', queueId: 0, maxMsgNums })
   expect(await peek(8)).toMatchObject({ code: 19, fields: { restNum: 0 } })
-  await pass(harness, 2_000)
+  await advance(harness, 2_000)
   expect(bodies(await peek(8))).toEqual(['m0', 'm1'])
   expect(await peek(1)).toMatchObject({ code: 0, fields: { restNum: 2 } })
   expect((await peek(0)).code).toBe(19)

@@ -8,7 +8,7 @@ import { withTopic } from './topic-harness.ts'
 import { LanguageCode } from '../../../../src/lib/client-versions.ts'
 import { ForwardedOrigin } from '../../../../src/gateway/remoting/bindings/session.ts'
 
-async function filled(
+async function withMessages(
   count: number,
   tagOf: (at: number) => string = () => 'A',
   options: Readonly<Record<string, boolean>> = {},
@@ -24,7 +24,7 @@ async function filled(
 const bodies = (reply: TestReply | undefined): string[] =>
   decodeRecords(reply?.bytes ?? Buffer.alloc(0)).map(({ body }) => body.toString())
 
-const heartbeat = (group: string, given: Record<string, unknown> = {}): string =>
+const heartbeat = (group: string, overrides: Record<string, unknown> = {}): string =>
   JSON.stringify({
     clientID: 'c1',
     producerDataSet: [],
@@ -45,14 +45,14 @@ const heartbeat = (group: string, given: Record<string, unknown> = {}): string =
           },
         ],
         unitMode: false,
-        ...given,
+        ...overrides,
       },
     ],
   })
 
 describe('a pull', () => {
   test('returns consecutive records and the offset header fields', async () => {
-    const harness = await filled(3)
+    const harness = await withMessages(3)
     const reply = await harness.ask(11, pullHeader('T', { queueOffset: 1 }))
     expect(reply).toMatchObject({
       code: 0,
@@ -63,7 +63,7 @@ describe('a pull', () => {
   })
 
   test('with slaveReadEnable suggests a slave if far behind, otherwise the master', async () => {
-    const harness = await filled(6, () => 'A', { slaveReadEnable: true })
+    const harness = await withMessages(6, () => 'A', { slaveReadEnable: true })
     const suggested = async (queueOffset: number): Promise<unknown> =>
       (await harness.ask(11, pullHeader('T', { queueOffset }))).fields['suggestWhichBrokerId']
     expect(await suggested(0)).toBe(1)
@@ -76,14 +76,14 @@ describe('a pull', () => {
   })
 
   test('returns at most maxMsgNums messages', async () => {
-    const harness = await filled(5)
+    const harness = await withMessages(5)
     const reply = await harness.ask(11, pullHeader('T', { maxMsgNums: 2 }))
     expect(bodies(reply)).toEqual(['m0', 'm1'])
     expect(reply.fields['nextBeginOffset']).toBe(2)
   })
 
   test('returns one message at a time under network backpressure', async () => {
-    const harness = await filled(3)
+    const harness = await withMessages(3)
     harness.answers.isBackedUp = true
     expect(bodies(await harness.ask(11, pullHeader('T')))).toEqual(['m0'])
     harness.answers.isBackedUp = false
@@ -91,25 +91,25 @@ describe('a pull', () => {
   })
 
   test('filters by the tags in the request', async () => {
-    const harness = await filled(4, (at) => (at % 2 === 0 ? 'A' : 'B'))
+    const harness = await withMessages(4, (at) => (at % 2 === 0 ? 'A' : 'B'))
     expect(bodies(await harness.ask(11, pullHeader('T', { subscription: 'B || C' })))).toEqual(['m1', 'm3'])
     expect(bodies(await harness.ask(361, pullHeader('T', { subscription: 'A' })))).toEqual(['m0', 'm2'])
   })
 
   test('that matches nothing returns PULL_RETRY_IMMEDIATELY with the next offset', async () => {
-    const harness = await filled(4)
+    const harness = await withMessages(4)
     const reply = await harness.ask(11, pullHeader('T', { subscription: 'Z' }))
     expect(reply).toMatchObject({ code: 20, remark: 'NO_MATCHED_MESSAGE', fields: { nextBeginOffset: 4 } })
   })
 
   test('without a subscription uses the one from the heartbeat', async () => {
-    const harness = await filled(2, (at) => (at === 0 ? 'A' : 'B'))
+    const harness = await withMessages(2, (at) => (at === 0 ? 'A' : 'B'))
     await harness.ask(34, {}, heartbeat('CG'))
     expect(bodies(await harness.ask(11, pullHeader('T', { sysFlag: 2, subVersion: 5 })))).toEqual(['m0'])
   })
 
   test('with a newer tag subscription gets all messages, because Java clients filter locally and may report it 30 s late', async () => {
-    const harness = await filled(2, (at) => (at === 0 ? 'A' : 'B'))
+    const harness = await withMessages(2, (at) => (at === 0 ? 'A' : 'B'))
     await harness.ask(34, {}, heartbeat('CG'))
     const pull = pullHeader('T', { sysFlag: 2, subVersion: 6, expressionType: 'TAG' })
     expect(bodies(await harness.ask(11, pull))).toEqual(['m0', 'm1'])
@@ -120,7 +120,7 @@ describe('a pull', () => {
     ['for an SQL92 expression', 'SQL92', LanguageCode.JAVA],
     ['for a client that may not filter tags', 'TAG', LanguageCode.OTHER],
   ])('with an unknown newer subscription is rejected %s', async (_which, expressionType, language) => {
-    const harness = await filled(1)
+    const harness = await withMessages(1)
     await harness.ask(34, {}, heartbeat('CG'))
     const pull = pullHeader('T', { sysFlag: 2, subVersion: 6, expressionType })
     expect((await harness.ask(11, pull, '', { language })).code).toBe(25)
@@ -130,7 +130,7 @@ describe('a pull', () => {
     ['by a group without members', 'T', 'Other'],
     ['for a topic that the group does not subscribe to', 'BenchmarkTest', 'CG'],
   ])('%s returns SUBSCRIPTION_NOT_EXIST after 500 ms', async (_what, topic, consumerGroup) => {
-    const harness = await filled(1)
+    const harness = await withMessages(1)
     await harness.ask(34, {}, heartbeat('CG'))
     const replies = harness.send(11, pullHeader(topic, { sysFlag: 2, consumerGroup }))
     harness.clock.advance(499)
@@ -141,7 +141,7 @@ describe('a pull', () => {
   })
 
   test('that precedes the first heartbeat completes when the heartbeat arrives', async () => {
-    const harness = await filled(3)
+    const harness = await withMessages(3)
     const replies = harness.send(11, pullHeader('T', { sysFlag: 2 }))
     expect(replies).toEqual([])
     await harness.ask(34, {}, heartbeat('CG'))
@@ -150,7 +150,7 @@ describe('a pull', () => {
   })
 
   test('from an unknown client fails immediately if too many are waiting', async () => {
-    const harness = await filled(1)
+    const harness = await withMessages(1)
     const pull = pullHeader('T', { sysFlag: 2 })
     const waiting = [1, 2, 3].map(() => harness.send(11, pull))
     expect((await harness.ask(11, pull)).code).toBe(24)
@@ -165,12 +165,12 @@ describe('a pull', () => {
     ['with an unknown expression type', { expressionType: 'REGEX', subscription: 'a.*' }, 23],
     ['with an empty tag expression', { subscription: '||' }, 23],
     ['by a group with an illegal name', { consumerGroup: 'a b' }, 26],
-  ])('%s is rejected', async (_what, given, code) => {
-    expect((await (await filled(1)).ask(11, { ...pullHeader('T'), ...given })).code).toBe(code)
+  ])('%s is rejected', async (_what, overrides, code) => {
+    expect((await (await withMessages(1)).ask(11, { ...pullHeader('T'), ...overrides })).code).toBe(code)
   })
 
   test('returns NO_PERMISSION for an unreadable topic or a disabled group', async () => {
-    const harness = await filled(1)
+    const harness = await withMessages(1)
     harness.topics.apply('create', [topicConfig('W', { perm: 2 })], { timestampMs: 1 })
     expect((await harness.ask(11, pullHeader('W'))).code).toBe(16)
     await harness.ask(200, {}, JSON.stringify({ groupName: 'Off', consumeEnable: false }))
@@ -178,7 +178,7 @@ describe('a pull', () => {
   })
 
   test('auto-creates its group without waiting for the commit', async () => {
-    const harness = await filled(1)
+    const harness = await withMessages(1)
     harness.log.isHolding = true
     expect((await harness.ask(11, pullHeader('T', { consumerGroup: 'Fresh' }))).code).toBe(0)
     harness.log.release()
@@ -190,7 +190,7 @@ describe('a pull', () => {
     ['at the end', 5, 19, 'OFFSET_OVERFLOW_ONE', 5],
     ['beyond the end', 9, 21, 'OFFSET_OVERFLOW_BADLY', 5],
   ])('%s gets the same response as in RocketMQ', async (_what, queueOffset, code, remark, nextBeginOffset) => {
-    const harness = await filled(5)
+    const harness = await withMessages(5)
     harness.log.lowest.set('T@0', 2)
     const reply = await harness.ask(11, pullHeader('T', { queueOffset, sysFlag: 4 }))
     expect(reply).toMatchObject({ code, remark, fields: { nextBeginOffset, minOffset: 2, maxOffset: 5 } })
@@ -200,12 +200,12 @@ describe('a pull', () => {
     [0, 19],
     [3, 21],
   ])('of an empty queue at offset %d returns code %d', async (queueOffset, code) => {
-    const reply = await (await filled(1)).ask(11, pullHeader('T', { queueId: 2, queueOffset, sysFlag: 4 }))
+    const reply = await (await withMessages(1)).ask(11, pullHeader('T', { queueId: 2, queueOffset, sysFlag: 4 }))
     expect(reply).toMatchObject({ code, fields: { nextBeginOffset: 0, minOffset: 0, maxOffset: 0 } })
   })
 
   test('commits its offset if the commit flag is set', async () => {
-    const harness = await filled(3)
+    const harness = await withMessages(3)
     await harness.ask(11, pullHeader('T', { sysFlag: 1 | 2 | 4, commitOffset: 2, queueOffset: 2 }))
     await harness.ask(11, pullHeader('T', { sysFlag: 2 | 4, commitOffset: 1, queueOffset: 2 }))
     harness.clock.advance(200)
@@ -213,7 +213,7 @@ describe('a pull', () => {
   })
 
   test('does not commit on a follower, where it could overwrite a newer offset on the leader', async () => {
-    const harness = await filled(3)
+    const harness = await withMessages(3)
     harness.leadership.isReady = false
     await harness.ask(11, pullHeader('T', { sysFlag: 1 | 2 | 4, commitOffset: 2, queueOffset: 2 }))
     harness.clock.advance(200)
@@ -221,8 +221,8 @@ describe('a pull', () => {
   })
 
   test('is served during a leadership transfer, although its offset is not committed', async () => {
-    const harness = await filled(3)
-    void harness.commits.handOver(200)
+    const harness = await withMessages(3)
+    void harness.commits.prepareTransfer(200)
     const reply = await harness.ask(11, pullHeader('T', { sysFlag: 1 | 2 | 4, commitOffset: 2, queueOffset: 2 }))
     expect([reply.code, bodies(reply)]).toEqual([0, ['m2']])
     harness.commits.resume()
@@ -234,7 +234,7 @@ describe('a pull', () => {
 
 describe('a pull without available messages', () => {
   test('is held until a message arrives', async () => {
-    const harness = await filled(1)
+    const harness = await withMessages(1)
     const replies = harness.send(11, pullHeader('T', { queueOffset: 1 }))
     await harness.turn()
     expect(replies).toHaveLength(0)
@@ -243,7 +243,7 @@ describe('a pull without available messages', () => {
   })
 
   test('returns PULL_NOT_FOUND on timeout', async () => {
-    const harness = await filled(1)
+    const harness = await withMessages(1)
     const replies = harness.send(11, pullHeader('T', { queueOffset: 1, suspendTimeoutMillis: 5_000 }))
     harness.clock.advance(4_900)
     expect(replies).toHaveLength(0)
@@ -253,7 +253,7 @@ describe('a pull without available messages', () => {
   })
 
   test('completes before the forwarding timeout if it was forwarded', async () => {
-    const harness = await filled(1)
+    const harness = await withMessages(1)
     const origin = new ForwardedOrigin('10.0.0.7', 40_001)
     const replies = harness.send(11, pullHeader('T', { queueOffset: 1 }), '', { origin })
     harness.clock.advance(2_000)
@@ -261,7 +261,7 @@ describe('a pull without available messages', () => {
   })
 
   test('is dropped without counting a delivery if its client disconnects', async () => {
-    const harness = await filled(1)
+    const harness = await withMessages(1)
     const origin = new FakeOrigin()
     const replies = harness.send(11, pullHeader('T', { queueOffset: 1 }), '', { origin })
     await harness.turn()
@@ -272,25 +272,25 @@ describe('a pull without available messages', () => {
   })
 
   test('is not held without the suspend flag', async () => {
-    const harness = await filled(1)
+    const harness = await withMessages(1)
     expect((await harness.ask(11, pullHeader('T', { queueOffset: 1, sysFlag: 4 }))).code).toBe(19)
   })
 
   test('returns SYSTEM_BUSY if too many are held, because an empty result would cause a retry loop', async () => {
-    const harness = await filled(1)
+    const harness = await withMessages(1)
     for (let i = 0; i < 3; i++) harness.send(11, pullHeader('T', { queueOffset: 1 }))
     expect((await harness.ask(11, pullHeader('T', { queueOffset: 1 }))).code).toBe(2)
   })
 
   test('is not woken by a message in another queue', async () => {
-    const harness = await filled(1)
+    const harness = await withMessages(1)
     const replies = harness.send(11, pullHeader('T', { queueOffset: 1 }))
     await harness.ask(10, sendHeader('T', { queueId: 1 }), 'elsewhere')
     expect(replies).toHaveLength(0)
   })
 
   test('sees a message that arrives during a disk read', async () => {
-    const harness = await filled(1)
+    const harness = await withMessages(1)
     harness.store.isSlow = true
     const replies = harness.send(11, pullHeader('T', { queueOffset: 1 }))
     await harness.ask(10, sendHeader('T'), 'meanwhile')
@@ -303,7 +303,7 @@ describe('a pull without available messages', () => {
 })
 
 test('a held pull returns TOPIC_NOT_EXIST when its topic is deleted', async () => {
-  const harness = await filled(1)
+  const harness = await withMessages(1)
   const replies = harness.send(11, pullHeader('T', { queueOffset: 1 }))
   await harness.ask(215, { topic: 'T' })
   harness.hold.wakeAll('T')
@@ -312,7 +312,7 @@ test('a held pull returns TOPIC_NOT_EXIST when its topic is deleted', async () =
 
 describe('a pull beyond the committed data of a follower', () => {
   test('is held, then returns PULL_NOT_FOUND with the requested offset instead of PULL_OFFSET_MOVED', async () => {
-    const harness = await filled(2)
+    const harness = await withMessages(2)
     harness.leadership.isReady = false
     const replies = harness.send(11, pullHeader('T', { queueOffset: 7, suspendTimeoutMillis: 1_000 }))
     await harness.turn()
@@ -322,7 +322,7 @@ describe('a pull beyond the committed data of a follower', () => {
   })
 
   test('stays held while earlier messages arrive', async () => {
-    const harness = await filled(2)
+    const harness = await withMessages(2)
     harness.leadership.isReady = false
     const replies = harness.send(11, pullHeader('T', { queueOffset: 3 }))
     await harness.ask(10, sendHeader('T'), 'm2')
@@ -332,14 +332,14 @@ describe('a pull beyond the committed data of a follower', () => {
   })
 
   test('returns PULL_NOT_FOUND for a queue that the follower does not have yet', async () => {
-    const harness = await filled(0)
+    const harness = await withMessages(0)
     harness.leadership.isReady = false
     const reply = await harness.ask(11, pullHeader('T', { queueOffset: 7, sysFlag: 4 }))
     expect(reply).toMatchObject({ code: 19, fields: { nextBeginOffset: 7 } })
   })
 
   test('is resolved when the node becomes leader', async () => {
-    const harness = await filled(2)
+    const harness = await withMessages(2)
     harness.leadership.isReady = false
     const replies = harness.send(11, pullHeader('T', { queueOffset: 7 }))
     harness.leadership.isReady = true

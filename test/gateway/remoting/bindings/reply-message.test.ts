@@ -9,7 +9,7 @@ const REPLY_TOPIC = 'DefaultCluster_REPLY_TOPIC'
 /** A producer that waits for replies and responds to pushes with `code`. */
 async function requester(harness: Harness, clientID: string, code = 0): Promise<FakeOrigin> {
   const origin = new FakeOrigin()
-  origin.answer = new RemotingCommand({
+  origin.response = new RemotingCommand({
     form: 0,
     code,
     language: 0,
@@ -25,19 +25,19 @@ async function requester(harness: Harness, clientID: string, code = 0): Promise<
   return origin
 }
 
-function reply(harness: Harness, properties: Readonly<Record<string, string>>, given = {}): Promise<TestReply> {
+function reply(harness: Harness, properties: Readonly<Record<string, string>>, overrides = {}): Promise<TestReply> {
   const text = Object.entries(properties)
     .map(([name, value]) => `${name}\u0001${value}\u0002`)
     .join('')
-  return harness.ask(324, sendHeader(REPLY_TOPIC, { properties: text, ...given }), 'the reply')
+  return harness.ask(324, sendHeader(REPLY_TOPIC, { properties: text, ...overrides }), 'the reply')
 }
 
 describe('a reply', () => {
   test('is pushed unchanged to the requester and stored', async () => {
     const harness = createHarness()
     const origin = await requester(harness, 'asker')
-    const answer = await reply(harness, { REPLY_TO_CLIENT: 'asker', CORRELATION_ID: 'c1', TTL: '3000' }, { flag: 7 })
-    expect(answer).toMatchObject({ code: 0, fields: { queueId: 0, queueOffset: 0, MSG_REGION: 'DefaultRegion' } })
+    const response = await reply(harness, { REPLY_TO_CLIENT: 'asker', CORRELATION_ID: 'c1', TTL: '3000' }, { flag: 7 })
+    expect(response).toMatchObject({ code: 0, fields: { queueId: 0, queueOffset: 0, MSG_REGION: 'DefaultRegion' } })
     const [pushed] = origin.received
     expect(pushed).toMatchObject({ code: 326, header: { topic: REPLY_TOPIC, flag: 7, bornHost: '10.0.0.7:40001' } })
     const properties = parseProperties(String(pushed?.header?.['properties']))
@@ -108,10 +108,10 @@ describe('a reply', () => {
     ['for a nonexistent queue', { queueId: 9 }, 'x', 29],
     ['for an illegal topic name', { topic: 'a b' }, 'x', 29],
     ['for a forbidden topic', { topic: 'SCHEDULE_TOPIC_XXXX' }, 'x', 16],
-  ])('%s is rejected and not pushed', async (_what, given, body, code) => {
+  ])('%s is rejected and not pushed', async (_what, overrides, body, code) => {
     const harness = createHarness()
     const origin = await requester(harness, 'asker')
-    const header = sendHeader(REPLY_TOPIC, { properties: 'REPLY_TO_CLIENT\u0001asker\u0002', ...given })
+    const header = sendHeader(REPLY_TOPIC, { properties: 'REPLY_TO_CLIENT\u0001asker\u0002', ...overrides })
     expect((await harness.ask(324, header, body)).code).toBe(code)
     expect(origin.received).toEqual([])
     expect(harness.admission.count).toBe(0)

@@ -1,6 +1,6 @@
 /** Request headers and bodies with overridable defaults. */
 /** A SEND_MESSAGE header. */
-export function sendHeader(topic: string, given: Readonly<Record<string, string | number | boolean>> = {}) {
+export function sendHeader(topic: string, overrides: Readonly<Record<string, string | number | boolean>> = {}) {
   return {
     producerGroup: 'PG',
     topic,
@@ -14,11 +14,11 @@ export function sendHeader(topic: string, given: Readonly<Record<string, string 
     reconsumeTimes: 0,
     unitMode: false,
     batch: false,
-    ...given,
+    ...overrides,
   }
 }
 
-export function pullHeader(topic: string, given: Readonly<Record<string, string | number | boolean>> = {}) {
+export function pullHeader(topic: string, overrides: Readonly<Record<string, string | number | boolean>> = {}) {
   return {
     consumerGroup: 'CG',
     topic,
@@ -30,12 +30,12 @@ export function pullHeader(topic: string, given: Readonly<Record<string, string 
     suspendTimeoutMillis: 15_000,
     subscription: '*',
     subVersion: 0,
-    ...given,
+    ...overrides,
   }
 }
 
 /** A heartbeat body with one producer group and one consumer of `T`. */
-export function beat(clientID: string, group: string, given: Record<string, unknown> = {}): string {
+export function heartbeatBody(clientID: string, group: string, overrides: Record<string, unknown> = {}): string {
   const subscription = { topic: 'T', subString: '*', tagsSet: [], codeSet: [], subVersion: 1, expressionType: 'TAG' }
   const consumer = {
     groupName: group,
@@ -44,7 +44,7 @@ export function beat(clientID: string, group: string, given: Record<string, unkn
     consumeFromWhere: 'CONSUME_FROM_FIRST_OFFSET',
     subscriptionDataSet: [subscription],
     unitMode: false,
-    ...given,
+    ...overrides,
   }
   return JSON.stringify({ clientID, producerDataSet: [{ groupName: 'PG' }], consumerDataSet: [consumer] })
 }

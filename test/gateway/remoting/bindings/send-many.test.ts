@@ -1,11 +1,11 @@
 import { describe, expect, test, vi } from 'vitest'
-import { refusal } from '../../../../src/broker/common/errors.ts'
-import type { SlaveAnswer } from '../../../../src/broker/replication/slave-acks.ts'
+import { brokerError } from '../../../../src/broker/common/errors.ts'
+import type { SlaveAckResult } from '../../../../src/broker/replication/slave-acks.ts'
 import type { Proposals } from '../../../../src/broker/common/ports.ts'
 import { topicConfig } from '../../../../src/broker/metadata/topics.ts'
 import type { MessagesDraft } from '../../../../src/message/batch-draft.ts'
 import {
-  decodePartAnswers,
+  decodePartResults,
   encodeSendParts,
   type PartAnswer,
   sendPartLength,
@@ -21,16 +21,16 @@ const CODE = RaftmqCode.SEND_TO_MANY_QUEUES
 const EMPTY_BYTES = 22
 const HEADER = { producerGroup: 'PG', defaultTopic: 'TBW102', defaultTopicQueueNums: 4 }
 
-function withTopics(given: Parameters<typeof createHarness>[0] = {}): Harness {
-  const harness = createHarness(given)
+function withTopics(overrides: Parameters<typeof createHarness>[0] = {}): Harness {
+  const harness = createHarness(overrides)
   for (const row of [topicConfig('T'), topicConfig('U'), topicConfig('SCHEDULE_TOPIC_XXXX')]) {
     harness.topics.apply('create', [row], { timestampMs: 1 })
   }
   return harness
 }
 
-function partsOf(...places: readonly (readonly [topic: string, queueId: number, body: string])[]): Buffer {
-  const parts = places.map(([topic, queueId, body]) => ({
+function partsOf(...messagesToSend: readonly (readonly [topic: string, queueId: number, body: string])[]): Buffer {
+  const parts = messagesToSend.map(([topic, queueId, body]) => ({
     queue: { queueId },
     request: {
       topic,
@@ -54,18 +54,18 @@ function emptyMessages(count: number): Buffer {
   return batch
 }
 
-const answersOf = (reply: TestReply | undefined, count: number): PartAnswer[] =>
-  decodePartAnswers(reply?.bytes ?? Buffer.alloc(0), count)
+const partResultsOf = (reply: TestReply | undefined, count: number): PartAnswer[] =>
+  decodePartResults(reply?.bytes ?? Buffer.alloc(0), count)
 
 const codesOf = (reply: TestReply | undefined, count: number): number[] =>
-  answersOf(reply, count).map(({ code }) => code)
+  partResultsOf(reply, count).map(({ code }) => code)
 
 describe('SEND_TO_MANY_QUEUES', () => {
   test('stores each part and returns its offsets', async () => {
     const harness = withTopics()
     const reply = await harness.ask(CODE, HEADER, partsOf(['T', 1, 'a'], ['U', 0, 'b'], ['T', 1, 'c']))
     expect(reply).toMatchObject({ code: 0, fields: { storeHost: '7F00000100002A9F' } })
-    const [a, b, c] = answersOf(reply, 3)
+    const [a, b, c] = partResultsOf(reply, 3)
     expect(a).toMatchObject({ code: 0, queueId: 1, queueOffset: 0, offsets: [0] })
     expect(b).toMatchObject({ code: 0, queueId: 0, queueOffset: 0 })
     expect(c).toMatchObject({ code: 0, queueId: 1, queueOffset: 1 })
@@ -121,7 +121,7 @@ describe('SEND_TO_MANY_QUEUES', () => {
     )
     const reply = await harness.ask(CODE, HEADER, body)
     expect(codesOf(reply, 5)).toEqual([0, 16, 17, 29, 13])
-    expect(answersOf(reply, 5)[1]).toMatchObject({
+    expect(partResultsOf(reply, 5)[1]).toMatchObject({
       remark: 'Sending message to topic[SCHEDULE_TOPIC_XXXX] is forbidden.',
     })
     expect(harness.log.all()).toHaveLength(1)
@@ -141,7 +141,7 @@ describe('SEND_TO_MANY_QUEUES', () => {
     const harness = withTopics({
       clock,
       proposals: (log) => ({
-        refusalOf: () => undefined,
+        admissionError: () => undefined,
         records: (drafts, done, when) => log.records(drafts, done, when),
         command: () => never,
         commandWithRecords: () => never,
@@ -152,14 +152,14 @@ describe('SEND_TO_MANY_QUEUES', () => {
     expect(replies).toHaveLength(0)
     clock.advance(1)
     expect(codesOf(replies[0], 2)).toEqual([1, 0])
-    expect(answersOf(replies[0], 2)[0]).toMatchObject({ remark: expect.stringMatching(/^UNKNOWN/) })
+    expect(partResultsOf(replies[0], 2)[0]).toMatchObject({ remark: expect.stringMatching(/^UNKNOWN/) })
   })
 
   test('does not retain messages while waiting for the commit', async () => {
     const sent: WeakRef<MessagesDraft>[] = []
     const waiting: unknown[] = []
     const proposals = (log: MemoryLog): Proposals => ({
-      refusalOf: () => undefined,
+      admissionError: () => undefined,
       records: (drafts, done) => {
         sent.push(...drafts.map((draft) => new WeakRef(draft)))
         waiting.push(done)
@@ -177,8 +177,8 @@ describe('SEND_TO_MANY_QUEUES', () => {
     ['replicated', 0],
     ['unavailable', 11],
     ['timeout', 12],
-  ] as const)('on a SYNC_MASTER maps the slave outcome %s to code %i', async (answer, code) => {
-    const slaveAcks = { confirm: (_index: number, done: (answer: SlaveAnswer) => void): void => done(answer) }
+  ] as const)('on a SYNC_MASTER maps the slave outcome %s to code %i', async (outcome, code) => {
+    const slaveAcks = { confirm: (_index: number, done: (outcome: SlaveAckResult) => void): void => done(outcome) }
     const reply = await withTopics({ slaveAcks }).ask(CODE, HEADER, partsOf(['T', 0, 'a'], ['U', 0, 'b']))
     expect(codesOf(reply, 2)).toEqual([code, code])
   })
@@ -189,13 +189,13 @@ describe('SEND_TO_MANY_QUEUES', () => {
     ['BROKER_OUTCOME_UNKNOWN', 1],
   ] as const)('fails as a whole if every part fails with %s', async (error, code) => {
     const harness = withTopics()
-    harness.log.failure = refusal(error, 'no')
+    harness.log.failure = brokerError(error, 'no')
     expect((await harness.ask(CODE, HEADER, partsOf(['T', 0, 'a'], ['U', 0, 'b']))).code).toBe(code)
   })
 
   test('is rejected before parsing while the log is full', async () => {
     const harness = withTopics()
-    harness.log.full = refusal('BROKER_BUSY', 'full')
+    harness.log.full = brokerError('BROKER_BUSY', 'full')
     expect((await harness.ask(CODE, HEADER, partsOf(['SCHEDULE_TOPIC_XXXX', 0, 'a'], ['T', 0, 'b']))).code).toBe(2)
   })
 
@@ -207,15 +207,15 @@ describe('SEND_TO_MANY_QUEUES', () => {
     ['BROKER_NOT_LEADER', 'failure', 0],
   ] as const)('on %s (%s) releases its buffer %i times', async (code, when, times) => {
     const harness = withTopics()
-    harness.log[when] = refusal(code, 'no')
-    const letGo = vi.fn<() => void>()
-    await harness.ask(CODE, HEADER, partsOf(['T', 0, 'a'], ['U', 0, 'b']), { letGo })
-    expect(letGo).toHaveBeenCalledTimes(times)
+    harness.log[when] = brokerError(code, 'no')
+    const release = vi.fn<() => void>()
+    await harness.ask(CODE, HEADER, partsOf(['T', 0, 'a'], ['U', 0, 'b']), { release })
+    expect(release).toHaveBeenCalledTimes(times)
   })
 
   test('reports both a rejected part and the later failure of the others', async () => {
     const harness = withTopics()
-    harness.log.failure = refusal('BROKER_BUSY', 'no')
+    harness.log.failure = brokerError('BROKER_BUSY', 'no')
     const reply = await harness.ask(CODE, HEADER, partsOf(['SCHEDULE_TOPIC_XXXX', 0, 'a'], ['T', 0, 'b']))
     expect(codesOf(reply, 2)).toEqual([16, 2])
   })

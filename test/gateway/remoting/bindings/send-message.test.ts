@@ -1,19 +1,19 @@
 import { describe, expect, test } from 'vitest'
 import { decodeProperties } from '../../../../src/message/properties.ts'
 import { encodeBatch } from '../../../../src/message/batch.ts'
-import type { SlaveAnswer } from '../../../../src/broker/replication/slave-acks.ts'
-import { refusal } from '../../../../src/broker/common/errors.ts'
+import type { SlaveAckResult } from '../../../../src/broker/replication/slave-acks.ts'
+import { brokerError } from '../../../../src/broker/common/errors.ts'
 import { topicConfig } from '../../../../src/broker/metadata/topics.ts'
 import { RecordedLog } from '../../../support/recorded-log.ts'
 import { createHarness, type Harness, sendHeader } from './harness.ts'
 
 function withTopic(
   topic = 'T',
-  given: Parameters<typeof topicConfig>[1] = {},
+  overrides: Parameters<typeof topicConfig>[1] = {},
   parts: Parameters<typeof createHarness>[0] = {},
 ): Harness {
   const harness = createHarness(parts)
-  harness.topics.apply('create', [topicConfig(topic, { readQueueNums: 4, writeQueueNums: 4, ...given })], {
+  harness.topics.apply('create', [topicConfig(topic, { readQueueNums: 4, writeQueueNums: 4, ...overrides })], {
     timestampMs: 1,
   })
   return harness
@@ -73,12 +73,12 @@ describe('a send', () => {
     ['replicated', 0],
     ['unavailable', 11],
     ['timeout', 12],
-  ] as const)('on a SYNC_MASTER with the slave outcome %s is stored and returns code %i', async (answer, code) => {
+  ] as const)('on a SYNC_MASTER with the slave outcome %s is stored and returns code %i', async (outcome, code) => {
     const indexes: number[] = []
     const slaveAcks = {
-      confirm(index: number, done: (answer: SlaveAnswer) => void): void {
+      confirm(index: number, done: (outcome: SlaveAckResult) => void): void {
         indexes.push(index)
-        done(answer)
+        done(outcome)
       },
     }
     const harness = withTopic('T', {}, { slaveAcks })
@@ -206,7 +206,7 @@ describe('a send', () => {
     ['BROKER_OUTCOME_UNKNOWN', 1, 'UNKNOWN'],
   ] as const)('that fails with %s returns code %d', async (error, code, remark) => {
     const harness = withTopic()
-    harness.log.failure = refusal(error, 'why')
+    harness.log.failure = brokerError(error, 'why')
     const reply = await harness.ask(10, sendHeader('T'), 'x')
     expect(reply).toMatchObject({ code, remark: expect.stringContaining(remark) })
     if (code === 1) expect(reply.remark?.startsWith('UNKNOWN')).toBe(true)
@@ -214,7 +214,7 @@ describe('a send', () => {
 
   test('is rejected before parsing while the log is full', async () => {
     const harness = withTopic()
-    harness.log.full = refusal('BROKER_BUSY', 'full')
+    harness.log.full = brokerError('BROKER_BUSY', 'full')
     const batch = { a: 'PG', b: 'T', c: 'TBW102', d: 4, e: 0, f: 0, g: 5, h: 0, m: true }
     // The body is not a valid batch, so parsing would return MESSAGE_ILLEGAL.
     expect((await harness.ask(320, batch, 'x')).code).toBe(2)
@@ -226,9 +226,9 @@ describe('a send', () => {
     const harness = withTopic('T', {}, { log })
     const fail = async (
       code: 'BROKER_BUSY' | 'BROKER_OUTCOME_UNKNOWN' | 'BROKER_NOT_LEADER',
-      why: string,
+      reason: string,
     ): Promise<void> => {
-      harness.log.failure = refusal(code, why)
+      harness.log.failure = brokerError(code, reason)
       await harness.ask(10, sendHeader('T'), 'x')
     }
     await fail('BROKER_BUSY', 'the log is behind')

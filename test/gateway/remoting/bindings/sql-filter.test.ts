@@ -3,7 +3,7 @@ import { decodeRecords } from '../../../../src/message/record.ts'
 import { topicConfig } from '../../../../src/broker/metadata/topics.ts'
 import { createHarness, type Harness, pullHeader, sendHeader, type TestReply } from './harness.ts'
 
-async function filled(count: number): Promise<Harness> {
+async function withMessages(count: number): Promise<Harness> {
   const harness = createHarness()
   harness.topics.apply('create', [topicConfig('T')], { timestampMs: 1 })
   for (let at = 0; at < count; at++) {
@@ -20,8 +20,8 @@ const check = (subString: string, expressionType = 'SQL92') => {
   return JSON.stringify({ clientId: 'c1', group: 'CG', subscriptionData })
 }
 
-const sql = (expression: string, given: Record<string, string | number> = {}) =>
-  pullHeader('T', { expressionType: 'SQL92', subscription: expression, ...given })
+const sql = (expression: string, overrides: Record<string, string | number> = {}) =>
+  pullHeader('T', { expressionType: 'SQL92', subscription: expression, ...overrides })
 
 const heartbeat = (groupName: string, subString: string): string => {
   const subscription = { topic: 'T', subString, tagsSet: [], codeSet: [], subVersion: 5, expressionType: 'SQL92' }
@@ -32,28 +32,28 @@ const heartbeat = (groupName: string, subString: string): string => {
 
 describe('a pull with an SQL92 filter', () => {
   test('returns the matching messages and the next offset', async () => {
-    const harness = await filled(4)
+    const harness = await withMessages(4)
     const reply = await harness.ask(361, sql("TAGS IN ('t1', 't3')"))
     expect(bodies(reply)).toEqual(['m1', 'm3'])
     expect(await harness.ask(11, sql('size > 5'))).toMatchObject({ code: 20, fields: { nextBeginOffset: 4 } })
   })
 
   test('reports the column of a syntax error', async () => {
-    const harness = await filled(1)
+    const harness = await withMessages(1)
     expect((await harness.ask(11, sql('a = 1 AND'))).remark).toContain('At line 1, column 10')
   })
 
   test('uses the heartbeat filter, and returns FILTER_DATA_NOT_EXIST if that is invalid', async () => {
-    const harness = await filled(3)
+    const harness = await withMessages(3)
     expect((await harness.ask(34, {}, heartbeat('CG', "TAGS ENDSWITH '2'"))).code).toBe(0)
     expect(bodies(await harness.ask(11, pullHeader('T', { sysFlag: 2, subVersion: 5 })))).toEqual(['m2'])
     expect((await harness.ask(34, {}, heartbeat('Bad', 'TAGS ENDSWITH'))).code).toBe(0)
-    const refused = await harness.ask(11, pullHeader('T', { sysFlag: 2, subVersion: 5, consumerGroup: 'Bad' }))
-    expect(refused).toMatchObject({ code: 27, remark: expect.stringContaining('Your expression may be wrong') })
+    const rejected = await harness.ask(11, pullHeader('T', { sysFlag: 2, subVersion: 5, consumerGroup: 'Bad' }))
+    expect(rejected).toMatchObject({ code: 27, remark: expect.stringContaining('Your expression may be wrong') })
   })
 
   test('stays held until a matching message arrives', async () => {
-    const harness = await filled(1)
+    const harness = await withMessages(1)
     const replies = harness.send(11, sql("TAGS = 'Z'", { queueOffset: 1 }))
     expect(harness.hold.parkedCount).toBe(1)
     await harness.ask(10, sendHeader('T'), 'no')
@@ -65,7 +65,7 @@ describe('a pull with an SQL92 filter', () => {
   })
 
   test('advances past non-matching messages on timeout', async () => {
-    const harness = await filled(1)
+    const harness = await withMessages(1)
     const replies = harness.send(11, sql("TAGS = 'Z'", { queueOffset: 1 }))
     await harness.ask(10, sendHeader('T'), 'no')
     harness.clock.advance(15_250)
@@ -80,16 +80,16 @@ describe('a pull with an SQL92 filter', () => {
     expect(await harness.ask(46, {}, check('a = 1'))).toMatchObject({ code: 1, remark })
     // RocketMQ does not apply this check to POP either.
     const pop = { consumerGroup: 'CG', topic: 'T', queueId: 0, maxMsgNums: 1, invisibleTime: 1_000, pollTime: 0 }
-    const popping = { ...pop, bornTime: 0, initMode: 0, expType: 'SQL92', exp: 'a = 1' }
-    expect((await harness.ask(200_050, popping)).code).toBe(210)
+    const popRequest = { ...pop, bornTime: 0, initMode: 0, expType: 'SQL92', exp: 'a = 1' }
+    expect((await harness.ask(200_050, popRequest)).code).toBe(210)
   })
 
   test('can be validated in advance with CHECK_CLIENT_CONFIG', async () => {
     const harness = createHarness()
-    const ask = (...given: Parameters<typeof check>) => harness.ask(46, {}, check(...given))
-    expect((await ask('a = 1')).code).toBe(0)
-    expect((await ask('*', 'TAG')).code).toBe(0)
-    const refused = await ask('a == 1')
-    expect(refused).toMatchObject({ code: 23, remark: expect.stringContaining('column 4') })
+    const checkFilter = (...overrides: Parameters<typeof check>) => harness.ask(46, {}, check(...overrides))
+    expect((await checkFilter('a = 1')).code).toBe(0)
+    expect((await checkFilter('*', 'TAG')).code).toBe(0)
+    const rejected = await checkFilter('a == 1')
+    expect(rejected).toMatchObject({ code: 23, remark: expect.stringContaining('column 4') })
   })
 })

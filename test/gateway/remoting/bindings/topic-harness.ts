@@ -3,8 +3,8 @@ import { topicConfig } from '../../../../src/broker/metadata/topics.ts'
 import { createHarness, type Harness } from './harness.ts'
 
 /** Creates a harness with topic `T`. */
-export function withTopic(queueNums = 4, given: Parameters<typeof createHarness>[0] = {}): Harness {
-  const harness = createHarness(given)
+export function withTopic(queueNums = 4, overrides: Parameters<typeof createHarness>[0] = {}): Harness {
+  const harness = createHarness(overrides)
   const topic = topicConfig('T', { readQueueNums: queueNums, writeQueueNums: queueNums })
   harness.topics.apply('create', [topic], { timestampMs: 1 })
   return harness

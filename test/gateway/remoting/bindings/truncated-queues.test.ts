@@ -6,7 +6,7 @@ import { withTopic } from './topic-harness.ts'
 const group = { consumerGroup: 'CG', topic: 'T', queueId: 0 }
 
 /** A queue of two messages, on a leader that was elected with untrusted logs. */
-async function ofTwo(): Promise<Harness> {
+async function withTwoMessages(): Promise<Harness> {
   const harness = withTopic(1)
   harness.groups.apply('create', [subscriptionGroup('CG')], { timestampMs: 1 })
   for (const body of ['m0', 'm1']) await harness.ask(10, sendHeader('T', { queueId: 0 }), body)
@@ -23,16 +23,16 @@ test.each([
   ['pulls from', pull, 7],
   ['commits', commit, 7],
   ['acknowledges', acknowledge, 6],
-])('reports a queue as truncated if a consumer %s an offset beyond its end', async (_what, show, place) => {
-  const harness = await ofTwo()
-  await show(harness, 1)
+])('reports a queue as truncated if a consumer %s an offset beyond its end', async (_what, reportOffset, position) => {
+  const harness = await withTwoMessages()
+  await reportOffset(harness, 1)
   expect(harness.cutQueues.all).toEqual([])
-  await show(harness, place)
+  await reportOffset(harness, position)
   expect(harness.cutQueues.all).toEqual([{ topic: 'T', queueId: 0, readTo: 7, end: 2 }])
 })
 
 test('reports a truncated queue once, with the highest offset seen', async () => {
-  const harness = await ofTwo()
+  const harness = await withTwoMessages()
   await commit(harness, 7)
   await pull(harness, 9)
   await acknowledge(harness, 3)

@@ -1,44 +1,44 @@
 /** Consumers that keep running across a leader kill. */
 import assert from 'node:assert/strict'
-import { ask } from '../../../../testkit/raw-request.ts'
-import { areCommitted } from '../../support/committed.ts'
+import { sendRaw } from '../../../../testkit/raw-request.ts'
+import { untilCommitted } from '../../support/committed.ts'
 import type { Driver, Received } from '../../support/driver.ts'
 import { leaderAddress } from '../../support/raftmq.ts'
 import { broadcasting, pause, until } from '../../support/scenario.ts'
-import { bodiesOf, came, numbered, persist, type Row, sendEach, storedTwice, type World } from './row.ts'
+import { bodiesOf, untilReceived, numbered, retry, type Row, sendEach, storedTwice, type KillFixture } from './row.ts'
 
 /** Sends to a filtering push consumer before and after the kill. */
-function filtered(given: {
+function filtered(options: {
   readonly name: string
   readonly stem: string
   readonly subscription: Readonly<Record<string, string>>
   /** The attributes of each message and whether the filter matches it. */
   readonly drafts: readonly {
-    readonly isWanted: boolean
+    readonly isExpected: boolean
     readonly carries: Readonly<Record<string, string | number>>
   }[]
 }): Row {
   return {
-    name: given.name,
+    name: options.name,
     async begin({ context, one }) {
-      const topic = context.name(`kill-${given.stem}`)
+      const topic = context.name(`kill-${options.stem}`)
       const wanted: string[] = []
       const send = async (when: string): Promise<void> => {
-        for (const [at, { isWanted, carries }] of given.drafts.entries()) {
+        for (const [at, { isExpected, carries }] of options.drafts.entries()) {
           const body = `${when}-${at}`
           await sendEach(one, [body], { topic, ...carries })
-          if (isWanted) wanted.push(body)
+          if (isExpected) wanted.push(body)
         }
       }
       await send('before')
-      const group = context.name(`c-kill-${given.stem}`)
-      await one.call('push', { id: given.stem, group, topic, ...given.subscription })
-      await came(one, given.stem, wanted)
+      const group = context.name(`c-kill-${options.stem}`)
+      await one.call('push', { id: options.stem, group, topic, ...options.subscription })
+      await untilReceived(one, options.stem, wanted)
       return async () => {
         await send('after')
-        await came(one, given.stem, wanted)
+        await untilReceived(one, options.stem, wanted)
         await pause(1_000)
-        assert.deepEqual([...new Set(bodiesOf(one.received(given.stem)))], wanted.toSorted())
+        assert.deepEqual([...new Set(bodiesOf(one.received(options.stem)))], wanted.toSorted())
       }
     },
   }
@@ -54,11 +54,11 @@ export const consumers: readonly Row[] = [
       for (const [at, driver] of [one, two].entries()) {
         await driver.call('push', { id: 'broadcast', group, topic, ...broadcasting(at) })
       }
-      for (const driver of [one, two]) await came(driver, 'broadcast', numbered('before', 20))
+      for (const driver of [one, two]) await untilReceived(driver, 'broadcast', numbered('before', 20))
       return async () => {
         await sendEach(one, numbered('after', 20), { topic })
         for (const driver of [one, two]) {
-          const received = await came(driver, 'broadcast', numbered('after', 20))
+          const received = await untilReceived(driver, 'broadcast', numbered('after', 20))
           assert.equal(received.length, 40, 'each consumer receives every message once')
         }
       }
@@ -68,17 +68,17 @@ export const consumers: readonly Row[] = [
     name: 'filters by tag',
     stem: 'tags',
     subscription: { tags: 'A || C' },
-    drafts: ['A', 'B', 'C', 'D'].map((tags) => ({ isWanted: 'AC'.includes(tags), carries: { tags } })),
+    drafts: ['A', 'B', 'C', 'D'].map((tags) => ({ isExpected: 'AC'.includes(tags), carries: { tags } })),
   }),
   filtered({
     name: 'filters by SQL92',
     stem: 'sql',
     subscription: { sql: "amount BETWEEN 100 AND 300 AND country IN ('CH', 'AT') OR country STARTSWITH 'F'" },
     drafts: [
-      { isWanted: false, carries: { 'prop.amount': 50, 'prop.country': 'CH' } },
-      { isWanted: true, carries: { 'prop.amount': 150, 'prop.country': 'CH' } },
-      { isWanted: true, carries: { 'prop.amount': 350, 'prop.country': 'FR' } },
-      { isWanted: false, carries: {} },
+      { isExpected: false, carries: { 'prop.amount': 50, 'prop.country': 'CH' } },
+      { isExpected: true, carries: { 'prop.amount': 150, 'prop.country': 'CH' } },
+      { isExpected: true, carries: { 'prop.amount': 350, 'prop.country': 'FR' } },
+      { isExpected: false, carries: {} },
     ],
   }),
   {
@@ -89,7 +89,7 @@ export const consumers: readonly Row[] = [
       const all = numbered('again', 20)
       const sent = await sendEach(one, all, { topic })
       await one.call('push', { id: 'retry', group, topic, failBelow: 99, maxReconsumeTimes: 1 })
-      await came(one, 'retry', all)
+      await untilReceived(one, 'retry', all)
       const again = (): Received[] => one.received('retry').filter(({ reconsumeTimes }) => reconsumeTimes === 1)
       return async () => {
         await until(
@@ -129,7 +129,7 @@ export const consumers: readonly Row[] = [
       return async () => {
         await sendEach(one, numbered('after', 10), { topic })
         await poll(30)
-        await persist(() => one.call('seek', { id: 'lite', topic }))
+        await retry(() => one.call('seek', { id: 'lite', topic }))
         polled.clear()
         await poll(30)
       }
@@ -137,7 +137,7 @@ export const consumers: readonly Row[] = [
   },
   {
     name: 'offset resets',
-    begin: (world) => resets(world),
+    begin: (fixture) => resets(fixture),
   },
   {
     name: 'namespaces',
@@ -153,12 +153,12 @@ export const consumers: readonly Row[] = [
       await send('before')
       await one.call('push', { id: 'spaced', group, topic })
       await two.call('push', { id: 'spaced', group, topic, namespace })
-      await came(one, 'spaced', ['outside-before'])
-      await came(two, 'spaced', ['inside-before'])
+      await untilReceived(one, 'spaced', ['outside-before'])
+      await untilReceived(two, 'spaced', ['inside-before'])
       return async () => {
         await send('after')
-        const outside = await came(one, 'spaced', ['outside-after'])
-        const inside = await came(two, 'spaced', ['inside-after'])
+        const outside = await untilReceived(one, 'spaced', ['outside-after'])
+        const inside = await untilReceived(two, 'spaced', ['inside-after'])
         assert.ok(outside.every(({ body }) => body?.startsWith('outside')))
         assert.ok(inside.every(({ body }) => body?.startsWith('inside')))
       }
@@ -167,19 +167,19 @@ export const consumers: readonly Row[] = [
 ]
 
 /** Resets one group before the kill while it is offline, and another after the kill while it is consuming. */
-async function resets({ context, one }: World): Promise<() => Promise<void>> {
+async function resets({ context, one }: KillFixture): Promise<() => Promise<void>> {
   const topic = context.name('kill-reset')
   const all = numbered('again', 12)
   const leader = (): Promise<string> => leaderAddress(context.target.namesrv)
   const reset = async (group: string): Promise<void> => {
-    const asked = { topic, group, timestamp: '0', isForce: 'true' }
-    const { code, remark } = await persist(async () => ask(await leader(), 222, asked))
+    const request = { topic, group, timestamp: '0', isForce: 'true' }
+    const { code, remark } = await retry(async () => sendRaw(await leader(), 222, request))
     assert.equal(code, 0, remark ?? '')
   }
   const consume = async (driver: Driver, id: string, group: string): Promise<void> => {
     await driver.call('push', { id, group, topic, instance: id })
-    await came(driver, id, all)
-    await areCommitted(await leader(), topic, group)
+    await untilReceived(driver, id, all)
+    await untilCommitted(await leader(), topic, group)
   }
   await one.send('p', { topic, body: 'again', count: all.length })
   const [offline, online] = [context.name('c-kill-offline'), context.name('c-kill-online')]
@@ -189,7 +189,7 @@ async function resets({ context, one }: World): Promise<() => Promise<void>> {
   await reset(offline)
   return async () => {
     await one.call('push', { id: 'offline again', group: offline, topic, instance: 'offline again' })
-    assert.equal((await came(one, 'offline again', all)).length, all.length)
+    assert.equal((await untilReceived(one, 'offline again', all)).length, all.length)
     await reset(online)
     await until(
       'all redeliveries',

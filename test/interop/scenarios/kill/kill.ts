@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { pause, type Scenario } from '../../support/scenario.ts'
 import { consumers } from './consumers.ts'
 import { requests } from './requests.ts'
-import { release, type Row, type World } from './row.ts'
+import { release, type Row, type KillFixture } from './row.ts'
 import { sends } from './sends.ts'
 
 const rows: readonly Row[] = [...sends, ...consumers, ...requests]
@@ -26,8 +26,8 @@ export const kill: readonly Scenario[] = [
     async run(context) {
       const [one, two] = await Promise.all([context.driver({ release }), context.driver({ release })])
       await one.call('producer', { id: 'p', group: context.name('p-kill'), retries: 20 })
-      const world: World = { context, one, two }
-      const ends = await each((row) => row.begin(world))
+      const fixture: KillFixture = { context, one, two }
+      const ends = await each((row) => row.begin(fixture))
       await context.target.killLeader()
       await pause(2_000)
       await each(async (_row, at) => ends[at]?.())

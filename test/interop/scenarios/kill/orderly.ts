@@ -10,7 +10,7 @@ interface Seen extends Handled {
   readonly member: 'stock' | 'own'
 }
 
-const MOST_CHANGES_OF_OWNER = 6
+const MAX_OWNER_CHANGES = 6
 
 /** Asserts that first deliveries are in order within each shard. Redeliveries are ignored. */
 function expectOrder(seen: readonly Seen[]): void {
@@ -69,14 +69,14 @@ export const orderly: readonly Scenario[] = [
         await driver.call('stopLoad', { id: 'p' })
         const acked = driver.events.flatMap((event) => (event.ev === 'ack' ? [(event satisfies LoadEvent).body] : []))
         const missing = (): string[] => {
-          const there = new Set(seen().map(({ body }) => body))
-          return acked.filter((body) => !there.has(body))
+          const delivered = new Set(seen().map(({ body }) => body))
+          return acked.filter((body) => !delivered.has(body))
         }
         await until('every acknowledged message', () => missing().length === 0, missing, 60_000)
         assert.ok(bothTake(killedMs + 1_000), 'both have queues after the kill')
         expectOrder(seen())
         const changes = changesOfOwner(seen())
-        assert.ok(changes <= MOST_CHANGES_OF_OWNER, `a queue changed its owner ${changes} times`)
+        assert.ok(changes <= MAX_OWNER_CHANGES, `a queue changed its owner ${changes} times`)
         context.note(
           `${acked.length} acknowledged, ${own.handled.length} handled by our client, at most ${changes} owner changes`,
         )

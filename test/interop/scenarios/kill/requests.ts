@@ -1,11 +1,11 @@
 /** Request-reply across a leader kill. */
 import assert from 'node:assert/strict'
 import type { Driver } from '../../support/driver.ts'
-import { startLedElsewhere } from '../../support/led-elsewhere.ts'
+import { startFollowerRoute } from '../../support/follower-route.ts'
 import { leaderAddress } from '../../support/raftmq.ts'
 import { type Context, pause, type Scenario } from '../../support/scenario.ts'
 import { makeTopic } from '../../support/topics.ts'
-import { persist, release, type Row } from './row.ts'
+import { retry, release, type Row } from './row.ts'
 
 const REPLY_WITHIN_MS = 15_000
 
@@ -18,7 +18,7 @@ async function startReplier(context: Context, driver: Driver, topic: string): Pr
 
 async function request(driver: Driver, topic: string, body: string): Promise<void> {
   const asked = { id: 'p', topic, withinMs: REPLY_WITHIN_MS, body }
-  const reply = await persist(() => driver.call<{ body: string }>('request', asked), 4 * REPLY_WITHIN_MS)
+  const reply = await retry(() => driver.call<{ body: string }>('request', asked), 4 * REPLY_WITHIN_MS)
   assert.equal(reply.body, `${body}!`)
 }
 
@@ -42,17 +42,17 @@ export const requestsOverTwoNodes: readonly Scenario[] = [
     async run(context) {
       const topic = context.name('two-nodes')
       const { namesrv } = context.target
-      const elsewhere = await startLedElsewhere(namesrv)
+      const elsewhere = await startFollowerRoute(namesrv)
       try {
-        const [asking, answering] = await Promise.all([context.driver({ release }), context.driver({ release })])
-        await startReplier(context, answering, topic)
+        const [requester, replier] = await Promise.all([context.driver({ release }), context.driver({ release })])
+        await startReplier(context, replier, topic)
         const [asked, answered] = await Promise.all([elsewhere.namesrv, namesrv].map((of) => leaderAddress(of)))
         assert.notEqual(asked, answered, 'the requester is routed to a follower')
-        await asking.call('producer', { id: 'p', group: context.name('p-two-nodes'), namesrv: elsewhere.namesrv })
-        for (const body of ['one', 'two', 'three']) await request(asking, topic, body)
+        await requester.call('producer', { id: 'p', group: context.name('p-two-nodes'), namesrv: elsewhere.namesrv })
+        for (const body of ['one', 'two', 'three']) await request(requester, topic, body)
         await context.target.killLeader()
         await pause(2_000)
-        for (const body of ['four', 'five', 'six']) await request(asking, topic, body)
+        for (const body of ['four', 'five', 'six']) await request(requester, topic, body)
       } finally {
         await elsewhere.close()
       }

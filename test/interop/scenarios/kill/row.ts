@@ -5,7 +5,7 @@ import { type Context, pause, until } from '../../support/scenario.ts'
 export const release = 'client-5.5'
 
 /** Two JVMs with the stock client. The first has a producer with id `p`. */
-export interface World {
+export interface KillFixture {
   readonly context: Context
   readonly one: Driver
   readonly two: Driver
@@ -14,7 +14,7 @@ export interface World {
 export interface Row {
   readonly name: string
   /** Runs the phase before the kill and resolves with the phase after it. */
-  begin(world: World): Promise<() => Promise<void>>
+  begin(fixture: KillFixture): Promise<() => Promise<void>>
 }
 
 export const bodiesOf = (received: readonly Received[]): string[] => received.map(({ body }) => body ?? '').sort()
@@ -22,7 +22,7 @@ export const numbered = (stem: string, count: number): string[] =>
   Array.from({ length: count }, (_, at) => `${stem}-${at}`).sort()
 
 /** Retries until the call succeeds: a stock client fails within milliseconds while there is no leader. */
-export async function persist<T>(call: () => Promise<T>, withinMs = 30_000): Promise<T> {
+export async function retry<T>(call: () => Promise<T>, withinMs = 30_000): Promise<T> {
   const endMs = performance.now() + withinMs
   for (;;) {
     try {
@@ -38,23 +38,23 @@ export async function persist<T>(call: () => Promise<T>, withinMs = 30_000): Pro
 export async function sendEach(
   driver: Driver,
   bodies: readonly string[],
-  given: Readonly<Record<string, string | number>>,
+  options: Readonly<Record<string, string | number>>,
 ): Promise<Sent[]> {
   const sent: Sent[] = []
-  for (const body of bodies) sent.push(...(await persist(() => driver.send('p', { ...given, body }))))
+  for (const body of bodies) sent.push(...(await retry(() => driver.send('p', { ...options, body }))))
   return sent
 }
 
 /** Waits until the consumer has received all `bodies`. Returns all deliveries, duplicates included. */
-export async function came(
+export async function untilReceived(
   driver: Driver,
   id: string,
   bodies: readonly string[],
   withinMs = 60_000,
 ): Promise<Received[]> {
   const missing = (): string[] => {
-    const there = new Set(bodiesOf(driver.received(id)))
-    return bodies.filter((body) => !there.has(body))
+    const delivered = new Set(bodiesOf(driver.received(id)))
+    return bodies.filter((body) => !delivered.has(body))
   }
   await until(`messages of ${id}`, () => missing().length === 0, missing, withinMs)
   return driver.received(id)
@@ -62,10 +62,10 @@ export async function came(
 
 /** Bodies that the broker stored at more than one queue position. */
 export function storedTwice(received: readonly Received[]): string[] {
-  const places = new Map<string, Set<string>>()
+  const positions = new Map<string, Set<string>>()
   for (const { body, queueId, queueOffset, reconsumeTimes } of received) {
     const key = `${body} (${reconsumeTimes})`
-    places.set(key, (places.get(key) ?? new Set()).add(`${queueId}@${queueOffset}`))
+    positions.set(key, (positions.get(key) ?? new Set()).add(`${queueId}@${queueOffset}`))
   }
-  return [...places].filter(([, seen]) => seen.size > 1).map(([key]) => key)
+  return [...positions].filter(([, seen]) => seen.size > 1).map(([key]) => key)
 }

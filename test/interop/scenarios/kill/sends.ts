@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import type { Received, Sent } from '../../support/driver.ts'
 import { pause } from '../../support/scenario.ts'
 import { makeTopic } from '../../support/topics.ts'
-import { bodiesOf, came, numbered, persist, type Row, sendEach, storedTwice } from './row.ts'
+import { bodiesOf, untilReceived, numbered, retry, type Row, sendEach, storedTwice } from './row.ts'
 
 const codecs = ['ZLIB', 'LZ4', 'ZSTD'] as const
 const BATCH = 10
@@ -14,14 +14,14 @@ export const sends: readonly Row[] = [
     async begin({ context, one }) {
       const topic = context.name('kill-batch')
       const send = (body: string): Promise<Sent> =>
-        persist(() => one.call<Sent>('batch', { id: 'p', topic, body, count: BATCH }))
+        retry(() => one.call<Sent>('batch', { id: 'p', topic, body, count: BATCH }))
       const before = await send('before')
       assert.equal(before.msgId.split(',').length, BATCH)
       return async () => {
         const after = await send('after')
         await one.call('push', { id: 'batch', group: context.name('c-kill-batch'), topic })
         const wanted = [...numbered('before', BATCH), ...numbered('after', BATCH)]
-        const received = await came(one, 'batch', wanted)
+        const received = await untilReceived(one, 'batch', wanted)
         assert.deepEqual(storedTwice(received), [])
         for (const [stem, sent] of [['before', before] as const, ['after', after] as const]) {
           const offsets = new Map(
@@ -46,9 +46,9 @@ export const sends: readonly Row[] = [
         await one.send(id, { topic, bodyBytes: 100_000, tags: 'before' })
       }
       return async () => {
-        for (const id of ids) await persist(() => one.send(id, { topic, bodyBytes: 100_000, tags: 'after' }))
+        for (const id of ids) await retry(() => one.send(id, { topic, bodyBytes: 100_000, tags: 'after' }))
         await one.call('push', { id: 'compressed', group: context.name('c-kill-compressed'), topic })
-        const received = await comeOf(() => one.received('compressed'), 2 * codecs.length)
+        const received = await untilCount(() => one.received('compressed'), 2 * codecs.length)
         assert.equal(new Set(received.map(({ bodyHash }) => bodyHash)).size, 1)
         assert.ok(received.every(({ bodyBytes }) => bodyBytes === 100_000))
       }
@@ -67,7 +67,7 @@ export const sends: readonly Row[] = [
           for (const msgId of [sent?.msgId ?? '', sent?.offsetMsgId ?? '']) {
             // An offset message id contains the address of the node that stored it, so retry until that node has
             // restarted.
-            const viewed = await persist(() => one.call<Received>('view', { id: 'p', topic, msgId }))
+            const viewed = await retry(() => one.call<Received>('view', { id: 'p', topic, msgId }))
             assert.equal(viewed.body, body)
           }
         }
@@ -80,9 +80,9 @@ export const sends: readonly Row[] = [
       const topic = context.name('kill-traced')
       await one.call('producer', { id: 'traced', group: context.name('p-kill-traced'), instance: 'traced', trace: '1' })
       const sendTraced = async (body: string): Promise<void> => {
-        const [sent] = await persist(() => one.send('traced', { topic, body }))
-        const asked = { id: 'p', topic: 'RMQ_SYS_TRACE_TOPIC', key: sent?.msgId ?? '' }
-        const found = await foundBy(() => one.call<Received[]>('query', asked), 1)
+        const [sent] = await retry(() => one.send('traced', { topic, body }))
+        const query = { id: 'p', topic: 'RMQ_SYS_TRACE_TOPIC', key: sent?.msgId ?? '' }
+        const found = await foundBy(() => one.call<Received[]>('query', query), 1)
         assert.deepEqual(
           found.map((trace) => trace.body?.slice(0, 3)),
           ['Pub'],
@@ -98,10 +98,10 @@ export const sends: readonly Row[] = [
       const topic = context.name('kill-timed')
       await one.send('p', { topic, body: 'first' })
       await one.call('push', { id: 'timed', group: context.name('c-kill-timed'), topic })
-      await came(one, 'timed', ['first'])
+      await untilReceived(one, 'timed', ['first'])
       const recall = async (sent: Sent | undefined): Promise<void> => {
         const handle = sent?.recallHandle ?? ''
-        assert.equal(await persist(() => one.call('recall', { id: 'p', topic, handle })), sent?.msgId)
+        assert.equal(await retry(() => one.call('recall', { id: 'p', topic, handle })), sent?.msgId)
       }
       const due = Date.now() + 60_000
       const timed = (body: string): Promise<Sent[]> => one.send('p', { topic, body, setDeliverTimeMs: due })
@@ -112,7 +112,7 @@ export const sends: readonly Row[] = [
       await recall(early)
       return async () => {
         await recall(late)
-        await came(one, 'timed', ['timed', 'level'], 90_000)
+        await untilReceived(one, 'timed', ['timed', 'level'], 90_000)
         await pause(2_000)
         const received = one.received('timed')
         assert.deepEqual([...new Set(bodiesOf(received))], ['first', 'level', 'timed'])
@@ -127,19 +127,18 @@ export const sends: readonly Row[] = [
     async begin({ context, one }) {
       const topic = context.name('kill-typed')
       await makeTopic(context, topic, '+message.type=NORMAL')
-      const sendDelayed = (body: string): Promise<Sent[]> =>
-        persist(() => one.send('p', { topic, body, delayLevel: 1 }))
+      const sendDelayed = (body: string): Promise<Sent[]> => retry(() => one.send('p', { topic, body, delayLevel: 1 }))
       await sendDelayed('before')
       return async () => {
         await sendDelayed('after')
         await one.call('push', { id: 'typed', group: context.name('c-kill-typed'), topic })
-        await came(one, 'typed', ['before', 'after'])
+        await untilReceived(one, 'typed', ['before', 'after'])
       }
     },
   },
 ]
 
-async function comeOf(received: () => Received[], count: number): Promise<Received[]> {
+async function untilCount(received: () => Received[], count: number): Promise<Received[]> {
   for (let tries = 0; tries < 600 && received().length < count; tries++) await pause(100)
   assert.ok(received().length >= count, `received ${received().length} of ${count}`)
   return received()

@@ -1,0 +1,177 @@
+/**
+ * Terminal I/O, common options and output formatting for the client commands. I/O is injected so that tests can run
+ * commands in process.
+ */
+import { once } from 'node:events'
+import { InvalidArgumentError, Option } from 'commander'
+import type { Command } from 'commander'
+import stringWidth from 'string-width'
+import { Admin } from '../../client/admin/admin.ts'
+import { AdminConnection } from '../../client/admin/connection.ts'
+import { checkTopicName } from '../../client/core/names.ts'
+import type { TopicRoute } from '../../client/core/topic-route.ts'
+import { systemClock } from '../../lib/clock.ts'
+import type { Clock } from '../../lib/clock.ts'
+import { silentLog } from '../../lib/log.ts'
+import type { Log } from '../../lib/log.ts'
+import { connectionOptionsFromEnv, type ConnectionOptions } from './environment.ts'
+
+export interface ClientIo {
+  readonly input: NodeJS.ReadableStream
+  readonly output: NodeJS.WritableStream
+  /** Standard error: progress, summaries and warnings. */
+  readonly stderr: NodeJS.WritableStream
+  readonly clock: Clock
+  /** TLS settings and credentials. Undefined means plaintext and anonymous. */
+  readonly connectionOptions?: ConnectionOptions
+  /** Returns a signal that aborts on SIGINT or SIGTERM. */
+  interrupted(): AbortSignal
+}
+
+export function processIo(): ClientIo {
+  return {
+    input: process.stdin,
+    output: process.stdout,
+    stderr: process.stderr,
+    clock: systemClock,
+    // Evaluated lazily so that a missing certificate file does not break --help.
+    get connectionOptions() {
+      return connectionOptionsFromEnv(process.env)
+    },
+    interrupted() {
+      const controller = new AbortController()
+      // `once` lets a second signal terminate the process immediately.
+      for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => controller.abort())
+      return controller.signal
+    },
+  }
+}
+
+/** Writes to standard output, respecting backpressure. */
+export async function print(io: ClientIo, text: string | Uint8Array): Promise<void> {
+  if (!io.output.write(text)) await once(io.output, 'drain')
+}
+
+/** The `-n` option. Defaults to NAMESRV_ADDR, as RocketMQ's tools do. */
+export function namesrvOption(): Option {
+  return new Option('-n, --namesrv <addresses>', 'name servers (host:port;host:port)')
+    .env('NAMESRV_ADDR')
+    .default('127.0.0.1:9876')
+}
+
+/** Runs `work` with an admin connection and closes the connection afterwards. */
+export async function withConnection<Result>(
+  { namesrv }: { readonly namesrv: string },
+  io: ClientIo,
+  callback: (connection: AdminConnection) => Promise<Result>,
+): Promise<Result> {
+  const connection = new AdminConnection({ namesrv, clock: io.clock, ...io.connectionOptions })
+  try {
+    return await callback(connection)
+  } finally {
+    connection.close()
+  }
+}
+
+/** Like `withConnection`, but passes an `Admin`. */
+export function withAdmin<Result>(
+  flags: { readonly namesrv: string },
+  io: ClientIo,
+  callback: (admin: Admin) => Promise<Result>,
+): Promise<Result> {
+  return withConnection(flags, io, (connection) => callback(new Admin(connection)))
+}
+
+/**
+ * Looks up the route of a topic; undefined if the topic does not exist. Commands call this first to fail fast on an
+ * invalid topic name or an unreachable name server.
+ */
+export async function findTopic(
+  flags: { readonly namesrv: string; readonly topic: string },
+  io: ClientIo,
+): Promise<TopicRoute | undefined> {
+  checkTopicName(flags.topic)
+  return withConnection(flags, io, (connection) => connection.route(flags.topic))
+}
+
+export function jsonOption(): Option {
+  return new Option('--json', 'print the result as JSON')
+}
+
+/** The `--json` output of a command that changes state: the command name and the details of the change. */
+export interface CommandResult extends Readonly<Record<string, unknown>> {
+  readonly command: string
+}
+
+/** Reports a change: `line` on standard error or, with `--json`, the result on standard output. */
+export async function reportChange(
+  io: ClientIo,
+  { json = false }: { readonly json?: boolean },
+  line: string,
+  result: CommandResult,
+) {
+  if (json) await print(io, `${JSON.stringify(result)}\n`)
+  else printStatus(io, line)
+}
+
+export function printStatus(io: ClientIo, line: string): void {
+  io.stderr.write(`${line}\n`)
+}
+
+/** A logger that writes client warnings and errors to standard error. */
+export function stderrLog(io: ClientIo): Log {
+  const write = (fields: object, message: string): void => printStatus(io, `${message} ${JSON.stringify(fields)}`)
+  return { ...silentLog, warn: write, error: write }
+}
+
+/** A commander argument parser for positive numbers, fractions allowed. */
+export function positiveArgument(text: string): number {
+  const value = Number(text)
+  if (text.trim() !== '' && Number.isFinite(value) && value > 0) return value
+  throw new InvalidArgumentError('It must be a positive number.')
+}
+
+/**
+ * Formats rows as aligned columns without borders. Numeric columns are right-aligned; wide (CJK) characters count as
+ * two cells.
+ */
+export function formatTable(head: readonly string[], rows: readonly (readonly (string | number)[])[]): string {
+  const cells = [head, ...rows].map((row) => row.map(String).map((text) => ({ text, width: stringWidth(text) })))
+  const columns = head.map((_, column) => ({
+    width: cells.reduce((widest, row) => Math.max(widest, row[column]?.width ?? 0), 0),
+    isNumeric: rows.length > 0 && rows.every((row) => typeof row[column] === 'number'),
+  }))
+  const lines = cells.map((row) => {
+    const padded = columns.map(({ width, isNumeric }, column) => {
+      const cell = row[column] ?? { text: '', width: 0 }
+      const padding = ' '.repeat(width - cell.width)
+      return isNumeric ? padding + cell.text : cell.text + padding
+    })
+    return `${padded.join('  ').trimEnd()}\n`
+  })
+  return lines.join('')
+}
+
+/** `1 message`, `2 messages`. */
+export function pluralize(count: number, noun: string): string {
+  return `${count} ${noun}${count === 1 ? '' : 's'}`
+}
+
+/** Formats a byte count in decimal units, e.g. `1.5 MB`. */
+export function formatBytes(bytes: number): string {
+  const units = ['B', 'kB', 'MB', 'GB', 'TB', 'PB']
+  let value = bytes
+  let unit = 0
+  while (value >= 1_000 && unit < units.length - 1) {
+    value /= 1_000
+    unit += 1
+  }
+  return `${unit === 0 ? value : value.toFixed(value < 10 ? 1 : 0)} ${units[unit] ?? ''}`
+}
+
+/** Adds `--broker` and `--cluster` to a command that applies to all broker groups by default. */
+export function withBrokerFilter(command: Command): Command {
+  return command
+    .option('--broker <name>', 'limit to this broker group')
+    .option('--cluster <name>', 'limit to this cluster')
+}

@@ -1,0 +1,73 @@
+import { describe, expect, test } from 'vitest'
+import { numberAt } from '../../bench/json-path.ts'
+import { readOptions } from '../../bench/options.ts'
+import { cpuTicks, memory, rssMegabytes } from '../../bench/process-usage.ts'
+import { readReport } from '../../bench/scenarios/failover.ts'
+import { stolenFromNow } from '../../bench/stolen-time.ts'
+import { topicNames } from '../../bench/load/topic-names.ts'
+
+describe('benchmark input parsing', () => {
+  test('reads the CPU time of a process whose name contains spaces and parentheses', () => {
+    expect(cpuTicks('42 (a (b) c) S 1 42 42 0 -1 4194304 900 0 0 0 120 34 0 0 20 0 11 0 5 6 7')).toBe(154)
+  })
+
+  test('computes steal time without counting guest time twice', () => {
+    const readings = ['cpu  100 0 50 800 10 0 10 30 7 0\ncpu0 1 2 3 4 5 6 7 8', 'cpu  190 0 70 815 10 0 10 105 97 0\n']
+    expect(stolenFromNow(() => readings.shift())()).toBe(37.5)
+    expect(stolenFromNow(() => 'cpu  1 2 3 4 5 6 7 8')()).toBeUndefined()
+    expect(stolenFromNow(() => undefined)()).toBeUndefined()
+  })
+
+  test('reads the RSS in MB', () => {
+    expect(rssMegabytes('Name:\tnode\nVmHWM:\t  999 kB\nVmRSS:\t   1000 kB\n')).toBe(1.024)
+    expect(rssMegabytes('Name:\tkernel thread\n')).toBeUndefined()
+  })
+
+  test('sums memory with and without file-backed mappings', () => {
+    const smaps = [
+      '55d0-55d8 r-xp 00000000 fe:00 1234 /usr/bin/node',
+      'Rss:                 2000 kB',
+      'Private_Dirty:         10 kB',
+      '7f00-7f80 rw-p 00000000 00:00 0 ',
+      'Rss:                 1000 kB',
+      '7ffc-7ffd rw-p 00000000 00:00 0 [stack]',
+      'Rss:                  500 kB',
+    ]
+    expect(memory(smaps.join('\n'))).toEqual({ rssMegabytes: 3.584, unmappedMegabytes: 1.536 })
+  })
+
+  test('expands a topic pattern', () => {
+    expect(topicNames('Bench')).toEqual(['Bench'])
+    expect(topicNames('Bench*3')).toEqual(['Bench-0', 'Bench-1', 'Bench-2'])
+  })
+
+  test('reads a number from JSON and rejects other types', () => {
+    expect(numberAt('{"latencyMs":{"p99":1.5}}', 'latencyMs', 'p99')).toBe(1.5)
+    expect(() => numberAt('{"latencyMs":{}}', 'latencyMs', 'p99')).toThrow('no number at latencyMs.p99')
+    expect(() => numberAt('{"a":"7"}', 'a')).toThrow('no number at a')
+  })
+
+  test("reads the chaos suite's report", () => {
+    const result = { rounds: [{ gapMs: 900 }, { gapMs: 700 }], acknowledged: 10_100, lost: 1 }
+    expect(readReport(JSON.stringify([result]))).toEqual({ gapsMs: [900, 700], acknowledged: 10_100, lost: 1 })
+    expect(() => readReport(JSON.stringify([{ ...result, rounds: [] }]))).toThrow('no kills')
+    expect(() => readReport('[]')).toThrow('no rounds')
+  })
+})
+
+describe('options', () => {
+  const names = ['send', 'start', 'micro']
+  const options = (...args: string[]) => readOptions(args, names)
+
+  test('default to three rounds of every scenario', () => {
+    expect(options()).toMatchObject({ only: names, rounds: 3, minutes: 30 })
+    expect(options('--quick')).toMatchObject({ rounds: 1 })
+    expect(options('--only', 'start, micro', '--only=send')).toMatchObject({ only: ['start', 'micro', 'send'] })
+  })
+
+  test('reject invalid values', () => {
+    expect(() => options('--only', 'sned')).toThrow('unknown scenario sned; choose from send, start, micro')
+    expect(() => options('--rounds', '0')).toThrow('--rounds must be a positive integer, got 0')
+    expect(() => options('--minutes', 'long')).toThrow('--minutes must be positive, got long')
+  })
+})
