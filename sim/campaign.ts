@@ -1,27 +1,27 @@
-/** Many seeds, in worker processes: each has a processor of its own, and one that breaks takes no other with it. */
+/** Runs a range of seeds in parallel worker processes, so that a crashing seed affects only its own chunk. */
 import { fork, type ChildProcess } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
 import type { ChunkReport, World } from './chunk.ts'
 
 export interface CampaignDeps {
-  /** The program of a worker (`worker.js` of a tree that was built). */
+  /** Path of the compiled `worker.js`. */
   readonly worker: string
   readonly world: World
   readonly from: number
   readonly count: number
   readonly jobs?: number | undefined
   readonly chunkSeeds: number
-  /** Told of every chunk; false: enough. */
+  /** Called with each chunk's report. Return false to stop the campaign. */
   readonly onChunk: (report: ChunkReport, from: number) => boolean
 }
 
-/** A seed takes a second or so and tens of megabytes: one that takes more than these has lost its way. */
+/** A seed needs about a second and tens of megabytes. A worker that exceeds these limits is considered runaway. */
 const CHUNK_MS_MAX = 300_000
 const WORKER_HEAP_MB = 1024
 const LOOK_EVERY_MS = 1_000
 
-/** Resolves when all seeds were run, or enough. A worker that ends by itself counts as a failure of its chunk. */
+/** Resolves when all seeds have run or `onChunk` returns false. A worker exit counts as a failure of its chunk. */
 export async function runCampaign(deps: CampaignDeps): Promise<void> {
   const { from, count, chunkSeeds } = deps
   const endSeed = from + count
@@ -45,11 +45,11 @@ export async function runCampaign(deps: CampaignDeps): Promise<void> {
 
 const V8_OPTIONS = [
   `--max-old-space-size=${WORKER_HEAP_MB}`,
-  // A young heap of 16 MB is full of what still lives.
+  // With the default 16 MB semi-space, too many objects survive each scavenge.
   '--max-semi-space-size=32',
-  // Workers take all processors: V8's own threads would only take turns with them.
+  // The workers already use every CPU, so V8's background threads would only compete with them.
   '--single-threaded',
-  // A third of a worker's first half minute is the compiler's, and one that hunts a mutant lives no longer.
+  // Limit inlining: JIT compilation takes a third of the first 30 s, and mutant workers rarely run longer.
   '--max-inlined-bytecode-size-cumulative=100',
   '--min-semi-space-size=32',
   '--no-allocation-site-pretenuring',
@@ -57,7 +57,7 @@ const V8_OPTIONS = [
 
 const start = (program: string): ChildProcess => fork(program, { execArgv: V8_OPTIONS })
 
-/** Undefined when the worker ended instead. */
+/** Runs a chunk on a worker. Resolves with undefined if the worker exits first. */
 function ask(worker: ChildProcess, chunk: object): Promise<ChunkReport | undefined> {
   return new Promise((resolve) => {
     const beganMs = ownTimeMs(worker)
@@ -79,8 +79,8 @@ function ask(worker: ChildProcess, chunk: object): Promise<ChunkReport | undefin
 }
 
 /**
- * A clock that stands while the worker waits for a processor, where the system tells that (Linux: the second number of
- * `schedstat`, in nanoseconds). One that gives way to other work has not lost its own.
+ * Monotonic time minus the time the worker spent waiting for a CPU, so that machine load does not cause timeouts. On
+ * Linux the wait is the second field of `schedstat`, in nanoseconds; elsewhere it is ignored.
  */
 function ownTimeMs({ pid }: ChildProcess): number {
   try {
@@ -91,6 +91,6 @@ function ownTimeMs({ pid }: ChildProcess): number {
 }
 
 function brokenChunk(seed: number, seeds: number): ChunkReport {
-  const message = `a worker ended, or had no memory or time left, while it ran ${seeds} seeds from ${seed} on`
+  const message = `a worker crashed, ran out of memory or timed out while running ${seeds} seeds starting at ${seed}`
   return { seeds, simulatedMs: 0, leaders: 0, commits: 0, faults: {}, failures: [{ seed, rule: 'process', message }] }
 }

@@ -1,9 +1,9 @@
-/** Seeds in a row, as a worker process is given them, and what came of them. */
+/** A chunk is a range of consecutive seeds that one worker runs and reports on. */
 import { scopes, type Scope } from './scopes.ts'
 import type { Mode, NodeCount, SeedReport } from './seed-run.ts'
 import { Counts, type CountsByName } from './world/counts.ts'
 
-/** What is the same for all seeds of a campaign. */
+/** Settings shared by all seeds of a campaign. */
 export interface World {
   readonly scope: Scope
   readonly nodes?: NodeCount | undefined

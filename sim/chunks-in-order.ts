@@ -1,8 +1,8 @@
 import { addReports, nothingYet, type ChunkReport } from './chunk.ts'
 
 /**
- * Of chunks that workers end in any order, those that have none missing before them: a campaign that is interrupted goes on
- * behind them, and counts no seed twice.
+ * Releases chunk reports in seed order, although workers finish in any order. An interrupted campaign can then resume
+ * at `nextSeed` without counting a seed twice.
  */
 export class ChunksInOrder {
   readonly #ahead = new Map<number, ChunkReport>()
@@ -12,12 +12,12 @@ export class ChunksInOrder {
     this.#nextSeed = firstSeed
   }
 
-  /** Everything below it was given out. */
+  /** All lower seeds have been released. */
   get nextSeed(): number {
     return this.#nextSeed
   }
 
-  /** Takes the report of the seeds from `first` on; gives what counts now and did not before. */
+  /** Adds the report of the chunk starting at `first`. Returns the sum of the reports that this releases. */
   take(first: number, report: ChunkReport): ChunkReport {
     this.#ahead.set(first, report)
     let sum = nothingYet

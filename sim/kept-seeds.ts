@@ -1,4 +1,4 @@
-/** Seeds that failed once. A line: the options that give the seed, `#`, and what it found. */
+/** Regression seeds. Each line has the options that reproduce a past failure, then `#` and a description. */
 import { appendFileSync, readFileSync } from 'node:fs'
 import { readOptions, type Options } from './options.ts'
 
@@ -13,12 +13,12 @@ export function readKeptSeeds(file: string | URL): readonly KeptSeed[] {
     .filter((line) => line.startsWith('--'))
     .map((line) => {
       const options = readOptions((line.split('#')[0] ?? '').trim().split(/\s+/))
-      if (options === 'help' || options.seed === undefined) throw new TypeError(`no seed in: ${line}`)
+      if (options === 'help' || options.seed === undefined) throw new TypeError(`missing --seed in: ${line}`)
       return { line, options }
     })
 }
 
-/** Keeps a seed, once. */
+/** Appends a seed unless it is already listed. */
 export function keepSeed(file: string, options: string, found: string): void {
   if (readKeptSeeds(file).some(({ line }) => line.startsWith(`${options} #`))) return
   appendFileSync(file, `${options} # ${found.split('\n')[0]}\n`)

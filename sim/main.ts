@@ -1,4 +1,4 @@
-/** `npm run sim -- [options]`: runs seeds and says what they broke. See `docs/internals/testing.md`. */
+/** `npm run sim -- [options]`: runs seeds and reports violations. See `docs/internals/testing.md`. */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { errorMessage } from '../src/lib/errors.ts'
@@ -13,7 +13,7 @@ import { scopes, type Scope } from './scopes.ts'
 import { shrink } from './shrink.ts'
 import { addToTally, readTally, tallyTables, writeTally } from './tally.ts'
 
-/** `dist-dev/sim/` → the root of the checkout. */
+/** Resolves a path against the repository root; this module runs from `dist-dev/sim/`. */
 const inRoot = (path: string): string => fileURLToPath(new URL(`../../${path}`, import.meta.url))
 const files = {
   worker: fileURLToPath(new URL('worker.js', import.meta.url)),
@@ -22,7 +22,7 @@ const files = {
   page: inRoot('docs/internals/testing.md'),
 }
 
-/** Seeds of one message to a worker: a second or two of work. */
+/** Seeds per chunk, sized for one or two seconds of work. */
 const chunkSeeds: Readonly<Record<Scope, number>> = { core: 50, node: 2 }
 const shrinkRuns: Readonly<Record<Scope, number>> = { core: 400, node: 60 }
 const FAILURES_SHOWN = 3
@@ -40,7 +40,7 @@ async function main(args: readonly string[]): Promise<number> {
   return report.failures.length === 0 ? 0 : 1
 }
 
-/** Here, in this process. A seed that fails is made as short as it gets. */
+/** Runs one seed in this process and shrinks it if it fails. */
 async function runOne({ world, without, showsTrace }: Options, seed: number): Promise<boolean> {
   const { scope, ...rest } = world
   const trace = showsTrace ? (line: string) => console.log(line) : undefined
@@ -48,14 +48,16 @@ async function runOne({ world, without, showsTrace }: Options, seed: number): Pr
   const failed = await scopes[scope](request)
   const { violation, simulatedMs, commits, hash } = failed
   if (violation === undefined) {
-    console.log(`seed ${seed}: all held for ${Math.round(simulatedMs)} ms, ${commits} entries committed, trace ${hash}`)
+    console.log(
+      `seed ${seed} passed: ${Math.round(simulatedMs)} ms simulated, ${commits} entries committed, trace ${hash}`,
+    )
     return true
   }
-  console.log(`seed ${seed} breaks ${violation.rule}: ${violation.message}`)
+  console.log(`seed ${seed} violates ${violation.rule}: ${violation.message}`)
   const least = await shrink({ run: scopes[scope], request, failed, runsMax: shrinkRuns[scope] })
   const lines: string[] = []
   const again = await scopes[scope]({ ...request, without: least, trace: (line) => lines.push(line) })
-  console.log(`\nThe shortest run that shows it, ${failed.steps - least.size} of ${failed.steps} steps, ends with:\n`)
+  console.log(`\nShrunk to ${failed.steps - least.size} of ${failed.steps} steps. End of the trace:\n`)
   console.log(lines.slice(-TRACE_LINES_SHOWN).join('\n'))
   console.log(`\n${again.violation?.message ?? ''}\n\nnpm run sim -- ${seedOptions(world, seed, least)} --trace`)
   return false
@@ -83,7 +85,7 @@ async function runMany(options: Options): Promise<ChunkReport> {
         writeTally(files.tally, tally)
       }
       for (const { seed, rule, message } of report.failures) {
-        console.log(`${seedOptions(world, seed)} breaks ${rule}: ${message.split('\n')[0]}`)
+        console.log(`${seedOptions(world, seed)} violates ${rule}: ${message.split('\n')[0]}`)
       }
       progress.show(sum.seeds, sum.failures.length)
       return sum.failures.length < FAILURES_SHOWN

@@ -1,4 +1,4 @@
-/** `npm run sim:mutants`: every mutant must be found within the seeds it is given, on a tree that is built. */
+/** `npm run sim:mutants`: checks that the simulator detects every mutant of the compiled code within its seed limit. */
 import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
 import { join } from 'node:path'
@@ -14,14 +14,12 @@ import type { Mutant } from './mutants/mutant.ts'
 import { mutants, seedsMax } from './mutants/table.ts'
 
 const USAGE = `npm run sim:mutants -- [options]
-
-  --only TEXT      mutants with this text in their name
-  --scope NAME     mutants of this scope
-  --survey N       runs N seeds of each, and says how many found it
-  --write-page     puts the table, with the seeds that found them now, into docs/internals/testing.md
-
-The seed at which docs/internals/testing.md says that a mutant was found is tried first: a change of the code can make
-another seed the one that finds it, and then all are tried in turn, which takes minutes.`
+  --only TEXT      run only mutants whose name contains TEXT
+  --scope NAME     run only mutants of this scope (core or node)
+  --survey N       run N seeds per mutant and report how many detect it
+  --write-page     record the detecting seeds in docs/internals/testing.md
+Each mutant first runs with the seed recorded in docs/internals/testing.md. If that seed no longer detects it,
+seeds are tried in order, which can take minutes.`
 
 const tree = fileURLToPath(new URL('../', import.meta.url))
 const root = fileURLToPath(new URL('../../', import.meta.url))
@@ -50,10 +48,10 @@ async function main(args: readonly string[]): Promise<number> {
     return 0
   }
   const chosen = mutants.filter(({ name, scope }) => name.includes(values.only) && scope.startsWith(values.scope))
-  if (chosen.length === 0) throw new TypeError('no mutant is of this name and scope')
+  if (chosen.length === 0) throw new TypeError('no mutant matches --only and --scope')
   const survey = values.survey === undefined ? undefined : Number(values.survey)
   if (survey !== undefined && !(Number.isSafeInteger(survey) && survey > 0)) {
-    throw new TypeError(`--survey is a whole number from 1, not ${values.survey}`)
+    throw new TypeError(`--survey must be a positive integer, got ${values.survey}`)
   }
   const noted = survey === undefined ? notedSeeds() : new Map<string, number>()
   const found = await inParallel(chosen, (mutant) => hunt(mutant, { survey, noted: noted.get(mutant.name) }))
@@ -62,14 +60,14 @@ async function main(args: readonly string[]): Promise<number> {
   const moved = caught.filter(({ mutant, failures: [first] }) => first?.seed !== noted.get(mutant.name))
   if (survey === undefined && !values['write-page'] && moved.length > 0) {
     console.log(
-      `${moved.length} were found by other seeds than docs/internals/testing.md says: --write-page puts them there`,
+      `${moved.length} mutants were detected by a seed other than the recorded one; run with --write-page to update docs/internals/testing.md`,
     )
   }
   console.log(`mutants: ${found.length} run, ${found.length - caught.length} survived`)
   return caught.length === found.length ? 0 : 1
 }
 
-/** Where the page says that mutants were found: name → seed. */
+/** The detecting seeds recorded in `docs/internals/testing.md`, by mutant name. */
 function notedSeeds(): ReadonlyMap<string, number> {
   if (!existsSync(page)) return new Map()
   const rows = readFileSync(page, 'utf8').matchAll(/^\| ([^|]+) \|[^|]*\| (?:core|node) \| seed (\d+) \|/gm)
@@ -77,15 +75,15 @@ function notedSeeds(): ReadonlyMap<string, number> {
 }
 
 interface Hunt {
-  /** So many seeds, whether they find it or not. */
+  /** Run this many seeds, even after the mutant is detected. */
   readonly survey: number | undefined
-  /** The seed that found it last. */
+  /** The seed that last detected the mutant. */
   readonly noted: number | undefined
 }
 
-/** Runs seeds until one finds the mutant. */
+/** Runs seeds until one detects the mutant. */
 async function hunt(mutant: Mutant, { survey, noted }: Hunt): Promise<Found> {
-  // Under node_modules, so that packages are found from there.
+  // Inside node_modules, so that the copy can resolve packages.
   const folder = join(root, 'node_modules/.cache/raftmq', `mutant-${mutants.indexOf(mutant)}-${process.pid}`)
   const failures: Failure[] = []
   let seeds = 0
@@ -98,7 +96,7 @@ async function hunt(mutant: Mutant, { survey, noted }: Hunt): Promise<Found> {
       jobs: 1,
       chunkSeeds: CHUNK_SEEDS[mutant.scope],
       onChunk(report) {
-        // A worker that ended, or had no memory left, says nothing of the mutant.
+        // A worker crash does not count as a detection.
         failures.push(...report.failures.filter(({ rule }) => rule !== 'process'))
         seeds += report.seeds
         return survey !== undefined || failures.length === 0
@@ -113,28 +111,28 @@ async function hunt(mutant: Mutant, { survey, noted }: Hunt): Promise<Found> {
     rmSync(folder, { recursive: true, force: true })
   }
   const [first] = failures
-  const how = first === undefined ? `NOT found by ${seeds} seeds` : `seed ${first.seed}: ${first.rule}`
+  const how = first === undefined ? `SURVIVED ${seeds} seeds` : `seed ${first.seed}: ${first.rule}`
   console.log(`${mutant.name}: ${how}${survey === undefined ? '' : ` (${failures.length} of ${seeds} seeds)`}`)
   return { mutant, failures, seeds }
 }
 
 function writePage(found: readonly Found[]): void {
-  if (!existsSync(page)) throw new Error('there is no docs/internals/testing.md')
+  if (!existsSync(page)) throw new Error('docs/internals/testing.md does not exist')
   const rows = found.map(({ mutant, failures: [first], seeds }) => [
     mutant.name,
     mutant.known,
     mutant.scope,
-    first === undefined ? `not by ${seeds} seeds` : `seed ${first.seed}`,
+    first === undefined ? `survived ${seeds} seeds` : `seed ${first.seed}`,
     [first?.rule ?? '', ...(mutant.modes === undefined ? [] : [`in ${Object.values(mutant.modes).join(' × ')}`])].join(
       ' ',
     ),
     mutant.script === undefined ? '' : `\`${mutant.script}\``,
   ])
-  const head = ['planted fault', 'known from', 'scope', 'found by', 'as', 'and by the script']
+  const head = ['mutant', 'reference', 'scope', 'detected by', 'violation', 'Raft script']
   writeFileSync(page, replaceBetween(readFileSync(page, 'utf8'), 'mutants', markdownTable([head, ...rows])))
 }
 
-/** One after the other on each processor; results in the order of `items`. */
+/** Maps `items` with one task per CPU, preserving their order. */
 async function inParallel<T, R>(items: readonly T[], work: (item: T) => Promise<R>): Promise<readonly R[]> {
   const results: R[] = []
   let next = 0

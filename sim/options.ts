@@ -1,4 +1,4 @@
-/** What `npm run sim` and the lines of `seeds.txt` may say. */
+/** Options of `npm run sim`, also used by the lines of `seeds.txt`. */
 import { parseArgs } from 'node:util'
 import type { World } from './chunk.ts'
 import { scopeNames, type Scope } from './scopes.ts'
@@ -7,32 +7,31 @@ import { formatNumbers, parseNumbers } from './world/step-numbers.ts'
 
 export interface Options {
   readonly world: World
-  /** One seed: it is run here, and its trace can be shown. */
+  /** A single seed to run in this process. */
   readonly seed: number | undefined
   readonly without: ReadonlySet<number>
   readonly showsTrace: boolean
   readonly seeds: number
   readonly from: number
   readonly jobs: number | undefined
-  /** Goes on where the tally stands, adds to it, and writes the table of the page. */
+  /** Resume from the recorded totals, add to them, and regenerate the documentation table. */
   readonly isCampaign: boolean
 }
 
 export const USAGE = `npm run sim -- [options]
+  --scope core|node         simulate the Raft core or complete nodes (default: core)
+  --seeds N                 number of seeds to run (default: 1000)
+  --from N                  first seed (default: 1)
+  --seed N                  run one seed in this process and shrink it if it fails
+  --without 12,20-40        skip these steps of the seed
+  --trace                   print every event of the seed
+  --nodes 3|5               group size (default: drawn from the seed)
+  --flush sync|async        flush mode (default: drawn from the seed)
+  --replication sync|async  replication mode, node scope only (default: drawn from the seed)
+  --jobs N                  number of worker processes (default: one per CPU)
+  --campaign                resume after the last recorded seed; update sim/tally.json and docs/internals/testing.md`
 
-  --scope core|node         what is simulated (core)
-  --seeds N                 how many seeds (1000)
-  --from N                  the first of them (1)
-  --seed N                  this one, here, and the shortest run that shows what it shows
-  --without 12,20-40        leaves out these steps of the seed
-  --trace                   shows everything that happens in the seed
-  --nodes 3|5               drawn from the seed where nothing is said
-  --flush sync|async        likewise
-  --replication sync|async  likewise, of whole nodes
-  --jobs N                  worker processes (one a processor)
-  --campaign                goes on where the last campaign ended, and adds to sim/tally.json and docs/internals/testing.md`
-
-/** Throws a `TypeError` that says what cannot be. */
+/** Throws if an option is invalid or conflicts with another. */
 export function readOptions(args: readonly string[]): Options | 'help' {
   const { values } = parseArgs({
     args: [...args],
@@ -73,20 +72,16 @@ export function readOptions(args: readonly string[]): Options | 'help' {
 
 type Said = Readonly<Record<string, unknown>>
 
-/** Options that would change nothing beside the others, and why. */
+/** Option combinations that are rejected because an option would have no effect. */
 const idle: readonly (readonly [names: readonly string[], when: (said: Said) => boolean, why: string])[] = [
-  [['trace', 'without'], ({ seed }) => seed === undefined, 'is about one seed: name it with --seed'],
-  [
-    ['seeds', 'from', 'jobs', 'campaign'],
-    ({ seed }) => seed !== undefined,
-    'is about many seeds, and --seed names one',
-  ],
+  [['trace', 'without'], ({ seed }) => seed === undefined, 'requires --seed'],
+  [['seeds', 'from', 'jobs', 'campaign'], ({ seed }) => seed !== undefined, 'cannot be combined with --seed'],
   [
     ['from'],
     ({ campaign }) => campaign === true,
-    'says nothing to a --campaign, which goes on where the last one ended',
+    'cannot be combined with --campaign, which resumes after the last recorded seed',
   ],
-  [['replication'], ({ scope }) => scope === 'core', 'is about whole nodes: --scope node'],
+  [['replication'], ({ scope }) => scope === 'core', 'requires --scope node'],
 ]
 
 function refuseIdle(said: Said): void {
@@ -96,7 +91,7 @@ function refuseIdle(said: Said): void {
   }
 }
 
-/** The options that give this seed again. */
+/** The command-line options that reproduce a seed. */
 export function seedOptions(world: World, seed: number, without: ReadonlySet<number> = new Set()): string {
   const said = {
     scope: world.scope,
@@ -114,7 +109,7 @@ export function seedOptions(world: World, seed: number, without: ReadonlySet<num
 
 function oneOf<T extends string>(name: string, value: string, known: readonly T[]): T {
   const found = known.find((each) => each === value)
-  if (found === undefined) throw new TypeError(`--${name} is one of ${known.join(', ')}, not ${value}`)
+  if (found === undefined) throw new TypeError(`--${name} must be one of ${known.join(', ')}, got ${value}`)
   return found
 }
 
@@ -130,5 +125,5 @@ function nodesOf(value: string | undefined): NodeCount | undefined {
 function wholeOf(name: string, value: string, least = 0): number {
   const number = Number(value)
   if (/^\d+$/.test(value) && Number.isSafeInteger(number) && number >= least) return number
-  throw new TypeError(`--${name} is a whole number from ${least} on, not ${value}`)
+  throw new TypeError(`--${name} must be an integer of at least ${least}, got ${value}`)
 }

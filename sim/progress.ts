@@ -1,4 +1,4 @@
-/** How far a long run is: one line that changes for a person, a line now and then for a file. */
+/** Reports progress on stderr: one updating line on a terminal, otherwise a line every 30 s. */
 export interface ProgressDeps {
   readonly what: string
   readonly count: number

@@ -1,4 +1,4 @@
-/** What is simulated, by the name that `--scope` gives. */
+/** The simulation for each `--scope` value. */
 import { runCoreSeed } from './core/run-seed.ts'
 import { runNodeSeed } from './node/run-seed.ts'
 import type { RunSeed } from './seed-run.ts'

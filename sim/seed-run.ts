@@ -1,4 +1,4 @@
-/** One seed, whatever it simulates: what is asked for, and what came of it. */
+/** The request and report types of a single run, shared by all scopes. */
 import type { CountsByName } from './world/counts.ts'
 
 export type NodeCount = 3 | 5
@@ -6,11 +6,11 @@ export type Mode = 'sync' | 'async'
 
 export interface SeedRequest {
   readonly seed: number
-  /** Drawn from the seed where nothing is said. */
+  /** Default for `nodes`, `flush` and `replication`: drawn from the seed. */
   readonly nodes?: NodeCount | undefined
   readonly flush?: Mode | undefined
   readonly replication?: Mode | undefined
-  /** Numbers of steps that are left out; the others stay what they are. */
+  /** Step numbers to skip. The remaining steps are unaffected. */
   readonly without?: ReadonlySet<number> | undefined
   readonly trace?: ((line: string) => void) | undefined
 }
@@ -18,20 +18,20 @@ export interface SeedRequest {
 export interface SeedReport {
   readonly seed: number
   readonly simulatedMs: number
-  /** Steps drawn so far: proposals, faults, whatever `without` can name. */
+  /** The number of the last step drawn. Steps include proposals and faults. */
   readonly steps: number
   readonly leaders: number
-  /** Entries that the group agreed on. */
+  /** The number of committed entries. */
   readonly commits: number
   readonly faults: CountsByName
-  /** Of everything that happened, in its order. */
+  /** A hash of the trace. */
   readonly hash: string
   readonly violation: { readonly rule: string; readonly message: string } | undefined
 }
 
 export type RunSeed = (request: SeedRequest) => Promise<SeedReport>
 
-/** The rule that an error of a run broke; what the code under test threw is a broken promise, too. */
+/** Converts an error to a violation. Unexpected exceptions from the code under test get the rule `thrown`. */
 export function violationOf(error: unknown): { readonly rule: string; readonly message: string } {
   if (!(error instanceof Error)) return { rule: 'thrown', message: String(error) }
   if ('rule' in error && typeof error.rule === 'string') return { rule: error.rule, message: error.message }

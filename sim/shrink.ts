@@ -1,18 +1,20 @@
-/** The fewest steps of a seed that still break the same rule (delta debugging, Zeller and Hildebrandt 2002). */
+/**
+ * Minimizes the steps of a failing seed while it violates the same rule (delta debugging, Zeller and Hildebrandt 2002).
+ */
 import type { RunSeed, SeedReport, SeedRequest } from './seed-run.ts'
 
 export interface Shrinking {
   readonly run: RunSeed
   readonly request: SeedRequest
   readonly failed: SeedReport
-  /** Runs at most. */
+  /** The maximum number of runs. */
   readonly runsMax: number
 }
 
-/** The numbers of the steps to leave out. */
+/** Returns the step numbers to skip. */
 export async function shrink(shrinking: Shrinking): Promise<ReadonlySet<number>> {
   const search = new Search(shrinking)
-  // Big pieces first; pieces of one until nothing goes.
+  // Halve the range size down to single steps, then repeat until no step can be removed.
   for (let size = Math.ceil(shrinking.failed.steps / 2); size > 0 && !search.isExpired; size = Math.ceil(size / 2)) {
     const hasShrunk = await search.leaveOut(size)
     if (size === 1 && !hasShrunk) break
@@ -40,7 +42,7 @@ class Search {
     return this.#runs >= this.#deps.runsMax
   }
 
-  /** Tries to do without each piece of `size` steps, from the end on. */
+  /** Tries removing each range of `size` steps, last range first. Returns whether any was removed. */
   async leaveOut(size: number): Promise<boolean> {
     const before = this.#kept.length
     for (let end = this.#kept.length; end > 0 && !this.isExpired; end -= size) {

@@ -1,4 +1,4 @@
-/** What all campaigns together have run: `sim/tally.json`, and the tables of `docs/internals/testing.md` made of it. */
+/** Accumulates campaign totals in `sim/tally.json` and renders them for `docs/internals/testing.md`. */
 import { readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { markdownTable } from '../src/tools/report/text.ts'
 import type { ChunkReport } from './chunk.ts'
@@ -26,13 +26,13 @@ export function readTally(file: string): Tally {
   return mapScopes((scope) => read[scope] ?? nothing)
 }
 
-/** Whole or not at all: a campaign may be interrupted at any moment. */
+/** Writes atomically, because a campaign can be interrupted at any time. */
 export function writeTally(file: string, tally: Tally): void {
   writeFileSync(`${file}.tmp`, `${JSON.stringify(tally, null, 2)}\n`)
   renameSync(`${file}.tmp`, file)
 }
 
-/** `nextSeed`: everything below it was run. */
+/** All seeds below `nextSeed` have been run. */
 export function addToTally(tally: Tally, scope: Scope, report: ChunkReport, nextSeed: number): Tally {
   const before = tally[scope]
   const faults = new Counts()
@@ -49,7 +49,7 @@ export function addToTally(tally: Tally, scope: Scope, report: ChunkReport, next
   return mapScopes((each) => (each === scope ? after : tally[each]))
 }
 
-/** The text between the markers of the page. Kept seeds run with every `npm test`: what they found is fixed. */
+/** Renders the Markdown tables. Regression seeds count as fixed violations because `npm test` runs them. */
 export function tallyTables(tally: Tally, kept: readonly KeptSeed[]): string {
   const rows: readonly (readonly [what: string, of: (each: ScopeTally, scope: Scope) => number])[] = [
     ['seeds', ({ seeds }) => seeds],

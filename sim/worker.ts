@@ -1,4 +1,4 @@
-/** A process that runs chunks of seeds for the one that started it, until that one goes. */
+/** A worker process that runs chunks of seeds until its parent disconnects. */
 import { runChunk, type Chunk } from './chunk.ts'
 
 process.on('message', (chunk: Chunk) => {

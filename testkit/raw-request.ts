@@ -28,7 +28,10 @@ export async function sendRaw(
   content.copy(frame, 8 + header.length)
   return new Promise((resolve, reject) => {
     const socket = connect({ host: address.slice(0, at), port: Number(address.slice(at + 1)) })
-    const timer = setTimeout(() => socket.destroy(new Error(`${address} did not answer ${code} within 5 s`)), 5_000)
+    const timer = setTimeout(
+      () => socket.destroy(new Error(`${address} did not respond to request ${code} within 5 s`)),
+      5_000,
+    )
     const done = (): void => {
       clearTimeout(timer)
       socket.destroy()
@@ -43,7 +46,7 @@ export async function sendRaw(
     socket.once('error', reject)
     socket.once('close', () => {
       clearTimeout(timer)
-      reject(new Error(`${address} closed the connection on ${code}`))
+      reject(new Error(`${address} closed the connection during request ${code}`))
     })
     socket.write(frame, () => {})
   })

@@ -1,10 +1,11 @@
 /**
- * What is committed stays. Keeps the one log that the group agreed on and compares every replica with it.
+ * Keeps the committed log and compares every replica with it. Verifies that:
+ * - each index is committed with exactly one entry;
+ * - every replica that reports a commit has that entry;
+ * - a new leader has every entry committed in an earlier term (leader completeness, Raft §5.4.3);
+ * - an entry is stored on a majority when it is first committed.
  *
- * Verifies: an index is committed once, with one entry; every replica that says "committed" holds that entry; a leader
- * holds from its first moment every entry that was committed in a term before its own (leader completeness, Raft §5.4.3);
- * an entry is on the disks of a majority when it is committed for the first time. Does not verify what followers answer
- * before they know a commit: nothing is visible then. A commit counts as one of the earliest term in which anybody tells it.
+ * Uncommitted entries are not checked. A commit belongs to the earliest term in which any replica reports it.
  */
 import type { Index, NodeId, Term } from '../../src/raft/protocol/types.ts'
 import type { Entry } from '../core/disk.ts'
@@ -21,7 +22,7 @@ export interface ReplicaView {
 export class CommittedChecker {
   readonly #log: Entry[] = []
   readonly #digests: number[] = [0]
-  /** The highest index that anybody in that term told as committed. */
+  /** The highest commit index reported in each term. */
   readonly #committedIn = new Map<Term, Index>()
 
   get lastIndex(): Index {
@@ -34,12 +35,11 @@ export class CommittedChecker {
 
   digestAt(index: Index): number {
     const digest = this.#digests[index]
-    if (digest === undefined)
-      throw new Violation('committed', `a state is asked for at ${index}, which is not committed`)
+    if (digest === undefined) throw new Violation('committed', `state requested at uncommitted index ${index}`)
     return digest
   }
 
-  /** `replica` says that everything up to `index` is committed; it had said so up to `from` before. */
+  /** Records that the commit index of `replica` advanced from `from` to `index`. */
   committed(
     replica: ReplicaView,
     from: Index,
@@ -47,16 +47,20 @@ export class CommittedChecker {
     onMajority: (index: Index, entry: Entry) => boolean,
   ): void {
     if (index > replica.lastIndex) {
-      throw new Violation('committed', `${replica.id} commits ${index}, its log ends at ${replica.lastIndex}`)
+      throw new Violation(
+        'committed',
+        `${replica.id} committed index ${index}, but its log ends at ${replica.lastIndex}`,
+      )
     }
     this.#committedIn.set(replica.term, Math.max(index, this.#committedIn.get(replica.term) ?? 0))
     for (let at = Math.max(from, replica.startIndex) + 1; at <= index; at++) {
       const entry = replica.entryAt(at)
-      if (entry === undefined) throw new Violation('committed', `${replica.id} commits ${at}, which it does not hold`)
+      if (entry === undefined)
+        throw new Violation('committed', `${replica.id} committed index ${at}, which is missing from its log`)
       if (at === this.#log.length + 1) {
-        // Entries below the newest of one step are committed by it.
+        // This is the first commit of the entry.
         if (!onMajority(at, entry)) {
-          throw new Violation('durable', `${replica.id} commits ${at}, which is not on the disks of a majority`)
+          throw new Violation('durable', `${replica.id} committed index ${at}, which is not stored on a majority`)
         }
         this.#log.push(entry)
         const before = this.#digests[at - 1] ?? 0
@@ -68,8 +72,8 @@ export class CommittedChecker {
   }
 
   /**
-   * A new leader. Votes that come late may elect one of a term that others have left: it can commit nothing, and need not
-   * hold what they did.
+   * Checks a new leader. Delayed votes can elect a leader in an obsolete term; it cannot commit anything and need not
+   * have entries committed in later terms.
    */
   leads(replica: ReplicaView): void {
     let before: Index = 0
@@ -78,8 +82,8 @@ export class CommittedChecker {
   }
 
   /**
-   * The first entry, committed in a term before its own, that a new leader lacks; undefined: none. After an election that
-   * stood on logs in doubt it may be gone.
+   * The first index committed in an earlier term that a new leader lacks, or undefined. Only an election that relied on
+   * untrusted logs may lose committed entries.
    */
   lackedBy(replica: ReplicaView): Index | undefined {
     let before: Index = 0
@@ -92,7 +96,7 @@ export class CommittedChecker {
     return undefined
   }
 
-  /** What was committed after `index` is lost, and the group says so. */
+  /** Discards committed entries after `index`, following a declared loss. */
   loseAfter(index: Index): void {
     this.#log.length = index
     this.#digests.length = index + 1
@@ -103,7 +107,7 @@ export class CommittedChecker {
     for (let at = upTo; at > replica.startIndex; at--) {
       const entry = replica.entryAt(at)
       if (entry === undefined) {
-        throw new Violation('completeness', `${replica.id} leads or is done without the committed entry ${at}`)
+        throw new Violation('completeness', `${replica.id} is missing committed entry ${at}`)
       }
       this.#compare(replica, at, entry)
     }
@@ -114,7 +118,7 @@ export class CommittedChecker {
     if (agreed?.term === entry.term && agreed.value === entry.value) return
     throw new Violation(
       'committed',
-      `${replica.id} holds (${entry.term}, ${entry.value}) at ${at}, where (${agreed?.term}, ${agreed?.value}) is committed`,
+      `${replica.id} has (${entry.term}, ${entry.value}) at index ${at}, but (${agreed?.term}, ${agreed?.value}) is committed`,
     )
   }
 }

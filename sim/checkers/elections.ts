@@ -1,6 +1,6 @@
 /**
- * Verifies: one leader a term (Raft §5.2), and one vote a term from one disk, across restarts. Does not verify votes
- * across a wiped disk: there a second vote may be cast, and the first two rules must hold all the same.
+ * Verifies at most one leader per term (Raft §5.2) and at most one vote per term and disk, across restarts. A node may
+ * vote again after its disk is wiped, but each term must still have at most one leader.
  */
 import type { NodeId, Term } from '../../src/raft/protocol/types.ts'
 import { Violation } from '../../testkit/checkers/violation.ts'
@@ -15,16 +15,17 @@ export class ElectionChecker {
 
   leads(id: NodeId, term: Term): void {
     const other = this.#leaders.get(term)
-    if (other !== undefined && other !== id) throw new Violation('election', `${other} and ${id} lead in term ${term}`)
+    if (other !== undefined && other !== id)
+      throw new Violation('election', `${other} and ${id} are both leader in term ${term}`)
     this.#leaders.set(term, id)
   }
 
-  /** A vote left `from` (whose disk has the number `disk`). */
+  /** Records a vote sent by `from`. `disk` is the serial number of its disk. */
   votes(from: NodeId, disk: number, term: Term, candidate: NodeId): void {
     const key = `${from}/${disk}/${term}`
     const other = this.#votes.get(key)
     if (other !== undefined && other !== candidate) {
-      throw new Violation('vote', `${from} votes for ${other} and ${candidate} in term ${term}`)
+      throw new Violation('vote', `${from} voted for both ${other} and ${candidate} in term ${term}`)
     }
     this.#votes.set(key, candidate)
   }

@@ -1,6 +1,6 @@
 /**
- * Verifies log matching (Raft §5.3) by induction: wherever an entry (index, term) is written, it has the same content
- * and the same entry before it. Two logs that share an entry therefore share everything before it.
+ * Verifies log matching (Raft §5.3) by induction: every copy of an entry (index, term) has the same content and the
+ * same predecessor, so two logs that share an entry share all earlier entries.
  */
 import type { Index } from '../../src/raft/protocol/types.ts'
 import type { Entry } from '../core/disk.ts'
@@ -10,7 +10,7 @@ export class LogMatchingChecker {
   /** By index, then by term. */
   readonly #seen: Map<number, readonly [value: number, before: number]>[] = []
 
-  /** `before` names the entry before it: its term, or its checksum. */
+  /** `before` identifies the preceding entry by its term or checksum. */
   wrote(index: Index, entry: Entry, before: number): void {
     const terms = (this.#seen[index] ??= new Map())
     const known = terms.get(entry.term)
@@ -21,7 +21,7 @@ export class LogMatchingChecker {
     if (known[0] !== entry.value || known[1] !== before) {
       throw new Violation(
         'matching',
-        `entry (${index}, ${entry.term}) is ${known.join('/')} and ${entry.value}/${before}`,
+        `entry (${index}, ${entry.term}) has conflicting value/predecessor: ${known.join('/')} and ${entry.value}/${before}`,
       )
     }
   }

@@ -1,9 +1,9 @@
 import type { Envelope } from '../../src/raft/protocol/ports.ts'
 
-/** A message in one line. */
+/** Formats a Raft message as one trace line. */
 export function describe({ message, payload }: Envelope): string {
   const { type, from, to, term, ...rest } = message
-  // Said only where it is less than the usual: a script that has nothing to do with flushing does not speak of it.
+  // Omit `durable` when it has its usual value, to keep it out of scripts that are unrelated to flushing.
   const isUsual = (name: string, value: unknown): boolean =>
     name === 'durable' && (value === true || value === Reflect.get(rest, 'match'))
   const spoken = Object.entries(rest).filter(([name, value]) => !isUsual(name, value))

@@ -1,7 +1,6 @@
 /**
- * One machine's disk: what is durable, what is only written, and what a crash leaves of it. What is written outlives its
- * process, and not the machine's power. The log and the stable store are two files: their writes are ordered each by
- * itself only.
+ * The disk of one simulated machine. Written data survives a process crash; only synced data survives a power loss. The
+ * log and the hard state are separate files, with no write ordering between them.
  */
 import { emptyHardState } from '../../src/raft/protocol/types.ts'
 import type { EntryId, HardState, Index, MembershipEntry } from '../../src/raft/protocol/types.ts'
@@ -9,7 +8,7 @@ import type { Random } from '../../src/lib/prng.ts'
 
 export interface Entry {
   readonly term: number
-  /** What was proposed; 0 for an empty entry, below 0 for a membership. */
+  /** The proposed value: 0 for a no-op entry, negative for a membership entry. */
   readonly value: number
 }
 
@@ -17,14 +16,14 @@ export interface DiskFaults {
   readonly maxSyncMs: number
   readonly slowSyncRate: number
   readonly slowSyncMs: number
-  /** Share of reads that do not come from memory, and how long they take at most. */
+  /** The fraction of reads that miss the cache. `slowReadMs` is their maximum latency. */
   readonly slowReadRate: number
   readonly slowReadMs: number
 }
 
 export const calmDisk: DiskFaults = { maxSyncMs: 2, slowSyncRate: 0, slowSyncMs: 0, slowReadRate: 0, slowReadMs: 0 }
 
-/** A log: entries after `start`. */
+/** The log entries after `start`. */
 export interface Image {
   start: EntryId
   base: MembershipEntry | undefined
@@ -35,20 +34,20 @@ export type Change = (image: Image) => void
 
 export class Disk {
   #durable: Image = { start: { index: 0, term: 0 }, base: undefined, entries: [] }
-  /** As processes see it. */
+  /** The log including unsynced writes. */
   #written: Image = copyOf(this.#durable)
   #durableHard: HardState = emptyHardState
   /** Log changes that are not durable yet, oldest first. */
   #pending: Change[] = []
-  /** How many of them are written. */
+  /** The number of pending changes that are written but not synced. */
   #writtenCount = 0
-  /** The node has answered for what is only written, and its disk says so. */
+  /** On-disk marker that the node has acknowledged unsynced entries. */
   isUnsynced = false
   #pendingHard: HardState | undefined
   failNextSync = false
-  /** How long the next sync of the log takes, when it is to take another time. */
+  /** Overrides the duration of the next log sync. */
   nextSyncMs: number | undefined
-  /** Tells this disk from the one before, in the same machine. */
+  /** Distinguishes successive disks of the same machine. */
   readonly serial: number
 
   constructor(serial: number) {
@@ -72,7 +71,7 @@ export class Disk {
     return this.#durable.entries[index - this.#durable.start.index - 1]
   }
 
-  /** Whether an entry is written there, and outlives the process, or was when the log began later. */
+  /** Whether the entry is written at `index` (so it survives a process crash), or precedes the start of the log. */
   isWritten(index: Index, { term, value }: Entry): boolean {
     const { start, entries } = this.#written
     if (index <= start.index) return true
@@ -80,7 +79,7 @@ export class Disk {
     return written?.term === term && written.value === value
   }
 
-  /** The process dies: what is written stays, and of the rest some prefix. */
+  /** Process crash: written changes survive, along with a random prefix of the unwritten ones. */
   crash(random: Random): void {
     const reached = random.integer(this.#writtenCount, this.#pending.length)
     this.writeFirst(reached - this.#writtenCount)
@@ -88,7 +87,9 @@ export class Disk {
     this.#crashHard(random)
   }
 
-  /** The machine goes down: of what is not durable some prefix stays. A node that answered for the rest knows it. */
+  /**
+   * Power loss: a random prefix of the unsynced changes survives. If any were acknowledged, the log becomes untrusted.
+   */
   cutPower(random: Random): void {
     const reached = random.integer(0, this.#pending.length)
     for (const change of this.#pending.slice(0, reached)) change(this.#durable)
@@ -98,7 +99,7 @@ export class Disk {
     this.isUnsynced = false
   }
 
-  /** The machine of a node in async flush went down: the last `count` entries were written only, and the node knows. */
+  /** Scripted power loss in async flush: drops the last `count` entries and marks the log untrusted. */
   losePower(count: number): void {
     this.image()
     this.#durable.entries.length -= count
@@ -106,7 +107,7 @@ export class Disk {
     this.#durableHard = { ...this.#durableHard, trusted: false }
   }
 
-  /** What a process finds that starts now. Before it does anything it makes that durable. */
+  /** The log that a starting process recovers. Recovery syncs it first. */
   image(): Image {
     this.syncFirst(this.#writtenCount)
     this.#forgetPending()
@@ -118,14 +119,14 @@ export class Disk {
     this.#pending.push(change)
   }
 
-  /** The next `count` changes are written. */
+  /** Writes the next `count` pending changes. */
   writeFirst(count: number): void {
     const from = this.#writtenCount
     for (const change of this.#pending.slice(from, from + count)) change(this.#written)
     this.#writtenCount += count
   }
 
-  /** The first `count` changes that are not durable are. */
+  /** Makes the first `count` pending changes durable. */
   syncFirst(count: number): void {
     this.writeFirst(Math.max(0, count - this.#writtenCount))
     for (const change of this.#pending.splice(0, count)) change(this.#durable)

@@ -1,4 +1,4 @@
-/** Who holds what on its disk: whether an entry may be committed, and whether a committed one may be gone. */
+/** Inspects the disks to check that an entry may be committed, or that a committed entry may be lost. */
 import type { Index, NodeId } from '../../src/raft/protocol/types.ts'
 import { Violation } from '../../testkit/checkers/violation.ts'
 import type { CommittedChecker } from '../checkers/committed.ts'
@@ -15,7 +15,7 @@ export interface HoldingsDeps {
 
 export class Holdings {
   readonly #deps: HoldingsDeps
-  /** Entries may have been committed that were only written. */
+  /** Whether async flush was ever enabled, so that unsynced entries may have been committed. */
   hasBuffered = false
 
   constructor(deps: HoldingsDeps) {
@@ -26,13 +26,13 @@ export class Holdings {
     const { voters, outgoing } = leader.replica.status().members
     const holds = (id: NodeId): boolean => this.#holds(leader, id, index, entry)
     const majorityOf = (ids: readonly NodeId[]): boolean => ids.filter(holds).length * 2 > ids.length
-    // Membership at the leader's end may be newer than at the entry: then either may have decided.
+    // After a membership change, an earlier configuration may have committed the entry.
     return (majorityOf(voters) && (outgoing.length === 0 || majorityOf(outgoing))) || this.#deps.hasChanged()
   }
 
   /**
-   * The first committed entry that a leader lacks whose election stood on logs in doubt; undefined: none. Throws where a
-   * quorum is in no doubt, or one of those that elected it holds what it lacks.
+   * For a leader elected with untrusted logs, returns the first committed index that it lacks, or undefined. Throws if
+   * a trusted quorum existed or a voter has one of the missing entries.
    */
   lackedByElected(elected: Machine): Index | undefined {
     const { machine, committed } = this.#deps
@@ -42,7 +42,10 @@ export class Holdings {
     const isQuorumOf = (ids: readonly NodeId[]): boolean =>
       ids.length === 0 || ids.filter((id) => trusted.includes(id)).length * 2 > ids.length
     if (isQuorumOf(voters) && isQuorumOf(outgoing)) {
-      throw new Violation('doubt', `${elected.id} is elected in doubt, and ${trusted.join(', ')} are in none`)
+      throw new Violation(
+        'untrusted-election',
+        `${elected.id} was elected with untrusted logs although ${trusted.join(', ')} form a trusted quorum`,
+      )
     }
     const first = committed.lackedBy(viewOf(elected))
     if (first === undefined) return undefined
@@ -50,7 +53,10 @@ export class Holdings {
       const entry = committed.entryAt(at)
       const holder = electors.find((id) => entry !== undefined && machine(id).disk.isWritten(at, entry))
       if (holder === undefined) continue
-      throw new Violation('completeness', `${elected.id} is elected in doubt without ${at}, which ${holder} holds`)
+      throw new Violation(
+        'completeness',
+        `${elected.id} was elected with untrusted logs and lacks entry ${at}, which ${holder} has`,
+      )
     }
     return first
   }
@@ -58,10 +64,10 @@ export class Holdings {
   #holds(leader: Process, id: NodeId, index: Index, entry: Entry): boolean {
     const machine = this.#deps.machine(id)
     if (isIn(machine.disk, index, entry)) return true
-    // Its ack may have left before its machine went down.
+    // The node may have acknowledged the entry before it lost power.
     if (this.hasBuffered && (machine.disk.isWritten(index, entry) || !machine.disk.hard.trusted)) return true
-    // Its ack of before the wipe is good until the leader hears of a process after it; what is told now was decided
-    // earlier in this turn.
+    // An acknowledgement from before a wipe counts until the leader sees a later incarnation. If it saw one in this
+    // event loop turn, the commit was decided before that.
     const met = leader.metMs === this.#deps.nowMs() ? 0 : (leader.met.get(id) ?? 0)
     return machine.ghosts.some((ghost) => met < ghost.until && isIn(ghost.disk, index, entry))
   }

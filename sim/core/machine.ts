@@ -1,4 +1,4 @@
-/** One machine of the simulation: a disk that outlives processes, and at most one process. */
+/** A simulated machine: a disk and at most one running process. */
 import type { Replica } from '../../src/raft/driver/replica.ts'
 import type { RoleState } from '../../src/raft/protocol/ports.ts'
 import type { Index, NodeId, Term } from '../../src/raft/protocol/types.ts'
@@ -12,14 +12,14 @@ export interface Process {
   readonly clock: ProcessClock
   readonly replica: Replica<number>
   readonly disk: OpenDisk
-  /** Newest process of each peer that this one heard of. */
+  /** The latest incarnation seen of each peer. */
   readonly met: Map<NodeId, number>
-  /** When it heard of any, last. */
+  /** When a new peer incarnation was last seen. */
   metMs: number
   committed: Index
-  /** A committed entry that it can never apply; Infinity: none. What it has yet to apply, it does not drop. */
+  /** The index of a corrupt committed entry that blocks applying, or Infinity. Retention keeps unapplied entries. */
   stuckAt: Index
-  /** The last term of its own in which it told what the election may have lost. */
+  /** The last term in which this process, as leader, began its loss report. */
   toldTerm: Term
   role: RoleState
   atCommit: (() => void) | undefined
@@ -27,7 +27,6 @@ export interface Process {
 
 type Started = Pick<Process, 'incarnation' | 'clock' | 'replica' | 'disk' | 'committed'>
 
-/** A process that has heard of nobody. */
 export function newProcess(started: Started): Process {
   const role: RoleState = { role: 'follower', term: 0, leader: null }
   return { ...started, met: new Map(), metMs: 0, role, atCommit: undefined, stuckAt: Infinity, toldTerm: 0 }
@@ -39,7 +38,7 @@ export class Machine {
   process: Process | undefined
   incarnations = 0
   faults: DiskFaults = calmDisk
-  /** Disks before wipes: each counts for leaders that have not met a process after it. */
+  /** Wiped disks. Each still counts for leaders that have not seen incarnation `until`. */
   readonly ghosts: { readonly disk: Disk; readonly until: number }[] = []
 
   constructor(id: NodeId) {
@@ -53,7 +52,7 @@ export function viewOf(machine: Machine): ReplicaView {
   if (running === undefined) throw new Error(`${id} is down`)
   return {
     id,
-    // A role is told before what is committed in it.
+    // Role changes are reported before the commits of the new term.
     term: running.role.term,
     startIndex: running.disk.startIndex,
     lastIndex: running.disk.lastIndex,
@@ -61,7 +60,7 @@ export function viewOf(machine: Machine): ReplicaView {
   }
 }
 
-/** Whether `entry` is durable at `index`, or was when the log began later. */
+/** Whether `entry` is durable at `index`, or precedes the start of the log. */
 export function isIn(disk: Disk, index: Index, entry: Entry): boolean {
   if (index <= disk.startIndex) return true
   const durable = disk.entryAt(index)

@@ -1,4 +1,4 @@
-/** Links between nodes: delay (and so reordering), loss, duplication, one-way and two-way cuts. */
+/** A simulated message network with delays, reordering, loss, duplication and one-way or two-way partitions. */
 import type { Random } from '../../src/lib/prng.ts'
 import type { Envelope } from '../../src/raft/protocol/ports.ts'
 import type { Counts } from '../world/counts.ts'
@@ -8,7 +8,7 @@ import type { Scheduler } from '../world/scheduler.ts'
 export interface NetworkFaults {
   readonly dropRate: number
   readonly duplicateRate: number
-  /** Messages of one link keep their order, as on a connection, except for this share. */
+  /** The fraction of messages that may be reordered. The rest keep their order per link, as over TCP. */
   readonly reorderRate: number
   readonly maxDelayMs: number
 }
@@ -16,7 +16,7 @@ export interface NetworkFaults {
 export interface Parcel {
   readonly from: string
   readonly to: string
-  /** Which process of `from` sent it. */
+  /** The incarnation of the sending process. */
   readonly incarnation: number
   readonly envelope: Envelope
 }
@@ -38,7 +38,7 @@ export class Network {
   readonly #lastMs = new Map<string, number>()
   readonly #counts: Counts
   faults: NetworkFaults = calm
-  /** Drops what it says, for scripted runs. */
+  /** For scripted runs: return false to drop a message. */
   filter: ((parcel: Parcel) => boolean) | undefined
 
   constructor({ scheduler, random, deliver, counts }: NetworkDeps) {
@@ -66,7 +66,7 @@ export class Network {
       this.#lastMs.set(link, atMs)
     } else this.#counts.add('reordered message')
     this.#scheduler.at(atMs, () => {
-      // What is on the way when a link is cut is lost.
+      // Messages in flight are lost if the link is partitioned on arrival.
       if (!this.cuts.has(parcel.from, parcel.to)) this.#deliver(parcel)
     })
   }

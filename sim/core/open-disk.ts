@@ -1,4 +1,4 @@
-/** A disk as one process sees it: the ports of the Raft driver. */
+/** Implements the Raft driver's storage interfaces on a simulated disk, for one process. */
 import type { Random } from '../../src/lib/prng.ts'
 import { raftErrors } from '../../src/raft/protocol/errors.ts'
 import type {
@@ -12,26 +12,25 @@ import type {
 import type { EntryId, HardState, Index, Membership, MembershipEntry, TermRun } from '../../src/raft/protocol/types.ts'
 import type { Change, Disk, DiskFaults, Entry, Image } from './disk.ts'
 
-/** What a disk is busy with. */
 export type DiskWork = 'save' | 'write' | 'sync' | 'read'
 
 export interface DiskDeps {
   readonly random: Random
-  /** Calls `done` after a while, unless the process is gone by then. */
+  /** Calls `done` after `delayMs`, unless the process has died. */
   readonly later: (delayMs: number, done: () => void, work: DiskWork) => void
-  /** A digest of everything up to `index`, for resets: what a state machine would hold. */
+  /** A digest of the entries up to `index`. It serves as the state machine's snapshot. */
   readonly digestAt: (index: Index) => number
-  /** Memberships travel as numbers in the simulated frames: -1 is the first of these. */
+  /** Frames encode a membership as a negative number: -1 refers to the first element. */
   readonly memberships: Membership[]
-  /** Told of frames that are not what their message said: nobody damages any, so somebody sent the wrong ones. */
+  /** Called when frames do not match their message. This network never corrupts data, so it indicates a sender bug. */
   readonly refused: (error: Error) => void
-  /** Told of every entry written by this process, for the checkers. */
+  /** Reports every entry that this process writes to the checkers. */
   readonly wrote: (index: Index, entry: Entry, prevTerm: number) => void
 }
 
 const FRAME_BYTES = 32
 const WRITE_MS = 0.5
-/** In async flush what is written is durable after so long, at most. */
+/** The maximum delay of a background sync in async flush. */
 const FLUSH_MS = 150
 
 export class OpenDisk implements LogStore<number>, StableStore {
@@ -42,7 +41,7 @@ export class OpenDisk implements LogStore<number>, StableStore {
   #changes = 0
   #written = 0
   #synced = 0
-  /** Truncations that are not durable yet: the change that each is, and the last entry it leaves. */
+  /** Unsynced truncations: the sequence number of each change and the last index it keeps. */
   #cuts: { readonly change: number; readonly index: Index }[] = []
   #isSyncAsked = true
   #isFlushing = false
@@ -127,13 +126,13 @@ export class OpenDisk implements LogStore<number>, StableStore {
         const [frameIndex, term = -1, value = 0] = numbers.subarray(at, at + 3)
         const run = runs.find((each) => each.first <= index && index <= each.last)
         if (frameIndex !== index || run?.term !== term) {
-          throw this.#bad(`frame (${frameIndex}, ${term}) where (${index}, ${run?.term}) belongs`)
+          throw this.#bad(`expected frame (${index}, ${run?.term}), got (${frameIndex}, ${term})`)
         }
         frames.push({ term, value })
         index++
       }
     }
-    if (index !== entries.last + 1) throw this.#bad(`frames end at ${index - 1}, not at ${entries.last}`)
+    if (index !== entries.last + 1) throw this.#bad(`expected frames to end at ${entries.last}, got ${index - 1}`)
     return frames
   }
 
@@ -153,7 +152,7 @@ export class OpenDisk implements LogStore<number>, StableStore {
 
   stable(): Promise<void> {
     const upTo = this.#changes
-    // A truncation is durable in every mode.
+    // Truncations are synced in every flush mode.
     if (this.#isSyncAsked || this.#cuts.length > 0) return this.#sync('sync', () => this.#syncTo(upTo))
     return new Promise((resolve) => {
       const { random, later } = this.#deps
@@ -166,13 +165,13 @@ export class OpenDisk implements LogStore<number>, StableStore {
     })
   }
 
-  /** That it answers for what is only written is taken to be on the disk at once. */
+  /** The unsynced marker is modeled as becoming durable immediately. */
   setDurable(durable: boolean): void {
     this.#isSyncAsked = durable
     if (!durable) this.#disk.isUnsynced = true
   }
 
-  /** Not what is about to be cut off. */
+  /** Excludes entries with a pending truncation. */
   durableIndex(): Index {
     return Math.min(this.#disk.lastDurableIndex, ...this.#cuts.map(({ index }) => index))
   }
@@ -180,7 +179,7 @@ export class OpenDisk implements LogStore<number>, StableStore {
   read(first: Index, last: Index, maxBytes: number): EntryBytes | undefined | Promise<EntryBytes | undefined> {
     const { slowReadRate, slowReadMs } = this.#faults()
     if (this.#deps.random.next() >= slowReadRate) return this.#read(first, last, maxBytes)
-    // The bytes are those of now, whatever happens to the log until they arrive.
+    // Read now: later log changes must not affect the result.
     const entries = this.#read(first, last, maxBytes)
     return new Promise((resolve) => {
       this.#deps.later(this.#deps.random.next() * slowReadMs, () => resolve(entries), 'read')
@@ -191,7 +190,7 @@ export class OpenDisk implements LogStore<number>, StableStore {
     return (last - first + 1) * FRAME_BYTES
   }
 
-  /** Retention: entries up to `index`, which are committed, are dropped. */
+  /** Retention: drops the committed entries up to `index`. */
   dropUpTo(index: Index): void {
     this.#change((image) => this.#dropFront(image, index))
   }
@@ -210,7 +209,7 @@ export class OpenDisk implements LogStore<number>, StableStore {
 
   openSnapshot(): Promise<SnapshotSource> {
     const { start, base } = this.#image
-    if (base === undefined) throw new Error('a log that starts after its beginning stands on a membership')
+    if (base === undefined) throw new Error('a compacted log must have a base membership')
     const state = new Float64Array(64).fill(this.#deps.digestAt(start.index))
     const bytes = new Uint8Array(state.buffer)
     const meta: SnapshotMeta = { start, membership: base, byteLength: bytes.byteLength }
@@ -238,7 +237,7 @@ export class OpenDisk implements LogStore<number>, StableStore {
     if (this.#isSyncAsked && this.#synced === this.#changes) this.#disk.isUnsynced = false
   }
 
-  /** In async flush: what is written becomes durable in the background. */
+  /** Syncs written changes in the background, for async flush. */
   #flushLater(): void {
     if (this.#isFlushing || this.#written === this.#synced) return
     this.#isFlushing = true
@@ -253,7 +252,7 @@ export class OpenDisk implements LogStore<number>, StableStore {
   }
 
   async installSnapshot(meta: SnapshotMeta, chunks: AsyncIterable<Uint8Array>): Promise<LogState> {
-    if (this.#resetUnderWay) throw new Error('one reset at a time')
+    if (this.#resetUnderWay) throw new Error('a snapshot is already being installed')
     this.#resetUnderWay = true
     try {
       const parts: Uint8Array[] = []
@@ -267,7 +266,7 @@ export class OpenDisk implements LogStore<number>, StableStore {
       const digests = new Float64Array(bytes.buffer)
       const expected = this.#deps.digestAt(meta.start.index)
       if (at !== meta.byteLength || digests.some((digest) => digest !== expected)) {
-        throw new Error(`a reset to ${meta.start.index} brought another state`)
+        throw new Error(`the snapshot at index ${meta.start.index} does not match the committed state`)
       }
       await this.#sync('sync', () => {
         if (this.entryAt(meta.start.index)?.term === meta.start.term) this.#dropFront(this.#image, meta.start.index)
@@ -298,7 +297,7 @@ export class OpenDisk implements LogStore<number>, StableStore {
   }
 
   #write(index: Index, entry: Entry): void {
-    if (index !== this.lastIndex + 1) throw new Error(`entry ${index} is written after ${this.lastIndex}`)
+    if (index !== this.lastIndex + 1) throw new Error(`non-contiguous append: entry ${index} after ${this.lastIndex}`)
     const prevTerm = this.#image.entries.at(-1)?.term ?? this.#image.start.term
     this.#deps.wrote(index, entry, prevTerm)
     this.#change((image) => image.entries.push(entry))
@@ -323,7 +322,7 @@ export class OpenDisk implements LogStore<number>, StableStore {
       later(
         delayMs,
         () => {
-          if (fails) return reject(new Error('injected: the sync failed'))
+          if (fails) return reject(new Error('injected: fsync failed'))
           done()
           resolve()
         },

@@ -1,12 +1,12 @@
 /**
- * What an election by logs in doubt lost is to be told, by whoever leads, until that is in the log for good. A leader that
- * is in no doubt has nothing to tell: nobody may be elected so while a word is owed.
+ * Verifies that entries lost in an election with untrusted logs are reported. Until the report is committed, every new
+ * leader must know that its election was untrusted, because other leaders do not report losses.
  */
 import type { NodeId, Term } from '../../src/raft/protocol/types.ts'
 import { Violation } from '../../testkit/checkers/violation.ts'
 import type { Process } from './machine.ts'
 
-/** From the first commit of a term until what it owes is committed, too. */
+/** The delay from a term's first commit until its loss report is committed. */
 const TELL_MS = 5
 
 export class OwedWord {
@@ -19,12 +19,15 @@ export class OwedWord {
 
   elected(id: NodeId, isInDoubt: boolean, hasLost: boolean): void {
     if (this.#isOwed && !isInDoubt) {
-      throw new Violation('told', `${id} leads without a doubt, and nobody told what the election before it lost`)
+      throw new Violation(
+        'loss-report',
+        `${id} was elected as a trusted leader while the loss from an earlier election is unreported`,
+      )
     }
     this.#isOwed ||= hasLost
   }
 
-  /** An entry of the term that `running` leads is committed. */
+  /** Called when the leader `running` commits an entry of its own term. */
   tell(running: Process, term: Term): void {
     if (running.toldTerm === term) return
     running.toldTerm = term

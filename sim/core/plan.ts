@@ -1,4 +1,4 @@
-/** What goes wrong in a run, and how often: drawn from the seed, so that runs differ in kind and not only in detail. */
+/** Draws the fault mix of a run from its seed, so that different seeds stress different behavior (swarm testing). */
 import type { Random } from '../../src/lib/prng.ts'
 import type { Message } from '../../src/raft/protocol/message.ts'
 import { schemes } from './schemes.ts'
@@ -11,22 +11,25 @@ export const allTroubles: Readonly<Record<TroubleName, Trouble>> = { ...troubles
 
 const schemeNames = Object.keys(schemes).filter((name): name is keyof typeof schemes => name in schemes)
 
-/** What decides beforehand what may go wrong. */
+/** Properties of a run that restrict its faults. */
 export interface Kind {
-  /** Members come and go. */
+  /** Whether the run includes membership changes. */
   readonly changes: boolean
-  /** Entries are committed that are only written: a disk that is replaced as well could be one too many. */
+  /**
+   * Whether the run uses async flush. Disk wipes are then disabled, since together they could exceed the fault
+   * tolerance.
+   */
   readonly isBuffered: boolean
 }
 
 export interface Plan {
   readonly durationMs: number
-  /** Mean time between things that happen. */
+  /** Mean time between steps. */
   readonly everyMs: number
   readonly weights: Readonly<Record<TroubleName, number>>
 }
 
-/** A storm of everything, or one scheme with little beside it. */
+/** Draws either a mix of all faults, or one scenario with a low rate of other faults. */
 export function drawPlan(random: Random, { changes, isBuffered }: Kind): Plan {
   const canWipe = !changes && !isBuffered
 
@@ -52,26 +55,31 @@ export function drawPlan(random: Random, { changes, isBuffered }: Kind): Plan {
     flap: weight(0.2, 0.3),
     stall: weight(0.3, 0.3),
     transfer: weight(0.3, 0.5),
-    dropFront: weight(0.3, 0.5),
+    compactLog: weight(0.3, 0.5),
     diskFull: weight(0.2, 0.1),
     connectionLost: weight(0.2, 0.2),
-    shortReign: weight(0.2, 0.3),
-    deathAtCommit: weight(0.3, 0.4),
-    amnesia: weight(0.1, canWipe ? 0.2 : 0),
-    staleLeaderFills: weight(0.1, canWipe ? 0.1 : 0),
+    shortLeadership: weight(0.2, 0.3),
+    crashAtCommit: weight(0.3, 0.4),
+    wipeQuorumMember: weight(0.1, canWipe ? 0.2 : 0),
+    staleLeaderSync: weight(0.1, canWipe ? 0.1 : 0),
     lateSync: weight(0.1, 0.1),
     staleRead: weight(0.1, 0.2),
-    untoldLoss: weight(0.1, isBuffered ? 0.1 : 0),
+    unreportedLoss: weight(0.1, isBuffered ? 0.1 : 0),
   }
   const everyMs = 5 + random.next() * 40
-  const weights = { propose: 10, changeMembership: changes ? 0.5 : 0, ...drawn, stuck: drawn.dropFront * 0.6 }
-  const isWiping = scheme === 'amnesia' || scheme === 'staleLeaderFills'
-  // About one a second.
+  const weights = {
+    propose: 10,
+    changeMembership: changes ? 0.5 : 0,
+    ...drawn,
+    corruptUnapplied: drawn.compactLog * 0.6,
+  }
+  const isWiping = scheme === 'wipeQuorumMember' || scheme === 'staleLeaderSync'
+  // About once per second.
   if (scheme !== undefined && (canWipe || !isWiping)) weights[scheme] = 10 * (everyMs / 800)
   return { durationMs: 6000, everyMs, weights }
 }
 
-/** Network of a run. */
+/** Draws the network fault rates of a run. */
 export function drawNetwork(sim: Simulation, random: Random): void {
   const rate = rates(random)
   sim.network.faults = {
@@ -82,7 +90,7 @@ export function drawNetwork(sim: Simulation, random: Random): void {
   }
 }
 
-/** Disks of a run. */
+/** Draws the disk latencies of a run. */
 export function drawDisks(sim: Simulation, random: Random): void {
   const rate = rates(random)
   for (const id of sim.ids) {
@@ -96,7 +104,7 @@ export function drawDisks(sim: Simulation, random: Random): void {
   }
 }
 
-/** Crashes at the moments that count: right after something was promised. */
+/** Draws the probability of a crash immediately after sending a vote, an append or a reply to either. */
 export function drawAmbushes(sim: Simulation, random: Random): void {
   const shares: Partial<Record<Message['type'], number>> = {
     vote: random.next() < 0.3 ? 0.2 : 0,

@@ -1,6 +1,6 @@
 import type { RaftConfig } from '../../src/raft/protocol/config.ts'
 
-/** Shorter times than in production: more happens in a run, and its parts stay in proportion. */
+/** Shorter timeouts than in production, in similar proportions, so that more happens in each run. */
 export const quick: Partial<RaftConfig> = {
   tickMs: 25,
   heartbeatMs: 50,

@@ -1,11 +1,11 @@
-/** What is asked of replicas: to take an entry, and how far one may read. */
+/** Client operations on replicas: proposals and ReadIndex requests. */
 import type { Index, NodeId } from '../../src/raft/protocol/types.ts'
 import { Violation } from '../../testkit/checkers/violation.ts'
 import type { Process } from './machine.ts'
 
 export interface RequestsDeps {
   readonly processOf: (id: NodeId) => Process | undefined
-  /** Highest commit anybody was told of. */
+  /** The highest commit index that any replica has reported. */
   readonly highestCommit: () => Index
   readonly fail: (error: unknown) => void
 }
@@ -18,7 +18,7 @@ export class Requests {
     this.#deps = deps
   }
 
-  /** Whether the node took it. */
+  /** Returns whether the node accepted the proposal. */
   propose(id: NodeId): boolean {
     const running = this.#deps.processOf(id)
     let taken = false
@@ -28,7 +28,7 @@ export class Requests {
     return taken
   }
 
-  /** A read sees everything that was committed before it was asked for. */
+  /** Checks that a read observes everything committed before it was issued. */
   readIndex(id: NodeId): void {
     const { processOf, highestCommit, fail } = this.#deps
     const running = processOf(id)
@@ -36,7 +36,8 @@ export class Requests {
       const least = highestCommit()
       running.replica.readIndex().then(
         (index) => {
-          if (index < least) fail(new Violation('read', `${id} reads at ${index} what was committed up to ${least}`))
+          if (index < least)
+            fail(new Violation('read', `${id} returned read index ${index}, but ${least} was already committed`))
         },
         () => {},
       )

@@ -1,4 +1,4 @@
-/** One seed of the core scope: Raft's core and driver, and nothing above them. */
+/** Runs one seed of the core scope, which covers only the Raft core and its driver. */
 import { seededRandom, type Random } from '../../src/lib/prng.ts'
 import type { RaftConfig } from '../../src/raft/protocol/config.ts'
 import type { Membership } from '../../src/raft/protocol/types.ts'
@@ -11,13 +11,13 @@ import { Simulation, type ReplicaClass } from './simulation.ts'
 import { endTrouble, makeTrouble } from './trouble.ts'
 
 export interface CoreSeedRequest extends SeedRequest {
-  /** The driver under test, where it is not the real one. */
+  /** Replaces the production driver, for mutation tests. */
   readonly Replica?: ReplicaClass
 }
 
-/** How long calm may take until everything is well: elections, resets, fills. */
+/** The time allowed for full recovery, including elections, snapshots and initial syncs. */
 const CALM_MS = 20_000
-/** A group that works takes writes again within this. */
+/** The group must commit again within this time after faults stop. */
 const WRITES_MS = 10_000
 
 type Kind = { readonly membership: Membership; readonly changes: boolean }
@@ -41,13 +41,13 @@ function drawKind(nodes: NodeCount | undefined, random: Random): Kind {
   return at < 0.55 ? three : at < 0.75 ? five : at < 0.9 ? growing : shrinking
 }
 
-/** Most runs are of the mode that promises most. */
+/** Most runs use sync flush, which has the strongest guarantees. */
 function drawsBuffered(flush: Mode | undefined, random: Random): boolean {
   const drawn = random.next() < 0.25
   return flush === undefined ? drawn : flush === 'async'
 }
 
-/** Runs one seed of the Raft core and its driver, from its first boot to its verdict. */
+/** Boots a group, injects faults, heals them and checks that the group recovers. */
 export async function runCoreSeed(request: CoreSeedRequest): Promise<SeedReport> {
   const { seed, trace, nodes, without = new Set() } = request
   const random = seededRandom(seed)
@@ -67,12 +67,12 @@ export async function runCoreSeed(request: CoreSeedRequest): Promise<SeedReport>
   let trouble: Steps<TroubleName> | undefined
   let violation: unknown
   try {
-    // Most runs begin with a group that works; the others form in the middle of it all.
+    // Most runs start from a working group; the rest bootstrap while faults are injected.
     if (isFormed) await sim.run(3000, () => sim.highestCommit > 0)
     const endMs = sim.scheduler.nowMs + plan.durationMs
     trouble = makeTrouble({ sim, seed, plan, without })
     await sim.run(endMs + 1)
-    sim.note('-- calm')
+    sim.note('-- recovery')
     endTrouble(sim)
     await expectCalm(sim)
   } catch (error) {
@@ -91,7 +91,7 @@ export async function runCoreSeed(request: CoreSeedRequest): Promise<SeedReport>
   }
 }
 
-/** Small windows, so that their ends are met. */
+/** Small limits, so that runs reach them. */
 function drawConfig(random: Random): Partial<RaftConfig> {
   return {
     maxAppendBytes: 32 * random.integer(1, 8),
@@ -99,13 +99,13 @@ function drawConfig(random: Random): Partial<RaftConfig> {
     maxInflightMessages: random.integer(1, 6),
     maxUncommittedEntries: random.integer(20, 200),
     maxAppendRuns: random.integer(1, 3),
-    // Close deadlines make elections in which nobody wins.
+    // A narrow timeout range causes split votes.
     electionTimeoutMaxMs: random.next() < 0.5 ? 300 : 200,
     snapshotChunkBytes: random.integer(64, 512),
   }
 }
 
-/** A connected group leads, commits what is proposed on every member, and everybody is whole again. */
+/** Checks that the healed group elects a leader, commits on every member, and ends with all logs synced and trusted. */
 async function expectCalm(sim: Simulation): Promise<void> {
   const startMs = sim.scheduler.nowMs
   const endMs = startMs + CALM_MS
@@ -125,10 +125,11 @@ async function expectCalm(sim: Simulation): Promise<void> {
   }
   for (;;) {
     if (sim.scheduler.nowMs >= startMs + WRITES_MS && !isWriting()) {
-      throw new Violation('liveness', `no writes ${WRITES_MS} ms after everything healed: ${stateOf(sim)}`)
+      throw new Violation('liveness', `no commit within ${WRITES_MS} ms after faults stopped: ${stateOf(sim)}`)
     }
-    if (sim.scheduler.nowMs >= endMs) throw new Violation('liveness', `no calm after ${CALM_MS} ms: ${stateOf(sim)}`)
-    // A sync that was failing when calm began ends its process in it.
+    if (sim.scheduler.nowMs >= endMs)
+      throw new Violation('liveness', `not recovered within ${CALM_MS} ms: ${stateOf(sim)}`)
+    // A failing sync that was already in flight can still stop a process during recovery.
     for (const id of sim.ids) sim.boot(id)
     const leader = sim.leader
     if (leader !== undefined && sim.requests.propose(leader.id))
@@ -147,7 +148,7 @@ function stateOf(sim: Simulation): string {
       const running = sim.machine(id).process
       if (running === undefined) return `${id} down`
       const { role, term, leader, startIndex, lastIndex, commitIndex, filled, trusted } = running.replica.status()
-      const disk = `${filled ? 'filled' : 'filling'}${trusted ? '' : ', in doubt'}`
+      const disk = `${filled ? 'synced' : 'syncing'}${trusted ? '' : ', untrusted'}`
       return `${id} ${role} ${term} ${leader} ${startIndex}/${commitIndex}/${lastIndex} ${disk}`
     })
     .join('; ')

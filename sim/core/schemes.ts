@@ -1,14 +1,16 @@
 /**
- * Troubles that belong together: what a random walk would line up once in a hundred thousand seeds. Each knows a danger,
- * and no code; the times in it are drawn.
+ * Scripted fault sequences that independent random faults would produce about once in 100,000 seeds. Each targets a
+ * known hazard, not a particular implementation, and has random timing.
  */
 import type { Random } from '../../src/lib/prng.ts'
 import type { NodeId } from '../../src/raft/protocol/types.ts'
 import { bootLater, isFilled, pick, type Trouble } from './troubles.ts'
 
 export const schemes = {
-  /** A leader that reaches nobody, or one, writes and is gone; whoever was gone before comes back (Raft figure 8). */
-  shortReign(sim, random) {
+  /**
+   * A leader appends entries that reach at most one follower and crashes; stopped nodes then restart (Raft Figure 8).
+   */
+  shortLeadership(sim, random) {
     const leader = sim.leader
     if (leader === undefined) return
     const { id } = leader
@@ -24,8 +26,8 @@ export const schemes = {
     bootLater(sim, id, 400 + random.next() * 1200)
   },
 
-  /** A leader dies at the moment it tells of a commit, and what it had on the way is lost. */
-  deathAtCommit(sim, random) {
+  /** A leader crashes as it reports a commit, and its in-flight messages are lost. */
+  crashAtCommit(sim, random) {
     const leader = sim.leader
     if (leader === undefined) return
     sim.requests.propose(leader.id)
@@ -36,8 +38,8 @@ export const schemes = {
     })
   },
 
-  /** Who helped to commit loses its disk while who did not is to vote (an empty disk must not help again). */
-  amnesia(sim, random) {
+  /** A member of the commit quorum loses its disk. It must not then help a lagging node win an election. */
+  wipeQuorumMember(sim, random) {
     const leader = sim.leader
     if (leader === undefined || !isFilled(sim)) return
     const others = shuffled(
@@ -58,8 +60,8 @@ export const schemes = {
     bootLater(sim, leader.id, 800 + random.next() * 1200)
   },
 
-  /** A leader that slept through its successor's election meets a disk that was wiped meanwhile. */
-  staleLeaderFills(sim, random) {
+  /** A leader that was paused during its successor's election reconnects to a node whose disk was wiped meanwhile. */
+  staleLeaderSync(sim, random) {
     const leader = sim.leader
     if (leader === undefined || sim.ids.length > 3 || !isFilled(sim)) return
     const sleepMs = 500 + random.next() * 600
@@ -78,7 +80,7 @@ export const schemes = {
     sim.scheduler.after(sleepMs + 200 + random.next() * 800, () => sim.network.cuts.heal())
   },
 
-  /** A sync takes so long that what it was for is cut off, and something else is there, before it ends (ra 637). */
+  /** A sync is so slow that its entries are truncated and replaced before it completes (rabbitmq/ra 637). */
   lateSync(sim, random) {
     const leader = sim.leader
     if (leader === undefined) return
@@ -97,13 +99,13 @@ export const schemes = {
       if (next === undefined || next.id === slow || next.id === leader.id) return
       sim.crash(next.id)
       bootLater(sim, next.id, 2500)
-      // Only the slow one stands for election in time.
+      // Pause the others so that the slow node campaigns first.
       for (const id of rest) sim.machine(id).process?.clock.stall(random.next() * 300)
     })
     sim.scheduler.after(1000 + random.next() * 1000, () => sim.network.cuts.heal())
   },
 
-  /** Nobody can read what is newest from a leader that was left behind. */
+  /** A deposed leader receives reads, which must not return a stale index. */
   staleRead(sim, random) {
     const leader = sim.leader
     if (leader === undefined) return
@@ -117,8 +119,8 @@ export const schemes = {
     sim.scheduler.after(sleepMs + 300, () => sim.network.cuts.heal())
   },
 
-  /** All lose their power, and who leads then dies between its first commit and its word of what that cost. */
-  untoldLoss(sim, random) {
+  /** All nodes lose power, and the next leader crashes between its first commit and its loss report. */
+  unreportedLoss(sim, random) {
     const leader = sim.leader
     if (leader === undefined || !isFilled(sim)) return
     for (let count = random.integer(1, 4); count > 0; count--) sim.requests.propose(leader.id)

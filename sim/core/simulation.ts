@@ -1,8 +1,7 @@
 /**
- * A group of Raft replicas (core and driver as they are) on simulated machines. One seed gives one run.
+ * Runs the production Raft core and driver on simulated machines. The seed determines the whole run.
  *
- * A run has two parts: trouble, drawn from the seed, while everything is checked that must always hold; then calm, in
- * which everything that must happen at last has to happen.
+ * A run has a fault phase, which checks safety, followed by a recovery phase, which also checks liveness.
  */
 import { silentLog } from '../../src/lib/log.ts'
 import { INVALID_MESSAGE } from '../../src/raft/core/message-validation.ts'
@@ -30,7 +29,7 @@ import { ProcessClock } from '../world/process-clock.ts'
 import { Scheduler } from '../world/scheduler.ts'
 import { Trace } from '../world/trace.ts'
 
-/** The driver under test: the real one, or one with a planted fault. */
+/** The driver under test: the production class or a mutant. */
 export type ReplicaClass = typeof RealReplica
 
 export interface SimulationOptions {
@@ -38,11 +37,11 @@ export interface SimulationOptions {
   readonly membership: Membership
   readonly config?: Partial<RaftConfig>
   readonly Replica?: ReplicaClass
-  /** Told of what happens, one line an event, and every message. */
+  /** Receives one line per event and message. */
   readonly trace?: ((line: string) => void) | undefined
 }
 
-/** Awaited to let what is resolved go on. */
+/** Awaited to run pending microtasks. */
 const settled = Promise.resolve()
 
 const LOOK_EVERY_MS = 10
@@ -62,14 +61,14 @@ export class Simulation {
   readonly #options: SimulationOptions
   readonly #config: RaftConfig
   readonly #memberships: Membership[] = []
-  /** Highest commit anybody was told of: a read asked for later must not see less. */
+  /** The highest commit index that any replica has reported. Later reads must observe it. */
   highestCommit: Index = 0
   violation: unknown
   #demand: FlushPolicy = 'durable'
   readonly #word: OwedWord
-  /** Processes of which nothing arrives any more. */
+  /** Processes whose in-flight messages are dropped. */
   readonly #lost = new Set<string>()
-  /** Asked after every message that leaves: whether its sender crashes right then. */
+  /** Called for each sent message. Return true to crash the sender immediately. */
   ambush: ((parcel: Parcel) => boolean) | undefined
 
   constructor(options: SimulationOptions) {
@@ -102,11 +101,11 @@ export class Simulation {
 
   machine(id: NodeId): Machine {
     const machine = this.machines.get(id)
-    if (machine === undefined) throw new Error(`no machine ${id}`)
+    if (machine === undefined) throw new Error(`unknown machine ${id}`)
     return machine
   }
 
-  /** The process that leads in the highest term, if any thinks that it leads. */
+  /** The machine that claims leadership in the highest term, if any. */
   get leader(): Machine | undefined {
     let leader: Machine | undefined
     for (const machine of this.machines.values()) {
@@ -159,22 +158,22 @@ export class Simulation {
       },
     })
     machine.process = newProcess({ incarnation, clock, replica, disk, committed: machine.disk.startIndex })
-    this.note(`${id} boots, process ${incarnation}`)
+    this.note(`${id} starts, incarnation ${incarnation}`)
     this.guard(() => replica.start())
   }
 
-  /** What a process sent and did not arrive yet never does. */
+  /** Drops all in-flight messages from the node's current process. */
   lose(id: NodeId): void {
     this.#lost.add(`${id}/${this.machine(id).process?.incarnation}`)
   }
 
-  /** Calls `then` when the process that runs on `id` now tells of its next commit, before anything else happens. */
+  /** Calls `then` synchronously when the node's current process reports its next commit. */
   atCommit(id: NodeId, then: () => void): void {
     const { process: running } = this.machine(id)
     if (running !== undefined) running.atCommit = then
   }
 
-  /** Ends the process at once; what it wrote and did not sync may be gone. */
+  /** Kills the process. Changes that it has not yet written may be lost. */
   crash(id: NodeId): void {
     const machine = this.machine(id)
     if (machine.process === undefined) return
@@ -184,7 +183,7 @@ export class Simulation {
     this.note(`${id} crashes`)
   }
 
-  /** The machine goes down, whether a process runs on it or not; what was only written may be gone. */
+  /** Cuts the machine's power, whether or not a process is running. Unsynced writes may be lost. */
   cutPower(id: NodeId): void {
     const machine = this.machine(id)
     machine.process?.clock.die()
@@ -193,7 +192,7 @@ export class Simulation {
     this.note(`${id} loses power`)
   }
 
-  /** What leaders ask of what they commit, from now on. */
+  /** Sets the durability that leaders require for a commit. */
   demand(demand: FlushPolicy): void {
     this.#demand = demand
     if (demand !== 'durable') this.holdings.hasBuffered = true
@@ -201,7 +200,7 @@ export class Simulation {
     running?.clock.input(() => this.#demandOf(running))
   }
 
-  /** Another, empty disk in a machine that is down. */
+  /** Kills the process and replaces its disk with an empty one. */
   wipe(id: NodeId): void {
     const machine = this.machine(id)
     this.crash(id)
@@ -246,8 +245,8 @@ export class Simulation {
     const { incarnation } = parcel
     this.scheduler.after(0, () => {
       if (machine.process?.incarnation !== incarnation) return
-      this.note(`-- ambush after ${message.type}`)
-      this.counts.add('crash after a promise')
+      this.note(`-- crash after sending ${message.type}`)
+      this.counts.add('crash after send')
       this.crash(machine.id)
       this.scheduler.after(this.random.next() * 400, () => this.boot(machine.id))
     })
@@ -264,7 +263,7 @@ export class Simulation {
         running.metMs = this.scheduler.nowMs
         running.replica.peerStarted(from)
       }
-      // Costs more than all the rest: only for who looks.
+      // Formatting messages dominates the run time, so do it only when tracing.
       if (this.#options.trace !== undefined) this.note(describe(envelope))
       running.replica.receive(from, envelope)
     })
@@ -273,7 +272,8 @@ export class Simulation {
   #isCommitted(machine: Machine, index: Index): void {
     const running = this.#processOf(machine)
     const from = running.committed
-    if (index < from) throw new Violation('committed', `the commit of ${machine.id} goes back from ${from} to ${index}`)
+    if (index < from)
+      throw new Violation('committed', `the commit index of ${machine.id} decreased from ${from} to ${index}`)
     running.committed = index
     this.committed.committed(viewOf(machine), from, index, (at, entry) =>
       this.holdings.isOnMajority(running, at, entry),
@@ -287,7 +287,9 @@ export class Simulation {
     atCommit?.()
   }
 
-  /** A new leader is strict until an entry of its own is committed, and owes its word until then, as its owner has it. */
+  /**
+   * Mirrors the broker: a new leader reports losses and relaxes durability only after committing an entry of its term.
+   */
   #demandOf(running: Process): void {
     const {
       role: { role, term },
@@ -300,23 +302,28 @@ export class Simulation {
     replica.setFlushPolicy(this.#demand)
   }
 
-  /** What was committed from `first` on is gone, as it may be. */
+  /** Records a permitted loss of the committed entries from `first` onward. */
   #lose(first: Index | undefined): void {
     if (first === undefined) return
-    this.note(`what was committed from ${first} on is lost`)
-    this.counts.add('committed entries lost with power')
+    this.note(`committed entries from ${first} onward are lost`)
+    this.counts.add('committed entries lost in power loss')
     this.committed.loseAfter(first - 1)
     this.highestCommit = Math.min(this.highestCommit, first - 1)
   }
 
-  /** What replicas say of themselves, which is more than what they tell. */
+  /** Periodically checks replica status, which exposes state changes that emit no event. */
   #lookAround(): void {
     for (const machine of this.machines.values()) {
       const { id, process: running } = machine
       if (running === undefined) continue
       const { commitIndex } = running.replica.status()
       if (commitIndex < running.committed)
-        this.fail(new Violation('committed', `${id} knows ${commitIndex} after ${running.committed} was committed`))
+        this.fail(
+          new Violation(
+            'committed',
+            `the commit index of ${id} is ${commitIndex}, but it already reported ${running.committed}`,
+          ),
+        )
     }
     this.scheduler.after(LOOK_EVERY_MS, () => this.#lookAround())
   }
@@ -324,7 +331,7 @@ export class Simulation {
   #roleChanged(machine: Machine, role: RoleState): void {
     const running = this.#processOf(machine)
     running.role = role
-    this.note(`${machine.id} is ${role.role} in term ${role.term}, led by ${role.leader ?? 'nobody'}`)
+    this.note(`${machine.id} is ${role.role} in term ${role.term}, leader: ${role.leader ?? 'none'}`)
     if (role.role !== 'leader') return
     this.elections.leads(machine.id, role.term)
     const isInDoubt = running.replica.status().electedUncleanly
@@ -337,17 +344,17 @@ export class Simulation {
   #reset(machine: Machine, index: Index): void {
     const running = this.#processOf(machine)
     running.committed = Math.max(running.committed, index)
-    this.note(`${machine.id} is reset to ${index}`)
+    this.note(`${machine.id} installs a snapshot at ${index}`)
   }
 
   #fatal(machine: Machine, error: Error): void {
     if (!error.message.startsWith('injected')) this.fail(error)
-    this.note(`${machine.id} ends: ${error.message}`)
+    this.note(`${machine.id} exits: ${error.message}`)
     this.crash(machine.id)
   }
 
   #processOf(machine: Machine): Process {
-    if (machine.process === undefined) throw new Error(`${machine.id} speaks and is down`)
+    if (machine.process === undefined) throw new Error(`${machine.id} emitted an event while down`)
     return machine.process
   }
 

@@ -1,4 +1,4 @@
-/** Lets things go wrong in a group, and makes them well again. */
+/** Starts and stops fault injection. */
 import { Steps, stepRandom } from '../world/steps.ts'
 import { calmDisk } from './disk.ts'
 import { calm } from './network.ts'
@@ -12,10 +12,10 @@ export interface TroubleMaker {
   readonly without: ReadonlySet<number>
 }
 
-/** Steps that last for the whole run. */
+/** Steps that configure faults for the whole run. */
 const lasting = { 1: drawNetwork, 2: drawDisks, 3: drawAmbushes } as const
 
-/** Keeps things happening for the time of the plan. */
+/** Schedules proposals and faults for the duration of the plan. */
 export function makeTrouble({ sim, seed, plan, without }: TroubleMaker): Steps<TroubleName> {
   for (const [step, draw] of Object.entries(lasting)) {
     if (!without.has(Number(step))) draw(sim, stepRandom(seed, Number(step)))
@@ -35,7 +35,7 @@ export function makeTrouble({ sim, seed, plan, without }: TroubleMaker): Steps<T
   })
 }
 
-/** Everything works again. */
+/** Heals all faults and restarts stopped nodes. */
 export function endTrouble(sim: Simulation): void {
   sim.ambush = undefined
   sim.network.cuts.heal()

@@ -1,4 +1,4 @@
-/** What can go wrong, one thing at a time. */
+/** Individual faults and client operations. */
 import type { Random } from '../../src/lib/prng.ts'
 import type { FlushPolicy } from '../../src/raft/replication/flush-rule.ts'
 import type { NodeId } from '../../src/raft/protocol/types.ts'
@@ -49,7 +49,7 @@ export const troubles = {
   },
   wipe(sim: Simulation, random: Random) {
     const id = pick(sim.ids, random)
-    // More than a minority without their data is more than any group can bear.
+    // No group can tolerate losing the data of a majority.
     const filled = sim.ids.filter((other) => other !== id && sim.machine(other).disk.hard.filled).length
     if (filled * 2 <= sim.ids.length) return
     sim.wipe(id)
@@ -87,7 +87,7 @@ export const troubles = {
       running.replica.transferLeadership(to).catch(() => {})
     })
   },
-  dropFront(sim: Simulation, random: Random) {
+  compactLog(sim: Simulation, random: Random) {
     const { process: running } = sim.machine(pick(sim.ids, random))
     if (running === undefined) return
     const { disk, replica } = running
@@ -98,8 +98,8 @@ export const troubles = {
       if (random.next() < 0.8) replica.logCompacted()
     })
   },
-  /** A committed entry that it has yet to apply rots. Others drop theirs, or somebody gives it again after a while. */
-  stuck(sim: Simulation, random: Random) {
+  /** Corrupts a committed, unapplied entry. It is repaired after a delay, unless a snapshot replaces it first. */
+  corruptUnapplied(sim: Simulation, random: Random) {
     const { process: running } = sim.machine(pick(sim.ids, random))
     if (running === undefined) return
     const { disk, replica } = running
@@ -140,8 +140,8 @@ export const troubles = {
 const demands = ['durable', 'written', 'writtenWhileHealthy'] as const satisfies readonly FlushPolicy[]
 
 /**
- * A disk that was never filled has no vote: where logs are in doubt as well, the group waits for its operator, and more
- * than a minority without their data is more than any group can bear.
+ * Whether every node has completed its initial sync. A node cannot vote before that, so adding untrusted logs could
+ * leave the group without a quorum until an operator intervenes.
  */
 export function isFilled(sim: Simulation): boolean {
   return sim.ids.every((id) => sim.machine(id).disk.hard.filled)

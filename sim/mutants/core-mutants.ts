@@ -1,9 +1,9 @@
-/** Faults of Raft's core and driver, which the simulation of the core must find. */
+/** Mutants of the Raft core and driver, detected by the core scope. */
 import type { Mutant } from './mutant.ts'
 
 export const coreMutants: readonly Mutant[] = [
   {
-    name: 'acks leave before the sync',
+    name: 'appends are acknowledged before fsync',
     file: 'raft/driver/outbox',
     find: 'batch.syncSequence > this.#syncCompleted',
     replace: 'batch.syncSequence < 0',
@@ -13,7 +13,7 @@ export const coreMutants: readonly Mutant[] = [
     known: 'DLedger T1',
   },
   {
-    name: 'entries of older terms are committed by counting',
+    name: 'entries of earlier terms are committed by counting replicas',
     file: 'raft/core/leader',
     find: '|| node.log.termAt(match) !== node.term',
     replace: '',
@@ -22,7 +22,7 @@ export const coreMutants: readonly Mutant[] = [
     known: 'DLedger T4, NATS 7955, Raft figure 8',
   },
   {
-    name: 'a vote leaves before it is saved',
+    name: 'a vote is sent before it is persisted',
     file: 'raft/driver/outbox',
     find: 'batch.saveSequence > this.#saveCompleted',
     replace: 'batch.saveSequence < 0',
@@ -31,7 +31,7 @@ export const coreMutants: readonly Mutant[] = [
     known: 'DLedger T3',
   },
   {
-    name: 'a vote is forgotten at the restart',
+    name: 'a vote is lost on restart',
     file: 'raft/driver/replica',
     find: 'const hardState = stableStore.load()',
     replace: 'const hardState = { ...stableStore.load(), vote: null }',
@@ -40,7 +40,7 @@ export const coreMutants: readonly Mutant[] = [
     known: 'NATS: repeated votes in a term',
   },
   {
-    name: 'appends of a term that is over are obeyed',
+    name: 'appends from a stale term are accepted',
     file: 'raft/core/core',
     find: 'if (message.term < node.term)',
     replace: "if (message.term < node.term && message.type !== 'append')",
@@ -49,7 +49,7 @@ export const coreMutants: readonly Mutant[] = [
     known: 'DLedger T2',
   },
   {
-    name: 'what a restarted peer had matched is kept',
+    name: 'the match index of a restarted peer is kept',
     file: 'raft/replication/progress',
     find: 'this.match = 0',
     replace: '',
@@ -59,7 +59,7 @@ export const coreMutants: readonly Mutant[] = [
     known: 'incarnations',
   },
   {
-    name: 'the own append counts before it is synced',
+    name: 'the leader counts its own append before fsync',
     file: 'raft/replication/progress-tracker',
     find: 'this.#progress.get(id)?.countedMatch ?? 0)',
     replace: 'id === this.#node.id ? this.#node.log.lastIndex : (this.#progress.get(id)?.countedMatch ?? 0))',
@@ -73,7 +73,7 @@ export const coreMutants: readonly Mutant[] = [
     known: 'thesis 10.2.1',
   },
   {
-    name: 'votes of logs in doubt complete a quorum',
+    name: 'votes from untrusted logs count toward a quorum',
     file: 'raft/core/candidate',
     find: 'this.#untrustedVoters.has(voter) ? undefined : this.#votes.get(voter)',
     replace: 'this.#votes.get(voter)',
@@ -82,16 +82,16 @@ export const coreMutants: readonly Mutant[] = [
     known: 'NATS 7567, Redpanda: why fsync',
   },
   {
-    name: 'doubt ends before the group knows what it cost',
+    name: 'a log becomes trusted before the loss report is committed',
     file: 'raft/core/leader',
     find: 'this.#lossReportPending = untrustedVoters.size > 0',
     replace: 'this.#lossReportPending = false',
     scope: 'core',
     modes: { flush: 'async', replication: 'sync' },
-    known: 'here, found by reading',
+    known: 'RaftMQ code review',
   },
   {
-    name: 'an empty node votes',
+    name: 'a node votes before its initial sync',
     file: 'raft/core/core',
     find: 'node.isSynced && canVote',
     replace: 'canVote',
@@ -105,7 +105,7 @@ export const coreMutants: readonly Mutant[] = [
     known: 'NATS 7567, TigerBeetle format hazard',
   },
   {
-    name: 'acks of a node that is being filled count',
+    name: 'acknowledgements count during initial sync',
     file: 'raft/replication/progress',
     find: 'return this.#counts ? this.match : 0',
     replace: 'return this.match',
@@ -119,16 +119,16 @@ export const coreMutants: readonly Mutant[] = [
     known: 'untrusted log rule',
   },
   {
-    name: 'a payload that was read too late is sent anyway',
+    name: 'entries read in an earlier term are still sent',
     file: 'raft/driver/entry-sender',
     find: 'this.#stopped || core.leaderState !== leader',
     replace: 'this.#stopped',
     scope: 'core',
     script: 'late-payload',
-    known: 'house rule: a range is void once its term is over',
+    known: 'RaftMQ invariant: a pending read is invalid after its term',
   },
   {
-    name: 'stable does not go back with a truncation',
+    name: 'truncation does not lower the stable index',
     file: 'raft/driver/outbox',
     find: 'batch.lastIndex = Math.min(batch.lastIndex, index)',
     replace: 'batch.lastIndex = Math.max(batch.lastIndex, 0)',
@@ -137,7 +137,7 @@ export const coreMutants: readonly Mutant[] = [
     known: 'rabbitmq/ra 637',
   },
   {
-    name: 'a vote is given to a shorter log',
+    name: 'a vote is granted to a candidate with a shorter log',
     file: 'raft/state/log-runs',
     find: 'last.index >= end',
     replace: 'true',
@@ -145,7 +145,7 @@ export const coreMutants: readonly Mutant[] = [
     known: 'Raft 5.4.1',
   },
   {
-    name: 'no empty entry at an election',
+    name: 'a new leader appends no no-op entry',
     file: 'raft/core/leader',
     find: 'this.#firstIndex = this.#appendEmpty()',
     replace: 'this.#firstIndex = node.log.lastIndex',
@@ -153,7 +153,7 @@ export const coreMutants: readonly Mutant[] = [
     known: 'DLedger T5',
   },
   {
-    name: 'a read is served without asking a quorum',
+    name: 'ReadIndex skips the quorum check',
     file: 'raft/replication/progress-tracker',
     find: 'return progress === undefined || progress.syncIncarnation !== 0 ? 0 : progress.round',
     replace: 'return Infinity',
@@ -162,7 +162,7 @@ export const coreMutants: readonly Mutant[] = [
     known: 'thesis 6.4',
   },
   {
-    name: 'a joint change needs the new majority only',
+    name: 'joint consensus requires only the new majority',
     file: 'raft/membership/quorum',
     find: 'return membership.outgoing.length === 0 ? value : Math.min(value, majorityValue(membership.outgoing, valueOf))',
     replace: 'return value',
@@ -170,7 +170,7 @@ export const coreMutants: readonly Mutant[] = [
     known: 'thesis 4.3, NATS 7545',
   },
   {
-    name: 'the commit goes back with a late message',
+    name: 'a delayed message lowers the commit index',
     file: 'raft/state/node-state',
     find: 'if (index <= this.#commit)',
     replace: 'if (index === this.#commit)',

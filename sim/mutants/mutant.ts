@@ -1,12 +1,12 @@
 /**
- * Faults planted on purpose, to see that the checkers bite. Each replaces a text that is in its file once, in the sources
- * and in what is built from them alike; the code itself knows nothing of them.
+ * A mutant is a deliberate bug that verifies the checkers. It replaces text that must occur exactly once in both the
+ * source file and its compiled output, so production code needs no hooks.
  */
 import type { World } from '../chunk.ts'
 import type { Scope } from '../scopes.ts'
 
 export interface Edit {
-  /** Under `src`, without its ending. */
+  /** Path relative to `src`, without the extension. */
   readonly file: string
   readonly find: string
   readonly replace: string
@@ -14,14 +14,14 @@ export interface Edit {
 
 export interface Mutant extends Edit {
   readonly name: string
-  /** A second place, where one alone breaks nothing. */
+  /** A second edit, if the first alone causes no failure. */
   readonly and?: Edit
-  /** The simulation that must find it. */
+  /** The scope that must detect the mutant. */
   readonly scope: Scope
-  /** Of the group, where the fault shows in one of the rarer ones; otherwise drawn from the seed. */
+  /** Fixes the modes for a bug that appears only in a rare combination. Default: drawn from the seed. */
   readonly modes?: Required<Pick<World, 'flush' | 'replication'>>
-  /** A script of `test/raft/scripts` that finds it, too, without its ending. */
+  /** A script in `test/raft/scripts` that also detects the mutant, without the extension. */
   readonly script?: string
-  /** Where the same was wrong before. */
+  /** The real bug or the specification that the mutant is based on. */
   readonly known: string
 }

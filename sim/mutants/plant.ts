@@ -1,14 +1,14 @@
-/** Plants a mutant in a copy of a tree: of the sources, or of what is built from them. */
+/** Applies a mutant to a copy of the source tree or the compiled tree. */
 import { cpSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Edit, Mutant } from './mutant.ts'
 
 export interface Plot {
-  /** The tree, `src` above all. */
+  /** The directory that contains `src`. */
   readonly tree: string
-  /** Its parts that are copied. */
+  /** The subdirectories to copy. */
   readonly parts: readonly string[]
-  /** Where to: replaced, if it is there. */
+  /** The destination, which is replaced if it exists. */
   readonly folder: string
   readonly ending: '.ts' | '.js'
 }
@@ -28,8 +28,8 @@ export function editsOf(mutant: Mutant): readonly Edit[] {
   return mutant.and === undefined ? [mutant] : [mutant, mutant.and]
 }
 
-/** The text with the fault in it. Throws where the place is not there, or not the only one. */
+/** Applies an edit to `text`. Throws unless `find` occurs exactly once. */
 export function edited(name: string, { file, find, replace }: Edit, text: string): string {
-  if (text.split(find).length !== 2) throw new Error(`mutant "${name}": "${find}" is not in ${file} once`)
+  if (text.split(find).length !== 2) throw new Error(`mutant "${name}": "${find}" must occur exactly once in ${file}`)
   return text.replace(find, () => replace)
 }

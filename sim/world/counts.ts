@@ -1,4 +1,4 @@
-/** How often what happened, by its name. */
+/** Event counters by name. */
 export type CountsByName = Readonly<Record<string, number>>
 
 export class Counts {
@@ -16,7 +16,7 @@ export class Counts {
     for (const [name, count] of Object.entries(counts)) this.add(name, count)
   }
 
-  /** In order of the names. */
+  /** Sorted by name. */
   get byName(): CountsByName {
     return Object.fromEntries([...this.#counts].sort(([a], [b]) => (a < b ? -1 : 1)))
   }

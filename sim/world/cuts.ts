@@ -1,4 +1,4 @@
-/** Links between hosts that are cut, one way or both: how every simulated network is partitioned. */
+/** Network partitions as a set of blocked one-way links, shared by all simulated networks. */
 import type { Random } from '../../src/lib/prng.ts'
 import type { Scheduler } from './scheduler.ts'
 
@@ -8,7 +8,7 @@ export class Cuts {
   readonly #links = new Set<string>()
   readonly #healed: () => void
 
-  /** `healed`: something may travel again that could not. */
+  /** `healed` is called whenever links are restored. */
   constructor(healed: () => void = () => {}) {
     this.#healed = healed
   }
@@ -21,7 +21,7 @@ export class Cuts {
     this.#links.add(`${from}>${to}`)
   }
 
-  /** To most of `others`, and not back. */
+  /** Blocks outgoing traffic to a random subset (about 70%) of `others`. */
   cutOneWay(from: string, others: readonly string[], random: Random): void {
     for (const to of others) if (to !== from && random.next() < 0.7) this.cut(from, to)
   }
@@ -34,7 +34,7 @@ export class Cuts {
     }
   }
 
-  /** Cut off and back, again and again. */
+  /** Repeatedly isolates and reconnects `host`. */
   flap(host: string, others: readonly string[], scheduler: Scheduler, random: Random): void {
     const periodMs = 20 + random.next() * 300
     for (let at = 0; at < FLAPS; at++) {
@@ -42,7 +42,7 @@ export class Cuts {
     }
   }
 
-  /** Undoes what cuts `host` off. */
+  /** Restores all links to and from `host`. */
   rejoin(host: string): void {
     for (const link of this.#links) if (link.split('>').includes(host)) this.#links.delete(link)
     this.#healed()

@@ -1,11 +1,11 @@
 /**
- * The clock of one process in the simulation. Its timers die with it. A stalled process runs nothing; when it goes on,
- * its timers fire before it reads what was sent to it, as in an event loop.
+ * The clock of one simulated process. Its timers are canceled when it dies. A paused process runs nothing; when it
+ * resumes, timers fire before pending I/O, as in the Node.js event loop.
  */
 import type { Clock, Timer } from '../../src/lib/clock.ts'
 import type { Event, Scheduler } from './scheduler.ts'
 
-/** What the clocks of machines show when the simulation begins. */
+/** The wall-clock time at the start of a simulation. */
 export const WALL_START_MS = 1_700_000_000_000
 const AFTER_TIMERS_MS = 0.001
 
@@ -20,7 +20,7 @@ export class ProcessClock implements Clock {
   #turn: (() => void)[] = []
   #inputs: (() => void)[] = []
 
-  /** `run` does a piece of the process's work (and checks the world after it). */
+  /** `run` wraps every callback of the process, for example to catch violations. */
   constructor(scheduler: Scheduler, run: (work: () => void) => void) {
     this.#scheduler = scheduler
     this.#run = run
@@ -50,7 +50,7 @@ export class ProcessClock implements Clock {
     let timer: Timer
     let cancelled = false
     const again = (): void => {
-      // As setInterval does: periods that were missed are not made up for.
+      // Like setInterval, skip missed periods.
       if (!cancelled) timer = this.after(periodMs, again)
       run()
     }
@@ -74,12 +74,12 @@ export class ProcessClock implements Clock {
     }
   }
 
-  /** The process of the simulator ends when its seeds are done, whatever theirs were at. */
+  /** A no-op: simulated processes must not keep the simulator alive. */
   keepAlive(): Timer {
     return { cancel() {} }
   }
 
-  /** Work that comes from outside (a message, a disk that is done): not while stalled, never once dead. */
+  /** Delivers an I/O event, such as a message or disk completion. Deferred while paused and dropped after death. */
   input(work: () => void): void {
     if (this.#dead) return
     if (this.#inputs.length === 0 && this.#scheduler.nowMs >= this.#stalledUntilMs) return this.#run(work)
@@ -91,12 +91,12 @@ export class ProcessClock implements Clock {
     this.#stalledUntilMs = Math.max(this.#stalledUntilMs, this.#scheduler.nowMs + forMs)
   }
 
-  /** By how much it is ahead of the right time; below zero: behind. */
+  /** The wall-clock skew; negative if the clock is behind. */
   get aheadMs(): number {
     return this.#wallOffsetMs
   }
 
-  /** Somebody sets the machine's clock. */
+  /** Steps the wall clock. */
   jump(byMs: number): void {
     this.#wallOffsetMs += byMs
   }
@@ -116,7 +116,7 @@ export class ProcessClock implements Clock {
     return event
   }
 
-  /** What came while the process stood still, in its order, and after the timers. */
+  /** Delivers the events queued during a pause in order, after overdue timers. */
   #takeInputs(): void {
     this.#scheduler.at(Math.max(this.#scheduler.nowMs, this.#stalledUntilMs + AFTER_TIMERS_MS), () => {
       if (this.#dead) return

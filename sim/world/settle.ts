@@ -1,13 +1,13 @@
-/** A round of the real event loop costs more than most events of a simulation do: so many share one. */
+/** An event loop iteration costs more than most simulated events, so this many immediates are scheduled together. */
 const STOPS_IN_A_ROUND = 64
 
 const waiting: (() => void)[] = []
-/** Asked of Node, and yet to come. Never fewer than wait. */
+/** The number of scheduled immediates that have not run. Never less than `waiting.length`. */
 let stops = 0
 
 /**
- * Lets everything that is resolved go on, however deep its promises and ticks are nested: Node calls an immediate only when
- * nothing is left of the one before. Nothing simulated waits for the machine, so nothing else comes in between.
+ * Resolves after all pending microtasks and `nextTick` callbacks have run, however deeply nested: Node.js drains both
+ * queues between immediates. Simulated code does no real I/O, so the order is deterministic.
  */
 export function settle(): Promise<void> {
   if (stops === waiting.length) {

@@ -1,9 +1,9 @@
-/** Numbers of the steps of a run, as people write them: `1-3,10,12-40`. */
+/** Parses and formats step number ranges such as `1-3,10,12-40`. */
 export function parseNumbers(text: string): ReadonlySet<number> {
   const numbers = new Set<number>()
   for (const part of text.split(',')) {
     const [, first, last] = /^(\d+)(?:-(\d+))?$/.exec(part.trim()) ?? []
-    if (first === undefined) throw new RangeError(`numbers and ranges, as in 1-3,10, not ${text}`)
+    if (first === undefined) throw new RangeError(`expected numbers and ranges such as 1-3,10, got ${text}`)
     for (let number = Number(first); number <= Number(last ?? first); number++) numbers.add(number)
   }
   return numbers

@@ -1,6 +1,6 @@
 /**
- * Lets things happen, step by step. Each step draws from a generator of its own, so that leaving one out changes no
- * other: that is how a failing run is made short.
+ * Schedules the random steps of a run. Each step has a separate random generator, so the shrinker can skip one without
+ * changing the others.
  */
 import { seededRandom, type Random } from '../../src/lib/prng.ts'
 import type { Scheduler } from './scheduler.ts'
@@ -11,13 +11,13 @@ export interface StepsDeps<Name extends string> {
   readonly durationMs: number
   /** Mean time between steps. */
   readonly everyMs: number
-  /** How often each happens, compared with the others; what is not named never does. */
+  /** The relative frequency of each action. Omitted actions never run. */
   readonly weights: Readonly<Partial<Record<Name, number>>>
   readonly without: ReadonlySet<number>
   readonly act: (name: Name, step: number, random: Random) => void
 }
 
-/** Numbers below are of what lasts for the whole run. */
+/** Lower numbers are reserved for settings that apply to the whole run. */
 const FIRST_STEP = 10
 
 export function stepRandom(seed: number, step: number): Random {
@@ -28,7 +28,7 @@ export class Steps<Name extends string> {
   readonly #deps: StepsDeps<Name>
   readonly #weights: readonly (readonly [name: Name, weight: number])[]
   readonly #total: number
-  /** When the last of them happens, at the latest. */
+  /** No step runs at or after this time. */
   readonly endMs: number
   #last = FIRST_STEP - 1
 

@@ -1,4 +1,4 @@
-/** What happened in a run, line by line, and one number for all of it: equal numbers, equal runs. */
+/** The event trace of a run and its hash, which is used to verify determinism. */
 export class Trace {
   readonly #tell: ((line: string) => void) | undefined
   #hash = 0x811c9dc5
@@ -17,7 +17,7 @@ export class Trace {
     return this.#lines
   }
 
-  /** What is too much for a line and must be the same all the same: bytes that were sent. */
+  /** Mixes data that is too large to trace, such as sent bytes, into the hash. */
   stir(value: number): void {
     this.#hash = Math.imul(this.#hash ^ value, 0x01000193)
   }

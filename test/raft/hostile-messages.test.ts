@@ -197,7 +197,9 @@ describe('a forged leader', () => {
   test('cannot truncate the log by announcing entries without sending them', async () => {
     const group = await bootstrappedGroup()
     for (const command of ['propose n0', 'deliver n0>n1', 'sync n1']) await group.run(command)
-    expect(await inject(group, { ...append, runs: [run] })).toEqual([expect.stringContaining('frames end at 3')])
+    expect(await inject(group, { ...append, runs: [run] })).toEqual([
+      expect.stringMatching(/expected frames to end at \d+, got 3/),
+    ])
     expect(await inject(group, { ...append, runs: [run] }, framesOf([run]))).toContain('n1 truncates after 3')
   })
 

@@ -4,7 +4,7 @@ import { ChunksInOrder } from '../../sim/chunks-in-order.ts'
 
 const report = (seeds: number): ChunkReport => ({ ...nothingYet, seeds })
 
-test('a chunk counts once all before it are done: a campaign that is interrupted counts no seed twice', () => {
+test('releases chunks in seed order so that a resumed campaign counts no seed twice', () => {
   const chunks = new ChunksInOrder(101)
   expect(chunks.take(151, report(50)).seeds).toBe(0)
   expect(chunks.nextSeed).toBe(101)

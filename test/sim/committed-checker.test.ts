@@ -8,27 +8,27 @@ function replica(id: string, term: number, ...terms: number[]): ReplicaView {
 
 const onMajority = (): boolean => true
 
-describe('what a new leader must hold is what was committed in the terms before its own', () => {
-  test('a leader of a later term without a committed entry is a violation', () => {
+describe('leader completeness', () => {
+  test('rejects a leader that lacks an entry committed in an earlier term', () => {
     const checker = new CommittedChecker()
     checker.committed(replica('n0', 3, 1, 3), 0, 2, onMajority)
-    expect(() => checker.leads(replica('n1', 4, 1))).toThrow('n1 leads or is done without the committed entry 2')
-    expect(() => checker.leads(replica('n1', 4, 1, 2))).toThrow('n1 holds (2, 1) at 2, where (3, 1) is committed')
+    expect(() => checker.leads(replica('n1', 4, 1))).toThrow('n1 is missing committed entry 2')
+    expect(() => checker.leads(replica('n1', 4, 1, 2))).toThrow('n1 has (2, 1) at index 2, but (3, 1) is committed')
     expect(() => checker.leads(replica('n1', 4, 1, 3))).not.toThrow()
   })
 
-  test('a leader that a late vote elects in an earlier term may lack what was committed later, and nothing else', () => {
+  test('allows a leader elected by a delayed vote to lack only entries committed in later terms', () => {
     const checker = new CommittedChecker()
     checker.committed(replica('n0', 1, 1), 0, 1, onMajority)
     checker.committed(replica('n0', 3, 1, 3), 1, 2, onMajority)
     expect(() => checker.leads(replica('n1', 2, 1))).not.toThrow()
-    expect(() => checker.leads(replica('n1', 2))).toThrow('n1 leads or is done without the committed entry 1')
+    expect(() => checker.leads(replica('n1', 2))).toThrow('n1 is missing committed entry 1')
   })
 
-  test('a commit that is told in an earlier term after a later one counts from the earlier one', () => {
+  test('attributes a commit to the earliest term that reports it, regardless of report order', () => {
     const checker = new CommittedChecker()
     checker.committed(replica('n0', 3, 1, 1), 0, 2, onMajority)
     checker.committed(replica('n2', 1, 1, 1), 0, 2, onMajority)
-    expect(() => checker.leads(replica('n1', 2, 1))).toThrow('n1 leads or is done without the committed entry 2')
+    expect(() => checker.leads(replica('n1', 2, 1))).toThrow('n1 is missing committed entry 2')
   })
 })

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { readOptions, seedOptions } from '../../sim/options.ts'
 
-test('the line that replays a seed is read as it was said', () => {
+test('parses the options that it prints to reproduce a seed', () => {
   const world = { scope: 'node', nodes: 5, flush: 'async', replication: 'sync' } as const
   const line = seedOptions(world, 4711, new Set([0, 1, 2, 7]))
   expect(line).toBe('--scope node --nodes 5 --flush async --replication sync --seed 4711 --without 0-2,7')
@@ -9,16 +9,16 @@ test('the line that replays a seed is read as it was said', () => {
 })
 
 test.each([
-  ['--seeds 0', '--seeds is a whole number from 1 on, not 0'],
-  ['--seeds 1e3', 'not 1e3'],
-  ['--jobs 0', '--jobs is a whole number from 1 on'],
-  ['--nodes 4', '--nodes is one of 3, 5, not 4'],
-  ['--trace', '--trace is about one seed'],
-  ['--without 3 --seeds 5', '--without is about one seed'],
-  ['--seed 3 --seeds 5', '--seeds is about many seeds'],
-  ['--seed 3 --campaign', '--campaign is about many seeds'],
-  ['--campaign --from 7', '--from says nothing to a --campaign'],
-  ['--replication async', '--replication is about whole nodes'],
-])('%s is refused: no option is passed over', (line, why) => {
+  ['--seeds 0', '--seeds must be an integer of at least 1, got 0'],
+  ['--seeds 1e3', 'got 1e3'],
+  ['--jobs 0', '--jobs must be an integer of at least 1'],
+  ['--nodes 4', '--nodes must be one of 3, 5, got 4'],
+  ['--trace', '--trace requires --seed'],
+  ['--without 3 --seeds 5', '--without requires --seed'],
+  ['--seed 3 --seeds 5', '--seeds cannot be combined with --seed'],
+  ['--seed 3 --campaign', '--campaign cannot be combined with --seed'],
+  ['--campaign --from 7', '--from cannot be combined with --campaign'],
+  ['--replication async', '--replication requires --scope node'],
+])('rejects %s', (line, why) => {
   expect(() => readOptions(line.split(' '))).toThrow(why)
 })

@@ -10,15 +10,15 @@ import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 const root = fileURLToPath(new URL('../../', import.meta.url))
 
-test.each(mutants)('$name: the text that it replaces is in the sources once', (mutant) => {
+test.each(mutants)('$name: the replaced text occurs exactly once in the source', (mutant) => {
   for (const edit of editsOf(mutant)) {
     const text = readFileSync(join(root, 'src', `${edit.file}.ts`), 'utf8')
     expect(() => edited(mutant.name, edit, text)).not.toThrow()
   }
 })
 
-// The script itself passes with the real code (scripts.test.ts). That seeds find them, too: npm run sim:mutants.
-describe('a fault planted in Raft is seen by the script that was written for it', () => {
+// scripts.test.ts runs these scripts against the unmodified code. `npm run sim:mutants` checks detection by seeds.
+describe('each Raft mutant is detected by its script', () => {
   for (const mutant of mutants) {
     const { script } = mutant
     if (script === undefined) continue

@@ -3,7 +3,7 @@ import type { SeedReport, SeedRequest } from '../../sim/seed-run.ts'
 import { shrink } from '../../sim/shrink.ts'
 import { formatNumbers, parseNumbers } from '../../sim/world/step-numbers.ts'
 
-/** Fails while all of `needed` are in it; another rule breaks when 50 is left out. */
+/** Violates `rule` if all `needed` steps are present, and a different rule if step 50 is skipped. */
 function failing(needed: readonly number[]): (request: SeedRequest) => Promise<SeedReport> {
   return ({ seed, without = new Set() }) => {
     const isThere = needed.every((step) => !without.has(step))
@@ -22,7 +22,7 @@ function failing(needed: readonly number[]): (request: SeedRequest) => Promise<S
   }
 }
 
-test('a failing run is made as short as the steps that it takes, and keeps to its rule', async () => {
+test('shrinks a failing run to the steps needed to violate the same rule', async () => {
   const run = failing([17, 90])
   const request = { seed: 1 }
   const without = await shrink({ run, request, failed: await run(request), runsMax: 1000 })
@@ -30,7 +30,7 @@ test('a failing run is made as short as the steps that it takes, and keeps to it
   expect(kept).toEqual([17, 50, 90])
 })
 
-test('numbers of steps are written as ranges and read back', () => {
+test('formats and parses step number ranges', () => {
   expect(formatNumbers([12, 3, 1, 2, 10])).toBe('1-3,10,12')
   expect([...parseNumbers('1-3,10,12')]).toEqual([1, 2, 3, 10, 12])
   expect(() => parseNumbers('1-x')).toThrow(RangeError)

@@ -2,23 +2,23 @@ import { describe, expect, test } from 'vitest'
 import { scopeNames, scopes } from '../../sim/scopes.ts'
 import type { SeedReport } from '../../sim/seed-run.ts'
 
-/** `npm run sim` runs thousands; these see that it does, and that something happens. */
+/** A smoke test; `npm run sim` runs thousands of seeds. */
 const seeds = { core: 120, node: 6 } as const
 
-describe('whatever goes wrong, what is committed stays, and in the end everything works again', () => {
+describe('safety and liveness under random faults', () => {
   for (const scope of scopeNames) {
-    test(`seeds of the scope ${scope}`, { timeout: 600_000 }, async () => {
+    test(`${scope} seeds pass`, { timeout: 600_000 }, async () => {
       const reports: SeedReport[] = []
       for (let seed = 1; seed <= seeds[scope]; seed++) reports.push(await scopes[scope]({ seed }))
       expect(reports.filter(({ violation }) => violation !== undefined)).toEqual([])
-      // A run in which nothing happens proves nothing.
+      // Guard against runs that pass because nothing happens.
       const mean = (of: (report: SeedReport) => number): number =>
         reports.reduce((sum, report) => sum + of(report), 0) / reports.length
       expect(mean(({ commits }) => commits)).toBeGreaterThan(50)
       expect(mean(({ leaders }) => leaders)).toBeGreaterThan(2)
     })
 
-    test(`one seed of the scope ${scope} gives one run, byte for byte`, { timeout: 120_000 }, async () => {
+    test(`a ${scope} seed produces an identical trace on every run`, { timeout: 120_000 }, async () => {
       const runs: { readonly lines: string[]; readonly hash: string }[] = []
       for (let time = 0; time < 2; time++) {
         const lines: string[] = []

@@ -1,7 +1,6 @@
 /**
- * What the chaos suite does to real links for ten minutes (partition-follower-10min, flapping-10min), on simulated time:
- * `TEN_MINUTES_SEEDS=1000 npm test -- test/sim/ten-minutes` runs so many seeds of each. The simulator checks what must always
- * hold; here is what the scenarios say.
+ * The chaos scenarios partition-follower-10min and flapping-10min in virtual time. The simulator checks safety; these
+ * tests add each scenario's expectations. To run more seeds: `TEN_MINUTES_SEEDS=1000 npm test -- test/sim/ten-minutes`.
  */
 import { expect, test } from 'vitest'
 import { Simulation } from '../../sim/core/simulation.ts'
@@ -13,7 +12,7 @@ const seeds = Array.from({ length: SEEDS }, (_, at) => at + 1)
 const TEN_MINUTES_MS = 600_000
 const PROPOSE_EVERY_MS = 1_000
 
-/** A group of three that works, with the times of production, and is asked for an entry again and again. */
+/** Starts a three-node group with production timeouts and periodic proposals. */
 async function formed(seed: number): Promise<Simulation> {
   const membership = { voters: ['n0', 'n1', 'n2'], outgoing: [], learners: [] }
   const sim = new Simulation({ seed, membership, config: defaultRaftConfig })
@@ -32,32 +31,29 @@ function leaderOf(sim: Simulation): { readonly id: string; readonly term: number
   const { id, process: running } = present(sim.leader, 'a leader')
   const others = sim.ids.filter((other) => other !== id)
   const follower = present(others[sim.random.integer(0, others.length - 1)], 'a follower')
-  return { id, term: present(running, 'a leader runs').role.term, follower }
+  return { id, term: present(running, 'a running leader').role.term, follower }
 }
 
-/** Heals; every replica commits more than any had. */
+/** Heals the network and checks that every replica commits new entries. */
 async function expectWhole(sim: Simulation): Promise<void> {
   sim.network.cuts.heal()
   const before = sim.highestCommit
   const isWhole = (): boolean => sim.ids.every((id) => (sim.machine(id).process?.committed ?? 0) > before)
   expect(await sim.run(sim.scheduler.nowMs + 10_000, isWhole)).toBe(true)
-  // All but what was asked for in moments without a leader.
+  // Only proposals made while there was no leader may be missing.
   expect(before).toBeGreaterThan((0.9 * TEN_MINUTES_MS) / PROPOSE_EVERY_MS)
 }
 
-test.each(seeds)(
-  'seed %i: a follower that was cut off for ten minutes comes back without an election',
-  async (seed) => {
-    const sim = await formed(seed)
-    const { term, follower } = leaderOf(sim)
-    sim.network.cuts.isolate(follower, sim.ids)
-    await sim.run(sim.scheduler.nowMs + TEN_MINUTES_MS)
-    await expectWhole(sim)
-    expect(leaderOf(sim).term).toBe(term)
-  },
-)
+test.each(seeds)('seed %i: a follower partitioned for ten minutes rejoins without an election', async (seed) => {
+  const sim = await formed(seed)
+  const { term, follower } = leaderOf(sim)
+  sim.network.cuts.isolate(follower, sim.ids)
+  await sim.run(sim.scheduler.nowMs + TEN_MINUTES_MS)
+  await expectWhole(sim)
+  expect(leaderOf(sim).term).toBe(term)
+})
 
-test.each(seeds)('seed %i: a link to the leader that comes and goes for ten minutes holds nobody up', async (seed) => {
+test.each(seeds)('seed %i: the group keeps committing while a leader link flaps for ten minutes', async (seed) => {
   const sim = await formed(seed)
   for (const endMs = sim.scheduler.nowMs + TEN_MINUTES_MS; sim.scheduler.nowMs < endMs; ) {
     const { id, follower } = leaderOf(sim)

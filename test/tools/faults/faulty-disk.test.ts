@@ -7,13 +7,13 @@ import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 
-fileSystemSuite('a disk without faults set', async () => {
+fileSystemSuite('FaultyDisk without faults', async () => {
   const directory = temporaryDirectory()
   const fileSystem = new FaultyDisk(nodeFileSystem, new ManualClock())
   return { fileSystem, directory }
 })
 
-describe('faults in front of a disk', () => {
+describe('FaultyDisk', () => {
   let clock: ManualClock
   let memory: FaultyFileSystem
   let disk: FaultyDisk
@@ -31,7 +31,7 @@ describe('faults in front of a disk', () => {
     return file
   }
 
-  /** The time on the clock at which `work` was done. */
+  /** Advances the clock until `work` completes and returns the time. */
   async function doneAtMs(work: Promise<unknown> | undefined): Promise<number> {
     const seen = { isDone: false }
     void Promise.resolve(work).then(() => (seen.isDone = true))
@@ -43,14 +43,14 @@ describe('faults in front of a disk', () => {
     return clock.monotonicMs()
   }
 
-  test('a sync takes longer, a durable write with it, and a plain write does not', async () => {
+  test('a sync delay slows syncs and durable writes but not plain writes', async () => {
     const file = await open({ on: 'sync', delayMs: 40 })
     expect(await doneAtMs(file.writev([Buffer.from('a')], 0))).toBeLessThan(5)
     expect(await doneAtMs(file.fdatasync())).toBeGreaterThanOrEqual(40)
     expect(await doneAtMs(file.writevDurable([Buffer.from('b')], 1))).toBeGreaterThanOrEqual(80)
   })
 
-  test('writes go one behind the other through a bottleneck', async () => {
+  test('concurrent writes share the throughput limit', async () => {
     const file = await open({ on: 'write', bytesPerSecond: 1_000 })
     const first = file.writev([Buffer.alloc(50)], 0)
     const second = file.writev([Buffer.alloc(50)], 50)
@@ -60,7 +60,7 @@ describe('faults in front of a disk', () => {
     expect(atMs).toBeLessThan(110)
   })
 
-  test('a failed sync leaves what was written to be seen', async () => {
+  test('written data stays readable after a failed sync', async () => {
     const file = await open({ on: 'sync', code: 'EIO' })
     await expect(file.writevDurable([Buffer.from('abc')], 0)).rejects.toMatchObject({ code: 'EIO' })
     expect(memory.content('d/a').toString()).toBe('abc')
@@ -68,14 +68,14 @@ describe('faults in front of a disk', () => {
     await expect(disk.fsyncDirectory('d')).rejects.toMatchObject({ code: 'EIO' })
   })
 
-  test('a write that fails writes nothing', async () => {
+  test('a failed write writes nothing', async () => {
     const file = await open({ on: 'write', code: 'ENOSPC' })
     await expect(file.writev([Buffer.from('abc')], 0)).rejects.toMatchObject({ code: 'ENOSPC' })
     await expect(file.writevDurable([Buffer.from('abc')], 0)).rejects.toMatchObject({ code: 'ENOSPC' })
     expect(await file.size()).toBe(0)
   })
 
-  test('names cannot be changed where that fails, and can be read', async () => {
+  test('a name fault fails directory changes but not reads', async () => {
     await open({ on: 'name', code: 'EROFS' })
     await expect(disk.open('d/b', 'create')).rejects.toMatchObject({ code: 'EROFS' })
     await expect(disk.rename('d/a', 'd/c')).rejects.toMatchObject({ code: 'EROFS' })
@@ -85,13 +85,13 @@ describe('faults in front of a disk', () => {
     await (await disk.open('d/a', 'read')).close()
   })
 
-  test('reads fail, the one that does not wait included', async () => {
+  test('a read fault fails asynchronous and synchronous reads', async () => {
     const file = await open({ on: 'read', code: 'EIO' })
     await expect(file.pread(Buffer.alloc(1), 0)).rejects.toMatchObject({ code: 'EIO' })
     expect(() => disk.readSync('d/a', Buffer.alloc(1), 0)).toThrow('EIO')
   })
 
-  test('a fault is met as often as it says, on the paths it names', async () => {
+  test('a fault applies only to matching paths and at most `times` times', async () => {
     const file = await open({ on: 'sync', code: 'EIO', times: 2, path: 'd/a' })
     await disk.fsyncDirectory('d')
     await expect(file.fdatasync()).rejects.toThrow('EIO')
@@ -99,7 +99,7 @@ describe('faults in front of a disk', () => {
     await file.fdatasync()
   })
 
-  test('new faults take the place of old ones', async () => {
+  test('set() replaces the previous faults', async () => {
     const file = await open({ on: 'write', code: 'ENOSPC' })
     disk.set([])
     await file.writev([Buffer.from('abc')], 0)
@@ -107,7 +107,7 @@ describe('faults in front of a disk', () => {
   })
 })
 
-test('the message that sets faults is told from what a supervisor says', () => {
+test('isDiskMessage distinguishes fault messages from supervisor messages', () => {
   expect(isDiskMessage({ type: 'disk', faults: [] })).toBe(true)
   expect(isDiskMessage({ type: 'stop' })).toBe(false)
   expect(isDiskMessage('disk')).toBe(false)

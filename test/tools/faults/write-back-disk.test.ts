@@ -6,13 +6,13 @@ import { nodeFileSystem } from '../../../src/store/fs/node-file-system.ts'
 import { fileSystemSuite } from '../../suites/file-system.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 
-fileSystemSuite('a disk that keeps back what was not synced, while no power is cut', async () => {
+fileSystemSuite('WriteBackDisk without power loss', async () => {
   const directory = temporaryDirectory()
   return { fileSystem: new WriteBackDisk(nodeFileSystem), directory }
 })
 
-describe('a power cut', () => {
-  test('leaves what was synced, and of the rest what was written durably by itself', async () => {
+describe('power loss', () => {
+  test('keeps only synced data and durable writes', async () => {
     const folder = temporaryDirectory()
     const disk = new WriteBackDisk(nodeFileSystem)
     const path = join(folder, 'a')
@@ -23,7 +23,7 @@ describe('a power cut', () => {
     await file.writevDurable([Buffer.from('SY')], 0)
     expect((await readFile(disk, path))?.toString()).toBe('SYnced held ')
     expect(disk.readSync(path, Buffer.alloc(20), 5)).toBe(7)
-    // The process that held it is gone: another one sees the machine's disk.
+    // Read the underlying disk, as a new process would after a kill.
     expect((await readFile(nodeFileSystem, path))?.toString()).toBe('SYnced ')
     await file.close()
   })
