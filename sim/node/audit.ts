@@ -1,6 +1,6 @@
 /**
- * What every replica holds in the end, read as anybody reads it, and compared: with each other, with the bytes of the log,
- * and with what clients were told.
+ * Final audit: reads every replica through the client protocol and compares it with the other replicas, the raw
+ * CommitLog and the acknowledgements that clients received.
  */
 import { RaftmqCode } from '../../src/remoting/codes.ts'
 import { Violation } from '../../testkit/checkers/violation.ts'
@@ -18,7 +18,7 @@ interface TablesState {
   readonly digest: string
 }
 
-/** Undefined while a node does not answer. */
+/** Returns undefined if the node does not respond. */
 async function tablesOf(host: ClientHost, machine: Machine): Promise<TablesState | undefined> {
   try {
     const { fields } = await host.invoke(addressOf(machine), { code: RaftmqCode.GET_TABLES_STATE })
@@ -28,21 +28,21 @@ async function tablesOf(host: ClientHost, machine: Machine): Promise<TablesState
   }
 }
 
-/** The entry that all nodes stand at, once they do; throws where their tables differ there. */
+/** Returns the applied index if it is equal on all nodes. Throws if their table digests differ at that index. */
 export async function convergedAt(machines: readonly Machine[], host: ClientHost): Promise<number | undefined> {
   const states = await Promise.all(machines.map((machine) => tablesOf(host, machine)))
   const [first] = states
   if (first === undefined || states.some((state) => state?.appliedIndex !== first.appliedIndex)) return undefined
   if (states.some((state) => state?.digest !== first.digest)) {
     const digests = states.map((state) => state?.digest).join(', ')
-    throw new Violation('tables', `after entry ${first.appliedIndex} the tables differ: ${digests}`)
+    throw new Violation('tables', `table digests differ at index ${first.appliedIndex}: ${digests}`)
   }
   return first.appliedIndex
 }
 
 /**
- * The plain messages by their place, as `machine` serves them. Every queue that has an entry up to `index` in the longest log
- * of all `members` is read, and must be what the bytes of that log alone say.
+ * Reads from `machine` every queue that has a record up to `index` in the longest log of `members`, and checks it
+ * against that log. Returns the messages of the base workload by position.
  */
 export async function readAll(
   host: ClientHost,
@@ -56,14 +56,14 @@ export async function readAll(
   for (const [key, queue] of log.upTo(index)) queues.set(key, queue)
   for (const [key, queue] of queues) {
     const held = await readQueue(host, machine, queue)
-    // Time goes on: what was due meanwhile is in queue and log.
-    expectSame(`${machine.id} and ${key}`, held, { least: queue, now: log.queues.get(key) ?? queue })
+    // Messages may become due during the read, so the queue and the log can both grow.
+    expectSame(`${key} on ${machine.id}`, held, { least: queue, now: log.queues.get(key) ?? queue })
     if (queue.topic === TOPIC) holding.add(key, held)
   }
   return holding
 }
 
-/** Of a queue that has nothing in the log any more the log does not say where it ends. */
+/** The log does not determine the end of a queue whose records were all deleted by retention. */
 function emptyQueue(topic: string, queueId: number): NaiveQueue {
   return { topic, queueId, first: 0, units: [] }
 }
@@ -76,16 +76,25 @@ function expectSame(
   if (now.units.length === 0 && messages.length === 0) return
   const end = minimum + messages.length
   if (end < least.first + least.units.length || end > now.first + now.units.length) {
-    throw new Violation('queue', `${where} ends at ${end}, and by the log at ${now.first + now.units.length}`)
+    throw new Violation(
+      'queue',
+      `${where} ends at queueOffset ${end}, but the log implies ${now.first + now.units.length}`,
+    )
   }
   for (const { queueOffset, offset, bytes } of messages) {
     const unit = now.units[queueOffset - now.first]
     if (unit?.offset === offset && unit.bytes === bytes) continue
-    throw new Violation('queue', `${where}: ${queueOffset} lies at ${offset}, and by the log at ${unit?.offset}`)
+    throw new Violation(
+      'queue',
+      `${where}: queueOffset ${queueOffset} maps to offset ${offset}, but the log has it at ${unit?.offset}`,
+    )
   }
 }
 
-/** Every byte of the CommitLog, from where all have it. Not of a disk that rots: there only what is read is repaired. */
+/**
+ * Compares the CommitLog bytes that replicas have in common. Skips corrupted disks, because corruption is repaired only
+ * when it is read.
+ */
 export function compareLogs(machines: readonly Machine[]): void {
   const sound = machines.filter(({ disk }) => !disk.isRotten)
   const logs = sound.map((machine) => ({ id: machine.id, segments: segmentsOf(machine) }))
@@ -99,7 +108,7 @@ export function compareLogs(machines: readonly Machine[]): void {
       if (!bytes.subarray(0, length).equals(other.subarray(0, length))) {
         throw new Violation(
           'replicas',
-          `segment ${name} of ${first.id} and ${id} differ in their first ${length} bytes`,
+          `segment ${name} differs between ${first.id} and ${id} within the first ${length} bytes`,
         )
       }
     }

@@ -1,12 +1,12 @@
-/** Bodies that tell what they should be: an id with the body's length in it, and what only this message has behind it. */
+/** Self-verifying message bodies: the whole body is derived from the message id, which includes the body length. */
 import { Violation } from '../../testkit/checkers/violation.ts'
 
-/** `m12x200`: the twelfth message of its workload, of 200 bytes. */
+/** For example, `m12x200` is message 12 of workload `m`, with a 200-byte body. */
 export function idFor(workload: string, number: number, bytes: number): string {
   return `${workload}${number}x${bytes}`
 }
 
-/** How long the body of that message is. */
+/** Returns the body length encoded in the id. */
 export function bytesOf(id: string): number {
   return Number(id.slice(id.lastIndexOf('x') + 1))
 }
@@ -16,12 +16,12 @@ export function bodyOf(id: string): Buffer {
   return Buffer.from(`${id} ${id.repeat(bytes)}`.slice(0, bytes))
 }
 
-/** Throws when the body is not that of the message it names. */
+/** Extracts the id. Throws if the body does not match it. */
 export function idOf(body: Buffer): string {
   const text = body.toString()
   const id = text.slice(0, text.indexOf(' '))
   if (!/^[a-z]+\d+x\d+$/.test(id) || !bodyOf(id).equals(body)) {
-    throw new Violation('content', `a body is not what was sent: ${text}`)
+    throw new Violation('content', `message body differs from the one sent: ${text}`)
   }
   return id
 }

@@ -1,4 +1,4 @@
-/** The second part of a run: everything works again, and what was promised must be so. */
+/** Recovery phase of a run: with all faults removed, checks liveness and audits the final state. */
 import { Violation } from '../../testkit/checkers/violation.ts'
 import { compareLogs, convergedAt, readAll } from './audit.ts'
 import type { Cluster } from './cluster.ts'
@@ -11,50 +11,51 @@ import { comeBack } from './missing-machine.ts'
 import type { Scene } from './scene.ts'
 import { expectSetAside, isAllTold } from './set-aside.ts'
 
-/** A group that works takes writes again within this. */
+/** A healthy group must accept writes again within this time. */
 const WRITES_MS = 10_000
-/** After so long the operator looks why it does not. */
+/** The operator intervenes if writes are still unavailable after this time. */
 const OPERATOR_MS = 5_000
 const CONVERGE_MS = 30_000
 const SETTLE_MS = 30_000
 const RETRY_MS = 20
-/** Of a disk that was slow until all was calm one sync may be in flight, and what that does not cover waits for the next. */
+/** Allows for one slow fsync still in flight from the fault phase, plus the fsync that follows it. */
 const LAST_SYNCS_MS = 2_000
 
-/** Who is a member, and the entry that all of them stand at. */
+/** The final members and their common applied index. */
 interface Calm {
   readonly members: readonly Machine[]
   readonly index: number
 }
 
-/** Writes are taken, nodes become equal, and everything that was promised is there. */
+/** Checks that writes succeed, replicas converge and all durability and delivery guarantees hold. */
 export async function expectCalm(scene: Scene): Promise<void> {
   const { cluster, messages, tables, features, operator, unlucky } = scene
   const startMs = cluster.scheduler.nowMs
   const written = untilWritten(scene)
   callOperator(scene, written)
-  await within(cluster, WRITES_MS, 'a message and an offset are taken', written)
-  if (unlucky.missing === 'for a while') comeBack(cluster, unlucky)
-  if (unlucky.missing === 'for good') {
-    await within(cluster, CONVERGE_MS, 'another takes its place', operator.replace(unlucky))
+  await within(cluster, WRITES_MS, 'a send and an offset commit succeed', written)
+  if (unlucky.missing === 'temporary') comeBack(cluster, unlucky)
+  if (unlucky.missing === 'permanent') {
+    await within(cluster, CONVERGE_MS, 'the lost machine is replaced', operator.replace(unlucky))
   }
   messages.end()
   tables.end()
   for (const feature of features) feature.end()
-  // Consumers may be ahead of queues that an election by logs in doubt cut.
+  // After an election with untrusted logs truncates a queue, consumer offsets may be past its end.
   const isSettled = !mayHaveForgotten(cluster)
   if (isSettled) await expectDelivered(scene)
-  const calm = await within(cluster, CONVERGE_MS, 'nodes become equal', untilEqual(scene))
-  cluster.note(`calm after ${Math.round(cluster.scheduler.nowMs - startMs)} ms`)
+  const calm = await within(cluster, CONVERGE_MS, 'replicas converge', untilEqual(scene))
+  cluster.note(`recovered after ${Math.round(cluster.scheduler.nowMs - startMs)} ms`)
   compareLogs(calm.members)
   await expectFlushed(cluster, calm.members)
   messages.ledger.close()
-  await within(cluster, CONVERGE_MS, 'everything is read', audit(scene, { ...calm, isSettled }))
+  await within(cluster, CONVERGE_MS, 'the audit completes', audit(scene, { ...calm, isSettled }))
 }
 
 /**
- * Where one log rotted, its disk was replaced, or its machine never comes back, and power was lost in async flush, fewer logs
- * may be whole than a group needs to go on by itself, and it may wait for its operator (docs/concepts/durability.md).
+ * Schedules an unsafe recovery. After a power loss in async flush combined with a corrupted disk, a replaced disk or a
+ * missing machine, there may be no quorum of trusted logs, so the group may need an operator
+ * (docs/concepts/durability.md).
  */
 function callOperator({ cluster, operator, unlucky }: Scene, written: Promise<void>): void {
   let isWaiting = true
@@ -69,13 +70,16 @@ function callOperator({ cluster, operator, unlucky }: Scene, written: Promise<vo
   })
 }
 
-/** Each try takes time of the clients: where they are closed, none comes after it. */
+/**
+ * Retries a send and an offset commit until both succeed. The backoff uses the client clock, so retries stop once the
+ * clients are closed.
+ */
 export async function untilWritten({ host, messages, tables }: Scene): Promise<void> {
   while (!(await messages.send())) await host.pause(RETRY_MS)
   while (!(await tables.commit())) await host.pause(RETRY_MS)
 }
 
-/** What waits for its time, or for somebody who handles it, comes at last. */
+/** Waits until all delayed and unconsumed messages are delivered. */
 async function expectDelivered({ cluster, features }: Scene): Promise<void> {
   cluster.wallClocks.catchUp()
   const endMs = cluster.scheduler.nowMs + SETTLE_MS
@@ -88,7 +92,7 @@ async function expectDelivered({ cluster, features }: Scene): Promise<void> {
   }
 }
 
-/** What nobody adds to is flushed in time by itself. */
+/** Checks that an idle log is still flushed within `maxUnflushedMs`. */
 async function expectFlushed(cluster: Cluster, members: readonly Machine[]): Promise<void> {
   const endMs = cluster.scheduler.nowMs + LAST_SYNCS_MS
   for (const { id, writes } of members) {
@@ -96,13 +100,13 @@ async function expectFlushed(cluster: Cluster, members: readonly Machine[]): Pro
       await cluster.run(cluster.scheduler.nowMs + RETRY_MS)
     }
     if (writes.unsyncedMs <= flushBounds.maxUnflushedMs) continue
-    throw new Violation('flushed', `${id} has not flushed for ${Math.round(writes.unsyncedMs)} ms`)
+    throw new Violation('flush-interval', `${id} has not flushed for ${Math.round(writes.unsyncedMs)} ms`)
   }
 }
 
-/** Others than the members may be dead, or were told that they were removed. */
+/** Waits for the current members to converge. Non-members may be down or removed. */
 async function untilEqual({ host, operator }: Scene): Promise<Calm> {
-  // What was sent last, a change of the members too, is still on its way.
+  // Require three consecutive matches: the last requests, including membership changes, may still be in flight.
   for (let equal = 0; ; ) {
     const members = await operator.members()
     const index = members === undefined ? undefined : await convergedAt(members, host)
@@ -125,20 +129,23 @@ async function audit(scene: Scene, { members, index, isSettled }: Calm & { isSet
     const holding = await readAll(host, machine, { members, index })
     minimums.found(machine.id, holding.minimums)
     expectSetAside(cluster, messages.ledger.holds(machine.id, holding, declared))
-    // Elections that stood on logs in doubt may have lost what was committed.
+    // An election with untrusted logs may lose committed entries.
     if (!declared.isInDoubt) await tables.check(addressOf(machine))
     for (const feature of features) await feature.check(machine, { isSettled, declared })
   }
 }
 
-/** Elections need logs in doubt only where so many lost power in async flush, rotted or are new that no quorum is without. */
+/** An election may rely on untrusted logs only if every quorum includes one. */
 function expectDoubt(cluster: Cluster, { isInDoubt }: DeclaredLoss): void {
   if (!isInDoubt || mayHaveForgotten(cluster)) return
   const doubtful = [...doubtfulLogs(cluster)].join(', ')
-  throw new Violation('doubt', `a leader was elected in doubt, and only the logs of ${doubtful} may be`)
+  throw new Violation(
+    'untrusted-election',
+    `an election relied on untrusted logs, but only [${doubtful}] can be untrusted`,
+  )
 }
 
-/** Lets time pass until `work` is done; throws where it takes longer, or fails. */
+/** Runs the simulation until `work` settles. Throws if it rejects or takes longer than `timeMs`. */
 export async function within<T>(cluster: Cluster, timeMs: number, what: string, work: Promise<T>): Promise<T> {
   const results: T[] = []
   work.then(
@@ -147,7 +154,7 @@ export async function within<T>(cluster: Cluster, timeMs: number, what: string, 
   )
   await cluster.run(cluster.scheduler.nowMs + timeMs, () => results.length > 0)
   for (const result of results) return result
-  throw new Violation('liveness', `not within ${timeMs} ms: ${what}; ${stateOf(cluster)}`)
+  throw new Violation('liveness', `timed out after ${timeMs} ms waiting until ${what}; ${stateOf(cluster)}`)
 }
 
 function stateOf(cluster: Cluster): string {

@@ -1,4 +1,4 @@
-/** The machine that all clients of a run are on: its clock, its connections, and requests to any node of the group. */
+/** A simulated client host: provides a clock, connections, client options and raw requests to any node. */
 import { Admin } from '../../src/client/admin/admin.ts'
 import type { Invoke } from '../../src/client/core/broker-client.ts'
 import type { ClientOptions } from '../../src/client/core/options.ts'
@@ -32,7 +32,7 @@ export class ClientHost {
     this.invoke = (address, request, options) => this.#remoting.invoke(address, request, options?.timeoutMs ?? 1500)
   }
 
-  /** Of one client: no other has the same chance. */
+  /** Returns options for one client, with a separate random generator. */
   options(): ClientOptions {
     const { clock } = this.#endpoint
     let clients = 0
@@ -51,30 +51,29 @@ export class ClientHost {
     }
   }
 
-  /** Of a producer: quick to give up, for nodes go on dying. */
+  /** Returns producer options with short timeouts, because nodes crash frequently. */
   producing(group: string): ProducerOptions & { readonly group: string } {
     return { ...this.options(), group, sendTimeoutMs: 3000, attemptTimeoutMs: 800 }
   }
 
-  /** A consumer of `topic` from its first message on. */
+  /** Creates a consumer that reads `topic` from the first message. */
   consumer(group: string, topic: string): PushConsumer {
     const times = { commitIntervalMs: 300, rebalanceIntervalMs: 1000, suspendTimeoutMs: 1000 }
     return new PushConsumer({ ...this.options(), group, from: 'first', ...times }).subscribe(topic)
   }
 
-  /** As its clock shows it. */
   get nowMs(): number {
     return this.#endpoint.clock.nowMs()
   }
 
-  /** Never resolves once the host is closed: what loops by it ends there. */
+  /** Never resolves after the host is closed, which stops any loop that sleeps here. */
   pause(delayMs: number): Promise<void> {
     return new Promise((resolve) => {
       this.#endpoint.clock.after(delayMs, resolve)
     })
   }
 
-  /** Resolves when `work` succeeded, however often it takes. */
+  /** Retries `work` until it succeeds. */
   async patiently<T>(work: () => Promise<T>): Promise<T> {
     for (;;) {
       try {
@@ -85,7 +84,7 @@ export class ClientHost {
     }
   }
 
-  /** After all clients on it. */
+  /** Call after closing all clients on this host. */
   close(): void {
     this.admin.close()
     this.#remoting.close()

@@ -1,6 +1,6 @@
 /**
- * Whole nodes of a group, and name servers, in one process: the code that runs in production, on simulated time,
- * network and disks.
+ * Runs the production code of a broker group and its name servers in one process, with simulated time, network and
+ * disks.
  */
 import { startBroker } from '../../src/server/main.ts'
 import { errorCode, errorMessage } from '../../src/lib/errors.ts'
@@ -40,15 +40,15 @@ import { WriteLog } from './write-log.ts'
 export interface ClusterDeps {
   readonly seed: number
   readonly nodes: number
-  /** What the files of its nodes say. */
+  /** Initial flush and replication modes. */
   readonly modes: Modes
   readonly reservedHours?: number
-  /** A crowd of clients comes, and finds nodes with low bounds. */
+  /** Lowers the memory limits so that the overload workload reaches them. */
   readonly isCrowded?: boolean
   readonly trace?: ((line: string) => void) | undefined
 }
 
-/** Ends of a node that its disk explains. */
+/** Disk errors that justify a node exiting. */
 const DISK_ERRORS = /EIO|ENOSPC|EROFS/
 const REBOOT_MS = 300
 const CLEAR_MS = 60_000
@@ -65,7 +65,7 @@ export class Cluster {
   readonly copies: Copies
   readonly dropped = new Dropped(this.counts)
   readonly wallClocks: WallClocks
-  /** Machines that lost power at some time. */
+  /** Ids of machines that have lost power at least once. */
   readonly lostPower = new Set<string>()
   readonly memory: MemoryBounds
   readonly nameServers: readonly NameServer[]
@@ -91,12 +91,12 @@ export class Cluster {
     this.#machines = group.map((place) => this.#machine(place, group))
   }
 
-  /** All there ever were. */
+  /** All machines, including removed ones. */
   get machines(): readonly Machine[] {
     return this.#machines
   }
 
-  /** Another machine for the group, which knows nothing of it yet. */
+  /** Creates a machine that is not yet a member of the group. */
   addMachine(): Machine {
     const place = placeOf(this.#machines.length)
     const group = this.#machines.filter(({ isGone }) => !isGone).map(({ id, host }) => ({ id, host }))
@@ -130,7 +130,7 @@ export class Cluster {
     return new Disk(this.random, this.counts)
   }
 
-  /** Somebody set the wall clock of a machine: what waits for a time of its own is shifted by as much. */
+  /** True if a clock jump was injected, which shifts the due times of timer messages. */
   get isTimeShifted(): boolean {
     return this.counts.of('jumpClock') > 0
   }
@@ -139,7 +139,7 @@ export class Cluster {
     return this.machines.map(({ host }) => host)
   }
 
-  /** The node that leads and takes traffic, if there is one. */
+  /** The leader, if one is ready to serve requests. */
   get leader(): Machine | undefined {
     return this.machines.find(({ process: running }) => {
       const status = running?.broker?.status
@@ -170,7 +170,7 @@ export class Cluster {
       scheduler: this.scheduler,
       ambush: () => this.#isAmbushed(machine, running),
     })
-    this.note(`${id} boots, process ${pid}`)
+    this.note(`${id} starts with pid ${pid}`)
     clock.input(() => {
       startBroker(nodeConfiguration(machine, this.#settings), {
         log: silentLog,
@@ -182,7 +182,7 @@ export class Cluster {
         openDatabase: view.openDatabase,
         sockets: this.network.socketsOf(running),
         onStatus: ({ role, term, leader, isReady }) => {
-          this.note(`${id} is ${role}${isReady ? ', ready,' : ''} in term ${term}, led by ${leader ?? 'nobody'}`)
+          this.note(`${id} is ${role}${isReady ? ' (ready)' : ''} in term ${term}, leader ${leader ?? 'unknown'}`)
           if (role === 'leader') this.guard(() => this.elections.leads(id, term))
         },
       }).then(
@@ -195,7 +195,7 @@ export class Cluster {
     })
   }
 
-  /** The process ends at once; what it wrote lives on in the system's cache. */
+  /** Kills the process. Its unsynced writes survive in the page cache. */
   kill(machine: Machine): void {
     const { process: running } = machine
     if (running === undefined) return
@@ -204,7 +204,10 @@ export class Cluster {
     this.note(`${machine.id} is killed`)
   }
 
-  /** The machine loses power, whether a process runs on it or not: of what was not synced, pieces survive. */
+  /**
+   * Simulates a power loss, even if no process is running. Unsynced writes survive partially, or not at all if
+   * `isClean`.
+   */
   powerLoss(machine: Machine, isClean = false): void {
     const { process: running } = machine
     if (running !== undefined) {
@@ -218,7 +221,7 @@ export class Cluster {
     this.note(`${machine.id} loses power`)
   }
 
-  /** Another, empty disk. */
+  /** Kills the process and replaces the disk with an empty one. */
   wipe(machine: Machine): void {
     this.kill(machine)
     machine.disk = this.newDisk()
@@ -227,7 +230,7 @@ export class Cluster {
     this.note(`${machine.id} is wiped`)
   }
 
-  /** Runs until `untilMs` or until `isDone`, letting promises settle between events. Throws the first violation. */
+  /** Runs until `untilMs` or `isDone`, draining microtasks between events. Throws the first violation. */
   async run(untilMs: number, isDone?: () => boolean): Promise<boolean> {
     while (this.scheduler.step(untilMs)) {
       await settle()
@@ -237,7 +240,7 @@ export class Cluster {
     return isDone?.() === true
   }
 
-  /** After the verdict: lets what is left end. */
+  /** Runs the remaining events during teardown, ignoring violations. */
   async clear(isDone: () => boolean): Promise<void> {
     const endMs = this.scheduler.nowMs + CLEAR_MS
     while (!isDone() && this.scheduler.step(endMs)) await settle()
@@ -267,10 +270,11 @@ export class Cluster {
 
   #ended(machine: Machine, running: NodeProcess, reason: unknown): void {
     if (machine.process !== running) return
-    this.note(`${machine.id} ends: ${errorMessage(reason)}`)
+    this.note(`${machine.id} exits: ${errorMessage(reason)}`)
     const text = `${errorCode(reason) ?? ''} ${errorMessage(reason)}`
     if (errorCode(reason) === 'BROKER_REMOVED') machine.isGone = true
-    else if (!DISK_ERRORS.test(text)) this.fail(new Violation('ended', `${machine.id} ended by itself: ${text}`))
+    else if (!DISK_ERRORS.test(text))
+      this.fail(new Violation('unexpected-exit', `${machine.id} exited unexpectedly: ${text}`))
     this.kill(machine)
     if (!machine.isGone) this.scheduler.after(REBOOT_MS, () => this.boot(machine))
   }
@@ -278,7 +282,7 @@ export class Cluster {
   #isAmbushed(machine: Machine, running: NodeProcess): boolean {
     if (machine.process !== running || machine.ambushIn === undefined) return false
     if (--machine.ambushIn > 0) return false
-    this.counts.add('crash in the middle of a write')
+    this.counts.add('crash during write')
     const isPowerLoss = this.random.next() < 0.5
     if (isPowerLoss) this.powerLoss(machine)
     else this.kill(machine)

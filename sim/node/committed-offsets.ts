@@ -1,16 +1,16 @@
 /**
- * What one offset may be in the end, of which higher and higher values were committed, some of them at the same time: the
- * highest that was acknowledged, a higher one, or one that was under way when that one began. Of two commits that overlap
- * either may come last, and one whose answer was lost overlaps with all that follow.
+ * Tracks the valid final values of a consumer offset under increasing, possibly concurrent commits: the highest
+ * acknowledged value, any higher value, or a value that was in flight when the highest one started. Concurrent commits
+ * may apply in either order, and a commit whose response was lost is concurrent with all later ones.
  */
 export class CommittedOffsets {
-  /** Begun and not acknowledged. */
+  /** Commits that are not yet acknowledged. */
   readonly #open = new Set<number>()
   #highest = -1
-  /** What was open when the highest began. */
+  /** Commits that were in flight when the highest acknowledged commit started. */
   #besideHighest: ReadonlySet<number> = new Set()
 
-  /** `offset` is above all before it. The function given is called at its acknowledgement, if one comes. */
+  /** Records the start of a commit; `offset` must exceed all earlier ones. Call the result on acknowledgement. */
   began(offset: number): () => void {
     const beside = new Set(this.#open)
     this.#open.add(offset)
@@ -22,7 +22,9 @@ export class CommittedOffsets {
     }
   }
 
-  /** What was acknowledged and is gone where `offset` is what is found; undefined: nothing. */
+  /**
+   * Returns the acknowledged offset that was lost if the final value is `offset`, or undefined if `offset` is valid.
+   */
   lostAt(offset: number): number | undefined {
     return offset >= this.#highest || this.#besideHighest.has(offset) ? undefined : this.#highest
   }

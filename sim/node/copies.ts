@@ -1,10 +1,11 @@
 /**
- * Verifies at each acknowledgement of a send that enough machines held the message by then, as docs/concepts/durability.md says it:
- * durably in sync flush; in async flush at a moment at which the node had nothing unsynced that was older or more than its
- * bounds; a majority of them in sync replication, one in async replication or where the message waits for nobody. What a
- * machine held once counts, whatever became of it; an answer that was long on its way is held to nothing more.
+ * Checks at each send acknowledgement that enough machines have stored the message (docs/concepts/durability.md).
  *
- * While the mode is about to change the weakest of all counts. Machines that never had a vote count, too.
+ * - Sync flush requires a durable copy. Async flush requires a copy written while the node was within its flush bounds.
+ * - Sync replication requires a majority. Async replication and `WAIT=false` require one copy.
+ *
+ * A copy counts even if it was lost later, so a delayed response faces no stricter check. During a mode change the
+ * weakest mode applies. Copies on non-voters also count.
  */
 import { decodeOffsetMessageId } from '../../src/message/message-id.ts'
 import { Violation } from '../../testkit/checkers/violation.ts'
@@ -12,11 +13,11 @@ import type { Scheduler } from '../world/scheduler.ts'
 import type { Machine } from './machine.ts'
 import type { KnownModes, ModeWatch } from './mode-watch.ts'
 
-/** A send that began. */
+/** A send in flight. */
 export interface Begun {
   readonly id: string
   readonly modes: KnownModes | undefined
-  /** Whether the message waits for the others (`WAIT`). */
+  /** Whether the send waits for replication (the `WAIT` property). */
   readonly waits: boolean
 }
 
@@ -24,7 +25,7 @@ export interface CopiesDeps {
   readonly scheduler: Scheduler
   readonly modes: ModeWatch
   readonly machines: () => readonly Pick<Machine, 'writes'>[]
-  /** How many the group begins with. */
+  /** Initial number of voters. */
   readonly voters: number
 }
 
@@ -37,12 +38,12 @@ export class Copies {
     this.#voters = deps.voters
   }
 
-  /** Fewest voters that there ever may have been. */
+  /** Lower bound on the number of voters at any time in the run. */
   get votersMin(): number {
     return this.#voters
   }
 
-  /** The group may have so many voters from now on. */
+  /** Records that the group may shrink to `voters`. */
   votersMayBe(voters: number): void {
     this.#voters = Math.min(this.#voters, voters)
   }
@@ -51,7 +52,7 @@ export class Copies {
     return { id, waits, modes: this.#deps.modes.known }
   }
 
-  /** `offsetMessageId` as the broker's answer has it. */
+  /** Throws if too few copies exist. `offsetMessageId` comes from the broker's response. */
   acknowledged({ id, modes, waits }: Begun, { offsetMessageId }: { readonly offsetMessageId: string }): void {
     const { machines, scheduler, modes: watch } = this.#deps
     const isKnown = modes !== undefined && modes.epoch === watch.known?.epoch
@@ -61,7 +62,10 @@ export class Copies {
     const copies = machines().map(({ writes }) => writes.copyOf(id, offset))
     const held = copies.filter(({ durableMs, withinMs }) => (isDurable ? durableMs : withinMs) <= scheduler.nowMs)
     if (held.length >= needed) return
-    const how = isDurable ? 'durably' : 'within the bounds of async flush'
-    throw new Violation('held', `${id} is acknowledged, ${needed} must hold it ${how}, and ${held.length} do`)
+    const how = isDurable ? 'durably' : 'within the async flush bounds'
+    throw new Violation(
+      'durability',
+      `${id} was acknowledged with too few copies stored ${how}: need ${needed}, found ${held.length}`,
+    )
   }
 }

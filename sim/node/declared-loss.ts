@@ -1,12 +1,12 @@
-/** What the group says that its elections may have lost (`raftmq.losses` of code 28), as its operator reads it. */
+/** Data loss that the group reports for its elections (`raftmq.losses` in GET_BROKER_RUNTIME_INFO). */
 import { Violation } from '../../testkit/checkers/violation.ts'
 
 export interface DeclaredLoss {
-  /** An election stood on logs in doubt: what was committed may be gone, too. */
+  /** An election relied on untrusted logs, so committed entries may be lost too. */
   readonly isInDoubt: boolean
-  /** Sum of all bounds; 0: nothing was declared. */
+  /** Sum of all reported upper bounds; 0 if no loss was declared. */
   readonly maxBytes: number
-  /** Who said what it had set aside, and of which term: `n0 7`. */
+  /** Node and term of each loss report, such as `n0 7`. */
   readonly toldBy: ReadonlySet<string>
 }
 
@@ -14,7 +14,7 @@ export const nothingLost: DeclaredLoss = { isInDoubt: false, maxBytes: 0, toldBy
 
 export function declaredLossOf(runtime: ReadonlyMap<string, string>): DeclaredLoss {
   const rows: unknown = JSON.parse(runtime.get('raftmq.losses') ?? '')
-  if (!Array.isArray(rows)) throw new Violation('losses', 'the losses are no list')
+  if (!Array.isArray(rows)) throw new Violation('loss-report', 'raftmq.losses is not an array')
   const toldBy = new Set<string>()
   let isInDoubt = false
   let bytes = 0
@@ -42,5 +42,5 @@ function fieldsOf(row: unknown): { readonly maxBytes: number; readonly inDoubt: 
     const { maxBytes, inDoubt } = row
     if (typeof maxBytes === 'number' && typeof inDoubt === 'boolean') return { maxBytes, inDoubt }
   }
-  throw new Violation('losses', `no declared loss: ${JSON.stringify(row)}`)
+  throw new Violation('loss-report', `malformed raftmq.losses row: ${JSON.stringify(row)}`)
 }

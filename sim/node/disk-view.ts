@@ -57,7 +57,7 @@ export class DiskView extends MemoryFileSystem {
 
   override async rename(from: string, to: string): Promise<void> {
     await super.rename(from, to)
-    if (to.endsWith('/reset-state')) this.#disk.counts.add('follower filled behind the start of the log')
+    if (to.endsWith('/reset-state')) this.#disk.counts.add('snapshot installed')
   }
 
   override async space(): Promise<DiskSpace> {

@@ -1,7 +1,7 @@
 /**
- * Which logs may lack what their nodes acknowledged: those whose machines lost power where the group may have been in async
- * flush, and that of a disk that rotted or was replaced. Only where no quorum is without them may an election have lost
- * what was committed (docs/concepts/durability.md).
+ * A log is untrusted if it may lack entries that its node acknowledged: the machine lost power while the group may have
+ * used async flush, or its disk was corrupted or replaced. An election may lose committed entries only if every quorum
+ * includes an untrusted log (docs/concepts/durability.md).
  */
 import type { Cluster } from './cluster.ts'
 import type { Machine } from './machine.ts'

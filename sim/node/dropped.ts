@@ -1,6 +1,6 @@
 /**
- * Messages that retention took out of a log after they were in their topic: nobody need be given them any more. Those that
- * wait in RocketMQ's own topics for their time, or for their transaction to end, must outlive it.
+ * Tracks messages that retention deleted after they reached their topic; these need not be delivered. Delayed and half
+ * messages in RocketMQ's system topics are excluded, because they must survive retention.
  */
 import { folderOf } from '../../testkit/disk/volume.ts'
 import type { Counts } from '../world/counts.ts'
@@ -21,12 +21,12 @@ export class Dropped {
     return this.#ids.has(id)
   }
 
-  /** A file is about to go; a segment at the front of its log goes by retention, or because it did so elsewhere. */
+  /** Called before a file is deleted. Deleting any segment but the last counts as retention, here or on the leader. */
   unlinking(path: string, { names }: Disk): void {
     const inode = names.get(path)
     const isLater = (other: string): boolean => other > path && folderOf(other) === folderOf(path)
     if (inode === undefined || !SEGMENT.test(path) || ![...names.keys()].some(isLater)) return
-    this.#counts.add('dropped segment')
+    this.#counts.add('expired segment deleted')
     for (const { records } of naiveEntries(inode.bytes, Infinity)) {
       for (const { topic, body } of records) {
         const text = body.toString('latin1')

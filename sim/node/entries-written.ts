@@ -1,4 +1,4 @@
-/** Every entry that a node writes to its CommitLog, for the checker of log matching: its frame, by the checksums in it. */
+/** Reports every entry written to a CommitLog to the Log Matching checker, identified by its frame checksums. */
 import {
   FRAME_HEADER_BYTES,
   frameCrc,
@@ -10,7 +10,7 @@ import {
 } from '../../src/message/entry-frame.ts'
 import type { LogMatchingChecker } from '../checkers/log-matching.ts'
 
-/** `bytes`: one write, which begins with a frame unless it mends the end of a log. */
+/** `bytes` is one write. It starts with a frame unless it repairs the tail of the log. */
 export function showEntries(bytes: Buffer, matching: Pick<LogMatchingChecker, 'wrote'>): void {
   let at = 0
   while (bytes.length - at >= FRAME_HEADER_BYTES && headFault(bytes, at, bytes.length) === undefined) {

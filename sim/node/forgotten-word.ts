@@ -1,21 +1,21 @@
 /**
- * In async flush the power of all goes once right after a node said what it had lost, and with it everything that was not
- * synced: the word must not go, too, for the node forgets then that it has something to say (`early-ack-file.ts`).
+ * Under async flush, powers off all machines just after a node reports lost messages, discarding all unsynced writes.
+ * The report must survive, because the node has by then cleared the early-ack record that would make it report again.
  */
 import type { Random } from '../../src/lib/prng.ts'
 import type { Cluster } from './cluster.ts'
 import type { Machine } from './machine.ts'
 
 const LOOK_EVERY_MS = 2
-/** While the group was never in async flush: it may get there. */
+/** Polling interval while the group has not yet used async flush. */
 const WAIT_MS = 50
-/** By then what it forgot is forgotten on its disk. */
+/** Time within which the cleared early-ack record reaches the disk. */
 const FORGOTTEN_WITHIN_MS = 30
 
-/** Looks until `endMs`. */
+/** Polls for a loss report until `endMs`. */
 export function forgetWord(cluster: Cluster, random: Random, endMs: number): void {
   const { scheduler, machines, modes } = cluster
-  /** What the machines that set something aside knew of their early acknowledgements when they did. */
+  /** Content of each machine's early-ack file when it first saved lost messages. */
   const known = new Map<Machine, string>()
   const look = (): void => {
     if (scheduler.nowMs >= endMs - FORGOTTEN_WITHIN_MS) return
@@ -34,7 +34,7 @@ export function forgetWord(cluster: Cluster, random: Random, endMs: number): voi
 }
 
 function losePower(cluster: Cluster, random: Random): void {
-  cluster.note('-- the power goes right after a word on losses')
+  cluster.note('-- power loss after a loss report')
   for (const machine of cluster.machines) {
     cluster.powerLoss(machine, true)
     cluster.scheduler.after(random.next() * 800, () => cluster.boot(machine))

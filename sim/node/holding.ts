@@ -1,4 +1,4 @@
-/** What one replica holds in the end of a workload: every place (`topic/queueId/queueOffset`) with its message. */
+/** The final messages of one replica, by position (`topic/queueId/queueOffset`). */
 import { idOf } from './bodies.ts'
 import type { HeldQueue } from './read-queue.ts'
 
@@ -6,7 +6,7 @@ export class Holding {
   readonly #ids = new Map<string, string>()
   readonly #minimums = new Map<string, number>()
 
-  /** Throws where a body is not what was sent. */
+  /** Throws if a body differs from the one sent. */
   add(queue: string, { minimum, messages }: HeldQueue): void {
     this.#minimums.set(queue, minimum)
     for (const { queueOffset, body } of messages) this.put(`${queue}/${queueOffset}`, idOf(body))
@@ -20,12 +20,12 @@ export class Holding {
     return this.#ids.values()
   }
 
-  /** Lowest queueOffset of each queue. */
+  /** Minimum queueOffset of each queue. */
   get minimums(): ReadonlyMap<string, number> {
     return this.#minimums
   }
 
-  /** Whether `id` is there, or was dropped by retention if it was. */
+  /** Whether `id` is at this position, or retention has deleted the position. */
   mayHold(place: string, id: string): boolean {
     const at = place.lastIndexOf('/')
     return this.#ids.get(place) === id || Number(place.slice(at + 1)) < (this.#minimums.get(place.slice(0, at)) ?? 0)

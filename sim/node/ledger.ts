@@ -1,12 +1,15 @@
 /**
- * What clients were told, and what follows from it. Verifies at once:
- *   - a place (topic, queue, queueOffset) holds one message for ever, whoever sees it (I2);
- *   - a send that began after another was acknowledged lies behind it in the same queue (I3);
- *   - what is read is what was sent, byte for byte (I10).
- * And in the end, of what every replica holds: nothing acknowledged is lost (I1), nothing is there twice but sends that
- * were undecided (I7). What was acknowledged while the group was not surely in sync × sync may be lost, if the group says
- * so and within the bound it says (I9); only what was read is held to, and in async flush not even that, when elections
- * stood on logs in doubt. Not verified: when a message must have been acknowledged to be among the lost ones.
+ * Checks the history of sends and reads. During the run:
+ * - a position (topic, queue, queueOffset) always holds the same message (I2);
+ * - a send that starts after another was acknowledged gets a higher queueOffset in the same queue (I3);
+ * - bodies are read exactly as sent (I10).
+ *
+ * At the end, on every replica: no acknowledged message is lost (I1), and only sends with an unknown outcome are
+ * duplicated (I7).
+ *
+ * A message acknowledged while the group may have been in an async mode may be lost, within the bound that the group
+ * declares (I9). Consumed messages must still survive, except under async flush after an election with untrusted logs.
+ * The time window of a declared loss is not checked.
  */
 import { Violation } from '../../testkit/checkers/violation.ts'
 import type { DeclaredLoss } from './declared-loss.ts'
@@ -17,10 +20,10 @@ export interface Sent {
   readonly id: string
   readonly bytes: number
   readonly beganMs: number
-  /** Of the mode it began in (`ModeWatch.strictEpoch`). */
+  /** `ModeTracker.strictEpoch` when the send started. */
   readonly epoch: number | undefined
-  outcome: 'pending' | 'acknowledged' | 'failed' | 'undecided'
-  /** Acknowledged in sync × sync. */
+  outcome: 'pending' | 'acknowledged' | 'failed' | 'unknown'
+  /** Acknowledged under sync flush and sync replication. */
   isDurable: boolean
   mayBeTwice: boolean
   place: string | undefined
@@ -36,9 +39,9 @@ export class Ledger {
   readonly sent = new Map<string, Sent>()
   readonly #places = new Map<string, string>()
   #isClosed = false
-  /** Of each queue: lasting sends in the order of their acknowledgement, as a rising front. */
+  /** For each queue, the successive highest queueOffsets of durable sends, in acknowledgement order. */
   readonly #fronts = new Map<string, Highest[]>()
-  /** Allowed if an election stood on logs in doubt, which is known in the end. */
+  /** Raised at the end unless an election relied on untrusted logs. */
   #doubted: Violation | undefined
 
   constructor(modes: Pick<ModeWatch, 'strictEpoch' | 'wasAsync'>) {
@@ -69,7 +72,7 @@ export class Ledger {
     sent.outcome = 'acknowledged'
     sent.place = `${queue}/${queueOffset}`
     sent.isDurable = sent.epoch !== undefined && sent.epoch === this.#modes.strictEpoch
-    // Acknowledged by the leader alone, it may give way to another until it is committed, which is when it is seen.
+    // A message acknowledged by the leader alone may be replaced until it is committed; a read proves that it was.
     if (!sent.isDurable) return
     this.saw(queue, queueOffset, sent.id)
     const front = this.#fronts.get(queue) ?? []
@@ -77,33 +80,34 @@ export class Ledger {
     if (before !== undefined && before.queueOffset > queueOffset) {
       throw new Violation(
         'order',
-        `${sent.id} lies at ${sent.place}, before ${before.queueOffset}, acknowledged before it was sent`,
+        `${sent.id} is stored at ${sent.place}, before queueOffset ${before.queueOffset}, which was acknowledged before it was sent`,
       )
     }
     if (queueOffset > (front.at(-1)?.queueOffset ?? -1)) front.push({ queueOffset, ackedMs: nowMs })
     this.#fronts.set(queue, front)
   }
 
-  /** Replicas are about to be read: what comes and is seen from now on need not be in what they held then. */
+  /** Call before the audit. Messages first read after this point need not be in the audited replicas. */
   close(): void {
     this.#isClosed = true
   }
 
-  /** Somebody reads the message `id` at that place. */
+  /** Records a read of message `id` at this position. */
   saw(queue: string, queueOffset: number, id: string): void {
-    if (!this.sent.has(id)) throw new Violation('content', `${queue}/${queueOffset} holds ${id}, which nobody sent`)
+    if (!this.sent.has(id))
+      throw new Violation('content', `${queue}/${queueOffset} contains ${id}, which was never sent`)
     const place = `${queue}/${queueOffset}`
     const other = this.#places.get(place)
     if (!this.#isClosed) this.#places.set(place, id)
     if (other === undefined || other === id) return
-    const violation = new Violation('place', `${place} holds ${other} and then ${id}`)
+    const violation = new Violation('position', `${place} changed from ${other} to ${id}`)
     if (!this.#modes.wasAsync.flush || this.sent.get(other)?.isDurable === true) throw violation
     this.#doubted ??= violation
   }
 
   /**
-   * `held` is what one replica holds in the end; `declared` what the group says it lost.
-   * Returns what was acknowledged and is not there, as it may be.
+   * Checks the final contents of one replica against the history and the declared loss. Returns the acknowledged
+   * messages that were legitimately lost.
    */
   holds(replica: string, held: Holding, declared: DeclaredLoss): readonly Sent[] {
     if (this.#doubted !== undefined && !declared.isInDoubt) throw this.#doubted
@@ -113,16 +117,20 @@ export class Ledger {
     for (const sent of this.sent.values()) {
       const count = times.get(sent.id) ?? 0
       if (sent.outcome === 'failed' && count > 0) {
-        throw new Violation('refused', `${replica} holds ${sent.id}, which was certainly not stored`)
+        throw new Violation('rejected', `${replica} contains ${sent.id}, whose send definitely failed`)
       }
       if (count > 1 && sent.outcome === 'acknowledged' && !sent.mayBeTwice) {
-        throw new Violation('twice', `${replica} holds ${sent.id} ${count} times, and its send was never undecided`)
+        throw new Violation(
+          'duplicate',
+          `${replica} contains ${sent.id} ${count} times, but no send attempt had an unknown outcome`,
+        )
       }
       if (sent.outcome === 'acknowledged' && !held.mayHold(sent.place ?? '', sent.id)) lost.push(sent)
     }
     this.#mayLose(replica, lost, declared)
     for (const [place, id] of declared.isInDoubt ? [] : this.#places) {
-      if (!held.mayHold(place, id)) throw new Violation('place', `${replica} does not hold ${id}, seen at ${place}`)
+      if (!held.mayHold(place, id))
+        throw new Violation('position', `${replica} is missing ${id}, which was read at ${place}`)
     }
     return lost
   }
@@ -132,9 +140,12 @@ export class Ledger {
     const isDeclared = declared.isInDoubt || (declared.maxBytes > 0 && this.#modes.wasAsync.replication)
     const wrong = lost.find(({ isDurable }) => isDurable) ?? (isDeclared ? undefined : lost[0])
     if (wrong !== undefined) {
-      throw new Violation('loss', `${replica} does not hold ${wrong.id}, acknowledged at ${wrong.place}`)
+      throw new Violation('loss', `${replica} is missing ${wrong.id}, which was acknowledged at ${wrong.place}`)
     }
     if (bytes <= declared.maxBytes) return
-    throw new Violation('bound', `${bytes} acknowledged bytes are lost, and the group declared ${declared.maxBytes}`)
+    throw new Violation(
+      'loss-bound',
+      `${bytes} acknowledged bytes were lost, but the group declared at most ${declared.maxBytes}`,
+    )
   }
 }

@@ -1,4 +1,4 @@
-/** The longest log of a group, on a disk that does not rot, and what it says of the queues. */
+/** Derives the expected queues from the group's longest uncorrupted log. */
 import { Violation } from '../../testkit/checkers/violation.ts'
 import type { Disk } from './disk.ts'
 import type { Machine } from './machine.ts'
@@ -7,19 +7,22 @@ import { unpadded } from './unpadded.ts'
 
 export class LongestLog {
   readonly #machines: readonly Machine[]
-  /** As it was read last: reading it takes longer than all else that is compared. */
+  /** Cached, because parsing the log dominates the cost of the audit. */
   #read: { readonly disk: Disk; readonly bytes: number; readonly queues: ReadonlyMap<string, NaiveQueue> } | undefined
 
   constructor(machines: readonly Machine[]) {
     this.#machines = machines
   }
 
-  /** By `queueKey`, up to the entry `index`. */
+  /** Queues by `queueKey`, up to entry `index`. */
   upTo(index: number): ReadonlyMap<string, NaiveQueue> {
     return naiveQueues(this.#disk, index)
   }
 
-  /** Up to its end: entries may come at any time, and a trouble that began before the calm may end a disk only now. */
+  /**
+   * Queues up to the current end of the log. Entries may still arrive, and a fault scheduled earlier may still wipe a
+   * disk.
+   */
   get queues(): ReadonlyMap<string, NaiveQueue> {
     const disk = this.#disk
     const bytes = logBytes(disk)
@@ -34,7 +37,7 @@ export class LongestLog {
       .map(({ disk }) => disk)
       .filter(({ isRotten }) => !isRotten)
       .sort((a, b) => logBytes(b) - logBytes(a))
-    if (longest === undefined) throw new Violation('replicas', 'every disk rots')
+    if (longest === undefined) throw new Violation('replicas', 'every disk is corrupted')
     return longest
   }
 }

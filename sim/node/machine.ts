@@ -1,4 +1,4 @@
-/** A simulated machine: a host with a disk that outlives processes, and at most one node that runs on it. */
+/** A simulated machine: a host with a persistent disk and at most one broker process. */
 import type { RunningBroker } from '../../src/server/running-broker.ts'
 import type { ProcessClock } from '../world/process-clock.ts'
 import type { Disk } from './disk.ts'
@@ -11,26 +11,25 @@ export interface NodeProcess {
   broker: RunningBroker | undefined
 }
 
-/** Where a node is: its id, and the host of its machine. */
 export interface Place {
   readonly id: string
   readonly host: string
 }
 
 export interface Machine extends Place {
-  /** The group as its file says it. */
+  /** The peers listed in this node's configuration. */
   readonly group: readonly Place[]
   disk: Disk
-  /** Of all disks that were in it. */
+  /** Write history across all disks that the machine has had. */
   readonly writes: WriteLog
   process: NodeProcess | undefined
-  /** It was removed from its group, or never became a member, for good. */
+  /** The node was removed from the group or will never join it. */
   isGone: boolean
-  /** When its group needs it, whatever that thinks of it (`missing-machine.ts`). */
-  missing: 'for a while' | 'for good' | undefined
-  /** How often the machine came up again after a loss of power. */
+  /** Set if the machine is unavailable while the group needs it (`missing-machine.ts`). */
+  missing: 'temporary' | 'permanent' | undefined
+  /** Number of reboots after a power loss. */
   boots: number
-  /** How many syncs and writes more until it dies in the middle of one; none: it does not. */
+  /** Number of disk operations until an injected crash; undefined if no crash is scheduled. */
   ambushIn: number | undefined
 }
 

@@ -1,9 +1,10 @@
 /**
- * Verifies what can be seen from outside of the memory that nodes take: what is on its way from one to another and not read
- * there, whether the link is cut or its reader stands still, stays within the window of a leader (`raftMaxInflightBytes`)
- * and what may be forwarded (`forwardMaxInFlightBytes`); what a node says that it holds (28), within the bounds of its file.
+ * Checks the externally visible memory usage of nodes:
+ * - unread bytes on a peer connection stay within `raftMaxInflightBytes` plus `forwardMaxInFlightBytes`, even if the
+ *   link is partitioned or the reader is stalled;
+ * - the usage in GET_BROKER_RUNTIME_INFO stays within the configured limits.
  *
- * Not verified: that nodes hold nothing else.
+ * Other memory usage is not checked.
  */
 import { Violation } from '../../testkit/checkers/violation.ts'
 import type { ClientHost } from './client-host.ts'
@@ -12,10 +13,10 @@ import { addressOf, PEER_PORT, type Machine } from './machine.ts'
 import { memoryBounds, type MemoryBounds } from './node-options.ts'
 import type { Link } from './simulated-socket.ts'
 
-/** Beside that: the append that closed the window, heartbeats while a link is cut, what nodes ask each other, a reset. */
+/** Allowance for the append that filled the window, heartbeats during a partition, peer requests and a snapshot. */
 const BESIDE_BYTES = 65_536
 const ASK_MS = 200
-/** A frame in memory beside the same on the disk, at most: an empty one has a buffer, too. */
+/** Maximum ratio of a frame's size in memory to its size on disk. Even an empty frame needs a buffer. */
 const FRAME_GROWS = 4
 
 type Rows = ReadonlyMap<string, string>
@@ -30,37 +31,40 @@ const numberOf = (rows: Rows, key: string): number => Number(rows.get(key) ?? 0)
 
 const held: readonly Held[] = [
   {
-    what: 'bytes acknowledged and not committed',
+    what: 'acknowledged but uncommitted bytes',
     bound: 'maxUnreplicatedBytes',
     of: (rows) => numberOf(rows, 'raftmq.unreplicatedBytes'),
   },
   {
-    what: 'bytes taken and not decided',
+    what: 'in-flight bytes',
     bound: 'maxInFlightBytes',
     of: (rows) => numberOf(rows, 'raftmq.inFlightBytes'),
   },
-  { what: 'sends waiting', bound: 'maxWaitingSends', of: (rows) => numberOf(rows, 'sendThreadPoolQueueSize') },
-  { what: 'pulls waiting', bound: 'maxHeldPulls', of: (rows) => numberOf(rows, 'pullRequestsParked') },
+  { what: 'waiting sends', bound: 'maxWaitingSends', of: (rows) => numberOf(rows, 'sendThreadPoolQueueSize') },
+  { what: 'held pulls', bound: 'maxHeldPulls', of: (rows) => numberOf(rows, 'pullRequestsParked') },
   {
-    what: 'bytes of the log in memory beside those that are not written',
+    what: 'tail cache bytes excluding unflushed entries',
     bound: 'tailCacheBytes',
     of: (rows) => {
-      // While the log is cut more is flushed than there is.
+      // During truncation the flushed offset can exceed the end offset.
       const unflushed = Math.max(0, numberOf(rows, 'raftmq.endOffset') - numberOf(rows, 'raftmq.flushedOffset'))
       return numberOf(rows, 'raftmq.tailCacheBytes') - unflushed * FRAME_GROWS
     },
   },
 ]
 
-/** `bytes` were written to one end of a connection and not read at the other. */
+/** Checks the number of `bytes` written to a connection but not yet read by its peer. */
 export function expectWindow({ from, to, localPort, remotePort }: Link, bytes: number): void {
   const isPeer = localPort === PEER_PORT || remotePort === PEER_PORT
   const { raftMaxInflightBytes, forwardMaxInFlightBytes } = memoryBounds
   if (!isPeer || bytes <= raftMaxInflightBytes + forwardMaxInFlightBytes + BESIDE_BYTES) return
-  throw new Violation('memory', `${bytes} bytes are on their way from ${from} to ${to}`)
+  throw new Violation(
+    'memory',
+    `${bytes} bytes in flight from ${from} to ${to} exceed the replication and forwarding limits`,
+  )
 }
 
-/** Asks nodes what they hold, one after the other, for as long as the host lives. */
+/** Polls the memory usage of random nodes until the client host is closed. */
 export async function watchNodes(cluster: Cluster, host: ClientHost): Promise<void> {
   for (;;) {
     const machine = cluster.machines[host.random.integer(0, cluster.machines.length - 1)]
@@ -69,7 +73,7 @@ export async function watchNodes(cluster: Cluster, host: ClientHost): Promise<vo
   }
 }
 
-/** A node that does not answer is not asked again. */
+/** Checks the memory usage of one node. Skips the check if the node does not respond. */
 export async function askWhatIsHeld(cluster: Cluster, host: ClientHost, machine: Machine): Promise<void> {
   const rows = await host.admin.runtimeInfo(addressOf(machine)).catch(() => undefined)
   if (rows !== undefined) cluster.guard(() => expectHeld(machine.id, rows, cluster.memory))
@@ -78,6 +82,6 @@ export async function askWhatIsHeld(cluster: Cluster, host: ClientHost, machine:
 function expectHeld(id: string, rows: Rows, bounds: MemoryBounds): void {
   for (const { what, bound, of } of held) {
     const count = of(rows)
-    if (count > bounds[bound]) throw new Violation('memory', `${id} holds ${count} ${what}, above ${bound}`)
+    if (count > bounds[bound]) throw new Violation('memory', `${id} has ${count} ${what}, which exceeds ${bound}`)
   }
 }

@@ -1,4 +1,4 @@
-/** The plain workload: producers, and consumers of one group, all of them RaftMQ's own clients. */
+/** Base workload: producers and one consumer group, using the RaftMQ client. */
 import { Producer } from '../../src/client/producer/producer.ts'
 import type { PushConsumer } from '../../src/client/consumer/push-consumer.ts'
 import { errorCode } from '../../src/lib/errors.ts'
@@ -13,9 +13,9 @@ const GROUP = 'readers'
 const PRODUCERS = 3
 const CONSUMERS = 2
 const SMALL_BYTES = 200
-/** Enough of them within the bounds of a node in async mode to reach these. */
+/** Large enough for the workload to reach the async mode bounds. */
 const LARGE_BYTES = 3000
-/** A send that certainly stored nothing. */
+/** Error codes that mean the message was definitely not stored. */
 const CERTAIN = new Set([
   'CLIENT_REJECTED',
   'CLIENT_OVERLOADED',
@@ -46,7 +46,7 @@ export class Messages {
     })
   }
 
-  /** Resolves when the topic is there. */
+  /** Starts the producer and creates the topic. */
   async prepare(): Promise<void> {
     await this.#producer.start()
     await this.#host.patiently(() => this.#host.admin.createTopic({ topic: TOPIC, queues: QUEUES }))
@@ -57,7 +57,7 @@ export class Messages {
     for (let at = 0; at < CONSUMERS; at++) void this.#consume()
   }
 
-  /** Producers send no more. */
+  /** Stops the producers. */
   end(): void {
     this.#isOver = true
   }
@@ -67,7 +67,7 @@ export class Messages {
     await Promise.allSettled([this.#producer, ...this.#consumers].map((client) => client.close()))
   }
 
-  /** One send; resolves with whether it was acknowledged. */
+  /** Sends one message. Returns whether it was acknowledged. */
   async send(): Promise<boolean> {
     const { ledger } = this
     const nowMs = (): number => this.#cluster.scheduler.nowMs
@@ -87,8 +87,8 @@ export class Messages {
       return true
     } catch (error) {
       const code = errorCode(error) ?? 'thrown'
-      sent.outcome = CERTAIN.has(code) ? 'failed' : 'undecided'
-      this.#cluster.note(`${id} is ${sent.outcome}: ${code}`)
+      sent.outcome = CERTAIN.has(code) ? 'failed' : 'unknown'
+      this.#cluster.note(`send of ${id} ended as ${sent.outcome}: ${code}`)
       return false
     }
   }

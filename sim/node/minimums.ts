@@ -1,16 +1,19 @@
-/** Where queues begin, as each node says it: that is decided by the group, and is the same on all of them. */
+/** Checks that all nodes report the same minimum queueOffset for each queue, since it is replicated state. */
 import { Violation } from '../../testkit/checkers/violation.ts'
 
 export class Minimums {
   readonly #known = new Map<string, number>()
 
-  /** Throws where another node said something else. */
+  /** Throws if another node reported a different value. */
   found(id: string, minimums: ReadonlyMap<string, number>): void {
     for (const [queue, minimum] of minimums) {
       const other = this.#known.get(queue) ?? minimum
       this.#known.set(queue, other)
       if (minimum !== other) {
-        throw new Violation('minimum', `${queue} begins at ${minimum} on ${id}, elsewhere at ${other}`)
+        throw new Violation(
+          'min-offset',
+          `minimum queueOffset of ${queue} is ${minimum} on ${id} but ${other} on another node`,
+        )
       }
     }
   }

@@ -1,6 +1,6 @@
 /**
- * The mode of a group whose mode may be changed at any time, as far as its clients can know it. A change whose answer was
- * lost may count at once, later or never: from then on nobody knows what counts.
+ * Tracks the group's flush and replication modes as far as clients can determine them. A change whose response was lost
+ * may apply at any time or never, so the modes are unknown from then on.
  */
 import type { Modes } from './node-options.ts'
 
@@ -9,7 +9,7 @@ export interface KnownModes extends Modes {
 }
 
 export class ModeWatch {
-  /** Undefined: not known. */
+  /** Undefined if unknown. */
   #now: Modes | undefined
   #isLost = false
   #epoch = 0
@@ -20,30 +20,30 @@ export class ModeWatch {
     this.#mayBe(first)
   }
 
-  /** What the group surely is in, and a number that is another one each time that this begins anew. */
+  /** The current modes, if known, with an epoch that increases with every change. */
   get known(): KnownModes | undefined {
     return this.#now === undefined ? undefined : { ...this.#now, epoch: this.#epoch }
   }
 
-  /** A number while the group surely acknowledges as in sync × sync; another one each time that this begins anew. */
+  /** The current epoch if both flush and replication are known to be sync, otherwise undefined. */
   get strictEpoch(): number | undefined {
     const { known } = this
     return known?.flush === 'sync' && known.replication === 'sync' ? known.epoch : undefined
   }
 
-  /** Whether the group may have been in that mode at some time. */
+  /** Whether each setting may have been async at any time. */
   get wasAsync(): { readonly flush: boolean; readonly replication: boolean } {
     return this.#wasAsync
   }
 
-  /** A change is asked for. The function given is called with its end: acknowledged, or not known. */
+  /** Records the start of a mode change. Call the result with whether the change was acknowledged. */
   began(to: Modes): (isAcknowledged: boolean) => void {
     const epoch = ++this.#epoch
     this.#now = undefined
     this.#mayBe(to)
     return (isAcknowledged) => {
       if (!isAcknowledged) this.#isLost = true
-      // Of two changes under way at once either may come last.
+      // Concurrent changes may apply in either order.
       if (epoch !== this.#epoch) this.#isLost = true
       this.#now = this.#isLost ? undefined : to
     }

@@ -1,7 +1,7 @@
 /**
- * What the queues should be, made from the bytes of a log alone, as docs/internals/store.md and RocketMQ's MessageDecoder describe
- * them: every record of every committed entry is the next one of its queue, from the first that retention left; queues end
- * with their topic. Shares no code with what it judges.
+ * Reference model that derives the queues from raw CommitLog bytes, following docs/internals/store.md and RocketMQ's
+ * MessageDecoder. Each record of a committed entry is appended to its queue, starting at the first retained record, and
+ * deleting a topic removes its queues. Shares no code with the implementation under test.
  */
 import { crc32 } from 'node:zlib'
 import { unpack } from 'msgpackr'
@@ -9,7 +9,7 @@ import { Violation } from '../../testkit/checkers/violation.ts'
 import type { Disk } from './disk.ts'
 
 export interface NaiveUnit {
-  /** Of the record in the log. */
+  /** CommitLog offset of the record. */
   readonly offset: number
   readonly bytes: number
 }
@@ -17,9 +17,9 @@ export interface NaiveUnit {
 export interface NaiveQueue {
   readonly topic: string
   readonly queueId: number
-  /** The queueOffset of the first that the log has. */
+  /** The first queueOffset present in the log. */
   readonly first: number
-  /** From there on. */
+  /** Consecutive units, starting at `first`. */
   readonly units: NaiveUnit[]
 }
 
@@ -27,12 +27,12 @@ export const SEGMENT = /^\/store\/commitlog\/\d{20}$/
 const FRAME_MAGIC = 'RMQ1'
 const FRAME_HEAD_BYTES = 56
 const DATA = 2
-/** Two strings of six bytes each. */
+/** The msgpack encoding of the strings "topics" and "delete". */
 const DELETION = Buffer.from('\xa6topics\xa6delete', 'latin1')
 const V2_MAGIC = 0xdaa320ab
 const BORN_V6 = 1 << 4
 const STORE_V6 = 1 << 5
-/** MessageSysFlag: a half, or one that was rolled back, is in no queue. */
+/** MessageSysFlag transaction bits. */
 const TRANSACTION_TYPE = 3 << 2
 const COMMIT_TYPE = 2 << 2
 
@@ -40,26 +40,25 @@ export function queueKey({ topic, queueId }: Pick<NaiveQueue, 'topic' | 'queueId
   return `${topic}/${queueId}`
 }
 
-/** A record as it lies in a log. */
 interface NaiveRecord extends NaiveUnit {
   readonly topic: string
   readonly queueId: number
   readonly queueOffset: number
   readonly body: Buffer
-  /** A half, or one that was rolled back: in no queue. */
+  /** Half messages and rolled-back messages belong to no queue. */
   readonly isHidden: boolean
 }
 
-/** What an entry does to queues. */
+/** The effect of one log entry on the queues. */
 interface NaiveEntry {
-  /** Its queues end, before the records come. */
+  /** The deletion applies before the entry's records. */
   readonly deletedTopic: string | undefined
   readonly records: Iterable<NaiveRecord>
 }
 
 /**
- * By `queueKey`, of the log on `disk` up to the entry `lastIndex`. Throws where a record is not the next one of its queue, or the
- * first one of a queue that ended before is not at 0.
+ * Returns the queues by `queueKey` for the log on `disk` up to `lastIndex`. Throws if queueOffsets are not consecutive,
+ * or if a queue of a recreated topic does not start at 0.
  */
 export function naiveQueues(disk: Disk, lastIndex: number): ReadonlyMap<string, NaiveQueue> {
   const queues = new Map<string, NaiveQueue>()
@@ -76,7 +75,7 @@ export function naiveQueues(disk: Disk, lastIndex: number): ReadonlyMap<string, 
   return queues
 }
 
-/** The entries of a segment up to `lastIndex`, but for those that rotted. */
+/** Yields the entries of a segment up to `lastIndex`, skipping corrupt ones. */
 export function* naiveEntries(bytes: Buffer, lastIndex: number): Generator<NaiveEntry> {
   for (let at = 0; at + FRAME_HEAD_BYTES <= bytes.length && bytes.toString('latin1', at, at + 4) === FRAME_MAGIC; ) {
     const end = at + bytes.readUInt32BE(at + 8)
@@ -95,14 +94,14 @@ function* recordsIn(bytes: Buffer, start: number, end: number): Generator<NaiveR
   for (let at = start; at < end; at += bytes.readUInt32BE(at)) yield recordAt(bytes, at)
 }
 
-/** A command is msgpack of `[version, table, op, args]`, with a version of one byte. */
+/** A command is the msgpack array `[version, table, op, args]`, where the version takes one byte. */
 function deletedTopic(command: Buffer): string | undefined {
   if (!command.subarray(2, 2 + DELETION.length).equals(DELETION)) return undefined
   const [, , , args]: readonly unknown[] = unpack(command)
   return Array.isArray(args) ? String(args[0]) : undefined
 }
 
-/** In the order of the log. */
+/** Returns the segments in log order. */
 function segmentsOf(disk: Disk): readonly Buffer[] {
   return [...disk.names]
     .filter(([path]) => SEGMENT.test(path))
@@ -120,7 +119,8 @@ function add(
   const queue = queues.get(key) ?? { topic, queueId, first, units: [] }
   queues.set(key, queue)
   const next = queue.first + queue.units.length
-  if (queueOffset !== next) throw new Violation('queue', `the log has ${queueOffset} of ${key} where ${next} belongs`)
+  if (queueOffset !== next)
+    throw new Violation('queue', `the log has queueOffset ${queueOffset} of ${key}, expected ${next}`)
   queue.units.push({ offset, bytes })
 }
 

@@ -1,4 +1,4 @@
-/** The name servers of a cluster: the code that runs in production, on simulated time and network. */
+/** Runs the production name server with simulated time and network. */
 import { silentLog } from '../../src/lib/log.ts'
 import { propertiesOf } from '../../src/lib/properties.ts'
 import { Namesrv } from '../../src/namesrv/namesrv.ts'
@@ -7,7 +7,7 @@ import type { Endpoint, StreamNetwork } from './stream-network.ts'
 
 const PORT = 9876
 export const NAMESRV_HOSTS = ['10.0.1.1', '10.0.1.2'] as const
-/** As clients and nodes are told. */
+/** The address list given to clients and brokers. */
 export const namesrvAddr = NAMESRV_HOSTS.map((host) => `${host}:${PORT}`).join(';')
 
 interface NameServerDeps {
@@ -18,7 +18,7 @@ interface NameServerDeps {
 export class NameServer {
   readonly host: string
   readonly #deps: NameServerDeps
-  /** Its files. */
+  /** File contents by path. */
   readonly #texts = new Map<string, string>()
   #running: Endpoint | undefined
 
@@ -44,7 +44,7 @@ export class NameServer {
     await namesrv.start()
   }
 
-  /** It forgets all routes; brokers tell them to the next one. */
+  /** Discards all routes. Brokers register again after the restart. */
   kill(): void {
     if (this.#running === undefined) return
     this.#running.clock.die()

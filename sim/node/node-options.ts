@@ -1,4 +1,4 @@
-/** The properties of a simulated node: those of a local cluster, with short times and small segments. */
+/** Configuration of a simulated node: a local cluster with short timeouts and small segments. */
 import { readBrokerOptions, type BrokerConfiguration } from '../../src/broker/config/options.ts'
 import { propertiesOf } from '../../src/lib/properties.ts'
 import type { Mode } from '../seed-run.ts'
@@ -6,10 +6,10 @@ import type { FlushBounds } from './write-log.ts'
 import { CLIENT_PORT, PEER_PORT, type Machine } from './machine.ts'
 import { namesrvAddr } from './name-server.ts'
 
-/** As of all bounds the least there may be, so that runs reach them. */
+/** Like the other limits, set to the minimum so that runs reach them. */
 export const flushBounds: FlushBounds = { maxUnflushedBytes: 65_536, maxUnflushedMs: 200 }
 
-/** Of every run. */
+/** Limits that apply to every run. */
 export const memoryBounds = {
   maxUnreplicatedBytes: 65_536,
   raftMaxInflightBytes: 32_768,
@@ -18,7 +18,7 @@ export const memoryBounds = {
 
 const MIB = 2 ** 20
 const roomy = { tailCacheBytes: MIB, maxInFlightBytes: 32 * MIB, maxWaitingSends: 200_000, maxHeldPulls: 200_000 }
-/** Of runs with a crowd: it reaches them. */
+/** Lower limits for runs with the overload workload. */
 const narrow = { tailCacheBytes: 65_536, maxInFlightBytes: 131_072, maxWaitingSends: 20, maxHeldPulls: 20 }
 
 export type MemoryBounds = typeof memoryBounds & Readonly<typeof roomy>
@@ -33,7 +33,7 @@ export interface Modes {
 }
 
 export interface NodeSettings extends Modes {
-  /** How long retention keeps a segment after its last write (`fileReservedTime`); 0: as long as nobody asks. */
+  /** Retention time after a segment's last write (`fileReservedTime`). With 0, any cleanup request deletes it. */
   readonly reservedHours: number
   readonly memory: MemoryBounds
 }

@@ -1,4 +1,4 @@
-/** The person who runs the group: changes its mode, hands leadership over, reads what was lost. */
+/** A simulated operator: changes modes and membership, transfers leadership and reads loss reports. */
 import { errorCode } from '../../src/lib/errors.ts'
 import { RaftmqCode, RequestCode } from '../../src/remoting/codes.ts'
 import type { ClientHost } from './client-host.ts'
@@ -8,22 +8,22 @@ import type { GroupChange } from '../../src/client/admin/member-admin.ts'
 import { addressOf, BROKER, PEER_PORT, type Machine } from './machine.ts'
 import type { Modes } from './node-options.ts'
 
-/** So long a change of the members is tried, and a new voter is waited for. */
+/** Timeout for a membership change, including the catch-up of a new voter. */
 const CHANGE_MS = 5000
-/** A group of fewer voters cannot spare the disk that may be lost. */
+/** A smaller group could not tolerate the one disk that a run may lose. */
 const VOTERS_MIN = 3
-/** Beside those that the group begins with. */
+/** Maximum number of machines added during a run. */
 const MORE_MACHINES_MAX = 3
-/** What a node's file may name. */
+/** Maximum number of peers in a node's configuration. */
 const GROUP_MAX = 7
 
 export class Operator {
   readonly #cluster: Cluster
   readonly #host: ClientHost
-  /** Voters that there surely are. */
+  /** Lower bound on the current number of voters. */
   #voters: number
   readonly #machinesMax: number
-  /** Changes of members that are asked for and not answered: the leader may begin them at any time. */
+  /** Membership changes in flight. The leader may start them at any time. */
   #changes = 0
 
   constructor(cluster: Cluster, host: ClientHost) {
@@ -40,8 +40,8 @@ export class Operator {
     this.#host.invoke(addressOf(leader), request).catch(() => undefined)
   }
 
-  /** `mqadmin deleteExpiredCommitLog`. */
-  dropExpired(): void {
+  /** Equivalent to `mqadmin deleteExpiredCommitLog`. */
+  deleteExpired(): void {
     const { leader } = this.#cluster
     if (leader === undefined) return
     this.#host.invoke(addressOf(leader), { code: RequestCode.DELETE_EXPIRED_COMMITLOG }).catch(() => undefined)
@@ -54,31 +54,31 @@ export class Operator {
     try {
       await this.#host.admin.updateConfig(BROKER, { flushDiskType, raftReplication: to.replication })
       ended(true)
-      this.#cluster.note(`the mode is ${text}`)
+      this.#cluster.note(`mode changed to ${text}`)
     } catch {
       ended(false)
-      this.#cluster.note(`the mode may be ${text}`)
+      this.#cluster.note(`mode change to ${text} has an unknown outcome`)
     }
   }
 
-  /** `raftmq recover --unsafe --confirm`. */
+  /** Equivalent to `raftmq recover --unsafe --confirm`. */
   recover(): void {
     this.#cluster.counts.add('recover')
-    this.#cluster.note('the operator goes on with the logs there are')
+    this.#cluster.note('operator starts an unsafe recovery')
     const there = this.#cluster.machines.filter(({ isGone }) => !isGone)
     const voters = there.map(({ id }) => id)
-    // Whoever does not answer is told again, as by a person.
+    // Retry unresponsive nodes, as a real operator would.
     for (const machine of there)
       void this.#host.patiently(() => this.#host.admin.acceptUntrustedVotes(addressOf(machine), voters))
   }
 
-  /** One more voter. */
+  /** Adds a voter. */
   async grow(): Promise<void> {
     const machine = await this.#add()
     if (machine !== undefined && (await this.#change({ change: 'promote', id: machine.id }))) this.#voters++
   }
 
-  /** Whoever it is, a leader too. */
+  /** Removes a member, which may be the leader. */
   async remove({ id }: Machine): Promise<void> {
     if (this.#voters <= VOTERS_MIN) return
     this.#cluster.copies.votersMayBe(--this.#voters)
@@ -88,11 +88,11 @@ export class Operator {
   async replace({ id }: Machine): Promise<void> {
     const by = await this.#add()
     if (by === undefined) return
-    // Where the answer is lost, either of the two is a voter.
+    // If the response is lost, exactly one of the two is a voter, so the voter count is unchanged.
     await this.#change({ change: 'replace', id, by: by.id })
   }
 
-  /** The machines that are members by the leader's word; undefined while there is none, or they are about to change. */
+  /** Returns the members according to the leader, or undefined if there is no leader or a change is pending. */
   async members(): Promise<readonly Machine[] | undefined> {
     try {
       const { members, isChanging } = await this.#host.admin.members(BROKER)
@@ -118,10 +118,10 @@ export class Operator {
     this.#changes++
     try {
       await this.#host.admin.changeMembers(BROKER, change, CHANGE_MS)
-      this.#cluster.note(`${text} is done`)
+      this.#cluster.note(`${text} succeeded`)
       return true
     } catch (error) {
-      this.#cluster.note(`${text} may be done: ${errorCode(error) ?? 'thrown'}`)
+      this.#cluster.note(`${text} has an unknown outcome: ${errorCode(error) ?? 'thrown'}`)
       return false
     } finally {
       this.#changes--

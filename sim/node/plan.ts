@@ -1,4 +1,4 @@
-/** What goes wrong in a run of whole nodes, and how often: drawn from the seed. */
+/** Derives the fault schedule of a node-scope run from its seed. */
 import type { Random } from '../../src/lib/prng.ts'
 import { Steps, stepRandom } from '../world/steps.ts'
 import { calmDisk } from './disk.ts'
@@ -9,12 +9,12 @@ import { troubles, type TroubleName } from './troubles.ts'
 
 const DURATION_MS = 8000
 
-/** How many of the runs have each trouble, and how often it comes there compared with the others. */
+/** For each fault: the fraction of runs that enable it, and its relative frequency within those runs. */
 const shares: Readonly<Record<TroubleName, readonly [runs: number, weight: number]>> = {
   kill: [0.7, 1],
   powerLoss: [0.6, 1],
-  powerLossOfAll: [0.3, 0.4],
-  dieWriting: [0.4, 1],
+  powerLossAll: [0.3, 0.4],
+  crashDuringWrite: [0.4, 1],
   isolate: [0.3, 0.7],
   isolateLeader: [0.5, 1],
   flap: [0.3, 0.5],
@@ -27,7 +27,7 @@ const shares: Readonly<Record<TroubleName, readonly [runs: number, weight: numbe
   readOnlyDisk: [0.1, 0.3],
   slowDisk: [0.3, 0.7],
   slowDisks: [0.2, 0.4],
-  rot: [0.2, 0.4],
+  corruptDisk: [0.2, 0.4],
   wipe: [0.15, 0.3],
   killNamesrv: [0.2, 0.4],
   isolateNamesrv: [0.2, 0.4],
@@ -36,7 +36,7 @@ const shares: Readonly<Record<TroubleName, readonly [runs: number, weight: numbe
   addMember: [0.2, 0.4],
   removeMember: [0.2, 0.4],
   replaceMember: [0.2, 0.4],
-  dropExpired: [0.4, 2],
+  deleteExpired: [0.4, 2],
   createTopic: [1, 0.7],
   wipeLeader: [0.35, 1.2],
 }
@@ -60,7 +60,7 @@ function drawForgetting({ cluster }: Scene, random: Random): void {
   forgetWord(cluster, random, cluster.scheduler.nowMs + DURATION_MS)
 }
 
-/** Steps that last for the whole run. */
+/** Steps that apply to the whole run. */
 const lasting = { 1: drawStreams, 2: drawDisks, 3: drawForgetting } as const
 
 export interface TroubleMaker {
@@ -69,7 +69,7 @@ export interface TroubleMaker {
   readonly without: ReadonlySet<number>
 }
 
-/** Keeps things happening for a while. */
+/** Schedules fault injection for `DURATION_MS`. */
 export function makeTrouble({ scene, seed, without }: TroubleMaker): Steps<TroubleName> {
   for (const [step, draw] of Object.entries(lasting)) {
     if (!without.has(Number(step))) draw(scene, stepRandom(seed, Number(step)))
@@ -99,7 +99,7 @@ export function makeTrouble({ scene, seed, without }: TroubleMaker): Steps<Troub
 
 const names = Object.keys(troubles).filter((name): name is TroubleName => name in troubles)
 
-/** Everything works again. */
+/** Removes all faults and restarts stopped processes. */
 export function endTrouble({ cluster }: Scene): void {
   cluster.network.cuts.heal()
   cluster.network.faults = calmStreams

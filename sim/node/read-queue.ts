@@ -1,4 +1,4 @@
-/** A queue from its beginning to its end, as one node serves it to whoever asks that very node. */
+/** Reads a whole queue from one specific node. */
 import { pull, type PullResponse } from '../../src/client/core/broker-client.ts'
 import { receivedMessages, type ReceivedMessage } from '../../src/client/core/received-message.ts'
 import { subscriptionOf } from '../../src/client/core/subscription.ts'
@@ -12,28 +12,27 @@ export interface Queue {
   readonly queueId: number
 }
 
-/** Damage is being repaired, or the connection was to a process that is gone. */
+/** Transient errors: corruption is being repaired, or the connection was to a process that has exited. */
 const mayPass: ReadonlySet<string> = new Set([
   'CLIENT_REJECTED',
   'REMOTING_CONNECTION_CLOSED',
   'REMOTING_CONNECT_FAILED',
   'REMOTING_TIMEOUT',
 ])
-/** Damage that a read finds is being repaired then: whoever asks again gets it. */
+/** Retry delay that allows the repair of corruption found by a read. */
 const REPAIR_MS = 200
 
-/** What a node holds of a queue. */
 export interface HeldQueue {
-  /** Lowest queueOffset: what is before it retention has dropped. */
+  /** Minimum queueOffset. Retention has deleted everything before it. */
   readonly minimum: number
   readonly messages: readonly ReceivedMessage[]
 }
 
-/** Throws where the queue has a hole, or what lies before its beginning is not answered by its beginning. */
+/** Throws if the queue has a gap, or if a pull below the minimum queueOffset is not redirected to the minimum. */
 export async function readQueue(host: ClientHost, machine: Machine, queue: Queue): Promise<HeldQueue> {
   const messages: ReceivedMessage[] = []
   let minimum = 0
-  const where = `${machine.id} and ${queue.topic}/${queue.queueId}`
+  const where = `${queue.topic}/${queue.queueId} on ${machine.id}`
   for (let isMore = true; isMore; ) {
     const next = minimum + messages.length
     const answer = await pullFrom(host, machine, queue, next)
@@ -44,7 +43,10 @@ export async function readQueue(host: ClientHost, machine: Machine, queue: Queue
     if (answer.status === 'offsetMoved') {
       const { minOffset, nextOffset } = answer
       if (next > 0 || minOffset <= 0 || nextOffset !== minOffset) {
-        throw new Violation('queue', `${where}: ${next} is moved to ${nextOffset}, and ${minOffset} is the first`)
+        throw new Violation(
+          'queue',
+          `${where}: pull at ${next} was redirected to ${nextOffset}, but the minimum is ${minOffset}`,
+        )
       }
       minimum = minOffset
     }
@@ -52,7 +54,7 @@ export async function readQueue(host: ClientHost, machine: Machine, queue: Queue
     for (const message of found) {
       const place = minimum + messages.length
       if (message.queueOffset !== place) {
-        throw new Violation('queue', `${where}: ${message.queueOffset} is served where ${place} belongs`)
+        throw new Violation('queue', `${where}: got queueOffset ${message.queueOffset}, expected ${place}`)
       }
       messages.push(message)
     }
@@ -61,7 +63,7 @@ export async function readQueue(host: ClientHost, machine: Machine, queue: Queue
   return { minimum, messages }
 }
 
-/** Undefined when the node cannot answer now. */
+/** Returns undefined after a transient error. */
 async function pullFrom(
   host: ClientHost,
   machine: Machine,

@@ -1,4 +1,4 @@
-/** One seed of the node scope: whole nodes, a name server and clients, from the first boot to the verdict. */
+/** Runs one seed of the node scope, with real brokers, name servers and clients, from startup to the final audit. */
 import { seededRandom, type Random } from '../../src/lib/prng.ts'
 import { violationOf, type SeedReport, type SeedRequest } from '../seed-run.ts'
 import type { Steps } from '../world/steps.ts'
@@ -45,10 +45,10 @@ export async function runNodeSeed(request: SeedRequest): Promise<SeedReport> {
     await cluster.run(cluster.scheduler.nowMs + 300)
     steps = makeTrouble({ scene, seed, without })
     await cluster.run(steps.endMs + 1)
-    cluster.note('-- calm')
+    cluster.note('-- recovery phase')
     endTrouble(scene)
     if (losesOne(scene, random)) {
-      // In most runs the group takes writes again by then.
+      // In most runs the group accepts writes again within this time.
       await cluster.run(cluster.scheduler.nowMs + WRITES_MS)
       if (random.next() < 0.5) await leaveUnsynced(scene)
       loseOne(scene, random)
@@ -72,7 +72,7 @@ export async function runNodeSeed(request: SeedRequest): Promise<SeedReport> {
   return report
 }
 
-/** Most runs are of the modes that promise most. */
+/** Most runs use sync flush and sync replication, which have the strongest guarantees. */
 function drawModes({ flush, replication }: SeedRequest, random: Random): Modes {
   const drawn = random.next()
   return {
@@ -85,7 +85,7 @@ async function form({ cluster, messages, tables, features }: Scene): Promise<voi
   await cluster.startNameServers()
   for (const machine of cluster.machines) cluster.boot(machine)
   const stages = features.map(({ stage }) => stage)
-  // Groups are made at the brokers that are registered: there are some once a topic could be made.
+  // Consumer groups are created on registered brokers, and a successful topic creation proves that one is registered.
   const made = messages.prepare().then(() => Promise.all([tables, ...stages].map((each) => each.prepare())))
-  await within(cluster, FORM_MS, 'the group forms and makes a topic', made)
+  await within(cluster, FORM_MS, 'the group bootstraps and creates a topic', made)
 }

@@ -1,4 +1,4 @@
-/** Who and what takes part in a run of whole nodes. */
+/** The cluster, clients and workloads of one node-scope run. */
 import { ClientHost } from './client-host.ts'
 import type { Feature, MakeFeature } from './features/feature.ts'
 import { Cluster, type ClusterDeps } from './cluster.ts'
@@ -14,22 +14,22 @@ export interface Scene {
   readonly tables: Tables
   readonly operator: Operator
   readonly features: readonly Feature[]
-  /** The only one whose disk may rot or be replaced in this run: never a majority of copies. */
+  /** The only machine whose disk may be corrupted or replaced, so that a majority of copies always survives. */
   readonly unlucky: Machine
 }
 
 export interface SceneDeps extends ClusterDeps {
-  /** The number of that machine. */
+  /** Index of the machine whose disk may be corrupted or replaced. */
   readonly unlucky: number
   readonly features: readonly MakeFeature[]
 }
 
-/** Nothing is started yet. */
+/** Builds the harness without starting anything. */
 export function makeScene(deps: SceneDeps): Scene {
   const cluster = new Cluster(deps)
   const host = new ClientHost(cluster)
   const unlucky = cluster.machines[deps.unlucky]
-  if (unlucky === undefined) throw new Error(`a group of ${deps.nodes} has no machine ${deps.unlucky}`)
+  if (unlucky === undefined) throw new Error(`machine index ${deps.unlucky} is out of range for ${deps.nodes} nodes`)
   return {
     cluster,
     host,
@@ -41,7 +41,10 @@ export function makeScene(deps: SceneDeps): Scene {
   }
 }
 
-/** Clients keep a process alive until they are closed, and closing takes time of theirs. */
+/**
+ * Kills the nodes and closes the clients, which would keep the process alive. Closing requires simulated time to
+ * advance.
+ */
 export async function clearAway({ cluster, host, messages, tables, features }: Scene): Promise<void> {
   for (const machine of cluster.machines) cluster.kill(machine)
   for (const each of [tables, ...features]) each.end()

@@ -1,8 +1,8 @@
-/** A database of keys on a simulated disk: batches are whole; of those that are under way the newest may be lost. */
+/** A key-value database on a simulated disk. Batches are atomic, and a crash may lose the latest in-flight ones. */
 import type { Random } from '../../src/lib/prng.ts'
 import type { Database, DatabaseChange } from '../../src/store/metadata/database.ts'
 
-/** Rows that go at once of all that go. */
+/** Batch size of `clear`, which is not atomic. */
 const ROWS_PER_BATCH = 16
 
 export class SimulatedDatabase {
@@ -10,7 +10,7 @@ export class SimulatedDatabase {
   #durable = new Map<string, Buffer>()
   #pending: (readonly DatabaseChange[])[] = []
 
-  /** As one process sees it: `enter` is what every call waits for. */
+  /** Returns one process's handle. Every operation awaits `enter`, which injects latency and faults. */
   view(enter: (isWrite: boolean) => Promise<void>): Database {
     const write = async (batch: readonly DatabaseChange[]): Promise<void> => {
       await enter(true)

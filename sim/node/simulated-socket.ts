@@ -1,4 +1,4 @@
-/** One end of a simulated connection: a Node stream, so that it behaves as a socket does. */
+/** One end of a simulated connection, implemented as a Node.js stream so that it behaves like a socket. */
 import { Duplex } from 'node:stream'
 import { assert } from '../../src/lib/assert.ts'
 import type { StreamSocket } from '../../src/net/sockets.ts'
@@ -17,22 +17,22 @@ export interface SimulatedSocketDeps {
   readonly link: Link
 }
 
-/** What the system takes from a sender before the other side has read it. */
+/** Unread bytes at which the sender sees backpressure. */
 const WINDOW_BYTES = 256 * 1024
 
 export class SimulatedSocket extends Duplex implements StreamSocket {
   readonly endpoint: Endpoint
   readonly link: Link
-  /** Names the direction, to keep its order. */
+  /** Identifies this direction of the connection, within which order is preserved. */
   readonly flow: string
   readonly remoteAddress: string
   readonly remotePort: number
   readonly localAddress: string
   readonly localPort: number
   readonly #network: StreamNetwork
-  /** The other end; undefined until it is connected. */
+  /** The other end; undefined until connected. */
   peer: SimulatedSocket | undefined
-  /** The process that used it is gone, or it is closed: nothing is told any more. */
+  /** The socket is closed or its process has exited, so no more events are delivered. */
   #isLeft = false
   #isEnding = false
   #incoming: (Buffer | null)[] = []
@@ -62,7 +62,7 @@ export class SimulatedSocket extends Duplex implements StreamSocket {
   connected(peer: SimulatedSocket): void {
     this.#tell(() => {
       if (this.destroyed) {
-        // Whoever dialled gave up meanwhile.
+        // The client abandoned the connection attempt.
         peer.peerEndedIt()
         return
       }
@@ -78,25 +78,28 @@ export class SimulatedSocket extends Duplex implements StreamSocket {
     this.#tell(() => this.destroy(Object.assign(new Error(code), { code })))
   }
 
-  /** The process or its system closes this end: the other one is told. */
+  /** Sends end-of-stream to the peer. */
   peerEnds(): void {
     const { peer } = this
     if (peer !== undefined) this.#network.carry(this, () => peer.#arrived(null))
   }
 
-  /** The end of the stream came. */
+  /** Receives end-of-stream. */
   peerEndedIt(): void {
     this.#arrived(null)
   }
 
-  /** Nothing that happens here matters any more. */
+  /** Stops all further events on this socket. */
   leave(): void {
     this.#isLeft = true
   }
 
-  /* The stream. */
+  /* Duplex implementation. */
 
-  /** As of the machine's sockets, the bytes of a `data` event are there for that call alone. */
+  /**
+   * As with production sockets, the buffer of a `data` event is valid only during the call. Overwriting it exposes
+   * misuse.
+   */
   override emit(event: string | symbol, ...args: unknown[]): boolean {
     const isHeard = super.emit(event, ...args)
     if (event === 'data' && Buffer.isBuffer(args[0])) args[0].fill(0xdd)
@@ -152,7 +155,7 @@ export class SimulatedSocket extends Duplex implements StreamSocket {
     if (peer.#unreadBytes < WINDOW_BYTES) return done()
     const written = Buffer.concat(chunks)
     const taken = (): void => {
-      assert(written.equals(Buffer.concat(chunks)), 'what a socket is given stays as it is until it has taken it')
+      assert(written.equals(Buffer.concat(chunks)), 'a buffer was modified before its socket write completed')
       done()
     }
     peer.#waiting.push(() => this.#tell(taken))
@@ -167,7 +170,7 @@ export class SimulatedSocket extends Duplex implements StreamSocket {
 
   #arrived(piece: Buffer | null): void {
     if (this.#isLeft) {
-      // A system that knows of no such connection says so; one without power says nothing.
+      // A running host responds to an unknown connection with a reset; a powered-off host does not respond.
       if (piece !== null && this.#network.isUp(this.link.from)) this.peer?.broken('ECONNRESET')
       return
     }
@@ -189,7 +192,7 @@ export class SimulatedSocket extends Duplex implements StreamSocket {
     for (const done of waiting) done()
   }
 
-  /** In the time of the process that uses this end. */
+  /** Runs `work` on the owning process's clock, so that stalls delay it. */
   #tell(work: () => void): void {
     if (this.#isLeft) return
     this.endpoint.clock.input(() => {

@@ -1,11 +1,11 @@
 /**
- * Streams between simulated hosts. Bytes keep their order and none is lost, as on TCP: trouble shows as delay, silence
- * and cut connections.
+ * TCP-like streams between simulated hosts. Bytes are never lost or reordered; faults appear as delays, partitions and
+ * resets.
  *
- *     cut(from, to)    nothing travels that way; what was sent waits until it is healed (one way, or both by two calls)
- *     reset(a, b)      their connections break, at both ends
- *     vanish(host)     power is gone: who speaks to it learns nothing until it is back and answers that it knows of nothing
- *     die(process)     the system closes what a process had open: its peers see the end
+ * - Partition (`cuts`): data in one direction is held until the link heals.
+ * - `reset`: connections between two hosts fail at both ends.
+ * - Power loss: peers get no signal until the host is back and resets the connection.
+ * - Process exit: the process's sockets close and peers see end-of-stream.
  */
 import { crc32 } from 'node:zlib'
 import type { Random } from '../../src/lib/prng.ts'
@@ -19,16 +19,16 @@ import { type Link, SimulatedSocket } from './simulated-socket.ts'
 
 export interface StreamFaults {
   readonly maxDelayMs: number
-  /** Share of pieces that take `slowMs` more, at most. */
+  /** Fraction of chunks delayed by up to an additional `slowMs`. */
   readonly slowRate: number
   readonly slowMs: number
-  /** Share of writes that arrive in several pieces. */
+  /** Fraction of writes that are split into two chunks. */
   readonly sliceRate: number
 }
 
 export const calmStreams: StreamFaults = { maxDelayMs: 0.5, slowRate: 0, slowMs: 0, sliceRate: 0 }
 
-/** Who uses the network: a process on a host. Its events run in its own time. */
+/** A process on a host. Its network events run on its clock. */
 export interface Endpoint {
   readonly host: string
   readonly clock: ProcessClock
@@ -39,7 +39,7 @@ interface Open {
   readonly deps: ListenDeps
 }
 
-/** A piece that travels: the oldest of its flow, whichever it was. A stream keeps its order. */
+/** A scheduled delivery. It always delivers the oldest chunk of its flow, which preserves order. */
 interface Journey {
   readonly from: string
   readonly to: string
@@ -51,7 +51,7 @@ export interface StreamNetworkDeps {
   readonly random: Random
   readonly counts: Counts
   readonly trace: Trace
-  /** What of a connection was written at one end and not read at the other. */
+  /** Reports the bytes written to a connection but not yet read by its peer. */
   readonly onUnread: (link: Link, bytes: number) => void
 }
 
@@ -63,9 +63,9 @@ export class StreamNetwork {
   readonly #sockets = new Set<SimulatedSocket>()
   readonly cuts = new Cuts(() => this.#goOn())
   readonly #lastMs = new Map<string, number>()
-  /** What was sent and has not arrived, of each flow, oldest first. */
+  /** In-flight chunks of each flow, oldest first. */
   readonly #underWay = new Map<string, (() => void)[]>()
-  /** What waits for its link to be healed. */
+  /** Deliveries blocked by a partition. */
   #held: Journey[] = []
   #nextPort = 40_000
   faults = calmStreams
@@ -74,7 +74,7 @@ export class StreamNetwork {
     this.#deps = deps
   }
 
-  /** The network as one process sees it. */
+  /** Returns the socket API for one process. */
   socketsOf(endpoint: Endpoint): Sockets {
     return {
       connect: (place, connected) => this.#connect(endpoint, place).once('connect', connected),
@@ -88,7 +88,7 @@ export class StreamNetwork {
     for (const journey of held) this.#travel(journey)
   }
 
-  /** Breaks the connections between two hosts, at both ends. */
+  /** Resets all connections between two hosts, at both ends. */
   reset(one: string, other: string): void {
     for (const socket of this.#sockets) {
       const { from, to } = socket.link
@@ -96,17 +96,17 @@ export class StreamNetwork {
     }
   }
 
-  /** The system closes what the process had open. */
+  /** Closes the sockets of an exited process. */
   die(endpoint: Endpoint): void {
     this.#forget(endpoint, (socket) => socket.peerEnds())
   }
 
-  /** Power is gone: nobody is told. */
+  /** Drops the sockets of a powered-off process without notifying its peers. */
   vanish(endpoint: Endpoint): void {
     this.#forget(endpoint, () => {})
   }
 
-  /** Bytes were written: they count for whether two runs are the same. */
+  /** Mixes written bytes into the trace hash, which the determinism check compares. */
   wrote(bytes: Buffer): void {
     this.#deps.trace.stir(crc32(bytes))
   }
@@ -115,7 +115,7 @@ export class StreamNetwork {
     this.#deps.onUnread(link, bytes)
   }
 
-  /** Sends a piece of `socket`'s stream, or its end, to the other side. */
+  /** Sends a chunk or end-of-stream from `socket` to its peer. */
   carry(socket: SimulatedSocket, arrive: () => void): void {
     const { flow, link } = socket
     const underWay = this.#underWay.get(flow) ?? []
@@ -124,7 +124,7 @@ export class StreamNetwork {
     this.#travel({ from: link.from, to: link.to, flow })
   }
 
-  /** Whether a process listens on the host: then its system answers. */
+  /** A host counts as up if a process is listening on it. */
   isUp(host: string): boolean {
     return [...this.#listeners.values()].some(({ endpoint }) => endpoint.host === host)
   }
@@ -199,12 +199,12 @@ export class StreamNetwork {
     const { scheduler, random, counts } = this.#deps
     const { maxDelayMs, slowRate, slowMs } = this.faults
     const isSlow = slowRate > 0 && random.next() < slowRate
-    if (isSlow) counts.add('slow piece')
+    if (isSlow) counts.add('delayed chunk')
     const delayMs = 0.02 + random.next() * maxDelayMs + (isSlow ? random.next() * slowMs : 0)
     const atMs = Math.max(scheduler.nowMs + delayMs, this.#lastMs.get(flow) ?? 0)
     this.#lastMs.set(flow, atMs)
     scheduler.at(atMs, () => {
-      // What is on its way when a link is cut is sent again when it heals.
+      // Data in flight when a partition starts is retransmitted after it heals.
       if (this.cuts.has(from, to)) this.#held.push(journey)
       else this.#arrive(flow)
     })

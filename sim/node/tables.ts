@@ -1,4 +1,4 @@
-/** The workload of what is no message: topics are made, and the offsets of a group committed, at whichever node. */
+/** Metadata workload: creates topics and commits consumer offsets through random nodes. */
 import { queryOffset, updateOffset } from '../../src/client/core/broker-client.ts'
 import { Violation } from '../../testkit/checkers/violation.ts'
 import type { ClientHost } from './client-host.ts'
@@ -24,7 +24,7 @@ export class Tables {
     this.#host = host
   }
 
-  /** Resolves when the group is there. */
+  /** Creates the consumer group. */
   async prepare(): Promise<void> {
     await this.#host.patiently(() => this.#host.admin.createGroup(GROUP))
   }
@@ -37,19 +37,19 @@ export class Tables {
     this.#isOver = true
   }
 
-  /** A topic is made; once that is acknowledged, it must be there for ever. */
+  /** Creates a topic. Once acknowledged, it must never be lost. */
   async createTopic(): Promise<void> {
     const topic = `topic-${++this.#topicsAsked}`
     try {
       await this.#host.admin.createTopic({ topic, queues: 1 })
       this.#topics.push(topic)
-      this.#cluster.note(`${topic} is made`)
+      this.#cluster.note(`${topic} is created`)
     } catch {
-      // It may be there or not.
+      // The outcome is unknown, so the topic is not checked.
     }
   }
 
-  /** A higher offset than before, to whichever node did not leave the group; resolves with whether it was acknowledged. */
+  /** Commits the next higher offset through a random member. Returns whether it was acknowledged. */
   async commit(): Promise<boolean> {
     const machines = this.#cluster.machines.filter(({ isGone }) => !isGone)
     const machine = machines[this.#host.random.integer(0, machines.length - 1)]
@@ -59,24 +59,24 @@ export class Tables {
     try {
       await updateOffset(this.#host.invoke, addressOf(machine), { group: GROUP, queue, queueOffset })
       acknowledged()
-      this.#cluster.note(`the offset ${queueOffset} is acknowledged`)
+      this.#cluster.note(`offset commit ${queueOffset} is acknowledged`)
       return true
     } catch {
       return false
     }
   }
 
-  /** In the end: every topic and every offset that was acknowledged is there (I6). */
+  /** Checks that every acknowledged topic and offset survived (I6). */
   async check(address: string): Promise<void> {
     const host = this.#host
     const offset = (await host.patiently(() => queryOffset(host.invoke, address, { group: GROUP, queue }))) ?? -1
     const lost = this.#committed.lostAt(offset)
     if (lost !== undefined) {
-      throw new Violation('rollback', `the offset ${lost} was acknowledged, and now it is ${offset}`)
+      throw new Violation('rollback', `consumer offset rolled back from ${lost} to ${offset}`)
     }
     for (const topic of this.#topics) {
       const route = await host.patiently(() => host.admin.route(topic))
-      if (route === undefined) throw new Violation('rollback', `${topic} is gone`)
+      if (route === undefined) throw new Violation('rollback', `acknowledged topic ${topic} is missing`)
     }
   }
 

@@ -1,4 +1,4 @@
-/** What can go wrong with whole nodes, one thing at a time. */
+/** The faults and operator actions that a node-scope run can inject. */
 import type { Random } from '../../src/lib/prng.ts'
 import type { Cluster } from './cluster.ts'
 import { rot } from './rot.ts'
@@ -8,7 +8,7 @@ import type { Scene } from './scene.ts'
 
 export type Trouble = (scene: Scene, random: Random) => void
 
-/** So long a leader leads before it is cut off. */
+/** Time allowed for a leadership transfer before the new leader is isolated. */
 const LEADS_MS = 400
 
 export const troubles = {
@@ -22,21 +22,21 @@ export const troubles = {
     cluster.powerLoss(machine)
     bootLater(cluster, machine, random.next() * 1500)
   },
-  powerLossOfAll({ cluster }, random) {
+  powerLossAll({ cluster }, random) {
     for (const machine of cluster.machines) {
       cluster.powerLoss(machine)
       bootLater(cluster, machine, random.next() * 800)
     }
   },
-  /** Dies in the middle of one of its next changes of the disk. */
-  dieWriting({ cluster }, random) {
+  /** Crashes a node during one of its next disk operations. */
+  crashDuringWrite({ cluster }, random) {
     anyOrLeader(cluster, random).ambushIn = random.integer(1, 60)
   },
   isolate({ cluster }, random) {
     cluster.network.cuts.isolate(any(cluster, random).host, cluster.hosts)
     healLater(cluster, random)
   },
-  /** With the clients that speak to it. */
+  /** Isolates the leader from its peers and, half of the time, from clients. */
   isolateLeader({ cluster }, random) {
     const { host } = cluster.leader ?? any(cluster, random)
     cluster.network.cuts.isolate(host, random.next() < 0.5 ? cluster.hosts : [...cluster.hosts, CLIENT_HOST])
@@ -62,7 +62,7 @@ export const troubles = {
   failSync({ cluster }, random) {
     anyOrLeader(cluster, random).disk.faults.failingSyncs = 1
   },
-  /** One disk, or all of them: then the leader is read-only. */
+  /** Fills one disk or all disks. If all are full, the leader becomes read-only. */
   fillDisk({ cluster }, random) {
     const fill = ({ disk }: Machine): void => {
       disk.faults.capacityBytes = disk.usedBytes + random.integer(0, 20_000)
@@ -88,7 +88,7 @@ export const troubles = {
       disk.faults.slowSyncRate = 0
     })
   },
-  /** As when they share what they lie on. */
+  /** Slows all disks together, as with shared storage. */
   slowDisks({ cluster }, random) {
     for (const { disk } of cluster.machines) {
       disk.faults.slowSyncRate = 0.5
@@ -97,11 +97,11 @@ export const troubles = {
       })
     }
   },
-  rot({ cluster, unlucky }, random) {
+  corruptDisk({ cluster, unlucky }, random) {
     rot(unlucky.disk, random)
-    cluster.note(`the disk of ${unlucky.id} rots`)
+    cluster.note(`the disk of ${unlucky.id} is corrupted`)
   },
-  /** Another disk in that machine, an empty one. */
+  /** Replaces the disk with an empty one. */
   wipe({ cluster, unlucky }, random) {
     cluster.wipe(unlucky)
     bootLater(cluster, unlucky, random.next() * 1500)
@@ -111,7 +111,7 @@ export const troubles = {
     server.kill()
     cluster.scheduler.after(random.next() * 2000, () => void server.start())
   },
-  /** From the nodes, not from clients: it goes on telling them who led when it was cut off. */
+  /** Isolates a name server from brokers but not from clients, so that it serves stale routes. */
   isolateNamesrv({ cluster }, random) {
     cluster.network.cuts.isolate(pick(cluster.nameServers, random).host, cluster.hosts)
     healLater(cluster, random)
@@ -131,8 +131,10 @@ export const troubles = {
   replaceMember({ cluster, operator }, random) {
     void operator.replace(anyOrLeader(cluster, random))
   },
-  /** What has expired goes; in half of the cases the leader's disk says that it is nearly full, and more goes. */
-  dropExpired({ cluster, operator }, random) {
+  /**
+   * Deletes expired segments. Half of the time the leader's disk also reports low space, which forces further deletion.
+   */
+  deleteExpired({ cluster, operator }, random) {
     const disk = cluster.leader?.disk
     if (disk !== undefined && random.next() < 0.5) {
       disk.faults.isCramped = true
@@ -140,12 +142,15 @@ export const troubles = {
         disk.faults.isCramped = false
       })
     }
-    operator.dropExpired()
+    operator.deleteExpired()
   },
   createTopic({ tables }) {
     void tables.createTopic()
   },
-  /** It leads, and is cut off from the others, not from clients: what it acknowledges alone is gone with its disk. */
+  /**
+   * Makes a node leader, isolates it from its peers but not from clients, then wipes it along with any unreplicated
+   * writes.
+   */
   wipeLeader({ cluster, operator, unlucky }, random) {
     operator.transferLeader(unlucky.id)
     cluster.scheduler.after(LEADS_MS, () => {
@@ -180,7 +185,7 @@ function anyOrLeader(cluster: Cluster, random: Random): Machine {
 
 function pick<T>(items: readonly T[], random: Random): T {
   const item = items[random.integer(0, items.length - 1)]
-  if (item === undefined) throw new Error('nothing to pick from')
+  if (item === undefined) throw new Error('cannot pick from an empty list')
   return item
 }
 

@@ -1,6 +1,6 @@
 /**
- * Wall clocks of machines that are set wrong, and right again. What waits for a time is due by the clock of whoever took it:
- * where that was ahead, it comes as much later.
+ * Injects and reverts wall clock jumps. A due time is computed from the clock of the node that accepted the message, so
+ * a clock that was ahead delays delivery by the same amount.
  */
 import type { ProcessClock } from '../world/process-clock.ts'
 import type { Scheduler } from '../world/scheduler.ts'
@@ -9,14 +9,14 @@ export class WallClocks {
   readonly #scheduler: Scheduler
   readonly #wrong = new Set<ProcessClock>()
   #furthestAheadMs = 0
-  /** When everything that waited had become due, however wrong the clock is that it waits by; 0: none was ahead. */
+  /** Time by which all messages delayed by clock skew were due; 0 if no clock was ahead. */
   dueSinceMs = 0
 
   constructor(scheduler: Scheduler) {
     this.#scheduler = scheduler
   }
 
-  /** A machine without a process has none. */
+  /** `clock` is undefined if the machine has no running process. */
   jump(clock: ProcessClock | undefined, byMs: number): void {
     if (clock === undefined) return
     clock.jump(byMs)
@@ -29,7 +29,7 @@ export class WallClocks {
     this.#wrong.clear()
   }
 
-  /** So much time passes as any of them was ahead. */
+  /** Advances time by the largest forward skew of any clock. */
   catchUp(): void {
     if (this.#furthestAheadMs === 0) return
     this.#scheduler.skippedMs += this.#furthestAheadMs

@@ -1,12 +1,12 @@
 /**
- * What the CommitLog of one machine was given and when it became durable, in the time of the simulation, whatever happened
- * to machine and disk since: for the question whether an acknowledgement could stand on it.
+ * Records every CommitLog write of one machine and when it became durable, in simulation time. The history survives
+ * crashes and disk replacement, so that each acknowledgement can be checked against it.
  */
 import { bytesOf } from './bodies.ts'
 import type { Sync } from '../../testkit/disk/inode.ts'
 import type { Disk } from './disk.ts'
 
-/** What a node in async flush may have written and not on disk (docs/concepts/durability.md, Bounds). */
+/** Limits on unflushed data under async flush (docs/concepts/durability.md). */
 export interface FlushBounds {
   readonly maxUnflushedBytes: number
   readonly maxUnflushedMs: number
@@ -14,43 +14,46 @@ export interface FlushBounds {
 
 interface Write {
   readonly path: string
-  /** In the CommitLog. */
+  /** CommitLog offset. */
   readonly from: number
   readonly bytes: Buffer
   readonly atMs: number
-  /** Bytes of it that are durable, from its beginning. */
+  /** Length of the durable prefix. */
   durableBytes: number
   durableMs: number
-  /** From when on the node could acknowledge it in async flush: first moment within the bounds since it was written. */
+  /**
+   * Earliest valid acknowledgement under async flush: the first time after the write that the node was within its
+   * bounds.
+   */
   withinMs: number
 }
 
-/** Times; Infinity: never. */
+/** Times at which a copy became durable and within the flush bounds; Infinity if it never did. */
 export interface Copy {
   readonly durableMs: number
   readonly withinMs: number
 }
 
-/** Between the beginning of a record and that of its body at most. */
+/** Maximum distance from the start of a record to its body. */
 const HEAD_BYTES_MAX = 256
 
 export interface WriteLogDeps {
   readonly nowMs: () => number
   readonly bounds: FlushBounds
-  /** Each write, as it came. */
+  /** Called for every CommitLog write. */
   readonly wrote: (bytes: Buffer) => void
 }
 
 export class WriteLog {
   readonly #deps: WriteLogDeps
   readonly #writes: Write[] = []
-  /** At the end of the log and not durable, oldest first. */
+  /** Appends that are not yet durable, oldest first. */
   #unsynced: Write[] = []
-  /** What was written again where it was. */
+  /** Overwrites of existing data that are not yet durable. */
   #again: Write[] = []
-  /** Of the unsynced ones: written beyond the bounds. */
+  /** Unsynced appends made while the node exceeded its flush bounds. */
   #waiting: Write[] = []
-  /** Of the segments that were written, ascending. */
+  /** Base offsets of the written segments, ascending. */
   #bases: number[] = []
   #end = 0
 
@@ -58,13 +61,13 @@ export class WriteLog {
     this.#deps = deps
   }
 
-  /** How old the oldest write is that is not durable; 0: all are. */
+  /** Age of the oldest unsynced append; 0 if all are durable. */
   get unsyncedMs(): number {
     const [oldest] = this.#unsynced
     return oldest === undefined ? 0 : this.#deps.nowMs() - oldest.atMs
   }
 
-  /** A file of the machine was written; `settle`, where that write is durable by itself. */
+  /** Records a file write. Call `settle` on the result if the write is itself durable. */
   wrote(path: string, position: number, bytes: Buffer): Sync {
     const base = baseOf(path)
     if (base === undefined) return nothing
@@ -85,12 +88,12 @@ export class WriteLog {
     return this.#syncOf([write])
   }
 
-  /** A sync of what is written to `path` now begins. */
+  /** Records the start of an fsync that covers all writes to `path` so far. */
   syncing(path: string): Sync {
     return this.#syncOf([...this.#unsynced, ...this.#again].filter((write) => write.path === path))
   }
 
-  /** The file ends at `length` now. */
+  /** Records a truncation to `length` bytes. */
   cut(path: string, length: number): void {
     const base = baseOf(path)
     if (base === undefined) return
@@ -99,14 +102,14 @@ export class WriteLog {
     this.#drop((write) => write.path === path && write.from >= to)
   }
 
-  /** The file is gone: retention takes from the front, what is cut off from the back, a reset takes all. */
+  /** Records a file deletion by retention, truncation or snapshot installation. */
   gone(path: string): void {
     this.cut(path, 0)
     this.#bases = this.#bases.filter((base) => base !== baseOf(path))
     if (this.#bases.length === 0) this.#end = 0
   }
 
-  /** Power failed: what is on `disk` now is all there is. */
+  /** Records a power loss. Unsynced writes that survived on the disk become durable. */
   powerLost({ names }: Disk): void {
     for (const write of [...this.#unsynced, ...this.#again]) {
       const position = write.from - (baseOf(write.path) ?? 0)
@@ -125,14 +128,14 @@ export class WriteLog {
     this.#bases.sort((a, b) => a - b)
   }
 
-  /** Another disk is in the machine. */
+  /** Records a disk replacement. */
   replaced(): void {
     this.#drop(() => true)
     this.#bases = []
     this.#end = 0
   }
 
-  /** When the message `id`, whose record lies at `offset`, was held here. */
+  /** Returns when this machine stored message `id`, whose record is at `offset`. */
   copyOf(id: string, offset: number): Copy {
     let durableMs = Infinity
     let withinMs = Infinity
@@ -171,7 +174,7 @@ export class WriteLog {
     this.#look()
   }
 
-  /** What waits may be acknowledged once the node is within its bounds. */
+  /** Marks waiting writes as acknowledgeable if the node is within its flush bounds. */
   #look(): void {
     const { maxUnflushedBytes, maxUnflushedMs } = this.#deps.bounds
     const bytes = this.#unsynced.reduce((sum, write) => sum + write.bytes.length, 0)
@@ -183,7 +186,7 @@ export class WriteLog {
 
 const nothing: Sync = { settle: () => {}, lose: () => {} }
 
-/** Where a segment of the CommitLog begins; undefined: another file. */
+/** Returns the base offset of a CommitLog segment, or undefined for any other file. */
 function baseOf(path: string): number | undefined {
   const name = /^\/store\/commitlog\/(\d{20})$/.exec(path)?.[1]
   return name === undefined ? undefined : Number(name)

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { untilWritten } from '../../sim/node/calm.ts'
 import { clearAway, makeScene } from '../../sim/node/scene.ts'
 
-test('clients that are closed while they wait for a group do not try without end and without time', async () => {
+test('closing the clients stops their retries when the group is unavailable', async () => {
   const scene = makeScene({
     seed: 1,
     nodes: 3,
@@ -10,7 +10,7 @@ test('clients that are closed while they wait for a group do not try without end
     unlucky: 0,
     features: [],
   })
-  // The group never forms: this is what a run that found its violation leaves behind.
+  // The group never starts, as can happen in a run that ends with a violation.
   void untilWritten(scene)
   await scene.cluster.run(100)
   await clearAway(scene)

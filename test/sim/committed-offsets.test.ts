@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { CommittedOffsets } from '../../sim/node/committed-offsets.ts'
 
-test('an acknowledged offset is not followed by one that was acknowledged before it began', () => {
+test('reports a rollback to an offset acknowledged before the latest commit started', () => {
   const offsets = new CommittedOffsets()
   offsets.began(1)()
   offsets.began(2)()
@@ -10,7 +10,7 @@ test('an acknowledged offset is not followed by one that was acknowledged before
   expect(offsets.lostAt(2)).toBeUndefined()
 })
 
-test('of two commits under way at once either may come last', () => {
+test('accepts either result of two concurrent commits', () => {
   const offsets = new CommittedOffsets()
   const first = offsets.began(1)
   const second = offsets.began(2)
@@ -21,7 +21,7 @@ test('of two commits under way at once either may come last', () => {
   expect(offsets.lostAt(1)).toBe(3)
 })
 
-test('a commit whose answer was lost may come last however late', () => {
+test('accepts a commit with a lost response being applied arbitrarily late', () => {
   const offsets = new CommittedOffsets()
   offsets.began(1)
   offsets.began(2)()

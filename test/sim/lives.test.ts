@@ -3,7 +3,7 @@ import { Lives } from '../../sim/node/features/lives.ts'
 
 const topic = 'garden'
 
-test('what was sent since a topic was made must be there, and nothing that was sent before', () => {
+test('requires only messages sent in the current generation to exist', () => {
   const lives = new Lives()
   lives.goesOn({ topic })
   lives.sends('old')
@@ -16,7 +16,7 @@ test('what was sent since a topic was made must be there, and nothing that was s
   expect(['old', 'between', 'new'].filter((id) => lives.isOfNow(id))).toEqual(['new'])
 })
 
-test('what was stored before a deletion began must not be there once that was acknowledged', () => {
+test('marks messages stored before a deletion as deleted once it is acknowledged', () => {
   const lives = new Lives()
   lives.goesOn({ topic })
   lives.stored('before')
@@ -31,7 +31,7 @@ test('what was stored before a deletion began must not be there once that was ac
   expect(lives.isGone('meanwhile')).toBe(true)
 })
 
-test('a topic whose deletion was never asked for has all that was sent to it', () => {
+test('keeps the generation if the deletion request was never sent', () => {
   const lives = new Lives()
   lives.goesOn({ topic })
   lives.sends('first')

@@ -13,7 +13,7 @@ const { commands } = createTopics({ deleted: () => {} })
 const garden = draft({ topic: 'garden', queueId: 0 })
 const yard = draft({ topic: 'yard', queueId: 0 })
 
-/** A log that deletes `garden` behind its second message, and has one more of it then, at `queueOffset`. */
+/** Builds a log that deletes `garden` after its second message, then appends another at `queueOffset`. */
 function remade(queueOffset: number): Disk {
   const log = new MemoryLog()
   log.append([garden, yard], [5, 7])
@@ -27,7 +27,7 @@ function remade(queueOffset: number): Disk {
   return disk
 }
 
-/** Queue → the places that it has. */
+/** Maps each queue to its queueOffsets. */
 function places(disk: Disk, lastIndex: number): Readonly<Record<string, readonly number[]>> {
   const rows = [...naiveQueues(disk, lastIndex)].map(([key, { first, units }]) => [
     key,
@@ -36,13 +36,13 @@ function places(disk: Disk, lastIndex: number): Readonly<Record<string, readonly
   return Object.fromEntries(rows)
 }
 
-test('queues end with their topic, and begin at 0 where it is made anew', () => {
+test('removes the queues of a deleted topic and restarts them at 0 after recreation', () => {
   const disk = remade(0)
   expect(places(disk, 2)).toEqual({ 'garden/0': [5, 6], 'yard/0': [7] })
   expect(places(disk, 3)).toEqual({ 'yard/0': [7] })
   expect(places(disk, 4)).toEqual({ 'garden/0': [0], 'yard/0': [7, 8] })
 })
 
-test('a queue that goes on where that of a deleted topic was is wrong', () => {
-  expect(() => naiveQueues(remade(7), 4)).toThrow('queue: the log has 7 of garden/0 where 0 belongs')
+test('rejects a recreated queue that continues from the old queueOffset', () => {
+  expect(() => naiveQueues(remade(7), 4)).toThrow('queue: the log has queueOffset 7 of garden/0, expected 0')
 })

@@ -4,7 +4,7 @@ import { type Batch, OrderedPopLedger } from '../../sim/node/features/ordered-po
 const HELD_MS = 1500
 const none = (): boolean => false
 
-/** Popped at `fromMs`, and answered at once. */
+/** Builds a batch popped at `fromMs` with zero latency. */
 function batch(fromMs: number, ...offsets: readonly number[]): Batch {
   const untilMs = fromMs + HELD_MS
   const taken = offsets.map((queueOffset) => ({ queueOffset, untilMs, askedDoneMs: Infinity, doneMs: Infinity }))
@@ -18,15 +18,15 @@ function done(ledger: OrderedPopLedger, { taken }: Batch, nowMs: number): void {
   }
 }
 
-test('while one of a queue is held nothing else of it is popped', () => {
+test('reports a pop while an earlier message is invisible', () => {
   const ledger = new OrderedPopLedger()
   const first = batch(0, 0, 1)
   ledger.popped(first)
   ledger.popped(batch(1400, 2))
-  expect(ledger.broken(none)).toBe('2 is popped at 1400, and 0 is held from 0 to 1500')
+  expect(ledger.broken(none)).toBe('queueOffset 2 was popped at 1400 while 0 was invisible from 0 to 1500')
 })
 
-test('once all are acknowledged, or their time is over, the queue goes on', () => {
+test('allows a pop once earlier messages are acknowledged or their invisible time has expired', () => {
   const ledger = new OrderedPopLedger()
   const first = batch(0, 0, 1)
   ledger.popped(first)
@@ -36,21 +36,21 @@ test('once all are acknowledged, or their time is over, the queue goes on', () =
   expect(ledger.broken(none)).toBeUndefined()
 })
 
-test('nothing is passed over that was stored before and is not acknowledged', () => {
+test('reports a pop that skips an unacknowledged message', () => {
   const ledger = new OrderedPopLedger()
   ledger.stored({ id: 'o1', queueOffset: 0, ackedMs: 10 })
   ledger.popped(batch(20, 1))
-  expect(ledger.broken(none)).toBe('1 is popped at 20, and 0 before it is not acknowledged')
+  expect(ledger.broken(none)).toBe('queueOffset 1 was popped at 20 before 0 was acknowledged')
   expect(ledger.broken((id) => id === 'o1')).toBeUndefined()
 })
 
-test('what was acknowledged in time does not come again', () => {
+test('reports a redelivery after a timely ack, but not after a late one', () => {
   const ledger = new OrderedPopLedger()
   const first = batch(0, 0)
   ledger.popped(first)
   done(ledger, first, 100)
   ledger.popped(batch(1600, 0))
-  expect(ledger.broken(none)).toBe('0 is popped after 1600, and was acknowledged at 100')
+  expect(ledger.broken(none)).toBe('queueOffset 0 was popped after 1600 although it was acknowledged at 100')
   const late = new OrderedPopLedger()
   const second = batch(0, 0)
   late.popped(second)

@@ -7,7 +7,7 @@ import { RequestCode } from '../../src/remoting/codes.ts'
 
 const always = { next: () => 0, integer: (from: number) => from }
 
-/** Nodes that lost unsynced writes with their power, and one that stood still meanwhile. */
+/** Builds a group in which two nodes lose unsynced writes to a power loss while the third is stalled. */
 async function parted(): Promise<Scene> {
   const scene = makeScene({
     seed: 1,
@@ -35,12 +35,12 @@ async function parted(): Promise<Scene> {
 const hasBegunAnew = ({ unlucky }: Scene): boolean =>
   [...unlucky.disk.names.keys()].some((path) => path.includes('/former/'))
 
-test('a node that comes back with what the others lost with their power, and went on without, takes what they have', async () => {
+test('a returning node whose log diverged during an unsafe recovery resyncs from the group', async () => {
   const scene = await parted()
   const { cluster, host, unlucky } = scene
   await expectCalm(scene)
   expect(hasBegunAnew(scene)).toBe(true)
-  // Its process lives on, and so does what was changed there while it ran.
+  // The process is not restarted, so runtime configuration changes are kept.
   const shown = host.invoke(addressOf(unlucky), { code: RequestCode.GET_BROKER_CONFIG })
   let text = ''
   void shown.then(({ body }) => (text = String(body)))
@@ -49,13 +49,13 @@ test('a node that comes back with what the others lost with their power, and wen
   await clearAway(scene)
 })
 
-test('a node that is stopped while it begins anew ends, and leaves its folder', async () => {
+test('a diverged node shuts down cleanly if it is closed while resyncing', async () => {
   const scene = await parted()
   const { cluster, operator, unlucky } = scene
   const broker = unlucky.process?.broker
   cluster.scheduler.after(5_000, () => operator.recover())
   expect(await cluster.run(cluster.scheduler.nowMs + 20_000, () => hasBegunAnew(scene))).toBe(true)
-  // From here on its end is no event of the cluster.
+  // Detach the process so that the cluster does not report its exit as a violation.
   unlucky.process = undefined
   const ends: string[] = []
   void broker?.close().then(() => ends.push('closed'))

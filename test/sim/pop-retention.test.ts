@@ -16,7 +16,7 @@ async function popped(order = false) {
   await send('Popped', 'unacknowledged')
   expect(await pop()).toEqual(['unacknowledged'])
   for (let i = 0; i < 30; i++) await send('Filler', 'x'.repeat(10_000))
-  operator.dropExpired()
+  operator.deleteExpired()
   await wait(15_000)
   return { ...group, pop, isDeleted }
 }
@@ -28,7 +28,7 @@ test.each([false, true])(
     expect([await pop(), await isDeleted()]).toEqual([[], false])
     await wait(INVISIBLE_MS)
     expect(await pop()).toEqual(['unacknowledged'])
-    operator.dropExpired()
+    operator.deleteExpired()
     await wait(15_000)
     // An ordered message is in flight in its own queue again; any other has moved to the retry topic.
     expect(await isDeleted()).toBe(!order)

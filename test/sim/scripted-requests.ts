@@ -18,10 +18,10 @@ export async function quietGroup(deps: Pick<ClusterDeps, 'nodes'> & Partial<Clus
   onTestFinished(() => clearAway(scene))
   await cluster.startNameServers()
   for (const machine of cluster.machines) cluster.boot(machine)
-  await within(cluster, 20_000, 'the group forms', messages.prepare())
+  await within(cluster, 20_000, 'the group bootstraps', messages.prepare())
   const ask = (code: number, header: Header, body?: Buffer, to?: Machine): Promise<RemotingCommand> => {
     const address = addressOf(to ?? present(cluster.leader, 'a leader'))
-    return within(cluster, 30_000, 'a response', host.invoke(address, { code, header, ...(body && { body }) }))
+    return within(cluster, 30_000, 'a response arrives', host.invoke(address, { code, header, ...(body && { body }) }))
   }
   const send = (topic: string, body: string, to?: Machine): Promise<RemotingCommand> => {
     const queue = { topic, queueId: 0, defaultTopic: 'TBW102', defaultTopicQueueNums: 1 }

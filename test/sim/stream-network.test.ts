@@ -8,7 +8,7 @@ import { settle } from '../../sim/world/settle.ts'
 import { Trace } from '../../sim/world/trace.ts'
 
 test.each(Array.from({ length: 30 }, (_, i) => i))(
-  'a stream keeps its order whatever is under way when its link is cut and healed (seed %i)',
+  'preserves stream order across partitions (seed %i)',
   async (seed) => {
     const scheduler = new Scheduler()
     const random = seededRandom(seed)

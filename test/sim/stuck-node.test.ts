@@ -5,7 +5,7 @@ import { clearAway, makeScene, type Scene } from '../../sim/node/scene.ts'
 import { present } from '../../src/lib/assert.ts'
 
 const SEGMENT = /\/commitlog\/\d{20}$/
-/** Every frame is longer. */
+/** Smaller than any frame, so a bit flip at this interval corrupts every frame. */
 const FRAME_BYTES_MIN = 200
 
 const segmentsOf = ({ disk }: Machine): readonly string[] =>
@@ -24,11 +24,11 @@ async function formed(): Promise<Scene> {
   await cluster.startNameServers()
   for (const machine of cluster.machines) cluster.boot(machine)
   const prepared = messages.prepare().then(() => tables.prepare())
-  await within(cluster, 20_000, 'the group forms', prepared)
+  await within(cluster, 20_000, 'the group bootstraps', prepared)
   return scene
 }
 
-test('a node whose committed entries rotted before it applied them, and that all others dropped, is whole again by itself', async () => {
+test('a node recovers automatically when its unapplied committed entries are corrupt and all peers have deleted them', async () => {
   const scene = await formed()
   const { cluster, messages, operator, unlucky } = scene
   const others = cluster.machines.filter((machine) => machine !== unlucky)
@@ -38,17 +38,17 @@ test('a node whose committed entries rotted before it applied them, and that all
   await within(cluster, 60_000, 'four segments are filled', filled())
   cluster.kill(unlucky)
 
-  // What it would apply again when it starts.
+  // Corrupt the entries that the node would replay at startup.
   const last = present(segmentsOf(unlucky).at(-1), 'last segment')
   for (const path of segmentsOf(unlucky).slice(0, -1)) {
     const inode = present(unlucky.disk.names.get(path), path)
     for (let at = 0; at < inode.size; at += FRAME_BYTES_MIN) inode.flip(at, 0)
   }
-  operator.dropExpired()
+  operator.deleteExpired()
   const isDropped = (): boolean => others.every((machine) => segmentsOf(machine)[0] === last)
   expect(await cluster.run(cluster.scheduler.nowMs + 30_000, isDropped)).toBe(true)
 
-  // What it acknowledged behind that stays where it is.
+  // The node must keep the later entries that it acknowledged.
   const kept = unlucky.disk.names.get(last)
   cluster.boot(unlucky)
   await expectCalm(scene)

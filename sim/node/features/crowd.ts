@@ -1,6 +1,6 @@
 /**
- * More pulls and sends at once than a node holds. Verifies what the nodes of such a run, whose bounds are low, say right
- * behind them (`memory-bounds.ts`); what has no room is refused, or answered at once, which is as good as any answer here.
+ * Overload workload: sends bursts of pulls and sends that exceed the nodes' lowered memory limits, then checks the
+ * reported memory usage (`memory-bounds.ts`). Any response is acceptable, including a rejection.
  */
 import { pull } from '../../../src/client/core/broker-client.ts'
 import { subscriptionOf } from '../../../src/client/core/subscription.ts'
@@ -12,11 +12,11 @@ import { Stage } from './stage.ts'
 
 const TOPIC = 'crowded'
 const GROUP = 'idlers'
-/** Nobody sends to the second queue: who pulls there is held. */
+/** The idle queue stays empty, so pulls on it are held by long polling. */
 const QUEUES = { sent: 0, idle: 1 }
 const PULLS = 40
 const SUSPEND_MS = 200
-/** Too many for their number, and for their bytes. */
+/** One burst exceeds the count limit and the other the byte limit. */
 const SENDS = [
   { count: 40, bytes: 100 },
   { count: 20, bytes: 8000 },

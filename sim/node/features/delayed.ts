@@ -1,8 +1,8 @@
 /**
- * Messages that wait, for a level or a time of their own. Verifies: each is delivered at least once, and not before its
- * time; the broker delivers it exactly once (it is once in its topic's queues), whoever leads meanwhile.
+ * Delayed message workload, using delay levels and timers. Checks that each message is consumed at least once, is never
+ * early, and is written to its topic exactly once across failovers.
  *
- * Where a wall clock was set, its time is that by the clock of whoever took it, and of whoever delivers it.
+ * After a clock jump, the due time is relative to the clocks of the nodes that accepted and delivered the message.
  */
 import { Producer } from '../../../src/client/producer/producer.ts'
 import type { PushConsumer } from '../../../src/client/consumer/push-consumer.ts'
@@ -84,7 +84,8 @@ export class Delayed implements Feature {
     const id = idOf(message.body)
     const timeOf = (name: string): number => Number(message.property(name) ?? 0)
     const earlyMs = timeOf(PropertyName.TIMER_OUT_MS) - timeOf(PropertyName.TIMER_DEQUEUE_MS)
-    if (earlyMs > 0) throw new Violation('early', `${id} is delivered ${earlyMs} ms early by the leader's own clock`)
+    if (earlyMs > 0)
+      throw new Violation('early', `${id} was delivered ${earlyMs} ms early according to the leader's clock`)
     this.#seen.add(id)
     this.#dueTimes.checkDelivery(id, cluster.isTimeShifted ? undefined : cluster.scheduler.nowMs)
   }

@@ -1,4 +1,4 @@
-/** A workload beside the plain one, with promises of its own. A run has some of them. */
+/** An optional workload that runs alongside the base workload and checks additional guarantees. */
 import type { ClientHost } from '../client-host.ts'
 import type { Cluster } from '../cluster.ts'
 import type { DeclaredLoss } from '../declared-loss.ts'
@@ -6,26 +6,26 @@ import type { Machine } from '../machine.ts'
 import type { Stage } from './stage.ts'
 
 export interface Verdict {
-  /** What waited was waited for. */
+  /** The recovery phase waited for all pending deliveries. */
   readonly isSettled: boolean
-  /** What that node says of the group. */
+  /** Data loss reported by the audited node. */
   readonly declared: DeclaredLoss
 }
 
 export interface Feature {
   readonly stage: Stage
   start(): void
-  /** Nothing more is sent. */
+  /** Stops sending. */
   end(): void
-  /** In calm: what must still be delivered, once more; empty at last. */
+  /** Messages that are still to be delivered. The recovery phase polls this until it is empty. */
   waiting(): readonly string[]
-  /** In the end, of what `machine` holds. Throws where a promise was broken. */
+  /** Audits the final state of `machine`. Throws on a violation. */
   check(machine: Machine, verdict: Verdict): Promise<void>
 }
 
 export interface FeatureDeps {
   readonly cluster: Cluster
-  /** Of this feature alone; it closes it. */
+  /** Dedicated to this workload, which closes it. */
   readonly host: ClientHost
 }
 

@@ -1,4 +1,4 @@
-/** The workloads beside the plain one: which of them a run has is drawn from its seed. */
+/** The optional workloads. The seed determines which ones a run includes. */
 import type { Random } from '../../../src/lib/prng.ts'
 import { stepRandom } from '../../world/steps.ts'
 import { RESERVED_HOURS } from '../node-options.ts'
@@ -18,8 +18,9 @@ const TRANSACTIONS = 4
 const REMADE_TOPICS = 6211
 
 /**
- * By the number of its step, by which it can be left out; those of what lasts come before. What came when these were used up has a
- * number above all that a run draws, and one that no seed draws by which a planted fault was found (docs/internals/testing.md).
+ * Keyed by step number, which `--without` accepts. Low numbers are reserved for run-long steps and are used up. A new
+ * workload needs a number above every fault step, chosen so that no seed recorded for a mutant selects it
+ * (docs/internals/testing.md).
  */
 const features: Readonly<Record<number, MakeFeature>> = {
   [CROWD]: (deps) => new Crowd(deps),
@@ -33,7 +34,7 @@ const features: Readonly<Record<number, MakeFeature>> = {
   [REMADE_TOPICS]: (deps) => new RemadeTopics(deps),
 }
 
-/** Share of the runs that have one of them; what takes the most time is in fewer. */
+/** Fraction of runs that include a workload. Expensive workloads have a lower override. */
 const SHARE = 0.2
 const shares: Readonly<Record<number, number>> = { [REMADE_TOPICS]: 0.15 }
 
@@ -43,7 +44,10 @@ export function drawFeatures(seed: number, without: ReadonlySet<number>): readon
     .map(([, make]) => make)
 }
 
-/** How long retention keeps what is written: in some of the runs for no time. A half that is older than that is given up. */
+/**
+ * Picks the retention time. Some runs use 0, but not with transactions: half messages older than the retention time are
+ * discarded.
+ */
 export function drawReservedHours(seed: number, random: Random): number {
   const isShort = random.next() < 0.5
   return isShort && !isDrawn(seed, TRANSACTIONS) ? 0 : RESERVED_HOURS

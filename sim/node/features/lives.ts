@@ -1,32 +1,33 @@
 /**
- * What of a topic that is deleted and made anew must be there in the end, and what must not. It lives from the acknowledgement of
- * its making until its deletion begins; what is sent in between may be there or not.
+ * Tracks which messages must and must not survive when a topic is deleted and recreated. A generation lasts from the
+ * acknowledgement of its creation to the start of its deletion. Messages sent between generations may or may not
+ * survive.
  */
 
-/** One of a topic: each that is made anew is another one. */
+/** One generation of a topic, compared by identity. */
 export interface Life {
   readonly topic: string
 }
 
 export class Lives {
   #now: Life | undefined
-  /** By message, the one in which its send began. */
+  /** The generation in which each send started, by message id. */
   readonly #sentIn = new Map<string, Life>()
-  /** They were in their queues when that was acknowledged, and nothing brings them there again. */
+  /** Messages that were in their queue when acknowledged and cannot be written to it again. */
   readonly #stored = new Set<string>()
   readonly #gone = new Set<string>()
 
-  /** Undefined while a topic is deleted and made anew. */
+  /** The current generation; undefined between deletion and recreation. */
   get now(): Life | undefined {
     return this.#now
   }
 
-  /** Its making was acknowledged; or it lives on, as its deletion certainly did not happen. */
+  /** Call when a creation is acknowledged, or when a deletion definitely did not happen. */
   goesOn(life: Life): void {
     this.#now = life
   }
 
-  /** Its deletion begins. The function given is called at the acknowledgement. */
+  /** Records the start of a deletion. Call the result on acknowledgement. */
   ends(): () => void {
     this.#now = undefined
     const before = [...this.#stored]
@@ -43,12 +44,12 @@ export class Lives {
     this.#stored.add(id)
   }
 
-  /** Whether it must be there if it was acknowledged at all. */
+  /** Whether the message was sent in the current generation, so that it must exist if it was acknowledged. */
   isOfNow(id: string): boolean {
     return this.#now !== undefined && this.#sentIn.get(id) === this.#now
   }
 
-  /** Whether it was deleted with its topic, for good. */
+  /** Whether the message was permanently deleted with its topic. */
   isGone(id: string): boolean {
     return this.#gone.has(id)
   }

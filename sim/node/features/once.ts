@@ -1,4 +1,4 @@
-/** What the broker stores once, in its topic's queues: everything that lasts, and nothing twice. */
+/** Checks that every durable message is stored in its topic exactly once. */
 import { checkStoredOnce } from '../../../testkit/checkers/stored-once.ts'
 import { idOf } from '../bodies.ts'
 import type { ClientHost } from '../client-host.ts'
@@ -10,17 +10,17 @@ export interface OnceDeps {
   readonly topic: string
   readonly queues: number
   readonly sends: Sends
-  /** False: what is not there may still come. */
+  /** If false, missing messages may still arrive. */
   readonly isSettled: boolean
-  /** Whether the message is to be there; all are, where nothing is said. */
+  /** Whether the message may be present. Default: true. */
   readonly isWanted?: (id: string) => boolean
-  /** Whether the message may be missing; none may, where nothing is said. */
+  /** Whether the message may be missing. Default: false. */
   readonly isOptional?: (id: string) => boolean
 }
 
 /**
- * Throws where a message that lasts is missing, one that must not be is there, or one is there too often. Resolves with the places
- * where the queues begin.
+ * Throws if a durable message is missing, an unexpected one is present, or one is duplicated. Returns the minimum
+ * queueOffset of each queue.
  */
 export async function expectOnce(
   host: ClientHost,

@@ -1,16 +1,16 @@
-/** Who had what when, of one queue that is popped in order; times are those of the simulation. */
+/** Checks the history of one queue consumed with ordered POP. All times are simulation times. */
 
 export interface Taken {
   readonly queueOffset: number
-  /** Nobody else is given anything of the queue until then, unless it is acknowledged. */
+  /** The queue is locked until this time, unless the message is acknowledged first. */
   untilMs: number
-  /** Whoever has it began to say that it is done. */
+  /** When the consumer first sent an ack. */
   askedDoneMs: number
-  /** That was answered while it was surely held. */
+  /** When an ack succeeded within the invisible time. */
   doneMs: number
 }
 
-/** What one answer held of the queue. */
+/** The messages of this queue in one POP response. */
 export interface Batch {
   readonly fromMs: number
   readonly askedMs: number
@@ -18,14 +18,14 @@ export interface Batch {
   readonly taken: readonly Taken[]
 }
 
-/** A message that is in the queue for ever. */
+/** A durably stored message. */
 export interface Place {
   readonly id: string
   readonly queueOffset: number
   readonly ackedMs: number
 }
 
-/** Brokers know whole milliseconds. */
+/** Broker timestamps are whole milliseconds. */
 const ROUNDING_MS = 1
 
 export class OrderedPopLedger {
@@ -41,7 +41,7 @@ export class OrderedPopLedger {
     this.#batches.push(batch)
   }
 
-  /** Whoever holds it says that it is done; where the answer is lost, it may be so. */
+  /** Records that an ack was sent. It may take effect even if the response is lost. */
   acknowledging(taken: Taken, nowMs: number): void {
     taken.askedDoneMs = Math.min(taken.askedDoneMs, nowMs)
     const { queueOffset } = taken
@@ -56,7 +56,7 @@ export class OrderedPopLedger {
     return this.#asked.has(queueOffset)
   }
 
-  /** What was broken, where retention took those of which `isDropped`; undefined: nothing. */
+  /** Describes the first violation, if any. Messages deleted by retention (`isDropped`) may be skipped. */
   broken(isDropped: (id: string) => boolean): string | undefined {
     const places = this.#places.filter(({ id }) => !isDropped(id))
     for (const batch of this.#batches) {
@@ -66,25 +66,25 @@ export class OrderedPopLedger {
     return undefined
   }
 
-  /** Others were held then, and not acknowledged. */
+  /** Detects a pop while an earlier message was invisible and unacknowledged. */
   #takenTooEarly({ fromMs, taken: [first] }: Batch): string | undefined {
     for (const { taken, fromMs: heldMs } of this.#batches) {
       if (heldMs >= fromMs) continue
       const held = taken.find(({ untilMs, askedDoneMs }) => fromMs + ROUNDING_MS < Math.min(untilMs, askedDoneMs))
       if (held === undefined) continue
-      return `${first?.queueOffset} is popped at ${fromMs}, and ${held.queueOffset} is held from ${heldMs} to ${held.untilMs}`
+      return `queueOffset ${first?.queueOffset} was popped at ${fromMs} while ${held.queueOffset} was invisible from ${heldMs} to ${held.untilMs}`
     }
     return undefined
   }
 
-  /** What lies before it, was never given and is not done. */
+  /** Detects a pop that skipped an earlier unacknowledged message. */
   #passedOver({ askedMs, answeredMs, taken }: Batch, places: readonly Place[]): string | undefined {
     const first = Math.min(...taken.map(({ queueOffset }) => queueOffset))
     const isExpired = ({ queueOffset, ackedMs }: Place): boolean =>
       queueOffset < first && ackedMs < askedMs && (this.#asked.get(queueOffset) ?? Infinity) > answeredMs
     const wrong = places.find(isExpired)
     if (wrong === undefined) return undefined
-    return `${first} is popped at ${answeredMs}, and ${wrong.queueOffset} before it is not acknowledged`
+    return `queueOffset ${first} was popped at ${answeredMs} before ${wrong.queueOffset} was acknowledged`
   }
 
   #takenAgain({ askedMs, taken }: Batch): string | undefined {
@@ -92,7 +92,7 @@ export class OrderedPopLedger {
       for (const batch of this.#batches) {
         const done = batch.taken.find((one) => one.queueOffset === queueOffset && one.doneMs < askedMs)
         if (done !== undefined)
-          return `${queueOffset} is popped after ${askedMs}, and was acknowledged at ${done.doneMs}`
+          return `queueOffset ${queueOffset} was popped after ${askedMs} although it was acknowledged at ${done.doneMs}`
       }
     }
     return undefined

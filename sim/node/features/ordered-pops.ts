@@ -1,10 +1,12 @@
 /**
- * Messages taken by POP in order, at whichever node, and acknowledged one after the other. Verifies, of each queue: while
- * one that was given is invisible and not acknowledged nothing else is given; nothing is passed over; what was
- * acknowledged within its time never comes again, once that was answered; what was not comes again until it is.
+ * Ordered POP workload: pops from any node and acknowledges in order. Checks for each queue that:
+ * - nothing is delivered while an earlier message is invisible and unacknowledged;
+ * - no message is skipped;
+ * - a message acknowledged within its invisible time is never redelivered;
+ * - any other message is redelivered until it is acknowledged.
  *
- * Not verified where plain pops are not (`pops.ts`), nor of acknowledgements in another order: there what lies behind the
- * first that is missing comes again.
+ * The exemptions in `pops.ts` apply. Out-of-order acks, which redeliver everything after the first gap, are not
+ * covered.
  */
 import type { Popped } from '../../../src/client/pop/pop-requests.ts'
 import { Producer } from '../../../src/client/producer/producer.ts'
@@ -27,7 +29,7 @@ const BODY_BYTES = 100
 const INVISIBLE_MS = 1500
 const AGAIN_MS = 100
 
-/** A message that was given, by the receipt that counts. */
+/** A popped message and its history record. */
 interface Turn {
   readonly popped: Popped
   readonly taken: Taken
@@ -40,7 +42,7 @@ export class OrderedPops implements Feature {
   readonly #producer: Producer
   readonly #sends: Sends
   readonly #ledgers = Array.from({ length: QUEUES }, () => new OrderedPopLedger())
-  /** Of what lasts: where it lies. */
+  /** Position of each acknowledged message. */
   readonly #places = new Map<string, { readonly queueId: number; readonly queueOffset: number }>()
   #count = 0
   #isOver = false
@@ -75,7 +77,7 @@ export class OrderedPops implements Feature {
     if (!isSettled || this.#deps.cluster.isTimeShifted) return Promise.resolve()
     for (const [queueId, ledger] of this.#ledgers.entries()) {
       const broken = ledger.broken((id) => this.#sends.isDropped(id))
-      if (broken !== undefined) return Promise.reject(new Violation('pop', `in the queue ${queueId}: ${broken}`))
+      if (broken !== undefined) return Promise.reject(new Violation('pop', `queue ${queueId}: ${broken}`))
     }
     return Promise.resolve()
   }
@@ -121,10 +123,13 @@ export class OrderedPops implements Feature {
       return { popped, taken }
     })
     const offsets = turns.map(({ taken }) => taken.queueOffset)
-    cluster.note(`${offsets.join(', ')} of ${queueId} are popped in order, at ${fromMs}`)
+    cluster.note(`ordered pop of queue ${queueId} returned ${offsets.join(', ')} at ${fromMs}`)
     cluster.guard(() => {
       if (offsets.some((offset, at) => at > 0 && offset <= (offsets[at - 1] ?? 0))) {
-        throw new Violation('pop', `a pop in order of the queue ${queueId} gave ${offsets.join(', ')}`)
+        throw new Violation(
+          'pop',
+          `ordered pop of queue ${queueId} returned queueOffsets out of order: ${offsets.join(', ')}`,
+        )
       }
     })
     const answeredMs = cluster.scheduler.nowMs
@@ -132,7 +137,10 @@ export class OrderedPops implements Feature {
     return turns
   }
 
-  /** Acknowledges one after the other, soon or late; keeps some for longer first, and may stop at any of them. */
+  /**
+   * Acknowledges messages in order. Randomly delays an ack, extends the invisible time or abandons the rest of the
+   * batch.
+   */
   async #handle(queueId: number, turns: readonly Turn[]): Promise<void> {
     const { cluster, host } = this.#deps
     const { random } = host
@@ -146,7 +154,7 @@ export class OrderedPops implements Feature {
       const ledger = this.#ledgers[queueId]
       ledger?.acknowledging(taken, scheduler.nowMs)
       if (!(await this.#client.acknowledge(current))) return
-      cluster.note(`${taken.queueOffset} of ${queueId} is acknowledged`)
+      cluster.note(`queueOffset ${taken.queueOffset} of queue ${queueId} is acknowledged`)
       ledger?.acknowledged(taken, scheduler.nowMs)
     }
   }
@@ -155,7 +163,7 @@ export class OrderedPops implements Feature {
     const { scheduler } = this.#deps.cluster
     const untilMs = scheduler.nowMs + INVISIBLE_MS
     const moved = await this.#client.extend(popped)
-    // Where that was too late, it may have been given to somebody else by then.
+    // If the extension came too late, another consumer may already have the message.
     if (moved !== undefined && scheduler.nowMs < taken.untilMs) taken.untilMs = untilMs
     return moved
   }

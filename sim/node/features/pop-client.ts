@@ -1,4 +1,4 @@
-/** Whoever takes messages by POP in a run: mostly of the leader, and of whichever node. */
+/** A POP client that sends most requests to the leader and the rest to a random node. */
 import { PopClient, type PopClientDeps } from '../../../testkit/pop-client.ts'
 import { addressOf, BROKER } from '../machine.ts'
 import type { FeatureDeps } from './feature.ts'
@@ -10,7 +10,7 @@ export function popClient({ cluster, host }: FeatureDeps, how: How): PopClient {
     const { machines } = cluster
     const leader = host.random.next() < 0.7 ? cluster.leader : undefined
     const machine = leader ?? machines[host.random.integer(0, machines.length - 1)]
-    if (machine === undefined) throw new Error('a group has machines')
+    if (machine === undefined) throw new Error('the cluster has no machines')
     return addressOf(machine)
   }
   return new PopClient({ ...how, invoke: host.invoke, address, nowMs: () => host.nowMs, brokerName: BROKER })

@@ -1,10 +1,10 @@
 /**
- * Messages taken by POP, at whichever node. Verifies: what is popped is in nobody's sight until its invisible time is
- * over; what was acknowledged within it never comes again, once that was answered; what was not comes again until it is.
+ * POP workload: pops from any node. Checks that a popped message is not redelivered during its invisible time, is never
+ * redelivered after a timely ack, and is otherwise redelivered until it is acknowledged.
  *
- * While a wall clock was set, invisible times are shifted: what is verified then is that all is popped in the end, and that
- * nothing comes again early both in real time and by the clock of whoever leads. Nothing is where elections stood on logs in doubt:
- * there acknowledgements may be lost with what they were for.
+ * Clock jumps shift invisible times. After one, the checks are only that every message is eventually popped and that no
+ * redelivery is early by both simulation time and the leader's clock. The history is not checked if an election may
+ * have relied on untrusted logs, because acks may then be lost.
  */
 import type { ReceivedMessage } from '../../../src/client/core/received-message.ts'
 import type { Popped } from '../../../src/client/pop/pop-requests.ts'
@@ -36,7 +36,7 @@ export class Pops implements Feature {
   readonly #producer: Producer
   readonly #sends: Sends
   readonly #checker = new PopChecker()
-  /** When each pop was requested, in real time, by message id and pop time. */
+  /** Simulation time of each pop request, by message id and pop time. */
   readonly #askedMs = new Map<string, number>()
   #count = 0
   #isOver = false
@@ -87,17 +87,19 @@ export class Pops implements Feature {
     }
   }
 
-  /** What comes again is stored again, when its time is over in real time, or by the clock of whoever leads then. */
+  /**
+   * A redelivered message must be stored after its invisible time ended, by simulation time or by the leader's clock.
+   */
   #expectDue(id: string, { storeTimestampMs, properties }: ReceivedMessage): void {
     const firstMs = properties.get(PropertyName.FIRST_POP_TIME)
     if (firstMs === undefined) return
     const earlyMs = Number(firstMs) + INVISIBLE_MS - storeTimestampMs
     if (earlyMs <= 0) return
     const { isTimeShifted, scheduler } = this.#deps.cluster
-    // Where the answer to the first pop was lost, that pop was at least after the send.
+    // If the response to the first pop was lost, the send time is a lower bound for that pop.
     const poppedMs = this.#askedMs.get(`${id} ${firstMs}`) ?? this.#sends.all.get(id)?.beganMs ?? 0
     if (isTimeShifted && scheduler.nowMs + 1 >= poppedMs + INVISIBLE_MS) return
-    throw new Violation('early', `${id} comes again ${earlyMs} ms early by the leader's own clock`)
+    throw new Violation('early', `${id} was redelivered ${earlyMs} ms early according to the leader's clock`)
   }
 
   async #handle(popped: Popped, askedMs: number): Promise<void> {
@@ -110,7 +112,7 @@ export class Pops implements Feature {
       this.#checker.popped(id, askedMs, hold)
       this.#askedMs.set(`${id} ${popped.popTimeMs}`, askedMs)
       this.#expectDue(id, popped.message)
-      cluster.note(`${id} is popped from ${popped.message.storedTopic}, held until ${Math.round(hold.untilMs)}`)
+      cluster.note(`${id} is popped from ${popped.message.storedTopic}, invisible until ${Math.round(hold.untilMs)}`)
     })
     const worker = {
       client: this.#client,

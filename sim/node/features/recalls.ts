@@ -1,9 +1,9 @@
 /**
- * Messages for a time of their own that their producer takes back. Verifies: what was taken back, once that was answered,
- * is never delivered; everything else is, exactly once, and not before its time, whoever leads meanwhile.
+ * Recall workload: sends timer messages and recalls some. Checks that a successfully recalled message is never
+ * delivered, and that all others are delivered exactly once across failovers.
  *
- * Not verified of a recall without an answer, of a send that may be stored twice, or while a wall clock was set: which of
- * the two came first is not known then.
+ * A recall is not checked if its response was lost, the send may be duplicated or a clock jumped, because the order of
+ * recall and delivery is then unknown.
  */
 import { Producer } from '../../../src/client/producer/producer.ts'
 import { bodyOf, idFor } from '../bodies.ts'
@@ -17,12 +17,11 @@ const TOPIC = 'reminders'
 const QUEUES = 2
 const BODY_BYTES = 100
 const DELAY_MAX_MS = 4000
-/** From when a message is due until it is in its topic, in calm. */
+/** Maximum time from a message's due time to its arrival in the topic, in the absence of faults. */
 const DELIVERED_WITHIN_MS = 5000
 const WAITS_MS = DELAY_MAX_MS + DELIVERED_WITHIN_MS
 
-/** What is known of a recall. */
-type Recall = 'asked' | 'answered'
+type Recall = 'requested' | 'confirmed'
 
 export class Recalls implements Feature {
   readonly stage: Stage
@@ -49,7 +48,7 @@ export class Recalls implements Feature {
     this.#isOver = true
   }
 
-  /** What waits is looked for in the queues, in the end. */
+  /** This workload has no consumer: it waits out the due times and then audits the queues. */
   waiting(): readonly string[] {
     const { scheduler, wallClocks } = this.#deps.cluster
     const isOpen = ({ beganMs }: OneSent): boolean => {
@@ -65,7 +64,7 @@ export class Recalls implements Feature {
       queues: QUEUES,
       sends: this.#sends,
       isSettled,
-      isWanted: (id) => isTimeShifted || this.#recalls.get(id) !== 'answered',
+      isWanted: (id) => isTimeShifted || this.#recalls.get(id) !== 'confirmed',
       isOptional: (id) => this.#recalls.has(id),
     })
   }
@@ -100,13 +99,13 @@ export class Recalls implements Feature {
   }): Promise<void> {
     const { cluster } = this.#deps
     const { id, recallHandle, isKnown, epoch } = one
-    this.#recalls.set(id, 'asked')
+    this.#recalls.set(id, 'requested')
     try {
       await this.#producer.recall({ topic: TOPIC, recallHandle })
     } catch {
       return
     }
-    cluster.note(`${id} is taken back`)
-    if (isKnown && epoch !== undefined && epoch === cluster.modes.strictEpoch) this.#recalls.set(id, 'answered')
+    cluster.note(`${id} is recalled`)
+    if (isKnown && epoch !== undefined && epoch === cluster.modes.strictEpoch) this.#recalls.set(id, 'confirmed')
   }
 }

@@ -1,11 +1,12 @@
 /**
- * A topic that is deleted and made anew while it is used, with as many queues as before, fewer or more; sometimes the group that
- * consumes it is deleted as well. Verifies, of the last one: all that was sent to it once its making was acknowledged is in its
- * queues, once, and is consumed; nothing is that was there when the one before it was deleted; its queues begin at the same
- * places on all nodes.
+ * Topic recreation workload: repeatedly deletes and recreates a topic under load with a random queue count, and
+ * sometimes deletes its consumer group. Checks for the last generation that:
+ * - every message sent after its creation was acknowledged is stored once and consumed;
+ * - no message from a deleted generation is present;
+ * - its queues have the same minimum queueOffsets on all nodes.
  *
- * Where nobody said what became of a deletion, that may come at any time: the topic is left alone, and one of another name takes
- * its place. Nothing is verified where elections stood on logs in doubt: what was made may be gone there.
+ * A deletion with an unknown outcome may take effect at any time, so the workload then switches to a new topic name.
+ * Nothing is checked if an election may have relied on untrusted logs, because a creation may then be lost.
  */
 import { Producer } from '../../../src/client/producer/producer.ts'
 import type { MessageContext } from '../../../src/client/consumer/message-context.ts'
@@ -24,16 +25,16 @@ import { Stage } from './stage.ts'
 
 const GROUP = 'gardeners'
 /**
- * By then nothing is on its way any more that a node asked for (`forwardTimeoutMs`, `proposalTimeoutMs`): a making that was not answered
- * may come behind the next.
+ * Exceeds `forwardTimeoutMs` and `proposalTimeoutMs`, so that a timed-out creation cannot be applied after the final
+ * one.
  */
 const ANSWERED_MS = 5_000
-/** Most that a topic has: as many as one gets that a send makes between a deletion and the next making. */
+/** Maximum queue count. Equals that of a topic auto-created by a send between deletion and recreation. */
 const QUEUES = 4
 const PRODUCERS = 2
 const BODY_BYTES = 100
 const AGAIN_LEVEL = 1
-/** Of a deletion that was never asked for. */
+/** Error codes that mean the deletion request was never sent. */
 const UNASKED: ReadonlySet<string> = new Set([
   'CLIENT_CONNECT',
   'CLIENT_NO_LEADER',
@@ -49,12 +50,12 @@ export class RemadeTopics implements Feature {
   readonly #sends: Sends
   readonly #lives = new Lives()
   readonly #minimums = new Minimums()
-  /** All names there were; the last one is used. */
+  /** All topic names used so far; the last is the current one. */
   readonly #names = ['garden-1']
   readonly #seen = new Set<string>()
   #count = 0
   #isOver = false
-  /** Nothing is deleted any more, and every queue that there was can be read. */
+  /** Deletions have stopped and every queue that ever existed is readable. */
   #isSettled = false
 
   constructor(deps: FeatureDeps) {
@@ -77,7 +78,7 @@ export class RemadeTopics implements Feature {
     for (let at = 0; at < PRODUCERS; at++) void this.#produce()
     for (const consumer of this.#consumers) void consumer.run((message, context) => this.#handle(message, context))
     this.#operate().catch((error: unknown) => {
-      // A run that found its violation closes its clients while they work.
+      // After a violation, clients are closed with requests still in flight.
       if (errorCode(error) !== 'CLIENT_CLOSED') this.#deps.cluster.fail(error)
     })
   }
@@ -87,7 +88,7 @@ export class RemadeTopics implements Feature {
   }
 
   waiting(): readonly string[] {
-    if (!this.#isSettled) return ['the last making of a topic']
+    if (!this.#isSettled) return ['the final topic creation']
     const isOpen = (id: string): boolean => this.#lives.isOfNow(id) && !this.#seen.has(id)
     return this.#sends.awaited.map(({ id }) => id).filter(isOpen)
   }
@@ -117,7 +118,7 @@ export class RemadeTopics implements Feature {
     }
   }
 
-  /** Some wait for a while, and may find another topic of the name by then, or none. */
+  /** Some messages are delayed and may become due after their topic is deleted or recreated. */
   async #send(id: string): Promise<void> {
     const { random } = this.#deps.host
     const delay = random.next() < 0.2 ? { delayMs: random.integer(100, 1500) } : {}
@@ -132,12 +133,12 @@ export class RemadeTopics implements Feature {
     const { cluster, host } = this.#deps
     cluster.guard(() => {
       const id = idOf(body)
-      if (!this.#sends.all.has(id)) throw new Violation('content', `${id} is delivered, which nobody sent`)
+      if (!this.#sends.all.has(id)) throw new Violation('content', `${id} was delivered but never sent`)
       this.#seen.add(id)
     })
     if (this.#isOver || reconsumeTimes > 0 || host.random.next() >= 0.1) return
     context.delayLevel = AGAIN_LEVEL
-    throw new Error('a handler fails')
+    throw new Error('injected handler failure')
   }
 
   async #operate(): Promise<void> {
@@ -147,7 +148,7 @@ export class RemadeTopics implements Feature {
       if (!this.#isOver) await this.#remake()
     }
     await host.pause(ANSWERED_MS)
-    // What was sent to queues that its topic has no more can be read again.
+    // Restore the full queue count so that messages in removed queues are readable again.
     for (const topic of this.#names) await this.#make(topic, QUEUES)
     this.#isSettled = true
   }
@@ -156,7 +157,7 @@ export class RemadeTopics implements Feature {
     const { cluster, host } = this.#deps
     const { random } = host
     const outcome = await this.#delete()
-    if (outcome === 'unasked') return
+    if (outcome === 'notSent') return
     if (outcome === 'unknown') this.#takeAnother()
     if (random.next() < 0.3) {
       cluster.counts.add('deleteGroup')
@@ -167,7 +168,7 @@ export class RemadeTopics implements Feature {
     this.#lives.goesOn({ topic: this.#name })
   }
 
-  async #delete(): Promise<'done' | 'unasked' | 'unknown'> {
+  async #delete(): Promise<'done' | 'notSent' | 'unknown'> {
     const { cluster, host } = this.#deps
     const life = this.#lives.now
     const ended = this.#lives.ends()
@@ -182,11 +183,11 @@ export class RemadeTopics implements Feature {
       cluster.note(`${this.#name} may be deleted: ${code}`)
       if (life === undefined || !UNASKED.has(code)) return 'unknown'
       this.#lives.goesOn(life)
-      return 'unasked'
+      return 'notSent'
     }
   }
 
-  /** Members of a group subscribe to the same. */
+  /** Switches to a new topic name on all consumers, since members of a group must have the same subscriptions. */
   #takeAnother(): void {
     const before = this.#name
     this.#names.push(`garden-${this.#names.length + 1}`)
@@ -196,10 +197,10 @@ export class RemadeTopics implements Feature {
     }
   }
 
-  /** Made twice it is the same. */
+  /** Topic creation is idempotent, so it can be retried. */
   async #make(topic: string, queues: number): Promise<void> {
     const { cluster, host } = this.#deps
     await host.patiently(() => host.admin.createTopic({ topic, queues }))
-    cluster.note(`${topic} is made with ${queues} queues`)
+    cluster.note(`${topic} is created with ${queues} queues`)
   }
 }

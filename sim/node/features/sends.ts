@@ -1,4 +1,4 @@
-/** What a feature sent, and what it was told of each. */
+/** Records the sends of a workload and their outcomes. */
 import type { Cluster } from '../cluster.ts'
 import { mayHaveForgotten } from '../doubt.ts'
 
@@ -8,15 +8,15 @@ export interface OneSent {
   readonly epoch: number | undefined
   isPending: boolean
   /**
-   * It stays: acknowledged in sync × sync, whatever happens; in async flush while fewer machines lost power than could have
-   * taken it with them.
+   * The message must survive: it was acknowledged under sync flush and sync replication, or under async flush while too
+   * few logs were untrusted to lose it.
    */
   readonly isDurable: boolean
-  /** It may be stored more than once: an answer was lost. */
+  /** A response was lost, so the message may be stored more than once. */
   mayBeDuplicate: boolean
 }
 
-/** What is read of the answer to a send. */
+/** The fields of a send result that the checks use. */
 interface Stored {
   readonly offsetMessageId: string
   readonly mayBeDuplicate: boolean
@@ -34,19 +34,19 @@ export class Sends {
     return this.#all
   }
 
-  /** What is there for ever, or may be once its send ends, and retention did not take from whoever was late. */
+  /** Sends that must be delivered: those still pending, and durable ones not deleted by retention. */
   get awaited(): readonly OneSent[] {
     return [...this.#all.values()].filter(
       ({ id, isDurable: isDurable, isPending }) => isPending || (isDurable && !this.isDropped(id)),
     )
   }
 
-  /** Whether it was in its topic, and retention took it. */
+  /** Whether retention deleted the message after it reached its topic. */
   isDropped(id: string): boolean {
     return this.#cluster.dropped.has(id)
   }
 
-  /** Never rejects: of a send that failed nothing is known. */
+  /** Never rejects. A failed send has an unknown outcome. */
   async send(id: string, work: () => Promise<Stored>): Promise<OneSent> {
     const { modes, scheduler, copies } = this.#cluster
     const begun = copies.began(id)

@@ -1,4 +1,4 @@
-/** What a workload stands on: its topic and groups, and clients that are started before it and closed behind it. */
+/** Setup and teardown for a workload's topic, consumer groups and clients. */
 import type { ClientHost } from '../client-host.ts'
 
 interface Client {
@@ -6,11 +6,11 @@ interface Client {
 }
 
 export interface StageDeps {
-  /** Of this workload alone; it is closed with it. */
+  /** Dedicated to this workload and closed with it. */
   readonly host: ClientHost
   readonly topic: string
   readonly queues: number
-  /** Those that are made by somebody; where a consumer makes its own, none. */
+  /** Groups to create explicitly. Omit those that a consumer creates automatically. */
   readonly groups?: readonly string[]
   readonly producer: Client & { start(): Promise<void> }
   readonly consumers?: readonly Client[]
@@ -23,7 +23,7 @@ export class Stage {
     this.#deps = deps
   }
 
-  /** Resolves when topic and groups are there. */
+  /** Creates the topic and groups, and starts the producer. */
   async prepare(): Promise<void> {
     const { host, topic, queues, groups = [], producer } = this.#deps
     await host.patiently(() => host.admin.createTopic({ topic, queues }))

@@ -1,7 +1,7 @@
 /**
- * Steps of many stories, each in its order (a sharding key), and handlers that fail. Verifies: within a key no step is
- * handled before all steps that were acknowledged before it was sent (order per key); a step whose handler failed comes
- * again over the retry topic, not before its delay is over, until it is handled.
+ * Ordered workload: sends sequences of messages by sharding key to handlers that sometimes fail. Checks that a message
+ * is never delivered before an earlier acknowledged message with the same key, and that a failed message is redelivered
+ * through the retry topic, after its delay, until it is handled.
  */
 import { Producer } from '../../../src/client/producer/producer.ts'
 import type { PushConsumer } from '../../../src/client/consumer/push-consumer.ts'
@@ -30,7 +30,7 @@ export class Stories implements Feature {
   readonly #producer: Producer
   readonly #consumers: readonly PushConsumer[]
   readonly #sends: Sends
-  /** What was delivered to a handler counts, though that may have failed. */
+  /** A delivery counts for ordering even if the handler fails. */
   readonly #order = new KeyOrderChecker()
   readonly #handled = new Set<string>()
   readonly #retries = new DueTimeChecker()
@@ -63,7 +63,7 @@ export class Stories implements Feature {
     await expectOnce(this.#deps.host, machine, { topic: TOPIC, queues: QUEUES, sends: this.#sends, isSettled })
   }
 
-  /** One step after the other: each is sent once the one before it ended. */
+  /** Sends the messages of one key sequentially. */
   async #tell(key: string): Promise<void> {
     const { host } = this.#deps
     while (!this.#isOver) {
@@ -85,7 +85,7 @@ export class Stories implements Feature {
     if (!this.#isOver && reconsumeTimes === 0 && host.random.next() < 0.1) {
       this.#retries.schedule(id, nowMs + AGAIN_MS)
       context.delayLevel = AGAIN_LEVEL
-      throw new Error('a handler fails')
+      throw new Error('injected handler failure')
     }
     this.#handled.add(id)
   }
@@ -95,7 +95,7 @@ export class Stories implements Feature {
     this.#order.consumed(id)
     if (reconsumeTimes > 0 && this.#retries.isScheduled(id) && !cluster.isTimeShifted)
       this.#retries.checkDelivery(id, nowMs)
-    // What consumers have read may be gone and given again: then they are ahead of their queues.
+    // If committed messages may have been lost, consumer offsets may be past the end of their queues.
     if (mayHaveForgotten(cluster)) return
     const { all } = this.#sends
     this.#order.checkDelivery(id, (earlier) => all.get(earlier)?.isDurable === true && !this.#sends.isDropped(earlier))

@@ -1,7 +1,7 @@
 /**
- * Transactions: halves, their ends said once or more often, checks of those whose end was never said. Verifies: a half is
- * in no consumer's sight; what was committed is in its topic exactly once, across failovers and repeated ends (37); what
- * was rolled back never; no half stays without an end.
+ * Transaction workload: sends half messages and ends them once, repeatedly or only through a transaction check. Checks
+ * that half messages are invisible to consumers, committed messages are stored exactly once despite failovers and
+ * duplicate END_TRANSACTION requests, rolled-back messages are never stored, and every transaction is resolved.
  */
 import type { OutgoingMessage } from '../../../src/client/producer/outgoing-message.ts'
 import type { PushConsumer } from '../../../src/client/consumer/push-consumer.ts'
@@ -96,7 +96,7 @@ export class Transactions implements Feature {
     }
   }
 
-  /** Said of a transaction that may have ended long ago, or not yet, to whichever node. */
+  /** Sends an extra END_TRANSACTION to a random node, whether or not the transaction has already ended. */
   async #sayAgain(id: string, { messageId, offsetMessageId, queueOffset }: SendResult): Promise<void> {
     const { cluster, host } = this.#deps
     const machine = cluster.machines[host.random.integer(0, cluster.machines.length - 1)]

@@ -1,8 +1,10 @@
 /**
- * Messages that wait for nobody (`WAIT` = false): acknowledged once the leader has written them, in every mode. Verifies,
- * as for messages in async replication: what a consumer read stays where it was; what was acknowledged and is gone was
- * declared, within the bound, and set aside, unless whoever acknowledged it may be gone with its disk; nothing is there
- * twice but what may be, nothing that nobody sent.
+ * `WAIT=false` workload: in every mode, these messages are acknowledged once the leader has written them. Checks the
+ * async replication guarantees:
+ * - a consumed message keeps its position;
+ * - a lost acknowledged message is within the declared bound and is saved in the `lost` directory, unless the disk of
+ *   the acknowledging node may be gone;
+ * - there are no unexpected duplicates and no messages that were never sent.
  */
 import { Producer } from '../../../src/client/producer/producer.ts'
 import type { PushConsumer } from '../../../src/client/consumer/push-consumer.ts'
@@ -74,7 +76,7 @@ export class Unwaited implements Feature {
     if (!this.#mayBeGone) expectSetAside(cluster, lost)
   }
 
-  /** Who left, or lost its disk, before its log was compared sets nothing aside. */
+  /** A node that was removed or lost its disk before its log was reconciled cannot save lost messages. */
   get #mayBeGone(): boolean {
     const { counts, machines } = this.#deps.cluster
     return counts.of('removeMember') + counts.of('replaceMember') > 0 || machines.some(({ disk }) => disk.isReplacement)
@@ -88,7 +90,7 @@ export class Unwaited implements Feature {
     }
   }
 
-  /** Of a send that failed nothing is known. */
+  /** A failed send has an unknown outcome. */
   async #send(id: string): Promise<void> {
     const { cluster } = this.#deps
     const { scheduler } = cluster
@@ -99,13 +101,13 @@ export class Unwaited implements Feature {
       const result = await this.#producer.send(message)
       const { queue, queueOffset, mayBeDuplicate } = result
       sent.mayBeTwice = mayBeDuplicate
-      cluster.note(`${id} is acknowledged early at ${queue.queueId}/${queueOffset}`)
+      cluster.note(`${id} is acknowledged without replication at ${queue.queueId}/${queueOffset}`)
       cluster.guard(() => {
         this.#ledger.acked(sent, `${queue.topic}/${queue.queueId}`, queueOffset, scheduler.nowMs)
         cluster.copies.acknowledged(begun, result)
       })
     } catch {
-      sent.outcome = 'undecided'
+      sent.outcome = 'unknown'
     }
   }
 }
