@@ -4,7 +4,7 @@ import { bodiesOf, quietGroup } from './scripted-requests.ts'
 
 const INVISIBLE_MS = 60_000
 
-/** One message is popped, and several segments are written after it. Segments expire at once. */
+/** Pops one message, then writes several segments after it. Segments expire immediately. */
 async function popped(order = false) {
   const group = await quietGroup({ nodes: 1, reservedHours: 0 })
   const { ask, send, wait, operator } = group

@@ -71,7 +71,7 @@ describe('checkStoredOnce', () => {
     check('abb')
     check('abcc')
     expect(() => check('b')).toThrow('loss: acknowledged message a is missing from T')
-    expect(() => check('aab')).toThrow('twice: a is in T 2 times')
+    expect(() => check('aab')).toThrow('duplicate: a is in T 2 times')
   })
 
   test('rejects unwanted messages and allows optional ones to be missing', () => {

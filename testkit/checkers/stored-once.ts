@@ -32,6 +32,6 @@ export function checkStoredOnce(contents: TopicContents): void {
   for (const [id, count] of copies) {
     if (!isExpected(id)) throw new Violation('unwanted', `${id} must not be in ${where}`)
     if (count > 1 && sent.get(id)?.mayBeDuplicate === false)
-      throw new Violation('twice', `${id} is in ${where} ${count} times`)
+      throw new Violation('duplicate', `${id} is in ${where} ${count} times`)
   }
 }

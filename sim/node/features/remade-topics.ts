@@ -123,7 +123,7 @@ export class RemadeTopics implements Feature {
     const { random } = this.#deps.host
     const delay = random.next() < 0.2 ? { delayMs: random.integer(100, 1500) } : {}
     this.#lives.sends(id)
-    const { isDurable: isDurable, mayBeDuplicate } = await this.#sends.send(id, () =>
+    const { isDurable, mayBeDuplicate } = await this.#sends.send(id, () =>
       this.#producer.send({ topic: this.#name, body: bodyOf(id), ...delay }),
     )
     if (isDurable && !mayBeDuplicate && delay.delayMs === undefined) this.#lives.stored(id)

@@ -37,7 +37,7 @@ export class Sends {
   /** Sends that must be delivered: those still pending, and durable ones not deleted by retention. */
   get awaited(): readonly OneSent[] {
     return [...this.#all.values()].filter(
-      ({ id, isDurable: isDurable, isPending }) => isPending || (isDurable && !this.isDropped(id)),
+      ({ id, isDurable, isPending }) => isPending || (isDurable && !this.isDropped(id)),
     )
   }
 
