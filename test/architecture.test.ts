@@ -49,6 +49,7 @@ const ioAdapters: readonly (readonly [RegExp, readonly string[]])[] = [
       'src/namesrv/text-files.ts',
       'src/net/tls/',
       'src/store/fs/',
+      'src/store/metadata/level-database.ts',
       'src/tools/load/history.ts',
     ],
   ],

@@ -2,8 +2,8 @@
 import { closeSync, fdatasyncSync, openSync, rmSync, writeSync } from 'node:fs'
 import { arch, cpus, loadavg, platform, release, totalmem } from 'node:os'
 import { join } from 'node:path'
-import type { MachineFacts } from '../tools/report/machine.ts'
-import { median } from '../tools/report/statistics.ts'
+import type { MachineFacts } from '../report/machine.ts'
+import { median } from '../report/statistics.ts'
 
 const SYNCS = 200
 const SYNC_BYTES = 4096
