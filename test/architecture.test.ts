@@ -77,6 +77,7 @@ function importsOf(from: string, text = read(from)): Import[] {
 const moduleOf = (path: string): string => path.split('/')[1] ?? ''
 const isOurs = (path: string): boolean => /^(src|test|testkit|sim|chaos|bench|scripts)\//.test(path)
 const isFacade = (path: string): boolean => /^src\/(raft|store|client|cli)\/[^/]+$/.test(path)
+const nodeOf = (path: string): string => (isFacade(path) ? path : posix.dirname(path))
 const isStoreInternal = (path: string): boolean => path.startsWith('src/store/') && path !== 'src/store/index.ts'
 const format = ({ from, to }: Import): string => `${from} imports ${to}`
 
@@ -87,7 +88,6 @@ function breaksLayers({ from, to }: Import): boolean {
 
 /** Cycles between directories. A file at the top of a module with submodules, such as `index.ts`, is its own node. */
 function directoryCycles(imports: readonly Import[]): string[] {
-  const nodeOf = (path: string): string => (isFacade(path) ? path : posix.dirname(path))
   const edges = new Map<string, Map<string, Import>>()
   for (const edge of imports) {
     const [from, to] = [nodeOf(edge.from), nodeOf(edge.to)]

@@ -42,7 +42,7 @@ export class Sends {
 
   /** Acknowledged messages that are not finished yet. */
   get waiting(): readonly string[] {
-    return [...this.#all].flatMap(([id, { isDurable: isDurable }]) =>
+    return [...this.#all].flatMap(([id, { isDurable }]) =>
       isDurable && !this.#finished.has(id) ? [id] : [],
     )
   }

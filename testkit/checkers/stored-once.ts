@@ -24,7 +24,7 @@ export function checkStoredOnce(contents: TopicContents): void {
   const { where, stored, sent, isWanted: isExpected = () => true, isOptional = () => false } = contents
   const copies = new Map<string, number>()
   for (const id of stored) copies.set(id, (copies.get(id) ?? 0) + 1)
-  for (const [id, { isDurable: isDurable }] of sent) {
+  for (const [id, { isDurable }] of sent) {
     if (isDurable && isExpected(id) && !copies.has(id) && !isOptional(id)) {
       throw new Violation('loss', `acknowledged message ${id} is missing from ${where}`)
     }
