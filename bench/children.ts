@@ -9,7 +9,7 @@ const GRACE_MS = 10_000
 
 export class Children {
   readonly #children = new Set<ChildProcess>()
-  readonly #folders: string[] = []
+  readonly #directories: string[] = []
 
   /** On SIGINT or SIGTERM, stops the children, removes the directories and exits with code 130. */
   static untilInterrupted(): Children {
@@ -26,8 +26,8 @@ export class Children {
   }
 
   /** Registers a directory for removal by `close`. */
-  removeOnClose(folder: string): void {
-    this.#folders.push(folder)
+  removeOnClose(directory: string): void {
+    this.#directories.push(directory)
   }
 
   /** Like `spawn`, but tracks the child. */
@@ -51,7 +51,7 @@ export class Children {
 
   async close(): Promise<void> {
     await Promise.all([...this.#children].map((child) => this.stop(child)))
-    for (const folder of this.#folders) rmSync(folder, { recursive: true, force: true })
+    for (const directory of this.#directories) rmSync(directory, { recursive: true, force: true })
   }
 
   #killAll(): void {

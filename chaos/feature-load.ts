@@ -29,7 +29,7 @@ interface Running {
 }
 
 const QUEUES = 2
-const LOOK_EVERY_MS = 50
+const POLL_INTERVAL_MS = 50
 /** Further violations appear only in the history. */
 const MAX_VIOLATIONS = 2
 
@@ -60,7 +60,7 @@ export class FeatureLoad {
         name,
         guard,
         violations,
-        feature: features[name].create({ namesrv, brokerName, random, tell: note, guard }),
+        feature: features[name].create({ namesrv, brokerName, random, note: note, guard }),
       }
     })
   }
@@ -97,7 +97,7 @@ export class FeatureLoad {
     await Promise.all(this.#running.map(({ feature }) => feature.sends.stop()))
     const endMs = systemClock.monotonicMs() + withinMs
     const isWaiting = (): boolean => this.#running.some(({ feature }) => feature.sends.waiting.length > 0)
-    while (isWaiting() && systemClock.monotonicMs() < endMs) await sleep(systemClock, LOOK_EVERY_MS)
+    while (isWaiting() && systemClock.monotonicMs() < endMs) await sleep(systemClock, POLL_INTERVAL_MS)
     await Promise.all(this.#running.map((one) => this.#verify(one)))
     await this.close()
   }

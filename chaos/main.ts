@@ -64,7 +64,7 @@ async function run(options: Options): Promise<readonly Result[]> {
       ratePerSecond,
       acks,
       keep,
-      look: showProgress,
+      onProgress: showProgress,
     }
     const isSealed = scenario.ownNamespaces === true && !options.sealed && scenario.skipReason?.() === undefined
     const result = isSealed ? await runIsolated(request) : await runScenario(request)

@@ -24,12 +24,12 @@ export interface ReplicaLog {
 
 /** Calls `onFrame` for each frame in order, up to the first invalid one. */
 function readFrames(log: ReplicaLog, onFrame: (buffer: Buffer, at: number) => void): void {
-  const folder = join(log.dir, 'store', 'commitlog')
-  const segments = readdirSync(folder)
+  const directory = join(log.dir, 'store', 'commitlog')
+  const segments = readdirSync(directory)
     .filter((name) => /^\d+$/.test(name))
     .sort()
   for (const name of segments) {
-    const buffer = readFileSync(join(folder, name))
+    const buffer = readFileSync(join(directory, name))
     let at = 0
     let isAtEnd = false
     while (!isAtEnd && at < buffer.length && frameFault(buffer, at, buffer.length) === undefined) {

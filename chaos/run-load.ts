@@ -24,7 +24,7 @@ const TOPIC = 'chaos'
 const QUEUES = 4
 /** The first group that `planCluster` creates. */
 export const BROKER = 'broker-a'
-const LOOK_EVERY_MS = 50
+const POLL_INTERVAL_MS = 50
 /** Per round. */
 const MAX_TOPICS = 20
 const TOPIC_EVERY_MS = 200
@@ -177,7 +177,7 @@ export class RunLoad {
         const text = `${JSON.stringify(indexes)}, ${damaged} with corrupt ranges`
         throw new Error(`the nodes have different logs ${withinMs} ms later: ${text}`)
       }
-      await sleep(systemClock, LOOK_EVERY_MS)
+      await sleep(systemClock, POLL_INTERVAL_MS)
     }
   }
 
@@ -212,7 +212,7 @@ export class RunLoad {
       if (systemClock.monotonicMs() > endMs) {
         throw new Error(`${missing} messages were not delivered within ${withinMs} ms of the last send`)
       }
-      await sleep(systemClock, LOOK_EVERY_MS)
+      await sleep(systemClock, POLL_INTERVAL_MS)
     }
   }
 

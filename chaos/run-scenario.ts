@@ -34,7 +34,7 @@ export interface RunRequest {
   readonly acks: number
   readonly keep: boolean
   /** Called periodically with a one-line progress report. */
-  readonly look: (line: string) => void
+  readonly onProgress: (line: string) => void
 }
 
 export interface Round {
@@ -72,7 +72,7 @@ export interface Result {
   readonly notes: readonly { readonly atMs: number; readonly text: string }[]
 }
 
-const LOOK_EVERY_MS = 250
+const POLL_INTERVAL_MS = 250
 /** The group counts as recovered after this many acknowledgements. */
 const FIRST_ACKS = 100
 /** Messages that each feature must finish before and after each fault. */
@@ -202,11 +202,11 @@ async function runRounds(
   context: FaultContext,
   { load, featureLoad, historyPath, untilMs }: Loads & { readonly historyPath: string; readonly untilMs: number },
 ): Promise<RunOutcome> {
-  const { scenario, maxRounds, look: onProgress } = request
+  const { scenario, maxRounds, onProgress } = request
   const { cluster } = context
   const outcome: RunOutcome = { rounds: [], seen: [], reasons: [], isRead: false, declared: [] }
   const { rounds, seen, reasons } = outcome
-  const live = systemClock.every(LOOK_EVERY_MS, () =>
+  const live = systemClock.every(POLL_INTERVAL_MS, () =>
     onProgress(
       `${scenario.name} round ${rounds.length + 1}: ${load.acknowledged} acknowledged, ${load.delivered} delivered, ` +
         `gap ${load.gaps.sendsMs} ms`,

@@ -32,7 +32,7 @@ export async function startToxiproxy(): Promise<ToxiproxyServer> {
   const exit = new Promise((resolve) => child.once('exit', resolve))
   const url = `http://127.0.0.1:${port}`
   const endMs = systemClock.monotonicMs() + START_WITHIN_MS
-  while (!(await answers(url))) {
+  while (!(await responses(url))) {
     if (systemClock.monotonicMs() > endMs) {
       child.kill('SIGKILL')
       throw new Error(`${path} did not start within ${START_WITHIN_MS} ms`)
@@ -48,7 +48,7 @@ export async function startToxiproxy(): Promise<ToxiproxyServer> {
   }
 }
 
-async function answers(url: string): Promise<boolean> {
+async function responses(url: string): Promise<boolean> {
   try {
     return (await fetch(`${url}/version`)).ok
   } catch {

@@ -6,12 +6,12 @@ import { existsSync, readdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { NodePlan } from '../src/cluster/cluster-plan.ts'
 
-const FOLDERS = ['/usr/lib', '/usr/lib64']
+const DIRECTORIES = ['/usr/lib', '/usr/lib64']
 
 function findLibrary(): string | undefined {
-  const directories = FOLDERS.filter((folder) => existsSync(folder)).flatMap((folder) => [
-    folder,
-    ...readdirSync(folder).map((name) => join(folder, name)),
+  const directories = DIRECTORIES.filter((directory) => existsSync(directory)).flatMap((directory) => [
+    directory,
+    ...readdirSync(directory).map((name) => join(directory, name)),
   ])
   return directories.map((directory) => join(directory, 'faketime/libfaketimeMT.so.1')).find((path) => existsSync(path))
 }

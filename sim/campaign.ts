@@ -19,7 +19,7 @@ export interface CampaignDeps {
 /** A seed needs about a second and tens of megabytes. A worker that exceeds these limits is considered runaway. */
 const CHUNK_MS_MAX = 300_000
 const WORKER_HEAP_MB = 1024
-const LOOK_EVERY_MS = 1_000
+const POLL_INTERVAL_MS = 1_000
 
 /** Resolves when all seeds have run or `onChunk` returns false. A worker exit counts as a failure of its chunk. */
 export async function runCampaign(deps: CampaignDeps): Promise<void> {
@@ -34,7 +34,7 @@ export async function runCampaign(deps: CampaignDeps): Promise<void> {
       const first = next
       next = Math.min(first + chunkSeeds, endSeed)
       const chunk = { world: deps.world, from: first, count: next - first }
-      const report = await ask(worker, chunk)
+      const report = await sendRequest(worker, chunk)
       isEnough = !deps.onChunk(report ?? brokenChunk(first, chunk.count), first) || isEnough
       if (report === undefined) worker = start(deps.worker)
     }
@@ -58,12 +58,12 @@ const V8_OPTIONS = [
 const start = (program: string): ChildProcess => fork(program, { execArgv: V8_OPTIONS })
 
 /** Runs a chunk on a worker. Resolves with undefined if the worker exits first. */
-function ask(worker: ChildProcess, chunk: object): Promise<ChunkReport | undefined> {
+function sendRequest(worker: ChildProcess, chunk: object): Promise<ChunkReport | undefined> {
   return new Promise((resolve) => {
     const beganMs = ownTimeMs(worker)
     const timer = setInterval(() => {
       if (ownTimeMs(worker) - beganMs >= CHUNK_MS_MAX) worker.kill('SIGKILL')
-    }, LOOK_EVERY_MS)
+    }, POLL_INTERVAL_MS)
     const onEnd = (): void => {
       clearInterval(timer)
       resolve(undefined)

@@ -84,12 +84,12 @@ interface Hunt {
 /** Runs seeds until one detects the mutant. */
 async function hunt(mutant: Mutant, { survey, noted }: Hunt): Promise<Found> {
   // Inside node_modules, so that the copy can resolve packages.
-  const folder = join(root, 'node_modules/.cache/raftmq', `mutant-${mutants.indexOf(mutant)}-${process.pid}`)
+  const directory = join(root, 'node_modules/.cache/raftmq', `mutant-${mutants.indexOf(mutant)}-${process.pid}`)
   const failures: Failure[] = []
   let seeds = 0
   const run = (from: number, count: number): Promise<unknown> =>
     runCampaign({
-      worker: join(folder, 'sim/worker.js'),
+      worker: join(directory, 'sim/worker.js'),
       world: { scope: mutant.scope, ...mutant.modes },
       from,
       count,
@@ -103,12 +103,12 @@ async function hunt(mutant: Mutant, { survey, noted }: Hunt): Promise<Found> {
       },
     })
   try {
-    plant(mutant, { tree, parts: ['src', 'sim', 'testkit'], folder, ending: '.js' })
+    plant(mutant, { tree, parts: ['src', 'sim', 'testkit'], directory, ending: '.js' })
     const most = seedsMax[mutant.scope]
     if (noted !== undefined && noted <= most) await run(noted, 1)
     if (failures.length === 0) await run(1, survey ?? most)
   } finally {
-    rmSync(folder, { recursive: true, force: true })
+    rmSync(directory, { recursive: true, force: true })
   }
   const [first] = failures
   const how = first === undefined ? `SURVIVED ${seeds} seeds` : `seed ${first.seed}: ${first.rule}`

@@ -73,7 +73,7 @@ export function readOptions(args: readonly string[]): Options | 'help' {
 type Said = Readonly<Record<string, unknown>>
 
 /** Option combinations that are rejected because an option would have no effect. */
-const idle: readonly (readonly [names: readonly string[], when: (said: Said) => boolean, why: string])[] = [
+const idle: readonly (readonly [names: readonly string[], when: (output: Said) => boolean, why: string])[] = [
   [['trace', 'without'], ({ seed }) => seed === undefined, 'requires --seed'],
   [['seeds', 'from', 'jobs', 'campaign'], ({ seed }) => seed !== undefined, 'cannot be combined with --seed'],
   [
@@ -84,16 +84,16 @@ const idle: readonly (readonly [names: readonly string[], when: (said: Said) => 
   [['replication'], ({ scope }) => scope === 'core', 'requires --scope node'],
 ]
 
-function refuseIdle(said: Said): void {
+function refuseIdle(output: Said): void {
   for (const [names, isIdle, why] of idle) {
-    const name = names.find((each) => said[each] !== undefined)
-    if (name !== undefined && isIdle(said)) throw new TypeError(`--${name} ${why}`)
+    const name = names.find((each) => output[each] !== undefined)
+    if (name !== undefined && isIdle(output)) throw new TypeError(`--${name} ${why}`)
   }
 }
 
 /** The command-line options that reproduce a seed. */
 export function seedOptions(world: World, seed: number, without: ReadonlySet<number> = new Set()): string {
-  const said = {
+  const output = {
     scope: world.scope,
     nodes: world.nodes,
     flush: world.flush,
@@ -101,7 +101,7 @@ export function seedOptions(world: World, seed: number, without: ReadonlySet<num
     seed,
     without: without.size === 0 ? undefined : formatNumbers(without),
   }
-  return Object.entries(said)
+  return Object.entries(output)
     .filter(([, value]) => value !== undefined)
     .map(([name, value]) => `--${name} ${value}`)
     .join(' ')

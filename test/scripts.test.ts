@@ -114,7 +114,7 @@ test.each([
   [['serve', 'abc'], 'a port must be an integer from 1 to 65535, got abc'],
   [['record', '--nope'], "Unknown option '--nope'"],
 ])('interop rejects %j with a one-line error', (args, line) => {
-  const refused = (): unknown => readOptions(args, ['a'])
-  expect(refused).toThrow(line)
-  expect(refused).not.toThrow('\n')
+  const rejected = (): unknown => readOptions(args, ['a'])
+  expect(rejected).toThrow(line)
+  expect(rejected).not.toThrow('\n')
 })

@@ -11,19 +11,19 @@ export const javaSources = join(checkout, 'test/interop/java')
 const cache = join(checkout, 'node_modules/.cache/raftmq/interop')
 
 /** A Git-ignored directory that persists between runs, for class paths, compiled drivers and npm clients. */
-export function cacheFolder(name: string): string {
-  const folder = join(cache, name)
-  mkdirSync(folder, { recursive: true })
-  return folder
+export function cacheDirectory(name: string): string {
+  const directory = join(cache, name)
+  mkdirSync(directory, { recursive: true })
+  return directory
 }
 
-export function temporaryFolder(name: string): string {
+export function temporaryDirectory(name: string): string {
   return mkdtempSync(join(tmpdir(), `raftmq-${name}-`))
 }
 
-function checkoutAbove(folder: string): string {
-  if (existsSync(join(folder, 'package-lock.json'))) return folder
-  const parent = dirname(folder)
-  if (parent === folder) throw new Error('no package-lock.json found above this program: run it from a checkout')
+function checkoutAbove(directory: string): string {
+  if (existsSync(join(directory, 'package-lock.json'))) return directory
+  const parent = dirname(directory)
+  if (parent === directory) throw new Error('no package-lock.json found above this program: run it from a checkout')
   return checkoutAbove(parent)
 }

@@ -30,7 +30,7 @@ export interface LoadRun {
   readonly untilWarm?: (name: string, pid: number) => Promise<void>
   /** Called when the measured phase of a workload begins. */
   readonly onBegin?: (name: string, pid: number) => void
-  readonly onEnd?: (name: string, figures: LoadResult, pid: number) => void
+  readonly onEnd?: (name: string, stats: LoadResult, pid: number) => void
 }
 
 /** A generator that prints nothing for this long beyond a workload's duration is considered hung. */

@@ -77,8 +77,8 @@ export class RawSends {
           },
           body,
         }
-        this.#clients[sequence % connections]?.invokeCallback(address, request, TIMEOUT_MS, (error, answer) => {
-          this.#onResponse(answer?.code, error, dueMs)
+        this.#clients[sequence % connections]?.invokeCallback(address, request, TIMEOUT_MS, (error, response) => {
+          this.#onResponse(response?.code, error, dueMs)
           done()
         })
       },

@@ -23,7 +23,7 @@ export interface CommitLogResult {
 }
 
 export interface AppendCase {
-  readonly folder: string
+  readonly directory: string
   readonly mode: FlushMode
   readonly entries: number
   readonly recordsPerEntry?: number
@@ -34,7 +34,7 @@ export interface AppendCase {
 /** Appends to the log in `directory` and closes it cleanly. */
 export async function benchAppend(bench: AppendCase): Promise<CommitLogResult> {
   const { mode, entries, recordsPerEntry = RECORDS_PER_ENTRY } = bench
-  const { log, folder } = await openAt(bench.folder, { mode })
+  const { log, directory } = await openAt(bench.directory, { mode })
   const draft = draftOf(recordsPerEntry)
   const latencies: number[] = []
   const from = log.end
@@ -58,7 +58,7 @@ export async function benchAppend(bench: AppendCase): Promise<CommitLogResult> {
   const used = process.cpuUsage(cpu)
   const bytes = log.end.offset - from.offset
   await log.close()
-  await folder.close()
+  await directory.close()
   latencies.sort((a, b) => a - b)
   const at = (share: number): number => latencies[Math.floor(latencies.length * share)] ?? 0
   return {
@@ -72,7 +72,7 @@ export async function benchAppend(bench: AppendCase): Promise<CommitLogResult> {
 
 /** Reads the whole log, like a leader that serves a lagging follower. */
 export async function benchRead(path: string): Promise<{ megabytesPerSecond: number }> {
-  const { log, folder } = await openAt(path, {})
+  const { log, directory } = await openAt(path, {})
   const startMs = systemClock.monotonicMs()
   let bytes = 0
   for (let index = log.start.index + 1; index <= log.end.index; ) {
@@ -83,26 +83,26 @@ export async function benchRead(path: string): Promise<{ megabytesPerSecond: num
   }
   const elapsedMs = systemClock.monotonicMs() - startMs
   await log.close()
-  await folder.close()
+  await directory.close()
   return { megabytesPerSecond: Math.round(bytes / elapsedMs / 1000) }
 }
 
 /** Measures the time to open the log. Unless `isClean`, leaves the log as a killed process would. */
 export async function benchOpen(path: string, isClean: boolean): Promise<{ openMs: number; scannedBytes: number }> {
   const startMs = systemClock.monotonicMs()
-  const { log, folder } = await openAt(path, {})
+  const { log, directory } = await openAt(path, {})
   const openMs = systemClock.monotonicMs() - startMs
   const { scannedBytes } = log.recovery
   if (isClean) await log.close()
   else await log.abandon()
-  await folder.close()
+  await directory.close()
   return { openMs, scannedBytes }
 }
 
 async function openAt(
   path: string,
   options: Partial<CommitLogOptions>,
-): Promise<{ log: CommitLog; folder: DataDirectory }> {
+): Promise<{ log: CommitLog; directory: DataDirectory }> {
   const owner = { nodeId: 'n0', group: 'bench' }
   const directory = await DataDirectory.open({
     fileSystem: nodeFileSystem,
@@ -123,7 +123,7 @@ async function openAt(
     },
   })
   if (directory.isNew) await directory.markInitialized()
-  return { log, folder: directory }
+  return { log, directory }
 }
 
 function draftOf(count: number): EntryDraft {

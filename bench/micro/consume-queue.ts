@@ -22,11 +22,11 @@ export interface ConsumeQueueResult {
 
 /** Dispatches `entries` entries of 64 records over `queues` queues of one topic, then pulls all of them, 32 at a time. */
 export async function benchConsumeQueue(deps: {
-  folder: string
+  directory: string
   queues: number
   entries: number
 }): Promise<ConsumeQueueResult> {
-  const { folder: directory, queues, entries } = deps
+  const { directory, queues, entries } = deps
   const frames = makeFrames(queues, entries)
   const store = await MessageStore.open({
     fileSystem: nodeFileSystem,

@@ -99,7 +99,7 @@ export function benchRemoting({ samples }: { readonly samples: number }): readon
     )
     warmUpStringKinds(value)
     const writer = new FrameWriter()
-    const answer = (i: number, code: number): number => {
+    const response = (i: number, code: number): number => {
       const header = {
         msgId: idOf(i),
         queueId: i % 16,
@@ -123,8 +123,8 @@ export function benchRemoting({ samples }: { readonly samples: number }): readon
         if ((i & 255) === 0) writer.take()
         return i
       }),
-      result('write a send response', (i) => answer(i, 0)),
-      result('write responses with alternating codes', (i) => answer(i, i % 2)),
+      result('write a send response', (i) => response(i, 0)),
+      result('write responses with alternating codes', (i) => response(i, i % 2)),
       { name: `remoting ${form}: split, per frame`, nanoseconds: splitFrames(samples, sent(0)) },
     ]
   })

@@ -34,8 +34,8 @@ async function runEntrant(bench: Bench, { key, contender, workloads }: Entrant):
       ? { workloads: workloads.map(quickWorkload), waitsForCompilers: () => false }
       : { workloads, waitsForCompilers: wantsWarmJvms }
     const result = await runContender(contender, loads, { dir, children: bench.children })
-    for (const [name, { figures }] of result.workloads) {
-      const { messages, seconds, p99, failed } = figures
+    for (const [name, { stats }] of result.workloads) {
+      const { messages, seconds, p99, failed } = stats
       bench.log(`${key}, ${name}: ${Math.round(messages / seconds)}/s, p99 ${p99} ms, ${failed} failed`)
     }
     return result

@@ -18,7 +18,7 @@ export function outcomeOf({ entrants }: Comparison, rounds: readonly Round[]): M
   const notes: string[] = []
   for (const round of rounds) {
     for (const workload of ours.workloads) {
-      const [our, their] = round.map((turn) => turn.workloads.get(workload.name)?.figures)
+      const [our, their] = round.map((turn) => turn.workloads.get(workload.name)?.stats)
       if (our === undefined || their === undefined) continue
       for (const [name, , read] of statisticsOf(workload)) {
         if (read(their) > 0)
@@ -34,11 +34,11 @@ export function outcomeOf({ entrants }: Comparison, rounds: readonly Round[]): M
         if (result === undefined) continue
         const prefix = `${key}: ${workload.title}`
         for (const [name, unit, read] of statisticsOf(workload))
-          details.add(`${prefix}, ${name}`, unit, read(result.figures))
+          details.add(`${prefix}, ${name}`, unit, read(result.stats))
         details.add(`${prefix}, leader CPU per message`, 'µs', ...meanOfRole(result.cpu, /^leader$/))
         details.add(`${prefix}, CPU steal`, '%', result.stolenPercent)
         details.add(`${prefix}, JVM compiler share of CPU`, '%', result.compilingPercent)
-        if (result.figures.failed > 0) notes.push(`${prefix}: ${result.figures.failed} messages failed`)
+        if (result.stats.failed > 0) notes.push(`${prefix}: ${result.stats.failed} messages failed`)
       }
       if (turn.memory.length === 0) continue
       details.add(`${key}: RSS of the largest node`, 'MB', Math.max(...turn.memory.map((node) => node.rssMegabytes)))
@@ -64,7 +64,7 @@ export function outcomeOf({ entrants }: Comparison, rounds: readonly Round[]): M
   return { metrics: [...ratios.metrics, ...details.metrics], notes, plots: [plot] }
 }
 
-type Statistic = readonly [name: string, unit: string, read: (figures: LoadResult) => number]
+type Statistic = readonly [name: string, unit: string, read: (stats: LoadResult) => number]
 
 const THROUGHPUT: Statistic = ['throughput', '/s', ({ messages, seconds }) => messages / seconds]
 const LATENCIES: readonly Statistic[] = [

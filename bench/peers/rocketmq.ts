@@ -166,9 +166,9 @@ function common(n: number, ports: Ports, dir: string): Properties {
 /** The addresses of `broker-a` by broker id, from the name server. Empty until a broker has registered. */
 async function registered(namesrvPort: number): Promise<ReadonlyMap<string, string>> {
   const request = { topic: 'TBW102', acceptStandardJsonOnly: 'true' }
-  const answer = await sendRaw(`127.0.0.1:${namesrvPort}`, GET_ROUTEINFO_BY_TOPIC, request).catch(() => undefined)
-  if (answer?.code !== 0) return new Map()
-  const route: unknown = JSON.parse(answer.body.toString())
+  const response = await sendRaw(`127.0.0.1:${namesrvPort}`, GET_ROUTEINFO_BY_TOPIC, request).catch(() => undefined)
+  if (response?.code !== 0) return new Map()
+  const route: unknown = JSON.parse(response.body.toString())
   return brokerAddresses(route)
 }
 

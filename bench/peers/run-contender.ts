@@ -10,7 +10,7 @@ import { compilingFromNow, untilCompiled } from './compilers.ts'
 import type { Contender, Running, RunContext } from './contender.ts'
 
 export interface WorkloadResult {
-  readonly figures: LoadResult
+  readonly stats: LoadResult
   readonly cpu: readonly CpuOfRole[]
   /** CPU steal time. Alternating runs cancels drift, but not a host that is busy during only one of them. */
   readonly stolenPercent: number | undefined
@@ -69,10 +69,10 @@ async function load(
       stolen = stolenFromNow()
       compiling = compilingFromNow(threadsWith(pid))
     },
-    onEnd: (name, figures) =>
+    onEnd: (name, stats) =>
       results.set(name, {
-        figures,
-        cpu: cpu.end(figures.messages),
+        stats,
+        cpu: cpu.end(stats.messages),
         stolenPercent: stolen(),
         compilingPercent: compiling?.(),
       }),

@@ -45,7 +45,9 @@ async function consumeQueues(bench: Bench): Promise<readonly MicroResult[]> {
   for (const queues of [1, 1_000]) {
     const results: ConsumeQueueResult[] = []
     for (let sample = 0; sample < DISK_SAMPLES; sample++) {
-      results.push(await benchConsumeQueue({ folder: join(bench.dir, `queues-${queues}-${sample}`), queues, entries }))
+      results.push(
+        await benchConsumeQueue({ directory: join(bench.dir, `queues-${queues}-${sample}`), queues, entries }),
+      )
     }
     const of = (name: string, rate: (result: ConsumeQueueResult) => number): MicroResult => ({
       name: `consume queues (${queues}): ${name}`,
@@ -67,7 +69,7 @@ async function commitLog(bench: Bench): Promise<readonly Metric[]> {
     const path = (sample: number): string => join(bench.dir, `log-${mode}-${sample}`)
     for (let sample = 0; sample < DISK_SAMPLES; sample++) {
       const append = { mode, entries, recordsPerEntry: RECORDS_PER_ENTRY, ahead: 8 }
-      results.push(await benchAppend({ ...append, folder: path(sample) }))
+      results.push(await benchAppend({ ...append, directory: path(sample) }))
       bench.log(`CommitLog, ${mode} flush: ${results.at(-1)?.recordsPerSecond} records/s`)
     }
     const of = (name: string, unit: string, value: (result: CommitLogResult) => number): Metric => ({
@@ -101,7 +103,10 @@ async function groupCommit(bench: Bench): Promise<readonly Metric[]> {
   const nanoseconds: number[] = []
   for (let sample = 0; sample < DISK_SAMPLES; sample++) {
     const append = { mode: 'sync', entries, recordsPerEntry: 1, ahead: WAITING } as const
-    const { cpuMicrosPerRecord } = await benchAppend({ ...append, folder: join(bench.dir, `group-commit-${sample}`) })
+    const { cpuMicrosPerRecord } = await benchAppend({
+      ...append,
+      directory: join(bench.dir, `group-commit-${sample}`),
+    })
     nanoseconds.push(cpuMicrosPerRecord * 1_000)
   }
   return [metricOf({ name: `group commit: an entry of one record, ${WAITING} waiting`, nanoseconds })]

@@ -58,8 +58,8 @@ export class Delayed implements Feature {
   }
 
   #onDelivery(id: string): void {
-    const { tell, guard } = this.#deps
-    tell(`${id} was delivered`)
+    const { note, guard } = this.#deps
+    note(`${id} was delivered`)
     guard(() => this.#dueTimes.checkDelivery(id, systemClock.nowMs()))
     this.sends.markFinished(id)
   }

@@ -8,7 +8,7 @@ export interface FeatureDeps {
   readonly brokerName: string
   readonly random: Random
   /** Appends a note to the history. */
-  readonly tell: (text: string) => void
+  readonly note: (text: string) => void
   /** Runs a check and records its `Violation`, if any, without interrupting the workload. */
   readonly guard: (check: () => void) => void
 }

@@ -48,9 +48,9 @@ export class Ordered implements Feature {
 
   async #handle({ body }: ReceivedMessage, context: MessageContext): Promise<void> {
     const id = body.toString()
-    const { random, tell, guard } = this.#deps
+    const { random, note, guard } = this.#deps
     const isFailing = random.next() < 0.1
-    tell(`${id} is delivered${isFailing ? ', and its handler fails' : ''}`)
+    note(`${id} is delivered${isFailing ? ', and its handler fails' : ''}`)
     guard(() => this.#order.checkDelivery(id, (earlier) => this.sends.all.get(earlier)?.isDurable === true))
     guard(() => this.#order.handlerStarted(id))
     await sleep(systemClock, random.next() * LONGEST_STEP_MS)

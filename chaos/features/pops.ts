@@ -90,11 +90,11 @@ export class Pops implements Feature {
   }
 
   async #handle(popped: Popped, requestedMs: number): Promise<void> {
-    const { random, tell } = this.#deps
+    const { random, note } = this.#deps
     const id = popped.message.body.toString()
     const hold = { fromMs: popped.popTimeMs, untilMs: popped.popTimeMs + INVISIBLE_MS }
     this.#checker.popped(id, requestedMs, hold)
-    tell(`${id} was popped from ${popped.message.storedTopic}, invisible until ${hold.untilMs}`)
+    note(`${id} was popped from ${popped.message.storedTopic}, invisible until ${hold.untilMs}`)
     const worker = {
       client: this.#client,
       checker: this.#checker,
@@ -103,7 +103,7 @@ export class Pops implements Feature {
       sleep: (ms: number) => sleep(systemClock, ms),
       isDraining: () => this.sends.isStopped,
     }
-    if (await processPopped(worker, id, popped, hold)) tell(`the pop of ${id} was acknowledged`)
+    if (await processPopped(worker, id, popped, hold)) note(`the pop of ${id} was acknowledged`)
     if (this.#checker.mayBeAcknowledged(id)) this.sends.markFinished(id)
   }
 

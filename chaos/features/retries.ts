@@ -19,7 +19,7 @@ const RETRY = { delayLevel: 1, delayMs: 1_000 } as const
 /** Each message fails a number of times drawn from this list. */
 const failures = [0, 0, 0, 1, MAX_RECONSUME_TIMES, Infinity] as const
 /** How often the dead letter consumer looks for its topic, which the first dead letter creates. */
-const LOOK_EVERY_MS = 500
+const POLL_INTERVAL_MS = 500
 
 export class Retries implements Feature {
   readonly topic = 'trials'
@@ -41,7 +41,7 @@ export class Retries implements Feature {
     this.#deadLetterConsumer = new PushConsumer({
       ...options,
       group: 'dead_letter_readers',
-      rebalanceIntervalMs: LOOK_EVERY_MS,
+      rebalanceIntervalMs: POLL_INTERVAL_MS,
     })
     this.sends = new Sends({ ...deps, letter: 'r', lanes: LANES, send: (id) => this.#send(id) })
   }
@@ -63,10 +63,10 @@ export class Retries implements Feature {
   }
 
   #handle({ body, reconsumeTimes }: ReceivedMessage, context: MessageContext): void {
-    const { tell, guard } = this.#deps
+    const { note, guard } = this.#deps
     const id = body.toString()
     const nowMs = systemClock.nowMs()
-    tell(`${id} was delivered after ${reconsumeTimes} retries`)
+    note(`${id} was delivered after ${reconsumeTimes} retries`)
     guard(() => {
       if (reconsumeTimes > MAX_RECONSUME_TIMES)
         throw new Violation('retry', `${id} was retried ${reconsumeTimes} times`)
@@ -79,8 +79,8 @@ export class Retries implements Feature {
   }
 
   #onDeadLetter(id: string): void {
-    const { tell, guard } = this.#deps
-    tell(`${id} reached the dead-letter queue`)
+    const { note, guard } = this.#deps
+    note(`${id} reached the dead-letter queue`)
     guard(() => {
       if (this.#failures.get(id) !== Infinity) throw new Violation('retry', `${id} was dead-lettered with retries left`)
     })

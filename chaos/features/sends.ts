@@ -7,7 +7,7 @@ import { errorCode } from '../../src/lib/errors.ts'
 import type { SentMessage } from '../../testkit/checkers/stored-once.ts'
 import type { FeatureDeps } from './feature.ts'
 
-export interface SendsDeps extends Pick<FeatureDeps, 'random' | 'tell'> {
+export interface SendsDeps extends Pick<FeatureDeps, 'random' | 'note'> {
   /** The prefix of message ids. */
   readonly letter: string
   /** The number of concurrent sequential senders. */
@@ -42,9 +42,7 @@ export class Sends {
 
   /** Acknowledged messages that are not finished yet. */
   get waiting(): readonly string[] {
-    return [...this.#all].flatMap(([id, { isDurable }]) =>
-      isDurable && !this.#finished.has(id) ? [id] : [],
-    )
+    return [...this.#all].flatMap(([id, { isDurable }]) => (isDurable && !this.#finished.has(id) ? [id] : []))
   }
 
   /** True once sending has stopped. Consumers then stop failing messages, so that the run can drain. */
@@ -76,15 +74,15 @@ export class Sends {
   }
 
   async #send(id: string, lane: number): Promise<void> {
-    const { tell, send } = this.#deps
-    tell(`${id} is sent`)
+    const { note, send } = this.#deps
+    note(`${id} is sent`)
     try {
       const { mayBeDuplicate } = await send(id, lane)
       this.#all.set(id, { isDurable: true, mayBeDuplicate })
-      tell(`${id} is acknowledged${mayBeDuplicate ? ', possibly as a duplicate' : ''}`)
+      note(`${id} is acknowledged${mayBeDuplicate ? ', possibly as a duplicate' : ''}`)
     } catch (error) {
       this.#all.set(id, { isDurable: false, mayBeDuplicate: true })
-      tell(`${id} is not acknowledged: ${errorCode(error)}`)
+      note(`${id} is not acknowledged: ${errorCode(error)}`)
     }
   }
 }

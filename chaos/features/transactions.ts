@@ -57,7 +57,7 @@ export class Transactions implements Feature {
 
   /** Often answers `unknown`, so that the broker has to check again. */
   #resolve(id: string, source: string): TransactionState {
-    const { random, tell, guard } = this.#deps
+    const { random, note, guard } = this.#deps
     let state: TransactionState = 'unknown'
     guard(() => {
       const outcome = this.#checker.outcomeOf(id)
@@ -66,13 +66,13 @@ export class Transactions implements Feature {
       // No consumer will see a rolled-back message, so it is finished now.
       if (outcome === 'rollback') this.sends.markFinished(id)
     })
-    tell(`${source} reported ${state} for ${id}`)
+    note(`${source} reported ${state} for ${id}`)
     return state
   }
 
   #onDelivery(id: string): void {
-    const { tell, guard } = this.#deps
-    tell(`${id} was delivered`)
+    const { note, guard } = this.#deps
+    note(`${id} was delivered`)
     guard(() => this.#checker.checkDelivery(id))
     this.sends.markFinished(id)
   }

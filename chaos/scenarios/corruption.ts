@@ -39,11 +39,11 @@ const MAX_TRANSFER_ATTEMPTS = 5
 const follower = (context: FaultContext): NodeProcess => present(context.cluster.followers[0], 'a follower')
 
 function segments(store: string): readonly string[] {
-  const folder = join(store, 'commitlog')
-  return readdirSync(folder)
+  const directory = join(store, 'commitlog')
+  return readdirSync(directory)
     .filter((name) => /^\d+$/.test(name))
     .sort()
-    .map((name) => join(folder, name))
+    .map((name) => join(directory, name))
 }
 
 /** The position of the last valid frame in a segment. Padding may follow it. */
@@ -101,7 +101,7 @@ function corruptVote(store: string): void {
   writeFileSync(path, Buffer.alloc(statSync(path).size, 0x5a))
 }
 
-export const damageScenarios: readonly Scenario[] = [
+export const corruptionScenarios: readonly Scenario[] = [
   {
     name: 'wiped-follower',
     family: 'damage',

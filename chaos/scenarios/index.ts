@@ -1,7 +1,7 @@
 /** All scenarios, in the order of the README. */
 import type { Scenario } from '../scenario.ts'
 import { diskScenarios } from './disk-faults.ts'
-import { damageScenarios } from './corruption.ts'
+import { corruptionScenarios } from './corruption.ts'
 import { featureScenarios } from './features.ts'
 import { memberScenarios } from './members.ts'
 import { networkScenarios } from './networks.ts'
@@ -12,7 +12,7 @@ export const scenarios: readonly Scenario[] = [
   ...processScenarios,
   ...featureScenarios,
   ...diskScenarios,
-  ...damageScenarios,
+  ...corruptionScenarios,
   ...memberScenarios,
   ...networkScenarios,
   ...resourceScenarios,

@@ -23,7 +23,7 @@ export interface DiskDeps {
   /** Frames encode a membership as a negative number: -1 refers to the first element. */
   readonly memberships: Membership[]
   /** Called when frames do not match their message. This network never corrupts data, so it indicates a sender bug. */
-  readonly refused: (error: Error) => void
+  readonly rejected: (error: Error) => void
   /** Reports every entry that this process writes to the checkers. */
   readonly wrote: (index: Index, entry: Entry, prevTerm: number) => void
 }
@@ -138,7 +138,7 @@ export class OpenDisk implements LogStore<number>, StableStore {
 
   #bad(why: string): Error {
     const error = raftErrors.create('RAFT_BAD_ENTRIES', why)
-    this.#deps.refused(error)
+    this.#deps.rejected(error)
     return error
   }
 

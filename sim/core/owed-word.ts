@@ -28,7 +28,7 @@ export class OwedWord {
   }
 
   /** Called when the leader `running` commits an entry of its own term. */
-  tell(running: Process, term: Term): void {
+  note(running: Process, term: Term): void {
     if (running.toldTerm === term) return
     running.toldTerm = term
     const tellNow = (): void => {

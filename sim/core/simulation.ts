@@ -44,7 +44,7 @@ export interface SimulationOptions {
 /** Awaited to run pending microtasks. */
 const settled = Promise.resolve()
 
-const LOOK_EVERY_MS = 10
+const POLL_INTERVAL_MS = 10
 
 export class Simulation {
   readonly scheduler = new Scheduler()
@@ -92,7 +92,7 @@ export class Simulation {
     })
     const { voters, learners } = options.membership
     for (const id of [...voters, ...learners]) this.machines.set(id, new Machine(id))
-    this.scheduler.after(LOOK_EVERY_MS, () => this.#lookAround())
+    this.scheduler.after(POLL_INTERVAL_MS, () => this.#lookAround())
   }
 
   get ids(): readonly NodeId[] {
@@ -127,7 +127,7 @@ export class Simulation {
         later: (delayMs, done) => this.scheduler.after(delayMs, () => clock.input(done)),
         digestAt: (index) => this.committed.digestAt(index),
         memberships: this.#memberships,
-        refused: (error) => this.fail(new Violation('payload', error.message)),
+        rejected: (error) => this.fail(new Violation('payload', error.message)),
         wrote: (index, entry, prevTerm) => this.matching.wrote(index, entry, prevTerm),
       },
       () => machine.faults,
@@ -298,7 +298,7 @@ export class Simulation {
       replica,
     } = running
     if (role !== 'leader' || disk.entryAt(committed)?.term !== term) return
-    this.#word.tell(running, term)
+    this.#word.note(running, term)
     replica.setFlushPolicy(this.#demand)
   }
 
@@ -325,7 +325,7 @@ export class Simulation {
           ),
         )
     }
-    this.scheduler.after(LOOK_EVERY_MS, () => this.#lookAround())
+    this.scheduler.after(POLL_INTERVAL_MS, () => this.#lookAround())
   }
 
   #roleChanged(machine: Machine, role: RoleState): void {

@@ -9,17 +9,17 @@ export interface Plot {
   /** The subdirectories to copy. */
   readonly parts: readonly string[]
   /** The destination, which is replaced if it exists. */
-  readonly folder: string
+  readonly directory: string
   readonly ending: '.ts' | '.js'
 }
 
 const isRun = (path: string): boolean => !path.endsWith('.map')
 
-export function plant(mutant: Mutant, { tree, parts, folder, ending }: Plot): void {
-  rmSync(folder, { recursive: true, force: true })
-  for (const part of parts) cpSync(join(tree, part), join(folder, part), { recursive: true, filter: isRun })
+export function plant(mutant: Mutant, { tree, parts, directory, ending }: Plot): void {
+  rmSync(directory, { recursive: true, force: true })
+  for (const part of parts) cpSync(join(tree, part), join(directory, part), { recursive: true, filter: isRun })
   for (const edit of editsOf(mutant)) {
-    const file = join(folder, 'src', `${edit.file}${ending}`)
+    const file = join(directory, 'src', `${edit.file}${ending}`)
     writeFileSync(file, edited(mutant.name, edit, readFileSync(file, 'utf8')))
   }
 }

@@ -50,9 +50,9 @@ export class DiskView extends MemoryFileSystem {
     return this.#disk.faults.capacityBytes
   }
 
-  readonly openDatabase: OpenDatabase = async (folder) => {
-    await this.enter('open', folder)
-    return this.#disk.database(folder).view((isWrite) => this.enter(isWrite ? 'writev' : 'pread', folder))
+  readonly openDatabase: OpenDatabase = async (directory) => {
+    await this.enter('open', directory)
+    return this.#disk.database(directory).view((isWrite) => this.enter(isWrite ? 'writev' : 'pread', directory))
   }
 
   override async rename(from: string, to: string): Promise<void> {

@@ -43,25 +43,25 @@ export class Disk extends Volume {
     this.counts = counts
   }
 
-  database(folder: string): SimulatedDatabase {
-    let database = this.#databases.get(folder)
-    if (database === undefined) this.#databases.set(folder, (database = new SimulatedDatabase()))
-    this.folders.add(folder)
+  database(directory: string): SimulatedDatabase {
+    let database = this.#databases.get(directory)
+    if (database === undefined) this.#databases.set(directory, (database = new SimulatedDatabase()))
+    this.directories.add(directory)
     return database
   }
 
-  override moveFolder(from: string, to: string): void {
-    super.moveFolder(from, to)
-    for (const [folder, database] of Array.from(this.#databases)) {
-      if (!isIn(folder, from)) continue
-      this.#databases.delete(folder)
-      this.#databases.set(to + folder.slice(from.length), database)
+  override moveDirectory(from: string, to: string): void {
+    super.moveDirectory(from, to)
+    for (const [directory, database] of Array.from(this.#databases)) {
+      if (!isIn(directory, from)) continue
+      this.#databases.delete(directory)
+      this.#databases.set(to + directory.slice(from.length), database)
     }
   }
 
-  override removeFolder(path: string): void {
-    super.removeFolder(path)
-    for (const folder of this.#databases.keys()) if (isIn(folder, path)) this.#databases.delete(folder)
+  override removeDirectory(path: string): void {
+    super.removeDirectory(path)
+    for (const directory of this.#databases.keys()) if (isIn(directory, path)) this.#databases.delete(directory)
   }
 
   override powerLoss(random: Random, keep?: number): void {

@@ -2,7 +2,7 @@
  * Tracks messages that retention deleted after they reached their topic; these need not be delivered. Delayed and half
  * messages in RocketMQ's system topics are excluded, because they must survive retention.
  */
-import { folderOf } from '../../testkit/disk/volume.ts'
+import { directoryOf } from '../../testkit/disk/volume.ts'
 import type { Counts } from '../world/counts.ts'
 import type { Disk } from './disk.ts'
 import { naiveEntries, SEGMENT } from './naive-queues.ts'
@@ -24,7 +24,7 @@ export class Dropped {
   /** Called before a file is deleted. Deleting any segment but the last counts as retention, here or on the leader. */
   unlinking(path: string, { names }: Disk): void {
     const inode = names.get(path)
-    const isLater = (other: string): boolean => other > path && folderOf(other) === folderOf(path)
+    const isLater = (other: string): boolean => other > path && directoryOf(other) === directoryOf(path)
     if (inode === undefined || !SEGMENT.test(path) || ![...names.keys()].some(isLater)) return
     this.#counts.add('expired segment deleted')
     for (const { records } of naiveEntries(inode.bytes, Infinity)) {

@@ -6,7 +6,7 @@ import type { Random } from '../../src/lib/prng.ts'
 import type { Cluster } from './cluster.ts'
 import type { Machine } from './machine.ts'
 
-const LOOK_EVERY_MS = 2
+const POLL_INTERVAL_MS = 2
 /** Polling interval while the group has not yet used async flush. */
 const WAIT_MS = 50
 /** Time within which the cleared early-ack record reaches the disk. */
@@ -17,9 +17,9 @@ export function forgetWord(cluster: Cluster, random: Random, endMs: number): voi
   const { scheduler, machines, modes } = cluster
   /** Content of each machine's early-ack file when it first saved lost messages. */
   const known = new Map<Machine, string>()
-  const look = (): void => {
+  const onProgress = (): void => {
     if (scheduler.nowMs >= endMs - FORGOTTEN_WITHIN_MS) return
-    if (!modes.wasAsync.flush) return void scheduler.after(WAIT_MS, look)
+    if (!modes.wasAsync.flush) return void scheduler.after(WAIT_MS, onProgress)
     for (const machine of machines) {
       const { names } = machine.disk
       if (![...names.keys()].some((path) => /\/lost\/.+\.frames$/.test(path))) continue
@@ -28,9 +28,9 @@ export function forgetWord(cluster: Cluster, random: Random, endMs: number): voi
       if (known.get(machine) === early) continue
       return void scheduler.after(random.next() * FORGOTTEN_WITHIN_MS, () => losePower(cluster, random))
     }
-    scheduler.after(LOOK_EVERY_MS, look)
+    scheduler.after(POLL_INTERVAL_MS, onProgress)
   }
-  look()
+  onProgress()
 }
 
 function losePower(cluster: Cluster, random: Random): void {

@@ -35,13 +35,13 @@ export async function readQueue(host: ClientHost, machine: Machine, queue: Queue
   const where = `${queue.topic}/${queue.queueId} on ${machine.id}`
   for (let isMore = true; isMore; ) {
     const next = minimum + messages.length
-    const answer = await pullFrom(host, machine, queue, next)
-    if (answer === undefined) {
+    const response = await pullFrom(host, machine, queue, next)
+    if (response === undefined) {
       await host.pause(REPAIR_MS)
       continue
     }
-    if (answer.status === 'offsetMoved') {
-      const { minOffset, nextOffset } = answer
+    if (response.status === 'offsetMoved') {
+      const { minOffset, nextOffset } = response
       if (next > 0 || minOffset <= 0 || nextOffset !== minOffset) {
         throw new Violation(
           'queue',
@@ -50,7 +50,7 @@ export async function readQueue(host: ClientHost, machine: Machine, queue: Queue
       }
       minimum = minOffset
     }
-    const found = answer.status === 'found' ? receivedMessages(answer.body, { brokerName: BROKER }, true) : []
+    const found = response.status === 'found' ? receivedMessages(response.body, { brokerName: BROKER }, true) : []
     for (const message of found) {
       const place = minimum + messages.length
       if (message.queueOffset !== place) {
@@ -58,7 +58,7 @@ export async function readQueue(host: ClientHost, machine: Machine, queue: Queue
       }
       messages.push(message)
     }
-    isMore = minimum + messages.length < answer.maxOffset
+    isMore = minimum + messages.length < response.maxOffset
   }
   return { minimum, messages }
 }

@@ -142,12 +142,12 @@ export class StreamNetwork {
     this.#lastMs.delete(socket.flow)
   }
 
-  #forget(endpoint: Endpoint, tell: (socket: SimulatedSocket) => void): void {
+  #forget(endpoint: Endpoint, note: (socket: SimulatedSocket) => void): void {
     for (const [place, open] of this.#listeners) if (open.endpoint === endpoint) this.#listeners.delete(place)
     for (const socket of this.#sockets) {
       if (socket.endpoint !== endpoint) continue
       this.#sockets.delete(socket)
-      tell(socket)
+      note(socket)
       socket.leave()
     }
   }

@@ -4,8 +4,8 @@ export class Trace {
   #hash = 0x811c9dc5
   #lines = 0
 
-  constructor(tell?: (line: string) => void) {
-    this.#tell = tell
+  constructor(note?: (line: string) => void) {
+    this.#tell = note
   }
 
   /** FNV-1a of all lines so far. */

@@ -14,7 +14,7 @@ export interface JoinRequest {
   readonly namesrv: string
   readonly tls: ClientTls | undefined
   readonly clock: Clock
-  readonly say: (line: string) => void
+  readonly print: (line: string) => void
 }
 
 const RETRY_MS = 1_000
@@ -57,7 +57,7 @@ export class MemberJoiner {
 
   /** Returns false if the attempt should be retried, for example because the nodes are still starting. */
   async #join(broker: string): Promise<boolean> {
-    const { plans, say: printLine } = this.#request
+    const { plans, print: printLine } = this.#request
     let name = ''
     try {
       const { members, removed } = await this.#admin.members(broker)

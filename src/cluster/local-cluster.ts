@@ -61,7 +61,7 @@ export interface LocalCluster {
 /** @throws `CLUSTER_INVALID`, `STORE_LOCKED`, or a system error such as a port in use or an unwritable directory. */
 export async function startLocalCluster(
   request: LocalClusterRequest,
-  deps: { readonly clock: Clock; readonly say: (line: string) => void },
+  deps: { readonly clock: Clock; readonly print: (line: string) => void },
 ): Promise<LocalCluster> {
   const dir = resolve(request.dir)
   const topology = chooseTopology(request, readTopology(dir), request.dir)

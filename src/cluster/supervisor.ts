@@ -37,7 +37,7 @@ export interface SupervisorDeps {
   /** Called when a node has been removed from its group. It is not restarted. */
   readonly onRemoved: (node: NodePlan) => void
   /** Prints a line of progress. */
-  readonly say: (line: string) => void
+  readonly print: (line: string) => void
 }
 
 export interface Supervisor {
@@ -67,7 +67,7 @@ interface Child {
 }
 
 export function supervise(deps: SupervisorDeps): Supervisor {
-  const { clock, say: printLine } = deps
+  const { clock, print: printLine } = deps
   const ready = deferred<void>()
   // Avoids an unhandled rejection before the caller awaits the promise.
   ready.promise.catch(() => undefined)

@@ -42,7 +42,7 @@ export interface SendPart extends BatchRange {
   readonly bornMs: number
 }
 
-export type PartAnswer = StoredPart | RejectedPart
+export type PartResponse = StoredPart | RejectedPart
 
 export interface StoredPart {
   readonly code: number
@@ -125,7 +125,7 @@ export function decodeSendParts(bytes: Buffer, maxParts = 65_536): SendPart[] {
 }
 
 /** Encodes the response body. */
-export function encodePartResults(results: readonly PartAnswer[]): Buffer {
+export function encodePartResults(results: readonly PartResponse[]): Buffer {
   let length = 0
   for (const result of results) length += resultLength(result)
   const bytes = Buffer.allocUnsafe(length)
@@ -134,12 +134,12 @@ export function encodePartResults(results: readonly PartAnswer[]): Buffer {
   return bytes
 }
 
-function resultLength(result: PartAnswer): number {
+function resultLength(result: PartResponse): number {
   if ('remark' in result) return RESULT_FIXED_BYTES + Buffer.byteLength(result.remark)
   return RESULT_FIXED_BYTES + QUEUE_POSITION_BYTES + result.offsets.length * OFFSET_BYTES
 }
 
-function writeResult(result: PartAnswer, bytes: Buffer, at: number): number {
+function writeResult(result: PartResponse, bytes: Buffer, at: number): number {
   writeInt32(bytes, at, result.code)
   const restAt = at + RESULT_FIXED_BYTES
   if ('remark' in result) {
@@ -159,8 +159,8 @@ function writeResult(result: PartAnswer, bytes: Buffer, at: number): number {
 }
 
 /** Decodes exactly `count` results. Throws `MESSAGE_BAD_BATCH` if the count differs or the body is malformed. */
-export function decodePartResults(bytes: Buffer, count: number): PartAnswer[] {
-  const results: PartAnswer[] = []
+export function decodePartResults(bytes: Buffer, count: number): PartResponse[] {
+  const results: PartResponse[] = []
   let at = 0
   while (at < bytes.length && results.length < count) {
     if (bytes.length - at < RESULT_FIXED_BYTES)

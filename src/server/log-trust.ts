@@ -23,7 +23,7 @@ export class LogTrust {
    * were never acknowledged. If the machine did not reboot, however, the damage is corruption and the entries may have
    * been acknowledged.
    */
-  async onDamagedTail(damage: TailCorruption): Promise<void> {
+  async onCorruptTail(damage: TailCorruption): Promise<void> {
     if (damage === 'unwritten' && !this.#deps.trust.isSameBoot) return
     await this.#markUntrusted('the end of the log is corrupt')
   }

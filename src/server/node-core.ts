@@ -154,7 +154,7 @@ export class NodeCore {
   /** The state machine applies committed entries to the tables, then to the queues and indexes. */
   #newMachine(): StateMachine {
     const { parts, state, tables, leadership, applied, settled: batchApplied, fatal } = this.#deps
-    const { store, log, givenUp: unrecoverable } = state
+    const { store, log, unrecoverable } = state
     return new StateMachine(
       {
         readEntries: entryReader(skippingUnrecoverable(log, unrecoverable), parts.clock),

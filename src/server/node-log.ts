@@ -12,7 +12,7 @@ import type { NodeStateDeps, StateFiles } from './node-state.ts'
 
 export interface NodeLogDeps
   extends Pick<NodeStateDeps, 'options' | 'parts' | 'onDiskFull' | 'onCorruption' | 'fatal'> {
-  readonly folder: DataDirectory
+  readonly directory: DataDirectory
   readonly files: StateFiles
   readonly slowDisk: SlowDisk
   /** See `CommitLogHooks`. */
@@ -30,7 +30,7 @@ export async function openNodeLog(deps: NodeLogDeps): Promise<CommitLog> {
 }
 
 function openLog(deps: NodeLogDeps, logTrust: LogTrust): Promise<CommitLog> {
-  const { options, parts, folder: directory, files, slowDisk } = deps
+  const { options, parts, directory, files, slowDisk } = deps
   const { clock } = parts
   const { early, lost } = files
   return openCommitLog({
@@ -63,13 +63,13 @@ function openLog(deps: NodeLogDeps, logTrust: LogTrust): Promise<CommitLog> {
         }
         await lost.archive(to.offset, frames, early.value)
       },
-      onCorruptTail: (damage) => logTrust.onDamagedTail(damage),
+      onCorruptTail: (damage) => logTrust.onCorruptTail(damage),
       installSnapshot: deps.installReset,
     },
   })
 }
 
-async function checkTablesCoverLog({ folder: directory, files }: NodeLogDeps, log: CommitLog): Promise<void> {
+async function checkTablesCoverLog({ directory: directory, files }: NodeLogDeps, log: CommitLog): Promise<void> {
   const { appliedIndex } = files.tableStore
   if (appliedIndex >= log.start.index) return
   await log.abandon()
@@ -81,7 +81,7 @@ async function checkTablesCoverLog({ folder: directory, files }: NodeLogDeps, lo
 }
 
 async function recordLastStop(deps: NodeLogDeps, log: CommitLog, logTrust: LogTrust): Promise<void> {
-  const { folder: directory, options } = deps
+  const { directory: directory, options } = deps
   const { early, lost, trust } = deps.files
   const lastStop = directory.isNew || directory.wasShutDownCleanly ? 'clean' : 'unclean'
   // Entries acknowledged early but neither replicated nor flushed are in no log and cannot be counted, so report an

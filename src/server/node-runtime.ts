@@ -3,7 +3,7 @@ import { frameTimestampMs } from '../message/entry-frame.ts'
 import type { Role } from '../raft/protocol/types.ts'
 import type { TruncatedQueues } from '../broker/consume/truncated-queues.ts'
 import type { Leadership } from '../broker/replication/leadership.ts'
-import type { NamesrvRejections, PeerRefusals } from '../remoting/bodies/namesrv.ts'
+import type { NamesrvRejections, PeerRejections } from '../remoting/bodies/namesrv.ts'
 import type { NodeCore } from './node-core.ts'
 import type { BrokerOptions } from '../broker/config/options.ts'
 import type { BrokerParts } from './running-broker.ts'
@@ -21,14 +21,14 @@ export interface NodeRuntimeDeps {
   readonly leadership: Leadership
   readonly bootTimestampMs: number
   readonly namesrvRejections: () => NamesrvRejections
-  readonly peerRefusals: PeerRefusals
+  readonly peerRejections: PeerRejections
   readonly truncatedQueues: Pick<TruncatedQueues, 'all'>
   readonly stats: Pick<BrokerStats, 'sums'>
 }
 
 export async function nodeRuntime(deps: NodeRuntimeDeps): Promise<NodeRuntime> {
   const { state, parts, bootTimestampMs } = deps
-  const { log, store, folder: directory } = state
+  const { log, store, directory } = state
   const bytesOnDisk = await state.bytesOnDisk()
   const disks = await directory.space()
   const followers = followersOf(deps)
@@ -101,7 +101,7 @@ function raftRows(
     badRanges: log.corruptRanges().length,
     namesrvsRejecting: deps.namesrvRejections().length,
     namesrvRejections: JSON.stringify(deps.namesrvRejections()),
-    peerRefusals: JSON.stringify(deps.peerRefusals),
+    peerRefusals: JSON.stringify(deps.peerRejections),
     diskFull: String(log.isDiskFull || state.reserve.isReleased),
     followers: JSON.stringify(followers),
     // Possible data losses caused by elections (losses.ts), oldest first.

@@ -169,13 +169,13 @@ export class NodeServices {
         nodeRuntime({
           ...this.#deps,
           bootTimestampMs: this.#bootMs,
-          peerRefusals: network.peers.rejections,
+          peerRejections: network.peers.rejections,
           truncatedQueues: this.#clients.cutQueues,
           stats: this.#stats,
         }),
     }
     network.metrics?.serve({
-      metrics: () => metricsText({ ...deps, authRefusals: this.#deps.authThrottle.counts, options }),
+      metrics: () => metricsText({ ...deps, authFailures: this.#deps.authThrottle.counts, options }),
       notReadyReason: async () => this.#rejection() ?? (await this.#group.readiness.notReadyReason()),
     })
     return new LocalBroker(deps)

@@ -48,7 +48,7 @@ export interface NodeStateDeps {
 }
 
 export interface NodeState {
-  readonly folder: DataDirectory
+  readonly directory: DataDirectory
   readonly log: CommitLog
   readonly reserve: SpaceReserve
   /** Sets whether entries must be flushed to count as stable (`LogStore.setDurable`). */
@@ -56,7 +56,7 @@ export interface NodeState {
   readonly slowDisk: SlowDisk
   readonly early: EarlyAckFile
   readonly lost: LostMessages
-  readonly givenUp: UnrecoverableEntries
+  readonly unrecoverable: UnrecoverableEntries
   readonly stableStore: StableStore
   readonly store: MessageStore
   readonly timers: TimerIndex
@@ -119,7 +119,7 @@ export async function openNodeState(directory: DataDirectory, deps: NodeStateDep
   const derived = `${directory.path}/derived`
   const staged = `${directory.path}/reset-state`
   const files = await openFiles(directory, parts)
-  const { tableStore, timers, early, lost, givenUp: unrecoverable, hardState, trust } = files
+  const { tableStore, timers, early, lost, unrecoverable, hardState, trust } = files
   const install = async (): Promise<void> => {
     await installSnapshot({ fileSystem, path: staged, directory: derived, tables: tableStore })
   }
@@ -128,7 +128,7 @@ export async function openNodeState(directory: DataDirectory, deps: NodeStateDep
     tables.loaded(tableStore.appliedIndex)
   }
   const slowDisk = new SlowDisk({ limitMs: options.slowDiskLimitMs, windowMs: options.slowDiskWindowMs })
-  const log = await openNodeLog({ ...deps, folder: directory, files, slowDisk, installReset: install }).catch(
+  const log = await openNodeLog({ ...deps, directory, files, slowDisk, installReset: install }).catch(
     async (error: unknown) => {
       await Promise.allSettled([trust, early, hardState, tableStore, timers].map((file) => file.close()))
       throw error
@@ -173,14 +173,14 @@ export async function openNodeState(directory: DataDirectory, deps: NodeStateDep
     await timers.close()
   }
   return {
-    folder: directory,
+    directory,
     log,
     reserve,
     setDurable: (durable) => flushSwitch.set(durable),
     slowDisk,
     early,
     lost,
-    givenUp: unrecoverable,
+    unrecoverable,
     stableStore: stableStoreOf(hardState),
     store,
     timers,
@@ -217,7 +217,7 @@ export interface StateFiles {
   readonly timers: TimerIndex
   readonly early: EarlyAckFile
   readonly lost: LostMessages
-  readonly givenUp: UnrecoverableEntries
+  readonly unrecoverable: UnrecoverableEntries
   readonly hardState: HardStateFile
   readonly trust: TrustFile
 }
@@ -234,7 +234,7 @@ async function openFiles(directory: DataDirectory, parts: BrokerParts): Promise<
     timers: await TimerIndex.open(`${path}/timers`, openDatabase),
     early: await EarlyAckFile.open(fileSystem, `${path}/early`),
     lost: new LostMessages(fileSystem, `${path}/lost`),
-    givenUp: await UnrecoverableEntries.open(fileSystem, `${path}/given-up`),
+    unrecoverable: await UnrecoverableEntries.open(fileSystem, `${path}/given-up`),
     hardState: await HardStateFile.open(directory, { ...emptyHardState }),
     trust: await TrustFile.open(fileSystem, `${path}/trust`, (parts.bootId ?? nodeBootId)()),
   }
@@ -242,8 +242,8 @@ async function openFiles(directory: DataDirectory, parts: BrokerParts): Promise<
 
 function logSource(log: CommitLog): LogSource {
   return {
-    frameInMemory: (offset, loan) => log.frameInMemory(offset, loan),
-    frameAt: (offset, loan) => log.frameAt(offset, loan),
+    frameInMemory: (offset, lease) => log.frameInMemory(offset, lease),
+    frameAt: (offset, lease) => log.frameAt(offset, lease),
     get startOffset() {
       return log.start.offset
     },

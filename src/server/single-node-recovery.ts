@@ -135,7 +135,7 @@ export class SingleNodeRecovery {
 
   /** Records the number of lost bytes first, so that the next leader reports the loss. */
   async #markUnrecoverable(): Promise<void> {
-    const { early, givenUp: unrecoverable, log } = this.#state
+    const { early, unrecoverable: unrecoverable, log } = this.#state
     const { offset: logEnd, term } = log.end
     const pendingReport: EarlyAckState = early.value.term === 0 ? { term, all: true } : early.value
     const [offset, end] = pendingReport.rotten ?? [logEnd, logEnd]
@@ -145,7 +145,7 @@ export class SingleNodeRecovery {
 
   async close(): Promise<void> {
     await this.#state.close()
-    await this.#state.folder.close()
+    await this.#state.directory.close()
   }
 }
 
@@ -181,15 +181,15 @@ type Contents = Pick<SingleNodeRecovery, 'membership' | 'lacks'>
  * unnecessary.
  */
 async function contentsOf(
-  { log, store, givenUp: unrecoverable }: NodeState,
+  { log, store, unrecoverable }: NodeState,
   { id, appliedIndex }: { readonly id: string; readonly appliedIndex: number },
 ): Promise<Contents> {
   const bytes = log.state().memberships.at(-1)?.bytes
   if (bytes === undefined)
     throw brokerError('BROKER_REJECTED', `${id} never received the group's log: there is nothing to recover`)
   const membership = decodeMembership(bytes)
-  const rotten = await findCorruptRanges(log, Math.min(appliedIndex, store.appliedIndex))
-  const corruptRanges = rotten.filter(
+  const corrupt = await findCorruptRanges(log, Math.min(appliedIndex, store.appliedIndex))
+  const corruptRanges = corrupt.filter(
     ({ first, last }) => !unrecoverable.ranges.some((one) => one.first <= first && one.last >= last),
   )
   if (isOnlyVoter(membership, id) && corruptRanges.length === 0)
@@ -199,7 +199,7 @@ async function contentsOf(
 
 /** Finds the corrupt ranges after `appliedIndex`, which would block a node without peers. */
 async function findCorruptRanges(log: NodeState['log'], appliedIndex: number): Promise<readonly CorruptRange[]> {
-  const rotten: CorruptRange[] = []
+  const corrupt: CorruptRange[] = []
   for (let next = Math.max(log.start.index, appliedIndex) + 1; next <= log.end.index; ) {
     try {
       next = present(await log.read(next, log.end.index, READ_BYTES), 'retained entries are readable').last + 1
@@ -209,11 +209,11 @@ async function findCorruptRanges(log: NodeState['log'], appliedIndex: number): P
         log.corruptRanges().find(({ first, last }) => next >= first && next <= last),
         'the corrupt range is recorded',
       )
-      rotten.push(range)
+      corrupt.push(range)
       next = range.last + 1
     }
   }
-  return rotten
+  return corrupt
 }
 
 function slaveRecoveryError(id: string, { peers }: BrokerOptions): string {

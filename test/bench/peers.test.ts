@@ -32,8 +32,8 @@ describe('workloads', () => {
 })
 
 function turn(rate: number, failed = 0): RunResult {
-  const figures = { messages: rate * 10, failed, seconds: 10, p50: 1, p99: 2, p999: 3, max: 4 }
-  const result = { figures, cpu: [], stolenPercent: undefined, compilingPercent: undefined }
+  const stats = { messages: rate * 10, failed, seconds: 10, p50: 1, p99: 2, p999: 3, max: 4 }
+  const result = { stats, cpu: [], stolenPercent: undefined, compilingPercent: undefined }
   return { workloads: new Map([['sync64', result]]), memory: [] }
 }
 

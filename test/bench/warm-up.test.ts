@@ -63,8 +63,8 @@ describe('a load generator after its warm-up', () => {
   }
 
   test('starts measuring on request', async () => {
-    const figures = await runLoad({ ...run, untilWarm: () => nextTurn() })
-    expect(figures.get('w')?.messages).toBe(7)
+    const stats = await runLoad({ ...run, untilWarm: () => nextTurn() })
+    expect(stats.get('w')?.messages).toBe(7)
   })
 
   test('is killed with the reason if the servers never become warm', async () => {

@@ -27,7 +27,7 @@ test.each([
   [['--flush', 'never'], '--flush must be one of sync, async, got never'],
   [['--workload', 'nope'], '--workload must be one of own, java, java-quick-pulls, java-from-follower, got nope'],
 ])('rejects %j with a one-line error', (args, line) => {
-  const refused = (): unknown => readOptions(args)
-  expect(refused).toThrow(line)
-  expect(refused).not.toThrow('\n')
+  const rejected = (): unknown => readOptions(args)
+  expect(rejected).toThrow(line)
+  expect(rejected).not.toThrow('\n')
 })

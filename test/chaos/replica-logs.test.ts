@@ -18,8 +18,8 @@ beforeEach(() => {
 
 /** Writes a two-segment log with one entry per sequence number, all in queue 0. */
 function writeLog(id: string, sequences: readonly number[]): ReplicaLog {
-  const folder = join(dir, id, 'store', 'commitlog')
-  mkdirSync(folder, { recursive: true })
+  const directory = join(dir, id, 'store', 'commitlog')
+  mkdirSync(directory, { recursive: true })
   let [offset, previousCrc, start] = [0, 0, 0]
   let frames: Buffer[] = []
   for (const [at, sequence] of sequences.entries()) {
@@ -33,7 +33,7 @@ function writeLog(id: string, sequences: readonly number[]): ReplicaLog {
     frames.push(frame)
     offset += length
     if (endsSegment || at === sequences.length - 1) {
-      writeFileSync(join(folder, String(start).padStart(20, '0')), Buffer.concat([...frames, Buffer.alloc(100)]))
+      writeFileSync(join(directory, String(start).padStart(20, '0')), Buffer.concat([...frames, Buffer.alloc(100)]))
       frames = []
       start = offset
     }

@@ -126,8 +126,8 @@ test('every node enforces ACL 1.0, also on requests forwarded by a node that has
   await cluster.ready()
   const request = { code: RequestCode.GET_TOPIC_CONFIG, header: { topic: 'orders' } }
   for (const { address } of cluster.nodes) {
-    const answer = await withRemoting((client) => client.invoke(address, request, 10_000))
-    expect(answer).toMatchObject({ code: ResponseCode.NO_PERMISSION, remark: 'No accessKey is configured' })
+    const response = await withRemoting((client) => client.invoke(address, request, 10_000))
+    expect(response).toMatchObject({ code: ResponseCode.NO_PERMISSION, remark: 'No accessKey is configured' })
   }
 })
 

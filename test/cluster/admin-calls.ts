@@ -20,11 +20,11 @@ export async function withRemoting<T>(use: (client: RemotingClient) => Promise<T
 }
 
 export async function tablesState(client: RemotingClient, address: string): Promise<TablesState> {
-  const answer = await client.invoke(address, { code: RaftmqCode.GET_TABLES_STATE }, 5000)
-  return { appliedIndex: Number(answer.fields.get('appliedIndex')), digest: answer.fields.get('digest') ?? '' }
+  const response = await client.invoke(address, { code: RaftmqCode.GET_TABLES_STATE }, 5000)
+  return { appliedIndex: Number(response.fields.get('appliedIndex')), digest: response.fields.get('digest') ?? '' }
 }
 
 export async function runtime(client: RemotingClient, address: string): Promise<ReadonlyMap<string, string>> {
-  const answer = await client.invoke(address, { code: RequestCode.GET_BROKER_RUNTIME_INFO }, 5000)
-  return KvTable.decode(answer.body).table
+  const response = await client.invoke(address, { code: RequestCode.GET_BROKER_RUNTIME_INFO }, 5000)
+  return KvTable.decode(response.body).table
 }

@@ -56,12 +56,12 @@ test('a slow consumer receives every message intact', { timeout: 60_000 }, async
     socket.write(pullFrame(first))
   }
 
-  const answers: Buffer[] = []
+  const responses: Buffer[] = []
   await new Promise((resolve) => {
-    const onFrame = (frame: Buffer): boolean => answers.push(decodeCommand(frame).body) < TURNS || (resolve(0), false)
+    const onFrame = (frame: Buffer): boolean => responses.push(decodeCommand(frame).body) < TURNS || (resolve(0), false)
     const splitter = new FrameSplitter({ maxBytes: 2 ** 24, onFrame })
     socket.on('data', (chunk: Buffer) => splitter.push(chunk)).resume()
   })
-  const intact = answers.flatMap(decodeRecords).filter(({ body }) => body.equals(bodyOf(numberOf(body))))
+  const intact = responses.flatMap(decodeRecords).filter(({ body }) => body.equals(bodyOf(numberOf(body))))
   expect(new Set(intact.map(({ body }) => numberOf(body))).size).toBe(TURNS * MESSAGES)
 })

@@ -24,13 +24,13 @@ async function start(
   },
 ): Promise<void> {
   const { vipChannel = false, options = {}, ...limits } = settings
-  const folder = temporaryDirectory()
+  const directory = temporaryDirectory()
   const properties = {
     namesrvAddr: '127.0.0.1:1',
     brokerIP1: '127.0.0.1',
     bindAddress: '127.0.0.1',
     listenPort,
-    storePathRootDir: folder,
+    storePathRootDir: directory,
     vipChannel,
     ...options,
   }
@@ -45,10 +45,10 @@ async function start(
 test.each([true, false])('listens on listenPort - 2 only if vipChannel is set (vipChannel=%s)', async (vipChannel) => {
   const basePort = await freePorts(4)
   await start(basePort + 2, { vipChannel })
-  const answers = await withRemoting((client) =>
+  const responses = await withRemoting((client) =>
     Promise.allSettled([basePort + 2, basePort].map((port) => runtime(client, `127.0.0.1:${port}`))),
   )
-  expect(answers.map(({ status }) => status)).toEqual(['fulfilled', vipChannel ? 'fulfilled' : 'rejected'])
+  expect(responses.map(({ status }) => status)).toEqual(['fulfilled', vipChannel ? 'fulfilled' : 'rejected'])
 })
 
 test('derives the connection limit from the open file limit', () => {
@@ -88,9 +88,10 @@ test('long-polling pulls do not count against the in-flight limit', async () => 
     const topicExists = async (): Promise<boolean> =>
       (await client.invoke(address, pull(4), 30_000)).code === ResponseCode.PULL_NOT_FOUND
     await until('the topic exists', topicExists)
-    const answers: unknown[] = []
-    for (let at = 0; at < 40; at++) client.invokeCallback(address, pull(6), 60_000, (...answer) => answers.push(answer))
+    const responses: unknown[] = []
+    for (let at = 0; at < 40; at++)
+      client.invokeCallback(address, pull(6), 60_000, (...response) => responses.push(response))
     expect((await client.invoke(address, { code: RequestCode.GET_BROKER_RUNTIME_INFO }, 30_000)).code).toBe(0)
-    expect(answers).toEqual([])
+    expect(responses).toEqual([])
   })
 })

@@ -14,7 +14,7 @@ import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 test('an in-process cluster accepts messages, survives a leader kill and removes its data on close', async () => {
   const cluster = await startCluster()
-  const folder = dirname(dirname(cluster.nodes[0]?.dir ?? ''))
+  const directory = dirname(dirname(cluster.nodes[0]?.dir ?? ''))
   try {
     expect(cluster.nodes.map(({ broker, id }) => `${broker} ${id}`)).toEqual([
       'broker-a n0',
@@ -36,7 +36,7 @@ test('an in-process cluster accepts messages, survives a leader kill and removes
   } finally {
     await cluster.close()
   }
-  expect(existsSync(folder)).toBe(false)
+  expect(existsSync(directory)).toBe(false)
 })
 
 test('retries with other ports if a chosen port is already in use', async () => {
@@ -59,16 +59,16 @@ test('retries with other ports if a chosen port is already in use', async () => 
 test("supports `await using` and logs to the caller's logger", async () => {
   const entries: object[] = []
   const record = (fields: object, text: string): void => void entries.push({ ...fields, text })
-  let folder = ''
+  let directory = ''
   {
     await using cluster = await startCluster({
       nodes: 1,
       log: { debug() {}, info: record, warn: record, error: record },
     })
-    folder = cluster.nodes[0]?.dir ?? ''
-    expect(existsSync(folder)).toBe(true)
+    directory = cluster.nodes[0]?.dir ?? ''
+    expect(existsSync(directory)).toBe(true)
   }
-  expect(existsSync(folder)).toBe(false)
+  expect(existsSync(directory)).toBe(false)
   expect(entries).toContainEqual(expect.objectContaining({ broker: 'broker-a', node: 'n0' }))
 })
 

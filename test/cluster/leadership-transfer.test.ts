@@ -32,8 +32,12 @@ test('the new leader has an offset committed just before a leadership transfer',
     const to = cluster.nodes.find(({ id }) => id !== old.id)?.id ?? ''
     await client.invoke(old.address, { code: RaftmqCode.TRANSFER_LEADERSHIP, header: { to } }, 5_000)
     const next = await nextLeader(cluster, old)
-    const answer = await client.invoke(next.address, { code: RequestCode.QUERY_CONSUMER_OFFSET, header: queue }, 5_000)
-    expect(answer.fields.get('offset')).toBe('2')
+    const response = await client.invoke(
+      next.address,
+      { code: RequestCode.QUERY_CONSUMER_OFFSET, header: queue },
+      5_000,
+    )
+    expect(response.fields.get('offset')).toBe('2')
   })
 })
 

@@ -103,10 +103,10 @@ describe('local cluster plan', () => {
 
   test('adds a .gitignore only to a directory that it creates', () => {
     const project = temporaryDirectory()
-    const folder = join(project, '.raftmq')
-    makeClusterDirectory(folder)
+    const directory = join(project, '.raftmq')
+    makeClusterDirectory(directory)
     makeClusterDirectory(project)
-    expect(readFileSync(join(folder, '.gitignore'), 'utf8')).toBe('*\n')
+    expect(readFileSync(join(directory, '.gitignore'), 'utf8')).toBe('*\n')
     expect(readdirSync(project)).toEqual(['.raftmq'])
   })
 

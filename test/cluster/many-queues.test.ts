@@ -74,9 +74,9 @@ test('a follower forwards the request and returns one result per part', { timeou
   const header = { producerGroup: 'P', defaultTopic: 'TBW102', defaultTopicQueueNums: 4 }
   const request = { code: RaftmqCode.SEND_TO_MANY_QUEUES, header, body: encodeSendParts(parts, length) }
   const follower = cluster.nodes.find((node) => node !== cluster.leader())
-  const answer = await withRemoting((client) => client.invoke(follower?.address ?? '', request, 5_000))
-  expect(answer.code).toBe(0)
-  expect(decodePartResults(answer.body, 3).map(({ code }) => code)).toEqual([0, 0, 16])
+  const response = await withRemoting((client) => client.invoke(follower?.address ?? '', request, 5_000))
+  expect(response.code).toBe(0)
+  expect(decodePartResults(response.body, 3).map(({ code }) => code)).toEqual([0, 0, 16])
   const bodies = await consume(cluster.namesrv, ['many-0 from a follower', 'many-1 from a follower'])
   expect(bodies.size).toBe(2)
 })

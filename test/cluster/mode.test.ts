@@ -61,12 +61,12 @@ describe('mode of a running group', () => {
     const follower = cluster.nodes.find(({ status }) => status?.role === 'follower')
     await withRemoting(async (client) => {
       const body = Buffer.from('flushDiskType=ASYNC_FLUSH\n')
-      const answer = await client.invoke(
+      const response = await client.invoke(
         follower?.address ?? '',
         { code: RequestCode.UPDATE_BROKER_CONFIG, body },
         5000,
       )
-      expect(answer.code).toBe(0)
+      expect(response.code).toBe(0)
       await until('all nodes have the mode', async () =>
         (await modes(cluster)).every((mode) => mode.join() === 'async,sync'),
       )

@@ -98,8 +98,8 @@ test('a rejected leader reports it and regains its route from a silent impostor'
 
 test('a second master with its own log is rejected and reported', { timeout: 60_000 }, async () => {
   const { cluster, run } = await start()
-  const answer = await impostor(cluster, { raftmqLogId: 'another log', raftmqComplete: true }, 7)
-  expect(answer.remark).toContain('is also a live master of broker-a')
+  const response = await impostor(cluster, { raftmqLogId: 'another log', raftmqComplete: true }, 7)
+  expect(response.remark).toContain('is also a live master of broker-a')
   const { out, error } = await run('status')
   expect(out).toContain('broker-a: CONFLICTING MASTER 127.0.0.1:1')
   expect(error).toBe('broker-a has conflicting masters')

@@ -86,11 +86,11 @@ test.each(['authenticationEnabled', 'authorizationEnabled'])(
   async (key) => {
     const config = propertiesOf({ [key]: true, storePathRootDir: temporaryDirectory() }, 'a test')
     const parts = { log: silentLog, clock: systemClock, random: systemRandom, pid: process.pid }
-    const refusal = {
+    const rejection = {
       code: 'OPTIONS_INVALID',
       message: expect.stringMatching(/clusterSecretFile.*tls\.server\.mode=enforcing/),
     }
-    await expect(startBroker(readBrokerOptions(config, thisMachine()), parts)).rejects.toMatchObject(refusal)
+    await expect(startBroker(readBrokerOptions(config, thisMachine()), parts)).rejects.toMatchObject(rejection)
     const properties = { [key]: 'true', raftPeerSecretRequired: 'false' }
     await expect(startCluster({ nodes: 1, properties })).rejects.toThrow('remove raftPeerSecretRequired=false')
   },

@@ -37,13 +37,13 @@ async function pop(client: RemotingClient, of: Cluster, pollTime = 500): Promise
   return client.invoke(address, { code: RequestCode.POP_MESSAGE, header }, 5_000).catch(() => undefined)
 }
 
-const bodiesOf = (answer: RemotingCommand | undefined): string[] =>
-  answer?.code === 0 ? decodeRecords(answer.body).map(({ body }) => body.toString()) : []
+const bodiesOf = (response: RemotingCommand | undefined): string[] =>
+  response?.code === 0 ? decodeRecords(response.body).map(({ body }) => body.toString()) : []
 
-async function acknowledge(client: RemotingClient, of: Cluster, answer: RemotingCommand): Promise<void> {
-  const { popTime, invisibleTime, reviveQid, startOffsetInfo } = answer.fields.toRecord()
+async function acknowledge(client: RemotingClient, of: Cluster, response: RemotingCommand): Promise<void> {
+  const { popTime, invisibleTime, reviveQid, startOffsetInfo } = response.fields.toRecord()
   const starts = (startOffsetInfo ?? '').split(';').map((part) => part.split(' '))
-  for (const { topic, queueId, queueOffset } of decodeRecords(answer.body)) {
+  for (const { topic, queueId, queueOffset } of decodeRecords(response.body)) {
     const flag = retryTopics.find(({ retry }) => retry === topic)?.flag ?? '0'
     const start = starts.find(([of, id]) => of === flag && Number(id) === queueId)?.[2]
     const extraInfo = `${start} ${popTime} ${invisibleTime} ${reviveQid} ${flag} broker-a ${queueId} ${queueOffset}`
@@ -78,11 +78,11 @@ describe.each(retryTopics)('popped messages with $version retry topics', ({ vers
     await until(
       'all unacknowledged messages are redelivered',
       async () => {
-        const answer = await pop(client, of)
-        redelivered.push(...bodiesOf(answer))
-        if (answer?.code === 0) {
-          for (const { topic } of decodeRecords(answer.body)) topics.add(topic)
-          await acknowledge(client, of, answer)
+        const response = await pop(client, of)
+        redelivered.push(...bodiesOf(response))
+        if (response?.code === 0) {
+          for (const { topic } of decodeRecords(response.body)) topics.add(topic)
+          await acknowledge(client, of, response)
         }
         return [...numbered, 'n0', 'n1', 'n2'].every((body) => acked.includes(body) || redelivered.includes(body))
       },

@@ -13,12 +13,12 @@ test.each(['broadcast', 'cluster'] as const)(
   'a %s consumer receives all messages of a topic that is deleted and recreated',
   { timeout: 60_000 },
   async (model) => {
-    const folder = mkdtempSync(join(tmpdir(), 'raftmq-anew-'))
+    const directory = mkdtempSync(join(tmpdir(), 'raftmq-anew-'))
     const cluster = await startCluster({ nodes: 1, properties: { slaveReadEnable: 'true' } })
     const { namesrv } = cluster
     const admin = new Admin({ namesrv })
     const producer = new Producer({ namesrv, group: 'senders' })
-    const group = { namesrv, group: 'readers', model, from: 'first', offsetFile: join(folder, 'offsets') } as const
+    const group = { namesrv, group: 'readers', model, from: 'first', offsetFile: join(directory, 'offsets') } as const
     const consumer = new PushConsumer(group).subscribe('demo')
     const bodies: string[] = []
     const send = async (text: string): Promise<void> => {
@@ -37,7 +37,7 @@ test.each(['broadcast', 'cluster'] as const)(
     await producer.close()
     admin.close()
     await cluster.close()
-    await rm(folder, { recursive: true })
+    await rm(directory, { recursive: true })
   },
 )
 

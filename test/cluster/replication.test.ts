@@ -41,9 +41,9 @@ const numbered = (count: number, prefix = 'message'): string[] =>
 const everyHour = Array.from({ length: 24 }, (_, hour) => hour).join(';')
 
 async function logBytes(node: ClusterNode): Promise<Buffer> {
-  const folder = join(node.dir, 'store', 'commitlog')
-  const names = (await readdir(folder)).filter((name) => /^\d{20}$/.test(name)).sort()
-  return unpadded(Buffer.concat(await Promise.all(names.map((name) => readFile(join(folder, name))))))
+  const directory = join(node.dir, 'store', 'commitlog')
+  const names = (await readdir(directory)).filter((name) => /^\d{20}$/.test(name)).sort()
+  return unpadded(Buffer.concat(await Promise.all(names.map((name) => readFile(join(directory, name))))))
 }
 
 describe('three-node group', () => {

@@ -71,8 +71,8 @@ describe('request-reply', () => {
       properties: 'REPLY_TO_CLIENT\u0001asker\u0002',
     })
     const reply = { code: RequestCode.SEND_REPLY_MESSAGE, header, body: Buffer.from('over two nodes') }
-    const answer = await replier.invoke(second?.address ?? '', reply, 5_000)
-    expect([answer.code, answer.remark]).toEqual([0, undefined])
+    const response = await replier.invoke(second?.address ?? '', reply, 5_000)
+    expect([response.code, response.remark]).toEqual([0, undefined])
     expect(pushed).toEqual(['over two nodes'])
   })
 

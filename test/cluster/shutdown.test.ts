@@ -103,8 +103,8 @@ test('a broker with a full disk stops on request and keeps its acknowledged mess
     disk.set([])
     await start()
     const queue = { topic: 'demo', queueId: 0 }
-    const answer = await client.invoke(address, { code: RequestCode.GET_MAX_OFFSET, header: queue }, 5_000)
-    expect(Number(answer.fields.get('offset'))).toBeGreaterThan(0)
+    const response = await client.invoke(address, { code: RequestCode.GET_MAX_OFFSET, header: queue }, 5_000)
+    expect(Number(response.fields.get('offset'))).toBeGreaterThan(0)
   })
 })
 

@@ -47,8 +47,8 @@ const propertiesFor = ({ id, dir }: ClusterNode): Properties => ({
   storePathRootDir: join(dir, 'store'),
 })
 
-const untilUnlocked = (folder: string): Promise<unknown> =>
-  until(`${folder} is unlocked`, () => !existsSync(join(folder, 'lock', 'holder')))
+const untilUnlocked = (directory: string): Promise<unknown> =>
+  until(`${directory} is unlocked`, () => !existsSync(join(directory, 'lock', 'holder')))
 
 async function send(namesrv: string, bodies: readonly string[]): Promise<void> {
   const producer = new Producer({ namesrv, group: 'test-producers' })
@@ -145,15 +145,15 @@ test('a returning former majority does not override the recovered node', {
   await Promise.all(others.map((node) => cluster.restart(node)))
   await until('a former member is the leader', () => cluster.leader())
   await cluster.restart(survivor)
-  const untilAlone = async (): Promise<void> => {
+  const untilSoleLeader = async (): Promise<void> => {
     await until('both former members are rejected', () => others.every(({ status }) => status === undefined))
     await until('n0 leads', () => cluster.leader()?.id === 'n0')
   }
-  await untilAlone()
+  await untilSoleLeader()
   // When all start together, the former members learn of their removal during start-up.
   await cluster.stop(survivor)
   await Promise.all(cluster.nodes.map((node) => cluster.restart(node)))
-  await untilAlone()
+  await untilSoleLeader()
   expect(await rolesIn(cluster)).toEqual({ n0: 'voter' })
   await send(cluster.namesrv, numbered('later', 20))
   expect(await consume(cluster.namesrv, 'readers', 40)).toHaveLength(40)

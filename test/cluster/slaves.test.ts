@@ -40,7 +40,7 @@ function sample(role: 'SYNC_MASTER' | 'ASYNC_MASTER' | 'SLAVE'): Readonly<Record
 
 interface Node {
   address: string
-  readonly folder: string
+  readonly directory: string
   properties: Readonly<Record<string, string>>
   running: RunningBroker | undefined
   /** Simulates power loss: unsynced writes are dropped when the process ends. */
@@ -72,10 +72,10 @@ afterEach(async () => {
 
 async function node(role: Parameters<typeof sample>[0], more: Readonly<Record<string, string>> = {}): Promise<Node> {
   const [port, haPort] = await unusedPorts(2, systemRandom)
-  const folder = join(dir, `${role}-${nodes.length}`)
+  const directory = join(dir, `${role}-${nodes.length}`)
   const created: Node = {
     address: `127.0.0.1:${port}`,
-    folder,
+    directory,
     properties: {
       ...sample(role),
       namesrvAddr: namesrvAddress(),
@@ -84,7 +84,7 @@ async function node(role: Parameters<typeof sample>[0], more: Readonly<Record<st
       listenPort: String(port),
       vipChannel: 'false',
       haListenPort: String(haPort),
-      storePathRootDir: folder,
+      storePathRootDir: directory,
       ...more,
     },
     running: undefined,
@@ -159,9 +159,9 @@ const untilCommitted = (master: Node, slave: Node): Promise<unknown> =>
     return from !== undefined && from === to
   })
 
-async function logOf({ folder }: Node): Promise<Buffer> {
-  const names = (await readdir(join(folder, 'commitlog'))).filter((name) => name !== 'reserve').sort()
-  const bytes = Buffer.concat(await Promise.all(names.map((name) => readFile(join(folder, 'commitlog', name)))))
+async function logOf({ directory }: Node): Promise<Buffer> {
+  const names = (await readdir(join(directory, 'commitlog'))).filter((name) => name !== 'reserve').sort()
+  const bytes = Buffer.concat(await Promise.all(names.map((name) => readFile(join(directory, 'commitlog', name)))))
   return unpadded(bytes)
 }
 
@@ -188,12 +188,13 @@ async function readAt({ address }: Node): Promise<{ readonly consumed: number; r
       consumed += Number(begin.fields.get('offset') ?? 0)
       const header = { ...place, queueOffset: 0, maxMsgNums: 32, sysFlag: 4, commitOffset: 0, subscription: '*' }
       const subVersion = { subVersion: 1, suspendTimeoutMillis: 0 }
-      const answer = await client.invoke(
+      const response = await client.invoke(
         address,
         { code: RequestCode.PULL_MESSAGE, header: { ...header, ...subVersion } },
         5_000,
       )
-      if (answer.code === ResponseCode.SUCCESS) read.push(...decodeRecords(answer.body).map(({ body }) => String(body)))
+      if (response.code === ResponseCode.SUCCESS)
+        read.push(...decodeRecords(response.body).map(({ body }) => String(body)))
     }
     return { consumed, bodies: read.sort() }
   })
@@ -206,9 +207,9 @@ async function foundMessages(): Promise<readonly string[]> {
   try {
     const found: string[] = []
     for await (const { messageId, brokerName, queueId, queueOffset, body } of messages.range({ topic: 'traffic' })) {
-      const byPlace = await messages.byOffset({ topic: 'traffic', brokerName, queueId }, queueOffset)
+      const byQueueOffset = await messages.byOffset({ topic: 'traffic', brokerName, queueId }, queueOffset)
       const byId = await messages.byId(messageId, 'traffic')
-      if (byPlace?.messageId === messageId && byId?.messageId === messageId) found.push(body.toString())
+      if (byQueueOffset?.messageId === messageId && byId?.messageId === messageId) found.push(body.toString())
     }
     return found.sort()
   } finally {
@@ -373,7 +374,7 @@ describe('master and slave configured by RocketMQ files', () => {
     await untilFollowing('n1')
     await send('before')
     await kill(slave)
-    await rm(slave.folder, { recursive: true })
+    await rm(slave.directory, { recursive: true })
     await run(slave)
     await untilFollowing('n2')
     expect((await admin?.members('broker-a'))?.removed).toEqual(['n1'])
@@ -387,7 +388,7 @@ describe('master and slave configured by RocketMQ files', () => {
       await assignNewPorts(moved)
       await run(moved)
       await until('the master is ready', () => master.running?.status.isReady === true)
-      await send(`after a move of ${moved.folder}`)
+      await send(`after a move of ${moved.directory}`)
       await untilFollowing('n1')
     }
   })
@@ -428,7 +429,7 @@ describe('master and slave configured by RocketMQ files', () => {
     await send('kept')
     await untilFollowing('n1')
     await kill(master)
-    await rm(master.folder, { recursive: true })
+    await rm(master.directory, { recursive: true })
     await run(master)
     await until('the new master is ready', () => master.running?.status.isReady === true)
     const response = await withRemoting((client) =>
@@ -468,7 +469,7 @@ describe('master and slave configured by RocketMQ files', () => {
     await untilCommitted(master, slave)
     // Copy the durable state: this is what a power failure would leave.
     const left = join(dir, 'left')
-    await cp(master.folder, left, { recursive: true })
+    await cp(master.directory, left, { recursive: true })
     await kill(master)
     master.disk = volatileDisk()
     master.properties = { ...master.properties, storePathRootDir: left }
@@ -478,7 +479,7 @@ describe('master and slave configured by RocketMQ files', () => {
     await untilFollowing('n2')
     await untilCommitted(master, slave)
     expect((await readAt(slave)).bodies).toEqual((await readAt(master)).bodies)
-    expect(await readdir(slave.folder)).toContain('former')
+    expect(await readdir(slave.directory)).toContain('former')
     const states = await withRemoting(async (client) => [
       (await tablesState(client, master.address)).digest,
       (await tablesState(client, slave.address)).digest,

@@ -24,7 +24,7 @@ test('reports the missing nodes if the cluster is not ready after ten seconds', 
     verbose: false,
     clock,
     onRemoved: () => undefined,
-    say: (line) => lines.push(line),
+    print: (line) => lines.push(line),
   })
   onTestFinished(() => supervisor.kill())
   clock.advance(9_999)

@@ -264,7 +264,7 @@ export class ScriptedGroup {
         later: (_delayMs, done, work) => process.io.push({ work, run: () => process.alive && done() }),
         digestAt: (index) => this.#committed.digestAt(index),
         memberships: this.#memberships,
-        refused: (error) => this.#record(`VIOLATION ${error.message}`),
+        rejected: (error) => this.#record(`VIOLATION ${error.message}`),
         wrote: (index, entry, prevTerm) => this.#matching.wrote(index, entry, prevTerm),
       },
       () => (node.slowReads ? slowReads : calmDisk),

@@ -37,7 +37,7 @@ test.each([
 ] as const)('a log tail that is %s (same boot: %s) results in the steps %j', async (...row) => {
   const [damage, isSameBoot, saved] = row
   const { logTrust, steps } = createLogTrust({ isSameBoot, isInDoubt: false })
-  await logTrust.onDamagedTail(damage)
+  await logTrust.onCorruptTail(damage)
   expect(steps).toEqual(saved)
 })
 

@@ -14,7 +14,7 @@ test('a checkpoint that is due while the tables load does not reset their applie
   const before = await machine.open()
   before.tables.begin({ index: 7, term: 1 })
   await before.state.close()
-  await before.state.folder.close()
+  await before.state.directory.close()
   machine.beforeRead = async () => {
     machine.clock.advance(20_000)
     await turns()

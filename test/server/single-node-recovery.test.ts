@@ -53,7 +53,7 @@ async function stopped({ hard, membership = threeNodes, isApplied = true }: Repl
     }
   }
   await withClockRunning(machine.clock, state.close())
-  await state.folder.close()
+  await state.directory.close()
   return machine
 }
 
@@ -76,7 +76,7 @@ async function groupOn(machine: Machine): Promise<Group> {
     hard: state.stableStore.load(),
   }
   await state.abandon()
-  await state.folder.close()
+  await state.directory.close()
   return found
 }
 
@@ -162,7 +162,7 @@ async function withCorruptEntry(membership: Membership): Promise<Machine> {
 /** Starts the recovered node and applies its entire log. */
 async function started(machine: Machine): Promise<NodeState> {
   const { state, tables } = await machine.open()
-  const { log, givenUp: unrecoverable, store } = state
+  const { log, unrecoverable: unrecoverable, store } = state
   const entries = skippingUnrecoverable(log, unrecoverable)
   for (let next = 1; next <= log.end.index; ) {
     for (const { id, frame } of await entryReader(entries, machine.clock)(next, log.end.index, 2 ** 20, new Lease())) {
@@ -216,7 +216,7 @@ describe('recovery rejects', () => {
     const machine = new Machine()
     const { state } = await machine.open()
     await withClockRunning(machine.clock, state.close())
-    await state.folder.close()
+    await state.directory.close()
     await expect(openRecovery(machine)).rejects.toThrow('n0 never received the group')
   })
 

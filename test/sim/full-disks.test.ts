@@ -15,9 +15,11 @@ test.each([
   'with all $nodes disks full, reads continue and sends fail with "disk full" (leader restarts: $restarts)',
   { timeout: 60_000 },
   async ({ nodes, restarts }) => {
-    const { cluster, ask, send, wait } = await quietGroup({ nodes })
+    const { cluster, sendRequest, send, wait } = await quietGroup({ nodes })
     const read = async (machine = cluster.machines[0]): Promise<string[]> =>
-      bodiesOf(await ask(RequestCode.PULL_MESSAGE, { ...pull, sysFlag: 4, subscription: '*' }, undefined, machine))
+      bodiesOf(
+        await sendRequest(RequestCode.PULL_MESSAGE, { ...pull, sysFlag: 4, subscription: '*' }, undefined, machine),
+      )
     expect((await send('Stored', 'kept')).code).toBe(0)
     // The node sets up its space reserve meanwhile.
     await wait(3_000)
@@ -41,7 +43,7 @@ test.each([
     for (const machine of cluster.machines) {
       expect((await send('Stored', large, machine)).remark).toMatch(/disk full/)
       expect(await read(machine)).toEqual(['kept'])
-      const end = await ask(RequestCode.GET_MAX_OFFSET, queue, undefined, machine)
+      const end = await sendRequest(RequestCode.GET_MAX_OFFSET, queue, undefined, machine)
       expect(Number(end.fields.get('offset'))).toBeGreaterThan(0)
     }
 

@@ -23,10 +23,10 @@ describe('each Raft mutant is detected by its script', () => {
     const { script } = mutant
     if (script === undefined) continue
     test(mutant.name, async () => {
-      const folder = temporaryDirectory()
-      plant(mutant, { tree: root, parts: ['src/raft', 'src/lib'], folder, ending: '.ts' })
+      const directory = temporaryDirectory()
+      plant(mutant, { tree: root, parts: ['src/raft', 'src/lib'], directory, ending: '.ts' })
       const module: { Replica: ReplicaClass } = await import(
-        /* @vite-ignore */ join(folder, 'src/raft/driver/replica.ts')
+        /* @vite-ignore */ join(directory, 'src/raft/driver/replica.ts')
       )
       const text = readFileSync(new URL(`../raft/scripts/${script}.txt`, import.meta.url), 'utf8')
       expect(await runScript(text, module.Replica)).toMatch(/^(?:VIOLATION|\w+ fails: )/m)

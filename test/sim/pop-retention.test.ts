@@ -7,12 +7,12 @@ const INVISIBLE_MS = 60_000
 /** Pops one message, then writes several segments after it. Segments expire immediately. */
 async function popped(order = false) {
   const group = await quietGroup({ nodes: 1, reservedHours: 0 })
-  const { ask, send, wait, operator } = group
+  const { sendRequest, send, wait, operator } = group
   const queue = { consumerGroup: 'poppers', topic: 'Popped', queueId: 0 }
   const header = { ...queue, maxMsgNums: 1, invisibleTime: INVISIBLE_MS, pollTime: 0, bornTime: 0, initMode: 0, order }
-  const pop = async (): Promise<string[]> => bodiesOf(await ask(RequestCode.POP_MESSAGE, header))
+  const pop = async (): Promise<string[]> => bodiesOf(await sendRequest(RequestCode.POP_MESSAGE, header))
   const isDeleted = async (): Promise<boolean> =>
-    (await ask(RequestCode.GET_MIN_OFFSET, queue)).fields.get('offset') === '1'
+    (await sendRequest(RequestCode.GET_MIN_OFFSET, queue)).fields.get('offset') === '1'
   await send('Popped', 'unacknowledged')
   expect(await pop()).toEqual(['unacknowledged'])
   for (let i = 0; i < 30; i++) await send('Filler', 'x'.repeat(10_000))

@@ -19,17 +19,17 @@ export async function quietGroup(deps: Pick<ClusterDeps, 'nodes'> & Partial<Clus
   await cluster.startNameServers()
   for (const machine of cluster.machines) cluster.boot(machine)
   await within(cluster, 20_000, 'the group bootstraps', messages.prepare())
-  const ask = (code: number, header: Header, body?: Buffer, to?: Machine): Promise<RemotingCommand> => {
+  const sendRequest = (code: number, header: Header, body?: Buffer, to?: Machine): Promise<RemotingCommand> => {
     const address = addressOf(to ?? present(cluster.leader, 'a leader'))
     return within(cluster, 30_000, 'a response arrives', host.invoke(address, { code, header, ...(body && { body }) }))
   }
   const send = (topic: string, body: string, to?: Machine): Promise<RemotingCommand> => {
     const queue = { topic, queueId: 0, defaultTopic: 'TBW102', defaultTopicQueueNums: 1 }
     const header = { ...queue, producerGroup: 'p', sysFlag: 0, bornTimestamp: 0, flag: 0 }
-    return ask(RequestCode.SEND_MESSAGE, header, Buffer.from(body), to)
+    return sendRequest(RequestCode.SEND_MESSAGE, header, Buffer.from(body), to)
   }
   const wait = (ms: number): Promise<unknown> => cluster.run(cluster.scheduler.nowMs + ms)
-  return { ...scene, ask, send, wait }
+  return { ...scene, sendRequest, send, wait }
 }
 
 export const bodiesOf = ({ code, body }: RemotingCommand): string[] =>

@@ -4,7 +4,7 @@
  */
 import { decodeBatch } from '../../src/message/batch.ts'
 import { encodeOffsetMessageId } from '../../src/message/message-id.ts'
-import { decodeSendParts, encodePartResults, type PartAnswer, type SendPart } from '../../src/message/send-parts.ts'
+import { decodeSendParts, encodePartResults, type PartResponse, type SendPart } from '../../src/message/send-parts.ts'
 import { RaftmqCode } from '../../src/remoting/codes.ts'
 import type { Call, Reply } from '../../src/remoting/route.ts'
 import type { FakeCluster } from './fake-broker.ts'
@@ -15,10 +15,10 @@ const host = { ip: Uint8Array.of(127, 0, 0, 1), port: 10911 }
 export function storeParts(
   fake: FakeCluster,
   call: Call,
-  reject: (part: SendPart) => PartAnswer | undefined = () => undefined,
+  reject: (part: SendPart) => PartResponse | undefined = () => undefined,
 ): Reply {
   const responses = decodeSendParts(call.body).map(
-    (part): PartAnswer => reject(part) ?? storePart(fake, call.body, part),
+    (part): PartResponse => reject(part) ?? storePart(fake, call.body, part),
   )
   return {
     code: 0,
@@ -33,7 +33,7 @@ export function enableMultiQueue(fake: FakeCluster): () => boolean {
   return () => fake.requests.includes(RaftmqCode.SEND_TO_MANY_QUEUES)
 }
 
-function storePart(fake: FakeCluster, bytes: Buffer, part: SendPart): PartAnswer {
+function storePart(fake: FakeCluster, bytes: Buffer, part: SendPart): PartResponse {
   const { topic, queueId, bornMs } = part
   const stored = decodeBatch(bytes, part).map(({ flag, body, properties }) =>
     fake.store({

@@ -130,7 +130,7 @@ export class FaultyFileSystem extends MemoryFileSystem {
   /** Removes the files one by one, so that a crash can fall between them. */
   override async removeDirectory(path: string): Promise<void> {
     for (const other of this.paths()) if (isIn(other, path)) await this.unlink(other)
-    this.volume.removeFolder(path)
+    this.volume.removeDirectory(path)
   }
 
   protected async enter(operation: AnyOperation, path: string): Promise<void> {

@@ -5,7 +5,7 @@
 import { storeErrors } from '../../src/store/common/errors.ts'
 import type { DiskSpace, FileSystem, DirectoryLock, OpenFile, OpenMode } from '../../src/store/fs/file-system.ts'
 import { Inode, type Sync } from './inode.ts'
-import { folderOf, isIn, type Volume } from './volume.ts'
+import { directoryOf, isIn, type Volume } from './volume.ts'
 
 /**
  * The steps that a subclass can delay or fail. `create` follows `open` for a new file, `startSync` precedes the
@@ -59,7 +59,8 @@ export abstract class MemoryFileSystem implements FileSystem {
     const { volume } = this
     await this.enter('open', path)
     if (!volume.names.has(path)) {
-      if (mode === 'read' || mode === 'write' || !volume.folders.has(folderOf(path))) throw systemError('ENOENT', path)
+      if (mode === 'read' || mode === 'write' || !volume.directories.has(directoryOf(path)))
+        throw systemError('ENOENT', path)
       await this.enter('create', path)
     }
     // Checked again because a concurrent call may have created the file.
@@ -71,7 +72,7 @@ export abstract class MemoryFileSystem implements FileSystem {
   async mkdir(path: string): Promise<void> {
     await this.enter('mkdir', path)
     const parts = path.split('/')
-    for (let length = 1; length <= parts.length; length++) this.volume.folders.add(parts.slice(0, length).join('/'))
+    for (let length = 1; length <= parts.length; length++) this.volume.directories.add(parts.slice(0, length).join('/'))
   }
 
   readSync(path: string, target: Uint8Array, position: number): number {
@@ -80,9 +81,9 @@ export abstract class MemoryFileSystem implements FileSystem {
 
   async readdir(path: string): Promise<string[]> {
     await this.enter('inspect', path)
-    const { folders, names } = this.volume
-    if (!folders.has(path)) throw systemError('ENOENT', path)
-    const children = [...new Set([...names.keys(), ...folders])].filter((other) => folderOf(other) === path)
+    const { directories, names } = this.volume
+    if (!directories.has(path)) throw systemError('ENOENT', path)
+    const children = [...new Set([...names.keys(), ...directories])].filter((other) => directoryOf(other) === path)
     return children
       .map((child) => child.slice(path.length + 1))
       .filter((name) => name !== '')
@@ -91,7 +92,7 @@ export abstract class MemoryFileSystem implements FileSystem {
 
   async stat(path: string): Promise<{ size: number; isDirectory: boolean } | undefined> {
     await this.enter('inspect', path)
-    if (this.volume.folders.has(path)) return { size: 0, isDirectory: true }
+    if (this.volume.directories.has(path)) return { size: 0, isDirectory: true }
     const inode = this.volume.names.get(path)
     return inode === undefined ? undefined : { size: inode.size, isDirectory: false }
   }
@@ -102,7 +103,7 @@ export abstract class MemoryFileSystem implements FileSystem {
 
   async rename(from: string, to: string): Promise<void> {
     await this.enter('rename', from)
-    if (this.volume.folders.has(from)) return this.volume.moveFolder(from, to)
+    if (this.volume.directories.has(from)) return this.volume.moveDirectory(from, to)
     if (!this.volume.names.has(from)) throw systemError('ENOENT', from)
     this.volume.change({ kind: 'rename', from, to })
   }
@@ -115,7 +116,7 @@ export abstract class MemoryFileSystem implements FileSystem {
   async removeDirectory(path: string): Promise<void> {
     await this.enter('unlink', path)
     for (const other of this.volume.names.keys()) if (isIn(other, path)) this.applyUnlink(other)
-    this.volume.removeFolder(path)
+    this.volume.removeDirectory(path)
   }
 
   async fsyncDirectory(path: string): Promise<void> {

@@ -14,7 +14,7 @@ const SURVIVAL_RATES = [0, 0.5, 1] as const
 
 export class Volume {
   /** Directories are durable as soon as they are created. */
-  readonly folders = new Set<string>([''])
+  readonly directories = new Set<string>([''])
   /** Whether a power loss during a rename can leave the file under both names. */
   tearsRenames = false
   #names = new Map<string, Inode>()
@@ -38,20 +38,20 @@ export class Volume {
   }
 
   /** The old directory stays, so that its files are found again if a power loss undoes the move. */
-  moveFolder(from: string, to: string): void {
-    for (const folder of Array.from(this.folders))
-      if (isIn(folder, from)) this.folders.add(to + folder.slice(from.length))
+  moveDirectory(from: string, to: string): void {
+    for (const directory of Array.from(this.directories))
+      if (isIn(directory, from)) this.directories.add(to + directory.slice(from.length))
     this.change({ kind: 'moveFolder', from, to })
   }
 
   /** Removes a directory tree whose files have been unlinked. */
-  removeFolder(path: string): void {
-    for (const folder of this.folders) if (isIn(folder, path)) this.folders.delete(folder)
+  removeDirectory(path: string): void {
+    for (const directory of this.directories) if (isIn(directory, path)) this.directories.delete(directory)
   }
 
   /** Makes the name changes in one directory durable. */
-  syncNames(folder: string): void {
-    const isHere = (change: NameChange): boolean => folderOf('to' in change ? change.to : change.path) === folder
+  syncNames(directory: string): void {
+    const isHere = (change: NameChange): boolean => directoryOf('to' in change ? change.to : change.path) === directory
     for (const change of this.#pendingNames) if (isHere(change)) applyName(this.#stableNames, change)
     this.#pendingNames = this.#pendingNames.filter((change) => !isHere(change))
   }
@@ -92,7 +92,7 @@ export class Volume {
     other.#pendingNames = this.#pendingNames.map((change) =>
       change.kind === 'create' ? { ...change, inode: copyOf(change.inode) } : change,
     )
-    for (const folder of this.folders) other.folders.add(folder)
+    for (const directory of this.directories) other.directories.add(directory)
     other.tearsRenames = this.tearsRenames
     return other
   }
@@ -103,9 +103,9 @@ export class Volume {
   }
 }
 
-export const folderOf = (path: string): string => path.slice(0, Math.max(0, path.lastIndexOf('/')))
+export const directoryOf = (path: string): string => path.slice(0, Math.max(0, path.lastIndexOf('/')))
 
-export const isIn = (path: string, folder: string): boolean => path === folder || path.startsWith(`${folder}/`)
+export const isIn = (path: string, directory: string): boolean => path === directory || path.startsWith(`${directory}/`)
 
 function applyName(names: Map<string, Inode>, change: NameChange): void {
   if (change.kind === 'create') return void names.set(change.path, change.inode)

@@ -1,6 +1,6 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import { createInterface } from 'node:readline'
-import { cacheFolder } from '../paths.ts'
+import { cacheDirectory } from '../paths.ts'
 
 /** Java 17 encapsulates these packages; RocketMQ's launch scripts open them in the same way. */
 const opens = ['java.base/java.nio', 'java.base/sun.nio.ch', 'java.base/java.lang', 'java.base/java.util'].flatMap(
@@ -23,7 +23,7 @@ export interface JavaOptions {
 
 /** Starts a Java program with an isolated home directory. */
 export function startJava(options: JavaOptions): ChildProcess {
-  const home = options.home ?? cacheFolder('home')
+  const home = options.home ?? cacheDirectory('home')
   const heap = options.heapMegabytes ?? 256
   return spawn(
     'java',

@@ -4,7 +4,7 @@ import { existsSync, mkdtempSync, readFileSync, renameSync, rmSync } from 'node:
 import { basename, delimiter, join } from 'node:path'
 import { promisify } from 'node:util'
 import { SHORT_LIVED } from './jvm.ts'
-import { cacheFolder, javaSources } from '../paths.ts'
+import { cacheDirectory, javaSources } from '../paths.ts'
 import { shaped } from '../json.ts'
 
 const run = promisify(execFile)
@@ -38,7 +38,7 @@ export async function missingTool(): Promise<string | undefined> {
 export async function classPath(release: Release): Promise<string> {
   const pom = join(javaSources, `${release}.xml`)
   const digest = createHash('sha256').update(readFileSync(pom)).digest('hex').slice(0, 12)
-  const file = join(cacheFolder('class-paths'), `${release}-${digest}`)
+  const file = join(cacheDirectory('class-paths'), `${release}-${digest}`)
   if (existsSync(file)) {
     const known = readFileSync(file, 'utf8').trim()
     if (known.split(delimiter).every((jar) => existsSync(jar))) return known
@@ -48,8 +48,10 @@ export async function classPath(release: Release): Promise<string> {
     const env = { MAVEN_OPTS: SHORT_LIVED.join(' '), ...process.env }
     await run('mvn', goal, { env, shell: windows, maxBuffer: 16 << 20 })
   } catch (error) {
-    const said = shaped<{ stdout?: string; stderr?: string }>(error)
-    throw new Error(`Maven could not resolve ${release}:\n${said.stdout ?? ''}${said.stderr ?? ''}`, { cause: error })
+    const output = shaped<{ stdout?: string; stderr?: string }>(error)
+    throw new Error(`Maven could not resolve ${release}:\n${output.stdout ?? ''}${output.stderr ?? ''}`, {
+      cause: error,
+    })
   }
   return readFileSync(file, 'utf8').trim()
 }
@@ -63,11 +65,11 @@ export function driverClassPath(release: Release, program: 'Driver' | 'Admin' = 
 export async function programClassPath(release: Release, source: string): Promise<string> {
   const jars = await classPath(release)
   const digest = createHash('sha256').update(readFileSync(source)).update(jars).digest('hex').slice(0, 12)
-  const folder = cacheFolder(join('driver', `${release}-${basename(source, '.java')}-${digest}`))
+  const directory = cacheDirectory(join('driver', `${release}-${basename(source, '.java')}-${digest}`))
   // Rename the output into place, because another scenario or process may be compiling the same program.
-  const classes = join(folder, 'classes')
+  const classes = join(directory, 'classes')
   if (!existsSync(classes)) {
-    const made = mkdtempSync(join(folder, 'made-'))
+    const made = mkdtempSync(join(directory, 'made-'))
     const jvm = SHORT_LIVED.map((option) => `-J${option}`)
     await run('javac', [...jvm, '-nowarn', '-encoding', 'UTF-8', '-d', made, '-cp', jars, source])
     try {

@@ -60,7 +60,7 @@ export class Crowd implements Feature {
       const address = addressOf(machine)
       if (host.random.next() < 0.3) this.#pull(address)
       else this.#send(address)
-      for (let look = 0; look < LOOKS; look++) {
+      for (let onProgress = 0; onProgress < LOOKS; onProgress++) {
         await askWhatIsHeld(cluster, host, machine)
         await host.pause(LOOK_MS)
       }

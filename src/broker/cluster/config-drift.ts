@@ -65,7 +65,7 @@ export class ConfigDrift {
   /** Describes the differences. Empty if there are none, or if the member is unreachable or runs an older version. */
   async #differences(member: string): Promise<string> {
     const { peers, configuration } = this.#deps
-    const response = await peers.ask(member, { method: METHOD, timeoutMs: TIMEOUT_MS }).catch(() => undefined)
+    const response = await peers.sendRequest(member, { method: METHOD, timeoutMs: TIMEOUT_MS }).catch(() => undefined)
     const remote = new Map(Object.entries(isSettings(response?.meta) ? response.meta : {}))
     return Object.entries(configuration.groupSettings)
       .filter(([key, value]) => remote.has(key) && remote.get(key) !== value)

@@ -38,7 +38,7 @@ export function forwardCommands(deps: ForwardedCommandsDeps): Proposals {
       try {
         // During a rolling upgrade the leader may run the previous version.
         const payload = [encodeCommand(command, versionOf(command))]
-        const response = await peers.ask(leader.id, { method: METHOD, payload, timeoutMs })
+        const response = await peers.sendRequest(leader.id, { method: METHOD, payload, timeoutMs })
         return response.meta
       } catch (error) {
         throw brokerError('BROKER_NOT_LEADER', `forwarding the command to the leader failed: ${String(error)}`)

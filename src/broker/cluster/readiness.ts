@@ -39,12 +39,12 @@ export class Readiness {
       return this.#deps.leadership.isServing ? undefined : 'this node was elected but is not serving yet'
     if (!filled || !trusted) return 'initial sync in progress'
     if (commitIndex - appliedIndex >= LAG_MAX) return 'this node is still applying committed entries'
-    return this.#askLeader(leader)
+    return this.#queryLeader(leader)
   }
 
-  async #askLeader(leader: string): Promise<string | undefined> {
+  async #queryLeader(leader: string): Promise<string | undefined> {
     try {
-      const { meta } = await this.#deps.peers.ask(leader, { method: METHOD, timeoutMs: TIMEOUT_MS })
+      const { meta } = await this.#deps.peers.sendRequest(leader, { method: METHOD, timeoutMs: TIMEOUT_MS })
       return meta === true ? undefined : 'this node is catching up with the leader'
     } catch (error) {
       // A leader on the previous version lacks this RPC, which must not block a rolling upgrade.

@@ -32,7 +32,7 @@ const words = (text: string): readonly string[] => text.trim().split(/\s+/)
 const dialsByTls = (setting: Setting): boolean =>
   isRequested(setting('tls.enable')) || setting('tls.server.mode') === 'enforcing'
 
-const refusals: readonly UnsupportedSettingRule[] = [
+const rejections: readonly UnsupportedSettingRule[] = [
   {
     keys: ['enableControllerMode'],
     applies: isRequested,
@@ -114,5 +114,5 @@ export const brokerFileRules: Omit<FilePolicy, 'table' | 'keys'> = {
   lenient: new Set(words(lenient)),
   clamped: new Set(['diskMaxUsedSpaceRatio', 'diskSpaceCleanForciblyRatio', 'registerNameServerPeriod']),
   safety: new RegExp(`^(?:${words(safety).join('|')})$`),
-  unsupportedSettings: refusals,
+  unsupportedSettings: rejections,
 }

@@ -123,7 +123,11 @@ export class CorruptionRepair {
     const { peers, log, logger } = this.#deps
     try {
       const requested: EntryRange = { first, last }
-      const { meta, payload } = await peers.ask(peer, { method: METHOD, meta: requested, timeoutMs: TIMEOUT_MS })
+      const { meta, payload } = await peers.sendRequest(peer, {
+        method: METHOD,
+        meta: requested,
+        timeoutMs: TIMEOUT_MS,
+      })
       // A peer may return only a prefix, leaving the rest marked corrupt. The log verifies what it receives.
       const { last: returned } = fromPeer(isEntryRange, meta, 'repair response')
       if (returned < first) return 'endsBefore'

@@ -83,11 +83,11 @@ export class LogStartMover {
   }
 
   /** Asks the leader for the group's log start. Never rejects; the caller retries every second. */
-  async askLeader(): Promise<void> {
+  async queryLeader(): Promise<void> {
     const { status, leadership, peers } = this.#deps
     const { leader } = status()
     const shouldAsk = !leadership.isReady && leader !== null
-    const request = shouldAsk ? peers.ask(leader, { method: METHOD, timeoutMs: TIMEOUT_MS }) : undefined
+    const request = shouldAsk ? peers.sendRequest(leader, { method: METHOD, timeoutMs: TIMEOUT_MS }) : undefined
     const response = await request
       ?.then(({ meta }) => fromPeer(isLogStartResponse, meta, 'log start'))
       .catch(() => undefined)

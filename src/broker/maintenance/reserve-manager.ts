@@ -11,10 +11,10 @@ import type { LogStartMover } from './log-start-mover.ts'
 export interface ReserveManagerDeps {
   readonly state: {
     readonly log: Pick<CommitLog, 'segments' | 'isDiskFull'>
-    readonly folder: Pick<DataDirectory, 'space'>
+    readonly directory: Pick<DataDirectory, 'space'>
     readonly reserve: Pick<SpaceReserve, 'isReleased' | 'grow' | 'release' | 'releaseHalf' | 'whileReclaiming'>
   }
-  readonly mover: Pick<LogStartMover, 'isOutOfSpace' | 'askLeader' | 'move' | 'whenIdle'>
+  readonly mover: Pick<LogStartMover, 'isOutOfSpace' | 'queryLeader' | 'move' | 'whenIdle'>
   /** Whether any segment would be deleted if there were space to do so. */
   readonly hasDeletableSegments: () => Promise<boolean>
   readonly logger: Log
@@ -48,7 +48,7 @@ export class ReserveManager {
       if (!log.isDiskFull && !mover.isOutOfSpace) {
         await reserve.grow(log.segments().length === 1)
       } else {
-        await mover.askLeader()
+        await mover.queryLeader()
         if (!(await this.#wouldReserveHelp())) return
         if (!(await hasDeletableSegments())) {
           // With several segments keep the whole reserve: they may become deletable, and deleting needs space.
@@ -70,9 +70,9 @@ export class ReserveManager {
 
   /** Whether the log's disk is the one that is out of space. The other data may be on a different disk. */
   async #wouldReserveHelp(): Promise<boolean> {
-    const { log, folder } = this.#deps.state
+    const { log, directory } = this.#deps.state
     if (log.isDiskFull) return true
-    const space = await folder.space()
+    const space = await directory.space()
     return space.log.freeBytes <= space.data.freeBytes
   }
 }

@@ -47,7 +47,7 @@ export interface RetentionServiceDeps {
   readonly state: {
     readonly log: Pick<CommitLog, 'start' | 'end' | 'flushed' | 'segments' | 'dropBefore' | 'isDiskFull'>
     readonly store: Pick<MessageStore, 'logStart' | 'endOffset' | 'moveLogStart' | 'reusableBytes' | 'clockSteps'>
-    readonly folder: Pick<DataDirectory, 'space'>
+    readonly directory: Pick<DataDirectory, 'space'>
     readonly reserve: Pick<SpaceReserve, 'isReleased' | 'grow' | 'release' | 'releaseHalf' | 'whileReclaiming'>
   }
   /** Whether a snapshot is being installed. Nothing else may modify the log during that time. */
@@ -257,7 +257,7 @@ export class RetentionService {
       // A ratio of 1 disables forced deletion.
       forceUsedRatio: isForced ? forceUsedRatio : 1,
     }
-    const { freeBytes } = (await state.folder.space()).log
+    const { freeBytes } = (await state.directory.space()).log
     const forcedOffset = isForced
       ? this.#forcedDeletion.deletableOffset({ segments, rewrittenBytes: scheduleServices.rewrittenBytes, freeBytes })
       : undefined
@@ -323,11 +323,11 @@ export class RetentionService {
   async #disks(status: KnownDisks['status'], members: readonly string[]): Promise<KnownDisks> {
     const { peers, table } = this.#deps
     const others = new Map<string, NodeDisks>()
-    const ask = async (peer: string): Promise<void> => {
-      const { meta } = await peers.ask(peer, { method: METHOD, timeoutMs: TIMEOUT_MS })
+    const sendRequest = async (peer: string): Promise<void> => {
+      const { meta } = await peers.sendRequest(peer, { method: METHOD, timeoutMs: TIMEOUT_MS })
       others.set(peer, afterDeletion(fromPeer(isNodeDisks, meta, 'disk report'), table.offset))
     }
-    await Promise.allSettled(members.map(ask))
+    await Promise.allSettled(members.map(sendRequest))
     return { status, own: afterDeletion(await this.#ownDisks(), table.offset), others }
   }
 
@@ -345,8 +345,8 @@ export class RetentionService {
   }
 
   async #ownDisks(): Promise<NodeDisks> {
-    const { folder, store, log: commitLog } = this.#deps.state
-    const { data, log } = await folder.space()
+    const { directory, store, log: commitLog } = this.#deps.state
+    const { data, log } = await directory.space()
     // Queue files never shrink, so count their reusable space as free. Otherwise a log on a separate disk would be
     // deleted entirely without freeing anything here.
     const freeBytes = data.freeBytes + store.reusableBytes

@@ -24,7 +24,7 @@ export interface BrokerMetricsDeps extends ConsumerLagDeps {
   readonly topics: Pick<Topics, 'all'>
   readonly groups: Pick<SubscriptionGroups, 'all'>
   readonly leadership: Pick<Leadership, 'isReady'>
-  readonly authRefusals: Readonly<Record<AuthRejection, number>>
+  readonly authFailures: Readonly<Record<AuthRejection, number>>
   readonly nodeRuntime: () => Promise<NodeRuntime>
   readonly options: Pick<
     BrokerOptions,
@@ -104,15 +104,15 @@ export const families: readonly Family[] = [
     stored(runtime.earliestMessageTimestampMs < 0 ? 0 : runtime.nowMs - runtime.earliestMessageTimestampMs),
   ),
   counter('raftmq_authentication_failures_total', 'Requests rejected for missing or wrong credentials', ({ deps }) =>
-    one(deps.authRefusals.failed),
+    one(deps.authFailures.failed),
   ),
   counter(
     'raftmq_authentication_throttled_total',
     'Requests rejected without verification after too many failures',
-    ({ deps }) => one(deps.authRefusals.throttled),
+    ({ deps }) => one(deps.authFailures.throttled),
   ),
   counter('raftmq_authorization_denials_total', 'Requests rejected for lack of a permission', ({ deps }) =>
-    one(deps.authRefusals.denied),
+    one(deps.authFailures.denied),
   ),
   gauge('raftmq_disk_used_ratio', 'Used fraction of the disk, from 0 to 1', ({ runtime: { disks } }) =>
     Object.entries(disks).map(([disk, space]) => ({ labels: { disk }, value: usedRatio(space) })),

@@ -128,8 +128,8 @@ export class PeerLink {
   }
 
   /** Sends a one-way frame. Returns false if it cannot be sent now. */
-  send(kind: PeerFrameKind, meta: unknown, payload: readonly Uint8Array[], loan?: Lease): boolean {
-    return this.#open && this.#socket !== undefined && this.#socket.send(kind, meta, payload, loan)
+  send(kind: PeerFrameKind, meta: unknown, payload: readonly Uint8Array[], lease?: Lease): boolean {
+    return this.#open && this.#socket !== undefined && this.#socket.send(kind, meta, payload, lease)
   }
 
   /** Sends a request; `done` is called exactly once. */

@@ -16,7 +16,7 @@ export interface PeerSocketEvents {
 
 export interface PeerSocket {
   /** Sends a frame, or returns false if the socket is closed or its send buffer is full. `lease` covers the payload. */
-  send(kind: PeerFrameKind, meta: unknown, payload: readonly Uint8Array[], loan?: Lease): boolean
+  send(kind: PeerFrameKind, meta: unknown, payload: readonly Uint8Array[], lease?: Lease): boolean
   listen(events: PeerSocketEvents): void
   /** Marks the handshake as complete, which lifts its deadline and frame size limit. */
   admit(): void
@@ -125,14 +125,14 @@ function wrap(socket: StreamSocket, limits: PeerSocketLimits, blocks: BufferPool
       splitter.maxFrameBytes = limits.maxFrameBytes
       admitted?.()
     },
-    send(kind, meta, payload, loan) {
+    send(kind, meta, payload, lease) {
       if (socket.destroyed || queuedBytes + socket.writableLength > limits.maxOutgoingBytes) return false
       if (queued.length === 0) nextTick(flush)
       for (const part of encodePeerFrame(kind, meta, payload)) {
         queued.push(part)
         queuedBytes += part.byteLength
       }
-      if (loan !== undefined) loans.push(loan)
+      if (lease !== undefined) loans.push(lease)
       return true
     },
     listen(events) {

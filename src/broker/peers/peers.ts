@@ -64,7 +64,7 @@ const CLOCK_SKEW_WARN_MS = 5_000
 const HELLOS_MAX = 256
 
 /** The RPC interface that a service uses to call its counterpart on other nodes. */
-export type PeerServices = Pick<Peers, 'handle' | 'ask'>
+export type PeerServices = Pick<Peers, 'handle' | 'sendRequest'>
 
 export class Peers {
   readonly #deps: PeersDeps
@@ -201,7 +201,7 @@ export class Peers {
   }
 
   /** The promise form of `request`. */
-  ask(peer: string, request: ServiceRequest): Promise<ServiceResponse> {
+  sendRequest(peer: string, request: ServiceRequest): Promise<ServiceResponse> {
     return new Promise((resolve, reject) => {
       this.request(peer, request, (error, response) => {
         if (response === undefined) reject(error ?? peerErrors.create('PEER_FAILED', 'no response'))

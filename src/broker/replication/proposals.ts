@@ -138,7 +138,7 @@ export class LocalProposals implements Proposals {
    * Called when entries up to `index` are committed but not yet applied. Returns false if a proposer waits for apply.
    */
   committed(index: number): boolean {
-    return this.#atCommit.look(index, this.#flightBytes, (flight) => this.#acknowledge(flight, undefined))
+    return this.#atCommit.onProgress(index, this.#flightBytes, (flight) => this.#acknowledge(flight, undefined))
   }
 
   /** Called after entry `id` is applied. `result` is the return value of its command. */
@@ -496,14 +496,14 @@ export class CommitAcks {
    * Calls `acknowledge` for every in-flight entry committed up to `index`. `flightBytes` is the total in flight.
    * Returns false if a proposer still waits for apply.
    */
-  look(index: number, flightBytes: number, answer: (flight: InFlightEntry) => void): boolean {
+  onProgress(index: number, flightBytes: number, response: (flight: InFlightEntry) => void): boolean {
     const { flights, leadership } = this.#deps
     // A ready leader's log still holds the entries it proposed in this term, since no other leader has written to it.
     if (!leadership.isReady || flightBytes > IN_FLIGHT_MAX_BYTES) return flightBytes === 0
     let areAllAcknowledged = true
     for (let at = Math.max(this.#next, flights.first()?.[0] ?? Infinity); at <= index; at++) {
       const flight = flights.get(at)
-      if (flight?.term === leadership.term && flight.items[0]?.command === undefined) answer(flight)
+      if (flight?.term === leadership.term && flight.items[0]?.command === undefined) response(flight)
       else if (flight !== undefined) areAllAcknowledged = false
     }
     this.#next = index + 1

@@ -42,7 +42,7 @@ export interface StateMachineDeps {
     first: number,
     last: number,
     maxBytes: number,
-    loan: Lease,
+    lease: Lease,
   ) => readonly AppliedEntry[] | Promise<readonly AppliedEntry[]>
   readonly tables: ReadonlyMap<string, ReplicatedTable>
   /** Called before an entry is applied. */
@@ -161,8 +161,8 @@ export class StateMachine {
 
   async #run(generation: number): Promise<void> {
     while (this.#appliedIndex < this.#commitIndex) {
-      const loan = new Lease()
-      const found = this.#deps.readEntries(this.#appliedIndex + 1, this.#commitIndex, BATCH_BYTES, loan)
+      const lease = new Lease()
+      const found = this.#deps.readEntries(this.#appliedIndex + 1, this.#commitIndex, BATCH_BYTES, lease)
       // Entries in the tail cache are applied synchronously. Only disk reads are awaited.
       const entries = found instanceof Promise ? await found : found
       if (generation !== this.#generation) return
@@ -171,7 +171,7 @@ export class StateMachine {
         this.#apply(entry)
         if (generation !== this.#generation) return
       }
-      loan.end()
+      lease.end()
       this.#deps.batchApplied(this.#appliedIndex)
       this.#wake()
       const backpressure = this.#deps.backpressure()
@@ -214,7 +214,7 @@ interface EntryLog {
     first: number,
     last: number,
     maxBytes: number,
-    loan?: Lease,
+    lease?: Lease,
   ): EntryBytes | undefined | Promise<EntryBytes | undefined>
 }
 
@@ -232,8 +232,8 @@ export function skippingUnrecoverable(
 ): EntryLog {
   if (unrecoverable.ranges.length === 0) return log
   return {
-    read(first, last, maxBytes, loan) {
-      const found = log.read(first, last, maxBytes, loan)
+    read(first, last, maxBytes, lease) {
+      const found = log.read(first, last, maxBytes, lease)
       if (!(found instanceof Promise)) return found
       return found.catch((error: unknown) => {
         const empty =
@@ -249,15 +249,15 @@ export function skippingUnrecoverable(
 
 /** Reads entries for the state machine. On corruption, retries until the entries are repaired from a peer. */
 export function entryReader(log: EntryLog, clock: Clock): StateMachineDeps['readEntries'] {
-  const read: StateMachineDeps['readEntries'] = (first, last, maxBytes, loan) => {
-    const found = log.read(first, last, maxBytes, loan)
+  const read: StateMachineDeps['readEntries'] = (first, last, maxBytes, lease) => {
+    const found = log.read(first, last, maxBytes, lease)
     if (!(found instanceof Promise)) return split(found, first)
     return found.then(
       (entries) => split(entries, first),
       async (error: unknown) => {
         if (errorCode(error) !== 'STORE_CORRUPT') throw error
         await sleep(clock, REPAIR_WAIT_MS)
-        return read(first, last, maxBytes, loan)
+        return read(first, last, maxBytes, lease)
       },
     )
   }

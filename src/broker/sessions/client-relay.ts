@@ -116,7 +116,7 @@ export class ClientRelay {
     if (node === undefined) return this.#queryLocal(connectionId, query, timeoutMs)
     try {
       const meta = { connectionId, query, timeoutMs }
-      const response = await this.#deps.peers.ask(node, {
+      const response = await this.#deps.peers.sendRequest(node, {
         method: METHOD.query,
         meta,
         payload: [],

@@ -126,7 +126,7 @@ async function run(
     signal.addEventListener('abort', () => done(undefined), { once: true }),
   )
   try {
-    const running = runComparison(initial, { clock, groups, signal, save, look: progress.update })
+    const running = runComparison(initial, { clock, groups, signal, save, onProgress: progress.update })
     // Ignore errors that occur after an interrupt.
     running.catch(() => undefined)
     await Promise.race([running, aborted])

@@ -19,7 +19,7 @@ interface SingleNodeFlags {
 /** A running host accepts connections quickly; an unreachable one may never respond. */
 const CONNECT_TIMEOUT_MS = 2_000
 
-export async function recoverAlone(flags: SingleNodeFlags, io: ClientIo): Promise<void> {
+export async function recoverSingleNode(flags: SingleNodeFlags, io: ClientIo): Promise<void> {
   const { configFile, unsafe = false, confirm = false } = flags
   const { options } = await loadBrokerConfiguration({ configFile })
   const { nodeId, brokerName } = options

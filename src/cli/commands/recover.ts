@@ -51,8 +51,8 @@ async function forceSingleNode({ configFile, ...flags }: RecoverFlags, command: 
   if (configFile === undefined)
     usageError(command, '--force-single-node requires -c with the .properties file of the node')
   // Loaded lazily because it depends on the storage engine.
-  const { recoverAlone } = await import('./recover-single-node.ts')
-  await recoverAlone({ ...flags, configFile }, io)
+  const { recoverSingleNode } = await import('./recover-single-node.ts')
+  await recoverSingleNode({ ...flags, configFile }, io)
 }
 
 async function recover(flags: RecoverFlags, command: Command, io: ClientIo): Promise<void> {

@@ -3,7 +3,7 @@ import { Admin, type BrokerNode } from '../../client/admin/admin.ts'
 import { NameServers } from '../../client/admin/name-servers.ts'
 import { textOf } from '../../client/core/java-json.ts'
 import { LEADER_ID } from '../../client/core/topic-route.ts'
-import { NamesrvRejections, type NamesrvReport, PeerRefusals } from '../../remoting/bodies/namesrv.ts'
+import { NamesrvRejections, type NamesrvReport, PeerRejections } from '../../remoting/bodies/namesrv.ts'
 import {
   parseTruncatedQueues,
   type TruncatedQueueStatus,
@@ -313,12 +313,12 @@ export function findProblems(nodes: readonly BrokerNode[], report: NamesrvReport
 }
 
 /** Any client can trigger a rejection, so these lines alone do not fail the command. */
-function namesrvReportText({ rejected, authRefusals }: NamesrvReport): string {
+function namesrvReportText({ rejected, authRefusals: authFailures }: NamesrvReport): string {
   const lines = rejected.map(
     ({ brokerName, address, reason, isRival }) =>
       `${brokerName}: ${isRival ? 'CONFLICTING MASTER' : 'the name server rejected'} ${address}: ${reason}\n`,
   )
-  const failures = [...authRefusals.values()].reduce((sum, count) => sum + count, 0)
+  const failures = [...authFailures.values()].reduce((sum, count) => sum + count, 0)
   if (failures > 0) lines.push(`name server authentication failures: ${failures}\n`)
   return lines.join('')
 }
@@ -335,6 +335,6 @@ function parseRejections({ runtime }: BrokerNode): NamesrvRejections {
   return NamesrvRejections.decode(Buffer.from(runtime?.get('raftmq.namesrvRejections') ?? '[]'))
 }
 
-function parsePeerRejections({ runtime }: BrokerNode): PeerRefusals {
-  return PeerRefusals.decode(Buffer.from(runtime?.get('raftmq.peerRefusals') ?? '[]'))
+function parsePeerRejections({ runtime }: BrokerNode): PeerRejections {
+  return PeerRejections.decode(Buffer.from(runtime?.get('raftmq.peerRefusals') ?? '[]'))
 }

@@ -67,7 +67,7 @@ async function run(flags: UpFlags, verbose: boolean): Promise<void> {
       replication: flags.replication,
       verbose,
     },
-    { clock: systemClock, say: printLine },
+    { clock: systemClock, print: printLine },
   )
   try {
     const stopped = await Promise.race([cluster.ready, signal.requested])

@@ -10,7 +10,7 @@ import { LanguageCode } from '../../lib/client-versions.ts'
 import { oncePerTurn } from '../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import { decodeOffsetMessageId, offsetMessageIds } from '../../message/message-id.ts'
-import { decodePartResults, encodeSendParts, sendPartLength, type PartAnswer } from '../../message/send-parts.ts'
+import { decodePartResults, encodeSendParts, sendPartLength, type PartResponse } from '../../message/send-parts.ts'
 import { SystemTopic } from '../../message/topic-name.ts'
 import type { RemotingClient } from '../../remoting/client.ts'
 import { RaftmqCode, ResponseCode } from '../../remoting/codes.ts'
@@ -258,7 +258,7 @@ function partResponses(response: RemotingCommand, count: number): (part: number)
     const all = errorResponse(response.code, response.remark ?? '')
     return () => all
   }
-  let responses: readonly PartAnswer[]
+  let responses: readonly PartResponse[]
   let idOf: (offset: number) => string
   try {
     responses = decodePartResults(response.body, count)

@@ -47,5 +47,5 @@ export const NamesrvRejections = bodyOf(listOf(objectOf({ namesrv: required(text
 export type NamesrvRejections = ReturnType<typeof NamesrvRejections.decode>
 
 /** The row `raftmq.peerRefusals`: members of its group with which a broker's handshake fails. */
-export const PeerRefusals = bodyOf(listOf(objectOf({ peer: required(text), reason: required(text) })))
-export type PeerRefusals = ReturnType<typeof PeerRefusals.decode>
+export const PeerRejections = bodyOf(listOf(objectOf({ peer: required(text), reason: required(text) })))
+export type PeerRejections = ReturnType<typeof PeerRejections.decode>

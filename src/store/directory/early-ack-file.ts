@@ -53,9 +53,9 @@ export class EarlyAckFile {
 
   /** Durably records that a byte range is lost and cannot be archived. Idempotent. */
   async markCorrupt(offset: number, end: number): Promise<void> {
-    const { rotten } = this.#value
-    const span: CorruptSpan = [Math.min(offset, rotten?.[0] ?? offset), Math.max(end, rotten?.[1] ?? end)]
-    if (rotten?.[0] === span[0] && rotten[1] === span[1]) return
+    const { rotten: corrupt } = this.#value
+    const span: CorruptSpan = [Math.min(offset, corrupt?.[0] ?? offset), Math.max(end, corrupt?.[1] ?? end)]
+    if (corrupt?.[0] === span[0] && corrupt[1] === span[1]) return
     await this.save({ ...this.#value, rotten: span })
   }
 
@@ -70,8 +70,8 @@ function decode(bytes: Buffer): EarlyAckState | undefined {
   if (typeof fields !== 'object' || fields === null || !('term' in fields) || !('all' in fields)) return undefined
   const { term, all } = fields
   if (typeof term !== 'number' || typeof all !== 'boolean') return undefined
-  const rotten = 'rotten' in fields ? spanOf(fields.rotten) : undefined
-  return { term, all, ...(rotten === undefined ? {} : { rotten }) }
+  const corrupt = 'rotten' in fields ? spanOf(fields.rotten) : undefined
+  return { term, all, ...(corrupt === undefined ? {} : { rotten: corrupt }) }
 }
 
 function spanOf(value: unknown): CorruptSpan | undefined {

@@ -21,7 +21,7 @@ export interface InjectFaultsDeps {
   readonly parameters: Pick<Parameters, 'kills' | 'ratePerSecond'>
   readonly signal: AbortSignal
   /** Reports the current activity. */
-  readonly say: (text: string) => void
+  readonly print: (text: string) => void
 }
 
 const TOPIC = 'compare'
@@ -39,7 +39,7 @@ const POLL_INTERVAL_MS = 50
 export async function injectFaults(
   deps: InjectFaultsDeps,
 ): Promise<Pick<FaultsResult, 'outcomes' | 'undecided' | 'violations'>> {
-  const { clock, group, setup, fault, parameters, signal, say: reportActivity } = deps
+  const { clock, group, setup, fault, parameters, signal, print: reportActivity } = deps
   const { namesrv } = group
   const events: HistoryEvent[] = []
   const history = { append: (event: HistoryEvent) => void events.push(event), flush: () => {}, close: () => {} }

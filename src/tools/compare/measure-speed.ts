@@ -12,7 +12,7 @@ export interface SpeedDeps {
   readonly parameters: Pick<Parameters, 'seconds' | 'ratePerSecond'>
   readonly signal: AbortSignal
   /** Reports the current activity. */
-  readonly say: (text: string) => void
+  readonly print: (text: string) => void
 }
 
 const TOPIC = 'compare'
@@ -20,7 +20,7 @@ const TOPIC = 'compare'
 const WARM_UP_FRACTION = 0.4
 
 export async function measureSpeed(deps: SpeedDeps): Promise<Pick<SpeedResult, 'saturated' | 'paced' | 'bytesFrom'>> {
-  const { clock, group, parameters, say: reportActivity } = deps
+  const { clock, group, parameters, print: reportActivity } = deps
   const { namesrv } = group
   const admin = new Admin({ namesrv, clock })
   await admin.createTopic({ topic: TOPIC, queues: 4 }).finally(() => admin.close())

@@ -13,7 +13,7 @@ export interface RunDeps {
   readonly signal: AbortSignal
   /** Called after every step. A later run can resume from the saved value. */
   readonly save: (comparison: Comparison) => void
-  readonly look: (progress: Progress) => void
+  readonly onProgress: (progress: Progress) => void
 }
 
 export interface Progress {
@@ -31,7 +31,7 @@ const TITLES = { speed: 'speed', kill: 'kills', power: 'power losses' } as const
 
 /** Resolves with all results. Rejects with the abort reason or with the error of a failed step. */
 export async function runComparison(initial: Comparison, deps: RunDeps): Promise<Comparison> {
-  const { clock, signal, save, look: onProgress } = deps
+  const { clock, signal, save, onProgress } = deps
   const { parameters } = initial
   const steps = remaining(parameters, initial.results)
   const total = planSteps(parameters).length
@@ -59,7 +59,7 @@ async function runStep(
   const { setup, kind } = step
   reportActivity('starting')
   const group = await groups.start(setup, { discardUnsynced: kind === 'power' })
-  const shared = { clock, group, parameters, signal, say: reportActivity }
+  const shared = { clock, group, parameters, signal, print: reportActivity }
   try {
     if (kind === 'speed') return { ...step, kind, ...(await measureSpeed(shared)) }
     return { ...step, kind, ...(await injectFaults({ ...shared, setup, fault: kind })) }

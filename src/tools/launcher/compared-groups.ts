@@ -32,10 +32,10 @@ export class ComparedGroups implements Groups {
   async start(setup: Setup, { discardUnsynced }: { readonly discardUnsynced: boolean }): Promise<Group> {
     const { dir, clock, signal } = this.#deps
     this.#count += 1
-    const folder = join(dir, String(this.#count))
+    const directory = join(dir, String(this.#count))
     const disk = discardUnsynced ? 'write-back' : 'plain'
-    const starting = ProcessCluster.start({ ...setup, dir: folder, disk, signal }).then(
-      (cluster) => new ComparedGroup(cluster, { folder, clock, signal }),
+    const starting = ProcessCluster.start({ ...setup, dir: directory, disk, signal }).then(
+      (cluster) => new ComparedGroup(cluster, { directory, clock, signal }),
     )
     this.#open.add(starting)
     const group = await starting
@@ -50,12 +50,12 @@ export class ComparedGroups implements Groups {
   }
 
   #clear(): void {
-    removeFolder(this.#deps.dir)
+    removeDirectory(this.#deps.dir)
   }
 }
 
 interface GroupDeps {
-  readonly folder: string
+  readonly directory: string
   readonly clock: Clock
   readonly signal: AbortSignal
 }
@@ -128,7 +128,7 @@ class ComparedGroup implements Group {
   async #end(): Promise<void> {
     this.#admin.close()
     await this.#cluster.kill()
-    removeFolder(this.#deps.folder)
+    removeDirectory(this.#deps.directory)
   }
 
   /** Polls the leader's runtime information until `read` returns a value. */
@@ -156,6 +156,6 @@ function writtenBy(pid: number): number | undefined {
   }
 }
 
-function removeFolder(folder: string): void {
-  rmSync(folder, { recursive: true, force: true, maxRetries: 20, retryDelay: 100 })
+function removeDirectory(directory: string): void {
+  rmSync(directory, { recursive: true, force: true, maxRetries: 20, retryDelay: 100 })
 }

@@ -17,11 +17,19 @@ function group(isReady: boolean, own: string, other: string) {
   const [local, remote] = [read(own), read(other)]
   let registered: ServiceHandler | undefined
   const common = { leadership: { isReady }, clock }
-  const noPeers = { ids: [], ask: () => Promise.reject(new Error('nobody')) }
+  const noPeers = { ids: [], sendRequest: () => Promise.reject(new Error('nobody')) }
   const peers = { ...noPeers, handle: (_method: string, handler: ServiceHandler) => void (registered = handler) }
   void new ConfigDrift({ ...common, log: silentLog, configuration: remote, peers })
-  const ask = async () => ({ meta: (await registered?.('n0', null, Buffer.alloc(0)))?.meta, payload: Buffer.alloc(0) })
-  void new ConfigDrift({ ...common, log, configuration: local, peers: { ids: ['n1'], handle: () => undefined, ask } })
+  const sendRequest = async () => ({
+    meta: (await registered?.('n0', null, Buffer.alloc(0)))?.meta,
+    payload: Buffer.alloc(0),
+  })
+  void new ConfigDrift({
+    ...common,
+    log,
+    configuration: local,
+    peers: { ids: ['n1'], handle: () => undefined, sendRequest },
+  })
   const check = async (times: number): Promise<readonly object[]> => {
     for (let checks = 0; checks < times; checks++) {
       clock.advance(120_000)

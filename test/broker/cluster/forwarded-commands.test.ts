@@ -15,7 +15,7 @@ test('forwards a command in the oldest version that has its table, for a leader 
     locator: { current: () => ({ id: 'n1', term: 1 }) },
     peers: {
       handle() {},
-      ask(_peer, { payload = [] }) {
+      sendRequest(_peer, { payload = [] }) {
         sent.push(...payload.map((bytes): unknown => unpack(bytes)))
         return Promise.resolve({ meta: undefined, payload: Buffer.alloc(0) })
       },

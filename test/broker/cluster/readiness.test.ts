@@ -26,7 +26,7 @@ async function reasonOf(
     leadership: { isServing: true },
     peers: {
       handle: (_method, handler) => void (registered = handler),
-      ask: () => Promise.reject(new Error('the leader must not ask')),
+      sendRequest: () => Promise.reject(new Error('the leader must not ask')),
     },
   })
   expect(await leader.notReadyReason()).toBeUndefined()
@@ -35,7 +35,7 @@ async function reasonOf(
     leadership: { isServing: false },
     peers: {
       handle: () => undefined,
-      ask: async (_peer, { meta }) => {
+      sendRequest: async (_peer, { meta }) => {
         if (byLeader instanceof Error) throw byLeader
         return { meta: (await registered('n1', meta, Buffer.alloc(0))).meta, payload: Buffer.alloc(0) }
       },

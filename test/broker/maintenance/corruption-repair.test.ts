@@ -55,7 +55,7 @@ function corruptNode(
       handle: (_method, serve) => {
         handler.current = serve
       },
-      ask: (peer, { meta }) => {
+      sendRequest: (peer, { meta }) => {
         const text = JSON.stringify(meta)
         requests.push(`${peer} ${text}`)
         if (peer.startsWith('empty')) return Promise.resolve({ meta: { first: 3, last: 0 }, payload: Buffer.alloc(0) })

@@ -131,7 +131,7 @@ export function setup({ expired = 0, followerMatch = 40, voters = ['n0', 'n1'], 
             : Promise.reject(state.failure)
         },
       },
-      folder: { space: () => Promise.resolve(disks) },
+      directory: { space: () => Promise.resolve(disks) },
       reserve: {
         get isReleased() {
           return state.reserve === 'released'
@@ -156,7 +156,7 @@ export function setup({ expired = 0, followerMatch = 40, voters = ['n0', 'n1'], 
     leadership,
     peers: {
       handle: () => undefined,
-      ask: (peer, { method }) => {
+      sendRequest: (peer, { method }) => {
         const space = used(peer === 'n1' ? 100 * state.followerUsed : 10)
         const disks = { data: space, log: space, startOffset: state.log }
         const meta = method === 'logStart' ? { offset: state.leaderLogStart, isSpared: state.isSpared } : disks

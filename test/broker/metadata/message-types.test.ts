@@ -20,7 +20,7 @@ function withType(type: string | undefined): Harness {
 async function acceptedKinds(harness: Harness): Promise<string[]> {
   const accepted: string[] = []
   for (const [kind, properties] of Object.entries(kinds)) {
-    const { code, remark } = await harness.ask(10, sendHeader('T', { properties }), 'x')
+    const { code, remark } = await harness.sendRequest(10, sendHeader('T', { properties }), 'x')
     if (code === 0) accepted.push(kind)
     else expect([code, remark]).toEqual([13, expect.stringContaining(`but actual type is ${kind}`)])
   }
@@ -43,7 +43,7 @@ describe('a topic', () => {
   test('checks a batch by the type in its header, as the proxy does', async () => {
     const body = encodeBatch([{ flag: 0, body: Buffer.from('x'), properties: kinds['FIFO'] ?? '' }])
     const request = async (type: string, properties: string): Promise<number> =>
-      (await withType(type).ask(10, sendHeader('T', { properties, batch: true }), body)).code
+      (await withType(type).sendRequest(10, sendHeader('T', { properties, batch: true }), body)).code
     expect(await request('NORMAL', '')).toBe(0)
     expect(await request('NORMAL', kinds['FIFO'] ?? '')).toBe(13)
     expect(await request('DELAY', '')).toBe(13)
@@ -59,8 +59,8 @@ describe('a topic', () => {
     const harness = createHarness()
     const header = { topic: 'M', defaultTopic: 'TBW102', readQueueNums: 1, writeQueueNums: 1, perm: 6, order: false }
     const request = { ...header, topicFilterType: 'SINGLE_TAG', attributes: '+message.type=MIXED' }
-    expect((await harness.ask(17, request)).code).toBe(29)
+    expect((await harness.sendRequest(17, request)).code).toBe(29)
     harness.options.enableMixedMessageType = true
-    expect((await harness.ask(17, request)).code).toBe(0)
+    expect((await harness.sendRequest(17, request)).code).toBe(0)
   })
 })

@@ -39,7 +39,7 @@ const checkpoints = { inFlight: () => 0, firstInFlight: () => undefined }
 
 /** An idle node. */
 const idle: BrokerMetricsDeps = {
-  authRefusals: { failed: 0, throttled: 0, denied: 0 },
+  authFailures: { failed: 0, throttled: 0, denied: 0 },
   stats: { sums: () => [] },
   clients: {
     producerGroups: () => [],
@@ -86,7 +86,7 @@ function statusByTls(port: number): Promise<number | undefined> {
 }
 
 /** Scrapes a node in permissive TLS mode, first over TLS and then in plaintext. */
-async function answersOf(own: Readonly<Record<string, string>>): Promise<readonly unknown[]> {
+async function statusesOf(own: Readonly<Record<string, string>>): Promise<readonly unknown[]> {
   const [port = 0] = await unusedPorts(1, systemRandom)
   const metrics = { metricsExporterType: 'PROM', metricsPromExporterPort: String(port), ...own }
   const cluster = await startCluster({
@@ -94,9 +94,9 @@ async function answersOf(own: Readonly<Record<string, string>>): Promise<readonl
     properties: { ...tlsProperties, 'tls.server.mode': 'permissive', ...metrics },
   })
   const plain = fetch(`http://${host}:${port}/metrics`).then(({ status }) => status)
-  const answers = await Promise.allSettled([statusByTls(port), plain])
+  const responses = await Promise.allSettled([statusByTls(port), plain])
   await cluster.close()
-  return answers.map((answer) => (answer.status === 'fulfilled' ? answer.value : 'disconnected'))
+  return responses.map((response) => (response.status === 'fulfilled' ? response.value : 'disconnected'))
 }
 
 describe('Prometheus metrics', () => {
@@ -254,9 +254,9 @@ describe('Prometheus metrics', () => {
   })
 
   test('use TLS according to metricsPromExporterTls', async () => {
-    expect(await answersOf({})).toEqual([200, 200])
-    expect(await answersOf({ metricsPromExporterTls: 'enforcing' })).toEqual([200, 'disconnected'])
-    expect(await answersOf({ metricsPromExporterTls: 'disabled' })).toEqual(['disconnected', 200])
+    expect(await statusesOf({})).toEqual([200, 200])
+    expect(await statusesOf({ metricsPromExporterTls: 'enforcing' })).toEqual([200, 'disconnected'])
+    expect(await statusesOf({ metricsPromExporterTls: 'disabled' })).toEqual(['disconnected', 200])
   })
 
   test('report lag on the leader only, and each connection on its own node', async () => {

@@ -130,20 +130,31 @@ describe('Peers', () => {
     await a.start()
     await b.start()
     await settle(clock)
-    const response = await a.ask('n1', { method: 'echo', meta: 7, payload: [Buffer.from('x')], timeoutMs: 1000 })
+    const response = await a.sendRequest('n1', {
+      method: 'echo',
+      meta: 7,
+      payload: [Buffer.from('x')],
+      timeoutMs: 1000,
+    })
     expect([response.meta, response.payload.toString()]).toEqual([['n0', 7], 'x'])
-    await expect(a.ask('n1', { method: 'fail', timeoutMs: 1000 })).rejects.toMatchObject({
+    await expect(a.sendRequest('n1', { method: 'fail', timeoutMs: 1000 })).rejects.toMatchObject({
       code: 'PEER_FAILED',
       message: 'because',
     })
-    await expect(a.ask('n1', { method: 'nothing', timeoutMs: 1000 })).rejects.toMatchObject({ code: 'PEER_FAILED' })
-    const hanging = a.ask('n1', { method: 'hang', timeoutMs: 1000 })
+    await expect(a.sendRequest('n1', { method: 'nothing', timeoutMs: 1000 })).rejects.toMatchObject({
+      code: 'PEER_FAILED',
+    })
+    const hanging = a.sendRequest('n1', { method: 'hang', timeoutMs: 1000 })
     const timedOut = expect(hanging).rejects.toMatchObject({ code: 'PEER_TIMEOUT' })
     clock.advance(1100)
     await timedOut
-    await expect(a.ask('n9', { method: 'echo', timeoutMs: 1000 })).rejects.toMatchObject({ code: 'PEER_UNREACHABLE' })
+    await expect(a.sendRequest('n9', { method: 'echo', timeoutMs: 1000 })).rejects.toMatchObject({
+      code: 'PEER_UNREACHABLE',
+    })
     await b.close()
-    await expect(a.ask('n1', { method: 'echo', timeoutMs: 1000 })).rejects.toMatchObject({ code: 'PEER_UNREACHABLE' })
+    await expect(a.sendRequest('n1', { method: 'echo', timeoutMs: 1000 })).rejects.toMatchObject({
+      code: 'PEER_UNREACHABLE',
+    })
   })
 
   test('accepts a response that arrived during a process pause, even past its deadline', async () => {
@@ -155,7 +166,7 @@ describe('Peers', () => {
     await a.start()
     await b.start()
     await settle(clock)
-    const pending = a.ask('n1', { method: 'slow', timeoutMs: 1000 })
+    const pending = a.sendRequest('n1', { method: 'slow', timeoutMs: 1000 })
     await settle(clock)
     clock.stall(3_000)
     for (const response of responses) response()
@@ -173,7 +184,7 @@ describe('Peers', () => {
     await b.start()
     await settle(clock)
     const long = 'x'.repeat(70_000)
-    expect((await a.ask('n1', { method: 'echo', meta: long, timeoutMs: 1000 })).meta).toBe(long)
+    expect((await a.sendRequest('n1', { method: 'echo', meta: long, timeoutMs: 1000 })).meta).toBe(long)
   })
 
   test('reconnects to a peer that accepts the connection but never completes the handshake', async () => {
@@ -240,7 +251,9 @@ describe('Peers', () => {
     await settle(clock)
     a.send('n1', envelope('n0', 'n1'))
     expect(events).toHaveLength(2)
-    expect(await a.ask('n1', { method: 'nothing', timeoutMs: 1000 }).catch((error: unknown) => error)).toMatchObject({
+    expect(
+      await a.sendRequest('n1', { method: 'nothing', timeoutMs: 1000 }).catch((error: unknown) => error),
+    ).toMatchObject({
       code: 'PEER_FAILED',
     })
   })
@@ -318,7 +331,7 @@ describe('Peers', () => {
     a.setMembers({ addresses, removed: new Set() })
     for (let round = 0; round < 10; round++) await settle(clock)
     expect([a.isReachable('n1'), b.isReachable('n0')]).toEqual([true, true])
-    const [pending, warned] = [a.ask('n1', { method: 'slow', timeoutMs: 3000 }), log.warnings.length]
+    const [pending, warned] = [a.sendRequest('n1', { method: 'slow', timeoutMs: 3000 }), log.warnings.length]
     a.setMembers({ addresses: new Map([['n0', { host: 'a', port: 1 }]]), removed: new Set(['n1']) })
     await settle(clock)
     expect([calls, a.ids, log.warnings.slice(warned)]).toEqual([['removed', 'removed'], [], []])

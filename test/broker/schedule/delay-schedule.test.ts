@@ -20,7 +20,7 @@ function scheduleOf(harness: Harness): DelaySchedule {
 }
 
 async function send(harness: Harness, text: string, level: number): Promise<void> {
-  await harness.ask(
+  await harness.sendRequest(
     10,
     sendHeader('T', { queueId: 1, properties: `DELAY\u0001${level}\u0002UNIQ_KEY\u0001${text}\u0002` }),
     text,
@@ -173,7 +173,7 @@ describe('a delayed message', () => {
     const harness = scheduled()
     await send(harness, 'gone', 1)
     harness.topics.apply('create', [topicConfig('T2')], { timestampMs: 1 })
-    await harness.ask(10, sendHeader('T2', { properties: 'DELAY\u00011\u0002' }), 'stays')
+    await harness.sendRequest(10, sendHeader('T2', { properties: 'DELAY\u00011\u0002' }), 'stays')
     harness.topics.apply('delete', ['T'], { timestampMs: 2 })
     await wait(harness, 1_500)
     expect(harness.log.messages('T', 1)).toEqual([])
@@ -243,7 +243,7 @@ describe('a delayed message', () => {
 describe('a sent-back message', () => {
   test('is redelivered through the retry topic after 10 s, with its original topic and id', async () => {
     const harness = await consumed()
-    expect((await harness.ask(36, sendBackHeader({ offset: harness.offset }))).code).toBe(0)
+    expect((await harness.sendRequest(36, sendBackHeader({ offset: harness.offset }))).code).toBe(0)
     await wait(harness, 9_900)
     expect(harness.log.messages('%RETRY%CG', 0)).toEqual([])
     await wait(harness, 300)
@@ -261,10 +261,10 @@ describe('a sent-back message', () => {
 
   test('uses the next delay level on its second retry and keeps its original topic and id', async () => {
     const harness = await consumed()
-    await harness.ask(36, sendBackHeader({ offset: harness.offset }))
+    await harness.sendRequest(36, sendBackHeader({ offset: harness.offset }))
     await wait(harness, 10_200)
     const first = harness.log.messages('%RETRY%CG', 0)[0]
-    await harness.ask(36, sendBackHeader({ offset: first?.offset ?? -1 }))
+    await harness.sendRequest(36, sendBackHeader({ offset: first?.offset ?? -1 }))
     await wait(harness, 29_800)
     expect(harness.log.messages('%RETRY%CG', 0)).toHaveLength(1)
     await wait(harness, 400)
@@ -280,14 +280,14 @@ describe('a sent-back message', () => {
     ['with a negative delay', { delayLevel: -1 }],
   ])('%s goes directly to the dead-letter topic', async (_name, overrides) => {
     const harness = await consumed()
-    expect((await harness.ask(36, sendBackHeader({ offset: harness.offset, ...overrides }))).code).toBe(0)
+    expect((await harness.sendRequest(36, sendBackHeader({ offset: harness.offset, ...overrides }))).code).toBe(0)
     expect(harness.log.messages('%DLQ%CG', 0)[0]?.reconsumeTimes).toBe(1)
     expect(harness.log.messages('SCHEDULE_TOPIC_XXXX', 2)).toEqual([])
   })
 
   test('fails with SYSTEM_ERROR if it is not in the log', async () => {
     const harness = await consumed()
-    expect(await harness.ask(36, sendBackHeader({ offset: 12_345 }))).toMatchObject({
+    expect(await harness.sendRequest(36, sendBackHeader({ offset: 12_345 }))).toMatchObject({
       code: 1,
       remark: 'look message by offset failed, 12345',
     })
@@ -295,22 +295,22 @@ describe('a sent-back message', () => {
 
   test('gets an UNKNOWN remark if the outcome is unknown', async () => {
     const harness = await consumed()
-    await harness.ask(36, sendBackHeader({ offset: harness.offset }))
+    await harness.sendRequest(36, sendBackHeader({ offset: harness.offset }))
     harness.log.failure = brokerError('BROKER_OUTCOME_UNKNOWN', 'timed out waiting for a quorum')
-    expect((await harness.ask(36, sendBackHeader({ offset: harness.offset }))).remark).toMatch(/^UNKNOWN/)
+    expect((await harness.sendRequest(36, sendBackHeader({ offset: harness.offset }))).remark).toMatch(/^UNKNOWN/)
   })
 
   test('advances the delay offsets', async () => {
     const harness = await consumed()
-    await harness.ask(36, sendBackHeader({ offset: harness.offset, delayLevel: 1 }))
+    await harness.sendRequest(36, sendBackHeader({ offset: harness.offset, delayLevel: 1 }))
     await wait(harness, 1_200)
-    expect((await harness.ask(45)).bytes.toString()).toContain('"offsetTable":{1:1}')
+    expect((await harness.sendRequest(45)).bytes.toString()).toContain('"offsetTable":{1:1}')
   })
 })
 
 async function consumed(): Promise<Harness & { offset: number }> {
   const harness = scheduled()
-  await harness.ask(10, sendHeader('T', { queueId: 1 }), 'x')
+  await harness.sendRequest(10, sendHeader('T', { queueId: 1 }), 'x')
   return Object.assign(harness, { offset: harness.log.messages('T', 1)[0]?.offset ?? -1 })
 }
 

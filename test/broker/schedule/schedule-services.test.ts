@@ -9,7 +9,11 @@ test('rewrites each pending delayed, timer and half message once, and still deli
   timed.start()
   await wait(harness, 100)
   const send = (text: string, properties: string) =>
-    harness.ask(10, sendHeader('T', { queueId: 1, properties: `${properties}\u0002UNIQ_KEY\u0001${text}\u0002` }), text)
+    harness.sendRequest(
+      10,
+      sendHeader('T', { queueId: 1, properties: `${properties}\u0002UNIQ_KEY\u0001${text}\u0002` }),
+      text,
+    )
   await send('level', 'DELAY\u00012')
   await send('timer', 'TIMER_DELAY_SEC\u00016')
   const half = await sendHalf(harness)
@@ -18,7 +22,7 @@ test('rewrites each pending delayed, timer and half message once, and still deli
     expect(await timed.rewriteBefore(end)).toBe(Infinity)
     expect(timed.rewrittenBytes).toBe(store.endOffset - end)
   }
-  expect((await harness.ask(37, endHeader(half, COMMIT))).code).toBe(0)
+  expect((await harness.sendRequest(37, endHeader(half, COMMIT))).code).toBe(0)
   await wait(harness, 4_900)
   expect(texts(harness, 'T', 1)).toEqual(['paid'])
   await wait(harness, 1_200)

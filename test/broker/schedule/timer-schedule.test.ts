@@ -21,7 +21,7 @@ function withTopic(): Harness {
 
 function send(harness: Harness, properties: string, key = 'U1') {
   const text = `${properties}\u0002UNIQ_KEY\u0001${key}\u0002`
-  return harness.ask(10, sendHeader('T', { queueId: 1, properties: text }), key)
+  return harness.sendRequest(10, sendHeader('T', { queueId: 1, properties: text }), key)
 }
 
 const delivered = (harness: Harness): string[] => harness.log.messages('T', 1).map(({ body }) => body.toString())
@@ -114,7 +114,7 @@ describe('a timer message', () => {
 
   test('cannot be sent directly to the timer topic', async () => {
     const harness = withTopic()
-    expect((await harness.ask(10, sendHeader(TIMER), 'x')).code).toBe(16)
+    expect((await harness.sendRequest(10, sendHeader(TIMER), 'x')).code).toBe(16)
   })
 
   test('is delivered in due time order, in batches', async () => {
@@ -255,9 +255,9 @@ describe('a recall', () => {
     const harness = withTopic()
     const recallHandle = await sendTimer(harness)
     expect(Buffer.from(recallHandle, 'base64url').toString()).toBe('v1 T broker-a 1700000005001 U1')
-    const reply = await harness.ask(370, { topic: 'T', recallHandle })
+    const reply = await harness.sendRequest(370, { topic: 'T', recallHandle })
     expect(reply).toMatchObject({ code: 0, fields: { msgId: 'U1' } })
-    expect((await harness.ask(370, { topic: 'T', recallHandle })).code).toBe(0)
+    expect((await harness.sendRequest(370, { topic: 'T', recallHandle })).code).toBe(0)
     await wait(harness, 6_000)
     expect(delivered(harness)).toEqual([])
   })
@@ -268,7 +268,7 @@ describe('a recall', () => {
     await send(harness, deliverAt)
     const { fields } = await send(harness, deliverAt)
     const recallHandle = String(fields['recallHandle'])
-    expect((await harness.ask(370, { topic: 'T', recallHandle })).code).toBe(0)
+    expect((await harness.sendRequest(370, { topic: 'T', recallHandle })).code).toBe(0)
     await wait(harness, 6_000)
     expect(delivered(harness)).toEqual([])
   })
@@ -277,16 +277,16 @@ describe('a recall', () => {
     const harness = withTopic()
     const recallHandle = await sendTimer(harness)
     harness.options.timerMaxDelaySec = 1
-    expect((await harness.ask(370, { topic: 'T', recallHandle })).code).toBe(0)
+    expect((await harness.sendRequest(370, { topic: 'T', recallHandle })).code).toBe(0)
     expect(harness.timerIndex.pending.size).toBe(0)
-    expect((await harness.ask(370, { topic: 'T', recallHandle: handle({ uniqueKey: 'U2' }) })).code).toBe(604)
+    expect((await harness.sendRequest(370, { topic: 'T', recallHandle: handle({ uniqueKey: 'U2' }) })).code).toBe(604)
   })
 
   test('does not affect other messages due at the same time', async () => {
     const harness = withTopic()
     const recallHandle = await sendTimer(harness)
     await send(harness, 'TIMER_DELAY_MS\u00015000', 'U2')
-    await harness.ask(370, { topic: 'T', recallHandle })
+    await harness.sendRequest(370, { topic: 'T', recallHandle })
     await wait(harness, 5_200)
     expect(delivered(harness)).toEqual(['U2'])
   })
@@ -297,7 +297,7 @@ describe('a recall', () => {
     let recallHandle: unknown
     for (const key of keys) ({ recallHandle } = (await send(harness, 'TIMER_DELAY_MS\u00015000', key)).fields)
     const reads = vi.spyOn(harness.store, 'recordAt')
-    expect((await harness.ask(370, { topic: 'T', recallHandle: String(recallHandle) })).code).toBe(0)
+    expect((await harness.sendRequest(370, { topic: 'T', recallHandle: String(recallHandle) })).code).toBe(0)
     expect(reads).toHaveBeenCalledTimes(1)
     await wait(harness, 6_000)
     expect(delivered(harness)).toEqual(keys.slice(0, -1))
@@ -311,7 +311,7 @@ describe('a recall', () => {
     )
     for (const key of keys) await send(harness, 'TIMER_DELAY_MS\u00015000', key)
     const recallHandle = handle({ uniqueKey: keys[200] ?? '' })
-    expect((await harness.ask(370, { topic: 'T', recallHandle })).code).toBe(0)
+    expect((await harness.sendRequest(370, { topic: 'T', recallHandle })).code).toBe(0)
     await wait(harness, 6_000)
     expect(delivered(harness)).toEqual(keys.filter((_, at) => at !== 200))
   })
@@ -385,14 +385,14 @@ describe('a recall', () => {
   ])('with a handle %s is rejected', async (_name, recallHandle, code, remark) => {
     const harness = withTopic()
     await sendTimer(harness)
-    expect(await harness.ask(370, { topic: 'T', recallHandle })).toMatchObject({ code, remark })
+    expect(await harness.sendRequest(370, { topic: 'T', recallHandle })).toMatchObject({ code, remark })
     expect(harness.timerIndex.pending.size).toBe(1)
   })
 
   test('is rejected for an unknown topic, or if recallMessageEnable is false', async () => {
     const harness = withTopic()
-    expect((await harness.ask(370, { topic: 'X', recallHandle: handle({ topic: 'X' }) })).code).toBe(17)
+    expect((await harness.sendRequest(370, { topic: 'X', recallHandle: handle({ topic: 'X' }) })).code).toBe(17)
     harness.options.recallMessageEnable = false
-    expect((await harness.ask(370, { topic: 'T', recallHandle: handle() })).code).toBe(16)
+    expect((await harness.sendRequest(370, { topic: 'T', recallHandle: handle() })).code).toBe(16)
   })
 })

@@ -10,10 +10,14 @@ test('checks valid half messages despite corrupt ones, and drops those once no r
   const checks = new TransactionChecks({ ...harness, proposals: log, brokerName: identity.brokerName, log: silentLog })
   const producer = new FakeOrigin()
   const body = { clientID: 'p1', producerDataSet: [{ groupName: 'PG' }], consumerDataSet: [] }
-  await harness.ask(RequestCode.HEART_BEAT, {}, JSON.stringify(body), { origin: producer })
+  await harness.sendRequest(RequestCode.HEART_BEAT, {}, JSON.stringify(body), { origin: producer })
   for (let at = 0; at < 6; at++) {
     const properties = `TRAN_MSG\u0001true\u0002PGROUP\u0001PG\u0002UNIQ_KEY\u0001U${at}\u0002`
-    await harness.ask(RequestCode.SEND_MESSAGE, sendHeader('T', { properties, bornTimestamp: clock.nowMs() }), 'x')
+    await harness.sendRequest(
+      RequestCode.SEND_MESSAGE,
+      sendHeader('T', { properties, bornTimestamp: clock.nowMs() }),
+      'x',
+    )
   }
   const halves = log.messages('RMQ_SYS_TRANS_HALF_TOPIC', 0)
   for (const at of [1, 2, 4]) store.corruptOffsets.add(halves[at]?.offset ?? 0)

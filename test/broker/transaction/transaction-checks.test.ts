@@ -52,7 +52,8 @@ describe('an unresolved half message', () => {
     const [half] = receivedChecks(fixture)
     if (half === undefined) throw new Error('expected a transaction check')
     expect(
-      (await fixture.ask(RequestCode.END_TRANSACTION, endHeader(half, COMMIT, { fromTransactionCheck: true }))).code,
+      (await fixture.sendRequest(RequestCode.END_TRANSACTION, endHeader(half, COMMIT, { fromTransactionCheck: true })))
+        .code,
     ).toBe(0)
     await wait(fixture, 61_000)
     expect(texts(fixture, 'T', 1)).toEqual(['paid'])
@@ -65,9 +66,9 @@ describe('an unresolved half message', () => {
     const first = await sendHalf(fixture)
     await wait(fixture, 61_000)
     expect(receivedChecks(fixture)).toHaveLength(2)
-    expect((await fixture.ask(RequestCode.END_TRANSACTION, endHeader(first, COMMIT))).code).toBe(0)
+    expect((await fixture.sendRequest(RequestCode.END_TRANSACTION, endHeader(first, COMMIT))).code).toBe(0)
     for (const half of receivedChecks(fixture))
-      await fixture.ask(RequestCode.END_TRANSACTION, endHeader(half, COMMIT, { fromTransactionCheck: true }))
+      await fixture.sendRequest(RequestCode.END_TRANSACTION, endHeader(half, COMMIT, { fromTransactionCheck: true }))
     await wait(fixture, 61_000)
     expect(texts(fixture, 'T', 1)).toEqual(['paid'])
     expect(receivedChecks(fixture)).toHaveLength(2)
@@ -80,7 +81,7 @@ describe('an unresolved half message', () => {
     const [{ offset } = { offset: -1 }] = fixture.log.messages('RMQ_SYS_TRANS_HALF_TOPIC', 0)
     await wait(fixture, 31_000)
     const byKey = vi.spyOn(fixture.store, 'byKey')
-    expect((await fixture.ask(RequestCode.END_TRANSACTION, endHeader(half, COMMIT))).code).toBe(0)
+    expect((await fixture.sendRequest(RequestCode.END_TRANSACTION, endHeader(half, COMMIT))).code).toBe(0)
     expect(byKey.mock.calls.map(([query]) => [query.beginMs, query.fromOffset])).toEqual([[0, offset]])
     expect(texts(fixture, 'T', 1)).toEqual(['paid'])
   })
@@ -96,11 +97,11 @@ describe('an unresolved half message', () => {
     expect(fixture.halves.from).toBe(3)
     const [discarded] = fixture.log.messages(DISCARDED, 0)
     const msgId = `7F00000100002A9F${(discarded?.offset ?? 0).toString(16).toUpperCase().padStart(16, '0')}`
-    expect((await fixture.ask(RequestCode.RESUME_CHECK_HALF_MESSAGE, { msgId })).code).toBe(0)
+    expect((await fixture.sendRequest(RequestCode.RESUME_CHECK_HALF_MESSAGE, { msgId })).code).toBe(0)
     await wait(fixture, 31_000)
     const half = receivedChecks(fixture).at(-1)
     if (half === undefined) throw new Error('expected a transaction check')
-    await fixture.ask(RequestCode.END_TRANSACTION, endHeader(half, COMMIT, { fromTransactionCheck: true }))
+    await fixture.sendRequest(RequestCode.END_TRANSACTION, endHeader(half, COMMIT, { fromTransactionCheck: true }))
     expect(texts(fixture, 'T', 1)).toEqual(['paid'])
   })
 
@@ -111,7 +112,7 @@ describe('an unresolved half message', () => {
     await fixture.checks.rewriteBefore(stays.offset)
     expect([fixture.halves.from, texts(fixture, HALF).length]).toEqual([1, 3])
     expect(receivedChecks(fixture)).toEqual([])
-    expect((await fixture.ask(RequestCode.END_TRANSACTION, endHeader(half, COMMIT))).code).toBe(0)
+    expect((await fixture.sendRequest(RequestCode.END_TRANSACTION, endHeader(half, COMMIT))).code).toBe(0)
     expect(texts(fixture, 'T', 1)).toEqual(['paid'])
   })
 
@@ -142,7 +143,9 @@ describe('an unresolved half message', () => {
     async (msgId) => {
       const fixture = createFixture()
       await sendHalf(fixture)
-      expect((await fixture.ask(RequestCode.RESUME_CHECK_HALF_MESSAGE, { msgId })).code).toBe(ResponseCode.SYSTEM_ERROR)
+      expect((await fixture.sendRequest(RequestCode.RESUME_CHECK_HALF_MESSAGE, { msgId })).code).toBe(
+        ResponseCode.SYSTEM_ERROR,
+      )
       expect(texts(fixture, HALF)).toHaveLength(1)
     },
   )
@@ -192,7 +195,7 @@ describe('an unresolved half message', () => {
     await wait(fixture, 31_000)
     const [half] = receivedChecks(fixture)
     if (half === undefined) throw new Error('expected a transaction check')
-    await fixture.ask(RequestCode.END_TRANSACTION, endHeader(half, COMMIT, { fromTransactionCheck: true }))
+    await fixture.sendRequest(RequestCode.END_TRANSACTION, endHeader(half, COMMIT, { fromTransactionCheck: true }))
     expect(texts(fixture, 'T', 1)).toEqual(['paid'])
   })
 
@@ -215,7 +218,7 @@ describe('an unresolved half message', () => {
     fixture.clock.jumpWall(90 * 3_600_000)
     await wait(fixture, 31_000)
     fixture.clock.jumpWall(-90 * 3_600_000)
-    expect((await fixture.ask(RequestCode.END_TRANSACTION, endHeader(half, COMMIT))).code).toBe(0)
+    expect((await fixture.sendRequest(RequestCode.END_TRANSACTION, endHeader(half, COMMIT))).code).toBe(0)
     expect(texts(fixture, 'T', 1)).toEqual(['paid'])
   })
 
@@ -226,7 +229,7 @@ describe('an unresolved half message', () => {
     await wait(fixture, 31_000)
     const [half] = receivedChecks(fixture)
     if (half === undefined) throw new Error('expected a transaction check')
-    await fixture.ask(RequestCode.END_TRANSACTION, endHeader(half, COMMIT, { fromTransactionCheck: true }))
+    await fixture.sendRequest(RequestCode.END_TRANSACTION, endHeader(half, COMMIT, { fromTransactionCheck: true }))
     expect([texts(fixture, 'T', 1), texts(fixture, DISCARDED)]).toEqual([['paid'], []])
   })
 

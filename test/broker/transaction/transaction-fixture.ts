@@ -48,7 +48,7 @@ export async function sendHalf(
 ): Promise<HalfPosition> {
   const properties = `TRAN_MSG\u0001true\u0002PGROUP\u0001PG\u0002UNIQ_KEY\u0001U1\u0002${overrides.properties ?? ''}`
   const bornTimestamp = overrides.bornTimestamp ?? harness.clock.nowMs()
-  const reply = await harness.ask(
+  const reply = await harness.sendRequest(
     RequestCode.SEND_MESSAGE,
     sendHeader('T', { queueId: 1, sysFlag: 4, properties, bornTimestamp }),
     'paid',
@@ -76,7 +76,7 @@ export function endHeader(
 
 export async function heartbeat(fixture: TransactionFixture): Promise<void> {
   const body = { clientID: 'p1', producerDataSet: [{ groupName: 'PG' }], consumerDataSet: [] }
-  await fixture.ask(RequestCode.HEART_BEAT, {}, JSON.stringify(body), { origin: fixture.producer })
+  await fixture.sendRequest(RequestCode.HEART_BEAT, {}, JSON.stringify(body), { origin: fixture.producer })
 }
 
 export const texts = (harness: Harness, topic: string, queueId = 0): string[] =>

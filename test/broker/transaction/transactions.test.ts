@@ -43,7 +43,7 @@ describe('a half message', () => {
   test('is rejected with rejectTransactionMessage', async () => {
     const fixture = createFixture()
     fixture.options.rejectTransactionMessage = true
-    const reply = await fixture.ask(
+    const reply = await fixture.sendRequest(
       RequestCode.SEND_MESSAGE,
       sendHeader('T', { properties: 'TRAN_MSG\u0001true\u0002' }),
       'x',
@@ -58,7 +58,7 @@ describe('a half message', () => {
   test('is rejected at send time if its delay is invalid, because a commit error would not reach the producer', async () => {
     const fixture = createFixture()
     const properties = `TRAN_MSG\u0001true\u0002TIMER_DELAY_SEC\u0001${2 ** 31}\u0002`
-    expect((await fixture.ask(RequestCode.SEND_MESSAGE, sendHeader('T', { properties }), 'x')).code).toBe(
+    expect((await fixture.sendRequest(RequestCode.SEND_MESSAGE, sendHeader('T', { properties }), 'x')).code).toBe(
       ResponseCode.MESSAGE_ILLEGAL,
     )
     expect(fixture.log.queues.size).toBe(0)
@@ -67,7 +67,7 @@ describe('a half message', () => {
   test('is an ordinary message if only its sysFlag marks it as transactional', async () => {
     const fixture = createFixture()
     for (const sysFlag of [4, 12])
-      await fixture.ask(RequestCode.SEND_MESSAGE, sendHeader('T', { queueId: 1, sysFlag }), 'x')
+      await fixture.sendRequest(RequestCode.SEND_MESSAGE, sendHeader('T', { queueId: 1, sysFlag }), 'x')
     expect(fixture.log.messages('T', 1).map(({ sysFlag }) => sysFlag)).toEqual([0, 0])
   })
 })
@@ -77,7 +77,7 @@ describe('END_TRANSACTION', () => {
     const fixture = createFixture()
     const half = await sendHalf(fixture)
     for (let i = 0; i < 3; i++)
-      expect((await fixture.ask(RequestCode.END_TRANSACTION, endHeader(half, COMMIT))).code).toBe(0)
+      expect((await fixture.sendRequest(RequestCode.END_TRANSACTION, endHeader(half, COMMIT))).code).toBe(0)
     const [message, ...more] = fixture.log.messages('T', 1)
     expect(more).toEqual([])
     expect(message).toMatchObject({ sysFlag: COMMIT, preparedTransactionOffset: half.offset })
@@ -105,18 +105,20 @@ describe('END_TRANSACTION', () => {
   test('ignores the unknown state and rejects an invalid one', async () => {
     const fixture = createFixture()
     const half = await sendHalf(fixture)
-    expect((await fixture.ask(RequestCode.END_TRANSACTION, endHeader(half, 0))).code).toBe(0)
-    expect((await fixture.ask(RequestCode.END_TRANSACTION, endHeader(half, 5))).code).toBe(ResponseCode.SYSTEM_ERROR)
+    expect((await fixture.sendRequest(RequestCode.END_TRANSACTION, endHeader(half, 0))).code).toBe(0)
+    expect((await fixture.sendRequest(RequestCode.END_TRANSACTION, endHeader(half, 5))).code).toBe(
+      ResponseCode.SYSTEM_ERROR,
+    )
     expect(texts(fixture, 'T', 1)).toEqual([])
-    expect((await fixture.ask(RequestCode.END_TRANSACTION, endHeader(half, COMMIT))).code).toBe(0)
+    expect((await fixture.sendRequest(RequestCode.END_TRANSACTION, endHeader(half, COMMIT))).code).toBe(0)
     expect(texts(fixture, 'T', 1)).toEqual(['paid'])
   })
 
   test('delivers nothing after a rollback, even if a commit follows', async () => {
     const fixture = createFixture()
     const half = await sendHalf(fixture)
-    expect((await fixture.ask(RequestCode.END_TRANSACTION, endHeader(half, ROLLBACK))).code).toBe(0)
-    expect((await fixture.ask(RequestCode.END_TRANSACTION, endHeader(half, COMMIT))).remark).toBe(
+    expect((await fixture.sendRequest(RequestCode.END_TRANSACTION, endHeader(half, ROLLBACK))).code).toBe(0)
+    expect((await fixture.sendRequest(RequestCode.END_TRANSACTION, endHeader(half, COMMIT))).remark).toBe(
       'the transaction has already ended',
     )
     expect(texts(fixture, 'T', 1)).toEqual([])
@@ -126,7 +128,7 @@ describe('END_TRANSACTION', () => {
   test('leaves the half message pending for the unknown state', async () => {
     const fixture = createFixture()
     const half = await sendHalf(fixture)
-    await fixture.ask(RequestCode.END_TRANSACTION, endHeader(half, 0))
+    await fixture.sendRequest(RequestCode.END_TRANSACTION, endHeader(half, 0))
     expect(fixture.halves.isPending(half.queueOffset)).toBe(true)
     expect(texts(fixture, OP)).toEqual([])
   })
@@ -135,7 +137,7 @@ describe('END_TRANSACTION', () => {
     const fixture = createFixture()
     const halves = [await sendHalf(fixture), await sendHalf(fixture), await sendHalf(fixture)]
     const before = fixture.log.commands.length
-    await Promise.all(halves.map((half) => fixture.ask(RequestCode.END_TRANSACTION, endHeader(half, COMMIT))))
+    await Promise.all(halves.map((half) => fixture.sendRequest(RequestCode.END_TRANSACTION, endHeader(half, COMMIT))))
     expect(fixture.log.commands.length - before).toBe(1)
     expect(texts(fixture, 'T', 1)).toEqual(['paid', 'paid', 'paid'])
     expect(texts(fixture, OP)).toEqual(['0,1,2,'])
@@ -154,7 +156,7 @@ describe('END_TRANSACTION', () => {
   ])('%s is rejected and stores nothing', async (_what, overrides, code, remark) => {
     const fixture = createFixture()
     const half = await sendHalf(fixture)
-    expect(await fixture.ask(RequestCode.END_TRANSACTION, endHeader(half, COMMIT, overrides))).toMatchObject({
+    expect(await fixture.sendRequest(RequestCode.END_TRANSACTION, endHeader(half, COMMIT, overrides))).toMatchObject({
       code,
       remark,
     })
@@ -164,12 +166,15 @@ describe('END_TRANSACTION', () => {
 
   test('is rejected for a message that is not a half message', async () => {
     const fixture = createFixture()
-    await fixture.ask(
+    await fixture.sendRequest(
       RequestCode.SEND_MESSAGE,
       sendHeader('T', { queueId: 1, properties: 'PGROUP\u0001PG\u0002' }),
       'x',
     )
-    const reply = await fixture.ask(RequestCode.END_TRANSACTION, endHeader({ queueOffset: 0, offset: 0 }, COMMIT))
+    const reply = await fixture.sendRequest(
+      RequestCode.END_TRANSACTION,
+      endHeader({ queueOffset: 0, offset: 0 }, COMMIT),
+    )
     expect(reply).toMatchObject({ code: ResponseCode.SYSTEM_ERROR, remark: 'Find prepared transaction message failed' })
   })
 
@@ -177,11 +182,12 @@ describe('END_TRANSACTION', () => {
     const fixture = createFixture()
     const half = await sendHalf(fixture, { properties: 'CHECK_IMMUNITY_TIME_IN_SECONDS\u000110\u0002' })
     await wait(fixture, 11_000)
-    expect((await fixture.ask(RequestCode.END_TRANSACTION, endHeader(half, COMMIT))).code).toBe(
+    expect((await fixture.sendRequest(RequestCode.END_TRANSACTION, endHeader(half, COMMIT))).code).toBe(
       ResponseCode.ILLEGAL_OPERATION,
     )
     expect(
-      (await fixture.ask(RequestCode.END_TRANSACTION, endHeader(half, COMMIT, { fromTransactionCheck: true }))).code,
+      (await fixture.sendRequest(RequestCode.END_TRANSACTION, endHeader(half, COMMIT, { fromTransactionCheck: true })))
+        .code,
     ).toBe(0)
     expect(texts(fixture, 'T', 1)).toEqual(['paid'])
   })
@@ -190,7 +196,7 @@ describe('END_TRANSACTION', () => {
     const fixture = createFixture()
     const half = await sendHalf(fixture)
     fixture.topics.apply('delete', ['T'], { timestampMs: 2 })
-    expect((await fixture.ask(RequestCode.END_TRANSACTION, endHeader(half, COMMIT))).code).toBe(
+    expect((await fixture.sendRequest(RequestCode.END_TRANSACTION, endHeader(half, COMMIT))).code).toBe(
       ResponseCode.TOPIC_NOT_EXIST,
     )
     expect(fixture.halves.isPending(half.queueOffset)).toBe(true)
@@ -200,21 +206,21 @@ describe('END_TRANSACTION', () => {
     const fixture = createFixture()
     const half = await sendHalf(fixture)
     fixture.topics.apply('update', [[topicConfig('T', { readQueueNums: 1 })], [{}]], { timestampMs: 2 })
-    expect((await fixture.ask(RequestCode.END_TRANSACTION, endHeader(half, COMMIT))).code).toBe(0)
+    expect((await fixture.sendRequest(RequestCode.END_TRANSACTION, endHeader(half, COMMIT))).code).toBe(0)
     expect(texts(fixture, 'T', 0)).toEqual(['paid'])
   })
 
   test('counts a commit, but not a rollback, in the statistics of the real topic', async () => {
     const fixture = createFixture()
     for (const state of [COMMIT, ROLLBACK])
-      await fixture.ask(RequestCode.END_TRANSACTION, endHeader(await sendHalf(fixture), state))
+      await fixture.sendRequest(RequestCode.END_TRANSACTION, endHeader(await sendHalf(fixture), state))
     expect(Object.fromEntries(fixture.stats.sums('TOPIC_PUT_NUMS'))).toEqual({ [HALF]: 2, T: 1 })
   })
 
   test('schedules a delayed message on commit', async () => {
     const fixture = createFixture()
     const half = await sendHalf(fixture, { properties: 'DELAY\u00013\u0002' })
-    await fixture.ask(RequestCode.END_TRANSACTION, endHeader(half, COMMIT))
+    await fixture.sendRequest(RequestCode.END_TRANSACTION, endHeader(half, COMMIT))
     expect(texts(fixture, 'T', 1)).toEqual([])
     expect(texts(fixture, 'SCHEDULE_TOPIC_XXXX', 2)).toEqual(['paid'])
   })
@@ -223,7 +229,7 @@ describe('END_TRANSACTION', () => {
     const fixture = createFixture()
     const half = await sendHalf(fixture)
     fixture.log.failure = brokerError('BROKER_OUTCOME_UNKNOWN', 'timed out waiting for a quorum')
-    expect((await fixture.ask(RequestCode.END_TRANSACTION, endHeader(half, COMMIT))).remark).toMatch(/^UNKNOWN/)
+    expect((await fixture.sendRequest(RequestCode.END_TRANSACTION, endHeader(half, COMMIT))).remark).toMatch(/^UNKNOWN/)
     fixture.log.failure = undefined
     const retry = fixture.send(RequestCode.END_TRANSACTION, endHeader(half, COMMIT))
     for (let passed = 0; passed < 2_500; passed += 20) {
@@ -233,7 +239,7 @@ describe('END_TRANSACTION', () => {
     expect(retry[0]?.code).toBe(ResponseCode.SYSTEM_BUSY)
     expect(texts(fixture, 'T', 1)).toEqual([])
     fixture.leadership.term = 2
-    expect((await fixture.ask(RequestCode.END_TRANSACTION, endHeader(half, COMMIT))).code).toBe(0)
+    expect((await fixture.sendRequest(RequestCode.END_TRANSACTION, endHeader(half, COMMIT))).code).toBe(0)
     expect(texts(fixture, 'T', 1)).toEqual(['paid'])
   })
 

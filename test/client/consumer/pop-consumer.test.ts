@@ -18,13 +18,13 @@ async function connected(handle: (body: string, context: MessageContext) => unkn
   await until('the consumer is connected', () => fake.connections().length > 0)
   const [connection] = fake.connections()
   const header = { consumerGroup: 'G', clientId: consumer.clientId, brokerName: 'broker-a' }
-  const ask = (code: number, body?: Buffer) => connection?.invoke({ code, header, body }, 1_000)
-  return { ask, record: fake.topics.get('T')?.queues[0]?.[0] }
+  const sendRequest = (code: number, body?: Buffer) => connection?.invoke({ code, header, body }, 1_000)
+  return { sendRequest, record: fake.topics.get('T')?.queues[0]?.[0] }
 }
 
 test('responds to GET_CONSUMER_RUNNING_INFO', async () => {
-  const { ask } = await connected(() => undefined)
-  const info = await ask(RequestCode.GET_CONSUMER_RUNNING_INFO)
+  const { sendRequest } = await connected(() => undefined)
+  const info = await sendRequest(RequestCode.GET_CONSUMER_RUNNING_INFO)
   expect(info?.code).toBe(0)
   expect(info?.body.toString()).toContain('"PROP_CONSUME_TYPE":"CONSUME_POP"')
   expect(info?.body.toString()).toContain('"subString":"a || b"')
@@ -32,14 +32,14 @@ test('responds to GET_CONSUMER_RUNNING_INFO', async () => {
 
 test('handles CONSUME_MESSAGE_DIRECTLY and reports the result', async () => {
   const handled: string[] = []
-  const { ask, record } = await connected(async (body, context) => {
+  const { sendRequest, record } = await connected(async (body, context) => {
     handled.push(body)
     await context.extend(1_000)
     if (handled.length > 1) throw new Error('not twice')
   })
-  const first = await ask(RequestCode.CONSUME_MESSAGE_DIRECTLY, record)
+  const first = await sendRequest(RequestCode.CONSUME_MESSAGE_DIRECTLY, record)
   expect(JSON.parse(first?.body.toString() ?? '')).toMatchObject({ consumeResult: 'CR_SUCCESS' })
-  const second = await ask(RequestCode.CONSUME_MESSAGE_DIRECTLY, record)
+  const second = await sendRequest(RequestCode.CONSUME_MESSAGE_DIRECTLY, record)
   expect(JSON.parse(second?.body.toString() ?? '')).toMatchObject({
     consumeResult: 'CR_THROW_EXCEPTION',
     remark: 'not twice',

@@ -112,8 +112,8 @@ const assignmentSteps: readonly Step[] = [
 /** Polls POLLING_INFO until a POP request is held, or until its 2 s poll time has passed. */
 async function untilPopIsHeld(address: string, fields: Readonly<Record<string, string>>): Promise<CapturedFrame> {
   for (const endMs = performance.now() + 2_000; ; await pause(50)) {
-    const answer = await sendRaw(address, 200_055, fields)
-    if (answer.extFields?.['pollingNum'] !== '0' || performance.now() > endMs) return answer
+    const response = await sendRaw(address, 200_055, fields)
+    if (response.extFields?.['pollingNum'] !== '0' || performance.now() > endMs) return response
   }
 }
 

@@ -86,10 +86,10 @@ const popping: RawRequest = {
     exp: '*',
   },
   show: ['restNum', 'invisibleTime', 'startOffsetInfo', 'msgOffsetInfo'],
-  describe: (answer, { notes }) => {
-    const { popTime, invisibleTime, reviveQid } = answer.extFields ?? {}
+  describe: (response, { notes }) => {
+    const { popTime, invisibleTime, reviveQid } = response.extFields ?? {}
     notes.set('pop', `0 ${popTime} ${invisibleTime} ${reviveQid} 0 broker-a 0`)
-    return describeRecords(answer.body)
+    return describeRecords(response.body)
   },
 }
 const acking: RawRequest = {

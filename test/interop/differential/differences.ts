@@ -10,7 +10,7 @@ export interface Difference {
 const noPosition = 'queueId=- queueOffset=- transactionId=-'
 const unreadable = 'An invalid expression in a pull is rejected with SUBSCRIPTION_PARSE_FAILED'
 const passed = 'code=0 nextBeginOffset=3 minOffset=0 maxOffset=3 messages=[one@0 two@1 three@2]'
-const refused = 'code=23 nextBeginOffset=- minOffset=- maxOffset=- messages=[]'
+const rejected = 'code=23 nextBeginOffset=- minOffset=- maxOffset=- messages=[]'
 /** A committed message with the properties that its transaction adds. */
 const ended = (text: string): string => `${text} CLUSTER,MSG_REGION,PGROUP,TRACE_ON,TRAN_MSG,UNIQ_KEY,__transactionId__`
 
@@ -99,8 +99,8 @@ export const differences: Readonly<Record<string, Difference>> = {
   'a compacted topic': unknownAttribute,
   'a BatchCQ topic': unknownAttribute,
   'a group with an attribute of priority topics': unknownAttribute,
-  'a pull by bad SQL': { reason: unreadable, stock: passed, raftmq: refused },
-  'a pull by an unknown kind of filter': { reason: unreadable, stock: passed, raftmq: refused },
+  'a pull by bad SQL': { reason: unreadable, stock: passed, raftmq: rejected },
+  'a pull by an unknown kind of filter': { reason: unreadable, stock: passed, raftmq: rejected },
   'offsets of a nonexistent queue are reset': {
     reason: 'A nonexistent queue is rejected with SYSTEM_ERROR',
     raftmq: 'code=1',

@@ -156,8 +156,8 @@ export const sends: readonly Step[] = [
   rawRequest('a V2 send header without a topic', { code: 310, fields: { a: 'differential', e: 0 } }),
 ]
 
-function idsIn(answer: { readonly extFields: Readonly<Record<string, string>> | null }): string {
-  return `ids=${(answer.extFields?.['msgId'] ?? '').split(',').length}`
+function idsIn(response: { readonly extFields: Readonly<Record<string, string>> | null }): string {
+  return `ids=${(response.extFields?.['msgId'] ?? '').split(',').length}`
 }
 
 /** Maps fields to the one-letter names of SendMessageRequestHeaderV2 by position. */

@@ -10,7 +10,7 @@ export interface StepContext {
   readonly namesrv: string
   readonly driver: Driver
   /** A topic or group name that is unique to this run and equal on both brokers. */
-  name(stem: string): string
+  name(prefix: string): string
   /** Values that steps save for later steps. */
   readonly notes: Map<string, string>
 }
@@ -36,7 +36,7 @@ export interface RawRequest {
   /** Response fields to compare. */
   readonly show?: readonly string[]
   /** Describes further parts of the response. */
-  readonly describe?: (answer: CapturedFrame, context: StepContext) => string
+  readonly describe?: (response: CapturedFrame, context: StepContext) => string
 }
 
 /** A step that sends one raw request. */
@@ -50,9 +50,11 @@ export function rawRequest(
       const entries = Object.entries(fields).filter(([key]) => !omit.includes(key))
       const texts = entries.map(([key, value]) => [key, resolvePlaceholders(String(value), context)])
       const content = typeof body === 'string' ? resolvePlaceholders(body, context) : body
-      const answer = await sendRaw(context.address, code, Object.fromEntries(texts), content)
-      const shown = show.map((field) => `${field}=${answer.extFields?.[field] ?? '-'}`)
-      return [`code=${answer.code}`, ...shown, ...(describe === undefined ? [] : [describe(answer, context)])].join(' ')
+      const response = await sendRaw(context.address, code, Object.fromEntries(texts), content)
+      const shown = show.map((field) => `${field}=${response.extFields?.[field] ?? '-'}`)
+      return [`code=${response.code}`, ...shown, ...(describe === undefined ? [] : [describe(response, context)])].join(
+        ' ',
+      )
     },
   }
 }
@@ -67,7 +69,7 @@ export function variants(base: RawRequest, changes: Readonly<Record<string, Part
 function resolvePlaceholders(text: string, context: StepContext): string {
   return text
     .replaceAll('$soon', () => String(Date.now() + 60_000))
-    .replaceAll(/#([a-z-]+)/g, (_all, stem: string) => context.name(stem))
+    .replaceAll(/#([a-z-]+)/g, (_all, prefix: string) => context.name(prefix))
     .replaceAll(/\$([a-z-]+)/g, (_all, note: string) => context.notes.get(note) ?? `no note ${note}`)
 }
 

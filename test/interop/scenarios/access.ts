@@ -185,8 +185,8 @@ accounts:
 `
 
 async function byPlainAcl(context: Context): Promise<void> {
-  const folder = mkdtempSync(join(tmpdir(), 'raftmq-acl-'))
-  const aclFile = join(folder, 'plain_acl.yml')
+  const directory = mkdtempSync(join(tmpdir(), 'raftmq-acl-'))
+  const aclFile = join(directory, 'plain_acl.yml')
   writeFileSync(aclFile, plainAcl('PUB|SUB'))
   const target = await startRaftmq({ settings: ['aclEnable=true', `aclFile=${aclFile}`] })
   const { namesrv, cluster } = target
@@ -217,7 +217,7 @@ async function byPlainAcl(context: Context): Promise<void> {
     throw new Error(`${error instanceof Error ? error.message : String(error)}\n${target.output()}`, { cause: error })
   } finally {
     await target.close()
-    rmSync(folder, { recursive: true })
+    rmSync(directory, { recursive: true })
   }
 }
 
@@ -259,8 +259,8 @@ async function byProxy(): Promise<void> {
     assert.match(stdout, /^settled forgotten$/m)
     assert.notEqual((await run('app', 'wrong')).code, 0)
   } catch (error) {
-    const said = `${target.output()}\nProxy output:\n${proxy?.output().slice(-4_000) ?? ''}`
-    throw new Error(`${error instanceof Error ? error.message : String(error)}\n${said}`, { cause: error })
+    const output = `${target.output()}\nProxy output:\n${proxy?.output().slice(-4_000) ?? ''}`
+    throw new Error(`${error instanceof Error ? error.message : String(error)}\n${output}`, { cause: error })
   } finally {
     await proxy?.close()
     await target.close()
@@ -286,8 +286,8 @@ async function nameServerAdministration(): Promise<void> {
       'addWritePerm -b broker-a',
     ]
     const args = changes.map((command) => command.split(' '))
-    const refused = await mqadminAs({ ...root, secretKey: 'wrong' }, namesrv, args)
-    for (const [at, text] of refused.entries()) assert.match(text, /needs admin credentials/, changes[at])
+    const rejected = await mqadminAs({ ...root, secretKey: 'wrong' }, namesrv, args)
+    for (const [at, text] of rejected.entries()) assert.match(text, /needs admin credentials/, changes[at])
     await administer(target, ...changes, 'topicRoute -t orders', `deleteTopic -c ${cluster} -t orders`)
     assert.doesNotMatch(await administer(target, 'topicList'), /^orders$/m)
   } finally {

@@ -17,7 +17,7 @@ export interface Placeholders {
   /** The offset message id of the same message. */
   readonly storedId: string
   /** The directory with the commands' input files. */
-  readonly folder: string
+  readonly directory: string
 }
 
 export interface Row {

@@ -6,7 +6,7 @@ import { Driver } from '../support/driver.ts'
 import { untilCommitted } from '../support/committed.ts'
 import { untilConnected } from '../support/connected.ts'
 import { type Placeholders, table } from './admin-rows.ts'
-import { checkout, temporaryFolder } from '../../../testkit/paths.ts'
+import { checkout, temporaryDirectory } from '../../../testkit/paths.ts'
 import { leaderAddress, startRaftmq } from '../support/raftmq.ts'
 import { pause, type Scenario, until } from '../support/scenario.ts'
 import { startStock } from '../support/stock.ts'
@@ -21,7 +21,7 @@ export const adminTable: readonly Scenario[] = [
       // Use dedicated clusters: the commands wipe write permissions and list connected clients.
       const targets = await startAll([startRaftmq, startStock])
       try {
-        const names = ['topic', 'group', 'idle', 'made', 'p'].map((stem) => context.name(`table-${stem}`))
+        const names = ['topic', 'group', 'idle', 'made', 'p'].map((prefix) => context.name(`table-${prefix}`))
         const [ours, theirs] = await Promise.all(targets.map((target) => printedBy(target, names)))
         const wrong = table.flatMap(({ command, differs, lacks, masks, mayAdd = false, keysOnly = false }, at) => {
           const [got = '', wanted = ''] = [ours?.[at], theirs?.[at]]
@@ -65,7 +65,7 @@ export const adminTable: readonly Scenario[] = [
 async function printedBy(target: Target, names: readonly string[]): Promise<string[]> {
   const [topic = '', group = '', idle = '', made = '', producers = ''] = names
   const driver = await Driver.start({ release: 'client-5.5', namesrv: target.namesrv })
-  const folder = temporaryFolder('table')
+  const directory = temporaryDirectory('table')
   try {
     const create = [`updateTopic -c ${target.cluster} -t ${topic} -r 4 -w 4`]
     for (const name of [group, idle]) create.push(`updateSubGroup -c ${target.cluster} -g ${name}`)
@@ -89,18 +89,18 @@ async function printedBy(target: Target, names: readonly string[]): Promise<stri
     const [broker = ''] = target.brokers
     const [messageId, storedId] = [sent[1]?.msgId ?? '', sent[1]?.offsetMsgId ?? '']
     const named = { topic, group, idle, made, producers, messageId, storedId }
-    const placeholders = { leader, cluster: target.cluster, broker, folder, ...named }
-    writeFileSync(join(folder, 'topics.json'), JSON.stringify([{ topicName: `${topic}-2`, readQueueNums: 2 }]))
-    writeFileSync(join(folder, 'groups.json'), JSON.stringify([{ groupName: `${group}-2`, retryMaxTimes: 3 }]))
+    const placeholders = { leader, cluster: target.cluster, broker, directory, ...named }
+    writeFileSync(join(directory, 'topics.json'), JSON.stringify([{ topicName: `${topic}-2`, readQueueNums: 2 }]))
+    writeFileSync(join(directory, 'groups.json'), JSON.stringify([{ groupName: `${group}-2`, retryMaxTimes: 3 }]))
     const printed = await mqadminAll(
       target.namesrv,
       table.map(({ command }) => argumentsFor(command, placeholders)),
     )
     return printed.map((text) =>
-      text.replaceAll(broker, 'BROKER').replaceAll(target.cluster, 'CLUSTER').replaceAll(folder, 'FOLDER'),
+      text.replaceAll(broker, 'BROKER').replaceAll(target.cluster, 'CLUSTER').replaceAll(directory, 'FOLDER'),
     )
   } finally {
-    rmSync(folder, { recursive: true })
+    rmSync(directory, { recursive: true })
     await driver.close()
   }
 }
@@ -117,7 +117,7 @@ function argumentsFor(command: string, placeholders: Placeholders): string[] {
     PRODUCERS: placeholders.producers,
     MESSAGE: placeholders.messageId,
     STORED: placeholders.storedId,
-    FOLDER: placeholders.folder,
+    DIRECTORY: placeholders.directory,
   }
   return command.split(' ').map((word) => word.replace(/[A-Z]{4,}/, (name) => values[name] ?? name))
 }

@@ -178,7 +178,9 @@ export const administer: readonly Scenario[] = [
     timeoutMs: 120_000,
     async run(context) {
       const { target } = context
-      const [topic, group, made] = ['old-admin', 'old-admin-group', 'old-admin-made'].map((stem) => context.name(stem))
+      const [topic, group, made] = ['old-admin', 'old-admin-group', 'old-admin-made'].map((prefix) =>
+        context.name(prefix),
+      )
       const driver = await context.driver({ release: 'client-4.9' })
       await driver.call('producer', { id: 'p', group: context.name('p-old-admin') })
       const [sent] = await driver.send('p', { topic: topic ?? '', body: 'old', keys: 'order', count: 8 })

@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { runJava } from '../../../testkit/java/jvm.ts'
 import { programClassPath } from '../../../testkit/java/maven.ts'
-import { javaSources, temporaryFolder } from '../../../testkit/paths.ts'
+import { javaSources, temporaryDirectory } from '../../../testkit/paths.ts'
 import { raftmqProgram } from '../support/raftmq.ts'
 import type { Scenario } from '../support/scenario.ts'
 
@@ -101,9 +101,9 @@ export const configFiles: readonly Scenario[] = [
     name: 'untidy broker files give the settings that they give the stock broker',
     timeoutMs: 240_000,
     async run(context) {
-      const folder = temporaryFolder('config')
+      const directory = temporaryDirectory('config')
       try {
-        const files = Object.entries(corpus).map(([name, text]) => ({ name, text, path: join(folder, name) }))
+        const files = Object.entries(corpus).map(([name, text]) => ({ name, text, path: join(directory, name) }))
         for (const { path, text } of files) writeFileSync(path, text, 'latin1')
         const classPath = await programClassPath('server-5.5', join(javaSources, 'StockConfig.java'))
         const java = { classPath, main: 'interop.StockConfig', arguments: files.map(({ path }) => path) }
@@ -130,7 +130,7 @@ export const configFiles: readonly Scenario[] = [
         assert.ok(compared >= 50, `only ${compared} settings were compared`)
         context.note(`${compared} settings in ${files.length} files`)
       } finally {
-        rmSync(folder, { recursive: true, force: true })
+        rmSync(directory, { recursive: true, force: true })
       }
     },
   },

@@ -4,8 +4,8 @@ import type { Driver, Received } from '../support/driver.ts'
 
 const release = 'client-5.5'
 const bodiesOf = (received: readonly Received[]): string[] => received.map(({ body }) => body ?? '').sort()
-const numbered = (stem: string, count: number): string[] =>
-  Array.from({ length: count }, (_, i) => `${stem}-${i}`).sort()
+const numbered = (prefix: string, count: number): string[] =>
+  Array.from({ length: count }, (_, i) => `${prefix}-${i}`).sort()
 
 /** Waits until the group has `count` dead letters. */
 async function untilDeadLetters(driver: Driver, group: string, broker: string, count: number): Promise<void> {

@@ -43,7 +43,7 @@ export const differential: readonly Scenario[] = [
         () => startStock({ properties }),
       ])
       try {
-        const name = (stem: string): string => context.name(`diff-${stem}`)
+        const name = (prefix: string): string => context.name(`diff-${prefix}`)
         const [raftmq = [], stock = []] = await Promise.all(targets.map((target) => runAgainst(target, name)))
         const wrong = script.flatMap((step, at) => mismatchOf(step, raftmq[at] ?? '', stock[at] ?? ''))
         assert.equal(wrong.length, 0, `${wrong.length} of ${script.length} steps:\n${wrong.join('\n')}`)
@@ -55,7 +55,7 @@ export const differential: readonly Scenario[] = [
   },
 ]
 
-async function runAgainst(target: Target, name: (stem: string) => string): Promise<string[]> {
+async function runAgainst(target: Target, name: (prefix: string) => string): Promise<string[]> {
   const driver = await Driver.start({ release: 'client-5.5', namesrv: target.namesrv })
   try {
     // A stock broker indexes messages and registers topics asynchronously.

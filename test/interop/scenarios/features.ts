@@ -8,15 +8,16 @@ import { mqadmin } from '../support/stock.ts'
 
 const release = 'client-5.5'
 const bodiesOf = (received: readonly Received[]): string[] => received.map(({ body }) => body ?? '').sort()
-const numbered = (stem: string, count: number): string[] => Array.from({ length: count }, (_, at) => `${stem}-${at}`)
+const numbered = (prefix: string, count: number): string[] =>
+  Array.from({ length: count }, (_, at) => `${prefix}-${at}`)
 const stems = (received: readonly Received[]): Set<string> =>
   new Set(received.map(({ body }) => body?.split('-')[0] ?? ''))
 
-async function producing(context: Context, stem: string, options: Readonly<Record<string, string>> = {}) {
+async function producing(context: Context, prefix: string, options: Readonly<Record<string, string>> = {}) {
   const driver = await context.driver({ release })
   // The first send includes class loading, and up to ten JVMs may start at the same time.
-  await driver.call('producer', { id: 'p', group: context.name(`p-${stem}`), timeoutMs: 20_000, ...options })
-  return { driver, topic: context.name(stem), group: context.name(`c-${stem}`) }
+  await driver.call('producer', { id: 'p', group: context.name(`p-${prefix}`), timeoutMs: 20_000, ...options })
+  return { driver, topic: context.name(prefix), group: context.name(`c-${prefix}`) }
 }
 
 async function untilReceived(driver: Driver, id: string, count: number): Promise<Received[]> {
@@ -190,8 +191,8 @@ export const features: readonly Scenario[] = [
       await untilReceived(driver, 'c', 1)
       const key = sent?.msgId ?? ''
       const traces = async (): Promise<string[]> => {
-        const ask = { id: 'p', topic: 'RMQ_SYS_TRACE_TOPIC', key }
-        const found = await driver.call<Received[]>('query', ask).catch(() => [])
+        const sendRequest = { id: 'p', topic: 'RMQ_SYS_TRACE_TOPIC', key }
+        const found = await driver.call<Received[]>('query', sendRequest).catch(() => [])
         return found.map(({ body }) => /^(Pub|SubBefore|SubAfter)/.exec(body ?? '')?.[0] ?? '')
       }
       let kinds: string[] = []

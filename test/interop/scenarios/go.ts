@@ -21,7 +21,7 @@ interface Report {
   readonly asked: readonly string[]
 }
 
-const numbered = (stem: string): string[] => Array.from({ length: COUNT }, (_, at) => `${stem}-${at}`)
+const numbered = (prefix: string): string[] => Array.from({ length: COUNT }, (_, at) => `${prefix}-${at}`)
 
 export const go: readonly Scenario[] = [
   {

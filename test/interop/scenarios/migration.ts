@@ -8,7 +8,7 @@ import { mqadminAll } from '../support/admin.ts'
 import { untilCommitted } from '../support/committed.ts'
 import { Driver } from '../support/driver.ts'
 import { parseJson } from '../../../testkit/json.ts'
-import { temporaryFolder } from '../../../testkit/paths.ts'
+import { temporaryDirectory } from '../../../testkit/paths.ts'
 import { leaderAddress, raftmqProgram } from '../support/raftmq.ts'
 import { pause, type Scenario, until } from '../support/scenario.ts'
 import { type StockTarget, startStock } from '../support/stock.ts'
@@ -32,11 +32,11 @@ interface OffsetsFile {
  * Copies the broker's files into `directory` and returns the offsets of `topic@group`. Returns an empty list if a file
  * is missing or incomplete: the broker renames the old file before writing a new one (RocketMQ ConfigManager.persist).
  */
-function copyFiles(stock: StockTarget, folder: string, topicAtGroup: string): number[] {
+function copyFiles(stock: StockTarget, directory: string, topicAtGroup: string): number[] {
   try {
     return files.flatMap((file) => {
       const text = stock.configuration(file).toString()
-      writeFileSync(join(folder, file), text)
+      writeFileSync(join(directory, file), text)
       // fastjson writes numeric keys without quotes.
       const { offsetTable } = parseJson<OffsetsFile>(text.replaceAll(/(?<=[{,]\s*)\d+(?=:)/g, '"$&"'))
       return Object.values(offsetTable?.[topicAtGroup] ?? {})
@@ -53,10 +53,10 @@ export const migration: readonly Scenario[] = [
     timeoutMs: 120_000,
     async run(context) {
       const { target } = context
-      const [copied, fresh, group] = ['copied', 'fresh', 'moving'].map((stem) => context.name(stem))
+      const [copied, fresh, group] = ['copied', 'fresh', 'moving'].map((prefix) => context.name(prefix))
       const names = { copied: copied ?? '', fresh: fresh ?? '', group: group ?? '' }
       const stock = await startStock({ properties: ['flushConsumerOffsetInterval=500'] })
-      const folder = temporaryFolder('moving')
+      const directory = temporaryDirectory('moving')
       const driver = await Driver.start({ release: 'client-5.5', namesrv: stock.namesrv })
       try {
         const made = [
@@ -81,7 +81,7 @@ export const migration: readonly Scenario[] = [
         // The broker persists the files every 500 ms, starting ten seconds after start-up.
         await until(
           'the files of the stock broker',
-          () => copyFiles(stock, folder, `${names.copied}@${names.group}`).join() === '3,3,3,3',
+          () => copyFiles(stock, directory, `${names.copied}@${names.group}`).join() === '3,3,3,3',
           () => stock.output().slice(-1_000),
         )
       } finally {
@@ -96,7 +96,7 @@ export const migration: readonly Scenario[] = [
           ['updateTopic', '-c', target.cluster, '-t', names.copied, '-r', '4', '-w', '4'],
         ])
         await here.send('p', { topic: names.copied, body: 'old', count: 12, shards: 4 })
-        const args = [raftmqProgram(), 'import', ...files.map((file) => join(folder, file)), '-n', target.namesrv]
+        const args = [raftmqProgram(), 'import', ...files.map((file) => join(directory, file)), '-n', target.namesrv]
         const { stdout } = await run(process.execPath, [...args, '--broker', target.brokers[0] ?? '', '--json'])
         const rows = parseJson<Imported[]>(stdout).map(({ kind, name, result, detail }) =>
           [kind, name, result, detail].join(' | '),
@@ -120,7 +120,7 @@ export const migration: readonly Scenario[] = [
         const received = new Set(here.received('c').map(({ body }) => body))
         assert.deepEqual(received, new Set(['new-0', 'new-1', 'new-2', 'new-3']))
       } finally {
-        rmSync(folder, { recursive: true })
+        rmSync(directory, { recursive: true })
       }
     },
   },

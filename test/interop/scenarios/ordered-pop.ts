@@ -11,9 +11,9 @@ import { type Context, type Scenario, pause } from '../support/scenario.ts'
 const NONE = 'POLLING_NOT_FOUND'
 
 /** Sends m-0, m-1, … to a single-queue topic and starts a client for it. */
-async function popperOf(context: Context, stem: string, count: number): Promise<OrderedPopper> {
+async function popperOf(context: Context, prefix: string, count: number): Promise<OrderedPopper> {
   const { namesrv } = context.target
-  const [topic, group] = [context.name(stem), context.name(`c-${stem}`)]
+  const [topic, group] = [context.name(prefix), context.name(`c-${prefix}`)]
   const leader = await leaderAddress(namesrv)
   const queues = { readQueueNums: '1', writeQueueNums: '1', perm: '6', topicFilterType: 'SINGLE_TAG' }
   const made = { topic, defaultTopic: 'TBW102', topicSysFlag: '0', order: 'false', ...queues }
@@ -23,7 +23,7 @@ async function popperOf(context: Context, stem: string, count: number): Promise<
     0,
   )
   const driver = await context.driver({ release: 'client-5.5' })
-  await driver.call('producer', { id: 'p', group: context.name(`p-${stem}`) })
+  await driver.call('producer', { id: 'p', group: context.name(`p-${prefix}`) })
   await driver.send('p', { topic, body: 'm', count, shards: 1 })
   return OrderedPopper.start({ namesrv, topic, group })
 }

@@ -48,8 +48,8 @@ export const packed: readonly Scenario[] = [
     async run(context) {
       const installed = await InstalledPackage.withExample('opentelemetry')
       try {
-        const said = await installed.run('main.mjs', context.target.namesrv)
-        assert.deepEqual(said.trim().split('\n'), spans)
+        const output = await installed.run('main.mjs', context.target.namesrv)
+        assert.deepEqual(output.trim().split('\n'), spans)
         installed.write(
           'modules.mjs',
           `for (const name of ['raftmq', 'raftmq/client', 'raftmq/raft']) console.log(Object.keys(await import(name)).length > 0)`,

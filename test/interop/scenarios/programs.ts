@@ -3,7 +3,7 @@ import { rmSync } from 'node:fs'
 import { linesOf, runJava, startJava, stop } from '../../../testkit/java/jvm.ts'
 import { classPath } from '../../../testkit/java/maven.ts'
 import { runNpmClient } from '../support/npm-client.ts'
-import { temporaryFolder } from '../../../testkit/paths.ts'
+import { temporaryDirectory } from '../../../testkit/paths.ts'
 import { pause, type Scenario, until } from '../support/scenario.ts'
 import { parseJson } from '../../../testkit/json.ts'
 
@@ -13,7 +13,7 @@ export const programs: readonly Scenario[] = [
   {
     name: 'quickstart Producer and Consumer, as the tutorial runs them',
     async run({ target }) {
-      const home = temporaryFolder('quickstart')
+      const home = temporaryDirectory('quickstart')
       const jars = await classPath('client-5.5')
       const environment = { NAMESRV_ADDR: target.namesrv }
       try {
@@ -45,7 +45,7 @@ export const programs: readonly Scenario[] = [
     name: 'benchmark Producer and Consumer, with their binary headers',
     timeoutMs: 120_000,
     async run(context) {
-      const home = temporaryFolder('benchmark')
+      const home = temporaryDirectory('benchmark')
       const jars = await classPath('client-5.5')
       const namesrv = ['-n', context.target.namesrv]
       const topic = 'BenchmarkTest'

@@ -25,7 +25,7 @@ async function withProxy(context: Context, use: (proxy: Proxy) => Promise<void>)
   }
 }
 
-const numbered = (stem: string): string[] => Array.from({ length: COUNT }, (_, at) => `${stem}-${at}`)
+const numbered = (prefix: string): string[] => Array.from({ length: COUNT }, (_, at) => `${prefix}-${at}`)
 
 /** Groups the output lines of java/GrpcClient.java by their first word. */
 function linesByPrefix(stdout: string): (word: string) => string[] {
@@ -38,16 +38,16 @@ export const proxy: readonly Scenario[] = [
     name: 'Java gRPC client through the proxy: push, simple, ordered, delayed, recalled, transactions with check-back',
     timeoutMs: 300_000,
     async run(context) {
-      const stem = context.name('grpc')
+      const prefix = context.name('grpc')
       const types = { normal: 'NORMAL', fifo: 'FIFO', delay: 'DELAY', transaction: 'TRANSACTION' }
       for (const [name, type] of Object.entries(types)) {
-        await makeTopic(context, `${stem}-${name}`, `+message.type=${type}`)
+        await makeTopic(context, `${prefix}-${name}`, `+message.type=${type}`)
       }
-      const ordered = JSON.stringify({ groupName: `${stem}-fifo`, consumeMessageOrderly: true })
+      const ordered = JSON.stringify({ groupName: `${prefix}-fifo`, consumeMessageOrderly: true })
       assert.equal((await sendRaw(await leaderAddress(context.target.namesrv), 200, {}, ordered)).code, 0)
       await withProxy(context, async ({ endpoint }) => {
         const classPath = await programClassPath('grpc-5.2', join(javaSources, 'GrpcClient.java'))
-        const options = { classPath, main: 'GrpcClient', arguments: [endpoint, stem, String(COUNT)] }
+        const options = { classPath, main: 'GrpcClient', arguments: [endpoint, prefix, String(COUNT)] }
         const { code, stdout, stderr } = await runJava(options, 240_000)
         assert.equal(code, 0, stdout.slice(-2_000) + stderr.slice(-4_000))
         const lines = linesByPrefix(stdout)

@@ -53,8 +53,8 @@ async function withPair(
 async function startMaster({ target }: Context, pair: Pair, broker: string): Promise<void> {
   pair.master.start()
   await eventually('the master is registered', pair, async () => {
-    const answer = await sendRaw(target.namesrv, 105, { topic: broker })
-    return answer.code === 0 ? true : undefined
+    const response = await sendRaw(target.namesrv, 105, { topic: broker })
+    return response.code === 0 ? true : undefined
   })
 }
 
@@ -73,8 +73,8 @@ async function readsWithoutMaster(
 ): Promise<void> {
   pair.master.signal('SIGKILL')
   await eventually('the name server unregisters the master', pair, async () => {
-    const answer = await sendRaw(context.target.namesrv, 105, { topic })
-    return answer.body.toString().includes(pair.master.address) ? undefined : true
+    const response = await sendRaw(context.target.namesrv, 105, { topic })
+    return response.body.toString().includes(pair.master.address) ? undefined : true
   })
   const reader = await context.driver({ release })
   await reader.call('push', { id: 'c', group: context.name('c-slaves'), topic })
@@ -147,8 +147,8 @@ export const slaves: readonly Scenario[] = [
         assert.deepEqual(statuses(await driver.send('p', { topic, body: 'alone', count: 10 })), ['SEND_OK'])
         pair.slave.start()
         await eventually('the slave is in the route', pair, async () => {
-          const answer = await sendRaw(context.target.namesrv, 105, { topic })
-          return answer.body.toString().includes(pair.slave.address) ? true : undefined
+          const response = await sendRaw(context.target.namesrv, 105, { topic })
+          return response.body.toString().includes(pair.slave.address) ? true : undefined
         })
         assert.deepEqual(statuses(await driver.send('p', { topic, body: 'both', count: 50 })), ['SEND_OK'])
         // Replication is asynchronous, so let the slave catch up.

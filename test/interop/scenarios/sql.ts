@@ -28,9 +28,9 @@ export const sql: readonly Scenario[] = [
       await pause(500)
       assert.deepEqual(bodies().sort(), ['AT250', 'CH150', 'FR350'])
       const bad = { id: 'bad', group: context.name('c-bad'), topic, sql: 'amount > AND' }
-      const refused = await driver.call('push', bad).catch((error: unknown) => error)
-      assert.ok(refused instanceof ClientError, 'an invalid expression is rejected')
-      context.note(refused.message.split('\n')[0] ?? '')
+      const rejected = await driver.call('push', bad).catch((error: unknown) => error)
+      assert.ok(rejected instanceof ClientError, 'an invalid expression is rejected')
+      context.note(rejected.message.split('\n')[0] ?? '')
     },
   },
 ]

@@ -4,7 +4,7 @@ import { rmSync } from 'node:fs'
 import type { Driver, Received, Sent } from '../support/driver.ts'
 import { linesOf, startJava, stop } from '../../../testkit/java/jvm.ts'
 import { classPath } from '../../../testkit/java/maven.ts'
-import { temporaryFolder } from '../../../testkit/paths.ts'
+import { temporaryDirectory } from '../../../testkit/paths.ts'
 import { type Context, pause, type Scenario, until } from '../support/scenario.ts'
 
 const release = 'client-5.5'
@@ -19,12 +19,12 @@ interface Fixture {
   checked(): readonly string[]
 }
 
-async function begin(context: Context, stem: string): Promise<Fixture> {
-  const topic = context.name(stem)
+async function begin(context: Context, prefix: string): Promise<Fixture> {
+  const topic = context.name(prefix)
   const driver = await context.driver({ release })
-  await driver.call('producer', { id: 'p', group: context.name(`p-${stem}`), transactions: 1 })
+  await driver.call('producer', { id: 'p', group: context.name(`p-${prefix}`), transactions: 1 })
   await driver.send('p', { topic, body: 'first' })
-  await driver.call('push', { id: 'c', group: context.name(`c-${stem}`), topic })
+  await driver.call('push', { id: 'c', group: context.name(`c-${prefix}`), topic })
   await until(
     'the first message',
     () => driver.received('c').length > 0,
@@ -140,7 +140,7 @@ export const timed: readonly Scenario[] = [
     name: 'benchmark TransactionProducer with unknown outcomes sees no unexpected or duplicate checks',
     timeoutMs: 150_000,
     async run(context) {
-      const home = temporaryFolder('transactions')
+      const home = temporaryDirectory('transactions')
       const producer = startJava({
         classPath: await classPath(release),
         main: 'org.apache.rocketmq.example.benchmark.TransactionProducer',

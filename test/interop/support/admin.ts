@@ -2,7 +2,7 @@ import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { linesOf, startJava, stop } from '../../../testkit/java/jvm.ts'
 import { classPath, driverClassPath, type Release } from '../../../testkit/java/maven.ts'
-import { cacheFolder } from '../../../testkit/paths.ts'
+import { cacheDirectory } from '../../../testkit/paths.ts'
 
 /** Credentials for signing requests. */
 export interface Signer {
@@ -16,7 +16,7 @@ export async function mqadminAll(
   commands: readonly (readonly string[])[],
   release: Release = 'tools-5.5',
 ): Promise<string[]> {
-  return runAll(namesrv, commands, { release, home: cacheFolder('admin-home') })
+  return runAll(namesrv, commands, { release, home: cacheDirectory('admin-home') })
 }
 
 /** Like `mqadminAll`, with credentials passed through conf/tools.yml. */
@@ -25,7 +25,7 @@ export async function mqadminAs(
   namesrv: string,
   commands: readonly (readonly string[])[],
 ): Promise<string[]> {
-  const home = cacheFolder(`admin-home-${accessKey}`)
+  const home = cacheDirectory(`admin-home-${accessKey}`)
   mkdirSync(join(home, 'conf'), { recursive: true })
   writeFileSync(join(home, 'conf/tools.yml'), `accessKey: ${accessKey}\nsecretKey: ${secretKey}\n`)
   return runAll(namesrv, commands, { release: 'tools-5.5', home })
@@ -64,7 +64,7 @@ async function runAll(
 /** The names of all mqadmin commands, parsed from its help. */
 export async function mqadminCommands(release: Release = 'tools-5.5'): Promise<string[]> {
   const main = 'org.apache.rocketmq.tools.command.MQAdminStartup'
-  const child = startJava({ classPath: await classPath(release), main, home: cacheFolder('admin-home') })
+  const child = startJava({ classPath: await classPath(release), main, home: cacheDirectory('admin-home') })
   const names: string[] = []
   const ended = new Promise((resolve) => child.once('close', resolve))
   linesOf(child, (line) => names.push(...[...line.matchAll(/^ {3}(\w+) {2,}/g)].map(([, name = '']) => name)))

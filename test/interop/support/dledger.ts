@@ -3,7 +3,7 @@ import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { sendRaw } from '../../../testkit/raw-request.ts'
 import { stop } from '../../../testkit/java/jvm.ts'
-import { temporaryFolder } from '../../../testkit/paths.ts'
+import { temporaryDirectory } from '../../../testkit/paths.ts'
 import { freePorts } from '../../../testkit/ports.ts'
 import { leaderAddress, raftmqProgram } from './raftmq.ts'
 import { startStockNamesrv } from './stock.ts'
@@ -12,15 +12,15 @@ import type { Target } from './target.ts'
 const group = 'RaftNode00'
 
 /** RocketMQ's conf/dledger/broker-n*.conf examples, with test ports and directories. */
-function sample(self: number, ports: { client: number; peer: number }, namesrv: string, folder: string): string {
+function sample(self: number, ports: { client: number; peer: number }, namesrv: string, directory: string): string {
   const peers = [0, 1, 2].map((i) => `n${i}-127.0.0.1:${ports.peer + i}`).join(';')
   return `
 brokerClusterName = RaftCluster
 brokerName=${group}
 listenPort=${ports.client + 4 * self}
 namesrvAddr=${namesrv}
-storePathRootDir=${join(folder, `node0${self}`)}
-storePathCommitLog=${join(folder, `node0${self}`, 'commitlog')}
+storePathRootDir=${join(directory, `node0${self}`)}
+storePathCommitLog=${join(directory, `node0${self}`, 'commitlog')}
 enableDLegerCommitLog=true
 dLegerGroup=${group}
 dLegerPeers=${peers}
@@ -34,14 +34,14 @@ brokerIP1=127.0.0.1
 /** Starts three RaftMQ nodes from RocketMQ's example files, with a stock name server. */
 export async function startDledger(): Promise<Target> {
   const program = raftmqProgram()
-  const folder = temporaryFolder('dledger')
+  const directory = temporaryDirectory('dledger')
   const namesrv = await startStockNamesrv()
   const ports = { client: (await freePorts(16)) + 2, peer: await freePorts(3) }
   const nodes: ChildProcess[] = []
   let output = ''
   let closing = false
   const start = (self: number): void => {
-    const file = join(folder, `broker-n${self}.conf`)
+    const file = join(directory, `broker-n${self}.conf`)
     const child = spawn(process.execPath, [program, 'broker', '-c', file], {
       stdio: ['ignore', 'ignore', 'pipe'],
     })
@@ -55,10 +55,10 @@ export async function startDledger(): Promise<Target> {
     closing = true
     await Promise.all(nodes.map(stop))
     await namesrv.close()
-    rmSync(folder, { recursive: true, force: true })
+    rmSync(directory, { recursive: true, force: true })
   }
   for (const self of [0, 1, 2]) {
-    writeFileSync(join(folder, `broker-n${self}.conf`), sample(self, ports, namesrv.address, folder))
+    writeFileSync(join(directory, `broker-n${self}.conf`), sample(self, ports, namesrv.address, directory))
     start(self)
   }
   for (let i = 0; (await sendRaw(namesrv.address, 105, { topic: 'TBW102' })).code !== 0; i++) {

@@ -146,9 +146,9 @@ export class Driver {
     const fields = Object.entries({ ...this.#fixed, ...values }).map(
       ([key, value]) => `${key}=${encodeURIComponent(value)}`,
     )
-    const answer = new Promise<unknown>((resolve, reject) => this.#waiting.set(seq, { resolve, reject }))
+    const response = new Promise<unknown>((resolve, reject) => this.#waiting.set(seq, { resolve, reject }))
     this.#child.stdin?.write(`${[seq, op, ...fields].join('\t')}\n`)
-    return shaped<T>(await answer)
+    return shaped<T>(await response)
   }
 
   async send(id: string, values: Readonly<Record<string, string | number>>): Promise<Sent[]> {

@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto'
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import { cacheFolder, checkout } from '../../../testkit/paths.ts'
+import { cacheDirectory, checkout } from '../../../testkit/paths.ts'
 
 const run = promisify(execFile)
 const sources = join(checkout, 'test/interop/go')
@@ -21,7 +21,7 @@ export async function whyNoGo(): Promise<string | undefined> {
 async function goProgram(): Promise<string> {
   const hash = createHash('sha256')
   for (const name of ['go.mod', 'go.sum', 'main.go']) hash.update(readFileSync(join(sources, name)))
-  const program = join(cacheFolder(`go-${hash.digest('hex').slice(0, 12)}`), isWindows ? 'client.exe' : 'client')
+  const program = join(cacheDirectory(`go-${hash.digest('hex').slice(0, 12)}`), isWindows ? 'client.exe' : 'client')
   if (existsSync(program)) return program
   // go.sum pins every dependency.
   await run('go', ['build', '-mod=readonly', '-o', program, '.'], { cwd: sources, maxBuffer: 16 << 20 })

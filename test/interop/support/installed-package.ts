@@ -4,7 +4,7 @@ import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { parseJson } from '../../../testkit/json.ts'
-import { checkout, temporaryFolder } from '../../../testkit/paths.ts'
+import { checkout, temporaryDirectory } from '../../../testkit/paths.ts'
 
 const run = promisify(execFile)
 
@@ -19,18 +19,18 @@ export interface Compiler {
 }
 
 export class InstalledPackage {
-  readonly folder: string
+  readonly directory: string
 
-  private constructor(folder: string) {
-    this.folder = folder
+  private constructor(directory: string) {
+    this.directory = directory
   }
 
   /** Installs the package together with an example and its dependencies. */
   static async withExample(example: string): Promise<InstalledPackage> {
-    const folder = temporaryFolder('package')
+    const directory = temporaryDirectory('package')
     const source = join(checkout, 'examples', example)
     const [packed] = parseJson<{ filename: string }[]>(
-      await npm(checkout, 'pack', '--json', '--ignore-scripts', '--pack-destination', folder),
+      await npm(checkout, 'pack', '--json', '--ignore-scripts', '--pack-destination', directory),
     )
     const wanted = parseJson<{ dependencies: Record<string, string> }>(
       readFileSync(join(source, 'package.json'), 'utf8'),
@@ -40,19 +40,19 @@ export class InstalledPackage {
       raftmq: `file:${packed?.filename ?? ''}`,
       typescript: OLDEST_TYPESCRIPT,
     }
-    writeFileSync(join(folder, 'package.json'), JSON.stringify({ ...wanted, dependencies }))
-    writeFileSync(join(folder, 'main.mjs'), readFileSync(join(source, 'main.mjs')))
-    await npm(folder, 'install', '--no-audit', '--no-fund', '--prefer-offline', '--loglevel=error')
-    return new InstalledPackage(folder)
+    writeFileSync(join(directory, 'package.json'), JSON.stringify({ ...wanted, dependencies }))
+    writeFileSync(join(directory, 'main.mjs'), readFileSync(join(source, 'main.mjs')))
+    await npm(directory, 'install', '--no-audit', '--no-fund', '--prefer-offline', '--loglevel=error')
+    return new InstalledPackage(directory)
   }
 
   write(name: string, text: string): void {
-    writeFileSync(join(this.folder, name), text)
+    writeFileSync(join(this.directory, name), text)
   }
 
   /** Runs a program in the directory and resolves with its output. Rejects on failure or timeout. */
   async run(program: string, ...rest: string[]): Promise<string> {
-    const { stdout } = await run(process.execPath, [program, ...rest], { cwd: this.folder, timeout: 60_000 })
+    const { stdout } = await run(process.execPath, [program, ...rest], { cwd: this.directory, timeout: 60_000 })
     return stdout
   }
 
@@ -61,9 +61,9 @@ export class InstalledPackage {
     const options = ['--noEmit', '--strict', '--exactOptionalPropertyTypes', '--target', 'es2022', '--types', 'node']
     const types = ['--typeRoots', join(checkout, 'node_modules/@types')]
     const modules = ['--module', compiler.module, '--moduleResolution', compiler.moduleResolution]
-    const tsc = join(compiler.isOldest === true ? this.folder : checkout, 'node_modules/typescript/bin/tsc')
+    const tsc = join(compiler.isOldest === true ? this.directory : checkout, 'node_modules/typescript/bin/tsc')
     try {
-      await run(process.execPath, [tsc, ...options, ...types, ...modules, source], { cwd: this.folder })
+      await run(process.execPath, [tsc, ...options, ...types, ...modules, source], { cwd: this.directory })
       return ''
     } catch (error) {
       if (error instanceof Error && 'stdout' in error) return String(error.stdout)
@@ -72,11 +72,11 @@ export class InstalledPackage {
   }
 
   remove(): void {
-    rmSync(this.folder, { recursive: true, force: true })
+    rmSync(this.directory, { recursive: true, force: true })
   }
 }
 
-async function npm(folder: string, ...rest: string[]): Promise<string> {
-  const { stdout } = await run('npm', rest, { cwd: folder, shell: process.platform === 'win32' })
+async function npm(directory: string, ...rest: string[]): Promise<string> {
+  const { stdout } = await run('npm', rest, { cwd: directory, shell: process.platform === 'win32' })
   return stdout
 }

@@ -2,7 +2,7 @@ import { execFile } from 'node:child_process'
 import { existsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import { cacheFolder, checkout } from '../../../testkit/paths.ts'
+import { cacheDirectory, checkout } from '../../../testkit/paths.ts'
 
 const run = promisify(execFile)
 
@@ -17,21 +17,21 @@ type ClientName = keyof typeof clients
 /** Installs a client into the cache and returns its directory. */
 async function installed(name: ClientName): Promise<string> {
   const { version } = clients[name]
-  const folder = cacheFolder(`${name}-${version}`)
-  if (existsSync(join(folder, 'node_modules', name, 'package.json'))) return folder
-  writeFileSync(join(folder, 'package.json'), `{"name":"interop-${name}","private":true}\n`)
+  const directory = cacheDirectory(`${name}-${version}`)
+  if (existsSync(join(directory, 'node_modules', name, 'package.json'))) return directory
+  writeFileSync(join(directory, 'package.json'), `{"name":"interop-${name}","private":true}\n`)
   await run('npm', ['install', '--no-audit', '--no-fund', `${name}@${version}`], {
-    cwd: folder,
+    cwd: directory,
     shell: process.platform === 'win32',
   })
-  return folder
+  return directory
 }
 
 /** Runs a client's program and resolves with its last output line. Rejects on failure or timeout. */
 export async function runNpmClient(name: ClientName, ...rest: string[]): Promise<string> {
-  const folder = await installed(name)
+  const directory = await installed(name)
   const { program, timeoutMs } = clients[name]
   const path = join(checkout, 'test/interop/node', program)
-  const { stdout } = await run(process.execPath, [path, ...rest], { cwd: folder, timeout: timeoutMs })
+  const { stdout } = await run(process.execPath, [path, ...rest], { cwd: directory, timeout: timeoutMs })
   return stdout.trim().split('\n').at(-1) ?? ''
 }

@@ -66,9 +66,9 @@ export class OrderedPopper {
     for (let attempt = 0; attempt < ATTEMPTS; attempt++) {
       const address = await leaderAddress(this.#target.namesrv).catch(() => undefined)
       if (address !== undefined) {
-        const answer = new Promise<string>((resolve) => this.#waiting.push(resolve))
+        const response = new Promise<string>((resolve) => this.#waiting.push(resolve))
         this.#child.stdin?.write(`${[verb, address, ...rest].join(' ')}\n`)
-        result = await answer
+        result = await response
         if (!result.startsWith('failed: ')) return result
       }
       await pause(200)

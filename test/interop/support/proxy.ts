@@ -3,7 +3,7 @@ import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { startJava, stop } from '../../../testkit/java/jvm.ts'
 import { classPath } from '../../../testkit/java/maven.ts'
-import { temporaryFolder } from '../../../testkit/paths.ts'
+import { temporaryDirectory } from '../../../testkit/paths.ts'
 import { freePorts } from '../../../testkit/ports.ts'
 import type { Target } from './target.ts'
 
@@ -21,7 +21,7 @@ export async function startProxy(
   target: Pick<Target, 'cluster' | 'namesrv'>,
   overrides: Readonly<Record<string, string | boolean>> = {},
 ): Promise<Proxy> {
-  const home = temporaryFolder('proxy')
+  const home = temporaryDirectory('proxy')
   const port = await freePorts(2)
   mkdirSync(join(home, 'conf'))
   const configuration = {

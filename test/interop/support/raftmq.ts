@@ -3,7 +3,7 @@ import { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseJson } from '../../../testkit/json.ts'
-import { temporaryFolder } from '../../../testkit/paths.ts'
+import { temporaryDirectory } from '../../../testkit/paths.ts'
 import { raftmqUp, runRaftmq, type UpCluster, type UpNode } from '../../../testkit/raftmq-up.ts'
 import { sendRaw } from '../../../testkit/raw-request.ts'
 import type { Target } from './target.ts'
@@ -32,7 +32,7 @@ export interface RaftmqOptions {
 }
 
 export async function startRaftmq({ fillBytes = 0, settings = [] }: RaftmqOptions = {}): Promise<Target> {
-  const dir = temporaryFolder('interop')
+  const dir = temporaryDirectory('interop')
   let cluster: UpCluster | undefined
   const close = async (): Promise<void> => {
     await cluster?.stop()

@@ -34,7 +34,7 @@ async function runOne(scenario: Scenario, target: Target, run: string): Promise<
       drivers.push(driver)
       return driver
     },
-    name: (stem) => `${stem}-${run}`,
+    name: (prefix) => `${prefix}-${run}`,
     note: (text) => notes.push(text),
   }
   const begun = performance.now()
@@ -43,9 +43,9 @@ async function runOne(scenario: Scenario, target: Target, run: string): Promise<
     await withTimeout(scenario.run(context), scenario.timeoutMs ?? 90_000)
     return { name: scenario.name, outcome: 'passed', seconds: seconds(), notes }
   } catch (error) {
-    const said = drivers.map((driver) => driver.output.trim()).filter((text) => text !== '')
+    const output = drivers.map((driver) => driver.output.trim()).filter((text) => text !== '')
     const text = error instanceof Error ? (error.stack ?? error.message) : String(error)
-    return { name: scenario.name, outcome: 'failed', seconds: seconds(), notes, reason: [text, ...said].join('\n') }
+    return { name: scenario.name, outcome: 'failed', seconds: seconds(), notes, reason: [text, ...output].join('\n') }
   } finally {
     await Promise.all(drivers.map((driver) => driver.close()))
   }

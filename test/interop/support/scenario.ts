@@ -6,7 +6,7 @@ export interface Context {
   /** Starts a JVM with the stock client. It is closed when the scenario ends. */
   driver(options: Omit<DriverOptions, 'namesrv'>): Promise<Driver>
   /** A topic or group name that is unique to this scenario and run. */
-  name(stem: string): string
+  name(prefix: string): string
   /** Adds a measurement or remark to the report. */
   note(text: string): void
 }

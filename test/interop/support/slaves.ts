@@ -2,7 +2,7 @@ import { type ChildProcess, spawn } from 'node:child_process'
 import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { stop } from '../../../testkit/java/jvm.ts'
-import { temporaryFolder } from '../../../testkit/paths.ts'
+import { temporaryDirectory } from '../../../testkit/paths.ts'
 import { freePorts } from '../../../testkit/ports.ts'
 import { raftmqProgram } from './raftmq.ts'
 
@@ -14,7 +14,7 @@ export type MasterRole = 'SYNC_MASTER' | 'ASYNC_MASTER'
  * RocketMQ's conf/2m-2s-sync and conf/2m-2s-async examples for broker-b, with test ports and directories. 2m-noslave is
  * the async master alone.
  */
-function sample(broker: string, role: MasterRole | 'SLAVE', port: number, folder: string): string {
+function sample(broker: string, role: MasterRole | 'SLAVE', port: number, directory: string): string {
   return `
 brokerClusterName=DefaultCluster
 brokerName=${broker}
@@ -26,7 +26,7 @@ flushDiskType=ASYNC_FLUSH
 listenPort=${port}
 brokerIP1=127.0.0.1
 bindAddress=127.0.0.1
-storePathRootDir=${folder}
+storePathRootDir=${directory}
 `
 }
 
@@ -55,14 +55,14 @@ export interface PairDeps {
 
 /** Prepares a RaftMQ master and slave without starting them. */
 export async function makePair({ namesrv, masterRole, broker = PAIR, more = '' }: PairDeps): Promise<Pair> {
-  const folder = temporaryFolder('slaves')
+  const directory = temporaryDirectory('slaves')
   // Each node also uses listenPort + 1 for replication.
   const first = await freePorts(4)
   let output = ''
   const children: ChildProcess[] = []
   const node = (role: MasterRole | 'SLAVE', port: number): PairNode => {
-    const file = join(folder, `${role}.properties`)
-    writeFileSync(file, sample(broker, role, port, join(folder, role)) + more)
+    const file = join(directory, `${role}.properties`)
+    writeFileSync(file, sample(broker, role, port, join(directory, role)) + more)
     let child: ChildProcess | undefined
     return {
       address: `127.0.0.1:${port}`,
@@ -85,7 +85,7 @@ export async function makePair({ namesrv, masterRole, broker = PAIR, more = '' }
     async close() {
       for (const child of children) child.kill('SIGCONT')
       await Promise.all(children.map(stop))
-      rmSync(folder, { recursive: true, force: true })
+      rmSync(directory, { recursive: true, force: true })
     },
   }
 }

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { sendRaw } from '../../../testkit/raw-request.ts'
 import { runJava, startJava, stop } from '../../../testkit/java/jvm.ts'
 import { classPath } from '../../../testkit/java/maven.ts'
-import { temporaryFolder } from '../../../testkit/paths.ts'
+import { temporaryDirectory } from '../../../testkit/paths.ts'
 import { freePorts } from '../../../testkit/ports.ts'
 import type { Target } from './target.ts'
 
@@ -32,8 +32,8 @@ async function reachable(host: string, port: number): Promise<boolean> {
 
 /** The broker registers a few seconds after it logs its start. TBW102 has a route from then on. */
 async function registered(namesrv: string): Promise<boolean> {
-  const answer = await sendRaw(namesrv, 105, { topic: 'TBW102' }).catch(() => undefined)
-  return answer?.code === 0
+  const response = await sendRaw(namesrv, 105, { topic: 'TBW102' }).catch(() => undefined)
+  return response?.code === 0
 }
 
 export interface StockTarget extends Target {
@@ -43,27 +43,27 @@ export interface StockTarget extends Target {
 
 interface Server {
   readonly child: ChildProcess
-  readonly folder: string
+  readonly directory: string
   output(): string
   close(): Promise<void>
 }
 
 /** Starts a stock server's main class with these properties in a temporary directory. */
 async function startServer(main: string, properties: readonly string[], serializer: string): Promise<Server> {
-  const folder = temporaryFolder('stock')
-  mkdirSync(join(folder, 'conf'), { recursive: true })
-  const file = join(folder, 'server.properties')
+  const directory = temporaryDirectory('stock')
+  mkdirSync(join(directory, 'conf'), { recursive: true })
+  const file = join(directory, 'server.properties')
   writeFileSync(file, `${properties.join('\n')}\n`)
-  return launch(main, folder, file, serializer)
+  return launch(main, directory, file, serializer)
 }
 
-async function launch(main: string, folder: string, file: string, serializer: string): Promise<Server> {
+async function launch(main: string, directory: string, file: string, serializer: string): Promise<Server> {
   const child = startJava({
     classPath: await classPath('server-5.5'),
     main,
     arguments: ['-c', file],
     heapMegabytes: 512,
-    home: folder,
+    home: directory,
     properties: { 'rocketmq.serialize.type': serializer },
   })
   let output = ''
@@ -75,11 +75,11 @@ async function launch(main: string, folder: string, file: string, serializer: st
   }
   return {
     child,
-    folder,
+    directory,
     output: () => output,
     async close() {
       await stop(child)
-      rmSync(folder, { recursive: true, force: true })
+      rmSync(directory, { recursive: true, force: true })
     },
   }
 }
@@ -154,14 +154,14 @@ async function startStockBroker(namesrv: string, options: StockOptions): Promise
     brokers: ['broker-a'],
     nodes: 1,
     output: () => server.output(),
-    configuration: (file) => readFileSync(join(server.folder, 'store/config', file)),
+    configuration: (file) => readFileSync(join(server.directory, 'store/config', file)),
     async killLeader() {
-      const { child, folder } = server
+      const { child, directory } = server
       const dead = new Promise((resolve) => child.once('exit', resolve))
       child.kill('SIGKILL')
       await dead
       // A single stock broker has no failover, so clients wait for its restart.
-      server = await launch(brokerMain, folder, join(folder, 'server.properties'), serializer)
+      server = await launch(brokerMain, directory, join(directory, 'server.properties'), serializer)
     },
     close: () => server.close(),
   }

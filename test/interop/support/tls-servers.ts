@@ -2,7 +2,7 @@ import { spawn } from 'node:child_process'
 import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { stop } from '../../../testkit/java/jvm.ts'
-import { checkout, temporaryFolder } from '../../../testkit/paths.ts'
+import { checkout, temporaryDirectory } from '../../../testkit/paths.ts'
 import { freePorts } from '../../../testkit/ports.ts'
 import { raftmqProgram } from './raftmq.ts'
 import { makePair, type Pair } from './slaves.ts'
@@ -41,10 +41,13 @@ export interface TlsServers {
 
 /** Starts a TLS-only name server and prepares a TLS-only SYNC_MASTER and slave. */
 export async function startTlsServers(): Promise<TlsServers> {
-  const folder = temporaryFolder('tls')
+  const directory = temporaryDirectory('tls')
   const port = await freePorts(1)
-  const file = join(folder, 'namesrv.properties')
-  writeFileSync(file, `${SERVER}listenPort=${port}\nbindAddress=127.0.0.1\nkvConfigPath=${join(folder, 'kv.json')}\n`)
+  const file = join(directory, 'namesrv.properties')
+  writeFileSync(
+    file,
+    `${SERVER}listenPort=${port}\nbindAddress=127.0.0.1\nkvConfigPath=${join(directory, 'kv.json')}\n`,
+  )
   const child = spawn(process.execPath, [raftmqProgram(), 'namesrv', '-c', file], { stdio: 'ignore' })
   const namesrv = `127.0.0.1:${port}`
   const pair = await makePair({ namesrv, masterRole: 'SYNC_MASTER', more: SERVER })
@@ -54,7 +57,7 @@ export async function startTlsServers(): Promise<TlsServers> {
     async close() {
       await pair.close()
       await stop(child)
-      rmSync(folder, { recursive: true, force: true })
+      rmSync(directory, { recursive: true, force: true })
     },
   }
 }

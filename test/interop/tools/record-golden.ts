@@ -6,7 +6,7 @@ import { freePorts } from '../../../testkit/ports.ts'
 import { mqadmin, startStock } from '../support/stock.ts'
 import { type Recorded, type Recorder, startRecorder } from './recorder.ts'
 
-const folder = join(checkout, 'test/remoting/golden')
+const directory = join(checkout, 'test/remoting/golden')
 const largestBytes = 12 * 1024
 /** Request codes recorded for the 4.9 client. Its other frames differ from 5.5 only in their values. */
 const oldCodes = new Set([11, 14, 15, 34, 36, 38, 40, 105, 310, 320])
@@ -120,8 +120,8 @@ function choose(frames: readonly Recorded[]): Map<string, Recorded> {
     if (frame.serialize === 'rocketmq' && !binaryCodes.has(requestCode)) continue
     if (label.startsWith('mqadmin') && backgroundCodes.has(requestCode)) continue
     if (label.startsWith('broker') !== (registration || requestCode === 904)) continue
-    const answer = kind === 'response' && frame.code !== 0 ? `-${frame.code}` : ''
-    const file = `${label}-${frame.serialize}-${requestCode}-${kind}${answer}.bin`
+    const response = kind === 'response' && frame.code !== 0 ? `-${frame.code}` : ''
+    const file = `${label}-${frame.serialize}-${requestCode}-${kind}${response}.bin`
     if (!chosen.has(file)) chosen.set(file, recorded)
   }
   return chosen
@@ -179,12 +179,12 @@ export async function recordGolden(): Promise<void> {
     })),
     ...(await session('ROCKETMQ', (recorder, namesrv) => client(recorder, namesrv, 'client-5.5', false))),
   ]
-  mkdirSync(folder, { recursive: true })
-  for (const name of readdirSync(folder)) if (name.endsWith('.bin')) rmSync(join(folder, name))
+  mkdirSync(directory, { recursive: true })
+  for (const name of readdirSync(directory)) if (name.endsWith('.bin')) rmSync(join(directory, name))
   const chosen = choose(frames)
-  for (const [file, recorded] of chosen) writeFileSync(join(folder, file), recorded.bytes)
+  for (const [file, recorded] of chosen) writeFileSync(join(directory, file), recorded.bytes)
   const index = [...chosen].sort(([a], [b]) => (a < b ? -1 : 1)).map(([file, recorded]) => describe(file, recorded))
-  writeFileSync(join(folder, 'index.json'), `${JSON.stringify(index, null, 1)}\n`)
+  writeFileSync(join(directory, 'index.json'), `${JSON.stringify(index, null, 1)}\n`)
   const total = [...chosen.values()].reduce((sum, recorded) => sum + recorded.bytes.length, 0)
   console.log(`${chosen.size} frames, ${total} bytes, of ${frames.length} seen`)
 }

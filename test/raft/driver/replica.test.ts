@@ -39,7 +39,7 @@ function createReplica(
       later: (_delayMs, done) => io.push(done),
       digestAt: () => 0,
       memberships,
-      refused() {},
+      rejected() {},
       wrote() {},
     },
     () => calmDisk,

@@ -165,7 +165,7 @@ describe('a failed snapshot write', () => {
 
 /** A database large enough to have table files, with a corrupt sector in each. */
 async function corruptDatabase(): Promise<{
-  readonly folder: string
+  readonly directory: string
   readonly open: OpenDatabase
   readonly warnings: string[]
 }> {
@@ -190,14 +190,14 @@ async function corruptDatabase(): Promise<{
   const warnings: string[] = []
   const log = { warn: (_fields: object, text: string) => void warnings.push(text) }
   return {
-    folder: directory,
+    directory,
     open: recoverableDatabase({ open: openLevelDatabase, fileSystem: nodeFileSystem, log }),
     warnings,
   }
 }
 
 test('a corrupt snapshot is moved aside and starts empty', async () => {
-  const { folder: directory, open, warnings } = await corruptDatabase()
+  const { directory, open, warnings } = await corruptDatabase()
   const store = await TableStore.open(directory, open)
   const table = new PlainTable('t')
   await store.load([table])

@@ -68,7 +68,7 @@ async function run(
     groups,
     signal,
     save: (snapshot) => saved.push(snapshot),
-    look(progress) {
+    onProgress(progress) {
       lines.push(`${progress.number}/${progress.total} ${progress.text}`)
       onProgress(progress)
     },
@@ -105,7 +105,7 @@ describe('a comparison', () => {
       groups: fakeGroups(),
       signal: controller.signal,
       save: (snapshot) => saved.push(snapshot),
-      look: ({ number }) => number === 5 && controller.abort(new Error('Ctrl-C')),
+      onProgress: ({ number }) => number === 5 && controller.abort(new Error('Ctrl-C')),
     })
     await expect(stopping).rejects.toThrow('Ctrl-C')
     const [partial = before] = saved.slice(-1)

@@ -13,9 +13,9 @@ fileSystemSuite('WriteBackDisk without power loss', async () => {
 
 describe('power loss', () => {
   test('keeps only synced data and durable writes', async () => {
-    const folder = temporaryDirectory()
+    const directory = temporaryDirectory()
     const disk = new WriteBackDisk(nodeFileSystem)
-    const path = join(folder, 'a')
+    const path = join(directory, 'a')
     const file = await disk.open(path, 'create')
     await file.writev([Buffer.from('synced ')], 0)
     await file.fdatasync()

@@ -3,7 +3,7 @@ import type { RequestOf } from '../../../broker/api/operations.ts'
 import type { SendStatus, SendRequest, PartResult } from '../../../broker/api/shapes.ts'
 import { brokerError } from '../../../broker/common/errors.ts'
 import { errorCode } from '../../../lib/errors.ts'
-import { type PartAnswer, encodePartResults } from '../../../message/send-parts.ts'
+import { type PartResponse, encodePartResults } from '../../../message/send-parts.ts'
 import { SysFlag } from '../../../message/sys-flag.ts'
 import { ResponseCode, RequestCode, RaftmqCode } from '../../../remoting/codes.ts'
 import type { HeaderSchema } from '../../../remoting/header.ts'
@@ -83,7 +83,7 @@ const sendReply = (code: number, header: HeaderSchema<SendMessageRequestHeader>)
     }),
   })
 
-function encodePart(part: PartResult): PartAnswer {
+function encodePart(part: PartResult): PartResponse {
   if (part.status === 'failed') return replyForCode(part.errorCode, part.message)
   return { code: SEND_CODES[part.status], queueId: part.queueId, queueOffset: part.queueOffset, offsets: part.offsets }
 }

@@ -34,7 +34,7 @@ async function withConsumer(harness: Harness, clientID: string, origin = new Fak
     subscriptionDataSet: [subscription],
   }
   const body = { clientID, producerDataSet: [{ groupName: 'PG' }], consumerDataSet: [consumer] }
-  await harness.ask(34, {}, JSON.stringify(body), { origin })
+  await harness.sendRequest(34, {}, JSON.stringify(body), { origin })
   return origin
 }
 
@@ -56,29 +56,29 @@ describe('request routing', () => {
   })
 
   test('returns REQUEST_CODE_NOT_SUPPORTED for an unknown request code', async () => {
-    expect(await createHarness().ask(999)).toMatchObject({ code: 3, remark: ' request type 999 not supported' })
+    expect(await createHarness().sendRequest(999)).toMatchObject({ code: 3, remark: ' request type 999 not supported' })
   })
 })
 
 describe('a topic', () => {
   test('can be created, updated, read and deleted', async () => {
     const harness = createHarness()
-    expect((await harness.ask(17, create('T', { attributes: '+message.type=FIFO' }))).code).toBe(0)
-    expect(json(await harness.ask(351, { topic: 'T' }))).toMatchObject({
+    expect((await harness.sendRequest(17, create('T', { attributes: '+message.type=FIFO' }))).code).toBe(0)
+    expect(json(await harness.sendRequest(351, { topic: 'T' }))).toMatchObject({
       topicName: 'T',
       writeQueueNums: 4,
       perm: 6,
       attributes: { 'message.type': 'FIFO' },
     })
-    await harness.ask(17, create('T', { writeQueueNums: 2, order: true }))
+    await harness.sendRequest(17, create('T', { writeQueueNums: 2, order: true }))
     expect(harness.topics.get('T')).toMatchObject({
       writeQueueNums: 2,
       order: true,
       attributes: { 'message.type': 'FIFO' },
     })
-    await harness.ask(215, { topic: 'T' })
-    expect((await harness.ask(351, { topic: 'T' })).code).toBe(17)
-    expect((await harness.ask(215, { topic: 'T' })).code).toBe(0)
+    await harness.sendRequest(215, { topic: 'T' })
+    expect((await harness.sendRequest(351, { topic: 'T' })).code).toBe(17)
+    expect((await harness.sendRequest(215, { topic: 'T' })).code).toBe(0)
   })
 
   test.each([
@@ -93,41 +93,41 @@ describe('a topic', () => {
     ['with the MIXED message type', create('T', { attributes: '+message.type=MIXED' }), 29],
   ])('%s is not created', async (_what, header, code) => {
     const harness = createHarness()
-    expect((await harness.ask(17, header)).code).toBe(code)
+    expect((await harness.sendRequest(17, header)).code).toBe(code)
     expect(harness.log.commands).toEqual([])
   })
 
   test('rejects a change of an immutable attribute', async () => {
     const harness = createHarness()
-    await harness.ask(17, create('T', { attributes: '+queue.type=SimpleCQ' }))
-    expect((await harness.ask(17, create('T', { attributes: '+queue.type=SimpleCQ' }))).code).toBe(1)
+    await harness.sendRequest(17, create('T', { attributes: '+queue.type=SimpleCQ' }))
+    expect((await harness.sendRequest(17, create('T', { attributes: '+queue.type=SimpleCQ' }))).code).toBe(1)
   })
 
   test('in a list request is created atomically with the others', async () => {
     const harness = createHarness()
-    expect((await harness.ask(18, {}, topicList('A', 'b c'))).code).toBe(29)
+    expect((await harness.sendRequest(18, {}, topicList('A', 'b c'))).code).toBe(29)
     expect(harness.topics.has('A')).toBe(false)
-    expect((await harness.ask(18, {}, topicList('A', 'B'))).code).toBe(0)
+    expect((await harness.sendRequest(18, {}, topicList('A', 'B'))).code).toBe(0)
     expect(harness.topics.get('B')?.readQueueNums).toBe(16)
   })
 
   test('is listed in full or by page, with the term in the data version', async () => {
     const harness = createHarness()
-    await harness.ask(17, create('T'))
+    await harness.sendRequest(17, create('T'))
     harness.leadership.term = 7
-    const all = await harness.ask(21)
+    const all = await harness.sendRequest(21)
     expect(json(all).topicConfigTable).toHaveProperty('T')
     expect(json(all).dataVersion).toMatchObject({ stateVersion: 7, counter: 2 })
     expect(all.fields['totalTopicNum']).toBe(harness.topics.size)
-    const page = await harness.ask(21, { topicSeq: 1, maxTopicNum: 2 })
+    const page = await harness.sendRequest(21, { topicSeq: 1, maxTopicNum: 2 })
     expect(Object.keys(json(page).topicConfigTable)).toHaveLength(2)
   })
 
   test('reports its offsets per queue in fastjson format', async () => {
     const harness = createHarness()
-    await harness.ask(17, create('T'))
-    await harness.ask(10, sendHeader('T', { queueId: 2 }), 'x')
-    const reply = await harness.ask(202, { topic: 'T' })
+    await harness.sendRequest(17, create('T'))
+    await harness.sendRequest(10, sendHeader('T', { queueId: 2 }), 'x')
+    const reply = await harness.sendRequest(202, { topic: 'T' })
     expect(reply.bytes.toString()).toContain('{"brokerName":"broker-a","queueId":2,"topic":"T"}:{')
     const { offsetTable } = TopicStatsTable.decode(reply.bytes)
     expect([...offsetTable].map(([{ queueId }, { maxOffset }]) => [queueId, maxOffset])).toEqual([
@@ -136,15 +136,17 @@ describe('a topic', () => {
       [2, 1],
       [3, 0],
     ])
-    expect((await harness.ask(202, { topic: 'No' })).code).toBe(17)
+    expect((await harness.sendRequest(202, { topic: 'No' })).code).toBe(17)
   })
 
   test('discards pending consumer offsets when it is deleted', async () => {
     const harness = createHarness()
-    await harness.ask(17, create('T'))
+    await harness.sendRequest(17, create('T'))
     await withConsumer(harness, 'c1')
-    await harness.ask(15, { consumerGroup: 'CG', topic: 'T', queueId: 0, commitOffset: 5 }, '', { oneway: true })
-    await harness.ask(215, { topic: 'T' })
+    await harness.sendRequest(15, { consumerGroup: 'CG', topic: 'T', queueId: 0, commitOffset: 5 }, '', {
+      oneway: true,
+    })
+    await harness.sendRequest(215, { topic: 'T' })
     harness.clock.advance(1_000)
     await harness.turn()
     expect(harness.offsets.get('T', 'CG', 0)).toBeUndefined()
@@ -152,20 +154,22 @@ describe('a topic', () => {
 
   test('lists its current and past consumer groups', async () => {
     const harness = createHarness()
-    await harness.ask(17, create('T'))
+    await harness.sendRequest(17, create('T'))
     await withConsumer(harness, 'c1')
-    await harness.ask(200, {}, JSON.stringify({ groupName: 'Old' }))
-    await harness.ask(15, { consumerGroup: 'Old', topic: 'T', queueId: 0, commitOffset: 5 }, '', { oneway: true })
+    await harness.sendRequest(200, {}, JSON.stringify({ groupName: 'Old' }))
+    await harness.sendRequest(15, { consumerGroup: 'Old', topic: 'T', queueId: 0, commitOffset: 5 }, '', {
+      oneway: true,
+    })
     harness.clock.advance(300)
-    expect(json(await harness.ask(300, { topic: 'T' }))).toEqual({ groupList: ['CG', 'Old'] })
-    expect(json(await harness.ask(343, { group: 'Old' })).topicList).toEqual(['T'])
-    expect(json(await harness.ask(345, { group: 'CG', topic: 'T' })).subscriptionData.subString).toBe('A || B')
+    expect(json(await harness.sendRequest(300, { topic: 'T' }))).toEqual({ groupList: ['CG', 'Old'] })
+    expect(json(await harness.sendRequest(343, { group: 'Old' })).topicList).toEqual(['T'])
+    expect(json(await harness.sendRequest(345, { group: 'CG', topic: 'T' })).subscriptionData.subString).toBe('A || B')
   })
 
   test('is listed as a system topic only if it is one', async () => {
     const harness = createHarness()
-    await harness.ask(17, create('T'))
-    const { topicList } = json(await harness.ask(305))
+    await harness.sendRequest(17, create('T'))
+    const { topicList } = json(await harness.sendRequest(305))
     expect(topicList).toEqual(expect.arrayContaining(['TBW102', 'DefaultCluster', 'broker-a', 'SCHEDULE_TOPIC_XXXX']))
     expect(topicList).not.toContain('T')
   })
@@ -176,9 +180,9 @@ test.each([
   ['groups', 201, { from: 'groupSeq', limit: 'maxGroupNum', total: 'totalGroupNum', table: 'subscriptionGroupTable' }],
 ])('a page of %s includes a single remaining item, because tools never request it', async (_what, code, name) => {
   const harness = createHarness()
-  const count = Number((await harness.ask(code)).fields[name.total])
+  const count = Number((await harness.sendRequest(code)).fields[name.total])
   const page = async (from: number, limit: number): Promise<number> => {
-    const reply = await harness.ask(code, { [name.from]: from, [name.limit]: limit })
+    const reply = await harness.sendRequest(code, { [name.from]: from, [name.limit]: limit })
     return Object.keys(json(reply)[name.table]).length
   }
   expect([await page(0, count - 2), await page(count - 2, 2)]).toEqual([count - 2, 2])
@@ -189,29 +193,29 @@ describe('a group', () => {
   test('can be created, updated, read and deleted', async () => {
     const harness = createHarness()
     const policy = { type: 'EXPONENTIAL', exponentialRetryPolicy: { max: 7 } }
-    await harness.ask(200, {}, JSON.stringify({ groupName: 'G', retryMaxTimes: 3, groupRetryPolicy: policy }))
-    expect(json(await harness.ask(352, { group: 'G' }))).toMatchObject({
+    await harness.sendRequest(200, {}, JSON.stringify({ groupName: 'G', retryMaxTimes: 3, groupRetryPolicy: policy }))
+    expect(json(await harness.sendRequest(352, { group: 'G' }))).toMatchObject({
       groupName: 'G',
       retryMaxTimes: 3,
       consumeEnable: true,
       groupRetryPolicy: policy,
     })
-    const all = await harness.ask(201)
+    const all = await harness.sendRequest(201)
     expect(json(all).subscriptionGroupTable.G).toMatchObject({ retryMaxTimes: 3 })
     expect(all.fields['totalGroupNum']).toBe(harness.groups.size)
-    await harness.ask(207, { groupName: 'G', cleanOffset: true })
+    await harness.sendRequest(207, { groupName: 'G', cleanOffset: true })
     expect(harness.groups.has('G')).toBe(false)
   })
 
   test('is created on lookup, which the RocketMQ proxy does before the first consumer connects', async () => {
     const harness = createHarness()
-    expect(json(await harness.ask(352, { group: 'G' }))).toMatchObject({ groupName: 'G', retryMaxTimes: 16 })
+    expect(json(await harness.sendRequest(352, { group: 'G' }))).toMatchObject({ groupName: 'G', retryMaxTimes: 16 })
     expect(harness.groups.has('G')).toBe(true)
   })
 
   test('deleted with its offsets discards offsets committed while the deletion was in flight', async () => {
     const harness = createHarness()
-    await harness.ask(17, create('T'))
+    await harness.sendRequest(17, create('T'))
     await withConsumer(harness, 'c1')
     harness.log.isHolding = true
     const deleted = harness.send(207, { groupName: 'CG', cleanOffset: true })
@@ -225,16 +229,16 @@ describe('a group', () => {
 
   test('in a list request is created atomically with the others', async () => {
     const harness = createHarness()
-    expect((await harness.ask(225, {}, groupList('A', 'b c'))).code).toBe(29)
+    expect((await harness.sendRequest(225, {}, groupList('A', 'b c'))).code).toBe(29)
     expect(harness.groups.has('A')).toBe(false)
-    expect((await harness.ask(225, {}, groupList('A', 'B'))).code).toBe(0)
+    expect((await harness.sendRequest(225, {}, groupList('A', 'B'))).code).toBe(0)
     expect(harness.groups.has('B')).toBe(true)
   })
 
   test('progress query over hundreds of groups yields to other requests', async () => {
     const harness = createHarness()
-    await harness.ask(17, create('T'))
-    await harness.ask(225, {}, groupList(...Array.from({ length: 300 }, (_, at) => `G${at}`)))
+    await harness.sendRequest(17, create('T'))
+    await harness.sendRequest(225, {}, groupList(...Array.from({ length: 300 }, (_, at) => `G${at}`)))
     harness.offsets.apply('commit', [[...harness.groups.all()].map(({ groupName }) => ['T', groupName, 0, 0])])
     const replies = harness.send(317, { isOrder: false })
     await harness.turn(5)
@@ -245,12 +249,14 @@ describe('a group', () => {
 
   test('reports its lag for every queue', async () => {
     const harness = createHarness()
-    await harness.ask(17, create('T', { readQueueNums: 2 }))
+    await harness.sendRequest(17, create('T', { readQueueNums: 2 }))
     await withConsumer(harness, 'c1')
-    for (let at = 0; at < 3; at++) await harness.ask(10, sendHeader('T'), 'x')
-    await harness.ask(15, { consumerGroup: 'CG', topic: 'T', queueId: 0, commitOffset: 2 }, '', { oneway: true })
+    for (let at = 0; at < 3; at++) await harness.sendRequest(10, sendHeader('T'), 'x')
+    await harness.sendRequest(15, { consumerGroup: 'CG', topic: 'T', queueId: 0, commitOffset: 2 }, '', {
+      oneway: true,
+    })
     const read = async (): Promise<unknown> => {
-      const reply = await harness.ask(208, { consumerGroup: 'CG', topic: 'T' })
+      const reply = await harness.sendRequest(208, { consumerGroup: 'CG', topic: 'T' })
       return ConsumeStats.decode(reply.bytes).offsetTable
     }
     const timeMs = harness.clock.nowMs()
@@ -267,19 +273,21 @@ describe('a group', () => {
     expect(await read()).toEqual(expected)
     harness.clock.advance(300)
     expect(await read()).toEqual(expected)
-    const all = json(await harness.ask(317, { isOrder: false }))
+    const all = json(await harness.sendRequest(317, { isOrder: false }))
     expect(all).toMatchObject({ brokerAddr: '127.0.0.1:10911', totalDiff: 1, totalInflightDiff: 0 })
-    await harness.ask(11, pullHeader('T', { queueOffset: 2 }))
-    expect(json(await harness.ask(317, { isOrder: false }))).toMatchObject({ totalInflightDiff: 1 })
+    await harness.sendRequest(11, pullHeader('T', { queueOffset: 2 }))
+    expect(json(await harness.sendRequest(317, { isOrder: false }))).toMatchObject({ totalInflightDiff: 1 })
   })
 
   test('omits topics that its members no longer subscribe to', async () => {
     const harness = createHarness()
-    await harness.ask(17, create('Other'))
+    await harness.sendRequest(17, create('Other'))
     await withConsumer(harness, 'c1')
-    await harness.ask(15, { consumerGroup: 'CG', topic: 'Other', queueId: 0, commitOffset: 2 }, '', { oneway: true })
+    await harness.sendRequest(15, { consumerGroup: 'CG', topic: 'Other', queueId: 0, commitOffset: 2 }, '', {
+      oneway: true,
+    })
     harness.clock.advance(300)
-    expect(json(await harness.ask(208, { consumerGroup: 'CG' })).offsetTable).toEqual({})
+    expect(json(await harness.sendRequest(208, { consumerGroup: 'CG' })).offsetTable).toEqual({})
   })
 })
 
@@ -287,47 +295,50 @@ describe('connections', () => {
   test('of a consumer group are listed with its subscriptions', async () => {
     const harness = createHarness()
     await withConsumer(harness, 'c1')
-    expect(json(await harness.ask(203, { consumerGroup: 'CG' }))).toMatchObject({
+    expect(json(await harness.sendRequest(203, { consumerGroup: 'CG' }))).toMatchObject({
       connectionSet: [{ clientAddr: '10.0.0.7:40001', clientId: 'c1', language: 'JAVA', version: 479 }],
       consumeType: 'CONSUME_PASSIVELY',
       messageModel: 'CLUSTERING',
       subscriptionTable: { T: { subString: 'A || B' } },
     })
-    expect((await harness.ask(203, { consumerGroup: 'No' })).code).toBe(206)
+    expect((await harness.sendRequest(203, { consumerGroup: 'No' })).code).toBe(206)
   })
 
   test('of producers are listed by group', async () => {
     const harness = createHarness()
     await withConsumer(harness, 'c1')
-    expect(json(await harness.ask(204, { producerGroup: 'PG' })).connectionSet).toHaveLength(1)
-    expect((await harness.ask(204, { producerGroup: 'No' })).code).toBe(1)
-    expect(json(await harness.ask(328)).data.PG).toMatchObject([{ clientId: 'c1', remoteIP: '10.0.0.7:40001' }])
+    expect(json(await harness.sendRequest(204, { producerGroup: 'PG' })).connectionSet).toHaveLength(1)
+    expect((await harness.sendRequest(204, { producerGroup: 'No' })).code).toBe(1)
+    expect(json(await harness.sendRequest(328)).data.PG).toMatchObject([{ clientId: 'c1', remoteIP: '10.0.0.7:40001' }])
   })
 })
 
 describe('a message', () => {
   test('can be found by offset and by key', async () => {
     const harness = createHarness()
-    await harness.ask(10, sendHeader('T', { properties: 'KEYS\u0001k1 k2\u0002UNIQ_KEY\u0001U\u0002' }), 'x')
+    await harness.sendRequest(10, sendHeader('T', { properties: 'KEYS\u0001k1 k2\u0002UNIQ_KEY\u0001U\u0002' }), 'x')
     const [record] = harness.log.all()
-    expect((await harness.ask(33, { offset: 0 })).bytes).toEqual(record)
-    expect(await harness.ask(33, { offset: 77 })).toMatchObject({ code: 1, remark: expect.stringContaining('77') })
+    expect((await harness.sendRequest(33, { offset: 0 })).bytes).toEqual(record)
+    expect(await harness.sendRequest(33, { offset: 77 })).toMatchObject({
+      code: 1,
+      remark: expect.stringContaining('77'),
+    })
     const query = { topic: 'T', maxNum: 8, beginTimestamp: 0, endTimestamp: Number.MAX_SAFE_INTEGER }
-    const byKey = await harness.ask(12, { ...query, key: 'k2' })
+    const byKey = await harness.sendRequest(12, { ...query, key: 'k2' })
     expect(byKey).toMatchObject({ code: 0, fields: { indexLastUpdateTimestamp: 1, indexLastUpdatePhyoffset: 2 } })
     expect(byKey.bytes).toEqual(record)
-    expect((await harness.ask(12, { ...query, key: 'U', _UNIQUE_KEY_QUERY: 'true' })).bytes).toEqual(record)
-    expect((await harness.ask(12, { ...query, key: 'k3' })).code).toBe(22)
+    expect((await harness.sendRequest(12, { ...query, key: 'U', _UNIQUE_KEY_QUERY: 'true' })).bytes).toEqual(record)
+    expect((await harness.sendRequest(12, { ...query, key: 'k3' })).code).toBe(22)
   })
 
   test('stored by a former leader is returned with the current leader as store host, which tools need to track consumption', async () => {
     const harness = createHarness()
-    await harness.ask(10, sendHeader('T', { properties: 'KEYS\u0001k\u0002' }), 'x')
+    await harness.sendRequest(10, sendHeader('T', { properties: 'KEYS\u0001k\u0002' }), 'x')
     const [own = Buffer.alloc(0)] = harness.log.all()
     const former = withStoreHost(own, { ip: Buffer.from([10, 9, 8, 7]), port: 1 })
     own.set(former)
     const found = [33, 12].map((code) =>
-      harness.ask(code, { offset: 0, topic: 'T', key: 'k', maxNum: 8, beginTimestamp: 0, endTimestamp: 9e15 }),
+      harness.sendRequest(code, { offset: 0, topic: 'T', key: 'k', maxNum: 8, beginTimestamp: 0, endTimestamp: 9e15 }),
     )
     const hosts = async (): Promise<number[]> =>
       (await Promise.all(found)).map(({ bytes }) => decodeRecord(bytes, 0).storeHost.port)
@@ -337,16 +348,18 @@ describe('a message', () => {
 
   test('can be found by tag with the tag index type', async () => {
     const harness = createHarness()
-    await harness.ask(
+    await harness.sendRequest(
       10,
       sendHeader('T', { properties: 'TAGS\u0001A\u0002KEYS\u0001k\u0002UNIQ_KEY\u0001U\u0002' }),
       'x',
     )
     const query = { topic: 'T', maxNum: 8, beginTimestamp: 0, endTimestamp: Number.MAX_SAFE_INTEGER }
-    expect((await harness.ask(12, { ...query, key: 'A', indexType: 'T' })).bytes).toEqual(harness.log.all()[0])
-    expect((await harness.ask(12, { ...query, key: 'k', indexType: 'T' })).code).toBe(22)
-    expect((await harness.ask(12, { ...query, key: 'A', indexType: 'K' })).code).toBe(22)
-    expect((await harness.ask(12, { ...query, key: 'U', indexType: 'T', _UNIQUE_KEY_QUERY: 'true' })).code).toBe(0)
+    expect((await harness.sendRequest(12, { ...query, key: 'A', indexType: 'T' })).bytes).toEqual(harness.log.all()[0])
+    expect((await harness.sendRequest(12, { ...query, key: 'k', indexType: 'T' })).code).toBe(22)
+    expect((await harness.sendRequest(12, { ...query, key: 'A', indexType: 'K' })).code).toBe(22)
+    expect(
+      (await harness.sendRequest(12, { ...query, key: 'U', indexType: 'T', _UNIQUE_KEY_QUERY: 'true' })).code,
+    ).toBe(0)
   })
 })
 
@@ -355,14 +368,19 @@ describe('a request relayed to a consumer', () => {
     const harness = createHarness()
     const origin = await withConsumer(harness, 'c1')
     origin.response = clientResponse('{"info":1}')
-    const reply = await harness.ask(307, { consumerGroup: 'CG', clientId: 'c1', jstackEnable: 'true', extra: 'e' })
+    const reply = await harness.sendRequest(307, {
+      consumerGroup: 'CG',
+      clientId: 'c1',
+      jstackEnable: 'true',
+      extra: 'e',
+    })
     expect(reply).toMatchObject({ code: 0 })
     expect(reply.bytes.toString()).toBe('{"info":1}')
     expect(origin.received.at(-1)).toMatchObject({
       code: 307,
       header: { clientId: 'c1', jstackEnable: 'true', extra: 'e' },
     })
-    expect((await harness.ask(307, { consumerGroup: 'CG', clientId: 'c9' })).code).toBe(1)
+    expect((await harness.sendRequest(307, { consumerGroup: 'CG', clientId: 'c9' })).code).toBe(1)
   })
 
   test('omits the signature of the requester', async () => {
@@ -370,7 +388,7 @@ describe('a request relayed to a consumer', () => {
     const origin = await withConsumer(harness, 'c1')
     origin.response = clientResponse('{}')
     const signed = { AccessKey: 'admin', SecurityToken: 't', Signature: 's' }
-    await harness.ask(307, { consumerGroup: 'CG', clientId: 'c1', ...signed })
+    await harness.sendRequest(307, { consumerGroup: 'CG', clientId: 'c1', ...signed })
     expect(origin.received.at(-1)?.header).toEqual({ consumerGroup: 'CG', clientId: 'c1' })
   })
 
@@ -378,8 +396,8 @@ describe('a request relayed to a consumer', () => {
     const harness = createHarness()
     const origin = await withConsumer(harness, 'c1')
     origin.response = clientResponse('{}')
-    const { fields } = await harness.ask(10, sendHeader('T'), 'x')
-    await harness.ask(309, { consumerGroup: 'CG', clientId: 'c1', msgId: String(fields['msgId']), topic: 'T' })
+    const { fields } = await harness.sendRequest(10, sendHeader('T'), 'x')
+    await harness.sendRequest(309, { consumerGroup: 'CG', clientId: 'c1', msgId: String(fields['msgId']), topic: 'T' })
     expect(origin.received.at(-1)).toMatchObject({
       code: 309,
       header: { brokerName: 'broker-a', topicSysFlag: '0', groupSysFlag: '0' },
@@ -392,7 +410,7 @@ describe('a request relayed to a consumer', () => {
     const origin = await withConsumer(harness, 'c1')
     const table = '{{"brokerName":"broker-a","queueId":0,"topic":"T"}:4}'
     origin.response = clientResponse(`{"messageQueueTable":${table},"consumerTable":{}}`)
-    const reply = await harness.ask(223, { topic: 'T', group: 'CG' })
+    const reply = await harness.sendRequest(223, { topic: 'T', group: 'CG' })
     expect(reply.bytes.toString()).toContain(`"consumerTable":{"c1":${table}}`)
   })
 })
@@ -400,10 +418,10 @@ describe('a request relayed to a consumer', () => {
 describe('node information', () => {
   test('includes every key that tools parse as a number', async () => {
     const harness = createHarness()
-    await harness.ask(10, sendHeader('T'), 'x')
-    await harness.ask(11, pullHeader('T'))
+    await harness.sendRequest(10, sendHeader('T'), 'x')
+    await harness.sendRequest(11, pullHeader('T'))
     harness.clock.advance(10_000)
-    const table = Object.fromEntries(KvTable.decode((await harness.ask(28)).bytes).table)
+    const table = Object.fromEntries(KvTable.decode((await harness.sendRequest(28)).bytes).table)
     const numbers = [
       ...['send', 'pull', 'query', 'ack', 'litePull'].flatMap((name) => [
         `${name}ThreadPoolQueueSize`,
@@ -443,27 +461,27 @@ describe('node information', () => {
   })
 
   test('includes the numeric version that the RocketMQ Prometheus exporter requires', async () => {
-    expect(json(await createHarness().ask(28)).table.brokerVersion).toBe('479')
+    expect(json(await createHarness().sendRequest(28)).table.brokerVersion).toBe('479')
   })
 
   test('includes the configuration in properties format', async () => {
-    const reply = await createHarness().ask(26)
+    const reply = await createHarness().sendRequest(26)
     expect(reply.bytes.toString()).toBe('a=b\n')
     expect(JSON.parse(String(reply.fields['version']))).toEqual({ counter: 1, stateVersion: 0, timestamp: 2 })
   })
 
   test('includes topic statistics per minute, hour and day', async () => {
     const harness = createHarness()
-    for (let at = 0; at < 20; at++) await harness.ask(10, sendHeader('T'), 'x')
+    for (let at = 0; at < 20; at++) await harness.sendRequest(10, sendHeader('T'), 'x')
     harness.clock.advance(20_000)
-    const stats = json(await harness.ask(315, { statsName: 'TOPIC_PUT_NUMS', statsKey: 'T' }))
+    const stats = json(await harness.sendRequest(315, { statsName: 'TOPIC_PUT_NUMS', statsKey: 'T' }))
     expect(stats.statsMinute).toEqual({ avgpt: 1, sum: 20, tps: 1 })
     expect(stats.statsDay.sum).toBe(20)
     harness.clock.advance(120_000)
-    const later = json(await harness.ask(315, { statsName: 'TOPIC_PUT_NUMS', statsKey: 'T' }))
+    const later = json(await harness.sendRequest(315, { statsName: 'TOPIC_PUT_NUMS', statsKey: 'T' }))
     expect(later.statsMinute.sum).toBe(0)
     expect(later.statsHour.sum).toBe(20)
-    expect((await harness.ask(315, { statsName: 'TOPIC_PUT_NUMS', statsKey: 'No' })).code).toBe(1)
+    expect((await harness.sendRequest(315, { statsName: 'TOPIC_PUT_NUMS', statsKey: 'No' })).code).toBe(1)
   })
 })
 

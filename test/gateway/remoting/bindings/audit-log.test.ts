@@ -22,11 +22,13 @@ test.each([
 ])('request %i is audited with its client and user', async (code, header, body, text, fields) => {
   const logged: { readonly text: string; readonly fields: object }[] = []
   const harness = createHarness({ log: { ...silentLog, info: (fields, text) => void logged.push({ text, fields }) } })
-  await harness.ask(17, topic)
-  await harness.ask(200, {}, JSON.stringify({ groupName: 'G' }))
+  await harness.sendRequest(17, topic)
+  await harness.sendRequest(200, {}, JSON.stringify({ groupName: 'G' }))
   logged.length = 0
   const request = { ...header, AccessKey: 'admin' }
-  expect(await harness.ask(code, request, typeof body === 'string' ? body : JSON.stringify(body))).toMatchObject({
+  expect(
+    await harness.sendRequest(code, request, typeof body === 'string' ? body : JSON.stringify(body)),
+  ).toMatchObject({
     code: 0,
   })
   expect(logged).toMatchObject([{ text, fields: { client: harness.origin.remoteAddress, user: 'admin', ...fields } }])
@@ -36,9 +38,9 @@ test.each([
 test('rejected and read-only requests are not audited', async () => {
   const logged: string[] = []
   const harness = createHarness({ log: { ...silentLog, info: (_, text) => void logged.push(text) } })
-  await harness.ask(200, {}, JSON.stringify({ groupName: 'G' }))
-  expect(await harness.ask(215, { topic: 'TBW102' })).not.toMatchObject({ code: 0 })
-  expect(await harness.ask(353, { group: 'G', topic: 'T' })).toMatchObject({ code: 0 })
+  await harness.sendRequest(200, {}, JSON.stringify({ groupName: 'G' }))
+  expect(await harness.sendRequest(215, { topic: 'TBW102' })).not.toMatchObject({ code: 0 })
+  expect(await harness.sendRequest(353, { group: 'G', topic: 'T' })).toMatchObject({ code: 0 })
   expect(logged).toEqual(['group created or updated'])
 })
 

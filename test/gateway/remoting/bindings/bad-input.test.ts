@@ -10,7 +10,7 @@ async function withTopic(): Promise<Harness> {
   const harness = createHarness()
   harness.topics.apply('create', [topicConfig('T', { readQueueNums: 1, writeQueueNums: 1 })], { timestampMs: 1 })
   harness.groups.apply('create', [subscriptionGroup('CG')], { timestampMs: 1 })
-  await harness.ask(10, sendHeader('T'), 'the only one')
+  await harness.sendRequest(10, sendHeader('T'), 'the only one')
   return harness
 }
 
@@ -42,7 +42,7 @@ describe('a batch', () => {
     ],
   ])('%s is rejected entirely with MESSAGE_ILLEGAL', async (_what, batch) => {
     const harness = await withTopic()
-    expect((await harness.ask(320, short, batch)).code).toBe(13)
+    expect((await harness.sendRequest(320, short, batch)).code).toBe(13)
     expect(harness.log.messages('T', 0)).toHaveLength(1)
   })
 })
@@ -54,7 +54,7 @@ describe('batch-level properties', () => {
     ['a timer', { i: 'WAIT\u0001true\u0002TIMER_DELAY_MS\u00015000\u0002' }],
   ])('rejects %s with MESSAGE_ILLEGAL and stores nothing', async (_what, overrides) => {
     const harness = await withTopic()
-    expect((await harness.ask(320, { ...short, ...overrides }, malformedBatch(0))).code).toBe(13)
+    expect((await harness.sendRequest(320, { ...short, ...overrides }, malformedBatch(0))).code).toBe(13)
     expect(harness.log.all()).toHaveLength(1)
   })
 })
@@ -67,17 +67,17 @@ describe('message properties', () => {
     ['with only separators', '\u0001\u0002\u0002\u0001\u0001\u0002'],
   ])('%s are stored as in RocketMQ and can be read safely', async (_what, properties) => {
     const harness = await withTopic()
-    expect((await harness.ask(10, sendHeader('T', { properties }), 'x')).code).toBe(0)
+    expect((await harness.sendRequest(10, sendHeader('T', { properties }), 'x')).code).toBe(0)
     const [, message] = harness.log.messages('T', 0)
     expect(decodeProperties(message?.properties ?? Buffer.alloc(0)).get('CLUSTER')).toBe('DefaultCluster')
     const sql = { expressionType: 'SQL92', subscription: "CLUSTER = 'DefaultCluster'", queueOffset: 1 }
-    expect((await harness.ask(11, pullHeader('T', sql))).code).toBe(0)
+    expect((await harness.sendRequest(11, pullHeader('T', sql))).code).toBe(0)
   })
 
   test('that exceed the record limit are rejected with MESSAGE_ILLEGAL', async () => {
     const harness = await withTopic()
     const properties = `a\u0001${'x'.repeat(33_000)}\u0002`
-    expect((await harness.ask(10, sendHeader('T', { properties }), 'x')).code).toBe(13)
+    expect((await harness.sendRequest(10, sendHeader('T', { properties }), 'x')).code).toBe(13)
     expect(harness.log.messages('T', 0)).toHaveLength(1)
   })
 })
@@ -87,25 +87,27 @@ const INT_MAX = 2_147_483_647
 describe('a forged reconsumeTimes', () => {
   test.each([-1, -2_147_483_648])('of %d is rejected', async (reconsumeTimes) => {
     const harness = await withTopic()
-    expect((await harness.ask(10, sendHeader('T', { reconsumeTimes }), 'x')).code).toBe(29)
-    expect((await harness.ask(310, { ...short, i: '', j: reconsumeTimes, m: false }, 'x')).code).toBe(29)
+    expect((await harness.sendRequest(10, sendHeader('T', { reconsumeTimes }), 'x')).code).toBe(29)
+    expect((await harness.sendRequest(310, { ...short, i: '', j: reconsumeTimes, m: false }, 'x')).code).toBe(29)
     expect(harness.log.messages('T', 0)).toHaveLength(1)
   })
 
   test('at the maximum goes to the dead-letter topic without overflowing', async () => {
     const harness = await withTopic()
-    expect((await harness.ask(10, sendHeader('T', { reconsumeTimes: INT_MAX }), 'x')).code).toBe(0)
+    expect((await harness.sendRequest(10, sendHeader('T', { reconsumeTimes: INT_MAX }), 'x')).code).toBe(0)
     const { offset = -1 } = harness.log.messages('T', 0)[1] ?? {}
-    expect((await harness.ask(36, { group: 'CG', offset, delayLevel: 0 })).code).toBe(0)
+    expect((await harness.sendRequest(36, { group: 'CG', offset, delayLevel: 0 })).code).toBe(0)
     expect(harness.log.messages('%DLQ%CG', 0).map(({ reconsumeTimes }) => reconsumeTimes)).toEqual([INT_MAX])
-    expect((await harness.ask(36, { group: 'CG', offset, delayLevel: 0, maxReconsumeTimes: INT_MAX })).code).toBe(0)
+    expect(
+      (await harness.sendRequest(36, { group: 'CG', offset, delayLevel: 0, maxReconsumeTimes: INT_MAX })).code,
+    ).toBe(0)
     expect(harness.log.encodingError).toBeUndefined()
   })
 
   test('sent to a retry topic goes to the dead-letter topic', async () => {
     const harness = await withTopic()
     const forged = sendHeader('%RETRY%CG', { reconsumeTimes: INT_MAX })
-    expect((await harness.ask(10, forged, 'x')).code).toBe(0)
+    expect((await harness.sendRequest(10, forged, 'x')).code).toBe(0)
     expect(harness.log.messages('%DLQ%CG', 0)).toHaveLength(1)
     expect(harness.log.messages('%RETRY%CG', 0)).toEqual([])
   })
@@ -118,29 +120,29 @@ describe('an invalid delay level', () => {
     '%j is rejected and nothing is stored',
     async (level) => {
       const harness = await withTopic()
-      expect((await harness.ask(10, delayed(level), 'x')).code).toBe(1)
+      expect((await harness.sendRequest(10, delayed(level), 'x')).code).toBe(1)
       expect(harness.log.all()).toHaveLength(1)
     },
   )
 
   test.each(['19', '2147483647'])('%s is clamped to the highest level', async (level) => {
     const harness = await withTopic()
-    expect((await harness.ask(10, delayed(level), 'x')).code).toBe(0)
+    expect((await harness.sendRequest(10, delayed(level), 'x')).code).toBe(0)
     expect(harness.log.messages('SCHEDULE_TOPIC_XXXX', 17)).toHaveLength(1)
   })
 
   test.each(['0', '-1', '-2147483648'])('%s means no delay', async (level) => {
     const harness = await withTopic()
-    expect((await harness.ask(10, delayed(level), 'x')).code).toBe(0)
+    expect((await harness.sendRequest(10, delayed(level), 'x')).code).toBe(0)
     expect(harness.log.messages('T', 0)).toHaveLength(2)
   })
 
   test('in CONSUMER_SEND_MSG_BACK is clamped, or selects the dead-letter topic if negative', async () => {
     const harness = await withTopic()
     const { offset = -1 } = harness.log.messages('T', 0)[0] ?? {}
-    expect((await harness.ask(36, { group: 'CG', offset, delayLevel: INT_MAX })).code).toBe(0)
-    expect((await harness.ask(36, { group: 'CG', offset, delayLevel: -INT_MAX })).code).toBe(0)
-    expect((await harness.ask(36, { group: 'CG', offset, delayLevel: 'NaN' })).code).toBe(1)
+    expect((await harness.sendRequest(36, { group: 'CG', offset, delayLevel: INT_MAX })).code).toBe(0)
+    expect((await harness.sendRequest(36, { group: 'CG', offset, delayLevel: -INT_MAX })).code).toBe(0)
+    expect((await harness.sendRequest(36, { group: 'CG', offset, delayLevel: 'NaN' })).code).toBe(1)
     expect(harness.log.messages('SCHEDULE_TOPIC_XXXX', 17)).toHaveLength(1)
     expect(harness.log.messages('%DLQ%CG', 0)).toHaveLength(1)
   })
@@ -159,7 +161,7 @@ describe('a lock', () => {
       { topic: 'T', brokerName, queueId: -1 },
       { topic: 'Made up', brokerName, queueId: 0 },
     ]
-    const reply = await harness.ask(41, {}, lockBody('CG', queues))
+    const reply = await harness.sendRequest(41, {}, lockBody('CG', queues))
     expect(JSON.parse(reply.bytes.toString())).toEqual({ lockOKMQSet: [queues[0]] })
     expect([...harness.locks.rows()]).toHaveLength(1)
   })
@@ -167,7 +169,7 @@ describe('a lock', () => {
   test('for an illegal group name is rejected', async () => {
     const harness = await withTopic()
     const queue = { topic: 'T', brokerName: 'broker-a', queueId: 0 }
-    expect((await harness.ask(41, {}, lockBody('a@T', [queue]))).code).toBe(29)
+    expect((await harness.sendRequest(41, {}, lockBody('a@T', [queue]))).code).toBe(29)
     expect([...harness.locks.rows()]).toEqual([])
   })
 })
@@ -179,12 +181,12 @@ function nestedGroup(levels: number): string {
 
 test('rejects a deeply nested retry policy, which no node could decode from the log', async () => {
   const harness = await withTopic()
-  expect(await harness.ask(200, {}, nestedGroup(5_000))).toMatchObject({
+  expect(await harness.sendRequest(200, {}, nestedGroup(5_000))).toMatchObject({
     code: 1,
     remark: expect.stringContaining('nested'),
   })
   expect(harness.groups.has('Deep')).toBe(false)
-  expect((await harness.ask(200, {}, nestedGroup(3))).code).toBe(0)
+  expect((await harness.sendRequest(200, {}, nestedGroup(3))).code).toBe(0)
 })
 
 test.each(['toString', 'constructor', '__proto__'])(
@@ -192,9 +194,12 @@ test.each(['toString', 'constructor', '__proto__'])(
   async (strategyName) => {
     const harness = await withTopic()
     const consumer = { groupName: 'CG', consumeType: 'CONSUME_PASSIVELY', messageModel: 'CLUSTERING' }
-    await harness.ask(34, {}, JSON.stringify({ clientID: 'c', consumerDataSet: [consumer] }))
+    await harness.sendRequest(34, {}, JSON.stringify({ clientID: 'c', consumerDataSet: [consumer] }))
     const request = { topic: 'T', consumerGroup: 'CG', clientId: 'c', messageModel: 'CLUSTERING', strategyName }
-    expect(await harness.ask(400, {}, JSON.stringify(request))).toMatchObject({ code: 0, bytes: Buffer.from('{}') })
+    expect(await harness.sendRequest(400, {}, JSON.stringify(request))).toMatchObject({
+      code: 0,
+      bytes: Buffer.from('{}'),
+    })
   },
 )
 
@@ -210,7 +215,7 @@ describe('a nonexistent group', () => {
   ])('%s returns the expected code and creates nothing', async (_what, code, overrides, expected) => {
     const harness = await withTopic()
     const before = harness.groups.size
-    expect((await harness.ask(code, { consumerGroup: 'Nobody', topic: 'T', ...overrides })).code).toBe(expected)
+    expect((await harness.sendRequest(code, { consumerGroup: 'Nobody', topic: 'T', ...overrides })).code).toBe(expected)
     expect(harness.groups.size).toBe(before)
     expect(harness.offsets.groupsOfTopic('T')).toEqual([])
   })
@@ -224,22 +229,23 @@ describe('an out-of-range offset', () => {
     ['at the largest safe integer', Number.MAX_SAFE_INTEGER, 21, 1],
   ])('%s returns the next valid offset', async (_what, queueOffset, code, nextBeginOffset) => {
     const harness = await withTopic()
-    const reply = await harness.ask(11, pullHeader('T', { queueOffset, sysFlag: 4 }))
+    const reply = await harness.sendRequest(11, pullHeader('T', { queueOffset, sysFlag: 4 }))
     expect(reply).toMatchObject({ code, fields: { nextBeginOffset, minOffset: 0, maxOffset: 1 } })
   })
 
   test('is rejected for a reset, and for a commit if negative', async () => {
     const harness = await withTopic()
     const reset = { group: 'CG', topic: 'T', timestamp: 0, isForce: true, queueId: 0, offset: 99 }
-    expect((await harness.ask(222, reset)).code).toBe(1)
+    expect((await harness.sendRequest(222, reset)).code).toBe(1)
     const commit = { consumerGroup: 'CG', topic: 'T', queueId: 0, commitOffset: -1 }
-    expect((await harness.ask(15, commit)).code).toBe(29)
+    expect((await harness.sendRequest(15, commit)).code).toBe(29)
     expect(harness.offsets.get('T', 'CG', 0)).toBeUndefined()
   })
 
   test('is rejected if the queue id exceeds the limit', async () => {
     const harness = await withTopic()
-    const commit = (queueId: number) => harness.ask(15, { consumerGroup: 'CG', topic: 'T', queueId, commitOffset: 1 })
+    const commit = (queueId: number) =>
+      harness.sendRequest(15, { consumerGroup: 'CG', topic: 'T', queueId, commitOffset: 1 })
     expect((await commit(16_384)).code).toBe(29)
     expect((await commit(0)).code).toBe(0)
   })
@@ -278,7 +284,10 @@ describe('a malformed header', () => {
   ])('is rejected with the RocketMQ response code: %s', async (_what, code, header, responseCode, remark) => {
     const harness = await withTopic()
     const fields = Object.fromEntries(Object.entries(header).filter(([, value]) => value !== undefined))
-    expect(await harness.ask(code, fields)).toMatchObject({ code: responseCode, remark: `the custom field ${remark}` })
+    expect(await harness.sendRequest(code, fields)).toMatchObject({
+      code: responseCode,
+      remark: `the custom field ${remark}`,
+    })
     expect(harness.offsets.get('T', 'CG', 0)).toBeUndefined()
     expect(harness.log.messages('T', 0)).toHaveLength(1)
   })
@@ -295,19 +304,19 @@ describe('an SQL92 expression', () => {
     ['with a long chain of IS NULL', `a${' IS NULL'.repeat(1_500)}`],
   ])('%s is rejected with SUBSCRIPTION_PARSE_FAILED', async (_what, subscription) => {
     const harness = await withTopic()
-    const reply = await harness.ask(11, pullHeader('T', { expressionType: 'SQL92', subscription }))
+    const reply = await harness.sendRequest(11, pullHeader('T', { expressionType: 'SQL92', subscription }))
     expect(reply).toMatchObject({ code: 23, remark: expect.stringContaining('column') })
     const pop = { consumerGroup: 'CG', topic: 'T', queueId: 0, maxMsgNums: 1, invisibleTime: 1_000, pollTime: 0 }
     const popRequest = { ...pop, bornTime: 0, initMode: 0, expType: 'SQL92', exp: subscription }
-    expect((await harness.ask(200_050, popRequest)).code).toBe(23)
+    expect((await harness.sendRequest(200_050, popRequest)).code).toBe(23)
     const data = { topic: 'T', expressionType: 'SQL92', subString: subscription }
     const check = JSON.stringify({ clientId: 'c', group: 'CG', subscriptionData: data })
-    expect((await harness.ask(46, {}, check)).code).toBe(23)
+    expect((await harness.sendRequest(46, {}, check)).code).toBe(23)
     const consumer = { groupName: 'CG', subscriptionDataSet: [data] }
     const heartbeat = JSON.stringify({ clientID: 'c', producerDataSet: [], consumerDataSet: [consumer] })
-    expect((await harness.ask(34, {}, heartbeat)).code).toBe(0)
+    expect((await harness.sendRequest(34, {}, heartbeat)).code).toBe(0)
     // The pull fails because the expression cannot be parsed.
-    expect((await harness.ask(11, pullHeader('T', { sysFlag: 2 }))).code).not.toBe(0)
+    expect((await harness.sendRequest(11, pullHeader('T', { sysFlag: 2 }))).code).not.toBe(0)
   })
 
   test('with 1,000 terms is evaluated', async () => {
@@ -315,7 +324,10 @@ describe('an SQL92 expression', () => {
     const terms = Array.from({ length: 1_000 }, (_, at) => `a <> ${at}`)
     for (const word of [' AND ', ' OR ']) {
       const subscription = terms.join(word)
-      const reply = await harness.ask(11, pullHeader('T', { expressionType: 'SQL92', subscription, sysFlag: 4 }))
+      const reply = await harness.sendRequest(
+        11,
+        pullHeader('T', { expressionType: 'SQL92', subscription, sysFlag: 4 }),
+      )
       expect(reply.code).toBe(20)
     }
   })

@@ -8,7 +8,7 @@ import { heartbeatBody } from './request-headers.ts'
 const NOTIFY_CONSUMER_IDS_CHANGED = 40
 
 const listOf = async (harness: Harness, consumerGroup: string): Promise<unknown> => {
-  const reply = await harness.ask(38, { consumerGroup })
+  const reply = await harness.sendRequest(38, { consumerGroup })
   return reply.code === 0 ? JSON.parse(reply.bytes.toString()).consumerIdList : reply.code
 }
 
@@ -32,16 +32,16 @@ describe('a heartbeat', () => {
 
   test('proposes nothing when repeated', async () => {
     const harness = withTopic()
-    await harness.ask(34, {}, heartbeatBody('c1', 'CG'))
+    await harness.sendRequest(34, {}, heartbeatBody('c1', 'CG'))
     const proposed = harness.log.commands.length
-    await harness.ask(34, {}, heartbeatBody('c1', 'CG'))
+    await harness.sendRequest(34, {}, heartbeatBody('c1', 'CG'))
     expect(harness.log.commands).toHaveLength(proposed)
   })
 
   test('on a follower is accepted and reported to the leader without a proposal', async () => {
     const harness = withTopic()
     harness.leadership.isReady = false
-    expect((await harness.ask(34, {}, heartbeatBody('c1', 'CG'))).code).toBe(0)
+    expect((await harness.sendRequest(34, {}, heartbeatBody('c1', 'CG'))).code).toBe(0)
     expect(harness.clients.clientIds('CG')).toEqual(['c1'])
     expect(harness.relay.reports).toMatchObject([{ kind: 'heartbeat', heartbeat: { clientId: 'c1', language: 0 } }])
     expect(harness.log.commands).toHaveLength(0)
@@ -50,7 +50,7 @@ describe('a heartbeat', () => {
   test('on the leader returns a digest of the group members', async () => {
     const harness = withTopic()
     const memberDigest = async (clientID: string): Promise<unknown> =>
-      (await harness.ask(34, {}, heartbeatBody(clientID, 'CG'), { origin: new FakeOrigin(clientID) })).fields[
+      (await harness.sendRequest(34, {}, heartbeatBody(clientID, 'CG'), { origin: new FakeOrigin(clientID) })).fields[
         'groupMembers'
       ]
     const alone = await memberDigest('c1')
@@ -67,7 +67,7 @@ describe('a heartbeat', () => {
     const harness = withTopic()
     const follower = withTopic()
     follower.leadership.isReady = false
-    await follower.ask(34, {}, heartbeatBody('c9', 'CG'))
+    await follower.sendRequest(34, {}, heartbeatBody('c9', 'CG'))
     for (const report of follower.clients.localReports()) harness.clients.report('n1', report)
     await harness.turn(5)
     expect(harness.topics.has('%RETRY%CG')).toBe(true)
@@ -76,16 +76,16 @@ describe('a heartbeat', () => {
 
   test('with a malformed body is rejected', async () => {
     const harness = withTopic()
-    expect((await harness.ask(34, {}, '{"clientID":')).code).toBe(1)
-    expect((await harness.ask(34, {}, '{}')).code).toBe(1)
+    expect((await harness.sendRequest(34, {}, '{"clientID":')).code).toBe(1)
+    expect((await harness.sendRequest(34, {}, '{}')).code).toBe(1)
   })
 })
 
 describe('the consumers of a group', () => {
   test('are listed in order without duplicates across connections', async () => {
     const harness = withTopic()
-    await harness.ask(34, {}, heartbeatBody('c2', 'CG'), { origin: new FakeOrigin('1.1.1.1') })
-    await harness.ask(34, {}, heartbeatBody('c1', 'CG'), { origin: new FakeOrigin('2.2.2.2') })
+    await harness.sendRequest(34, {}, heartbeatBody('c2', 'CG'), { origin: new FakeOrigin('1.1.1.1') })
+    await harness.sendRequest(34, {}, heartbeatBody('c1', 'CG'), { origin: new FakeOrigin('2.2.2.2') })
     harness.clients.report('n1', {
       kind: 'heartbeat',
       connectionId: 5,
@@ -101,18 +101,18 @@ describe('the consumers of a group', () => {
   test('are notified when a member joins, leaves or disconnects', async () => {
     const harness = withTopic()
     const [first, second] = [new FakeOrigin('1.1.1.1'), new FakeOrigin('2.2.2.2')]
-    await harness.ask(34, {}, heartbeatBody('c1', 'CG'), { origin: first })
+    await harness.sendRequest(34, {}, heartbeatBody('c1', 'CG'), { origin: first })
     await harness.turn()
     const before = notificationCount(first)
-    await harness.ask(34, {}, heartbeatBody('c2', 'CG'), { origin: second })
+    await harness.sendRequest(34, {}, heartbeatBody('c2', 'CG'), { origin: second })
     await harness.turn()
     expect(notificationCount(first)).toBe(before + 1)
     expect(notificationCount(second)).toBe(1)
-    await harness.ask(35, { clientID: 'c2', consumerGroup: 'CG' }, '', { origin: second })
+    await harness.sendRequest(35, { clientID: 'c2', consumerGroup: 'CG' }, '', { origin: second })
     await harness.turn()
     expect(notificationCount(first)).toBe(before + 2)
     expect(await listOf(harness, 'CG')).toEqual(['c1'])
-    await harness.ask(34, {}, heartbeatBody('c2', 'CG'), { origin: second })
+    await harness.sendRequest(34, {}, heartbeatBody('c2', 'CG'), { origin: second })
     second.close()
     await harness.turn()
     expect(await listOf(harness, 'CG')).toEqual(['c1'])
@@ -121,22 +121,26 @@ describe('the consumers of a group', () => {
 
   test('are notified only when the subscription changes', async () => {
     const harness = withTopic()
-    await harness.ask(34, {}, heartbeatBody('c1', 'CG'))
+    await harness.sendRequest(34, {}, heartbeatBody('c1', 'CG'))
     await harness.turn()
     const before = notificationCount(harness.origin)
-    await harness.ask(34, {}, heartbeatBody('c1', 'CG'))
+    await harness.sendRequest(34, {}, heartbeatBody('c1', 'CG'))
     await harness.turn()
     expect(notificationCount(harness.origin)).toBe(before)
-    await harness.ask(34, {}, heartbeatBody('c1', 'CG', { subscriptionDataSet: [{ topic: 'Other', subVersion: 2 }] }))
+    await harness.sendRequest(
+      34,
+      {},
+      heartbeatBody('c1', 'CG', { subscriptionDataSet: [{ topic: 'Other', subVersion: 2 }] }),
+    )
     await harness.turn()
     expect(notificationCount(harness.origin)).toBe(before + 1)
   })
 
   test('are not notified in broadcast mode or by a follower', async () => {
     const harness = withTopic()
-    await harness.ask(34, {}, heartbeatBody('c1', 'BG', { messageModel: 'BROADCASTING' }))
+    await harness.sendRequest(34, {}, heartbeatBody('c1', 'BG', { messageModel: 'BROADCASTING' }))
     harness.leadership.isReady = false
-    await harness.ask(34, {}, heartbeatBody('c1', 'CG'))
+    await harness.sendRequest(34, {}, heartbeatBody('c1', 'CG'))
     await harness.turn()
     expect(notificationCount(harness.origin)).toBe(0)
   })
@@ -145,8 +149,8 @@ describe('the consumers of a group', () => {
     const harness = withTopic()
     const [one, other] = [new FakeOrigin('c1'), new FakeOrigin('c2')]
     harness.leadership.isReady = false
-    await harness.ask(34, {}, heartbeatBody('c1', 'CG'), { origin: one })
-    await harness.ask(34, {}, heartbeatBody('c2', 'BG', { messageModel: 'BROADCASTING' }), { origin: other })
+    await harness.sendRequest(34, {}, heartbeatBody('c1', 'CG'), { origin: one })
+    await harness.sendRequest(34, {}, heartbeatBody('c2', 'BG', { messageModel: 'BROADCASTING' }), { origin: other })
     harness.leadership.isReady = true
     harness.sessions.onLeaderRegistered()
     await harness.turn()
@@ -157,10 +161,10 @@ describe('the consumers of a group', () => {
     const harness = withTopic()
     Object.assign(harness.leadership, { isReady: false, isAlone: true })
     const [one, other] = [new FakeOrigin('1.1.1.1'), new FakeOrigin('2.2.2.2')]
-    await harness.ask(34, {}, heartbeatBody('c1', 'CG'), { origin: one })
+    await harness.sendRequest(34, {}, heartbeatBody('c1', 'CG'), { origin: one })
     await harness.turn()
     expect(notificationCount(one)).toBe(1)
-    await harness.ask(34, {}, heartbeatBody('c2', 'CG'), { origin: other })
+    await harness.sendRequest(34, {}, heartbeatBody('c2', 'CG'), { origin: other })
     await harness.turn()
     expect([notificationCount(one), notificationCount(other)]).toEqual([2, 1])
   })
@@ -170,7 +174,7 @@ describe('the consumers of a group', () => {
     const origins = Array.from({ length: 80 }, (_, at) => new FakeOrigin('1.1.1.1', 1_000 + at))
     const join = async (origin: FakeOrigin, at: number): Promise<void> => {
       const consumer = { ...JSON.parse(heartbeatBody(`c${at}`, 'CG')), producerDataSet: [] }
-      await harness.ask(34, {}, JSON.stringify(consumer), { origin })
+      await harness.sendRequest(34, {}, JSON.stringify(consumer), { origin })
       await harness.turn()
     }
     for (const [at, origin] of origins.slice(0, 60).entries()) await join(origin, at)
@@ -198,7 +202,7 @@ describe('the consumers of a group', () => {
         connectionId,
         heartbeat: { ...JSON.parse(heartbeatText(`${node}-${connectionId}`)), address: '1.1.1.1:1' },
       })
-    await harness.ask(34, {}, heartbeatBody('c1', 'CG'))
+    await harness.sendRequest(34, {}, heartbeatBody('c1', 'CG'))
     for (let at = 1; at < 1_000; at++) join('n1', at)
     harness.clock.advance(30_000)
     await harness.turn()
@@ -218,16 +222,16 @@ describe('the consumers of a group', () => {
 
   test('expire when their heartbeats stop', async () => {
     const harness = withTopic()
-    await harness.ask(34, {}, heartbeatBody('c1', 'CG'))
+    await harness.sendRequest(34, {}, heartbeatBody('c1', 'CG'))
     harness.clock.advance(100_000)
-    await harness.ask(34, {}, heartbeatBody('c2', 'CG'), { origin: new FakeOrigin('2.2.2.2') })
+    await harness.sendRequest(34, {}, heartbeatBody('c2', 'CG'), { origin: new FakeOrigin('2.2.2.2') })
     harness.clock.advance(40_000)
     expect(await listOf(harness, 'CG')).toEqual(['c2'])
   })
 
   test('are removed when the node that reported them is lost', async () => {
     const harness = withTopic()
-    await harness.ask(34, {}, heartbeatBody('c1', 'CG'))
+    await harness.sendRequest(34, {}, heartbeatBody('c1', 'CG'))
     const report = harness.clients.localReports()[0]
     if (report?.kind !== 'heartbeat') throw new Error('a heartbeat')
     harness.clients.report('n1', { ...report, heartbeat: { ...report.heartbeat, clientId: 'c7' } })
@@ -242,12 +246,12 @@ describe('a consumer offset', () => {
 
   test('is readable before its command is applied', async () => {
     const harness = withTopic()
-    await harness.ask(34, {}, heartbeatBody('c1', 'CG'))
+    await harness.sendRequest(34, {}, heartbeatBody('c1', 'CG'))
     harness.log.isHolding = true
-    await harness.ask(15, commit, '', { oneway: true })
-    expect((await harness.ask(14, commit)).fields).toEqual({ offset: 42 })
+    await harness.sendRequest(15, commit, '', { oneway: true })
+    expect((await harness.sendRequest(14, commit)).fields).toEqual({ offset: 42 })
     harness.clock.advance(200)
-    expect((await harness.ask(14, commit)).fields).toEqual({ offset: 42 })
+    expect((await harness.sendRequest(14, commit)).fields).toEqual({ offset: 42 })
     harness.log.release()
     await harness.turn()
     expect(harness.offsets.get('T', 'CG', 1)).toBe(42)
@@ -255,13 +259,13 @@ describe('a consumer offset', () => {
 
   test('is batched with others into one command every 200 ms', async () => {
     const harness = withTopic()
-    await harness.ask(34, {}, heartbeatBody('c1', 'CG'))
-    await harness.ask(15, { ...commit, commitOffset: 1 }, '', { oneway: true })
+    await harness.sendRequest(34, {}, heartbeatBody('c1', 'CG'))
+    await harness.sendRequest(15, { ...commit, commitOffset: 1 }, '', { oneway: true })
     harness.clock.advance(1)
     const before = harness.log.commands.length
     for (let queueId = 0; queueId < 4; queueId++) {
       for (const commitOffset of [5, 6, 7]) {
-        await harness.ask(15, { ...commit, queueId, commitOffset }, '', { oneway: true })
+        await harness.sendRequest(15, { ...commit, queueId, commitOffset }, '', { oneway: true })
       }
     }
     harness.clock.advance(198)
@@ -273,19 +277,19 @@ describe('a consumer offset', () => {
 
   test('is not proposed again if unchanged', async () => {
     const harness = withTopic()
-    await harness.ask(34, {}, heartbeatBody('c1', 'CG'))
-    await harness.ask(15, commit, '', { oneway: true })
+    await harness.sendRequest(34, {}, heartbeatBody('c1', 'CG'))
+    await harness.sendRequest(15, commit, '', { oneway: true })
     harness.clock.advance(500)
     await harness.turn()
     const before = harness.log.commands.length
-    await harness.ask(15, commit, '', { oneway: true })
+    await harness.sendRequest(15, commit, '', { oneway: true })
     harness.clock.advance(500)
     expect(harness.log.commands).toHaveLength(before)
   })
 
   test('in a two-way request is acknowledged after the commit', async () => {
     const harness = withTopic()
-    await harness.ask(34, {}, heartbeatBody('c1', 'CG'))
+    await harness.sendRequest(34, {}, heartbeatBody('c1', 'CG'))
     harness.log.isHolding = true
     const replies = harness.send(15, commit)
     harness.clock.advance(300)
@@ -298,13 +302,13 @@ describe('a consumer offset', () => {
 
   test('is retried after BROKER_BUSY without overwriting newer offsets', async () => {
     const harness = withTopic()
-    await harness.ask(34, {}, heartbeatBody('c1', 'CG'))
+    await harness.sendRequest(34, {}, heartbeatBody('c1', 'CG'))
     harness.log.failure = brokerError('BROKER_BUSY', 'full')
-    await harness.ask(15, commit, '', { oneway: true })
-    await harness.ask(15, { ...commit, queueId: 2 }, '', { oneway: true })
+    await harness.sendRequest(15, commit, '', { oneway: true })
+    await harness.sendRequest(15, { ...commit, queueId: 2 }, '', { oneway: true })
     harness.clock.advance(0)
     await harness.turn()
-    await harness.ask(15, { ...commit, commitOffset: 50 }, '', { oneway: true })
+    await harness.sendRequest(15, { ...commit, commitOffset: 50 }, '', { oneway: true })
     harness.log.failure = undefined
     harness.clock.advance(200)
     await harness.turn()
@@ -318,11 +322,11 @@ describe('a consumer offset', () => {
 
   test('is not overwritten by an older offset whose proposal failed', async () => {
     const harness = withTopic()
-    await harness.ask(34, {}, heartbeatBody('c1', 'CG'))
+    await harness.sendRequest(34, {}, heartbeatBody('c1', 'CG'))
     harness.log.isHolding = true
-    await harness.ask(15, commit, '', { oneway: true })
+    await harness.sendRequest(15, commit, '', { oneway: true })
     harness.clock.advance(0)
-    await harness.ask(15, { ...commit, commitOffset: 50 }, '', { oneway: true })
+    await harness.sendRequest(15, { ...commit, commitOffset: 50 }, '', { oneway: true })
     harness.log.failure = brokerError('BROKER_BUSY', 'full')
     harness.log.isHolding = false
     harness.log.release()
@@ -335,40 +339,40 @@ describe('a consumer offset', () => {
 
   test('is rejected for an unknown group or topic', async () => {
     const harness = withTopic()
-    expect((await harness.ask(15, commit)).code).toBe(26)
-    await harness.ask(34, {}, heartbeatBody('c1', 'CG'))
-    expect((await harness.ask(15, { ...commit, topic: 'Nope' })).code).toBe(17)
+    expect((await harness.sendRequest(15, commit)).code).toBe(26)
+    await harness.sendRequest(34, {}, heartbeatBody('c1', 'CG'))
+    expect((await harness.sendRequest(15, { ...commit, topic: 'Nope' })).code).toBe(17)
   })
 
   test('defaults to the start of an empty or recent queue, otherwise QUERY_NOT_FOUND', async () => {
     const harness = withTopic()
-    expect((await harness.ask(14, commit)).fields).toEqual({ offset: 0 })
-    await harness.ask(10, sendHeader('T', { queueId: 1 }), 'x')
-    expect((await harness.ask(14, commit)).fields).toEqual({ offset: 0 })
-    expect((await harness.ask(14, { ...commit, setZeroIfNotFound: false })).code).toBe(22)
+    expect((await harness.sendRequest(14, commit)).fields).toEqual({ offset: 0 })
+    await harness.sendRequest(10, sendHeader('T', { queueId: 1 }), 'x')
+    expect((await harness.sendRequest(14, commit)).fields).toEqual({ offset: 0 })
+    expect((await harness.sendRequest(14, { ...commit, setZeroIfNotFound: false })).code).toBe(22)
     harness.store.isOld = true
-    expect((await harness.ask(14, commit)).code).toBe(22)
+    expect((await harness.sendRequest(14, commit)).code).toBe(22)
     harness.store.isOld = false
     harness.log.lowest.set('T@1', 1)
-    expect((await harness.ask(14, commit)).fields).toEqual({ offset: 1 })
-    await harness.ask(10, sendHeader('T', { queueId: 1 }), 'y')
-    expect((await harness.ask(14, commit)).code).toBe(22)
+    expect((await harness.sendRequest(14, commit)).fields).toEqual({ offset: 1 })
+    await harness.sendRequest(10, sendHeader('T', { queueId: 1 }), 'y')
+    expect((await harness.sendRequest(14, commit)).code).toBe(22)
   })
 
   test('is not served by a node that cannot confirm its leadership', async () => {
     const harness = withTopic()
     harness.leadership.readBarrier = () => Promise.reject(brokerError('BROKER_NOT_LEADER', 'deposed'))
-    expect((await harness.ask(14, commit)).code).toBe(14)
-    expect((await harness.ask(38, { consumerGroup: 'CG' })).code).toBe(14)
-    expect((await harness.ask(30, { topic: 'T', queueId: 0 })).code).toBe(14)
+    expect((await harness.sendRequest(14, commit)).code).toBe(14)
+    expect((await harness.sendRequest(38, { consumerGroup: 'CG' })).code).toBe(14)
+    expect((await harness.sendRequest(30, { topic: 'T', queueId: 0 })).code).toBe(14)
   })
 
   test('list is encoded in fastjson format', async () => {
     const harness = withTopic()
-    await harness.ask(34, {}, heartbeatBody('c1', 'CG'))
-    await harness.ask(15, commit, '', { oneway: true })
+    await harness.sendRequest(34, {}, heartbeatBody('c1', 'CG'))
+    await harness.sendRequest(15, commit, '', { oneway: true })
     harness.clock.advance(500)
-    const reply = await harness.ask(43)
+    const reply = await harness.sendRequest(43)
     expect(reply.bytes.toString()).toContain('"offsetTable":{"T@CG":{1:42}}')
   })
 })
@@ -378,26 +382,28 @@ describe('the offsets of a queue', () => {
     const harness = withTopic()
     const startMs = harness.clock.nowMs()
     for (let at = 0; at < 3; at++) {
-      await harness.ask(10, sendHeader('T'), 'x')
+      await harness.sendRequest(10, sendHeader('T'), 'x')
       harness.clock.advance(1_000)
     }
     harness.log.lowest.set('T@0', 1)
     const queue = { topic: 'T', queueId: 0 }
-    expect((await harness.ask(30, queue)).fields).toEqual({ offset: 3 })
-    expect((await harness.ask(31, queue)).fields).toEqual({ offset: 1 })
-    expect((await harness.ask(29, { ...queue, timestamp: startMs + 500 })).fields).toEqual({ offset: 1 })
-    expect((await harness.ask(29, { ...queue, timestamp: startMs + 500, boundaryType: 'upper' })).fields).toEqual({
+    expect((await harness.sendRequest(30, queue)).fields).toEqual({ offset: 3 })
+    expect((await harness.sendRequest(31, queue)).fields).toEqual({ offset: 1 })
+    expect((await harness.sendRequest(29, { ...queue, timestamp: startMs + 500 })).fields).toEqual({ offset: 1 })
+    expect(
+      (await harness.sendRequest(29, { ...queue, timestamp: startMs + 500, boundaryType: 'upper' })).fields,
+    ).toEqual({
       offset: 0,
     })
-    expect((await harness.ask(32, queue)).fields).toEqual({ timestamp: startMs })
+    expect((await harness.sendRequest(32, queue)).fields).toEqual({ timestamp: startMs })
   })
 
   test('are 0 for an empty queue, whose earliest store time is -1', async () => {
     const harness = withTopic()
     const queue = { topic: 'T', queueId: 3 }
-    expect((await harness.ask(30, queue)).fields).toEqual({ offset: 0 })
-    expect((await harness.ask(31, queue)).fields).toEqual({ offset: 0 })
-    expect((await harness.ask(32, queue)).fields).toEqual({ timestamp: -1 })
+    expect((await harness.sendRequest(30, queue)).fields).toEqual({ offset: 0 })
+    expect((await harness.sendRequest(31, queue)).fields).toEqual({ offset: 0 })
+    expect((await harness.sendRequest(32, queue)).fields).toEqual({ timestamp: -1 })
   })
 })
 
@@ -416,7 +422,7 @@ describe('a queue lock', () => {
     harness.log.command = () => Promise.reject(new Error('unexpected forwarding'))
     expect(await lock(harness, 'c1', [0])).toEqual([0])
     harness.log.failure = brokerError('BROKER_NOT_LEADER', 'leadership moved')
-    expect((await harness.ask(41, {}, lockBody('c1', [1]))).code).toBe(14)
+    expect((await harness.sendRequest(41, {}, lockBody('c1', [1]))).code).toBe(14)
     harness.log.failure = undefined
     expect(await lock(harness, 'c2', [0, 1])).toEqual([1])
   })
@@ -424,7 +430,7 @@ describe('a queue lock', () => {
   test('becomes available when released or not renewed for 60 s', async () => {
     const harness = withTopic()
     await lock(harness, 'c1', [0, 1])
-    await harness.ask(42, {}, lockBody('c1', [0]))
+    await harness.sendRequest(42, {}, lockBody('c1', [0]))
     expect(await lock(harness, 'c2', [0, 1])).toEqual([0])
     harness.clock.advance(60_001)
     expect(await lock(harness, 'c2', [1])).toEqual([1])
@@ -458,7 +464,7 @@ describe('a queue lock', () => {
   test('cannot be released by another client', async () => {
     const harness = withTopic()
     await lock(harness, 'c1', [0])
-    await harness.ask(42, {}, lockBody('c2', [0]))
+    await harness.sendRequest(42, {}, lockBody('c2', [0]))
     expect(await lock(harness, 'c2', [0])).toEqual([])
   })
 })
@@ -489,7 +495,7 @@ function lockBody(clientId: string, queueIds: number[]): string {
 }
 
 async function lock(harness: Harness, clientId: string, queueIds: number[]): Promise<number[]> {
-  const reply = await harness.ask(41, {}, lockBody(clientId, queueIds))
+  const reply = await harness.sendRequest(41, {}, lockBody(clientId, queueIds))
   const { lockOKMQSet } = LockBatchResponseBody.decode(reply.bytes)
   return lockOKMQSet.map(({ queueId }) => queueId).sort((a, b) => a - b)
 }

@@ -6,17 +6,17 @@ import { wait, withTopic } from './topic-harness.ts'
 /** A queue of six messages, of which the third and fourth are corrupt. */
 async function withCorruptMessages(): Promise<Harness> {
   const harness = withTopic(1)
-  for (let at = 0; at < 6; at++) await harness.ask(10, sendHeader('T'), `m${at}`)
+  for (let at = 0; at < 6; at++) await harness.sendRequest(10, sendHeader('T'), `m${at}`)
   for (const { offset } of harness.log.messages('T', 0).slice(2, 4)) harness.store.corruptOffsets.add(offset)
   return harness
 }
 
 const pull = (harness: Harness, queueOffset: number, consumerGroup = 'CG'): Promise<TestReply> =>
-  harness.ask(11, pullHeader('T', { queueOffset, consumerGroup }))
+  harness.sendRequest(11, pullHeader('T', { queueOffset, consumerGroup }))
 
 const pop = (harness: Harness, maxMsgNums: number): Promise<TestReply> => {
   const header = { consumerGroup: 'CG', topic: 'T', queueId: -1, maxMsgNums, invisibleTime: 10_000, pollTime: 0 }
-  return harness.ask(200_050, { ...header, bornTime: 0, initMode: 0 })
+  return harness.sendRequest(200_050, { ...header, bornTime: 0, initMode: 0 })
 }
 
 const bodies = ({ bytes }: TestReply): string[] => decodeRecords(bytes).map(({ body }) => body.toString())

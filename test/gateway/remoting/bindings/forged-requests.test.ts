@@ -98,7 +98,7 @@ async function createFixture(): Promise<Fixture> {
   }
   const harness = withTopic(2, { log })
   harness.groups.apply('create', [subscriptionGroup('CG')], { timestampMs: 1 })
-  for (const text of ['one', 'two']) await harness.ask(10, sendHeader('T'), text)
+  for (const text of ['one', 'two']) await harness.sendRequest(10, sendHeader('T'), text)
   return { ...harness, errors }
 }
 

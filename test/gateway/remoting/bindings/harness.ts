@@ -177,10 +177,10 @@ export function createHarness(
   }
   /** Other nodes that have a replica of the log. */
   const peers: string[] = []
-  const rotten = new CorruptMessages({ isOnlyCopy: () => peers.length === 0, store, stats, clock, log: silentLog })
-  const shared = { clock, random, log: silentLog, tables, store, rotten, stats }
-  const answers = { isBackedUp: false }
-  const common = { ...shared, proposals, leadership, autoCreate, options, answers }
+  const corrupt = new CorruptMessages({ isOnlyCopy: () => peers.length === 0, store, stats, clock, log: silentLog })
+  const shared = { clock, random, log: silentLog, tables, store, rotten: corrupt, stats }
+  const responses = { isBackedUp: false }
+  const common = { ...shared, proposals, leadership, autoCreate, options, answers: responses }
   const clientServices = new ClientServices({ ...common, clients, relay, identity, isElectedInDoubt: () => true })
   const { hold, commits, cutQueues, sessions } = clientServices
   // Not started: tests start and stop the scheduled jobs individually.
@@ -227,7 +227,7 @@ export function createHarness(
     }),
     ...handlerDeps({ tables, clients: clientServices, schedule, pop }),
     stats,
-    corruptMessages: rotten,
+    corruptMessages: corrupt,
     warnings: new RateLimitedLogger({ clock, log: overrides.log ?? silentLog }),
     clients,
     autoCreate,
@@ -241,7 +241,7 @@ export function createHarness(
     deleteExpiredSegments: () => Promise.resolve(void dropped.push(clock.nowMs())),
     proposals,
     leadership,
-    responses: answers,
+    responses,
     store,
     identity,
     random,
@@ -303,7 +303,7 @@ export function createHarness(
     return replies
   }
 
-  async function ask(...args: Parameters<typeof send>): Promise<TestReply> {
+  async function sendRequest(...args: Parameters<typeof send>): Promise<TestReply> {
     const replies = send(...args)
     for (let turns = 0; turns < 50 && replies.length === 0; turns++) await turn()
     const reply = replies[0]
@@ -331,7 +331,7 @@ export function createHarness(
     dropped,
     store,
     leadership,
-    answers,
+    responses,
     offsets,
     locks,
     topics,
@@ -340,7 +340,7 @@ export function createHarness(
     hold,
     stats,
     peers,
-    rotten,
+    rotten: corrupt,
     clients,
     relay,
     sessions,
@@ -358,7 +358,7 @@ export function createHarness(
     routes,
     origin,
     send,
-    ask,
+    sendRequest,
     turn,
     /** Simulates a leadership change on this node. */
     elected: () => clientServices.roleChanged(),

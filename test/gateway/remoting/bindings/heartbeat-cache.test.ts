@@ -11,7 +11,7 @@ test('a follower reports an unchanged heartbeat only often enough to prevent its
   const reportedAtMs: number[] = []
   for (let atMs = 0; atMs <= 10 * HEARTBEAT_MS; atMs += HEARTBEAT_MS) {
     const before = follower.relay.reports.length
-    await follower.ask(34, {}, heartbeatBody('c1', 'CG'))
+    await follower.sendRequest(34, {}, heartbeatBody('c1', 'CG'))
     if (follower.relay.reports.length > before) reportedAtMs.push(atMs)
     follower.clock.advance(HEARTBEAT_MS)
   }
@@ -24,14 +24,14 @@ test('a follower immediately reports a changed heartbeat or a rejoining client',
   follower.leadership.isReady = false
   const reportCount = async (body: string): Promise<number> => {
     const before = follower.relay.reports.length
-    await follower.ask(34, {}, body)
+    await follower.sendRequest(34, {}, body)
     return follower.relay.reports.length - before
   }
   expect(await reportCount(heartbeatBody('c1', 'CG'))).toBe(1)
   expect(await reportCount(heartbeatBody('c1', 'OTHER'))).toBe(1)
   expect(await reportCount(heartbeatBody('c1', 'CG'))).toBe(1)
   expect(await reportCount(heartbeatBody('c1', 'CG'))).toBe(0)
-  await follower.ask(35, { clientID: 'c1', consumerGroup: 'CG' })
+  await follower.sendRequest(35, { clientID: 'c1', consumerGroup: 'CG' })
   expect(await reportCount(heartbeatBody('c1', 'CG'))).toBe(1)
   expect(follower.clients.clientIds('CG')).toEqual(['c1'])
 })

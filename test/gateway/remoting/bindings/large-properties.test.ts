@@ -14,7 +14,7 @@ const TIMER = 'rmq_sys_wheel_timer'
 async function sendBoth(harness: Harness, properties: string): Promise<void> {
   const bornTimestamp = harness.clock.nowMs()
   const codeOf = async (body: string, more: string): Promise<number> =>
-    (await harness.ask(10, sendHeader('T', { bornTimestamp, properties: `${properties}${more}` }), body)).code
+    (await harness.sendRequest(10, sendHeader('T', { bornTimestamp, properties: `${properties}${more}` }), body)).code
   let bytes = PROPERTIES_BYTES_MAX
   while ((await codeOf('large', `UNIQ_KEY\u0001U1\u0002x\u0001${'x'.repeat(bytes)}\u0002`)) !== 0) bytes--
   expect(bytes).toBeGreaterThan(PROPERTIES_BYTES_MAX - 1_000)
@@ -55,7 +55,7 @@ describe('a message with maximum-size properties', () => {
     const harness = withTopic(1)
     const producer = new FakeOrigin('10.0.0.9')
     const body = { clientID: 'p1', producerDataSet: [{ groupName: 'PG' }], consumerDataSet: [] }
-    await harness.ask(34, {}, JSON.stringify(body), { origin: producer })
+    await harness.sendRequest(34, {}, JSON.stringify(body), { origin: producer })
     const checks = new TransactionChecks({ ...harness, brokerName: identity.brokerName, log: silentLog })
     await sendBoth(harness, 'TRAN_MSG\u0001true\u0002PGROUP\u0001PG\u0002')
     await wait(harness, 31_000)

@@ -9,7 +9,7 @@ const asApp = { AccessKey: 'app' }
 /** A broker with a user who may access topic `mine` and group G. */
 function createFixture() {
   const harness = createHarness({ options: { authorizationEnabled: true } })
-  const { ask, access } = harness
+  const { sendRequest, access } = harness
   const { users, acls } = access
   users.apply('create', [{ username: 'app', password: 'p', userType: 'Normal', userStatus: 'enable' }, true])
   users.apply('create', [{ username: 'root', password: 'p', userType: 'Super', userStatus: 'enable' }, true])
@@ -17,7 +17,7 @@ function createFixture() {
   const entries = ['Topic:mine', 'Group:G'].map((resource) => ({ resource, ...allowed }))
   acls.apply('update', ['app', [{ policyType: 'Custom', entries }]])
   const send = async (topic: string, properties = ''): Promise<number> => {
-    const { fields } = await ask(
+    const { fields } = await sendRequest(
       RequestCode.SEND_MESSAGE,
       { ...sendHeader(topic, { properties }), AccessKey: 'root' },
       'x',
@@ -30,33 +30,39 @@ function createFixture() {
 const theirs = 'User:app has no permission to access Topic:theirs from 10.0.0.7, no matched policies.'
 
 test('viewing a message requires permission on its actual topic', async () => {
-  const { ask, send } = createFixture()
+  const { sendRequest, send } = createFixture()
   const [mine, other] = [await send('mine'), await send('theirs')]
   const delayed = await send('theirs', 'DELAY\u00013\u0002')
-  const view = (offset: number) => ask(RequestCode.VIEW_MESSAGE_BY_ID, { ...asApp, topic: 'mine', offset })
+  const view = (offset: number) => sendRequest(RequestCode.VIEW_MESSAGE_BY_ID, { ...asApp, topic: 'mine', offset })
   expect(await view(mine)).toMatchObject({ code: 0 })
   expect(await view(other)).toMatchObject({ code: 16, remark: theirs })
   expect(await view(delayed)).toMatchObject({ code: 16, remark: theirs })
 })
 
 test('sending a message back or consuming it directly requires permission on its actual topic', async () => {
-  const { ask, send } = createFixture()
+  const { sendRequest, send } = createFixture()
   const [mine, other] = [await send('mine'), await send('theirs')]
   const sendBack = (offset: number) =>
-    ask(RequestCode.CONSUMER_SEND_MSG_BACK, { ...asApp, group: 'G', offset, delayLevel: -1, originTopic: 'mine' })
+    sendRequest(RequestCode.CONSUMER_SEND_MSG_BACK, {
+      ...asApp,
+      group: 'G',
+      offset,
+      delayLevel: -1,
+      originTopic: 'mine',
+    })
   expect(await sendBack(mine)).toMatchObject({ code: 0 })
   expect(await sendBack(other)).toMatchObject({ code: 16, remark: theirs })
   const retried = await send('%RETRY%G')
   expect(await sendBack(retried)).toMatchObject({ code: 0 })
   const msgId = encodeOffsetMessageId(identity.storeHost, other)
-  const directly = await ask(RequestCode.CONSUME_MESSAGE_DIRECTLY, { ...asApp, consumerGroup: 'G', msgId })
+  const directly = await sendRequest(RequestCode.CONSUME_MESSAGE_DIRECTLY, { ...asApp, consumerGroup: 'G', msgId })
   expect(directly).toMatchObject({ code: 16, remark: theirs })
 })
 
 test('a group cannot send back the retries of another group whose name starts with its own', async () => {
-  const { ask, send } = createFixture()
+  const { sendRequest, send } = createFixture()
   const sendBack = (offset: number) =>
-    ask(RequestCode.CONSUMER_SEND_MSG_BACK, { ...asApp, group: 'G', offset, delayLevel: -1 })
+    sendRequest(RequestCode.CONSUMER_SEND_MSG_BACK, { ...asApp, group: 'G', offset, delayLevel: -1 })
   expect(await sendBack(await send('%RETRY%G_2', 'RETRY_TOPIC\u0001theirs\u0002'))).toMatchObject({
     code: 16,
     remark: theirs,
@@ -65,11 +71,11 @@ test('a group cannot send back the retries of another group whose name starts wi
 })
 
 test('ending a transaction requires permission on its actual topic', async () => {
-  const { ask, send } = createFixture()
+  const { sendRequest, send } = createFixture()
   const half = 'TRAN_MSG\u0001true\u0002PGROUP\u0001P\u0002'
   const end = (commitLogOffset: number, tranStateTableOffset: number) => {
     const header = { ...asApp, producerGroup: 'P', tranStateTableOffset, commitLogOffset, commitOrRollback: 8 }
-    return ask(RequestCode.END_TRANSACTION, header)
+    return sendRequest(RequestCode.END_TRANSACTION, header)
   }
   const [mine, other] = [await send('mine', half), await send('theirs', half)]
   expect(await end(mine, 0)).toMatchObject({ code: 0 })

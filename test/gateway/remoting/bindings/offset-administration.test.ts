@@ -12,7 +12,7 @@ async function withMessages(count: number, options: Readonly<Record<string, bool
   harness.topics.apply('create', [row], { timestampMs: 1 })
   for (const name of ['CG', 'Other']) harness.groups.apply('create', [subscriptionGroup(name)], { timestampMs: 1 })
   for (let at = 0; at < count; at++) {
-    await harness.ask(10, sendHeader('T'), `m${at}`)
+    await harness.sendRequest(10, sendHeader('T'), `m${at}`)
     harness.clock.advance(1_000)
   }
   return harness
@@ -28,12 +28,12 @@ async function consumer(
   const group = { groupName: 'CG', consumeType, messageModel, subscriptionDataSet: [subscription] }
   const consumers = [{ ...group, consumeFromWhere: 'CONSUME_FROM_FIRST_OFFSET' }]
   const body = { clientID: 'c1', producerDataSet: [], consumerDataSet: consumers }
-  await harness.ask(34, {}, JSON.stringify(body), { origin })
+  await harness.sendRequest(34, {}, JSON.stringify(body), { origin })
   return origin
 }
 
 const commit = (harness: Harness, consumerGroup: string, queueId: number, commitOffset: number) =>
-  harness.ask(15, { consumerGroup, topic: 'T', queueId, commitOffset }, '', { oneway: false })
+  harness.sendRequest(15, { consumerGroup, topic: 'T', queueId, commitOffset }, '', { oneway: false })
 
 const reset = { group: 'CG', topic: 'T', timestamp: -1, isForce: true }
 
@@ -49,11 +49,11 @@ async function committed(harness: Harness, request: Promise<unknown>): Promise<v
 describe('an offset reset', () => {
   test('moves all queues to a timestamp or to the end while no consumer is online', async () => {
     const harness = await withMessages(3)
-    const reply = await harness.ask(222, reset)
+    const reply = await harness.sendRequest(222, reset)
     expect(reply.bytes.toString()).toContain('{"brokerName":"broker-a","queueId":0,"topic":"T"}:3')
     expect([0, 1].map((queueId) => harness.offsets.get('T', 'CG', queueId))).toEqual([3, 0])
     const first = harness.log.messages('T', 0)[1]?.storeTimestampMs ?? 0
-    await harness.ask(222, { ...reset, timestamp: first })
+    await harness.sendRequest(222, { ...reset, timestamp: first })
     expect(harness.offsets.get('T', 'CG', 0)).toBe(1)
   })
 
@@ -61,36 +61,36 @@ describe('an offset reset', () => {
     const harness = await withMessages(1)
     const yearMs = 365 * 86_400_000
     harness.clock.advance(60_000)
-    await harness.ask(10, sendHeader('T'), 'recent')
+    await harness.sendRequest(10, sendHeader('T'), 'recent')
     harness.clock.jumpWall(yearMs)
-    await harness.ask(10, sendHeader('T'), 'outlier')
+    await harness.sendRequest(10, sendHeader('T'), 'outlier')
     harness.clock.jumpWall(-yearMs)
-    await harness.ask(222, { ...reset, timestamp: harness.clock.nowMs() - 30_000 })
+    await harness.sendRequest(222, { ...reset, timestamp: harness.clock.nowMs() - 30_000 })
     expect(harness.offsets.get('T', 'CG', 0)).toBe(1)
   })
 
   test('of one queue leaves the others unchanged and checks the offset range', async () => {
     const harness = await withMessages(3)
-    expect((await harness.ask(222, { ...reset, queueId: 0, offset: 2 })).code).toBe(0)
+    expect((await harness.sendRequest(222, { ...reset, queueId: 0, offset: 2 })).code).toBe(0)
     expect([0, 1].map((queueId) => harness.offsets.get('T', 'CG', queueId))).toEqual([2, undefined])
-    expect(await harness.ask(222, { ...reset, queueId: 0, offset: 5 })).toMatchObject({
+    expect(await harness.sendRequest(222, { ...reset, queueId: 0, offset: 5 })).toMatchObject({
       code: 1,
       remark: 'Target offset 5 not in consume queue range [0-3]',
     })
-    expect((await harness.ask(222, { ...reset, queueId: 7, offset: 0 })).code).toBe(1)
+    expect((await harness.sendRequest(222, { ...reset, queueId: 7, offset: 0 })).code).toBe(1)
   })
 
   test('by timestamp is rejected for a nonexistent queue', async () => {
     const harness = await withMessages(3)
-    expect((await harness.ask(222, { ...reset, queueId: 7 })).code).toBe(1)
+    expect((await harness.sendRequest(222, { ...reset, queueId: 7 })).code).toBe(1)
     expect(harness.offsets.ofTopic('T', 'CG')).toEqual(new Map())
   })
 
   test('of one queue keeps pending commits for other queues', async () => {
     const harness = await withMessages(3)
-    await harness.ask(10, sendHeader('T', { queueId: 1 }), 'other')
+    await harness.sendRequest(10, sendHeader('T', { queueId: 1 }), 'other')
     const attempt = commit(harness, 'CG', 1, 1)
-    await harness.ask(222, { ...reset, queueId: 0, offset: 2 })
+    await harness.sendRequest(222, { ...reset, queueId: 0, offset: 2 })
     await committed(harness, attempt)
     expect([0, 1].map((queueId) => harness.offsets.get('T', 'CG', queueId))).toEqual([2, 1])
   })
@@ -99,30 +99,30 @@ describe('an offset reset', () => {
     const harness = await withMessages(3)
     await consumer(harness, 'CONSUME_PASSIVELY')
     const replies = harness.send(11, pullHeader('T', { queueOffset: 3, subscription: 'B' }))
-    await harness.ask(10, sendHeader('T'), 'unwanted')
+    await harness.sendRequest(10, sendHeader('T'), 'unwanted')
     expect(replies).toEqual([])
-    await harness.ask(222, reset)
+    await harness.sendRequest(222, reset)
     expect(replies[0]).toMatchObject({ code: 21, remark: 'OFFSET_RESET', fields: { nextBeginOffset: 4 } })
   })
 
   test('is rejected for an unknown topic or group', async () => {
     const harness = await withMessages(0)
-    expect((await harness.ask(222, { ...reset, topic: 'No' })).code).toBe(17)
-    expect((await harness.ask(222, { ...reset, group: 'No' })).code).toBe(26)
+    expect((await harness.sendRequest(222, { ...reset, topic: 'No' })).code).toBe(17)
+    expect((await harness.sendRequest(222, { ...reset, group: 'No' })).code).toBe(26)
   })
 
   test('is not undone by commits made before the consumer pulls from the new offset', async () => {
     const harness = await withMessages(3)
     await consumer(harness, 'CONSUME_PASSIVELY')
     const commitOneway = (commitOffset: number) =>
-      harness.ask(15, { consumerGroup: 'CG', topic: 'T', queueId: 0, commitOffset }, '', { oneway: true })
+      harness.sendRequest(15, { consumerGroup: 'CG', topic: 'T', queueId: 0, commitOffset }, '', { oneway: true })
     await commitOneway(2)
     const held = harness.send(11, pullHeader('T', { queueOffset: 3 }))
-    await harness.ask(222, { ...reset, timestamp: 0 })
+    await harness.sendRequest(222, { ...reset, timestamp: 0 })
     expect(held[0]).toMatchObject({ code: 21, remark: 'OFFSET_RESET', fields: { nextBeginOffset: 0 } })
     await commitOneway(2)
     await committed(harness, commit(harness, 'CG', 0, 3))
-    await harness.ask(11, pullHeader('T', { queueOffset: 0, sysFlag: 3, commitOffset: 2 }))
+    await harness.sendRequest(11, pullHeader('T', { queueOffset: 0, sysFlag: 3, commitOffset: 2 }))
     await committed(harness, Promise.resolve())
     expect(harness.offsets.get('T', 'CG', 0)).toBe(0)
     await committed(harness, commit(harness, 'CG', 0, 1))
@@ -132,8 +132,8 @@ describe('an offset reset', () => {
   test('redirects pulls until the consumer has moved to the new offset', async () => {
     const harness = await withMessages(3)
     await consumer(harness, 'CONSUME_ACTIVELY')
-    const pull = (queueOffset: number) => harness.ask(361, pullHeader('T', { queueOffset }))
-    await harness.ask(222, { ...reset, timestamp: 0 })
+    const pull = (queueOffset: number) => harness.sendRequest(361, pullHeader('T', { queueOffset }))
+    await harness.sendRequest(222, { ...reset, timestamp: 0 })
     for (const _ of ['first attempt', 'the response was lost']) {
       expect(await pull(2)).toMatchObject({ code: 21, remark: 'OFFSET_RESET', fields: { nextBeginOffset: 0 } })
     }
@@ -149,36 +149,36 @@ describe('an offset reset', () => {
     const harness = await withMessages(3)
     await consumer(harness, 'CONSUME_PASSIVELY', messageModel)
     await committed(harness, commit(harness, 'CG', 0, 2))
-    await harness.ask(222, { ...reset, timestamp: 0 })
+    await harness.sendRequest(222, { ...reset, timestamp: 0 })
     if (hasCommitted) {
-      await harness.ask(11, pullHeader('T', { queueOffset: 0 }))
+      await harness.sendRequest(11, pullHeader('T', { queueOffset: 0 }))
       await committed(harness, commit(harness, 'CG', 0, 1))
     }
     harness.elected()
-    expect((await harness.ask(11, pullHeader('T', { queueOffset: 2 }))).code).toBe(code)
+    expect((await harness.sendRequest(11, pullHeader('T', { queueOffset: 2 }))).code).toBe(code)
   })
 
   test('supersedes an earlier reset that consumers have not received', async () => {
     const harness = await withMessages(3)
     const origin = await consumer(harness, 'CONSUME_PASSIVELY')
-    await harness.ask(222, reset)
+    await harness.sendRequest(222, reset)
     origin.close()
-    await harness.ask(222, { ...reset, timestamp: 0 })
+    await harness.sendRequest(222, { ...reset, timestamp: 0 })
     await consumer(harness, 'CONSUME_PASSIVELY')
-    expect((await harness.ask(11, pullHeader('T', { queueOffset: 0 }))).code).toBe(0)
+    expect((await harness.sendRequest(11, pullHeader('T', { queueOffset: 0 }))).code).toBe(0)
   })
 
   test('of a POP group is not replayed when it switches to pull mode', async () => {
     const harness = await withMessages(3)
     const setMode = (mode: string) =>
-      harness.ask(401, {}, JSON.stringify({ topic: 'T', consumerGroup: 'CG', mode, popShareQueueNum: 0 }))
+      harness.sendRequest(401, {}, JSON.stringify({ topic: 'T', consumerGroup: 'CG', mode, popShareQueueNum: 0 }))
     // A push consumer with server-side assignment reports CONSUME_PASSIVELY even in POP mode.
     await consumer(harness, 'CONSUME_PASSIVELY')
-    await harness.ask(222, { ...reset, timestamp: 0 })
+    await harness.sendRequest(222, { ...reset, timestamp: 0 })
     await setMode('POP')
-    await harness.ask(222, { ...reset, timestamp: 0 })
+    await harness.sendRequest(222, { ...reset, timestamp: 0 })
     await setMode('PULL')
-    expect((await harness.ask(11, pullHeader('T', { queueOffset: 2 }))).code).toBe(0)
+    expect((await harness.sendRequest(11, pullHeader('T', { queueOffset: 2 }))).code).toBe(0)
   })
 
   test.each([
@@ -186,11 +186,11 @@ describe('an offset reset', () => {
     ['does not redirect an unregistered consumer that has popped since', true, 0],
   ])('%s', async (_what, hasPopped, code) => {
     const harness = await withMessages(3)
-    await harness.ask(222, { ...reset, timestamp: 0 })
+    await harness.sendRequest(222, { ...reset, timestamp: 0 })
     const pop = { consumerGroup: 'CG', topic: 'T', queueId: 0, maxMsgNums: 1, invisibleTime: 10_000, pollTime: 0 }
-    if (hasPopped) await harness.ask(200_050, { ...pop, bornTime: 0, initMode: 0 })
+    if (hasPopped) await harness.sendRequest(200_050, { ...pop, bornTime: 0, initMode: 0 })
     else await committed(harness, commit(harness, 'CG', 0, 2))
-    expect((await harness.ask(11, pullHeader('T', { queueOffset: 2 }))).code).toBe(code)
+    expect((await harness.sendRequest(11, pullHeader('T', { queueOffset: 2 }))).code).toBe(code)
     expect(harness.offsets.get('T', 'CG', 0)).toBe(hasPopped ? 1 : 0)
   })
 
@@ -200,15 +200,15 @@ describe('an offset reset', () => {
   ])('to %s is not undone by a late acknowledgement of an ordered pop', async (_where, timestamp, code) => {
     const harness = await withMessages(3)
     const query = { consumerGroup: 'CG', topic: 'T', queueId: 0, maxMsgNums: 1, invisibleTime: 10_000, order: true }
-    const pop = () => harness.ask(200_050, { ...query, pollTime: 0, bornTime: 0, initMode: 0 })
+    const pop = () => harness.sendRequest(200_050, { ...query, pollTime: 0, bornTime: 0, initMode: 0 })
     const popReceipt = async (): Promise<Record<string, string | number>> => {
       const { popTime } = (await pop()).fields
       const extraInfo = `0 ${String(popTime)} 10000 999 0 broker-a 0 0`
       return { consumerGroup: 'CG', topic: 'T', queueId: 0, offset: 0, extraInfo }
     }
     const receipt = await popReceipt()
-    await harness.ask(222, { ...reset, timestamp })
-    await harness.ask(200_051, receipt)
+    await harness.sendRequest(222, { ...reset, timestamp })
+    await harness.sendRequest(200_051, receipt)
     expect(harness.offsets.get('T', 'CG', 0)).toBe(timestamp === 0 ? 0 : 3)
     expect((await pop()).code).toBe(code)
   })
@@ -221,7 +221,7 @@ describe('an offset reset', () => {
     async (_by, consumeType, messageModel) => {
       const harness = await withMessages(3)
       const origin = await consumer(harness, consumeType, messageModel)
-      const reply = await harness.ask(222, reset)
+      const reply = await harness.sendRequest(222, reset)
       expect(origin.received.at(-1)).toMatchObject({ code: 220, header: { topic: 'T', group: 'CG', timestamp: -1 } })
       expect(String(origin.received.at(-1)?.body)).toBe(reply.bytes.toString())
     },
@@ -230,7 +230,7 @@ describe('an offset reset', () => {
   test('is pushed to consumers that may pull from a follower, and their later commits are accepted', async () => {
     const harness = await withMessages(3, { slaveReadEnable: true })
     const origin = await consumer(harness, 'CONSUME_PASSIVELY')
-    await harness.ask(222, { ...reset, timestamp: 0 })
+    await harness.sendRequest(222, { ...reset, timestamp: 0 })
     expect(origin.received.at(-1)).toMatchObject({ code: 220, header: { topic: 'T', group: 'CG' } })
     expect(harness.offsets.get('T', 'CG', 0)).toBe(0)
     await committed(harness, commit(harness, 'CG', 0, 2))
@@ -240,12 +240,15 @@ describe('an offset reset', () => {
   test('only goes through online consumers if useServerSideResetOffset is disabled', async () => {
     const harness = await withMessages(3, { useServerSideResetOffset: false })
     const origin = await consumer(harness, 'CONSUME_PASSIVELY')
-    expect(await harness.ask(222, reset)).toMatchObject({ code: 1, remark: 'THe consumer group <CG> not exist' })
+    expect(await harness.sendRequest(222, reset)).toMatchObject({
+      code: 1,
+      remark: 'THe consumer group <CG> not exist',
+    })
     for (const queueId of [0, 1]) await committed(harness, commit(harness, 'CG', queueId, queueId === 0 ? 1 : 0))
-    expect((await harness.ask(222, { ...reset, isForce: false })).bytes.toString()).toContain('}:1')
+    expect((await harness.sendRequest(222, { ...reset, isForce: false })).bytes.toString()).toContain('}:1')
     expect(harness.offsets.get('T', 'CG', 0)).toBe(1)
     origin.close()
-    expect((await harness.ask(222, reset)).code).toBe(206)
+    expect((await harness.sendRequest(222, reset)).code).toBe(206)
   })
 })
 
@@ -253,15 +256,15 @@ describe('an offset reset', () => {
 async function withRecreatedTopic(deletions = 1): Promise<Harness> {
   const harness = await withMessages(3)
   await consumer(harness, 'CONSUME_PASSIVELY')
-  for (let attempt = 0; attempt < deletions; attempt++) await harness.ask(215, { topic: 'T' })
-  await harness.ask(10, sendHeader('T'), 'after deletion')
+  for (let attempt = 0; attempt < deletions; attempt++) await harness.sendRequest(215, { topic: 'T' })
+  await harness.sendRequest(10, sendHeader('T'), 'after deletion')
   return harness
 }
 
 describe('a consumer of a deleted and re-created topic', () => {
   test('is redirected to the start, and its commits are ignored until then', async () => {
     const harness = await withRecreatedTopic()
-    const pull = (queueOffset: number) => harness.ask(11, pullHeader('T', { queueOffset }))
+    const pull = (queueOffset: number) => harness.sendRequest(11, pullHeader('T', { queueOffset }))
     expect(await pull(3)).toMatchObject({ code: 21, fields: { nextBeginOffset: 0 } })
     await committed(harness, commit(harness, 'CG', 0, 3))
     expect(harness.offsets.get('T', 'CG', 0)).toBeUndefined()
@@ -274,43 +277,47 @@ describe('a consumer of a deleted and re-created topic', () => {
     const harness = await withMessages(3)
     await consumer(harness, 'CONSUME_PASSIVELY')
     harness.log.apply({ command: harness.topics.commands.delete('T'), drafts: [], timestampMs: 1 })
-    await harness.ask(10, sendHeader('T'), 'after deletion')
-    expect((await harness.ask(11, pullHeader('T', { queueOffset: 3 }))).fields).toMatchObject({ nextBeginOffset: 0 })
+    await harness.sendRequest(10, sendHeader('T'), 'after deletion')
+    expect((await harness.sendRequest(11, pullHeader('T', { queueOffset: 3 }))).fields).toMatchObject({
+      nextBeginOffset: 0,
+    })
   })
 
   test('is redirected by a new leader even if it queries its offset before committing', async () => {
     const harness = await withMessages(3)
     await consumer(harness, 'CONSUME_PASSIVELY')
     await committed(harness, commit(harness, 'CG', 0, 3))
-    await harness.ask(215, { topic: 'T' })
+    await harness.sendRequest(215, { topic: 'T' })
     harness.elected()
-    await harness.ask(10, sendHeader('T'), 'after deletion')
+    await harness.sendRequest(10, sendHeader('T'), 'after deletion')
     const offsetQuery = { consumerGroup: 'CG', topic: 'T', queueId: 0, setZeroIfNotFound: false }
-    expect((await harness.ask(14, offsetQuery)).code).toBe(22)
+    expect((await harness.sendRequest(14, offsetQuery)).code).toBe(22)
     await committed(harness, commit(harness, 'CG', 0, 3))
-    expect((await harness.ask(11, pullHeader('T', { queueOffset: 3 }))).fields).toMatchObject({ nextBeginOffset: 0 })
+    expect((await harness.sendRequest(11, pullHeader('T', { queueOffset: 3 }))).fields).toMatchObject({
+      nextBeginOffset: 0,
+    })
   })
 
   test('is redirected by a new leader only until it commits', async () => {
     const harness = await withRecreatedTopic()
-    const pull = (queueOffset: number) => harness.ask(11, pullHeader('T', { queueOffset }))
+    const pull = (queueOffset: number) => harness.sendRequest(11, pullHeader('T', { queueOffset }))
     harness.elected()
     expect(await pull(3)).toMatchObject({ code: 21, fields: { nextBeginOffset: 0 } })
     expect((await pull(0)).code).toBe(0)
     await committed(harness, commit(harness, 'CG', 0, 1))
-    await harness.ask(10, sendHeader('T'), 'one more')
+    await harness.sendRequest(10, sendHeader('T'), 'one more')
     harness.elected()
     expect((await pull(1)).code).toBe(0)
   })
   test.each(['CLUSTERING', 'BROADCASTING'])('is redirected after all nodes restart: %s', async (model) => {
     const harness = await withMessages(3)
     await consumer(harness, 'CONSUME_PASSIVELY', model)
-    await harness.ask(215, { topic: 'T' })
+    await harness.sendRequest(215, { topic: 'T' })
     harness.offsets.load(harness.offsets.rows())
     harness.elected()
-    const pull = (queueOffset: number) => harness.ask(11, pullHeader('T', { queueOffset }))
+    const pull = (queueOffset: number) => harness.sendRequest(11, pullHeader('T', { queueOffset }))
     expect((await pull(3)).code).toBe(17)
-    await harness.ask(10, sendHeader('T'), 'after deletion')
+    await harness.sendRequest(10, sendHeader('T'), 'after deletion')
     expect(await pull(3)).toMatchObject({ code: 21, fields: { nextBeginOffset: 0 } })
     expect([(await pull(0)).code, (await pull(3)).code]).toEqual([0, 0])
   })
@@ -326,7 +333,7 @@ describe('a consumer of a deleted and re-created topic', () => {
       const harness = await withMessages(3, { slaveReadEnable })
       const origin = await consumer(harness, type, model)
       origin.received.length = 0
-      await harness.ask(215, { topic: 'T' })
+      await harness.sendRequest(215, { topic: 'T' })
       expect(origin.received.map(({ code }) => code)).toEqual(expectedCodes)
       const start = '{"brokerName":"broker-a","queueId":0,"topic":"T"}:0'
       for (const { header, body } of origin.received) {
@@ -355,50 +362,50 @@ describe('a consumer of a deleted and re-created topic', () => {
     harness.topics.apply('create', [topicConfig('E', { readQueueNums: 2, writeQueueNums: 2 })], { timestampMs: 1 })
     const subscriptionDataSet = ['T', 'E'].map((topic) => ({ topic, subString: '*', subVersion: 1 }))
     const group = { groupName: 'CG', consumeType: 'CONSUME_PASSIVELY', messageModel: 'CLUSTERING', subscriptionDataSet }
-    await harness.ask(34, {}, JSON.stringify({ clientID: 'c1', consumerDataSet: [group] }), { origin })
+    await harness.sendRequest(34, {}, JSON.stringify({ clientID: 'c1', consumerDataSet: [group] }), { origin })
     origin.received.length = 0
-    for (const topic of ['E', 'T', 'T']) await harness.ask(215, { topic })
+    for (const topic of ['E', 'T', 'T']) await harness.sendRequest(215, { topic })
     expect(origin.received.map(({ header }) => header?.['topic'])).toEqual(['T'])
   })
 
   test('is redirected after repeated deletions, which mqadmin sends to every node', async () => {
     const harness = await withRecreatedTopic(3)
     const pull = pullHeader('T', { queueOffset: 3 })
-    expect(await harness.ask(11, pull)).toMatchObject({ code: 21, fields: { nextBeginOffset: 0 } })
+    expect(await harness.sendRequest(11, pull)).toMatchObject({ code: 21, fields: { nextBeginOffset: 0 } })
   })
 
   test('is redirected even if its group was also deleted', async () => {
     const harness = await withRecreatedTopic()
-    await harness.ask(207, { groupName: 'CG', cleanOffset: true })
+    await harness.sendRequest(207, { groupName: 'CG', cleanOffset: true })
     const pull = pullHeader('T', { queueOffset: 3 })
-    expect(await harness.ask(11, pull)).toMatchObject({ code: 21, fields: { nextBeginOffset: 0 } })
+    expect(await harness.sendRequest(11, pull)).toMatchObject({ code: 21, fields: { nextBeginOffset: 0 } })
   })
 
   test('is redirected by a new leader even if its group was also deleted', async () => {
     const harness = await withRecreatedTopic()
-    await harness.ask(207, { groupName: 'CG', cleanOffset: true })
+    await harness.sendRequest(207, { groupName: 'CG', cleanOffset: true })
     harness.elected()
     const pull = pullHeader('T', { queueOffset: 3 })
-    expect(await harness.ask(11, pull)).toMatchObject({ code: 21, fields: { nextBeginOffset: 0 } })
+    expect(await harness.sendRequest(11, pull)).toMatchObject({ code: 21, fields: { nextBeginOffset: 0 } })
   })
 
   test('is redirected in a queue that an intermediate version of the topic did not have', async () => {
     const harness = await withMessages(3)
     await consumer(harness, 'CONSUME_PASSIVELY')
     for (const queues of [1, 2]) {
-      await harness.ask(215, { topic: 'T' })
+      await harness.sendRequest(215, { topic: 'T' })
       const row = topicConfig('T', { readQueueNums: queues, writeQueueNums: queues })
       harness.topics.apply('create', [row], { timestampMs: 1 })
     }
-    await harness.ask(10, sendHeader('T', { queueId: 1 }), 'new')
+    await harness.sendRequest(10, sendHeader('T', { queueId: 1 }), 'new')
     const pull = pullHeader('T', { queueId: 1, queueOffset: 3 })
-    expect(await harness.ask(11, pull)).toMatchObject({ code: 21, fields: { nextBeginOffset: 0 } })
+    expect(await harness.sendRequest(11, pull)).toMatchObject({ code: 21, fields: { nextBeginOffset: 0 } })
   })
 
   test('is not redirected if it has queried its offset since', async () => {
     const harness = await withRecreatedTopic()
-    await harness.ask(14, { consumerGroup: 'CG', topic: 'T', queueId: 0 })
-    expect((await harness.ask(11, pullHeader('T', { queueOffset: 3 }))).code).toBe(0)
+    await harness.sendRequest(14, { consumerGroup: 'CG', topic: 'T', queueId: 0 })
+    expect((await harness.sendRequest(11, pullHeader('T', { queueOffset: 3 }))).code).toBe(0)
   })
 })
 
@@ -406,12 +413,12 @@ test('cloning a group copies all its offsets, or those of one topic', async () =
   const harness = await withMessages(3)
   await committed(harness, commit(harness, 'CG', 0, 2))
   const clone = { srcGroup: 'CG', destGroup: 'Other', offline: true }
-  expect((await harness.ask(314, clone)).code).toBe(0)
+  expect((await harness.sendRequest(314, clone)).code).toBe(0)
   expect(harness.offsets.get('T', 'Other', 0)).toBe(2)
   await committed(harness, commit(harness, 'CG', 0, 3))
-  expect((await harness.ask(314, { ...clone, topic: 'No' })).code).toBe(0)
+  expect((await harness.sendRequest(314, { ...clone, topic: 'No' })).code).toBe(0)
   expect(harness.offsets.get('T', 'Other', 0)).toBe(2)
-  await harness.ask(314, { ...clone, topic: 'T' })
+  await harness.sendRequest(314, { ...clone, topic: 'T' })
   expect(harness.offsets.get('T', 'Other', 0)).toBe(3)
 })
 
@@ -419,10 +426,10 @@ test('cloning creates the destination group if its name is valid', async () => {
   const harness = await withMessages(3)
   await committed(harness, commit(harness, 'CG', 0, 2))
   const clone = { srcGroup: 'CG', offline: true }
-  expect((await harness.ask(314, { ...clone, destGroup: 'New' })).code).toBe(0)
+  expect((await harness.sendRequest(314, { ...clone, destGroup: 'New' })).code).toBe(0)
   expect(harness.groups.has('New')).toBe(true)
   expect(harness.offsets.get('T', 'New', 0)).toBe(2)
-  expect((await harness.ask(314, { ...clone, destGroup: 'a b' })).code).toBe(26)
+  expect((await harness.sendRequest(314, { ...clone, destGroup: 'a b' })).code).toBe(26)
   expect(harness.offsets.get('T', 'a b', 0)).toBeUndefined()
 })
 
@@ -430,7 +437,7 @@ test('QUERY_CONSUME_TIME_SPAN reports the consumption delay of a group', async (
   const harness = await withMessages(3)
   await committed(harness, commit(harness, 'CG', 0, 2))
   const { consumeTimeSpanSet } = QueryConsumeTimeSpanBody.decode(
-    (await harness.ask(303, { topic: 'T', group: 'CG' })).bytes,
+    (await harness.sendRequest(303, { topic: 'T', group: 'CG' })).bytes,
   )
   const times = harness.log.messages('T', 0).map(({ storeTimestampMs }) => storeTimestampMs)
   expect(consumeTimeSpanSet[0]).toMatchObject({
@@ -440,7 +447,7 @@ test('QUERY_CONSUME_TIME_SPAN reports the consumption delay of a group', async (
     delayTime: harness.clock.nowMs() - (times[2] ?? 0),
   })
   expect(consumeTimeSpanSet[1]).toMatchObject({ minTimeStamp: -1, maxTimeStamp: -1 })
-  expect((await harness.ask(303, { topic: 'No', group: 'CG' })).code).toBe(17)
+  expect((await harness.sendRequest(303, { topic: 'No', group: 'CG' })).code).toBe(17)
 })
 
 test('QUERY_CORRECTION_OFFSET returns the lowest offset and leaves excluded groups unchanged', async () => {
@@ -448,8 +455,9 @@ test('QUERY_CORRECTION_OFFSET returns the lowest offset and leaves excluded grou
   await committed(harness, commit(harness, 'CG', 0, 2))
   await committed(harness, commit(harness, 'Other', 0, 1))
   const offsetsOf = async (overrides: Record<string, string>) =>
-    QueryCorrectionOffsetBody.decode((await harness.ask(308, { topic: 'T', compareGroup: 'No', ...overrides })).bytes)
-      .correctionOffsets
+    QueryCorrectionOffsetBody.decode(
+      (await harness.sendRequest(308, { topic: 'T', compareGroup: 'No', ...overrides })).bytes,
+    ).correctionOffsets
   expect([...(await offsetsOf({}))]).toEqual([[0, 1]])
   expect([...(await offsetsOf({ filterGroups: 'Other' }))]).toEqual([[0, 2]])
   expect([...(await offsetsOf({ filterGroups: 'Other', compareGroup: 'Other' }))][0]?.[1]).toBeGreaterThan(1e15)
@@ -459,7 +467,7 @@ test('QUERY_CORRECTION_OFFSET returns the lowest offset and leaves excluded grou
 test('QUERY_CONSUME_QUEUE lists the entries starting at an index', async () => {
   const harness = await withMessages(3)
   const query = async (overrides: Record<string, string | number>) =>
-    harness.ask(321, { topic: 'T', queueId: 0, index: 1, count: 5, ...overrides })
+    harness.sendRequest(321, { topic: 'T', queueId: 0, index: 1, count: 5, ...overrides })
   const body = QueryConsumeQueueResponseBody.decode((await query({ consumerGroup: 'CG' })).bytes)
   expect(body).toMatchObject({ minQueueIndex: 0, maxQueueIndex: 3, filterData: 'CG@T is not online!' })
   const stored = harness.log.messages('T', 0).slice(1)
@@ -471,12 +479,12 @@ test('QUERY_CONSUME_QUEUE lists the entries starting at an index', async () => {
 test('a group cannot pull a forbidden topic until it is allowed again', async () => {
   const harness = await withMessages(1)
   await consumer(harness, 'CONSUME_PASSIVELY')
-  const pull = () => harness.ask(11, pullHeader('T', { sysFlag: 0 }))
+  const pull = () => harness.sendRequest(11, pullHeader('T', { sysFlag: 0 }))
   const forbid = async (readable?: boolean) =>
-    parseJson((await harness.ask(353, { group: 'CG', topic: 'T', readable })).bytes.toString())
+    parseJson((await harness.sendRequest(353, { group: 'CG', topic: 'T', readable })).bytes.toString())
   expect(await forbid(false)).toMatchObject({ readable: false })
   expect(await pull()).toMatchObject({ code: 16, remark: 'the consumer group[CG] is forbidden for topic[T]' })
-  expect((await harness.ask(201)).bytes.toString()).toContain('"forbiddenTable":{"CG":{"T":4}}')
+  expect((await harness.sendRequest(201)).bytes.toString()).toContain('"forbiddenTable":{"CG":{"T":4}}')
   expect(await forbid()).toMatchObject({ readable: false })
   expect(await forbid(true)).toMatchObject({ readable: true })
   expect((await pull()).code).toBe(0)
@@ -484,8 +492,8 @@ test('a group cannot pull a forbidden topic until it is allowed again', async ()
 
 test('cleanup requests succeed, and DELETE_EXPIRED_COMMITLOG works at any hour', async () => {
   const harness = createHarness()
-  expect([(await harness.ask(306)).code, (await harness.ask(316)).code]).toEqual([0, 0])
+  expect([(await harness.sendRequest(306)).code, (await harness.sendRequest(316)).code]).toEqual([0, 0])
   expect(harness.dropped).toEqual([])
-  expect((await harness.ask(329)).code).toBe(0)
+  expect((await harness.sendRequest(329)).code).toBe(0)
   expect(harness.dropped).toHaveLength(1)
 })

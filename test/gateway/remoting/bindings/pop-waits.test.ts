@@ -10,7 +10,7 @@ type HeaderFields = Readonly<Record<string, string | number | boolean>>
 async function withMessages(count: number): Promise<Harness> {
   const harness = withTopic(1)
   harness.groups.apply('create', [subscriptionGroup('CG')], { timestampMs: 1 })
-  for (let at = 0; at < count; at++) await harness.ask(10, sendHeader('T'), `m${at}`)
+  for (let at = 0; at < count; at++) await harness.sendRequest(10, sendHeader('T'), `m${at}`)
   return harness
 }
 
@@ -38,19 +38,20 @@ async function expireInvisibility(harness: Harness): Promise<void> {
 
 test('a pop returns one message per queue under network backpressure', async () => {
   const harness = await withMessages(3)
-  harness.answers.isBackedUp = true
-  expect(bodies(await harness.ask(200_050, popHeader()))).toEqual(['m0'])
+  harness.responses.isBackedUp = true
+  expect(bodies(await harness.sendRequest(200_050, popHeader()))).toEqual(['m0'])
 })
 
 test('a pop limits the response size across queues, because clients reject frames above 16 MiB', async () => {
   const harness = withTopic(4)
   harness.groups.apply('create', [subscriptionGroup('CG')], { timestampMs: 1 })
   const sizes = [1_500_000, 1_500_000, 1_500_000, 4_194_304]
-  for (const [queueId, size] of sizes.entries()) await harness.ask(10, sendHeader('T', { queueId }), Buffer.alloc(size))
+  for (const [queueId, size] of sizes.entries())
+    await harness.sendRequest(10, sendHeader('T', { queueId }), Buffer.alloc(size))
   const large: number[][] = []
   const popped: number[] = []
   for (let pops = 0; pops < 4; pops++) {
-    const { bytes } = await harness.ask(200_050, popHeader())
+    const { bytes } = await harness.sendRequest(200_050, popHeader())
     const lengths = bytes.length === 0 ? [] : decodeRecords(bytes).map(({ body }) => body.length)
     popped.push(...lengths)
     if (bytes.length > 4_194_304) large.push(lengths)
@@ -63,7 +64,7 @@ describe('a held pop', () => {
   test('receives a message that arrives while another pop is in progress', async () => {
     const harness = await withMessages(0)
     // Records the initial offset of the group.
-    expect((await harness.ask(200_050, popHeader())).code).toBe(210)
+    expect((await harness.sendRequest(200_050, popHeader())).code).toBe(210)
     const replies = [1, 2].map(() => harness.send(200_050, popHeader({ pollTime: 15_000 })))
     await harness.turn()
     // The second message arrives before the first is assigned.
@@ -85,7 +86,7 @@ describe('a held pop', () => {
 
   test('keeps scanning past many filtered messages even if no new ones arrive', async () => {
     const harness = await withMessages(100)
-    await harness.ask(10, sendHeader('T', { properties: 'TAGS\u0001B\u0002' }), 'wanted')
+    await harness.sendRequest(10, sendHeader('T', { properties: 'TAGS\u0001B\u0002' }), 'wanted')
     const pull = harness.store.pull.bind(harness.store)
     // Each read scans a limited number of messages and returns its position.
     harness.store.pull = (request) =>
@@ -100,27 +101,27 @@ describe('a held pop', () => {
 
   test('blocked by the in-flight limit resumes on the next acknowledgement', async () => {
     const harness = await withMessages(11)
-    const { popTime } = (await harness.ask(200_050, popHeader({ maxMsgNums: 10 }))).fields
+    const { popTime } = (await harness.sendRequest(200_050, popHeader({ maxMsgNums: 10 }))).fields
     const replies = harness.send(200_050, popHeader({ pollTime: 5_000 }))
     await harness.turn(10)
     expect(replies).toEqual([])
     const extraInfo = `0 ${String(popTime)} 10000 0 0 broker-a 0 0`
-    expect((await harness.ask(200_051, { ...baseHeader, queueId: 0, offset: 0, extraInfo })).code).toBe(0)
+    expect((await harness.sendRequest(200_051, { ...baseHeader, queueId: 0, offset: 0, extraInfo })).code).toBe(0)
     await harness.turn(10)
     expect(bodies(replies[0])).toEqual(['m10'])
   })
 
   test('in ordered mode immediately reports messages already assigned to the same attempt', async () => {
     const harness = await withMessages(1)
-    await harness.ask(200_050, popHeader({ order: true, attemptId: 'a' }))
+    await harness.sendRequest(200_050, popHeader({ order: true, attemptId: 'a' }))
     const hasMsg = async (attemptId: string): Promise<unknown> =>
-      (await harness.ask(200_054, { ...baseHeader, order: true, pollTime: 0, attemptId })).fields['hasMsg']
+      (await harness.sendRequest(200_054, { ...baseHeader, order: true, pollTime: 0, attemptId })).fields['hasMsg']
     expect([await hasMsg('a'), await hasMsg('b')]).toEqual([true, false])
   })
 
   test('in ordered mode receives unacknowledged messages after their invisibility timeout', async () => {
     const harness = await withMessages(2)
-    await harness.ask(200_050, popHeader({ order: true }))
+    await harness.sendRequest(200_050, popHeader({ order: true }))
     const replies = harness.send(200_050, popHeader({ order: true, pollTime: 60_000 }))
     const notifications = harness.send(200_054, { ...baseHeader, order: true, pollTime: 60_000 })
     await harness.turn(10)
@@ -135,11 +136,11 @@ describe('a held pop', () => {
 
   test('in ordered mode wakes early if the invisibility timeout is shortened', async () => {
     const harness = await withMessages(1)
-    const { popTime } = (await harness.ask(200_050, popHeader({ order: true }))).fields
+    const { popTime } = (await harness.sendRequest(200_050, popHeader({ order: true }))).fields
     const replies = harness.send(200_050, popHeader({ order: true, pollTime: 60_000 }))
     await harness.turn(10)
     const extraInfo = `0 ${String(popTime)} 10000 999 0 broker-a 0 0`
-    const changed = await harness.ask(200_053, {
+    const changed = await harness.sendRequest(200_053, {
       ...baseHeader,
       queueId: 0,
       offset: 0,
@@ -157,20 +158,20 @@ describe('a held pop', () => {
 
 test('a group that popped an empty queue receives all messages that arrived while it was offline', async () => {
   const harness = await withMessages(0)
-  expect((await harness.ask(200_050, popHeader({ initMode: 1 }))).code).toBe(210)
-  for (const body of ['one', 'two']) await harness.ask(10, sendHeader('T'), body)
+  expect((await harness.sendRequest(200_050, popHeader({ initMode: 1 }))).code).toBe(210)
+  for (const body of ['one', 'two']) await harness.sendRequest(10, sendHeader('T'), body)
   harness.store.isOld = true
-  expect(bodies(await harness.ask(200_050, popHeader({ initMode: 1 })))).toEqual(['one', 'two'])
+  expect(bodies(await harness.sendRequest(200_050, popHeader({ initMode: 1 })))).toEqual(['one', 'two'])
 })
 
 test('a popped message with maximum-size properties is redelivered and does not block later ones', async () => {
   const harness = await withMessages(0)
   const properties = `UNIQ_KEY\u0001U1\u0002own\u0001${'x'.repeat(32_660)}\u0002`
-  expect((await harness.ask(10, sendHeader('T', { properties }), 'full')).code).toBe(0)
-  await harness.ask(10, sendHeader('T'), 'behind')
-  expect(bodies(await harness.ask(200_050, popHeader()))).toEqual(['full', 'behind'])
+  expect((await harness.sendRequest(10, sendHeader('T', { properties }), 'full')).code).toBe(0)
+  await harness.sendRequest(10, sendHeader('T'), 'behind')
+  expect(bodies(await harness.sendRequest(200_050, popHeader()))).toEqual(['full', 'behind'])
   await expireInvisibility(harness)
-  expect(bodies(await harness.ask(200_050, popHeader()))).toEqual(['full', 'behind'])
+  expect(bodies(await harness.sendRequest(200_050, popHeader()))).toEqual(['full', 'behind'])
 })
 
 /** The receipt for the first message, popped at `popTime`. */
@@ -183,7 +184,7 @@ const receipt = (popTime: unknown): HeaderFields => ({
 
 test('concurrent invisibility changes return receipts that both acknowledge the message', async () => {
   const harness = await withMessages(1)
-  const { popTime } = (await harness.ask(200_050, popHeader())).fields
+  const { popTime } = (await harness.sendRequest(200_050, popHeader())).fields
   harness.clock.advance(1_000)
   harness.log.isHolding = true
   const first = harness.send(200_053, { ...receipt(popTime), invisibleTime: 60_000 })
@@ -195,15 +196,15 @@ test('concurrent invisibility changes return receipts that both acknowledge the 
   harness.log.release()
   await harness.turn(10)
   expect(second[0]?.fields).toEqual(first[0]?.fields)
-  expect((await harness.ask(200_051, receipt(second[0]?.fields['popTime']))).code).toBe(0)
+  expect((await harness.sendRequest(200_051, receipt(second[0]?.fields['popTime']))).code).toBe(0)
   expect([...harness.checkpoints.all()]).toEqual([])
 })
 
 test('an acknowledgement received during a process pause is handled before redelivery', async () => {
   const harness = await withMessages(2)
-  await harness.ask(200_050, popHeader({ maxMsgNums: 1 }))
+  await harness.sendRequest(200_050, popHeader({ maxMsgNums: 1 }))
   await expireInvisibility(harness)
-  const { popTime } = (await harness.ask(200_050, popHeader())).fields
+  const { popTime } = (await harness.sendRequest(200_050, popHeader())).fields
   harness.clock.stall(60_000)
   for (let step = 0; step < 50; step++) await Promise.resolve()
   const extraInfo = `1 ${String(popTime)} 10000 0 0 broker-a 0 1`
@@ -223,7 +224,7 @@ test.each([
 ])('a message popped with the clock off by %i ms, then by %i ms, is redelivered on time', async (duringMs, afterMs) => {
   const harness = await withMessages(1)
   harness.clock.jumpWall(duringMs)
-  await harness.ask(200_050, popHeader())
+  await harness.sendRequest(200_050, popHeader())
   harness.clock.advance(200)
   await harness.turn(10)
   harness.clock.jumpWall(afterMs - duringMs)
@@ -237,7 +238,7 @@ test.each([
 test('an ordered pop with a skewed clock blocks the queue only for the invisibility timeout', async () => {
   const harness = await withMessages(1)
   harness.clock.jumpWall(365 * 86_400_000)
-  await harness.ask(200_050, popHeader({ order: true }))
+  await harness.sendRequest(200_050, popHeader({ order: true }))
   harness.clock.jumpWall(-365 * 86_400_000)
   const replies = harness.send(200_050, popHeader({ order: true, pollTime: 60_000 }))
   harness.clock.advance(9_000)
@@ -249,19 +250,19 @@ test('an ordered pop with a skewed clock blocks the queue only for the invisibil
 
 test('deleting a topic deletes its POP retry topics', async () => {
   const harness = await withMessages(1)
-  await harness.ask(200_050, popHeader())
+  await harness.sendRequest(200_050, popHeader())
   await expireInvisibility(harness)
   expect(harness.topics.has('%RETRY%CG_T')).toBe(true)
-  expect((await harness.ask(215, { topic: 'T' })).code).toBe(0)
+  expect((await harness.sendRequest(215, { topic: 'T' })).code).toBe(0)
   expect(harness.topics.has('%RETRY%CG_T')).toBe(false)
 })
 
 test('deleting a topic keeps a POP retry topic whose name is also the retry topic of another group', async () => {
   const harness = await withMessages(1)
-  await harness.ask(200_050, popHeader())
+  await harness.sendRequest(200_050, popHeader())
   await expireInvisibility(harness)
   harness.groups.apply('create', [subscriptionGroup('CG_T')], { timestampMs: 1 })
-  await harness.ask(215, { topic: 'T' })
+  await harness.sendRequest(215, { topic: 'T' })
   expect(harness.topics.has('%RETRY%CG_T')).toBe(true)
 })
 
@@ -269,12 +270,12 @@ test.each([true, false])(
   'deleting a group deletes its retry topics only with cleanOffset (%s)',
   async (cleanOffset) => {
     const harness = await withMessages(1)
-    await harness.ask(200_050, popHeader())
+    await harness.sendRequest(200_050, popHeader())
     await expireInvisibility(harness)
-    await harness.ask(10, sendHeader('%RETRY%CG'), 'sent back')
+    await harness.sendRequest(10, sendHeader('%RETRY%CG'), 'sent back')
     const remaining = (): boolean[] => ['%RETRY%CG', '%RETRY%CG_T'].map((topic) => harness.topics.has(topic))
     expect(remaining()).toEqual([true, true])
-    expect((await harness.ask(207, { groupName: 'CG', cleanOffset })).code).toBe(0)
+    expect((await harness.sendRequest(207, { groupName: 'CG', cleanOffset })).code).toBe(0)
     expect(remaining()).toEqual([!cleanOffset, !cleanOffset])
   },
 )

@@ -23,7 +23,7 @@ async function withMessages(count: number, queues = 1, options: Options = {}): P
 }
 
 const send = (harness: Harness, body: string, queueId = 0, tag = 'A') =>
-  harness.ask(10, sendHeader('T', { queueId, properties: `TAGS\u0001${tag}\u0002` }), body)
+  harness.sendRequest(10, sendHeader('T', { queueId, properties: `TAGS\u0001${tag}\u0002` }), body)
 
 const popHeader = (overrides: Readonly<Record<string, string | number | boolean>> = {}) => ({
   consumerGroup: 'CG',
@@ -38,7 +38,7 @@ const popHeader = (overrides: Readonly<Record<string, string | number | boolean>
 })
 
 const pop = (harness: Harness, overrides: Readonly<Record<string, string | number | boolean>> = {}) =>
-  harness.ask(200_050, popHeader(overrides))
+  harness.sendRequest(200_050, popHeader(overrides))
 
 const bodies = (reply: TestReply | undefined): string[] =>
   decodeRecords(reply?.bytes ?? Buffer.alloc(0)).map(({ body }) => body.toString())
@@ -76,7 +76,7 @@ function receiptsOf(reply: TestReply): Receipt[] {
     })
 }
 
-const ack = (harness: Harness, receipt: Receipt | undefined) => harness.ask(200_051, { ...receipt })
+const ack = (harness: Harness, receipt: Receipt | undefined) => harness.sendRequest(200_051, { ...receipt })
 
 /** Advances the clock and lets due messages be redelivered. */
 async function advance(harness: Harness, ms: number): Promise<void> {
@@ -92,18 +92,22 @@ async function withConsumers(count: number, options: Options = {}): Promise<Harn
     const group = { groupName: 'CG', consumeType: 'CONSUME_POP', messageModel: 'CLUSTERING' }
     const consumers = [{ ...group, consumeFromWhere: 'CONSUME_FROM_FIRST_OFFSET', subscriptionDataSet: [] }]
     const body = JSON.stringify({ clientID: `c${at}`, producerDataSet: [], consumerDataSet: consumers })
-    await harness.ask(34, {}, body, { origin: new FakeOrigin(`10.0.0.${at}`) })
+    await harness.sendRequest(34, {}, body, { origin: new FakeOrigin(`10.0.0.${at}`) })
   }
   return harness
 }
 const assigned = async (harness: Harness, clientId: string, strategyName = 'AVG', topic = 'T') => {
   const body = { topic, consumerGroup: 'CG', clientId, strategyName, messageModel: 'CLUSTERING' }
-  const reply = await harness.ask(400, {}, JSON.stringify(body))
+  const reply = await harness.sendRequest(400, {}, JSON.stringify(body))
   const { messageQueueAssignments } = QueryAssignmentResponseBody.decode(reply.bytes)
   return messageQueueAssignments.map(({ mode, messageQueue }) => `${mode} ${messageQueue?.queueId}`)
 }
 const setMode = (harness: Harness, popShareQueueNum: number, overrides: Record<string, string> = {}) =>
-  harness.ask(401, {}, JSON.stringify({ topic: 'T', consumerGroup: 'CG', mode: 'POP', popShareQueueNum, ...overrides }))
+  harness.sendRequest(
+    401,
+    {},
+    JSON.stringify({ topic: 'T', consumerGroup: 'CG', mode: 'POP', popShareQueueNum, ...overrides }),
+  )
 
 describe('a pop', () => {
   test('returns each message of all queues once and tracks it until it is acknowledged', async () => {
@@ -142,11 +146,11 @@ describe('a pop', () => {
     const harness = await withMessages(0)
     const replies = harness.send(200_050, popHeader({ pollTime: 15_000 }))
     await advance(harness, 0)
-    expect((await harness.ask(200_055, { topic: 'T', consumerGroup: 'CG', queueId: -1 })).fields).toEqual({
+    expect((await harness.sendRequest(200_055, { topic: 'T', consumerGroup: 'CG', queueId: -1 })).fields).toEqual({
       pollingNum: 1,
     })
-    expect((await harness.ask(200_055, { topic: 'No', consumerGroup: 'CG', queueId: -1 })).code).toBe(17)
-    expect((await harness.ask(200_055, { topic: 'T', consumerGroup: 'CG', queueId: 9 })).code).toBe(29)
+    expect((await harness.sendRequest(200_055, { topic: 'No', consumerGroup: 'CG', queueId: -1 })).code).toBe(17)
+    expect((await harness.sendRequest(200_055, { topic: 'T', consumerGroup: 'CG', queueId: 9 })).code).toBe(29)
     await send(harness, 'late')
     await harness.turn(5)
     expect(bodies(replies[0])).toEqual(['late'])
@@ -242,7 +246,7 @@ describe('a popped message', () => {
     const harness = await withMessages(2)
     const [one, two] = receiptsOf(await pop(harness))
     if (one === undefined) throw new Error('expected two popped messages')
-    const changed = await harness.ask(200_053, { ...one, invisibleTime: 60_000 })
+    const changed = await harness.sendRequest(200_053, { ...one, invisibleTime: 60_000 })
     expect(changed).toMatchObject({ code: 0, fields: { invisibleTime: 60_000, reviveQid: 0 } })
     await ack(harness, two)
     await advance(harness, 30_000)
@@ -257,7 +261,7 @@ describe('a popped message', () => {
     const harness = await withMessages(1)
     const [receipt] = receiptsOf(await pop(harness))
     harness.clock.advance(1000)
-    const change = () => harness.ask(200_053, { ...receipt, invisibleTime: 60_000 })
+    const change = () => harness.sendRequest(200_053, { ...receipt, invisibleTime: 60_000 })
     const first = await change()
     harness.clock.advance(1000)
     const second = await change()
@@ -271,7 +275,7 @@ describe('a popped message', () => {
   test('is redelivered sooner if its invisibility is shortened', async () => {
     const harness = await withMessages(1)
     const [one] = receiptsOf(await pop(harness))
-    await harness.ask(200_053, { ...one, invisibleTime: 0 })
+    await harness.sendRequest(200_053, { ...one, invisibleTime: 0 })
     await advance(harness, 0)
     expect(bodies(await pop(harness))).toEqual(['m0'])
   })
@@ -297,7 +301,7 @@ describe('a popped message', () => {
     harness.leadership.readBarrier = () =>
       Promise.reject(brokerError('BROKER_NOT_LEADER', 'another node is the leader'))
     expect((await ack(harness, unknown)).code).not.toBe(0)
-    expect((await harness.ask(200_053, { ...unknown, invisibleTime: 60_000 })).code).not.toBe(0)
+    expect((await harness.sendRequest(200_053, { ...unknown, invisibleTime: 60_000 })).code).not.toBe(0)
     expect((await ack(harness, receipt)).code).toBe(0)
     harness.leadership.readBarrier = () => Promise.resolve()
     expect((await ack(harness, unknown)).code).toBe(0)
@@ -309,10 +313,10 @@ describe('a popped message', () => {
     const batch = { c: 'CG', t: 'T', r: '0', so: 0, q: 0, rq: 0, pt: reply.fields['popTime'], it: 10_000 }
     const b = Buffer.of(0b1111_1011, 0b11).toString('base64')
     const body = JSON.stringify({ brokerName: 'broker-a', acks: [{ ...batch, b }] })
-    expect((await harness.ask(200_151, {}, body)).code).toBe(0)
+    expect((await harness.sendRequest(200_151, {}, body)).code).toBe(0)
     await advance(harness, 10_000)
     expect(bodies(await pop(harness))).toEqual(['m2'])
-    expect((await harness.ask(200_151)).code).toBe(208)
+    expect((await harness.sendRequest(200_151)).code).toBe(208)
   })
 })
 
@@ -331,8 +335,8 @@ describe('an invalid receipt', () => {
     const harness = await withMessages(2)
     const [one] = receiptsOf(await pop(harness, { maxMsgNums: 1 }))
     const before = digestRows(harness.checkpoints.rows())
-    expect((await harness.ask(200_051, { ...one, ...overrides })).code).toBe(code)
-    expect((await harness.ask(200_053, { ...one, ...overrides, invisibleTime: 5 })).code).toBe(code)
+    expect((await harness.sendRequest(200_051, { ...one, ...overrides })).code).toBe(code)
+    expect((await harness.sendRequest(200_053, { ...one, ...overrides, invisibleTime: 5 })).code).toBe(code)
     expect(digestRows(harness.checkpoints.rows())).toBe(before)
   })
 })
@@ -340,8 +344,8 @@ describe('an invalid receipt', () => {
 test('the offset after the last message can be acknowledged, but its invisibility cannot be changed', async () => {
   const harness = await withMessages(2)
   const [one] = receiptsOf(await pop(harness))
-  expect((await harness.ask(200_051, { ...one, offset: 2 })).code).toBe(0)
-  expect((await harness.ask(200_053, { ...one, offset: 2, invisibleTime: 5 })).code).toBe(208)
+  expect((await harness.sendRequest(200_051, { ...one, offset: 2 })).code).toBe(0)
+  expect((await harness.sendRequest(200_053, { ...one, offset: 2, invisibleTime: 5 })).code).toBe(208)
 })
 
 test('a batch acknowledgement with an empty bit set is rejected entirely', async () => {
@@ -350,7 +354,7 @@ test('a batch acknowledgement with an empty bit set is rejected entirely', async
   const [so, pt, it] = one?.extraInfo.split(' ').map(Number) ?? []
   const ack = { c: 'CG', t: 'T', r: '0', so, q: 0, rq: 0, pt, it, b: 'Aw==' }
   const request = (...acks: readonly object[]) =>
-    harness.ask(200_151, {}, JSON.stringify({ brokerName: 'broker-a', acks }))
+    harness.sendRequest(200_151, {}, JSON.stringify({ brokerName: 'broker-a', acks }))
   expect((await request(ack, { ...ack, b: '' })).code).toBe(1)
   expect([...harness.checkpoints.all()]).toHaveLength(1)
   expect((await request(ack)).code).toBe(0)
@@ -360,8 +364,8 @@ test('a batch acknowledgement with an empty bit set is rejected entirely', async
 test('a notification request with an invalid expression is rejected', async () => {
   const harness = await withMessages(1)
   const header = { consumerGroup: 'CG', topic: 'T', queueId: 0, pollTime: 0, bornTime: 0, expType: 'SQL92' }
-  expect((await harness.ask(200_054, { ...header, exp: 'a >' })).code).toBe(23)
-  expect((await harness.ask(200_054, { ...header, exp: 'a > 1' })).code).toBe(0)
+  expect((await harness.sendRequest(200_054, { ...header, exp: 'a >' })).code).toBe(23)
+  expect((await harness.sendRequest(200_054, { ...header, exp: 'a > 1' })).code).toBe(0)
 })
 
 describe('an ordered pop', () => {
@@ -402,7 +406,7 @@ describe('an ordered pop', () => {
   test('can have its invisibility shortened', async () => {
     const harness = await withMessages(2)
     for (const receipt of receiptsOf(await pop(harness, ordered))) {
-      expect((await harness.ask(200_053, { ...receipt, invisibleTime: 100 })).code).toBe(0)
+      expect((await harness.sendRequest(200_053, { ...receipt, invisibleTime: 100 })).code).toBe(0)
     }
     harness.clock.advance(200)
     expect(bodies(await pop(harness, ordered))).toEqual(['m0', 'm1'])
@@ -412,7 +416,7 @@ describe('an ordered pop', () => {
 test('a notification reports available messages immediately or when they arrive', async () => {
   const harness = await withMessages(1)
   const request = { consumerGroup: 'CG', topic: 'T', queueId: -1, pollTime: 10_000, bornTime: 0 }
-  expect((await harness.ask(200_054, request)).fields).toMatchObject({ hasMsg: true })
+  expect((await harness.sendRequest(200_054, request)).fields).toMatchObject({ hasMsg: true })
   await pop(harness)
   const replies = harness.send(200_054, request)
   await send(harness, 'new')
@@ -426,7 +430,8 @@ test('a notification reports available messages immediately or when they arrive'
 test('a peek includes retried messages and the remaining count', async () => {
   const harness = await withMessages(2)
   await pop(harness, { invisibleTime: 1_000 })
-  const peek = (maxMsgNums: number) => harness.ask(200_052, { topic: 'T', consumerGroup: 'CG', queueId: 0, maxMsgNums })
+  const peek = (maxMsgNums: number) =>
+    harness.sendRequest(200_052, { topic: 'T', consumerGroup: 'CG', queueId: 0, maxMsgNums })
   expect(await peek(8)).toMatchObject({ code: 19, fields: { restNum: 0 } })
   await advance(harness, 2_000)
   expect(bodies(await peek(8))).toEqual(['m0', 'm1'])
@@ -437,9 +442,9 @@ test('a peek includes retried messages and the remaining count', async () => {
 test('a peek does not consume messages', async () => {
   const harness = await withMessages(2)
   const peek = { topic: 'T', consumerGroup: 'CG', queueId: 0, maxMsgNums: 1 }
-  expect(bodies(await harness.ask(200_052, peek))).toEqual(['m0'])
-  expect(bodies(await harness.ask(200_052, peek))).toEqual(['m0'])
-  expect((await harness.ask(200_056)).code).toBe(0)
+  expect(bodies(await harness.sendRequest(200_052, peek))).toEqual(['m0'])
+  expect(bodies(await harness.sendRequest(200_052, peek))).toEqual(['m0'])
+  expect((await harness.sendRequest(200_056)).code).toBe(0)
 })
 
 test('the checkpoint table survives a snapshot and is cleared when its group is deleted', async () => {
@@ -465,7 +470,7 @@ describe('queue assignment', () => {
     expect(await assigned(harness, 'stranger')).toEqual([])
     expect((await setMode(harness, 0)).code).toBe(0)
     expect(await assigned(harness, 'c0')).toEqual(['POP -1'])
-    expect((await harness.ask(402)).bytes.toString()).toContain('"mode":"POP"')
+    expect((await harness.sendRequest(402)).bytes.toString()).toContain('"mode":"POP"')
   })
 
   test('shares queues according to popShareQueueNum', async () => {

@@ -16,7 +16,7 @@ async function withMessages(
   const harness = withTopic(4, { options })
   for (let at = 0; at < count; at++) {
     const properties = `UNIQ_KEY\u0001U${at}\u0002TAGS\u0001${tagOf(at)}\u0002`
-    await harness.ask(10, sendHeader('T', { properties }), `m${at}`)
+    await harness.sendRequest(10, sendHeader('T', { properties }), `m${at}`)
   }
   return harness
 }
@@ -53,7 +53,7 @@ const heartbeat = (group: string, overrides: Record<string, unknown> = {}): stri
 describe('a pull', () => {
   test('returns consecutive records and the offset header fields', async () => {
     const harness = await withMessages(3)
-    const reply = await harness.ask(11, pullHeader('T', { queueOffset: 1 }))
+    const reply = await harness.sendRequest(11, pullHeader('T', { queueOffset: 1 }))
     expect(reply).toMatchObject({
       code: 0,
       remark: 'FOUND',
@@ -65,7 +65,7 @@ describe('a pull', () => {
   test('with slaveReadEnable suggests a slave if far behind, otherwise the master', async () => {
     const harness = await withMessages(6, () => 'A', { slaveReadEnable: true })
     const suggested = async (queueOffset: number): Promise<unknown> =>
-      (await harness.ask(11, pullHeader('T', { queueOffset }))).fields['suggestWhichBrokerId']
+      (await harness.sendRequest(11, pullHeader('T', { queueOffset }))).fields['suggestWhichBrokerId']
     expect(await suggested(0)).toBe(1)
     expect(await suggested(5)).toBe(0)
     harness.leadership.isReady = false
@@ -77,43 +77,43 @@ describe('a pull', () => {
 
   test('returns at most maxMsgNums messages', async () => {
     const harness = await withMessages(5)
-    const reply = await harness.ask(11, pullHeader('T', { maxMsgNums: 2 }))
+    const reply = await harness.sendRequest(11, pullHeader('T', { maxMsgNums: 2 }))
     expect(bodies(reply)).toEqual(['m0', 'm1'])
     expect(reply.fields['nextBeginOffset']).toBe(2)
   })
 
   test('returns one message at a time under network backpressure', async () => {
     const harness = await withMessages(3)
-    harness.answers.isBackedUp = true
-    expect(bodies(await harness.ask(11, pullHeader('T')))).toEqual(['m0'])
-    harness.answers.isBackedUp = false
-    expect(bodies(await harness.ask(11, pullHeader('T', { queueOffset: 1 })))).toEqual(['m1', 'm2'])
+    harness.responses.isBackedUp = true
+    expect(bodies(await harness.sendRequest(11, pullHeader('T')))).toEqual(['m0'])
+    harness.responses.isBackedUp = false
+    expect(bodies(await harness.sendRequest(11, pullHeader('T', { queueOffset: 1 })))).toEqual(['m1', 'm2'])
   })
 
   test('filters by the tags in the request', async () => {
     const harness = await withMessages(4, (at) => (at % 2 === 0 ? 'A' : 'B'))
-    expect(bodies(await harness.ask(11, pullHeader('T', { subscription: 'B || C' })))).toEqual(['m1', 'm3'])
-    expect(bodies(await harness.ask(361, pullHeader('T', { subscription: 'A' })))).toEqual(['m0', 'm2'])
+    expect(bodies(await harness.sendRequest(11, pullHeader('T', { subscription: 'B || C' })))).toEqual(['m1', 'm3'])
+    expect(bodies(await harness.sendRequest(361, pullHeader('T', { subscription: 'A' })))).toEqual(['m0', 'm2'])
   })
 
   test('that matches nothing returns PULL_RETRY_IMMEDIATELY with the next offset', async () => {
     const harness = await withMessages(4)
-    const reply = await harness.ask(11, pullHeader('T', { subscription: 'Z' }))
+    const reply = await harness.sendRequest(11, pullHeader('T', { subscription: 'Z' }))
     expect(reply).toMatchObject({ code: 20, remark: 'NO_MATCHED_MESSAGE', fields: { nextBeginOffset: 4 } })
   })
 
   test('without a subscription uses the one from the heartbeat', async () => {
     const harness = await withMessages(2, (at) => (at === 0 ? 'A' : 'B'))
-    await harness.ask(34, {}, heartbeat('CG'))
-    expect(bodies(await harness.ask(11, pullHeader('T', { sysFlag: 2, subVersion: 5 })))).toEqual(['m0'])
+    await harness.sendRequest(34, {}, heartbeat('CG'))
+    expect(bodies(await harness.sendRequest(11, pullHeader('T', { sysFlag: 2, subVersion: 5 })))).toEqual(['m0'])
   })
 
   test('with a newer tag subscription gets all messages, because Java clients filter locally and may report it 30 s late', async () => {
     const harness = await withMessages(2, (at) => (at === 0 ? 'A' : 'B'))
-    await harness.ask(34, {}, heartbeat('CG'))
+    await harness.sendRequest(34, {}, heartbeat('CG'))
     const pull = pullHeader('T', { sysFlag: 2, subVersion: 6, expressionType: 'TAG' })
-    expect(bodies(await harness.ask(11, pull))).toEqual(['m0', 'm1'])
-    expect(bodies(await harness.ask(11, { ...pull, subVersion: 5 }))).toEqual(['m0'])
+    expect(bodies(await harness.sendRequest(11, pull))).toEqual(['m0', 'm1'])
+    expect(bodies(await harness.sendRequest(11, { ...pull, subVersion: 5 }))).toEqual(['m0'])
   })
 
   test.each([
@@ -121,9 +121,9 @@ describe('a pull', () => {
     ['for a client that may not filter tags', 'TAG', LanguageCode.OTHER],
   ])('with an unknown newer subscription is rejected %s', async (_which, expressionType, language) => {
     const harness = await withMessages(1)
-    await harness.ask(34, {}, heartbeat('CG'))
+    await harness.sendRequest(34, {}, heartbeat('CG'))
     const pull = pullHeader('T', { sysFlag: 2, subVersion: 6, expressionType })
-    expect((await harness.ask(11, pull, '', { language })).code).toBe(25)
+    expect((await harness.sendRequest(11, pull, '', { language })).code).toBe(25)
   })
 
   test.each([
@@ -131,20 +131,20 @@ describe('a pull', () => {
     ['for a topic that the group does not subscribe to', 'BenchmarkTest', 'CG'],
   ])('%s returns SUBSCRIPTION_NOT_EXIST after 500 ms', async (_what, topic, consumerGroup) => {
     const harness = await withMessages(1)
-    await harness.ask(34, {}, heartbeat('CG'))
+    await harness.sendRequest(34, {}, heartbeat('CG'))
     const replies = harness.send(11, pullHeader(topic, { sysFlag: 2, consumerGroup }))
     harness.clock.advance(499)
     expect(replies).toEqual([])
     harness.clock.advance(1)
     expect(replies[0]?.code).toBe(24)
-    expect((await harness.ask(11, pullHeader(topic, { sysFlag: 0, consumerGroup }))).code).toBe(24)
+    expect((await harness.sendRequest(11, pullHeader(topic, { sysFlag: 0, consumerGroup }))).code).toBe(24)
   })
 
   test('that precedes the first heartbeat completes when the heartbeat arrives', async () => {
     const harness = await withMessages(3)
     const replies = harness.send(11, pullHeader('T', { sysFlag: 2 }))
     expect(replies).toEqual([])
-    await harness.ask(34, {}, heartbeat('CG'))
+    await harness.sendRequest(34, {}, heartbeat('CG'))
     expect(bodies(replies[0])).toEqual(['m0', 'm1', 'm2'])
     harness.clock.advance(1_000)
   })
@@ -153,7 +153,7 @@ describe('a pull', () => {
     const harness = await withMessages(1)
     const pull = pullHeader('T', { sysFlag: 2 })
     const waiting = [1, 2, 3].map(() => harness.send(11, pull))
-    expect((await harness.ask(11, pull)).code).toBe(24)
+    expect((await harness.sendRequest(11, pull)).code).toBe(24)
     expect(waiting).toEqual([[], [], []])
   })
 
@@ -166,21 +166,21 @@ describe('a pull', () => {
     ['with an empty tag expression', { subscription: '||' }, 23],
     ['by a group with an illegal name', { consumerGroup: 'a b' }, 26],
   ])('%s is rejected', async (_what, overrides, code) => {
-    expect((await (await withMessages(1)).ask(11, { ...pullHeader('T'), ...overrides })).code).toBe(code)
+    expect((await (await withMessages(1)).sendRequest(11, { ...pullHeader('T'), ...overrides })).code).toBe(code)
   })
 
   test('returns NO_PERMISSION for an unreadable topic or a disabled group', async () => {
     const harness = await withMessages(1)
     harness.topics.apply('create', [topicConfig('W', { perm: 2 })], { timestampMs: 1 })
-    expect((await harness.ask(11, pullHeader('W'))).code).toBe(16)
-    await harness.ask(200, {}, JSON.stringify({ groupName: 'Off', consumeEnable: false }))
-    expect((await harness.ask(11, pullHeader('T', { consumerGroup: 'Off' }))).code).toBe(16)
+    expect((await harness.sendRequest(11, pullHeader('W'))).code).toBe(16)
+    await harness.sendRequest(200, {}, JSON.stringify({ groupName: 'Off', consumeEnable: false }))
+    expect((await harness.sendRequest(11, pullHeader('T', { consumerGroup: 'Off' }))).code).toBe(16)
   })
 
   test('auto-creates its group without waiting for the commit', async () => {
     const harness = await withMessages(1)
     harness.log.isHolding = true
-    expect((await harness.ask(11, pullHeader('T', { consumerGroup: 'Fresh' }))).code).toBe(0)
+    expect((await harness.sendRequest(11, pullHeader('T', { consumerGroup: 'Fresh' }))).code).toBe(0)
     harness.log.release()
     expect(harness.groups.has('Fresh')).toBe(true)
   })
@@ -192,7 +192,7 @@ describe('a pull', () => {
   ])('%s gets the same response as in RocketMQ', async (_what, queueOffset, code, remark, nextBeginOffset) => {
     const harness = await withMessages(5)
     harness.log.lowest.set('T@0', 2)
-    const reply = await harness.ask(11, pullHeader('T', { queueOffset, sysFlag: 4 }))
+    const reply = await harness.sendRequest(11, pullHeader('T', { queueOffset, sysFlag: 4 }))
     expect(reply).toMatchObject({ code, remark, fields: { nextBeginOffset, minOffset: 2, maxOffset: 5 } })
   })
 
@@ -200,14 +200,17 @@ describe('a pull', () => {
     [0, 19],
     [3, 21],
   ])('of an empty queue at offset %d returns code %d', async (queueOffset, code) => {
-    const reply = await (await withMessages(1)).ask(11, pullHeader('T', { queueId: 2, queueOffset, sysFlag: 4 }))
+    const reply = await (await withMessages(1)).sendRequest(
+      11,
+      pullHeader('T', { queueId: 2, queueOffset, sysFlag: 4 }),
+    )
     expect(reply).toMatchObject({ code, fields: { nextBeginOffset: 0, minOffset: 0, maxOffset: 0 } })
   })
 
   test('commits its offset if the commit flag is set', async () => {
     const harness = await withMessages(3)
-    await harness.ask(11, pullHeader('T', { sysFlag: 1 | 2 | 4, commitOffset: 2, queueOffset: 2 }))
-    await harness.ask(11, pullHeader('T', { sysFlag: 2 | 4, commitOffset: 1, queueOffset: 2 }))
+    await harness.sendRequest(11, pullHeader('T', { sysFlag: 1 | 2 | 4, commitOffset: 2, queueOffset: 2 }))
+    await harness.sendRequest(11, pullHeader('T', { sysFlag: 2 | 4, commitOffset: 1, queueOffset: 2 }))
     harness.clock.advance(200)
     expect(harness.offsets.get('T', 'CG', 0)).toBe(2)
   })
@@ -215,7 +218,7 @@ describe('a pull', () => {
   test('does not commit on a follower, where it could overwrite a newer offset on the leader', async () => {
     const harness = await withMessages(3)
     harness.leadership.isReady = false
-    await harness.ask(11, pullHeader('T', { sysFlag: 1 | 2 | 4, commitOffset: 2, queueOffset: 2 }))
+    await harness.sendRequest(11, pullHeader('T', { sysFlag: 1 | 2 | 4, commitOffset: 2, queueOffset: 2 }))
     harness.clock.advance(200)
     expect(harness.offsets.get('T', 'CG', 0)).toBeUndefined()
   })
@@ -223,10 +226,13 @@ describe('a pull', () => {
   test('is served during a leadership transfer, although its offset is not committed', async () => {
     const harness = await withMessages(3)
     void harness.commits.prepareTransfer(200)
-    const reply = await harness.ask(11, pullHeader('T', { sysFlag: 1 | 2 | 4, commitOffset: 2, queueOffset: 2 }))
+    const reply = await harness.sendRequest(
+      11,
+      pullHeader('T', { sysFlag: 1 | 2 | 4, commitOffset: 2, queueOffset: 2 }),
+    )
     expect([reply.code, bodies(reply)]).toEqual([0, ['m2']])
     harness.commits.resume()
-    await harness.ask(11, pullHeader('T', { sysFlag: 1 | 2 | 4, commitOffset: 3, queueOffset: 2 }))
+    await harness.sendRequest(11, pullHeader('T', { sysFlag: 1 | 2 | 4, commitOffset: 3, queueOffset: 2 }))
     harness.clock.advance(200)
     expect(harness.offsets.get('T', 'CG', 0)).toBe(3)
   })
@@ -238,7 +244,7 @@ describe('a pull without available messages', () => {
     const replies = harness.send(11, pullHeader('T', { queueOffset: 1 }))
     await harness.turn()
     expect(replies).toHaveLength(0)
-    await harness.ask(10, sendHeader('T'), 'late')
+    await harness.sendRequest(10, sendHeader('T'), 'late')
     expect(bodies(replies[0])).toEqual(['late'])
   })
 
@@ -267,25 +273,25 @@ describe('a pull without available messages', () => {
     await harness.turn()
     origin.close()
     const { getMessages } = harness.stats.counters
-    await harness.ask(10, sendHeader('T'), 'late')
+    await harness.sendRequest(10, sendHeader('T'), 'late')
     expect([replies, harness.hold.parkedCount, harness.stats.counters.getMessages]).toEqual([[], 0, getMessages])
   })
 
   test('is not held without the suspend flag', async () => {
     const harness = await withMessages(1)
-    expect((await harness.ask(11, pullHeader('T', { queueOffset: 1, sysFlag: 4 }))).code).toBe(19)
+    expect((await harness.sendRequest(11, pullHeader('T', { queueOffset: 1, sysFlag: 4 }))).code).toBe(19)
   })
 
   test('returns SYSTEM_BUSY if too many are held, because an empty result would cause a retry loop', async () => {
     const harness = await withMessages(1)
     for (let i = 0; i < 3; i++) harness.send(11, pullHeader('T', { queueOffset: 1 }))
-    expect((await harness.ask(11, pullHeader('T', { queueOffset: 1 }))).code).toBe(2)
+    expect((await harness.sendRequest(11, pullHeader('T', { queueOffset: 1 }))).code).toBe(2)
   })
 
   test('is not woken by a message in another queue', async () => {
     const harness = await withMessages(1)
     const replies = harness.send(11, pullHeader('T', { queueOffset: 1 }))
-    await harness.ask(10, sendHeader('T', { queueId: 1 }), 'elsewhere')
+    await harness.sendRequest(10, sendHeader('T', { queueId: 1 }), 'elsewhere')
     expect(replies).toHaveLength(0)
   })
 
@@ -293,7 +299,7 @@ describe('a pull without available messages', () => {
     const harness = await withMessages(1)
     harness.store.isSlow = true
     const replies = harness.send(11, pullHeader('T', { queueOffset: 1 }))
-    await harness.ask(10, sendHeader('T'), 'meanwhile')
+    await harness.sendRequest(10, sendHeader('T'), 'meanwhile')
     harness.store.read()
     await harness.turn()
     harness.store.read()
@@ -305,7 +311,7 @@ describe('a pull without available messages', () => {
 test('a held pull returns TOPIC_NOT_EXIST when its topic is deleted', async () => {
   const harness = await withMessages(1)
   const replies = harness.send(11, pullHeader('T', { queueOffset: 1 }))
-  await harness.ask(215, { topic: 'T' })
+  await harness.sendRequest(215, { topic: 'T' })
   harness.hold.wakeAll('T')
   expect(replies[0]?.code).toBe(17)
 })
@@ -325,16 +331,16 @@ describe('a pull beyond the committed data of a follower', () => {
     const harness = await withMessages(2)
     harness.leadership.isReady = false
     const replies = harness.send(11, pullHeader('T', { queueOffset: 3 }))
-    await harness.ask(10, sendHeader('T'), 'm2')
+    await harness.sendRequest(10, sendHeader('T'), 'm2')
     expect(replies).toHaveLength(0)
-    await harness.ask(10, sendHeader('T'), 'm3')
+    await harness.sendRequest(10, sendHeader('T'), 'm3')
     expect(bodies(replies[0])).toEqual(['m3'])
   })
 
   test('returns PULL_NOT_FOUND for a queue that the follower does not have yet', async () => {
     const harness = await withMessages(0)
     harness.leadership.isReady = false
-    const reply = await harness.ask(11, pullHeader('T', { queueOffset: 7, sysFlag: 4 }))
+    const reply = await harness.sendRequest(11, pullHeader('T', { queueOffset: 7, sysFlag: 4 }))
     expect(reply).toMatchObject({ code: 19, fields: { nextBeginOffset: 7 } })
   })
 

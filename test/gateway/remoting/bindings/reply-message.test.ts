@@ -21,7 +21,7 @@ async function requester(harness: Harness, clientID: string, code = 0): Promise<
     body: Buffer.alloc(0),
   })
   const body = { clientID, producerDataSet: [{ groupName: 'PG' }], consumerDataSet: [] }
-  await harness.ask(34, {}, JSON.stringify(body), { origin })
+  await harness.sendRequest(34, {}, JSON.stringify(body), { origin })
   return origin
 }
 
@@ -29,7 +29,7 @@ function reply(harness: Harness, properties: Readonly<Record<string, string>>, o
   const text = Object.entries(properties)
     .map(([name, value]) => `${name}\u0001${value}\u0002`)
     .join('')
-  return harness.ask(324, sendHeader(REPLY_TOPIC, { properties: text, ...overrides }), 'the reply')
+  return harness.sendRequest(324, sendHeader(REPLY_TOPIC, { properties: text, ...overrides }), 'the reply')
 }
 
 describe('a reply', () => {
@@ -89,7 +89,7 @@ describe('a reply', () => {
     const properties = 'REPLY_TO_CLIENT\u0001asker\u0002'
     expect(harness.send(324, sendHeader(REPLY_TOPIC, { properties }), 'the reply')).toEqual([])
     await harness.turn()
-    expect((await harness.ask(10, sendHeader('T'), 'x')).code).toBe(0)
+    expect((await harness.sendRequest(10, sendHeader('T'), 'x')).code).toBe(0)
   })
 
   test('uses a remaining connection after another connection of the client closes', async () => {
@@ -112,7 +112,7 @@ describe('a reply', () => {
     const harness = createHarness()
     const origin = await requester(harness, 'asker')
     const header = sendHeader(REPLY_TOPIC, { properties: 'REPLY_TO_CLIENT\u0001asker\u0002', ...overrides })
-    expect((await harness.ask(324, header, body)).code).toBe(code)
+    expect((await harness.sendRequest(324, header, body)).code).toBe(code)
     expect(origin.received).toEqual([])
     expect(harness.admission.count).toBe(0)
   })

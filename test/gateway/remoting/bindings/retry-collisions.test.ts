@@ -17,11 +17,13 @@ function addGroups(harness: Harness, names: readonly string[]): void {
 
 async function take(harness: Harness, consumerGroup: string, topic: string, code = POP): Promise<string[]> {
   const times = { invisibleTime: 10_000, pollTime: 0, bornTime: 0 }
-  return bodies(await harness.ask(code, { consumerGroup, topic, queueId: -1, maxMsgNums: 32, initMode: 0, ...times }))
+  return bodies(
+    await harness.sendRequest(code, { consumerGroup, topic, queueId: -1, maxMsgNums: 32, initMode: 0, ...times }),
+  )
 }
 
 async function pull(harness: Harness, consumerGroup: string): Promise<string[]> {
-  return bodies(await harness.ask(11, pullHeader(SHARED, { consumerGroup })))
+  return bodies(await harness.sendRequest(11, pullHeader(SHARED, { consumerGroup })))
 }
 
 /** Group `shop` fails a message of `eu_orders`; the other groups are created before or after its retry is written. */
@@ -31,7 +33,7 @@ async function failed(created: 'before' | 'after'): Promise<Harness> {
     harness.topics.apply('create', [topicConfig(name, { readQueueNums: 1, writeQueueNums: 1 })], { timestampMs: 1 })
   }
   addGroups(harness, created === 'before' ? ['shop', ...OTHERS] : ['shop'])
-  await harness.ask(10, sendHeader('eu_orders'), 'failed')
+  await harness.sendRequest(10, sendHeader('eu_orders'), 'failed')
   expect(await take(harness, 'shop', 'eu_orders')).toEqual(['failed'])
   await wait(harness, 11_000)
   if (created === 'after') addGroups(harness, OTHERS)
@@ -41,7 +43,7 @@ async function failed(created: 'before' | 'after'): Promise<Harness> {
 
 test.each(['before', 'after'] as const)('a POP retry reaches none of the groups created %s it', async (created) => {
   const harness = await failed(created)
-  await harness.ask(10, sendHeader(SHARED, { properties: 'ORIGIN_GROUP\u0001shop\u0002' }), 'sent back')
+  await harness.sendRequest(10, sendHeader(SHARED, { properties: 'ORIGIN_GROUP\u0001shop\u0002' }), 'sent back')
   expect(await take(harness, 'shop_eu', 'orders', PEEK)).toEqual([])
   expect(await take(harness, 'shop_eu', 'orders')).toEqual([])
   expect(await pull(harness, 'shop_eu')).toEqual([])
@@ -57,7 +59,7 @@ test.each([
 ])('deleting %s keeps the retries of another group', async (_name, code, header) => {
   const harness = await failed('after')
   // Deletes the colliding group, so that only POP retries use the topic.
-  if (code === 215) await harness.ask(207, { groupName: 'shop_eu_orders' })
-  expect((await harness.ask(code, header)).code).toBe(0)
+  if (code === 215) await harness.sendRequest(207, { groupName: 'shop_eu_orders' })
+  expect((await harness.sendRequest(code, header)).code).toBe(0)
   expect(await take(harness, 'shop', 'eu_orders')).toEqual(['failed'])
 })

@@ -7,7 +7,7 @@ import type { MessagesDraft } from '../../../../src/message/batch-draft.ts'
 import {
   decodePartResults,
   encodeSendParts,
-  type PartAnswer,
+  type PartResponse,
   sendPartLength,
 } from '../../../../src/message/send-parts.ts'
 import { RaftmqCode } from '../../../../src/remoting/codes.ts'
@@ -54,7 +54,7 @@ function emptyMessages(count: number): Buffer {
   return batch
 }
 
-const partResultsOf = (reply: TestReply | undefined, count: number): PartAnswer[] =>
+const partResultsOf = (reply: TestReply | undefined, count: number): PartResponse[] =>
   decodePartResults(reply?.bytes ?? Buffer.alloc(0), count)
 
 const codesOf = (reply: TestReply | undefined, count: number): number[] =>
@@ -63,7 +63,7 @@ const codesOf = (reply: TestReply | undefined, count: number): number[] =>
 describe('SEND_TO_MANY_QUEUES', () => {
   test('stores each part and returns its offsets', async () => {
     const harness = withTopics()
-    const reply = await harness.ask(CODE, HEADER, partsOf(['T', 1, 'a'], ['U', 0, 'b'], ['T', 1, 'c']))
+    const reply = await harness.sendRequest(CODE, HEADER, partsOf(['T', 1, 'a'], ['U', 0, 'b'], ['T', 1, 'c']))
     expect(reply).toMatchObject({ code: 0, fields: { storeHost: '7F00000100002A9F' } })
     const [a, b, c] = partResultsOf(reply, 3)
     expect(a).toMatchObject({ code: 0, queueId: 1, queueOffset: 0, offsets: [0] })
@@ -83,31 +83,31 @@ describe('SEND_TO_MANY_QUEUES', () => {
   test('rejects more messages than a log entry can hold, as a batch send does', async () => {
     const harness = withTopics()
     const header = sendHeader('T', { batch: true, properties: '' })
-    expect((await harness.ask(10, header, emptyMessages(65_536))).code).toBe(13)
+    expect((await harness.sendRequest(10, header, emptyMessages(65_536))).code).toBe(13)
     const request = { topic: 'T', bornMs: 5, isBatch: true, flag: 0, body: emptyMessages(40_000), properties: '' }
     const parts = [0, 1].map((queueId) => ({ queue: { queueId }, request }))
     const body = encodeSendParts(
       parts,
       parts.reduce((sum, part) => sum + sendPartLength(part), 0),
     )
-    expect((await harness.ask(CODE, HEADER, body)).code).toBe(13)
+    expect((await harness.sendRequest(CODE, HEADER, body)).code).toBe(13)
     expect(harness.log.queues.size).toBe(0)
-    expect((await harness.ask(10, header, emptyMessages(65_535))).code).toBe(0)
+    expect((await harness.sendRequest(10, header, emptyMessages(65_535))).code).toBe(0)
   })
 
   test('applies maxMessageSize to each part rather than to the request', async () => {
     const harness = withTopics()
     harness.options.maxMessageSize = 100
     const body = partsOf(['T', 0, 'a'.repeat(100)], ['U', 0, 'b'.repeat(100)], ['U', 1, 'c'.repeat(101)])
-    expect(codesOf(await harness.ask(CODE, HEADER, body), 3)).toEqual([0, 0, 13])
+    expect(codesOf(await harness.sendRequest(CODE, HEADER, body), 3)).toEqual([0, 0, 13])
     const batch = { topic: 'T', bornMs: 5, isBatch: true, flag: 0, body: emptyMessages(5), properties: '' }
     const part = { queue: { queueId: 1 }, request: batch }
     const both = encodeSendParts([part], sendPartLength(part))
-    expect(codesOf(await harness.ask(CODE, HEADER, both), 1)).toEqual([13])
+    expect(codesOf(await harness.sendRequest(CODE, HEADER, both), 1)).toEqual([13])
   })
 
   test('accepts an empty request as a capability probe', async () => {
-    expect(await withTopics().ask(CODE, HEADER, '')).toMatchObject({ code: 0, bytes: Buffer.alloc(0) })
+    expect(await withTopics().sendRequest(CODE, HEADER, '')).toMatchObject({ code: 0, bytes: Buffer.alloc(0) })
   })
 
   test('rejects invalid parts individually', async () => {
@@ -119,7 +119,7 @@ describe('SEND_TO_MANY_QUEUES', () => {
       ['T', 99, 'd'],
       ['%RETRY%CG', 0, 'e'],
     )
-    const reply = await harness.ask(CODE, HEADER, body)
+    const reply = await harness.sendRequest(CODE, HEADER, body)
     expect(codesOf(reply, 5)).toEqual([0, 16, 17, 29, 13])
     expect(partResultsOf(reply, 5)[1]).toMatchObject({
       remark: 'Sending message to topic[SCHEDULE_TOPIC_XXXX] is forbidden.',
@@ -129,7 +129,7 @@ describe('SEND_TO_MANY_QUEUES', () => {
 
   test('auto-creates topics', async () => {
     const harness = withTopics()
-    const reply = await harness.ask(CODE, HEADER, partsOf(['NEW', 1, 'a'], ['T', 0, 'b'], ['NEW', 1, 'c']))
+    const reply = await harness.sendRequest(CODE, HEADER, partsOf(['NEW', 1, 'a'], ['T', 0, 'b'], ['NEW', 1, 'c']))
     expect(codesOf(reply, 3)).toEqual([0, 0, 0])
     expect(harness.topics.get('NEW')?.writeQueueNums).toBe(4)
     expect(harness.log.messages('NEW', 1).map(({ body }) => body.toString())).toEqual(['a', 'c'])
@@ -179,7 +179,7 @@ describe('SEND_TO_MANY_QUEUES', () => {
     ['timeout', 12],
   ] as const)('on a SYNC_MASTER maps the slave outcome %s to code %i', async (outcome, code) => {
     const slaveAcks = { confirm: (_index: number, done: (outcome: SlaveAckResult) => void): void => done(outcome) }
-    const reply = await withTopics({ slaveAcks }).ask(CODE, HEADER, partsOf(['T', 0, 'a'], ['U', 0, 'b']))
+    const reply = await withTopics({ slaveAcks }).sendRequest(CODE, HEADER, partsOf(['T', 0, 'a'], ['U', 0, 'b']))
     expect(codesOf(reply, 2)).toEqual([code, code])
   })
 
@@ -190,13 +190,15 @@ describe('SEND_TO_MANY_QUEUES', () => {
   ] as const)('fails as a whole if every part fails with %s', async (error, code) => {
     const harness = withTopics()
     harness.log.failure = brokerError(error, 'no')
-    expect((await harness.ask(CODE, HEADER, partsOf(['T', 0, 'a'], ['U', 0, 'b']))).code).toBe(code)
+    expect((await harness.sendRequest(CODE, HEADER, partsOf(['T', 0, 'a'], ['U', 0, 'b']))).code).toBe(code)
   })
 
   test('is rejected before parsing while the log is full', async () => {
     const harness = withTopics()
     harness.log.full = brokerError('BROKER_BUSY', 'full')
-    expect((await harness.ask(CODE, HEADER, partsOf(['SCHEDULE_TOPIC_XXXX', 0, 'a'], ['T', 0, 'b']))).code).toBe(2)
+    expect(
+      (await harness.sendRequest(CODE, HEADER, partsOf(['SCHEDULE_TOPIC_XXXX', 0, 'a'], ['T', 0, 'b']))).code,
+    ).toBe(2)
   })
 
   test.each([
@@ -209,14 +211,14 @@ describe('SEND_TO_MANY_QUEUES', () => {
     const harness = withTopics()
     harness.log[when] = brokerError(code, 'no')
     const release = vi.fn<() => void>()
-    await harness.ask(CODE, HEADER, partsOf(['T', 0, 'a'], ['U', 0, 'b']), { release })
+    await harness.sendRequest(CODE, HEADER, partsOf(['T', 0, 'a'], ['U', 0, 'b']), { release })
     expect(release).toHaveBeenCalledTimes(times)
   })
 
   test('reports both a rejected part and the later failure of the others', async () => {
     const harness = withTopics()
     harness.log.failure = brokerError('BROKER_BUSY', 'no')
-    const reply = await harness.ask(CODE, HEADER, partsOf(['SCHEDULE_TOPIC_XXXX', 0, 'a'], ['T', 0, 'b']))
+    const reply = await harness.sendRequest(CODE, HEADER, partsOf(['SCHEDULE_TOPIC_XXXX', 0, 'a'], ['T', 0, 'b']))
     expect(codesOf(reply, 2)).toEqual([16, 2])
   })
 
@@ -240,7 +242,7 @@ describe('a malformed SEND_TO_MANY_QUEUES request', () => {
     ['that exceeds the maximum message size', Buffer.alloc(4_194_305)],
   ])('%s is rejected entirely with MESSAGE_ILLEGAL', async (_what, body) => {
     const harness = withTopics()
-    expect((await harness.ask(CODE, HEADER, body)).code).toBe(13)
+    expect((await harness.sendRequest(CODE, HEADER, body)).code).toBe(13)
     expect(harness.log.all()).toHaveLength(0)
   })
 
@@ -249,7 +251,7 @@ describe('a malformed SEND_TO_MANY_QUEUES request', () => {
     const parts = Buffer.concat([partsOf(['T', 0, 'a']), partsOf(['T', 0, 'b'])])
     // Overstates the body length of the second message.
     parts.writeInt32BE(1_000, parts.length / 2 + 18 + 1 + 16)
-    expect(codesOf(await harness.ask(CODE, HEADER, parts), 2)).toEqual([0, 13])
+    expect(codesOf(await harness.sendRequest(CODE, HEADER, parts), 2)).toEqual([0, 13])
     expect(harness.log.messages('T', 0).map(({ body }) => body.toString())).toEqual(['a'])
   })
 })

@@ -25,7 +25,7 @@ const propertiesOf = (harness: Harness, topic: string, queueId = 0): Record<stri
 describe('a send', () => {
   test('is stored unchanged and returns its ids and queue offset', async () => {
     const harness = withTopic()
-    const reply = await harness.ask(10, sendHeader('T', { flag: 7, sysFlag: 1, queueId: 2 }), 'hello')
+    const reply = await harness.sendRequest(10, sendHeader('T', { flag: 7, sysFlag: 1, queueId: 2 }), 'hello')
     expect(reply.code).toBe(0)
     expect(reply.fields).toEqual({
       msgId: '7F00000100002A9F0000000000000000',
@@ -58,14 +58,14 @@ describe('a send', () => {
     ['sets a property that only ends in WAIT', 'AWAIT\u0001false\u0002', 'byMode'],
   ])('gets the matching acknowledgement mode if the producer %s', async (_what, properties, when) => {
     const harness = withTopic()
-    await harness.ask(10, sendHeader('T', { properties }), 'hello')
+    await harness.sendRequest(10, sendHeader('T', { properties }), 'hello')
     expect(harness.log.acks).toEqual([when])
   })
 
   test('of a half message waits for replication regardless of WAIT', async () => {
     const harness = withTopic()
     const properties = 'TRAN_MSG\u0001true\u0002WAIT\u0001false\u0002UNIQ_KEY\u0001U\u0002PGROUP\u0001p\u0002'
-    await harness.ask(10, sendHeader('T', { properties, sysFlag: 4 }), 'hello')
+    await harness.sendRequest(10, sendHeader('T', { properties, sysFlag: 4 }), 'hello')
     expect(harness.log.acks).toEqual(['applied'])
   })
 
@@ -82,11 +82,11 @@ describe('a send', () => {
       },
     }
     const harness = withTopic('T', {}, { slaveAcks })
-    const reply = await harness.ask(10, sendHeader('T'), 'hello')
+    const reply = await harness.sendRequest(10, sendHeader('T'), 'hello')
     expect(reply).toMatchObject({ code, fields: { queueId: 0, queueOffset: 0, transactionId: 'U1' } })
     expect(harness.log.messages('T', 0)).toHaveLength(1)
     // With WAIT=false, the send does not wait for slaves either (RocketMQ needHandleHA).
-    await harness.ask(10, sendHeader('T', { properties: 'WAIT\u0001false\u0002' }), 'hello')
+    await harness.sendRequest(10, sendHeader('T', { properties: 'WAIT\u0001false\u0002' }), 'hello')
     expect(indexes).toEqual([1])
   })
 
@@ -94,21 +94,21 @@ describe('a send', () => {
     const harness = withTopic()
     const h = sendHeader('T')
     const short = { a: h.producerGroup, b: 'T', c: 'TBW102', d: 4, e: 1, f: 0, g: 5, h: 0, i: h.properties, m: false }
-    const reply = await harness.ask(310, short, 'x')
+    const reply = await harness.sendRequest(310, short, 'x')
     expect(reply.fields).toMatchObject({ queueId: 1, queueOffset: 0 })
     expect(harness.log.messages('T', 1)).toHaveLength(1)
   })
 
   test('without a unique key is assigned one', async () => {
     const harness = withTopic()
-    const reply = await harness.ask(10, sendHeader('T', { properties: 'a\u0001b' }), 'x')
+    const reply = await harness.sendRequest(10, sendHeader('T', { properties: 'a\u0001b' }), 'x')
     expect(reply.fields['transactionId']).toBe('BROKERMADE0')
     expect(propertiesOf(harness, 'T')).toMatchObject({ a: 'b', UNIQ_KEY: 'BROKERMADE0' })
   })
 
   test('does not mistake a property ending in UNIQ_KEY for the unique key', async () => {
     const harness = withTopic()
-    const reply = await harness.ask(10, sendHeader('T', { properties: 'MY_UNIQ_KEY\u0001no\u0002' }), 'x')
+    const reply = await harness.sendRequest(10, sendHeader('T', { properties: 'MY_UNIQ_KEY\u0001no\u0002' }), 'x')
     expect(reply.fields['transactionId']).toBe('BROKERMADE0')
   })
 
@@ -116,13 +116,13 @@ describe('a send', () => {
     const harness = withTopic()
     const seen = new Set<unknown>()
     for (let i = 0; i < 64; i++)
-      seen.add((await harness.ask(10, sendHeader('T', { queueId: -1 }), 'x')).fields['queueId'])
+      seen.add((await harness.sendRequest(10, sendHeader('T', { queueId: -1 }), 'x')).fields['queueId'])
     expect(seen).toEqual(new Set([0, 1, 2, 3]))
   })
 
   test('to a nonexistent queue returns INVALID_PARAMETER', async () => {
     const harness = withTopic()
-    const reply = await harness.ask(10, sendHeader('T', { queueId: 4 }), 'x')
+    const reply = await harness.sendRequest(10, sendHeader('T', { queueId: 4 }), 'x')
     expect(reply).toMatchObject({ code: 29, remark: expect.stringContaining('request queueId[4] is illegal') })
     expect(harness.log.queues.size).toBe(0)
   })
@@ -144,13 +144,13 @@ describe('a send', () => {
 
   test('creates no more queues than TBW102 has', async () => {
     const harness = createHarness()
-    await harness.ask(10, sendHeader('New', { defaultTopicQueueNums: 100 }), 'a')
+    await harness.sendRequest(10, sendHeader('New', { defaultTopicQueueNums: 100 }), 'a')
     expect(harness.topics.get('New')).toMatchObject({ readQueueNums: 8, writeQueueNums: 8 })
   })
 
   test('to an unknown topic returns TOPIC_NOT_EXIST if auto-creation is disabled', async () => {
     const harness = createHarness({ autoCreate: false })
-    const reply = await harness.ask(10, sendHeader('New'), 'a')
+    const reply = await harness.sendRequest(10, sendHeader('New'), 'a')
     expect(reply).toMatchObject({ code: 17, remark: expect.stringContaining('topic[New] not exist') })
   })
 
@@ -160,32 +160,36 @@ describe('a send', () => {
     ['of 128 characters', 'x'.repeat(128), 29, 'longer than topic max length: 127'],
     ['that only the broker writes to', 'SCHEDULE_TOPIC_XXXX', 16, 'is forbidden'],
   ])('to a topic %s is rejected', async (_what, topic, code, remark) => {
-    const reply = await createHarness().ask(10, sendHeader(topic), 'a')
+    const reply = await createHarness().sendRequest(10, sendHeader(topic), 'a')
     expect(reply).toMatchObject({ code, remark: expect.stringContaining(remark) })
   })
 
   test('to a read-only topic is stored, as in RocketMQ: the producer has a stale route', async () => {
-    const reply = await withTopic('T', { perm: 4 }).ask(10, sendHeader('T'), 'a')
+    const reply = await withTopic('T', { perm: 4 }).sendRequest(10, sendHeader('T'), 'a')
     expect(reply.code).toBe(0)
   })
 
   test('needs the fields for topic creation only if the topic does not exist', async () => {
     const header = { queueId: 0, sysFlag: 0, bornTimestamp: 1, flag: 0 }
     const harness = withTopic('T')
-    expect((await harness.ask(10, { topic: 'T', ...header }, 'a')).code).toBe(0)
-    expect((await harness.ask(10, { topic: 'Missing', ...header }, 'a')).code).toBe(17)
+    expect((await harness.sendRequest(10, { topic: 'T', ...header }, 'a')).code).toBe(0)
+    expect((await harness.sendRequest(10, { topic: 'Missing', ...header }, 'a')).code).toBe(17)
   })
 
   test('accepts a body at maxMessageSize and rejects a larger one with MESSAGE_ILLEGAL', async () => {
     const harness = withTopic()
-    expect((await harness.ask(10, sendHeader('T'), Buffer.alloc(4_194_305))).code).toBe(13)
+    expect((await harness.sendRequest(10, sendHeader('T'), Buffer.alloc(4_194_305))).code).toBe(13)
     expect(harness.log.queues.size).toBe(0)
-    expect((await harness.ask(10, sendHeader('T'), Buffer.alloc(4_194_304))).code).toBe(0)
+    expect((await harness.sendRequest(10, sendHeader('T'), Buffer.alloc(4_194_304))).code).toBe(0)
   })
 
   test('rejects properties over 32,767 bytes with MESSAGE_ILLEGAL', async () => {
     const harness = withTopic()
-    const reply = await harness.ask(10, sendHeader('T', { properties: `k\u0001${'é'.repeat(16_400)}\u0002` }), 'x')
+    const reply = await harness.sendRequest(
+      10,
+      sendHeader('T', { properties: `k\u0001${'é'.repeat(16_400)}\u0002` }),
+      'x',
+    )
     expect(reply.code).toBe(13)
     expect(harness.log.queues.size).toBe(0)
   })
@@ -207,7 +211,7 @@ describe('a send', () => {
   ] as const)('that fails with %s returns code %d', async (error, code, remark) => {
     const harness = withTopic()
     harness.log.failure = brokerError(error, 'why')
-    const reply = await harness.ask(10, sendHeader('T'), 'x')
+    const reply = await harness.sendRequest(10, sendHeader('T'), 'x')
     expect(reply).toMatchObject({ code, remark: expect.stringContaining(remark) })
     if (code === 1) expect(reply.remark?.startsWith('UNKNOWN')).toBe(true)
   })
@@ -217,7 +221,7 @@ describe('a send', () => {
     harness.log.full = brokerError('BROKER_BUSY', 'full')
     const batch = { a: 'PG', b: 'T', c: 'TBW102', d: 4, e: 0, f: 0, g: 5, h: 0, m: true }
     // The body is not a valid batch, so parsing would return MESSAGE_ILLEGAL.
-    expect((await harness.ask(320, batch, 'x')).code).toBe(2)
+    expect((await harness.sendRequest(320, batch, 'x')).code).toBe(2)
     expect(harness.stats.counters.putFailed).toBe(1)
   })
 
@@ -229,7 +233,7 @@ describe('a send', () => {
       reason: string,
     ): Promise<void> => {
       harness.log.failure = brokerError(code, reason)
-      await harness.ask(10, sendHeader('T'), 'x')
+      await harness.sendRequest(10, sendHeader('T'), 'x')
     }
     await fail('BROKER_BUSY', 'the log is behind')
     await fail('BROKER_BUSY', 'the log is still behind')
@@ -247,14 +251,14 @@ describe('a send', () => {
     harness.log.isHolding = true
     harness.send(10, sendHeader('T'), 'a')
     harness.send(10, sendHeader('T'), 'b')
-    expect((await harness.ask(10, sendHeader('T'), 'c')).code).toBe(2)
+    expect((await harness.sendRequest(10, sendHeader('T'), 'c')).code).toBe(2)
     harness.log.release()
     expect(harness.admission.count).toBe(0)
   })
 
   test('strips the POP_CK property', async () => {
     const harness = withTopic()
-    await harness.ask(10, sendHeader('T', { properties: 'POP_CK\u00010 1 2\u0002UNIQ_KEY\u0001U\u0002' }), 'x')
+    await harness.sendRequest(10, sendHeader('T', { properties: 'POP_CK\u00010 1 2\u0002UNIQ_KEY\u0001U\u0002' }), 'x')
     expect(propertiesOf(harness, 'T')).not.toHaveProperty('POP_CK')
   })
 })
@@ -263,7 +267,7 @@ describe('a delayed send', () => {
   test('is stored in the schedule topic with its real topic and queue in properties', async () => {
     const harness = withTopic()
     const properties = 'DELAY\u00013\u0002UNIQ_KEY\u0001U1\u0002TIMER_DELAY_SEC\u00019\u0002'
-    const reply = await harness.ask(10, sendHeader('T', { queueId: 2, properties }), 'x')
+    const reply = await harness.sendRequest(10, sendHeader('T', { queueId: 2, properties }), 'x')
     expect(reply.fields).toMatchObject({ queueId: 2, transactionId: 'U1' })
     expect(harness.log.messages('T', 2)).toHaveLength(0)
     const waiting = propertiesOf(harness, 'SCHEDULE_TOPIC_XXXX', 2)
@@ -273,13 +277,13 @@ describe('a delayed send', () => {
 
   test('above the highest level is clamped to it', async () => {
     const harness = withTopic()
-    await harness.ask(10, sendHeader('T', { properties: 'DELAY\u000199\u0002' }), 'x')
+    await harness.sendRequest(10, sendHeader('T', { properties: 'DELAY\u000199\u0002' }), 'x')
     expect(propertiesOf(harness, 'SCHEDULE_TOPIC_XXXX', 17)).toMatchObject({ DELAY: '18' })
   })
 
   test('with level 0 is not delayed', async () => {
     const harness = withTopic()
-    await harness.ask(10, sendHeader('T', { properties: 'DELAY\u00010\u0002' }), 'x')
+    await harness.sendRequest(10, sendHeader('T', { properties: 'DELAY\u00010\u0002' }), 'x')
     expect(harness.log.messages('T', 0)).toHaveLength(1)
   })
 })
@@ -294,7 +298,7 @@ describe('a batch', () => {
   )
   test('is stored as separate records with consecutive queue offsets', async () => {
     const harness = withTopic()
-    const reply = await harness.ask(320, short('T'), batch)
+    const reply = await harness.sendRequest(320, short('T'), batch)
     expect(reply).toMatchObject({ code: 0, fields: { queueId: 1, queueOffset: 0, transactionId: 'batch' } })
     const ids = String(reply.fields['msgId']).split(',')
     const messages = harness.log.messages('T', 1)
@@ -311,19 +315,23 @@ describe('a batch', () => {
 
   test('that is truncated is rejected entirely with MESSAGE_ILLEGAL', async () => {
     const harness = withTopic()
-    expect((await harness.ask(320, short('T'), batch.subarray(0, -1))).code).toBe(13)
+    expect((await harness.sendRequest(320, short('T'), batch.subarray(0, -1))).code).toBe(13)
     expect(harness.log.queues.size).toBe(0)
   })
 
   test('to a retry topic is rejected with MESSAGE_ILLEGAL', async () => {
-    expect((await createHarness().ask(320, short('%RETRY%CG'), batch)).code).toBe(13)
+    expect((await createHarness().sendRequest(320, short('%RETRY%CG'), batch)).code).toBe(13)
   })
 })
 
 describe('a send to a retry topic', () => {
   test('creates the topic and preserves reconsumeTimes', async () => {
     const harness = createHarness()
-    const reply = await harness.ask(10, sendHeader('%RETRY%CG', { reconsumeTimes: 3, maxReconsumeTimes: 16 }), 'x')
+    const reply = await harness.sendRequest(
+      10,
+      sendHeader('%RETRY%CG', { reconsumeTimes: 3, maxReconsumeTimes: 16 }),
+      'x',
+    )
     expect(reply.code).toBe(0)
     expect(harness.log.messages('%RETRY%CG', 0)[0]?.reconsumeTimes).toBe(3)
   })
@@ -331,7 +339,7 @@ describe('a send to a retry topic', () => {
   test('over the retry limit goes to the dead-letter topic without delay', async () => {
     const harness = createHarness()
     const properties = 'DELAY\u00015\u0002UNIQ_KEY\u0001U\u0002'
-    await harness.ask(10, sendHeader('%RETRY%CG', { reconsumeTimes: 17, properties }), 'x')
+    await harness.sendRequest(10, sendHeader('%RETRY%CG', { reconsumeTimes: 17, properties }), 'x')
     expect(harness.log.messages('%DLQ%CG', 0)).toHaveLength(1)
     expect(harness.log.queues.size).toBe(1)
     expect(harness.topics.get('%DLQ%CG')).toMatchObject({ readQueueNums: 1, perm: 6 })
@@ -340,14 +348,14 @@ describe('a send to a retry topic', () => {
   test('by an orderly consumer group goes to the dead-letter topic', async () => {
     const harness = createHarness()
     await harness.locks.lock('CG', 'c1', [{ topic: 'T', queueId: 0 }])
-    await harness.ask(10, sendHeader('%RETRY%CG', { reconsumeTimes: 1 }), 'x')
+    await harness.sendRequest(10, sendHeader('%RETRY%CG', { reconsumeTimes: 1 }), 'x')
     expect(harness.log.messages('%DLQ%CG', 0)).toHaveLength(1)
   })
 
   test('by an administrator is delivered to an orderly consumer group', async () => {
     const harness = createHarness()
     await harness.locks.lock('CG', 'c1', [{ topic: 'T', queueId: 0 }])
-    await harness.ask(10, sendHeader('%RETRY%CG', {}), 'x')
+    await harness.sendRequest(10, sendHeader('%RETRY%CG', {}), 'x')
     expect(harness.log.messages('%RETRY%CG', 0)).toHaveLength(1)
   })
 })

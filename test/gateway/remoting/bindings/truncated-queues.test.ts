@@ -9,15 +9,15 @@ const group = { consumerGroup: 'CG', topic: 'T', queueId: 0 }
 async function withTwoMessages(): Promise<Harness> {
   const harness = withTopic(1)
   harness.groups.apply('create', [subscriptionGroup('CG')], { timestampMs: 1 })
-  for (const body of ['m0', 'm1']) await harness.ask(10, sendHeader('T', { queueId: 0 }), body)
+  for (const body of ['m0', 'm1']) await harness.sendRequest(10, sendHeader('T', { queueId: 0 }), body)
   return harness
 }
 
-const pull = (harness: Harness, queueOffset: number) => harness.ask(11, pullHeader('T', { queueOffset }))
+const pull = (harness: Harness, queueOffset: number) => harness.sendRequest(11, pullHeader('T', { queueOffset }))
 const commit = (harness: Harness, commitOffset: number) =>
-  harness.ask(15, { ...group, commitOffset }, '', { oneway: true })
+  harness.sendRequest(15, { ...group, commitOffset }, '', { oneway: true })
 const acknowledge = (harness: Harness, offset: number) =>
-  harness.ask(200_051, { ...group, offset, extraInfo: `0 1 10000 0 0 broker-a 0 ${offset}` })
+  harness.sendRequest(200_051, { ...group, offset, extraInfo: `0 1 10000 0 0 broker-a 0 ${offset}` })
 
 test.each([
   ['pulls from', pull, 7],

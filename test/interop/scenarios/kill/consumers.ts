@@ -10,7 +10,7 @@ import { bodiesOf, untilReceived, numbered, retry, type Row, sendEach, storedTwi
 /** Sends to a filtering push consumer before and after the kill. */
 function filtered(options: {
   readonly name: string
-  readonly stem: string
+  readonly prefix: string
   readonly subscription: Readonly<Record<string, string>>
   /** The attributes of each message and whether the filter matches it. */
   readonly drafts: readonly {
@@ -21,7 +21,7 @@ function filtered(options: {
   return {
     name: options.name,
     async begin({ context, one }) {
-      const topic = context.name(`kill-${options.stem}`)
+      const topic = context.name(`kill-${options.prefix}`)
       const wanted: string[] = []
       const send = async (when: string): Promise<void> => {
         for (const [at, { isExpected, carries }] of options.drafts.entries()) {
@@ -31,14 +31,14 @@ function filtered(options: {
         }
       }
       await send('before')
-      const group = context.name(`c-kill-${options.stem}`)
-      await one.call('push', { id: options.stem, group, topic, ...options.subscription })
-      await untilReceived(one, options.stem, wanted)
+      const group = context.name(`c-kill-${options.prefix}`)
+      await one.call('push', { id: options.prefix, group, topic, ...options.subscription })
+      await untilReceived(one, options.prefix, wanted)
       return async () => {
         await send('after')
-        await untilReceived(one, options.stem, wanted)
+        await untilReceived(one, options.prefix, wanted)
         await pause(1_000)
-        assert.deepEqual([...new Set(bodiesOf(one.received(options.stem)))], wanted.toSorted())
+        assert.deepEqual([...new Set(bodiesOf(one.received(options.prefix)))], wanted.toSorted())
       }
     },
   }
@@ -66,13 +66,13 @@ export const consumers: readonly Row[] = [
   },
   filtered({
     name: 'filters by tag',
-    stem: 'tags',
+    prefix: 'tags',
     subscription: { tags: 'A || C' },
     drafts: ['A', 'B', 'C', 'D'].map((tags) => ({ isExpected: 'AC'.includes(tags), carries: { tags } })),
   }),
   filtered({
     name: 'filters by SQL92',
-    stem: 'sql',
+    prefix: 'sql',
     subscription: { sql: "amount BETWEEN 100 AND 300 AND country IN ('CH', 'AT') OR country STARTSWITH 'F'" },
     drafts: [
       { isExpected: false, carries: { 'prop.amount': 50, 'prop.country': 'CH' } },

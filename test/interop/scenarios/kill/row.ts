@@ -18,8 +18,8 @@ export interface Row {
 }
 
 export const bodiesOf = (received: readonly Received[]): string[] => received.map(({ body }) => body ?? '').sort()
-export const numbered = (stem: string, count: number): string[] =>
-  Array.from({ length: count }, (_, at) => `${stem}-${at}`).sort()
+export const numbered = (prefix: string, count: number): string[] =>
+  Array.from({ length: count }, (_, at) => `${prefix}-${at}`).sort()
 
 /** Retries until the call succeeds: a stock client fails within milliseconds while there is no leader. */
 export async function retry<T>(call: () => Promise<T>, withinMs = 30_000): Promise<T> {

@@ -23,13 +23,13 @@ export const sends: readonly Row[] = [
         const wanted = [...numbered('before', BATCH), ...numbered('after', BATCH)]
         const received = await untilReceived(one, 'batch', wanted)
         assert.deepEqual(storedTwice(received), [])
-        for (const [stem, sent] of [['before', before] as const, ['after', after] as const]) {
+        for (const [prefix, sent] of [['before', before] as const, ['after', after] as const]) {
           const offsets = new Map(
-            received.filter(({ body }) => body?.startsWith(stem)).map((m) => [m.body, [m.queueId, m.queueOffset]]),
+            received.filter(({ body }) => body?.startsWith(prefix)).map((m) => [m.body, [m.queueId, m.queueOffset]]),
           )
           const first = sent.queueOffset
           for (let at = 0; at < BATCH; at++) {
-            assert.deepEqual(offsets.get(`${stem}-${at}`), [sent.queueId, first + at], 'consecutive queueOffsets')
+            assert.deepEqual(offsets.get(`${prefix}-${at}`), [sent.queueId, first + at], 'consecutive queueOffsets')
           }
         }
       }
