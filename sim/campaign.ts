@@ -2,12 +2,12 @@
 import { fork, type ChildProcess } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
-import type { ChunkReport, World } from './chunk.ts'
+import type { ChunkReport, RunSettings } from './chunk.ts'
 
 export interface CampaignDeps {
   /** Path of the compiled `worker.js`. */
   readonly worker: string
-  readonly world: World
+  readonly settings: RunSettings
   readonly from: number
   readonly count: number
   readonly jobs?: number | undefined
@@ -27,15 +27,15 @@ export async function runCampaign(deps: CampaignDeps): Promise<void> {
   const endSeed = from + count
   const jobs = Math.min(deps.jobs ?? availableParallelism(), Math.ceil(count / chunkSeeds))
   let next = from
-  let isEnough = false
+  let isStopped = false
   const work = async (): Promise<void> => {
     let worker = start(deps.worker)
-    while (next < endSeed && !isEnough) {
+    while (next < endSeed && !isStopped) {
       const first = next
       next = Math.min(first + chunkSeeds, endSeed)
-      const chunk = { world: deps.world, from: first, count: next - first }
+      const chunk = { settings: deps.settings, from: first, count: next - first }
       const report = await sendRequest(worker, chunk)
-      isEnough = !deps.onChunk(report ?? brokenChunk(first, chunk.count), first) || isEnough
+      isStopped = !deps.onChunk(report ?? crashedChunkReport(first, chunk.count), first) || isStopped
       if (report === undefined) worker = start(deps.worker)
     }
     worker.disconnect()
@@ -60,17 +60,17 @@ const start = (program: string): ChildProcess => fork(program, { execArgv: V8_OP
 /** Runs a chunk on a worker. Resolves with undefined if the worker exits first. */
 function sendRequest(worker: ChildProcess, chunk: object): Promise<ChunkReport | undefined> {
   return new Promise((resolve) => {
-    const beganMs = ownTimeMs(worker)
+    const startMs = timeExcludingCpuWaitMs(worker)
     const timer = setInterval(() => {
-      if (ownTimeMs(worker) - beganMs >= CHUNK_MS_MAX) worker.kill('SIGKILL')
+      if (timeExcludingCpuWaitMs(worker) - startMs >= CHUNK_MS_MAX) worker.kill('SIGKILL')
     }, POLL_INTERVAL_MS)
-    const onEnd = (): void => {
+    const onExit = (): void => {
       clearInterval(timer)
       resolve(undefined)
     }
-    worker.once('exit', onEnd)
+    worker.once('exit', onExit)
     worker.once('message', (report: ChunkReport) => {
-      worker.off('exit', onEnd)
+      worker.off('exit', onExit)
       clearInterval(timer)
       resolve(report)
     })
@@ -82,7 +82,7 @@ function sendRequest(worker: ChildProcess, chunk: object): Promise<ChunkReport |
  * Monotonic time minus the time the worker spent waiting for a CPU, so that machine load does not cause timeouts. On
  * Linux the wait is the second field of `schedstat`, in nanoseconds; elsewhere it is ignored.
  */
-function ownTimeMs({ pid }: ChildProcess): number {
+function timeExcludingCpuWaitMs({ pid }: ChildProcess): number {
   try {
     return performance.now() - Number(readFileSync(`/proc/${pid}/schedstat`, 'latin1').split(' ')[1]) / 1e6
   } catch {
@@ -90,7 +90,7 @@ function ownTimeMs({ pid }: ChildProcess): number {
   }
 }
 
-function brokenChunk(seed: number, seeds: number): ChunkReport {
+function crashedChunkReport(seed: number, seeds: number): ChunkReport {
   const message = `a worker crashed, ran out of memory or timed out while running ${seeds} seeds starting at ${seed}`
   return { seeds, simulatedMs: 0, leaders: 0, commits: 0, faults: {}, failures: [{ seed, rule: 'process', message }] }
 }

@@ -1,10 +1,10 @@
 /** A chunk is a range of consecutive seeds that one worker runs and reports on. */
 import { scopes, type Scope } from './scopes.ts'
 import type { Mode, NodeCount, SeedReport } from './seed-run.ts'
-import { Counts, type CountsByName } from './world/counts.ts'
+import { Counts, type CountsByName } from './runtime/counts.ts'
 
 /** Settings shared by all seeds of a campaign. */
-export interface World {
+export interface RunSettings {
   readonly scope: Scope
   readonly nodes?: NodeCount | undefined
   readonly flush?: Mode | undefined
@@ -12,7 +12,7 @@ export interface World {
 }
 
 export interface Chunk {
-  readonly world: World
+  readonly settings: RunSettings
   readonly from: number
   readonly count: number
 }
@@ -32,11 +32,11 @@ export interface ChunkReport {
   readonly failures: readonly Failure[]
 }
 
-export const nothingYet: ChunkReport = { seeds: 0, simulatedMs: 0, leaders: 0, commits: 0, faults: {}, failures: [] }
+export const emptyReport: ChunkReport = { seeds: 0, simulatedMs: 0, leaders: 0, commits: 0, faults: {}, failures: [] }
 
-export async function runChunk({ world, from, count }: Chunk): Promise<ChunkReport> {
-  const { scope, ...rest } = world
-  let sum = nothingYet
+export async function runChunk({ settings, from, count }: Chunk): Promise<ChunkReport> {
+  const { scope, ...rest } = settings
+  let sum = emptyReport
   for (let seed = from; seed < from + count; seed++)
     sum = addReports(sum, reportOf(await scopes[scope]({ ...rest, seed })))
   return sum

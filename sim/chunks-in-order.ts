@@ -1,4 +1,4 @@
-import { addReports, nothingYet, type ChunkReport } from './chunk.ts'
+import { addReports, emptyReport, type ChunkReport } from './chunk.ts'
 
 /**
  * Releases chunk reports in seed order, although workers finish in any order. An interrupted campaign can then resume
@@ -20,7 +20,7 @@ export class ChunksInOrder {
   /** Adds the report of the chunk starting at `first`. Returns the sum of the reports that this releases. */
   take(first: number, report: ChunkReport): ChunkReport {
     this.#ahead.set(first, report)
-    let sum = nothingYet
+    let sum = emptyReport
     for (let next = this.#ahead.get(this.#nextSeed); next !== undefined; next = this.#ahead.get(this.#nextSeed)) {
       this.#ahead.delete(this.#nextSeed)
       this.#nextSeed += next.seeds

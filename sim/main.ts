@@ -4,9 +4,9 @@ import { fileURLToPath } from 'node:url'
 import { errorMessage } from '../src/lib/errors.ts'
 import { replaceBetween } from './generated-section.ts'
 import { runCampaign } from './campaign.ts'
-import { addReports, nothingYet, type ChunkReport } from './chunk.ts'
+import { addReports, emptyReport, type ChunkReport } from './chunk.ts'
 import { ChunksInOrder } from './chunks-in-order.ts'
-import { keepSeed, readKeptSeeds } from './kept-seeds.ts'
+import { addRegressionSeed, readRegressionSeeds } from './regression-seeds.ts'
 import { readOptions, seedOptions, USAGE, type Options } from './options.ts'
 import { Progress } from './progress.ts'
 import { scopes, type Scope } from './scopes.ts'
@@ -41,8 +41,8 @@ async function main(args: readonly string[]): Promise<number> {
 }
 
 /** Runs one seed in this process and shrinks it if it fails. */
-async function runOne({ world, without, showsTrace }: Options, seed: number): Promise<boolean> {
-  const { scope, ...rest } = world
+async function runOne({ world: settings, without, showsTrace }: Options, seed: number): Promise<boolean> {
+  const { scope, ...rest } = settings
   const trace = showsTrace ? (line: string) => console.log(line) : undefined
   const request = { ...rest, seed, without, trace }
   const failed = await scopes[scope](request)
@@ -54,26 +54,26 @@ async function runOne({ world, without, showsTrace }: Options, seed: number): Pr
     return true
   }
   console.log(`seed ${seed} violates ${violation.rule}: ${violation.message}`)
-  const least = await shrink({ run: scopes[scope], request, failed, runsMax: shrinkRuns[scope] })
+  const skipped = await shrink({ run: scopes[scope], request, failed, runsMax: shrinkRuns[scope] })
   const lines: string[] = []
-  const again = await scopes[scope]({ ...request, without: least, trace: (line) => lines.push(line) })
-  console.log(`\nShrunk to ${failed.steps - least.size} of ${failed.steps} steps. End of the trace:\n`)
+  const replay = await scopes[scope]({ ...request, without: skipped, trace: (line) => lines.push(line) })
+  console.log(`\nShrunk to ${failed.steps - skipped.size} of ${failed.steps} steps. End of the trace:\n`)
   console.log(lines.slice(-TRACE_LINES_SHOWN).join('\n'))
-  console.log(`\n${again.violation?.message ?? ''}\n\nnpm run sim -- ${seedOptions(world, seed, least)} --trace`)
+  console.log(`\n${replay.violation?.message ?? ''}\n\nnpm run sim -- ${seedOptions(settings, seed, skipped)} --trace`)
   return false
 }
 
 async function runMany(options: Options): Promise<ChunkReport> {
-  const { world, seeds, jobs, isCampaign } = options
-  const { scope } = world
+  const { world: settings, seeds, jobs, isCampaign } = options
+  const { scope } = settings
   let tally = readTally(files.tally)
   const from = isCampaign ? tally[scope].nextSeed : options.from
   const progress = new Progress({ what: `${scope} seeds`, count: seeds })
   const chunks = new ChunksInOrder(from)
-  let sum = nothingYet
+  let sum = emptyReport
   await runCampaign({
     worker: files.worker,
-    world,
+    settings,
     from,
     count: seeds,
     jobs,
@@ -85,7 +85,7 @@ async function runMany(options: Options): Promise<ChunkReport> {
         writeTally(files.tally, tally)
       }
       for (const { seed, rule, message } of report.failures) {
-        console.log(`${seedOptions(world, seed)} violates ${rule}: ${message.split('\n')[0]}`)
+        console.log(`${seedOptions(settings, seed)} violates ${rule}: ${message.split('\n')[0]}`)
       }
       progress.show(sum.seeds, sum.failures.length)
       return sum.failures.length < FAILURES_SHOWN
@@ -93,7 +93,7 @@ async function runMany(options: Options): Promise<ChunkReport> {
   })
   progress.end()
   for (const { seed, rule, message } of sum.failures)
-    keepSeed(files.seeds, seedOptions(world, seed), `${rule}: ${message}`)
+    addRegressionSeed(files.seeds, seedOptions(settings, seed), `${rule}: ${message}`)
   for (const { seed } of sum.failures.slice(0, FAILURES_SHOWN)) {
     if (sum.failures.find((each) => each.seed === seed)?.rule !== 'process') await runOne(options, seed)
   }
@@ -104,7 +104,7 @@ async function runMany(options: Options): Promise<ChunkReport> {
 }
 
 function writePage(): void {
-  const tables = tallyTables(readTally(files.tally), readKeptSeeds(files.seeds))
+  const tables = tallyTables(readTally(files.tally), readRegressionSeeds(files.seeds))
   writeFileSync(files.page, replaceBetween(readFileSync(files.page, 'utf8'), 'sim', tables))
 }
 

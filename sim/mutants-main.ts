@@ -9,7 +9,7 @@ import { replaceBetween } from './generated-section.ts'
 import { markdownTable } from '../src/tools/report/text.ts'
 import { runCampaign } from './campaign.ts'
 import type { Failure } from './chunk.ts'
-import { plant } from './mutants/plant.ts'
+import { applyMutant } from './mutants/apply-mutant.ts'
 import type { Mutant } from './mutants/mutant.ts'
 import { mutants, seedsMax } from './mutants/table.ts'
 
@@ -26,7 +26,7 @@ const root = fileURLToPath(new URL('../../', import.meta.url))
 const page = join(root, 'docs/internals/testing.md')
 const CHUNK_SEEDS = { core: 10, node: 2 } as const
 
-interface Found {
+interface MutantResult {
   readonly mutant: Mutant
   readonly failures: readonly Failure[]
   readonly seeds: number
@@ -53,36 +53,36 @@ async function main(args: readonly string[]): Promise<number> {
   if (survey !== undefined && !(Number.isSafeInteger(survey) && survey > 0)) {
     throw new TypeError(`--survey must be a positive integer, got ${values.survey}`)
   }
-  const noted = survey === undefined ? notedSeeds() : new Map<string, number>()
-  const found = await inParallel(chosen, (mutant) => hunt(mutant, { survey, noted: noted.get(mutant.name) }))
-  if (values['write-page']) writePage(found)
-  const caught = found.filter(({ failures }) => failures.length > 0)
-  const moved = caught.filter(({ mutant, failures: [first] }) => first?.seed !== noted.get(mutant.name))
+  const recorded = survey === undefined ? recordedSeeds() : new Map<string, number>()
+  const results = await inParallel(chosen, (mutant) => detect(mutant, { survey, recorded: recorded.get(mutant.name) }))
+  if (values['write-page']) writePage(results)
+  const caught = results.filter(({ failures }) => failures.length > 0)
+  const moved = caught.filter(({ mutant, failures: [first] }) => first?.seed !== recorded.get(mutant.name))
   if (survey === undefined && !values['write-page'] && moved.length > 0) {
     console.log(
       `${moved.length} mutants were detected by a seed other than the recorded one; run with --write-page to update docs/internals/testing.md`,
     )
   }
-  console.log(`mutants: ${found.length} run, ${found.length - caught.length} survived`)
-  return caught.length === found.length ? 0 : 1
+  console.log(`mutants: ${results.length} run, ${results.length - caught.length} survived`)
+  return caught.length === results.length ? 0 : 1
 }
 
 /** The detecting seeds recorded in `docs/internals/testing.md`, by mutant name. */
-function notedSeeds(): ReadonlyMap<string, number> {
+function recordedSeeds(): ReadonlyMap<string, number> {
   if (!existsSync(page)) return new Map()
   const rows = readFileSync(page, 'utf8').matchAll(/^\| ([^|]+) \|[^|]*\| (?:core|node) \| seed (\d+) \|/gm)
   return new Map([...rows].map(([, name = '', seed]) => [name, Number(seed)]))
 }
 
-interface Hunt {
+interface DetectOptions {
   /** Run this many seeds, even after the mutant is detected. */
   readonly survey: number | undefined
   /** The seed that last detected the mutant. */
-  readonly noted: number | undefined
+  readonly recorded: number | undefined
 }
 
 /** Runs seeds until one detects the mutant. */
-async function hunt(mutant: Mutant, { survey, noted }: Hunt): Promise<Found> {
+async function detect(mutant: Mutant, { survey, recorded }: DetectOptions): Promise<MutantResult> {
   // Inside node_modules, so that the copy can resolve packages.
   const directory = join(root, 'node_modules/.cache/raftmq', `mutant-${mutants.indexOf(mutant)}-${process.pid}`)
   const failures: Failure[] = []
@@ -90,7 +90,7 @@ async function hunt(mutant: Mutant, { survey, noted }: Hunt): Promise<Found> {
   const run = (from: number, count: number): Promise<unknown> =>
     runCampaign({
       worker: join(directory, 'sim/worker.js'),
-      world: { scope: mutant.scope, ...mutant.modes },
+      settings: { scope: mutant.scope, ...mutant.modes },
       from,
       count,
       jobs: 1,
@@ -103,24 +103,24 @@ async function hunt(mutant: Mutant, { survey, noted }: Hunt): Promise<Found> {
       },
     })
   try {
-    plant(mutant, { tree, parts: ['src', 'sim', 'testkit'], directory, ending: '.js' })
-    const most = seedsMax[mutant.scope]
-    if (noted !== undefined && noted <= most) await run(noted, 1)
-    if (failures.length === 0) await run(1, survey ?? most)
+    applyMutant(mutant, { tree, parts: ['src', 'sim', 'testkit'], directory, extension: '.js' })
+    const maxSeeds = seedsMax[mutant.scope]
+    if (recorded !== undefined && recorded <= maxSeeds) await run(recorded, 1)
+    if (failures.length === 0) await run(1, survey ?? maxSeeds)
   } finally {
     rmSync(directory, { recursive: true, force: true })
   }
   const [first] = failures
-  const how = first === undefined ? `SURVIVED ${seeds} seeds` : `seed ${first.seed}: ${first.rule}`
-  console.log(`${mutant.name}: ${how}${survey === undefined ? '' : ` (${failures.length} of ${seeds} seeds)`}`)
+  const outcome = first === undefined ? `SURVIVED ${seeds} seeds` : `seed ${first.seed}: ${first.rule}`
+  console.log(`${mutant.name}: ${outcome}${survey === undefined ? '' : ` (${failures.length} of ${seeds} seeds)`}`)
   return { mutant, failures, seeds }
 }
 
-function writePage(found: readonly Found[]): void {
+function writePage(results: readonly MutantResult[]): void {
   if (!existsSync(page)) throw new Error('docs/internals/testing.md does not exist')
-  const rows = found.map(({ mutant, failures: [first], seeds }) => [
+  const rows = results.map(({ mutant, failures: [first], seeds }) => [
     mutant.name,
-    mutant.known,
+    mutant.reference,
     mutant.scope,
     first === undefined ? `survived ${seeds} seeds` : `seed ${first.seed}`,
     [first?.rule ?? '', ...(mutant.modes === undefined ? [] : [`in ${Object.values(mutant.modes).join(' × ')}`])].join(

@@ -1,12 +1,12 @@
 /** Options of `npm run sim`, also used by the lines of `seeds.txt`. */
 import { parseArgs } from 'node:util'
-import type { World } from './chunk.ts'
+import type { RunSettings } from './chunk.ts'
 import { scopeNames, type Scope } from './scopes.ts'
 import type { Mode, NodeCount } from './seed-run.ts'
-import { formatNumbers, parseNumbers } from './world/step-numbers.ts'
+import { formatNumbers, parseNumbers } from './runtime/step-numbers.ts'
 
 export interface Options {
-  readonly world: World
+  readonly world: RunSettings
   /** A single seed to run in this process. */
   readonly seed: number | undefined
   readonly without: ReadonlySet<number>
@@ -52,7 +52,7 @@ export function readOptions(args: readonly string[]): Options | 'help' {
   })
   if (values.help === true) return 'help'
   const scope = oneOf<Scope>('scope', values.scope ?? 'core', scopeNames)
-  refuseIdle({ ...values, scope })
+  rejectConflicts({ ...values, scope })
   return {
     world: {
       scope,
@@ -60,20 +60,24 @@ export function readOptions(args: readonly string[]): Options | 'help' {
       flush: modeOf('flush', values.flush),
       replication: modeOf('replication', values.replication),
     },
-    seed: values.seed === undefined ? undefined : wholeOf('seed', values.seed),
+    seed: values.seed === undefined ? undefined : parseInteger('seed', values.seed),
     without: values.without === undefined ? new Set() : parseNumbers(values.without),
     showsTrace: values.trace === true,
-    seeds: wholeOf('seeds', values.seeds ?? '1000', 1),
-    from: wholeOf('from', values.from ?? '1'),
-    jobs: values.jobs === undefined ? undefined : wholeOf('jobs', values.jobs, 1),
+    seeds: parseInteger('seeds', values.seeds ?? '1000', 1),
+    from: parseInteger('from', values.from ?? '1'),
+    jobs: values.jobs === undefined ? undefined : parseInteger('jobs', values.jobs, 1),
     isCampaign: values.campaign === true,
   }
 }
 
-type Said = Readonly<Record<string, unknown>>
+type OptionValues = Readonly<Record<string, unknown>>
 
 /** Option combinations that are rejected because an option would have no effect. */
-const idle: readonly (readonly [names: readonly string[], when: (output: Said) => boolean, why: string])[] = [
+const conflicts: readonly (readonly [
+  names: readonly string[],
+  when: (output: OptionValues) => boolean,
+  why: string,
+])[] = [
   [['trace', 'without'], ({ seed }) => seed === undefined, 'requires --seed'],
   [['seeds', 'from', 'jobs', 'campaign'], ({ seed }) => seed !== undefined, 'cannot be combined with --seed'],
   [
@@ -84,20 +88,20 @@ const idle: readonly (readonly [names: readonly string[], when: (output: Said) =
   [['replication'], ({ scope }) => scope === 'core', 'requires --scope node'],
 ]
 
-function refuseIdle(output: Said): void {
-  for (const [names, isIdle, why] of idle) {
+function rejectConflicts(output: OptionValues): void {
+  for (const [names, applies, reason] of conflicts) {
     const name = names.find((each) => output[each] !== undefined)
-    if (name !== undefined && isIdle(output)) throw new TypeError(`--${name} ${why}`)
+    if (name !== undefined && applies(output)) throw new TypeError(`--${name} ${reason}`)
   }
 }
 
 /** The command-line options that reproduce a seed. */
-export function seedOptions(world: World, seed: number, without: ReadonlySet<number> = new Set()): string {
+export function seedOptions(settings: RunSettings, seed: number, without: ReadonlySet<number> = new Set()): string {
   const output = {
-    scope: world.scope,
-    nodes: world.nodes,
-    flush: world.flush,
-    replication: world.replication,
+    scope: settings.scope,
+    nodes: settings.nodes,
+    flush: settings.flush,
+    replication: settings.replication,
     seed,
     without: without.size === 0 ? undefined : formatNumbers(without),
   }
@@ -107,9 +111,9 @@ export function seedOptions(world: World, seed: number, without: ReadonlySet<num
     .join(' ')
 }
 
-function oneOf<T extends string>(name: string, value: string, known: readonly T[]): T {
-  const found = known.find((each) => each === value)
-  if (found === undefined) throw new TypeError(`--${name} must be one of ${known.join(', ')}, got ${value}`)
+function oneOf<T extends string>(name: string, value: string, allowed: readonly T[]): T {
+  const found = allowed.find((each) => each === value)
+  if (found === undefined) throw new TypeError(`--${name} must be one of ${allowed.join(', ')}, got ${value}`)
   return found
 }
 
@@ -122,8 +126,8 @@ function nodesOf(value: string | undefined): NodeCount | undefined {
   return oneOf('nodes', value, ['3', '5']) === '3' ? 3 : 5
 }
 
-function wholeOf(name: string, value: string, least = 0): number {
+function parseInteger(name: string, value: string, min = 0): number {
   const number = Number(value)
-  if (/^\d+$/.test(value) && Number.isSafeInteger(number) && number >= least) return number
-  throw new TypeError(`--${name} must be an integer of at least ${least}, got ${value}`)
+  if (/^\d+$/.test(value) && Number.isSafeInteger(number) && number >= min) return number
+  throw new TypeError(`--${name} must be an integer of at least ${min}, got ${value}`)
 }

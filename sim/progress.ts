@@ -16,10 +16,10 @@ export class Progress {
   }
 
   show(done: number, failed: number): void {
-    const { what, count } = this.#deps
+    const { what: label, count } = this.#deps
     const elapsedMs = performance.now() - this.#startMs
     const leftS = Math.round(((elapsedMs / done) * (count - done)) / 1000)
-    const line = `${done} of ${count} ${what}, ${failed} failed, about ${leftS} s left`
+    const line = `${done} of ${count} ${label}, ${failed} failed, about ${leftS} s left`
     if (process.stderr.isTTY) process.stderr.write(`\r\x1b[K${line}`)
     else if (elapsedMs - this.#lineMs > LINE_EVERY_MS) {
       this.#lineMs = elapsedMs

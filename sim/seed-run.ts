@@ -1,5 +1,5 @@
 /** The request and report types of a single run, shared by all scopes. */
-import type { CountsByName } from './world/counts.ts'
+import type { CountsByName } from './runtime/counts.ts'
 
 export type NodeCount = 3 | 5
 export type Mode = 'sync' | 'async'

@@ -3,7 +3,7 @@
  */
 import type { RunSeed, SeedReport, SeedRequest } from './seed-run.ts'
 
-export interface Shrinking {
+export interface ShrinkOptions {
   readonly run: RunSeed
   readonly request: SeedRequest
   readonly failed: SeedReport
@@ -12,23 +12,23 @@ export interface Shrinking {
 }
 
 /** Returns the step numbers to skip. */
-export async function shrink(shrinking: Shrinking): Promise<ReadonlySet<number>> {
-  const search = new Search(shrinking)
+export async function shrink(options: ShrinkOptions): Promise<ReadonlySet<number>> {
+  const search = new Search(options)
   // Halve the range size down to single steps, then repeat until no step can be removed.
-  for (let size = Math.ceil(shrinking.failed.steps / 2); size > 0 && !search.isExpired; size = Math.ceil(size / 2)) {
-    const hasShrunk = await search.leaveOut(size)
+  for (let size = Math.ceil(options.failed.steps / 2); size > 0 && !search.isExpired; size = Math.ceil(size / 2)) {
+    const hasShrunk = await search.removeRanges(size)
     if (size === 1 && !hasShrunk) break
   }
   return search.without
 }
 
 class Search {
-  readonly #deps: Shrinking
+  readonly #deps: ShrinkOptions
   #without: Set<number>
   #kept: number[]
   #runs = 0
 
-  constructor(deps: Shrinking) {
+  constructor(deps: ShrinkOptions) {
     this.#deps = deps
     this.#without = new Set(deps.request.without)
     this.#kept = Array.from({ length: deps.failed.steps + 1 }, (_, at) => at).filter((step) => !this.#without.has(step))
@@ -43,11 +43,11 @@ class Search {
   }
 
   /** Tries removing each range of `size` steps, last range first. Returns whether any was removed. */
-  async leaveOut(size: number): Promise<boolean> {
+  async removeRanges(size: number): Promise<boolean> {
     const before = this.#kept.length
     for (let end = this.#kept.length; end > 0 && !this.isExpired; end -= size) {
-      const piece = this.#kept.slice(Math.max(0, end - size), end)
-      const candidate = new Set([...this.#without, ...piece])
+      const range = this.#kept.slice(Math.max(0, end - size), end)
+      const candidate = new Set([...this.#without, ...range])
       if (!(await this.#stillFails(candidate))) continue
       this.#without = candidate
       this.#kept = this.#kept.filter((step) => !candidate.has(step))

@@ -2,9 +2,9 @@
 import { readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { markdownTable } from '../src/tools/report/text.ts'
 import type { ChunkReport } from './chunk.ts'
-import type { KeptSeed } from './kept-seeds.ts'
+import type { RegressionSeed } from './regression-seeds.ts'
 import { scopeNames, type Scope } from './scopes.ts'
-import { Counts, type CountsByName } from './world/counts.ts'
+import { Counts, type CountsByName } from './runtime/counts.ts'
 
 export interface ScopeTally {
   readonly seeds: number
@@ -19,11 +19,11 @@ export interface ScopeTally {
 export type Tally = Readonly<Record<Scope, ScopeTally>>
 
 const HOUR_MS = 3_600_000
-const nothing: ScopeTally = { seeds: 0, nextSeed: 1, simulatedMs: 0, leaders: 0, commits: 0, faults: {} }
+const emptyTally: ScopeTally = { seeds: 0, nextSeed: 1, simulatedMs: 0, leaders: 0, commits: 0, faults: {} }
 
 export function readTally(file: string): Tally {
   const read: Partial<Record<Scope, ScopeTally>> = JSON.parse(readFileSync(file, 'utf8'))
-  return mapScopes((scope) => read[scope] ?? nothing)
+  return mapScopes((scope) => read[scope] ?? emptyTally)
 }
 
 /** Writes atomically, because a campaign can be interrupted at any time. */
@@ -50,19 +50,22 @@ export function addToTally(tally: Tally, scope: Scope, report: ChunkReport, next
 }
 
 /** Renders the Markdown tables. Regression seeds count as fixed violations because `npm test` runs them. */
-export function tallyTables(tally: Tally, kept: readonly KeptSeed[]): string {
+export function tallyTables(tally: Tally, regressionSeeds: readonly RegressionSeed[]): string {
   const rows: readonly (readonly [what: string, of: (each: ScopeTally, scope: Scope) => number])[] = [
     ['seeds', ({ seeds }) => seeds],
     ['simulated hours', ({ simulatedMs }) => Math.round(simulatedMs / HOUR_MS)],
     ['leaders elected', ({ leaders }) => leaders],
     ['entries committed', ({ commits }) => commits],
     ['faults injected', ({ faults }) => Object.values(faults).reduce((sum, count) => sum + count, 0)],
-    ['violations found and fixed', (_, scope) => kept.filter(({ options }) => options.world.scope === scope).length],
+    [
+      'violations found and fixed',
+      (_, scope) => regressionSeeds.filter(({ options }) => options.world.scope === scope).length,
+    ],
   ]
   const names = [...new Set(scopeNames.flatMap((scope) => Object.keys(tally[scope].faults)))].sort()
   const sums = [
     ['', ...scopeNames],
-    ...rows.map(([what, of]) => [what, ...scopeNames.map((scope) => count(of(tally[scope], scope)))]),
+    ...rows.map(([label, of]) => [label, ...scopeNames.map((scope) => count(of(tally[scope], scope)))]),
   ]
   const faults = [
     ['fault', ...scopeNames],
@@ -76,5 +79,5 @@ const count = (value: number): string => (value === 0 ? '–' : value.toLocaleSt
 function mapScopes(of: (scope: Scope) => ScopeTally): Tally {
   const entries = scopeNames.map((scope): readonly [Scope, ScopeTally] => [scope, of(scope)])
   const tally: Partial<Record<Scope, ScopeTally>> = Object.fromEntries(entries)
-  return { core: nothing, node: nothing, ...tally }
+  return { core: emptyTally, node: emptyTally, ...tally }
 }

@@ -9,17 +9,17 @@ async function listen(port: number): Promise<Server | undefined> {
 }
 
 /** Recently allocated ranges, which their owners may not be listening on yet. */
-const handedOut: { readonly first: number; readonly end: number }[] = []
-const REMEMBERED = 32
+const allocated: { readonly first: number; readonly end: number }[] = []
+const MAX_TRACKED_RANGES = 32
 
 /** The first of `count` consecutive free ports below the ephemeral range. */
 export async function freePorts(count: number): Promise<number> {
   for (let attempt = 0; attempt < 200; attempt++) {
     const first = 20_000 + Math.floor(Math.random() * 10_000)
     const end = first + count
-    if (handedOut.some((other) => first < other.end && other.first < end)) continue
-    handedOut.push({ first, end })
-    if (handedOut.length > REMEMBERED) handedOut.shift()
+    if (allocated.some((other) => first < other.end && other.first < end)) continue
+    allocated.push({ first, end })
+    if (allocated.length > MAX_TRACKED_RANGES) allocated.shift()
     const servers = await Promise.all(Array.from({ length: count }, (_, i) => listen(first + i)))
     await Promise.all(
       servers.map((server) => new Promise((resolve) => (server ? server.close(resolve) : resolve(null)))),

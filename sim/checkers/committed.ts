@@ -75,35 +75,35 @@ export class CommittedChecker {
    * Checks a new leader. Delayed votes can elect a leader in an obsolete term; it cannot commit anything and need not
    * have entries committed in later terms.
    */
-  leads(replica: ReplicaView): void {
+  checkLeader(replica: ReplicaView): void {
     let before: Index = 0
     for (const [term, index] of this.#committedIn) if (term < replica.term) before = Math.max(before, index)
-    this.holdsAll(replica, before)
+    this.checkHasCommitted(replica, before)
   }
 
   /**
    * The first index committed in an earlier term that a new leader lacks, or undefined. Only an election that relied on
    * untrusted logs may lose committed entries.
    */
-  lackedBy(replica: ReplicaView): Index | undefined {
+  firstMissingIndex(replica: ReplicaView): Index | undefined {
     let before: Index = 0
     for (const [term, index] of this.#committedIn) if (term < replica.term) before = Math.max(before, index)
     for (let at = replica.startIndex + 1; at <= before; at++) {
-      const agreed = this.#log[at - 1]
+      const expected = this.#log[at - 1]
       const entry = replica.entryAt(at)
-      if (entry?.term !== agreed?.term || entry?.value !== agreed?.value) return at
+      if (entry?.term !== expected?.term || entry?.value !== expected?.value) return at
     }
     return undefined
   }
 
   /** Discards committed entries after `index`, following a declared loss. */
-  loseAfter(index: Index): void {
+  discardAfter(index: Index): void {
     this.#log.length = index
     this.#digests.length = index + 1
     for (const [term, committed] of this.#committedIn) this.#committedIn.set(term, Math.min(committed, index))
   }
 
-  holdsAll(replica: ReplicaView, upTo: Index): void {
+  checkHasCommitted(replica: ReplicaView, upTo: Index): void {
     for (let at = upTo; at > replica.startIndex; at--) {
       const entry = replica.entryAt(at)
       if (entry === undefined) {
@@ -114,11 +114,11 @@ export class CommittedChecker {
   }
 
   #compare(replica: ReplicaView, at: Index, entry: Entry): void {
-    const agreed = this.#log[at - 1]
-    if (agreed?.term === entry.term && agreed.value === entry.value) return
+    const expected = this.#log[at - 1]
+    if (expected?.term === entry.term && expected.value === entry.value) return
     throw new Violation(
       'committed',
-      `${replica.id} has (${entry.term}, ${entry.value}) at index ${at}, but (${agreed?.term}, ${agreed?.value}) is committed`,
+      `${replica.id} has (${entry.term}, ${entry.value}) at index ${at}, but (${expected?.term}, ${expected?.value}) is committed`,
     )
   }
 }

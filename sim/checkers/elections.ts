@@ -13,7 +13,7 @@ export class ElectionChecker {
     return this.#leaders.size
   }
 
-  leads(id: NodeId, term: Term): void {
+  recordLeader(id: NodeId, term: Term): void {
     const other = this.#leaders.get(term)
     if (other !== undefined && other !== id)
       throw new Violation('election', `${other} and ${id} are both leader in term ${term}`)
@@ -21,7 +21,7 @@ export class ElectionChecker {
   }
 
   /** Records a vote sent by `from`. `disk` is the serial number of its disk. */
-  votes(from: NodeId, disk: number, term: Term, candidate: NodeId): void {
+  recordVote(from: NodeId, disk: number, term: Term, candidate: NodeId): void {
     const key = `${from}/${disk}/${term}`
     const other = this.#votes.get(key)
     if (other !== undefined && other !== candidate) {

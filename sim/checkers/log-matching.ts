@@ -11,7 +11,7 @@ export class LogMatchingChecker {
   readonly #seen: Map<number, readonly [value: number, before: number]>[] = []
 
   /** `before` identifies the preceding entry by its term or checksum. */
-  wrote(index: Index, entry: Entry, before: number): void {
+  recordWrite(index: Index, entry: Entry, before: number): void {
     const terms = (this.#seen[index] ??= new Map())
     const known = terms.get(entry.term)
     if (known === undefined) {

@@ -6,8 +6,8 @@ export function describe({ message, payload }: Envelope): string {
   // Omit `durable` when it has its usual value, to keep it out of scripts that are unrelated to flushing.
   const isUsual = (name: string, value: unknown): boolean =>
     name === 'durable' && (value === true || value === Reflect.get(rest, 'match'))
-  const spoken = Object.entries(rest).filter(([name, value]) => !isUsual(name, value))
-  const fields = spoken.map(([name, value]) => {
+  const shown = Object.entries(rest).filter(([name, value]) => !isUsual(name, value))
+  const fields = shown.map(([name, value]) => {
     return `${name} ${typeof value === 'object' ? JSON.stringify(value) : String(value)}`
   })
   const bytes = payload.reduce((sum, part) => sum + part.byteLength, 0)

@@ -21,7 +21,7 @@ export interface DiskFaults {
   readonly slowReadMs: number
 }
 
-export const calmDisk: DiskFaults = { maxSyncMs: 2, slowSyncRate: 0, slowSyncMs: 0, slowReadRate: 0, slowReadMs: 0 }
+export const healthyDisk: DiskFaults = { maxSyncMs: 2, slowSyncRate: 0, slowSyncMs: 0, slowReadRate: 0, slowReadMs: 0 }
 
 /** The log entries after `start`. */
 export interface Image {
@@ -93,7 +93,7 @@ export class Disk {
   cutPower(random: Random): void {
     const reached = random.integer(0, this.#pending.length)
     for (const change of this.#pending.slice(0, reached)) change(this.#durable)
-    this.#forgetPending()
+    this.#discardPending()
     this.#crashHard(random)
     if (this.isUnsynced) this.#durableHard = { ...this.#durableHard, trusted: false }
     this.isUnsynced = false
@@ -103,14 +103,14 @@ export class Disk {
   losePower(count: number): void {
     this.image()
     this.#durable.entries.length -= count
-    this.#forgetPending()
+    this.#discardPending()
     this.#durableHard = { ...this.#durableHard, trusted: false }
   }
 
   /** The log that a starting process recovers. Recovery syncs it first. */
   image(): Image {
     this.syncFirst(this.#writtenCount)
-    this.#forgetPending()
+    this.#discardPending()
     this.isUnsynced = false
     return copyOf(this.#durable)
   }
@@ -144,10 +144,10 @@ export class Disk {
 
   replace(image: Image): void {
     this.#durable = copyOf(image)
-    this.#forgetPending()
+    this.#discardPending()
   }
 
-  #forgetPending(): void {
+  #discardPending(): void {
     this.#pending = []
     this.#writtenCount = 0
     this.#written = copyOf(this.#durable)

@@ -2,9 +2,9 @@
 import type { Replica } from '../../src/raft/driver/replica.ts'
 import type { RoleState } from '../../src/raft/protocol/ports.ts'
 import type { Index, NodeId, Term } from '../../src/raft/protocol/types.ts'
-import type { ProcessClock } from '../world/process-clock.ts'
+import type { ProcessClock } from '../runtime/process-clock.ts'
 import type { ReplicaView } from '../checkers/committed.ts'
-import { calmDisk, Disk, type DiskFaults, type Entry } from './disk.ts'
+import { healthyDisk, Disk, type DiskFaults, type Entry } from './disk.ts'
 import type { OpenDisk } from './open-disk.ts'
 
 export interface Process {
@@ -13,14 +13,14 @@ export interface Process {
   readonly replica: Replica<number>
   readonly disk: OpenDisk
   /** The latest incarnation seen of each peer. */
-  readonly met: Map<NodeId, number>
+  readonly peerIncarnations: Map<NodeId, number>
   /** When a new peer incarnation was last seen. */
-  metMs: number
+  peerSeenMs: number
   committed: Index
   /** The index of a corrupt committed entry that blocks applying, or Infinity. Retention keeps unapplied entries. */
   stuckAt: Index
   /** The last term in which this process, as leader, began its loss report. */
-  toldTerm: Term
+  lossReportTerm: Term
   role: RoleState
   atCommit: (() => void) | undefined
 }
@@ -29,7 +29,15 @@ type Started = Pick<Process, 'incarnation' | 'clock' | 'replica' | 'disk' | 'com
 
 export function newProcess(started: Started): Process {
   const role: RoleState = { role: 'follower', term: 0, leader: null }
-  return { ...started, met: new Map(), metMs: 0, role, atCommit: undefined, stuckAt: Infinity, toldTerm: 0 }
+  return {
+    ...started,
+    peerIncarnations: new Map(),
+    peerSeenMs: 0,
+    role,
+    atCommit: undefined,
+    stuckAt: Infinity,
+    lossReportTerm: 0,
+  }
 }
 
 export class Machine {
@@ -37,9 +45,9 @@ export class Machine {
   disk: Disk
   process: Process | undefined
   incarnations = 0
-  faults: DiskFaults = calmDisk
+  faults: DiskFaults = healthyDisk
   /** Wiped disks. Each still counts for leaders that have not seen incarnation `until`. */
-  readonly ghosts: { readonly disk: Disk; readonly until: number }[] = []
+  readonly wipedDisks: { readonly disk: Disk; readonly until: number }[] = []
 
   constructor(id: NodeId) {
     this.id = id
@@ -61,7 +69,7 @@ export function viewOf(machine: Machine): ReplicaView {
 }
 
 /** Whether `entry` is durable at `index`, or precedes the start of the log. */
-export function isIn(disk: Disk, index: Index, entry: Entry): boolean {
+export function isDurableOn(disk: Disk, index: Index, entry: Entry): boolean {
   if (index <= disk.startIndex) return true
   const durable = disk.entryAt(index)
   return durable?.term === entry.term && durable.value === entry.value

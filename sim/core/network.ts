@@ -1,9 +1,9 @@
 /** A simulated message network with delays, reordering, loss, duplication and one-way or two-way partitions. */
 import type { Random } from '../../src/lib/prng.ts'
 import type { Envelope } from '../../src/raft/protocol/ports.ts'
-import type { Counts } from '../world/counts.ts'
-import { Cuts } from '../world/cuts.ts'
-import type { Scheduler } from '../world/scheduler.ts'
+import type { Counts } from '../runtime/counts.ts'
+import { Partitions } from '../runtime/partitions.ts'
+import type { Scheduler } from '../runtime/scheduler.ts'
 
 export interface NetworkFaults {
   readonly dropRate: number
@@ -13,7 +13,7 @@ export interface NetworkFaults {
   readonly maxDelayMs: number
 }
 
-export interface Parcel {
+export interface Packet {
   readonly from: string
   readonly to: string
   /** The incarnation of the sending process. */
@@ -24,22 +24,22 @@ export interface Parcel {
 export interface NetworkDeps {
   readonly scheduler: Scheduler
   readonly random: Random
-  readonly deliver: (parcel: Parcel) => void
+  readonly deliver: (packet: Packet) => void
   readonly counts: Counts
 }
 
-export const calm: NetworkFaults = { dropRate: 0, duplicateRate: 0, reorderRate: 0, maxDelayMs: 1 }
+export const healthyNetwork: NetworkFaults = { dropRate: 0, duplicateRate: 0, reorderRate: 0, maxDelayMs: 1 }
 
 export class Network {
   readonly #scheduler: Scheduler
   readonly #random: Random
-  readonly #deliver: (parcel: Parcel) => void
-  readonly cuts = new Cuts()
+  readonly #deliver: (packet: Packet) => void
+  readonly partitions = new Partitions()
   readonly #lastMs = new Map<string, number>()
   readonly #counts: Counts
-  faults: NetworkFaults = calm
+  faults: NetworkFaults = healthyNetwork
   /** For scripted runs: return false to drop a message. */
-  filter: ((parcel: Parcel) => boolean) | undefined
+  filter: ((packet: Packet) => boolean) | undefined
 
   constructor({ scheduler, random, deliver, counts }: NetworkDeps) {
     this.#scheduler = scheduler
@@ -48,17 +48,17 @@ export class Network {
     this.#counts = counts
   }
 
-  send(parcel: Parcel): void {
-    if (this.cuts.has(parcel.from, parcel.to) || this.filter?.(parcel) === false) return
+  send(packet: Packet): void {
+    if (this.partitions.has(packet.from, packet.to) || this.filter?.(packet) === false) return
     if (this.#random.next() < this.faults.dropRate) return this.#counts.add('lost message')
-    this.#carry(parcel)
+    this.#transmit(packet)
     if (this.#random.next() >= this.faults.duplicateRate) return
     this.#counts.add('duplicated message')
-    this.#carry(parcel)
+    this.#transmit(packet)
   }
 
-  #carry(parcel: Parcel): void {
-    const link = `${parcel.from}>${parcel.to}`
+  #transmit(packet: Packet): void {
+    const link = `${packet.from}>${packet.to}`
     const delayMs = 0.05 + this.#random.next() * this.faults.maxDelayMs
     let atMs = this.#scheduler.nowMs + delayMs
     if (this.#random.next() >= this.faults.reorderRate) {
@@ -67,7 +67,7 @@ export class Network {
     } else this.#counts.add('reordered message')
     this.#scheduler.at(atMs, () => {
       // Messages in flight are lost if the link is partitioned on arrival.
-      if (!this.cuts.has(parcel.from, parcel.to)) this.#deliver(parcel)
+      if (!this.partitions.has(packet.from, packet.to)) this.#deliver(packet)
     })
   }
 }

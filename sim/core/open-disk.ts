@@ -25,7 +25,7 @@ export interface DiskDeps {
   /** Called when frames do not match their message. This network never corrupts data, so it indicates a sender bug. */
   readonly rejected: (error: Error) => void
   /** Reports every entry that this process writes to the checkers. */
-  readonly wrote: (index: Index, entry: Entry, prevTerm: number) => void
+  readonly onWrite: (index: Index, entry: Entry, prevTerm: number) => void
 }
 
 const FRAME_BYTES = 32
@@ -42,10 +42,10 @@ export class OpenDisk implements LogStore<number>, StableStore {
   #written = 0
   #synced = 0
   /** Unsynced truncations: the sequence number of each change and the last index it keeps. */
-  #cuts: { readonly change: number; readonly index: Index }[] = []
-  #isSyncAsked = true
+  #pendingTruncations: { readonly change: number; readonly index: Index }[] = []
+  #isSyncRequired = true
   #isFlushing = false
-  #resetUnderWay = false
+  #isInstallingSnapshot = false
 
   constructor(disk: Disk, deps: DiskDeps, faults: () => DiskFaults) {
     this.#disk = disk
@@ -126,18 +126,19 @@ export class OpenDisk implements LogStore<number>, StableStore {
         const [frameIndex, term = -1, value = 0] = numbers.subarray(at, at + 3)
         const run = runs.find((each) => each.first <= index && index <= each.last)
         if (frameIndex !== index || run?.term !== term) {
-          throw this.#bad(`expected frame (${index}, ${run?.term}), got (${frameIndex}, ${term})`)
+          throw this.#invalidFrames(`expected frame (${index}, ${run?.term}), got (${frameIndex}, ${term})`)
         }
         frames.push({ term, value })
         index++
       }
     }
-    if (index !== entries.last + 1) throw this.#bad(`expected frames to end at ${entries.last}, got ${index - 1}`)
+    if (index !== entries.last + 1)
+      throw this.#invalidFrames(`expected frames to end at ${entries.last}, got ${index - 1}`)
     return frames
   }
 
-  #bad(why: string): Error {
-    const error = raftErrors.create('RAFT_BAD_ENTRIES', why)
+  #invalidFrames(reason: string): Error {
+    const error = raftErrors.create('RAFT_BAD_ENTRIES', reason)
     this.#deps.rejected(error)
     return error
   }
@@ -146,14 +147,14 @@ export class OpenDisk implements LogStore<number>, StableStore {
     this.#change((image) => {
       image.entries.length = index - image.start.index
     })
-    this.#cuts.push({ change: this.#changes, index })
+    this.#pendingTruncations.push({ change: this.#changes, index })
     return true
   }
 
   stable(): Promise<void> {
     const upTo = this.#changes
     // Truncations are synced in every flush mode.
-    if (this.#isSyncAsked || this.#cuts.length > 0) return this.#sync('sync', () => this.#syncTo(upTo))
+    if (this.#isSyncRequired || this.#pendingTruncations.length > 0) return this.#sync('sync', () => this.#syncTo(upTo))
     return new Promise((resolve) => {
       const { random, later } = this.#deps
       const written = (): void => {
@@ -167,13 +168,13 @@ export class OpenDisk implements LogStore<number>, StableStore {
 
   /** The unsynced marker is modeled as becoming durable immediately. */
   setDurable(durable: boolean): void {
-    this.#isSyncAsked = durable
+    this.#isSyncRequired = durable
     if (!durable) this.#disk.isUnsynced = true
   }
 
   /** Excludes entries with a pending truncation. */
   durableIndex(): Index {
-    return Math.min(this.#disk.lastDurableIndex, ...this.#cuts.map(({ index }) => index))
+    return Math.min(this.#disk.lastDurableIndex, ...this.#pendingTruncations.map(({ index }) => index))
   }
 
   read(first: Index, last: Index, maxBytes: number): EntryBytes | undefined | Promise<EntryBytes | undefined> {
@@ -192,10 +193,10 @@ export class OpenDisk implements LogStore<number>, StableStore {
 
   /** Retention: drops the committed entries up to `index`. */
   dropUpTo(index: Index): void {
-    this.#change((image) => this.#dropFront(image, index))
+    this.#change((image) => this.#truncatePrefix(image, index))
   }
 
-  #dropFront(image: Image, index: Index): void {
+  #truncatePrefix(image: Image, index: Index): void {
     const dropped = index - image.start.index
     const last = image.entries[dropped - 1]
     if (dropped <= 0 || last === undefined) return
@@ -233,8 +234,8 @@ export class OpenDisk implements LogStore<number>, StableStore {
     if (upTo > this.#synced) this.#disk.syncFirst(upTo - this.#synced)
     this.#synced = Math.max(this.#synced, upTo)
     this.#written = Math.max(this.#written, upTo)
-    this.#cuts = this.#cuts.filter(({ change }) => change > this.#synced)
-    if (this.#isSyncAsked && this.#synced === this.#changes) this.#disk.isUnsynced = false
+    this.#pendingTruncations = this.#pendingTruncations.filter(({ change }) => change > this.#synced)
+    if (this.#isSyncRequired && this.#synced === this.#changes) this.#disk.isUnsynced = false
   }
 
   /** Syncs written changes in the background, for async flush. */
@@ -252,8 +253,8 @@ export class OpenDisk implements LogStore<number>, StableStore {
   }
 
   async installSnapshot(meta: SnapshotMeta, chunks: AsyncIterable<Uint8Array>): Promise<LogState> {
-    if (this.#resetUnderWay) throw new Error('a snapshot is already being installed')
-    this.#resetUnderWay = true
+    if (this.#isInstallingSnapshot) throw new Error('a snapshot is already being installed')
+    this.#isInstallingSnapshot = true
     try {
       const parts: Uint8Array[] = []
       for await (const chunk of chunks) parts.push(chunk)
@@ -269,16 +270,17 @@ export class OpenDisk implements LogStore<number>, StableStore {
         throw new Error(`the snapshot at index ${meta.start.index} does not match the committed state`)
       }
       await this.#sync('sync', () => {
-        if (this.entryAt(meta.start.index)?.term === meta.start.term) this.#dropFront(this.#image, meta.start.index)
+        if (this.entryAt(meta.start.index)?.term === meta.start.term)
+          this.#truncatePrefix(this.#image, meta.start.index)
         else Object.assign(this.#image, { start: meta.start, base: meta.membership, entries: [] })
         this.#disk.replace(this.#image)
         this.#synced = this.#changes
         this.#written = this.#changes
-        this.#cuts = []
+        this.#pendingTruncations = []
       })
       return this.state()
     } finally {
-      this.#resetUnderWay = false
+      this.#isInstallingSnapshot = false
     }
   }
 
@@ -299,7 +301,7 @@ export class OpenDisk implements LogStore<number>, StableStore {
   #write(index: Index, entry: Entry): void {
     if (index !== this.lastIndex + 1) throw new Error(`non-contiguous append: entry ${index} after ${this.lastIndex}`)
     const prevTerm = this.#image.entries.at(-1)?.term ?? this.#image.start.term
-    this.#deps.wrote(index, entry, prevTerm)
+    this.#deps.onWrite(index, entry, prevTerm)
     this.#change((image) => image.entries.push(entry))
   }
 

@@ -1,51 +1,51 @@
 /** Draws the fault mix of a run from its seed, so that different seeds stress different behavior (swarm testing). */
 import type { Random } from '../../src/lib/prng.ts'
 import type { Message } from '../../src/raft/protocol/message.ts'
-import { schemes } from './schemes.ts'
+import { scenarios } from './scenarios.ts'
 import type { Simulation } from './simulation.ts'
-import { troubles, type Trouble } from './troubles.ts'
+import { actions, type Action } from './actions.ts'
 
-export type TroubleName = keyof typeof troubles | keyof typeof schemes
+export type ActionName = keyof typeof actions | keyof typeof scenarios
 
-export const allTroubles: Readonly<Record<TroubleName, Trouble>> = { ...troubles, ...schemes }
+export const allActions: Readonly<Record<ActionName, Action>> = { ...actions, ...scenarios }
 
-const schemeNames = Object.keys(schemes).filter((name): name is keyof typeof schemes => name in schemes)
+const scenarioNames = Object.keys(scenarios).filter((name): name is keyof typeof scenarios => name in scenarios)
 
 /** Properties of a run that restrict its faults. */
-export interface Kind {
+export interface RunTraits {
   /** Whether the run includes membership changes. */
-  readonly changes: boolean
+  readonly changesMembership: boolean
   /**
    * Whether the run uses async flush. Disk wipes are then disabled, since together they could exceed the fault
    * tolerance.
    */
-  readonly isBuffered: boolean
+  readonly isAsyncFlush: boolean
 }
 
 export interface Plan {
   readonly durationMs: number
   /** Mean time between steps. */
   readonly everyMs: number
-  readonly weights: Readonly<Record<TroubleName, number>>
+  readonly weights: Readonly<Record<ActionName, number>>
 }
 
 /** Draws either a mix of all faults, or one scenario with a low rate of other faults. */
-export function drawPlan(random: Random, { changes, isBuffered }: Kind): Plan {
-  const canWipe = !changes && !isBuffered
+export function drawPlan(random: Random, { changesMembership, isAsyncFlush }: RunTraits): Plan {
+  const canWipe = !changesMembership && !isAsyncFlush
 
-  const scheme = random.next() < 0.4 ? schemeNames[random.integer(0, schemeNames.length - 1)] : undefined
-  const least = scheme === undefined ? 1 : 0.15
-  const weight = (share: number, most: number): number => {
-    const isThere = random.next() < share * Math.sqrt(least)
-    return random.next() * (isThere ? most * least : 0)
+  const scenario = random.next() < 0.4 ? scenarioNames[random.integer(0, scenarioNames.length - 1)] : undefined
+  const scale = scenario === undefined ? 1 : 0.15
+  const weight = (probability: number, max: number): number => {
+    const isEnabled = random.next() < probability * Math.sqrt(scale)
+    return random.next() * (isEnabled ? max * scale : 0)
   }
   const drawn = {
     read: weight(0.5, 2),
     crash: weight(0.7, 0.8),
     crashAll: weight(0.3, 0.2),
-    cutPower: weight(isBuffered ? 0.7 : 0.2, 0.6),
-    cutPowerOfAll: weight(isBuffered ? 0.5 : 0.1, 0.2),
-    changeFlush: weight(0.5, isBuffered ? 0.3 : 0),
+    cutPower: weight(isAsyncFlush ? 0.7 : 0.2, 0.6),
+    cutPowerOfAll: weight(isAsyncFlush ? 0.5 : 0.1, 0.2),
+    changeFlush: weight(0.5, isAsyncFlush ? 0.3 : 0),
     failSync: weight(0.2, 0.1),
     wipe: weight(0.4, canWipe ? 0.3 : 0),
     isolate: weight(0.4, 0.3),
@@ -64,18 +64,18 @@ export function drawPlan(random: Random, { changes, isBuffered }: Kind): Plan {
     staleLeaderSync: weight(0.1, canWipe ? 0.1 : 0),
     lateSync: weight(0.1, 0.1),
     staleRead: weight(0.1, 0.2),
-    unreportedLoss: weight(0.1, isBuffered ? 0.1 : 0),
+    unreportedLoss: weight(0.1, isAsyncFlush ? 0.1 : 0),
   }
   const everyMs = 5 + random.next() * 40
   const weights = {
     propose: 10,
-    changeMembership: changes ? 0.5 : 0,
+    changeMembership: changesMembership ? 0.5 : 0,
     ...drawn,
     corruptUnapplied: drawn.compactLog * 0.6,
   }
-  const isWiping = scheme === 'wipeQuorumMember' || scheme === 'staleLeaderSync'
+  const isWiping = scenario === 'wipeQuorumMember' || scenario === 'staleLeaderSync'
   // About once per second.
-  if (scheme !== undefined && (canWipe || !isWiping)) weights[scheme] = 10 * (everyMs / 800)
+  if (scenario !== undefined && (canWipe || !isWiping)) weights[scenario] = 10 * (everyMs / 800)
   return { durationMs: 6000, everyMs, weights }
 }
 
@@ -105,22 +105,22 @@ export function drawDisks(sim: Simulation, random: Random): void {
 }
 
 /** Draws the probability of a crash immediately after sending a vote, an append or a reply to either. */
-export function drawAmbushes(sim: Simulation, random: Random): void {
-  const shares: Partial<Record<Message['type'], number>> = {
+export function drawCrashesAfterSend(sim: Simulation, random: Random): void {
+  const probabilities: Partial<Record<Message['type'], number>> = {
     vote: random.next() < 0.3 ? 0.2 : 0,
     voteReply: random.next() < 0.5 ? 0.3 : 0,
     appendReply: random.next() < 0.3 ? 0.002 : 0,
     append: random.next() < 0.3 ? 0.002 : 0,
   }
-  sim.ambush = (parcel) => {
-    const share = shares[parcel.envelope.message.type] ?? 0
-    return share > 0 && random.next() < share
+  sim.crashAfterSend = (packet) => {
+    const probability = probabilities[packet.envelope.message.type] ?? 0
+    return probability > 0 && random.next() < probability
   }
 }
 
-function rates(random: Random): (share: number, most: number) => number {
-  return (share, most) => {
-    const isThere = random.next() < share
-    return random.next() * (isThere ? most : 0)
+function rates(random: Random): (probability: number, max: number) => number {
+  return (probability, max) => {
+    const isEnabled = random.next() < probability
+    return random.next() * (isEnabled ? max : 0)
   }
 }

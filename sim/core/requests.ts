@@ -21,11 +21,11 @@ export class Requests {
   /** Returns whether the node accepted the proposal. */
   propose(id: NodeId): boolean {
     const running = this.#deps.processOf(id)
-    let taken = false
+    let accepted = false
     running?.clock.input(() => {
-      taken = running.replica.propose(++this.#proposed) !== undefined
+      accepted = running.replica.propose(++this.#proposed) !== undefined
     })
-    return taken
+    return accepted
   }
 
   /** Checks that a read observes everything committed before it was issued. */
@@ -33,11 +33,11 @@ export class Requests {
     const { processOf, highestCommit, fail } = this.#deps
     const running = processOf(id)
     running?.clock.input(() => {
-      const least = highestCommit()
+      const minIndex = highestCommit()
       running.replica.readIndex().then(
         (index) => {
-          if (index < least)
-            fail(new Violation('read', `${id} returned read index ${index}, but ${least} was already committed`))
+          if (index < minIndex)
+            fail(new Violation('read', `${id} returned read index ${index}, but ${minIndex} was already committed`))
         },
         () => {},
       )

@@ -3,12 +3,12 @@ import { seededRandom, type Random } from '../../src/lib/prng.ts'
 import type { RaftConfig } from '../../src/raft/protocol/config.ts'
 import type { Membership } from '../../src/raft/protocol/types.ts'
 import { violationOf, type Mode, type NodeCount, type SeedReport, type SeedRequest } from '../seed-run.ts'
-import type { Steps } from '../world/steps.ts'
+import type { Steps } from '../runtime/steps.ts'
 import { Violation } from '../../testkit/checkers/violation.ts'
-import { drawPlan, type TroubleName } from './plan.ts'
+import { drawPlan, type ActionName } from './plan.ts'
 import { viewOf } from './machine.ts'
 import { Simulation, type ReplicaClass } from './simulation.ts'
-import { endTrouble, makeTrouble } from './trouble.ts'
+import { stopFaults, startFaults } from './fault-injection.ts'
 
 export interface CoreSeedRequest extends SeedRequest {
   /** Replaces the production driver, for mutation tests. */
@@ -16,25 +16,25 @@ export interface CoreSeedRequest extends SeedRequest {
 }
 
 /** The time allowed for full recovery, including elections, snapshots and initial syncs. */
-const CALM_MS = 20_000
+const RECOVERY_TIMEOUT_MS = 20_000
 /** The group must commit again within this time after faults stop. */
-const WRITES_MS = 10_000
+const WRITE_TIMEOUT_MS = 10_000
 
-type Kind = { readonly membership: Membership; readonly changes: boolean }
+type Topology = { readonly membership: Membership; readonly changes: boolean }
 
-const three: Kind = { membership: voters('n0', 'n1', 'n2'), changes: false }
-const five: Kind = { membership: voters('n0', 'n1', 'n2', 'n3', 'n4'), changes: false }
-const growing: Kind = {
+const three: Topology = { membership: voters('n0', 'n1', 'n2'), changes: false }
+const five: Topology = { membership: voters('n0', 'n1', 'n2', 'n3', 'n4'), changes: false }
+const growing: Topology = {
   membership: { voters: ['n0', 'n1', 'n2'], outgoing: [], learners: ['n3', 'n4'] },
   changes: true,
 }
-const shrinking: Kind = { ...five, changes: true }
+const shrinking: Topology = { ...five, changes: true }
 
 function voters(...ids: string[]): Membership {
   return { voters: ids, outgoing: [], learners: [] }
 }
 
-function drawKind(nodes: NodeCount | undefined, random: Random): Kind {
+function drawTopology(nodes: NodeCount | undefined, random: Random): Topology {
   const at = random.next()
   if (nodes === 3) return three
   if (nodes === 5) return at < 0.4 ? five : at < 0.7 ? growing : shrinking
@@ -42,7 +42,7 @@ function drawKind(nodes: NodeCount | undefined, random: Random): Kind {
 }
 
 /** Most runs use sync flush, which has the strongest guarantees. */
-function drawsBuffered(flush: Mode | undefined, random: Random): boolean {
+function drawAsyncFlush(flush: Mode | undefined, random: Random): boolean {
   const drawn = random.next() < 0.25
   return flush === undefined ? drawn : flush === 'async'
 }
@@ -51,7 +51,7 @@ function drawsBuffered(flush: Mode | undefined, random: Random): boolean {
 export async function runCoreSeed(request: CoreSeedRequest): Promise<SeedReport> {
   const { seed, trace, nodes, without = new Set() } = request
   const random = seededRandom(seed)
-  const { membership, changes } = drawKind(nodes, random)
+  const { membership, changes: changesMembership } = drawTopology(nodes, random)
   const sim = new Simulation({
     seed: seed ^ 0x5eed,
     membership,
@@ -59,22 +59,22 @@ export async function runCoreSeed(request: CoreSeedRequest): Promise<SeedReport>
     ...(request.Replica === undefined ? {} : { Replica: request.Replica }),
     trace,
   })
-  const isBuffered = drawsBuffered(request.flush, random)
-  if (isBuffered) sim.demand(random.next() < 0.5 ? 'written' : 'writtenWhileHealthy')
-  const plan = drawPlan(random, { changes, isBuffered })
+  const isAsyncFlush = drawAsyncFlush(request.flush, random)
+  if (isAsyncFlush) sim.demand(random.next() < 0.5 ? 'written' : 'writtenWhileHealthy')
+  const plan = drawPlan(random, { changesMembership, isAsyncFlush })
   for (const id of sim.ids) sim.scheduler.after(random.next() * 300, () => sim.boot(id))
-  const isFormed = random.next() < 0.8
-  let trouble: Steps<TroubleName> | undefined
+  const bootstrapsFirst = random.next() < 0.8
+  let faultSteps: Steps<ActionName> | undefined
   let violation: unknown
   try {
     // Most runs start from a working group; the rest bootstrap while faults are injected.
-    if (isFormed) await sim.run(3000, () => sim.highestCommit > 0)
+    if (bootstrapsFirst) await sim.run(3000, () => sim.highestCommit > 0)
     const endMs = sim.scheduler.nowMs + plan.durationMs
-    trouble = makeTrouble({ sim, seed, plan, without })
+    faultSteps = startFaults({ sim, seed, plan, without })
     await sim.run(endMs + 1)
     sim.note('-- recovery')
-    endTrouble(sim)
-    await expectCalm(sim)
+    stopFaults(sim)
+    await expectRecovery(sim)
   } catch (error) {
     violation = error
     sim.note(`VIOLATION ${violationOf(error).message}`)
@@ -82,7 +82,7 @@ export async function runCoreSeed(request: CoreSeedRequest): Promise<SeedReport>
   return {
     seed,
     simulatedMs: sim.scheduler.nowMs,
-    steps: trouble?.last ?? 0,
+    steps: faultSteps?.last ?? 0,
     leaders: sim.elections.terms,
     commits: sim.committed.lastIndex,
     faults: sim.counts.byName,
@@ -106,12 +106,12 @@ function drawConfig(random: Random): Partial<RaftConfig> {
 }
 
 /** Checks that the healed group elects a leader, commits on every member, and ends with all logs synced and trusted. */
-async function expectCalm(sim: Simulation): Promise<void> {
+async function expectRecovery(sim: Simulation): Promise<void> {
   const startMs = sim.scheduler.nowMs
-  const endMs = startMs + CALM_MS
+  const endMs = startMs + RECOVERY_TIMEOUT_MS
   let target = Infinity
   const isWriting = (): boolean => sim.highestCommit >= target
-  const isWhole = (): boolean => {
+  const isRecovered = (): boolean => {
     const leader = sim.leader?.process
     if (leader === undefined) return false
     const { members } = leader.replica.status()
@@ -124,21 +124,21 @@ async function expectCalm(sim: Simulation): Promise<void> {
     })
   }
   for (;;) {
-    if (sim.scheduler.nowMs >= startMs + WRITES_MS && !isWriting()) {
-      throw new Violation('liveness', `no commit within ${WRITES_MS} ms after faults stopped: ${stateOf(sim)}`)
+    if (sim.scheduler.nowMs >= startMs + WRITE_TIMEOUT_MS && !isWriting()) {
+      throw new Violation('liveness', `no commit within ${WRITE_TIMEOUT_MS} ms after faults stopped: ${stateOf(sim)}`)
     }
     if (sim.scheduler.nowMs >= endMs)
-      throw new Violation('liveness', `not recovered within ${CALM_MS} ms: ${stateOf(sim)}`)
+      throw new Violation('liveness', `not recovered within ${RECOVERY_TIMEOUT_MS} ms: ${stateOf(sim)}`)
     // A failing sync that was already in flight can still stop a process during recovery.
     for (const id of sim.ids) sim.boot(id)
     const leader = sim.leader
     if (leader !== undefined && sim.requests.propose(leader.id))
       target = Math.min(target, leader.process?.disk.lastIndex ?? Infinity)
-    if (await sim.run(sim.scheduler.nowMs + 100, isWhole)) break
+    if (await sim.run(sim.scheduler.nowMs + 100, isRecovered)) break
   }
   for (const id of sim.ids) {
     const machine = sim.machine(id)
-    sim.committed.holdsAll(viewOf(machine), machine.process?.committed ?? 0)
+    sim.committed.checkHasCommitted(viewOf(machine), machine.process?.committed ?? 0)
   }
 }
 

@@ -17,17 +17,17 @@ import { LogMatchingChecker } from '../checkers/log-matching.ts'
 import { Violation } from '../../testkit/checkers/violation.ts'
 import { Disk } from './disk.ts'
 import { describe } from './describe.ts'
-import { Holdings } from './holdings.ts'
+import { DurabilityChecker } from './durability-checker.ts'
 import { Machine, newProcess, viewOf, type Process } from './machine.ts'
 import { OpenDisk } from './open-disk.ts'
-import { quick } from './quick.ts'
-import { Network, type Parcel } from './network.ts'
-import { OwedWord } from './owed-word.ts'
+import { fastConfig } from './fast-config.ts'
+import { Network, type Packet } from './network.ts'
+import { LossReportChecker } from './loss-report-checker.ts'
 import { Requests } from './requests.ts'
-import { Counts } from '../world/counts.ts'
-import { ProcessClock } from '../world/process-clock.ts'
-import { Scheduler } from '../world/scheduler.ts'
-import { Trace } from '../world/trace.ts'
+import { Counts } from '../runtime/counts.ts'
+import { ProcessClock } from '../runtime/process-clock.ts'
+import { Scheduler } from '../runtime/scheduler.ts'
+import { Trace } from '../runtime/trace.ts'
 
 /** The driver under test: the production class or a mutant. */
 export type ReplicaClass = typeof RealReplica
@@ -54,7 +54,7 @@ export class Simulation {
   readonly committed = new CommittedChecker()
   readonly elections = new ElectionChecker()
   readonly matching = new LogMatchingChecker()
-  readonly holdings: Holdings
+  readonly durability: DurabilityChecker
   readonly requests: Requests
   readonly counts = new Counts()
   readonly trace: Trace
@@ -65,26 +65,26 @@ export class Simulation {
   highestCommit: Index = 0
   violation: unknown
   #demand: FlushPolicy = 'durable'
-  readonly #word: OwedWord
+  readonly #lossReports: LossReportChecker
   /** Processes whose in-flight messages are dropped. */
   readonly #lost = new Set<string>()
   /** Called for each sent message. Return true to crash the sender immediately. */
-  ambush: ((parcel: Parcel) => boolean) | undefined
+  crashAfterSend: ((packet: Packet) => boolean) | undefined
 
   constructor(options: SimulationOptions) {
     this.#options = options
-    this.#config = raftConfig({ ...quick, ...options.config })
+    this.#config = raftConfig({ ...fastConfig, ...options.config })
     this.random = seededRandom(options.seed)
     this.trace = new Trace(options.trace)
     const { scheduler, random, counts } = this
-    this.network = new Network({ scheduler, random, counts, deliver: (parcel) => this.#arrive(parcel) })
-    this.holdings = new Holdings({
+    this.network = new Network({ scheduler, random, counts, deliver: (packet) => this.#deliver(packet) })
+    this.durability = new DurabilityChecker({
       machine: (id) => this.machine(id),
       committed: this.committed,
       nowMs: () => scheduler.nowMs,
-      hasChanged: () => this.#memberships.length > 1,
+      hasMembershipChanged: () => this.#memberships.length > 1,
     })
-    this.#word = new OwedWord((delayMs, work) => scheduler.after(delayMs, work))
+    this.#lossReports = new LossReportChecker((delayMs, work) => scheduler.after(delayMs, work))
     this.requests = new Requests({
       processOf: (id) => this.machine(id).process,
       highestCommit: () => this.highestCommit,
@@ -92,7 +92,7 @@ export class Simulation {
     })
     const { voters, learners } = options.membership
     for (const id of [...voters, ...learners]) this.machines.set(id, new Machine(id))
-    this.scheduler.after(POLL_INTERVAL_MS, () => this.#lookAround())
+    this.scheduler.after(POLL_INTERVAL_MS, () => this.#checkStatus())
   }
 
   get ids(): readonly NodeId[] {
@@ -128,7 +128,7 @@ export class Simulation {
         digestAt: (index) => this.committed.digestAt(index),
         memberships: this.#memberships,
         rejected: (error) => this.fail(new Violation('payload', error.message)),
-        wrote: (index, entry, prevTerm) => this.matching.wrote(index, entry, prevTerm),
+        onWrite: (index, entry, prevTerm) => this.matching.recordWrite(index, entry, prevTerm),
       },
       () => machine.faults,
     )
@@ -139,14 +139,14 @@ export class Simulation {
       peers: this.#options.membership,
       store: disk,
       stableStore: disk,
-      transport: { send: (to, envelope) => this.#leave({ from: id, to, incarnation, envelope }, machine) },
+      transport: { send: (to, envelope) => this.#send({ from: id, to, incarnation, envelope }, machine) },
       clock,
       random: seededRandom(this.random.integer(0, 0xffffffff)),
       events: {
-        committed: (index) => this.#isCommitted(machine, index),
+        committed: (index) => this.#onCommitted(machine, index),
         roleChanged: (state) => this.#roleChanged(machine, state),
         truncated: (index) => this.note(`${id} truncated ${index}`),
-        snapshotInstalled: (state) => this.#reset(machine, state.start.index),
+        snapshotInstalled: (state) => this.#onSnapshotInstalled(machine, state.start.index),
         fatal: (error) => this.#fatal(machine, error),
       },
       log: {
@@ -163,7 +163,7 @@ export class Simulation {
   }
 
   /** Drops all in-flight messages from the node's current process. */
-  lose(id: NodeId): void {
+  dropInFlight(id: NodeId): void {
     this.#lost.add(`${id}/${this.machine(id).process?.incarnation}`)
   }
 
@@ -195,16 +195,16 @@ export class Simulation {
   /** Sets the durability that leaders require for a commit. */
   demand(demand: FlushPolicy): void {
     this.#demand = demand
-    if (demand !== 'durable') this.holdings.hasBuffered = true
+    if (demand !== 'durable') this.durability.usedAsyncFlush = true
     const running = this.leader?.process
-    running?.clock.input(() => this.#demandOf(running))
+    running?.clock.input(() => this.#applyFlushDemand(running))
   }
 
   /** Kills the process and replaces its disk with an empty one. */
   wipe(id: NodeId): void {
     const machine = this.machine(id)
     this.crash(id)
-    machine.ghosts.push({ disk: machine.disk, until: machine.incarnations + 1 })
+    machine.wipedDisks.push({ disk: machine.disk, until: machine.incarnations + 1 })
     machine.disk = new Disk(machine.disk.serial + 1)
     this.note(`${id} is wiped`)
   }
@@ -234,15 +234,15 @@ export class Simulation {
     this.violation ??= error
   }
 
-  #leave(parcel: Parcel, machine: Machine): void {
-    const { message } = parcel.envelope
+  #send(packet: Packet, machine: Machine): void {
+    const { message } = packet.envelope
     if (message.type === 'voteReply' && message.granted) {
-      this.elections.votes(parcel.from, machine.disk.serial, message.term, parcel.to)
+      this.elections.recordVote(packet.from, machine.disk.serial, message.term, packet.to)
     }
-    if (message.type === 'vote') this.elections.votes(parcel.from, machine.disk.serial, message.term, parcel.from)
-    this.network.send(parcel)
-    if (this.ambush?.(parcel) !== true) return
-    const { incarnation } = parcel
+    if (message.type === 'vote') this.elections.recordVote(packet.from, machine.disk.serial, message.term, packet.from)
+    this.network.send(packet)
+    if (this.crashAfterSend?.(packet) !== true) return
+    const { incarnation } = packet
     this.scheduler.after(0, () => {
       if (machine.process?.incarnation !== incarnation) return
       this.note(`-- crash after sending ${message.type}`)
@@ -252,15 +252,15 @@ export class Simulation {
     })
   }
 
-  #arrive(parcel: Parcel): void {
-    if (this.#lost.has(`${parcel.from}/${parcel.incarnation}`)) return
-    const running = this.machine(parcel.to).process
+  #deliver(packet: Packet): void {
+    if (this.#lost.has(`${packet.from}/${packet.incarnation}`)) return
+    const running = this.machine(packet.to).process
     if (running === undefined) return
     running.clock.input(() => {
-      const { from, incarnation, envelope } = parcel
-      if ((running.met.get(from) ?? 0) < incarnation) {
-        running.met.set(from, incarnation)
-        running.metMs = this.scheduler.nowMs
+      const { from, incarnation, envelope } = packet
+      if ((running.peerIncarnations.get(from) ?? 0) < incarnation) {
+        running.peerIncarnations.set(from, incarnation)
+        running.peerSeenMs = this.scheduler.nowMs
         running.replica.peerStarted(from)
       }
       // Formatting messages dominates the run time, so do it only when tracing.
@@ -269,19 +269,19 @@ export class Simulation {
     })
   }
 
-  #isCommitted(machine: Machine, index: Index): void {
+  #onCommitted(machine: Machine, index: Index): void {
     const running = this.#processOf(machine)
     const from = running.committed
     if (index < from)
       throw new Violation('committed', `the commit index of ${machine.id} decreased from ${from} to ${index}`)
     running.committed = index
     this.committed.committed(viewOf(machine), from, index, (at, entry) =>
-      this.holdings.isOnMajority(running, at, entry),
+      this.durability.isOnMajority(running, at, entry),
     )
     this.highestCommit = Math.max(this.highestCommit, index)
     running.replica.applied(index)
     this.note(`${machine.id} commits ${index}`)
-    this.#demandOf(running)
+    this.#applyFlushDemand(running)
     const { atCommit } = running
     running.atCommit = undefined
     atCommit?.()
@@ -290,7 +290,7 @@ export class Simulation {
   /**
    * Mirrors the broker: a new leader reports losses and relaxes durability only after committing an entry of its term.
    */
-  #demandOf(running: Process): void {
+  #applyFlushDemand(running: Process): void {
     const {
       role: { role, term },
       committed,
@@ -298,21 +298,21 @@ export class Simulation {
       replica,
     } = running
     if (role !== 'leader' || disk.entryAt(committed)?.term !== term) return
-    this.#word.note(running, term)
+    this.#lossReports.note(running, term)
     replica.setFlushPolicy(this.#demand)
   }
 
   /** Records a permitted loss of the committed entries from `first` onward. */
-  #lose(first: Index | undefined): void {
+  #recordLoss(first: Index | undefined): void {
     if (first === undefined) return
     this.note(`committed entries from ${first} onward are lost`)
     this.counts.add('committed entries lost in power loss')
-    this.committed.loseAfter(first - 1)
+    this.committed.discardAfter(first - 1)
     this.highestCommit = Math.min(this.highestCommit, first - 1)
   }
 
   /** Periodically checks replica status, which exposes state changes that emit no event. */
-  #lookAround(): void {
+  #checkStatus(): void {
     for (const machine of this.machines.values()) {
       const { id, process: running } = machine
       if (running === undefined) continue
@@ -325,7 +325,7 @@ export class Simulation {
           ),
         )
     }
-    this.scheduler.after(POLL_INTERVAL_MS, () => this.#lookAround())
+    this.scheduler.after(POLL_INTERVAL_MS, () => this.#checkStatus())
   }
 
   #roleChanged(machine: Machine, role: RoleState): void {
@@ -333,15 +333,15 @@ export class Simulation {
     running.role = role
     this.note(`${machine.id} is ${role.role} in term ${role.term}, leader: ${role.leader ?? 'none'}`)
     if (role.role !== 'leader') return
-    this.elections.leads(machine.id, role.term)
-    const isInDoubt = running.replica.status().electedUncleanly
-    const lostFrom = isInDoubt ? this.holdings.lackedByElected(machine) : undefined
-    this.#word.elected(machine.id, isInDoubt, lostFrom !== undefined)
-    this.#lose(lostFrom)
-    this.committed.leads(viewOf(machine))
+    this.elections.recordLeader(machine.id, role.term)
+    const isUntrusted = running.replica.status().electedUncleanly
+    const lostFrom = isUntrusted ? this.durability.checkUntrustedElection(machine) : undefined
+    this.#lossReports.elected(machine.id, isUntrusted, lostFrom !== undefined)
+    this.#recordLoss(lostFrom)
+    this.committed.checkLeader(viewOf(machine))
   }
 
-  #reset(machine: Machine, index: Index): void {
+  #onSnapshotInstalled(machine: Machine, index: Index): void {
     const running = this.#processOf(machine)
     running.committed = Math.max(running.committed, index)
     this.note(`${machine.id} installs a snapshot at ${index}`)

@@ -10,7 +10,7 @@ export const coreMutants: readonly Mutant[] = [
     and: { file: 'raft/protocol/message', find: 'message.durable <= durable', replace: 'durable < Infinity' },
     scope: 'core',
     script: 'acks-wait-for-the-disk',
-    known: 'DLedger T1',
+    reference: 'DLedger T1',
   },
   {
     name: 'entries of earlier terms are committed by counting replicas',
@@ -19,7 +19,7 @@ export const coreMutants: readonly Mutant[] = [
     replace: '',
     scope: 'core',
     script: 'figure-8',
-    known: 'DLedger T4, NATS 7955, Raft figure 8',
+    reference: 'DLedger T4, NATS 7955, Raft figure 8',
   },
   {
     name: 'a vote is sent before it is persisted',
@@ -28,7 +28,7 @@ export const coreMutants: readonly Mutant[] = [
     replace: 'batch.saveSequence < 0',
     scope: 'core',
     script: 'vote-is-sent-after-it-is-saved',
-    known: 'DLedger T3',
+    reference: 'DLedger T3',
   },
   {
     name: 'a vote is lost on restart',
@@ -37,7 +37,7 @@ export const coreMutants: readonly Mutant[] = [
     replace: 'const hardState = { ...stableStore.load(), vote: null }',
     scope: 'core',
     script: 'vote-survives-a-crash',
-    known: 'NATS: repeated votes in a term',
+    reference: 'NATS: repeated votes in a term',
   },
   {
     name: 'appends from a stale term are accepted',
@@ -46,7 +46,7 @@ export const coreMutants: readonly Mutant[] = [
     replace: "if (message.term < node.term && message.type !== 'append')",
     scope: 'core',
     script: 'stale-append-is-fenced',
-    known: 'DLedger T2',
+    reference: 'DLedger T2',
   },
   {
     name: 'the match index of a restarted peer is kept',
@@ -56,7 +56,7 @@ export const coreMutants: readonly Mutant[] = [
     and: { file: 'raft/replication/progress', find: 'this.durable = 0', replace: '' },
     scope: 'core',
     script: 'restarted-peer-resets-progress',
-    known: 'incarnations',
+    reference: 'incarnations',
   },
   {
     name: 'the leader counts its own append before fsync',
@@ -70,7 +70,7 @@ export const coreMutants: readonly Mutant[] = [
     },
     scope: 'core',
     script: 'leader-append-waits-for-the-disk',
-    known: 'thesis 10.2.1',
+    reference: 'thesis 10.2.1',
   },
   {
     name: 'votes from untrusted logs count toward a quorum',
@@ -79,7 +79,7 @@ export const coreMutants: readonly Mutant[] = [
     replace: 'this.#votes.get(voter)',
     scope: 'core',
     script: 'untrusted-log-completes-no-quorum',
-    known: 'NATS 7567, Redpanda: why fsync',
+    reference: 'NATS 7567, Redpanda: why fsync',
   },
   {
     name: 'a log becomes trusted before the loss report is committed',
@@ -88,7 +88,7 @@ export const coreMutants: readonly Mutant[] = [
     replace: 'this.#lossReportPending = false',
     scope: 'core',
     modes: { flush: 'async', replication: 'sync' },
-    known: 'RaftMQ code review',
+    reference: 'RaftMQ code review',
   },
   {
     name: 'a node votes before its initial sync',
@@ -102,7 +102,7 @@ export const coreMutants: readonly Mutant[] = [
     },
     scope: 'core',
     script: 'empty-disk-does-not-vote',
-    known: 'NATS 7567, TigerBeetle format hazard',
+    reference: 'NATS 7567, TigerBeetle format hazard',
   },
   {
     name: 'acknowledgements count during initial sync',
@@ -116,7 +116,7 @@ export const coreMutants: readonly Mutant[] = [
     },
     scope: 'core',
     script: 'deposed-leader-cannot-complete-initial-sync',
-    known: 'untrusted log rule',
+    reference: 'untrusted log rule',
   },
   {
     name: 'entries read in an earlier term are still sent',
@@ -125,7 +125,7 @@ export const coreMutants: readonly Mutant[] = [
     replace: 'this.#stopped',
     scope: 'core',
     script: 'late-payload',
-    known: 'RaftMQ invariant: a pending read is invalid after its term',
+    reference: 'RaftMQ invariant: a pending read is invalid after its term',
   },
   {
     name: 'truncation does not lower the stable index',
@@ -134,7 +134,7 @@ export const coreMutants: readonly Mutant[] = [
     replace: 'batch.lastIndex = Math.max(batch.lastIndex, 0)',
     scope: 'core',
     script: 'truncation-lowers-stable-index',
-    known: 'rabbitmq/ra 637',
+    reference: 'rabbitmq/ra 637',
   },
   {
     name: 'a vote is granted to a candidate with a shorter log',
@@ -142,7 +142,7 @@ export const coreMutants: readonly Mutant[] = [
     find: 'last.index >= end',
     replace: 'true',
     scope: 'core',
-    known: 'Raft 5.4.1',
+    reference: 'Raft 5.4.1',
   },
   {
     name: 'a new leader appends no no-op entry',
@@ -150,7 +150,7 @@ export const coreMutants: readonly Mutant[] = [
     find: 'this.#firstIndex = this.#appendEmpty()',
     replace: 'this.#firstIndex = node.log.lastIndex',
     scope: 'core',
-    known: 'DLedger T5',
+    reference: 'DLedger T5',
   },
   {
     name: 'ReadIndex skips the quorum check',
@@ -159,7 +159,7 @@ export const coreMutants: readonly Mutant[] = [
     replace: 'return Infinity',
     scope: 'core',
     script: 'read-index',
-    known: 'thesis 6.4',
+    reference: 'thesis 6.4',
   },
   {
     name: 'joint consensus requires only the new majority',
@@ -167,7 +167,7 @@ export const coreMutants: readonly Mutant[] = [
     find: 'return membership.outgoing.length === 0 ? value : Math.min(value, majorityValue(membership.outgoing, valueOf))',
     replace: 'return value',
     scope: 'core',
-    known: 'thesis 4.3, NATS 7545',
+    reference: 'thesis 4.3, NATS 7545',
   },
   {
     name: 'a delayed message lowers the commit index',
@@ -175,6 +175,6 @@ export const coreMutants: readonly Mutant[] = [
     find: 'if (index <= this.#commit)',
     replace: 'if (index === this.#commit)',
     scope: 'core',
-    known: 'dledger 316',
+    reference: 'dledger 316',
   },
 ]

@@ -2,7 +2,7 @@
  * A mutant is a deliberate bug that verifies the checkers. It replaces text that must occur exactly once in both the
  * source file and its compiled output, so production code needs no hooks.
  */
-import type { World } from '../chunk.ts'
+import type { RunSettings } from '../chunk.ts'
 import type { Scope } from '../scopes.ts'
 
 export interface Edit {
@@ -19,9 +19,9 @@ export interface Mutant extends Edit {
   /** The scope that must detect the mutant. */
   readonly scope: Scope
   /** Fixes the modes for a bug that appears only in a rare combination. Default: drawn from the seed. */
-  readonly modes?: Required<Pick<World, 'flush' | 'replication'>>
+  readonly modes?: Required<Pick<RunSettings, 'flush' | 'replication'>>
   /** A script in `test/raft/scripts` that also detects the mutant, without the extension. */
   readonly script?: string
   /** The real bug or the specification that the mutant is based on. */
-  readonly known: string
+  readonly reference: string
 }

@@ -8,7 +8,7 @@ export const nodeMutants: readonly Mutant[] = [
     find: '&& this.#appliedTerm === this.#view.term',
     replace: '',
     scope: 'node',
-    known: 'DLedger, RocketMQ 2178',
+    reference: 'DLedger, RocketMQ 2178',
   },
   {
     name: 'queueOffset counters are kept from an earlier leadership',
@@ -16,7 +16,7 @@ export const nodeMutants: readonly Mutant[] = [
     find: 'this.counters.clear()',
     replace: 'void 0',
     scope: 'node',
-    known: 'RocketMQ 7689: two messages share a queueOffset',
+    reference: 'RocketMQ 7689: two messages share a queueOffset',
   },
   {
     name: 'consumer offset commits do not wait for replication',
@@ -24,7 +24,7 @@ export const nodeMutants: readonly Mutant[] = [
     find: 'await this.#deps.proposals.command(',
     replace: 'void (',
     scope: 'node',
-    known: 'RocketMQ 7790: offsets roll back at a failover',
+    reference: 'RocketMQ 7790: offsets roll back at a failover',
   },
   {
     name: 'uncommitted messages are served',
@@ -32,7 +32,7 @@ export const nodeMutants: readonly Mutant[] = [
     find: 'stable: (index) => this.#local.stable(index),',
     replace: 'stable: (index) => { this.#local.stable(index); this.machine.committed(index) },',
     scope: 'node',
-    known: 'DLedger T4: a consumed message is truncated and its offset reused',
+    reference: 'DLedger T4: a consumed message is truncated and its offset reused',
   },
   {
     name: 'sync flush skips fsync',
@@ -40,7 +40,7 @@ export const nodeMutants: readonly Mutant[] = [
     find: 'if (paddingBytes === undefined)',
     replace: 'if (paddingBytes === undefined) return Promise.resolve(file.writev(buffers, position)); else if (false)',
     scope: 'node',
-    known: 'DLedger T1: SYNC_FLUSH ignored',
+    reference: 'DLedger T1: SYNC_FLUSH ignored',
   },
   {
     name: 'acknowledgements ignore the async flush limits',
@@ -48,7 +48,7 @@ export const nodeMutants: readonly Mutant[] = [
     find: 'while (this.#unflushedRatio() >= 1)',
     replace: 'while (this.#unflushedRatio() >= Infinity)',
     scope: 'node',
-    known: 'Kafka, RocketMQ: a stalled disk makes the flush window unbounded',
+    reference: 'Kafka, RocketMQ: a stalled disk makes the flush window unbounded',
   },
   {
     name: 'async flush ignores its time limit',
@@ -56,7 +56,7 @@ export const nodeMutants: readonly Mutant[] = [
     find: 'return Math.max(bytes, age)',
     replace: 'return Math.max(bytes, Math.min(age, 0))',
     scope: 'node',
-    known: 'Kafka log.flush.interval: a flush window limited only by message count',
+    reference: 'Kafka log.flush.interval: a flush window limited only by message count',
   },
   {
     name: 'a log is trusted after a power loss in async flush',
@@ -64,7 +64,7 @@ export const nodeMutants: readonly Mutant[] = [
     find: 'return bootId === null || bootId !== this.#bootId',
     replace: 'return false',
     scope: 'node',
-    known: 'Redpanda, Kafka: an unsynced log is treated as complete',
+    reference: 'Redpanda, Kafka: an unsynced log is treated as complete',
   },
   {
     name: 'an election with untrusted logs declares no loss',
@@ -72,7 +72,7 @@ export const nodeMutants: readonly Mutant[] = [
     find: '|| this.#declaredTerm === term)',
     replace: '|| term > 0)',
     scope: 'node',
-    known: 'KIP-966: unreported data loss',
+    reference: 'KIP-966: unreported data loss',
   },
   {
     name: 'forced recovery without a missing node is ignored',
@@ -80,7 +80,7 @@ export const nodeMutants: readonly Mutant[] = [
     find: 'this.#node.acceptedUntrustedVoters = new Set(ids)',
     replace: 'this.#node.acceptedUntrustedVoters = undefined',
     scope: 'node',
-    known: 'Kafka unclean.leader.election: a group waits for a permanently failed node',
+    reference: 'Kafka unclean.leader.election: a group waits for a permanently failed node',
   },
   {
     name: 'messages truncated by a failover are not saved',
@@ -88,7 +88,7 @@ export const nodeMutants: readonly Mutant[] = [
     find: 'if (frames.length === 0)',
     replace: 'if (frames.length >= 0)',
     scope: 'node',
-    known: "Kafka, RocketMQ: the old leader's log tail is silently truncated",
+    reference: "Kafka, RocketMQ: the old leader's log tail is silently truncated",
   },
   {
     name: 'saved lost messages are not reported',
@@ -96,7 +96,7 @@ export const nodeMutants: readonly Mutant[] = [
     find: 'if (value.term === 0 || term <= value.term ||',
     replace: 'if (value.term >= 0 ||',
     scope: 'node',
-    known: 'KIP-966: unreported data loss',
+    reference: 'KIP-966: unreported data loss',
   },
   {
     name: 'committed entries that other nodes lost are truncated as if uncommitted',
@@ -105,7 +105,7 @@ export const nodeMutants: readonly Mutant[] = [
     replace: 'if (index >= 0)',
     scope: 'node',
     modes: { flush: 'async', replication: 'sync' },
-    known: 'KIP-966: a replica is ahead of an uncleanly elected leader',
+    reference: 'KIP-966: a replica is ahead of an uncleanly elected leader',
   },
   {
     name: 'loss reports are not synced in async flush',
@@ -115,7 +115,7 @@ export const nodeMutants: readonly Mutant[] = [
     and: { file: 'broker/replication/flush-changes', find: ' || isEarlyAckCommand(command)', replace: '' },
     scope: 'node',
     modes: { flush: 'async', replication: 'async' },
-    known: 'KIP-966: unreported data loss',
+    reference: 'KIP-966: unreported data loss',
   },
   {
     name: 'early acknowledgements start without being recorded in the log',
@@ -124,7 +124,7 @@ export const nodeMutants: readonly Mutant[] = [
     replace: ')',
     and: { file: 'broker/replication/early-gate', find: 'await succeeds(group.announce(term))', replace: 'true' },
     scope: 'node',
-    known: "Kafka, RocketMQ: leader-only acknowledgements are silently lost with the leader's disk",
+    reference: "Kafka, RocketMQ: leader-only acknowledgements are silently lost with the leader's disk",
   },
   {
     name: 'replication ignores the in-flight byte limit',
@@ -132,7 +132,7 @@ export const nodeMutants: readonly Mutant[] = [
     find: 'this.#bytes < this.#window.maxInflightBytes',
     replace: 'this.#bytes < Infinity',
     scope: 'node',
-    known: 'etcd MaxInflightBytes: unbounded buffering for a slow follower',
+    reference: 'etcd MaxInflightBytes: unbounded buffering for a slow follower',
   },
   {
     name: 'retention deletes pending delayed and half messages',
@@ -140,7 +140,7 @@ export const nodeMutants: readonly Mutant[] = [
     find: 'await this.#rewriteBefore(offset, freeBytes)',
     replace: 'Infinity',
     scope: 'node',
-    known: 'RocketMQ: timer and half messages older than fileReservedTime are lost',
+    reference: 'RocketMQ: timer and half messages older than fileReservedTime are lost',
   },
   {
     name: 'followers ignore the replicated log start',
@@ -148,7 +148,7 @@ export const nodeMutants: readonly Mutant[] = [
     find: 'if (offset > state.store.endOffset)',
     replace: 'if (!this.#deps.leadership.isReady)',
     scope: 'node',
-    known: 'RocketMQ: brokers delete independently, so a failover changes the minimum offset',
+    reference: 'RocketMQ: brokers delete independently, so a failover changes the minimum offset',
   },
   {
     name: 'retention deletes segments before the tables are checkpointed',
@@ -156,7 +156,7 @@ export const nodeMutants: readonly Mutant[] = [
     find: 'await this.#writer.checkpoint()',
     replace: 'await Promise.resolve()',
     scope: 'node',
-    known: 'past RaftMQ bug: topics and offsets stored only in deleted segments were lost after two crashes',
+    reference: 'past RaftMQ bug: topics and offsets stored only in deleted segments were lost after two crashes',
   },
   {
     name: 'acknowledged but unreplicated bytes are unbounded',
@@ -164,7 +164,7 @@ export const nodeMutants: readonly Mutant[] = [
     find: 'this.#bytes + item.bytes > bounds.maxUnreplicatedBytes || ',
     replace: '',
     scope: 'node',
-    known: "RocketMQ ASYNC_MASTER: a failover loses the slave's entire lag",
+    reference: "RocketMQ ASYNC_MASTER: a failover loses the slave's entire lag",
   },
   {
     name: 'in-flight proposal bytes are unbounded',
@@ -172,7 +172,7 @@ export const nodeMutants: readonly Mutant[] = [
     find: 'this.inFlightBytes + bytes > options.maxInFlightBytes',
     replace: 'bytes < 0',
     scope: 'node',
-    known: 'RocketMQ, Kafka: producers faster than the disk exhaust broker memory',
+    reference: 'RocketMQ, Kafka: producers faster than the disk exhaust broker memory',
   },
   {
     name: 'the send queue is unbounded',
@@ -180,7 +180,7 @@ export const nodeMutants: readonly Mutant[] = [
     find: 'this.#count >= this.#max',
     replace: 'this.#max < 0',
     scope: 'node',
-    known: 'RocketMQ sendThreadPoolQueueCapacity',
+    reference: 'RocketMQ sendThreadPoolQueueCapacity',
   },
   {
     name: 'held pull requests are unbounded',
@@ -188,7 +188,7 @@ export const nodeMutants: readonly Mutant[] = [
     find: 'this.#count >= this.#deps.maxParked',
     replace: 'this.#count < 0',
     scope: 'node',
-    known: 'RocketMQ PullRequestHoldService has no limit',
+    reference: 'RocketMQ PullRequestHoldService has no limit',
   },
   {
     name: 'the tail cache never evicts',
@@ -196,7 +196,7 @@ export const nodeMutants: readonly Mutant[] = [
     find: 'this.#bytes > this.#maxBytes &&',
     replace: 'this.#bytes < 0 &&',
     scope: 'node',
-    known: 'unbounded cache growth',
+    reference: 'unbounded cache growth',
   },
   {
     name: 'a pull below the minimum offset is redirected to the end of the queue',
@@ -204,7 +204,7 @@ export const nodeMutants: readonly Mutant[] = [
     find: "emptyResult('tooSmall', min,",
     replace: "emptyResult('tooSmall', next,",
     scope: 'node',
-    known: 'a lagging consumer skips retained messages',
+    reference: 'a lagging consumer skips retained messages',
   },
   {
     name: 'delayed messages are delivered immediately',
@@ -212,7 +212,7 @@ export const nodeMutants: readonly Mutant[] = [
     find: 'if (dueMs > clock.monotonicMs()) {',
     replace: 'if (dueMs < 0) {',
     scope: 'node',
-    known: 'RocketMQ 6427: delay levels across a failover',
+    reference: 'RocketMQ 6427: delay levels across a failover',
   },
   {
     name: 'a POP acknowledgement succeeds before it is committed',
@@ -220,7 +220,7 @@ export const nodeMutants: readonly Mutant[] = [
     find: 'await change(key, left, popChanges.ack(key, left))',
     replace: 'change(key, left, popChanges.ack(key, left)).catch(() => undefined)',
     scope: 'node',
-    known: 'RocketMQ 7914, 7724: acknowledged messages are redelivered after a failover',
+    reference: 'RocketMQ 7914, 7724: acknowledged messages are redelivered after a failover',
   },
   {
     name: 'an ordered POP ignores unacknowledged messages',
@@ -228,7 +228,7 @@ export const nodeMutants: readonly Mutant[] = [
     find: 'return this.unblocksAtMs(queue) > nowMs',
     replace: 'return this.unblocksAtMs(queue) > nowMs + Infinity',
     scope: 'node',
-    known: 'RocketMQ ConsumerOrderInfoManager',
+    reference: 'RocketMQ ConsumerOrderInfoManager',
   },
   {
     name: 'a recall succeeds before it is committed',
@@ -236,7 +236,7 @@ export const nodeMutants: readonly Mutant[] = [
     find: 'await this.#propose(found, [])',
     replace: 'this.#propose(found, []).catch(() => undefined); return true',
     scope: 'node',
-    known: 'RocketMQ 7914, 7724: a failover undoes a confirmed operation',
+    reference: 'RocketMQ 7914, 7724: a failover undoes a confirmed operation',
   },
   {
     name: 'timers are skipped after a forward clock jump',
@@ -245,7 +245,7 @@ export const nodeMutants: readonly Mutant[] = [
     replace:
       'const due = (await timers.due(clock.nowMs(), LIST_TIMERS)).filter((timer) => timer.dueMs > clock.nowMs() - 600_000)',
     scope: 'node',
-    known: 'timer wheels: skipped slots are never read',
+    reference: 'timer wheels: skipped slots are never read',
   },
   {
     name: 'consumers keep their offsets when a topic is recreated',
@@ -253,7 +253,7 @@ export const nodeMutants: readonly Mutant[] = [
     find: 'this.#add({ topic, group, queueId, to: 0, from: undefined, isAnew: true })',
     replace: 'void 0',
     scope: 'node',
-    known: 'RocketMQ: the first messages of a recreated topic are skipped',
+    reference: 'RocketMQ: the first messages of a recreated topic are skipped',
   },
   {
     name: 'queues of a recreated topic continue at their old offsets',
@@ -261,7 +261,7 @@ export const nodeMutants: readonly Mutant[] = [
     find: 'this.#deps.core.counters.forgetTopic(topic)',
     replace: 'void 0',
     scope: 'node',
-    known: 'RocketMQ removeTopicQueueTable',
+    reference: 'RocketMQ removeTopicQueueTable',
   },
   {
     name: "sends are accepted after their topic's deletion is proposed",
@@ -269,7 +269,7 @@ export const nodeMutants: readonly Mutant[] = [
     find: 'if (closing !== undefined)',
     replace: 'if (closing === null)',
     scope: 'node',
-    known: 'past RaftMQ bug: acknowledged messages were lost in deleted queues',
+    reference: 'past RaftMQ bug: acknowledged messages were lost in deleted queues',
   },
   {
     name: 'reads skip checksum verification',
@@ -277,6 +277,6 @@ export const nodeMutants: readonly Mutant[] = [
     find: 'crc32(buffer.subarray(at + CHECKED_FROM, at + length)) !== frameCrc(buffer, at)',
     replace: 'false',
     scope: 'node',
-    known: 'DLedger: checksums are never computed',
+    reference: 'DLedger: checksums are never computed',
   },
 ]

@@ -5,12 +5,12 @@
 import { RaftmqCode } from '../../src/remoting/codes.ts'
 import { Violation } from '../../testkit/checkers/violation.ts'
 import type { ClientHost } from './client-host.ts'
-import { Holding } from './holding.ts'
+import { ReplicaContents } from './replica-contents.ts'
 import { LongestLog } from './longest-log.ts'
 import { addressOf, type Machine } from './machine.ts'
-import { QUEUES, TOPIC } from './messages.ts'
-import { queueKey, type NaiveQueue } from './naive-queues.ts'
-import { type HeldQueue, readQueue } from './read-queue.ts'
+import { QUEUES, TOPIC } from './base-workload.ts'
+import { queueKey, type ReferenceQueue } from './reference-queues.ts'
+import { type QueueContents, readQueue } from './read-queue.ts'
 import { unpadded } from './unpadded.ts'
 
 interface TablesState {
@@ -19,7 +19,7 @@ interface TablesState {
 }
 
 /** Returns undefined if the node does not respond. */
-async function tablesOf(host: ClientHost, machine: Machine): Promise<TablesState | undefined> {
+async function fetchTablesState(host: ClientHost, machine: Machine): Promise<TablesState | undefined> {
   try {
     const { fields } = await host.invoke(addressOf(machine), { code: RaftmqCode.GET_TABLES_STATE })
     return { appliedIndex: Number(fields.get('appliedIndex')), digest: fields.get('digest') ?? '' }
@@ -29,8 +29,8 @@ async function tablesOf(host: ClientHost, machine: Machine): Promise<TablesState
 }
 
 /** Returns the applied index if it is equal on all nodes. Throws if their table digests differ at that index. */
-export async function convergedAt(machines: readonly Machine[], host: ClientHost): Promise<number | undefined> {
-  const states = await Promise.all(machines.map((machine) => tablesOf(host, machine)))
+export async function convergedIndex(machines: readonly Machine[], host: ClientHost): Promise<number | undefined> {
+  const states = await Promise.all(machines.map((machine) => fetchTablesState(host, machine)))
   const [first] = states
   if (first === undefined || states.some((state) => state?.appliedIndex !== first.appliedIndex)) return undefined
   if (states.some((state) => state?.digest !== first.digest)) {
@@ -48,45 +48,45 @@ export async function readAll(
   host: ClientHost,
   machine: Machine,
   { members, index }: { readonly members: readonly Machine[]; readonly index: number },
-): Promise<Holding> {
-  const holding = new Holding()
-  const plain = Array.from({ length: QUEUES }, (_, queueId) => emptyQueue(TOPIC, queueId))
-  const queues = new Map(plain.map((queue) => [queueKey(queue), queue]))
+): Promise<ReplicaContents> {
+  const contents = new ReplicaContents()
+  const baseQueues = Array.from({ length: QUEUES }, (_, queueId) => emptyQueue(TOPIC, queueId))
+  const queues = new Map(baseQueues.map((queue) => [queueKey(queue), queue]))
   const log = new LongestLog(members)
   for (const [key, queue] of log.upTo(index)) queues.set(key, queue)
   for (const [key, queue] of queues) {
-    const held = await readQueue(host, machine, queue)
+    const stored = await readQueue(host, machine, queue)
     // Messages may become due during the read, so the queue and the log can both grow.
-    expectSame(`${key} on ${machine.id}`, held, { least: queue, now: log.queues.get(key) ?? queue })
-    if (queue.topic === TOPIC) holding.add(key, held)
+    expectSame(`${key} on ${machine.id}`, stored, { atLeast: queue, current: log.queues.get(key) ?? queue })
+    if (queue.topic === TOPIC) contents.add(key, stored)
   }
-  return holding
+  return contents
 }
 
 /** The log does not determine the end of a queue whose records were all deleted by retention. */
-function emptyQueue(topic: string, queueId: number): NaiveQueue {
+function emptyQueue(topic: string, queueId: number): ReferenceQueue {
   return { topic, queueId, first: 0, units: [] }
 }
 
 function expectSame(
-  where: string,
-  { minimum, messages }: HeldQueue,
-  { least, now }: { readonly least: NaiveQueue; readonly now: NaiveQueue },
+  label: string,
+  { minimum, messages }: QueueContents,
+  { atLeast, current }: { readonly atLeast: ReferenceQueue; readonly current: ReferenceQueue },
 ): void {
-  if (now.units.length === 0 && messages.length === 0) return
+  if (current.units.length === 0 && messages.length === 0) return
   const end = minimum + messages.length
-  if (end < least.first + least.units.length || end > now.first + now.units.length) {
+  if (end < atLeast.first + atLeast.units.length || end > current.first + current.units.length) {
     throw new Violation(
       'queue',
-      `${where} ends at queueOffset ${end}, but the log implies ${now.first + now.units.length}`,
+      `${label} ends at queueOffset ${end}, but the log implies ${current.first + current.units.length}`,
     )
   }
   for (const { queueOffset, offset, bytes } of messages) {
-    const unit = now.units[queueOffset - now.first]
+    const unit = current.units[queueOffset - current.first]
     if (unit?.offset === offset && unit.bytes === bytes) continue
     throw new Violation(
       'queue',
-      `${where}: queueOffset ${queueOffset} maps to offset ${offset}, but the log has it at ${unit?.offset}`,
+      `${label}: queueOffset ${queueOffset} maps to offset ${offset}, but the log has it at ${unit?.offset}`,
     )
   }
 }
@@ -96,8 +96,8 @@ function expectSame(
  * when it is read.
  */
 export function compareLogs(machines: readonly Machine[]): void {
-  const sound = machines.filter(({ disk }) => !disk.isRotten)
-  const logs = sound.map((machine) => ({ id: machine.id, segments: segmentsOf(machine) }))
+  const uncorrupted = machines.filter(({ disk }) => !disk.isCorrupted)
+  const logs = uncorrupted.map((machine) => ({ id: machine.id, segments: segmentsOf(machine) }))
   const [first, ...others] = logs
   if (first === undefined) return
   for (const { id, segments } of others) {

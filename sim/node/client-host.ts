@@ -52,14 +52,14 @@ export class ClientHost {
   }
 
   /** Returns producer options with short timeouts, because nodes crash frequently. */
-  producing(group: string): ProducerOptions & { readonly group: string } {
+  producerOptions(group: string): ProducerOptions & { readonly group: string } {
     return { ...this.options(), group, sendTimeoutMs: 3000, attemptTimeoutMs: 800 }
   }
 
   /** Creates a consumer that reads `topic` from the first message. */
   consumer(group: string, topic: string): PushConsumer {
-    const times = { commitIntervalMs: 300, rebalanceIntervalMs: 1000, suspendTimeoutMs: 1000 }
-    return new PushConsumer({ ...this.options(), group, from: 'first', ...times }).subscribe(topic)
+    const intervals = { commitIntervalMs: 300, rebalanceIntervalMs: 1000, suspendTimeoutMs: 1000 }
+    return new PushConsumer({ ...this.options(), group, from: 'first', ...intervals }).subscribe(topic)
   }
 
   get nowMs(): number {
@@ -67,19 +67,19 @@ export class ClientHost {
   }
 
   /** Never resolves after the host is closed, which stops any loop that sleeps here. */
-  pause(delayMs: number): Promise<void> {
+  sleep(delayMs: number): Promise<void> {
     return new Promise((resolve) => {
       this.#endpoint.clock.after(delayMs, resolve)
     })
   }
 
   /** Retries `work` until it succeeds. */
-  async patiently<T>(work: () => Promise<T>): Promise<T> {
+  async retryForever<T>(work: () => Promise<T>): Promise<T> {
     for (;;) {
       try {
         return await work()
       } catch {
-        await this.pause(RETRY_MS)
+        await this.sleep(RETRY_MS)
       }
     }
   }

@@ -8,20 +8,20 @@ import { silentLog } from '../../src/lib/log.ts'
 import { seededRandom, type Random } from '../../src/lib/prng.ts'
 import { ElectionChecker } from '../checkers/elections.ts'
 import { LogMatchingChecker } from '../checkers/log-matching.ts'
-import { Counts } from '../world/counts.ts'
-import { ProcessClock } from '../world/process-clock.ts'
-import { Scheduler } from '../world/scheduler.ts'
-import { settle } from '../world/settle.ts'
-import { Trace } from '../world/trace.ts'
+import { Counts } from '../runtime/counts.ts'
+import { ProcessClock } from '../runtime/process-clock.ts'
+import { Scheduler } from '../runtime/scheduler.ts'
+import { settle } from '../runtime/settle.ts'
+import { Trace } from '../runtime/trace.ts'
 import { Violation } from '../../testkit/checkers/violation.ts'
-import { Copies } from './copies.ts'
+import { ReplicaCountChecker } from './replica-count-checker.ts'
 import { Disk } from './disk.ts'
 import { DiskView } from './disk-view.ts'
-import { Dropped } from './dropped.ts'
-import { showEntries } from './entries-written.ts'
-import { type Machine, type NodeProcess, type Place } from './machine.ts'
+import { ExpiredMessages } from './expired-messages.ts'
+import { reportEntries } from './written-entries.ts'
+import { type Machine, type NodeProcess, type NodeAddress } from './machine.ts'
 import { expectWindow } from './memory-bounds.ts'
-import { ModeWatch } from './mode-watch.ts'
+import { ModeTracker } from './mode-tracker.ts'
 import { NameServer, NAMESRV_HOSTS } from './name-server.ts'
 import {
   flushBounds,
@@ -44,14 +44,14 @@ export interface ClusterDeps {
   readonly modes: Modes
   readonly reservedHours?: number
   /** Lowers the memory limits so that the overload workload reaches them. */
-  readonly isCrowded?: boolean
+  readonly hasLowLimits?: boolean
   readonly trace?: ((line: string) => void) | undefined
 }
 
 /** Disk errors that justify a node exiting. */
 const DISK_ERRORS = /EIO|ENOSPC|EROFS/
 const REBOOT_MS = 300
-const CLEAR_MS = 60_000
+const DRAIN_MS = 60_000
 
 export class Cluster {
   readonly scheduler = new Scheduler()
@@ -61,9 +61,9 @@ export class Cluster {
   readonly random: Random
   readonly network: StreamNetwork
   readonly trace: Trace
-  readonly modes: ModeWatch
-  readonly copies: Copies
-  readonly dropped = new Dropped(this.counts)
+  readonly modes: ModeTracker
+  readonly copies: ReplicaCountChecker
+  readonly expired = new ExpiredMessages(this.counts)
   readonly wallClocks: WallClocks
   /** Ids of machines that have lost power at least once. */
   readonly lostPower = new Set<string>()
@@ -71,13 +71,13 @@ export class Cluster {
   readonly nameServers: readonly NameServer[]
   readonly #settings: NodeSettings
   #machines: readonly Machine[]
-  #pids = 100
+  #nextPid = 100
   #violation: unknown
 
   constructor(deps: ClusterDeps) {
-    this.memory = memoryBoundsOf(deps.isCrowded === true)
+    this.memory = memoryBoundsOf(deps.hasLowLimits === true)
     this.#settings = { ...deps.modes, reservedHours: deps.reservedHours ?? RESERVED_HOURS, memory: this.memory }
-    this.modes = new ModeWatch(deps.modes)
+    this.modes = new ModeTracker(deps.modes)
     this.random = seededRandom(deps.seed)
     this.trace = new Trace(deps.trace)
     const { scheduler, random, counts, trace } = this
@@ -86,9 +86,14 @@ export class Cluster {
     const endpoint = (host: string): Endpoint => this.endpoint(host)
     this.nameServers = NAMESRV_HOSTS.map((host) => new NameServer(host, { network: this.network, endpoint }))
     this.wallClocks = new WallClocks(scheduler)
-    this.copies = new Copies({ scheduler, modes: this.modes, machines: () => this.#machines, voters: deps.nodes })
-    const group = Array.from({ length: deps.nodes }, (_, at) => placeOf(at))
-    this.#machines = group.map((place) => this.#machine(place, group))
+    this.copies = new ReplicaCountChecker({
+      scheduler,
+      modes: this.modes,
+      machines: () => this.#machines,
+      voters: deps.nodes,
+    })
+    const group = Array.from({ length: deps.nodes }, (_, index) => nodeAddressOf(index))
+    this.#machines = group.map((node) => this.#createMachine(node, group))
   }
 
   /** All machines, including removed ones. */
@@ -98,19 +103,19 @@ export class Cluster {
 
   /** Creates a machine that is not yet a member of the group. */
   addMachine(): Machine {
-    const place = placeOf(this.#machines.length)
-    const group = this.#machines.filter(({ isGone }) => !isGone).map(({ id, host }) => ({ id, host }))
-    const machine = this.#machine(place, [...group, place])
+    const node = nodeAddressOf(this.#machines.length)
+    const group = this.#machines.filter(({ isRemoved }) => !isRemoved).map(({ id, host }) => ({ id, host }))
+    const machine = this.#createMachine(node, [...group, node])
     this.#machines = [...this.#machines, machine]
     return machine
   }
 
-  #machine({ id, host }: Place, group: readonly Place[]): Machine {
+  #createMachine({ id, host }: NodeAddress, group: readonly NodeAddress[]): Machine {
     const disk = this.newDisk()
     const writes = new WriteLog({
       nowMs: () => this.scheduler.nowMs,
       bounds: flushBounds,
-      wrote: (bytes) => this.guard(() => showEntries(bytes, this.#matching)),
+      wrote: (bytes) => this.guard(() => reportEntries(bytes, this.#matching)),
     })
     return {
       id,
@@ -119,10 +124,10 @@ export class Cluster {
       disk,
       writes,
       process: undefined,
-      isGone: false,
+      isRemoved: false,
       missing: undefined,
       boots: 0,
-      ambushIn: undefined,
+      crashAfterOps: undefined,
     }
   }
 
@@ -158,19 +163,19 @@ export class Cluster {
   boot(machine: Machine): void {
     if (machine.process !== undefined) return
     const { host, id, disk, writes } = machine
-    const pid = this.#pids++
+    const pid = this.#nextPid++
     const clock = new ProcessClock(this.scheduler, (work) => this.guard(work))
     const running: NodeProcess = { pid, host, clock, broker: undefined }
     machine.process = running
     const view = new DiskView({
       disk,
       writes,
-      dropped: this.dropped,
+      expired: this.expired,
       clock,
       scheduler: this.scheduler,
-      ambush: () => this.#isAmbushed(machine, running),
+      injectCrash: () => this.#injectCrash(machine, running),
     })
-    this.note(`${id} starts with pid ${pid}`)
+    this.log(`${id} starts with pid ${pid}`)
     clock.input(() => {
       startBroker(nodeConfiguration(machine, this.#settings), {
         log: silentLog,
@@ -182,15 +187,15 @@ export class Cluster {
         openDatabase: view.openDatabase,
         sockets: this.network.socketsOf(running),
         onStatus: ({ role, term, leader, isReady }) => {
-          this.note(`${id} is ${role}${isReady ? ' (ready)' : ''} in term ${term}, leader ${leader ?? 'unknown'}`)
-          if (role === 'leader') this.guard(() => this.elections.leads(id, term))
+          this.log(`${id} is ${role}${isReady ? ' (ready)' : ''} in term ${term}, leader ${leader ?? 'unknown'}`)
+          if (role === 'leader') this.guard(() => this.elections.recordLeader(id, term))
         },
       }).then(
         (broker) => {
           running.broker = broker
-          void broker.ended.then((reason) => this.#ended(machine, running, reason))
+          void broker.ended.then((reason) => this.#onExit(machine, running, reason))
         },
-        (error: unknown) => this.#ended(machine, running, error),
+        (error: unknown) => this.#onExit(machine, running, error),
       )
     })
   }
@@ -199,9 +204,9 @@ export class Cluster {
   kill(machine: Machine): void {
     const { process: running } = machine
     if (running === undefined) return
-    this.#end(machine, running)
-    this.network.die(running)
-    this.note(`${machine.id} is killed`)
+    this.#terminate(machine, running)
+    this.network.closeProcess(running)
+    this.log(`${machine.id} is killed`)
   }
 
   /**
@@ -211,14 +216,14 @@ export class Cluster {
   powerLoss(machine: Machine, isClean = false): void {
     const { process: running } = machine
     if (running !== undefined) {
-      this.#end(machine, running)
-      this.network.vanish(running)
+      this.#terminate(machine, running)
+      this.network.powerOff(running)
     }
     machine.disk.powerLoss(machine.disk.random, isClean ? 0 : undefined)
     machine.writes.powerLost(machine.disk)
     machine.boots++
     this.lostPower.add(machine.id)
-    this.note(`${machine.id} loses power`)
+    this.log(`${machine.id} loses power`)
   }
 
   /** Kills the process and replaces the disk with an empty one. */
@@ -227,7 +232,7 @@ export class Cluster {
     machine.disk = this.newDisk()
     machine.disk.isReplacement = true
     machine.writes.replaced()
-    this.note(`${machine.id} is wiped`)
+    this.log(`${machine.id} is wiped`)
   }
 
   /** Runs until `untilMs` or `isDone`, draining microtasks between events. Throws the first violation. */
@@ -241,8 +246,8 @@ export class Cluster {
   }
 
   /** Runs the remaining events during teardown, ignoring violations. */
-  async clear(isDone: () => boolean): Promise<void> {
-    const endMs = this.scheduler.nowMs + CLEAR_MS
+  async drain(isDone: () => boolean): Promise<void> {
+    const endMs = this.scheduler.nowMs + DRAIN_MS
     while (!isDone() && this.scheduler.step(endMs)) await settle()
   }
 
@@ -258,30 +263,30 @@ export class Cluster {
     this.#violation ??= error
   }
 
-  note(line: string): void {
+  log(line: string): void {
     this.trace.write(this.scheduler.nowMs, line)
   }
 
-  #end(machine: Machine, running: NodeProcess): void {
+  #terminate(machine: Machine, running: NodeProcess): void {
     running.clock.die()
     machine.process = undefined
-    machine.ambushIn = undefined
+    machine.crashAfterOps = undefined
   }
 
-  #ended(machine: Machine, running: NodeProcess, reason: unknown): void {
+  #onExit(machine: Machine, running: NodeProcess, reason: unknown): void {
     if (machine.process !== running) return
-    this.note(`${machine.id} exits: ${errorMessage(reason)}`)
+    this.log(`${machine.id} exits: ${errorMessage(reason)}`)
     const text = `${errorCode(reason) ?? ''} ${errorMessage(reason)}`
-    if (errorCode(reason) === 'BROKER_REMOVED') machine.isGone = true
+    if (errorCode(reason) === 'BROKER_REMOVED') machine.isRemoved = true
     else if (!DISK_ERRORS.test(text))
       this.fail(new Violation('unexpected-exit', `${machine.id} exited unexpectedly: ${text}`))
     this.kill(machine)
-    if (!machine.isGone) this.scheduler.after(REBOOT_MS, () => this.boot(machine))
+    if (!machine.isRemoved) this.scheduler.after(REBOOT_MS, () => this.boot(machine))
   }
 
-  #isAmbushed(machine: Machine, running: NodeProcess): boolean {
-    if (machine.process !== running || machine.ambushIn === undefined) return false
-    if (--machine.ambushIn > 0) return false
+  #injectCrash(machine: Machine, running: NodeProcess): boolean {
+    if (machine.process !== running || machine.crashAfterOps === undefined) return false
+    if (--machine.crashAfterOps > 0) return false
     this.counts.add('crash during write')
     const isPowerLoss = this.random.next() < 0.5
     if (isPowerLoss) this.powerLoss(machine)
@@ -291,6 +296,6 @@ export class Cluster {
   }
 }
 
-function placeOf(at: number): Place {
-  return { id: `n${at}`, host: `10.0.0.${at + 1}` }
+function nodeAddressOf(index: number): NodeAddress {
+  return { id: `n${index}`, host: `10.0.0.${index + 1}` }
 }

@@ -5,27 +5,27 @@
  */
 export class CommittedOffsets {
   /** Commits that are not yet acknowledged. */
-  readonly #open = new Set<number>()
+  readonly #inFlight = new Set<number>()
   #highest = -1
   /** Commits that were in flight when the highest acknowledged commit started. */
-  #besideHighest: ReadonlySet<number> = new Set()
+  #concurrentWithHighest: ReadonlySet<number> = new Set()
 
   /** Records the start of a commit; `offset` must exceed all earlier ones. Call the result on acknowledgement. */
-  began(offset: number): () => void {
-    const beside = new Set(this.#open)
-    this.#open.add(offset)
+  begin(offset: number): () => void {
+    const concurrent = new Set(this.#inFlight)
+    this.#inFlight.add(offset)
     return () => {
-      this.#open.delete(offset)
+      this.#inFlight.delete(offset)
       if (offset < this.#highest) return
       this.#highest = offset
-      this.#besideHighest = beside
+      this.#concurrentWithHighest = concurrent
     }
   }
 
   /**
    * Returns the acknowledged offset that was lost if the final value is `offset`, or undefined if `offset` is valid.
    */
-  lostAt(offset: number): number | undefined {
-    return offset >= this.#highest || this.#besideHighest.has(offset) ? undefined : this.#highest
+  lostOffset(offset: number): number | undefined {
+    return offset >= this.#highest || this.#concurrentWithHighest.has(offset) ? undefined : this.#highest
   }
 }

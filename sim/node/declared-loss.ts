@@ -3,38 +3,38 @@ import { Violation } from '../../testkit/checkers/violation.ts'
 
 export interface DeclaredLoss {
   /** An election relied on untrusted logs, so committed entries may be lost too. */
-  readonly isInDoubt: boolean
+  readonly isUntrusted: boolean
   /** Sum of all reported upper bounds; 0 if no loss was declared. */
   readonly maxBytes: number
   /** Node and term of each loss report, such as `n0 7`. */
-  readonly toldBy: ReadonlySet<string>
+  readonly reportedBy: ReadonlySet<string>
 }
 
-export const nothingLost: DeclaredLoss = { isInDoubt: false, maxBytes: 0, toldBy: new Set() }
+export const noLoss: DeclaredLoss = { isUntrusted: false, maxBytes: 0, reportedBy: new Set() }
 
 export function declaredLossOf(runtime: ReadonlyMap<string, string>): DeclaredLoss {
   const rows: unknown = JSON.parse(runtime.get('raftmq.losses') ?? '')
   if (!Array.isArray(rows)) throw new Violation('loss-report', 'raftmq.losses is not an array')
-  const toldBy = new Set<string>()
-  let isInDoubt = false
+  const reportedBy = new Set<string>()
+  let isUntrusted = false
   let bytes = 0
   for (const row of rows) {
     const { maxBytes, inDoubt } = fieldsOf(row)
-    isInDoubt ||= inDoubt
+    isUntrusted ||= inDoubt
     bytes += maxBytes
-    for (const teller of tellersOf(row)) toldBy.add(teller)
+    for (const reporter of reportersOf(row)) reportedBy.add(reporter)
   }
-  return { isInDoubt, maxBytes: bytes, toldBy }
+  return { isUntrusted, maxBytes: bytes, reportedBy }
 }
 
-function tellersOf(row: unknown): readonly string[] {
+function reportersOf(row: unknown): readonly string[] {
   const reports = property(property(row, 'found'), 'reports')
   if (!Array.isArray(reports)) return []
   return reports.map((report: unknown) => `${String(property(report, 'node'))} ${String(property(report, 'term'))}`)
 }
 
-function property(of: unknown, name: string): unknown {
-  return typeof of === 'object' && of !== null ? Reflect.get(of, name) : undefined
+function property(value: unknown, name: string): unknown {
+  return typeof value === 'object' && value !== null ? Reflect.get(value, name) : undefined
 }
 
 function fieldsOf(row: unknown): { readonly maxBytes: number; readonly inDoubt: boolean } {

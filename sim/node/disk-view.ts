@@ -10,10 +10,10 @@ import {
   systemError,
   type Write,
 } from '../../testkit/disk/memory-file-system.ts'
-import type { ProcessClock } from '../world/process-clock.ts'
-import type { Scheduler } from '../world/scheduler.ts'
+import type { ProcessClock } from '../runtime/process-clock.ts'
+import type { Scheduler } from '../runtime/scheduler.ts'
 import type { Disk } from './disk.ts'
-import type { Dropped } from './dropped.ts'
+import type { ExpiredMessages } from './expired-messages.ts'
 import { unpadded } from './unpadded.ts'
 import type { WriteLog } from './write-log.ts'
 
@@ -22,11 +22,11 @@ export interface DiskViewDeps {
   /** Notified of writes and syncs. */
   readonly writes: WriteLog
   /** Notified of deleted files. */
-  readonly dropped: Dropped
+  readonly expired: ExpiredMessages
   readonly clock: ProcessClock
   readonly scheduler: Scheduler
   /** Called before every change. Returns true if the process dies at this point. */
-  readonly ambush: () => boolean
+  readonly injectCrash: () => boolean
 }
 
 const READ_MS = 0.02
@@ -34,7 +34,7 @@ const WRITE_MS = 0.03
 /** The share of writes that complete synchronously, as small writes do in production. */
 const SYNCHRONOUS_WRITE_RATE = 0.5
 /** The free space that a nearly full disk reports. */
-const CRAMPED_BYTES = 1024
+const LOW_SPACE_BYTES = 1024
 
 export class DiskView extends MemoryFileSystem {
   readonly #deps: DiskViewDeps
@@ -62,8 +62,8 @@ export class DiskView extends MemoryFileSystem {
 
   override async space(): Promise<DiskSpace> {
     const space = await super.space()
-    if (!this.#disk.faults.isCramped || space.freeBytes <= CRAMPED_BYTES) return space
-    return { totalBytes: this.#disk.usedBytes + CRAMPED_BYTES, freeBytes: CRAMPED_BYTES }
+    if (!this.#disk.faults.reportsLowSpace || space.freeBytes <= LOW_SPACE_BYTES) return space
+    return { totalBytes: this.#disk.usedBytes + LOW_SPACE_BYTES, freeBytes: LOW_SPACE_BYTES }
   }
 
   protected enter(operation: Operation, path: string): Promise<void> {
@@ -75,7 +75,7 @@ export class DiskView extends MemoryFileSystem {
   protected override scheduleWrite(path: string, write: () => void): Promise<void> | undefined {
     const { random, faults } = this.#disk
     if (faults.isReadOnly || random.next() >= SYNCHRONOUS_WRITE_RATE) return super.scheduleWrite(path, write)
-    if (this.#deps.ambush()) return hang()
+    if (this.#deps.injectCrash()) return hang()
     try {
       write()
       return undefined
@@ -102,21 +102,21 @@ export class DiskView extends MemoryFileSystem {
 
   protected override applyTruncate(path: string, inode: Inode, length: number): void {
     super.applyTruncate(path, inode, length)
-    this.#deps.writes.cut(path, length)
+    this.#deps.writes.truncated(path, length)
   }
 
   protected override applyUnlink(path: string): void {
-    this.#deps.dropped.unlinking(path, this.#disk)
+    this.#deps.expired.beforeUnlink(path, this.#disk)
     super.applyUnlink(path)
-    this.#deps.writes.gone(path)
+    this.#deps.writes.unlinked(path)
   }
 
   protected override startSync(path: string, inode: Inode): readonly Sync[] {
-    return [...super.startSync(path, inode), this.#deps.writes.syncing(path)]
+    return [...super.startSync(path, inode), this.#deps.writes.beginSync(path)]
   }
 
   async #change(path: string, delayMs: number): Promise<void> {
-    if (this.#deps.ambush()) return hang()
+    if (this.#deps.injectCrash()) return hang()
     await this.#after(delayMs)
     if (!this.#disk.faults.isReadOnly) return
     this.#disk.counts.add('write to a read-only disk')

@@ -1,7 +1,7 @@
 /** The disk of a simulated machine: a `Volume` plus fault settings and a model of the LevelDB databases on it. */
 import type { Random } from '../../src/lib/prng.ts'
 import { isIn, Volume } from '../../testkit/disk/volume.ts'
-import type { Counts } from '../world/counts.ts'
+import type { Counts } from '../runtime/counts.ts'
 import { SimulatedDatabase } from './simulated-database.ts'
 
 export interface DiskFaults {
@@ -11,18 +11,18 @@ export interface DiskFaults {
   /** Limit on the total size of all files; writes beyond it fail with `ENOSPC`. */
   capacityBytes: number
   /** Reports that it is nearly full, but accepts every write. */
-  isCramped: boolean
+  reportsLowSpace: boolean
   isReadOnly: boolean
   /** The number of upcoming syncs that fail with `EIO`. */
   failingSyncs: number
 }
 
-export const calmDisk = (): DiskFaults => ({
+export const noDiskFaults = (): DiskFaults => ({
   maxSyncMs: 1,
   slowSyncRate: 0,
   slowSyncMs: 0,
   capacityBytes: Infinity,
-  isCramped: false,
+  reportsLowSpace: false,
   isReadOnly: false,
   failingSyncs: 0,
 })
@@ -30,11 +30,11 @@ export const calmDisk = (): DiskFaults => ({
 export class Disk extends Volume {
   readonly random: Random
   readonly counts: Counts
-  faults = calmDisk()
+  faults = noDiskFaults()
   /** It replaced an earlier disk of the same machine. */
   isReplacement = false
   /** Corruption was injected. It is repaired only where it is read. */
-  isRotten = false
+  isCorrupted = false
   readonly #databases = new Map<string, SimulatedDatabase>()
 
   constructor(random: Random, counts: Counts) {

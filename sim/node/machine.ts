@@ -1,6 +1,6 @@
 /** A simulated machine: a host with a persistent disk and at most one broker process. */
 import type { RunningBroker } from '../../src/server/running-broker.ts'
-import type { ProcessClock } from '../world/process-clock.ts'
+import type { ProcessClock } from '../runtime/process-clock.ts'
 import type { Disk } from './disk.ts'
 import type { WriteLog } from './write-log.ts'
 
@@ -11,26 +11,26 @@ export interface NodeProcess {
   broker: RunningBroker | undefined
 }
 
-export interface Place {
+export interface NodeAddress {
   readonly id: string
   readonly host: string
 }
 
-export interface Machine extends Place {
+export interface Machine extends NodeAddress {
   /** The peers listed in this node's configuration. */
-  readonly group: readonly Place[]
+  readonly group: readonly NodeAddress[]
   disk: Disk
   /** Write history across all disks that the machine has had. */
   readonly writes: WriteLog
   process: NodeProcess | undefined
   /** The node was removed from the group or will never join it. */
-  isGone: boolean
+  isRemoved: boolean
   /** Set if the machine is unavailable while the group needs it (`missing-machine.ts`). */
   missing: 'temporary' | 'permanent' | undefined
   /** Number of reboots after a power loss. */
   boots: number
   /** Number of disk operations until an injected crash; undefined if no crash is scheduled. */
-  ambushIn: number | undefined
+  crashAfterOps: number | undefined
 }
 
 export const BROKER = 'broker-a'

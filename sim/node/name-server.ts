@@ -19,7 +19,7 @@ export class NameServer {
   readonly host: string
   readonly #deps: NameServerDeps
   /** File contents by path. */
-  readonly #texts = new Map<string, string>()
+  readonly #files = new Map<string, string>()
   #running: Endpoint | undefined
 
   constructor(host: string, deps: NameServerDeps) {
@@ -31,12 +31,12 @@ export class NameServer {
     if (this.#running !== undefined) return
     const endpoint = this.#deps.endpoint(this.host)
     this.#running = endpoint
-    const texts = this.#texts
+    const contents = this.#files
     const values = { listenPort: PORT, bindAddress: this.host, kvConfigPath: '/kv.json' }
     const machine = { homeDirectory: '/', configFile: '/namesrv.properties' }
     const namesrv = new Namesrv({
       options: readNamesrvOptions(propertiesOf(values, 'the simulator'), machine).options,
-      files: { read: (path) => texts.get(path), write: (path, text) => void texts.set(path, text) },
+      files: { read: (path) => contents.get(path), write: (path, text) => void contents.set(path, text) },
       clock: endpoint.clock,
       log: silentLog,
       sockets: this.#deps.network.socketsOf(endpoint),
@@ -48,7 +48,7 @@ export class NameServer {
   kill(): void {
     if (this.#running === undefined) return
     this.#running.clock.die()
-    this.#deps.network.die(this.#running)
+    this.#deps.network.closeProcess(this.#running)
     this.#running = undefined
   }
 }

@@ -17,14 +17,19 @@ export const memoryBounds = {
 } as const
 
 const MIB = 2 ** 20
-const roomy = { tailCacheBytes: MIB, maxInFlightBytes: 32 * MIB, maxWaitingSends: 200_000, maxHeldPulls: 200_000 }
+const defaultLimits = {
+  tailCacheBytes: MIB,
+  maxInFlightBytes: 32 * MIB,
+  maxWaitingSends: 200_000,
+  maxHeldPulls: 200_000,
+}
 /** Lower limits for runs with the overload workload. */
-const narrow = { tailCacheBytes: 65_536, maxInFlightBytes: 131_072, maxWaitingSends: 20, maxHeldPulls: 20 }
+const lowLimits = { tailCacheBytes: 65_536, maxInFlightBytes: 131_072, maxWaitingSends: 20, maxHeldPulls: 20 }
 
-export type MemoryBounds = typeof memoryBounds & Readonly<typeof roomy>
+export type MemoryBounds = typeof memoryBounds & Readonly<typeof defaultLimits>
 
-export function memoryBoundsOf(isCrowded: boolean): MemoryBounds {
-  return { ...memoryBounds, ...(isCrowded ? narrow : roomy) }
+export function memoryBoundsOf(hasLowLimits: boolean): MemoryBounds {
+  return { ...memoryBounds, ...(hasLowLimits ? lowLimits : defaultLimits) }
 }
 
 export interface Modes {

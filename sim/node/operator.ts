@@ -9,28 +9,28 @@ import { addressOf, BROKER, PEER_PORT, type Machine } from './machine.ts'
 import type { Modes } from './node-options.ts'
 
 /** Timeout for a membership change, including the catch-up of a new voter. */
-const CHANGE_MS = 5000
+const CHANGE_TIMEOUT_MS = 5000
 /** A smaller group could not tolerate the one disk that a run may lose. */
-const VOTERS_MIN = 3
+const MIN_VOTERS = 3
 /** Maximum number of machines added during a run. */
-const MORE_MACHINES_MAX = 3
+const MAX_ADDED_MACHINES = 3
 /** Maximum number of peers in a node's configuration. */
-const GROUP_MAX = 7
+const MAX_GROUP_SIZE = 7
 
 export class Operator {
   readonly #cluster: Cluster
   readonly #host: ClientHost
   /** Lower bound on the current number of voters. */
   #voters: number
-  readonly #machinesMax: number
+  readonly #maxMachines: number
   /** Membership changes in flight. The leader may start them at any time. */
-  #changes = 0
+  #pendingChanges = 0
 
   constructor(cluster: Cluster, host: ClientHost) {
     this.#cluster = cluster
     this.#host = host
     this.#voters = cluster.machines.length
-    this.#machinesMax = cluster.machines.length + MORE_MACHINES_MAX
+    this.#maxMachines = cluster.machines.length + MAX_ADDED_MACHINES
   }
 
   transferLeader(to: string): void {
@@ -48,40 +48,40 @@ export class Operator {
   }
 
   async changeMode(to: Modes): Promise<void> {
-    const ended = this.#cluster.modes.began(to)
+    const finish = this.#cluster.modes.beginChange(to)
     const text = `${to.flush} × ${to.replication}`
     const flushDiskType = to.flush === 'sync' ? 'SYNC_FLUSH' : 'ASYNC_FLUSH'
     try {
       await this.#host.admin.updateConfig(BROKER, { flushDiskType, raftReplication: to.replication })
-      ended(true)
-      this.#cluster.note(`mode changed to ${text}`)
+      finish(true)
+      this.#cluster.log(`mode changed to ${text}`)
     } catch {
-      ended(false)
-      this.#cluster.note(`mode change to ${text} has an unknown outcome`)
+      finish(false)
+      this.#cluster.log(`mode change to ${text} has an unknown outcome`)
     }
   }
 
   /** Equivalent to `raftmq recover --unsafe --confirm`. */
   recover(): void {
     this.#cluster.counts.add('recover')
-    this.#cluster.note('operator starts an unsafe recovery')
-    const there = this.#cluster.machines.filter(({ isGone }) => !isGone)
-    const voters = there.map(({ id }) => id)
+    this.#cluster.log('operator starts an unsafe recovery')
+    const available = this.#cluster.machines.filter(({ isRemoved }) => !isRemoved)
+    const voters = available.map(({ id }) => id)
     // Retry unresponsive nodes, as a real operator would.
-    for (const machine of there)
-      void this.#host.patiently(() => this.#host.admin.acceptUntrustedVotes(addressOf(machine), voters))
+    for (const machine of available)
+      void this.#host.retryForever(() => this.#host.admin.acceptUntrustedVotes(addressOf(machine), voters))
   }
 
   /** Adds a voter. */
-  async grow(): Promise<void> {
+  async addVoter(): Promise<void> {
     const machine = await this.#add()
     if (machine !== undefined && (await this.#change({ change: 'promote', id: machine.id }))) this.#voters++
   }
 
   /** Removes a member, which may be the leader. */
   async remove({ id }: Machine): Promise<void> {
-    if (this.#voters <= VOTERS_MIN) return
-    this.#cluster.copies.votersMayBe(--this.#voters)
+    if (this.#voters <= MIN_VOTERS) return
+    this.#cluster.copies.lowerMinVoters(--this.#voters)
     await this.#change({ change: 'remove', id })
   }
 
@@ -96,7 +96,7 @@ export class Operator {
   async members(): Promise<readonly Machine[] | undefined> {
     try {
       const { members, isChanging } = await this.#host.admin.members(BROKER)
-      if (isChanging || this.#changes > 0) return undefined
+      if (isChanging || this.#pendingChanges > 0) return undefined
       return this.#cluster.machines.filter(({ id }) => members.some((member) => member.id === id))
     } catch {
       return undefined
@@ -105,8 +105,8 @@ export class Operator {
 
   async #add(): Promise<Machine | undefined> {
     const { machines } = this.#cluster
-    const isFull = machines.filter(({ isGone }) => !isGone).length >= GROUP_MAX
-    if (isFull || machines.length >= this.#machinesMax) return undefined
+    const isFull = machines.filter(({ isRemoved }) => !isRemoved).length >= MAX_GROUP_SIZE
+    if (isFull || machines.length >= this.#maxMachines) return undefined
     const machine = this.#cluster.addMachine()
     this.#cluster.boot(machine)
     const isAdded = await this.#change({ change: 'add', id: machine.id, peerAddress: `${machine.host}:${PEER_PORT}` })
@@ -115,20 +115,20 @@ export class Operator {
 
   async #change(change: GroupChange): Promise<boolean> {
     const text = `${change.change} ${change.id}`
-    this.#changes++
+    this.#pendingChanges++
     try {
-      await this.#host.admin.changeMembers(BROKER, change, CHANGE_MS)
-      this.#cluster.note(`${text} succeeded`)
+      await this.#host.admin.changeMembers(BROKER, change, CHANGE_TIMEOUT_MS)
+      this.#cluster.log(`${text} succeeded`)
       return true
     } catch (error) {
-      this.#cluster.note(`${text} has an unknown outcome: ${errorCode(error) ?? 'thrown'}`)
+      this.#cluster.log(`${text} has an unknown outcome: ${errorCode(error) ?? 'thrown'}`)
       return false
     } finally {
-      this.#changes--
+      this.#pendingChanges--
     }
   }
 
   async declaredLoss(machine: Machine): Promise<DeclaredLoss> {
-    return declaredLossOf(await this.#host.patiently(() => this.#host.admin.runtimeInfo(addressOf(machine))))
+    return declaredLossOf(await this.#host.retryForever(() => this.#host.admin.runtimeInfo(addressOf(machine))))
   }
 }

@@ -13,7 +13,7 @@ export interface Queue {
 }
 
 /** Transient errors: corruption is being repaired, or the connection was to a process that has exited. */
-const mayPass: ReadonlySet<string> = new Set([
+const TRANSIENT_CODES: ReadonlySet<string> = new Set([
   'CLIENT_REJECTED',
   'REMOTING_CONNECTION_CLOSED',
   'REMOTING_CONNECT_FAILED',
@@ -22,22 +22,22 @@ const mayPass: ReadonlySet<string> = new Set([
 /** Retry delay that allows the repair of corruption found by a read. */
 const REPAIR_MS = 200
 
-export interface HeldQueue {
+export interface QueueContents {
   /** Minimum queueOffset. Retention has deleted everything before it. */
   readonly minimum: number
   readonly messages: readonly ReceivedMessage[]
 }
 
 /** Throws if the queue has a gap, or if a pull below the minimum queueOffset is not redirected to the minimum. */
-export async function readQueue(host: ClientHost, machine: Machine, queue: Queue): Promise<HeldQueue> {
+export async function readQueue(host: ClientHost, machine: Machine, queue: Queue): Promise<QueueContents> {
   const messages: ReceivedMessage[] = []
   let minimum = 0
-  const where = `${queue.topic}/${queue.queueId} on ${machine.id}`
-  for (let isMore = true; isMore; ) {
+  const label = `${queue.topic}/${queue.queueId} on ${machine.id}`
+  for (let hasMore = true; hasMore; ) {
     const next = minimum + messages.length
     const response = await pullFrom(host, machine, queue, next)
     if (response === undefined) {
-      await host.pause(REPAIR_MS)
+      await host.sleep(REPAIR_MS)
       continue
     }
     if (response.status === 'offsetMoved') {
@@ -45,20 +45,20 @@ export async function readQueue(host: ClientHost, machine: Machine, queue: Queue
       if (next > 0 || minOffset <= 0 || nextOffset !== minOffset) {
         throw new Violation(
           'queue',
-          `${where}: pull at ${next} was redirected to ${nextOffset}, but the minimum is ${minOffset}`,
+          `${label}: pull at ${next} was redirected to ${nextOffset}, but the minimum is ${minOffset}`,
         )
       }
       minimum = minOffset
     }
     const found = response.status === 'found' ? receivedMessages(response.body, { brokerName: BROKER }, true) : []
     for (const message of found) {
-      const place = minimum + messages.length
-      if (message.queueOffset !== place) {
-        throw new Violation('queue', `${where}: got queueOffset ${message.queueOffset}, expected ${place}`)
+      const expected = minimum + messages.length
+      if (message.queueOffset !== expected) {
+        throw new Violation('queue', `${label}: got queueOffset ${message.queueOffset}, expected ${expected}`)
       }
       messages.push(message)
     }
-    isMore = minimum + messages.length < response.maxOffset
+    hasMore = minimum + messages.length < response.maxOffset
   }
   return { minimum, messages }
 }
@@ -81,7 +81,7 @@ async function pullFrom(
   try {
     return await pull(host.invoke, addressOf(machine), request, { timeoutMs: 3000 })
   } catch (error) {
-    if (mayPass.has(errorCode(error) ?? '')) return undefined
+    if (TRANSIENT_CODES.has(errorCode(error) ?? '')) return undefined
     throw error
   }
 }

@@ -1,17 +1,17 @@
 /** Runs one seed of the node scope, with real brokers, name servers and clients, from startup to the final audit. */
 import { seededRandom, type Random } from '../../src/lib/prng.ts'
 import { violationOf, type SeedReport, type SeedRequest } from '../seed-run.ts'
-import type { Steps } from '../world/steps.ts'
-import { expectCalm, within } from './calm.ts'
-import { drawFeatures, drawReservedHours, isCrowded } from './features/index.ts'
+import type { Steps } from '../runtime/steps.ts'
+import { expectRecovery, runWithTimeout } from './recovery-phase.ts'
+import { drawFeatures, drawReservedHours, hasOverloadWorkload } from './features/index.ts'
 import type { Modes } from './node-options.ts'
-import { watchNodes } from './memory-bounds.ts'
-import { leaveUnsynced, loseOne, losesOne } from './missing-machine.ts'
-import { endTrouble, makeTrouble } from './plan.ts'
-import { clearAway, makeScene, type Scene } from './scene.ts'
-import type { TroubleName } from './troubles.ts'
+import { pollMemoryUsage } from './memory-bounds.ts'
+import { leaveUnsynced, loseMachine, shouldLoseMachine } from './missing-machine.ts'
+import { clearFaults, scheduleFaults } from './fault-schedule.ts'
+import { tearDown, createHarness, type Harness } from './harness.ts'
+import type { FaultName } from './faults.ts'
 
-const FORM_MS = 20_000
+const BOOTSTRAP_MS = 20_000
 const WRITES_MS = 3_000
 
 export async function runNodeSeed(request: SeedRequest): Promise<SeedReport> {
@@ -20,43 +20,43 @@ export async function runNodeSeed(request: SeedRequest): Promise<SeedReport> {
   const isFive = random.next() < 0.15
   const nodes = request.nodes ?? (isFive ? 5 : 3)
   const modes = drawModes(request, random)
-  const unlucky = random.integer(0, nodes - 1)
+  const victim = random.integer(0, nodes - 1)
   const features = drawFeatures(seed, without)
   const reservedHours = drawReservedHours(seed, random)
-  const scene = makeScene({
+  const harness = createHarness({
     seed: seed ^ 0x40de,
     nodes,
     modes,
     reservedHours,
-    isCrowded: isCrowded(seed),
+    hasLowLimits: hasOverloadWorkload(seed),
     trace,
-    unlucky,
+    victim,
     features,
   })
-  const { cluster, messages, tables } = scene
-  let steps: Steps<TroubleName> | undefined
+  const { cluster, messages, tables } = harness
+  let steps: Steps<FaultName> | undefined
   let violation: unknown
   try {
-    await form(scene)
+    await bootstrap(harness)
     messages.start()
     tables.start()
-    for (const feature of scene.features) feature.start()
-    void watchNodes(cluster, scene.host)
+    for (const feature of harness.features) feature.start()
+    void pollMemoryUsage(cluster, harness.host)
     await cluster.run(cluster.scheduler.nowMs + 300)
-    steps = makeTrouble({ scene, seed, without })
+    steps = scheduleFaults({ harness, seed, without })
     await cluster.run(steps.endMs + 1)
-    cluster.note('-- recovery phase')
-    endTrouble(scene)
-    if (losesOne(scene, random)) {
+    cluster.log('-- recovery phase')
+    clearFaults(harness)
+    if (shouldLoseMachine(harness, random)) {
       // In most runs the group accepts writes again within this time.
       await cluster.run(cluster.scheduler.nowMs + WRITES_MS)
-      if (random.next() < 0.5) await leaveUnsynced(scene)
-      loseOne(scene, random)
+      if (random.next() < 0.5) await leaveUnsynced(harness)
+      loseMachine(harness, random)
     }
-    await expectCalm(scene)
+    await expectRecovery(harness)
   } catch (error) {
     violation = error
-    cluster.note(`VIOLATION ${violationOf(error).message}`)
+    cluster.log(`VIOLATION ${violationOf(error).message}`)
   }
   const report = {
     seed,
@@ -68,7 +68,7 @@ export async function runNodeSeed(request: SeedRequest): Promise<SeedReport> {
     hash: cluster.trace.hash,
     violation: violation === undefined ? undefined : violationOf(violation),
   }
-  await clearAway(scene)
+  await tearDown(harness)
   return report
 }
 
@@ -81,11 +81,11 @@ function drawModes({ flush, replication }: SeedRequest, random: Random): Modes {
   }
 }
 
-async function form({ cluster, messages, tables, features }: Scene): Promise<void> {
+async function bootstrap({ cluster, messages, tables, features }: Harness): Promise<void> {
   await cluster.startNameServers()
   for (const machine of cluster.machines) cluster.boot(machine)
-  const stages = features.map(({ stage }) => stage)
+  const fixtures = features.map(({ fixture }) => fixture)
   // Consumer groups are created on registered brokers, and a successful topic creation proves that one is registered.
-  const made = messages.prepare().then(() => Promise.all([tables, ...stages].map((each) => each.prepare())))
-  await within(cluster, FORM_MS, 'the group bootstraps and creates a topic', made)
+  const prepared = messages.prepare().then(() => Promise.all([tables, ...fixtures].map((each) => each.prepare())))
+  await runWithTimeout(cluster, BOOTSTRAP_MS, 'the group bootstraps and creates a topic', prepared)
 }

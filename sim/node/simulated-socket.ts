@@ -33,13 +33,13 @@ export class SimulatedSocket extends Duplex implements StreamSocket {
   /** The other end; undefined until connected. */
   peer: SimulatedSocket | undefined
   /** The socket is closed or its process has exited, so no more events are delivered. */
-  #isLeft = false
+  #isDetached = false
   #isEnding = false
   #incoming: (Buffer | null)[] = []
-  #isWanted = false
+  #isReading = false
   #unreadBytes = 0
-  #waiting: (() => void)[] = []
-  #early: (() => void)[] = []
+  #drainCallbacks: (() => void)[] = []
+  #writesBeforeConnect: (() => void)[] = []
 
   constructor({ network, endpoint, link }: SimulatedSocketDeps) {
     super({ allowHalfOpen: false, emitClose: true })
@@ -60,38 +60,38 @@ export class SimulatedSocket extends Duplex implements StreamSocket {
   /* Called by the network. */
 
   connected(peer: SimulatedSocket): void {
-    this.#tell(() => {
+    this.#dispatch(() => {
       if (this.destroyed) {
         // The client abandoned the connection attempt.
-        peer.peerEndedIt()
+        peer.receiveEnd()
         return
       }
       this.peer = peer
-      const early = this.#early
-      this.#early = []
+      const early = this.#writesBeforeConnect
+      this.#writesBeforeConnect = []
       for (const write of early) write()
       this.emit('connect')
     })
   }
 
-  broken(code: string): void {
-    this.#tell(() => this.destroy(Object.assign(new Error(code), { code })))
+  fail(code: string): void {
+    this.#dispatch(() => this.destroy(Object.assign(new Error(code), { code })))
   }
 
   /** Sends end-of-stream to the peer. */
-  peerEnds(): void {
+  sendEnd(): void {
     const { peer } = this
-    if (peer !== undefined) this.#network.carry(this, () => peer.#arrived(null))
+    if (peer !== undefined) this.#network.transmit(this, () => peer.#receive(null))
   }
 
   /** Receives end-of-stream. */
-  peerEndedIt(): void {
-    this.#arrived(null)
+  receiveEnd(): void {
+    this.#receive(null)
   }
 
   /** Stops all further events on this socket. */
-  leave(): void {
-    this.#isLeft = true
+  detach(): void {
+    this.#isDetached = true
   }
 
   /* Duplex implementation. */
@@ -101,9 +101,9 @@ export class SimulatedSocket extends Duplex implements StreamSocket {
    * misuse.
    */
   override emit(event: string | symbol, ...args: unknown[]): boolean {
-    const isHeard = super.emit(event, ...args)
+    const hadListeners = super.emit(event, ...args)
     if (event === 'data' && Buffer.isBuffer(args[0])) args[0].fill(0xdd)
-    return isHeard
+    return hadListeners
   }
 
   override _write(chunk: Buffer, _encoding: string, done: () => void): void {
@@ -123,42 +123,42 @@ export class SimulatedSocket extends Duplex implements StreamSocket {
   }
 
   override _read(): void {
-    this.#isWanted = true
+    this.#isReading = true
     this.#deliver()
   }
 
   override _destroy(error: Error | null, done: (error: Error | null) => void): void {
     this.#end()
-    this.#isLeft = true
-    this.#network.gone(this)
+    this.#isDetached = true
+    this.#network.remove(this)
     done(error)
   }
 
   #end(): void {
-    if (this.#isEnding || this.#isLeft) return
+    if (this.#isEnding || this.#isDetached) return
     this.#isEnding = true
-    this.peerEnds()
+    this.sendEnd()
   }
 
   #send(chunks: readonly Buffer[], done: () => void): void {
-    if (this.#isLeft) return
+    if (this.#isDetached) return
     const { peer } = this
     if (peer === undefined) {
-      this.#early.push(() => this.#send(chunks, done))
+      this.#writesBeforeConnect.push(() => this.#send(chunks, done))
       return
     }
     const bytes = Buffer.concat(chunks)
     this.#network.wrote(bytes)
-    for (const piece of this.#slices(bytes)) this.#network.carry(this, () => peer.#arrived(piece))
+    for (const chunk of this.#slices(bytes)) this.#network.transmit(this, () => peer.#receive(chunk))
     peer.#unreadBytes += bytes.length
     this.#network.unread(this.link, peer.#unreadBytes)
     if (peer.#unreadBytes < WINDOW_BYTES) return done()
     const written = Buffer.concat(chunks)
-    const taken = (): void => {
+    const onDrained = (): void => {
       assert(written.equals(Buffer.concat(chunks)), 'a buffer was modified before its socket write completed')
       done()
     }
-    peer.#waiting.push(() => this.#tell(taken))
+    peer.#drainCallbacks.push(() => this.#dispatch(onDrained))
   }
 
   #slices(bytes: Buffer): readonly Buffer[] {
@@ -168,35 +168,35 @@ export class SimulatedSocket extends Duplex implements StreamSocket {
     return [bytes.subarray(0, at), bytes.subarray(at)]
   }
 
-  #arrived(piece: Buffer | null): void {
-    if (this.#isLeft) {
+  #receive(chunk: Buffer | null): void {
+    if (this.#isDetached) {
       // A running host responds to an unknown connection with a reset; a powered-off host does not respond.
-      if (piece !== null && this.#network.isUp(this.link.from)) this.peer?.broken('ECONNRESET')
+      if (chunk !== null && this.#network.isUp(this.link.from)) this.peer?.fail('ECONNRESET')
       return
     }
-    this.#tell(() => {
-      this.#incoming.push(piece)
+    this.#dispatch(() => {
+      this.#incoming.push(chunk)
       this.#deliver()
     })
   }
 
   #deliver(): void {
-    while (this.#isWanted && this.#incoming.length > 0) {
-      const piece = this.#incoming.shift() ?? null
-      this.#unreadBytes -= piece?.length ?? 0
-      this.#isWanted = this.push(piece)
+    while (this.#isReading && this.#incoming.length > 0) {
+      const chunk = this.#incoming.shift() ?? null
+      this.#unreadBytes -= chunk?.length ?? 0
+      this.#isReading = this.push(chunk)
     }
-    if (this.#unreadBytes >= WINDOW_BYTES || this.#waiting.length === 0) return
-    const waiting = this.#waiting
-    this.#waiting = []
+    if (this.#unreadBytes >= WINDOW_BYTES || this.#drainCallbacks.length === 0) return
+    const waiting = this.#drainCallbacks
+    this.#drainCallbacks = []
     for (const done of waiting) done()
   }
 
   /** Runs `work` on the owning process's clock, so that stalls delay it. */
-  #tell(work: () => void): void {
-    if (this.#isLeft) return
+  #dispatch(work: () => void): void {
+    if (this.#isDetached) return
     this.endpoint.clock.input(() => {
-      if (!this.#isLeft) work()
+      if (!this.#isDetached) work()
     })
   }
 }

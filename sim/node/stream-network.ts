@@ -10,11 +10,11 @@
 import { crc32 } from 'node:zlib'
 import type { Random } from '../../src/lib/prng.ts'
 import type { ListenDeps, Listener, HostPort, Sockets, StreamSocket } from '../../src/net/sockets.ts'
-import type { Counts } from '../world/counts.ts'
-import { Cuts } from '../world/cuts.ts'
-import type { ProcessClock } from '../world/process-clock.ts'
-import type { Scheduler } from '../world/scheduler.ts'
-import type { Trace } from '../world/trace.ts'
+import type { Counts } from '../runtime/counts.ts'
+import { Partitions } from '../runtime/partitions.ts'
+import type { ProcessClock } from '../runtime/process-clock.ts'
+import type { Scheduler } from '../runtime/scheduler.ts'
+import type { Trace } from '../runtime/trace.ts'
 import { type Link, SimulatedSocket } from './simulated-socket.ts'
 
 export interface StreamFaults {
@@ -26,7 +26,7 @@ export interface StreamFaults {
   readonly sliceRate: number
 }
 
-export const calmStreams: StreamFaults = { maxDelayMs: 0.5, slowRate: 0, slowMs: 0, sliceRate: 0 }
+export const noStreamFaults: StreamFaults = { maxDelayMs: 0.5, slowRate: 0, slowMs: 0, sliceRate: 0 }
 
 /** A process on a host. Its network events run on its clock. */
 export interface Endpoint {
@@ -34,13 +34,13 @@ export interface Endpoint {
   readonly clock: ProcessClock
 }
 
-interface Open {
+interface ListenerEntry {
   readonly endpoint: Endpoint
   readonly deps: ListenDeps
 }
 
 /** A scheduled delivery. It always delivers the oldest chunk of its flow, which preserves order. */
-interface Journey {
+interface Delivery {
   readonly from: string
   readonly to: string
   readonly flow: string
@@ -59,16 +59,16 @@ const REFUSED_MS = 0.2
 
 export class StreamNetwork {
   readonly #deps: StreamNetworkDeps
-  readonly #listeners = new Map<string, Open>()
+  readonly #listeners = new Map<string, ListenerEntry>()
   readonly #sockets = new Set<SimulatedSocket>()
-  readonly cuts = new Cuts(() => this.#goOn())
+  readonly partitions = new Partitions(() => this.#resume())
   readonly #lastMs = new Map<string, number>()
   /** In-flight chunks of each flow, oldest first. */
-  readonly #underWay = new Map<string, (() => void)[]>()
+  readonly #inFlight = new Map<string, (() => void)[]>()
   /** Deliveries blocked by a partition. */
-  #held: Journey[] = []
+  #blocked: Delivery[] = []
   #nextPort = 40_000
-  faults = calmStreams
+  faults = noStreamFaults
 
   constructor(deps: StreamNetworkDeps) {
     this.#deps = deps
@@ -77,38 +77,38 @@ export class StreamNetwork {
   /** Returns the socket API for one process. */
   socketsOf(endpoint: Endpoint): Sockets {
     return {
-      connect: (place, connected) => this.#connect(endpoint, place).once('connect', connected),
+      connect: (address, connected) => this.#connect(endpoint, address).once('connect', connected),
       listen: (deps) => this.#listen(endpoint, deps),
     }
   }
 
-  #goOn(): void {
-    const held = this.#held
-    this.#held = []
-    for (const journey of held) this.#travel(journey)
+  #resume(): void {
+    const blocked = this.#blocked
+    this.#blocked = []
+    for (const delivery of blocked) this.#schedule(delivery)
   }
 
   /** Resets all connections between two hosts, at both ends. */
   reset(one: string, other: string): void {
     for (const socket of this.#sockets) {
       const { from, to } = socket.link
-      if ((from === one && to === other) || (from === other && to === one)) socket.broken('ECONNRESET')
+      if ((from === one && to === other) || (from === other && to === one)) socket.fail('ECONNRESET')
     }
   }
 
   /** Closes the sockets of an exited process. */
-  die(endpoint: Endpoint): void {
-    this.#forget(endpoint, (socket) => socket.peerEnds())
+  closeProcess(endpoint: Endpoint): void {
+    this.#detach(endpoint, (socket) => socket.sendEnd())
   }
 
   /** Drops the sockets of a powered-off process without notifying its peers. */
-  vanish(endpoint: Endpoint): void {
-    this.#forget(endpoint, () => {})
+  powerOff(endpoint: Endpoint): void {
+    this.#detach(endpoint, () => {})
   }
 
   /** Mixes written bytes into the trace hash, which the determinism check compares. */
   wrote(bytes: Buffer): void {
-    this.#deps.trace.stir(crc32(bytes))
+    this.#deps.trace.mix(crc32(bytes))
   }
 
   unread(link: Link, bytes: number): void {
@@ -116,12 +116,12 @@ export class StreamNetwork {
   }
 
   /** Sends a chunk or end-of-stream from `socket` to its peer. */
-  carry(socket: SimulatedSocket, arrive: () => void): void {
+  transmit(socket: SimulatedSocket, arrive: () => void): void {
     const { flow, link } = socket
-    const underWay = this.#underWay.get(flow) ?? []
-    underWay.push(arrive)
-    this.#underWay.set(flow, underWay)
-    this.#travel({ from: link.from, to: link.to, flow })
+    const inFlight = this.#inFlight.get(flow) ?? []
+    inFlight.push(arrive)
+    this.#inFlight.set(flow, inFlight)
+    this.#schedule({ from: link.from, to: link.to, flow })
   }
 
   /** A host counts as up if a process is listening on it. */
@@ -137,51 +137,57 @@ export class StreamNetwork {
     return this.#deps.random
   }
 
-  gone(socket: SimulatedSocket): void {
+  remove(socket: SimulatedSocket): void {
     this.#sockets.delete(socket)
     this.#lastMs.delete(socket.flow)
   }
 
-  #forget(endpoint: Endpoint, note: (socket: SimulatedSocket) => void): void {
-    for (const [place, open] of this.#listeners) if (open.endpoint === endpoint) this.#listeners.delete(place)
+  #detach(endpoint: Endpoint, note: (socket: SimulatedSocket) => void): void {
+    for (const [address, listener] of this.#listeners)
+      if (listener.endpoint === endpoint) this.#listeners.delete(address)
     for (const socket of this.#sockets) {
       if (socket.endpoint !== endpoint) continue
       this.#sockets.delete(socket)
       note(socket)
-      socket.leave()
+      socket.detach()
     }
   }
 
   #listen(endpoint: Endpoint, deps: ListenDeps): Promise<Listener> {
     const port = deps.port === 0 ? this.#nextPort++ : deps.port
-    const place = `${endpoint.host}:${port}`
-    if (this.#listeners.has(place)) return Promise.reject(fault('EADDRINUSE', place))
-    const open: Open = { endpoint, deps }
-    this.#listeners.set(place, open)
+    const address = `${endpoint.host}:${port}`
+    if (this.#listeners.has(address)) return Promise.reject(fault('EADDRINUSE', address))
+    const listener: ListenerEntry = { endpoint, deps }
+    this.#listeners.set(address, listener)
     return Promise.resolve({
       port,
       close: async () => {
-        if (this.#listeners.get(place) === open) this.#listeners.delete(place)
+        if (this.#listeners.get(address) === listener) this.#listeners.delete(address)
       },
     })
   }
 
   #connect(endpoint: Endpoint, { host, port }: HostPort): StreamSocket {
     const localPort = this.#nextPort++
-    const near = this.#socket(endpoint, { from: endpoint.host, to: host, localPort, remotePort: port })
-    this.carry(near, () => {
-      const open = this.#listeners.get(`${host}:${port}`)
-      if (near.destroyed) return
-      if (open === undefined) {
-        this.#deps.scheduler.after(REFUSED_MS, () => near.broken('ECONNREFUSED'))
+    const client = this.#socket(endpoint, { from: endpoint.host, to: host, localPort, remotePort: port })
+    this.transmit(client, () => {
+      const listener = this.#listeners.get(`${host}:${port}`)
+      if (client.destroyed) return
+      if (listener === undefined) {
+        this.#deps.scheduler.after(REFUSED_MS, () => client.fail('ECONNREFUSED'))
         return
       }
-      const far = this.#socket(open.endpoint, { from: host, to: endpoint.host, localPort: port, remotePort: localPort })
-      far.peer = near
-      open.endpoint.clock.input(() => open.deps.accept(far))
-      this.carry(far, () => near.connected(far))
+      const server = this.#socket(listener.endpoint, {
+        from: host,
+        to: endpoint.host,
+        localPort: port,
+        remotePort: localPort,
+      })
+      server.peer = client
+      listener.endpoint.clock.input(() => listener.deps.accept(server))
+      this.transmit(server, () => client.connected(server))
     })
-    return near
+    return client
   }
 
   #socket(endpoint: Endpoint, link: SimulatedSocket['link']): SimulatedSocket {
@@ -190,10 +196,10 @@ export class StreamNetwork {
     return socket
   }
 
-  #travel(journey: Journey): void {
-    const { from, to, flow } = journey
-    if (this.cuts.has(from, to)) {
-      this.#held.push(journey)
+  #schedule(delivery: Delivery): void {
+    const { from, to, flow } = delivery
+    if (this.partitions.has(from, to)) {
+      this.#blocked.push(delivery)
       return
     }
     const { scheduler, random, counts } = this.#deps
@@ -205,19 +211,19 @@ export class StreamNetwork {
     this.#lastMs.set(flow, atMs)
     scheduler.at(atMs, () => {
       // Data in flight when a partition starts is retransmitted after it heals.
-      if (this.cuts.has(from, to)) this.#held.push(journey)
+      if (this.partitions.has(from, to)) this.#blocked.push(delivery)
       else this.#arrive(flow)
     })
   }
 
   #arrive(flow: string): void {
-    const underWay = this.#underWay.get(flow)
-    const arrive = underWay?.shift()
-    if (underWay?.length === 0) this.#underWay.delete(flow)
+    const inFlight = this.#inFlight.get(flow)
+    const arrive = inFlight?.shift()
+    if (inFlight?.length === 0) this.#inFlight.delete(flow)
     arrive?.()
   }
 }
 
-function fault(code: string, place: string): Error {
-  return Object.assign(new Error(`${code}: ${place}`), { code })
+function fault(code: string, address: string): Error {
+  return Object.assign(new Error(`${code}: ${address}`), { code })
 }

@@ -2,12 +2,12 @@
  * Injects and reverts wall clock jumps. A due time is computed from the clock of the node that accepted the message, so
  * a clock that was ahead delays delivery by the same amount.
  */
-import type { ProcessClock } from '../world/process-clock.ts'
-import type { Scheduler } from '../world/scheduler.ts'
+import type { ProcessClock } from '../runtime/process-clock.ts'
+import type { Scheduler } from '../runtime/scheduler.ts'
 
 export class WallClocks {
   readonly #scheduler: Scheduler
-  readonly #wrong = new Set<ProcessClock>()
+  readonly #skewed = new Set<ProcessClock>()
   #furthestAheadMs = 0
   /** Time by which all messages delayed by clock skew were due; 0 if no clock was ahead. */
   dueSinceMs = 0
@@ -20,13 +20,13 @@ export class WallClocks {
   jump(clock: ProcessClock | undefined, byMs: number): void {
     if (clock === undefined) return
     clock.jump(byMs)
-    this.#wrong.add(clock)
+    this.#skewed.add(clock)
     this.#furthestAheadMs = Math.max(this.#furthestAheadMs, clock.aheadMs)
   }
 
-  setRight(): void {
-    for (const clock of this.#wrong) clock.jump(-clock.aheadMs)
-    this.#wrong.clear()
+  restore(): void {
+    for (const clock of this.#skewed) clock.jump(-clock.aheadMs)
+    this.#skewed.clear()
   }
 
   /** Advances time by the largest forward skew of any clock. */

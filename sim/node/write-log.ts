@@ -25,17 +25,17 @@ interface Write {
    * Earliest valid acknowledgement under async flush: the first time after the write that the node was within its
    * bounds.
    */
-  withinMs: number
+  withinBoundsMs: number
 }
 
 /** Times at which a copy became durable and within the flush bounds; Infinity if it never did. */
 export interface Copy {
   readonly durableMs: number
-  readonly withinMs: number
+  readonly withinBoundsMs: number
 }
 
 /** Maximum distance from the start of a record to its body. */
-const HEAD_BYTES_MAX = 256
+const MAX_HEADER_BYTES = 256
 
 export interface WriteLogDeps {
   readonly nowMs: () => number
@@ -50,7 +50,7 @@ export class WriteLog {
   /** Appends that are not yet durable, oldest first. */
   #unsynced: Write[] = []
   /** Overwrites of existing data that are not yet durable. */
-  #again: Write[] = []
+  #overwrites: Write[] = []
   /** Unsynced appends made while the node exceeded its flush bounds. */
   #waiting: Write[] = []
   /** Base offsets of the written segments, ascending. */
@@ -70,31 +70,31 @@ export class WriteLog {
   /** Records a file write. Call `settle` on the result if the write is itself durable. */
   wrote(path: string, position: number, bytes: Buffer): Sync {
     const base = baseOf(path)
-    if (base === undefined) return nothing
+    if (base === undefined) return noopSync
     this.#deps.wrote(bytes)
     if (base > (this.#bases.at(-1) ?? -1)) this.#bases.push(base)
     const from = base + position
     const atMs = this.#deps.nowMs()
-    const write: Write = { path, from, bytes, atMs, durableBytes: 0, durableMs: Infinity, withinMs: Infinity }
+    const write: Write = { path, from, bytes, atMs, durableBytes: 0, durableMs: Infinity, withinBoundsMs: Infinity }
     this.#writes.push(write)
     if (from < this.#end) {
-      this.#again.push(write)
+      this.#overwrites.push(write)
       return this.#syncOf([write])
     }
     this.#end = from + bytes.length
     this.#unsynced.push(write)
     this.#waiting.push(write)
-    this.#look()
+    this.#checkBounds()
     return this.#syncOf([write])
   }
 
   /** Records the start of an fsync that covers all writes to `path` so far. */
-  syncing(path: string): Sync {
-    return this.#syncOf([...this.#unsynced, ...this.#again].filter((write) => write.path === path))
+  beginSync(path: string): Sync {
+    return this.#syncOf([...this.#unsynced, ...this.#overwrites].filter((write) => write.path === path))
   }
 
   /** Records a truncation to `length` bytes. */
-  cut(path: string, length: number): void {
+  truncated(path: string, length: number): void {
     const base = baseOf(path)
     if (base === undefined) return
     const to = base + length
@@ -103,18 +103,18 @@ export class WriteLog {
   }
 
   /** Records a file deletion by retention, truncation or snapshot installation. */
-  gone(path: string): void {
-    this.cut(path, 0)
+  unlinked(path: string): void {
+    this.truncated(path, 0)
     this.#bases = this.#bases.filter((base) => base !== baseOf(path))
     if (this.#bases.length === 0) this.#end = 0
   }
 
   /** Records a power loss. Unsynced writes that survived on the disk become durable. */
   powerLost({ names }: Disk): void {
-    for (const write of [...this.#unsynced, ...this.#again]) {
+    for (const write of [...this.#unsynced, ...this.#overwrites]) {
       const position = write.from - (baseOf(write.path) ?? 0)
       const kept = names.get(write.path)?.bytes.subarray(position, position + write.bytes.length)
-      if (kept !== undefined) this.#durable(write, sameBytes(write.bytes, kept))
+      if (kept !== undefined) this.#markDurable(write, commonPrefixLength(write.bytes, kept))
     }
     this.#drop(() => true)
     this.#bases = []
@@ -138,53 +138,53 @@ export class WriteLog {
   /** Returns when this machine stored message `id`, whose record is at `offset`. */
   copyOf(id: string, offset: number): Copy {
     let durableMs = Infinity
-    let withinMs = Infinity
+    let withinBoundsMs = Infinity
     for (let at = this.#writes.length - 1; at >= 0; at--) {
       const write = this.#writes[at]
       if (write === undefined || write.from > offset || write.from + write.bytes.length <= offset) continue
       const bodyAt = write.bytes.indexOf(`${id} `, offset - write.from)
-      if (bodyAt < 0 || bodyAt > offset - write.from + HEAD_BYTES_MAX) continue
+      if (bodyAt < 0 || bodyAt > offset - write.from + MAX_HEADER_BYTES) continue
       if (bodyAt + bytesOf(id) <= write.durableBytes) durableMs = Math.min(durableMs, write.durableMs)
-      withinMs = Math.min(withinMs, write.withinMs)
+      withinBoundsMs = Math.min(withinBoundsMs, write.withinBoundsMs)
     }
-    return { durableMs, withinMs: Math.min(withinMs, durableMs) }
+    return { durableMs, withinBoundsMs: Math.min(withinBoundsMs, durableMs) }
   }
 
   #syncOf(writes: readonly Write[]): Sync {
     return {
       settle: () => {
-        for (const write of writes) this.#durable(write, write.bytes.length)
+        for (const write of writes) this.#markDurable(write, write.bytes.length)
         this.#drop((write) => writes.includes(write))
       },
       lose: () => this.#drop((write) => writes.includes(write)),
     }
   }
 
-  #durable(write: Write, bytes: number): void {
+  #markDurable(write: Write, bytes: number): void {
     if (write.durableMs !== Infinity || bytes === 0) return
     write.durableMs = this.#deps.nowMs()
     write.durableBytes = bytes
   }
 
-  #drop(isExpired: (write: Write) => boolean): void {
-    const isLeft = (write: Write): boolean => !isExpired(write)
-    this.#unsynced = this.#unsynced.filter(isLeft)
-    this.#again = this.#again.filter(isLeft)
-    this.#waiting = this.#waiting.filter(isLeft)
-    this.#look()
+  #drop(shouldDrop: (write: Write) => boolean): void {
+    const isKept = (write: Write): boolean => !shouldDrop(write)
+    this.#unsynced = this.#unsynced.filter(isKept)
+    this.#overwrites = this.#overwrites.filter(isKept)
+    this.#waiting = this.#waiting.filter(isKept)
+    this.#checkBounds()
   }
 
   /** Marks waiting writes as acknowledgeable if the node is within its flush bounds. */
-  #look(): void {
+  #checkBounds(): void {
     const { maxUnflushedBytes, maxUnflushedMs } = this.#deps.bounds
     const bytes = this.#unsynced.reduce((sum, write) => sum + write.bytes.length, 0)
     if (bytes > maxUnflushedBytes || this.unsyncedMs > maxUnflushedMs) return
-    for (const write of this.#waiting) write.withinMs = this.#deps.nowMs()
+    for (const write of this.#waiting) write.withinBoundsMs = this.#deps.nowMs()
     this.#waiting = []
   }
 }
 
-const nothing: Sync = { settle: () => {}, lose: () => {} }
+const noopSync: Sync = { settle: () => {}, lose: () => {} }
 
 /** Returns the base offset of a CommitLog segment, or undefined for any other file. */
 function baseOf(path: string): number | undefined {
@@ -192,7 +192,7 @@ function baseOf(path: string): number | undefined {
   return name === undefined ? undefined : Number(name)
 }
 
-function sameBytes(one: Buffer, other: Buffer): number {
+function commonPrefixLength(one: Buffer, other: Buffer): number {
   const length = Math.min(one.length, other.length)
   for (let at = 0; at < length; at++) if (one[at] !== other[at]) return at
   return length

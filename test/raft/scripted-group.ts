@@ -13,7 +13,7 @@ import { ElectionChecker } from '../../sim/checkers/elections.ts'
 import { LogMatchingChecker } from '../../sim/checkers/log-matching.ts'
 import { Violation } from '../../testkit/checkers/violation.ts'
 import { describe } from '../../sim/core/describe.ts'
-import { calmDisk, Disk, type DiskFaults, type Entry } from '../../sim/core/disk.ts'
+import { healthyDisk, Disk, type DiskFaults, type Entry } from '../../sim/core/disk.ts'
 import { OpenDisk, type DiskWork } from '../../sim/core/open-disk.ts'
 import type { ReplicaClass } from '../../sim/core/simulation.ts'
 import { ManualClock } from '../support/manual-clock.ts'
@@ -43,7 +43,7 @@ interface Packet {
   readonly envelope: Envelope
 }
 
-const slowReads: DiskFaults = { ...calmDisk, slowReadRate: 1, slowReadMs: 1 }
+const slowReads: DiskFaults = { ...healthyDisk, slowReadRate: 1, slowReadMs: 1 }
 
 /** Awaited to drain the microtask queue. */
 const settled = Promise.resolve()
@@ -265,9 +265,9 @@ export class ScriptedGroup {
         digestAt: (index) => this.#committed.digestAt(index),
         memberships: this.#memberships,
         rejected: (error) => this.#record(`VIOLATION ${error.message}`),
-        wrote: (index, entry, prevTerm) => this.#matching.wrote(index, entry, prevTerm),
+        onWrite: (index, entry, prevTerm) => this.#matching.recordWrite(index, entry, prevTerm),
       },
-      () => (node.slowReads ? slowReads : calmDisk),
+      () => (node.slowReads ? slowReads : healthyDisk),
     )
     const view = (): ReplicaView => ({
       id,
@@ -303,8 +303,8 @@ export class ScriptedGroup {
         roleChanged: ({ role, term, leader }) => {
           this.#record(`${id} is ${role} in term ${term}${leader === null ? '' : `, led by ${leader}`}`)
           if (role !== 'leader') return
-          this.#check(() => this.#elections.leads(id, term))
-          this.#check(() => this.#committed.leads(view()))
+          this.#check(() => this.#elections.recordLeader(id, term))
+          this.#check(() => this.#committed.checkLeader(view()))
         },
         stable: (index) => {
           if (index <= node.disk.startIndex || node.disk.entryAt(index)?.term === disk.entryAt(index)?.term) return
@@ -377,8 +377,8 @@ export class ScriptedGroup {
     const { message } = packet.envelope
     const disk = this.#node(from).disk.serial
     this.#check(() => {
-      if (message.type === 'vote') this.#elections.votes(from, disk, message.term, from)
-      if (message.type === 'voteReply' && message.granted) this.#elections.votes(from, disk, message.term, to)
+      if (message.type === 'vote') this.#elections.recordVote(from, disk, message.term, from)
+      if (message.type === 'voteReply' && message.granted) this.#elections.recordVote(from, disk, message.term, to)
     })
     const link = `${from}>${to}`
     const queue = this.#links.get(link)

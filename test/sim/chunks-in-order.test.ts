@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
-import { nothingYet, type ChunkReport } from '../../sim/chunk.ts'
+import { emptyReport, type ChunkReport } from '../../sim/chunk.ts'
 import { ChunksInOrder } from '../../sim/chunks-in-order.ts'
 
-const report = (seeds: number): ChunkReport => ({ ...nothingYet, seeds })
+const report = (seeds: number): ChunkReport => ({ ...emptyReport, seeds })
 
 test('releases chunks in seed order so that a resumed campaign counts no seed twice', () => {
   const chunks = new ChunksInOrder(101)

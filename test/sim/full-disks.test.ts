@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { present } from '../../src/lib/assert.ts'
 import { RequestCode } from '../../src/remoting/codes.ts'
-import { bodiesOf, quietGroup } from './scripted-requests.ts'
+import { bodiesOf, idleGroup } from './scripted-requests.ts'
 
 const queue = { consumerGroup: 'readers', topic: 'Stored', queueId: 0 }
 const pull = { ...queue, queueOffset: 0, maxMsgNums: 1, commitOffset: 0, suspendTimeoutMillis: 0, subVersion: 0 }
@@ -15,7 +15,7 @@ test.each([
   'with all $nodes disks full, reads continue and sends fail with "disk full" (leader restarts: $restarts)',
   { timeout: 60_000 },
   async ({ nodes, restarts }) => {
-    const { cluster, sendRequest, send, wait } = await quietGroup({ nodes })
+    const { cluster, sendRequest, send, wait } = await idleGroup({ nodes })
     const read = async (machine = cluster.machines[0]): Promise<string[]> =>
       bodiesOf(
         await sendRequest(RequestCode.PULL_MESSAGE, { ...pull, sysFlag: 4, subscription: '*' }, undefined, machine),

@@ -2,10 +2,10 @@ import { expect, test } from 'vitest'
 import { readOptions, seedOptions } from '../../sim/options.ts'
 
 test('parses the options that it prints to reproduce a seed', () => {
-  const world = { scope: 'node', nodes: 5, flush: 'async', replication: 'sync' } as const
-  const line = seedOptions(world, 4711, new Set([0, 1, 2, 7]))
+  const settings = { scope: 'node', nodes: 5, flush: 'async', replication: 'sync' } as const
+  const line = seedOptions(settings, 4711, new Set([0, 1, 2, 7]))
   expect(line).toBe('--scope node --nodes 5 --flush async --replication sync --seed 4711 --without 0-2,7')
-  expect(readOptions([...line.split(' '), '--trace'])).toMatchObject({ world, seed: 4711, showsTrace: true })
+  expect(readOptions([...line.split(' '), '--trace'])).toMatchObject({ world: settings, seed: 4711, showsTrace: true })
 })
 
 test.each([
@@ -19,6 +19,6 @@ test.each([
   ['--seed 3 --campaign', '--campaign cannot be combined with --seed'],
   ['--campaign --from 7', '--from cannot be combined with --campaign'],
   ['--replication async', '--replication requires --scope node'],
-])('rejects %s', (line, why) => {
-  expect(() => readOptions(line.split(' '))).toThrow(why)
+])('rejects %s', (line, message) => {
+  expect(() => readOptions(line.split(' '))).toThrow(message)
 })

@@ -1,12 +1,12 @@
 import { expect, test } from 'vitest'
 import { RequestCode } from '../../src/remoting/codes.ts'
-import { bodiesOf, quietGroup } from './scripted-requests.ts'
+import { bodiesOf, idleGroup } from './scripted-requests.ts'
 
 const INVISIBLE_MS = 60_000
 
 /** Pops one message, then writes several segments after it. Segments expire immediately. */
 async function popped(order = false) {
-  const group = await quietGroup({ nodes: 1, reservedHours: 0 })
+  const group = await idleGroup({ nodes: 1, reservedHours: 0 })
   const { sendRequest, send, wait, operator } = group
   const queue = { consumerGroup: 'poppers', topic: 'Popped', queueId: 0 }
   const header = { ...queue, maxMsgNums: 1, invisibleTime: INVISIBLE_MS, pollTime: 0, bornTime: 0, initMode: 0, order }

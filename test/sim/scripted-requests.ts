@@ -1,9 +1,9 @@
 /** A simulated group without background traffic, and single requests to it. */
 import { onTestFinished } from 'vitest'
-import { within } from '../../sim/node/calm.ts'
+import { runWithTimeout } from '../../sim/node/recovery-phase.ts'
 import type { ClusterDeps } from '../../sim/node/cluster.ts'
 import { addressOf, type Machine } from '../../sim/node/machine.ts'
-import { clearAway, makeScene } from '../../sim/node/scene.ts'
+import { tearDown, createHarness } from '../../sim/node/harness.ts'
 import { present } from '../../src/lib/assert.ts'
 import { decodeRecords } from '../../src/message/record.ts'
 import { RequestCode } from '../../src/remoting/codes.ts'
@@ -11,17 +11,22 @@ import type { RemotingCommand } from '../../src/remoting/command.ts'
 
 type Header = Readonly<Record<string, string | number | boolean>>
 
-export async function quietGroup(deps: Pick<ClusterDeps, 'nodes'> & Partial<ClusterDeps>) {
+export async function idleGroup(deps: Pick<ClusterDeps, 'nodes'> & Partial<ClusterDeps>) {
   const modes = { flush: 'sync', replication: 'sync' } as const
-  const scene = makeScene({ seed: 1, modes, unlucky: 0, features: [], ...deps })
-  const { cluster, host, messages } = scene
-  onTestFinished(() => clearAway(scene))
+  const harness = createHarness({ seed: 1, modes, victim: 0, features: [], ...deps })
+  const { cluster, host, messages } = harness
+  onTestFinished(() => tearDown(harness))
   await cluster.startNameServers()
   for (const machine of cluster.machines) cluster.boot(machine)
-  await within(cluster, 20_000, 'the group bootstraps', messages.prepare())
+  await runWithTimeout(cluster, 20_000, 'the group bootstraps', messages.prepare())
   const sendRequest = (code: number, header: Header, body?: Buffer, to?: Machine): Promise<RemotingCommand> => {
     const address = addressOf(to ?? present(cluster.leader, 'a leader'))
-    return within(cluster, 30_000, 'a response arrives', host.invoke(address, { code, header, ...(body && { body }) }))
+    return runWithTimeout(
+      cluster,
+      30_000,
+      'a response arrives',
+      host.invoke(address, { code, header, ...(body && { body }) }),
+    )
   }
   const send = (topic: string, body: string, to?: Machine): Promise<RemotingCommand> => {
     const queue = { topic, queueId: 0, defaultTopic: 'TBW102', defaultTopicQueueNums: 1 }
@@ -29,7 +34,7 @@ export async function quietGroup(deps: Pick<ClusterDeps, 'nodes'> & Partial<Clus
     return sendRequest(RequestCode.SEND_MESSAGE, header, Buffer.from(body), to)
   }
   const wait = (ms: number): Promise<unknown> => cluster.run(cluster.scheduler.nowMs + ms)
-  return { ...scene, sendRequest, send, wait }
+  return { ...harness, sendRequest, send, wait }
 }
 
 export const bodiesOf = ({ code, body }: RemotingCommand): string[] =>

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { settle } from '../../sim/world/settle.ts'
+import { settle } from '../../sim/runtime/settle.ts'
 
 test('drains nested promises and nextTick callbacks before resolving', async () => {
   let ended = 0

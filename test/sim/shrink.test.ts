@@ -1,14 +1,14 @@
 import { expect, test } from 'vitest'
 import type { SeedReport, SeedRequest } from '../../sim/seed-run.ts'
 import { shrink } from '../../sim/shrink.ts'
-import { formatNumbers, parseNumbers } from '../../sim/world/step-numbers.ts'
+import { formatNumbers, parseNumbers } from '../../sim/runtime/step-numbers.ts'
 
 /** Violates `rule` if all `needed` steps are present, and a different rule if step 50 is skipped. */
 function failing(needed: readonly number[]): (request: SeedRequest) => Promise<SeedReport> {
   return ({ seed, without = new Set() }) => {
-    const isThere = needed.every((step) => !without.has(step))
+    const hasAllNeeded = needed.every((step) => !without.has(step))
     const rule = without.has(50) ? 'another' : 'rule'
-    const violation = isThere || rule === 'another' ? { rule, message: '' } : undefined
+    const violation = hasAllNeeded || rule === 'another' ? { rule, message: '' } : undefined
     return Promise.resolve({
       seed,
       simulatedMs: 0,

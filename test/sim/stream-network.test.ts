@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest'
 import { seededRandom } from '../../src/lib/prng.ts'
 import { type Endpoint, StreamNetwork } from '../../sim/node/stream-network.ts'
-import { Counts } from '../../sim/world/counts.ts'
-import { ProcessClock } from '../../sim/world/process-clock.ts'
-import { Scheduler } from '../../sim/world/scheduler.ts'
-import { settle } from '../../sim/world/settle.ts'
-import { Trace } from '../../sim/world/trace.ts'
+import { Counts } from '../../sim/runtime/counts.ts'
+import { ProcessClock } from '../../sim/runtime/process-clock.ts'
+import { Scheduler } from '../../sim/runtime/scheduler.ts'
+import { settle } from '../../sim/runtime/settle.ts'
+import { Trace } from '../../sim/runtime/trace.ts'
 
 test.each(Array.from({ length: 30 }, (_, i) => i))(
   'preserves stream order across partitions (seed %i)',
@@ -37,8 +37,8 @@ test.each(Array.from({ length: 30 }, (_, i) => i))(
       const text = `piece ${at};`
       sent += text
       socket.write(Buffer.from(text))
-      if (at % 10 === 3) network.cuts.cut('a', 'b')
-      if (at % 10 === 8) network.cuts.heal()
+      if (at % 10 === 3) network.partitions.block('a', 'b')
+      if (at % 10 === 8) network.partitions.heal()
       await run(200 + at * 10)
     }
     await run(5000)

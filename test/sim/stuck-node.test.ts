@@ -1,48 +1,48 @@
 import { expect, test } from 'vitest'
-import { expectCalm, within } from '../../sim/node/calm.ts'
+import { expectRecovery, runWithTimeout } from '../../sim/node/recovery-phase.ts'
 import type { Machine } from '../../sim/node/machine.ts'
-import { clearAway, makeScene, type Scene } from '../../sim/node/scene.ts'
+import { tearDown, createHarness, type Harness } from '../../sim/node/harness.ts'
 import { present } from '../../src/lib/assert.ts'
 
 const SEGMENT = /\/commitlog\/\d{20}$/
 /** Smaller than any frame, so a bit flip at this interval corrupts every frame. */
-const FRAME_BYTES_MIN = 200
+const MIN_FRAME_BYTES = 200
 
 const segmentsOf = ({ disk }: Machine): readonly string[] =>
   [...disk.names.keys()].filter((path) => SEGMENT.test(path)).sort()
 
-async function formed(): Promise<Scene> {
-  const scene = makeScene({
+async function bootstrappedGroup(): Promise<Harness> {
+  const harness = createHarness({
     seed: 5,
     nodes: 3,
     modes: { flush: 'sync', replication: 'sync' },
     reservedHours: 0,
-    unlucky: 2,
+    victim: 2,
     features: [],
   })
-  const { cluster, messages, tables } = scene
+  const { cluster, messages, tables } = harness
   await cluster.startNameServers()
   for (const machine of cluster.machines) cluster.boot(machine)
   const prepared = messages.prepare().then(() => tables.prepare())
-  await within(cluster, 20_000, 'the group bootstraps', prepared)
-  return scene
+  await runWithTimeout(cluster, 20_000, 'the group bootstraps', prepared)
+  return harness
 }
 
 test('a node recovers automatically when its unapplied committed entries are corrupt and all peers have deleted them', async () => {
-  const scene = await formed()
-  const { cluster, messages, operator, unlucky } = scene
+  const harness = await bootstrappedGroup()
+  const { cluster, messages, operator, unlucky } = harness
   const others = cluster.machines.filter((machine) => machine !== unlucky)
-  const filled = async (): Promise<void> => {
+  const fillSegments = async (): Promise<void> => {
     while (segmentsOf(unlucky).length < 4) await Promise.all(Array.from({ length: 20 }, () => messages.send()))
   }
-  await within(cluster, 60_000, 'four segments are filled', filled())
+  await runWithTimeout(cluster, 60_000, 'four segments are filled', fillSegments())
   cluster.kill(unlucky)
 
   // Corrupt the entries that the node would replay at startup.
   const last = present(segmentsOf(unlucky).at(-1), 'last segment')
   for (const path of segmentsOf(unlucky).slice(0, -1)) {
     const inode = present(unlucky.disk.names.get(path), path)
-    for (let at = 0; at < inode.size; at += FRAME_BYTES_MIN) inode.flip(at, 0)
+    for (let at = 0; at < inode.size; at += MIN_FRAME_BYTES) inode.flip(at, 0)
   }
   operator.deleteExpired()
   const isDropped = (): boolean => others.every((machine) => segmentsOf(machine)[0] === last)
@@ -51,8 +51,8 @@ test('a node recovers automatically when its unapplied committed entries are cor
   // The node must keep the later entries that it acknowledged.
   const kept = unlucky.disk.names.get(last)
   cluster.boot(unlucky)
-  await expectCalm(scene)
+  await expectRecovery(harness)
   expect(segmentsOf(unlucky)[0]).toBe(last)
   expect(unlucky.disk.names.get(last)).toBe(kept)
-  await clearAway(scene)
+  await tearDown(harness)
 })

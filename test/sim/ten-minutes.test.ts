@@ -13,7 +13,7 @@ const TEN_MINUTES_MS = 600_000
 const PROPOSE_EVERY_MS = 1_000
 
 /** Starts a three-node group with production timeouts and periodic proposals. */
-async function formed(seed: number): Promise<Simulation> {
+async function startGroup(seed: number): Promise<Simulation> {
   const membership = { voters: ['n0', 'n1', 'n2'], outgoing: [], learners: [] }
   const sim = new Simulation({ seed, membership, config: defaultRaftConfig })
   sim.network.faults = { dropRate: 0, duplicateRate: 0, reorderRate: 0, maxDelayMs: sim.random.integer(1, 20) }
@@ -35,33 +35,33 @@ function leaderOf(sim: Simulation): { readonly id: string; readonly term: number
 }
 
 /** Heals the network and checks that every replica commits new entries. */
-async function expectWhole(sim: Simulation): Promise<void> {
-  sim.network.cuts.heal()
+async function expectRecovery(sim: Simulation): Promise<void> {
+  sim.network.partitions.heal()
   const before = sim.highestCommit
-  const isWhole = (): boolean => sim.ids.every((id) => (sim.machine(id).process?.committed ?? 0) > before)
-  expect(await sim.run(sim.scheduler.nowMs + 10_000, isWhole)).toBe(true)
+  const isRecovered = (): boolean => sim.ids.every((id) => (sim.machine(id).process?.committed ?? 0) > before)
+  expect(await sim.run(sim.scheduler.nowMs + 10_000, isRecovered)).toBe(true)
   // Only proposals made while there was no leader may be missing.
   expect(before).toBeGreaterThan((0.9 * TEN_MINUTES_MS) / PROPOSE_EVERY_MS)
 }
 
 test.each(seeds)('seed %i: a follower partitioned for ten minutes rejoins without an election', async (seed) => {
-  const sim = await formed(seed)
+  const sim = await startGroup(seed)
   const { term, follower } = leaderOf(sim)
-  sim.network.cuts.isolate(follower, sim.ids)
+  sim.network.partitions.isolate(follower, sim.ids)
   await sim.run(sim.scheduler.nowMs + TEN_MINUTES_MS)
-  await expectWhole(sim)
+  await expectRecovery(sim)
   expect(leaderOf(sim).term).toBe(term)
 })
 
 test.each(seeds)('seed %i: the group keeps committing while a leader link flaps for ten minutes', async (seed) => {
-  const sim = await formed(seed)
+  const sim = await startGroup(seed)
   for (const endMs = sim.scheduler.nowMs + TEN_MINUTES_MS; sim.scheduler.nowMs < endMs; ) {
     const { id, follower } = leaderOf(sim)
-    sim.network.cuts.cut(id, follower)
-    sim.network.cuts.cut(follower, id)
+    sim.network.partitions.block(id, follower)
+    sim.network.partitions.block(follower, id)
     await sim.run(sim.scheduler.nowMs + sim.random.integer(300, 2_500))
-    sim.network.cuts.heal()
+    sim.network.partitions.heal()
     await sim.run(sim.scheduler.nowMs + sim.random.integer(300, 2_500))
   }
-  await expectWhole(sim)
+  await expectRecovery(sim)
 })

@@ -87,7 +87,7 @@ export class FaultyFileSystem extends MemoryFileSystem {
   }
 
   /** Reads that touch the sector at `position` fail with `EIO` until it is written again. */
-  spoil(path: string, position: number): void {
+  markBadSector(path: string, position: number): void {
     this.inode(path).markBadSector(position)
   }
 

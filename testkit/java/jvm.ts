@@ -79,6 +79,6 @@ export async function stop(child: ChildProcess): Promise<void> {
   clearTimeout(timer)
 }
 
-export function linesOf(child: ChildProcess, take: (line: string) => void): void {
-  if (child.stdout !== null) createInterface({ input: child.stdout }).on('line', take)
+export function linesOf(child: ChildProcess, onLine: (line: string) => void): void {
+  if (child.stdout !== null) createInterface({ input: child.stdout }).on('line', onLine)
 }

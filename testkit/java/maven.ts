@@ -40,8 +40,8 @@ export async function classPath(release: Release): Promise<string> {
   const digest = createHash('sha256').update(readFileSync(pom)).digest('hex').slice(0, 12)
   const file = join(cacheDirectory('class-paths'), `${release}-${digest}`)
   if (existsSync(file)) {
-    const known = readFileSync(file, 'utf8').trim()
-    if (known.split(delimiter).every((jar) => existsSync(jar))) return known
+    const cached = readFileSync(file, 'utf8').trim()
+    if (cached.split(delimiter).every((jar) => existsSync(jar))) return cached
   }
   const goal = ['-q', '-B', '-f', pom, 'dependency:build-classpath', `-Dmdep.outputFile=${file}`]
   try {
@@ -69,14 +69,14 @@ export async function programClassPath(release: Release, source: string): Promis
   // Rename the output into place, because another scenario or process may be compiling the same program.
   const classes = join(directory, 'classes')
   if (!existsSync(classes)) {
-    const made = mkdtempSync(join(directory, 'made-'))
+    const staging = mkdtempSync(join(directory, 'made-'))
     const jvm = SHORT_LIVED.map((option) => `-J${option}`)
-    await run('javac', [...jvm, '-nowarn', '-encoding', 'UTF-8', '-d', made, '-cp', jars, source])
+    await run('javac', [...jvm, '-nowarn', '-encoding', 'UTF-8', '-d', staging, '-cp', jars, source])
     try {
-      renameSync(made, classes)
+      renameSync(staging, classes)
     } catch (error) {
       if (!existsSync(classes)) throw error
-      rmSync(made, { recursive: true })
+      rmSync(staging, { recursive: true })
     }
   }
   return classes + delimiter + jars

@@ -12,34 +12,34 @@ import { Violation } from '../../../testkit/checkers/violation.ts'
 import { bodyOf, idFor, idOf } from '../bodies.ts'
 import type { Machine } from '../machine.ts'
 import { DueTimeChecker } from '../../../testkit/checkers/due-times.ts'
-import type { Feature, FeatureDeps, Verdict } from './feature.ts'
-import { expectOnce } from './once.ts'
-import { Sends } from './sends.ts'
-import { Stage } from './stage.ts'
+import type { Feature, FeatureDeps, AuditContext } from './feature.ts'
+import { expectStoredOnce } from './stored-once.ts'
+import { SendHistory } from './send-history.ts'
+import { WorkloadFixture } from './workload-fixture.ts'
 
 const TOPIC = 'delayed'
 const QUEUES = 2
 const BODY_BYTES = 100
 const LEVEL_MS = 1000
 
-export class Delayed implements Feature {
-  readonly stage: Stage
+export class DelayedWorkload implements Feature {
+  readonly fixture: WorkloadFixture
   readonly #deps: FeatureDeps
   readonly #producer: Producer
   readonly #consumer: PushConsumer
-  readonly #sends: Sends
+  readonly #sends: SendHistory
   readonly #dueTimes = new DueTimeChecker()
   readonly #seen = new Set<string>()
   #count = 0
-  #isOver = false
+  #isStopped = false
 
   constructor(deps: FeatureDeps) {
     this.#deps = deps
     const { cluster, host } = deps
-    this.#sends = new Sends(cluster)
-    this.#producer = new Producer(host.producing('schedulers'))
+    this.#sends = new SendHistory(cluster)
+    this.#producer = new Producer(host.producerOptions('schedulers'))
     this.#consumer = host.consumer('sleepers', TOPIC)
-    this.stage = new Stage({
+    this.fixture = new WorkloadFixture({
       host,
       topic: TOPIC,
       queues: QUEUES,
@@ -51,35 +51,35 @@ export class Delayed implements Feature {
   start(): void {
     void this.#produce()
     void this.#consumer.run((message) => {
-      this.#deps.cluster.guard(() => this.#arrived(message))
+      this.#deps.cluster.guard(() => this.#onMessage(message))
     })
   }
 
-  end(): void {
-    this.#isOver = true
+  stop(): void {
+    this.#isStopped = true
   }
 
-  waiting(): readonly string[] {
-    return this.#sends.awaited.map(({ id }) => id).filter((id) => !this.#seen.has(id))
+  undelivered(): readonly string[] {
+    return this.#sends.expected.map(({ id }) => id).filter((id) => !this.#seen.has(id))
   }
 
-  async check(machine: Machine, { isSettled }: Verdict): Promise<void> {
-    await expectOnce(this.#deps.host, machine, { topic: TOPIC, queues: QUEUES, sends: this.#sends, isSettled })
+  async check(machine: Machine, { isSettled }: AuditContext): Promise<void> {
+    await expectStoredOnce(this.#deps.host, machine, { topic: TOPIC, queues: QUEUES, sends: this.#sends, isSettled })
   }
 
   async #produce(): Promise<void> {
     const { host } = this.#deps
-    while (!this.#isOver) {
+    while (!this.#isStopped) {
       const id = idFor('d', ++this.#count, BODY_BYTES)
       const delayMs = host.random.integer(200, 2500)
       const delay = host.random.next() < 0.5 ? { delayLevel: 1 } : { delayMs }
       this.#dueTimes.schedule(id, this.#deps.cluster.scheduler.nowMs + (delay.delayMs ?? LEVEL_MS))
       await this.#sends.send(id, () => this.#producer.send({ topic: TOPIC, body: bodyOf(id), ...delay }))
-      await host.pause(host.random.next() * 300)
+      await host.sleep(host.random.next() * 300)
     }
   }
 
-  #arrived(message: ReceivedMessage): void {
+  #onMessage(message: ReceivedMessage): void {
     const { cluster } = this.#deps
     const id = idOf(message.body)
     const timeOf = (name: string): number => Number(message.property(name) ?? 0)

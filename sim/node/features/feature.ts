@@ -3,9 +3,9 @@ import type { ClientHost } from '../client-host.ts'
 import type { Cluster } from '../cluster.ts'
 import type { DeclaredLoss } from '../declared-loss.ts'
 import type { Machine } from '../machine.ts'
-import type { Stage } from './stage.ts'
+import type { WorkloadFixture } from './workload-fixture.ts'
 
-export interface Verdict {
+export interface AuditContext {
   /** The recovery phase waited for all pending deliveries. */
   readonly isSettled: boolean
   /** Data loss reported by the audited node. */
@@ -13,14 +13,14 @@ export interface Verdict {
 }
 
 export interface Feature {
-  readonly stage: Stage
+  readonly fixture: WorkloadFixture
   start(): void
   /** Stops sending. */
-  end(): void
+  stop(): void
   /** Messages that are still to be delivered. The recovery phase polls this until it is empty. */
-  waiting(): readonly string[]
+  undelivered(): readonly string[]
   /** Audits the final state of `machine`. Throws on a violation. */
-  check(machine: Machine, verdict: Verdict): Promise<void>
+  check(machine: Machine, context: AuditContext): Promise<void>
 }
 
 export interface FeatureDeps {
@@ -29,4 +29,4 @@ export interface FeatureDeps {
   readonly host: ClientHost
 }
 
-export type MakeFeature = (deps: FeatureDeps) => Feature
+export type FeatureFactory = (deps: FeatureDeps) => Feature

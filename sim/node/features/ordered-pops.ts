@@ -11,15 +11,15 @@
 import type { Popped } from '../../../src/client/pop/pop-requests.ts'
 import { Producer } from '../../../src/client/producer/producer.ts'
 import type { PopClient } from '../../../testkit/pop-client.ts'
-import { WALL_START_MS } from '../../world/process-clock.ts'
+import { WALL_START_MS } from '../../runtime/process-clock.ts'
 import { Violation } from '../../../testkit/checkers/violation.ts'
 import { bodyOf, idFor, idOf } from '../bodies.ts'
 import type { Machine } from '../machine.ts'
-import type { Feature, FeatureDeps, Verdict } from './feature.ts'
-import { OrderedPopLedger, type Taken } from './ordered-pop-ledger.ts'
+import type { Feature, FeatureDeps, AuditContext } from './feature.ts'
+import { OrderedPopChecker, type Delivery } from './ordered-pop-checker.ts'
 import { popClient } from './pop-client.ts'
-import { Sends } from './sends.ts'
-import { Stage } from './stage.ts'
+import { SendHistory } from './send-history.ts'
+import { WorkloadFixture } from './workload-fixture.ts'
 
 const TOPIC = 'turns'
 const QUEUES = 2
@@ -27,33 +27,39 @@ const GROUP = 'queuers'
 const WORKERS = 2
 const BODY_BYTES = 100
 const INVISIBLE_MS = 1500
-const AGAIN_MS = 100
+const RETRY_MS = 100
 
 /** A popped message and its history record. */
-interface Turn {
+interface TrackedPop {
   readonly popped: Popped
-  readonly taken: Taken
+  readonly delivery: Delivery
 }
 
-export class OrderedPops implements Feature {
-  readonly stage: Stage
+export class OrderedPopWorkload implements Feature {
+  readonly fixture: WorkloadFixture
   readonly #deps: FeatureDeps
   readonly #client: PopClient
   readonly #producer: Producer
-  readonly #sends: Sends
-  readonly #ledgers = Array.from({ length: QUEUES }, () => new OrderedPopLedger())
+  readonly #sends: SendHistory
+  readonly #checkers = Array.from({ length: QUEUES }, () => new OrderedPopChecker())
   /** Position of each acknowledged message. */
-  readonly #places = new Map<string, { readonly queueId: number; readonly queueOffset: number }>()
+  readonly #positions = new Map<string, { readonly queueId: number; readonly queueOffset: number }>()
   #count = 0
-  #isOver = false
+  #isStopped = false
 
   constructor(deps: FeatureDeps) {
     this.#deps = deps
     const { cluster, host } = deps
-    this.#sends = new Sends(cluster)
+    this.#sends = new SendHistory(cluster)
     this.#client = popClient(deps, { group: GROUP, topic: TOPIC, isOrdered: true, invisibleMs: INVISIBLE_MS })
-    this.#producer = new Producer(host.producing('ushers'))
-    this.stage = new Stage({ host, topic: TOPIC, queues: QUEUES, groups: [GROUP], producer: this.#producer })
+    this.#producer = new Producer(host.producerOptions('ushers'))
+    this.fixture = new WorkloadFixture({
+      host,
+      topic: TOPIC,
+      queues: QUEUES,
+      groups: [GROUP],
+      producer: this.#producer,
+    })
   }
 
   start(): void {
@@ -61,69 +67,71 @@ export class OrderedPops implements Feature {
     for (let at = 0; at < WORKERS; at++) void this.#work()
   }
 
-  end(): void {
-    this.#isOver = true
+  stop(): void {
+    this.#isStopped = true
   }
 
-  waiting(): readonly string[] {
-    const isOpen = (id: string): boolean => {
-      const place = this.#places.get(id)
-      return place === undefined || this.#ledgers[place.queueId]?.mayBeDone(place.queueOffset) === false
+  undelivered(): readonly string[] {
+    const isPending = (id: string): boolean => {
+      const position = this.#positions.get(id)
+      return (
+        position === undefined || this.#checkers[position.queueId]?.mayBeAcknowledged(position.queueOffset) === false
+      )
     }
-    return this.#sends.awaited.map(({ id }) => id).filter(isOpen)
+    return this.#sends.expected.map(({ id }) => id).filter(isPending)
   }
 
-  check(_machine: Machine, { isSettled }: Verdict): Promise<void> {
+  check(_machine: Machine, { isSettled }: AuditContext): Promise<void> {
     if (!isSettled || this.#deps.cluster.isTimeShifted) return Promise.resolve()
-    for (const [queueId, ledger] of this.#ledgers.entries()) {
-      const broken = ledger.broken((id) => this.#sends.isDropped(id))
-      if (broken !== undefined) return Promise.reject(new Violation('pop', `queue ${queueId}: ${broken}`))
+    for (const [queueId, checker] of this.#checkers.entries()) {
+      const violation = checker.findViolation((id) => this.#sends.isExpired(id))
+      if (violation !== undefined) return Promise.reject(new Violation('pop', `queue ${queueId}: ${violation}`))
     }
     return Promise.resolve()
   }
 
   async #produce(): Promise<void> {
     const { cluster, host } = this.#deps
-    while (!this.#isOver) {
+    while (!this.#isStopped) {
       const id = idFor('o', ++this.#count, BODY_BYTES)
       const sent = await this.#sends.send(id, async () => {
         const stored = await this.#producer.send({ topic: TOPIC, body: bodyOf(id) })
-        this.#places.set(id, { queueId: stored.queue.queueId, queueOffset: stored.queueOffset })
+        this.#positions.set(id, { queueId: stored.queue.queueId, queueOffset: stored.queueOffset })
         return stored
       })
-      const place = this.#places.get(id)
-      if (place !== undefined && sent.isDurable) {
-        const { queueOffset } = place
-        this.#ledgers[place.queueId]?.stored({ id, queueOffset, ackedMs: cluster.scheduler.nowMs })
+      const position = this.#positions.get(id)
+      if (position !== undefined && sent.isDurable) {
+        const { queueOffset } = position
+        this.#checkers[position.queueId]?.stored({ id, queueOffset, ackedMs: cluster.scheduler.nowMs })
       }
-      await host.pause(host.random.next() * 200)
+      await host.sleep(host.random.next() * 200)
     }
   }
 
   async #work(): Promise<void> {
     const { cluster, host } = this.#deps
     for (;;) {
-      const askedMs = cluster.scheduler.nowMs
+      const requestedMs = cluster.scheduler.nowMs
       const popped = await this.#client.pop()
       for (let queueId = 0; queueId < QUEUES; queueId++) {
         const batch = (popped ?? []).filter(({ message }) => message.queueId === queueId)
-        if (batch.length > 0) void this.#handle(queueId, this.#taken(queueId, batch, askedMs))
+        if (batch.length > 0) void this.#handle(queueId, this.#recordBatch(queueId, batch, requestedMs))
       }
-      await host.pause(popped === undefined ? AGAIN_MS : 10)
+      await host.sleep(popped === undefined ? RETRY_MS : 10)
     }
   }
 
-  #taken(queueId: number, batch: readonly Popped[], askedMs: number): readonly Turn[] {
+  #recordBatch(queueId: number, batch: readonly Popped[], requestedMs: number): readonly TrackedPop[] {
     const { cluster } = this.#deps
     const fromMs = (batch[0]?.popTimeMs ?? 0) - WALL_START_MS
-    const turns = batch.map((popped) => {
+    const pops = batch.map((popped) => {
       const { queueOffset, body } = popped.message
       cluster.guard(() => void idOf(body))
-      const taken = { queueOffset, untilMs: fromMs + INVISIBLE_MS, askedDoneMs: Infinity, doneMs: Infinity }
-      return { popped, taken }
+      const delivery = { queueOffset, untilMs: fromMs + INVISIBLE_MS, ackSentMs: Infinity, ackConfirmedMs: Infinity }
+      return { popped, delivery }
     })
-    const offsets = turns.map(({ taken }) => taken.queueOffset)
-    cluster.note(`ordered pop of queue ${queueId} returned ${offsets.join(', ')} at ${fromMs}`)
+    const offsets = pops.map(({ delivery }) => delivery.queueOffset)
+    cluster.log(`ordered pop of queue ${queueId} returned ${offsets.join(', ')} at ${fromMs}`)
     cluster.guard(() => {
       if (offsets.some((offset, at) => at > 0 && offset <= (offsets[at - 1] ?? 0))) {
         throw new Violation(
@@ -132,39 +140,44 @@ export class OrderedPops implements Feature {
         )
       }
     })
-    const answeredMs = cluster.scheduler.nowMs
-    this.#ledgers[queueId]?.popped({ fromMs, askedMs, answeredMs, taken: turns.map(({ taken }) => taken) })
-    return turns
+    const respondedMs = cluster.scheduler.nowMs
+    this.#checkers[queueId]?.popped({
+      fromMs,
+      requestedMs,
+      respondedMs,
+      deliveries: pops.map(({ delivery }) => delivery),
+    })
+    return pops
   }
 
   /**
    * Acknowledges messages in order. Randomly delays an ack, extends the invisible time or abandons the rest of the
    * batch.
    */
-  async #handle(queueId: number, turns: readonly Turn[]): Promise<void> {
+  async #handle(queueId: number, pops: readonly TrackedPop[]): Promise<void> {
     const { cluster, host } = this.#deps
     const { random } = host
     const { scheduler } = cluster
-    for (const { popped, taken } of turns) {
-      if (!this.#isOver && random.next() < 0.1) return
-      const current = random.next() < 0.1 ? await this.#extend(popped, taken) : popped
+    for (const { popped, delivery } of pops) {
+      if (!this.#isStopped && random.next() < 0.1) return
+      const current = random.next() < 0.1 ? await this.#extend(popped, delivery) : popped
       if (current === undefined) return
-      const isLate = !this.#isOver && random.next() < 0.05
-      await host.pause(random.next() * (isLate ? 3000 : 60))
-      const ledger = this.#ledgers[queueId]
-      ledger?.acknowledging(taken, scheduler.nowMs)
+      const isLate = !this.#isStopped && random.next() < 0.05
+      await host.sleep(random.next() * (isLate ? 3000 : 60))
+      const checker = this.#checkers[queueId]
+      checker?.acknowledging(delivery, scheduler.nowMs)
       if (!(await this.#client.acknowledge(current))) return
-      cluster.note(`queueOffset ${taken.queueOffset} of queue ${queueId} is acknowledged`)
-      ledger?.acknowledged(taken, scheduler.nowMs)
+      cluster.log(`queueOffset ${delivery.queueOffset} of queue ${queueId} is acknowledged`)
+      checker?.acknowledged(delivery, scheduler.nowMs)
     }
   }
 
-  async #extend(popped: Popped, taken: Taken): Promise<Popped | undefined> {
+  async #extend(popped: Popped, delivery: Delivery): Promise<Popped | undefined> {
     const { scheduler } = this.#deps.cluster
     const untilMs = scheduler.nowMs + INVISIBLE_MS
-    const moved = await this.#client.extend(popped)
+    const extended = await this.#client.extend(popped)
     // If the extension came too late, another consumer may already have the message.
-    if (moved !== undefined && scheduler.nowMs < taken.untilMs) taken.untilMs = untilMs
-    return moved
+    if (extended !== undefined && scheduler.nowMs < delivery.untilMs) delivery.untilMs = untilMs
+    return extended
   }
 }

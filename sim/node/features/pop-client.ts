@@ -3,9 +3,9 @@ import { PopClient, type PopClientDeps } from '../../../testkit/pop-client.ts'
 import { addressOf, BROKER } from '../machine.ts'
 import type { FeatureDeps } from './feature.ts'
 
-type How = Pick<PopClientDeps, 'group' | 'topic' | 'isOrdered' | 'invisibleMs'>
+type PopOptions = Pick<PopClientDeps, 'group' | 'topic' | 'isOrdered' | 'invisibleMs'>
 
-export function popClient({ cluster, host }: FeatureDeps, how: How): PopClient {
+export function popClient({ cluster, host }: FeatureDeps, options: PopOptions): PopClient {
   const address = (): string => {
     const { machines } = cluster
     const leader = host.random.next() < 0.7 ? cluster.leader : undefined
@@ -13,5 +13,5 @@ export function popClient({ cluster, host }: FeatureDeps, how: How): PopClient {
     if (machine === undefined) throw new Error('the cluster has no machines')
     return addressOf(machine)
   }
-  return new PopClient({ ...how, invoke: host.invoke, address, nowMs: () => host.nowMs, brokerName: BROKER })
+  return new PopClient({ ...options, invoke: host.invoke, address, nowMs: () => host.nowMs, brokerName: BROKER })
 }

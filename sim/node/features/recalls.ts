@@ -8,10 +8,10 @@
 import { Producer } from '../../../src/client/producer/producer.ts'
 import { bodyOf, idFor } from '../bodies.ts'
 import type { Machine } from '../machine.ts'
-import type { Feature, FeatureDeps, Verdict } from './feature.ts'
-import { expectOnce } from './once.ts'
-import { type OneSent, Sends } from './sends.ts'
-import { Stage } from './stage.ts'
+import type { Feature, FeatureDeps, AuditContext } from './feature.ts'
+import { expectStoredOnce } from './stored-once.ts'
+import { type SendRecord, SendHistory } from './send-history.ts'
+import { WorkloadFixture } from './workload-fixture.ts'
 
 const TOPIC = 'reminders'
 const QUEUES = 2
@@ -19,47 +19,47 @@ const BODY_BYTES = 100
 const DELAY_MAX_MS = 4000
 /** Maximum time from a message's due time to its arrival in the topic, in the absence of faults. */
 const DELIVERED_WITHIN_MS = 5000
-const WAITS_MS = DELAY_MAX_MS + DELIVERED_WITHIN_MS
+const MAX_WAIT_MS = DELAY_MAX_MS + DELIVERED_WITHIN_MS
 
-type Recall = 'requested' | 'confirmed'
+type RecallState = 'requested' | 'confirmed'
 
-export class Recalls implements Feature {
-  readonly stage: Stage
+export class RecallWorkload implements Feature {
+  readonly fixture: WorkloadFixture
   readonly #deps: FeatureDeps
   readonly #producer: Producer
-  readonly #sends: Sends
-  readonly #recalls = new Map<string, Recall>()
+  readonly #sends: SendHistory
+  readonly #recalls = new Map<string, RecallState>()
   #count = 0
-  #isOver = false
+  #isStopped = false
 
   constructor(deps: FeatureDeps) {
     this.#deps = deps
     const { cluster, host } = deps
-    this.#sends = new Sends(cluster)
-    this.#producer = new Producer(host.producing('planners'))
-    this.stage = new Stage({ host, topic: TOPIC, queues: QUEUES, producer: this.#producer })
+    this.#sends = new SendHistory(cluster)
+    this.#producer = new Producer(host.producerOptions('planners'))
+    this.fixture = new WorkloadFixture({ host, topic: TOPIC, queues: QUEUES, producer: this.#producer })
   }
 
   start(): void {
     void this.#produce()
   }
 
-  end(): void {
-    this.#isOver = true
+  stop(): void {
+    this.#isStopped = true
   }
 
   /** This workload has no consumer: it waits out the due times and then audits the queues. */
-  waiting(): readonly string[] {
+  undelivered(): readonly string[] {
     const { scheduler, wallClocks } = this.#deps.cluster
-    const isOpen = ({ beganMs }: OneSent): boolean => {
-      return Math.max(beganMs + WAITS_MS, wallClocks.dueSinceMs + DELIVERED_WITHIN_MS) > scheduler.nowMs
+    const isPending = ({ startedMs }: SendRecord): boolean => {
+      return Math.max(startedMs + MAX_WAIT_MS, wallClocks.dueSinceMs + DELIVERED_WITHIN_MS) > scheduler.nowMs
     }
-    return this.#sends.awaited.filter(isOpen).map(({ id }) => id)
+    return this.#sends.expected.filter(isPending).map(({ id }) => id)
   }
 
-  async check(machine: Machine, { isSettled }: Verdict): Promise<void> {
+  async check(machine: Machine, { isSettled }: AuditContext): Promise<void> {
     const { isTimeShifted } = this.#deps.cluster
-    await expectOnce(this.#deps.host, machine, {
+    await expectStoredOnce(this.#deps.host, machine, {
       topic: TOPIC,
       queues: QUEUES,
       sends: this.#sends,
@@ -71,13 +71,13 @@ export class Recalls implements Feature {
 
   async #produce(): Promise<void> {
     const { host } = this.#deps
-    while (!this.#isOver) {
-      void this.#remind(idFor('r', ++this.#count, BODY_BYTES))
-      await host.pause(host.random.next() * 300)
+    while (!this.#isStopped) {
+      void this.#sendAndMaybeRecall(idFor('r', ++this.#count, BODY_BYTES))
+      await host.sleep(host.random.next() * 300)
     }
   }
 
-  async #remind(id: string): Promise<void> {
+  async #sendAndMaybeRecall(id: string): Promise<void> {
     const { host } = this.#deps
     const delayMs = host.random.integer(500, DELAY_MAX_MS)
     let recallHandle: string | undefined
@@ -87,25 +87,25 @@ export class Recalls implements Feature {
       return result
     })
     if (recallHandle === undefined || host.random.next() < 0.4) return
-    await host.pause(host.random.next() * delayMs)
-    await this.#takeBack({ id, recallHandle, isKnown: sent.isDurable && !sent.mayBeDuplicate, epoch: sent.epoch })
+    await host.sleep(host.random.next() * delayMs)
+    await this.#recall({ id, recallHandle, isKnown: sent.isDurable && !sent.mayBeDuplicate, epoch: sent.epoch })
   }
 
-  async #takeBack(one: {
+  async #recall(message: {
     readonly id: string
     readonly recallHandle: string
     readonly isKnown: boolean
     readonly epoch: number | undefined
   }): Promise<void> {
     const { cluster } = this.#deps
-    const { id, recallHandle, isKnown, epoch } = one
+    const { id, recallHandle, isKnown, epoch } = message
     this.#recalls.set(id, 'requested')
     try {
       await this.#producer.recall({ topic: TOPIC, recallHandle })
     } catch {
       return
     }
-    cluster.note(`${id} is recalled`)
+    cluster.log(`${id} is recalled`)
     if (isKnown && epoch !== undefined && epoch === cluster.modes.strictEpoch) this.#recalls.set(id, 'confirmed')
   }
 }

@@ -12,10 +12,10 @@ import { RequestCode } from '../../../src/remoting/codes.ts'
 import { bodyOf, idFor, idOf } from '../bodies.ts'
 import { addressOf, type Machine } from '../machine.ts'
 import { TransactionChecker } from '../../../testkit/checkers/transactions.ts'
-import type { Feature, FeatureDeps, Verdict } from './feature.ts'
-import { expectOnce } from './once.ts'
-import { Sends } from './sends.ts'
-import { Stage } from './stage.ts'
+import type { Feature, FeatureDeps, AuditContext } from './feature.ts'
+import { expectStoredOnce } from './stored-once.ts'
+import { SendHistory } from './send-history.ts'
+import { WorkloadFixture } from './workload-fixture.ts'
 
 const TOPIC = 'payments'
 const QUEUES = 2
@@ -24,27 +24,27 @@ const BODY_BYTES = 100
 /** MessageSysFlag's transaction types. */
 const flags = { commit: 8, rollback: 12 } as const
 
-export class Transactions implements Feature {
-  readonly stage: Stage
+export class TransactionWorkload implements Feature {
+  readonly fixture: WorkloadFixture
   readonly #deps: FeatureDeps
   readonly #producer: TransactionProducer
   readonly #consumer: PushConsumer
-  readonly #sends: Sends
+  readonly #sends: SendHistory
   readonly #checker = new TransactionChecker()
   readonly #seen = new Set<string>()
   #count = 0
-  #isOver = false
+  #isStopped = false
 
   constructor(deps: FeatureDeps) {
     this.#deps = deps
     const { cluster, host } = deps
-    this.#sends = new Sends(cluster)
+    this.#sends = new SendHistory(cluster)
     this.#producer = new TransactionProducer({
-      ...host.producing(GROUP),
+      ...host.producerOptions(GROUP),
       check: ({ body }) => this.#checker.resolve(idOf(body)),
     })
     this.#consumer = host.consumer('bookkeepers', TOPIC)
-    this.stage = new Stage({
+    this.fixture = new WorkloadFixture({
       host,
       topic: TOPIC,
       queues: QUEUES,
@@ -56,22 +56,22 @@ export class Transactions implements Feature {
   start(): void {
     void this.#produce()
     void this.#consumer.run(({ body }) => {
-      this.#deps.cluster.guard(() => this.#arrived(idOf(body)))
+      this.#deps.cluster.guard(() => this.#onMessage(idOf(body)))
     })
   }
 
-  end(): void {
-    this.#isOver = true
+  stop(): void {
+    this.#isStopped = true
   }
 
-  waiting(): readonly string[] {
-    const isOpen = (id: string): boolean => this.#checker.willCommit(id) && !this.#seen.has(id)
-    return this.#sends.awaited.map(({ id }) => id).filter(isOpen)
+  undelivered(): readonly string[] {
+    const isPending = (id: string): boolean => this.#checker.willCommit(id) && !this.#seen.has(id)
+    return this.#sends.expected.map(({ id }) => id).filter(isPending)
   }
 
-  async check(machine: Machine, { isSettled }: Verdict): Promise<void> {
+  async check(machine: Machine, { isSettled }: AuditContext): Promise<void> {
     const isExpected = (id: string): boolean => this.#checker.willCommit(id)
-    await expectOnce(this.#deps.host, machine, {
+    await expectStoredOnce(this.#deps.host, machine, {
       topic: TOPIC,
       queues: QUEUES,
       sends: this.#sends,
@@ -82,22 +82,22 @@ export class Transactions implements Feature {
 
   async #produce(): Promise<void> {
     const { random } = this.#deps.host
-    while (!this.#isOver) {
+    while (!this.#isStopped) {
       const id = idFor('t', ++this.#count, BODY_BYTES)
       this.#checker.begin(id, random)
-      const isTold = random.next() < 0.7
+      const isResolved = random.next() < 0.7
       const message: OutgoingMessage = { topic: TOPIC, body: bodyOf(id) }
       await this.#sends.send(id, async () => {
-        const stored = await this.#producer.send(message, () => (isTold ? this.#checker.resolve(id) : 'unknown'))
-        if (random.next() < 0.4) await this.#sayAgain(id, stored)
+        const stored = await this.#producer.send(message, () => (isResolved ? this.#checker.resolve(id) : 'unknown'))
+        if (random.next() < 0.4) await this.#resendEndTransaction(id, stored)
         return stored
       })
-      await this.#deps.host.pause(random.next() * 300)
+      await this.#deps.host.sleep(random.next() * 300)
     }
   }
 
   /** Sends an extra END_TRANSACTION to a random node, whether or not the transaction has already ended. */
-  async #sayAgain(id: string, { messageId, offsetMessageId, queueOffset }: SendResult): Promise<void> {
+  async #resendEndTransaction(id: string, { messageId, offsetMessageId, queueOffset }: SendResult): Promise<void> {
     const { cluster, host } = this.#deps
     const machine = cluster.machines[host.random.integer(0, cluster.machines.length - 1)]
     if (machine === undefined) return
@@ -114,7 +114,7 @@ export class Transactions implements Feature {
     await host.invoke(addressOf(machine), { code: RequestCode.END_TRANSACTION, header }).catch(() => undefined)
   }
 
-  #arrived(id: string): void {
+  #onMessage(id: string): void {
     this.#seen.add(id)
     this.#checker.checkDelivery(id)
   }

@@ -6,7 +6,7 @@ import { raftConfig, deriveTickTimes, type RaftConfig } from '../../../src/raft/
 import type { Envelope, ReplicaEvents } from '../../../src/raft/protocol/ports.ts'
 import { Replica } from '../../../src/raft/driver/replica.ts'
 import type { Membership } from '../../../src/raft/protocol/types.ts'
-import { calmDisk, Disk } from '../../../sim/core/disk.ts'
+import { healthyDisk, Disk } from '../../../sim/core/disk.ts'
 import { OpenDisk } from '../../../sim/core/open-disk.ts'
 import { codeOf } from '../../support/error-code.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
@@ -40,9 +40,9 @@ function createReplica(
       digestAt: () => 0,
       memberships,
       rejected() {},
-      wrote() {},
+      onWrite() {},
     },
-    () => calmDisk,
+    () => healthyDisk,
   )
   const handlers: ReplicaEvents = {
     committed: (index) => events.push(`committed ${index}`),

@@ -160,7 +160,7 @@ describe.each(['clean', 'killed'] as const)('after a %s stop', (stop) => {
 
   test('repairs an unreadable sector from a peer', async () => {
     const { node, disk: affected } = await openCorrupted(() => undefined)
-    affected.spoil('data/commitlog/00000000000000000000', frameOffset(frames[2] ?? Buffer.alloc(0), 0))
+    affected.markBadSector('data/commitlog/00000000000000000000', frameOffset(frames[2] ?? Buffer.alloc(0), 0))
     expect((await outcome(async () => node.log.read(3, 3, 1))).code).toBe('STORE_CORRUPT')
     expect(node.corruptions).toHaveLength(1)
     await repairAll(node.log, frames)
@@ -196,7 +196,7 @@ describe('an unreadable sector', () => {
     for (let index = 1; index <= 250; index++) node.log.append({ index, term: 1 }, draftOf(index, 400))
     const frames = await stopNode(node, disk, stop)
     const position = frameOffset(frames[99] ?? Buffer.alloc(0), 0)
-    disk.spoil('data/commitlog/00000000000000000000', position)
+    disk.markBadSector('data/commitlog/00000000000000000000', position)
     const page = position - (position % PAGE_BYTES)
     const lost = frames.filter((frame) => {
       const offset = frameOffset(frame, 0)
@@ -218,7 +218,7 @@ describe('an unreadable sector', () => {
 
   test('in a segment index does not prevent startup', async () => {
     const { disk, frames, lost } = await logWithBadSector('clean')
-    for (const path of disk.paths()) if (path.endsWith('.index')) disk.spoil(path, 0)
+    for (const path of disk.paths()) if (path.endsWith('.index')) disk.markBadSector(path, 0)
     const { log } = await openNode(disk, { options })
     expect(await checkReads(log, frames)).toBe(lost.length)
   })

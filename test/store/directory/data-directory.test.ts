@@ -214,11 +214,11 @@ describe('term and vote', () => {
     for (const position of [0, 4096]) {
       const copy = disk.copy()
       copy.kill()
-      for (const name of ['identity', 'hard-state']) copy.spoil(`data/${name}`, position)
+      for (const name of ['identity', 'hard-state']) copy.markBadSector(`data/${name}`, position)
       expect((await openHardState(copy)).value).toEqual({ term: 7, vote: 'n2' })
     }
     disk.kill()
-    for (const position of [0, 4096]) disk.spoil('data/hard-state', position)
+    for (const position of [0, 4096]) disk.markBadSector('data/hard-state', position)
     expect(await codeOf(openHardState(disk))).toBe('STORE_SLOTS_CORRUPT')
   })
 

@@ -1,0 +1,111 @@
+/** Base workload: producers and one consumer group, using the RaftMQ client. */
+import { Producer } from '../../src/client/producer/producer.ts'
+import type { PushConsumer } from '../../src/client/consumer/push-consumer.ts'
+import { errorCode } from '../../src/lib/errors.ts'
+import { bodyOf, idFor, idOf } from './bodies.ts'
+import type { ClientHost } from './client-host.ts'
+import type { Cluster } from './cluster.ts'
+import { HistoryChecker } from './history-checker.ts'
+
+export const TOPIC = 'orders'
+export const QUEUES = 2
+const GROUP = 'readers'
+const PRODUCERS = 3
+const CONSUMERS = 2
+const SMALL_BYTES = 200
+/** Large enough for the workload to reach the async mode bounds. */
+const LARGE_BYTES = 3000
+/** Error codes that mean the message was definitely not stored. */
+const NOT_STORED_CODES = new Set([
+  'CLIENT_REJECTED',
+  'CLIENT_OVERLOADED',
+  'CLIENT_NO_LEADER',
+  'CLIENT_NO_ROUTE',
+  'CLIENT_NO_NAMESRV',
+])
+
+export class BaseWorkload {
+  readonly ledger: HistoryChecker
+  readonly #cluster: Cluster
+  readonly #host: ClientHost
+  readonly #producer: Producer
+  readonly #consumers: PushConsumer[] = []
+  readonly #bodyBytes: number
+  #sends = 0
+  #isStopped = false
+
+  constructor(cluster: Cluster, host: ClientHost) {
+    this.#cluster = cluster
+    this.#host = host
+    this.ledger = new HistoryChecker(cluster.modes)
+    this.#bodyBytes = host.random.next() < 0.2 ? LARGE_BYTES : SMALL_BYTES
+    this.#producer = new Producer({
+      ...host.producerOptions('writers'),
+      sendTimeoutMs: 4000,
+      retryUnknownOutcome: host.random.next() < 0.7,
+    })
+  }
+
+  /** Starts the producer and creates the topic. */
+  async prepare(): Promise<void> {
+    await this.#producer.start()
+    await this.#host.retryForever(() => this.#host.admin.createTopic({ topic: TOPIC, queues: QUEUES }))
+  }
+
+  start(): void {
+    for (let at = 0; at < PRODUCERS; at++) void this.#produce()
+    for (let at = 0; at < CONSUMERS; at++) void this.#consume()
+  }
+
+  /** Stops the producers. */
+  stop(): void {
+    this.#isStopped = true
+  }
+
+  async close(): Promise<void> {
+    this.stop()
+    await Promise.allSettled([this.#producer, ...this.#consumers].map((client) => client.close()))
+  }
+
+  /** Sends one message. Returns whether it was acknowledged. */
+  async send(): Promise<boolean> {
+    const { ledger: history } = this
+    const nowMs = (): number => this.#cluster.scheduler.nowMs
+    const id = idFor('m', ++this.#sends, this.#bodyBytes)
+    const sent = history.begin(id, nowMs(), this.#bodyBytes)
+    const { copies } = this.#cluster
+    const pending = copies.begin(id)
+    try {
+      const result = await this.#producer.send({ topic: TOPIC, body: bodyOf(id) })
+      const { queue, queueOffset, mayBeDuplicate } = result
+      sent.mayBeDuplicate = mayBeDuplicate
+      this.#cluster.log(`${id} is acknowledged at ${queue.queueId}/${queueOffset}`)
+      this.#cluster.guard(() => {
+        history.acked(sent, `${queue.topic}/${queue.queueId}`, queueOffset, nowMs())
+        copies.acknowledged(pending, result)
+      })
+      return true
+    } catch (error) {
+      const code = errorCode(error) ?? 'thrown'
+      sent.outcome = NOT_STORED_CODES.has(code) ? 'failed' : 'unknown'
+      this.#cluster.log(`send of ${id} ended as ${sent.outcome}: ${code}`)
+      return false
+    }
+  }
+
+  async #produce(): Promise<void> {
+    while (!this.#isStopped) {
+      await this.send()
+      await this.#host.sleep(this.#host.random.next() * 60)
+    }
+  }
+
+  async #consume(): Promise<void> {
+    const consumer = this.#host.consumer(GROUP, TOPIC)
+    this.#consumers.push(consumer)
+    await consumer.run(({ topic, queueId, queueOffset, body }) => {
+      this.#cluster.guard(() => this.ledger.recordRead(`${topic}/${queueId}`, queueOffset, idOf(body)))
+      return Promise.resolve()
+    })
+  }
+}

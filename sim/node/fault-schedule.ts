@@ -1,0 +1,113 @@
+/** Derives the fault schedule of a node-scope run from its seed. */
+import type { Random } from '../../src/lib/prng.ts'
+import { Steps, stepRandom } from '../runtime/steps.ts'
+import { noDiskFaults } from './disk.ts'
+import { powerLossAfterLossReport } from './loss-report-fault.ts'
+import type { Harness } from './harness.ts'
+import { noStreamFaults } from './stream-network.ts'
+import { faults, type FaultName } from './faults.ts'
+
+const DURATION_MS = 8000
+
+/** For each fault: the fraction of runs that enable it, and its relative frequency within those runs. */
+const frequencies: Readonly<Record<FaultName, readonly [runs: number, weight: number]>> = {
+  kill: [0.7, 1],
+  powerLoss: [0.6, 1],
+  powerLossAll: [0.3, 0.4],
+  crashDuringWrite: [0.4, 1],
+  isolate: [0.3, 0.7],
+  isolateLeader: [0.5, 1],
+  flap: [0.3, 0.5],
+  cutOneWay: [0.3, 0.7],
+  resetConnections: [0.4, 1],
+  stall: [0.3, 0.7],
+  jumpClock: [0.2, 0.5],
+  failSync: [0.2, 0.4],
+  fillDisk: [0.2, 0.4],
+  readOnlyDisk: [0.1, 0.3],
+  slowDisk: [0.3, 0.7],
+  slowDisks: [0.2, 0.4],
+  corruptDisk: [0.2, 0.4],
+  wipe: [0.15, 0.3],
+  killNamesrv: [0.2, 0.4],
+  isolateNamesrv: [0.2, 0.4],
+  transfer: [0.3, 0.7],
+  changeMode: [0.15, 0.5],
+  addMember: [0.2, 0.4],
+  removeMember: [0.2, 0.4],
+  replaceMember: [0.2, 0.4],
+  deleteExpired: [0.4, 2],
+  createTopic: [1, 0.7],
+  wipeLeader: [0.35, 1.2],
+}
+
+function drawNetworkFaults({ cluster }: Harness, random: Random): void {
+  cluster.network.faults = {
+    maxDelayMs: random.next() < 0.7 ? 1 : 20,
+    slowRate: random.next() < 0.4 ? 0.05 : 0,
+    slowMs: 200,
+    sliceRate: random.next() < 0.5 ? 0.3 : 0,
+  }
+}
+
+function drawDiskFaults({ cluster }: Harness, random: Random): void {
+  for (const { disk } of cluster.machines) {
+    disk.faults = { ...noDiskFaults(), maxSyncMs: 1 + random.next() * 8, slowSyncMs: random.next() < 0.5 ? 100 : 900 }
+  }
+}
+
+function drawLossReportFault({ cluster }: Harness, random: Random): void {
+  powerLossAfterLossReport(cluster, random, cluster.scheduler.nowMs + DURATION_MS)
+}
+
+/** Steps that apply to the whole run. */
+const runLongSteps = { 1: drawNetworkFaults, 2: drawDiskFaults, 3: drawLossReportFault } as const
+
+export interface FaultScheduleOptions {
+  readonly harness: Harness
+  readonly seed: number
+  readonly without: ReadonlySet<number>
+}
+
+/** Schedules fault injection for `DURATION_MS`. */
+export function scheduleFaults({ harness, seed, without }: FaultScheduleOptions): Steps<FaultName> {
+  for (const [step, draw] of Object.entries(runLongSteps)) {
+    if (!without.has(Number(step))) draw(harness, stepRandom(seed, Number(step)))
+  }
+  const random = stepRandom(seed, 0)
+  const weights: Partial<Record<FaultName, number>> = {}
+  for (const name of names) {
+    const [probability, weight] = frequencies[name]
+    const isEnabled = random.next() < probability
+    weights[name] = random.next() * (isEnabled ? weight : 0)
+  }
+  const { cluster } = harness
+  return new Steps<FaultName>({
+    scheduler: cluster.scheduler,
+    seed,
+    durationMs: DURATION_MS,
+    everyMs: 150 + random.next() * 600,
+    weights,
+    without,
+    act(name, step, stepsRandom) {
+      cluster.log(`-- ${step} ${name}`)
+      cluster.counts.add(name)
+      cluster.guard(() => faults[name](harness, stepsRandom))
+    },
+  })
+}
+
+const names = Object.keys(faults).filter((name): name is FaultName => name in faults)
+
+/** Removes all faults and restarts stopped processes. */
+export function clearFaults({ cluster }: Harness): void {
+  cluster.network.partitions.heal()
+  cluster.network.faults = noStreamFaults
+  cluster.wallClocks.restore()
+  void cluster.startNameServers()
+  for (const machine of cluster.machines) {
+    machine.disk.faults = noDiskFaults()
+    machine.crashAfterOps = undefined
+    if (!machine.isRemoved) cluster.boot(machine)
+  }
+}

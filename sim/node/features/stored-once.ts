@@ -1,0 +1,46 @@
+/** Checks that every durable message is stored in its topic exactly once. */
+import { checkStoredOnce } from '../../../testkit/checkers/stored-once.ts'
+import { idOf } from '../bodies.ts'
+import type { ClientHost } from '../client-host.ts'
+import type { Machine } from '../machine.ts'
+import { readQueue } from '../read-queue.ts'
+import type { SendHistory } from './send-history.ts'
+
+export interface StoredOnceOptions {
+  readonly topic: string
+  readonly queues: number
+  readonly sends: SendHistory
+  /** If false, missing messages may still arrive. */
+  readonly isSettled: boolean
+  /** Whether the message may be present. Default: true. */
+  readonly isWanted?: (id: string) => boolean
+  /** Whether the message may be missing. Default: false. */
+  readonly isOptional?: (id: string) => boolean
+}
+
+/**
+ * Throws if a durable message is missing, an unexpected one is present, or one is duplicated. Returns the minimum
+ * queueOffset of each queue.
+ */
+export async function expectStoredOnce(
+  host: ClientHost,
+  machine: Machine,
+  deps: StoredOnceOptions,
+): Promise<ReadonlyMap<string, number>> {
+  const { topic, queues, sends, isSettled, isWanted: isExpected, isOptional = () => false } = deps
+  const stored: string[] = []
+  const minimums = new Map<string, number>()
+  for (let queueId = 0; queueId < queues; queueId++) {
+    const { minimum, messages } = await readQueue(host, machine, { topic, queueId })
+    minimums.set(`${topic}/${queueId}`, minimum)
+    for (const { body } of messages) stored.push(idOf(body))
+  }
+  checkStoredOnce({
+    where: `${topic} on ${machine.id}`,
+    stored,
+    sent: sends.all,
+    isWanted: isExpected,
+    isOptional: (id) => !isSettled || isOptional(id) || sends.isExpired(id),
+  })
+  return minimums
+}

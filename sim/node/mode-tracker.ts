@@ -1,0 +1,58 @@
+/**
+ * Tracks the group's flush and replication modes as far as clients can determine them. A change whose response was lost
+ * may apply at any time or never, so the modes are unknown from then on.
+ */
+import type { Modes } from './node-options.ts'
+
+export interface KnownModes extends Modes {
+  readonly epoch: number
+}
+
+export class ModeTracker {
+  /** Undefined if unknown. */
+  #current: Modes | undefined
+  #isIndeterminate = false
+  #epoch = 0
+  #wasAsync = { flush: false, replication: false }
+
+  constructor(initial: Modes) {
+    this.#current = initial
+    this.#recordPossible(initial)
+  }
+
+  /** The current modes, if known, with an epoch that increases with every change. */
+  get known(): KnownModes | undefined {
+    return this.#current === undefined ? undefined : { ...this.#current, epoch: this.#epoch }
+  }
+
+  /** The current epoch if both flush and replication are known to be sync, otherwise undefined. */
+  get strictEpoch(): number | undefined {
+    const { known } = this
+    return known?.flush === 'sync' && known.replication === 'sync' ? known.epoch : undefined
+  }
+
+  /** Whether each setting may have been async at any time. */
+  get wasAsync(): { readonly flush: boolean; readonly replication: boolean } {
+    return this.#wasAsync
+  }
+
+  /** Records the start of a mode change. Call the result with whether the change was acknowledged. */
+  beginChange(to: Modes): (isAcknowledged: boolean) => void {
+    const epoch = ++this.#epoch
+    this.#current = undefined
+    this.#recordPossible(to)
+    return (isAcknowledged) => {
+      if (!isAcknowledged) this.#isIndeterminate = true
+      // Concurrent changes may apply in either order.
+      if (epoch !== this.#epoch) this.#isIndeterminate = true
+      this.#current = this.#isIndeterminate ? undefined : to
+    }
+  }
+
+  #recordPossible({ flush, replication }: Modes): void {
+    this.#wasAsync = {
+      flush: this.#wasAsync.flush || flush === 'async',
+      replication: this.#wasAsync.replication || replication === 'async',
+    }
+  }
+}

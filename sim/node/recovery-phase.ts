@@ -1,0 +1,176 @@
+/** Recovery phase of a run: with all faults removed, checks liveness and audits the final state. */
+import { Violation } from '../../testkit/checkers/violation.ts'
+import { compareLogs, convergedIndex, readAll } from './audit.ts'
+import type { Cluster } from './cluster.ts'
+import type { DeclaredLoss } from './declared-loss.ts'
+import { untrustedLogs, isDamaged, mayHaveLostCommitted } from './untrusted-logs.ts'
+import { addressOf, type Machine } from './machine.ts'
+import { flushBounds } from './node-options.ts'
+import { MinOffsetChecker } from './min-offset-checker.ts'
+import { restoreMachine } from './missing-machine.ts'
+import type { Harness } from './harness.ts'
+import { expectLostMessagesSaved, areAllLossesReported } from './lost-directory.ts'
+
+/** A healthy group must accept writes again within this time. */
+const WRITES_MS = 10_000
+/** The operator intervenes if writes are still unavailable after this time. */
+const OPERATOR_MS = 5_000
+const CONVERGE_MS = 30_000
+const SETTLE_MS = 30_000
+const RETRY_MS = 20
+/** Allows for one slow fsync still in flight from the fault phase, plus the fsync that follows it. */
+const LAST_SYNCS_MS = 2_000
+
+/** The final members and their common applied index. */
+interface ConvergedState {
+  readonly members: readonly Machine[]
+  readonly index: number
+}
+
+/** Checks that writes succeed, replicas converge and all durability and delivery guarantees hold. */
+export async function expectRecovery(harness: Harness): Promise<void> {
+  const { cluster, messages, tables, features, operator, unlucky: victim } = harness
+  const startMs = cluster.scheduler.nowMs
+  const written = waitForWrites(harness)
+  scheduleUnsafeRecovery(harness, written)
+  await runWithTimeout(cluster, WRITES_MS, 'a send and an offset commit succeed', written)
+  if (victim.missing === 'temporary') restoreMachine(cluster, victim)
+  if (victim.missing === 'permanent') {
+    await runWithTimeout(cluster, CONVERGE_MS, 'the lost machine is replaced', operator.replace(victim))
+  }
+  messages.stop()
+  tables.stop()
+  for (const feature of features) feature.stop()
+  // After an election with untrusted logs truncates a queue, consumer offsets may be past its end.
+  const isSettled = !mayHaveLostCommitted(cluster)
+  if (isSettled) await expectDelivered(harness)
+  const converged = await runWithTimeout(cluster, CONVERGE_MS, 'replicas converge', waitForConvergence(harness))
+  cluster.log(`recovered after ${Math.round(cluster.scheduler.nowMs - startMs)} ms`)
+  compareLogs(converged.members)
+  await expectFlushed(cluster, converged.members)
+  messages.ledger.close()
+  await runWithTimeout(cluster, CONVERGE_MS, 'the audit completes', audit(harness, { ...converged, isSettled }))
+}
+
+/**
+ * Schedules an unsafe recovery. After a power loss in async flush combined with a corrupted disk, a replaced disk or a
+ * missing machine, there may be no quorum of trusted logs, so the group may need an operator
+ * (docs/concepts/durability.md).
+ */
+function scheduleUnsafeRecovery({ cluster, operator, unlucky: victim }: Harness, written: Promise<void>): void {
+  let isWaiting = true
+  written.then(
+    () => (isWaiting = false),
+    () => undefined,
+  )
+  cluster.scheduler.after(OPERATOR_MS, () => {
+    const isMissing = isDamaged(victim) || victim.missing !== undefined
+    const mayRecover = isMissing && cluster.modes.wasAsync.flush && cluster.lostPower.size > 0
+    if (isWaiting && mayRecover) operator.recover()
+  })
+}
+
+/**
+ * Retries a send and an offset commit until both succeed. The backoff uses the client clock, so retries stop once the
+ * clients are closed.
+ */
+export async function waitForWrites({ host, messages, tables }: Harness): Promise<void> {
+  while (!(await messages.send())) await host.sleep(RETRY_MS)
+  while (!(await tables.commit())) await host.sleep(RETRY_MS)
+}
+
+/** Waits until all delayed and unconsumed messages are delivered. */
+async function expectDelivered({ cluster, features }: Harness): Promise<void> {
+  cluster.wallClocks.catchUp()
+  const endMs = cluster.scheduler.nowMs + SETTLE_MS
+  for (;;) {
+    const waiting = features.flatMap((feature) => feature.undelivered())
+    const { nowMs } = cluster.scheduler
+    if (waiting.length === 0) return
+    if (nowMs >= endMs) throw new Violation('liveness', `not delivered within ${SETTLE_MS} ms: ${waiting.join(', ')}`)
+    await cluster.run(nowMs + RETRY_MS)
+  }
+}
+
+/** Checks that an idle log is still flushed within `maxUnflushedMs`. */
+async function expectFlushed(cluster: Cluster, members: readonly Machine[]): Promise<void> {
+  const endMs = cluster.scheduler.nowMs + LAST_SYNCS_MS
+  for (const { id, writes } of members) {
+    while (writes.unsyncedMs > flushBounds.maxUnflushedMs && cluster.scheduler.nowMs < endMs) {
+      await cluster.run(cluster.scheduler.nowMs + RETRY_MS)
+    }
+    if (writes.unsyncedMs <= flushBounds.maxUnflushedMs) continue
+    throw new Violation('flush-interval', `${id} has not flushed for ${Math.round(writes.unsyncedMs)} ms`)
+  }
+}
+
+/** Waits for the current members to converge. Non-members may be down or removed. */
+async function waitForConvergence({ host, operator }: Harness): Promise<ConvergedState> {
+  // Require three consecutive matches: the last requests, including membership changes, may still be in flight.
+  for (let matches = 0; ; ) {
+    const members = await operator.members()
+    const index = members === undefined ? undefined : await convergedIndex(members, host)
+    matches = index === undefined ? 0 : matches + 1
+    if (members !== undefined && index !== undefined && matches >= 3) return { members, index }
+    await host.sleep(200)
+  }
+}
+
+async function audit(
+  harness: Harness,
+  { members, index, isSettled }: ConvergedState & { isSettled: boolean },
+): Promise<void> {
+  const { cluster, host, messages, tables, operator, features } = harness
+  const minimums = new MinOffsetChecker()
+  for (const machine of members) {
+    let declared = await operator.declaredLoss(machine)
+    while (!areAllLossesReported(cluster, declared)) {
+      await host.sleep(RETRY_MS)
+      declared = await operator.declaredLoss(machine)
+    }
+    expectUntrustedElectionJustified(cluster, declared)
+    const contents = await readAll(host, machine, { members, index })
+    minimums.check(machine.id, contents.minimums)
+    expectLostMessagesSaved(cluster, messages.ledger.checkReplica(machine.id, contents, declared))
+    // An election with untrusted logs may lose committed entries.
+    if (!declared.isUntrusted) await tables.check(addressOf(machine))
+    for (const feature of features) await feature.check(machine, { isSettled, declared })
+  }
+}
+
+/** An election may rely on untrusted logs only if every quorum includes one. */
+function expectUntrustedElectionJustified(cluster: Cluster, { isUntrusted }: DeclaredLoss): void {
+  if (!isUntrusted || mayHaveLostCommitted(cluster)) return
+  const untrusted = [...untrustedLogs(cluster)].join(', ')
+  throw new Violation(
+    'untrusted-election',
+    `an election relied on untrusted logs, but only [${untrusted}] can be untrusted`,
+  )
+}
+
+/** Runs the simulation until `work` settles. Throws if it rejects or takes longer than `timeMs`. */
+export async function runWithTimeout<T>(
+  cluster: Cluster,
+  timeMs: number,
+  description: string,
+  work: Promise<T>,
+): Promise<T> {
+  const results: T[] = []
+  work.then(
+    (result) => results.push(result),
+    (error: unknown) => cluster.fail(error),
+  )
+  await cluster.run(cluster.scheduler.nowMs + timeMs, () => results.length > 0)
+  for (const result of results) return result
+  throw new Violation('liveness', `timed out after ${timeMs} ms waiting until ${description}; ${stateOf(cluster)}`)
+}
+
+function stateOf(cluster: Cluster): string {
+  return cluster.machines
+    .map(({ id, process: running }) => {
+      const status = running?.broker?.status
+      if (status === undefined) return `${id} ${running === undefined ? 'down' : 'starting'}`
+      return `${id} ${status.role} ${status.term} ${status.leader ?? '-'} ${status.isReady ? 'ready' : 'not ready'}`
+    })
+    .join('; ')
+}

@@ -1,0 +1,146 @@
+/**
+ * Reference model that derives the queues from raw CommitLog bytes, following docs/internals/store.md and RocketMQ's
+ * MessageDecoder. Each record of a committed entry is appended to its queue, starting at the first retained record, and
+ * deleting a topic removes its queues. Shares no code with the implementation under test.
+ */
+import { crc32 } from 'node:zlib'
+import { unpack } from 'msgpackr'
+import { Violation } from '../../testkit/checkers/violation.ts'
+import type { Disk } from './disk.ts'
+
+export interface ReferenceUnit {
+  /** CommitLog offset of the record. */
+  readonly offset: number
+  readonly bytes: number
+}
+
+export interface ReferenceQueue {
+  readonly topic: string
+  readonly queueId: number
+  /** The first queueOffset present in the log. */
+  readonly first: number
+  /** Consecutive units, starting at `first`. */
+  readonly units: ReferenceUnit[]
+}
+
+export const SEGMENT = /^\/store\/commitlog\/\d{20}$/
+const FRAME_MAGIC = 'RMQ1'
+const FRAME_HEAD_BYTES = 56
+const DATA = 2
+/** The msgpack encoding of the strings "topics" and "delete". */
+const DELETION = Buffer.from('\xa6topics\xa6delete', 'latin1')
+const V2_MAGIC = 0xdaa320ab
+const BORN_V6 = 1 << 4
+const STORE_V6 = 1 << 5
+/** MessageSysFlag transaction bits. */
+const TRANSACTION_TYPE = 3 << 2
+const COMMIT_TYPE = 2 << 2
+
+export function queueKey({ topic, queueId }: Pick<ReferenceQueue, 'topic' | 'queueId'>): string {
+  return `${topic}/${queueId}`
+}
+
+interface ReferenceRecord extends ReferenceUnit {
+  readonly topic: string
+  readonly queueId: number
+  readonly queueOffset: number
+  readonly body: Buffer
+  /** Half messages and rolled-back messages belong to no queue. */
+  readonly isHidden: boolean
+}
+
+/** The effect of one log entry on the queues. */
+interface ReferenceEntry {
+  /** The deletion applies before the entry's records. */
+  readonly deletedTopic: string | undefined
+  readonly records: Iterable<ReferenceRecord>
+}
+
+/**
+ * Returns the queues by `queueKey` for the log on `disk` up to `lastIndex`. Throws if queueOffsets are not consecutive,
+ * or if a queue of a recreated topic does not start at 0.
+ */
+export function referenceQueues(disk: Disk, lastIndex: number): ReadonlyMap<string, ReferenceQueue> {
+  const queues = new Map<string, ReferenceQueue>()
+  const deleted = new Set<string>()
+  for (const bytes of segmentsOf(disk)) {
+    for (const { deletedTopic, records } of referenceEntries(bytes, lastIndex)) {
+      if (deletedTopic !== undefined) {
+        deleted.add(deletedTopic)
+        for (const [key, { topic }] of queues) if (topic === deletedTopic) queues.delete(key)
+      }
+      for (const record of records) if (!record.isHidden) add(queues, record, deleted)
+    }
+  }
+  return queues
+}
+
+/** Yields the entries of a segment up to `lastIndex`, skipping corrupt ones. */
+export function* referenceEntries(bytes: Buffer, lastIndex: number): Generator<ReferenceEntry> {
+  for (let at = 0; at + FRAME_HEAD_BYTES <= bytes.length && bytes.toString('latin1', at, at + 4) === FRAME_MAGIC; ) {
+    const end = at + bytes.readUInt32BE(at + 8)
+    if (Number(bytes.readBigUInt64BE(at + 16)) > lastIndex) return
+    const isValid = crc32(bytes.subarray(at + 8, end)) === bytes.readUInt32BE(at + 4)
+    if (isValid && (bytes.readUInt8(at + 12) & 0x7f) === DATA) {
+      const command = at + FRAME_HEAD_BYTES
+      const records = command + bytes.readUInt32BE(at + 52)
+      yield { deletedTopic: deletedTopic(bytes.subarray(command, records)), records: recordsIn(bytes, records, end) }
+    }
+    at = end
+  }
+}
+
+function* recordsIn(bytes: Buffer, start: number, end: number): Generator<ReferenceRecord> {
+  for (let at = start; at < end; at += bytes.readUInt32BE(at)) yield recordAt(bytes, at)
+}
+
+/** A command is the msgpack array `[version, table, op, args]`, where the version takes one byte. */
+function deletedTopic(command: Buffer): string | undefined {
+  if (!command.subarray(2, 2 + DELETION.length).equals(DELETION)) return undefined
+  const [, , , args]: readonly unknown[] = unpack(command)
+  return Array.isArray(args) ? String(args[0]) : undefined
+}
+
+/** Returns the segments in log order. */
+function segmentsOf(disk: Disk): readonly Buffer[] {
+  return [...disk.names]
+    .filter(([path]) => SEGMENT.test(path))
+    .sort(([a], [b]) => (a < b ? -1 : 1))
+    .map(([, { bytes }]) => bytes)
+}
+
+function add(
+  queues: Map<string, ReferenceQueue>,
+  { topic, queueId, queueOffset, offset, bytes }: ReferenceRecord,
+  deleted: ReadonlySet<string>,
+): void {
+  const key = queueKey({ topic, queueId })
+  const first = deleted.has(topic) ? 0 : queueOffset
+  const queue = queues.get(key) ?? { topic, queueId, first, units: [] }
+  queues.set(key, queue)
+  const next = queue.first + queue.units.length
+  if (queueOffset !== next)
+    throw new Violation('queue', `the log has queueOffset ${queueOffset} of ${key}, expected ${next}`)
+  queue.units.push({ offset, bytes })
+}
+
+function recordAt(bytes: Buffer, at: number): ReferenceRecord {
+  const sysFlag = bytes.readUInt32BE(at + 36)
+  const bornBytes = (sysFlag & BORN_V6) === 0 ? 8 : 20
+  const storeBytes = (sysFlag & STORE_V6) === 0 ? 8 : 20
+  const body = at + 68 + bornBytes + storeBytes
+  const topic = body + 4 + bytes.readUInt32BE(body)
+  const isLong = bytes.readUInt32BE(at + 4) === V2_MAGIC
+  const length = isLong ? bytes.readUInt16BE(topic) : bytes.readUInt8(topic)
+  const start = topic + (isLong ? 2 : 1)
+  const transactionType = sysFlag & TRANSACTION_TYPE
+  return {
+    topic: bytes.toString('utf8', start, start + length),
+    queueId: bytes.readUInt32BE(at + 12),
+    queueOffset: Number(bytes.readBigUInt64BE(at + 20)),
+    body: bytes.subarray(body + 4, topic),
+    isHidden: transactionType !== 0 && transactionType !== COMMIT_TYPE,
+    offset: Number(bytes.readBigUInt64BE(at + 28)),
+    bytes: bytes.readUInt32BE(at),
+  }
+}

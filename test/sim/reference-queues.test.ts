@@ -1,0 +1,50 @@
+import { expect, test } from 'vitest'
+import { Disk } from '../../sim/node/disk.ts'
+import { Inode } from '../../testkit/disk/inode.ts'
+import { referenceQueues } from '../../sim/node/reference-queues.ts'
+import { Counts } from '../../sim/runtime/counts.ts'
+import { encodeCommand } from '../../src/broker/metadata/command-codec.ts'
+import { createTopics } from '../../src/broker/metadata/topics.ts'
+import { seededRandom } from '../../src/lib/prng.ts'
+import { draft } from '../message/drafts.ts'
+import { MemoryLog } from '../store/consumequeue/memory-log.ts'
+
+const { commands } = createTopics({ deleted: () => {} })
+const garden = draft({ topic: 'garden', queueId: 0 })
+const yard = draft({ topic: 'yard', queueId: 0 })
+
+/** Builds a log that deletes `garden` after its second message, then appends another at `queueOffset`. */
+function logWithRecreatedTopic(queueOffset: number): Disk {
+  const log = new MemoryLog()
+  log.append([garden, yard], [5, 7])
+  log.append([garden], [6])
+  log.append([], [], encodeCommand(commands.delete('garden'), 1))
+  log.append([garden, yard], [queueOffset, 8])
+  const disk = new Disk(seededRandom(1), new Counts())
+  const inode = new Inode()
+  inode.write(0, Buffer.concat(log.frames))
+  disk.change({ kind: 'create', path: '/store/commitlog/00000000000000000000', inode })
+  return disk
+}
+
+/** Maps each queue to its queueOffsets. */
+function queueOffsets(disk: Disk, lastIndex: number): Readonly<Record<string, readonly number[]>> {
+  const rows = [...referenceQueues(disk, lastIndex)].map(([key, { first, units }]) => [
+    key,
+    units.map((_, at) => first + at),
+  ])
+  return Object.fromEntries(rows)
+}
+
+test('removes the queues of a deleted topic and restarts them at 0 after recreation', () => {
+  const disk = logWithRecreatedTopic(0)
+  expect(queueOffsets(disk, 2)).toEqual({ 'garden/0': [5, 6], 'yard/0': [7] })
+  expect(queueOffsets(disk, 3)).toEqual({ 'yard/0': [7] })
+  expect(queueOffsets(disk, 4)).toEqual({ 'garden/0': [0], 'yard/0': [7, 8] })
+})
+
+test('rejects a recreated queue that continues from the old queueOffset', () => {
+  expect(() => referenceQueues(logWithRecreatedTopic(7), 4)).toThrow(
+    'queue: the log has queueOffset 7 of garden/0, expected 0',
+  )
+})
