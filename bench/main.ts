@@ -12,7 +12,7 @@ import { reportPage } from './report.ts'
 import { compareResults, parseResults, type Result, resultText, twoColumns } from './results.ts'
 import type { Bench, Scenario } from './scenario.ts'
 import { scenarios } from './scenarios/index.ts'
-import { stolenFromNow } from './stolen-time.ts'
+import { startStealTimeMeter } from './stolen-time.ts'
 
 async function main(available: readonly Scenario[], args: readonly string[]): Promise<number> {
   const options = readOptions(
@@ -59,7 +59,7 @@ async function run(scenario: Scenario, bench: Bench): Promise<Result> {
   const environment = environmentOf(checkout, bench.dir)
   const takenAt = new Date().toISOString()
   const empty = { scenario: name, title, takenAt, isQuick: bench.isQuick, environment, metrics: [], notes: [] }
-  const stolen = stolenFromNow()
+  const stolen = startStealTimeMeter()
   try {
     return { ...empty, ...(await scenario.run(bench)), stolenPercent: stolen() }
   } catch (error) {

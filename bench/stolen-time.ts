@@ -7,7 +7,7 @@ import { readFileSync } from 'node:fs'
 /**
  * Returns a function that reports the percentage of CPU time stolen since this call, or undefined if it is unavailable.
  */
-export function stolenFromNow(readStat: () => string | undefined = readProcStat): () => number | undefined {
+export function startStealTimeMeter(readStat: () => string | undefined = readProcStat): () => number | undefined {
   const before = ticksOf(readStat())
   return () => {
     const after = ticksOf(readStat())

@@ -13,7 +13,7 @@ import { termOf } from './elections.ts'
 import { FeatureLoad } from './feature-load.ts'
 import { features } from './features/index.ts'
 import { Proxies } from './proxies.ts'
-import { whyNoToxiproxy } from './toxiproxy-server.ts'
+import { toxiproxySkipReason } from './toxiproxy-server.ts'
 import { lossBound, type RoundBoundary } from './round-losses.ts'
 import { BROKER, RunLoad } from './run-load.ts'
 import type { Mode, Scenario, FaultContext } from './scenario.ts'
@@ -84,7 +84,7 @@ export async function runScenario(request: RunRequest): Promise<Result> {
   const { scenario } = request
   const why =
     scenario.skipReason?.() ??
-    (scenario.usesProxies === true ? whyNoToxiproxy() : undefined) ??
+    (scenario.usesProxies === true ? toxiproxySkipReason() : undefined) ??
     (await workloads[request.workload].skipReason())
   if (why !== undefined) return emptyResult(request, 'skipped', [why])
   const dir = mkdtempSync(join(tmpdir(), `raftmq-chaos-${scenario.name}-`))

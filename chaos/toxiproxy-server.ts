@@ -20,7 +20,7 @@ function serverPath(): string | undefined {
 }
 
 /** The reason to skip whatever needs Toxiproxy, or undefined if it is installed. */
-export function whyNoToxiproxy(): string | undefined {
+export function toxiproxySkipReason(): string | undefined {
   return serverPath() === undefined ? NOT_INSTALLED : undefined
 }
 

@@ -19,7 +19,7 @@ function findLibrary(): string | undefined {
 const library = findLibrary()
 
 /** The reason why clocks cannot be skewed on this machine, or undefined. */
-export function whyNoClockSkew(): string | undefined {
+export function clockSkewSkipReason(): string | undefined {
   return library === undefined ? 'libfaketime is not installed (Debian: apt-get install libfaketime)' : undefined
 }
 

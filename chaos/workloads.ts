@@ -28,17 +28,17 @@ export const workloads: Readonly<Record<WorkloadName, WorkloadKind>> = {
     traffic: (request) => new OwnTraffic(request),
     skipReason: () => Promise.resolve(undefined),
   },
-  java: { title: 'Java client', traffic: (request) => new JavaTraffic(request), skipReason: whyNoJava },
+  java: { title: 'Java client', traffic: (request) => new JavaTraffic(request), skipReason: javaSkipReason },
   'java-quick-pulls': {
     title: 'Java client, quick pulls',
     traffic: (request) => new JavaTraffic(request, QUICK_PULL_RETRY_MS),
-    skipReason: whyNoJava,
+    skipReason: javaSkipReason,
   },
   'java-from-follower': {
     title: 'Java client, from a follower',
     traffic: (request) => servedByFollower(request, new JavaTraffic(request)),
     properties: [['slaveReadEnable', 'true']],
-    skipReason: whyNoJava,
+    skipReason: javaSkipReason,
   },
 }
 
@@ -60,7 +60,7 @@ export function isWorkload(name: string): name is WorkloadName {
   return Object.hasOwn(workloads, name)
 }
 
-async function whyNoJava(): Promise<string | undefined> {
+async function javaSkipReason(): Promise<string | undefined> {
   const missing = await missingTool()
   if (missing !== undefined) return `the stock Java client needs a JDK and Maven: ${missing} is not installed`
   try {

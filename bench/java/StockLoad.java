@@ -72,16 +72,16 @@ public final class StockLoad {
         else threads.add(new Thread(load::pipelined));
         for (Thread thread : threads) thread.start();
         Thread.sleep(workload.warmMs);
-        say("{\"warmed\":\"%s\"}", workload.name);
+        emit("{\"warmed\":\"%s\"}", workload.name);
         System.in.read();
         Meter meter = new Meter();
         load.meter = meter;
-        say("{\"begin\":\"%s\"}", workload.name);
+        emit("{\"begin\":\"%s\"}", workload.name);
         long begun = System.nanoTime();
         Thread.sleep(workload.runMs);
         load.meter = new Meter();
         double seconds = (System.nanoTime() - begun) / 1e9;
-        say("{\"end\":\"%s\",\"messages\":%d,\"failed\":%d,\"seconds\":%.3f,\"p50\":%.3f,\"p99\":%.3f,\"p999\":%.3f,\"max\":%.3f}",
+        emit("{\"end\":\"%s\",\"messages\":%d,\"failed\":%d,\"seconds\":%.3f,\"p50\":%.3f,\"p99\":%.3f,\"p999\":%.3f,\"max\":%.3f}",
             workload.name, meter.count(), meter.failed.get(), seconds, meter.at(0.5), meter.at(0.99), meter.at(0.999), meter.at(1));
         load.running = false;
         for (Thread thread : threads) thread.join();
@@ -115,18 +115,18 @@ public final class StockLoad {
             seen.addAndGet(messages.size());
             return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
         });
-        say("{\"begin\":\"%s\"}", workload.name);
+        emit("{\"begin\":\"%s\"}", workload.name);
         consumer.start();
         long end = System.currentTimeMillis() + CONSUME_GIVES_UP_MS;
         while (seen.get() < workload.consume && System.currentTimeMillis() < end) Thread.sleep(1);
         double seconds = (System.nanoTime() - first.get()) / 1e9;
         long failed = Math.max(0, workload.consume - seen.get());
-        say("{\"end\":\"%s\",\"messages\":%d,\"failed\":%d,\"seconds\":%.3f,\"p50\":0,\"p99\":0,\"p999\":0,\"max\":0}",
+        emit("{\"end\":\"%s\",\"messages\":%d,\"failed\":%d,\"seconds\":%.3f,\"p50\":0,\"p99\":0,\"p999\":0,\"max\":0}",
             workload.name, seen.get(), failed, seconds);
         consumer.shutdown();
     }
 
-    private static void say(String format, Object... values) {
+    private static void emit(String format, Object... values) {
         System.out.println(String.format(Locale.ROOT, format, values));
         System.out.flush();
     }
@@ -179,7 +179,7 @@ public final class StockLoad {
             while (running) {
                 long due = System.nanoTime();
                 try {
-                    took(producer.send(new Message(topic, body)), due);
+                    recordResult(producer.send(new Message(topic, body)), due);
                 } catch (Exception e) {
                     meter.failed.incrementAndGet();
                 }
@@ -209,7 +209,7 @@ public final class StockLoad {
             try {
                 producer.send(new Message(topic, body), new SendCallback() {
                     @Override public void onSuccess(SendResult result) {
-                        took(result, due);
+                        recordResult(result, due);
                         free.release();
                     }
 
@@ -225,7 +225,7 @@ public final class StockLoad {
         }
 
         /** Only SEND_OK counts as success; flush and replication timeouts are failures. */
-        private void took(SendResult result, long due) {
+        private void recordResult(SendResult result, long due) {
             if (result.getSendStatus() == SendStatus.SEND_OK) meter.record(System.nanoTime() - due);
             else meter.failed.incrementAndGet();
         }

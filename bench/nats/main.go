@@ -53,8 +53,8 @@ type meter struct {
 	buckets [64 * 40]atomic.Int64
 }
 
-func (m *meter) record(took time.Duration) {
-	micros := uint64(max(0, took.Microseconds()))
+func (m *meter) record(latency time.Duration) {
+	micros := uint64(max(0, latency.Microseconds()))
 	shift := max(0, bits.Len64(micros)-7)
 	m.buckets[min(len(m.buckets)-1, shift*64+int(micros>>shift))].Add(1)
 }

@@ -5,7 +5,7 @@ import { CpuPerMessage, type CpuOfRole } from '../load/cpu-per-message.ts'
 import { runLoad } from '../load/load-process.ts'
 import type { LoadResult, Workload } from '../load/workload.ts'
 import { memoryOf, type Memory, threadsOf } from '../process-usage.ts'
-import { stolenFromNow } from '../stolen-time.ts'
+import { startStealTimeMeter } from '../stolen-time.ts'
 import { compilingFromNow, untilCompiled } from './compilers.ts'
 import type { Contender, Running, RunContext } from './contender.ts'
 
@@ -53,7 +53,7 @@ async function load(
   const cpu = new CpuPerMessage(nodes)
   const threadsWith = (loadPid: number) => () => [loadPid, ...nodes.map(({ pid }) => pid)].flatMap(threadsOf)
   const results = new Map<string, WorkloadResult>()
-  let stolen = stolenFromNow()
+  let stolen = startStealTimeMeter()
   let compiling: (() => number | undefined) | undefined
   await runLoad({
     spawn: (command, args, options) => turn.children.start(command, args, options),
@@ -66,7 +66,7 @@ async function load(
     },
     onBegin(_name, pid) {
       cpu.begin()
-      stolen = stolenFromNow()
+      stolen = startStealTimeMeter()
       compiling = compilingFromNow(threadsWith(pid))
     },
     onEnd: (name, stats) =>

@@ -36,7 +36,7 @@ export class Delayed implements Feature {
     this.#deps = deps
     this.#producer = new Producer({ namesrv, group: 'schedulers', log: silentLog })
     this.#consumer = new PushConsumer({ namesrv, group: 'sleepers', from: 'first', log: silentLog })
-    this.sends = new Sends({ ...deps, letter: 'd', lanes: LANES, send: (id) => this.#send(id) })
+    this.sends = new Sends({ ...deps, idPrefix: 'd', lanes: LANES, send: (id) => this.#send(id) })
   }
 
   async start(): Promise<void> {

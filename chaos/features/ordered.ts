@@ -27,7 +27,7 @@ export class Ordered implements Feature {
     this.#deps = deps
     this.#producer = new Producer({ namesrv, group: 'ordered_producers', log: silentLog })
     this.#consumers = [0, 1].map(() => new PushConsumer(options).subscribe(this.topic))
-    this.sends = new Sends({ ...deps, letter: 's', lanes: KEYS, send: (id, lane) => this.#send(id, `key ${lane}`) })
+    this.sends = new Sends({ ...deps, idPrefix: 's', lanes: KEYS, send: (id, lane) => this.#send(id, `key ${lane}`) })
   }
 
   async start(): Promise<void> {

@@ -50,7 +50,7 @@ export class Pops implements Feature {
     })
     this.sends = new Sends({
       ...deps,
-      letter: 'p',
+      idPrefix: 'p',
       lanes: LANES,
       send: (id) => this.#producer.send({ topic: this.topic, body: id }),
     })

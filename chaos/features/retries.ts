@@ -43,7 +43,7 @@ export class Retries implements Feature {
       group: 'dead_letter_readers',
       rebalanceIntervalMs: POLL_INTERVAL_MS,
     })
-    this.sends = new Sends({ ...deps, letter: 'r', lanes: LANES, send: (id) => this.#send(id) })
+    this.sends = new Sends({ ...deps, idPrefix: 'r', lanes: LANES, send: (id) => this.#send(id) })
   }
 
   async start(): Promise<void> {

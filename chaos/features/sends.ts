@@ -9,7 +9,7 @@ import type { FeatureDeps } from './feature.ts'
 
 export interface SendsDeps extends Pick<FeatureDeps, 'random' | 'note'> {
   /** The prefix of message ids. */
-  readonly letter: string
+  readonly idPrefix: string
   /** The number of concurrent sequential senders. */
   readonly lanes: number
   /** Resolves when the send is acknowledged. */
@@ -66,7 +66,7 @@ export class Sends {
   }
 
   async #run(lane: number): Promise<void> {
-    const { letter: idPrefix, random } = this.#deps
+    const { idPrefix, random } = this.#deps
     while (!this.#isStopped) {
       await this.#send(`${idPrefix}${++this.#count}`, lane)
       await sleep(systemClock, random.next() * LONGEST_PAUSE_MS)

@@ -34,7 +34,7 @@ export class Transactions implements Feature {
       check: ({ body }) => this.#resolve(body.toString(), 'a check'),
     })
     this.#consumer = new PushConsumer({ namesrv, group: 'bookkeepers', from: 'first', log: silentLog })
-    this.sends = new Sends({ ...deps, letter: 't', lanes: LANES, send: (id) => this.#send(id) })
+    this.sends = new Sends({ ...deps, idPrefix: 't', lanes: LANES, send: (id) => this.#send(id) })
   }
 
   async start(): Promise<void> {

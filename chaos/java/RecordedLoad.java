@@ -71,17 +71,17 @@ public final class RecordedLoad {
         consume(namesrv, consumer);
         for (int i = 0; i < PRODUCERS; i++) producers.add(producer(namesrv));
         List<MessageQueue> queues = producers.get(0).fetchPublishMessageQueues(topic);
-        say("ready");
+        emit("ready");
         List<Thread> threads = new ArrayList<>();
         for (int i = 0; i < PRODUCERS; i++) {
-            int who = i;
+            int producerId = i;
             free[i] = new Semaphore(IN_FLIGHT);
-            threads.add(new Thread(() -> paced(rate / PRODUCERS, sequence -> sendAsync(who, sequence))));
+            threads.add(new Thread(() -> paced(rate / PRODUCERS, sequence -> sendAsync(producerId, sequence))));
         }
         for (int i = 0; i < queues.size(); i++) {
             MessageQueue queue = queues.get(i);
-            int who = i;
-            threads.add(new Thread(() -> paced(ORDERED_PER_SECOND / queues.size(), sequence -> sendTo(queue, who, sequence))));
+            int producerId = i;
+            threads.add(new Thread(() -> paced(ORDERED_PER_SECOND / queues.size(), sequence -> sendTo(queue, producerId, sequence))));
         }
         for (Thread thread : threads) thread.start();
         BufferedReader lines = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
@@ -90,7 +90,7 @@ public final class RecordedLoad {
             running = false;
             for (Thread thread : threads) thread.join();
             for (Semaphore semaphore : free) semaphore.acquire(IN_FLIGHT);
-            say("stopped");
+            emit("stopped");
         }
         consumer.shutdown();
         for (DefaultMQProducer producer : producers) producer.shutdown();
@@ -122,7 +122,7 @@ public final class RecordedLoad {
             for (MessageExt message : messages) {
                 String[] name = new String(message.getBody(), StandardCharsets.ISO_8859_1).split("/", 4);
                 if (!name[0].equals(run)) continue;
-                say("received", name[1], name[2], message.getBrokerName(), message.getQueueId(), message.getQueueOffset());
+                emit("received", name[1], name[2], message.getBrokerName(), message.getQueueId(), message.getQueueOffset());
             }
             return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
         });
@@ -147,61 +147,61 @@ public final class RecordedLoad {
         }
     }
 
-    private void sendAsync(int who, long sequence) throws InterruptedException {
-        free[who].acquire();
-        Message message = message(who, sequence);
+    private void sendAsync(int producerId, long sequence) throws InterruptedException {
+        free[producerId].acquire();
+        Message message = message(producerId, sequence);
         try {
-            producers.get(who).send(message, new SendCallback() {
+            producers.get(producerId).send(message, new SendCallback() {
                 @Override public void onSuccess(SendResult result) {
-                    took(who, sequence, message, result);
-                    free[who].release();
+                    recordResult(producerId, sequence, message, result);
+                    free[producerId].release();
                 }
 
                 @Override public void onException(Throwable e) {
-                    refused(who, sequence, message, e);
-                    free[who].release();
+                    recordFailure(producerId, sequence, message, e);
+                    free[producerId].release();
                 }
             });
         } catch (Exception e) {
-            refused(who, sequence, message, e);
-            free[who].release();
+            recordFailure(producerId, sequence, message, e);
+            free[producerId].release();
         }
     }
 
     private void sendTo(MessageQueue queue, int at, long sequence) {
-        int who = FIRST_ORDERED + at;
-        Message message = message(who, sequence);
+        int producerId = FIRST_ORDERED + at;
+        Message message = message(producerId, sequence);
         try {
-            took(who, sequence, message, producers.get(at % PRODUCERS).send(message, queue));
+            recordResult(producerId, sequence, message, producers.get(at % PRODUCERS).send(message, queue));
         } catch (Exception e) {
-            refused(who, sequence, message, e);
+            recordFailure(producerId, sequence, message, e);
         }
     }
 
-    private Message message(int who, long sequence) {
-        byte[] name = (run + "/" + who + "/" + sequence + "/").getBytes(StandardCharsets.ISO_8859_1);
+    private Message message(int producerId, long sequence) {
+        byte[] name = (run + "/" + producerId + "/" + sequence + "/").getBytes(StandardCharsets.ISO_8859_1);
         byte[] body = Arrays.copyOf(name, Math.max(BODY_BYTES, name.length));
         Arrays.fill(body, name.length, body.length, (byte) '.');
-        Message message = new Message(topic, "", run + "-" + who + "-" + sequence, body);
+        Message message = new Message(topic, "", run + "-" + producerId + "-" + sequence, body);
         attempts.put(message.getKeys(), 0);
-        say("sent", who, sequence);
+        emit("sent", producerId, sequence);
         return message;
     }
 
-    private void took(int who, long sequence, Message message, SendResult result) {
+    private void recordResult(int producerId, long sequence, Message message, SendResult result) {
         int times = attempts.remove(message.getKeys());
         if (result.getSendStatus() != SendStatus.SEND_OK) {
-            say("undecided", who, sequence, result.getSendStatus());
+            emit("undecided", producerId, sequence, result.getSendStatus());
             return;
         }
         MessageQueue queue = result.getMessageQueue();
-        say("acknowledged", who, sequence, queue.getBrokerName(), queue.getQueueId(), result.getQueueOffset(), times);
+        emit("acknowledged", producerId, sequence, queue.getBrokerName(), queue.getQueueId(), result.getQueueOffset(), times);
     }
 
     /** The error describes only the last attempt, so a send has definitely failed only if it never left the client. */
-    private void refused(int who, long sequence, Message message, Throwable e) {
-        boolean neverLeft = attempts.remove(message.getKeys()) == 0;
-        say(neverLeft ? "failed" : "undecided", who, sequence, codeOf(e));
+    private void recordFailure(int producerId, long sequence, Message message, Throwable e) {
+        boolean neverSent = attempts.remove(message.getKeys()) == 0;
+        emit(neverSent ? "failed" : "undecided", producerId, sequence, codeOf(e));
     }
 
     private static String codeOf(Throwable e) {
@@ -211,7 +211,7 @@ public final class RecordedLoad {
     }
 
     /** Reads the time under the lock, so that the lines are in time order. */
-    private static void say(String kind, Object... values) {
+    private static void emit(String kind, Object... values) {
         synchronized (OUT) {
             StringBuilder line = new StringBuilder().append(System.nanoTime() / 1_000).append(' ').append(kind);
             for (Object value : values) line.append(' ').append(value);

@@ -4,7 +4,7 @@ import { present } from '../../src/lib/assert.ts'
 import type { NodeProcess } from '../../src/tools/launcher/node-process.ts'
 import { limitElections } from '../elections.ts'
 import type { Heal, Scenario, FaultContext } from '../scenario.ts'
-import { setWallClock, wallClockEnvironment, whyNoClockSkew } from '../wall-clocks.ts'
+import { setWallClock, wallClockEnvironment, clockSkewSkipReason } from '../wall-clocks.ts'
 
 const restart = (nodes: readonly NodeProcess[]): Heal => {
   return () => {
@@ -258,7 +258,7 @@ export const processScenarios: readonly Scenario[] = [
     family: 'pause',
     number: '22',
     hypothesis: 'Repeated wall clock jumps of up to an hour in either direction cause no election and no loss.',
-    skipReason: whyNoClockSkew,
+    skipReason: clockSkewSkipReason,
     environment: wallClockEnvironment,
     isPlain: true,
     fault: limitElections(0, async (context) => {

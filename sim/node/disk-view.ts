@@ -68,7 +68,7 @@ export class DiskView extends MemoryFileSystem {
 
   protected enter(operation: Operation, path: string): Promise<void> {
     if (operation === 'open' || operation === 'pread' || operation === 'inspect') return this.#after(READ_MS)
-    if (operation === 'fdatasync' || operation === 'fsyncFolder') return this.#sync(path)
+    if (operation === 'fdatasync' || operation === 'fsyncDirectory') return this.#sync(path)
     return this.#change(path, operation === 'create' || operation === 'startSync' ? 0 : WRITE_MS)
   }
 

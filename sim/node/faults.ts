@@ -102,12 +102,12 @@ export const faults = {
       })
     }
   },
-  corruptDisk({ cluster, unlucky: victim }, random) {
+  corruptDisk({ cluster, victim }, random) {
     injectCorruption(victim.disk, random)
     cluster.log(`the disk of ${victim.id} is corrupted`)
   },
   /** Replaces the disk with an empty one. */
-  wipe({ cluster, unlucky: victim }, random) {
+  wipe({ cluster, victim }, random) {
     cluster.wipe(victim)
     bootLater(cluster, victim, random.next() * 1500)
   },
@@ -156,7 +156,7 @@ export const faults = {
    * Makes a node leader, isolates it from its peers but not from clients, then wipes it along with any unreplicated
    * writes.
    */
-  wipeLeader({ cluster, operator, unlucky: victim }, random) {
+  wipeLeader({ cluster, operator, victim }, random) {
     operator.transferLeader(victim.id)
     cluster.scheduler.after(TRANSFER_WAIT_MS, () => {
       if (cluster.leader !== victim) return

@@ -15,7 +15,7 @@ export interface Harness {
   readonly operator: Operator
   readonly features: readonly Feature[]
   /** The only machine whose disk may be corrupted or replaced, so that a majority of copies always survives. */
-  readonly unlucky: Machine
+  readonly victim: Machine
 }
 
 export interface HarnessDeps extends ClusterDeps {
@@ -37,7 +37,7 @@ export function createHarness(deps: HarnessDeps): Harness {
     tables: new MetadataWorkload(cluster, host),
     operator: new Operator(cluster, host),
     features: deps.features.map((make) => make({ cluster, host: new ClientHost(cluster) })),
-    unlucky: victim,
+    victim,
   }
 }
 

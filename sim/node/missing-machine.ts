@@ -23,14 +23,14 @@ export function shouldLoseMachine({ cluster: { counts, modes } }: Harness, rando
 }
 
 /** Slows fsync on the other machines, so that only the missing machine keeps the entries committed meanwhile. */
-export async function leaveUnsynced({ cluster, unlucky: victim }: Harness): Promise<void> {
+export async function leaveUnsynced({ cluster, victim }: Harness): Promise<void> {
   const others = cluster.machines.filter((machine) => machine !== victim)
   for (const { disk } of others) disk.faults = { ...disk.faults, slowSyncRate: 1, slowSyncMs: 5_000 }
   await cluster.run(cluster.scheduler.nowMs + UNSYNCED_MS)
   for (const { disk } of others) disk.faults = noDiskFaults()
 }
 
-export function loseMachine({ cluster, unlucky: victim }: Harness, random: Random): void {
+export function loseMachine({ cluster, victim }: Harness, random: Random): void {
   const isTemporary = random.next() < 0.5
   cluster.counts.add(isTemporary ? 'machine temporarily lost' : 'machine permanently lost')
   cluster.log(`${victim.id} ${isTemporary ? 'is temporarily lost' : 'is permanently lost'}`)

@@ -29,7 +29,7 @@ interface ConvergedState {
 
 /** Checks that writes succeed, replicas converge and all durability and delivery guarantees hold. */
 export async function expectRecovery(harness: Harness): Promise<void> {
-  const { cluster, messages, tables, features, operator, unlucky: victim } = harness
+  const { cluster, messages, tables, features, operator, victim } = harness
   const startMs = cluster.scheduler.nowMs
   const written = waitForWrites(harness)
   scheduleUnsafeRecovery(harness, written)
@@ -57,7 +57,7 @@ export async function expectRecovery(harness: Harness): Promise<void> {
  * missing machine, there may be no quorum of trusted logs, so the group may need an operator
  * (docs/concepts/durability.md).
  */
-function scheduleUnsafeRecovery({ cluster, operator, unlucky: victim }: Harness, written: Promise<void>): void {
+function scheduleUnsafeRecovery({ cluster, operator, victim }: Harness, written: Promise<void>): void {
   let isWaiting = true
   written.then(
     () => (isWaiting = false),

@@ -210,18 +210,18 @@ function register(deps: ProcessorDeps, header: RegisterBrokerRequestHeader, call
   })
   if (outcome.kind === 'unknown-broker') return { code: ResponseCode.SYSTEM_ERROR, remark: 'register broker failed' }
   const rejected = { brokerName, address: brokerAddr, isRival: outcome.rival !== undefined }
-  const rivalry =
+  const conflict =
     outcome.rival && `${outcome.rival.address} is also a live master of ${brokerName}, with a separate log`
   const connections = [connection, ...(outcome.rival === undefined ? [] : [outcome.rival.channel])]
   if (outcome.kind === 'fenced') {
     const { stateVersion: term } = body.topicConfigSerializeWrapper.dataVersion
-    const reason = rivalry ?? `its term ${term} is fenced by a leader with term ${outcome.newest}`
+    const reason = conflict ?? `its term ${term} is fenced by a leader with term ${outcome.newest}`
     rejections.add({ ...rejected, reason }, ...connections)
     // RocketMQ reports success, and stock brokers expect that.
     if (header.raftmqComplete !== undefined) return { code: ResponseCode.SYSTEM_ERROR, remark: reason }
   } else {
-    if (rivalry === undefined) rejections.delete(brokerAddr)
-    else rejections.add({ ...rejected, reason: rivalry }, ...connections)
+    if (conflict === undefined) rejections.delete(brokerAddr)
+    else rejections.add({ ...rejected, reason: conflict }, ...connections)
     deps.registered(connection)
     if (isNewMember) log.info({ broker: brokerName, id: brokerId, address: brokerAddr }, 'broker registered')
   }

@@ -36,7 +36,7 @@ export interface JoiningSlave {
 }
 
 const emptyRegistration = {
-  standsIn: false,
+  isPrimeSlave: false,
   topics: {},
   isComplete: false,
   logId: null,

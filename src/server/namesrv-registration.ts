@@ -329,7 +329,7 @@ export class NamesrvRegistration {
     const brokerId = isLeader ? MASTER_ID : self.followerId
     return registerRequest(self, {
       brokerId,
-      standsIn: self.isSlave,
+      isPrimeSlave: self.isSlave,
       topics: Object.fromEntries(rows),
       isComplete,
       logId: this.#deps.logId(),

@@ -87,8 +87,8 @@ export class NodeServices {
       autoCreate,
       store,
       stats: this.#stats,
-      rotten: this.#corruptMessages,
-      answers: network.server,
+      corruptMessages: this.#corruptMessages,
+      responses: network.server,
     }
     const isElectedInDoubt = (): boolean => replica.status().electedUncleanly
     const identity = identityOf(options)

@@ -38,7 +38,7 @@ export class NodeTables {
     isKnown: (topic, group) => this.topics.has(topic) && this.groups.has(group),
   })
   readonly delayOffsets = new DelayOffsets()
-  readonly halves = new PendingHalfMessages()
+  readonly halfMessages = new PendingHalfMessages()
   readonly logStart = new LogStartTable()
   readonly mode = new GroupMode(() => this.losses.account(this.#applying.term))
   readonly losses = new Losses()
@@ -89,7 +89,7 @@ export class NodeTables {
       this.groups,
       this.offsets,
       this.delayOffsets,
-      this.halves,
+      this.halfMessages,
       this.logStart,
       this.mode,
       this.losses,

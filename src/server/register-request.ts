@@ -23,7 +23,7 @@ export interface RegisteredSelf {
 export interface Registration {
   readonly brokerId: number
   /** Name servers use this node's topics while the group has no master (the prime slave in RouteInfoManager). */
-  readonly standsIn: boolean
+  readonly isPrimeSlave: boolean
   readonly topics: Readonly<Record<string, TopicConfig>>
   /** True if `topics` is the full set rather than an incremental update. */
   readonly isComplete: boolean
@@ -56,7 +56,7 @@ export function selfOf(options: BrokerOptions): RegisteredSelf {
 }
 
 export function registerRequest(self: RegisteredSelf, registration: Registration): Request {
-  const { brokerId, standsIn: isPrimeSlave, topics, version } = registration
+  const { brokerId, isPrimeSlave, topics, version } = registration
   const body = Buffer.from(
     JSON.stringify({
       filterServerList: [],

@@ -3,7 +3,7 @@ import { numberAt } from '../../bench/json-path.ts'
 import { readOptions } from '../../bench/options.ts'
 import { cpuTicks, memory, rssMegabytes } from '../../bench/process-usage.ts'
 import { readReport } from '../../bench/scenarios/failover.ts'
-import { stolenFromNow } from '../../bench/stolen-time.ts'
+import { startStealTimeMeter } from '../../bench/stolen-time.ts'
 import { topicNames } from '../../bench/load/topic-names.ts'
 
 describe('benchmark input parsing', () => {
@@ -13,9 +13,9 @@ describe('benchmark input parsing', () => {
 
   test('computes steal time without counting guest time twice', () => {
     const readings = ['cpu  100 0 50 800 10 0 10 30 7 0\ncpu0 1 2 3 4 5 6 7 8', 'cpu  190 0 70 815 10 0 10 105 97 0\n']
-    expect(stolenFromNow(() => readings.shift())()).toBe(37.5)
-    expect(stolenFromNow(() => 'cpu  1 2 3 4 5 6 7 8')()).toBeUndefined()
-    expect(stolenFromNow(() => undefined)()).toBeUndefined()
+    expect(startStealTimeMeter(() => readings.shift())()).toBe(37.5)
+    expect(startStealTimeMeter(() => 'cpu  1 2 3 4 5 6 7 8')()).toBeUndefined()
+    expect(startStealTimeMeter(() => undefined)()).toBeUndefined()
   })
 
   test('reads the RSS in MB', () => {

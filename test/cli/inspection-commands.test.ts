@@ -325,7 +325,7 @@ describe('clean', () => {
 })
 
 /** Waits until the trace of a message has two events and returns them. */
-async function told(id: string): Promise<unknown> {
+async function traceOf(id: string): Promise<unknown> {
   return until('two trace events', async () => {
     const rows = await json('message', 'trace', id)
     return Array.isArray(rows) && rows.length === 2 && rows
@@ -353,9 +353,15 @@ describe('message trace', () => {
     const { messageId, recallHandle = '' } = await recalling.send({ topic: 'X', body: 'x', delayMs: 600_000 })
     await recalling.recall({ topic: 'X', recallHandle })
     await recalling.close()
-    expect(await told(committed.messageId)).toMatchObject([{ event: 'sent' }, { event: 'committed', group: 'tx' }])
-    expect(await told(rolledBack.messageId)).toMatchObject([{ event: 'sent' }, { event: 'rolled back', group: 'tx' }])
-    expect(await told(messageId)).toMatchObject([{ event: 'sent' }, { event: 'recalled', group: 'r', isSuccess: true }])
+    expect(await traceOf(committed.messageId)).toMatchObject([{ event: 'sent' }, { event: 'committed', group: 'tx' }])
+    expect(await traceOf(rolledBack.messageId)).toMatchObject([
+      { event: 'sent' },
+      { event: 'rolled back', group: 'tx' },
+    ])
+    expect(await traceOf(messageId)).toMatchObject([
+      { event: 'sent' },
+      { event: 'recalled', group: 'r', isSuccess: true },
+    ])
   })
 
   test('includes the handling of popped messages', async () => {
@@ -367,7 +373,7 @@ describe('message trace', () => {
     await consumer.run(() => count++)
     await until('the message', () => count === 1)
     await consumer.close()
-    expect(await told(messageId)).toMatchObject([
+    expect(await traceOf(messageId)).toMatchObject([
       { event: 'consume started', group: 'popped', redeliveries: 0 },
       { event: 'consume finished', group: 'popped', isSuccess: true },
     ])

@@ -19,7 +19,7 @@ const brokers = ['broker-a']
 const broker = 'broker-a'
 
 /** Order matters: later commands depend on earlier ones. */
-const writes: readonly (readonly [words: string, told: object])[] = [
+const writes: readonly (readonly [words: string, expected: object])[] = [
   [
     'topic create T --queues 2 --type NORMAL',
     { topic: 'T', readQueues: 2, writeQueues: 2, permission: 'rw', ordered: false, type: 'NORMAL', brokers },

@@ -119,9 +119,9 @@ test('rejects peers without the secret, bounds their buffers and still admits ne
     forger.send(PeerFrameKind.request, { id: 1, method: 'forward', meta })
     await forger.closed()
     expect(forger.frames).toEqual([])
-    const bloater = new Intruder(port)
-    bloater.socket.write(Buffer.from([0, 0, 0x20, 0]))
-    await bloater.closed()
+    const oversized = new Intruder(port)
+    oversized.socket.write(Buffer.from([0, 0, 0x20, 0]))
+    await oversized.closed()
   }
   const intruders = Array.from({ length: 200 }, () => new Intruder(ports.get(cluster.leader()?.id ?? '') ?? 0))
   await until('most are evicted', () => intruders.filter(({ socket }) => !socket.destroyed).length <= 64)

@@ -13,7 +13,7 @@ test.each(['broadcast', 'cluster'] as const)(
   'a %s consumer receives all messages of a topic that is deleted and recreated',
   { timeout: 60_000 },
   async (model) => {
-    const directory = mkdtempSync(join(tmpdir(), 'raftmq-anew-'))
+    const directory = mkdtempSync(join(tmpdir(), 'raftmq-recreated-'))
     const cluster = await startCluster({ nodes: 1, properties: { slaveReadEnable: 'true' } })
     const { namesrv } = cluster
     const admin = new Admin({ namesrv })

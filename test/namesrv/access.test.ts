@@ -17,7 +17,7 @@ import type { Request } from '../../src/remoting/connection.ts'
 import { ProvingClient } from '../../src/remoting/node-proof.ts'
 import { requestSigner, Signatures } from '../../src/remoting/signature.ts'
 import { nodeSockets } from '../../src/net/sockets.ts'
-import { diallingByTls, fixedContext } from '../../src/net/tls/dialer.ts'
+import { createTlsDialer, fixedContext } from '../../src/net/tls/dialer.ts'
 import { serverSockets } from '../../src/net/tls/server-sockets.ts'
 import { MemoryFiles } from './memory-files.ts'
 import { SigningKey } from '../../src/net/signing-key.ts'
@@ -128,7 +128,7 @@ describe('node identity', () => {
     const as = (name?: string) => {
       const own =
         name === undefined ? {} : { cert: readFileSync(path(`${name}.pem`)), key: readFileSync(path(`${name}.key`)) }
-      const dial = diallingByTls({ context: fixedContext(own), tlsOptions: { rejectUnauthorized: false } })
+      const dial = createTlsDialer({ context: fixedContext(own), tlsOptions: { rejectUnauthorized: false } })
       return connect(undefined, { ...nodeSockets, connect: dial })
     }
     for (const name of ['client', 'stranger', undefined])

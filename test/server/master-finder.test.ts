@@ -13,12 +13,12 @@ interface FakeResponse {
 
 interface Fixture {
   readonly finder: MasterFinder
-  readonly asked: { readonly address: string; readonly request: Request }[]
+  readonly requests: { readonly address: string; readonly request: Request }[]
 }
 
 /** Addresses missing from `responses` are unreachable. */
 function createFixture(responses: Readonly<Record<string, FakeResponse>>): Fixture {
-  const requests: Fixture['asked'] = []
+  const requests: Fixture['requests'] = []
   const client: MasterFinderDeps['client'] = {
     invoke(address, request) {
       requests.push({ address, request })
@@ -52,14 +52,14 @@ function createFixture(responses: Readonly<Record<string, FakeResponse>>): Fixtu
     namesrvs: ['ns1:9876', 'ns2:9876'],
     timeoutMs: 1_000,
   })
-  return { finder, asked: requests }
+  return { finder, requests }
 }
 
 const master = { address: '10.0.0.1:10911', haAddress: { host: '10.0.0.1', port: 10_912 } }
 const masterFields = { masterAddr: '10.0.0.1:10911', haServerAddr: '10.0.0.1:10912' }
 
 test('a slave finds its master in the registration response of any name server', async () => {
-  const { finder, asked: requests } = createFixture({ 'ns2:9876': { code: 0, fields: masterFields } })
+  const { finder, requests } = createFixture({ 'ns2:9876': { code: 0, fields: masterFields } })
   expect(await finder.find()).toEqual(master)
   expect(requests.map(({ address }) => address)).toEqual(['ns1:9876', 'ns2:9876'])
   expect(requests[0]?.request).toMatchObject({
@@ -79,7 +79,7 @@ test.each([
 })
 
 test('a joining slave sends its address and identity and receives its id', async () => {
-  const { finder, asked: requests } = createFixture({ '10.0.0.1:10911': { code: 0, fields: { id: 'n3' } } })
+  const { finder, requests } = createFixture({ '10.0.0.1:10911': { code: 0, fields: { id: 'n3' } } })
   expect(await finder.join(master, { id: undefined, clusterId: undefined })).toBe('n3')
   await finder.join(master, { id: 'n3', clusterId: 'c' })
   expect(requests.map(({ request }) => request)).toMatchObject([

@@ -16,7 +16,7 @@ async function divergedGroup(): Promise<Harness> {
     victim: 0,
     features: [],
   })
-  const { cluster, host, unlucky, messages, tables } = harness
+  const { cluster, host, victim, messages, tables } = harness
   await cluster.startNameServers()
   for (const machine of cluster.machines) cluster.boot(machine)
   const prepared = messages.prepare().then(() => tables.prepare())
@@ -25,23 +25,23 @@ async function divergedGroup(): Promise<Harness> {
     tables.start()
   })
   const settings = { code: RequestCode.UPDATE_BROKER_CONFIG, body: Buffer.from('maxMessageSize=12345') }
-  void host.retryForever(() => host.invoke(addressOf(unlucky), settings))
+  void host.retryForever(() => host.invoke(addressOf(victim), settings))
   await cluster.run(3_000)
   await leaveUnsynced(harness)
   loseMachine(harness, zeroRandom)
   return harness
 }
 
-const hasArchivedLog = ({ unlucky }: Harness): boolean =>
-  [...unlucky.disk.names.keys()].some((path) => path.includes('/former/'))
+const hasArchivedLog = ({ victim }: Harness): boolean =>
+  [...victim.disk.names.keys()].some((path) => path.includes('/former/'))
 
 test('a returning node whose log diverged during an unsafe recovery resyncs from the group', async () => {
   const harness = await divergedGroup()
-  const { cluster, host, unlucky } = harness
+  const { cluster, host, victim } = harness
   await expectRecovery(harness)
   expect(hasArchivedLog(harness)).toBe(true)
   // The process is not restarted, so runtime configuration changes are kept.
-  const response = host.invoke(addressOf(unlucky), { code: RequestCode.GET_BROKER_CONFIG })
+  const response = host.invoke(addressOf(victim), { code: RequestCode.GET_BROKER_CONFIG })
   let text = ''
   void response.then(({ body }) => (text = String(body)))
   await cluster.run(cluster.scheduler.nowMs + 5_000, () => text !== '')
@@ -51,12 +51,12 @@ test('a returning node whose log diverged during an unsafe recovery resyncs from
 
 test('a diverged node shuts down cleanly if it is closed while resyncing', async () => {
   const harness = await divergedGroup()
-  const { cluster, operator, unlucky } = harness
-  const broker = unlucky.process?.broker
+  const { cluster, operator, victim } = harness
+  const broker = victim.process?.broker
   cluster.scheduler.after(5_000, () => operator.recover())
   expect(await cluster.run(cluster.scheduler.nowMs + 20_000, () => hasArchivedLog(harness))).toBe(true)
   // Detach the process so that the cluster does not report its exit as a violation.
-  unlucky.process = undefined
+  victim.process = undefined
   const events: string[] = []
   void broker?.close().then(() => events.push('closed'))
   void broker?.ended.then((reason) => events.push(String(reason)))

@@ -30,18 +30,18 @@ async function bootstrappedGroup(): Promise<Harness> {
 
 test('a node recovers automatically when its unapplied committed entries are corrupt and all peers have deleted them', async () => {
   const harness = await bootstrappedGroup()
-  const { cluster, messages, operator, unlucky } = harness
-  const others = cluster.machines.filter((machine) => machine !== unlucky)
+  const { cluster, messages, operator, victim } = harness
+  const others = cluster.machines.filter((machine) => machine !== victim)
   const fillSegments = async (): Promise<void> => {
-    while (segmentsOf(unlucky).length < 4) await Promise.all(Array.from({ length: 20 }, () => messages.send()))
+    while (segmentsOf(victim).length < 4) await Promise.all(Array.from({ length: 20 }, () => messages.send()))
   }
   await runWithTimeout(cluster, 60_000, 'four segments are filled', fillSegments())
-  cluster.kill(unlucky)
+  cluster.kill(victim)
 
   // Corrupt the entries that the node would replay at startup.
-  const last = present(segmentsOf(unlucky).at(-1), 'last segment')
-  for (const path of segmentsOf(unlucky).slice(0, -1)) {
-    const inode = present(unlucky.disk.names.get(path), path)
+  const last = present(segmentsOf(victim).at(-1), 'last segment')
+  for (const path of segmentsOf(victim).slice(0, -1)) {
+    const inode = present(victim.disk.names.get(path), path)
     for (let at = 0; at < inode.size; at += MIN_FRAME_BYTES) inode.flip(at, 0)
   }
   operator.deleteExpired()
@@ -49,10 +49,10 @@ test('a node recovers automatically when its unapplied committed entries are cor
   expect(await cluster.run(cluster.scheduler.nowMs + 30_000, isDropped)).toBe(true)
 
   // The node must keep the later entries that it acknowledged.
-  const kept = unlucky.disk.names.get(last)
-  cluster.boot(unlucky)
+  const kept = victim.disk.names.get(last)
+  cluster.boot(victim)
   await expectRecovery(harness)
-  expect(segmentsOf(unlucky)[0]).toBe(last)
-  expect(unlucky.disk.names.get(last)).toBe(kept)
+  expect(segmentsOf(victim)[0]).toBe(last)
+  expect(victim.disk.names.get(last)).toBe(kept)
   await tearDown(harness)
 })

@@ -8,7 +8,15 @@ import { isIn, Volume } from './volume.ts'
 export type Operation = Exclude<AnyOperation, 'create' | 'inspect' | 'startSync'>
 
 /** Operations that change state or make it durable. Each is a crash point for `crashAfter`. */
-const CHANGES = new Set<AnyOperation>(['create', 'writev', 'fdatasync', 'truncate', 'rename', 'unlink', 'fsyncFolder'])
+const CHANGES = new Set<AnyOperation>([
+  'create',
+  'writev',
+  'fdatasync',
+  'truncate',
+  'rename',
+  'unlink',
+  'fsyncDirectory',
+])
 
 interface Failure {
   readonly operation: Operation

@@ -23,7 +23,7 @@ export type Operation =
   | 'mkdir'
   | 'rename'
   | 'unlink'
-  | 'fsyncFolder'
+  | 'fsyncDirectory'
 
 export interface Write {
   readonly path: string
@@ -120,7 +120,7 @@ export abstract class MemoryFileSystem implements FileSystem {
   }
 
   async fsyncDirectory(path: string): Promise<void> {
-    await this.enter('fsyncFolder', path)
+    await this.enter('fsyncDirectory', path)
     this.volume.syncNames(path)
   }
 

@@ -8,7 +8,7 @@ import { Inode } from './inode.ts'
 export type NameChange =
   | { readonly kind: 'create'; readonly path: string; readonly inode: Inode }
   | { readonly kind: 'unlink'; readonly path: string }
-  | { readonly kind: 'rename' | 'moveFolder'; readonly from: string; readonly to: string }
+  | { readonly kind: 'rename' | 'moveDirectory'; readonly from: string; readonly to: string }
 
 const SURVIVAL_RATES = [0, 0.5, 1] as const
 
@@ -41,7 +41,7 @@ export class Volume {
   moveDirectory(from: string, to: string): void {
     for (const directory of Array.from(this.directories))
       if (isIn(directory, from)) this.directories.add(to + directory.slice(from.length))
-    this.change({ kind: 'moveFolder', from, to })
+    this.change({ kind: 'moveDirectory', from, to })
   }
 
   /** Removes a directory tree whose files have been unlinked. */

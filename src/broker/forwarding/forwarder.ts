@@ -1,6 +1,6 @@
 /**
  * Forwards requests to the leader. Clients learn of a new leader late (stock clients poll routes every 30 s), so a node waits
- * briefly for a leader, sends the request on and relays the response. A node that is no longer the leader has done nothing,
+ * briefly for a leader, forwards the request and relays the response. A node that is no longer the leader has done nothing,
  * so the request is retried until the deadline.
  *
  * A request that reached a leader and got no response may have been executed. It is retried only if that is safe, and

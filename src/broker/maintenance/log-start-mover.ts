@@ -86,8 +86,8 @@ export class LogStartMover {
   async queryLeader(): Promise<void> {
     const { status, leadership, peers } = this.#deps
     const { leader } = status()
-    const shouldAsk = !leadership.isReady && leader !== null
-    const request = shouldAsk ? peers.sendRequest(leader, { method: METHOD, timeoutMs: TIMEOUT_MS }) : undefined
+    const shouldQueryLeader = !leadership.isReady && leader !== null
+    const request = shouldQueryLeader ? peers.sendRequest(leader, { method: METHOD, timeoutMs: TIMEOUT_MS }) : undefined
     const response = await request
       ?.then(({ meta }) => fromPeer(isLogStartResponse, meta, 'log start'))
       .catch(() => undefined)

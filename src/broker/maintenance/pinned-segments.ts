@@ -20,7 +20,7 @@ interface DeletionLimits {
   readonly pending: number
 }
 
-type Reason = readonly [keeps: (log: DeletionLimits) => boolean, text: string]
+type Reason = readonly [applies: (log: DeletionLimits) => boolean, text: string]
 
 const reasons: readonly Reason[] = [
   [

@@ -4,8 +4,7 @@
  * | op | arguments | effect |
  * | --- | --- | --- |
  * | `update` | name, policies | replaces the entries for the same resources and keeps the others |
- * | `delete` | name, policy type, resource | removes that entry, or all of the user's policies if no resource is given
- * |
+ * | `delete` | name, policy type, resource | removes that entry, or all of the user's policies if no resource is given |
  */
 import { assert } from '../../lib/assert.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'

@@ -15,7 +15,7 @@ export interface PopRetentionDeps {
   readonly checkpoints: PopCheckpoints
   readonly revival: Pick<PopRevival, 'run'>
   readonly store: Pick<MessageStore, 'pull' | 'queueBounds'>
-  readonly rotten: Pick<CorruptMessages, 'skipLost'>
+  readonly corruptMessages: Pick<CorruptMessages, 'skipLost'>
   readonly clock: Pick<Clock, 'nowMs'>
 }
 
@@ -68,10 +68,12 @@ export class PopRetention {
 
   /** CommitLog offset of the message, or of the next one if it is corrupt on every replica; Infinity if there is none. */
   async #offsetOf({ topic, queueId }: PopQueue, from: number): Promise<number> {
-    const { store, rotten: corrupt } = this.#deps
+    const { store, corruptMessages } = this.#deps
     for (let queueOffset = from; ; ) {
       const pull: PullRequest = { topic, queueId, queueOffset, maxCount: 1, maxBytes: 1 }
-      const read = await Promise.resolve(store.pull(pull)).catch((error: unknown) => corrupt.skipLost(pull, error))
+      const read = await Promise.resolve(store.pull(pull)).catch((error: unknown) =>
+        corruptMessages.skipLost(pull, error),
+      )
       const [record] = read.slices
       if (record !== undefined) return recordOffset(record, 0)
       if (read.nextQueueOffset <= queueOffset) return Infinity

@@ -30,8 +30,8 @@ export interface PopServicesDeps {
     readonly groups: SubscriptionGroups
   }
   readonly store: Pick<MessageStore, 'pull' | 'queueBounds' | 'isYoung'>
-  readonly rotten: Pick<CorruptMessages, 'skipLost'>
-  readonly answers: PopsDeps['answers']
+  readonly corruptMessages: Pick<CorruptMessages, 'skipLost'>
+  readonly responses: PopsDeps['responses']
   readonly proposals: Proposals
   readonly leadership: Pick<Leadership, 'isReady' | 'term'>
   readonly autoCreate: AutoCreate

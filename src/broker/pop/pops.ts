@@ -29,9 +29,9 @@ export interface PopsDeps {
   /** Queues that a pop is currently reading, by `queueKey`. */
   readonly claims: Claims<string>
   readonly store: Pick<MessageStore, 'pull' | 'queueBounds' | 'isYoung'>
-  readonly rotten: Pick<CorruptMessages, 'skipLost'>
+  readonly corruptMessages: Pick<CorruptMessages, 'skipLost'>
   /** Backpressure from responses that are waiting to be written; see `RemotingServer`. */
-  readonly answers: { readonly isBackedUp: boolean }
+  readonly responses: { readonly isBackedUp: boolean }
   readonly random: Random
   readonly clock: Clock
   readonly options: {
@@ -226,7 +226,7 @@ export class Pops {
   }
 
   async #read(queue: PopQueue, capacity: Capacity, request: PopRequest): Promise<Omit<Taken, 'release'> | undefined> {
-    const { offsets, store, rotten: corrupt, answers: responses, options } = this.#deps
+    const { offsets, store, corruptMessages, responses, options } = this.#deps
     const { topic, group, queueId } = queue
     const from = offsets.get(topic, group, queueId)
     let at = from ?? (await this.#initialOffset(queue, request))
@@ -244,7 +244,7 @@ export class Pops {
       }
       const read = store.pull(pull)
       const result =
-        read instanceof Promise ? await read.catch((error: unknown) => corrupt.skipLost(pull, error)) : read
+        read instanceof Promise ? await read.catch((error: unknown) => corruptMessages.skipLost(pull, error)) : read
       const { status, nextQueueOffset: next, maxQueueOffset: max, slices, bytes } = result
       if (status === 'found') {
         return { queue, from, next, offsets: offsetsOf(slices), slices, bytes }

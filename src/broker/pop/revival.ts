@@ -34,7 +34,7 @@ export interface PopRevivalDeps {
   readonly acks: Pick<AcksInFlight, 'has'>
   readonly proposals: Pick<Proposals, 'commandWithRecords'>
   readonly store: Pick<MessageStore, 'pull'>
-  readonly rotten: Pick<CorruptMessages, 'skipLost'>
+  readonly corruptMessages: Pick<CorruptMessages, 'skipLost'>
   readonly autoCreate: Pick<AutoCreate, 'topic'>
   readonly leadership: Pick<Leadership, 'isReady'>
   readonly stats: Pick<BrokerStats, 'delivered'>
@@ -154,9 +154,11 @@ export class PopRevival {
    * checkpoint.
    */
   async #draft({ topic, group, queueId, popTimeMs }: Checkpoint, offset: number): Promise<RecordDraft | undefined> {
-    const { store, rotten: corrupt, options, autoCreate, tables } = this.#deps
+    const { store, corruptMessages, options, autoCreate, tables } = this.#deps
     const pull: PullRequest = { topic, queueId, queueOffset: offset, maxCount: 1, maxBytes: 1 }
-    const read = await Promise.resolve(store.pull(pull)).catch((error: unknown) => corrupt.skipLost(pull, error))
+    const read = await Promise.resolve(store.pull(pull)).catch((error: unknown) =>
+      corruptMessages.skipLost(pull, error),
+    )
     const record = read.status === 'found' ? read.slices[0] : undefined
     if (record === undefined) return undefined
     const message = decodeRecord(record, 0)

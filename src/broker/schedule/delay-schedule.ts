@@ -27,7 +27,7 @@ export interface DelayScheduleDeps {
   readonly topics: Pick<Topics, 'get'>
   readonly stats: Pick<BrokerStats, 'delivered'>
   readonly levels: DelayLevels
-  readonly rotten: Pick<CorruptMessages, 'isUnrecoverable' | 'lostRunLength' | 'recordSkipped'>
+  readonly corruptMessages: Pick<CorruptMessages, 'isUnrecoverable' | 'lostRunLength' | 'recordSkipped'>
   readonly clock: Clock
   readonly log: Log
 }
@@ -158,12 +158,12 @@ export class DelaySchedule {
       if (from === undefined) return
       const position = { topic: SystemTopic.schedule, queueId: delayQueueId(level.level), queueOffset: from }
       const read = await this.#read(position)
-      const corrupt = read === undefined ? await this.#deps.rotten.lostRunLength(position) : 0
+      const corrupt = read === undefined ? await this.#deps.corruptMessages.lostRunLength(position) : 0
       if (!leadership.isReady || leadership.term !== term) return
       if (read === undefined) {
         if (!(await this.#advance(level, [], from + corrupt))) return
         const { topic, queueId, queueOffset } = position
-        this.#deps.rotten.recordSkipped(topic, { queueId, queueOffset }, corrupt)
+        this.#deps.corruptMessages.recordSkipped(topic, { queueId, queueOffset }, corrupt)
         continue
       }
       if (read.status !== 'found') return
@@ -182,7 +182,7 @@ export class DelaySchedule {
     try {
       return await this.#deps.store.pull({ ...position, maxCount: BATCH_MESSAGES, maxBytes: BATCH_BYTES })
     } catch (error) {
-      if (this.#deps.rotten.isUnrecoverable(error)) return undefined
+      if (this.#deps.corruptMessages.isUnrecoverable(error)) return undefined
       throw error
     }
   }

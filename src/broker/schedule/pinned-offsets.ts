@@ -13,7 +13,7 @@ export interface PinnedOffsetsDeps {
   readonly store: Pick<MessageStore, 'queueBounds' | 'pull' | 'queueIds'>
   readonly delayOffsets: Pick<DelayOffsets, 'get'>
   readonly delayLevels: DelayLevels
-  readonly halves: Pick<PendingHalfMessages, 'from'>
+  readonly halfMessages: Pick<PendingHalfMessages, 'from'>
 }
 
 export class PinnedOffsets {
@@ -25,8 +25,8 @@ export class PinnedOffsets {
 
   /** The CommitLog offset of the oldest pending message, or Infinity if there is none. */
   async lowest(): Promise<number> {
-    const { store, delayLevels, delayOffsets, halves } = this.#deps
-    let lowest = await this.#offsetAt(SystemTopic.transactionHalf, 0, halves.from)
+    const { store, delayLevels, delayOffsets, halfMessages } = this.#deps
+    let lowest = await this.#offsetAt(SystemTopic.transactionHalf, 0, halfMessages.from)
     const highest = highestLevel(delayLevels, store)
     for (let level = 1; level <= highest; level++) {
       const offset = await this.#offsetAt(SystemTopic.schedule, delayQueueId(level), delayOffsets.get(level))

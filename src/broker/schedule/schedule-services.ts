@@ -32,7 +32,7 @@ interface PendingMessageService {
 export interface ScheduleServicesDeps {
   readonly tables: {
     readonly delayOffsets: DelayOffsets
-    readonly halves: PendingHalfMessages
+    readonly halfMessages: PendingHalfMessages
     readonly topics: Topics
   }
   readonly store: DelayScheduleDeps['store'] & TransactionsDeps['store']
@@ -40,7 +40,7 @@ export interface ScheduleServicesDeps {
   readonly proposals: Proposals
   readonly leadership: Pick<Leadership, 'isReady' | 'term'>
   readonly network: Pick<TransactionChecksDeps, 'clients' | 'relay'>
-  readonly rotten: CorruptMessages
+  readonly corruptMessages: CorruptMessages
   readonly autoCreate: AutoCreate
   readonly stats: BrokerStats
   readonly identity: BrokerIdentity
@@ -63,26 +63,26 @@ export class ScheduleServices {
   #services: readonly PendingMessageService[] = []
 
   constructor(deps: ScheduleServicesDeps) {
-    const { tables, store, rotten: corrupt, options, identity } = deps
+    const { tables, store, corruptMessages, options, identity } = deps
     this.levels = delayLevels(options.messageDelayLevel)
-    const delays = { offsets: tables.delayOffsets, topics: tables.topics, levels: this.levels, rotten: corrupt }
+    const delays = { offsets: tables.delayOffsets, topics: tables.topics, levels: this.levels, corruptMessages }
     const scheduled = new ScheduledMessages({ delayLevels: this.levels, clock: deps.clock, options })
     this.scheduled = scheduled
     this.timers = new TimerSchedule({ ...deps, topics: tables.topics })
     const claims = new Claims<number>(deps.leadership)
     this.claims = claims
-    const { halves, topics } = tables
+    const { halfMessages, topics } = tables
     const schedule = scheduled.schedule.bind(scheduled)
     const { storeHost, brokerName } = identity
-    this.transactions = new Transactions({ ...deps, halves, topics, claims, schedule, storeHost })
+    this.transactions = new Transactions({ ...deps, halfMessages, topics, claims, schedule, storeHost })
     const { clients, relay } = deps.network
-    const checks = { ...deps, halves, claims, clients, relay, brokerName }
+    const checks = { ...deps, halfMessages, claims, clients, relay, brokerName }
     this.#createServices = () => [new DelaySchedule({ ...deps, ...delays }), new TransactionChecks(checks)]
     this.#offsets = new PinnedOffsets({
       store,
       delayOffsets: tables.delayOffsets,
       delayLevels: this.levels,
-      halves,
+      halfMessages,
     })
   }
 

@@ -36,7 +36,7 @@ export interface TimerScheduleDeps {
   readonly leadership: Pick<Leadership, 'isReady' | 'term'>
   readonly topics: Pick<Topics, 'get'>
   readonly stats: Pick<BrokerStats, 'delivered'>
-  readonly rotten: Pick<CorruptMessages, 'isUnrecoverable' | 'recordSkipped'>
+  readonly corruptMessages: Pick<CorruptMessages, 'isUnrecoverable' | 'recordSkipped'>
   readonly clock: Clock
   readonly log: Log
 }
@@ -214,7 +214,7 @@ export class TimerSchedule {
         const entry = this.#entryOf(read, at, watch, transform)
         at = entry.until
         if (entry.timers.length > 0) await this.#propose(entry.timers, entry.drafts)
-        for (const { offset } of entry.lost) this.#deps.rotten.recordSkipped(SystemTopic.timer, { offset }, 1)
+        for (const { offset } of entry.lost) this.#deps.corruptMessages.recordSkipped(SystemTopic.timer, { offset }, 1)
         count += entry.timers.length
       }
     }
@@ -286,7 +286,7 @@ export class TimerSchedule {
       record = await this.#deps.store.recordAt(timer.offset)
     } catch (error) {
       if (!isCorruption(error)) throw error
-      if (!this.#deps.rotten.isUnrecoverable(error)) return undefined
+      if (!this.#deps.corruptMessages.isUnrecoverable(error)) return undefined
     }
     const message = record === undefined ? undefined : decodeRecord(record, 0)
     return { timer, message: message?.topic === SystemTopic.timer ? message : undefined }

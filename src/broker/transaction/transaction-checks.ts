@@ -41,7 +41,7 @@ import {
 import type { PendingHalfMessages } from './pending-half-messages.ts'
 
 export interface TransactionChecksDeps {
-  readonly halves: PendingHalfMessages
+  readonly halfMessages: PendingHalfMessages
   readonly claims: Claims<number>
   readonly store: Pick<MessageStore, 'queueBounds' | 'pull'>
   readonly proposals: Pick<Proposals, 'commandWithRecords'>
@@ -50,7 +50,7 @@ export interface TransactionChecksDeps {
   readonly relay: { notify(member: Member, event: ClientEvent): void }
   readonly autoCreate: Pick<AutoCreate, 'topic'>
   readonly brokerName: string
-  readonly rotten: Pick<CorruptMessages, 'isUnrecoverable' | 'recordSkipped'>
+  readonly corruptMessages: Pick<CorruptMessages, 'isUnrecoverable' | 'recordSkipped'>
   readonly clock: Clock
   readonly log: Log
   readonly options: {
@@ -106,7 +106,7 @@ export class TransactionChecks {
 
   /** Makes one pass over the pending half messages. Never rejects: the next pass retries whatever failed. */
   async check(): Promise<void> {
-    const { leadership, log, halves: halfMessages, clock } = this.#deps
+    const { leadership, log, halfMessages, clock } = this.#deps
     if (!leadership.isReady) return
     this.#beginTerm()
     for (const queueOffset of this.#checked) if (!halfMessages.isPending(queueOffset)) this.#checked.delete(queueOffset)
@@ -148,7 +148,7 @@ export class TransactionChecks {
 
   /** Visits the pending half messages, oldest first, until it reaches CommitLog offset `until`. */
   async #pass(decide: Decide, until = Infinity): Promise<void> {
-    const { halves: halfMessages, store, clock } = this.#deps
+    const { halfMessages, store, clock } = this.#deps
     // Messages re-appended during this pass are left for the next one.
     const end = store.queueBounds(SystemTopic.transactionHalf, 0)?.max ?? 0
     this.#ages.observe(end, clock.monotonicMs())
@@ -179,7 +179,7 @@ export class TransactionChecks {
       return await this.#deps.store.pull({ ...place, maxCount: BATCH_MESSAGES, maxBytes: BATCH_BYTES })
     } catch (error) {
       if (!isCorruption(error)) throw error
-      return this.#deps.rotten.isUnrecoverable(error) ? 'lost' : 'corrupt'
+      return this.#deps.corruptMessages.isUnrecoverable(error) ? 'lost' : 'corrupt'
     }
   }
 
@@ -188,10 +188,10 @@ export class TransactionChecks {
    * pending.
    */
   async #dropUnrecoverable(queueOffset: number): Promise<void> {
-    const { halves: halfMessages, claims, rotten: corrupt } = this.#deps
+    const { halfMessages, claims, corruptMessages } = this.#deps
     if (!halfMessages.isPending(queueOffset) || claims.has(queueOffset)) return
     await this.#end([queueOffset], [])
-    corrupt.recordSkipped(SystemTopic.transactionHalf, { queueId: 0, queueOffset }, 1)
+    corruptMessages.recordSkipped(SystemTopic.transactionHalf, { queueId: 0, queueOffset }, 1)
   }
 
   #isLeader(): boolean {
@@ -200,7 +200,7 @@ export class TransactionChecks {
   }
 
   async #handle(found: readonly StoredMessage[], decide: Decide): Promise<void> {
-    const { halves: halfMessages, claims, autoCreate } = this.#deps
+    const { halfMessages, claims, autoCreate } = this.#deps
     const actionOf: Decide = (half) =>
       halfMessages.isPending(half.queueOffset) && !claims.has(half.queueOffset) ? decide(half) : 'wait'
     if (found.some((half) => actionOf(half) === 'discard')) {
@@ -258,7 +258,7 @@ export class TransactionChecks {
   }
 
   async #end(queueOffsets: readonly number[], drafts: readonly RecordDraft[]): Promise<readonly Stored[]> {
-    const { halves: halfMessages, claims, proposals } = this.#deps
+    const { halfMessages, claims, proposals } = this.#deps
     const release = claims.take(queueOffsets)
     try {
       const stored = await proposals.commandWithRecords(halfMessages.end(queueOffsets), drafts)

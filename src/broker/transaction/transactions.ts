@@ -21,7 +21,7 @@ import { committedDraft, immunityMs, opDraft, originalQueueOffset } from './half
 import type { PendingHalfMessages } from './pending-half-messages.ts'
 
 export interface TransactionsDeps {
-  readonly halves: PendingHalfMessages
+  readonly halfMessages: PendingHalfMessages
   /** The queueOffsets of half messages that an in-flight entry ends or re-appends. */
   readonly claims: Claims<number>
   readonly store: Pick<MessageStore, 'recordAt' | 'byKey'>
@@ -73,7 +73,7 @@ export class Transactions {
    * `BROKER_TOPIC_NOT_EXIST`, or the errors of `Proposals`.
    */
   async end(request: TransactionEnd): Promise<boolean> {
-    const { claims, clock, leadership, halves: halfMessages } = this.#deps
+    const { claims, clock, leadership, halfMessages } = this.#deps
     const half = await this.#validate(request)
     for (let waits = 0; waits < CLAIMED_WAITS; waits++) {
       const current = await this.#current(half)
@@ -117,7 +117,7 @@ export class Transactions {
 
   /** The half message or its latest re-appended copy; undefined if the transaction has ended. */
   async #current(half: StoredMessage): Promise<StoredMessage | undefined> {
-    const { halves: halfMessages, store } = this.#deps
+    const { halfMessages, store } = this.#deps
     if (halfMessages.isPending(half.queueOffset)) return half
     const key = findProperty(half.properties, PropertyName.UNIQ_KEY)
     if (key === undefined) return undefined
@@ -172,7 +172,7 @@ export class Transactions {
   }
 
   async #store(ends: readonly PendingEnd[]): Promise<void> {
-    const { halves: halfMessages, proposals, stats, storeHost, clock } = this.#deps
+    const { halfMessages, proposals, stats, storeHost, clock } = this.#deps
     const ended = ends.map(({ queueOffset }) => queueOffset)
     const messages = ends.flatMap(({ message }) => message ?? [])
     let failure: Error | undefined

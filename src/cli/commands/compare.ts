@@ -149,8 +149,8 @@ function exitInterrupted({ parameters, results }: Comparison, out: string, io: C
 function report(comparison: Comparison): string {
   const all = summaries(comparison)
   const [head, ...rows] = speedRows(all, comparison.parameters, medianCell)
-  const existing = findViolations(all)
-  const lines = existing.length === 0 ? [NO_VIOLATIONS] : existing
+  const violations = findViolations(all)
+  const lines = violations.length === 0 ? [NO_VIOLATIONS] : violations
   return `${formatTable(head, rows)}\n${lines.map((line) => `${line}\n`).join('')}`
 }
 

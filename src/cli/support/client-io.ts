@@ -59,7 +59,7 @@ export function namesrvOption(): Option {
     .default('127.0.0.1:9876')
 }
 
-/** Runs `work` with an admin connection and closes the connection afterwards. */
+/** Runs `callback` with an admin connection and closes the connection afterwards. */
 export async function withConnection<Result>(
   { namesrv }: { readonly namesrv: string },
   io: ClientIo,

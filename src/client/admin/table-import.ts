@@ -207,8 +207,8 @@ function kindOf({ name, text }: ImportFile): {
   for (const [order, [table, kind]] of tables.entries()) {
     if (field(content, table) !== undefined) return { order, name: kind }
   }
-  const current = tables.map(([table]) => table).join(', ')
-  throw clientErrors.create('CLIENT_OPTION', `${name} is not a RocketMQ metadata file: expected one of ${current}`)
+  const expected = tables.map(([table]) => table).join(', ')
+  throw clientErrors.create('CLIENT_OPTION', `${name} is not a RocketMQ metadata file: expected one of ${expected}`)
 }
 
 const tables = [

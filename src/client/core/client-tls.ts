@@ -5,7 +5,7 @@ import { errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
 import { nodeSockets, type Sockets } from '../../net/sockets.ts'
-import { diallingByTls, fixedContext } from '../../net/tls/dialer.ts'
+import { createTlsDialer, fixedContext } from '../../net/tls/dialer.ts'
 import { certificateOf, reasonOf } from '../../net/tls/pem.ts'
 import { clientErrors } from './errors.ts'
 import { boolean, parseOptions, string, withDefault, type Fields } from './validation.ts'
@@ -80,7 +80,7 @@ function tlsConnector(tls: ClientTls): Sockets['connect'] {
   const verification = { rejectUnauthorized, ...(servername !== undefined && { servername }) }
   try {
     if (ca !== undefined) certificateOf(ca)
-    return diallingByTls({ context: fixedContext(parts), tlsOptions: verification })
+    return createTlsDialer({ context: fixedContext(parts), tlsOptions: verification })
   } catch (error) {
     throw clientErrors.create(
       'CLIENT_OPTION',

@@ -32,7 +32,7 @@ type Local = (stored: SendResult) => TransactionState | Promise<TransactionState
  * Lets TypeScript before version 7 infer `async () => 'commit'` as returning a `TransactionState` rather than a
  * `string`. Those versions preserve the literal only if every member of the return type has a `then`.
  */
-type StateAsWritten = Promise<TransactionState> | (TransactionState & Pick<Promise<TransactionState>, 'then'>)
+type InferredState = Promise<TransactionState> | (TransactionState & Pick<Promise<TransactionState>, 'then'>)
 
 /** Options of {@link TransactionProducer}. */
 export interface TransactionProducerOptions extends ProducerOptions {
@@ -141,7 +141,7 @@ export class TransactionProducer {
    * @throws The errors of `Producer.send`, before `local` runs; any error from `local`; `CLIENT_OPTION` if it returns
    * an invalid state.
    */
-  send(message: OutgoingMessage, local: (stored: SendResult) => StateAsWritten): Promise<TransactionResult>
+  send(message: OutgoingMessage, local: (stored: SendResult) => InferredState): Promise<TransactionResult>
   send(message: OutgoingMessage, local: Local): Promise<TransactionResult>
   async send(message: OutgoingMessage, local: Local): Promise<TransactionResult> {
     checkMessage(message)

@@ -14,7 +14,7 @@ export interface TlsConnectorOptions {
   readonly tlsOptions?: Pick<ConnectionOptions, 'servername' | 'rejectUnauthorized' | 'checkServerIdentity'>
 }
 
-export function diallingByTls({ context, tlsOptions }: TlsConnectorOptions): Sockets['connect'] {
+export function createTlsDialer({ context, tlsOptions }: TlsConnectorOptions): Sockets['connect'] {
   return ({ host, port }, connected) => {
     const socket = connect({ host, port, secureContext: context(), ...tlsOptions })
     socket.once('secureConnect', () => {

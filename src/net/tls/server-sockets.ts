@@ -6,7 +6,7 @@ import { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
 import type { Sockets } from '../sockets.ts'
 import { CertificateFiles } from './certificate-files.ts'
 import { clientCheck, nodeCheck, nodeNameFault, type NodeNames } from './checks.ts'
-import { diallingByTls } from './dialer.ts'
+import { createTlsDialer } from './dialer.ts'
 import { type CertificateCheck, tlsListener } from './listener.ts'
 import { certificatePaths, type TlsOptions } from './options.ts'
 
@@ -44,7 +44,7 @@ export function serverSockets({ options, usesOutboundTls, nodeNames, ...deps }: 
   // Nodes are addressed by IP and may move, so verify the issuer but not the host name.
   const tlsOptions = { checkServerIdentity: () => undefined }
   const outbound = usesOutboundTls
-    ? { ...sockets, connect: diallingByTls({ context: () => files.current.context, tlsOptions }) }
+    ? { ...sockets, connect: createTlsDialer({ context: () => files.current.context, tlsOptions }) }
     : sockets
   const nameFault = ({ raw }: PeerCertificate): string | undefined =>
     nodeNames === undefined ? undefined : nodeNameFault(raw, files.current.cert, nodeNames)
@@ -60,7 +60,7 @@ export function serverSockets({ options, usesOutboundTls, nodeNames, ...deps }: 
   const outboundToPeers = usesOutboundTls
     ? {
         ...sockets,
-        connect: diallingByTls({ context: () => files.current.context, tlsOptions: { checkServerIdentity } }),
+        connect: createTlsDialer({ context: () => files.current.context, tlsOptions: { checkServerIdentity } }),
       }
     : sockets
   const clients = clientCheck({

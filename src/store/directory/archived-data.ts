@@ -16,9 +16,9 @@ const NOT_ARCHIVED = /^(?:lock.*|lost|lost\+found|early.*|former|anew)$/
 /** Durably marks the directory for archiving at the next start. */
 export async function markForArchiving(fileSystem: FileSystem, directories: readonly string[]): Promise<void> {
   for (const directory of directories) await fileSystem.removeDirectory(`${directory}/${ARCHIVE_NAME}`)
-  const [folder = ''] = directories
-  await (await fileSystem.open(`${folder}/${MARKER}`, 'create')).close()
-  await fileSystem.fsyncDirectory(folder)
+  const [dataDirectory = ''] = directories
+  await (await fileSystem.open(`${dataDirectory}/${MARKER}`, 'create')).close()
+  await fileSystem.fsyncDirectory(dataDirectory)
 }
 
 export async function isMarkedForArchiving(fileSystem: FileSystem, directory: string): Promise<boolean> {

@@ -65,13 +65,13 @@ async function setUp(files: Readonly<Record<string, string>>) {
     const call = { code, version: 479, fields, body: Buffer.alloc(0), connection: { remoteHost } }
     return check.precheck(call)?.remark ?? 'allowed'
   }
-  return { sendRequest: authorize, write, plainAcl, errors }
+  return { authorize, write, plainAcl, errors }
 }
 
 const { SEND_MESSAGE_V2: SEND, PULL_MESSAGE: PULL } = RequestCode
 
 test('topic, group and default permissions are enforced', async () => {
-  const { sendRequest: authorize } = await setUp({ 'plain_acl.yml': ACL })
+  const { authorize } = await setUp({ 'plain_acl.yml': ACL })
   const cases: readonly (readonly [account: string, code: number, header: object, outcome: string])[] = [
     ['shop-app', SEND, { b: 'b' }, 'allowed'],
     ['shop-app', SEND, { b: 'a' }, 'No default permission for topic a'],
@@ -104,7 +104,7 @@ test('topic, group and default permissions are enforced', async () => {
 })
 
 test('allowlisted addresses skip every check', async () => {
-  const { sendRequest: authorize } = await setUp({ 'plain_acl.yml': ACL })
+  const { authorize } = await setUp({ 'plain_acl.yml': ACL })
   const from = (account: string, remoteHost: string) =>
     authorize(account, SEND, { b: 'a' }, { secretKey: 'x', remoteHost })
   expect([from('', '10.10.103.7'), from('operator', '192.168.1.7')]).toEqual(['allowed', 'allowed'])
@@ -134,7 +134,7 @@ test('malformed address patterns are rejected', () => {
 
 test('conf/acl is searched recursively, and its accounts come first', async () => {
   const team = `accounts: [{accessKey: shop-app, secretKey: ${SECRET}, defaultTopicPerm: PUB}]`
-  const { sendRequest: authorize } = await setUp({
+  const { authorize } = await setUp({
     'plain_acl.yml': ACL,
     'acl/team/a.yaml': team,
     'acl/notes.txt': '{',
@@ -146,7 +146,7 @@ test('conf/acl is searched recursively, and its accounts come first', async () =
 })
 
 test('a change is reloaded, and an invalid one keeps the last valid version', async () => {
-  const { sendRequest: authorize, write, plainAcl, errors } = await setUp({ 'plain_acl.yml': ACL })
+  const { authorize, write, plainAcl, errors } = await setUp({ 'plain_acl.yml': ACL })
   for (const text of [ACL.replace('a=DENY', 'a=PUB'), 'accounts: [', 'accounts: [', '']) {
     write('plain_acl.yml', text)
     await plainAcl.reload()

@@ -17,7 +17,7 @@ function group(isReady: boolean, own: string, other: string) {
   const [local, remote] = [read(own), read(other)]
   let registered: ServiceHandler | undefined
   const common = { leadership: { isReady }, clock }
-  const noPeers = { ids: [], sendRequest: () => Promise.reject(new Error('nobody')) }
+  const noPeers = { ids: [], sendRequest: () => Promise.reject(new Error('no peers')) }
   const peers = { ...noPeers, handle: (_method: string, handler: ServiceHandler) => void (registered = handler) }
   void new ConfigDrift({ ...common, log: silentLog, configuration: remote, peers })
   const sendRequest = async () => ({

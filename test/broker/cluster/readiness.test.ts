@@ -26,7 +26,7 @@ async function reasonOf(
     leadership: { isServing: true },
     peers: {
       handle: (_method, handler) => void (registered = handler),
-      sendRequest: () => Promise.reject(new Error('the leader must not ask')),
+      sendRequest: () => Promise.reject(new Error('the leader must not send a request')),
     },
   })
   expect(await leader.notReadyReason()).toBeUndefined()

@@ -8,11 +8,11 @@ function setUp() {
   const resumed: string[] = []
   const park = (name: string, queueId: number, deadlineMs: number): boolean =>
     hold.park('T', queueId, { queueOffset: 5, tagsCodes: undefined, deadlineMs, resume: () => resumed.push(name) })
-  return { clock, hold, ended: resumed, park }
+  return { clock, hold, resumed, park }
 }
 
 test('expires each pull at its own deadline, even within one queue', () => {
-  const { clock, hold, ended: resumed, park } = setUp()
+  const { clock, hold, resumed, park } = setUp()
   park('late', 0, 15_100)
   park('early', 0, 1_000)
   park('other queue', 1, 1_010)
@@ -29,7 +29,7 @@ test('expires each pull at its own deadline, even within one queue', () => {
 })
 
 test('does not resume a pull again at its deadline after a message woke it', () => {
-  const { clock, hold, ended: resumed, park } = setUp()
+  const { clock, hold, resumed, park } = setUp()
   park('first', 0, 1_000)
   hold.arrived('T', 0, 6)
   expect(resumed).toEqual(['first'])
@@ -39,7 +39,7 @@ test('does not resume a pull again at its deadline after a message woke it', () 
 })
 
 test('honors the new deadline of a pull that parks again during a sweep', () => {
-  const { clock, hold, ended: resumed, park } = setUp()
+  const { clock, hold, resumed, park } = setUp()
   const deadlineMs = 1_000
   const resume = (): boolean => park('again', 0, 1_200)
   hold.park('T', 0, { queueOffset: 5, tagsCodes: undefined, deadlineMs, resume })

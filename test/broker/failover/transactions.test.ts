@@ -82,7 +82,7 @@ class TransactionScenario implements Scenario<number> {
   }
 
   check(group: Group, unanswered: number): void {
-    const { log, halves } = group.leader.harness
+    const { log, halfMessages } = group.leader.harness
     // A half message whose response was lost was resent, which starts another transaction.
     const begun = log.messages(HALF, 0).filter(({ properties }) => isFirst(properties))
     expect(new Set(begun.map(textOf))).toEqual(new Set(decisions.keys()))
@@ -90,7 +90,7 @@ class TransactionScenario implements Scenario<number> {
     expect(log.messages('T', 0).map(textOf).toSorted()).toEqual(committed.map(textOf).toSorted())
     const neverEnded = begun.filter((half) => textOf(half) === 'never resolved')
     expect(log.messages(DISCARDED, 0).map(textOf)).toEqual(neverEnded.map(textOf))
-    expect(halves.from).toBe(log.messages(HALF, 0).length)
+    expect(halfMessages.from).toBe(log.messages(HALF, 0).length)
     const checks = neverEnded.length * CHECKS_MAX
     // A leader that fails between recording a check and sending it skips that one check.
     expect(unanswered).toBeGreaterThanOrEqual(Math.max(neverEnded.length, checks - group.failovers))

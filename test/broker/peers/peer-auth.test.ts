@@ -84,13 +84,13 @@ describe('an attacker connecting to a node', () => {
     const fixture = new Fixture()
     const [a, b] = [await fixture.start(0, required(OLD)), await fixture.start(1, required(OLD))]
     const events: string[] = []
-    a.handle('say', (from) => Promise.resolve({ meta: events.push(from) }))
+    a.handle('record', (from) => Promise.resolve({ meta: events.push(from) }))
     a.onLost((peer) => events.push(`lost ${peer}`))
     await fixture.settle()
     for (const nonce of [[], [newNonce()]]) {
       const { socket, frames } = await fixture.dial(0)
       socket.send(PeerFrameKind.hello, { ...hello, commandVersion: 1, clusterId: 'guess' }, nonce)
-      for (let id = 0; id < 2; id++) socket.send(PeerFrameKind.request, { id, method: 'say' }, [])
+      for (let id = 0; id < 2; id++) socket.send(PeerFrameKind.request, { id, method: 'record' }, [])
       expect(frames.at(-1)).toMatchObject({ kind: PeerFrameKind.rejection, payload: empty })
       expect(frames.at(-1)?.meta).toMatchObject({ reason: expect.stringMatching(/^authentication failed/) })
     }

@@ -288,7 +288,7 @@ describe('Peers', () => {
     const b = node('n1', network, clock)
     const calls: string[] = []
     const record = (what: string) => (): unknown => calls.push(what)
-    b.attachRaft({ receive: record('heard'), peerStarted: () => undefined, peerLost: record('lost') })
+    b.attachRaft({ receive: record('received'), peerStarted: () => undefined, peerLost: record('lost') })
     await b.start()
     const fields = { group: 'broker-a', id: 'n0', clusterId: undefined, place: 'a:1', maxUnflushedBytes: 1, nowMs: 0 }
     const [raft, service] = [await network.dial('b', 2), await network.dial('b', 2)]
@@ -297,7 +297,7 @@ describe('Peers', () => {
     service.close()
     raft.send(PeerFrameKind.raft, envelope('n0', 'n1').message, [])
     raft.close()
-    expect(calls).toEqual(['lost', 'heard', 'lost'])
+    expect(calls).toEqual(['lost', 'received', 'lost'])
   })
 
   test('limits the number of requests in flight to a peer', async () => {
@@ -408,7 +408,7 @@ describe('a node of another version', () => {
     const socket = await network.dial('b', 2)
     const events: unknown[] = []
     socket.listen({ frame: ({ kind, meta }) => events.push(kind, meta), closed: () => undefined })
-    socket.send(PeerFrameKind.hello, { formatVersion: PEER_FORMAT_VERSION + 1, whoever: 'n0' }, [])
+    socket.send(PeerFrameKind.hello, { formatVersion: PEER_FORMAT_VERSION + 1, unknownField: 'n0' }, [])
     const reason = `format version mismatch: got ${PEER_FORMAT_VERSION + 1}, expected ${PEER_FORMAT_VERSION}`
     expect(events).toEqual([PeerFrameKind.rejection, { reason, isRemoved: false }])
   })

@@ -19,8 +19,8 @@ test('checks valid half messages despite corrupt ones, and drops those once no r
       'x',
     )
   }
-  const halves = log.messages('RMQ_SYS_TRANS_HALF_TOPIC', 0)
-  for (const at of [1, 2, 4]) store.corruptOffsets.add(halves[at]?.offset ?? 0)
+  const halfMessages = log.messages('RMQ_SYS_TRANS_HALF_TOPIC', 0)
+  for (const at of [1, 2, 4]) store.corruptOffsets.add(halfMessages[at]?.offset ?? 0)
   harness.peers.push('n1')
   clock.jumpWall(harness.options.transactionTimeOut + 1)
   const check = async (): Promise<void> => {
@@ -33,7 +33,7 @@ test('checks valid half messages despite corrupt ones, and drops those once no r
     .filter(({ code }) => code === RequestCode.CHECK_TRANSACTION_STATE)
     .map(({ header }) => header?.['transactionId'])
   expect(checked).toEqual(['U0', 'U3', 'U5'])
-  const pending = (): readonly boolean[] => [1, 2, 4].map((at) => harness.halves.isPending(at))
+  const pending = (): readonly boolean[] => [1, 2, 4].map((at) => harness.halfMessages.isPending(at))
   expect(pending()).toEqual([true, true, true])
 
   // With no peer left, the records are dropped after a minute of failed reads; otherwise they would block retention

@@ -94,7 +94,7 @@ describe('an unresolved half message', () => {
     await wait(fixture, 91_000)
     expect(receivedChecks(fixture)).toHaveLength(2)
     expect(texts(fixture, DISCARDED)).toEqual(['paid'])
-    expect(fixture.halves.from).toBe(3)
+    expect(fixture.halfMessages.from).toBe(3)
     const [discarded] = fixture.log.messages(DISCARDED, 0)
     const msgId = `7F00000100002A9F${(discarded?.offset ?? 0).toString(16).toUpperCase().padStart(16, '0')}`
     expect((await fixture.sendRequest(RequestCode.RESUME_CHECK_HALF_MESSAGE, { msgId })).code).toBe(0)
@@ -110,7 +110,7 @@ describe('an unresolved half message', () => {
     await heartbeat(fixture)
     const [half, stays] = [await sendHalf(fixture), await sendHalf(fixture)]
     await fixture.checks.rewriteBefore(stays.offset)
-    expect([fixture.halves.from, texts(fixture, HALF).length]).toEqual([1, 3])
+    expect([fixture.halfMessages.from, texts(fixture, HALF).length]).toEqual([1, 3])
     expect(receivedChecks(fixture)).toEqual([])
     expect((await fixture.sendRequest(RequestCode.END_TRANSACTION, endHeader(half, COMMIT))).code).toBe(0)
     expect(texts(fixture, 'T', 1)).toEqual(['paid'])
@@ -170,7 +170,7 @@ describe('an unresolved half message', () => {
     const [, copy, ...more] = fixture.log.messages(HALF, 0)
     expect(more).toEqual([])
     expect(decodeProperties(copy?.properties ?? Buffer.alloc(0)).get('TRANSACTION_CHECK_TIMES')).toBeUndefined()
-    expect(fixture.halves.from).toBe(1)
+    expect(fixture.halfMessages.from).toBe(1)
     expect(receivedChecks(fixture)).toEqual([])
   })
 
@@ -182,7 +182,7 @@ describe('an unresolved half message', () => {
     await sendHalf(fixture, { bornTimestamp })
     fixture.clock.jumpWall(-yearMs)
     await wait(fixture, 3_700_000)
-    expect([texts(fixture, HALF), fixture.halves.from]).toEqual([['paid', 'paid'], 1])
+    expect([texts(fixture, HALF), fixture.halfMessages.from]).toEqual([['paid', 'paid'], 1])
   })
 
   test('waits while all producers are offline and is checked when one connects', async () => {

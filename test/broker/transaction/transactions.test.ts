@@ -83,7 +83,7 @@ describe('END_TRANSACTION', () => {
     expect(message).toMatchObject({ sysFlag: COMMIT, preparedTransactionOffset: half.offset })
     expect(message?.body.toString()).toBe('paid')
     expect(texts(fixture, OP)).toEqual(['0,'])
-    expect(fixture.halves.from).toBe(1)
+    expect(fixture.halfMessages.from).toBe(1)
   })
 
   test('delivers once when two commits of the same half message are in flight', async () => {
@@ -129,15 +129,17 @@ describe('END_TRANSACTION', () => {
     const fixture = createFixture()
     const half = await sendHalf(fixture)
     await fixture.sendRequest(RequestCode.END_TRANSACTION, endHeader(half, 0))
-    expect(fixture.halves.isPending(half.queueOffset)).toBe(true)
+    expect(fixture.halfMessages.isPending(half.queueOffset)).toBe(true)
     expect(texts(fixture, OP)).toEqual([])
   })
 
   test('shares a log entry with other requests of the same event loop turn', async () => {
     const fixture = createFixture()
-    const halves = [await sendHalf(fixture), await sendHalf(fixture), await sendHalf(fixture)]
+    const halfMessages = [await sendHalf(fixture), await sendHalf(fixture), await sendHalf(fixture)]
     const before = fixture.log.commands.length
-    await Promise.all(halves.map((half) => fixture.sendRequest(RequestCode.END_TRANSACTION, endHeader(half, COMMIT))))
+    await Promise.all(
+      halfMessages.map((half) => fixture.sendRequest(RequestCode.END_TRANSACTION, endHeader(half, COMMIT))),
+    )
     expect(fixture.log.commands.length - before).toBe(1)
     expect(texts(fixture, 'T', 1)).toEqual(['paid', 'paid', 'paid'])
     expect(texts(fixture, OP)).toEqual(['0,1,2,'])
@@ -161,7 +163,7 @@ describe('END_TRANSACTION', () => {
       remark,
     })
     expect(texts(fixture, 'T', 1)).toEqual([])
-    expect(fixture.halves.isPending(half.queueOffset)).toBe(true)
+    expect(fixture.halfMessages.isPending(half.queueOffset)).toBe(true)
   })
 
   test('is rejected for a message that is not a half message', async () => {
@@ -199,7 +201,7 @@ describe('END_TRANSACTION', () => {
     expect((await fixture.sendRequest(RequestCode.END_TRANSACTION, endHeader(half, COMMIT))).code).toBe(
       ResponseCode.TOPIC_NOT_EXIST,
     )
-    expect(fixture.halves.isPending(half.queueOffset)).toBe(true)
+    expect(fixture.halfMessages.isPending(half.queueOffset)).toBe(true)
   })
 
   test('delivers to a readable queue if the topic has shrunk', async () => {

@@ -52,10 +52,10 @@ describe('waitForCapacity', () => {
     const producer = await producerOf(await clusterWithTopic(), { maxInFlight: 1, batch: { lingerMs: 20 } })
     const controller = new AbortController()
     const sending = producer.send(message, { signal: controller.signal })
-    const queue = producer.waitForCapacity()
+    const capacity = producer.waitForCapacity()
     controller.abort()
     await expect(sending).rejects.toMatchObject({ code: 'CLIENT_ABORTED' })
-    await queue
+    await capacity
   })
 })
 
@@ -112,8 +112,8 @@ test.each([{}, { batch: false }] as const)(
     fake.createTopic('U')
     const producer = await producerOf(fake, { maxInFlight: 3, ...options })
     const batch = [message, message, message, message]
-    const taken = ['one', 'two'].map((body) => producer.send({ topic: 'U', body }))
-    const results = await Promise.allSettled([...taken, producer.sendBatch(batch)])
+    const pending = ['one', 'two'].map((body) => producer.send({ topic: 'U', body }))
+    const results = await Promise.allSettled([...pending, producer.sendBatch(batch)])
     expect(results.map(({ status }) => status)).toEqual(['fulfilled', 'fulfilled', 'rejected'])
     expect(await producer.sendBatch(batch)).toHaveLength(4)
   },
@@ -142,15 +142,15 @@ test('a throwing callback does not block other callbacks or close', async () => 
     for (const listener of previous) process.on('uncaughtException', listener)
   })
   const producer = await producerOf(await clusterWithTopic())
-  let callUntyped = 0
+  let calls = 0
   for (let n = 0; n < 3; n++) {
     producer.sendCallback(message, () => {
-      callUntyped += 1
+      calls += 1
       throw new Error(`${n}`)
     })
   }
   await producer.close()
-  expect([callUntyped, thrown]).toEqual([3, [0, 1, 2].map((n) => new Error(`${n}`))])
+  expect([calls, thrown]).toEqual([3, [0, 1, 2].map((n) => new Error(`${n}`))])
 })
 
 describe('a second close', () => {

@@ -160,7 +160,7 @@ function follower(responseFrom?: (peer: string) => Reply) {
   })
   locator.learn('n1', { role: 'leader', leader: 'n1', term: 2 })
   const forwarding = { forward: (call: Call) => forwarder.forward(forwardableCall(call, false, () => undefined)) }
-  return { clock, forwarding, locator, requests, asked: targets }
+  return { clock, forwarding, locator, requests, targets }
 }
 
 test.each([
@@ -191,7 +191,7 @@ test.each([
 })
 
 test('a request rejected by a stale leader is retried after a backoff, or immediately at a new leader', () => {
-  const { clock, forwarding, locator, asked: targets } = follower((peer) => ({ code: peer === 'n2' ? 0 : 14 }))
+  const { clock, forwarding, locator, targets } = follower((peer) => ({ code: peer === 'n2' ? 0 : 14 }))
   const replies: Reply[] = []
   forwarding.forward(callOf({ code: RequestCode.GET_MAX_OFFSET, respond: (reply) => replies.push(reply) }))
   clock.advance(49)

@@ -67,11 +67,11 @@ function createNode({ isLeader }: { readonly isLeader: boolean }) {
     }
     return (await services.get(FORWARD_METHOD)?.('n1', { ...head, isChecked }, Buffer.alloc(0)))?.meta
   }
-  return { clock, state, forwarded, open, sendRequest: dispatch, fromPeer }
+  return { clock, state, forwarded, open, dispatch, fromPeer }
 }
 
 test('a leader rejects immediately', () => {
-  const { open, sendRequest: dispatch, state } = createNode({ isLeader: true })
+  const { open, dispatch, state } = createNode({ isLeader: true })
   open()
   expect(dispatch(LEADER_REQUEST)).toEqual([rejection])
   state.isKnown = true
@@ -79,7 +79,7 @@ test('a leader rejects immediately', () => {
 })
 
 test('a follower checks again before rejecting, because a new user may still be replicating', () => {
-  const { open, sendRequest: dispatch, state, clock } = createNode({ isLeader: false })
+  const { open, dispatch, state, clock } = createNode({ isLeader: false })
   open()
   const [first, second] = [dispatch(LOCAL_REQUEST), dispatch(LOCAL_REQUEST)]
   expect(first).toEqual([])
@@ -92,7 +92,7 @@ test('a follower checks again before rejecting, because a new user may still be 
 })
 
 test('a forwarded request is marked as checked, except during recovery', () => {
-  const { open, sendRequest: dispatch, state, forwarded } = createNode({ isLeader: false })
+  const { open, dispatch, state, forwarded } = createNode({ isLeader: false })
   dispatch(LEADER_REQUEST)
   state.isKnown = true
   open()
@@ -102,7 +102,7 @@ test('a forwarded request is marked as checked, except during recovery', () => {
 })
 
 test('a request that waited for recovery is checked afterwards', () => {
-  const { open, sendRequest: dispatch, clock } = createNode({ isLeader: false })
+  const { open, dispatch, clock } = createNode({ isLeader: false })
   const waited = dispatch(LOCAL_REQUEST)
   open()
   clock.advance(400)

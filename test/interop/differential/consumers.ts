@@ -114,11 +114,11 @@ const revived = waiting('an unacknowledged message is redelivered', async (conte
       const redelivered = recordsIn(body).filter(({ reconsumeTimes }) => reconsumeTimes > 0)
       if (redelivered.length > 0) {
         const [start, messages] = [extFields?.['startOffsetInfo'], extFields?.['msgOffsetInfo']]
-        const told = redelivered.map(
+        const descriptions = redelivered.map(
           (one) =>
             `${one.body} ${one.reconsumeTimes} ${one.topic === context.name('revived')} ${[...one.properties.keys()].toSorted().join(',')}`,
         )
-        text = `${start} ${messages} ${told.join('; ')}`
+        text = `${start} ${messages} ${descriptions.join('; ')}`
       }
       return ''
     },

@@ -46,7 +46,7 @@ function ending(name: string, commitOrRollback: number): RawRequest {
 }
 
 /** These run before any END_TRANSACTION, so that the half queue offsets are equal on both brokers. */
-export const halves: readonly Step[] = [
+export const halfMessages: readonly Step[] = [
   rawRequest('a topic for transactions is created', {
     code: 17,
     fields: {

@@ -196,8 +196,8 @@ func (w *world) listen(kind, tags string, take listener, options ...consumer.Opt
 		defer w.mutex.Unlock()
 		result := consumer.ConsumeSuccess
 		for _, message := range messages {
-			if said := take(message); said != consumer.ConsumeSuccess {
-				result = said
+			if status := take(message); status != consumer.ConsumeSuccess {
+				result = status
 			}
 		}
 		return result, nil

@@ -58,7 +58,7 @@ public final class GrpcClient {
             .setClientConfiguration(configuration)
             .setTopics(topic("normal"), topic("fifo"), topic("delay"), topic("transaction"))
             .setTransactionChecker(message -> {
-                say("asked", body(message));
+                emit("asked", body(message));
                 return TransactionResolution.COMMIT;
             })
             .build()) {
@@ -78,7 +78,7 @@ public final class GrpcClient {
         consumer("normal", FilterExpression.SUB_ALL, message -> {
             String body = body(message);
             if (body.equals("normal-3") && message.getDeliveryAttempt() == 1) return ConsumeResult.FAILURE;
-            say("took", body, message.getTag().orElse("-"), message.getKeys().iterator().next(), message.getDeliveryAttempt());
+            emit("took", body, message.getTag().orElse("-"), message.getKeys().iterator().next(), message.getDeliveryAttempt());
             taken.put(body, true);
             return ConsumeResult.SUCCESS;
         });
@@ -100,7 +100,7 @@ public final class GrpcClient {
                         continue;
                     }
                     simple.ack(message);
-                    say("simple", body(message), message.getDeliveryAttempt());
+                    emit("simple", body(message), message.getDeliveryAttempt());
                     acknowledged.put(body(message), true);
                 }
             }
@@ -114,7 +114,7 @@ public final class GrpcClient {
         }
         ConcurrentHashMap<String, Boolean> taken = new ConcurrentHashMap<>();
         consumer("fifo", FilterExpression.SUB_ALL, message -> {
-            say("ordered", body(message));
+            emit("ordered", body(message));
             taken.put(body(message), true);
             return ConsumeResult.SUCCESS;
         });
@@ -129,7 +129,7 @@ public final class GrpcClient {
         producer.recallMessage(topic("delay"), receipt.getRecallHandle());
         producer.send(message("delay", "delayed").setDeliveryTimestamp(due + 1_000).build());
         consumer("delay", FilterExpression.SUB_ALL, message -> {
-            say(body(message), System.currentTimeMillis() - due - 1_000);
+            emit(body(message), System.currentTimeMillis() - due - 1_000);
             taken.put(body(message), true);
             return ConsumeResult.SUCCESS;
         });
@@ -147,7 +147,7 @@ public final class GrpcClient {
         producer.send(message("transaction", "forgotten").build(), producer.beginTransaction());
         ConcurrentHashMap<String, Boolean> taken = new ConcurrentHashMap<>();
         consumer("transaction", FilterExpression.SUB_ALL, message -> {
-            say("settled", body(message));
+            emit("settled", body(message));
             taken.put(body(message), true);
             return ConsumeResult.SUCCESS;
         });
@@ -177,7 +177,7 @@ public final class GrpcClient {
         return StandardCharsets.UTF_8.decode(body.duplicate()).toString();
     }
 
-    private synchronized void say(Object... words) {
+    private synchronized void emit(Object... words) {
         StringBuilder line = new StringBuilder();
         for (Object word : words) line.append(line.length() == 0 ? "" : " ").append(word);
         out.println(line);

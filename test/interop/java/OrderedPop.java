@@ -42,13 +42,13 @@ public final class OrderedPop {
         OrderedPop program = new OrderedPop();
         BufferedReader lines = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
         for (String line = lines.readLine(); line != null; line = lines.readLine()) {
-            String said;
+            String response;
             try {
-                said = program.call(line.split(" "));
+                response = program.call(line.split(" "));
             } catch (Throwable failure) {
-                said = "failed: " + String.valueOf(failure).replace('\n', ' ');
+                response = "failed: " + String.valueOf(failure).replace('\n', ' ');
             }
-            out.println(said);
+            out.println(response);
             out.flush();
         }
         System.exit(0);

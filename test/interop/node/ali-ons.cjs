@@ -6,7 +6,7 @@ const { join } = require('node:path')
 
 const { Producer, Consumer, Message } = createRequire(join(process.cwd(), 'index.js'))('ali-ons')
 const [nameSrv, topic, group, count] = process.argv.slice(2)
-const quiet = { debug() {}, info() {}, warn() {}, error: (...said) => console.error(...said) }
+const quiet = { debug() {}, info() {}, warn() {}, error: (...args) => console.error(...args) }
 const common = { nameSrv, httpclient: {}, logger: quiet, accessKeyId: 'none', accessKeySecret: 'none' }
 
 async function main() {

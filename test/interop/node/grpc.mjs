@@ -6,7 +6,7 @@ const { ConsumeResult, Producer, PushConsumer, SimpleConsumer } = createRequire(
   'rocketmq-client-nodejs',
 )
 const [endpoints, topic, group, count] = process.argv.slice(2)
-const quiet = { debug() {}, info() {}, warn() {}, error: (...said) => console.error(...said) }
+const quiet = { debug() {}, info() {}, warn() {}, error: (...args) => console.error(...args) }
 const common = { endpoints, namespace: '', logger: quiet }
 
 const producer = new Producer({ ...common, topic })

@@ -6,7 +6,7 @@ import { Producer, PushConsumer, sql, tag, TransactionProducer } from '../../../
 const [namesrv, topic, prefix] = process.argv.slice(2)
 const WITHIN_MS = 60_000
 
-const told = ({ status, queueOffset, messageId, offsetMessageId, recallHandle }) =>
+const describeResult = ({ status, queueOffset, messageId, offsetMessageId, recallHandle }) =>
   `${status} @${queueOffset} ids=${messageId.length}/${offsetMessageId.length} recall=${recallHandle !== undefined}`
 
 const sorted = (texts) => [...texts].toSorted((a, b) => (a < b ? -1 : 1))
@@ -39,9 +39,9 @@ const producer = new Producer({ namesrv, group: `${prefix}-producers` })
 await producer.start()
 for (const at of [0, 1, 2]) {
   const message = { topic, body: `plain-${at}`, tag: at === 1 ? 'B' : 'A', keys: [`k-${at}`, 'all'], flag: at }
-  console.log(`send ${at}: ${told(await producer.send(message))}`)
+  console.log(`send ${at}: ${describeResult(await producer.send(message))}`)
 }
-console.log(`property: ${told(await producer.send({ topic, body: 'p', properties: { colour: 'green' } }))}`)
+console.log(`property: ${describeResult(await producer.send({ topic, body: 'p', properties: { colour: 'green' } }))}`)
 
 // The queueOffsets are compared, so wait for each delayed message to arrive before sending the next.
 const arrived = new Set()

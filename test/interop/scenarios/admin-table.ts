@@ -97,7 +97,7 @@ async function printedBy(target: Target, names: readonly string[]): Promise<stri
       table.map(({ command }) => argumentsFor(command, placeholders)),
     )
     return printed.map((text) =>
-      text.replaceAll(broker, 'BROKER').replaceAll(target.cluster, 'CLUSTER').replaceAll(directory, 'FOLDER'),
+      text.replaceAll(broker, 'BROKER').replaceAll(target.cluster, 'CLUSTER').replaceAll(directory, 'DIRECTORY'),
     )
   } finally {
     rmSync(directory, { recursive: true })

@@ -67,7 +67,7 @@ export const consume: readonly Scenario[] = [
       const one = await context.driver({ release })
       const two = await context.driver({ release })
       await one.call('producer', { id: 'p', group: context.name('p-broadcast') })
-      await one.send('p', { topic, body: 'told', count: 20 })
+      await one.send('p', { topic, body: 'notified', count: 20 })
       for (const [at, driver] of [one, two].entries()) {
         await driver.call('push', { id: 'c', group, topic, ...broadcasting(at) })
       }
@@ -77,7 +77,7 @@ export const consume: readonly Scenario[] = [
           () => driver.received('c').length >= 20,
           () => driver.received('c').length,
         )
-        assert.deepEqual(bodiesOf(driver.received('c')), numbered('told', 20))
+        assert.deepEqual(bodiesOf(driver.received('c')), numbered('notified', 20))
       }
     },
   },

@@ -9,14 +9,14 @@ import { reads } from '../differential/reads.ts'
 import { replies } from '../differential/replies.ts'
 import { creations, sends } from '../differential/sends.ts'
 import { runSteps, type Step } from '../differential/steps.ts'
-import { ends, halves } from '../differential/transactions.ts'
+import { ends, halfMessages } from '../differential/transactions.ts'
 import { Driver } from '../support/driver.ts'
 import { leaderAddress, startRaftmq } from '../support/raftmq.ts'
 import { pause, type Scenario } from '../support/scenario.ts'
 import { startStock } from '../support/stock.ts'
 import { closeAll, startAll, type Target } from '../support/target.ts'
 
-const first: readonly Step[] = [...creations, ...sends, ...halves]
+const first: readonly Step[] = [...creations, ...sends, ...halfMessages]
 const then: readonly Step[] = [...reads, ...consumers, ...ends, ...assignments, ...replies, ...attributes]
 const script: readonly Step[] = [...first, ...then, ...clients]
 /** On a slow machine, either broker could reject a send as busy before validating it. */

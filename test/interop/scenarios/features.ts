@@ -140,18 +140,18 @@ export const features: readonly Scenario[] = [
     name: 'an offset reset survives the crash of the consumer that was notified',
     timeoutMs: 120_000,
     async run(context) {
-      const { driver, topic, group } = await producing(context, 'doomed')
-      const doomed = await context.driver({ release })
+      const { driver, topic, group } = await producing(context, 'victim')
+      const victim = await context.driver({ release })
       await driver.send('p', { topic, body: 'again', count: 10 })
-      await doomed.call('push', { id: 'c', group, topic })
-      await untilReceived(doomed, 'c', 10)
+      await victim.call('push', { id: 'c', group, topic })
+      await untilReceived(victim, 'c', 10)
       await untilCommitted(await leaderAddress(context.target.namesrv), topic, group)
       await mqadmin(context.target.namesrv, 'resetOffsetByTime', '-g', group, '-t', topic, '-s', '0')
       // A stock client commits every five seconds, also while it processes the reset.
       await pause(6_000)
-      doomed.kill()
+      victim.kill()
       await driver.call('push', { id: 'c', group, topic })
-      const again = (): Received[] => [...doomed.received('c').slice(10), ...driver.received('c')]
+      const again = (): Received[] => [...victim.received('c').slice(10), ...driver.received('c')]
       await until(
         'every message is redelivered to one of the consumers',
         () => new Set(bodiesOf(again())).size === 10,
@@ -191,8 +191,8 @@ export const features: readonly Scenario[] = [
       await untilReceived(driver, 'c', 1)
       const key = sent?.msgId ?? ''
       const traces = async (): Promise<string[]> => {
-        const sendRequest = { id: 'p', topic: 'RMQ_SYS_TRACE_TOPIC', key }
-        const found = await driver.call<Received[]>('query', sendRequest).catch(() => [])
+        const query = { id: 'p', topic: 'RMQ_SYS_TRACE_TOPIC', key }
+        const found = await driver.call<Received[]>('query', query).catch(() => [])
         return found.map(({ body }) => /^(Pub|SubBefore|SubAfter)/.exec(body ?? '')?.[0] ?? '')
       }
       let kinds: string[] = []

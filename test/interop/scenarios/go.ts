@@ -1,11 +1,11 @@
 /** RocketMQ's Go client, over the remoting protocol. */
 import assert from 'node:assert/strict'
-import { runGoClient, whyNoGo } from '../support/go-client.ts'
+import { runGoClient, goSkipReason } from '../support/go-client.ts'
 import { parseJson } from '../../../testkit/json.ts'
 import type { Scenario } from '../support/scenario.ts'
 
 const COUNT = 30
-const missing = await whyNoGo()
+const missing = await goSkipReason()
 
 /** The output of test/interop/go. */
 interface Report {

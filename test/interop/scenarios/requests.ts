@@ -15,12 +15,12 @@ export const requests: readonly Scenario[] = [
       await replier.call('producer', { id: 'r', group: context.name('p-replies') })
       await replier.call('push', { id: 'c', group: context.name('c-replies'), topic, replyBy: 'r' })
       await requester.call('producer', { id: 'p', group: context.name('p-asks') })
-      const sendRequest = { id: 'p', topic, withinMs: 15_000 }
-      const first = await requester.call<{ body: string }>('request', { ...sendRequest, body: 'how' })
+      const request = { id: 'p', topic, withinMs: 15_000 }
+      const first = await requester.call<{ body: string }>('request', { ...request, body: 'how' })
       assert.equal(first.body, 'how!')
       const bodies = Array.from({ length: 20 }, (_, at) => `q${at}`)
       const replies = await Promise.all(
-        bodies.map((body) => requester.call<{ body: string }>('request', { ...sendRequest, body })),
+        bodies.map((body) => requester.call<{ body: string }>('request', { ...request, body })),
       )
       assert.deepEqual(
         replies.map(({ body }) => body),

@@ -10,7 +10,7 @@ const sources = join(checkout, 'test/interop/go')
 const isWindows = process.platform === 'win32'
 
 /** The reason why the Go client cannot run on this machine, or undefined. */
-export async function whyNoGo(): Promise<string | undefined> {
+export async function goSkipReason(): Promise<string | undefined> {
   return run('go', ['version']).then(
     () => undefined,
     () => 'go is not installed',

@@ -122,7 +122,7 @@ describe('the data directory identity', () => {
       [4096 + 30, 'STORE_SLOTS_CORRUPT'],
     ] as const) {
       const file = await disk.open('data/identity', 'create')
-      await file.writev([Buffer.from('rot')], at)
+      await file.writev([Buffer.from('bad')], at)
       await file.close()
       expect(await codeOf(DataDirectory.ownerOf(disk, 'data'))).toBe(expected)
     }

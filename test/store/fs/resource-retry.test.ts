@@ -15,7 +15,7 @@ async function populatedDisk(): Promise<FaultyFileSystem> {
   return disk
 }
 
-const operations: readonly Operation[] = ['open', 'writev', 'truncate', 'rename', 'unlink', 'fsyncFolder']
+const operations: readonly Operation[] = ['open', 'writev', 'truncate', 'rename', 'unlink', 'fsyncDirectory']
 
 // On a copy-on-write file system, any change can fail with ENOSPC.
 test.each(operations)(

@@ -15,12 +15,12 @@ function access() {
   const harness = createHarness()
   const request = (code: number, header: Readonly<Record<string, string>>, body: unknown = {}): Promise<TestReply> =>
     harness.sendRequest(code, header, JSON.stringify(body))
-  return { sendRequest: request }
+  return { request }
 }
 
 describe('users', () => {
   test('can be created, read, updated and deleted', async () => {
-    const { sendRequest: request } = access()
+    const { request } = access()
     const user = { username: 'app', password: 'p' }
     expect(summary(await request(RequestCode.AUTH_CREATE_USER, { username: 'app' }, user))).toBe('0')
     expect(summary(await request(RequestCode.AUTH_CREATE_USER, { username: 'app' }, user))).toBe('0')
@@ -41,7 +41,7 @@ describe('users', () => {
   })
 
   test('require a name and a password', async () => {
-    const { sendRequest: request } = access()
+    const { request } = access()
     expect(summary(await request(RequestCode.AUTH_CREATE_USER, {}, { password: 'p' }))).toBe('29 The username is blank')
     expect(summary(await request(RequestCode.AUTH_GET_USER, { username: ' ' }))).toBe('29 The username is blank')
     expect(summary(await request(RequestCode.AUTH_CREATE_USER, { username: 'a' }, {}))).toMatch(
@@ -57,7 +57,7 @@ describe('users', () => {
   })
 
   test('of type Super can only be managed by super users', async () => {
-    const { sendRequest: request } = access()
+    const { request } = access()
     await request(RequestCode.AUTH_CREATE_USER, { username: 'root' }, { password: 'p', userType: 'super' })
     await request(RequestCode.AUTH_CREATE_USER, { username: 'app' }, { password: 'p' })
     const responses = [
@@ -74,7 +74,7 @@ describe('users', () => {
 
 describe('ACLs', () => {
   test('can be created, read and deleted per resource', async () => {
-    const { sendRequest: request } = access()
+    const { request } = access()
     await request(RequestCode.AUTH_CREATE_USER, { username: 'app' }, { password: 'p' })
     const subject = 'User:app'
     expect(summary(await request(RequestCode.AUTH_CREATE_ACL, { subject }, policy({})))).toBe('0')
@@ -93,7 +93,7 @@ describe('ACLs', () => {
   })
 
   test('are deleted with their user', async () => {
-    const { sendRequest: request } = access()
+    const { request } = access()
     const subject = 'User:app'
     await request(RequestCode.AUTH_CREATE_USER, { username: 'app' }, { password: 'p' })
     await request(RequestCode.AUTH_CREATE_ACL, { subject }, policy({}))
@@ -113,7 +113,7 @@ describe('ACLs', () => {
     [{ sourceIps: ['localhost'] }, 'The source ip is invalid.'],
     [{ decision: 'maybe' }, 'The decision is null or illegal.'],
   ])('reject the entry %j', async (entry, why) => {
-    const { sendRequest: request } = access()
+    const { request } = access()
     await request(RequestCode.AUTH_CREATE_USER, { username: 'app' }, { password: 'p' })
     expect(summary(await request(RequestCode.AUTH_CREATE_ACL, { subject: 'User:app' }, policy(entry)))).toBe(
       `16 ${why}`,
@@ -121,7 +121,7 @@ describe('ACLs', () => {
   })
 
   test('reject an unknown or invalid subject', async () => {
-    const { sendRequest: request } = access()
+    const { request } = access()
     const create = (subject: string, body: unknown) => request(RequestCode.AUTH_CREATE_ACL, { subject }, body)
     expect(summary(await create('User:x', policy({})))).toBe('16 The subject of User:x is not exist.')
     expect(summary(await create('Role:x', policy({})))).toBe('16 The subject Role:x is not User:NAME.')

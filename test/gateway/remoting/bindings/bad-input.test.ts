@@ -206,16 +206,18 @@ test.each(['toString', 'constructor', '__proto__'])(
 describe('a nonexistent group', () => {
   test.each([
     ['an offset commit', 15, { queueId: 0, commitOffset: 1 }, 26],
-    ['a deletion', 207, { groupName: 'Nobody' }, 0],
+    ['a deletion', 207, { groupName: 'UnknownGroup' }, 0],
     ['a lookup by an illegal name', 352, { group: 'No body' }, 26],
-    ['an offset reset', 222, { group: 'Nobody', timestamp: -1, isForce: true }, 26],
-    ['an offset clone', 314, { srcGroup: 'Nobody', destGroup: 'CG' }, 0],
-    ['a read permission change', 353, { group: 'Nobody', readable: false }, 26],
+    ['an offset reset', 222, { group: 'UnknownGroup', timestamp: -1, isForce: true }, 26],
+    ['an offset clone', 314, { srcGroup: 'UnknownGroup', destGroup: 'CG' }, 0],
+    ['a read permission change', 353, { group: 'UnknownGroup', readable: false }, 26],
     ['a connection list request', 203, {}, 206],
   ])('%s returns the expected code and creates nothing', async (_what, code, overrides, expected) => {
     const harness = await withTopic()
     const before = harness.groups.size
-    expect((await harness.sendRequest(code, { consumerGroup: 'Nobody', topic: 'T', ...overrides })).code).toBe(expected)
+    expect((await harness.sendRequest(code, { consumerGroup: 'UnknownGroup', topic: 'T', ...overrides })).code).toBe(
+      expected,
+    )
     expect(harness.groups.size).toBe(before)
     expect(harness.offsets.groupsOfTopic('T')).toEqual([])
   })

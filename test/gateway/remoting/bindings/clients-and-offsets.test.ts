@@ -95,7 +95,7 @@ describe('the consumers of a group', () => {
   })
 
   test('cannot be listed if the group is empty', async () => {
-    expect(await listOf(withTopic(), 'Nobody')).toBe(1)
+    expect(await listOf(withTopic(), 'UnknownGroup')).toBe(1)
   })
 
   test('are notified when a member joins, leaves or disconnects', async () => {
@@ -233,7 +233,7 @@ describe('the consumers of a group', () => {
     const harness = withTopic()
     await harness.sendRequest(34, {}, heartbeatBody('c1', 'CG'))
     const report = harness.clients.localReports()[0]
-    if (report?.kind !== 'heartbeat') throw new Error('a heartbeat')
+    if (report?.kind !== 'heartbeat') throw new Error('expected a heartbeat')
     harness.clients.report('n1', { ...report, heartbeat: { ...report.heartbeat, clientId: 'c7' } })
     expect(await listOf(harness, 'CG')).toEqual(['c1', 'c7'])
     harness.clients.nodeLost('n1')

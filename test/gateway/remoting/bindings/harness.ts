@@ -107,7 +107,7 @@ export function createHarness(
     topicDeleted: () => undefined,
   })
   for (const [name, table] of tables.byName) log.tables.set(name, table)
-  const { topics, groups, offsets, delayOffsets, halves, requestModes, checkpoints, locks, access } = tables
+  const { topics, groups, offsets, delayOffsets, halfMessages, requestModes, checkpoints, locks, access } = tables
   const autoCreateTopicEnable = overrides.autoCreate ?? true
   const system = systemTopics({
     clusterName: identity.clusterName,
@@ -178,9 +178,9 @@ export function createHarness(
   /** Other nodes that have a replica of the log. */
   const peers: string[] = []
   const corrupt = new CorruptMessages({ isOnlyCopy: () => peers.length === 0, store, stats, clock, log: silentLog })
-  const shared = { clock, random, log: silentLog, tables, store, rotten: corrupt, stats }
+  const shared = { clock, random, log: silentLog, tables, store, corruptMessages: corrupt, stats }
   const responses = { isBackedUp: false }
-  const common = { ...shared, proposals, leadership, autoCreate, options, answers: responses }
+  const common = { ...shared, proposals, leadership, autoCreate, options, responses }
   const clientServices = new ClientServices({ ...common, clients, relay, identity, isElectedInDoubt: () => true })
   const { hold, commits, cutQueues, sessions } = clientServices
   // Not started: tests start and stop the scheduled jobs individually.
@@ -340,7 +340,7 @@ export function createHarness(
     hold,
     stats,
     peers,
-    rotten: corrupt,
+    corruptMessages: corrupt,
     clients,
     relay,
     sessions,
@@ -348,7 +348,7 @@ export function createHarness(
     autoCreate,
     delayLevels: schedule.levels,
     delayOffsets,
-    halves,
+    halfMessages,
     timerIndex,
     timed: schedule,
     timers: schedule.timers,

@@ -35,8 +35,12 @@ function reply(harness: Harness, properties: Readonly<Record<string, string>>, o
 describe('a reply', () => {
   test('is pushed unchanged to the requester and stored', async () => {
     const harness = createHarness()
-    const origin = await requester(harness, 'asker')
-    const response = await reply(harness, { REPLY_TO_CLIENT: 'asker', CORRELATION_ID: 'c1', TTL: '3000' }, { flag: 7 })
+    const origin = await requester(harness, 'requester')
+    const response = await reply(
+      harness,
+      { REPLY_TO_CLIENT: 'requester', CORRELATION_ID: 'c1', TTL: '3000' },
+      { flag: 7 },
+    )
     expect(response).toMatchObject({ code: 0, fields: { queueId: 0, queueOffset: 0, MSG_REGION: 'DefaultRegion' } })
     const [pushed] = origin.received
     expect(pushed).toMatchObject({ code: 326, header: { topic: REPLY_TOPIC, flag: 7, bornHost: '10.0.0.7:40001' } })
@@ -49,25 +53,25 @@ describe('a reply', () => {
 
   test('is pushed but not stored if storeReplyMessageEnable is off', async () => {
     const harness = createHarness({ options: { storeReplyMessageEnable: false } })
-    await requester(harness, 'asker')
-    expect(await reply(harness, { REPLY_TO_CLIENT: 'asker' })).toMatchObject({ code: 0, fields: { msgId: '0' } })
+    await requester(harness, 'requester')
+    expect(await reply(harness, { REPLY_TO_CLIENT: 'requester' })).toMatchObject({ code: 0, fields: { msgId: '0' } })
     expect(harness.log.messages(REPLY_TOPIC, 0)).toEqual([])
   })
 
   test('succeeds if it is pushed but cannot be stored', async () => {
     const harness = createHarness()
-    await requester(harness, 'asker')
+    await requester(harness, 'requester')
     harness.log.failure = new Error('no quorum')
-    expect(await reply(harness, { REPLY_TO_CLIENT: 'asker' })).toMatchObject({ code: 0, fields: { msgId: '0' } })
+    expect(await reply(harness, { REPLY_TO_CLIENT: 'requester' })).toMatchObject({ code: 0, fields: { msgId: '0' } })
   })
 
   test.each([
     ['without a recipient', {}, 'reply message properties[REPLY_TO_CLIENT] is null'],
     ['for a disconnected client', { REPLY_TO_CLIENT: 'gone' }, 'channel of <gone> not found'],
-    ['that the client rejects', { REPLY_TO_CLIENT: 'refuser' }, 'push reply message to refuserfail.'],
+    ['that the client rejects', { REPLY_TO_CLIENT: 'rejecter' }, 'push reply message to rejecterfail.'],
   ])('%s returns SYSTEM_ERROR and is stored', async (_what, properties, remark) => {
     const harness = createHarness()
-    await requester(harness, 'refuser', 1)
+    await requester(harness, 'rejecter', 1)
     expect(await reply(harness, properties)).toMatchObject({ code: 1, remark: expect.stringContaining(remark) })
     expect(harness.log.messages(REPLY_TOPIC, 0)).toHaveLength(1)
   })
@@ -76,17 +80,17 @@ describe('a reply', () => {
     'with sysFlag %i is stored without transaction flags, which would break its queue',
     async (sysFlag) => {
       const harness = createHarness()
-      await requester(harness, 'asker')
-      expect((await reply(harness, { REPLY_TO_CLIENT: 'asker' }, { sysFlag })).code).toBe(0)
+      await requester(harness, 'requester')
+      expect((await reply(harness, { REPLY_TO_CLIENT: 'requester' }, { sysFlag })).code).toBe(0)
       expect(harness.log.messages(REPLY_TOPIC, 0).map((message) => message.sysFlag)).toEqual([0])
     },
   )
 
   test('to a slow client does not block sends', async () => {
     const harness = createHarness({ maxSends: 1 })
-    const origin = await requester(harness, 'asker')
+    const origin = await requester(harness, 'requester')
     origin.invoke = () => new Promise(() => undefined)
-    const properties = 'REPLY_TO_CLIENT\u0001asker\u0002'
+    const properties = 'REPLY_TO_CLIENT\u0001requester\u0002'
     expect(harness.send(324, sendHeader(REPLY_TOPIC, { properties }), 'the reply')).toEqual([])
     await harness.turn()
     expect((await harness.sendRequest(10, sendHeader('T'), 'x')).code).toBe(0)
@@ -94,13 +98,13 @@ describe('a reply', () => {
 
   test('uses a remaining connection after another connection of the client closes', async () => {
     const harness = createHarness()
-    const first = await requester(harness, 'asker')
-    const second = await requester(harness, 'asker')
+    const first = await requester(harness, 'requester')
+    const second = await requester(harness, 'requester')
     second.close()
-    expect((await reply(harness, { REPLY_TO_CLIENT: 'asker' })).code).toBe(0)
+    expect((await reply(harness, { REPLY_TO_CLIENT: 'requester' })).code).toBe(0)
     expect(first.received).toHaveLength(1)
     first.close()
-    expect((await reply(harness, { REPLY_TO_CLIENT: 'asker' })).code).toBe(1)
+    expect((await reply(harness, { REPLY_TO_CLIENT: 'requester' })).code).toBe(1)
   })
 
   test.each([
@@ -110,8 +114,8 @@ describe('a reply', () => {
     ['for a forbidden topic', { topic: 'SCHEDULE_TOPIC_XXXX' }, 'x', 16],
   ])('%s is rejected and not pushed', async (_what, overrides, body, code) => {
     const harness = createHarness()
-    const origin = await requester(harness, 'asker')
-    const header = sendHeader(REPLY_TOPIC, { properties: 'REPLY_TO_CLIENT\u0001asker\u0002', ...overrides })
+    const origin = await requester(harness, 'requester')
+    const header = sendHeader(REPLY_TOPIC, { properties: 'REPLY_TO_CLIENT\u0001requester\u0002', ...overrides })
     expect((await harness.sendRequest(324, header, body)).code).toBe(code)
     expect(origin.received).toEqual([])
     expect(harness.admission.count).toBe(0)

@@ -17,8 +17,8 @@ async function startReplier(context: Context, driver: Driver, topic: string): Pr
 }
 
 async function request(driver: Driver, topic: string, body: string): Promise<void> {
-  const asked = { id: 'p', topic, withinMs: REPLY_WITHIN_MS, body }
-  const reply = await retry(() => driver.call<{ body: string }>('request', asked), 4 * REPLY_WITHIN_MS)
+  const request = { id: 'p', topic, withinMs: REPLY_WITHIN_MS, body }
+  const reply = await retry(() => driver.call<{ body: string }>('request', request), 4 * REPLY_WITHIN_MS)
   assert.equal(reply.body, `${body}!`)
 }
 
@@ -46,8 +46,10 @@ export const requestsOverTwoNodes: readonly Scenario[] = [
       try {
         const [requester, replier] = await Promise.all([context.driver({ release }), context.driver({ release })])
         await startReplier(context, replier, topic)
-        const [asked, answered] = await Promise.all([elsewhere.namesrv, namesrv].map((of) => leaderAddress(of)))
-        assert.notEqual(asked, answered, 'the requester is routed to a follower')
+        const [requesterRoute, replierRoute] = await Promise.all(
+          [elsewhere.namesrv, namesrv].map((of) => leaderAddress(of)),
+        )
+        assert.notEqual(requesterRoute, replierRoute, 'the requester is routed to a follower')
         await requester.call('producer', { id: 'p', group: context.name('p-two-nodes'), namesrv: elsewhere.namesrv })
         for (const body of ['one', 'two', 'three']) await request(requester, topic, body)
         await context.target.killLeader()
