@@ -7,7 +7,7 @@ import { parseWorkloadBody } from '../src/tools/load/workload.ts'
 import {
   frameCrc,
   frameEndsSegment,
-  frameFault,
+  frameError,
   frameIndex,
   frameLength,
   frameRecordsStart,
@@ -32,7 +32,7 @@ function readFrames(log: ReplicaLog, onFrame: (buffer: Buffer, at: number) => vo
     const buffer = readFileSync(join(directory, name))
     let at = 0
     let isAtEnd = false
-    while (!isAtEnd && at < buffer.length && frameFault(buffer, at, buffer.length) === undefined) {
+    while (!isAtEnd && at < buffer.length && frameError(buffer, at, buffer.length) === undefined) {
       onFrame(buffer, at)
       isAtEnd = frameEndsSegment(buffer, at)
       at += frameLength(buffer, at)

@@ -14,7 +14,7 @@ import {
 import { join } from 'node:path'
 import { Admin } from '../../src/client/index.ts'
 import { present } from '../../src/lib/assert.ts'
-import { frameFault, frameLength } from '../../src/message/entry-frame.ts'
+import { frameError, frameLength } from '../../src/message/entry-frame.ts'
 import type { NodeProcess } from '../../src/tools/launcher/node-process.ts'
 import type { Heal, Scenario, FaultContext } from '../scenario.ts'
 
@@ -49,7 +49,7 @@ function segments(store: string): readonly string[] {
 /** The position of the last valid frame in a segment. Padding may follow it. */
 function lastFrameIn(bytes: Buffer): { readonly at: number; readonly end: number } {
   let [at, end] = [0, 0]
-  while (end < bytes.length && frameFault(bytes, end, bytes.length) === undefined) {
+  while (end < bytes.length && frameError(bytes, end, bytes.length) === undefined) {
     at = end
     end += frameLength(bytes, at)
   }

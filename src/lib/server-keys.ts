@@ -5,9 +5,9 @@ import type { OptionTable } from './options.ts'
 import { locationOf, type Properties, type PropertyEntry } from './properties.ts'
 
 export interface KeyClassification {
-  readonly class: 'honoured' | 'withoutMeaning' | 'unsupported' | 'unknown'
+  readonly class: 'honoured' | 'inapplicable' | 'unsupported' | 'unknown'
   /** The reason why the key is not honoured. */
-  readonly why: string
+  readonly reason: string
   /** RocketMQ's default for an unsupported key. Setting the default produces no warning. */
   readonly default?: string
 }
@@ -17,9 +17,9 @@ export interface ServerKeysDeps {
   readonly server: string
   readonly honoured: OptionTable
   /** RocketMQ keys that have no observable effect in RaftMQ, separated by white space. */
-  readonly withoutMeaning: readonly (readonly [why: string, keys: string])[]
+  readonly inapplicable: readonly (readonly [reason: string, keys: string])[]
   /** Keys of unimplemented features, as `key=default` pairs separated by white space. */
-  readonly unsupported: readonly (readonly [why: string, defaults: string])[]
+  readonly unsupported: readonly (readonly [reason: string, defaults: string])[]
 }
 
 export class ServerKeys {
@@ -28,13 +28,13 @@ export class ServerKeys {
 
   constructor(deps: ServerKeysDeps) {
     this.#deps = deps
-    for (const [why, keys] of deps.withoutMeaning) {
-      for (const key of words(keys)) this.#add(key, { class: 'withoutMeaning', why })
+    for (const [reason, keys] of deps.inapplicable) {
+      for (const key of words(keys)) this.#add(key, { class: 'inapplicable', reason })
     }
-    for (const [why, defaults] of deps.unsupported) {
+    for (const [reason, defaults] of deps.unsupported) {
       for (const pair of words(defaults)) {
         const at = pair.indexOf('=')
-        this.#add(pair.slice(0, at), { class: 'unsupported', why, default: pair.slice(at + 1) })
+        this.#add(pair.slice(0, at), { class: 'unsupported', reason, default: pair.slice(at + 1) })
       }
     }
   }
@@ -45,8 +45,10 @@ export class ServerKeys {
   }
 
   of(key: string): KeyClassification {
-    if (Object.hasOwn(this.#deps.honoured, key)) return { class: 'honoured', why: '' }
-    return this.#others.get(key) ?? { class: 'unknown', why: `unknown to both RocketMQ and this ${this.#deps.server}` }
+    if (Object.hasOwn(this.#deps.honoured, key)) return { class: 'honoured', reason: '' }
+    return (
+      this.#others.get(key) ?? { class: 'unknown', reason: `unknown to both RocketMQ and this ${this.#deps.server}` }
+    )
   }
 
   /** One warning for each unknown key and each unsupported key with a non-default value. */
@@ -56,8 +58,8 @@ export class ServerKeys {
 
   /** The error message for an attempt to change a key that is not honoured. */
   rejectionMessage(key: string): string {
-    const { class: kind, why } = this.of(key)
-    if (kind !== 'unknown') return `${key} has no effect: ${why}`
+    const { class: kind, reason } = this.of(key)
+    if (kind !== 'unknown') return `${key} has no effect: ${reason}`
     return unknownKeyMessage(key, `a ${this.#deps.server}`, new Set(Object.keys(this.#deps.honoured)))
   }
 
@@ -75,11 +77,11 @@ export class ServerKeys {
 
   #warning(entry: PropertyEntry): readonly string[] {
     const { key, value } = entry
-    const { class: kind, why, default: fallback = '' } = this.of(key)
+    const { class: kind, reason, default: fallback = '' } = this.of(key)
     const at = `${locationOf(entry)}: ${key}`
     if (kind === 'unknown') return [`${at} is not a known ${this.#deps.server} key and is ignored${this.#hint(key)}`]
     const isDefault = value === '' || value.toLowerCase().replaceAll(' ', '') === fallback.toLowerCase()
-    return kind !== 'unsupported' || isDefault ? [] : [`${at} is not supported and is ignored: ${why}`]
+    return kind !== 'unsupported' || isDefault ? [] : [`${at} is not supported and is ignored: ${reason}`]
   }
 }
 

@@ -159,10 +159,10 @@ function seal(target: Buffer, at: number, length: number, recordCount: number): 
 
 /**
  * Validates the frame at the start of `buffer[at, end)`. Returns the reason if it is truncated or corrupt, otherwise
- * undefined; the field readers below are then safe to use. `positionFault` checks its position in the log.
+ * undefined; the field readers below are then safe to use. `positionError` checks its position in the log.
  */
-export function frameFault(buffer: Buffer, at: number, end: number): string | undefined {
-  const fault = headFault(buffer, at, end)
+export function frameError(buffer: Buffer, at: number, end: number): string | undefined {
+  const fault = headError(buffer, at, end)
   if (fault !== undefined) return fault
   const length = frameLength(buffer, at)
   if (length > end - at) return `length ${length} exceeds the ${end - at} available bytes`
@@ -180,8 +180,8 @@ export function frameFault(buffer: Buffer, at: number, end: number): string | un
   return undefined
 }
 
-/** Like `frameFault`, but checks only the magic, the length range and the version. */
-export function headFault(buffer: Buffer, at: number, end: number): string | undefined {
+/** Like `frameError`, but checks only the magic, the length range and the version. */
+export function headError(buffer: Buffer, at: number, end: number): string | undefined {
   if (end - at < FRAME_HEADER_BYTES) return `${end - at} bytes are too short for a frame`
   if (readUInt32(buffer, at) !== FRAME_MAGIC) return 'magic'
   const length = frameLength(buffer, at)
@@ -208,7 +208,7 @@ export interface ExpectedFrame {
 }
 
 /** Returns the reason why the valid frame at `at` is not the expected one, or undefined if it is. */
-export function positionFault(buffer: Buffer, at: number, expected: ExpectedFrame): string | undefined {
+export function positionError(buffer: Buffer, at: number, expected: ExpectedFrame): string | undefined {
   if (frameOffset(buffer, at) !== expected.offset) {
     return `offset ${frameOffset(buffer, at)} instead of ${expected.offset}`
   }
@@ -218,7 +218,7 @@ export function positionFault(buffer: Buffer, at: number, expected: ExpectedFram
   return undefined
 }
 
-/* In-place field readers for a frame validated by `frameFault`. */
+/* In-place field readers for a frame validated by `frameError`. */
 
 export function frameCrc(buffer: Buffer, at: number): number {
   return readUInt32(buffer, at + 4)

@@ -80,7 +80,7 @@ export interface StoredMessage extends RecordDraft, RecordStamp {
  * `checkCrc` is set. Returns the reason if it is invalid, otherwise undefined; the field readers below are then safe to
  * use.
  */
-export function recordFault(buffer: Buffer, at: number, end: number, checkCrc = false): string | undefined {
+export function recordError(buffer: Buffer, at: number, end: number, checkCrc = false): string | undefined {
   if (end - at < RECORD_BYTES_MIN) return `${end - at} bytes are too short for a record`
   const size = readInt32(buffer, at)
   if (size < RECORD_BYTES_MIN || size > end - at) return `invalid record size ${size} with ${end - at} bytes available`
@@ -108,7 +108,7 @@ export function recordFault(buffer: Buffer, at: number, end: number, checkCrc = 
 
 /** Decodes the record at `at` and verifies its body checksum. Throws `MESSAGE_BAD_RECORD`. */
 export function decodeRecord(buffer: Buffer, at: number): StoredMessage {
-  const fault = recordFault(buffer, at, buffer.length, true)
+  const fault = recordError(buffer, at, buffer.length, true)
   if (fault !== undefined) throw badRecord(at, fault)
   const storeHostAt = storeTimestampAt(buffer, at) + 8
   const storeHostEnd = storeHostAt + storeHostLength(buffer, at)
@@ -148,7 +148,7 @@ export function decodeRecords(buffer: Buffer): StoredMessage[] {
   return messages
 }
 
-/* In-place field readers for a record validated by `recordFault`. Unsafe 64-bit values are read as NaN. */
+/* In-place field readers for a record validated by `recordError`. Unsafe 64-bit values are read as NaN. */
 
 export function recordSize(buffer: Buffer, at: number): number {
   return readInt32(buffer, at)

@@ -50,7 +50,7 @@ const sendForbiddenTopics: ReadonlySet<string> = new Set([
 const LEGAL = /^[%|a-zA-Z0-9_-]*$/
 
 /** Returns RocketMQ's error message for an invalid topic name, or undefined if it is valid. */
-export function topicFault(topic: string): string | undefined {
+export function topicNameError(topic: string): string | undefined {
   if (topic.trim() === '') return 'The specified topic is blank.'
   if (!LEGAL.test(topic)) {
     return `The specified topic: ${topic}, contains illegal characters, allowing only ^[%|a-zA-Z0-9_-]+$`
@@ -64,7 +64,7 @@ export function topicFault(topic: string): string | undefined {
 }
 
 /** Returns RocketMQ's error message for an invalid group name, or undefined if it is valid. */
-export function groupFault(group: string): string | undefined {
+export function groupNameError(group: string): string | undefined {
   if (group.trim() === '') return 'The specified group is blank.'
   if (!LEGAL.test(group)) {
     return `The specified group: ${group}, contains illegal characters, allowing only ^[%|a-zA-Z0-9_-]+$`

@@ -128,7 +128,7 @@ export function verifiesNodeCertificates(options: NamesrvOptions): boolean {
 }
 
 /** RocketMQ keys that have no observable effect in RaftMQ. */
-const withoutMeaning: readonly (readonly [why: string, keys: string])[] = [
+const inapplicable: readonly (readonly [reason: string, keys: string])[] = [
   [
     'one event loop serves all requests, so there are no thread pools or request queues',
     `
@@ -169,7 +169,7 @@ const withoutMeaning: readonly (readonly [why: string, keys: string])[] = [
 ]
 
 /** Keys of unimplemented features, as `key=default`. */
-const unsupported: readonly (readonly [why: string, defaults: string])[] = [
+const unsupported: readonly (readonly [reason: string, defaults: string])[] = [
   ['broker groups elect leaders with Raft and need no controller', 'enableControllerInNamesrv=false'],
   ['brokers are not notified when the lowest broker id changes', 'notifyMinBrokerIdChanged=false'],
   ['there is no fallback to a production environment', 'clusterTest=false'],
@@ -180,7 +180,7 @@ const unsupported: readonly (readonly [why: string, defaults: string])[] = [
 export const namesrvKeys = new ServerKeys({
   server: 'name server',
   honoured: namesrvOptionTable,
-  withoutMeaning,
+  inapplicable,
   unsupported,
 })
 

@@ -110,7 +110,7 @@ test('-p prints every key once, grouped by support status', () => {
     keys: new ServerKeys({
       server: 'toy',
       honoured: { listenPort: integer({ default: 1, doc: '' }) },
-      withoutMeaning: [['no threads', 'threads']],
+      inapplicable: [['no threads', 'threads']],
       unsupported: [['no TLS', 'tls=false']],
     }),
     configured: parseProperties('threads=4\nstrange=x', 'f'),

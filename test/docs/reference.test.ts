@@ -38,8 +38,8 @@ test('the options page matches the option tables', async () => {
 function ignoredKeys(server: string, { others }: ServerKeys): string[] {
   const table = (matches: (kind: KeyClassification['class']) => boolean): string[] => {
     const keysByReason = new Map<string, string[]>()
-    for (const [key, { class: kind, why }] of others) {
-      if (matches(kind)) keysByReason.set(why, [...(keysByReason.get(why) ?? []), `\`${key}\``])
+    for (const [key, { class: kind, reason }] of others) {
+      if (matches(kind)) keysByReason.set(reason, [...(keysByReason.get(reason) ?? []), `\`${key}\``])
     }
     const rows = [...keysByReason].map(([reason, keys]) => `| ${reason} | ${keys.join(' ')} |`)
     return ['| Reason | Keys |', '| --- | --- |', ...rows]

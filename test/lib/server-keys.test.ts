@@ -5,16 +5,16 @@ import { ServerKeys, type ServerKeysDeps } from '../../src/lib/server-keys.ts'
 
 const keysOf = (overrides: Partial<ServerKeysDeps>): ServerKeys => {
   const honoured = { port: integer({ default: 1, doc: '' }) }
-  return new ServerKeys({ server: 'toy', honoured, withoutMeaning: [], unsupported: [], ...overrides })
+  return new ServerKeys({ server: 'toy', honoured, inapplicable: [], unsupported: [], ...overrides })
 }
 
 test('rejects a key that is classified twice', () => {
-  expect(() => keysOf({ withoutMeaning: [['no ports', 'port']] })).toThrow('key port is classified twice')
-  expect(() => keysOf({ withoutMeaning: [['no threads', 'threads']], unsupported: [['none', 'threads=1']] })).toThrow()
+  expect(() => keysOf({ inapplicable: [['no ports', 'port']] })).toThrow('key port is classified twice')
+  expect(() => keysOf({ inapplicable: [['no threads', 'threads']], unsupported: [['none', 'threads=1']] })).toThrow()
 })
 
 test('warns about unknown keys and unsupported non-default values', () => {
-  const keys = keysOf({ withoutMeaning: [['no threads', 'threads']], unsupported: [['no TLS', 'tls=false mode=']] })
+  const keys = keysOf({ inapplicable: [['no threads', 'threads']], unsupported: [['no TLS', 'tls=false mode=']] })
   const warnings = (text: string): readonly string[] => keys.warnings(parseProperties(text, 'f'))
   expect(warnings('port=2\nthreads=4\ntls=FALSE\nmode=\ntls=')).toEqual([])
   expect(warnings('tls=true\nPort=2')).toEqual([

@@ -8,7 +8,7 @@ import {
   frameCommand,
   frameCrc,
   frameEndsSegment,
-  frameFault,
+  frameError,
   frameIndex,
   frameKind,
   frameLength,
@@ -18,7 +18,7 @@ import {
   frameRecordsStart,
   frameTerm,
   frameTimestampMs,
-  positionFault,
+  positionError,
   writeEntry,
   writePlainEntry,
 } from '../../src/message/entry-frame.ts'
@@ -69,7 +69,7 @@ describe('entry frame', () => {
     'round-trips all fields',
     (records, command, at) => {
       const { frame, offsets } = frameOf(records, command, at)
-      expect(frameFault(frame, 0, frame.length)).toBeUndefined()
+      expect(frameError(frame, 0, frame.length)).toBeUndefined()
       expect(frameLength(frame, 0)).toBe(frame.length)
       expect(frameKind(frame, 0)).toBe(FrameKind.data)
       expect(frameEndsSegment(frame, 0)).toBe(at.endsSegment)
@@ -100,32 +100,32 @@ describe('entry frame', () => {
       const { frame } = frameOf(records, Buffer.from('command'), at)
       const byte = where % frame.length
       frame[byte] = (frame[byte] ?? 0) ^ (1 << bit)
-      expect(frameFault(frame, 0, frame.length)).toBeDefined()
+      expect(frameError(frame, 0, frame.length)).toBeDefined()
     },
   )
 
   test.prop([fc.array(record, { maxLength: 2 }), position, fc.nat()])('detects truncation', (records, at, where) => {
     const { frame } = frameOf(records, undefined, at)
-    expect(frameFault(frame, 0, where % frame.length)).toBeDefined()
+    expect(frameError(frame, 0, where % frame.length)).toBeDefined()
   })
 
   test.prop([bytes(200)])('rejects random bytes', (noise) => {
-    expect(frameFault(noise, 0, noise.length)).toBeDefined()
+    expect(frameError(noise, 0, noise.length)).toBeDefined()
   })
 
   test.prop([position, position])('detects a wrong index, offset, term or chain checksum', (one, other) => {
     const frame = Buffer.alloc(FRAME_HEADER_BYTES)
     writePlainEntry(FrameKind.empty, undefined, frame, 0, one)
     expect(frameKind(frame, 0)).toBe(FrameKind.empty)
-    expect(positionFault(frame, 0, { ...one, minTerm: one.term })).toBeUndefined()
-    expect(positionFault(frame, 0, { ...one, minTerm: 0, previousCrc: undefined })).toBeUndefined()
+    expect(positionError(frame, 0, { ...one, minTerm: one.term })).toBeUndefined()
+    expect(positionError(frame, 0, { ...one, minTerm: 0, previousCrc: undefined })).toBeUndefined()
     if (other.index !== one.index)
-      expect(positionFault(frame, 0, { ...one, minTerm: 0, index: other.index })).toMatch('index')
+      expect(positionError(frame, 0, { ...one, minTerm: 0, index: other.index })).toMatch('index')
     if (other.offset !== one.offset)
-      expect(positionFault(frame, 0, { ...one, minTerm: 0, offset: other.offset })).toMatch('offset')
-    expect(positionFault(frame, 0, { ...one, minTerm: one.term + 1 })).toMatch('term')
+      expect(positionError(frame, 0, { ...one, minTerm: 0, offset: other.offset })).toMatch('offset')
+    expect(positionError(frame, 0, { ...one, minTerm: one.term + 1 })).toMatch('term')
     const crc = (one.previousCrc + 1) >>> 0
-    expect(positionFault(frame, 0, { ...one, minTerm: 0, previousCrc: crc })).toBe('chain')
+    expect(positionError(frame, 0, { ...one, minTerm: 0, previousCrc: crc })).toBe('chain')
   })
 
   test('rejects an invalid version, kind or command length despite a valid checksum', async () => {
@@ -140,7 +140,7 @@ describe('entry frame', () => {
       writePlainEntry(FrameKind.empty, undefined, frame, 0, at)
       frame[byte] = value
       frame.writeUInt32BE(crc32(frame.subarray(8)), 4)
-      expect(frameFault(frame, 0, frame.length)).toBeDefined()
+      expect(frameError(frame, 0, frame.length)).toBeDefined()
     }
   })
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { frameCrc, frameEndsSegment, frameFault, frameIndex, positionFault } from '../../src/message/entry-frame.ts'
+import { frameCrc, frameEndsSegment, frameError, frameIndex, positionError } from '../../src/message/entry-frame.ts'
 import { isLost, lostFrame, lostMessages } from '../../src/message/lost-entry.ts'
 
 const position = {
@@ -16,7 +16,7 @@ test.each([0, 1, 0x7fffffff, 0x80000000, 0xffffffff])('a lost-entry marker can b
   for (const messages of [[], [message]]) {
     const length = messages.length === 0 ? 56 : 200
     const frame = lostFrame({ position, length, messages, crc })
-    expect(frameFault(frame, 0, length)).toBeUndefined()
+    expect(frameError(frame, 0, length)).toBeUndefined()
     expect(frameCrc(frame, 0)).toBe(crc)
     expect(lostMessages(frame)).toEqual(messages)
   }
@@ -24,6 +24,6 @@ test.each([0, 1, 0x7fffffff, 0x80000000, 0xffffffff])('a lost-entry marker can b
 
 test('a marker keeps the position of the lost entry and is recognizable', () => {
   const frame = lostFrame({ position, length: 200, messages: [message], crc: undefined })
-  expect(positionFault(frame, 0, { ...position, minTerm: 3 })).toBeUndefined()
+  expect(positionError(frame, 0, { ...position, minTerm: 3 })).toBeUndefined()
   expect([frameIndex(frame, 0), frameEndsSegment(frame, 0), isLost(frame)]).toEqual([7, true, true])
 })

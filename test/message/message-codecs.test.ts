@@ -8,11 +8,11 @@ import { decodeOffsetMessageId, encodeOffsetMessageId, uniqueIdGenerator } from 
 import { javaHashCode, javaHashCodeOfBytes, tagsCode } from '../../src/message/tags-code.ts'
 import {
   dlqTopic,
-  groupFault,
+  groupNameError,
   isSendForbidden,
   isSystemTopic,
   retryTopic,
-  topicFault,
+  topicNameError,
 } from '../../src/message/topic-name.ts'
 import { host } from './drafts.ts'
 import { thrown } from '../support/error-code.ts'
@@ -226,21 +226,21 @@ describe('compression', () => {
 
 describe('names', () => {
   test('validates topics like TopicValidator', () => {
-    expect(topicFault('%RETRY%group-1_a|b')).toBeUndefined()
-    expect(topicFault('x'.repeat(127))).toBeUndefined()
-    expect(topicFault('x'.repeat(128))).toContain('longer than topic max length: 127')
-    expect(topicFault(retryTopic('x'.repeat(248)))).toBeUndefined()
-    expect(topicFault(dlqTopic('x'.repeat(251)))).toContain('255')
-    expect(topicFault('  ')).toBe('The specified topic is blank.')
-    expect(topicFault('a.b')).toContain('allowing only ^[%|a-zA-Z0-9_-]+$')
-    expect(topicFault('ü')).toContain('illegal')
+    expect(topicNameError('%RETRY%group-1_a|b')).toBeUndefined()
+    expect(topicNameError('x'.repeat(127))).toBeUndefined()
+    expect(topicNameError('x'.repeat(128))).toContain('longer than topic max length: 127')
+    expect(topicNameError(retryTopic('x'.repeat(248)))).toBeUndefined()
+    expect(topicNameError(dlqTopic('x'.repeat(251)))).toContain('255')
+    expect(topicNameError('  ')).toBe('The specified topic is blank.')
+    expect(topicNameError('a.b')).toContain('allowing only ^[%|a-zA-Z0-9_-]+$')
+    expect(topicNameError('ü')).toContain('illegal')
   })
 
   test('limits group names to 120 characters', () => {
-    expect(groupFault('g'.repeat(120))).toBeUndefined()
-    expect(groupFault('g'.repeat(121))).toContain('120')
-    expect(groupFault('')).toBe('The specified group is blank.')
-    expect(groupFault('a b')).toContain('illegal')
+    expect(groupNameError('g'.repeat(120))).toBeUndefined()
+    expect(groupNameError('g'.repeat(121))).toContain('120')
+    expect(groupNameError('')).toBe('The specified group is blank.')
+    expect(groupNameError('a b')).toContain('illegal')
   })
 
   test('identifies system topics and topics closed to producers', () => {

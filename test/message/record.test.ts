@@ -8,7 +8,7 @@ import {
   recordBody,
   recordBodyCrc,
   recordBornTimestampMs,
-  recordFault,
+  recordError,
   recordFlag,
   recordOffset,
   recordPreparedTransactionOffset,
@@ -138,32 +138,32 @@ describe('stored message record', () => {
 
   test.prop([fc.uint8Array({ maxLength: 400 })])('rejects random bytes', (random) => {
     const bytes = Buffer.from(random)
-    expect(recordFault(bytes, 0, bytes.length)).toBeTypeOf('string')
+    expect(recordError(bytes, 0, bytes.length)).toBeTypeOf('string')
   })
 
   test.prop([anyDraft, fc.nat()])('rejects a truncated record', (value, truncateAt) => {
     const bytes = encode(value)
     const kept = bytes.subarray(0, truncateAt % bytes.length)
-    expect(recordFault(kept, 0, kept.length)).toBeTypeOf('string')
+    expect(recordError(kept, 0, kept.length)).toBeTypeOf('string')
   })
 
   test('detects a corrupt body by its checksum', () => {
     const bytes = encode(draft())
     const body = recordBody(bytes, 0)
     body[0] = 0x48
-    expect(recordFault(bytes, 0, bytes.length)).toBeUndefined()
-    expect(recordFault(bytes, 0, bytes.length, true)).toBe('body checksum')
+    expect(recordError(bytes, 0, bytes.length)).toBeUndefined()
+    expect(recordError(bytes, 0, bytes.length, true)).toBe('body checksum')
   })
 
   test('the smallest record has RECORD_BYTES_MIN bytes', () => {
     const smallest = draft({ topic: '', body: Buffer.alloc(0), properties: Buffer.alloc(0) })
     expect(recordLength(smallest)).toBe(RECORD_BYTES_MIN)
-    expect(recordFault(encode(smallest), 0, RECORD_BYTES_MIN)).toBeUndefined()
+    expect(recordError(encode(smallest), 0, RECORD_BYTES_MIN)).toBeUndefined()
   })
 
   test('rejects an offset over 2^53 instead of rounding it', () => {
     const bytes = encode(draft())
     bytes.writeBigInt64BE(2n ** 60n, 28)
-    expect(recordFault(bytes, 0, bytes.length)).toBe('offset is not a safe integer')
+    expect(recordError(bytes, 0, bytes.length)).toBe('offset is not a safe integer')
   })
 })

@@ -1,6 +1,6 @@
 /** Subscription group administration and consumer progress (RocketMQ AdminBrokerProcessor). */
 import { type Clock, nextTurn } from '../../lib/clock.ts'
-import { groupFault, topicFault } from '../../message/topic-name.ts'
+import { groupNameError, topicNameError } from '../../message/topic-name.ts'
 import type { MessageStore } from '../../store/index.ts'
 import type { Handlers } from '../api/broker-api.ts'
 import type { GroupProgress } from '../api/shapes.ts'
@@ -50,7 +50,7 @@ export function groupAdminHandlers(deps: GroupAdminDeps) {
   return {
     async updateGroups({ groups: updates }) {
       for (const { groupName, attributes } of updates) {
-        const fault = groupFault(groupName)
+        const fault = groupNameError(groupName)
         if (fault !== undefined) throw brokerError('BROKER_INVALID_PARAMETER', fault)
         checkAttributeChanges(groupAttributes, groups.get(groupName)?.attributes, attributes)
       }
@@ -96,7 +96,7 @@ export function groupAdminHandlers(deps: GroupAdminDeps) {
     async setGroupReadable({ group, topic, readable }) {
       await leadership.readBarrier()
       if (!groups.has(group)) throw noSuchGroup(group)
-      const fault = topicFault(topic)
+      const fault = topicNameError(topic)
       if (fault !== undefined) throw brokerError('BROKER_INVALID_PARAMETER', fault)
       if (readable !== undefined) await proposals.command(forbiddenCommands.set(group, topic, !readable))
       return !deps.forbidden.isReadForbidden(group, topic)

@@ -1,5 +1,5 @@
 /** Topic administration (RocketMQ AdminBrokerProcessor). */
-import { SystemTopic, topicFault, isSystemTopic, replyTopic } from '../../message/topic-name.ts'
+import { SystemTopic, topicNameError, isSystemTopic, replyTopic } from '../../message/topic-name.ts'
 import type { MessageStore } from '../../store/index.ts'
 import type { Handlers } from '../api/broker-api.ts'
 import { brokerError } from '../common/errors.ts'
@@ -95,7 +95,7 @@ export function topicAdminHandlers(deps: TopicAdminDeps) {
   } satisfies Partial<Handlers>
 
   function validate({ topicName, readQueueNums, writeQueueNums, attributes: changes }: TopicConfig): void {
-    const fault = topicFault(topicName)
+    const fault = topicNameError(topicName)
     if (fault !== undefined) throw brokerError('BROKER_INVALID_PARAMETER', fault)
     rejectSystemTopic(topicName)
     for (const queues of [readQueueNums, writeQueueNums]) {

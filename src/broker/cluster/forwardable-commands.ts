@@ -17,7 +17,7 @@ import {
   struct,
   tupleOf,
 } from '../../lib/guards.ts'
-import { groupFault } from '../../message/topic-name.ts'
+import { groupNameError } from '../../message/topic-name.ts'
 import { isNodeId } from '../../raft/protocol/message-guards.ts'
 import type { Command } from '../common/ports.ts'
 import { subscriptionGroup } from '../metadata/subscription-groups.ts'
@@ -42,7 +42,7 @@ const isTopic = struct<TopicConfig>({
 /** Followers create groups with default settings only. */
 function isDefaultGroup(row: unknown): row is unknown {
   const name = isObject(row) ? row['groupName'] : undefined
-  if (!isString(name) || groupFault(name) !== undefined) return false
+  if (!isString(name) || groupNameError(name) !== undefined) return false
   return digestRows([[name, row]]) === digestRows([[name, subscriptionGroup(name)]])
 }
 

@@ -4,7 +4,7 @@
  */
 
 /** Keys that tune RocketMQ internals with no counterpart here. Ignoring them has no effect visible to clients. */
-export const withoutMeaning: readonly (readonly [why: string, keys: string])[] = [
+export const inapplicable: readonly (readonly [reason: string, keys: string])[] = [
   [
     'there are no thread pools; one event loop serves all requests',
     `
@@ -219,7 +219,7 @@ export const withoutMeaning: readonly (readonly [why: string, keys: string])[] =
  * Unsupported keys that would change the broker's behaviour, as `key=RocketMQ default`. The default value is accepted
  * silently; any other value causes a warning.
  */
-export const unsupported: readonly (readonly [why: string, defaults: string])[] = [
+export const unsupported: readonly (readonly [reason: string, defaults: string])[] = [
   ['ACL 1.0 files are enforced (aclEnable) but not converted to ACL 2.0 users', 'migrateAuthFromV1Enabled=false'],
   [
     'custom providers are not loaded; users and ACLs are built-in replicated tables',

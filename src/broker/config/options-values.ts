@@ -1,7 +1,7 @@
 /** Option value types specific to the broker. */
 import { isDialable, isHost, isLoopback, canonicalIp } from '../../lib/hosts.ts'
 import { integer, option, string, type Option, type OptionSpec } from '../../lib/options.ts'
-import { topicFault } from '../../message/topic-name.ts'
+import { topicNameError } from '../../message/topic-name.ts'
 
 export interface Address {
   readonly host: string
@@ -101,7 +101,7 @@ export const topicName = (row: OptionSpec<string>): Option<string> =>
   option({
     ...row,
     allowed: 'a topic name of at most 127 letters, digits, "%", "|", "_" and "-"',
-    parse: (text) => (topicFault(text) === undefined ? text : undefined),
+    parse: (text) => (topicNameError(text) === undefined ? text : undefined),
     format: (value) => value,
   })
 

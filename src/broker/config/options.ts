@@ -16,7 +16,7 @@ import {
 import { locationOf, type Properties, type PropertyEntry } from '../../lib/properties.ts'
 import { ServerKeys } from '../../lib/server-keys.ts'
 import { brokerFileRules } from './options-policy.ts'
-import { unsupported, withoutMeaning } from './options-rocketmq.ts'
+import { unsupported, inapplicable } from './options-rocketmq.ts'
 import { tlsRules } from '../../net/tls/options.ts'
 import { brokerOptionTable } from './options-table.ts'
 import { parseAddress, type Address, type PeerAddress } from './options-values.ts'
@@ -355,6 +355,6 @@ const clientPortIsFree = (v: TableValues): boolean =>
   (v.raftListen?.port ?? v.dLegerPeers?.find(({ id }) => id === v.dLegerSelfId)?.port) !== v.listenPort
 
 /** What a broker does with each key of a file. */
-export const brokerKeys = new ServerKeys({ server: 'broker', honoured: brokerOptionTable, withoutMeaning, unsupported })
+export const brokerKeys = new ServerKeys({ server: 'broker', honoured: brokerOptionTable, inapplicable, unsupported })
 
 export const brokerFilePolicy: FilePolicy = { ...brokerFileRules, table: brokerOptionTable, keys: brokerKeys }

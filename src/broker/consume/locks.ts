@@ -1,5 +1,5 @@
 /** Queue locks for ordered consumption (RocketMQ AdminBrokerProcessor.lockBatchMQ). */
-import { groupFault } from '../../message/topic-name.ts'
+import { groupNameError } from '../../message/topic-name.ts'
 import type { Handlers } from '../api/broker-api.ts'
 import type { QueueRef } from '../api/shapes.ts'
 import { brokerError } from '../common/errors.ts'
@@ -20,7 +20,7 @@ export function queueLockHandlers({
 }: QueueLockDeps): Pick<Handlers, 'lockQueues' | 'unlockQueues'> {
   return {
     async lockQueues({ group, clientId, queues }) {
-      const fault = groupFault(group)
+      const fault = groupNameError(group)
       if (fault !== undefined) throw brokerError('BROKER_INVALID_PARAMETER', fault)
       // A renewal writes no log entry, so leadership must be confirmed.
       await leadership.readBarrier()

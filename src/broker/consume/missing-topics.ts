@@ -4,7 +4,7 @@
  * failover or a restart of all nodes.
  */
 import { evictOldest } from '../../lib/evict-oldest.ts'
-import { topicFault } from '../../message/topic-name.ts'
+import { topicNameError } from '../../message/topic-name.ts'
 import { TOPIC_QUEUES_MAX } from '../metadata/topics.ts'
 import type { PullResets } from './pull-resets.ts'
 
@@ -31,7 +31,7 @@ export class MissingTopics {
   /** Records a pull that the leader received for a missing topic. */
   recordPull(pull: ConsumerPosition, connection: object): void {
     const { topic, group, queueId, queueOffset } = pull
-    if (queueOffset <= 0 || queueId < 0 || queueId >= TOPIC_QUEUES_MAX || topicFault(topic) !== undefined) return
+    if (queueOffset <= 0 || queueId < 0 || queueId >= TOPIC_QUEUES_MAX || topicNameError(topic) !== undefined) return
     this.#resets.resetToStart(topic, group, queueId)
     const positions = this.#positions.get(connection) ?? new Map<string, number>()
     this.#positions.set(connection, positions.set(keyOf(pull), queueOffset))

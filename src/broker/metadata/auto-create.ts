@@ -4,7 +4,7 @@
  * returned synchronously. Concurrent requests for a missing row share one command.
  */
 import { Perm } from '../../lib/topic-flags.ts'
-import { dlqTopic, groupFault, retryTopic, SystemTopic } from '../../message/topic-name.ts'
+import { dlqTopic, groupNameError, retryTopic, SystemTopic } from '../../message/topic-name.ts'
 import type { Command, Proposals } from '../common/ports.ts'
 import { type SubscriptionGroup, type SubscriptionGroups, subscriptionGroup } from './subscription-groups.ts'
 import { TOPIC_QUEUES_MAX, type TopicConfig, type Topics, topicConfig } from './topics.ts'
@@ -32,7 +32,7 @@ export class AutoCreate {
     const { groups, options } = this.#deps
     const existing = groups.get(name)
     if (existing !== undefined) return existing
-    if (!options.autoCreateSubscriptionGroup || groupFault(name) !== undefined) return undefined
+    if (!options.autoCreateSubscriptionGroup || groupNameError(name) !== undefined) return undefined
     const command = groups.commands.create(subscriptionGroup(name))
     return this.#create(name, command, () => groups.get(name))
   }

@@ -1,5 +1,5 @@
 /** The replicated table of subscription groups (RocketMQ SubscriptionGroupManager). */
-import { groupFault, RETRY_TOPIC_PREFIX, SYSTEM_GROUPS } from '../../message/topic-name.ts'
+import { groupNameError, RETRY_TOPIC_PREFIX, SYSTEM_GROUPS } from '../../message/topic-name.ts'
 import { brokerError } from '../common/errors.ts'
 import type { Attributes } from './attributes.ts'
 import { ConfigTable } from './config-table.ts'
@@ -92,5 +92,5 @@ export function groupNotFound(name: string): Error {
  */
 export function checkRetryTopicGroup(retryTopic: string): void {
   const name = retryTopic.slice(RETRY_TOPIC_PREFIX.length)
-  if (groupFault(name) !== undefined) throw groupNotFound(name)
+  if (groupNameError(name) !== undefined) throw groupNotFound(name)
 }

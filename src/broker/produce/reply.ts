@@ -9,7 +9,7 @@ import { offsetMessageIds } from '../../message/message-id.ts'
 import { encodeProperties, PropertyName } from '../../message/properties.ts'
 import type { RecordDraft } from '../../message/record.ts'
 import { withTransactionType } from '../../message/sys-flag.ts'
-import { topicFault, isSendForbidden } from '../../message/topic-name.ts'
+import { topicNameError, isSendForbidden } from '../../message/topic-name.ts'
 import type { Handlers } from '../api/broker-api.ts'
 import type { ClientSession } from '../api/context.ts'
 import type { SendRequest } from '../api/shapes.ts'
@@ -89,7 +89,7 @@ export function replyHandlers(deps: ReplyDeps): Pick<Handlers, 'sendReply'> {
     defaultTopic,
     defaultTopicQueueNums: queueNums,
   }: SendRequest): Promise<TopicConfig> {
-    const fault = topicFault(name)
+    const fault = topicNameError(name)
     if (fault !== undefined) throw brokerError('BROKER_INVALID_PARAMETER', fault)
     const topic = await deps.autoCreate.topicOfSend({ topic: name, defaultTopic, queueNums, sysFlag: 0 })
     if (topic === undefined)

@@ -15,7 +15,13 @@ import { offsetMessageIds } from '../../message/message-id.ts'
 import { parseProperties, PropertyName, findProperty } from '../../message/properties.ts'
 import { type RecordHead, PROPERTIES_BYTES_MAX, type RecordDraft, type Host } from '../../message/record.ts'
 import { withTransactionType, SysFlag, transactionType } from '../../message/sys-flag.ts'
-import { isRetryTopic, topicFault, RETRY_TOPIC_PREFIX, isSendForbidden, SystemTopic } from '../../message/topic-name.ts'
+import {
+  isRetryTopic,
+  topicNameError,
+  RETRY_TOPIC_PREFIX,
+  isSendForbidden,
+  SystemTopic,
+} from '../../message/topic-name.ts'
 import { ipBytes } from '../../net/ip-bytes.ts'
 import { type Handlers, fail, DEFERRED, type Callback } from '../api/broker-api.ts'
 import type { ClientSession } from '../api/context.ts'
@@ -138,7 +144,7 @@ export class SendValidator {
   /** Creates missing topics and groups. Resolves with the destination, which may be a dead-letter topic. */
   async resolveTopic(request: SendRequest): Promise<TopicConfig> {
     const { topic: name, defaultTopic, defaultTopicQueueNums: queueNums } = request
-    const fault = topicFault(name)
+    const fault = topicNameError(name)
     if (fault !== undefined) throw brokerError('BROKER_INVALID_PARAMETER', fault)
     const isRetry = isRetryTopic(name)
     if (isRetry) checkRetryTopicGroup(name)

@@ -15,7 +15,7 @@ import {
   frameRecordsStart,
 } from '../../message/entry-frame.ts'
 import { lostMessages } from '../../message/lost-entry.ts'
-import { recordFault, recordOffset, recordSize } from '../../message/record.ts'
+import { recordError, recordOffset, recordSize } from '../../message/record.ts'
 import { raftErrors } from '../../raft/protocol/errors.ts'
 import type { MembershipEntry } from '../../raft/protocol/types.ts'
 import { readCommand } from '../metadata/command-codec.ts'
@@ -53,7 +53,7 @@ function checkData(frame: Buffer): void {
   const offset = frameOffset(frame, 0)
   let records = 0
   for (let at = frameRecordsStart(frame, 0); at < frame.length; at += recordSize(frame, at), records++) {
-    const fault = recordFault(frame, at, frame.length)
+    const fault = recordError(frame, at, frame.length)
     if (fault !== undefined) throw new Error(fault)
     if (recordOffset(frame, at) !== offset + at) throw new Error("a record's offset field does not match its position")
   }

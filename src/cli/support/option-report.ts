@@ -23,11 +23,11 @@ export function describeOptions({ effective, keys, configured: { entries } }: Op
   for (const [key, value] of effective) add('supported', key, value)
   for (const [key, value] of configured) {
     const keyInfo = keys.of(key)
-    if (keyInfo.class === 'unknown') add(`unknown: ${keyInfo.why}`, key, value)
+    if (keyInfo.class === 'unknown') add(`unknown: ${keyInfo.reason}`, key, value)
   }
   for (const [key, keyInfo] of keys.others) {
     const label = keyInfo.class === 'unsupported' ? 'unsupported' : 'not applicable'
-    add(`${label}: ${keyInfo.why}`, key, configured.get(key) ?? keyInfo.default ?? '')
+    add(`${label}: ${keyInfo.reason}`, key, configured.get(key) ?? keyInfo.default ?? '')
   }
   return [...sections].map(([section, lines]) => `# ${section}\n${lines.join('\n')}\n`).join('\n')
 }

@@ -3,7 +3,7 @@
  * directory of a RocketMQ 4.x or 5.x broker. Importing is idempotent, and every skipped item is reported with a reason.
  */
 import { errorMessage } from '../../lib/errors.ts'
-import { groupFault, isDlqTopic, isRetryTopic, isSystemGroup, isSystemTopic } from '../../message/topic-name.ts'
+import { groupNameError, isDlqTopic, isRetryTopic, isSystemGroup, isSystemTopic } from '../../message/topic-name.ts'
 import { SubscriptionGroupConfig, SubscriptionGroupWrapper } from '../../remoting/bodies/group.ts'
 import { ConsumerOffsetSerializeWrapper } from '../../remoting/bodies/queue.ts'
 import { CreateTopicListRequestBody, TopicConfigWrapper, type TopicConfig } from '../../remoting/bodies/topic.ts'
@@ -103,7 +103,7 @@ export class TableImport {
     const existing = SubscriptionGroupWrapper.decode(response.body).subscriptionGroupTable
     const kind = 'group'
     for (const [name, config] of sorted(source)) {
-      const skipReason = isSystemGroup(name) ? 'system group' : groupFault(name)
+      const skipReason = isSystemGroup(name) ? 'system group' : groupNameError(name)
       const current = existing.get(name)
       const detail = `${config.retryMaxTimes} redeliveries${config.consumeEnable ? '' : ', consumption disabled'}`
       if (skipReason !== undefined) yield { kind, name, result: 'skipped', detail: skipReason }
@@ -185,7 +185,7 @@ interface OffsetRow {
 }
 
 function offsetSkipReason({ topic, group, queueId, queueOffset, current }: OffsetRow, queues = 0): string | undefined {
-  if (group === '' || groupFault(group) !== undefined) return 'invalid topic@group key'
+  if (group === '' || groupNameError(group) !== undefined) return 'invalid topic@group key'
   if (isSystemGroup(group) || isSystemTopic(topic)) return 'system topic or group'
   if (queues === 0) return 'topic does not exist'
   if (queueId >= queues) return `topic has only ${queues} queues`

@@ -9,7 +9,7 @@ import {
   recordBody,
   recordBodyLength,
   recordBornTimestampMs,
-  recordFault,
+  recordError,
   recordFlag,
   recordOffset,
   recordProperties,
@@ -216,7 +216,7 @@ export class ReceivedMessage {
 export function receivedMessages(body: Buffer, from: MessageOrigin, checkCrc: boolean): ReceivedMessage[] {
   const messages: ReceivedMessage[] = []
   for (let at = 0; at < body.length; ) {
-    const fault = recordFault(body, at, body.length, checkCrc)
+    const fault = recordError(body, at, body.length, checkCrc)
     if (fault !== undefined) throw clientErrors.create('CLIENT_PROTOCOL', `received a corrupt message: ${fault}`)
     messages.push(new ReceivedMessage(body, at, from))
     at += recordSize(body, at)

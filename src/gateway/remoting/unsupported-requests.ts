@@ -6,7 +6,7 @@ import { RequestCode } from '../../remoting/codes.ts'
 
 type Name = keyof typeof RequestCode
 
-const reasons: readonly (readonly [why: string, names: readonly Name[]])[] = [
+const reasons: readonly (readonly [reason: string, names: readonly Name[]])[] = [
   [
     'no stock client or tool sends it, and no stock broker implements it',
     [

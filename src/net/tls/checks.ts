@@ -53,7 +53,7 @@ export type NodeNames =
   | { readonly hosts: readonly string[] }
 
 /** Returns the reason why `peer` (DER) is not a node certificate, or undefined if it is. `own` is this node's (PEM). */
-export function nodeNameFault(peer: Buffer, own: Buffer, nodes: NodeNames): string | undefined {
+export function nodeNameError(peer: Buffer, own: Buffer, nodes: NodeNames): string | undefined {
   const certificate = new X509Certificate(peer)
   // Undefined for an empty subject, despite its declared type.
   const subject: string = certificate.subject ?? ''

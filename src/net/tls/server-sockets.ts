@@ -5,7 +5,7 @@ import type { Log } from '../../lib/log.ts'
 import { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
 import type { Sockets } from '../sockets.ts'
 import { CertificateFiles } from './certificate-files.ts'
-import { clientCheck, nodeCheck, nodeNameFault, type NodeNames } from './checks.ts'
+import { clientCheck, nodeCheck, nodeNameError, type NodeNames } from './checks.ts'
 import { createTlsDialer } from './dialer.ts'
 import { type CertificateCheck, tlsListener } from './listener.ts'
 import { certificatePaths, type TlsOptions } from './options.ts'
@@ -46,14 +46,14 @@ export function serverSockets({ options, usesOutboundTls, nodeNames, ...deps }: 
   const outbound = usesOutboundTls
     ? { ...sockets, connect: createTlsDialer({ context: () => files.current.context, tlsOptions }) }
     : sockets
-  const nameFault = ({ raw }: PeerCertificate): string | undefined =>
-    nodeNames === undefined ? undefined : nodeNameFault(raw, files.current.cert, nodeNames)
+  const nameError = ({ raw }: PeerCertificate): string | undefined =>
+    nodeNames === undefined ? undefined : nodeNameError(raw, files.current.cert, nodeNames)
   const peerCheck: CertificateCheck = {
     requestsCertificate: true,
-    fault: (socket) => nodeCheck.fault(socket) ?? nameFault(socket.getPeerCertificate()),
+    fault: (socket) => nodeCheck.fault(socket) ?? nameError(socket.getPeerCertificate()),
   }
   const checkServerIdentity = (_host: string, certificate: PeerCertificate): Error | undefined => {
-    const reason = nameFault(certificate)
+    const reason = nameError(certificate)
     if (reason !== undefined) warnings.warn({ reason }, 'outbound connection rejected: invalid peer certificate')
     return reason === undefined ? undefined : new Error(reason)
   }

@@ -6,13 +6,13 @@ import { assert } from '../../lib/assert.ts'
 import { errorCode } from '../../lib/errors.ts'
 import {
   FRAME_HEADER_BYTES,
-  frameFault,
+  frameError,
   frameIndex,
   frameLength,
   frameOffset,
   framePreviousCrc,
   frameTimestampMs,
-  headFault,
+  headError,
 } from '../../message/entry-frame.ts'
 import type { FileSystem } from '../fs/file-system.ts'
 import { SCAN_CHUNK_BYTES, candidateFrames } from '../segment/frame-scan.ts'
@@ -140,7 +140,7 @@ function walk(
   const head = Buffer.alloc(FRAME_HEADER_BYTES)
   let at = from.offset
   for (let next = from.index; next < index; next++) {
-    if (headFault(head, 0, read(head, at)) !== undefined || frameOffset(head, 0) !== at) return undefined
+    if (headError(head, 0, read(head, at)) !== undefined || frameOffset(head, 0) !== at) return undefined
     at += frameLength(head, 0)
   }
   const frame = frameAt(read, at)
@@ -170,7 +170,7 @@ function search(
 /** The frame at `offset`, if it is complete, valid and records that offset. */
 function frameAt(read: Read, offset: number): Buffer | undefined {
   const head = Buffer.alloc(FRAME_HEADER_BYTES)
-  if (headFault(head, 0, read(head, offset)) !== undefined || frameOffset(head, 0) !== offset) return undefined
+  if (headError(head, 0, read(head, offset)) !== undefined || frameOffset(head, 0) !== offset) return undefined
   const frame = Buffer.alloc(frameLength(head, 0))
-  return frameFault(frame, 0, read(frame, offset)) === undefined ? frame : undefined
+  return frameError(frame, 0, read(frame, offset)) === undefined ? frame : undefined
 }

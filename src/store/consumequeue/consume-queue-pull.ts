@@ -6,7 +6,7 @@ import type { Lease } from '../../lib/buffer-pool.ts'
 import { frameOffset } from '../../message/entry-frame.ts'
 import { isLost } from '../../message/lost-entry.ts'
 import {
-  recordFault,
+  recordError,
   recordQueueId,
   recordQueueOffset,
   recordSize,
@@ -228,7 +228,7 @@ export class QueuePull {
   #matchesUnit(start: number, size: number): boolean {
     const frame = this.#frame
     const end = start + size
-    if (end > frame.length || recordFault(frame, start, end) !== undefined) return false
+    if (end > frame.length || recordError(frame, start, end) !== undefined) return false
     if (recordSize(frame, start) !== size || recordQueueId(frame, start) !== this.#queue.queueId) return false
     if (recordQueueOffset(frame, start) !== this.#next) return false
     const topicStart = recordTopicStart(frame, start)

@@ -2,7 +2,7 @@
 import { frameLength, frameOffset, frameRecordsStart, frameTimestampMs } from '../../message/entry-frame.ts'
 import { isLost, lostMessages } from '../../message/lost-entry.ts'
 import {
-  recordFault,
+  recordError,
   recordOffset,
   recordQueueId,
   recordQueueOffset,
@@ -173,7 +173,7 @@ export class ConsumeQueueReader implements UnitReader {
       if (isLost(frame)) return true
       const frameEnd = frameLength(frame, 0)
       for (let at = frameRecordsStart(frame, 0); at < frameEnd; at += recordSize(frame, at)) {
-        if (recordFault(frame, at, frameEnd) !== undefined) break
+        if (recordError(frame, at, frameEnd) !== undefined) break
         const position = recordQueueOffset(frame, at)
         if (position < first || position >= end || recordOffset(frame, at) >= until) continue
         if (recordQueueId(frame, at) !== queue.queueId || recordTopic(frame, at) !== queue.topic) continue

@@ -8,7 +8,7 @@ import { frameTimestampMs } from '../../message/entry-frame.ts'
 import { lostMessages } from '../../message/lost-entry.ts'
 import { findProperty, locateIndexed, PropertyName, type IndexedRanges } from '../../message/properties.ts'
 import {
-  recordFault,
+  recordError,
   recordOffset,
   recordPropertiesStart,
   recordQueueId,
@@ -105,7 +105,7 @@ export class Dispatcher {
     let logEnd = 0
     this.#topicLength = -1
     for (let at = start; at < end; ) {
-      const fault = recordFault(bytes, at, end)
+      const fault = recordError(bytes, at, end)
       assert(fault === undefined, 'invalid record in a committed entry: %', fault)
       const size = recordSize(bytes, at)
       this.#dispatchRecord(bytes, at, size, touched, round)

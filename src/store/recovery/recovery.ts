@@ -10,7 +10,7 @@ import {
   frameOffset,
   framePreviousCrc,
   frameTerm,
-  headFault,
+  headError,
 } from '../../message/entry-frame.ts'
 import { type CorruptRange, CorruptRanges } from '../segment/corrupt-ranges.ts'
 import type { DescriptorPool } from '../fs/descriptor-pool.ts'
@@ -252,7 +252,7 @@ class Recovery {
     if (index !== undefined) return index.start
     const head = Buffer.alloc(FRAME_HEADER_BYTES)
     const bytesRead = fileSystem.readSync(`${directory}/${segmentName(durableEnd)}`, head, 0)
-    if (bytesRead === head.length && headFault(head, 0, bytesRead) === undefined) return positionBefore(head, before)
+    if (bytesRead === head.length && headError(head, 0, bytesRead) === undefined) return positionBefore(head, before)
     throw unreadable({ offset: before.offset, end: durableEnd }, 'the index of the last entry cannot be determined')
   }
 

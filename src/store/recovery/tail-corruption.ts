@@ -6,7 +6,7 @@
  *     unwritten    a sector is missing, as left by a power loss during a write that never returned
  *     corrupt      all sectors are present but invalid: the frame was complete and may have been acknowledged
  */
-import { FRAME_HEADER_BYTES, frameFault, frameLength, headFault, withLength } from '../../message/entry-frame.ts'
+import { FRAME_HEADER_BYTES, frameError, frameLength, headError, withLength } from '../../message/entry-frame.ts'
 import { type ReadableFile, readExactly, SECTOR_BYTES } from '../fs/file-system.ts'
 import { findFrame } from '../segment/frame-scan.ts'
 import { endBeforePadding, PADDING_BYTE } from '../segment/padding.ts'
@@ -32,7 +32,7 @@ export async function classifyTail(tail: Tail): Promise<TailCorruption | undefin
   const written = base + (await endBeforePadding(file, from - base, until - base))
   const head = await readExactly(file, from - base, FRAME_HEADER_BYTES)
   if (head === undefined || written - from < FRAME_HEADER_BYTES) return undefined
-  const hasValidHeader = headFault(head, 0, head.length) === undefined
+  const hasValidHeader = headError(head, 0, head.length) === undefined
   const nextValid = await findFrame(file, base, from + 1, until)
   const end = from + (hasValidHeader ? frameLength(head, 0) : FRAME_HEADER_BYTES)
   // Apparent padding may belong to the frame: the rest of a written sector, or the frame's last few bytes.
@@ -48,7 +48,7 @@ async function isCompleteFrame({ file, base, from, until }: Tail, written: numbe
   const bytes = await readExactly(file, from - base, Math.min(written + MAX_PADDING_LIKE_BYTES, until) - from)
   if (bytes === undefined) return false
   for (let length = written - from; length <= bytes.length; length++) {
-    if (frameFault(withLength(bytes.subarray(0, length), length), 0, length) === undefined) return true
+    if (frameError(withLength(bytes.subarray(0, length), length), 0, length) === undefined) return true
   }
   return false
 }

@@ -3,13 +3,13 @@ import {
   type ExpectedFrame,
   FRAME_HEADER_BYTES,
   frameCommand,
-  frameFault,
+  frameError,
   FrameKind,
   frameKind,
   frameLength,
   frameTerm,
-  headFault,
-  positionFault,
+  headError,
+  positionError,
 } from '../../message/entry-frame.ts'
 import { storeErrors } from '../common/errors.ts'
 import type { TermRun } from './log-outline.ts'
@@ -45,7 +45,7 @@ export function parseFrames(
       previousCrc: chained ? position.crc : undefined,
       minTerm: chained ? position.term : 0,
     }
-    const fault = frameFault(frame, 0, frame.length) ?? positionFault(frame, 0, expected)
+    const fault = frameError(frame, 0, frame.length) ?? positionError(frame, 0, expected)
     if (fault !== undefined) throw badEntriesError(`entry ${expected.index}: ${fault}`)
     while ((runs[run]?.last ?? Infinity) < expected.index) run++
     const expectedRun = runs[run]
@@ -69,7 +69,7 @@ export function splitFrames(bytes: readonly Uint8Array[]): Buffer[] {
     const buffer: Buffer = rest.length === 0 ? view : Buffer.concat([rest, view])
     let at = 0
     while (buffer.length - at >= FRAME_HEADER_BYTES) {
-      const fault = headFault(buffer, at, buffer.length)
+      const fault = headError(buffer, at, buffer.length)
       if (fault !== undefined) throw badEntriesError(`invalid frame header: ${fault}`)
       const end = at + frameLength(buffer, at)
       if (end > buffer.length) break
@@ -85,7 +85,7 @@ export function splitFrames(bytes: readonly Uint8Array[]): Buffer[] {
 /** Views of the consecutive valid frames at the start of `bytes`. Chaining is not checked. */
 export function validFrames(bytes: Buffer): Buffer[] {
   const frames: Buffer[] = []
-  for (let at = 0; at < bytes.length && frameFault(bytes, at, bytes.length) === undefined; ) {
+  for (let at = 0; at < bytes.length && frameError(bytes, at, bytes.length) === undefined; ) {
     const end = at + frameLength(bytes, at)
     frames.push(bytes.subarray(at, end))
     at = end

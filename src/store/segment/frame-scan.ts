@@ -3,12 +3,12 @@ import { assert } from '../../lib/assert.ts'
 import {
   FRAME_HEADER_BYTES,
   FRAME_MAGIC,
-  frameFault,
+  frameError,
   frameIndex,
   frameLength,
   frameOffset,
-  headFault,
-  positionFault,
+  headError,
+  positionError,
 } from '../../message/entry-frame.ts'
 import type { IndexPoint } from './sparse-index.ts'
 import type { ReadableFile } from '../fs/file-system.ts'
@@ -65,8 +65,8 @@ export async function scanFrames(scan: Scan): Promise<ScanEnd> {
       }
       if (at === bytesRead && bytesRead === length) return { position, fault: undefined }
       const fault =
-        frameFault(chunk, at, bytesRead) ??
-        positionFault(chunk, at, {
+        frameError(chunk, at, bytesRead) ??
+        positionError(chunk, at, {
           index: position.index + 1,
           offset: position.offset,
           previousCrc: isChained ? position.crc : undefined,
@@ -86,7 +86,7 @@ export async function scanFrames(scan: Scan): Promise<ScanEnd> {
 /** How many more bytes are needed to verify the frame at `at`. */
 function missingBytes(chunk: Buffer, at: number, bytesRead: number): number {
   if (bytesRead - at < FRAME_HEADER_BYTES) return FRAME_HEADER_BYTES - (bytesRead - at)
-  if (headFault(chunk, at, bytesRead) !== undefined) return 0
+  if (headError(chunk, at, bytesRead) !== undefined) return 0
   return Math.max(0, frameLength(chunk, at) - (bytesRead - at))
 }
 
@@ -133,10 +133,10 @@ export function* candidateFrames(chunk: Buffer, start: number): Generator<number
 async function isValidFrame(file: ReadableFile, base: number, offset: number, until: number): Promise<boolean> {
   const head = Buffer.allocUnsafe(FRAME_HEADER_BYTES)
   await file.pread(head, offset - base)
-  if (headFault(head, 0, head.length) !== undefined) return false
+  if (headError(head, 0, head.length) !== undefined) return false
   const length = frameLength(head, 0)
   if (offset + length > until) return false
   const frame = Buffer.allocUnsafeSlow(length)
   const bytesRead = await file.pread(frame, offset - base)
-  return bytesRead === length && frameFault(frame, 0, length) === undefined
+  return bytesRead === length && frameError(frame, 0, length) === undefined
 }

@@ -280,7 +280,7 @@ describe('broker options', () => {
     const others = [...brokerKeys.others.keys()]
     expect(others.filter((key) => Object.hasOwn(brokerOptionTable, key))).toEqual([])
     expect(brokerKeys.of('listenPort').class).toBe('honoured')
-    expect(brokerKeys.of('sendMessageThreadPoolNums').class).toBe('withoutMeaning')
+    expect(brokerKeys.of('sendMessageThreadPoolNums').class).toBe('inapplicable')
     expect(brokerKeys.of('migrateAuthFromV1Enabled').class).toBe('unsupported')
     expect(brokerKeys.of('toString').class).toBe('unknown')
   })

@@ -26,8 +26,8 @@ import org.apache.rocketmq.client.apis.producer.TransactionResolution;
  * A RocketMQ 5 gRPC application: {@code GrpcClient ENDPOINT STEM COUNT [USER PASSWORD]}. The topics and groups
  * {@code STEM-normal}, {@code -fifo}, {@code -delay} and {@code -transaction} must exist.
  *
- * Output: one line per event: {@code took BODY TAG KEY ATTEMPT}, {@code ordered SHARD STEP},
- * {@code delayed MS}, {@code recalled}, {@code settled BODY}, {@code asked BODY}, {@code simple BODY ATTEMPT}.
+ * Output: one line per event: {@code received BODY TAG KEY ATTEMPT}, {@code ordered SHARD STEP},
+ * {@code delayed MS}, {@code recalled}, {@code settled BODY}, {@code checked BODY}, {@code simple BODY ATTEMPT}.
  */
 public final class GrpcClient {
     private static final ClientServiceProvider PROVIDER = ClientServiceProvider.loadService();
@@ -58,7 +58,7 @@ public final class GrpcClient {
             .setClientConfiguration(configuration)
             .setTopics(topic("normal"), topic("fifo"), topic("delay"), topic("transaction"))
             .setTransactionChecker(message -> {
-                emit("asked", body(message));
+                emit("checked", body(message));
                 return TransactionResolution.COMMIT;
             })
             .build()) {
@@ -78,7 +78,7 @@ public final class GrpcClient {
         consumer("normal", FilterExpression.SUB_ALL, message -> {
             String body = body(message);
             if (body.equals("normal-3") && message.getDeliveryAttempt() == 1) return ConsumeResult.FAILURE;
-            emit("took", body, message.getTag().orElse("-"), message.getKeys().iterator().next(), message.getDeliveryAttempt());
+            emit("received", body, message.getTag().orElse("-"), message.getKeys().iterator().next(), message.getDeliveryAttempt());
             taken.put(body, true);
             return ConsumeResult.SUCCESS;
         });

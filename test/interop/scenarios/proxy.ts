@@ -52,7 +52,7 @@ export const proxy: readonly Scenario[] = [
         assert.equal(code, 0, stdout.slice(-2_000) + stderr.slice(-4_000))
         const lines = linesByPrefix(stdout)
         const taken = new Map(
-          lines('took').map((line) => {
+          lines('received').map((line) => {
             const [body = '', ...rest] = line.split(' ')
             return [body, rest] as const
           }),
@@ -74,7 +74,7 @@ export const proxy: readonly Scenario[] = [
         const [lateMs = Number.NaN] = lines('delayed').map(Number)
         assert.ok(lateMs >= 0 && lateMs < 3_000, `${lateMs} ms late`)
         assert.deepEqual(lines('settled').sort(), ['committed', 'forgotten'])
-        assert.deepEqual([...new Set(lines('asked'))], ['forgotten'])
+        assert.deepEqual([...new Set(lines('checked'))], ['forgotten'])
         context.note(`delayed message ${lateMs} ms late`)
       })
     },

@@ -48,7 +48,7 @@ export async function startProxy(
   }
   try {
     await new Promise<void>((resolve, reject) => {
-      const fail = (why: string): void => reject(new Error(`RocketMQ's proxy ${why}:\n${output}`))
+      const fail = (reason: string): void => reject(new Error(`RocketMQ's proxy ${reason}:\n${output}`))
       const timer = setTimeout(() => fail('did not start in a minute'), START_WITHIN_MS)
       child.once('exit', (code) => {
         clearTimeout(timer)
