@@ -23,6 +23,7 @@ export default defineConfig({
     isolate: false,
     setupFiles: ['test/idle-check.setup.ts'],
     silent: 'passed-only',
+    execArgv: ['--disable-warning=RaftmqWarning'],
     // Vitest would use a single worker on two cores, but many tests mostly wait.
     maxWorkers: Math.max(2, availableParallelism() - 1),
     // Timeouts only catch hangs.

@@ -64,7 +64,7 @@ export interface ClientOptions {
   readonly identity?: Identity | undefined
   /**
    * The `@opentelemetry/api` module, used to create spans and propagate trace context in messages. False disables
-   * tracing. Default: the installed package, if any.
+   * tracing. Default: the installed package, if an SDK is registered before the client starts.
    */
   readonly openTelemetry?: OpenTelemetry | false | undefined
 }

@@ -52,6 +52,8 @@ export interface ProcessSpan {
 }
 
 const PACKAGE = '@opentelemetry/api'
+/** Where `@opentelemetry/api` 1.x keeps the registered providers. */
+const GLOBAL_REGISTRY = Symbol.for('opentelemetry.js.api.1')
 const NAME = 'raftmq'
 /** Properties written by common propagators. */
 const PROPAGATED_PROPERTIES = [
@@ -65,9 +67,13 @@ const PROPAGATED_PROPERTIES = [
   'x-b3-sampled',
 ]
 
-/** Uses the given API, or imports the installed package if it is undefined. False disables telemetry. Never rejects. */
+/**
+ * Uses the given API, or by default the installed package if an SDK is registered. False disables telemetry. Never
+ * rejects.
+ */
 export async function loadTelemetry(input: OpenTelemetry | false | undefined): Promise<Telemetry | undefined> {
-  if (input === false) return undefined
+  // The package is often installed only as a transitive dependency, and even no-op spans halve the throughput.
+  if (input === false || (input === undefined && !(GLOBAL_REGISTRY in globalThis))) return undefined
   // Without the magic comment, webpack replaces this dynamic import with one that always fails.
   const api: unknown = input ?? (await import(/* webpackIgnore: true */ PACKAGE).catch(() => undefined))
   return isOpenTelemetry(api) ? new Telemetry(api) : undefined

@@ -2,6 +2,7 @@ import { AsyncLocalStorage } from 'node:async_hooks'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { Producer, PullConsumer, PushConsumer, TransactionProducer } from '../../../src/client/index.ts'
 import type { OpenTelemetry } from '../../../src/client/index.ts'
+import { loadTelemetry } from '../../../src/client/core/telemetry.ts'
 import { startCluster } from '../../../src/index.ts'
 import { deferred } from '../../../src/lib/deferred.ts'
 import { FakeCluster } from '../../support/fake-broker.ts'
@@ -262,4 +263,12 @@ describe('OpenTelemetry', () => {
       'openTelemetry must be the @opentelemetry/api module or false',
     )
   })
+})
+
+test('an installed API package is used only if an SDK is registered', async () => {
+  expect(await loadTelemetry(undefined)).toBeUndefined()
+  const registry = Symbol.for('opentelemetry.js.api.1')
+  onTestFinished(() => void Reflect.deleteProperty(globalThis, registry))
+  Reflect.set(globalThis, registry, {})
+  expect(await loadTelemetry(undefined)).toBeDefined()
 })
