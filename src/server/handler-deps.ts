@@ -30,7 +30,7 @@ export function handlerDeps({ tables, clients, schedule, pop }: HandlerServices)
     missingTopics: clients.missingTopics,
     commits: clients.commits,
     pullOffsets: clients.pullOffsets,
-    truncatedQueues: clients.cutQueues,
+    truncatedQueues: clients.truncatedQueues,
     sessions: clients.sessions,
     delayLevels: schedule.levels,
     scheduledMessages: schedule.scheduled,

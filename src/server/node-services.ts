@@ -170,7 +170,7 @@ export class NodeServices {
           ...this.#deps,
           bootTimestampMs: this.#bootMs,
           peerRejections: network.peers.rejections,
-          truncatedQueues: this.#clients.cutQueues,
+          truncatedQueues: this.#clients.truncatedQueues,
           stats: this.#stats,
         }),
     }

@@ -32,7 +32,7 @@ function registrationOf(
   }: {
     readonly isSlave: boolean
     readonly isReady: boolean
-    readonly leads?: () => void
+    readonly onLeaderRegistered?: () => void
     readonly topics?: readonly TopicConfig[]
   },
   leadership = { isReady: at.isReady, term: 1 },
@@ -55,7 +55,7 @@ function registrationOf(
     controlsAccess: false,
     topics: { all: () => topics, get: () => undefined, version: { timestampMs: 0, counter: 1 } },
     changed: () => {},
-    onLeaderRegistered: at.leads ?? (() => {}),
+    onLeaderRegistered: at.onLeaderRegistered ?? (() => {}),
     options: { periodMs: 30_000, timeoutMs: 1000, retryMs: 500 },
   })
 }
@@ -66,9 +66,9 @@ async function turns(clock: ManualClock): Promise<void> {
 }
 
 test.each([
-  { who: 'a slave', isSlave: true, actingMaster: false },
-  { who: 'a Raft follower', isSlave: false, actingMaster: undefined },
-])('$who registers as a prime slave: $isSlave', async ({ isSlave, actingMaster }) => {
+  { role: 'a slave', isSlave: true, actingMaster: false },
+  { role: 'a Raft follower', isSlave: false, actingMaster: undefined },
+])('$role registers as a prime slave: $isSlave', async ({ isSlave, actingMaster }) => {
   const clock = new ManualClock()
   const headers: unknown[] = []
   const registration = registrationOf(clock, (request) => headers.push(request.header), { isSlave, isReady: false })
@@ -114,8 +114,13 @@ test('reports the leader registration once per term', async () => {
   const clock = new ManualClock()
   const leadership = { isReady: false, term: 1 }
   const terms: number[] = []
-  const leads = (): number => terms.push(leadership.term)
-  const registration = registrationOf(clock, () => {}, { isSlave: false, isReady: false, leads }, leadership)
+  const onLeaderRegistered = (): number => terms.push(leadership.term)
+  const registration = registrationOf(
+    clock,
+    () => {},
+    { isSlave: false, isReady: false, onLeaderRegistered },
+    leadership,
+  )
   const register = async (): Promise<void> => {
     registration.roleChanged()
     await turns(clock)
@@ -249,9 +254,13 @@ test('a run-time change of brokerPermission is registered immediately', async ()
 })
 
 test.each([
-  { how: 'rejects it', code: ResponseCode.NO_PERMISSION, reason: 'no identity' },
-  { how: 'silently ignores it, as a stock one does', code: ResponseCode.SUCCESS, reason: 'accepted but not listed' },
-])('a leader reports a name server that $how', async ({ code, reason }) => {
+  { behavior: 'rejects it', code: ResponseCode.NO_PERMISSION, reason: 'no identity' },
+  {
+    behavior: 'silently ignores it, as a stock one does',
+    code: ResponseCode.SUCCESS,
+    reason: 'accepted but not listed',
+  },
+])('a leader reports a name server that $behavior', async ({ code, reason }) => {
   const clock = new ManualClock()
   const errors: unknown[] = []
   const fields = Fields.ofRecord({ changed: 'true' })

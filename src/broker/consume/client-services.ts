@@ -59,7 +59,7 @@ export class ClientServices {
   readonly missingTopics: MissingTopics
   readonly commits: OffsetCommits
   readonly pullOffsets: PullOffsets
-  readonly cutQueues: TruncatedQueues
+  readonly truncatedQueues: TruncatedQueues
   readonly sessions: ClientSessions
   readonly #recreatedTopics: RecreatedTopicNotifier
   readonly #deps: ClientServicesDeps
@@ -76,7 +76,7 @@ export class ClientServices {
     this.commits = new OffsetCommits({ ...deps, offsets, options: OFFSET_COMMIT_OPTIONS })
     this.pullOffsets = new PullOffsets({ ...deps, report: (positions) => deps.relay.reportPullOffsets(positions) })
     deps.relay.onPullOffsets((report) => this.pullOffsets.merge(report))
-    this.cutQueues = new TruncatedQueues(deps)
+    this.truncatedQueues = new TruncatedQueues(deps)
     this.sessions = new ClientSessions({ ...deps, topics, groups })
   }
 

@@ -8,7 +8,7 @@ export interface LossSummary {
   readonly acknowledged: number
   readonly lost: number
   /** The number of faults that lost messages. */
-  readonly losing: number
+  readonly lossyFaults: number
   /** The most messages lost by one fault. */
   readonly worst: number
   readonly oldestLostMs: number
@@ -73,7 +73,7 @@ function lossSummary(setup: Setup, fault: Fault, results: readonly StepResult[])
     outcomes,
     acknowledged: sum(({ acknowledged }) => acknowledged),
     lost: sum(({ lost }) => lost),
-    losing: lossyFaults.length,
+    lossyFaults: lossyFaults.length,
     worst: max(({ lost }) => lost),
     oldestLostMs: max(({ oldestLostMs }) => oldestLostMs),
     mostAtRisk: max(({ atRisk }) => atRisk),

@@ -97,7 +97,7 @@ function lossCells(loss: LossSummary): readonly string[] {
     lost,
     worst: maxLost,
     oldestLostMs,
-    losing: lossyFaults,
+    lossyFaults,
     undeclared: unreported,
     mostAtRisk: maxAtRisk,
   } = loss

@@ -182,7 +182,7 @@ export function createHarness(
   const responses = { isBackedUp: false }
   const common = { ...shared, proposals, leadership, autoCreate, options, responses }
   const clientServices = new ClientServices({ ...common, clients, relay, identity, isElectedInDoubt: () => true })
-  const { hold, commits, cutQueues, sessions } = clientServices
+  const { hold, commits, truncatedQueues, sessions } = clientServices
   // Not started: tests start and stop the scheduled jobs individually.
   const schedule = new ScheduleServices({
     ...common,
@@ -323,7 +323,7 @@ export function createHarness(
     clock,
     log,
     access,
-    cutQueues,
+    truncatedQueues,
     proposals,
     checkpoints,
     requestModes,
