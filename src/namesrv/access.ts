@@ -113,7 +113,7 @@ export class NamesrvAccess {
     const reason = proof === 'invalid' ? 'the proof of the cluster secret is wrong' : 'none was presented'
     const remark =
       `${requestCodeName(call.code)} needs a node identity, and ${reason}: give the broker this name server's cluster secret ` +
-      `or a node certificate, or add ${connection.remoteHost} to brokerAllowlist`
+      `or a node certificate (tls.node.names), or add ${connection.remoteHost} to brokerAllowlist`
     this.#deps.throttle.record(
       'failed',
       { request: requestCodeName(call.code), connection: call.connection },

@@ -17,7 +17,8 @@ import { type Properties, propertiesOf } from '../lib/properties.ts'
 import { ServerKeys } from '../lib/server-keys.ts'
 import { isAddressRange } from '../net/address-ranges.ts'
 import { userOption } from '../net/user-option.ts'
-import { tlsConfigFileRule, tlsOptions, tlsRules } from '../net/tls/options.ts'
+import type { NodeNames } from '../net/tls/checks.ts'
+import { configuredNodeNames, tlsConfigFileRule, tlsOptions, tlsRules } from '../net/tls/options.ts'
 
 export const namesrvOptionTable = {
   listenPort: integer({ default: 9876, max: 65_535, doc: 'The port for brokers and clients; 0 selects a free port.' }),
@@ -125,6 +126,15 @@ export type NamesrvOptions = OptionValues<typeof namesrvOptionTable>
 /** Mutual TLS: every broker connects by TLS, and its certificate can be verified. */
 export function verifiesNodeCertificates(options: NamesrvOptions): boolean {
   return options['tls.server.mode'] === 'enforcing' && options['tls.server.trustCertPath'] !== ''
+}
+
+/**
+ * The certificates that identify brokers. The CA may also issue client certificates, so without `tls.node.names` only the
+ * cluster secret counts or, if there is none, the subject of the name server's own certificate.
+ */
+export function brokerCertificateNames(options: NamesrvOptions, hasClusterSecret: boolean): NodeNames {
+  const names = configuredNodeNames(options)
+  return names.length > 0 || hasClusterSecret ? { names } : { hosts: [] }
 }
 
 /** RocketMQ keys that have no observable effect in RaftMQ. */

@@ -2,6 +2,7 @@ import { ResyncingNode } from './resyncing-node.ts'
 import { SlaveNode } from './slave-node.ts'
 import { nodeSockets } from '../net/sockets.ts'
 import type { NodeNames } from '../net/tls/checks.ts'
+import { configuredNodeNames } from '../net/tls/options.ts'
 import { childLog } from '../lib/log.ts'
 import { invalidOptions } from '../lib/options.ts'
 import { controlsAccess } from '../broker/config/options-access.ts'
@@ -65,7 +66,7 @@ function checkPeerAuthentication(options: BrokerOptions, parts: BrokerParts): vo
 
 /** Undefined if no names are configured and the cluster secret distinguishes nodes from clients. */
 function nodeNamesOf(options: BrokerOptions, parts: BrokerParts): NodeNames | undefined {
-  const names = options['tls.node.names'].split(',').flatMap((name) => (name.trim() === '' ? [] : [name.trim()]))
+  const names = configuredNodeNames(options)
   if (names.length > 0) return { names }
   return requiresSecret(options, parts) ? undefined : { hosts: options.peers.map(({ host }) => host) }
 }

@@ -50,6 +50,6 @@ test.each(['brokerName', 'brokerClusterName'])(
     const report = { rejected: [], authRefusals: new Map<string, number>() }
     const problems = async (): Promise<string> => findProblems(await admin.nodes(), report).join('\n')
     await until('status reports it', async () => (await problems()).includes(error))
-    expect(await problems()).toContain(`cannot join its peer n1: ${error}`)
+    expect(await problems()).toContain(`failed the handshake with peer n1: ${error}`)
   },
 )

@@ -9,7 +9,12 @@ import type { OptionTable } from '../../src/lib/options.ts'
 import { parseProperties } from '../../src/lib/properties.ts'
 import { requestAccess } from '../../src/namesrv/access.ts'
 import { Namesrv } from '../../src/namesrv/namesrv.ts'
-import { formatNamesrvOptions, namesrvOptionTable, readNamesrvOptions } from '../../src/namesrv/options.ts'
+import {
+  formatNamesrvOptions,
+  namesrvOptionTable,
+  brokerCertificateNames,
+  readNamesrvOptions,
+} from '../../src/namesrv/options.ts'
 import { NamesrvReport } from '../../src/remoting/bodies/namesrv.ts'
 import { RemotingClient } from '../../src/remoting/client.ts'
 import { RequestCode, ResponseCode } from '../../src/remoting/codes.ts'
@@ -51,7 +56,13 @@ async function start(config = '', { files = new MemoryFiles(), hasSecret = true,
   const sockets =
     options['tls.server.mode'] === 'disabled'
       ? nodeSockets
-      : serverSockets({ ...deps, options, usesOutboundTls: false, sockets: nodeSockets }).clientsAndNodes
+      : serverSockets({
+          ...deps,
+          options,
+          nodeNames: brokerCertificateNames(options, hasSecret),
+          usesOutboundTls: false,
+          sockets: nodeSockets,
+        }).clientsAndNodes
   const namesrv = new Namesrv({ ...deps, options, files, sockets, clusterSecret: hasSecret ? secret : undefined })
   await namesrv.start()
   onTestFinished(() => namesrv.close())
@@ -136,6 +147,29 @@ describe('node identity', () => {
     expect(await as('node').code(registration())).toBe(SUCCESS)
     expect(await as().code({ code: RequestCode.GET_ROUTEINFO_BY_TOPIC, header: { topic: 'T' } })).toBe(SUCCESS)
   })
+
+  // "renewed" is valid for both usages, like many client certificates, but has another subject than the name server's.
+  test.each([
+    ['renewed', '', false, NO_PERMISSION],
+    ['renewed', 'node', false, NO_PERMISSION],
+    ['renewed', 'node, renewed', true, SUCCESS],
+    ['node', '', true, NO_PERMISSION],
+  ])(
+    'certificate %s with tls.node.names=%j and cluster secret=%s gets code %i',
+    async (name, names, hasSecret, code) => {
+      const config = [
+        'tls.server.mode=enforcing',
+        `tls.server.certPath=${path('node.pem')}`,
+        `tls.server.keyPath=${path('node.key')}`,
+        `tls.server.trustCertPath=${path('authority.pem')}`,
+        ...(names === '' ? [] : [`tls.node.names=${names}`]),
+      ]
+      const { connect } = await start(config.join('\n'), { hasSecret })
+      const context = fixedContext({ cert: readFileSync(path(`${name}.pem`)), key: readFileSync(path(`${name}.key`)) })
+      const dial = createTlsDialer({ context, tlsOptions: { rejectUnauthorized: false } })
+      expect(await connect(undefined, { ...nodeSockets, connect: dial }).code(registration())).toBe(code)
+    },
+  )
 })
 
 describe('administrative requests', () => {

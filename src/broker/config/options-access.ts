@@ -36,11 +36,6 @@ export const accessOptions = {
     default: true,
     doc: 'Rejects peers without the cluster secret, if one is set. Disable it only while rolling out a secret to a running group (docs/operations/security.md).',
   }),
-  'tls.node.names': string({
-    default: '',
-    defaultDoc: "without a cluster secret: the subject of this node's certificate, or a host in `dLegerPeers`",
-    doc: 'Comma-separated common names or subjectAltNames. A peer certificate must contain one of them (docs/operations/tls.md).',
-  }),
   exposeUserPasswords: boolean({
     default: false,
     doc: 'AUTH_GET_USER and AUTH_LIST_USER return passwords to super users. Needed to copy users, and by the RocketMQ proxy. Cannot be set remotely.',

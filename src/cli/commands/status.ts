@@ -307,7 +307,9 @@ export function findProblems(nodes: readonly BrokerNode[], report: NamesrvReport
       parseRejections(node).map(({ namesrv, reason }) => `name server ${namesrv} rejects ${node.address}: ${reason}`),
     ),
     ...nodes.flatMap((node) =>
-      parsePeerRejections(node).map(({ peer, reason }) => `${node.address} cannot join its peer ${peer}: ${reason}`),
+      parsePeerRejections(node).map(
+        ({ peer, reason }) => `${node.address} failed the handshake with peer ${peer}: ${reason}`,
+      ),
     ),
   ]
 }

@@ -33,9 +33,19 @@ export const tlsOptions = {
     default: false,
     doc: 'Whether client certificates are verified against tls.server.trustCertPath.',
   }),
+  'tls.node.names': string({
+    default: '',
+    defaultDoc: "without a cluster secret: the subject of this server's certificate, or a host in `dLegerPeers`",
+    doc: 'Comma-separated common names or subjectAltNames. A node certificate must contain one of them (docs/operations/tls.md).',
+  }),
 } as const
 
 export type TlsOptions = OptionValues<typeof tlsOptions>
+
+/** The entries of `tls.node.names`. */
+export function configuredNodeNames(options: TlsOptions): string[] {
+  return options['tls.node.names'].split(',').flatMap((name) => (name.trim() === '' ? [] : [name.trim()]))
+}
 
 export const tlsRules: readonly ((values: TlsOptions) => Problem<keyof TlsOptions> | undefined)[] = [
   ...(['tls.server.certPath', 'tls.server.keyPath'] as const).map(

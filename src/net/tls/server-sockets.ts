@@ -75,7 +75,7 @@ export function serverSockets({ options, usesOutboundTls, nodeNames, ...deps }: 
       ...outbound,
       listen: listening(
         hasTrust
-          ? { ...clients, requestsCertificate: true, isNode: (socket) => nodeCheck.fault(socket) === undefined }
+          ? { ...clients, requestsCertificate: true, isNode: (socket) => peerCheck.fault(socket) === undefined }
           : clients,
       ),
     },
