@@ -16,15 +16,15 @@ export async function termOf(cluster: LeaderSource): Promise<number> {
 /** Wraps a fault so that it fails if the term rises by more than `maxElections` before traffic has recovered. */
 export function limitElections<S extends Pick<FaultContext, 'acknowledged'> & { readonly cluster: LeaderSource }>(
   maxElections: number,
-  fault: (scene: S) => Promise<Heal>,
-): (scene: S) => Promise<Heal> {
-  return async (scene) => {
-    const before = await termOf(scene.cluster)
-    const heal = await fault(scene)
+  fault: (context: S) => Promise<Heal>,
+): (context: S) => Promise<Heal> {
+  return async (context) => {
+    const before = await termOf(context.cluster)
+    const heal = await fault(context)
     return async () => {
       await heal()
-      await scene.acknowledged(SETTLED_AFTER_ACKS)
-      const now = await termOf(scene.cluster)
+      await context.acknowledged(SETTLED_AFTER_ACKS)
+      const now = await termOf(context.cluster)
       if (now > before + maxElections) throw new Error(`the term rose from ${before} to ${now}`)
     }
   }

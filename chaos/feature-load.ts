@@ -133,7 +133,7 @@ export class FeatureLoad {
       onMessage: ({ body }) => void stored.push(body.toString()),
     })
     const isExpected = (id: string): boolean => feature.isExpected?.(id) ?? true
-    guard(() => checkStoredOnce({ where: topic, stored, sent: sends.all, isWanted: isExpected }))
+    guard(() => checkStoredOnce({ where: topic, stored, sent: sends.all, isExpected }))
     guard(() => feature.check?.())
   }
 }

@@ -41,7 +41,7 @@ async function main(args: readonly string[]): Promise<number> {
 }
 
 /** Runs one seed in this process and shrinks it if it fails. */
-async function runOne({ world: settings, without, showsTrace }: Options, seed: number): Promise<boolean> {
+async function runOne({ settings, without, showsTrace }: Options, seed: number): Promise<boolean> {
   const { scope, ...rest } = settings
   const trace = showsTrace ? (line: string) => console.log(line) : undefined
   const request = { ...rest, seed, without, trace }
@@ -64,7 +64,7 @@ async function runOne({ world: settings, without, showsTrace }: Options, seed: n
 }
 
 async function runMany(options: Options): Promise<ChunkReport> {
-  const { world: settings, seeds, jobs, isCampaign } = options
+  const { settings, seeds, jobs, isCampaign } = options
   const { scope } = settings
   let tally = readTally(files.tally)
   const from = isCampaign ? tally[scope].nextSeed : options.from

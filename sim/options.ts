@@ -6,7 +6,7 @@ import type { Mode, NodeCount } from './seed-run.ts'
 import { formatNumbers, parseNumbers } from './runtime/step-numbers.ts'
 
 export interface Options {
-  readonly world: RunSettings
+  readonly settings: RunSettings
   /** A single seed to run in this process. */
   readonly seed: number | undefined
   readonly without: ReadonlySet<number>
@@ -54,7 +54,7 @@ export function readOptions(args: readonly string[]): Options | 'help' {
   const scope = oneOf<Scope>('scope', values.scope ?? 'core', scopeNames)
   rejectConflicts({ ...values, scope })
   return {
-    world: {
+    settings: {
       scope,
       nodes: nodesOf(values.nodes),
       flush: modeOf('flush', values.flush),

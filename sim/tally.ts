@@ -59,7 +59,7 @@ export function tallyTables(tally: Tally, regressionSeeds: readonly RegressionSe
     ['faults injected', ({ faults }) => Object.values(faults).reduce((sum, count) => sum + count, 0)],
     [
       'violations found and fixed',
-      (_, scope) => regressionSeeds.filter(({ options }) => options.world.scope === scope).length,
+      (_, scope) => regressionSeeds.filter(({ options }) => options.settings.scope === scope).length,
     ],
   ]
   const names = [...new Set(scopeNames.flatMap((scope) => Object.keys(tally[scope].faults)))].sort()

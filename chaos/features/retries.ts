@@ -12,7 +12,7 @@ import { Violation } from '../../testkit/checkers/violation.ts'
 import type { Feature, FeatureDeps } from './feature.ts'
 import { Sends } from './sends.ts'
 
-const GROUP = 'triers'
+const GROUP = 'retry_consumers'
 const LANES = 2
 const MAX_RECONSUME_TIMES = 2
 const RETRY = { delayLevel: 1, delayMs: 1_000 } as const
@@ -22,7 +22,7 @@ const failures = [0, 0, 0, 1, MAX_RECONSUME_TIMES, Infinity] as const
 const POLL_INTERVAL_MS = 500
 
 export class Retries implements Feature {
-  readonly topic = 'trials'
+  readonly topic = 'retries'
   readonly sends: Sends
   readonly #deps: FeatureDeps
   readonly #producer: Producer

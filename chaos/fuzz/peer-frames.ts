@@ -45,15 +45,15 @@ export function peerConversation(random: Random, to: string, members: readonly s
     const bytes = Buffer.concat(encodePeerFrame(kind, mutated, []))
     return chance(random, 0.1) ? mutateBytes(random, bytes) : bytes
   }
-  const laidOut = (): Buffer => {
+  const fixedLayoutMeta = (): Buffer => {
     const bytes = Buffer.alloc(49, pick(random, [1, 2]))
     for (let at = 1; at < bytes.length; at += 8)
       bytes.writeBigInt64BE(BigInt.asIntN(64, BigInt(Math.trunc(pick(random, edgeNumbers)))), at)
     return bytes
   }
-  const makers = [
+  const generators = [
     () => frame(PeerFrameKind.raft, { ...raft, type: pick(random, ['vote', 'preVote', 'append', 'timeoutNow']) }),
-    () => frame(PeerFrameKind.fixedLayout, laidOut()),
+    () => frame(PeerFrameKind.fixedLayout, fixedLayoutMeta()),
     () =>
       frame(PeerFrameKind.request, {
         id: 1,
@@ -62,6 +62,9 @@ export function peerConversation(random: Random, to: string, members: readonly s
       }),
     () => frame(pick(random, Object.values(PeerFrameKind)), hello),
   ]
-  const greeting = chance(random, 0.9) ? [frame(PeerFrameKind.hello, hello)] : []
-  return Buffer.concat([...greeting, ...Array.from({ length: random.integer(1, 6) }, () => pick(random, makers)())])
+  const handshake = chance(random, 0.9) ? [frame(PeerFrameKind.hello, hello)] : []
+  return Buffer.concat([
+    ...handshake,
+    ...Array.from({ length: random.integer(1, 6) }, () => pick(random, generators)()),
+  ])
 }

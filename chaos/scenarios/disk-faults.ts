@@ -16,7 +16,7 @@ async function breakDisk(context: FaultContext, node: NodeProcess, faults: reado
 }
 
 /** The default `slowDiskWindowMs` plus one second. */
-const SLOW_LEADER_GONE_WITHIN_MS = 3_000
+const SLOW_LEADER_STEP_DOWN_MS = 3_000
 
 const follower = (context: FaultContext): NodeProcess => present(context.cluster.followers[0], 'a follower')
 
@@ -62,7 +62,7 @@ export const diskScenarios: readonly Scenario[] = [
         context.cluster.leader === leader || context.cluster.leader === undefined;
         waitedMs += 50
       ) {
-        if (waitedMs > SLOW_LEADER_GONE_WITHIN_MS)
+        if (waitedMs > SLOW_LEADER_STEP_DOWN_MS)
           throw new Error(`${leader.id} is still the leader after ${waitedMs} ms`)
         await context.sleep(50)
       }

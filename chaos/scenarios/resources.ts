@@ -24,13 +24,13 @@ function checkInNamespace(attempt: string): () => string | undefined {
   }
 }
 
-interface Lossy {
+interface PacketLossMethod {
   readonly begin: string
   readonly end: string
 }
 
 /** Ways to drop loopback packets, in order of preference. Not every kernel has netem. */
-const lossMethods: readonly Lossy[] = [
+const lossMethods: readonly PacketLossMethod[] = [
   {
     begin: 'tc qdisc add dev lo root netem loss 5% delay 10ms reorder 25% 50%',
     end: 'tc qdisc del dev lo root',
@@ -43,10 +43,11 @@ const lossMethods: readonly Lossy[] = [
   },
 ]
 
-const WHY_LOSSLESS =
+const PACKET_LOSS_SKIP_REASON =
   'requires root on Linux, and a kernel with netem or the nft command (Debian: apt-get install nftables)'
 
-const findLossMethod = (): Lossy | undefined => lossMethods.find(({ begin }) => checkInNamespace(begin)() === undefined)
+const findLossMethod = (): PacketLossMethod | undefined =>
+  lossMethods.find(({ begin }) => checkInNamespace(begin)() === undefined)
 
 export const resourceScenarios: readonly Scenario[] = [
   {
@@ -61,24 +62,24 @@ export const resourceScenarios: readonly Scenario[] = [
       const store = join(node.plan.dir, 'store')
       context.note(`${node.id} moves to a full tmpfs`)
       await node.stop()
-      const aside = `${store}-full`
-      mkdirSync(aside, { recursive: true })
-      run('mount', ['-t', 'tmpfs', '-o', 'size=64m', 'tmpfs', aside])
-      run('cp', ['-a', `${store}/.`, aside])
-      run('mount', ['--bind', aside, store])
+      const mountPoint = `${store}-full`
+      mkdirSync(mountPoint, { recursive: true })
+      run('mount', ['-t', 'tmpfs', '-o', 'size=64m', 'tmpfs', mountPoint])
+      run('cp', ['-a', `${store}/.`, mountPoint])
+      run('mount', ['--bind', mountPoint, store])
       node.start()
       // Fill the disk only after the node has started: this scenario is about a running node.
       await context.cluster.waitUntilServing(30_000)
       await context.acknowledged(200)
-      run('sh', ['-c', `head -c 60m /dev/zero > '${aside}/ballast' 2>/dev/null || true`])
+      run('sh', ['-c', `head -c 60m /dev/zero > '${mountPoint}/ballast' 2>/dev/null || true`])
       return async () => {
-        run('rm', ['-f', `${aside}/ballast`])
+        run('rm', ['-f', `${mountPoint}/ballast`])
         await context.acknowledged(200)
         await context.cluster.waitUntilServing(30_000)
         await node.stop()
         run('umount', [store])
-        run('cp', ['-a', `${aside}/.`, store])
-        run('umount', [aside])
+        run('cp', ['-a', `${mountPoint}/.`, store])
+        run('umount', [mountPoint])
         node.start()
       }
     },
@@ -119,7 +120,7 @@ export const resourceScenarios: readonly Scenario[] = [
     family: 'network',
     number: '17',
     hypothesis: '5% packet loss on every link, including those of clients, loses no acknowledged message.',
-    skipReason: () => (findLossMethod() === undefined ? WHY_LOSSLESS : undefined),
+    skipReason: () => (findLossMethod() === undefined ? PACKET_LOSS_SKIP_REASON : undefined),
     ownNamespaces: true,
     fault: async (context) => {
       const method = present(findLossMethod(), 'a packet loss method')

@@ -40,7 +40,7 @@ export const actions = {
     }
   },
   changeFlush(sim: Simulation, random: Random) {
-    sim.demand(demands[random.integer(0, demands.length - 1)] ?? 'durable')
+    sim.setFlushPolicy(flushPolicies[random.integer(0, flushPolicies.length - 1)] ?? 'durable')
   },
   failSync(sim: Simulation, random: Random) {
     const id = pick(sim.ids, random)
@@ -137,7 +137,7 @@ export const actions = {
   },
 } satisfies Record<string, Action>
 
-const demands = ['durable', 'written', 'writtenWhileHealthy'] as const satisfies readonly FlushPolicy[]
+const flushPolicies = ['durable', 'written', 'writtenWhileHealthy'] as const satisfies readonly FlushPolicy[]
 
 /**
  * Whether every node has completed its initial sync. A node cannot vote before that, so adding untrusted logs could

@@ -145,7 +145,7 @@ export const scenarios = {
 
 function shuffled(ids: readonly NodeId[], random: Random): NodeId[] {
   const left = [...ids]
-  const taken: NodeId[] = []
-  while (left.length > 0) taken.push(...left.splice(random.integer(0, left.length - 1), 1))
-  return taken
+  const result: NodeId[] = []
+  while (left.length > 0) result.push(...left.splice(random.integer(0, left.length - 1), 1))
+  return result
 }

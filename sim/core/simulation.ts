@@ -64,7 +64,7 @@ export class Simulation {
   /** The highest commit index that any replica has reported. Later reads must observe it. */
   highestCommit: Index = 0
   violation: unknown
-  #demand: FlushPolicy = 'durable'
+  #flushPolicy: FlushPolicy = 'durable'
   readonly #lossReports: LossReportChecker
   /** Processes whose in-flight messages are dropped. */
   readonly #lost = new Set<string>()
@@ -193,9 +193,9 @@ export class Simulation {
   }
 
   /** Sets the durability that leaders require for a commit. */
-  demand(demand: FlushPolicy): void {
-    this.#demand = demand
-    if (demand !== 'durable') this.durability.usedAsyncFlush = true
+  setFlushPolicy(policy: FlushPolicy): void {
+    this.#flushPolicy = policy
+    if (policy !== 'durable') this.durability.usedAsyncFlush = true
     const running = this.leader?.process
     running?.clock.input(() => this.#applyFlushDemand(running))
   }
@@ -299,7 +299,7 @@ export class Simulation {
     } = running
     if (role !== 'leader' || disk.entryAt(committed)?.term !== term) return
     this.#lossReports.note(running, term)
-    replica.setFlushPolicy(this.#demand)
+    replica.setFlushPolicy(this.#flushPolicy)
   }
 
   /** Records a permitted loss of the committed entries from `first` onward. */

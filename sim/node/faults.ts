@@ -6,7 +6,7 @@ import { CLIENT_HOST, type Machine } from './machine.ts'
 import type { Modes } from './node-options.ts'
 import type { Harness } from './harness.ts'
 
-export type Fault = (scene: Harness, random: Random) => void
+export type Fault = (harness: Harness, random: Random) => void
 
 /** Time allowed for a leadership transfer before the new leader is isolated. */
 const TRANSFER_WAIT_MS = 400

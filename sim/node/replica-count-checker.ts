@@ -48,7 +48,7 @@ export class ReplicaCountChecker {
     this.#voters = Math.min(this.#voters, voters)
   }
 
-  begin(id: string, { waits: waitsForReplication = true } = {}): PendingSend {
+  begin(id: string, { waitsForReplication = true } = {}): PendingSend {
     return { id, waitsForReplication, modes: this.#deps.modes.known }
   }
 

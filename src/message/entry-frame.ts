@@ -162,8 +162,8 @@ function seal(target: Buffer, at: number, length: number, recordCount: number): 
  * undefined; the field readers below are then safe to use. `positionError` checks its position in the log.
  */
 export function frameError(buffer: Buffer, at: number, end: number): string | undefined {
-  const fault = headError(buffer, at, end)
-  if (fault !== undefined) return fault
+  const problem = headError(buffer, at, end)
+  if (problem !== undefined) return problem
   const length = frameLength(buffer, at)
   if (length > end - at) return `length ${length} exceeds the ${end - at} available bytes`
   if (crc32(buffer.subarray(at + CHECKED_FROM, at + length)) !== frameCrc(buffer, at)) return 'checksum'

@@ -108,8 +108,8 @@ export function recordError(buffer: Buffer, at: number, end: number, checkCrc = 
 
 /** Decodes the record at `at` and verifies its body checksum. Throws `MESSAGE_BAD_RECORD`. */
 export function decodeRecord(buffer: Buffer, at: number): StoredMessage {
-  const fault = recordError(buffer, at, buffer.length, true)
-  if (fault !== undefined) throw badRecord(at, fault)
+  const problem = recordError(buffer, at, buffer.length, true)
+  if (problem !== undefined) throw badRecord(at, problem)
   const storeHostAt = storeTimestampAt(buffer, at) + 8
   const storeHostEnd = storeHostAt + storeHostLength(buffer, at)
   const message = {
@@ -243,6 +243,6 @@ function readHost(buffer: Buffer, start: number, end: number): Host {
   return { ip: buffer.subarray(start, end - 4), port: readInt32(buffer, end - 4) }
 }
 
-function badRecord(at: number, fault: string): Error {
-  return messageErrors.create('MESSAGE_BAD_RECORD', `invalid record at byte ${at}: ${fault}`)
+function badRecord(at: number, problem: string): Error {
+  return messageErrors.create('MESSAGE_BAD_RECORD', `invalid record at byte ${at}: ${problem}`)
 }

@@ -178,6 +178,7 @@ export const RequestCode = {
 export const RaftmqCode = {
   TRANSFER_LEADERSHIP: 700_001,
   GET_TABLES_STATE: 700_002,
+  /** Lets a node count the votes of untrusted voters (unclean election). */
   ACCEPT_DOUBT: 700_003,
   GET_MEMBERS: 700_011,
   CHANGE_MEMBERS: 700_012,

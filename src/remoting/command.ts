@@ -169,21 +169,21 @@ function integerOf(header: Readonly<Record<string, unknown>>, name: string): num
 function fieldsOf(value: unknown): Fields {
   if (value === undefined || value === null) return noFields
   if (!isRecord(value)) throw malformed('extFields of the header is not an object')
-  return Fields.ofRecord(isTexts(value) ? value : textsOf(value))
+  return Fields.ofRecord(isStringRecord(value) ? value : toStringRecord(value))
 }
 
-function isTexts(value: Readonly<Record<string, unknown>>): value is Readonly<Record<string, string>> {
+function isStringRecord(value: Readonly<Record<string, unknown>>): value is Readonly<Record<string, string>> {
   for (const name in value) if (typeof value[name] !== 'string') return false
   return true
 }
 
-function textsOf(value: Readonly<Record<string, unknown>>): Record<string, string> {
-  const texts: [string, string][] = []
+function toStringRecord(value: Readonly<Record<string, unknown>>): Record<string, string> {
+  const entries: [string, string][] = []
   for (const [name, item] of Object.entries(value)) {
     if (item === null || item === undefined) continue
-    texts.push([name, typeof item === 'string' ? item : JSON.stringify(item)])
+    entries.push([name, typeof item === 'string' ? item : JSON.stringify(item)])
   }
-  return Object.fromEntries(texts)
+  return Object.fromEntries(entries)
 }
 
 function isRecord(value: unknown): value is Readonly<Record<string, unknown>> {

@@ -83,12 +83,12 @@ export class GroupServices {
         const unflushed = network.peers.maxUnflushedBytesOf(membersOf(membership), options.maxUnflushedBytes)
         return exposureOf(tables.losses.early, state.stableStore.load().survivor === true ? Infinity : unflushed)
       },
-      declared: () => replica.lossReported(),
+      onDeclared: () => replica.lossReported(),
     })
     this.#mode = new ModeSwitch({
       ...common,
       table: tables.mode,
-      first: modeOf(options),
+      initialMode: modeOf(options),
       file: deps.configuration.fileMode,
       flushWhenPeerDown: options.raftFlushWhenPeerDown,
     })
@@ -116,7 +116,7 @@ export class GroupServices {
     const mode = this.#deps.tables.mode.current
     if (mode !== undefined) {
       const { flush, replication: raftReplication } = mode
-      this.#deps.configuration.showMode({ flushDiskType: flushDiskTypeOf(flush), raftReplication })
+      this.#deps.configuration.setReportedMode({ flushDiskType: flushDiskTypeOf(flush), raftReplication })
     }
     this.#mode.settle()
   }

@@ -6,7 +6,7 @@ import { configuredNodeNames } from '../net/tls/options.ts'
 import { childLog } from '../lib/log.ts'
 import { invalidOptions } from '../lib/options.ts'
 import { controlsAccess } from '../broker/config/options-access.ts'
-import { dialsByTls, type BrokerConfiguration, type BrokerOptions } from '../broker/config/options.ts'
+import { usesOutboundTls, type BrokerConfiguration, type BrokerOptions } from '../broker/config/options.ts'
 import type { BrokerParts, RunningBroker } from './running-broker.ts'
 import { nodeFileSystem } from '../store/index.ts'
 
@@ -77,7 +77,7 @@ async function withTls(options: BrokerOptions, parts: BrokerParts): Promise<Brok
   const { serverSockets } = await import('../net/tls/server-sockets.ts')
   const { clients, nodes, inMode } = serverSockets({
     options,
-    usesOutboundTls: dialsByTls(options),
+    usesOutboundTls: usesOutboundTls(options),
     nodeNames: nodeNamesOf(options, parts),
     sockets,
     clock,

@@ -69,7 +69,7 @@ function openLog(deps: NodeLogDeps, logTrust: LogTrust): Promise<CommitLog> {
   })
 }
 
-async function checkTablesCoverLog({ directory: directory, files }: NodeLogDeps, log: CommitLog): Promise<void> {
+async function checkTablesCoverLog({ directory, files }: NodeLogDeps, log: CommitLog): Promise<void> {
   const { appliedIndex } = files.tableStore
   if (appliedIndex >= log.start.index) return
   await log.abandon()
@@ -81,7 +81,7 @@ async function checkTablesCoverLog({ directory: directory, files }: NodeLogDeps,
 }
 
 async function recordLastStop(deps: NodeLogDeps, log: CommitLog, logTrust: LogTrust): Promise<void> {
-  const { directory: directory, options } = deps
+  const { directory, options } = deps
   const { early, lost, trust } = deps.files
   const lastStop = directory.isNew || directory.wasShutDownCleanly ? 'clean' : 'unclean'
   // Entries acknowledged early but neither replicated nor flushed are in no log and cannot be counted, so report an

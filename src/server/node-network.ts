@@ -135,7 +135,7 @@ export class NodeNetwork {
     })
     const { metricsExporterType, metricsPromExporterHost: metricsHost, metricsPromExporterPort: port } = options
     const metricsBinding =
-      metricsHost === undefined ? { host: options.brokerIP1, otherwise: options.bindAddress } : { host: metricsHost }
+      metricsHost === undefined ? { host: options.brokerIP1, fallbackHost: options.bindAddress } : { host: metricsHost }
     this.metrics =
       metricsExporterType === 'PROM'
         ? new MetricsServer({

@@ -90,9 +90,9 @@ export class NodeServices {
       corruptMessages: this.#corruptMessages,
       responses: network.server,
     }
-    const isElectedInDoubt = (): boolean => replica.status().electedUncleanly
+    const isElectedUncleanly = (): boolean => replica.status().electedUncleanly
     const identity = identityOf(options)
-    this.#clients = new ClientServices({ ...common, clients, relay, identity, isElectedInDoubt })
+    this.#clients = new ClientServices({ ...common, clients, relay, identity, isElectedUncleanly })
     this.#schedule = new ScheduleServices({ ...common, timers: state.timers, network, identity })
     this.#pop = new PopServices(common)
     this.#group = new GroupServices({ ...deps, commits: this.#clients.commits })
@@ -164,7 +164,7 @@ export class NodeServices {
       slaves: this.#group.slaves,
       changeMode: (to) => this.#group.changeMode(to),
       transferLeadership: (to) => this.#group.transferLeadership(to),
-      acceptDoubt: (voters) => core.replica.acceptUntrustedVotes(voters),
+      acceptUntrustedVotes: (voters) => core.replica.acceptUntrustedVotes(voters),
       nodeRuntime: () =>
         nodeRuntime({
           ...this.#deps,

@@ -135,7 +135,7 @@ export class SingleNodeRecovery {
 
   /** Records the number of lost bytes first, so that the next leader reports the loss. */
   async #markUnrecoverable(): Promise<void> {
-    const { early, unrecoverable: unrecoverable, log } = this.#state
+    const { early, unrecoverable, log } = this.#state
     const { offset: logEnd, term } = log.end
     const pendingReport: EarlyAckState = early.value.term === 0 ? { term, all: true } : early.value
     const [offset, end] = pendingReport.rotten ?? [logEnd, logEnd]
@@ -217,7 +217,7 @@ async function findCorruptRanges(log: NodeState['log'], appliedIndex: number): P
 }
 
 function slaveRecoveryError(id: string, { peers }: BrokerOptions): string {
-  const peerList = peers.map((place) => `${id}-${formatAddress(place)}`).join(';')
+  const peerList = peers.map((peer) => `${id}-${formatAddress(peer)}`).join(';')
   return (
     `${id} is configured as a slave, which cannot become leader: set enableDLegerCommitLog=true, dLegerSelfId=${id} and ` +
     `dLegerPeers=${peerList}`

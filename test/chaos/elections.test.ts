@@ -2,11 +2,14 @@ import { expect, test } from 'vitest'
 import { limitElections } from '../../chaos/elections.ts'
 
 /** Injects and heals a fault that raises the term from 4 to `term`, allowing the given number of elections. */
-async function healed(most: number, term: number): Promise<void> {
+async function healed(maxElections: number, term: number): Promise<void> {
   const status = { term: 4 }
-  const scene = { cluster: { waitForLeader: () => Promise.resolve({ status }) }, acknowledged: () => Promise.resolve() }
-  const fault = limitElections(most, () => Promise.resolve(() => Promise.resolve()))
-  const heal = await fault(scene)
+  const context = {
+    cluster: { waitForLeader: () => Promise.resolve({ status }) },
+    acknowledged: () => Promise.resolve(),
+  }
+  const fault = limitElections(maxElections, () => Promise.resolve(() => Promise.resolve()))
+  const heal = await fault(context)
   status.term = term
   await heal()
 }

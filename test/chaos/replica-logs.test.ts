@@ -27,8 +27,8 @@ function writeLog(id: string, sequences: readonly number[]): ReplicaLog {
     const length = entryLength(entry)
     const frame = Buffer.alloc(length)
     const endsSegment = at === 1
-    const place = { index: at + 1, term: 1, offset, timestampMs: 1, previousCrc, endsSegment }
-    writeEntry(entry, frame, 0, length, place)
+    const position = { index: at + 1, term: 1, offset, timestampMs: 1, previousCrc, endsSegment }
+    writeEntry(entry, frame, 0, length, position)
     previousCrc = frameCrc(frame, 0)
     frames.push(frame)
     offset += length

@@ -47,8 +47,8 @@ function impostor(cluster: Cluster, header: HeaderRecord, stateVersion: number) 
   const secret = new ClusterSecret(SECRET, 'test')
   const topicConfigTable = { T: { topicName: 'T', perm: 0 }, Bogus: { topicName: 'Bogus' } }
   const body = JSON.stringify({ topicConfigSerializeWrapper: { topicConfigTable, dataVersion: { stateVersion } } })
-  const place = { clusterName: 'DefaultCluster', brokerName: 'broker-a', brokerAddr: '127.0.0.1:1', brokerId: 0 }
-  const request = { code: RequestCode.REGISTER_BROKER, header: { ...place, ...header }, body: Buffer.from(body) }
+  const brokerFields = { clusterName: 'DefaultCluster', brokerName: 'broker-a', brokerAddr: '127.0.0.1:1', brokerId: 0 }
+  const request = { code: RequestCode.REGISTER_BROKER, header: { ...brokerFields, ...header }, body: Buffer.from(body) }
   return new ProvingClient(client, secret).invoke(cluster.namesrv, request, 10_000)
 }
 

@@ -27,7 +27,7 @@ describe('request-reply', () => {
       if (message.tag === 'silent') return
       await replier.reply(message, { body: `${message.body.toString()}!`, properties: { colour: 'red' } })
     })
-    const requester = opened(new Producer({ namesrv, group: 'askers' }))
+    const requester = opened(new Producer({ namesrv, group: 'requesters' }))
     await requester.start()
     const request = (body: string) => requester.request({ topic: 'Questions', body }, { timeoutMs: 15_000 })
     const replies = await Promise.all(['a', 'b', 'c'].map(request))
@@ -56,7 +56,7 @@ describe('request-reply', () => {
     const router = new Router({ routes, log: silentLog })
     const requester = opened(new RemotingClient({ clock: systemClock, log: silentLog, router }))
     const replier = opened(new RemotingClient({ clock: systemClock, log: silentLog }))
-    const heartbeat = { clientID: 'asker', producerDataSet: [{ groupName: 'PG' }], consumerDataSet: [] }
+    const heartbeat = { clientID: 'requester', producerDataSet: [{ groupName: 'PG' }], consumerDataSet: [] }
     const beat = { code: RequestCode.HEART_BEAT, body: Buffer.from(JSON.stringify(heartbeat)) }
     expect((await requester.invoke(first?.address ?? '', beat, 5_000)).code).toBe(0)
     const header = SendMessageRequestHeader.encode({
@@ -68,7 +68,7 @@ describe('request-reply', () => {
       sysFlag: 0,
       bornTimestamp: 1,
       flag: 0,
-      properties: 'REPLY_TO_CLIENT\u0001asker\u0002',
+      properties: 'REPLY_TO_CLIENT\u0001requester\u0002',
     })
     const reply = { code: RequestCode.SEND_REPLY_MESSAGE, header, body: Buffer.from('over two nodes') }
     const response = await replier.invoke(second?.address ?? '', reply, 5_000)
@@ -81,7 +81,7 @@ describe('request-reply', () => {
     const old = cluster.leader()
     const [first, second] = cluster.nodes.filter((node) => node !== old)
     await withRemoting(async (client) => {
-      const heartbeat = { clientID: 'asker', producerDataSet: [{ groupName: 'PG' }], consumerDataSet: [] }
+      const heartbeat = { clientID: 'requester', producerDataSet: [{ groupName: 'PG' }], consumerDataSet: [] }
       const beat = { code: RequestCode.HEART_BEAT, body: Buffer.from(JSON.stringify(heartbeat)) }
       expect((await client.invoke(first?.address ?? '', beat, 5_000)).code).toBe(0)
       const transfer = { code: RaftmqCode.TRANSFER_LEADERSHIP, header: { to: second?.id ?? '' } }
@@ -90,7 +90,7 @@ describe('request-reply', () => {
       const query = { code: RequestCode.GET_PRODUCER_CONNECTION_LIST, header: { producerGroup: 'PG' } }
       const known = await until(
         'the new leader lists the producer',
-        async () => (await client.invoke(second?.address ?? '', query, 5_000)).body.toString().includes('asker'),
+        async () => (await client.invoke(second?.address ?? '', query, 5_000)).body.toString().includes('requester'),
         5_000,
       )
       expect(known).toBe(true)

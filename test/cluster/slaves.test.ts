@@ -183,10 +183,14 @@ async function readAt({ address }: Node): Promise<{ readonly consumed: number; r
     const read: string[] = []
     let consumed = 0
     for (const queueId of [0, 1, 2, 3]) {
-      const place = { consumerGroup: 'readers', topic: 'traffic', queueId }
-      const begin = await client.invoke(address, { code: RequestCode.QUERY_CONSUMER_OFFSET, header: place }, 5_000)
+      const queueFields = { consumerGroup: 'readers', topic: 'traffic', queueId }
+      const begin = await client.invoke(
+        address,
+        { code: RequestCode.QUERY_CONSUMER_OFFSET, header: queueFields },
+        5_000,
+      )
       consumed += Number(begin.fields.get('offset') ?? 0)
-      const header = { ...place, queueOffset: 0, maxMsgNums: 32, sysFlag: 4, commitOffset: 0, subscription: '*' }
+      const header = { ...queueFields, queueOffset: 0, maxMsgNums: 32, sysFlag: 4, commitOffset: 0, subscription: '*' }
       const subVersion = { subVersion: 1, suspendTimeoutMillis: 0 }
       const response = await client.invoke(
         address,

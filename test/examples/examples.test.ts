@@ -59,14 +59,14 @@ test('ordered.mjs prints each account’s steps in order on repeated runs', { ti
     const lines = await linesOf(`ordered.mjs?${run}`)
     for (const account of ['alice', 'bob']) {
       const steps = ['opened', 'filled', 'emptied'].map((step) => `${account}: ${step}`)
-      expect(lines.filter((network) => network.startsWith(account))).toEqual(steps)
+      expect(lines.filter((line) => line.startsWith(account))).toEqual(steps)
     }
   }
 })
 
 async function linesOf(example: string): Promise<readonly string[]> {
   const lines: string[] = []
-  const log = vi.spyOn(console, 'log').mockImplementation((network: string) => void lines.push(network))
+  const log = vi.spyOn(console, 'log').mockImplementation((line: string) => void lines.push(line))
   const argument = process.argv[2]
   process.argv[2] = cluster.namesrv
   try {

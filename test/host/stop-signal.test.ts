@@ -43,14 +43,14 @@ test.each([
 
 function stopsAfterParentExit(script: string | undefined, event = 'npx') {
   const clock = new ManualClock()
-  const child = { parent: 7, ends: 0 }
+  const child = { parent: 7, stops: 0 }
   const environment = { npm_lifecycle_event: event, npm_lifecycle_script: script }
-  onNpxExit({ environment, parent: () => child.parent, clock }, () => child.ends++)
+  onNpxExit({ environment, parent: () => child.parent, clock }, () => child.stops++)
   clock.advance(5_000)
-  expect(child.ends).toBe(0)
+  expect(child.stops).toBe(0)
   child.parent = 1
   clock.advance(5_000)
-  return child.ends
+  return child.stops
 }
 
 test('a server started by npx stops once when the npx shell exits', () => {

@@ -68,7 +68,7 @@ async function turns(clock: ManualClock): Promise<void> {
 test.each([
   { role: 'a slave', isSlave: true, actingMaster: false },
   { role: 'a Raft follower', isSlave: false, actingMaster: undefined },
-])('$role registers as a prime slave: $isSlave', async ({ isSlave, actingMaster }) => {
+])('$role registers with enableActingMaster=$actingMaster', async ({ isSlave, actingMaster }) => {
   const clock = new ManualClock()
   const headers: unknown[] = []
   const registration = registrationOf(clock, (request) => headers.push(request.header), { isSlave, isReady: false })

@@ -162,7 +162,7 @@ async function withCorruptEntry(membership: Membership): Promise<Machine> {
 /** Starts the recovered node and applies its entire log. */
 async function started(machine: Machine): Promise<NodeState> {
   const { state, tables } = await machine.open()
-  const { log, unrecoverable: unrecoverable, store } = state
+  const { log, unrecoverable, store } = state
   const entries = skippingUnrecoverable(log, unrecoverable)
   for (let next = 1; next <= log.end.index; ) {
     for (const { id, frame } of await entryReader(entries, machine.clock)(next, log.end.index, 2 ** 20, new Lease())) {

@@ -5,7 +5,7 @@ test('parses the options that it prints to reproduce a seed', () => {
   const settings = { scope: 'node', nodes: 5, flush: 'async', replication: 'sync' } as const
   const line = seedOptions(settings, 4711, new Set([0, 1, 2, 7]))
   expect(line).toBe('--scope node --nodes 5 --flush async --replication sync --seed 4711 --without 0-2,7')
-  expect(readOptions([...line.split(' '), '--trace'])).toMatchObject({ world: settings, seed: 4711, showsTrace: true })
+  expect(readOptions([...line.split(' '), '--trace'])).toMatchObject({ settings, seed: 4711, showsTrace: true })
 })
 
 test.each([

@@ -33,11 +33,11 @@ function group(modes: Modes) {
     scheduler.step(Infinity)
   }
   /** Returns a function that acknowledges the send of the record at `offset`. */
-  const acknowledge = ({ begun: pending = copies.begin(ID), offset = 0 } = {}) => {
+  const acknowledge = ({ pending = copies.begin(ID), offset = 0 } = {}) => {
     const offsetMessageId = encodeOffsetMessageId({ ip: Uint8Array.of(10, 0, 0, 1), port: 1 }, offset)
     return () => copies.acknowledged(pending, { offsetMessageId })
   }
-  return { pass: advance, first, second, copies, watch: tracker, acknowledge }
+  return { advance, first, second, copies, tracker, acknowledge }
 }
 
 const write = (log: WriteLog, position = 0, id = ID) => log.wrote(SEGMENT, position, Buffer.concat([HEAD, bodyOf(id)]))
@@ -61,11 +61,11 @@ test('async replication and WAIT=false require only one copy', () => {
   expect(acknowledge()).not.toThrow()
   const noWait = group(syncFlush)
   write(noWait.first).settle()
-  expect(noWait.acknowledge({ begun: noWait.copies.begin(ID, { waits: false }) })).not.toThrow()
+  expect(noWait.acknowledge({ pending: noWait.copies.begin(ID, { waitsForReplication: false }) })).not.toThrow()
 })
 
 test('async flush counts a written copy only while unsynced data is within maxUnflushedMs', () => {
-  const { first, second, pass: advance, acknowledge } = group(asyncFlush)
+  const { first, second, advance, acknowledge } = group(asyncFlush)
   for (const log of [first, second]) write(log, 0, 'm0x200')
   const syncs = [first, second].map((log) => log.beginSync(SEGMENT))
   advance(150)
@@ -75,7 +75,7 @@ test('async flush counts a written copy only while unsynced data is within maxUn
   expect(acknowledge({ offset: BYTES })).not.toThrow()
   for (const log of [first, second]) write(log, 2 * BYTES, 'm2x200')
   const acknowledgeLater = acknowledge({
-    begun: { id: 'm2x200', modes: undefined, waitsForReplication: true },
+    pending: { id: 'm2x200', modes: undefined, waitsForReplication: true },
     offset: 2 * BYTES,
   })
   expect(acknowledgeLater).toThrow('within the async flush bounds: need 1, found 0')
@@ -96,12 +96,12 @@ test('async flush counts a written copy only while unsynced data is within maxUn
 })
 
 test('applies the weakest mode to a send that overlaps a mode change', () => {
-  const { first, watch: tracker, copies, acknowledge } = group(syncFlush)
+  const { first, tracker, copies, acknowledge } = group(syncFlush)
   const pending = copies.begin(ID)
   tracker.beginChange(asyncFlush)(true)
-  expect(acknowledge({ begun: pending })).toThrow('within the async flush bounds: need 1')
+  expect(acknowledge({ pending })).toThrow('within the async flush bounds: need 1')
   write(first)
-  expect(acknowledge({ begun: pending })).not.toThrow()
+  expect(acknowledge({ pending })).not.toThrow()
 })
 
 test('counts an unsynced write only if it fully survived the power loss', () => {
@@ -122,7 +122,7 @@ test('counts an unsynced write only if it fully survived the power loss', () => 
 })
 
 test('truncated writes do not count against the flush bounds', () => {
-  const { first, second, pass: advance, acknowledge } = group(asyncFlush)
+  const { first, second, advance, acknowledge } = group(asyncFlush)
   for (const log of [first, second]) write(log, 0, 'm0x200')
   advance(300)
   for (const log of [first, second]) {

@@ -75,8 +75,8 @@ describe('checkStoredOnce', () => {
   })
 
   test('rejects unwanted messages and allows optional ones to be missing', () => {
-    check('b', { isWanted: (id) => id !== 'a' })
+    check('b', { isExpected: (id) => id !== 'a' })
     check('b', { isOptional: (id) => id === 'a' })
-    expect(() => check('ab', { isWanted: (id) => id !== 'b' })).toThrow('unwanted: b')
+    expect(() => check('ab', { isExpected: (id) => id !== 'b' })).toThrow('unwanted: b')
   })
 })

@@ -14,14 +14,14 @@ export interface TopicContents {
   readonly stored: readonly string[]
   readonly sent: ReadonlyMap<string, SentMessage>
   /** False for a message that must not be in the topic, such as a rolled-back one. Default: true. */
-  readonly isWanted?: ((id: string) => boolean) | undefined
+  readonly isExpected?: ((id: string) => boolean) | undefined
   /** True for an acknowledged message that may be missing, for example after retention. Default: false. */
   readonly isOptional?: (id: string) => boolean
 }
 
 /** Checks that acknowledged messages are stored, and that only sends with a lost response cause duplicates. */
 export function checkStoredOnce(contents: TopicContents): void {
-  const { where, stored, sent, isWanted: isExpected = () => true, isOptional = () => false } = contents
+  const { where, stored, sent, isExpected = () => true, isOptional = () => false } = contents
   const copies = new Map<string, number>()
   for (const id of stored) copies.set(id, (copies.get(id) ?? 0) + 1)
   for (const [id, { isDurable }] of sent) {

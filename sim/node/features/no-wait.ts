@@ -95,7 +95,7 @@ export class NoWaitWorkload implements Feature {
     const { cluster } = this.#deps
     const { scheduler } = cluster
     const sent = this.#history.begin(id, scheduler.nowMs, BODY_BYTES)
-    const pending = cluster.copies.begin(id, { waits: false })
+    const pending = cluster.copies.begin(id, { waitsForReplication: false })
     try {
       const message = { topic: TOPIC, body: bodyOf(id), properties: { WAIT: 'false' } }
       const result = await this.#producer.send(message)

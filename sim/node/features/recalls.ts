@@ -64,7 +64,7 @@ export class RecallWorkload implements Feature {
       queues: QUEUES,
       sends: this.#sends,
       isSettled,
-      isWanted: (id) => isTimeShifted || this.#recalls.get(id) !== 'confirmed',
+      isExpected: (id) => isTimeShifted || this.#recalls.get(id) !== 'confirmed',
       isOptional: (id) => this.#recalls.has(id),
     })
   }

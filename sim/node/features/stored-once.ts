@@ -13,7 +13,7 @@ export interface StoredOnceOptions {
   /** If false, missing messages may still arrive. */
   readonly isSettled: boolean
   /** Whether the message may be present. Default: true. */
-  readonly isWanted?: (id: string) => boolean
+  readonly isExpected?: (id: string) => boolean
   /** Whether the message may be missing. Default: false. */
   readonly isOptional?: (id: string) => boolean
 }
@@ -27,7 +27,7 @@ export async function expectStoredOnce(
   machine: Machine,
   deps: StoredOnceOptions,
 ): Promise<ReadonlyMap<string, number>> {
-  const { topic, queues, sends, isSettled, isWanted: isExpected, isOptional = () => false } = deps
+  const { topic, queues, sends, isSettled, isExpected, isOptional = () => false } = deps
   const stored: string[] = []
   const minimums = new Map<string, number>()
   for (let queueId = 0; queueId < queues; queueId++) {
@@ -39,7 +39,7 @@ export async function expectStoredOnce(
     where: `${topic} on ${machine.id}`,
     stored,
     sent: sends.all,
-    isWanted: isExpected,
+    isExpected,
     isOptional: (id) => !isSettled || isOptional(id) || sends.isExpired(id),
   })
   return minimums

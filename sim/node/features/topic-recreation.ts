@@ -100,7 +100,7 @@ export class TopicRecreationWorkload implements Feature {
       queues: QUEUES,
       sends: this.#sends,
       isSettled,
-      isWanted: (id) => !this.#generations.isDeleted(id),
+      isExpected: (id) => !this.#generations.isDeleted(id),
       isOptional: (id) => !this.#generations.isInCurrentGeneration(id),
     })
     this.#minimums.check(machine.id, minimums)

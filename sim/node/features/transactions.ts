@@ -76,7 +76,7 @@ export class TransactionWorkload implements Feature {
       queues: QUEUES,
       sends: this.#sends,
       isSettled,
-      isWanted: isExpected,
+      isExpected,
     })
   }
 

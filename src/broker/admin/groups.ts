@@ -50,8 +50,8 @@ export function groupAdminHandlers(deps: GroupAdminDeps) {
   return {
     async updateGroups({ groups: updates }) {
       for (const { groupName, attributes } of updates) {
-        const fault = groupNameError(groupName)
-        if (fault !== undefined) throw brokerError('BROKER_INVALID_PARAMETER', fault)
+        const problem = groupNameError(groupName)
+        if (problem !== undefined) throw brokerError('BROKER_INVALID_PARAMETER', problem)
         checkAttributeChanges(groupAttributes, groups.get(groupName)?.attributes, attributes)
       }
       if (updates.length === 0) return
@@ -96,8 +96,8 @@ export function groupAdminHandlers(deps: GroupAdminDeps) {
     async setGroupReadable({ group, topic, readable }) {
       await leadership.readBarrier()
       if (!groups.has(group)) throw noSuchGroup(group)
-      const fault = topicNameError(topic)
-      if (fault !== undefined) throw brokerError('BROKER_INVALID_PARAMETER', fault)
+      const problem = topicNameError(topic)
+      if (problem !== undefined) throw brokerError('BROKER_INVALID_PARAMETER', problem)
       if (readable !== undefined) await proposals.command(forbiddenCommands.set(group, topic, !readable))
       return !deps.forbidden.isReadForbidden(group, topic)
     },

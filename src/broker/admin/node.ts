@@ -22,7 +22,7 @@ export interface NodeAdminDeps extends RuntimeTableDeps {
   readonly deleteExpiredSegments: () => Promise<void>
   readonly metadataDigest: () => ResultOf<'getMetadataDigest'>
   readonly transferLeadership: (to: string) => Promise<void>
-  readonly acceptDoubt: (voters: readonly string[]) => void
+  readonly acceptUntrustedVotes: (voters: readonly string[]) => void
   readonly members: { list(): MemberList; change(change: MemberChange): Promise<void> }
   readonly slaves: { join(slave: Slave): Promise<string> }
 }
@@ -71,7 +71,7 @@ export function nodeAdminHandlers(deps: NodeAdminDeps) {
         throw brokerError('BROKER_REJECTED', errorMessage(error))
       }),
 
-    acceptDoubt: ({ voters }) => deps.acceptDoubt(voters),
+    acceptDoubt: ({ voters }) => deps.acceptUntrustedVotes(voters),
 
     listMembers() {
       const list = members.list()

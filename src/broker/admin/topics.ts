@@ -95,8 +95,8 @@ export function topicAdminHandlers(deps: TopicAdminDeps) {
   } satisfies Partial<Handlers>
 
   function validate({ topicName, readQueueNums, writeQueueNums, attributes: changes }: TopicConfig): void {
-    const fault = topicNameError(topicName)
-    if (fault !== undefined) throw brokerError('BROKER_INVALID_PARAMETER', fault)
+    const problem = topicNameError(topicName)
+    if (problem !== undefined) throw brokerError('BROKER_INVALID_PARAMETER', problem)
     rejectSystemTopic(topicName)
     for (const queues of [readQueueNums, writeQueueNums]) {
       if (queues >= 0 && queues <= TOPIC_QUEUES_MAX) continue

@@ -761,7 +761,7 @@ const table = {
     permissions: cluster('Update'),
     audit: ({ to }) => ['leadership transferred', { to }],
   }),
-  /** Until a leader is elected, accepts the votes of `voters` even if their logs may have lost entries. All must vote. */
+  /** Until a leader is elected, accepts the votes of `voters` even if their logs are untrusted. All must vote. */
   acceptDoubt: operation({
     request: shape({ voters: strings }),
     result: none,

@@ -25,7 +25,7 @@ export interface LossReportDeps {
   /** The maximum bytes this election may have lost, and whether incomplete logs are the cause. Undefined if none. */
   readonly exposure: () => Exposure | undefined
   /** Called once the declaration is committed or found unnecessary (`Replica.lossReported`). */
-  readonly declared: () => void
+  readonly onDeclared: () => void
   readonly clock: Pick<Clock, 'after'>
   readonly log: Log
   readonly fatal: (error: Error) => void
@@ -57,20 +57,20 @@ export class LossReport {
 
   /** Called on every leadership change. A ready leader declares, once per term, what its election may have lost. */
   settle(): void {
-    const { leadership, early, exposure, declared, proposals, log, clock } = this.#deps
+    const { leadership, early, exposure, onDeclared, proposals, log, clock } = this.#deps
     const { term } = leadership
     if (this.#isClosed || !leadership.isReady || this.#declaredTerm === term) return
     this.#declaredTerm = term
     const exposed = exposure()
     // A leader that is re-elected in the next term has lost nothing, because its own log prevails.
-    if (exposed === undefined || (!exposed.inDoubt && early.value.term === term - 1)) return declared()
+    if (exposed === undefined || (!exposed.inDoubt && early.value.term === term - 1)) return onDeclared()
     const { maxBytes, inDoubt } = exposed
     const amount = maxBytes === Infinity ? 'any number of' : `up to ${maxBytes}`
     log.warn({ term, maxBytes, inDoubt }, `the election of term ${term} may have lost ${amount} acknowledged bytes`)
     proposals.command(lossCommands.open({ term, maxBytes, inDoubt })).then(
       () => {
         // If it was committed in a later term, that term's leader must make its own declaration.
-        if (leadership.term === term) declared()
+        if (leadership.term === term) onDeclared()
       },
       () => {
         clock.after(RETRY_MS, () => {

@@ -33,6 +33,7 @@ export interface MemberRow {
   readonly id: string
   /** A `leaving` member still votes until the membership change completes. */
   readonly role: 'voter' | 'learner' | 'leaving'
+  /** The peer address (`host:port`), or null if it is unknown. */
   readonly place: string | null
   readonly isLeader: boolean
   /** False during the member's initial sync. */
@@ -103,7 +104,7 @@ export class Members {
     const fromLog = [...voters, ...learners]
       .map((id) => `${id}-${places[id] ?? configuredAddresses.get(id) ?? '?'}`)
       .sort()
-    const fromFile = [...configuredAddresses].map(([id, place]) => `${id}-${place}`).sort()
+    const fromFile = [...configuredAddresses].map(([id, address]) => `${id}-${address}`).sort()
     if (fromLog.join() === fromFile.join()) return
     log.warn(
       {},
@@ -196,14 +197,14 @@ export class Members {
   #addressesFor(target: MembershipTarget, members: Membership): Readonly<Record<string, string>> {
     const places: Record<string, string> = { ...target.places }
     for (const id of [...target.voters, ...target.learners]) {
-      const place = places[id] ?? this.#addressOf(members, id)
-      if (place === undefined) {
+      const address = places[id] ?? this.#addressOf(members, id)
+      if (address === undefined) {
         throw brokerError('BROKER_REJECTED', `${id} has no peer address; start it with dLegerPeers and dLegerSelfId`)
       }
-      places[id] = place
+      places[id] = address
     }
-    const [duplicate] = Object.entries(places).filter(([id, place]) =>
-      Object.entries(places).some(([other, otherAddress]) => other < id && otherAddress === place),
+    const [duplicate] = Object.entries(places).filter(([id, address]) =>
+      Object.entries(places).some(([other, otherAddress]) => other < id && otherAddress === address),
     )
     // Slaves report their addresses one at a time, so duplicates occur temporarily after addresses are reassigned.
     if (duplicate === undefined || this.#deps.isMasterSlave) return places

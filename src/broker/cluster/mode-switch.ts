@@ -23,10 +23,10 @@ import type { Leadership } from '../replication/leadership.ts'
 export interface ModeSwitchDeps {
   readonly table: GroupMode
   readonly leadership: Pick<Leadership, 'isReady'>
-  readonly replica: { setFlushPolicy(demand: FlushPolicy): void }
+  readonly replica: { setFlushPolicy(policy: FlushPolicy): void }
   readonly proposals: Pick<Proposals, 'command'>
   /** The initial mode, proposed if this node leads a group that has none yet. */
-  readonly first: Mode
+  readonly initialMode: Mode
   /** The mode in this node's configuration file. Keys that the file omits are not compared. */
   readonly file: Partial<Mode>
   /** Whether to use sync flush while one more member failure would lose the quorum. */
@@ -65,7 +65,7 @@ export class ModeSwitch {
 
   /** The leader initializes the group's mode from its configuration. Until then the group uses the strictest mode. */
   #initialize(): void {
-    const { leadership, proposals, first, clock } = this.#deps
+    const { leadership, proposals, initialMode, clock } = this.#deps
     if (!leadership.isReady || this.#isInitializing) return
     this.#isInitializing = true
     const retry = (): void => {
@@ -73,7 +73,7 @@ export class ModeSwitch {
       this.settle()
     }
     // Rejected while any member runs a version without this table, so retry.
-    proposals.command(modeCommands.form(first)).then(retry, () => clock.after(INIT_RETRY_MS, retry))
+    proposals.command(modeCommands.form(initialMode)).then(retry, () => clock.after(INIT_RETRY_MS, retry))
   }
 
   #warn(mode: Mode): void {

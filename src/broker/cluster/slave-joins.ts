@@ -131,9 +131,9 @@ export class SlaveJoins {
     return { id, atMs, backoffMs: Math.min(Math.max(BACKOFF_MS, 2 * last.backoffMs), BACKOFF_MAX_MS) }
   }
 
-  #remember(place: string, assignment: Assignment): void {
-    this.#assignments.delete(place)
-    this.#assignments.set(place, assignment)
+  #remember(address: string, assignment: Assignment): void {
+    this.#assignments.delete(address)
+    this.#assignments.set(address, assignment)
     evictOldest(this.#assignments, ASSIGNMENTS_MAX)
   }
 }

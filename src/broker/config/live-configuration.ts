@@ -65,7 +65,7 @@ export class LiveConfiguration {
 
   /** Records the node id that the master assigned to this slave. */
   joinedAs(nodeId: string): void {
-    Object.assign(this.options, { nodeId, peers: this.options.peers.map((place) => ({ ...place, id: nodeId })) })
+    Object.assign(this.options, { nodeId, peers: this.options.peers.map((peer) => ({ ...peer, id: nodeId })) })
   }
 
   get text(): string {
@@ -82,7 +82,7 @@ export class LiveConfiguration {
   }
 
   /** Reports the replicated durability mode instead of the configured one. */
-  showMode(values: Required<GroupChange>): void {
+  setReportedMode(values: Required<GroupChange>): void {
     for (const key of groupKeys) this.#effective.set(key, values[key])
   }
 

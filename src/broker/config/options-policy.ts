@@ -29,7 +29,7 @@ const safety = `
 
 const words = (text: string): readonly string[] => text.trim().split(/\s+/)
 
-const dialsByTls = (setting: Setting): boolean =>
+const usesOutboundTls = (setting: Setting): boolean =>
   isRequested(setting('tls.enable')) || setting('tls.server.mode') === 'enforcing'
 
 const rejections: readonly UnsupportedSettingRule[] = [
@@ -84,12 +84,12 @@ const rejections: readonly UnsupportedSettingRule[] = [
   tlsConfigFileRule,
   {
     keys: ['useTLS'],
-    applies: (value, setting) => isRequested(value) && !dialsByTls(setting),
+    applies: (value, setting) => isRequested(value) && !usesOutboundTls(setting),
     reason: 'connections to name servers would use plain text. Set tls.enable=true (docs/operations/tls.md).',
   },
   {
     keys: ['tls.client.trustCertPath'],
-    applies: (value, setting) => dialsByTls(setting) && value !== setting('tls.server.trustCertPath'),
+    applies: (value, setting) => usesOutboundTls(setting) && value !== setting('tls.server.trustCertPath'),
     reason:
       'servers would be verified against different certificate authorities. A node has one trust file, tls.server.trustCertPath.',
   },

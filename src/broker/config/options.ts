@@ -199,7 +199,7 @@ function resolve(values: TableValues, machine: Machine): BrokerOptions {
 }
 
 /** Whether outbound connections use TLS. */
-export const dialsByTls = (values: Pick<TableValues, 'tls.enable' | 'tls.server.mode'>): boolean =>
+export const usesOutboundTls = (values: Pick<TableValues, 'tls.enable' | 'tls.server.mode'>): boolean =>
   values['tls.enable'] || values['tls.server.mode'] === 'enforcing'
 
 /** Defaults to listenPort + 1, as in RocketMQ BrokerStartup. */
@@ -325,7 +325,7 @@ const rules: readonly Rule[] = [
     ),
   (v) =>
     must(
-      !dialsByTls(v) || v['tls.server.trustCertPath'] !== '',
+      !usesOutboundTls(v) || v['tls.server.trustCertPath'] !== '',
       'tls.server.trustCertPath',
       'set with tls.enable=true or tls.server.mode=enforcing, to verify name servers and other nodes',
     ),

@@ -39,7 +39,7 @@ export interface ClientServicesDeps {
     ClientSessionsDeps['leadership'] &
     RecreatedTopicNotifierDeps['leadership']
   /** Whether this node was elected with votes from nodes whose logs may have lost entries. */
-  readonly isElectedInDoubt: () => boolean
+  readonly isElectedUncleanly: () => boolean
   readonly clock: Clock
   readonly log: Log
   readonly options: Pick<BrokerOptions, 'maxHeldPulls' | 'slaveReadEnable'> & ClientSessionsDeps['options']

@@ -20,8 +20,8 @@ export function queueLockHandlers({
 }: QueueLockDeps): Pick<Handlers, 'lockQueues' | 'unlockQueues'> {
   return {
     async lockQueues({ group, clientId, queues }) {
-      const fault = groupNameError(group)
-      if (fault !== undefined) throw brokerError('BROKER_INVALID_PARAMETER', fault)
+      const problem = groupNameError(group)
+      if (problem !== undefined) throw brokerError('BROKER_INVALID_PARAMETER', problem)
       // A renewal writes no log entry, so leadership must be confirmed.
       await leadership.readBarrier()
       // Locks on queues that do not exist would let a client grow the table without bound.

@@ -85,8 +85,8 @@ export class PullResets {
    */
   restart(moved: Iterable<MovedQueue>): void {
     this.#resets.clear()
-    for (const { to, ...place } of moved) {
-      this.#add({ ...place, to: to ?? 0, from: undefined, isAnew: to === undefined })
+    for (const { to, ...queue } of moved) {
+      this.#add({ ...queue, to: to ?? 0, from: undefined, isAnew: to === undefined })
     }
   }
 

@@ -19,7 +19,7 @@ export interface TruncatedQueue {
 
 export interface TruncatedQueuesDeps {
   /** Whether this node was elected with votes from nodes whose logs may have lost entries. */
-  readonly isElectedInDoubt: () => boolean
+  readonly isElectedUncleanly: () => boolean
   readonly log: Log
 }
 
@@ -40,9 +40,9 @@ export class TruncatedQueues {
 
   /** Records a consumer's position, and warns if it is beyond the end of the queue. */
   observe(queue: TruncatedQueue): void {
-    const { isElectedInDoubt, log } = this.#deps
+    const { isElectedUncleanly, log } = this.#deps
     const { topic, queueId, readTo, end } = queue
-    if (readTo <= end || !isElectedInDoubt()) return
+    if (readTo <= end || !isElectedUncleanly()) return
     const key = `${topic}@${queueId}`
     const known = this.#queues.get(key)
     if (known !== undefined) {

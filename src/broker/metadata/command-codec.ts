@@ -18,6 +18,7 @@ export const firstVersions: Readonly<Record<string, number>> = {
   consumerOffsets: 1,
   delayOffsets: 1,
   groupForbidden: 2,
+  // Pending half messages.
   halves: 2,
   logStart: 1,
   losses: 2,

@@ -237,8 +237,8 @@ function groupLabels({ topic, group }: Pick<ConsumerLag, 'topic' | 'group'>): Re
 /** Counts this node's connections by language. Connections that other nodes report to the leader are excluded. */
 function connections(members: Iterable<Member>, labels: Readonly<Record<string, string>> = {}): readonly Sample[] {
   const counts = new Map<number, number>()
-  for (const { place, language } of members) {
-    if (place.node === undefined) counts.set(language, (counts.get(language) ?? 0) + 1)
+  for (const { location, language } of members) {
+    if (location.node === undefined) counts.set(language, (counts.get(language) ?? 0) + 1)
   }
   return Array.from(counts, ([language, value]) => ({
     labels: { ...labels, language: languageName(language).toLowerCase(), protocol_type: 'remoting' },

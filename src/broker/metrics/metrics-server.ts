@@ -14,7 +14,7 @@ import { CONTENT_TYPE } from './exposition.ts'
 export interface MetricsServerDeps {
   readonly host: string
   /** The fallback listen address if `host` is not a local address. */
-  readonly otherwise?: string | undefined
+  readonly fallbackHost?: string | undefined
   readonly port: number
   readonly sockets: Sockets
   readonly clock: Pick<Clock, 'after'>
@@ -78,7 +78,7 @@ export class MetricsServer {
 
   /** Starts listening. A failure is logged and does not stop the broker. */
   async listen(): Promise<void> {
-    const { host, otherwise: fallbackHost, port, log } = this.#deps
+    const { host, fallbackHost, port, log } = this.#deps
     try {
       this.#listener = await this.#open(host).catch((error: unknown) => {
         if (fallbackHost === undefined || !NOT_LOCAL.has(errorCode(error))) throw error

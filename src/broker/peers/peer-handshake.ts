@@ -35,6 +35,7 @@ export interface Identity extends RouteNames {
   readonly id: string
   readonly clusterId: string | undefined
   readonly incarnation: string
+  /** The advertised peer address, as in `Hello`. */
   readonly place: string | undefined
   readonly maxUnflushedBytes: number
   readonly nowMs: number

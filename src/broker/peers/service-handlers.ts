@@ -27,8 +27,8 @@ export class ServiceHandlers {
     try {
       const handler = this.#handlers.get(method)
       if (handler === undefined) throw peerErrors.create('PEER_FAILED', `unknown peer method ${method}`)
-      const respond = await handler(from, meta, frame.payload)
-      if (!isOneway) socket.send(PeerFrameKind.response, { id, meta: respond.meta }, respond.payload ?? [])
+      const response = await handler(from, meta, frame.payload)
+      if (!isOneway) socket.send(PeerFrameKind.response, { id, meta: response.meta }, response.payload ?? [])
     } catch (error) {
       // A one-way message has no error response. Its content is either resent later or optional.
       if (!isOneway) socket.send(PeerFrameKind.response, { id, error: errorMessage(error) }, [])

@@ -271,6 +271,6 @@ function decode(key: string, value: unknown): Row {
     last += delta
     pending.add(last)
   }
-  const place = { topic, group, queueId: Number(queueId), start: Number(start) }
-  return { key, ...place, popTimeMs: Number(popTimeMs), invisibleMs, pending }
+  const position = { topic, group, queueId: Number(queueId), start: Number(start) }
+  return { key, ...position, popTimeMs: Number(popTimeMs), invisibleMs, pending }
 }

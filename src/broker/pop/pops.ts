@@ -66,7 +66,7 @@ export interface PopResult {
   readonly rest: number
 }
 
-interface Taken {
+interface ClaimedBatch {
   readonly queue: PopQueue
   readonly release: () => void
   readonly from: number | undefined
@@ -98,7 +98,7 @@ export class Pops {
   async pop(request: PopRequest): Promise<PopResult> {
     const { clock, options } = this.#deps
     const maxBytes = Math.max(RESPONSE_BYTES_MAX, options.maxTransferBytesOnMessageInMemory)
-    const taken: Taken[] = []
+    const taken: ClaimedBatch[] = []
     let rest = 0
     try {
       let capacity: Capacity = { count: request.maxCount, bytes: maxBytes }
@@ -191,7 +191,7 @@ export class Pops {
   }
 
   /** Number of messages after the ones that were taken. */
-  #remainingAfter({ queue: { topic, queueId }, next }: Taken): number {
+  #remainingAfter({ queue: { topic, queueId }, next }: ClaimedBatch): number {
     return Math.max(0, (this.#deps.store.queueBounds(topic, queueId)?.max ?? 0) - next)
   }
 
@@ -209,7 +209,7 @@ export class Pops {
   }
 
   /** Claims the queue and reads from it. Releases the claim and returns undefined if there is nothing to record. */
-  async #take(queue: PopQueue, capacity: Capacity, request: PopRequest): Promise<Taken | undefined> {
+  async #take(queue: PopQueue, capacity: Capacity, request: PopRequest): Promise<ClaimedBatch | undefined> {
     const { claims, checkpoints, clock } = this.#deps
     if (claims.has(queueKey(queue)) || this.#isFull(queue) || this.#isAtEnd(queue)) return undefined
     if (request.ordered && checkpoints.ordered.isBlocked(queue, clock.nowMs(), request.attemptId)) return undefined
@@ -225,7 +225,11 @@ export class Pops {
     return undefined
   }
 
-  async #read(queue: PopQueue, capacity: Capacity, request: PopRequest): Promise<Omit<Taken, 'release'> | undefined> {
+  async #read(
+    queue: PopQueue,
+    capacity: Capacity,
+    request: PopRequest,
+  ): Promise<Omit<ClaimedBatch, 'release'> | undefined> {
     const { offsets, store, corruptMessages, responses, options } = this.#deps
     const { topic, group, queueId } = queue
     const from = offsets.get(topic, group, queueId)
@@ -273,7 +277,7 @@ export class Pops {
   }
 
   async #record(
-    taken: Taken,
+    taken: ClaimedBatch,
     popTimeMs: number,
     { ordered, invisibleMs, attemptId }: PopRequest,
   ): Promise<{ popped: PoppedQueue; slices: readonly Buffer[]; bytes: number } | undefined> {

@@ -89,8 +89,8 @@ export function replyHandlers(deps: ReplyDeps): Pick<Handlers, 'sendReply'> {
     defaultTopic,
     defaultTopicQueueNums: queueNums,
   }: SendRequest): Promise<TopicConfig> {
-    const fault = topicNameError(name)
-    if (fault !== undefined) throw brokerError('BROKER_INVALID_PARAMETER', fault)
+    const problem = topicNameError(name)
+    if (problem !== undefined) throw brokerError('BROKER_INVALID_PARAMETER', problem)
     const topic = await deps.autoCreate.topicOfSend({ topic: name, defaultTopic, queueNums, sysFlag: 0 })
     if (topic === undefined)
       throw brokerError('BROKER_TOPIC_NOT_EXIST', `topic[${name}] not exist, apply first please!`)

@@ -144,8 +144,8 @@ export class SendValidator {
   /** Creates missing topics and groups. Resolves with the destination, which may be a dead-letter topic. */
   async resolveTopic(request: SendRequest): Promise<TopicConfig> {
     const { topic: name, defaultTopic, defaultTopicQueueNums: queueNums } = request
-    const fault = topicNameError(name)
-    if (fault !== undefined) throw brokerError('BROKER_INVALID_PARAMETER', fault)
+    const problem = topicNameError(name)
+    if (problem !== undefined) throw brokerError('BROKER_INVALID_PARAMETER', problem)
     const isRetry = isRetryTopic(name)
     if (isRetry) checkRetryTopicGroup(name)
     const sysFlag = request.unitMode === true ? (isRetry ? TopicFlag.unitSub : TopicFlag.unit) : 0

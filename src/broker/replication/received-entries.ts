@@ -53,8 +53,8 @@ function checkData(frame: Buffer): void {
   const offset = frameOffset(frame, 0)
   let records = 0
   for (let at = frameRecordsStart(frame, 0); at < frame.length; at += recordSize(frame, at), records++) {
-    const fault = recordError(frame, at, frame.length)
-    if (fault !== undefined) throw new Error(fault)
+    const problem = recordError(frame, at, frame.length)
+    if (problem !== undefined) throw new Error(problem)
     if (recordOffset(frame, at) !== offset + at) throw new Error("a record's offset field does not match its position")
   }
   if (records !== frameRecordCount(frame, 0)) throw new Error('the number of records is wrong')

@@ -105,14 +105,14 @@ export class ClientRelay {
   }
 
   /** Best effort: the event is lost if the client has disconnected. */
-  notify({ place: { node, connectionId } }: Member, event: ClientEvent): void {
+  notify({ location: { node, connectionId } }: Member, event: ClientEvent): void {
     if (node === undefined) this.#byId.get(connectionId)?.notify(event)
     else this.#deps.peers.notify(node, METHOD.notify, { connectionId, event })
   }
 
   /** Rejects with `BROKER_CLIENT_TIMEOUT` if the client has disconnected or does not reply. */
   async query(member: Member, query: ClientQuery, timeoutMs: number): Promise<ClientReply> {
-    const { node, connectionId } = member.place
+    const { node, connectionId } = member.location
     if (node === undefined) return this.#queryLocal(connectionId, query, timeoutMs)
     try {
       const meta = { connectionId, query, timeoutMs }

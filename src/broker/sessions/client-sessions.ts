@@ -81,11 +81,11 @@ export class ClientSessions {
   async heartbeat(session: ClientSession, heartbeat: Heartbeat): Promise<ResultOf<'heartbeat'>> {
     const { clients, relay, leadership } = this.#deps
     if (session.closed) return undefined
-    const place = relay.locationOf(session)
+    const location = relay.locationOf(session)
     const mismatched = leadership.isReady ? findMismatchedTopics(clients, heartbeat) : []
-    clients.heartbeat(heartbeat, place)
+    clients.heartbeat(heartbeat, location)
     if (this.#shouldReport(session, heartbeat))
-      relay.reportToLeader({ kind: 'heartbeat', connectionId: place.connectionId, heartbeat })
+      relay.reportToLeader({ kind: 'heartbeat', connectionId: location.connectionId, heartbeat })
     await this.#ensureGroups(heartbeat.consumers).catch((error: unknown) => {
       // The consumer can read without them; a later heartbeat creates them.
       if (!leadership.isReadOnly) throw error

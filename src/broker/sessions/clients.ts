@@ -24,7 +24,7 @@ export interface Member {
   readonly language: number
   readonly version: number
   readonly address: string
-  readonly place: ClientLocation
+  readonly location: ClientLocation
   readonly lastHeartbeatMs: number
   /** Wall-clock time of the last heartbeat, for display. */
   readonly lastHeartbeatAtMs: number
@@ -79,7 +79,7 @@ export class Clients {
   readonly #deps: ClientsDeps
   readonly #consumers = new Map<string, Group>()
   readonly #groupsByConnection = new GroupsByConnection()
-  readonly #producers = new Producers((member) => keyOf(member.place))
+  readonly #producers = new Producers((member) => keyOf(member.location))
   readonly #sweep: Timer
   readonly #changeListeners: ((group: string) => void)[] = []
   readonly #reportListeners: ((heartbeat: Heartbeat) => void)[] = []
@@ -124,7 +124,7 @@ export class Clients {
     const byClient = new Map<string, Member>()
     for (const member of this.#consumers.get(group)?.members ?? []) {
       const known = byClient.get(member.clientId)
-      if (known === undefined || (known.place.node !== undefined && member.place.node === undefined)) {
+      if (known === undefined || (known.location.node !== undefined && member.location.node === undefined)) {
         byClient.set(member.clientId, member)
       }
     }
@@ -163,7 +163,7 @@ export class Clients {
     }
     const { clientId, language, version, address } = heartbeat
     const [lastHeartbeatMs, lastHeartbeatAtMs] = [clock.monotonicMs(), clock.nowMs()]
-    const member = { clientId, language, version, address, place: location, lastHeartbeatMs, lastHeartbeatAtMs }
+    const member = { clientId, language, version, address, location, lastHeartbeatMs, lastHeartbeatAtMs }
     for (const data of heartbeat.consumers) this.#joinConsumer(data, member, heartbeat.withoutSubscriptions)
     for (const group of heartbeat.producerGroups) this.#producers.join(group, member)
   }
@@ -187,12 +187,12 @@ export class Clients {
 
   /** Drops the clients of a node that has disconnected or restarted. */
   nodeLost(node: string): void {
-    this.#remove((member) => member.place.node === node)
+    this.#remove((member) => member.location.node === node)
   }
 
   /** Drops reported clients after stepping down, because they are no longer updated here. */
   forgetRemote(): void {
-    this.#remove((member) => member.place.node !== undefined)
+    this.#remove((member) => member.location.node !== undefined)
   }
 
   /** Applies a follower's report. */
@@ -209,7 +209,7 @@ export class Clients {
   localReports(): ClientReport[] {
     const reports = new Map<string, { member: Member; producerGroups: string[]; consumers: ConsumerInfo[] }>()
     const reportOf = (member: Member): { producerGroups: string[]; consumers: ConsumerInfo[] } => {
-      const key = `${keyOf(member.place)}/${member.clientId}`
+      const key = `${keyOf(member.location)}/${member.clientId}`
       let report = reports.get(key)
       if (report === undefined) reports.set(key, (report = { member, producerGroups: [], consumers: [] }))
       return report
@@ -223,7 +223,7 @@ export class Clients {
     }
     return [...reports.values()].map(({ member, producerGroups, consumers }) => ({
       kind: 'heartbeat',
-      connectionId: member.place.connectionId,
+      connectionId: member.location.connectionId,
       heartbeat: {
         clientId: member.clientId,
         language: member.language,
@@ -257,7 +257,7 @@ export class Clients {
     group.consumeType = consumeType
     group.messageModel = messageModel
     group.consumeFromWhere = consumeFromWhere
-    const key = keyOf(member.place)
+    const key = keyOf(member.location)
     if (!group.members.has(key)) this.#memberCount++
     this.#groupsByConnection.add(key, data.groupName)
     let isChanged = group.members.set(key, member)
@@ -329,5 +329,5 @@ function keyOf(location: ClientLocation): string {
 }
 
 function isLocal(member: Member): boolean {
-  return member.place.node === undefined
+  return member.location.node === undefined
 }

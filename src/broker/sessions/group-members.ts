@@ -30,7 +30,7 @@ export class GroupMembers {
     return this.#byConnection.values()
   }
 
-  entries(): Iterable<readonly [place: string, member: Member]> {
+  entries(): Iterable<readonly [key: string, member: Member]> {
     return this.#byConnection.entries()
   }
 

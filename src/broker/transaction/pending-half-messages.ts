@@ -14,6 +14,7 @@ import { assert } from '../../lib/assert.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
 import { TableRows } from '../metadata/table-rows.ts'
 
+/** The serialized name of the half message table. */
 const TABLE = 'halves'
 const FROM = 'from'
 const MESSAGES_PER_ROW = 1024

@@ -174,9 +174,9 @@ export class TransactionChecks {
 
   /** A record that is corrupt on this disk may still be repaired from a peer. Later records do not wait for that. */
   async #read(queueOffset: number): Promise<PullResult | 'lost' | 'corrupt'> {
-    const place = { topic: SystemTopic.transactionHalf, queueId: 0, queueOffset }
+    const position = { topic: SystemTopic.transactionHalf, queueId: 0, queueOffset }
     try {
-      return await this.#deps.store.pull({ ...place, maxCount: BATCH_MESSAGES, maxBytes: BATCH_BYTES })
+      return await this.#deps.store.pull({ ...position, maxCount: BATCH_MESSAGES, maxBytes: BATCH_BYTES })
     } catch (error) {
       if (!isCorruption(error)) throw error
       return this.#deps.corruptMessages.isUnrecoverable(error) ? 'lost' : 'corrupt'
@@ -204,8 +204,8 @@ export class TransactionChecks {
     const actionOf: Decide = (half) =>
       halfMessages.isPending(half.queueOffset) && !claims.has(half.queueOffset) ? decide(half) : 'wait'
     if (found.some((half) => actionOf(half) === 'discard')) {
-      const place = { readQueueNums: 1, writeQueueNums: 1 }
-      await autoCreate.topic(topicConfig(SystemTopic.transactionCheckMax, place))
+      const queueNums = { readQueueNums: 1, writeQueueNums: 1 }
+      await autoCreate.topic(topicConfig(SystemTopic.transactionCheckMax, queueNums))
     }
     const rewrites: Rewrite[] = []
     // There must be no await between here and the claim.
@@ -252,8 +252,8 @@ export class TransactionChecks {
     )
     if (!this.#isLeader()) return
     rewrites.forEach(({ action, draft }, at) => {
-      const place = stored[at]
-      if (action === 'check' && place !== undefined) this.#sendCheck({ ...draft, ...place, size: 0, bodyCrc: 0 })
+      const position = stored[at]
+      if (action === 'check' && position !== undefined) this.#sendCheck({ ...draft, ...position, size: 0, bodyCrc: 0 })
     })
   }
 
@@ -278,10 +278,10 @@ export class TransactionChecks {
   #sendCheck(half: StoredMessage): void {
     const { relay, brokerName } = this.#deps
     this.#checked.add(half.queueOffset)
-    const place = realDestination(half)
+    const destination = realDestination(half)
     const producers = this.#producersOf(half)
     const producer = producers[(originalQueueOffset(half) + checkTimesOf(half)) % Math.max(1, producers.length)]
-    if (producer === undefined || place === undefined) return
+    if (producer === undefined || destination === undefined) return
     const uniqueKey = findProperty(half.properties, PropertyName.UNIQ_KEY)
     relay.notify(producer, {
       kind: 'transactionCheck',
@@ -290,7 +290,7 @@ export class TransactionChecks {
       offset: half.offset,
       messageId: encodeOffsetMessageId(half.storeHost, half.offset),
       uniqueKey,
-      record: checkRecord(half, place),
+      record: checkRecord(half, destination),
     })
   }
 }

@@ -146,10 +146,11 @@ export class Transactions {
   }
 
   #messageOf(half: StoredMessage): RecordDraft {
-    const place = realDestination(half)
-    const message = place === undefined ? undefined : toReadableQueue(this.#deps.topics, committedDraft(half, place))
+    const destination = realDestination(half)
+    const message =
+      destination === undefined ? undefined : toReadableQueue(this.#deps.topics, committedDraft(half, destination))
     if (message === undefined) {
-      throw brokerError('BROKER_TOPIC_NOT_EXIST', `topic[${place?.topic ?? ''}] not exist, apply first please!`)
+      throw brokerError('BROKER_TOPIC_NOT_EXIST', `topic[${destination?.topic ?? ''}] not exist, apply first please!`)
     }
     return this.#deps.schedule(message)
   }

@@ -6,6 +6,7 @@ export interface LossStatus {
   readonly term: number
   /** Upper bound of the loss. Infinity (null in JSON) if unknown. */
   readonly maxBytes: number
+  /** Whether the election was unclean: it depended on possibly incomplete logs. */
   readonly inDoubt: boolean
   readonly found: (LossCount & { readonly reports: readonly (LossCount & LossReporter)[] }) | null
 }

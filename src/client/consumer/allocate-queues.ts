@@ -34,7 +34,7 @@ export const averagely: AllocateQueues = ({ clientId, queues, clientIds }) => {
 
 /** Round-robin allocation. RocketMQ's AVG_BY_CIRCLE. */
 const byCircle: AllocateQueues = ({ clientId, queues, clientIds }) =>
-  queues.filter((_, node) => node % clientIds.length === clientIds.indexOf(clientId))
+  queues.filter((_, index) => index % clientIds.length === clientIds.indexOf(clientId))
 
 const strategies = { averagely, byCircle, consistentHash } as const
 

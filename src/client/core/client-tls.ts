@@ -55,13 +55,13 @@ export function socketsByTls(
   const warnings = new RateLimitedLogger(deps)
   return {
     ...nodeSockets,
-    connect(place, connected) {
+    connect(address, connected) {
       try {
         dial = tlsConnector(tls())
       } catch (error) {
         warnings.warn({ error: errorMessage(error) }, 'failed to reload the tls option; using the previous value')
       }
-      return dial(place, connected)
+      return dial(address, connected)
     },
   }
 }

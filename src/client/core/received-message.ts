@@ -216,8 +216,8 @@ export class ReceivedMessage {
 export function receivedMessages(body: Buffer, from: MessageOrigin, checkCrc: boolean): ReceivedMessage[] {
   const messages: ReceivedMessage[] = []
   for (let at = 0; at < body.length; ) {
-    const fault = recordError(body, at, body.length, checkCrc)
-    if (fault !== undefined) throw clientErrors.create('CLIENT_PROTOCOL', `received a corrupt message: ${fault}`)
+    const problem = recordError(body, at, body.length, checkCrc)
+    if (problem !== undefined) throw clientErrors.create('CLIENT_PROTOCOL', `received a corrupt message: ${problem}`)
     messages.push(new ReceivedMessage(body, at, from))
     at += recordSize(body, at)
   }

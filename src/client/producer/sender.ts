@@ -64,7 +64,9 @@ export class Sender {
   /**
    * Parts of a request that was rejected as a whole share one error and one backoff, so that they are retried together.
    */
-  #lastRejection: { readonly response: SendResponse; readonly error: Error; readonly moment: BackOffStart } | undefined
+  #lastRejection:
+    | { readonly response: SendResponse; readonly error: Error; readonly backOffStart: BackOffStart }
+    | undefined
 
   constructor(core: ClientCore, options: ResolvedProducerOptions, inFlight: InFlight) {
     this.#core = core
@@ -198,12 +200,21 @@ export class Sender {
 
   #onRejection(send: Send, response: SendResponse): void {
     if (this.#lastRejection?.response !== response) {
-      this.#lastRejection = { response, error: withoutStack(() => rejection(response)), moment: this.#moment() }
+      this.#lastRejection = {
+        response,
+        error: withoutStack(() => rejection(response)),
+        backOffStart: this.#backOffStart(),
+      }
     }
-    this.#retryOrFail(send, verdictOfResponse(response.code), this.#lastRejection.error, this.#lastRejection.moment)
+    this.#retryOrFail(
+      send,
+      verdictOfResponse(response.code),
+      this.#lastRejection.error,
+      this.#lastRejection.backOffStart,
+    )
   }
 
-  #moment(): BackOffStart {
+  #backOffStart(): BackOffStart {
     return { nowMs: this.#clock.monotonicMs(), jitter: this.#options.random.next() }
   }
 
@@ -219,7 +230,7 @@ export class Sender {
     this.#retryOrFail(send, verdictOfFailure(failure), error)
   }
 
-  #retryOrFail(send: Send, verdict: Verdict, error: Error | undefined, { nowMs, jitter } = this.#moment()): void {
+  #retryOrFail(send: Send, verdict: Verdict, error: Error | undefined, { nowMs, jitter } = this.#backOffStart()): void {
     if (send.done === undefined) return
     send.lastError = error
     send.lastVerdict = verdict

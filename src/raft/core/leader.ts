@@ -65,8 +65,8 @@ export class Leader {
     } else {
       this.#firstIndex = this.#appendMembership({ ...node.membership, clusterId: generateClusterId(node.random) })
     }
-    for (const [id, start] of this.#untrustedVoters) {
-      if (id !== node.id) this.#followers.get(id)?.countFrom(start, this.#firstIndex)
+    for (const [id, incarnation] of this.#untrustedVoters) {
+      if (id !== node.id) this.#followers.get(id)?.countFrom(incarnation, this.#firstIndex)
     }
     this.#replication.probeAll()
   }
@@ -115,8 +115,8 @@ export class Leader {
    * Sets the flush policy for new entries; a new leader starts with `durable`. Switching to `durable` applies from the
    * next entry, whose fsync also covers all earlier ones. Switching to `written` applies immediately.
    */
-  setFlushPolicy(setFlushPolicy: FlushPolicy): void {
-    this.#flushPolicy.setPolicy(setFlushPolicy)
+  setFlushPolicy(policy: FlushPolicy): void {
+    this.#flushPolicy.setPolicy(policy)
     this.#updateFlushPolicy()
   }
 
@@ -275,12 +275,12 @@ export class Leader {
    * Handles a change in a follower's initial sync state. An unknown incarnation starts a new session and appends a
    * barrier entry that must commit without this follower (see `Progress.syncBarrierIndex`).
    */
-  #updateSyncState(progress: Progress, filling: number): boolean {
-    if (filling === 0) {
+  #updateSyncState(progress: Progress, incarnation: number): boolean {
+    if (incarnation === 0) {
       progress.syncIncarnation = 0
       return true
     }
-    progress.syncIncarnation = filling
+    progress.syncIncarnation = incarnation
     this.#followers.restart(progress)
     progress.syncBarrierIndex = this.#appendEmpty()
     this.#replication.probe(progress)

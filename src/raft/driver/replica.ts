@@ -177,8 +177,8 @@ export class Replica<Draft> {
   }
 
   /** Leader only: sets the durability that new entries need before they commit (`Leader.setFlushPolicy`). */
-  setFlushPolicy(setFlushPolicy: FlushPolicy): void {
-    this.#core.leaderState?.setFlushPolicy(setFlushPolicy)
+  setFlushPolicy(policy: FlushPolicy): void {
+    this.#core.leaderState?.setFlushPolicy(policy)
     this.#schedule()
   }
 

@@ -88,6 +88,7 @@ export interface AppendReject extends MessageHeader {
   /** The follower's highest entry that may match: its index is at most `prevIndex` and its term at most `prevTerm`. */
   readonly hintIndex: Index
   readonly hintTerm: Term
+  /** As in `AppendReply`. */
   readonly filling: number
 }
 
@@ -114,6 +115,7 @@ export interface HeartbeatReply extends MessageHeader {
   /** As in `AppendReply`; compensates for lost replies. */
   readonly match: Index
   readonly durable: Index
+  /** As in `AppendReply`. */
   readonly filling: number
   /** The sender should not become leader: its disk is slow, full or corrupt, or it has apply lag (`NodeHealth`). */
   readonly diskBad?: true
@@ -161,6 +163,7 @@ export interface SnapshotReply extends MessageHeader {
   readonly position: number
   readonly done: boolean
   readonly match: Index
+  /** As in `AppendReply`. */
   readonly filling: number
 }
 
@@ -182,6 +185,7 @@ export interface BootstrapReply extends MessageHeader {
   readonly type: 'formAnswer'
   readonly round: number
   readonly empty: boolean
+  /** Whether the sender has completed its initial sync. */
   readonly filled: boolean
   /** The sender's incarnation. */
   readonly start: number

@@ -26,8 +26,8 @@ export class FlushRule {
     return this.#durableFrom !== Infinity
   }
 
-  setPolicy(setPolicy: FlushPolicy): void {
-    this.#policy = setPolicy
+  setPolicy(policy: FlushPolicy): void {
+    this.#policy = policy
   }
 
   /**

@@ -105,8 +105,8 @@ export class Dispatcher {
     let logEnd = 0
     this.#topicLength = -1
     for (let at = start; at < end; ) {
-      const fault = recordError(bytes, at, end)
-      assert(fault === undefined, 'invalid record in a committed entry: %', fault)
+      const problem = recordError(bytes, at, end)
+      assert(problem === undefined, 'invalid record in a committed entry: %', problem)
       const size = recordSize(bytes, at)
       this.#dispatchRecord(bytes, at, size, touched, round)
       logEnd = recordOffset(bytes, at) + size

@@ -49,7 +49,7 @@ export const DIRECTORY_CASES: readonly Case<DirectoryAction>[] = [
 /** Facts about one segment. */
 export const SEGMENT_FACTS = {
   /** `inner`: another segment follows, which proves that this one was fsynced. */
-  place: ['inner', 'last'],
+  position: ['inner', 'last'],
   /**
    * Compared with the next segment's start, or with the sync mark for the last one. `longer` follows an unclean
    * shutdown.
@@ -59,18 +59,18 @@ export const SEGMENT_FACTS = {
   index: ['none', 'part', 'all'],
 } as const
 
-export type SegmentAction = 'trustIndex' | 'scanBehindIndex' | 'scan' | 'rejectLength'
+export type SegmentAction = 'trustIndex' | 'scanAfterIndex' | 'scan' | 'rejectLength'
 
 export const SEGMENT_CASES: readonly Case<SegmentAction>[] = [
   { when: { length: ['shorter'] }, do: 'rejectLength' },
-  { when: { place: ['inner'], length: ['longer'] }, do: 'rejectLength' },
-  { when: { place: ['inner'], length: ['right'], index: ['all'] }, do: 'trustIndex' },
-  { when: { place: ['inner'], length: ['right'], index: ['part'] }, do: 'scanBehindIndex' },
-  { when: { place: ['inner'], length: ['right'], index: ['none'] }, do: 'scan' },
-  { when: { place: ['last'], length: ['right'], index: ['all'] }, do: 'trustIndex' },
-  { when: { place: ['last'], length: ['longer'], index: ['all'] }, do: 'scanBehindIndex' },
-  { when: { place: ['last'], length: ['right', 'longer'], index: ['part'] }, do: 'scanBehindIndex' },
-  { when: { place: ['last'], length: ['right', 'longer'], index: ['none'] }, do: 'scan' },
+  { when: { position: ['inner'], length: ['longer'] }, do: 'rejectLength' },
+  { when: { position: ['inner'], length: ['right'], index: ['all'] }, do: 'trustIndex' },
+  { when: { position: ['inner'], length: ['right'], index: ['part'] }, do: 'scanAfterIndex' },
+  { when: { position: ['inner'], length: ['right'], index: ['none'] }, do: 'scan' },
+  { when: { position: ['last'], length: ['right'], index: ['all'] }, do: 'trustIndex' },
+  { when: { position: ['last'], length: ['longer'], index: ['all'] }, do: 'scanAfterIndex' },
+  { when: { position: ['last'], length: ['right', 'longer'], index: ['part'] }, do: 'scanAfterIndex' },
+  { when: { position: ['last'], length: ['right', 'longer'], index: ['none'] }, do: 'scan' },
 ]
 
 /** Facts about one scanned frame. */

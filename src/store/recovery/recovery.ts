@@ -131,7 +131,7 @@ class Recovery {
     const index = await this.#indexOf(offset)
     const segment = this.#addSegment(offset)
     const action = decide(SEGMENT_CASES, {
-      place: 'inner',
+      position: 'inner',
       length: size < next - offset ? 'shorter' : size > next - offset ? 'longer' : 'right',
       index: index === undefined || index.end.offset > next ? 'none' : index.end.offset === next ? 'all' : 'part',
     })
@@ -155,7 +155,7 @@ class Recovery {
     const segment = this.#addSegment(offset)
     const path = `${directory}/${segmentName(offset)}`
     const action = decide(SEGMENT_CASES, {
-      place: 'last',
+      position: 'last',
       length: offset + size < durableEnd ? 'shorter' : offset + size > durableEnd ? 'longer' : 'right',
       index:
         index === undefined || index.end.offset > durableEnd

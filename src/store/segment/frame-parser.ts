@@ -45,8 +45,8 @@ export function parseFrames(
       previousCrc: chained ? position.crc : undefined,
       minTerm: chained ? position.term : 0,
     }
-    const fault = frameError(frame, 0, frame.length) ?? positionError(frame, 0, expected)
-    if (fault !== undefined) throw badEntriesError(`entry ${expected.index}: ${fault}`)
+    const problem = frameError(frame, 0, frame.length) ?? positionError(frame, 0, expected)
+    if (problem !== undefined) throw badEntriesError(`entry ${expected.index}: ${problem}`)
     while ((runs[run]?.last ?? Infinity) < expected.index) run++
     const expectedRun = runs[run]
     if (expectedRun === undefined || expected.index < expectedRun.first || frameTerm(frame, 0) !== expectedRun.term) {
@@ -69,8 +69,8 @@ export function splitFrames(bytes: readonly Uint8Array[]): Buffer[] {
     const buffer: Buffer = rest.length === 0 ? view : Buffer.concat([rest, view])
     let at = 0
     while (buffer.length - at >= FRAME_HEADER_BYTES) {
-      const fault = headError(buffer, at, buffer.length)
-      if (fault !== undefined) throw badEntriesError(`invalid frame header: ${fault}`)
+      const problem = headError(buffer, at, buffer.length)
+      if (problem !== undefined) throw badEntriesError(`invalid frame header: ${problem}`)
       const end = at + frameLength(buffer, at)
       if (end > buffer.length) break
       frames.push(buffer.subarray(at, end))

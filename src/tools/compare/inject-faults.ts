@@ -109,7 +109,7 @@ async function injectFault(
     clock,
     group,
     signal,
-    withinMs: mayLose ? LOSS_REPORT_TIMEOUT_MS : 0,
+    timeoutMs: mayLose ? LOSS_REPORT_TIMEOUT_MS : 0,
   })
   return { atMs, gap, declared }
 }
@@ -117,9 +117,9 @@ async function injectFault(
 /** The reported losses that are not in `before`. Waits, up to a timeout, for former leaders to confirm them. */
 async function lossesReportedSince(
   before: readonly ReportedLoss[],
-  deps: Pick<InjectFaultsDeps, 'clock' | 'group' | 'signal'> & { readonly withinMs: number },
+  deps: Pick<InjectFaultsDeps, 'clock' | 'group' | 'signal'> & { readonly timeoutMs: number },
 ): Promise<readonly ReportedLoss[]> {
-  const { clock, group, signal, withinMs: timeoutMs } = deps
+  const { clock, group, signal, timeoutMs } = deps
   const endMs = clock.monotonicMs() + timeoutMs
   const known = new Set(before.map(({ term }) => term))
   for (;;) {

@@ -32,6 +32,7 @@ export interface SpeedResult extends Step {
 export interface ReportedLoss {
   readonly term: number
   readonly maxBytes: number
+  /** Whether the election was unclean: it depended on possibly incomplete logs. */
   readonly inDoubt: boolean
   /** Messages that the former leader truncated and saved; null if it has not reported. */
   readonly foundMessages: number | null
@@ -59,6 +60,7 @@ export interface FaultOutcome {
 export interface FaultsResult extends Step {
   readonly kind: Fault
   readonly outcomes: readonly FaultOutcome[]
+  /** Sends with an unknown outcome: they failed, but may have been stored. */
   readonly undecided: number
   /** Checker findings other than lost messages. Empty for a correct run. */
   readonly violations: readonly string[]

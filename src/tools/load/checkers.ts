@@ -34,6 +34,7 @@ export interface Report {
   readonly sent: number
   readonly acknowledged: number
   readonly failed: number
+  /** Sends with an unknown outcome: they failed, but may have been stored. */
   readonly undecided: number
   readonly received: number
   /** Repeated deliveries of a position to the same reader, which at-least-once delivery allows. */

@@ -27,6 +27,7 @@ export type HistoryEvent =
       readonly code: string
     }
   | {
+      /** The outcome is unknown: the send failed, but may have been stored. */
       readonly type: 'undecided'
       readonly atMs: number
       readonly producer: number

@@ -11,7 +11,7 @@ export interface ReadTopicDeps {
   readonly group: string
   onMessage(message: ReceivedMessage): void
   /** Fail if no message arrives for this long. Default 30,000. */
-  readonly silenceMs?: number
+  readonly idleTimeoutMs?: number
   readonly signal?: AbortSignal
 }
 
@@ -23,7 +23,7 @@ const IDLE_TIMEOUT_MS = 30_000
  * stalls.
  */
 export async function readTopic(deps: ReadTopicDeps): Promise<number> {
-  const { clock, namesrv, topic, group, silenceMs: idleTimeoutMs = IDLE_TIMEOUT_MS, signal } = deps
+  const { clock, namesrv, topic, group, idleTimeoutMs = IDLE_TIMEOUT_MS, signal } = deps
   /** queue → next offset to read. */
   const nextOffsets = new Map<string, number>()
   let count = 0

@@ -30,6 +30,7 @@ export interface SendReport {
   readonly seconds: number
   readonly acknowledged: number
   readonly failed: number
+  /** Sends with an unknown outcome: they failed, but may have been stored. */
   readonly undecided: number
   readonly acksPerSecond: number
   readonly latencyMs: LatencySummary

@@ -47,7 +47,7 @@ async function lead(term: number, committed: Command[], commits: number): Promis
     lost: { resolvePending: () => Promise.resolve(), count: () => Promise.resolve({ messages: 0, bytes: 0 }) },
     flushLog: () => Promise.resolve(),
     exposure: () => exposureOf(losses.early, 0),
-    declared: () => undefined,
+    onDeclared: () => undefined,
     clock: new ManualClock(),
     log: silentLog,
     fatal: () => assert.fail(),

@@ -59,7 +59,7 @@ function setup(earlyTerm: number, exposure: { maxBytes: number; inDoubt: boolean
     },
     flushLog: () => fixture.logSettled(),
     exposure: () => exposure,
-    declared: () => declared.push(leadership.term),
+    onDeclared: () => declared.push(leadership.term),
     clock,
     log: silentLog,
     fatal: (error) => {

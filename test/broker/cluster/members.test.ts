@@ -28,7 +28,7 @@ interface Fixture {
   /** Simulates a membership entry at `index`. */
   readonly setMembership: (index: number, membership: Membership, committed?: number) => void
   isReady: boolean
-  isFilled: boolean
+  isSynced: boolean
   rejection: ChangeRejection | undefined
 }
 
@@ -54,7 +54,7 @@ function setup(first: Membership, isMasterSlave = false): Fixture {
     commitIndex: 10,
     stableIndex: 10,
     appliedIndex: 10,
-    filled: fixture.isFilled,
+    filled: fixture.isSynced,
     trusted: true,
     durableIndex: 10,
     isFlushing: false,
@@ -102,7 +102,7 @@ function setup(first: Membership, isMasterSlave = false): Fixture {
       fixture.members.changed({ index, membership: next }, { index: committed, membership: next })
     },
     isReady: true,
-    isFilled: true,
+    isSynced: true,
     rejection: undefined,
   }
   fixture.setMembership(1, first)
@@ -190,7 +190,7 @@ test('warns once if dLegerPeers differs from the log, showing both', () => {
 
 test('warns once about an existing voter with an empty data directory, but not during bootstrap or for a new learner', () => {
   const group = setup(three)
-  group.isFilled = false
+  group.isSynced = false
   group.setMembership(0, three)
   group.setMembership(1, { ...three, clusterId: 'c', voters: ['n1', 'n2'], learners: ['n0'] })
   expect(group.warnings.filter((text) => text.includes('empty'))).toEqual([])

@@ -48,7 +48,7 @@ describe('LiveConfiguration', () => {
     })
     expect(configuration.options).toMatchObject({ flushDiskType: 'SYNC_FLUSH', maxMessageSize: 1024 })
     expect(configuration.text).toContain('flushDiskType=SYNC_FLUSH\n')
-    configuration.showMode({ flushDiskType: 'ASYNC_FLUSH', raftReplication: 'async' })
+    configuration.setReportedMode({ flushDiskType: 'ASYNC_FLUSH', raftReplication: 'async' })
     expect(configuration.text).toContain('flushDiskType=ASYNC_FLUSH\n')
     expect(configuration.text).toContain('raftReplication=async\n')
     expect(() => configuration.update('flushDiskType=SOMETIMES\n')).toThrow('SYNC_FLUSH or ASYNC_FLUSH')

@@ -25,11 +25,11 @@ export const failureModes = [
 ] as const
 export type FailureMode = (typeof failureModes)[number]
 
-const failurePlans: Readonly<Record<FailureMode, (end: Pick<Failure, 'step' | 'kept'>) => readonly Failure[]>> = {
-  'one leader crashes': (end) => [{ ...end, kind: 'crashes' }],
-  'three leaders crash': (end) => Array.from({ length: 3 }, () => ({ ...end, kind: 'crashes' })),
-  'a leader is deposed briefly': (end) => [{ ...end, kind: 'deposed', returnMs: 0 }],
-  'a leader is deposed for a while': (end) => [{ ...end, kind: 'deposed', returnMs: 700 }],
+const failurePlans: Readonly<Record<FailureMode, (point: Pick<Failure, 'step' | 'kept'>) => readonly Failure[]>> = {
+  'one leader crashes': (point) => [{ ...point, kind: 'crashes' }],
+  'three leaders crash': (point) => Array.from({ length: 3 }, () => ({ ...point, kind: 'crashes' })),
+  'a leader is deposed briefly': (point) => [{ ...point, kind: 'deposed', returnMs: 0 }],
+  'a leader is deposed for a while': (point) => [{ ...point, kind: 'deposed', returnMs: 700 }],
 }
 
 export interface Explored {

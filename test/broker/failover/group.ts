@@ -108,9 +108,9 @@ export class Group {
 
   #startLeader(): Leader {
     const { shared, clock } = this
-    const end = this.#failures[this.#leaders.length]
+    const failure = this.#failures[this.#leaders.length]
     const fromSnapshot = this.#leaders.length % 2 === 1
-    const leader = new Leader({ shared, clock, ...this.#harnessOptions(), end, fromSnapshot })
+    const leader = new Leader({ shared, clock, ...this.#harnessOptions(), failure, fromSnapshot })
     this.#leaders.push(leader)
     leader.lead(this.#term)
     this.#setup.onElected?.(leader)

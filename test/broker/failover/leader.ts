@@ -41,7 +41,7 @@ export interface LeaderDeps {
   readonly shared: MemoryEntry[]
   readonly clock: ManualClock
   readonly options: Readonly<Record<string, boolean | number>>
-  readonly end: Failure | undefined
+  readonly failure: Failure | undefined
   /** Starts from a snapshot plus the rest of the log, like a restarted node. */
   readonly fromSnapshot: boolean
 }
@@ -103,7 +103,7 @@ export class Leader implements Proposals {
   step(action: Step['action']): boolean {
     if (this.#state !== 'leader') return this.#state === 'follower'
     this.steps.push({ action, inFlight: this.#proposals.length })
-    const { end: failure } = this.#deps
+    const { failure } = this.#deps
     if (this.steps.length !== failure?.step) return true
     this.fail(failure.kind, failure.kept)
     return false

@@ -23,10 +23,10 @@ const follower = {
 } as const
 
 /** n0 leads three voters. `others` are the disk reports it received. */
-const group = (others: Readonly<Record<string, NodeDisks>>, isFilled = true) => ({
+const group = (others: Readonly<Record<string, NodeDisks>>, isSynced = true) => ({
   status: {
     members: { voters: ['n0', 'n1', 'n2'], outgoing: [], learners: [] },
-    progress: { n1: follower, n2: { ...follower, filled: isFilled } },
+    progress: { n1: follower, n2: { ...follower, filled: isSynced } },
   },
   own: disks(500 * MB),
   others: new Map(Object.entries(others)),

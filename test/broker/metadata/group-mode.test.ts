@@ -59,7 +59,7 @@ interface Setup {
   /** One command is rejected per element. */
   readonly rejections: string[]
   readonly table: GroupMode
-  readonly demands: string[]
+  readonly policies: string[]
   readonly warnings: string[]
   readonly leadership: { isReady: boolean }
   readonly modeSwitch: ModeSwitch
@@ -67,7 +67,7 @@ interface Setup {
 
 function setup(file: ConstructorParameters<typeof ModeSwitch>[0]['file'] = {}, flushWhenPeerDown = true): Setup {
   const table = new GroupMode()
-  const demands: string[] = []
+  const policies: string[] = []
   const rejections: string[] = []
   const warnings: string[] = []
   const leadership = { isReady: true }
@@ -76,7 +76,7 @@ function setup(file: ConstructorParameters<typeof ModeSwitch>[0]['file'] = {}, f
   const modeSwitch = new ModeSwitch({
     table,
     leadership,
-    replica: { setFlushPolicy: (demand) => demands.push(demand) },
+    replica: { setFlushPolicy: (policy) => policies.push(policy) },
     proposals: {
       command: (command) => {
         if (rejections.splice(0, 1).length > 0) return Promise.reject(new Error('not supported by all nodes'))
@@ -84,13 +84,13 @@ function setup(file: ConstructorParameters<typeof ModeSwitch>[0]['file'] = {}, f
         return Promise.resolve(undefined)
       },
     },
-    first: { flush: 'async', replication: 'async' },
+    initialMode: { flush: 'async', replication: 'async' },
     file,
     flushWhenPeerDown,
     clock,
     log,
   })
-  return { clock, rejections, table, demands, warnings, leadership, modeSwitch }
+  return { clock, rejections, table, policies, warnings, leadership, modeSwitch }
 }
 
 describe('ModeSwitch', () => {
@@ -98,16 +98,16 @@ describe('ModeSwitch', () => {
     ['sync', true, 'durable'],
     ['async', true, 'writtenWhileHealthy'],
     ['async', false, 'written'],
-  ] as const)('a leader with %s flush (raftFlushWhenPeerDown: %s) requires %s', (flush, whenDown, demand) => {
-    const { table, demands, modeSwitch, leadership } = setup({}, whenDown)
-    expect(demands).toEqual([])
+  ] as const)('a leader with %s flush (raftFlushWhenPeerDown: %s) requires %s', (flush, whenDown, policy) => {
+    const { table, policies, modeSwitch, leadership } = setup({}, whenDown)
+    expect(policies).toEqual([])
     apply(table, modeCommands.form({ flush, replication: 'sync' }))
     leadership.isReady = false
     modeSwitch.settle()
-    expect(demands).toEqual([])
+    expect(policies).toEqual([])
     leadership.isReady = true
     modeSwitch.settle()
-    expect(demands).toEqual([demand])
+    expect(policies).toEqual([policy])
   })
 
   test('warns once, with both values, if the configuration file differs', async () => {
@@ -136,16 +136,16 @@ describe('ModeSwitch', () => {
   })
 
   test('a leader initializes the mode from its configuration, and retries while the command is rejected', async () => {
-    const { clock, table, demands, modeSwitch, rejections } = setup()
+    const { clock, table, policies, modeSwitch, rejections } = setup()
     rejections.push('once')
     modeSwitch.settle()
     modeSwitch.settle()
     for (let round = 0; round < 4; round++) await Promise.resolve()
-    expect([table.current, demands]).toEqual([undefined, []])
+    expect([table.current, policies]).toEqual([undefined, []])
     clock.advance(1000)
     for (let round = 0; round < 4; round++) await Promise.resolve()
     expect(table.current).toEqual({ flush: 'async', replication: 'async' })
-    expect(demands).toEqual(['writtenWhileHealthy'])
+    expect(policies).toEqual(['writtenWhileHealthy'])
   })
 
   test('does not warn about keys that the configuration file omits', () => {

@@ -208,7 +208,7 @@ describe('Prometheus metrics', () => {
 
   test('fall back to the bind address if the advertised address is not local', async () => {
     // A documentation address (RFC 5737).
-    const { port } = await serverOf({ host: '192.0.2.1', otherwise: host })
+    const { port } = await serverOf({ host: '192.0.2.1', fallbackHost: host })
     expect((await fetch(`http://${host}:${port}/metrics`)).status).toBe(503)
   })
 
@@ -261,7 +261,7 @@ describe('Prometheus metrics', () => {
 
   test('report lag on the leader only, and each connection on its own node', async () => {
     const member = { clientId: 'c', language: 0, version: 0, address: '', lastHeartbeatMs: 0, lastHeartbeatAtMs: 0 }
-    const places = [
+    const locations = [
       { node: undefined, connectionId: 1 },
       { node: 'n1', connectionId: 1 },
     ]
@@ -271,7 +271,7 @@ describe('Prometheus metrics', () => {
         clients: {
           ...idle.clients,
           producerGroups: () => ['p'],
-          producers: () => places.map((place) => ({ ...member, place })),
+          producers: () => locations.map((location) => ({ ...member, location })),
         },
         offsets: { all: () => [['t@g', new Map([[0, 5]])]] },
         store: { queueBounds: () => ({ min: 0, max: 9 }), timeOfQueueOffset: () => Promise.resolve(0) },
@@ -314,15 +314,15 @@ describe('Prometheus metrics', () => {
     await new Promise<void>((resolve) => void consumer.run(() => void (++count === 3 && resolve())))
     await consumer.close()
     const common = 'zone="a",cluster="DefaultCluster",node_type="broker",node_id="broker-a",node="n0"'
-    const place = 'consumer_group="readers",topic="demo",is_retry="false",is_system="false"'
-    const lag = `rocketmq_consumer_lag_messages{${common},${place}} 0\n`
+    const labels = 'consumer_group="readers",topic="demo",is_retry="false",is_system="false"'
+    const lag = `rocketmq_consumer_lag_messages{${common},${labels}} 0\n`
     // The consumer's commit reaches the log asynchronously.
     const text = await until('the committed offset', async () => {
       const found = await (await fetch(`http://${host}:${port}/metrics`)).text()
       return found.includes(lag) && found
     })
     expect(text).toContain(`rocketmq_messages_in_total{${common},topic="demo",is_retry="false",is_system="false"} 3\n`)
-    expect(text).toContain(`rocketmq_messages_out_total{${common},${place}} 3\n`)
+    expect(text).toContain(`rocketmq_messages_out_total{${common},${labels}} 3\n`)
     expect(text).toContain(`rocketmq_producer_connections{${common},language="other",protocol_type="remoting"} 1\n`)
     expect(text).toContain(`raftmq_is_leader{${common}} 1\n`)
     expect(text).toContain(`process_resident_memory_bytes{${common}} `)

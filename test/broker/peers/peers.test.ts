@@ -108,7 +108,7 @@ describe('Peers', () => {
     const { clock, network, a, b } = await pair()
     const events: string[] = []
     b.attachRaft({
-      receive: (from) => events.push(`${from} speaks`),
+      receive: (from) => events.push(`${from} sent a message`),
       peerStarted: (_, incarnation) => events.push(incarnation),
       peerLost,
     })
@@ -117,7 +117,7 @@ describe('Peers', () => {
     await restarted.start()
     await settle(clock)
     restarted.send('n1', envelope('n0', 'n1'))
-    expect(events).toEqual(['n0-1', 'n0-2', 'n0 speaks'])
+    expect(events).toEqual(['n0-1', 'n0-2', 'n0 sent a message'])
   })
 
   test('a request succeeds, fails with the remote error, times out, or finds the peer unreachable', async () => {
@@ -263,7 +263,7 @@ describe('Peers', () => {
     const network = new MemoryPeerNetwork()
     const b = node('n1', network, clock)
     const calls: string[] = []
-    b.handle('say', (_from, meta) => Promise.resolve({ meta: calls.push(String(meta)) }))
+    b.handle('record', (_from, meta) => Promise.resolve({ meta: calls.push(String(meta)) }))
     b.onLost((peer) => calls.push(`${peer} is lost`))
     await b.start()
     const connect = async (name: string, incarnation: string): Promise<PeerSocket> => {
@@ -276,7 +276,7 @@ describe('Peers', () => {
     }
     await connect('one', 'n0-1')
     const two = await connect('two', 'n0-2')
-    two.send(PeerFrameKind.oneway, { method: 'say', meta: 'hello' }, [])
+    two.send(PeerFrameKind.oneway, { method: 'record', meta: 'hello' }, [])
     expect(calls).toEqual(['one is closed', 'n0 is lost', 'hello'])
     two.close()
     expect(calls.slice(3)).toEqual(['two is closed', 'n0 is lost'])
@@ -429,7 +429,7 @@ describe('a node of another version', () => {
 test.each([
   [4_999, []],
   [3_600_000, ['n0: 3600000', 'n1: -3600000']],
-])('warns once about a clock skew of %i ms only if it exceeds the threshold', async (aheadMs, calls) => {
+])('warns once about a clock skew of %i ms only if it exceeds the threshold', async (aheadMs, expected) => {
   const [network, warnings] = [new MemoryPeerNetwork(), new Array<string>()]
   const clocks = [new ManualClock(1e12), new ManualClock(1e12 + aheadMs)]
   for (const [at, clock] of clocks.entries()) {
@@ -437,7 +437,7 @@ test.each([
     await node(`n${at}`, network, clock, { log: { ...silentLog, warn } }).start()
   }
   for (const clock of [...clocks, ...clocks]) await settle(clock)
-  expect(warnings.toSorted()).toEqual(calls)
+  expect(warnings.toSorted()).toEqual(expected)
 })
 
 describe('the peer handshake', () => {

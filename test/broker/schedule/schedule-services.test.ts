@@ -5,8 +5,8 @@ import { COMMIT, endHeader, sendHalf, texts } from '../transaction/transaction-f
 
 test('rewrites each pending delayed, timer and half message once, and still delivers them on time', async () => {
   const harness = withTopic()
-  const { timed, store } = harness
-  timed.start()
+  const { schedule, store } = harness
+  schedule.start()
   await wait(harness, 100)
   const send = (text: string, properties: string) =>
     harness.sendRequest(
@@ -19,13 +19,13 @@ test('rewrites each pending delayed, timer and half message once, and still deli
   const half = await sendHalf(harness)
   const end = store.endOffset
   for (let passes = 0; passes < 2; passes++) {
-    expect(await timed.rewriteBefore(end)).toBe(Infinity)
-    expect(timed.rewrittenBytes).toBe(store.endOffset - end)
+    expect(await schedule.rewriteBefore(end)).toBe(Infinity)
+    expect(schedule.rewrittenBytes).toBe(store.endOffset - end)
   }
   expect((await harness.sendRequest(37, endHeader(half, COMMIT))).code).toBe(0)
   await wait(harness, 4_900)
   expect(texts(harness, 'T', 1)).toEqual(['paid'])
   await wait(harness, 1_200)
   expect(texts(harness, 'T', 1)).toEqual(['paid', 'level', 'timer'])
-  timed.close()
+  schedule.close()
 })

@@ -8,7 +8,7 @@ const member = (clientId: string): Member => ({
   language: 0,
   version: 0,
   address: '10.0.0.7:1',
-  place: { node: undefined, connectionId: 1 },
+  location: { node: undefined, connectionId: 1 },
   lastHeartbeatMs: 0,
   lastHeartbeatAtMs: 0,
 })
@@ -127,7 +127,7 @@ test('finds a producer by its latest heartbeat, and falls back to another connec
       },
       { node: undefined, connectionId },
     )
-  const found = (): number | undefined => clients.producer('p')?.place.connectionId
+  const found = (): number | undefined => clients.producer('p')?.location.connectionId
   heartbeat('A', 1)
   heartbeat('B', 2)
   heartbeat('A', 3)

@@ -113,11 +113,11 @@ describe('handler', () => {
       const fake = await clusterWithTopic()
       for (let n = 0; n < 6; n++) fake.put('T', 0, `${n}`)
       let running = 0
-      let most = 0
+      let maxRunning = 0
       const gate = deferred<void>()
       const received = collector(async () => {
         running += 1
-        most = Math.max(most, running)
+        maxRunning = Math.max(maxRunning, running)
         if (!ordered) {
           if (running === 4) gate.resolve()
           await gate.promise
@@ -128,7 +128,7 @@ describe('handler', () => {
       const consumer = consumerOf(fake, { ...(ordered && { ordered }), concurrency: 4, pullBatch: 1 })
       await consumer.subscribe('T').run(received.handler)
       await received.count(6)
-      expect(most).toBe(ordered ? 1 : 4)
+      expect(maxRunning).toBe(ordered ? 1 : 4)
       await consumer.close()
     }
   })

@@ -22,8 +22,9 @@ test('forwarding with userProperties drops system properties', async () => {
   const fake = await clusterWithTopic()
   const input = 'TAGS\u0001A\u0002KEYS\u0001k1 k2\u0002__SHARDINGKEY\u0001s\u0002colour\u0001red\u0002'
   // Properties of a committed transaction; forwarding them would create an undeliverable half message.
-  const made = 'UNIQ_KEY\u0001U1\u0002TRAN_MSG\u0001true\u0002PGROUP\u0001P\u0002__transactionId__\u0001U1\u0002'
-  fake.put('T', 0, 'hello', `${made}DELAY\u000118\u0002CLUSTER\u0001C\u0002${input}`, { flag: 7 })
+  const transactional =
+    'UNIQ_KEY\u0001U1\u0002TRAN_MSG\u0001true\u0002PGROUP\u0001P\u0002__transactionId__\u0001U1\u0002'
+  fake.put('T', 0, 'hello', `${transactional}DELAY\u000118\u0002CLUSTER\u0001C\u0002${input}`, { flag: 7 })
   fake.createTopic('Next')
   const consumer = opened(new PullConsumer({ namesrv: fake.namesrv, group: 'G', from: 'first' }).subscribe('T'))
   const producer = await producerOf(fake)

@@ -259,7 +259,7 @@ describe('a node that resumes after a process pause', () => {
    * A leader after a pause. `read` dispatches a request and returns its response codes. `handled` lists the executed
    * request codes.
    */
-  function resumed({ stoodMs: pauseMs = 10_000 } = {}) {
+  function resumed({ pauseMs = 10_000 } = {}) {
     const clock = new ManualClock()
     const leadership = { isReady: true, isAlone: false, isReadOnly: false }
     const dispatcher = createDispatcher({ clock, leadership })
@@ -285,7 +285,7 @@ describe('a node that resumes after a process pause', () => {
   }
 
   test('rejects a topic change that was held across a second pause', () => {
-    const { clock, read, handled } = resumed({ stoodMs: 1_000 })
+    const { clock, read, handled } = resumed({ pauseMs: 1_000 })
     const replies = read(DELETE_TOPIC_IN_BROKER)
     clock.stall(60_000)
     clock.advance(250)
@@ -326,7 +326,7 @@ describe('a node that resumes after a process pause', () => {
   })
 
   test('rejects a topic change after a pause longer than the client timeout', () => {
-    const [long, short] = [resumed(), resumed({ stoodMs: 2_000 })]
+    const [long, short] = [resumed(), resumed({ pauseMs: 2_000 })]
     const replies = [long, short].map(({ read }) => read(DELETE_TOPIC_IN_BROKER))
     for (const { clock } of [long, short]) clock.advance(250)
     expect(replies).toEqual([[14], [0]])
@@ -346,7 +346,7 @@ describe('a node that resumes after a process pause', () => {
     const { clock, read, bornAgo } = resumed()
     clock.advance(300)
     expect(read(SEND_MESSAGE_V2, { header: { g: bornAgo(9_000) } })).toEqual([0])
-    expect(resumed({ stoodMs: 400 }).read(SEND_MESSAGE_V2)).toEqual([0])
+    expect(resumed({ pauseMs: 400 }).read(SEND_MESSAGE_V2)).toEqual([0])
   })
 })
 

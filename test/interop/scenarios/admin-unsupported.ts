@@ -43,13 +43,13 @@ export const adminUnsupported: readonly Scenario[] = [
     async run(context) {
       const { namesrv, cluster, brokers } = context.target
       const placeholders = { LEADER: await leaderAddress(namesrv), CLUSTER: cluster, BROKER: brokers[0] ?? '' }
-      const filled = (command: string): string[] =>
+      const argumentsOf = (command: string): string[] =>
         Object.entries(placeholders)
           .reduce((text, [name, value]) => text.replaceAll(name, value), command)
           .split(' ')
       const printed = await mqadminAll(
         namesrv,
-        unsupported.map(({ command }) => filled(command)),
+        unsupported.map(({ command }) => argumentsOf(command)),
       )
       const silent = unsupported.flatMap(({ command, expected }, at) =>
         expected.test(printed[at] ?? '') ? [] : [`${command}\n${(printed[at] ?? '').slice(0, 600)}`],

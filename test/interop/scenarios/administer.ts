@@ -51,8 +51,19 @@ export const administer: readonly Scenario[] = [
     async run(context) {
       const { target } = context
       const topic = context.name('administered')
-      const made = await mqadmin(target.namesrv, 'updateTopic', '-c', target.cluster, '-t', topic, '-r', '6', '-w', '6')
-      assert.match(made, /create topic to 127\.0\.0\.1:\d+ success/)
+      const created = await mqadmin(
+        target.namesrv,
+        'updateTopic',
+        '-c',
+        target.cluster,
+        '-t',
+        topic,
+        '-r',
+        '6',
+        '-w',
+        '6',
+      )
+      assert.match(created, /create topic to 127\.0\.0\.1:\d+ success/)
       const driver = await context.driver({ release: 'client-5.5' })
       await driver.call('producer', { id: 'p', group: context.name('p-administered') })
       await driver.send('p', { topic, body: 'counted', count: 60 })
@@ -152,7 +163,7 @@ export const administer: readonly Scenario[] = [
       )
       const leader = await leaderAddress(target.namesrv)
       await untilConnected(leader, producerGroup)
-      const made = context.name('made-group')
+      const created = context.name('made-group')
       const expectations: readonly Expectation[] = [
         [`consumerConnection -g ${group}`, consumer],
         [`producerConnection -g ${producerGroup} -t ${topic}`, client],
@@ -161,9 +172,9 @@ export const administer: readonly Scenario[] = [
         [`queryMsgByKey -t ${topic} -k order-1`, sent?.msgId ?? ''],
         [`queryMsgByUniqueKey -t ${topic} -i ${sent?.msgId}`, 'order-1'],
         [`queryMsgById -t ${topic} -i ${sent?.offsetMsgId}`, 'order-1'],
-        [`updateSubGroup -c ${target.cluster} -g ${made} -r 3`, 'success'],
-        [`getConsumerConfig -g ${made}`, made],
-        [`deleteSubGroup -c ${target.cluster} -g ${made}`, 'success'],
+        [`updateSubGroup -c ${target.cluster} -g ${created} -r 3`, 'success'],
+        [`getConsumerConfig -g ${created}`, created],
+        [`deleteSubGroup -c ${target.cluster} -g ${created}`, 'success'],
       ]
       await prints(target.namesrv, expectations)
       await driver.call('close', { id: 'c' })
@@ -178,7 +189,7 @@ export const administer: readonly Scenario[] = [
     timeoutMs: 120_000,
     async run(context) {
       const { target } = context
-      const [topic, group, made] = ['old-admin', 'old-admin-group', 'old-admin-made'].map((prefix) =>
+      const [topic, group, created] = ['old-admin', 'old-admin-group', 'old-admin-made'].map((prefix) =>
         context.name(prefix),
       )
       const driver = await context.driver({ release: 'client-4.9' })
@@ -192,20 +203,20 @@ export const administer: readonly Scenario[] = [
       )
       await untilCommitted(await leaderAddress(target.namesrv), topic ?? '', group ?? '')
       const expectations: readonly Expectation[] = [
-        [`updateTopic -c ${target.cluster} -t ${made} -r 2 -w 2`, 'success'],
-        [`topicRoute -t ${made}`, 'queueDatas'],
+        [`updateTopic -c ${target.cluster} -t ${created} -r 2 -w 2`, 'success'],
+        [`topicRoute -t ${created}`, 'queueDatas'],
         [`topicStatus -t ${topic}`, target.brokers[0] ?? ''],
         ['topicList', topic ?? ''],
         ['clusterList', target.cluster],
-        [`updateSubGroup -c ${target.cluster} -g ${made}`, 'success'],
+        [`updateSubGroup -c ${target.cluster} -g ${created}`, 'success'],
         [`consumerProgress -g ${group}`, 'Consume TPS'],
         [`consumerConnection -g ${group}`, 'V4_9_8'],
         [`queryMsgByKey -t ${topic} -k order-0`, '#Message ID'],
         [`queryMsgById -i ${sent?.offsetMsgId}`, 'OffsetID'],
         [`queryMsgByUniqueKey -t ${topic} -i ${sent?.msgId}`, 'order-0'],
         [`resetOffsetByTime -g ${group} -t ${topic} -s -1`, 'brokerName'],
-        [`deleteSubGroup -c ${target.cluster} -g ${made}`, 'success'],
-        [`deleteTopic -c ${target.cluster} -t ${made}`, 'success'],
+        [`deleteSubGroup -c ${target.cluster} -g ${created}`, 'success'],
+        [`deleteTopic -c ${target.cluster} -t ${created}`, 'success'],
       ]
       await prints(target.namesrv, expectations, 'tools-4.9')
       context.note(`${expectations.length} commands`)

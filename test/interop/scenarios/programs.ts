@@ -24,13 +24,13 @@ export const programs: readonly Scenario[] = [
         assert.equal(produced.code, 0, produced.stdout.slice(-2_000) + produced.stderr.slice(-2_000))
         assert.equal(produced.stdout.match(/sendStatus=SEND_OK/g)?.length, 1_000)
         const consumer = startJava({ classPath: jars, main: `${example}.quickstart.Consumer`, environment, home })
-        let taken = 0
-        linesOf(consumer, (line) => (taken += line.includes('Receive New Messages') ? 1 : 0))
+        let consumed = 0
+        linesOf(consumer, (line) => (consumed += line.includes('Receive New Messages') ? 1 : 0))
         try {
           await until(
             '1,000 messages',
-            () => taken >= 1_000,
-            () => taken,
+            () => consumed >= 1_000,
+            () => consumed,
             60_000,
           )
         } finally {
@@ -73,14 +73,14 @@ export const programs: readonly Scenario[] = [
         const complete = output.split('\n').find((line) => line.includes('[Complete]')) ?? ''
         assert.match(complete, /Send Total: 20000 .*Send Failed: 0 .*Response Failed: 0/)
         context.note(complete.trim())
-        const taken = (): number => Math.max(0, ...reports.map((line) => Number(/TPS: (\d+)/.exec(line)?.[1] ?? 0)))
+        const peakTps = (): number => Math.max(0, ...reports.map((line) => Number(/TPS: (\d+)/.exec(line)?.[1] ?? 0)))
         await until(
           'a report with a non-zero consume rate',
-          () => taken() > 0,
+          () => peakTps() > 0,
           () => reports,
           30_000,
         )
-        context.note(`consumer: up to ${taken()}/s over ten seconds`)
+        context.note(`consumer: up to ${peakTps()}/s over ten seconds`)
         assert.ok(
           reports.every((line) => !/Consume Fail: [1-9]/.test(line)),
           reports.join('\n'),

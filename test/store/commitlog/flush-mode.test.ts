@@ -2,11 +2,11 @@ import { expect, test } from 'vitest'
 import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
 import { closeNode, draftOf, openNode, withClockRunning } from './log-support.ts'
 
-const lazy = { mode: 'async', maxUnflushedBytes: 1 << 20, maxUnflushedMs: 10_000 } as const
+const asyncFlush = { mode: 'async', maxUnflushedBytes: 1 << 20, maxUnflushedMs: 10_000 } as const
 
 test('stable entries are not durable under async flush until the switch to sync flush', async () => {
   const disk = new FaultyFileSystem()
-  const node = await openNode(disk, { options: lazy })
+  const node = await openNode(disk, { options: asyncFlush })
   node.log.append({ index: 1, term: 1 }, draftOf(1))
   await node.log.stable()
   expect(node.log.durableIndex).toBe(0)
@@ -19,7 +19,7 @@ test('stable entries are not durable under async flush until the switch to sync 
 
 test('stable() after a switch to sync flush covers all earlier writes', async () => {
   const disk = new FaultyFileSystem()
-  const node = await openNode(disk, { options: lazy })
+  const node = await openNode(disk, { options: asyncFlush })
   node.log.append({ index: 1, term: 1 }, draftOf(1))
   const early = node.log.stable()
   node.log.setFlushMode('sync')

@@ -96,8 +96,8 @@ async function check(log: CommitLog, first: number, last: number): Promise<void>
   const now = await readAll(log)
   for (const [at, frame] of now.entries()) {
     const [before, isPlaceholder] = [present(frames[at], 'a frame'), at + 1 >= first && at + 1 <= last]
-    const place = [at + 1, frameOffset(before, 0), before.length]
-    expect([frameIndex(frame, 0), frameOffset(frame, 0), frame.length]).toEqual(place)
+    const position = [at + 1, frameOffset(before, 0), before.length]
+    expect([frameIndex(frame, 0), frameOffset(frame, 0), frame.length]).toEqual(position)
     if (isPlaceholder) expect([isLost(frame), lostMessages(frame)]).toEqual([true, messagesOf([before])])
     else expect(frame.equals(before), `entry ${at + 1}`).toBe(true)
     // This checksum identifies the log start if the segment is deleted later.

@@ -53,6 +53,6 @@ test('readTopic fails if a queue cannot be read to the end', async () => {
   await record.waitForAcks(10, 20_000)
   await load.stop()
   fake.fault = (call) => (call.code === 11 ? { code: 1, remark: 'not now' } : undefined)
-  const reading = readTopic({ clock, namesrv, topic: 'T', group: 'G', onMessage: () => {}, silenceMs: 200 })
+  const reading = readTopic({ clock, namesrv, topic: 'T', group: 'G', onMessage: () => {}, idleTimeoutMs: 200 })
   await expect(reading).rejects.toThrow('failed to read T to the end: no messages for 200 ms')
 })

@@ -74,11 +74,11 @@ export class FakeRelay {
   }
 
   notify(member: Member, event: ClientEvent): void {
-    this.#sessions[member.place.connectionId]?.notify(event)
+    this.#sessions[member.location.connectionId]?.notify(event)
   }
 
   query(member: Member, query: ClientQuery, timeoutMs: number): Promise<ClientReply> {
-    return this.#sessions[member.place.connectionId]?.query(query, timeoutMs) ?? Promise.reject(new Error('gone'))
+    return this.#sessions[member.location.connectionId]?.query(query, timeoutMs) ?? Promise.reject(new Error('gone'))
   }
 
   reportPullOffsets(): void {}

@@ -181,7 +181,7 @@ export function createHarness(
   const shared = { clock, random, log: silentLog, tables, store, corruptMessages: corrupt, stats }
   const responses = { isBackedUp: false }
   const common = { ...shared, proposals, leadership, autoCreate, options, responses }
-  const clientServices = new ClientServices({ ...common, clients, relay, identity, isElectedInDoubt: () => true })
+  const clientServices = new ClientServices({ ...common, clients, relay, identity, isElectedUncleanly: () => true })
   const { hold, commits, truncatedQueues, sessions } = clientServices
   // Not started: tests start and stop the scheduled jobs individually.
   const schedule = new ScheduleServices({
@@ -245,7 +245,7 @@ export function createHarness(
     store,
     identity,
     random,
-    uniqueId: () => `BROKERMADE${unique++}`,
+    uniqueId: () => `GENERATED_${unique++}`,
     clock,
     log: overrides.log ?? silentLog,
     relay,
@@ -253,7 +253,7 @@ export function createHarness(
     nodeRuntime: () => Promise.resolve(runtime),
     changeMode: () => Promise.resolve(),
     transferLeadership: () => Promise.reject(new Error('not supported in a single-node group')),
-    acceptDoubt: () => {},
+    acceptUntrustedVotes: () => {},
     members: {
       list: () => ({ term: 1, isChanging: false, members: [], removed: [] }),
       change: () => Promise.reject(new Error('not supported in a single-node group')),
@@ -350,7 +350,7 @@ export function createHarness(
     delayOffsets,
     halfMessages,
     timerIndex,
-    timed: schedule,
+    schedule,
     timers: schedule.timers,
     claims: schedule.claims,
     transactions: schedule.transactions,

@@ -102,14 +102,14 @@ describe('a send', () => {
   test('without a unique key is assigned one', async () => {
     const harness = withTopic()
     const reply = await harness.sendRequest(10, sendHeader('T', { properties: 'a\u0001b' }), 'x')
-    expect(reply.fields['transactionId']).toBe('BROKERMADE0')
-    expect(propertiesOf(harness, 'T')).toMatchObject({ a: 'b', UNIQ_KEY: 'BROKERMADE0' })
+    expect(reply.fields['transactionId']).toBe('GENERATED_0')
+    expect(propertiesOf(harness, 'T')).toMatchObject({ a: 'b', UNIQ_KEY: 'GENERATED_0' })
   })
 
   test('does not mistake a property ending in UNIQ_KEY for the unique key', async () => {
     const harness = withTopic()
     const reply = await harness.sendRequest(10, sendHeader('T', { properties: 'MY_UNIQ_KEY\u0001no\u0002' }), 'x')
-    expect(reply.fields['transactionId']).toBe('BROKERMADE0')
+    expect(reply.fields['transactionId']).toBe('GENERATED_0')
   })
 
   test('with queue -1 goes to one of the topic’s queues', async () => {
