@@ -80,6 +80,8 @@ export class Intake implements BufferHolder, Reader {
     const pool = this.#pool
     if (pool === undefined) return this.#splitter.push(chunk)
     const { clock, socket } = this.#deps
+    // A failed socket still emits buffered chunks but ignores `unshift`, so earlier input may be missing.
+    if (socket.destroyed || socket.errored !== null) return
     const { allowanceMs } = pool.scheduler
     const startMs = clock.monotonicMs()
     this.#yieldAtMs = startMs + allowanceMs
