@@ -109,6 +109,8 @@ export class Namesrv {
   #trackBroker(origin: Origin): void {
     if (this.#brokers.has(origin)) return
     this.#brokers.add(origin)
+    // Evicting this connection would remove the broker's routes.
+    origin.authenticated?.()
     origin.onClose(() => {
       this.#brokers.delete(origin)
       for (const { brokerName, brokerAddr } of this.#table.channelClosed(origin)) {

@@ -8,16 +8,17 @@
  */
 const SHARE = 9
 
-export class ConnectionLimiter {
-  readonly #hosts = new Map<object, string>()
-  readonly #counts = new Map<string, number>()
+export class ConnectionLimiter<T extends object = object> {
+  readonly #hosts = new Map<T, string>()
+  /** Oldest first. */
+  readonly #byHost = new Map<string, Set<T>>()
 
   get size(): number {
     return this.#hosts.size
   }
 
   countFrom(host: string): number {
-    return this.#counts.get(host) ?? 0
+    return this.#byHost.get(host)?.size ?? 0
   }
 
   /** Whether another connection from `host` fits within `max`. Connections in `pending` count as established. */
@@ -26,18 +27,26 @@ export class ConnectionLimiter {
     return this.countFrom(host) + (pending?.countFrom(host) ?? 0) < left * SHARE
   }
 
-  add(connection: object, host: string): void {
+  /** The oldest connection of the address that has the most, and how many that address has. */
+  busiest(): { readonly oldest: T | undefined; readonly count: number } {
+    let most: Set<T> | undefined
+    for (const connections of this.#byHost.values()) if (connections.size > (most?.size ?? 0)) most = connections
+    const [oldest] = most ?? []
+    return { oldest, count: most?.size ?? 0 }
+  }
+
+  add(connection: T, host: string): void {
     this.#hosts.set(connection, host)
-    this.#counts.set(host, this.countFrom(host) + 1)
+    this.#byHost.set(host, (this.#byHost.get(host) ?? new Set<T>()).add(connection))
   }
 
   /** Idempotent. */
-  delete(connection: object): void {
+  delete(connection: T): void {
     const host = this.#hosts.get(connection)
     if (host === undefined) return
     this.#hosts.delete(connection)
-    const left = this.countFrom(host) - 1
-    if (left === 0) this.#counts.delete(host)
-    else this.#counts.set(host, left)
+    const connections = this.#byHost.get(host)
+    connections?.delete(connection)
+    if (connections?.size === 0) this.#byHost.delete(host)
   }
 }

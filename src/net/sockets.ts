@@ -31,9 +31,9 @@ export interface ListenDeps extends HostPort {
   readonly accept: (socket: StreamSocket) => void
   /**
    * Admission check for listeners that perform a handshake before `accept`. `pending` counts the other connections
-   * still in their handshake. Returns false after rejecting the socket.
+   * still in their handshake. It may destroy one of them to make room. Returns false after rejecting the socket.
    */
-  readonly admits?: (socket: StreamSocket, pending: ConnectionLimiter) => boolean
+  readonly admits?: (socket: StreamSocket, pending: ConnectionLimiter<StreamSocket>) => boolean
   /** The listener failed after it was opened. */
   readonly failed: (error: Error) => void
 }

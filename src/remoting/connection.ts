@@ -54,6 +54,8 @@ export interface ConnectionDeps {
   readonly onDeadline: (deadlineMs: number) => void
   /** The owner's logger for warnings that a peer can trigger repeatedly. */
   readonly warnings: RateLimitedLogger
+  /** Called on the first call of `authenticated()`. */
+  readonly onAuthenticated?: () => void
 }
 
 type CloseListener = (connection: Connection) => void
@@ -87,6 +89,7 @@ export class Connection implements Origin {
   readonly #requests: RequestsInFlight
   readonly #closeListeners = new Set<CloseListener>()
   #awaitsAuthentication: boolean
+  #onAuthenticated: (() => void) | undefined
   /** The socket closes once all in-flight requests have completed. */
   #draining = false
   #ended = false
@@ -99,6 +102,7 @@ export class Connection implements Origin {
     this.#requests = new RequestsInFlight(deps.limits, deps.shared)
     this.#regularPool = deps.pools?.regular
     this.#awaitsAuthentication = deps.pools?.unauthenticated !== undefined
+    this.#onAuthenticated = deps.onAuthenticated
     this.#clock = deps.clock
     this.#log = deps.log
     this.#warnings = deps.warnings
@@ -157,6 +161,8 @@ export class Connection implements Origin {
 
   authenticated(): void {
     this.#awaitsAuthentication = false
+    this.#onAuthenticated?.()
+    this.#onAuthenticated = undefined
     this.#intake.moveTo(this.#regularPool)
   }
 
@@ -346,7 +352,8 @@ export class Connection implements Origin {
     this.#outgoing.close()
     this.#socket.destroy()
     this.#log.debug({ peer: this.remoteAddress, reason }, 'connection closed')
-    this.#invocations.failAll(this.#closedError(`: ${reason}`))
+    // Creating an error is expensive, and thousands of connections may close at once.
+    if (this.#invocations.size > 0) this.#invocations.failAll(this.#closedError(`: ${reason}`))
     const listeners = [...this.#closeListeners]
     this.#closeListeners.clear()
     for (const listener of listeners) listener(this)

@@ -39,6 +39,11 @@ export interface ServerDeps {
 }
 
 export const CONNECTIONS_MAX = 10_000
+/**
+ * Applies to servers that authenticate. Node handles simultaneous closes before it runs any timer, so this also bounds
+ * how long anonymous peers can delay Raft heartbeats by disconnecting at once.
+ */
+export const UNAUTHENTICATED_CONNECTIONS_MAX = 2_048
 const BUFFER_BYTES_MAX = 100_663_296
 /** Free request buffers kept for reuse: about what one client has in flight. */
 const SPARE_BYTES = 8_388_608
@@ -52,6 +57,8 @@ export class RemotingServer {
   readonly #pools: NonNullable<ConnectionDeps['pools']>
   readonly #connections = new Set<Connection>()
   readonly #limiter = new ConnectionLimiter()
+  /** The connections that may be evicted. */
+  readonly #unauthenticated = new ConnectionLimiter<Connection>()
   readonly #sweeper: Sweeper
   #listener: Listener | undefined
   #sideListener: Listener | undefined
@@ -152,15 +159,42 @@ export class RemotingServer {
   }
 
   /** Connections in a TLS handshake count towards the limit. */
-  #admits(socket: StreamSocket, pending?: ConnectionLimiter): boolean {
+  #admits(socket: StreamSocket, pending?: ConnectionLimiter<StreamSocket>): boolean {
     const peer = plainHost(socket.remoteAddress)
-    if (!this.#closing && this.#limiter.hasCapacity(peer, this.#deps.connectionsMax ?? CONNECTIONS_MAX, pending))
-      return true
+    if (!this.#closing && this.#makeRoom(peer, pending)) return true
     const [connections, ofPeer] = [this.#limiter.size, this.#limiter.countFrom(peer)]
     if (!this.#closing) this.#warnings.warn({ peer, ofPeer, connections }, 'connection rejected: too many connections')
     socket.on('error', () => undefined)
     socket.destroy()
     return false
+  }
+
+  /** Whether a connection from `peer` fits, if necessary after evicting one that has not authenticated. */
+  #makeRoom(peer: string, pending: ConnectionLimiter<StreamSocket> | undefined): boolean {
+    if (!this.#limiter.hasCapacity(peer, this.#deps.connectionsMax ?? CONNECTIONS_MAX, pending)) {
+      // Only an address with more connections gives one up, so that evicted clients do not evict others in turn.
+      return this.#evict(this.#limiter.countFrom(peer) + (pending?.countFrom(peer) ?? 0) + 1, pending)
+    }
+    const unauthenticated = this.#unauthenticated.size + (pending?.size ?? 0)
+    if (this.#pools.unauthenticated === undefined || unauthenticated < UNAUTHENTICATED_CONNECTIONS_MAX) return true
+    return this.#evict(0, pending)
+  }
+
+  /** Closes the oldest unauthenticated connection of the busiest address, if that has more than `countMin` of them. */
+  #evict(countMin: number, pending: ConnectionLimiter<StreamSocket> | undefined): boolean {
+    const established = this.#unauthenticated.busiest()
+    const handshaking = pending?.busiest()
+    if (Math.max(established.count, handshaking?.count ?? 0) <= countMin) return false
+    const message = 'connection closed: too many unauthenticated connections'
+    if (handshaking?.oldest !== undefined && handshaking.count >= established.count) {
+      this.#warnings.warn({ peer: plainHost(handshaking.oldest.remoteAddress), ofPeer: handshaking.count }, message)
+      pending?.delete(handshaking.oldest)
+      handshaking.oldest.destroy()
+    } else {
+      this.#warnings.warn({ peer: established.oldest?.remoteHost, ofPeer: established.count }, message)
+      established.oldest?.close('evicted')
+    }
+    return true
   }
 
   #accept(socket: StreamSocket): void {
@@ -176,13 +210,18 @@ export class RemotingServer {
       log,
       onDeadline: this.#sweeper.onDeadline,
       warnings: this.#warnings,
+      onAuthenticated: () => this.#unauthenticated.delete(connection),
     })
     this.#connections.add(connection)
     this.#limiter.add(connection, connection.remoteHost)
+    this.#unauthenticated.add(connection, connection.remoteHost)
     this.#sweeper.opened()
+    const { scheduler } = this.#pools.unauthenticated ?? this.#pools.regular
+    scheduler.accepted()
     connection.onClose(() => {
       this.#connections.delete(connection)
       this.#limiter.delete(connection)
+      this.#unauthenticated.delete(connection)
     })
     onConnection?.(connection)
   }

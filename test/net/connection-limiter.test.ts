@@ -6,8 +6,8 @@ import { ConnectionLimiter } from '../../src/net/connection-limiter.ts'
 import { encodeFrame } from '../../src/remoting/frame-writer.ts'
 import { EmptyHeader } from '../../src/remoting/header.ts'
 import { route, Router } from '../../src/remoting/route.ts'
-import { RemotingServer, type ServerDeps } from '../../src/remoting/server.ts'
-import { nodeSockets, type StreamSocket } from '../../src/net/sockets.ts'
+import { RemotingServer, type ServerDeps, UNAUTHENTICATED_CONNECTIONS_MAX } from '../../src/remoting/server.ts'
+import { nodeSockets, type ListenDeps, type StreamSocket } from '../../src/net/sockets.ts'
 import { RecordedLog } from '../support/recorded-log.ts'
 
 const MANY_BYTES = 9_000
@@ -24,7 +24,7 @@ async function start(overrides: Partial<ServerDeps>) {
   const log = new RecordedLog()
   const body = Buffer.alloc(1_000_000)
   const routes = [route({ code: MANY_BYTES, request: EmptyHeader, handle: () => ({ code: 0, body }) })]
-  const accepting: ((socket: StreamSocket) => void)[] = []
+  const listeners: ListenDeps[] = []
   const server = new RemotingServer({
     host: '10.0.0.1',
     port: 10_911,
@@ -33,9 +33,9 @@ async function start(overrides: Partial<ServerDeps>) {
     log,
     sockets: {
       ...nodeSockets,
-      listen({ port, accept }) {
-        accepting.push(accept)
-        return Promise.resolve({ port, close: () => Promise.resolve() })
+      listen(deps) {
+        listeners.push(deps)
+        return Promise.resolve({ port: deps.port, close: () => Promise.resolve() })
       },
     },
     ...overrides,
@@ -44,10 +44,17 @@ async function start(overrides: Partial<ServerDeps>) {
   onTestFinished(() => server.close())
   const connect = (host: string): StreamSocket => {
     const socket = socketFrom(host)
-    for (const accept of accepting) accept(socket)
+    for (const { accept } of listeners) accept(socket)
     return socket
   }
-  return { server, log, connect }
+  const pending = new ConnectionLimiter<StreamSocket>()
+  /** A connection that stays in its TLS handshake. */
+  const handshake = (host: string): StreamSocket => {
+    const socket = socketFrom(host)
+    if (listeners[0]?.admits?.(socket, pending) === true) pending.add(socket, host)
+    return socket
+  }
+  return { server, log, connect, handshake }
 }
 
 test('each address can take at most 90% of the remaining slots', () => {
@@ -87,6 +94,40 @@ test('a server accepts other addresses after one reaches its limit, and logs tha
   accepted[0]?.destroy()
   await expect.poll(() => server.connections.size).toBe(18)
   expect(connect('10.0.0.7').destroyed).toBe(false)
+})
+
+const closedOf = (sockets: StreamSocket[]): number[] => sockets.flatMap(({ destroyed }, at) => (destroyed ? [at] : []))
+
+test.each(['connect', 'handshake'] as const)(
+  'above the unauthenticated limit, the oldest connection of the busiest address is evicted: %s',
+  async (kind) => {
+    const started = await start({ unauthenticatedBufferBytesMax: 1_000_000 })
+    const authenticated = started.connect('10.0.0.7')
+    for (const connection of started.server.connections) connection.authenticated()
+    const silent = started.connect('10.0.0.8')
+    const flood = Array.from({ length: UNAUTHENTICATED_CONNECTIONS_MAX - 1 }, () => started[kind]('10.0.0.7'))
+    expect(closedOf(flood)).toEqual([])
+    const later = ['10.0.0.7', '10.0.0.9'].map(started[kind])
+    expect(closedOf(flood)).toEqual([0, 1])
+    expect(closedOf([authenticated, silent, ...later])).toEqual([])
+  },
+)
+
+test('the unauthenticated limit does not apply to a server without authentication', async () => {
+  const { connect } = await start({})
+  expect(closedOf(Array.from({ length: UNAUTHENTICATED_CONNECTIONS_MAX + 1 }, () => connect('10.0.0.7')))).toEqual([])
+})
+
+test('a full server evicts for a new address, but never an authenticated connection', async () => {
+  const { server, connect } = await start({ connectionsMax: 20 })
+  const flood = [...Array<string>(18).fill('10.0.0.7'), '10.0.0.8', '10.0.0.8'].map(connect)
+  expect(server.connections.size).toBe(20)
+  expect(connect('10.0.0.9').destroyed).toBe(false)
+  expect(closedOf(flood)).toEqual([0])
+  expect(connect('10.0.0.7').destroyed).toBe(true)
+  for (const connection of server.connections) connection.authenticated()
+  expect(connect('10.0.0.10').destroyed).toBe(true)
+  expect(closedOf(flood)).toEqual([0])
 })
 
 test('isBackedUp is true while large responses are unread', async () => {

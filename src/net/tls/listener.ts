@@ -43,7 +43,7 @@ const FIRST_BYTE_TIMEOUT_MS = 120_000
 /** Connections that are not yet accepted, shared by all ports opened from one configuration. */
 interface PendingConnections {
   /** Passed to `admits`. */
-  readonly limiter: ConnectionLimiter
+  readonly limiter: ConnectionLimiter<StreamSocket>
   /** Keyed by address 4-tuple, because Node does not expose the raw socket under a TLS socket. */
   readonly byAddressPair: Map<string, StreamSocket>
 }

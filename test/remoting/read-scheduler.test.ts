@@ -1,0 +1,83 @@
+/** Fair scheduling of input, and the integrity of input that is deferred. */
+import { Duplex } from 'node:stream'
+import { expect, test } from 'vitest'
+import { BufferBudget } from '../../src/remoting/buffer-budget.ts'
+import { Intake } from '../../src/remoting/intake.ts'
+import { type Reader, ReadScheduler } from '../../src/remoting/read-scheduler.ts'
+import { ManualClock } from '../support/manual-clock.ts'
+
+/** Queues `count` readers of one address that each use 2 ms and queue again. */
+function flood(count: number) {
+  const clock = new ManualClock()
+  const scheduler = new ReadScheduler(clock, false)
+  const woken: string[] = []
+  const enqueue = (remoteHost: string, wakesMax: number): void => {
+    const reader: Reader = {
+      remoteHost,
+      stillQueued() {},
+      wake() {
+        woken.push(remoteHost)
+        scheduler.charge(reader, 2, clock.monotonicMs())
+        if (woken.length < wakesMax) scheduler.enqueue(reader)
+      },
+    }
+    scheduler.enqueue(reader)
+  }
+  for (let at = 0; at < count; at++) enqueue('10.0.0.7', 5_000)
+  return { clock, scheduler, woken, enqueue }
+}
+
+test('a quiet address is served before the many queued connections of a busy one', () => {
+  const { clock, woken, enqueue } = flood(1_000)
+  clock.turn()
+  expect(woken).toHaveLength(10)
+  enqueue('10.0.0.8', 0)
+  clock.advance(1)
+  expect(woken.indexOf('10.0.0.8')).toBe(10)
+})
+
+test('a new connection makes the scheduler pause once, so that the listen backlog can drain', () => {
+  const { clock, scheduler, woken } = flood(100)
+  scheduler.accepted()
+  clock.advance(19)
+  expect(woken).toHaveLength(10)
+  clock.advance(2)
+  expect(woken.length).toBeGreaterThan(20)
+})
+
+test('input is not parsed after a failed socket has dropped a deferred part of it', () => {
+  const clock = new ManualClock()
+  const stream = new Duplex({ read: () => undefined, write: (_chunk, _encoding, done) => done(new Error('EPIPE')) })
+  const socket = Object.assign(stream, {
+    remoteAddress: '10.0.0.7',
+    remotePort: 40_000,
+    localAddress: '10.0.0.1',
+    localPort: 9_876,
+    setNoDelay: () => undefined,
+  })
+  const frames: string[] = []
+  const intake = new Intake({
+    socket,
+    remoteHost: '10.0.0.7',
+    frameBytesMax: 1_000,
+    blocks: undefined,
+    pool: { budget: new BufferBudget(1_000_000, clock), scheduler: new ReadScheduler(clock, false) },
+    clock,
+    onFrame(frame) {
+      frames.push(frame.toString())
+      // The response cannot be written, and the time slice ends.
+      socket.write('response')
+      clock.stall(20)
+      return true
+    },
+    otherBytes: () => 0,
+    evict() {},
+  })
+  socket.on('error', () => undefined).on('data', (chunk: Buffer) => intake.push(chunk))
+  // The second chunk is the body of the second frame, and looks like a frame itself.
+  socket.push(Buffer.from('\0\0\0\u0004good\0\0\0\u0008'))
+  socket.push(Buffer.from('\0\0\0\u0004evil'))
+  intake.wake()
+  clock.advance(100)
+  expect(frames).toEqual(['good'])
+})
