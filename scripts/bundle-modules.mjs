@@ -1,6 +1,6 @@
 // Bundles the compiled modules into one chunk per set of entry points. Node.js takes longer to resolve and link
 // hundreds of files than to run them (docs/internals/decisions/0024-module-bundling.md).
-import { copyFileSync, readdirSync, readFileSync, rmSync } from 'node:fs'
+import { copyFileSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { isAbsolute, join, posix, relative, sep } from 'node:path'
 import { fileURLToPath } from 'node:url'
 
@@ -30,8 +30,10 @@ export async function bundleModules(directory) {
     },
     plugins: [moduleLocations(pathOf)],
   })
-  for (const file of readdirSync(directory, { recursive: true }))
+  for (const file of readdirSync(directory, { recursive: true })) {
     if (/\.js(\.map)?$/.test(file)) rmSync(join(directory, file))
+    if (file.endsWith('.d.ts')) removeBufferTypeArguments(join(directory, file))
+  }
   await bundle.write({
     dir: directory,
     chunkFileNames: 'chunks/[name].js',
@@ -42,6 +44,11 @@ export async function bundleModules(directory) {
   })
   await bundle.close()
   copyFileSync(join(ZOD, 'LICENSE'), join(directory, 'chunks/zod.LICENSE'))
+}
+
+/** The compiler writes inferred types as `Buffer<ArrayBufferLike>`, but `Buffer` is not generic before TypeScript 5.7. */
+function removeBufferTypeArguments(path) {
+  writeFileSync(path, readFileSync(path, 'utf8').replaceAll(/\bBuffer<ArrayBuffer(Like)?>/g, 'Buffer'))
 }
 
 /** Loads the compiler's source maps and preserves each module's original `import.meta.url`. */

@@ -37,7 +37,7 @@ export function register(program: Command): void {
     .option('--namesrv-port <port>', 'name server port', integerArgument(1, 65_535), 9876)
     .option('--port <port>', 'first client port', integerArgument(1, 65_535), 10_911)
     .addOption(
-      new Option('--flush <mode>', 'flush mode of new groups: sync acknowledges after fsync (default: sync)').choices([
+      new Option('--flush <mode>', 'flush mode of new groups: sync, the default, acknowledges after fsync').choices([
         'sync',
         'async',
       ]),
@@ -45,7 +45,7 @@ export function register(program: Command): void {
     .addOption(
       new Option(
         '--replication <mode>',
-        'replication mode of new groups: sync waits for a majority (default: sync)',
+        'replication mode of new groups: sync, the default, waits for a majority',
       ).choices(['sync', 'async']),
     )
     .option('--no-restart', 'do not restart nodes that exit')
