@@ -43,11 +43,11 @@ interface Tail {
 }
 
 /** The loss bound of one failure in this mode, with default settings (docs/concepts/durability.md). */
-export function lossBound({ flush, replication }: Mode, isPowerCut: boolean): LossBound {
+export function lossBound({ flush, replication }: Mode, isPowerLoss: boolean): LossBound {
   const { maxUnflushedMs, maxUnflushedBytes, maxUnreplicatedMs, maxUnreplicatedBytes } = durability
   const isUnreplicated = replication === 'async'
   // A process crash leaves written data in the page cache.
-  const isUnflushed = flush === 'async' && isPowerCut
+  const isUnflushed = flush === 'async' && isPowerLoss
   return {
     ms: (isUnreplicated ? maxUnreplicatedMs.default : 0) + (isUnflushed ? maxUnflushedMs.default : 0),
     bytes: (isUnreplicated ? maxUnreplicatedBytes.default : 0) + (isUnflushed ? maxUnflushedBytes.default : 0),

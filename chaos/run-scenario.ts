@@ -18,7 +18,7 @@ import { lossBound, type RoundBoundary } from './round-losses.ts'
 import { BROKER, RunLoad } from './run-load.ts'
 import type { Mode, Scenario, FaultContext } from './scenario.ts'
 import type { WorkloadName } from './traffic.ts'
-import { isPowerCut, verify } from './verdict.ts'
+import { isPowerLoss, verify } from './verdict.ts'
 import { workloads } from './workloads.ts'
 
 export interface RunRequest {
@@ -146,7 +146,7 @@ async function runIn(dir: string, request: RunRequest, proxies: Proxies | undefi
       const { lost = 0, lostMs = 0 } = judged.losses[at] ?? {}
       return { ...round, lost, lostMs }
     }),
-    mayLoseMs: lossBound(mode, isPowerCut(scenario)).ms,
+    mayLoseMs: lossBound(mode, isPowerLoss(scenario)).ms,
     acknowledged: judged.report?.acknowledged ?? load.acknowledged,
     failed: judged.report?.failed ?? 0,
     undecided: judged.report?.undecided ?? 0,
@@ -257,7 +257,7 @@ async function round(
   if (context.mode.flush === 'async') await context.sleep(2 * durability.maxUnflushedMs.default)
   load.resetGaps()
   // It may also lose topics created within the flush window, so create none.
-  let isExpired = isPowerCut(scenario) && context.mode.flush === 'async'
+  let isExpired = isPowerLoss(scenario) && context.mode.flush === 'async'
   const topicsMade = load.createTopics(() => isExpired)
   try {
     const heal = await scenario.fault(context)

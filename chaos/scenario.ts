@@ -52,7 +52,7 @@ export interface Scenario {
   /**
    * Never run feature workloads: the scenario skews clocks or deletes old messages, which would break their invariants.
    */
-  readonly isPlain?: boolean
+  readonly skipsFeatures?: boolean
   /** Overrides the mode given on the command line. */
   readonly mode?: Mode
   /** Takes ten minutes or more, so it runs only by name or with `--long`. */
@@ -79,7 +79,7 @@ export interface Scenario {
   /** Do not compare the logs on disk, because segments were deleted or a node is gone. */
   readonly skipsLogs?: boolean
   /** Retention deletes old messages during the run, so they are not expected in the final read. */
-  readonly dropsOld?: boolean
+  readonly deletesOldMessages?: boolean
   /** Run in private network and mount namespaces, so that changes to links and mounts do not outlive the run. */
   readonly ownNamespaces?: boolean
   /** Returns the reason why the scenario cannot run on this machine, or undefined. */

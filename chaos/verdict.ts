@@ -10,7 +10,7 @@ import type { Mode, Scenario } from './scenario.ts'
 import { LIVE_READER, type WorkloadName } from './traffic.ts'
 
 /** Whether a kill also discards unsynced writes. */
-export const isPowerCut = ({ discardUnsynced = false }: Pick<Scenario, 'discardUnsynced'>): boolean => discardUnsynced
+export const isPowerLoss = ({ discardUnsynced = false }: Pick<Scenario, 'discardUnsynced'>): boolean => discardUnsynced
 
 export interface Verdict {
   readonly reasons: readonly string[]
@@ -20,7 +20,7 @@ export interface Verdict {
 }
 
 export async function verify(deps: {
-  readonly scenario: Pick<Scenario, 'discardUnsynced' | 'skipsLogs' | 'dropsOld' | 'acknowledgesAll'>
+  readonly scenario: Pick<Scenario, 'discardUnsynced' | 'skipsLogs' | 'deletesOldMessages' | 'acknowledgesAll'>
   readonly workload: WorkloadName
   readonly mode: Mode
   readonly historyPath: string
@@ -39,14 +39,14 @@ export async function verify(deps: {
     .map((node): ReplicaLog => ({ id: node.id, broker: node.plan.broker, dir: node.plan.dir }))
   const compared = scenario.skipsLogs === true ? [] : logs
   // A power failure may then lose committed messages, and their positions are reused.
-  const skipsLive = isPowerCut(scenario) && mode.flush === 'async'
+  const skipsLive = isPowerLoss(scenario) && mode.flush === 'async'
   const report = await checkHistory(everything({ historyPath, logs: compared, run, skipsLive }), {
     isOrdered: wasOrdered,
     isComplete: true,
-    hasRetention: scenario.dropsOld === true,
+    hasRetention: scenario.deletesOldMessages === true,
   })
   const losses = await roundLosses({ events: readHistory(historyPath), lost: report.lost, rounds, declared })
-  const bound = lossBound(mode, isPowerCut(scenario))
+  const bound = lossBound(mode, isPowerLoss(scenario))
   const isBroken = (kind: FindingKind): boolean => report.counts[kind] > 0 && (kind !== 'lost' || bound.ms === 0)
   const broken = report.findings.filter(({ kind }) => isBroken(kind))
   const unanswered = report.failed + report.undecided

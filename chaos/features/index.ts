@@ -39,6 +39,6 @@ export const everyFeature: readonly FeatureName[] = Object.keys(features).filter
  * Enables all features if the scenario and mode allow it. Their invariants do not hold in modes that may lose messages.
  */
 export function withFeatures(scenario: Scenario, { flush, replication }: Mode): Scenario {
-  const isLossless = scenario.isPlain !== true && flush === 'sync' && replication === 'sync'
+  const isLossless = scenario.skipsFeatures !== true && flush === 'sync' && replication === 'sync'
   return isLossless ? { ...scenario, features: everyFeature } : scenario
 }

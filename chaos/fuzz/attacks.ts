@@ -84,10 +84,10 @@ function flood(name: string, { connections, bytes, mode, reads }: Flood): Attack
   const run = async ({ target, usesTls, signal }: AttackContext): Promise<number> => {
     const payload = bytes()
     const sockets = new Set<Socket>()
-    let made = 0
+    let created = 0
     const attack = (port: number): void => {
       if (signal.aborted) return
-      made++
+      created++
       const socket = open(port, usesTls)
       sockets.add(socket)
       // Yield between writes: a socket that accepts everything immediately would starve this process.
@@ -103,7 +103,7 @@ function flood(name: string, { connections, bytes, mode, reads }: Flood): Attack
     for (const port of floodedPorts(target)) for (let count = 0; count < connections; count++) attack(port)
     await new Promise((resolve) => signal.addEventListener('abort', resolve))
     for (const socket of sockets) socket.destroy()
-    return made
+    return created
   }
   return { name, weight: 1, run }
 }

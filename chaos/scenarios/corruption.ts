@@ -224,8 +224,8 @@ export const corruptionScenarios: readonly Scenario[] = [
     number: '28',
     hypothesis: 'A follower that needs entries deleted by retention catches up from a snapshot, queues included.',
     properties: () => [...smallLog, ...droppedAtOnce],
-    dropsOld: true,
-    isPlain: true,
+    deletesOldMessages: true,
+    skipsFeatures: true,
     fault: async (context) => {
       const lagging = follower(context)
       const start = `${lagging.plan.dir}/store/commitlog`

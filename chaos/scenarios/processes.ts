@@ -260,7 +260,7 @@ export const processScenarios: readonly Scenario[] = [
     hypothesis: 'Repeated wall clock jumps of up to an hour in either direction cause no election and no loss.',
     skipReason: clockSkewSkipReason,
     environment: wallClockEnvironment,
-    isPlain: true,
+    skipsFeatures: true,
     fault: limitElections(0, async (context) => {
       for (let times = 0; times < 12; times++) {
         const node = pick(context, context.cluster.nodes)

@@ -2,7 +2,7 @@
  * TCP-like streams between simulated hosts. Bytes are never lost or reordered; faults appear as delays, partitions and
  * resets.
  *
- * - Partition (`cuts`): data in one direction is held until the link heals.
+ * - Partition (`partitions`): data in one direction is held until the link heals.
  * - `reset`: connections between two hosts fail at both ends.
  * - Power loss: peers get no signal until the host is back and resets the connection.
  * - Process exit: the process's sockets close and peers see end-of-stream.

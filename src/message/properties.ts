@@ -144,7 +144,7 @@ export interface IndexedRanges {
 const TAGS_WORD = 0x54414753
 const KEYS_WORD = 0x4b455953
 const UNIQ_WORD = 0x554e4951
-const DASH_KEY_WORD = 0x5f4b4559
+const UNDERSCORE_KEY_WORD = 0x5f4b4559
 
 /** Locates TAGS, KEYS and UNIQ_KEY in `bytes[start, end)` in one pass. Runs for every dispatched record. */
 export function locateIndexed(bytes: Buffer, start: number, end: number, ranges: IndexedRanges): void {
@@ -169,7 +169,7 @@ export function locateIndexed(bytes: Buffer, start: number, end: number, ranges:
 }
 
 function isRestOfUniqueKey(bytes: Buffer, at: number): boolean {
-  return readInt32(bytes, at) === DASH_KEY_WORD && bytes[at + 4] === NAME_END
+  return readInt32(bytes, at) === UNDERSCORE_KEY_WORD && bytes[at + 4] === NAME_END
 }
 
 /** Returns the value of one property without decoding the others. */

@@ -95,7 +95,7 @@ export class BrokerNode implements RunningBroker {
     })
   }
 
-  get listens(): RunningBroker['listens'] {
+  get listenAddress(): RunningBroker['listenAddress'] {
     return { host: this.#options.bindAddress, port: this.#network.server.port }
   }
 
@@ -217,7 +217,7 @@ export class BrokerNode implements RunningBroker {
       applied: (entry, command) => this.#applied(entry, command),
       removed: () => this.#removed(),
       diverged: (index) => (this.#divergedAfter = index),
-      settled: () => this.#services?.arrived(state.store.takeTouched()),
+      batchApplied: () => this.#services?.arrived(state.store.takeTouched()),
       fatal: (error) => this.#fatal(error),
     })
     this.#core = core

@@ -56,7 +56,7 @@ export interface NodeCoreDeps {
    */
   readonly diverged: (index: number) => void
   /** Called after a batch of entries is applied, to wake held requests. */
-  readonly settled: () => void
+  readonly batchApplied: () => void
   readonly fatal: (error: Error) => void
 }
 
@@ -116,7 +116,7 @@ export class NodeCore {
   }
 
   /** Whether a snapshot from the leader is being installed. */
-  get isReplacing(): boolean {
+  get isInstallingSnapshot(): boolean {
     return this.#isInstallingSnapshot
   }
 
@@ -153,7 +153,7 @@ export class NodeCore {
 
   /** The state machine applies committed entries to the tables, then to the queues and indexes. */
   #newMachine(): StateMachine {
-    const { parts, state, tables, leadership, applied, settled: batchApplied, fatal } = this.#deps
+    const { parts, state, tables, leadership, applied, batchApplied, fatal } = this.#deps
     const { store, log, unrecoverable } = state
     return new StateMachine(
       {

@@ -84,6 +84,7 @@ function raftRows(
     unreplicatedBytes: core.pending.unreplicatedBytes,
     inFlightBytes: core.pending.inFlightBytes,
     tailCacheBytes: log.cachedBytes,
+    // Whether initial sync is complete. See docs/architecture.md for the legacy key names in this table.
     filled: String(replica.filled),
     trusted: String(replica.trusted),
     electedInDoubt: String(replica.electedUncleanly),

@@ -102,7 +102,7 @@ export class NodeServices {
       proposals,
       leadership,
       peers,
-      isInstallingSnapshot: () => core.isReplacing,
+      isInstallingSnapshot: () => core.isInstallingSnapshot,
       scheduleServices: this.#schedule,
       pops: this.#pop.retention,
       status: () => replica.status(),

@@ -27,8 +27,8 @@ export class ResyncingNode implements RunningBroker {
     this.#node = new BrokerNode(this.#configuration, parts)
   }
 
-  get listens(): RunningBroker['listens'] {
-    return this.#node.listens
+  get listenAddress(): RunningBroker['listenAddress'] {
+    return this.#node.listenAddress
   }
 
   get status(): BrokerStatus {

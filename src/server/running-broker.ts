@@ -62,7 +62,7 @@ export interface BrokerStatus {
 
 export interface RunningBroker {
   /** The client address. The port is the bound one, even if port 0 was configured. */
-  readonly listens: Address
+  readonly listenAddress: Address
   readonly status: BrokerStatus
   /** Serves every operation, whether or not this node is the leader. The caller vouches for the principal. */
   readonly api: BrokerApi

@@ -70,9 +70,9 @@ export class SlaveNode implements RunningBroker {
     })
   }
 
-  get listens(): RunningBroker['listens'] {
+  get listenAddress(): RunningBroker['listenAddress'] {
     const { bindAddress: host, listenPort: port } = this.#options
-    return this.#node?.listens ?? { host, port }
+    return this.#node?.listenAddress ?? { host, port }
   }
 
   readonly api: BrokerApi = {

@@ -249,14 +249,14 @@ export class MessageStore {
    * Whether a queue is empty or still has its first message and that is recent. A consumer group without a committed
    * offset then starts at the beginning (RocketMQ checkInMemByConsumeOffset, which checks the page cache instead).
    */
-  async isYoung(topic: string, queueId: number): Promise<boolean> {
+  async isRecentQueue(topic: string, queueId: number): Promise<boolean> {
     const queue = this.#writer.queues.queue(topic, queueId)
     if (queue === undefined || queue.next === 0) return true
     if (queue.min !== 0) return false
-    const { youngBytes, youngMs } = this.#writer.options
-    if (this.endOffset - queue.minUnitOffset <= youngBytes) return true
-    // A timestamp far in the future comes from a wrong clock and does not make the queue young.
-    return Math.abs(this.#clock.nowMs() - ((await this.#times.timeAt(queue, 0)) ?? -Infinity)) <= youngMs
+    const { recentQueueBytes, recentQueueMs } = this.#writer.options
+    if (this.endOffset - queue.minUnitOffset <= recentQueueBytes) return true
+    // A timestamp far in the future comes from a wrong clock and does not make the queue recent.
+    return Math.abs(this.#clock.nowMs() - ((await this.#times.timeAt(queue, 0)) ?? -Infinity)) <= recentQueueMs
   }
 
   /** The store time of a queue's oldest message; undefined if it is empty. */

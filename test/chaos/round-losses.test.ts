@@ -115,7 +115,7 @@ test('a loss after a power failure is declared by its bound', async () => {
 test('async replication always allows loss, and async flush only after a power failure', () => {
   const whens = ['sync', 'async'] as const
   const modes = whens.flatMap((replication) => whens.map((flush) => ({ flush, replication })))
-  const msOf = (isPowerCut: boolean) => modes.map((mode) => lossBound(mode, isPowerCut).ms)
+  const msOf = (isPowerLoss: boolean) => modes.map((mode) => lossBound(mode, isPowerLoss).ms)
   expect(msOf(false)).toEqual([0, 0, 1_000, 1_000])
   expect(msOf(true)).toEqual([0, 500, 1_000, 1_500])
 })

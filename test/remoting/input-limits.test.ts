@@ -97,12 +97,12 @@ test('handles all pipelined requests in order and in time slices, even after the
   socket.end(
     Buffer.concat(numbers.map((at) => encodeFrame({ ...head, flag: Flag.ONEWAY }, { body: Buffer.from(`${at}`) }))),
   )
-  let mostInOneTurn = 0
+  let maxPerTurn = 0
   while (handled.length < numbers.length) {
     const before = handled.length
     await new Promise((resolve) => setImmediate(resolve))
-    mostInOneTurn = Math.max(mostInOneTurn, handled.length - before)
+    maxPerTurn = Math.max(maxPerTurn, handled.length - before)
   }
   expect(handled).toEqual(numbers)
-  expect(mostInOneTurn).toBeLessThanOrEqual(100)
+  expect(maxPerTurn).toBeLessThanOrEqual(100)
 })

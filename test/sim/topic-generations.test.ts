@@ -36,9 +36,9 @@ test('keeps the generation if the deletion request was never sent', () => {
   generations.activate({ topic })
   generations.beginSend('first')
   generations.stored('first')
-  const { now } = generations
+  const { current } = generations
   generations.beginDeletion()
-  if (now !== undefined) generations.activate(now)
+  if (current !== undefined) generations.activate(current)
   expect(generations.isInCurrentGeneration('first')).toBe(true)
   expect(generations.isDeleted('first')).toBe(false)
 })

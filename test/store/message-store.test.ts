@@ -38,7 +38,7 @@ const step = fc.oneof(
 
 const of = (topic: string, queueId: number): MessageSpec => ({ topic, queueId, bodyBytes: 0 })
 
-const YOUNG = SMALL.youngBytes ?? 0
+const RECENT_BYTES = SMALL.recentQueueBytes ?? 0
 
 describe('the message store', () => {
   test('checkpoints about every ten seconds even if writing takes time', async () => {
@@ -177,36 +177,36 @@ describe('the message store', () => {
     await expectNothingRepaired(harness)
   })
 
-  test('considers a queue young by its distance from the log end, cached or not', async () => {
+  test('considers a queue recent by its distance from the log end, cached or not', async () => {
     const harness = await StoreHarness.create(1)
     harness.send({ topic: 'a', queueId: 0 })
     const first = harness.log.endOffset
-    while (harness.log.endOffset + 500 < YOUNG) harness.send({ topic: 'b', queueId: 0, bodyBytes: 60 })
+    while (harness.log.endOffset + 500 < RECENT_BYTES) harness.send({ topic: 'b', queueId: 0, bodyBytes: 60 })
     harness.log.coldBelow = harness.log.endOffset
-    expect(await harness.store.isYoung('a', 0)).toBe(true)
-    expect(await harness.store.isYoung('a', 1)).toBe(true)
-    while (harness.log.endOffset <= YOUNG + first) harness.send({ topic: 'b', queueId: 0, bodyBytes: 60 })
-    expect(await harness.store.isYoung('a', 0)).toBe(false)
+    expect(await harness.store.isRecentQueue('a', 0)).toBe(true)
+    expect(await harness.store.isRecentQueue('a', 1)).toBe(true)
+    while (harness.log.endOffset <= RECENT_BYTES + first) harness.send({ topic: 'b', queueId: 0, bodyBytes: 60 })
+    expect(await harness.store.isRecentQueue('a', 0)).toBe(false)
     await harness.moveStart(0.9)
     harness.send({ topic: 'c', queueId: 0 })
-    expect(await harness.store.isYoung('b', 0)).toBe(false)
-    expect(await harness.store.isYoung('c', 0)).toBe(true)
+    expect(await harness.store.isRecentQueue('b', 0)).toBe(false)
+    expect(await harness.store.isRecentQueue('c', 0)).toBe(true)
   })
 
-  test('considers a queue young for two minutes regardless of log growth, so that consumers can discover it', async () => {
+  test('considers a queue recent for two minutes regardless of log growth, so that consumers can discover it', async () => {
     const harness = await StoreHarness.create(1)
     harness.log.timestampMs = harness.clock.nowMs()
-    while (harness.log.endOffset <= 2 * YOUNG) harness.send({ topic: 'a', queueId: 0, bodyBytes: 60 })
-    expect(await harness.store.isYoung('a', 0)).toBe(true)
+    while (harness.log.endOffset <= 2 * RECENT_BYTES) harness.send({ topic: 'a', queueId: 0, bodyBytes: 60 })
+    expect(await harness.store.isRecentQueue('a', 0)).toBe(true)
     harness.clock.advance(121_000)
-    expect(await harness.store.isYoung('a', 0)).toBe(false)
+    expect(await harness.store.isRecentQueue('a', 0)).toBe(false)
   })
 
-  test('does not consider a queue young because of a future timestamp', async () => {
+  test('does not consider a queue recent because of a future timestamp', async () => {
     const harness = await StoreHarness.create(1)
     harness.log.timestampMs = harness.clock.nowMs() + 86_400_000
-    while (harness.log.endOffset <= 2 * YOUNG) harness.send({ topic: 'a', queueId: 0, bodyBytes: 60 })
-    expect(await harness.store.isYoung('a', 0)).toBe(false)
+    while (harness.log.endOffset <= 2 * RECENT_BYTES) harness.send({ topic: 'a', queueId: 0, bodyBytes: 60 })
+    expect(await harness.store.isRecentQueue('a', 0)).toBe(false)
   })
 })
 

@@ -18,7 +18,7 @@ export class TopicGenerations {
   readonly #deleted = new Set<string>()
 
   /** The current generation; undefined between deletion and recreation. */
-  get now(): TopicGeneration | undefined {
+  get current(): TopicGeneration | undefined {
     return this.#current
   }
 

@@ -170,7 +170,7 @@ export class TopicRecreationWorkload implements Feature {
 
   async #delete(): Promise<'done' | 'notSent' | 'unknown'> {
     const { cluster, host } = this.#deps
-    const generation = this.#generations.now
+    const generation = this.#generations.current
     const confirmDeletion = this.#generations.beginDeletion()
     try {
       await host.admin.deleteTopic(this.#name)

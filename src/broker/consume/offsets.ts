@@ -21,7 +21,7 @@ export interface OffsetHandlersDeps {
   readonly resets: Pick<PullResets, 'isStaleCommit' | 'onFreshStart'>
   readonly truncatedQueues: Pick<TruncatedQueues, 'observe'>
   readonly leadership: Pick<Leadership, 'readBarrier'>
-  readonly store: Pick<MessageStore, 'isYoung' | 'queueBounds' | 'queueOffsetByTime' | 'earliestTime'>
+  readonly store: Pick<MessageStore, 'isRecentQueue' | 'queueBounds' | 'queueOffsetByTime' | 'earliestTime'>
 }
 
 export function offsetHandlers(deps: OffsetHandlersDeps) {
@@ -40,7 +40,7 @@ export function offsetHandlers(deps: OffsetHandlersDeps) {
       const { min, max } = boundsOf(topic, queueId)
       if (min === max) return max
       // A recently created queue is consumed from its start.
-      if (await store.isYoung(topic, queueId)) return 0
+      if (await store.isRecentQueue(topic, queueId)) return 0
       throw brokerError('BROKER_NOT_FOUND', 'Not found, V3_0_6_SNAPSHOT maybe this group consumer boot first')
     },
 

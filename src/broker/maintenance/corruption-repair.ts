@@ -1,7 +1,7 @@
 /**
  * Repairs corruption in the durable part of the log, which is never truncated or served. The entries are fetched from a
  * peer, verified against this node's indexes and terms, and rewritten in place (FAST'18, "Protocol-Aware Recovery"). If
- * no peer still has entries that this node must apply, it needs a snapshot from the leader (`Fitness.stuckAt`). Entries
+ * no peer still has entries that this node must apply, it needs a snapshot from the leader (`NodeHealth.stuckAt`). Entries
  * that no other node ever had are handled by `lost-entries.ts`.
  */
 import type { Clock, Timer } from '../../lib/clock.ts'

@@ -23,7 +23,7 @@ import type { BrokerStats } from '../stats/broker-stats.ts'
 import { checkInvisibleTime } from './ack.ts'
 import type { PopHold } from './pop-hold.ts'
 import type { PopQueue } from './pop-queue.ts'
-import type { PopRequest as Selection, PopResult as Taken, Pops } from './pops.ts'
+import type { PopRequest as Selection, PopResult as Popped, Pops } from './pops.ts'
 
 export interface PopHandlersDeps {
   readonly topics: Topics
@@ -93,8 +93,8 @@ export function popHandlers(deps: PopHandlersDeps) {
           popHold.wait({
             deadlineMs,
             ...awaitedQueues(selection),
-            againMs: unblockedMs(selection),
-            isNotice: true,
+            retryAtMs: unblockedMs(selection),
+            isNotification: true,
             resume: poll,
           })
         )
@@ -138,8 +138,8 @@ export function popHandlers(deps: PopHandlersDeps) {
   function attempt(pop: PendingPop, mayWait: boolean, round: number): void {
     if (!deps.leadership.isReady) return pop.done(brokerError('BROKER_NOT_LEADER', 'this node stepped down'))
     pops.pop(pop.selection).then(
-      (taken) => {
-        if (taken.count > 0) return deliver(pop, taken)
+      (result) => {
+        if (result.count > 0) return deliver(pop, result)
         // There is no await between this check and parking, so a new message cannot be missed.
         const hasMore = pops.hasAvailable(pop.selection)
         if (hasMore && round < ROUNDS_MAX) attempt(pop, mayWait, round + 1)
@@ -149,9 +149,9 @@ export function popHandlers(deps: PopHandlersDeps) {
     )
   }
 
-  function deliver({ selection: { topic, group }, done }: PendingPop, taken: Taken): void {
-    const { popTimeMs, queues, slices, rest: remaining } = taken
-    deps.stats.got(topic, group, taken.count, taken.bytes)
+  function deliver({ selection: { topic, group }, done }: PendingPop, result: Popped): void {
+    const { popTimeMs, queues, slices, rest: remaining } = result
+    deps.stats.got(topic, group, result.count, result.bytes)
     for (const { topic: source, queueId, start, offsets: popped } of queues) {
       deps.resets.onPop(source, group, queueId)
       deps.pullOffsets.record({ topic: source, group, queueId, queueOffset: (popped.at(-1) ?? start) + 1 })
@@ -170,7 +170,7 @@ export function popHandlers(deps: PopHandlersDeps) {
         deadlineMs,
         ...awaitedQueues(selection),
         // A match may lie further ahead, so continue after yielding to other requests.
-        againMs: hasMore ? clock.monotonicMs() : unblockedMs(selection),
+        retryAtMs: hasMore ? clock.monotonicMs() : unblockedMs(selection),
         resume: (mayWaitAgain) => {
           // A disconnected client must not take messages, so the next waiter is woken (PopLongPollingService.wakeUp).
           if (pop.session.closed) popHold.wake(selection.topic, selection.group)

@@ -12,9 +12,9 @@ export interface Waiter {
   readonly queueId: number
   readonly deadlineMs: number
   /** When to resume even if no message arrives. The request may then wait again. */
-  readonly againMs?: number | undefined
+  readonly retryAtMs?: number | undefined
   /** A notification consumes no messages, so the next waiter is woken too. */
-  readonly isNotice?: boolean
+  readonly isNotification?: boolean
   /** Runs the request again. It must not wait again if `mayWait` is false. */
   resume(mayWait: boolean): void
 }
@@ -87,7 +87,7 @@ export class PopHold {
       const isAny = queueId < 0 || waiter.queueId < 0 || topic !== waiter.topics[0]
       if (!isAny && waiter.queueId !== queueId) continue
       woken.push(waiter)
-      if (waiter.isNotice !== true) break
+      if (waiter.isNotification !== true) break
     }
     for (const waiter of woken) this.#run(waiter, true)
   }
@@ -98,7 +98,7 @@ export class PopHold {
     for (const groups of this.#byTopic.values()) {
       for (const set of groups.values()) {
         for (const waiter of set) {
-          if (waiter.deadlineMs <= nowMs || (waiter.againMs ?? Infinity) <= nowMs) due.add(waiter)
+          if (waiter.deadlineMs <= nowMs || (waiter.retryAtMs ?? Infinity) <= nowMs) due.add(waiter)
         }
       }
     }

@@ -29,7 +29,7 @@ export interface PopServicesDeps {
     readonly topics: Topics
     readonly groups: SubscriptionGroups
   }
-  readonly store: Pick<MessageStore, 'pull' | 'queueBounds' | 'isYoung'>
+  readonly store: Pick<MessageStore, 'pull' | 'queueBounds' | 'isRecentQueue'>
   readonly corruptMessages: Pick<CorruptMessages, 'skipLost'>
   readonly responses: PopsDeps['responses']
   readonly proposals: Proposals

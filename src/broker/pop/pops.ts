@@ -28,7 +28,7 @@ export interface PopsDeps {
   readonly proposer: PopProposer
   /** Queues that a pop is currently reading, by `queueKey`. */
   readonly claims: Claims<string>
-  readonly store: Pick<MessageStore, 'pull' | 'queueBounds' | 'isYoung'>
+  readonly store: Pick<MessageStore, 'pull' | 'queueBounds' | 'isRecentQueue'>
   readonly corruptMessages: Pick<CorruptMessages, 'skipLost'>
   /** Backpressure from responses that are waiting to be written; see `RemotingServer`. */
   readonly responses: { readonly isBackedUp: boolean }
@@ -271,7 +271,8 @@ export class Pops {
    */
   async #initialOffset({ topic, queueId }: PopQueue, request: PopRequest): Promise<number> {
     const { store } = this.#deps
-    const isFromStart = request.initMode === 'min' || topic !== request.topic || (await store.isYoung(topic, queueId))
+    const isFromStart =
+      request.initMode === 'min' || topic !== request.topic || (await store.isRecentQueue(topic, queueId))
     const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
     return isFromStart ? min : Math.max(min, max - 1)
   }

@@ -66,7 +66,7 @@ export class Dispatcher {
   }
 
   /** Starts dispatching messages to `handler`. */
-  handleBy(handler: MessageHandler): void {
+  setHandler(handler: MessageHandler): void {
     this.#handler = handler
     this.#pump()
   }

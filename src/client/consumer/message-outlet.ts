@@ -20,10 +20,10 @@ export class MessageOutlet {
    * Starts delivering to `handler`.
    * @throws `CLIENT_STATE` if a handler or iterator is already active.
    */
-  async handleBy(handler: MessageHandler): Promise<void> {
+  async setHandler(handler: MessageHandler): Promise<void> {
     this.#claim('handler')
     await this.#observed.start()
-    this.#dispatcher.handleBy(this.#observed.wrap(handler))
+    this.#dispatcher.setHandler(this.#observed.wrap(handler))
   }
 
   /**

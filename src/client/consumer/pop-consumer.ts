@@ -122,7 +122,7 @@ export class PopConsumer implements AsyncIterable<ReceivedMessage> {
     const signal = signalOf('run', options)
     this.#checkOpen()
     this.#checkSubscribed()
-    await this.#outlet.handleBy(handler)
+    await this.#outlet.setHandler(handler)
     signal?.addEventListener('abort', () => void this.close(), { once: true, signal: this.#core.closing })
     if (signal?.aborted === true) return this.close()
     await this.#start()

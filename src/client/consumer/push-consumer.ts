@@ -166,7 +166,7 @@ export class PushConsumer implements AsyncIterable<ReceivedMessage> {
     const signal = signalOf('run', options)
     this.#checkOpen()
     if (this.#state === 'new') this.#checkSubscribed()
-    await this.#outlet.handleBy(handler)
+    await this.#outlet.setHandler(handler)
     signal?.addEventListener('abort', () => void this.close(), { once: true, signal: this.#core.closing })
     if (signal?.aborted === true) return this.close()
     if (this.#state === 'new') await this.start()

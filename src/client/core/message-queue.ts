@@ -1,4 +1,5 @@
 /** Message queue identity and ordering. */
+
 /** One queue of a topic on one broker group: the unit of ordering, assignment and offset tracking. */
 export interface MessageQueue {
   /** The topic name. */

@@ -26,7 +26,7 @@ import { clientErrors } from './errors.ts'
 import type { Namespace } from './namespace.ts'
 
 /** Limit on the decompressed body size, well above the broker's 4 MiB limit. */
-const RESTORED_BYTES_MAX = 64 * 1024 * 1024
+const DECOMPRESSED_BYTES_MAX = 64 * 1024 * 1024
 /** Larger decompressed bodies are cached weakly: a batch of tiny messages could otherwise pin gigabytes. */
 const PINNED_BYTES_MAX = 1024 * 1024
 
@@ -91,7 +91,7 @@ export class ReceivedMessage {
     if (this.#corruption !== undefined) throw this.#corruption
     const stored = recordBody(this.#record, this.#at)
     try {
-      const body = decompressBody(stored, this.sysFlag, RESTORED_BYTES_MAX)
+      const body = decompressBody(stored, this.sysFlag, DECOMPRESSED_BYTES_MAX)
       this.#body = body === stored || body.length <= PINNED_BYTES_MAX ? body : new WeakRef(body)
       return body
     } catch (error) {

@@ -61,7 +61,7 @@ interface Pending {
   readonly cleanUp: () => void
 }
 
-const RESTORED_BYTES_MAX = 64 * 1024 * 1024
+const DECOMPRESSED_BYTES_MAX = 64 * 1024 * 1024
 
 export class PendingRequests {
   readonly #clock: Clock
@@ -130,7 +130,7 @@ export class PendingRequests {
     const pending = this.#take(properties.get(PropertyName.CORRELATION_ID) ?? '')
     if (pending === undefined) return
     try {
-      const body = decompressBody(Buffer.from(call.body), header.sysFlag, RESTORED_BYTES_MAX)
+      const body = decompressBody(Buffer.from(call.body), header.sysFlag, DECOMPRESSED_BYTES_MAX)
       pending.resolve({ body, properties, flag: header.flag, bornTimestampMs: header.bornTimestamp })
     } catch (error) {
       pending.reject(clientErrors.create('CLIENT_PROTOCOL', 'failed to decompress the reply', error))

@@ -153,7 +153,7 @@ export class SendTransport {
       if (response === undefined) {
         for (const send of sends) onFailure(send, error)
       } else if (response.code === ResponseCode.REQUEST_CODE_NOT_SUPPORTED) {
-        this.#probe.errorResponse(address)
+        this.#probe.markUnsupported(address)
         for (const send of sends) sendAgain(send)
       } else {
         let at = 0
@@ -236,7 +236,7 @@ class CapabilityProbe {
   }
 
   /** Records that support has ended, which can happen when a follower forwards to a new leader. */
-  errorResponse(address: string): void {
+  markUnsupported(address: string): void {
     const connection = this.#remoting.existing(address)
     if (connection !== undefined) this.#byConnection.set(connection, 'unsupported')
   }

@@ -8,13 +8,13 @@ import {
 } from 'node:tls'
 import type { Sockets } from '../sockets.ts'
 
-export interface TlsConnectorOptions {
+export interface TlsDialerOptions {
   /** Called for each connection, so that reloaded certificates apply. */
   readonly context: () => SecureContext
   readonly tlsOptions?: Pick<ConnectionOptions, 'servername' | 'rejectUnauthorized' | 'checkServerIdentity'>
 }
 
-export function createTlsDialer({ context, tlsOptions }: TlsConnectorOptions): Sockets['connect'] {
+export function createTlsDialer({ context, tlsOptions }: TlsDialerOptions): Sockets['connect'] {
   return ({ host, port }, connected) => {
     const socket = connect({ host, port, secureContext: context(), ...tlsOptions })
     socket.once('secureConnect', () => {

@@ -15,9 +15,9 @@ export interface DerivedOptions {
   readonly dirtyBytes: number
   /** Memory budget for the newest units. Above it, a checkpoint writes all units to pages. */
   readonly tailBytes: number
-  /** A queue is young if its first message is within `youngBytes` of the log end or at most `youngMs` old. */
-  readonly youngBytes: number
-  readonly youngMs: number
+  /** A queue is recent if its first message is within `recentQueueBytes` of the log end or at most `recentQueueMs` old. */
+  readonly recentQueueBytes: number
+  readonly recentQueueMs: number
 }
 
 export const DERIVED_DEFAULTS: DerivedOptions = {
@@ -29,7 +29,7 @@ export const DERIVED_DEFAULTS: DerivedOptions = {
   dirtyBytes: 16 * 1024 * 1024,
   tailBytes: 24 * 1024 * 1024,
   // Roughly the amount of log that a broker with a few GiB of memory keeps in its page cache.
-  youngBytes: 1024 * 1024 * 1024,
+  recentQueueBytes: 1024 * 1024 * 1024,
   // Stock consumers discover a new queue up to 30 s after a producer, and rebalance up to 20 s later.
-  youngMs: 120_000,
+  recentQueueMs: 120_000,
 }

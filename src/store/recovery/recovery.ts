@@ -217,7 +217,7 @@ class Recovery {
           return !segment.isFull
         },
       })
-      if (end.fault === undefined) break
+      if (end.problem === undefined) break
       const at = segment.end.offset
       const action = decide(FRAME_CASES, { zone: at < durableEnd ? 'durable' : 'open', frame: 'invalid' })
       if (action === 'end') break

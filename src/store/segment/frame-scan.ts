@@ -40,7 +40,7 @@ export interface ScanEnd {
   /** The position after the last valid frame. */
   readonly position: LogPosition
   /** Why the next frame is invalid; undefined if the scan reached `until` or was stopped. */
-  readonly fault: string | undefined
+  readonly problem: string | undefined
 }
 
 /** Reports all valid frames from `from` up to `until` or the first invalid one. */
@@ -63,8 +63,8 @@ export async function scanFrames(scan: Scan): Promise<ScanEnd> {
         readBytes = Math.max(chunkBytes, bytesRead - at + missing)
         break
       }
-      if (at === bytesRead && bytesRead === length) return { position, fault: undefined }
-      const fault =
+      if (at === bytesRead && bytesRead === length) return { position, problem: undefined }
+      const problem =
         frameError(chunk, at, bytesRead) ??
         positionError(chunk, at, {
           index: position.index + 1,
@@ -72,15 +72,15 @@ export async function scanFrames(scan: Scan): Promise<ScanEnd> {
           previousCrc: isChained ? position.crc : undefined,
           minTerm: isChained ? position.term : 0,
         })
-      if (fault !== undefined) return { position, fault }
+      if (problem !== undefined) return { position, problem }
       const end = at + frameLength(chunk, at)
       position = positionAfter(chunk, at)
       isChained = true
-      if (!onFrame(chunk.subarray(at, end), position)) return { position, fault: undefined }
+      if (!onFrame(chunk.subarray(at, end), position)) return { position, problem: undefined }
       at = end
     }
   }
-  return { position, fault: undefined }
+  return { position, problem: undefined }
 }
 
 /** How many more bytes are needed to verify the frame at `at`. */

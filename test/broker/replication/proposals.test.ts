@@ -136,7 +136,7 @@ describe('LocalProposals', () => {
     clock.turn()
     expect(log.proposing).toEqual(['mode'])
     // The first change timed out, but may still be in the log.
-    const timedOut = first.catch(() => outcomes.push('undecided'))
+    const timedOut = first.catch(() => outcomes.push('unknown'))
     clock.advance(2600)
     await timedOut
     await expect(proposals.command(modeCommands.set({ flush: 'async' }))).rejects.toThrow('is in progress')
@@ -145,7 +145,7 @@ describe('LocalProposals', () => {
     clock.turn()
     proposals.applied({ index: 2, term: 3 }, undefined)
     await second
-    expect(outcomes).toEqual(['undecided'])
+    expect(outcomes).toEqual(['unknown'])
   })
 
   test('rejects a mode change while a loss report is in flight', async () => {
@@ -363,13 +363,13 @@ describe('LocalProposals', () => {
     const { send, outcomes, clock, proposals } = created
     created.mode = 'async'
     const command = proposals.command({ table: 't', op: 'o', args: [] })
-    let decided = false
-    void command.then(() => (decided = true))
+    let isResolved = false
+    void command.then(() => (isResolved = true))
     send('a')
     clock.turn()
     proposals.stable(2)
     await Promise.resolve()
-    expect([outcomes, decided]).toEqual([['stored 0'], false])
+    expect([outcomes, isResolved]).toEqual([['stored 0'], false])
     proposals.applied({ index: 1, term: 3 }, undefined)
     await expect(command).resolves.toBeUndefined()
   })

@@ -10,8 +10,8 @@ const PULL_BATCH = 4
 /** Sockets that record everything written to them. */
 function recordingSockets(): { readonly sockets: Sockets; readonly written: () => string } {
   let written = ''
-  const connect: Sockets['connect'] = (position, connected) => {
-    const socket = nodeSockets.connect(position, connected)
+  const connect: Sockets['connect'] = (endpoint, connected) => {
+    const socket = nodeSockets.connect(endpoint, connected)
     const write = socket.write.bind(socket)
     return Object.assign(socket, {
       write(bytes: Buffer) {

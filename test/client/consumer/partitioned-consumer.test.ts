@@ -16,8 +16,8 @@ function partitionableSockets(): { readonly sockets: Sockets; partition(): void;
   return {
     sockets: {
       listen: (deps) => nodeSockets.listen(deps),
-      connect(position, connected) {
-        const socket = nodeSockets.connect(isDisconnected ? nowhere : position, connected)
+      connect(endpoint, connected) {
+        const socket = nodeSockets.connect(isDisconnected ? nowhere : endpoint, connected)
         open.add(socket)
         return socket
       },

@@ -40,10 +40,10 @@ describe('a producer fails over', () => {
   test('from a leader whose connection attempt hangs', async () => {
     const { fake, first, second } = await pairWithTopic()
     let isDialled = false
-    const connect: Sockets['connect'] = (position, connected) => {
-      if (first.address !== `${position.host}:${position.port}`) return nodeSockets.connect(position, connected)
+    const connect: Sockets['connect'] = (endpoint, connected) => {
+      if (first.address !== `${endpoint.host}:${endpoint.port}`) return nodeSockets.connect(endpoint, connected)
       isDialled = true
-      return nodeSockets.connect(position, () => undefined)
+      return nodeSockets.connect(endpoint, () => undefined)
     }
     const patient = { connectTimeoutMs: LONG_MS, attemptTimeoutMs: LONG_MS, sendTimeoutMs: LONG_MS }
     const producer = await producerOf(fake, { ...patient, sockets: { ...nodeSockets, connect } })

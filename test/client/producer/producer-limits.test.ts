@@ -11,7 +11,7 @@ import { until } from '../../support/until.ts'
 
 const message = { topic: 'T', body: 'x' }
 /** Header fields of a pushed reply, except for its properties. */
-const replied = {
+const replyHeader = {
   producerGroup: 'P',
   topic: 'T',
   defaultTopic: 'TBW102',
@@ -233,7 +233,7 @@ describe('request', () => {
     const requesting = producer.request({ topic: 'T', body: 'ask' }, { timeoutMs: 4_321 })
     const [requested] = await until('the request', () => fake.drafts('T').length > 0 && fake.drafts('T'))
     const properties = requested?.properties.toString() ?? ''
-    const header = { ...replied, properties }
+    const header = { ...replyHeader, properties }
     fake.notifyClients(RequestCode.PUSH_REPLY_MESSAGE_TO_CLIENT, header, Buffer.from('answer'))
     // Fire the timeout after the reply is written but before it is read.
     setImmediate(() => timeouts[0]?.())

@@ -20,10 +20,10 @@ const request = {
 
 /** A send with the given sequence number and backoff deadline. */
 function send(order: number, untilMs = 0, topic = 'T'): Send {
-  const made = new Send({ ...request, topic }, { startMs: 0, deadlineMs: 10_000 + order, order }, () => undefined)
-  made.backOff = new BackOff()
-  made.backOff.untilMs = untilMs
-  return made
+  const created = new Send({ ...request, topic }, { startMs: 0, deadlineMs: 10_000 + order, order }, () => undefined)
+  created.backOff = new BackOff()
+  created.backOff.untilMs = untilMs
+  return created
 }
 
 interface Setup {

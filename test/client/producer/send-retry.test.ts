@@ -58,9 +58,9 @@ test('does not retry a busy broker close to the deadline', () => {
 
 describe('an unknown outcome', () => {
   test('is retried by default, and fails if retryUnknownOutcome is false', () => {
-    for (const reporter of ['connectionLost', 'timedOut'] as const) {
-      expect(decideSend(verdictOfFailure(reporter), fresh, policy).action).toBe('retry')
-      expect(decideSend(verdictOfFailure(reporter), fresh, { ...policy, retryUnknownOutcome: false })).toEqual({
+    for (const failure of ['connectionLost', 'timedOut'] as const) {
+      expect(decideSend(verdictOfFailure(failure), fresh, policy).action).toBe('retry')
+      expect(decideSend(verdictOfFailure(failure), fresh, { ...policy, retryUnknownOutcome: false })).toEqual({
         action: 'fail',
         error: 'CLIENT_OUTCOME_UNKNOWN',
       })

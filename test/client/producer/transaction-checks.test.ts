@@ -26,9 +26,9 @@ async function withPendingCheck(
 
 test('a failing check emits a process warning by default', async () => {
   const warnings: string[] = []
-  const take = ({ message }: Error): unknown => warnings.push(message)
-  process.on('warning', take)
-  onTestFinished(() => void process.off('warning', take))
+  const onWarning = ({ message }: Error): unknown => warnings.push(message)
+  process.on('warning', onWarning)
+  onTestFinished(() => void process.off('warning', onWarning))
   await withPendingCheck({
     check: () => {
       throw new Error('no database')
@@ -39,13 +39,16 @@ test('a failing check emits a process warning by default', async () => {
 })
 
 test('a hanging check does not block close', async () => {
-  const impatient: Clock = { ...systemClock, after: (ms, run) => systemClock.after(ms === 10_000 ? 10 : ms, run) }
+  const shortTimeoutClock: Clock = {
+    ...systemClock,
+    after: (ms, run) => systemClock.after(ms === 10_000 ? 10 : ms, run),
+  }
   let isChecked = false
   const check = (): Promise<'commit'> => {
     isChecked = true
     return new Promise(() => undefined)
   }
-  const producer = await withPendingCheck({ check, clock: impatient })
+  const producer = await withPendingCheck({ check, clock: shortTimeoutClock })
   await until('the check', () => isChecked)
   await producer.close()
   await producer.close()
@@ -77,9 +80,14 @@ test('close waits for a running transaction and reports its outcome', async () =
 
 test('aborting close skips the wait for transactions', async () => {
   const never = { cancel: () => undefined }
-  const patient: Clock = { ...systemClock, after: (ms, run) => (ms === 10_000 ? never : systemClock.after(ms, run)) }
+  const noTimeoutClock: Clock = {
+    ...systemClock,
+    after: (ms, run) => (ms === 10_000 ? never : systemClock.after(ms, run)),
+  }
   const { namesrv } = await clusterWithTopic()
-  const producer = opened(new TransactionProducer({ namesrv, group: 'P', check: () => 'unknown', clock: patient }))
+  const producer = opened(
+    new TransactionProducer({ namesrv, group: 'P', check: () => 'unknown', clock: noTimeoutClock }),
+  )
   await producer.start()
   let isStored = false
   void producer.send({ topic: 'T', body: 'x' }, () => {
@@ -99,8 +107,8 @@ test('survives a brief name server outage and registers before sending', async (
   let dialled = 0
   const sockets: Sockets = {
     ...nodeSockets,
-    connect: (position, connected) =>
-      nodeSockets.connect(dialled++ === 0 ? { ...position, port: 1 } : position, connected),
+    connect: (endpoint, connected) =>
+      nodeSockets.connect(dialled++ === 0 ? { ...endpoint, port: 1 } : endpoint, connected),
   }
   const options = { namesrv: fake.namesrv, group: 'P', sockets }
   const producer = opened(new TransactionProducer({ ...options, check: () => 'unknown' }))

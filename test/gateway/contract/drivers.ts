@@ -185,7 +185,7 @@ const of = ({ topic, group }: Queue) => ({ topic, consumerGroup: group, queueId:
 
 const extraInfo = ({ start, popTimeMs }: Receipt): string => `${start} ${popTimeMs} 0 0 0 ${BROKER_NAME} 0`
 
-function remotingDriver({ listens }: RunningBroker, accessKey: string): Driver {
+function remotingDriver({ listenAddress }: RunningBroker, accessKey: string): Driver {
   const rebalances: string[] = []
   const onRebalance = route({
     code: RequestCode.NOTIFY_CONSUMER_IDS_CHANGED,
@@ -201,7 +201,7 @@ function remotingDriver({ listens }: RunningBroker, accessKey: string): Driver {
   })
   async function invoke(code: number, header: Request['header'], body: string | object = ''): Promise<RemotingCommand> {
     const request = { code, header, body: Buffer.from(typeof body === 'string' ? body : JSON.stringify(body)) }
-    const response = await client.invoke(`127.0.0.1:${listens.port}`, request, 60_000)
+    const response = await client.invoke(`127.0.0.1:${listenAddress.port}`, request, 60_000)
     if (NOT_ERRORS.has(response.code)) return response
     throw brokerError(ERROR_CODES.get(response.code) ?? 'BROKER_REJECTED', response.remark ?? '')
   }

@@ -108,7 +108,7 @@ export const differences: Readonly<Record<string, Difference>> = {
   },
   'end a transaction with state UNKNOWN': {
     reason: 'END_TRANSACTION with an unknown state returns SUCCESS; RocketMQ sends no response',
-    stock: 'failed: Error: the broker did not answer 37 within 5 s',
+    stock: 'failed: Error: the broker did not respond to request 37 within 5 s',
     raftmq: 'code=0',
   },
   'the messages after all transactions': {

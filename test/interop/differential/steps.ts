@@ -28,7 +28,7 @@ type Values = Readonly<Record<string, string | number | boolean>>
 
 export interface RawRequest {
   readonly code: number
-  /** Placeholders: `#stem` is a unique name, `$note` a saved value, `$soon` the time one minute from now. */
+  /** Placeholders: `#prefix` is a unique name, `$note` a saved value, `$soon` the time one minute from now. */
   readonly fields?: Values
   /** Fields to omit. */
   readonly omit?: readonly string[]

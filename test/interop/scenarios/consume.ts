@@ -179,9 +179,9 @@ export const consume: readonly Scenario[] = [
       const topic = context.name('lite')
       const group = context.name('c-lite')
       const driver = await context.driver({ release })
-      const poll = async (id: string, least: number): Promise<string[]> => {
+      const poll = async (id: string, minCount: number): Promise<string[]> => {
         const bodies: string[] = []
-        for (let i = 0; i < 20 && bodies.length < least; i++) {
+        for (let i = 0; i < 20 && bodies.length < minCount; i++) {
           const found = await driver.call<Received[]>('poll', { id, waitMs: 1_500 })
           bodies.push(...found.map(({ body }) => body ?? ''))
         }

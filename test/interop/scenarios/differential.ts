@@ -61,10 +61,10 @@ async function runAgainst(target: Target, name: (prefix: string) => string): Pro
     // A stock broker indexes messages and registers topics asynchronously.
     const { namesrv } = target
     const context = { address: await leaderAddress(namesrv), namesrv, driver, name, notes: new Map<string, string>() }
-    const made = await runSteps(first, context)
+    const setupResults = await runSteps(first, context)
     await pause(1_500)
     const rest = await Promise.all([runSteps(then, context), runSteps(clients, context)])
-    return [...made, ...rest.flat()]
+    return [...setupResults, ...rest.flat()]
   } finally {
     await driver.close()
   }

@@ -59,14 +59,14 @@ export const migration: readonly Scenario[] = [
       const directory = temporaryDirectory('moving')
       const driver = await Driver.start({ release: 'client-5.5', namesrv: stock.namesrv })
       try {
-        const made = [
+        const createCommands = [
           `updateTopic -c ${stock.cluster} -t ${names.copied} -r 4 -w 4`,
           `updateTopic -c ${stock.cluster} -t ${names.fresh} -r 3 -w 2 -p 4 -a +message.type=FIFO`,
           `updateSubGroup -c ${stock.cluster} -g ${names.group} -r 5`,
         ]
         await mqadminAll(
           stock.namesrv,
-          made.map((line) => line.split(' ')),
+          createCommands.map((line) => line.split(' ')),
         )
         await pause(1_500)
         await driver.call('producer', { id: 'p', group: context.name('p-moving') })

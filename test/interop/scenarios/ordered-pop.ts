@@ -16,8 +16,8 @@ async function popperOf(context: Context, prefix: string, count: number): Promis
   const [topic, group] = [context.name(prefix), context.name(`c-${prefix}`)]
   const leader = await leaderAddress(namesrv)
   const queues = { readQueueNums: '1', writeQueueNums: '1', perm: '6', topicFilterType: 'SINGLE_TAG' }
-  const made = { topic, defaultTopic: 'TBW102', topicSysFlag: '0', order: 'false', ...queues }
-  assert.equal((await sendRaw(leader, 17, made)).code, 0)
+  const topicFields = { topic, defaultTopic: 'TBW102', topicSysFlag: '0', order: 'false', ...queues }
+  assert.equal((await sendRaw(leader, 17, topicFields)).code, 0)
   assert.equal(
     (await sendRaw(leader, 200, {}, JSON.stringify({ groupName: group, consumeMessageOrderly: true }))).code,
     0,

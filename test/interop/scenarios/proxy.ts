@@ -10,7 +10,7 @@ import { javaSources } from '../../../testkit/paths.ts'
 import { type Proxy, startProxy } from '../support/proxy.ts'
 import { leaderAddress } from '../support/raftmq.ts'
 import type { Context, Scenario } from '../support/scenario.ts'
-import { makeTopic } from '../support/topics.ts'
+import { createTopic } from '../support/topics.ts'
 
 const COUNT = 30
 
@@ -41,7 +41,7 @@ export const proxy: readonly Scenario[] = [
       const prefix = context.name('grpc')
       const types = { normal: 'NORMAL', fifo: 'FIFO', delay: 'DELAY', transaction: 'TRANSACTION' }
       for (const [name, type] of Object.entries(types)) {
-        await makeTopic(context, `${prefix}-${name}`, `+message.type=${type}`)
+        await createTopic(context, `${prefix}-${name}`, `+message.type=${type}`)
       }
       const ordered = JSON.stringify({ groupName: `${prefix}-fifo`, consumeMessageOrderly: true })
       assert.equal((await sendRaw(await leaderAddress(context.target.namesrv), 200, {}, ordered)).code, 0)
@@ -84,7 +84,7 @@ export const proxy: readonly Scenario[] = [
     timeoutMs: 240_000,
     async run(context) {
       const topic = context.name('grpc-node')
-      await makeTopic(context, topic)
+      await createTopic(context, topic)
       await withProxy(context, async ({ endpoint }) => {
         const group = context.name('grpc-node-group')
         const printed = await runNpmClient('rocketmq-client-nodejs', endpoint, topic, group, String(COUNT))

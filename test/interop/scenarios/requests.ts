@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import type { Scenario } from '../support/scenario.ts'
-import { makeTopic } from '../support/topics.ts'
+import { createTopic } from '../support/topics.ts'
 
 const release = 'client-5.5'
 
@@ -9,7 +9,7 @@ export const requests: readonly Scenario[] = [
     name: 'request-reply between two stock clients',
     async run(context) {
       const topic = context.name('request')
-      await makeTopic(context, topic)
+      await createTopic(context, topic)
       const requester = await context.driver({ release })
       const replier = await context.driver({ release })
       await replier.call('producer', { id: 'r', group: context.name('p-replies') })

@@ -60,7 +60,7 @@ async function startMaster({ target }: Context, pair: Pair, broker: string): Pro
 
 const statuses = (sent: readonly Sent[]): readonly string[] => [...new Set(sent.map(({ status }) => status))]
 
-async function makeTopic({ target }: Context, { master }: Pair, topic: string): Promise<void> {
+async function createTopic({ target }: Context, { master }: Pair, topic: string): Promise<void> {
   await mqadmin(target.namesrv, 'updateTopic', '-b', master.address, '-t', topic, '-r', '4', '-w', '4')
 }
 
@@ -95,7 +95,7 @@ export const slaves: readonly Scenario[] = [
         const { namesrv } = context.target
         const topic = context.name('slaves')
         await startMaster(context, pair, PAIR)
-        await makeTopic(context, pair, topic)
+        await createTopic(context, pair, topic)
         const driver = await context.driver({ release })
         await driver.call('producer', { id: 'p', group: context.name('p-slaves') })
         const send = async (body: string, count = 10): Promise<readonly string[]> =>
@@ -141,7 +141,7 @@ export const slaves: readonly Scenario[] = [
       withPair(context, { masterRole: 'ASYNC_MASTER' }, async (pair) => {
         const topic = context.name('slaves-async')
         await startMaster(context, pair, PAIR)
-        await makeTopic(context, pair, topic)
+        await createTopic(context, pair, topic)
         const driver = await context.driver({ release })
         await driver.call('producer', { id: 'p', group: context.name('p-slaves-async') })
         assert.deepEqual(statuses(await driver.send('p', { topic, body: 'alone', count: 10 })), ['SEND_OK'])
@@ -162,7 +162,7 @@ export const slaves: readonly Scenario[] = [
       withPair(context, { masterRole: 'ASYNC_MASTER', broker: ROOMS_BROKER }, async (pair) => {
         const topic = context.name('rooms')
         await startMaster(context, pair, ROOMS_BROKER)
-        await makeTopic(context, pair, topic)
+        await createTopic(context, pair, topic)
         const [near, far] = [await context.driver({ release }), await context.driver({ release })]
         await near.call('producer', { id: 'p', group: context.name('p-rooms') })
         // Use separate groups: this strategy counts members of other machine rooms but assigns them no queue.

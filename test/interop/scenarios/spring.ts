@@ -5,7 +5,7 @@ import { runJava } from '../../../testkit/java/jvm.ts'
 import { programClassPath } from '../../../testkit/java/maven.ts'
 import { javaSources } from '../../../testkit/paths.ts'
 import type { Scenario } from '../support/scenario.ts'
-import { makeTopic } from '../support/topics.ts'
+import { createTopic } from '../support/topics.ts'
 
 const ORDERED_COUNT = 10
 
@@ -16,7 +16,7 @@ export const spring: readonly Scenario[] = [
     async run(context) {
       const prefix = context.name('spring')
       for (const name of ['events', 'ordered', 'requests']) {
-        await makeTopic(context, `${prefix}-${name}`, '+message.type=NORMAL')
+        await createTopic(context, `${prefix}-${name}`, '+message.type=NORMAL')
       }
       const properties = {
         'app.prefix': prefix,

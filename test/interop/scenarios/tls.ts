@@ -42,8 +42,20 @@ export const tls: readonly Scenario[] = [
           await pause(200)
         }
         const topic = context.name('tls')
-        const made = ['updateTopic', '-n', namesrv, '-b', pair.master.address, '-t', topic, '-r', '4', '-w', '4']
-        assert.match(await mqadminWith(verifying, made), /success/)
+        const createCommand = [
+          'updateTopic',
+          '-n',
+          namesrv,
+          '-b',
+          pair.master.address,
+          '-t',
+          topic,
+          '-r',
+          '4',
+          '-w',
+          '4',
+        ]
+        assert.match(await mqadminWith(verifying, createCommand), /success/)
 
         const consumer = await driver('client-5.5', verifying)
         await consumer.call('push', { id: 'c', group: context.name('c-tls'), topic })

@@ -15,10 +15,12 @@ export const traces: readonly Scenario[] = [
     async run(context) {
       const { namesrv, cluster } = context.target
       const [topic, prefix] = [context.name('traced'), context.name('trace')]
-      const made = [topic, 'RMQ_SYS_TRACE_TOPIC'].map((name) => `updateTopic -c ${cluster} -t ${name} -r 1 -w 1`)
+      const createCommands = [topic, 'RMQ_SYS_TRACE_TOPIC'].map(
+        (name) => `updateTopic -c ${cluster} -t ${name} -r 1 -w 1`,
+      )
       await mqadminAll(
         namesrv,
-        made.map((line) => line.split(' ')),
+        createCommands.map((line) => line.split(' ')),
       )
       const program = join(checkout, 'test/interop/node/traced.mjs')
       const { stdout } = await run(process.execPath, [program, namesrv, topic, prefix], { timeout: 60_000 })

@@ -98,7 +98,7 @@ export class MemoryStore {
     return Promise.resolve(Math.max(upper, 0))
   }
 
-  isYoung(topic: string, queueId: number): Promise<boolean> {
+  isRecentQueue(topic: string, queueId: number): Promise<boolean> {
     const bounds = this.#log.bounds(topic, queueId)
     return Promise.resolve(bounds === undefined || bounds.max === 0 || (!this.isOld && bounds.min === 0))
   }

@@ -4,14 +4,14 @@ import type { Driver } from '../../support/driver.ts'
 import { startFollowerRoute } from '../../support/follower-route.ts'
 import { leaderAddress } from '../../support/raftmq.ts'
 import { type Context, pause, type Scenario } from '../../support/scenario.ts'
-import { makeTopic } from '../../support/topics.ts'
+import { createTopic } from '../../support/topics.ts'
 import { retry, release, type Row } from './row.ts'
 
 const REPLY_WITHIN_MS = 15_000
 
 /** Starts a consumer that replies to every request on the topic. */
 async function startReplier(context: Context, driver: Driver, topic: string): Promise<void> {
-  await makeTopic(context, topic)
+  await createTopic(context, topic)
   await driver.call('producer', { id: 'replies', group: `replies-${topic}`, instance: 'replies' })
   await driver.call('push', { id: 'asked', group: `asked-${topic}`, topic, replyBy: 'replies' })
 }

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import type { Received, Sent } from '../../support/driver.ts'
 import { pause } from '../../support/scenario.ts'
-import { makeTopic } from '../../support/topics.ts'
+import { createTopic } from '../../support/topics.ts'
 import { bodiesOf, untilReceived, numbered, retry, type Row, sendEach, storedTwice } from './row.ts'
 
 const codecs = ['ZLIB', 'LZ4', 'ZSTD'] as const
@@ -126,7 +126,7 @@ export const sends: readonly Row[] = [
     name: 'message types',
     async begin({ context, one }) {
       const topic = context.name('kill-typed')
-      await makeTopic(context, topic, '+message.type=NORMAL')
+      await createTopic(context, topic, '+message.type=NORMAL')
       const sendDelayed = (body: string): Promise<Sent[]> => retry(() => one.send('p', { topic, body, delayLevel: 1 }))
       await sendDelayed('before')
       return async () => {
