@@ -60,7 +60,7 @@ export class FeatureLoad {
         name,
         guard,
         violations,
-        feature: features[name].create({ namesrv, brokerName, random, note: note, guard }),
+        feature: features[name].create({ namesrv, brokerName, random, note, guard }),
       }
     })
   }
@@ -85,9 +85,15 @@ export class FeatureLoad {
   }
 
   /** Resolves once each feature has finished `count` more messages. */
-  async more(count: number, withinMs: number): Promise<void> {
+  async waitForFinished(count: number, withinMs: number): Promise<void> {
     const enough = this.#running.map(({ name, feature: { sends } }) =>
-      waitForCount({ clock: systemClock, count, withinMs, done: `through (${name})`, now: () => sends.finishedCount }),
+      waitForCount({
+        clock: systemClock,
+        count,
+        timeoutMs: withinMs,
+        label: `finished (${name})`,
+        current: () => sends.finishedCount,
+      }),
     )
     await Promise.all(enough)
   }

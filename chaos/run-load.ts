@@ -104,14 +104,20 @@ export class RunLoad {
     return { sendsMs: Math.round(this.#record.gap.lengthMs), deliveriesMs: Math.round(deliveriesMs) }
   }
 
-  /** See `LoadRecord.more`. */
-  more(count: number, withinMs: number): Promise<void> {
+  /** See `LoadRecord.waitForAcks`. */
+  waitForAcknowledged(count: number, withinMs: number): Promise<void> {
     return this.#record.waitForAcks(count, withinMs)
   }
 
   /** Like `more`, for deliveries. */
   moreDelivered(count: number, withinMs: number): Promise<void> {
-    return waitForCount({ clock: systemClock, count, withinMs, done: 'delivered', now: () => this.delivered })
+    return waitForCount({
+      clock: systemClock,
+      count,
+      timeoutMs: withinMs,
+      label: 'delivered',
+      current: () => this.delivered,
+    })
   }
 
   /** Creates a topic and records the current offsets, for `rolledBack` to check later. */

@@ -132,7 +132,7 @@ async function runIn(dir: string, request: RunRequest, proxies: Proxies | undefi
     mode,
     note: (text) => load.note(text),
     sleep: (ms) => sleep(systemClock, ms),
-    acknowledged: (count) => load.more(count, scenario.recoverWithinMs),
+    acknowledged: (count) => load.waitForAcknowledged(count, scenario.recoverWithinMs),
   }
   const untilMs = beganMs + request.ms
   const outcome = await runRounds(request, context, { load, featureLoad, historyPath, untilMs })
@@ -248,10 +248,10 @@ async function round(
 ): Promise<RoundTiming> {
   // Allow one extra millisecond per acknowledgement.
   const withinMs = scenario.recoverWithinMs + acks
-  await load.more(acks, withinMs)
+  await load.waitForAcknowledged(acks, withinMs)
   // Wait for a delivery, so that the consumer has an offset to resume from.
   await load.moreDelivered(1, scenario.recoverWithinMs)
-  await featureLoad.more(FEATURE_MESSAGES, withinMs)
+  await featureLoad.waitForFinished(FEATURE_MESSAGES, withinMs)
   await load.recordBaseline()
   // A power failure may lose commits within the flush window, so let the recorded state age beyond it.
   if (context.mode.flush === 'async') await context.sleep(2 * durability.maxUnflushedMs.default)
@@ -268,12 +268,12 @@ async function round(
   }
   load.note('healed')
   const healedMs = systemClock.monotonicMs()
-  await load.more(Math.min(acks, FIRST_ACKS), scenario.recoverWithinMs)
+  await load.waitForAcknowledged(Math.min(acks, FIRST_ACKS), scenario.recoverWithinMs)
   const recoveryMs = Math.round(systemClock.monotonicMs() - healedMs)
   await load.moreDelivered(Math.min(acks, FIRST_ACKS), scenario.recoverWithinMs)
   await context.cluster.waitUntilServing(scenario.recoverWithinMs)
-  await load.more(acks, withinMs)
-  await featureLoad.more(FEATURE_MESSAGES, withinMs)
+  await load.waitForAcknowledged(acks, withinMs)
+  await featureLoad.waitForFinished(FEATURE_MESSAGES, withinMs)
   await topicsMade
   const { sendsMs, deliveriesMs } = load.gaps
   return { gapMs: sendsMs, deliveryGapMs: deliveriesMs, recoveryMs }

@@ -142,13 +142,13 @@ export class StreamNetwork {
     this.#lastMs.delete(socket.flow)
   }
 
-  #detach(endpoint: Endpoint, note: (socket: SimulatedSocket) => void): void {
+  #detach(endpoint: Endpoint, onDetach: (socket: SimulatedSocket) => void): void {
     for (const [address, listener] of this.#listeners)
       if (listener.endpoint === endpoint) this.#listeners.delete(address)
     for (const socket of this.#sockets) {
       if (socket.endpoint !== endpoint) continue
       this.#sockets.delete(socket)
-      note(socket)
+      onDetach(socket)
       socket.detach()
     }
   }

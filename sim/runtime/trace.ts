@@ -4,8 +4,8 @@ export class Trace {
   #hash = 0x811c9dc5
   #lines = 0
 
-  constructor(note?: (line: string) => void) {
-    this.#onLine = note
+  constructor(onLine?: (line: string) => void) {
+    this.#onLine = onLine
   }
 
   /** FNV-1a of all lines so far. */

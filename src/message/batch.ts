@@ -40,10 +40,10 @@ export type Allocator = (length: number) => Buffer
 export const defaultAllocator: Allocator = (length) => Buffer.allocUnsafe(length)
 
 /** Throws `MESSAGE_BAD_PROPERTIES`. */
-export function encodeBatch(messages: readonly BatchMember[], memory = defaultAllocator): Buffer {
+export function encodeBatch(messages: readonly BatchMember[], allocate = defaultAllocator): Buffer {
   let length = 0
   for (const message of messages) length += batchMemberLength(message)
-  const bytes = memory(length)
+  const bytes = allocate(length)
   let at = 0
   for (const message of messages) at = writeBatchMember(message, bytes, at)
   return bytes

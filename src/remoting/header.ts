@@ -87,7 +87,7 @@ function schemaOf<Header>(rows: readonly Row[]): HeaderSchema<Header> {
   let built: HeaderCodec | undefined
   const codec = (): HeaderCodec => (built ??= new HeaderCodec(rows))
   return {
-    // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- Header is the type of the table that was filled
+    // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- the populated record matches Header
     decode: (fields) => codec().decode(fields) as Header,
     // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- Header is the type of a table of such values
     encode: (header) => codec().encode(header as HeaderRecord),

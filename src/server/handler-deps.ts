@@ -23,7 +23,7 @@ export function handlerDeps({ tables, clients, schedule, pop }: HandlerServices)
     forbidden: tables.forbidden,
     modes: tables.requestModes,
     checkpoints: tables.checkpoints,
-    metadataDigest: () => ({ appliedIndex: tables.standsAt, digest: tables.digest() }),
+    metadataDigest: () => ({ appliedIndex: tables.lastAppliedIndex, digest: tables.digest() }),
     hold: clients.hold,
     subscriptionWaits: clients.subscriptionWaits,
     resets: clients.resets,

@@ -316,6 +316,6 @@ function startOf(
   state: NodeState,
   tables: NodeTables,
 ): { readonly appliedIndex: number; readonly tablesIndex: number } {
-  const appliedIndex = Math.max(state.log.start.index, Math.min(state.store.appliedIndex, tables.standsAt))
-  return { appliedIndex, tablesIndex: tables.standsAt }
+  const appliedIndex = Math.max(state.log.start.index, Math.min(state.store.appliedIndex, tables.lastAppliedIndex))
+  return { appliedIndex, tablesIndex: tables.lastAppliedIndex }
 }

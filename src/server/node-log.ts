@@ -16,7 +16,7 @@ export interface NodeLogDeps
   readonly files: StateFiles
   readonly slowDisk: SlowDisk
   /** See `CommitLogHooks`. */
-  readonly installReset: () => Promise<void>
+  readonly installSnapshot: () => Promise<void>
 }
 
 /** Rejects like `openCommitLog`, and with `STORE_TABLES_LOST` if the tables end before the log starts. */
@@ -63,8 +63,8 @@ function openLog(deps: NodeLogDeps, logTrust: LogTrust): Promise<CommitLog> {
         }
         await lost.archive(to.offset, frames, early.value)
       },
-      onCorruptTail: (damage) => logTrust.onCorruptTail(damage),
-      installSnapshot: deps.installReset,
+      onCorruptTail: (corruption) => logTrust.onCorruptTail(corruption),
+      installSnapshot: deps.installSnapshot,
     },
   })
 }

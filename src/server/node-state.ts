@@ -41,7 +41,7 @@ export interface NodeStateDeps {
   readonly options: BrokerOptions
   readonly parts: BrokerParts
   /** Loaded from their snapshot, which is written with every checkpoint of the queues and indexes. */
-  readonly tables: Pick<NodeTables, 'byName' | 'standsAt' | 'loaded'>
+  readonly tables: Pick<NodeTables, 'byName' | 'lastAppliedIndex' | 'loaded'>
   readonly onDiskFull: (full: boolean) => void
   readonly onCorruption: (range: CorruptRange) => void
   readonly fatal: (error: Error) => void
@@ -128,7 +128,7 @@ export async function openNodeState(directory: DataDirectory, deps: NodeStateDep
     tables.loaded(tableStore.appliedIndex)
   }
   const slowDisk = new SlowDisk({ limitMs: options.slowDiskLimitMs, windowMs: options.slowDiskWindowMs })
-  const log = await openNodeLog({ ...deps, directory, files, slowDisk, installReset: install }).catch(
+  const log = await openNodeLog({ ...deps, directory, files, slowDisk, installSnapshot: install }).catch(
     async (error: unknown) => {
       await Promise.allSettled([trust, early, hardState, tableStore, timers].map((file) => file.close()))
       throw error
@@ -145,7 +145,7 @@ export async function openNodeState(directory: DataDirectory, deps: NodeStateDep
     logger: parts.log,
     timers,
     unrecoverable: unrecoverable.ranges,
-    captureCompanion: () => tableStore.capture(tables.standsAt, tables.byName.values()),
+    captureCompanion: () => tableStore.capture(tables.lastAppliedIndex, tables.byName.values()),
     fatal,
   })
   const snapshots = new StateSnapshots({

@@ -105,7 +105,7 @@ export class NodeTables {
   }
 
   /** The index of the last entry reflected in the tables. */
-  get standsAt(): number {
+  get lastAppliedIndex(): number {
     return this.#lastAppliedIndex
   }
 

@@ -92,7 +92,7 @@ export class SingleNodeRecovery {
     try {
       const tables = untouchedTables()
       state = await openNodeState(directory, { options, parts, tables, ...loggingHooks(parts.log) })
-      return new SingleNodeRecovery(id, state, await contentsOf(state, { id, appliedIndex: tables.standsAt }))
+      return new SingleNodeRecovery(id, state, await contentsOf(state, { id, appliedIndex: tables.lastAppliedIndex }))
     } catch (error) {
       await state?.close()
       await directory.close()
@@ -154,7 +154,7 @@ function untouchedTables(): NodeStateDeps['tables'] {
   let lastAppliedIndex = 0
   return {
     byName: new Map(),
-    get standsAt() {
+    get lastAppliedIndex() {
       return lastAppliedIndex
     },
     loaded(index) {

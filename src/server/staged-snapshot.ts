@@ -14,7 +14,10 @@ export interface StagedSnapshotDeps {
 }
 
 /** Rejects with `RAFT_BAD_ENTRIES` if the snapshot is corrupt and `RAFT_LOG_FULL` if the disk is full. */
-export async function stageReset(deps: StagedSnapshotDeps, chunks: AsyncIterable<Uint8Array>): Promise<SnapshotHeader> {
+export async function stageReceivedSnapshot(
+  deps: StagedSnapshotDeps,
+  chunks: AsyncIterable<Uint8Array>,
+): Promise<SnapshotHeader> {
   try {
     const start = await stageSnapshot(deps.fileSystem, deps.path, chunks)
     await deps.saveUncommitted(start)

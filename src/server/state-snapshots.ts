@@ -8,7 +8,7 @@ import type { CommitLog, FileSystem, LogPosition, MessageStore, SnapshotHeader }
 import { encodeMembership, membershipEntry } from '../broker/replication/raft-log.ts'
 import type { StateFiles } from './node-state.ts'
 import { saveUncommitted } from './save-uncommitted.ts'
-import { stageReset } from './staged-snapshot.ts'
+import { stageReceivedSnapshot } from './staged-snapshot.ts'
 
 export interface StateSnapshotsDeps {
   readonly fileSystem: FileSystem
@@ -18,7 +18,7 @@ export interface StateSnapshotsDeps {
   readonly store: MessageStore
   readonly files: Pick<StateFiles, 'tableStore' | 'early' | 'lost'>
   /** The applied index of the in-memory tables. */
-  readonly tables: { readonly standsAt: number }
+  readonly tables: { readonly lastAppliedIndex: number }
   readonly loadTables: () => Promise<void>
   /** Replaces the tables, queues and indexes with the staged snapshot. */
   readonly install: () => Promise<void>
@@ -68,9 +68,9 @@ export class StateSnapshots {
       await fileSystem.unlink(staged)
       throw raftErrors.create('RAFT_BAD_ENTRIES', 'the start position of the snapshot does not match its metadata')
     }
-    const start = await stageReset({ fileSystem, path: staged, saveUncommitted: validateAndSave }, chunks)
+    const start = await stageReceivedSnapshot({ fileSystem, path: staged, saveUncommitted: validateAndSave }, chunks)
     const { index, membership } = meta.membership
-    await log.snapshotInstaller({
+    await log.installSnapshot({
       start: start.position,
       membership: { index, bytes: encodeMembership(membership) },
       install: async () => {
@@ -87,7 +87,7 @@ export class StateSnapshots {
     const { log, files, tables, logger } = this.#deps
     // If the log matches the snapshot, the entries that follow it are retained.
     if (log.termAt(start.index) === start.term) return
-    await saveUncommitted({ log, early: files.early, lost: files.lost, logger }, tables.standsAt)
+    await saveUncommitted({ log, early: files.early, lost: files.lost, logger }, tables.lastAppliedIndex)
   }
 }
 

@@ -48,10 +48,10 @@ describe('JIT compiler detection', () => {
 })
 
 describe('a load generator after its warm-up', () => {
-  const program = `const say = (line) => console.log(JSON.stringify(line))
-    say({ warmed: 'w' })
+  const program = `const emit = (line) => console.log(JSON.stringify(line))
+    emit({ warmed: 'w' })
     process.stdin.once('data', () => {
-      say({ end: 'w', messages: 7, failed: 0, seconds: 1, p50: 1, p99: 1, p999: 1, max: 1 })
+      emit({ end: 'w', messages: 7, failed: 0, seconds: 1, p50: 1, p99: 1, p999: 1, max: 1 })
       process.stdin.destroy()
     })`
   const run: LoadRun = {

@@ -16,7 +16,7 @@ const acknowledged = (sequence: number, atMs: number, queueOffset = sequence) =>
 
 const sent = (sequence: number, atMs: number) => ({ type: 'sent', atMs, producer: 1, sequence }) as const
 
-const named = (...sequences: readonly number[]) => sequences.map((sequence) => ({ producer: 1, sequence }))
+const messageIds = (...sequences: readonly number[]) => sequences.map((sequence) => ({ producer: 1, sequence }))
 
 /** A loss report from a former leader that returned and counted its truncated messages. */
 const found = (term: number, messages: number): LossStatus => ({
@@ -35,7 +35,7 @@ const bound = lossBound({ flush: 'sync', replication: 'async' }, false)
 describe('with async replication', () => {
   test('a declared loss within the time bound is allowed, whatever its message count', async () => {
     const events = Array.from({ length: 5_000 }, (_, at) => acknowledged(at, 3_000 + at / 10))
-    const lost = named(...events.map(({ sequence }) => sequence))
+    const lost = messageIds(...events.map(({ sequence }) => sequence))
     const losses = await roundLosses({ events, lost, rounds, declared: [found(2, 5_000)] })
     expect(losses).toEqual([
       { lost: 5_000, lostMs: 500, lostBytes: 5_000 * BODY_BYTES, declared: 5_000 },
@@ -47,13 +47,13 @@ describe('with async replication', () => {
   test('one round above the bound fails, even if the others lose nothing', async () => {
     const many = Array.from({ length: 20 }, (_, at) => ({ startMs: at * 10_000, lastTerm: at + 1 }))
     const events = [acknowledged(1, 3_000), acknowledged(2, 4_001)]
-    const losses = await roundLosses({ events, lost: named(1, 2), rounds: many, declared: [found(1, 2)] })
+    const losses = await roundLosses({ events, lost: messageIds(1, 2), rounds: many, declared: [found(1, 2)] })
     expect(beyondBound(bound, losses)).toEqual(['round 1 lost 1001 ms of acknowledgements, more than 1000'])
   })
 
   test('the loss window ends at the last send, not at its late response', async () => {
     const late = [acknowledged(1, 3_000), sent(2, 3_990), acknowledged(2, 4_200)]
-    const deps = { lost: named(1, 2), rounds, declared: [found(2, 2)] }
+    const deps = { lost: messageIds(1, 2), rounds, declared: [found(2, 2)] }
     expect((await roundLosses({ ...deps, events: late }))[0]?.lostMs).toBe(990)
     const beyond = [acknowledged(1, 3_000), sent(2, 4_010), acknowledged(2, 4_200)]
     expect(beyondBound(bound, await roundLosses({ ...deps, events: beyond }))).toHaveLength(1)
@@ -61,14 +61,14 @@ describe('with async replication', () => {
 
   test('a loss above the byte bound fails', async () => {
     const events = [acknowledged(1, 3_000), acknowledged(2, 3_001)]
-    const losses = await roundLosses({ events, lost: named(1, 2), rounds, declared: [found(2, 2)] })
+    const losses = await roundLosses({ events, lost: messageIds(1, 2), rounds, declared: [found(2, 2)] })
     expect(beyondBound({ ms: 1_000, bytes: 2 * BODY_BYTES }, losses)).toEqual([])
     expect(beyondBound({ ms: 1_000, bytes: 200 }, losses)).toEqual(['round 1 lost 256 bytes at once, more than 200'])
   })
 
   test('a loss must be declared in its own round', async () => {
     const events = [acknowledged(1, 3_000), acknowledged(3, 5_000), acknowledged(4, 13_000)]
-    const losses = await roundLosses({ events, lost: named(1, 4), rounds, declared: [found(2, 500)] })
+    const losses = await roundLosses({ events, lost: messageIds(1, 4), rounds, declared: [found(2, 500)] })
     expect(beyondBound(bound, losses)).toEqual(['round 2 lost 1, and the group declared 0'])
   })
 
@@ -80,17 +80,17 @@ describe('with async replication', () => {
       acknowledged(4, 5_800, 8),
     ]
     const deps = { events, rounds, declared: [found(2, 4)] }
-    expect((await roundLosses({ ...deps, lost: named(1, 2, 3, 4) }))[0]).toMatchObject({ lost: 4, lostMs: 900 })
+    expect((await roundLosses({ ...deps, lost: messageIds(1, 2, 3, 4) }))[0]).toMatchObject({ lost: 4, lostMs: 900 })
     // A single leader: no position is reused.
     const ofOne = events.map((event) => ({ ...event, queueOffset: event.sequence }))
-    expect((await roundLosses({ ...deps, events: ofOne, lost: named(1, 2, 3, 4) }))[0]?.lostMs).toBe(2_800)
+    expect((await roundLosses({ ...deps, events: ofOne, lost: messageIds(1, 2, 3, 4) }))[0]?.lostMs).toBe(2_800)
   })
 
   test('a deposed leader that keeps acknowledging loses a single long tail', async () => {
     const lost = Array.from({ length: 50 }, (_, at) => acknowledged(at, 3_000 + at * 100))
     const kept = Array.from({ length: 50 }, (_, at) => acknowledged(100 + at, 4_050 + at * 100, at))
     const events = [...lost, ...kept].sort((a, b) => a.atMs - b.atMs)
-    const deps = { events, lost: named(...lost.map(({ sequence }) => sequence)), rounds, declared: [found(2, 50)] }
+    const deps = { events, lost: messageIds(...lost.map(({ sequence }) => sequence)), rounds, declared: [found(2, 50)] }
     expect(beyondBound(bound, await roundLosses(deps))).toEqual([
       'round 1 lost 4900 ms of acknowledgements, more than 1000',
     ])
@@ -98,7 +98,7 @@ describe('with async replication', () => {
 
   test('a tail counts in the round in which it ends', async () => {
     const events = [acknowledged(1, 9_900), acknowledged(2, 10_100)]
-    const losses = await roundLosses({ events, lost: named(1, 2), rounds, declared: [found(3, 2)] })
+    const losses = await roundLosses({ events, lost: messageIds(1, 2), rounds, declared: [found(3, 2)] })
     expect(losses.map(({ lost, declared }) => [lost, declared])).toEqual([
       [0, 0],
       [2, 2],
@@ -113,8 +113,8 @@ test('a loss after a power failure is declared by its bound', async () => {
 })
 
 test('async replication always allows loss, and async flush only after a power failure', () => {
-  const whens = ['sync', 'async'] as const
-  const modes = whens.flatMap((replication) => whens.map((flush) => ({ flush, replication })))
+  const settings = ['sync', 'async'] as const
+  const modes = settings.flatMap((replication) => settings.map((flush) => ({ flush, replication })))
   const msOf = (isPowerLoss: boolean) => modes.map((mode) => lossBound(mode, isPowerLoss).ms)
   expect(msOf(false)).toEqual([0, 0, 1_000, 1_000])
   expect(msOf(true)).toEqual([0, 500, 1_000, 1_500])

@@ -17,12 +17,12 @@ async function start(options: StartClusterOptions = {}): Promise<Cluster> {
 class Traffic {
   readonly sent: string[] = []
   readonly #producer: Producer
-  readonly #lanes: Promise<void>[]
+  readonly #workers: Promise<void>[]
   readonly #stop = new AbortController()
 
   private constructor(producer: Producer) {
     this.#producer = producer
-    this.#lanes = [0, 1, 2, 3].map((lane) => this.#lane(lane))
+    this.#workers = [0, 1, 2, 3].map((worker) => this.#sendLoop(worker))
   }
 
   static async start(namesrv: string): Promise<Traffic> {
@@ -33,14 +33,14 @@ class Traffic {
 
   async stop(): Promise<readonly string[]> {
     this.#stop.abort()
-    await Promise.all(this.#lanes)
+    await Promise.all(this.#workers)
     await this.#producer.close()
     return this.sent
   }
 
-  async #lane(lane: number): Promise<void> {
+  async #sendLoop(worker: number): Promise<void> {
     for (let at = 0; !this.#stop.signal.aborted; at++) {
-      const body = `${lane}/${at}`
+      const body = `${worker}/${at}`
       await this.#producer.send({ topic: 'traffic', body: Buffer.from(body) })
       this.sent.push(body)
     }

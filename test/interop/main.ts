@@ -42,17 +42,17 @@ async function run({ target: name, only, quick, lanes, repeat, fillGigabytes }: 
     void close().finally(() => process.exit(1))
   }
   process.once('SIGTERM', interrupted).once('SIGINT', interrupted)
-  const begun = Math.floor(performance.timeOrigin).toString(36)
+  const runId = Math.floor(performance.timeOrigin).toString(36)
   try {
     const first = await targets[name](fillGigabytes * 1e9)
     started.push(first)
     const results: Result[] = []
     for (let round = 0; round < repeat; round++) {
       const sharedLanes = Array.from({ length: lanes }, () => first)
-      results.push(...(await runScenarios(pick(concurrent), sharedLanes, `${begun}-${round}`)))
+      results.push(...(await runScenarios(pick(concurrent), sharedLanes, `${runId}-${round}`)))
       while (started.length < clusters) started.push(await targets[name](fillGigabytes * 1e9))
-      results.push(...(await runScenarios(pick(exclusive), started, `${begun}-${round}-alone`)))
-      results.push(...(await runScenarios(pick(measured), [first], `${begun}-${round}-measured`)))
+      results.push(...(await runScenarios(pick(exclusive), started, `${runId}-${round}-alone`)))
+      results.push(...(await runScenarios(pick(measured), [first], `${runId}-${round}-measured`)))
     }
     const failed = results.some(({ outcome }) => outcome === 'failed')
     if (failed) console.log(`\nRecent server output:\n${started.map((target) => target.output()).join('\n')}`)
@@ -76,7 +76,7 @@ async function serve({ namesrvPort, brokerPort }: ServeOptions): Promise<boolean
 }
 
 /** True when nothing failed. */
-async function act(options: Options): Promise<boolean> {
+async function runCommand(options: Options): Promise<boolean> {
   if (options === 'help') {
     console.log(USAGE)
     return true
@@ -89,7 +89,7 @@ async function act(options: Options): Promise<boolean> {
 
 const names = all.map(({ name }) => name)
 try {
-  process.exit((await act(readOptions(process.argv.slice(2), names))) ? 0 : 1)
+  process.exit((await runCommand(readOptions(process.argv.slice(2), names))) ? 0 : 1)
 } catch (error) {
   console.error(error instanceof Error ? error.message : error)
   process.exit(1)

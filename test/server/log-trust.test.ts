@@ -3,7 +3,7 @@ import { LogTrust } from '../../src/server/log-trust.ts'
 import { silentLog } from '../../src/lib/log.ts'
 import type { HardStateFields } from '../../src/store/directory/hard-state.ts'
 
-function createLogTrust(trust: { readonly isSameBoot: boolean; readonly isInDoubt: boolean }): {
+function createLogTrust(trust: { readonly isSameBoot: boolean; readonly isUntrusted: boolean }): {
   logTrust: LogTrust
   steps: string[]
 } {
@@ -18,7 +18,7 @@ function createLogTrust(trust: { readonly isSameBoot: boolean; readonly isInDoub
   }
   const file = {
     isSameBoot: trust.isSameBoot,
-    isLogUntrusted: () => trust.isInDoubt,
+    isLogUntrusted: () => trust.isUntrusted,
     endUnsynced() {
       steps.push('clears the trust file')
       return Promise.resolve()
@@ -35,14 +35,14 @@ test.each([
   ['corrupt', true, [MARK_UNTRUSTED]],
   ['corrupt', false, [MARK_UNTRUSTED]],
 ] as const)('a log tail that is %s (same boot: %s) results in the steps %j', async (...row) => {
-  const [damage, isSameBoot, saved] = row
-  const { logTrust, steps } = createLogTrust({ isSameBoot, isInDoubt: false })
-  await logTrust.onCorruptTail(damage)
+  const [corruption, isSameBoot, saved] = row
+  const { logTrust, steps } = createLogTrust({ isSameBoot, isUntrusted: false })
+  await logTrust.onCorruptTail(corruption)
   expect(steps).toEqual(saved)
 })
 
 test('the trust file is cleared only after the hard state is saved', async () => {
-  const { logTrust, steps } = createLogTrust({ isSameBoot: false, isInDoubt: true })
+  const { logTrust, steps } = createLogTrust({ isSameBoot: false, isUntrusted: true })
   await logTrust.opened('unclean')
   expect(steps).toEqual([MARK_UNTRUSTED, 'clears the trust file'])
 })

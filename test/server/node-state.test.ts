@@ -20,7 +20,7 @@ test('a checkpoint that is due while the tables load does not reset their applie
     await turns()
   }
   const { state, tables } = await machine.open()
-  expect(tables.standsAt).toBe(7)
+  expect(tables.lastAppliedIndex).toBe(7)
   await state.abandon()
 })
 
@@ -66,13 +66,13 @@ test('flushes the entries reflected in a snapshot before sending it, even in asy
   log.append({ index: log.end.index + 1, term: 1 }, draftOf(2))
   await log.stable()
   tables.begin(log.end)
-  expect(log.durableIndex).toBeLessThan(tables.standsAt)
+  expect(log.durableIndex).toBeLessThan(tables.lastAppliedIndex)
   const snapshot = await state.openSnapshot()
   expect(snapshot.meta).toMatchObject({
     start: { index: log.start.index, term: 1 },
     membership: { index: 1, membership },
   })
-  expect(log.durableIndex).toBe(tables.standsAt)
+  expect(log.durableIndex).toBe(tables.lastAppliedIndex)
   snapshot.close()
   await state.abandon()
 })

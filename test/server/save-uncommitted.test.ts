@@ -90,7 +90,7 @@ test('logs and counts corrupt entries, saves the rest and does not block the sna
   expect(warnings[1]?.text).toMatch(/^entries 20 to 21 may have been acknowledged but are corrupt/)
 
   const start = { index: 60, term: 4, offset: 100_000, timestampMs: 1, crc: 0 }
-  await node.log.snapshotInstaller({ start, membership: undefined, install: done })
+  await node.log.installSnapshot({ start, membership: undefined, install: done })
   expect([node.log.start.index, node.log.end.index, node.failures]).toEqual([60, 60, []])
 })
 

@@ -1,5 +1,5 @@
 import { beforeEach, expect, test } from 'vitest'
-import { stageReset } from '../../src/server/staged-snapshot.ts'
+import { stageReceivedSnapshot } from '../../src/server/staged-snapshot.ts'
 import { LOG_ORIGIN } from '../../src/store/common/log-position.ts'
 import { SnapshotFile } from '../../src/store/snapshot/snapshot-format.ts'
 import { FaultyFileSystem } from '../../testkit/disk/faulty-file-system.ts'
@@ -23,7 +23,7 @@ async function* chunksOf(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
 }
 
 function staged(bytes = state, saveUncommitted = saveNothing): Promise<unknown> {
-  return stageReset({ fileSystem: disk, path: 'd/state', saveUncommitted }, chunksOf(bytes))
+  return stageReceivedSnapshot({ fileSystem: disk, path: 'd/state', saveUncommitted }, chunksOf(bytes))
 }
 
 test('stages the snapshot before saving uncommitted messages', async () => {

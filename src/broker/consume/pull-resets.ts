@@ -19,7 +19,7 @@ interface PendingReset {
   readonly to: number
   /** The consumer's offset when it was first redirected. */
   from: number | undefined
-  /** The reset is caused by the deletion of the topic. */
+  /** Whether the reset was caused by deleting the topic, not by an administrator. */
   readonly isAnew: boolean
 }
 

@@ -15,7 +15,7 @@ interface DeletionLimits {
   /** The offset replicated to all members that retention waits for. */
   readonly replicated: number
   /** The limit from `ForcedDeletion`. */
-  readonly round: number
+  readonly forcedLimit: number
   /** The first pending message that has not been rewritten. */
   readonly pending: number
 }
@@ -29,7 +29,7 @@ const reasons: readonly Reason[] = [
   ],
   [({ isForcible }) => !isForcible, 'they have not expired, and cleanFileForciblyEnable is false'],
   [
-    ({ round, firstEnd }) => round < firstEnd,
+    ({ forcedLimit, firstEnd }) => forcedLimit < firstEnd,
     'almost the whole log consists of pending timer messages; use a larger disk',
   ],
   [

@@ -265,8 +265,8 @@ export class RetentionService {
     // Disk pressure never deletes entries that a voter still needs. Expiry may, and that voter then gets a snapshot.
     const heldIndex = this.#progress.replicatedIndex(others, isUrgent(needed, options()) || this.#headroom.isExhausted)
     const replicated = segments.findLast(({ lastIndex }) => lastIndex <= heldIndex)?.endOffset ?? 0
-    const round = forcedOffset ?? replicated
-    const replicatedOffset = Math.min(replicated, round)
+    const forcedLimit = forcedOffset ?? replicated
+    const replicatedOffset = Math.min(replicated, forcedLimit)
     const offset = retentionOffset({ ...input, replicatedOffset }, chosen) ?? 0
     const coveredOffset = offset > table.offset ? await this.#rewriteBefore(offset, freeBytes) : Infinity
     const kept =
@@ -277,7 +277,7 @@ export class RetentionService {
       firstEnd,
       isForcible: forceUsedRatio < 1,
       replicated,
-      round,
+      forcedLimit,
       pending: coveredOffset,
     })
     return kept

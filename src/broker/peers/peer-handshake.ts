@@ -3,6 +3,7 @@ import { between, isCount, isNumber, isObject, isString, literal, maybe, struct 
 import { isNodeId } from '../../raft/protocol/message-guards.ts'
 import { COMMAND_VERSION, PEER_FORMAT_VERSION } from './peer-wire.ts'
 
+/** The kind of peer connection: Raft messages, or RPCs between nodes. */
 export type Lane = 'raft' | 'service'
 
 /** The names under which a node registers. All nodes of a group must agree; earlier versions do not send them. */

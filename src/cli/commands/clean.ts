@@ -35,7 +35,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
         const brokers = await clean(connection, target, { broker, cluster })
         await reportChange(io, flags, `${brokers.join(', ')}: ${descriptions[target]}`, {
           command: 'clean',
-          target: target,
+          target,
           brokers,
         })
       }),

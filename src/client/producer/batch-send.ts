@@ -9,7 +9,7 @@ import { noop } from './callbacks.ts'
 import { checkMessage } from './message-check.ts'
 import { isDelayed, type OutgoingMessage, type PreparedMessage } from './outgoing-message.ts'
 import type { ResolvedProducerOptions } from './producer-options.ts'
-import { requestMemory } from './request-buffers.ts'
+import { requestAllocator } from './request-buffers.ts'
 import type { QueueChoice, SendRequest, SendResult } from './send-request.ts'
 import type { Sender } from './sender.ts'
 
@@ -52,7 +52,7 @@ function batchRequest(
     topic: namespace.wrap(topic),
     messageId: members[0]?.messageId ?? '',
     messages: members.length,
-    body: encodeBatch(members, requestMemory(lease)),
+    body: encodeBatch(members, requestAllocator(lease)),
     properties: '',
     sysFlag: 0,
     flag: 0,

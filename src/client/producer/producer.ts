@@ -347,7 +347,7 @@ export class Producer {
 
   #request(message: OutgoingMessage, prepared: PreparedMessage, isCombinable = false): SendRequest {
     const { clock, namespace } = this.#options
-    return messageRequest(message, prepared, { bornMs: clock.nowMs(), isCombinable: isCombinable, namespace })
+    return messageRequest(message, prepared, { bornMs: clock.nowMs(), isCombinable, namespace })
   }
 
   /** Batched messages are not compressed, because the batch format has no per-message sysFlag. */

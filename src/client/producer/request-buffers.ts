@@ -12,7 +12,7 @@ const BLOCK_BYTES_MIN = 2_048
 const blocks = new BufferPool(4 * 1024 * 1024)
 
 /** Returns an allocator whose buffers go back to the pool when the lease ends. */
-export function requestMemory(lease: Lease): Allocator {
+export function requestAllocator(lease: Lease): Allocator {
   return (length) => {
     if (length < BLOCK_BYTES_MIN) return Buffer.allocUnsafe(length)
     const block = blocks.acquire(length)

@@ -21,7 +21,7 @@ import type { ClientCore } from '../core/client-core.ts'
 import type { MessageQueue } from '../core/message-queue.ts'
 import type { FailureDetector } from './failure-detector.ts'
 import type { ResolvedProducerOptions } from './producer-options.ts'
-import { requestMemory } from './request-buffers.ts'
+import { requestAllocator } from './request-buffers.ts'
 import { sendCommand, type SendRequest } from './send-request.ts'
 import { readSendResponse, type SendResponse } from './send-response.ts'
 import { sendStatus } from './send-retry.ts'
@@ -148,7 +148,7 @@ export class SendTransport {
   #sendCombined(address: string, { sends, bytes }: PendingParts): void {
     const { onResponse, onFailure, sendAgain } = this.#deps
     const lease = new Lease()
-    const body = encodeSendParts(sends, bytes, requestMemory(lease))
+    const body = encodeSendParts(sends, bytes, requestAllocator(lease))
     this.#invokeMany(address, { body, lease }, this.#timeoutMs(sends), (error, response) => {
       if (response === undefined) {
         for (const send of sends) onFailure(send, error)

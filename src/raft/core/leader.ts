@@ -33,7 +33,7 @@ export class Leader {
   /** The first entry of this term. The commit index advances only once this entry is replicated (Raft §5.4.2). */
   #firstIndex: Index = 0
   /** Starts as `durable`: the configured flush mode is unknown until the first entry of this term is applied. */
-  readonly #flushPolicy: FlushRule
+  readonly #flushRule: FlushRule
   /** True if the leader has appended entries that it has not yet acknowledged to itself through the outbox. */
   #selfAckPending = false
   /**
@@ -51,9 +51,9 @@ export class Leader {
     this.#heartbeatDueMs = node.nowMs + node.config.heartbeatMs
     this.#quorumCheckMs = node.nowMs + node.config.electionTimeoutMaxMs
     this.reads = new ReadIndexQueue(node.config.maxReadWaiters)
-    this.#flushPolicy = new FlushRule(node.commit + 1)
+    this.#flushRule = new FlushRule(node.commit + 1)
     this.#followers = new ProgressTracker(node)
-    this.#replication = new Replication(node, this.#followers, this.#flushPolicy)
+    this.#replication = new Replication(node, this.#followers, this.#flushRule)
     node.requireFsync(true)
   }
 
@@ -116,12 +116,12 @@ export class Leader {
    * next entry, whose fsync also covers all earlier ones. Switching to `written` applies immediately.
    */
   setFlushPolicy(policy: FlushPolicy): void {
-    this.#flushPolicy.setPolicy(policy)
+    this.#flushRule.setPolicy(policy)
     this.#updateFlushPolicy()
   }
 
   get requiresFsync(): boolean {
-    return this.#flushPolicy.isDurable
+    return this.#flushRule.isDurable
   }
 
   /** Starts a membership change. Returns the index of the joint entry, or an error code. */
@@ -309,7 +309,7 @@ export class Leader {
   /** Only entries of the current term are committed by counting replicas (Raft §5.4.2, figure 8). */
   #advanceCommit(): void {
     const node = this.#node
-    const match = this.#flushPolicy.committableIndex(this.#followers.quorumMatch, () => this.#followers.quorumDurable)
+    const match = this.#flushRule.committableIndex(this.#followers.quorumMatch, () => this.#followers.quorumDurable)
     if (match <= node.commit || node.log.termAt(match) !== node.term) return
     node.commitTo(match)
     this.#finishChange()
@@ -376,8 +376,8 @@ export class Leader {
     const self = this.#followers.get(id)
     if (self !== undefined) self.durable = Math.max(self.durable, Math.min(durable, self.match))
     const isUp = (voter: NodeId): boolean => this.#followers.isUp(voter, sinceMs)
-    this.#flushPolicy.update(log.lastIndex, changingAt, () => toleratesFailure(membership, isUp))
-    this.#node.requireFsync(this.#flushPolicy.isDurable)
+    this.#flushRule.update(log.lastIndex, changingAt, () => toleratesFailure(membership, isUp))
+    this.#node.requireFsync(this.#flushRule.isDurable)
     this.#advanceCommit()
   }
 }

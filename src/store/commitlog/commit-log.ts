@@ -252,7 +252,7 @@ export class CommitLog {
    * Moves the log start to a snapshot at `to.start`. Matching entries after it are kept; otherwise the log is emptied.
    * No other change may be in progress. Atomic across crashes, and durable on resolution.
    */
-  snapshotInstaller(to: SnapshotTarget): Promise<void> {
+  installSnapshot(to: SnapshotTarget): Promise<void> {
     return this.#parts.snapshotInstaller.run(to)
   }
 

@@ -394,7 +394,7 @@ export interface SyncObserver {
   ended(): void
 }
 
-/** Wraps `target` to report its fsyncs to `watch`. */
+/** Wraps `target` to report its fsyncs to `observer`. */
 export function observedTarget(target: CommitTarget, observer: SyncObserver): CommitTarget {
   const observed = async (work: Promise<void>): Promise<void> => {
     observer.began()

@@ -60,12 +60,12 @@ export class Scrub {
     const { clock, options, segments } = this.#deps
     for (;;) {
       await sleep(clock, options.scrubPauseMs, this.#stopped.signal)
-      for (const segment of segments.all.slice(0, -1)) await this.#segment(segment)
+      for (const segment of segments.all.slice(0, -1)) await this.#scrubSegment(segment)
       this.#rounds++
     }
   }
 
-  async #segment(segment: Segment): Promise<void> {
+  async #scrubSegment(segment: Segment): Promise<void> {
     const { clock, options, reader, segments } = this.#deps
     let at: IndexPoint | undefined = { offset: segment.start.offset, index: segment.start.index + 1 }
     while (at !== undefined && at.offset < segment.end.offset && segments.all.includes(segment)) {

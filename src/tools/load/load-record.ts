@@ -61,7 +61,7 @@ export class LoadRecord {
   /** Resolves after `count` more acknowledgements. Rejects on timeout or abort. */
   waitForAcks(count: number, timeoutMs: number, signal?: AbortSignal): Promise<void> {
     const current = (): number => this.#acknowledged
-    return waitForCount({ clock: this.#clock, count, withinMs: timeoutMs, done: 'acknowledged', now: current, signal })
+    return waitForCount({ clock: this.#clock, count, timeoutMs, label: 'acknowledged', current, signal })
   }
 }
 
@@ -69,13 +69,13 @@ export class LoadRecord {
 export async function waitForCount(deps: {
   readonly clock: Clock
   readonly count: number
-  readonly withinMs: number
+  readonly timeoutMs: number
   /** What is being counted, for the error message, e.g. "acknowledged". */
-  readonly done: string
-  readonly now: () => number
+  readonly label: string
+  readonly current: () => number
   readonly signal?: AbortSignal | undefined
 }): Promise<void> {
-  const { clock, count, withinMs: timeoutMs, done: label, now: current, signal } = deps
+  const { clock, count, timeoutMs, label, current, signal } = deps
   const goal = current() + count
   const endMs = clock.monotonicMs() + timeoutMs
   while (current() < goal) {

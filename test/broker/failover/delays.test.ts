@@ -42,7 +42,7 @@ const delayed: Scenario<undefined> = {
         pending,
         delivered: delivered.filter((message) => texts.includes(textOf(message))),
         dueMs: ({ storeTimestampMs }) => storeTimestampMs + (DELAYS_MS[level - 1] ?? 0),
-        losses: group.failovers,
+        failovers: group.failovers,
       })
     }
   },
@@ -92,7 +92,7 @@ const retried: Scenario<undefined> = {
       pending: log.messages(SCHEDULE, 0),
       delivered: log.messages('%RETRY%CG', 0),
       dueMs: ({ storeTimestampMs }) => storeTimestampMs + (DELAYS_MS[0] ?? 0),
-      losses: group.failovers,
+      failovers: group.failovers,
     })
     const dead = log.messages('%DLQ%CG', 0).map((message) => `${textOf(message)} ${message.reconsumeTimes}`)
     expect(new Set(dead)).toEqual(new Set(['again 3', 'hopeless 1']))

@@ -28,16 +28,16 @@ export function expectDeliveredOnceOnTime(params: {
   readonly pending: readonly StoredMessage[]
   readonly delivered: readonly StoredMessage[]
   readonly dueMs: (pending: StoredMessage) => number
-  readonly losses: number
+  readonly failovers: number
 }): void {
-  const { pending, delivered, dueMs, losses: failureCount } = params
+  const { pending, delivered, dueMs, failovers } = params
   expect(delivered.map(nameOf).toSorted()).toEqual(pending.map(nameOf).toSorted())
   for (const name of new Set(pending.map(nameOf))) {
     const arrived = delivered.filter((message) => nameOf(message) === name)
     const due = pending.filter((message) => nameOf(message) === name).map(dueMs)
     for (const [at, { storeTimestampMs }] of arrived.entries()) {
       expect(storeTimestampMs, `${name} is early`).toBeGreaterThanOrEqual(due[at] ?? Infinity)
-      const allowedMs = LATE_MS + LATE_PER_FAILURE_MS * failureCount
+      const allowedMs = LATE_MS + LATE_PER_FAILURE_MS * failovers
       expect(storeTimestampMs, `${name} is late`).toBeLessThanOrEqual((due[at] ?? 0) + allowedMs)
     }
   }

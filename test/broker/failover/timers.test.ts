@@ -46,7 +46,7 @@ const timed: Scenario<undefined> = {
       pending: waiting.filter((message) => textOf(message) !== 'recalled'),
       delivered: log.messages('T', 0),
       dueMs: ({ properties }) => Number(findProperty(properties, 'TIMER_OUT_MS')),
-      losses: group.failovers,
+      failovers: group.failovers,
     })
     expect(timerIndex.pending.size).toBe(0)
     if (group.failovers === 0) expect(log.messages(TIMER, 0).filter(isRolled)).toHaveLength(delaysMs.size)

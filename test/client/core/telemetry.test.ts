@@ -131,7 +131,7 @@ describe('OpenTelemetry', () => {
     let calls = 0
     await consumer.subscribe('T').run(() => {
       calls++
-      // oxlint-disable-next-line unicorn/no-thenable -- as the queries of some libraries are
+      // oxlint-disable-next-line unicorn/no-thenable -- some query builders return thenables
       return { then: response.promise.then.bind(response.promise) }
     })
     await until('the handler runs', () => calls === 1)
@@ -258,7 +258,7 @@ describe('OpenTelemetry', () => {
   })
 
   test('rejects an invalid openTelemetry option', () => {
-    // @ts-expect-error -- a program without types may give anything
+    // @ts-expect-error -- untyped callers can pass any value
     expect(() => new Producer({ namesrv: 'a:1', openTelemetry: {} })).toThrow(
       'openTelemetry must be the @opentelemetry/api module or false',
     )

@@ -47,13 +47,13 @@ export async function startFollowerRoute(namesrv: string): Promise<FollowerRoute
       frameSplitter((frame) => client.write(swapLeader(frame))),
     )
   })
-  const own = await freePorts(1)
+  const listenPort = await freePorts(1)
   await new Promise<void>((resolve, reject) => {
     server.once('error', reject)
-    server.listen({ host: '127.0.0.1', port: own }, () => resolve())
+    server.listen({ host: '127.0.0.1', port: listenPort }, () => resolve())
   })
   return {
-    namesrv: `127.0.0.1:${own}`,
+    namesrv: `127.0.0.1:${listenPort}`,
     async close() {
       for (const socket of sockets) socket.destroy()
       await new Promise((resolve) => server.close(resolve))

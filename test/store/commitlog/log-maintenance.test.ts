@@ -144,7 +144,7 @@ describe('installing a snapshot', () => {
     const node = await openNode(disk)
     await readAll(node.log)
     let installed = 0
-    await node.log.snapshotInstaller({ start, membership, install: async () => void installed++ })
+    await node.log.installSnapshot({ start, membership, install: async () => void installed++ })
     expect(installed).toBe(1)
     expect(node.log.state()).toEqual({ start: { index: 500, term: 9 }, runs: [], memberships: [membership] })
     expect(node.log.read(1, 1, 1)).toBeUndefined()
@@ -165,12 +165,12 @@ describe('installing a snapshot', () => {
     await expect(readAll(node.log)).rejects.toThrow()
     expect(node.log.corruptRanges()).toHaveLength(1)
     let installed = 0
-    await node.log.snapshotInstaller({ ...to, install: async () => void installed++ })
+    await node.log.installSnapshot({ ...to, install: async () => void installed++ })
     expect(installed).toBe(1)
     expect(node.log.corruptRanges()).toEqual([])
     expect(node.log.start).toMatchObject({ index: to.start.index, offset: to.start.offset })
     expect(await readAll(node.log)).toHaveLength(kept)
-    const again = node.log.snapshotInstaller({ ...to, start: LOG_ORIGIN, install: () => Promise.resolve() })
+    const again = node.log.installSnapshot({ ...to, start: LOG_ORIGIN, install: () => Promise.resolve() })
     await expect(again).rejects.toThrow('is older than the log start')
     await closeNode(node)
     const reopened = await openNode(disk)
@@ -185,7 +185,7 @@ describe('installing a snapshot', () => {
       const { to, kept } = snapshotWithin(node.log)
       let installed = false
       disk.crashAfter(at)
-      const reset = node.log.snapshotInstaller({ ...to, install: async () => void (installed = true) })
+      const reset = node.log.installSnapshot({ ...to, install: async () => void (installed = true) })
       await Promise.race([reset, disk.whenDown])
       disk.crash(seededRandom(at))
       let installedAgain = false
@@ -205,7 +205,7 @@ describe('installing a snapshot', () => {
       const node = await openNode(disk)
       let installed = false
       disk.crashAfter(at)
-      const reset = node.log.snapshotInstaller({ start, membership, install: async () => void (installed = true) })
+      const reset = node.log.installSnapshot({ start, membership, install: async () => void (installed = true) })
       let isDone = false
       await Promise.race([reset.then(() => (isDone = true)), disk.whenDown])
       disk.crash(seededRandom(at))
