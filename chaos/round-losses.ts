@@ -70,7 +70,8 @@ export async function roundLosses(deps: {
     const termBefore = rounds[at - 1]?.lastTerm ?? 0
     const isLast = at === rounds.length - 1
     const elections = declared.filter(({ term }) => term > termBefore && (term <= lastTerm || isLast))
-    const maxOf = (of: (tail: Tail) => number): number => own.reduce((high, tail) => Math.max(high, of(tail)), 0)
+    const maxOf = (valueOf: (tail: Tail) => number): number =>
+      own.reduce((high, tail) => Math.max(high, valueOf(tail)), 0)
     return {
       lost: own.reduce((sum, { positions }) => sum + positions.size, 0),
       lostMs: Math.round(maxOf((tail) => tail.lastSentMs - tail.firstMs)),

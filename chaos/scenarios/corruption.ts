@@ -90,7 +90,7 @@ function corruptDerivedFiles(store: string): void {
 /** Segments that roll over about once a second. */
 const smallLog = [['mappedFileSizeCommitLog', '1048576']] as const
 
-const droppedAtOnce = [
+const zeroRetention = [
   ['fileReservedTime', '0'],
   ['deleteWhen', Array.from({ length: 24 }, (_, hour) => hour).join(';')],
 ] as const
@@ -223,7 +223,7 @@ export const corruptionScenarios: readonly Scenario[] = [
     family: 'damage',
     number: '28',
     hypothesis: 'A follower that needs entries deleted by retention catches up from a snapshot, queues included.',
-    properties: () => [...smallLog, ...droppedAtOnce],
+    properties: () => [...smallLog, ...zeroRetention],
     deletesOldMessages: true,
     skipsFeatures: true,
     fault: async (context) => {

@@ -14,18 +14,18 @@ import { systemClock } from '../../src/lib/clock.ts'
 import { until } from '../support/until.ts'
 import { opened } from '../support/open.ts'
 
-async function withProducer(nodes: number): Promise<{ of: Cluster; producer: Producer }> {
+async function withProducer(nodes: number): Promise<{ cluster: Cluster; producer: Producer }> {
   const cluster = opened(await startCluster({ nodes }))
   const producer = opened(new Producer({ namesrv: cluster.namesrv, group: 'p' }))
   await producer.start()
-  return { of: cluster, producer }
+  return { cluster, producer }
 }
 
 const bodyOf = (message: ReceivedMessage): string => message.body.toString()
 
 describe('POP consumer', () => {
   test('shares messages between members without duplicates and retries failures', { timeout: 60_000 }, async () => {
-    const { of: cluster, producer } = await withProducer(1)
+    const { cluster, producer } = await withProducer(1)
     const bodies = Array.from({ length: 60 }, (_, at) => `m${at}`)
     for (const body of bodies) await producer.send({ topic: 'T', body, tag: body === 'm7' ? 'other' : 'wanted' })
     const received: string[] = []
@@ -52,7 +52,7 @@ describe('POP consumer', () => {
   test('preserves order in ordered mode across a leader kill', {
     timeout: 60_000,
   }, async () => {
-    const { of: cluster, producer } = await withProducer(3)
+    const { cluster, producer } = await withProducer(3)
     const send = async (prefix: string): Promise<void> => {
       for (let at = 0; at < 20; at++) await producer.send({ topic: 'O', body: `${prefix}${at}`, shardingKey: 'one' })
     }
@@ -73,7 +73,7 @@ describe('POP consumer', () => {
   })
 
   test('dead-letters messages that exhaust their retries or cannot be decoded', { timeout: 60_000 }, async () => {
-    const { of: cluster, producer } = await withProducer(1)
+    const { cluster, producer } = await withProducer(1)
     const numbers = new TypedTopic('N', json(numberOf))
     for (const body of ['"x"', '7', '8']) await producer.send({ topic: 'N', body })
     const options = {
@@ -106,7 +106,7 @@ describe('POP consumer', () => {
   })
 
   test('takes no messages while paused', { timeout: 60_000 }, async () => {
-    const { of: cluster, producer } = await withProducer(1)
+    const { cluster, producer } = await withProducer(1)
     const options = { namesrv: cluster.namesrv, group: 'z', from: 'first', pollMs: 500 } as const
     const paused = opened(new PopConsumer(options).subscribe('Z'))
     const handled: string[] = []
@@ -123,7 +123,7 @@ describe('POP consumer', () => {
   })
 
   test('closes promptly and releases messages that it has not started', { timeout: 60_000 }, async () => {
-    const { of: cluster, producer } = await withProducer(1)
+    const { cluster, producer } = await withProducer(1)
     const options = { namesrv: cluster.namesrv, group: 'g', from: 'first' } as const
     const idle = opened(new PopConsumer(options).subscribe('C'))
     for (const body of ['a', 'b', 'c']) await producer.send({ topic: 'C', body })
@@ -140,7 +140,7 @@ describe('POP consumer', () => {
   })
 
   test('picks up new topics and is not blocked by idle ones', { timeout: 60_000 }, async () => {
-    const { of: cluster, producer } = await withProducer(1)
+    const { cluster, producer } = await withProducer(1)
     const topics = Array.from({ length: 6 }, (_, at) => `W${at}`)
     const consumer = opened(new PopConsumer({ namesrv: cluster.namesrv, group: 'w', from: 'first', concurrency: 2 }))
     for (const topic of topics) consumer.subscribe(topic)

@@ -70,7 +70,10 @@ afterEach(async () => {
   producer = undefined
 })
 
-async function node(role: Parameters<typeof sample>[0], more: Readonly<Record<string, string>> = {}): Promise<Node> {
+async function startNode(
+  role: Parameters<typeof sample>[0],
+  more: Readonly<Record<string, string>> = {},
+): Promise<Node> {
   const [port, haPort] = await unusedPorts(2, systemRandom)
   const directory = join(dir, `${role}-${nodes.length}`)
   const created: Node = {
@@ -95,10 +98,10 @@ async function node(role: Parameters<typeof sample>[0], more: Readonly<Record<st
 }
 
 /** Assigns new ports, which take effect at the next start. */
-async function assignNewPorts(of: Node): Promise<void> {
+async function assignNewPorts(node: Node): Promise<void> {
   const [port, haPort] = await unusedPorts(2, systemRandom)
-  of.address = `127.0.0.1:${port}`
-  of.properties = { ...of.properties, listenPort: String(port), haListenPort: String(haPort) }
+  node.address = `127.0.0.1:${port}`
+  node.properties = { ...node.properties, listenPort: String(port), haListenPort: String(haPort) }
 }
 
 const portsOf = ({ properties: { listenPort = '', haListenPort = '' } }: Node): Readonly<Record<string, string>> => ({
@@ -106,9 +109,9 @@ const portsOf = ({ properties: { listenPort = '', haListenPort = '' } }: Node): 
   haListenPort,
 })
 
-async function run(of: Node): Promise<void> {
-  const power = of.disk === undefined ? {} : { fileSystem: of.disk, bootId: () => systemRandom.next().toString() }
-  of.running = await startBroker(readBrokerOptions(propertiesOf(of.properties, 'a test'), thisMachine()), {
+async function run(node: Node): Promise<void> {
+  const power = node.disk === undefined ? {} : { fileSystem: node.disk, bootId: () => systemRandom.next().toString() }
+  node.running = await startBroker(readBrokerOptions(propertiesOf(node.properties, 'a test'), thisMachine()), {
     log: silentLog,
     clock: systemClock,
     random: systemRandom,
@@ -121,10 +124,10 @@ async function run(of: Node): Promise<void> {
 const volatileDisk = (): FaultyDisk => machineDisk({ clock: systemClock, discardUnsynced: true })
 
 /** Stops the node abruptly, like `kill -9`. */
-async function kill(of: Node): Promise<void> {
-  of.running?.kill()
-  await of.running?.ended
-  of.running = undefined
+async function kill(node: Node): Promise<void> {
+  node.running?.kill()
+  await node.running?.ended
+  node.running = undefined
 }
 
 async function send(body: string, shardingKey = body): Promise<SendResult> {
@@ -225,10 +228,10 @@ describe('master and slave configured by RocketMQ files', () => {
   test("send results report the slave's availability, and the logs match after it returns", {
     timeout: 60_000,
   }, async () => {
-    const master = await node('SYNC_MASTER')
+    const master = await startNode('SYNC_MASTER')
     await until('the master is ready', () => master.running?.status.isReady === true)
     expect((await send('alone')).status).toBe('SLAVE_NOT_AVAILABLE')
-    const slave = await node('SLAVE')
+    const slave = await startNode('SLAVE')
     await untilFollowing('n1')
     expect((await send('with a slave')).status).toBe('SEND_OK')
 
@@ -262,15 +265,15 @@ describe('master and slave configured by RocketMQ files', () => {
       ...access,
       innerClientAuthenticationCredentials: `{"accessKey":"inner","secretKey":"${secretKey}"}`,
     })
-    await node('ASYNC_MASTER', inner('secret'))
-    const unauthenticated = await node('SLAVE', inner('wrong'))
-    const slave = await node('SLAVE', { ...inner('secret'), brokerId: '2' })
+    await startNode('ASYNC_MASTER', inner('secret'))
+    const unauthenticated = await startNode('SLAVE', inner('wrong'))
+    const slave = await startNode('SLAVE', { ...inner('secret'), brokerId: '2' })
     await until('the slave follows its master', () => slave.running?.status.leader === 'n0')
     expect(unauthenticated.running?.status.leader).toBeNull()
   })
 
   test('an ASYNC_MASTER does not wait for a slave', { timeout: 60_000 }, async () => {
-    const master = await node('ASYNC_MASTER')
+    const master = await startNode('ASYNC_MASTER')
     await until('the master is ready', () => master.running?.status.isReady === true)
     expect((await send('alone')).status).toBe('SEND_OK')
   })
@@ -278,8 +281,8 @@ describe('master and slave configured by RocketMQ files', () => {
   test('a slave serves reads while its master is down, also after a restart, and follows again later', {
     timeout: 60_000,
   }, async () => {
-    const master = await node('ASYNC_MASTER')
-    const slave = await node('SLAVE')
+    const master = await startNode('ASYNC_MASTER')
+    const slave = await startNode('SLAVE')
     await untilFollowing('n1')
     for (const body of ['a', 'b', 'c']) await send(body)
     // The last message stays unacknowledged because no further message was requested.
@@ -310,8 +313,8 @@ describe('master and slave configured by RocketMQ files', () => {
   test('a consumer continues on the slave while the master is down, and commits when it returns', {
     timeout: 60_000,
   }, async () => {
-    const master = await node('ASYNC_MASTER')
-    const slave = await node('SLAVE')
+    const master = await startNode('ASYNC_MASTER')
+    const slave = await startNode('SLAVE')
     await untilFollowing('n1')
     for (let at = 0; at < 20; at++) await send(`${at}`)
     const seen = new Set<string>()
@@ -349,8 +352,8 @@ describe('master and slave configured by RocketMQ files', () => {
   test('while the master is down, existing groups resume and new groups start on the slave', {
     timeout: 60_000,
   }, async () => {
-    const master = await node('ASYNC_MASTER')
-    const slave = await node('SLAVE')
+    const master = await startNode('ASYNC_MASTER')
+    const slave = await startNode('SLAVE')
     await untilFollowing('n1')
     for (const body of ['a', 'b', 'c']) await send(body, 'one queue')
     // The last message stays unacknowledged because no further message was requested.
@@ -364,17 +367,17 @@ describe('master and slave configured by RocketMQ files', () => {
   })
 
   test('a slave that starts first waits for its master', { timeout: 60_000 }, async () => {
-    const slave = await node('SLAVE')
+    const slave = await startNode('SLAVE')
     expect(slave.running?.status).toMatchObject({ leader: null, isReady: false })
-    await node('ASYNC_MASTER')
+    await startNode('ASYNC_MASTER')
     await untilFollowing('n1')
   })
 
   test('a wiped slave rejoins under a new id, and its old id is removed', {
     timeout: 60_000,
   }, async () => {
-    await node('ASYNC_MASTER')
-    const slave = await node('SLAVE')
+    await startNode('ASYNC_MASTER')
+    const slave = await startNode('SLAVE')
     await untilFollowing('n1')
     await send('before')
     await kill(slave)
@@ -385,7 +388,7 @@ describe('master and slave configured by RocketMQ files', () => {
   })
 
   test('master and slave reconnect after an address change', { timeout: 60_000 }, async () => {
-    const [master, slave] = [await node('ASYNC_MASTER'), await node('SLAVE')]
+    const [master, slave] = [await startNode('ASYNC_MASTER'), await startNode('SLAVE')]
     await untilFollowing('n1')
     for (const moved of [slave, master]) {
       await kill(moved)
@@ -398,10 +401,10 @@ describe('master and slave configured by RocketMQ files', () => {
   })
 
   test('two slaves rejoin after swapping their addresses', { timeout: 60_000 }, async () => {
-    await node('ASYNC_MASTER')
-    const first = await node('SLAVE')
+    await startNode('ASYNC_MASTER')
+    const first = await startNode('SLAVE')
     await untilFollowing('n1')
-    const second = await node('SLAVE', { brokerId: '2' })
+    const second = await startNode('SLAVE', { brokerId: '2' })
     const synced = 'n0 voter synced, n1 learner synced, n2 learner synced'
     const untilCaughtUp = (): Promise<unknown> =>
       until('both slaves have caught up', async () => (await followers()) === synced)
@@ -418,8 +421,8 @@ describe('master and slave configured by RocketMQ files', () => {
 
   test('haMasterAddress overrides the address from the name server', { timeout: 60_000 }, async () => {
     // An unreachable documentation address (RFC 5737).
-    const master = await node('ASYNC_MASTER', { brokerIP2: '192.0.2.1' })
-    await node('SLAVE', { haMasterAddress: `127.0.0.1:${master.properties['haListenPort']}` })
+    const master = await startNode('ASYNC_MASTER', { brokerIP2: '192.0.2.1' })
+    await startNode('SLAVE', { haMasterAddress: `127.0.0.1:${master.properties['haListenPort']}` })
     await untilFollowing('n1')
     const members = (await admin?.members('broker-a'))?.members ?? []
     expect(members[0]?.peerAddress).toBe(`192.0.2.1:${master.properties['haListenPort']}`)
@@ -428,7 +431,7 @@ describe('master and slave configured by RocketMQ files', () => {
   test('a slave keeps its log and does not follow a master that lost its disk', {
     timeout: 60_000,
   }, async () => {
-    const [master, slave] = [await node('ASYNC_MASTER'), await node('SLAVE')]
+    const [master, slave] = [await startNode('ASYNC_MASTER'), await startNode('SLAVE')]
     await untilFollowing('n1')
     await send('kept')
     await untilFollowing('n1')
@@ -450,14 +453,14 @@ describe('master and slave configured by RocketMQ files', () => {
   })
 
   test('a slave stops cleanly while it is looking for its master', { timeout: 60_000 }, async () => {
-    const slave = await node('SLAVE')
+    const slave = await startNode('SLAVE')
     await slave.running?.close()
     expect(await slave.running?.ended).toBeUndefined()
   })
 
   test('a slave resynchronizes if it has entries that its master lost in a power failure', async () => {
-    const master = await node('ASYNC_MASTER')
-    const slave = await node('SLAVE')
+    const master = await startNode('ASYNC_MASTER')
+    const slave = await startNode('SLAVE')
     await untilFollowing('n1')
     await send('kept')
     // A clean shutdown makes everything so far durable.

@@ -54,7 +54,7 @@ export class Namespace {
 }
 
 /** Splits a name into its `%RETRY%` or `%DLQ%` prefix, if any, and the rest. */
-function partsOf(name: string): readonly [derived: string, own: string] {
+function partsOf(name: string): readonly [systemPrefix: string, base: string] {
   const systemPrefix = [RETRY_TOPIC_PREFIX, DLQ_TOPIC_PREFIX].find((prefix) => name.startsWith(prefix)) ?? ''
   return [systemPrefix, name.slice(systemPrefix.length)]
 }

@@ -206,8 +206,8 @@ export class RaftCore {
     if (!(this.#role instanceof Leader)) this.#node.acceptedUntrustedVoters = new Set(ids)
   }
 
-  setInstallingSnapshot(replacing: boolean): void {
-    this.#node.installingSnapshot = replacing
+  setInstallingSnapshot(isInstalling: boolean): void {
+    this.#node.installingSnapshot = isInstalling
   }
 
   /** Marks the log stable up to `index` and durable up to `durable`. */

@@ -73,7 +73,7 @@ export interface CommitLogHooks {
   /** Observes each fsync. */
   readonly syncObserver?: SyncObserver
   /** Called with the frames that a truncation to `to` will remove. The truncation waits for it. */
-  readonly beforeTruncate?: (to: LogPosition, opened: TailFrames) => Promise<void>
+  readonly beforeTruncate?: (to: LogPosition, tail: TailFrames) => Promise<void>
   /** Called during recovery before truncating a tail that a process crash alone cannot explain. */
   readonly onCorruptTail?: (corruption: TailCorruption) => Promise<void>
   /** Installs the staged snapshot (`log-snapshot-installer.ts`). Rerun after a crash. */

@@ -34,10 +34,10 @@ test('a consumer paused before starting yields its first message after resume', 
   const next = loop.next().then(({ value }) => value?.body.toString())
   await until('queues are assigned', () => consumer.assigned.length === 5)
   for (let turns = 0; turns < 50; turns++) await turn()
-  let isGiven = false
-  void next.then(() => (isGiven = true))
+  let isDelivered = false
+  void next.then(() => (isDelivered = true))
   await turn()
-  expect(isGiven).toBe(false)
+  expect(isDelivered).toBe(false)
   consumer.resume()
   expect(await next).toBe('0')
   await loop.return?.()

@@ -57,7 +57,7 @@ describe('the timer index', () => {
         expect(await index.due(100, 3)).toEqual(all.toSorted(byDue).slice(0, 3))
         const seven = { dueMs: 7, offset: 300, keyHash: 0xffff_ffff }
         expect(await index.withHash(seven, 3)).toEqual(
-          all.filter(({ dueMs, offset: of }) => dueMs === 7 && of >= 300).slice(0, 3),
+          all.filter(({ dueMs, offset: timerOffset }) => dueMs === 7 && timerOffset >= 300).slice(0, 3),
         )
         expect(await index.withHash({ ...seven, keyHash: 7 }, 3)).toEqual([])
         const early = all.filter((timer) => timer.offset < 900).toSorted((a, b) => a.offset - b.offset)
