@@ -2,6 +2,9 @@ import { Driver } from './driver.ts'
 import type { Context, Scenario } from './scenario.ts'
 import type { Target } from './target.ts'
 
+/** Scenario timeouts only catch hangs, and machine speed varies threefold. */
+const SLOW_MACHINE_FACTOR = 3
+
 export interface Result {
   readonly name: string
   readonly outcome: 'passed' | 'failed' | 'skipped'
@@ -40,7 +43,7 @@ async function runOne(scenario: Scenario, target: Target, run: string): Promise<
   const begun = performance.now()
   const seconds = (): number => (performance.now() - begun) / 1_000
   try {
-    await withTimeout(scenario.run(context), scenario.timeoutMs ?? 90_000)
+    await withTimeout(scenario.run(context), SLOW_MACHINE_FACTOR * (scenario.timeoutMs ?? 90_000))
     return { name: scenario.name, outcome: 'passed', seconds: seconds(), notes }
   } catch (error) {
     const output = drivers.map((driver) => driver.output.trim()).filter((text) => text !== '')
