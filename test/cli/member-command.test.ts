@@ -36,7 +36,7 @@ test('lists members, adds a learner and removes it', { timeout: 30_000 }, async 
   expect(list.out).toMatch(new RegExp(`${leader} +leader +127.0.0.1:\\d+ +yes +0 +–`))
 
   const added = await run('add', '--id', 'n3', '--address', '127.0.0.1:39')
-  expect(added.notes).toContain('added n3 to broker-a learner; start it with dLegerSelfId=n3')
+  expect(added.notes).toContain('added n3 to broker-a as a learner; start it with dLegerSelfId=n3')
   expect(added.out).toMatch(/n3 +learner +127.0.0.1:39 +no/)
 
   const removed = JSON.parse((await run('remove', '--id', 'n3', '--json')).out) as unknown
@@ -53,11 +53,15 @@ test('move changes a peer address without a restart', { timeout: 30_000 }, async
   const { out, notes } = await run('move', '--id', moved, '--address', `localhost:${port}`)
   expect(notes).toContain(`changed the peer address of ${moved} in broker-a to localhost:${port}`)
   expect(out).toMatch(new RegExp(`${moved} +voter +localhost:${port} +yes`))
-  await expect(run('move', '--id', moved, '--address', 'nowhere')).rejects.toThrow('nowhere is no host:port')
+  await expect(run('move', '--id', moved, '--address', 'nowhere')).rejects.toThrow(
+    'invalid address "nowhere": use host:port',
+  )
 })
 
 test('explains why a membership change is rejected', { timeout: 30_000 }, async () => {
   await expect(run('promote', '--id', 'n7')).rejects.toThrow('the group has no member n7 (RAFT_UNKNOWN_MEMBER)')
-  await expect(run('add', '--id', 'x', '--address', 'a:1')).rejects.toThrow('x is no id of a node, such as n3')
-  await expect(run('add', '--id', 'n8', '--address', 'nowhere')).rejects.toThrow('nowhere is no host:port')
+  await expect(run('add', '--id', 'x', '--address', 'a:1')).rejects.toThrow('invalid node id "x": use an id such as n3')
+  await expect(run('add', '--id', 'n8', '--address', 'nowhere')).rejects.toThrow(
+    'invalid address "nowhere": use host:port',
+  )
 })

@@ -120,7 +120,7 @@ describe('local cluster plan', () => {
     expect(() => planCluster({ ...request, nodes: 8 })).toThrow('nodes must be an integer from 1 to 7, got 8')
     expect(() => planCluster({ ...request, nodes: 2.5 })).toThrow('nodes must be an integer from 1 to 7, got 2.5')
     expect(() => planCluster({ ...request, brokers: 0 })).toThrow('brokers must be an integer from 1 to 26, got 0')
-    expect(() => planCluster({ ...request, ports: portsFrom(65_530) })).toThrow('port 65551 of broker-a does not exist')
+    expect(() => planCluster({ ...request, ports: portsFrom(65_530) })).toThrow('port 65551 for broker-a exceeds 65535')
   })
 
   test('rejects a name server port that a node uses', () => {

@@ -207,7 +207,7 @@ test('a slave whose master is lost recovers as a single-node group', { timeout: 
   await rm(join(dir, 'master'), { recursive: true })
 
   const { error = '' } = await recoverSingleNode(dir, slaveFile, '--confirm')
-  const [, suggested = ''] = /say there (.*)$/.exec(error) ?? []
+  const [, suggested = ''] = /leader: set (.* dLegerPeers=[\w.:-]+)/.exec(error) ?? []
   expect(suggested).toBe(`enableDLegerCommitLog=true, dLegerSelfId=n1 and dLegerPeers=n1-127.0.0.1:${slaveHaPort}`)
   const file = { ...slaveFile, ...Object.fromEntries(suggested.split(/, | and /).map((pair) => pair.split('='))) }
   expect((await recoverSingleNode(dir, file, '--confirm')).notes).toContain('n1 is now the only voter in broker-a')

@@ -41,7 +41,7 @@ test('lists running nodes only until they are ready', () => {
       { plan: node('n1'), status: { ...status, leader: 'n2', isReady: true } },
       { plan: node('n2'), status: { ...status, role: 'leader', leader: 'n2' } },
     ]),
-  ).toBe('broker-a n0 sees no leader, broker-a n2 is leader, and not ready')
+  ).toBe('broker-a n0 has no leader, broker-a n2 is a leader but not ready')
 })
 
 test('ignores a node that was removed from its group during start-up', () => {

@@ -41,7 +41,7 @@ afterAll(() => cluster.close())
 
 test('every example has an expected output', () => {
   // Directories have their own dependencies and run against the installed package in the interop tests.
-  const files = readdirSync(directory, { withFileTypes: true }).filter((entry) => entry.isFile())
+  const files = readdirSync(directory, { withFileTypes: true }).filter((entry) => entry.name.endsWith('.mjs'))
   expect(files.map(({ name }) => name).sort()).toEqual(Object.keys(printed))
 })
 
