@@ -5,7 +5,7 @@ import { parseProperties } from '../../src/lib/properties.ts'
 import { machine } from '../support/machine.ts'
 
 test.each([
-  ['', 0],
+  ['', 20],
   ['raftSpareDelayMs=0', 0],
   ['raftSpareDelayMs=50', 50],
 ])('the configuration "%s" delays entries to a spare voter by %i ms', (line, spareDelayMs) => {

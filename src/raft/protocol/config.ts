@@ -55,7 +55,7 @@ export const defaultRaftConfig: RaftConfig = {
   tickMs: 20,
   stallMs: 200,
   commitDelayMs: 1,
-  spareDelayMs: 0,
+  spareDelayMs: 20,
   maxSpareBytes: 256 * 1024,
   maxAppendBytes: MiB,
   maxAppendRuns: 256,
