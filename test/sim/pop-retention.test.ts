@@ -36,9 +36,11 @@ test.each([false, true])(
   60_000,
 )
 
-test('a popped message is redelivered early when the disk needs its segment', async () => {
+test('disk pressure neither deletes a popped message nor redelivers it early', async () => {
   const { cluster, pop, wait, isDeleted } = await popped()
   for (const { disk } of cluster.machines) disk.faults.capacityBytes = disk.usedBytes / 0.8
   await wait(15_000)
+  expect([await isDeleted(), await pop()]).toEqual([false, []])
+  await wait(INVISIBLE_MS)
   expect([await isDeleted(), await pop()]).toEqual([true, ['unacknowledged']])
 }, 60_000)

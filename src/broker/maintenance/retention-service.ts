@@ -63,7 +63,7 @@ export interface RetentionServiceDeps {
     rewriteBefore(offset: number): Promise<number>
   }
   /** Popped messages that are not acknowledged yet. */
-  readonly pops: { keepBefore(offset: number, needsSpace: boolean): Promise<number> }
+  readonly pops: { pinnedOffset(needsSpace: boolean): Promise<number> }
   /** The current leader and, on the leader, the followers' progress. */
   readonly status: () => Pick<ReplicaStatus, 'leader' | 'members' | 'progress'>
   /** Notifies Raft that a prefix of the log was deleted. */
@@ -309,10 +309,7 @@ export class RetentionService {
     const needsSpace = this.#isUnderPressure || this.#headroom.isExhausted
     const before = scheduleServices.rewrittenBytes
     for (const { endOffset } of state.log.segments()) {
-      const kept = Math.min(
-        await scheduleServices.rewriteBefore(endOffset),
-        await pops.keepBefore(endOffset, needsSpace),
-      )
+      const kept = Math.min(await scheduleServices.rewriteBefore(endOffset), await pops.pinnedOffset(needsSpace))
       if (kept < endOffset || endOffset >= offset) return kept
       if (scheduleServices.rewrittenBytes - before > freeBytes * REWRITE_FRACTION) return endOffset
     }

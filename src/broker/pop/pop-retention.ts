@@ -1,7 +1,7 @@
 /**
  * Prevents retention from deleting a popped message while it is invisible. Its receipt refers to its queue offset, so
- * it cannot be rewritten like a delayed message, and its segment is pinned. If disk space is low, the message is
- * redelivered early instead.
+ * it cannot be rewritten like a delayed message, and its segment is pinned. This also holds when disk space is low,
+ * because an early redelivery would break the invisibility guarantee.
  */
 import type { Clock } from '../../lib/clock.ts'
 import { recordOffset } from '../../message/record.ts'
@@ -9,11 +9,9 @@ import type { MessageStore, PullRequest } from '../../store/index.ts'
 import type { CorruptMessages } from '../maintenance/corrupt-messages.ts'
 import type { PopCheckpoints } from './checkpoints.ts'
 import { type PopQueue, queueKey } from './pop-queue.ts'
-import type { PopRevival } from './revival.ts'
 
 export interface PopRetentionDeps {
   readonly checkpoints: PopCheckpoints
-  readonly revival: Pick<PopRevival, 'run'>
   readonly store: Pick<MessageStore, 'pull' | 'queueBounds'>
   readonly corruptMessages: Pick<CorruptMessages, 'skipLost'>
   readonly clock: Pick<Clock, 'nowMs'>
@@ -35,22 +33,16 @@ export class PopRetention {
   }
 
   /**
-   * Called before retention deletes everything below `offset`. Resolves with the lowest CommitLog offset that must be
-   * kept, or Infinity. With `needsSpace`, popped messages below `offset` move to their retry topics now, and ordered
-   * ones expire like unconsumed messages.
+   * Resolves with the lowest CommitLog offset that must be kept, or Infinity. With `needsSpace`, ordered pops get no grace
+   * period after their invisible time.
    */
-  async keepBefore(offset: number, needsSpace: boolean): Promise<number> {
-    const { checkpoints, revival, clock } = this.#deps
-    if (!needsSpace) {
-      const ordered = [...checkpoints.ordered.unfinished()]
-        .filter(({ popTimeMs, invisibleMs }) => popTimeMs + invisibleMs + ORDERED_GRACE_MS > clock.nowMs())
-        .map((pop) => ({ ...pop, pending: pop.offsets }))
-      return this.#lowest([...checkpoints.all(), ...ordered])
-    }
-    const lowest = await this.#lowest([...checkpoints.all()])
-    if (lowest >= offset) return lowest
-    await revival.run(async (queue, queueOffset) => (await this.#offsetOf(queue, queueOffset)) < offset)
-    return this.#lowest([...checkpoints.all()])
+  pinnedOffset(needsSpace: boolean): Promise<number> {
+    const { checkpoints, clock } = this.#deps
+    const graceMs = needsSpace ? 0 : ORDERED_GRACE_MS
+    const ordered = [...checkpoints.ordered.unfinished()]
+      .filter(({ popTimeMs, invisibleMs }) => popTimeMs + invisibleMs + graceMs > clock.nowMs())
+      .map((pop) => ({ ...pop, pending: pop.offsets }))
+    return this.#lowest([...checkpoints.all(), ...ordered])
   }
 
   /** Reads one record per queue. */

@@ -69,7 +69,7 @@ export class PopServices {
     const claims = new Claims<string>(deps.leadership)
     this.pops = new Pops({ ...deps, checkpoints, offsets, topics, groups, proposer: this.proposer, claims })
     this.#revival = new PopRevival({ ...deps, checkpoints, acks, claims: new Claims<string>(deps.leadership) })
-    this.retention = new PopRetention({ ...deps, checkpoints, revival: this.#revival })
+    this.retention = new PopRetention({ ...deps, checkpoints })
     const { popHold, proposer } = this
     this.#blockedQueues = new BlockedQueues({ ...deps, ordered: checkpoints.ordered, proposer, popHold })
   }

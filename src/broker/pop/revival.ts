@@ -65,17 +65,13 @@ export class PopRevival {
     this.#timer = deps.clock.every(PERIOD_MS, () => void this.run())
   }
 
-  /**
-   * On a ready leader: redelivers what is due or, given `isSelected`, the messages it selects whatever their invisible time.
-   * Never rejects: what fails is left for the next run.
-   */
-  async run(isSelected?: (checkpoint: Checkpoint, queueOffset: number) => Promise<boolean>): Promise<void> {
+  /** On a ready leader, redelivers the messages that are due. Never rejects: failures are retried by the next run. */
+  async run(): Promise<void> {
     const { checkpoints, leadership, log, clock } = this.#deps
     if (this.#isRunning || !leadership.isReady) return
     this.#isRunning = true
     try {
-      const all = Array.from(checkpoints.all())
-      const due = isSelected === undefined ? this.#expiry.expired(all) : all
+      const due = this.#expiry.expired(Array.from(checkpoints.all()))
       // Timers fire before sockets are read. After a process pause, timely acknowledgements may still be in the socket
       // buffers.
       if (due.length > 0) await nextTurn(clock)
@@ -83,7 +79,6 @@ export class PopRevival {
       let bytes = 0
       for (const checkpoint of due) {
         for (const offset of Array.from(checkpoint.pending)) {
-          if (isSelected !== undefined && !(await isSelected(checkpoint, offset))) continue
           const message = await this.#due(checkpoint, offset)
           if (message === undefined) continue
           batch.push(message)
