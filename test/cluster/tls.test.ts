@@ -38,13 +38,14 @@ async function producerOf({ namesrv }: Cluster, tls?: ClientTls): Promise<Produc
 
 async function bodiesOf({ namesrv }: Cluster, count: number, tls?: ClientTls): Promise<readonly string[]> {
   const consumer = new PullConsumer({ namesrv, group: 'C', from: 'first', tls }).subscribe(T)
-  const bodies: string[] = []
+  // A send that is retried during a restart may be stored twice.
+  const bodies = new Set<string>()
   await until('all messages are consumed', async () => {
-    for (const message of await consumer.poll({ timeoutMs: 1_000 })) bodies.push(message.body.toString())
-    return bodies.length >= count
+    for (const message of await consumer.poll({ timeoutMs: 1_000 })) bodies.add(message.body.toString())
+    return bodies.size >= count
   })
   await consumer.close()
-  return bodies.sort()
+  return [...bodies].sort()
 }
 
 /** Resolves when the peer port at `address` has closed a plaintext connection. */
