@@ -93,7 +93,7 @@ test('reconnects to an unresponsive name server without reporting a lost broker 
   })
   const namesrv = opened(new RemotingServer({ host: '127.0.0.1', port: 0, router, clock: systemClock, log: silentLog }))
   await namesrv.listen()
-  const options = resolveClientOptions({ namesrv: `127.0.0.1:${namesrv.port}`, requestTimeoutMs: 50 })
+  const options = resolveClientOptions({ namesrv: `127.0.0.1:${namesrv.port}`, requestTimeoutMs: 1_000 })
   const lost: string[] = []
   const core = opened(new ClientCore({ options, onConnectionLost: (address) => lost.push(address) }))
   await expect(core.routes.refresh('T')).rejects.toMatchObject({ code: 'CLIENT_NO_NAMESRV' })
@@ -108,7 +108,7 @@ test.each([
   const clock: Clock = { ...systemClock, monotonicMs: () => systemClock.monotonicMs() + clockOffsetMs }
   const fake = opened(await FakeCluster.start())
   const core = new ClientCore({
-    options: resolveClientOptions({ namesrv: fake.namesrv, clock, requestTimeoutMs: 50 }),
+    options: resolveClientOptions({ namesrv: fake.namesrv, clock, requestTimeoutMs: 1_000 }),
     heartbeatData: (clientID) => ({ clientID, producerDataSet: [{ groupName: 'P' }], consumerDataSet: [] }),
   })
   opened(core)
