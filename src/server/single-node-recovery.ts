@@ -59,22 +59,22 @@ export class SingleNodeRecovery {
   readonly #state: NodeState
   readonly membership: Membership
   /** Reasons to prefer another replica, if one survives. */
-  readonly flaws: readonly string[]
+  readonly warnings: readonly string[]
   /** Corrupt ranges that are not yet applied and will be skipped. */
-  readonly lacks: readonly CorruptRange[]
+  readonly corruptRanges: readonly CorruptRange[]
 
-  private constructor(id: string, state: NodeState, { membership, lacks: corruptRanges }: Contents) {
+  private constructor(id: string, state: NodeState, { membership, corruptRanges }: Contents) {
     this.#id = id
     this.#state = state
     this.membership = membership
-    this.lacks = corruptRanges
+    this.corruptRanges = corruptRanges
     const found = {
       id,
       membership,
       hardState: state.stableStore.load(),
       hasCorruption: state.log.corruptRanges().length > 0,
     }
-    this.flaws = warnings.filter(([has]) => has(found)).map(([, text]) => text)
+    this.warnings = warnings.filter(([has]) => has(found)).map(([, text]) => text)
   }
 
   /**
@@ -106,8 +106,8 @@ export class SingleNodeRecovery {
   }
 
   /** The total size of the corrupt ranges. */
-  get lackedBytes(): number {
-    return this.lacks.reduce((sum, { offset, end }) => sum + end - offset, 0)
+  get corruptBytes(): number {
+    return this.corruptRanges.reduce((sum, { offset, end }) => sum + end - offset, 0)
   }
 
   /** Whether the node is already the only voter. */
@@ -123,7 +123,7 @@ export class SingleNodeRecovery {
   /** Makes the node the only voter from its next start. The change is durable when the promise resolves. */
   async forceSingleNode(): Promise<void> {
     const { log, stableStore } = this.#state
-    if (this.lacks.length > 0) await this.#markUnrecoverable()
+    if (this.corruptRanges.length > 0) await this.#markUnrecoverable()
     if (this.isAlone) return
     const hardState = stableStore.load()
     await stableStore.save({ ...hardState, filled: true, trusted: false, survivor: true })
@@ -139,8 +139,8 @@ export class SingleNodeRecovery {
     const { offset: logEnd, term } = log.end
     const pendingReport: EarlyAckState = early.value.term === 0 ? { term, all: true } : early.value
     const [offset, end] = pendingReport.rotten ?? [logEnd, logEnd]
-    await early.save({ ...pendingReport, rotten: [offset, end + this.lackedBytes] })
-    await unrecoverable.add(this.lacks)
+    await early.save({ ...pendingReport, rotten: [offset, end + this.corruptBytes] })
+    await unrecoverable.add(this.corruptRanges)
   }
 
   async close(): Promise<void> {
@@ -174,7 +174,7 @@ function loggingHooks(log: Log): Pick<NodeStateDeps, 'onDiskFull' | 'onCorruptio
   }
 }
 
-type Contents = Pick<SingleNodeRecovery, 'membership' | 'lacks'>
+type Contents = Pick<SingleNodeRecovery, 'membership' | 'corruptRanges'>
 
 /**
  * Reads the latest membership and the corrupt ranges. Throws `BROKER_REJECTED` if recovery is impossible or
@@ -194,7 +194,7 @@ async function contentsOf(
   )
   if (isOnlyVoter(membership, id) && corruptRanges.length === 0)
     throw brokerError('BROKER_REJECTED', `${id} is already the only voter of its group: start it normally`)
-  return { membership, lacks: corruptRanges }
+  return { membership, corruptRanges }
 }
 
 /** Finds the corrupt ranges after `appliedIndex`, which would block a node without peers. */

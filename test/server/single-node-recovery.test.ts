@@ -83,7 +83,7 @@ async function groupOn(machine: Machine): Promise<Group> {
 test('makes the node the only voter in a much higher term and removes all other members', async () => {
   const machine = await stopped()
   const recovery = await openRecovery(machine)
-  expect([recovery.flaws, recovery.others]).toEqual([[], ['n1', 'n2', 'n4']])
+  expect([recovery.warnings, recovery.others]).toEqual([[], ['n1', 'n2', 'n4']])
   expect(recovery.end).toMatchObject({ index: ENTRIES, term: 3 })
   await recovery.forceSingleNode()
   expect(recovery.end).toMatchObject({ index: ENTRIES + 1, term: 1_000_003 })
@@ -134,7 +134,7 @@ describe('recovery proceeds with a warning', () => {
   ])('if %s', async (warning, replicaOptions) => {
     const machine = await stopped(replicaOptions)
     const recovery = await openRecovery(machine)
-    expect(recovery.flaws).toEqual([expect.stringContaining(warning)])
+    expect(recovery.warnings).toEqual([expect.stringContaining(warning)])
     await recovery.forceSingleNode()
     await withClockRunning(machine.clock, recovery.close())
     const { membership, hard } = await groupOn(machine)
@@ -148,7 +148,7 @@ describe('recovery proceeds with a warning', () => {
     machine.disk.flip(SEGMENT, 400, 1)
     machine.disk.remove(`${SEGMENT}.index`)
     const recovery = await openRecovery(machine)
-    expect(recovery.flaws).toEqual([expect.stringContaining('corrupt entries')])
+    expect(recovery.warnings).toEqual([expect.stringContaining('corrupt entries')])
     await withClockRunning(machine.clock, recovery.close())
   })
 })
@@ -178,8 +178,8 @@ describe('corrupt entries that are not yet applied', () => {
   test('are marked unrecoverable, and the remaining entries are applied with their queue offsets intact', async () => {
     const machine = await withCorruptEntry(threeNodes)
     const recovery = await openRecovery(machine)
-    expect(recovery.flaws).toEqual([expect.stringContaining('corrupt entries')])
-    expect(recovery.lacks).toMatchObject([{ first: 3, last: 3 }])
+    expect(recovery.warnings).toEqual([expect.stringContaining('corrupt entries')])
+    expect(recovery.corruptRanges).toMatchObject([{ first: 3, last: 3 }])
     await recovery.forceSingleNode()
     await withClockRunning(machine.clock, recovery.close())
     const { store, early } = await started(machine)
@@ -191,7 +191,7 @@ describe('corrupt entries that are not yet applied', () => {
     expect(await pullFrom(2)).toMatchObject({ count: 3, nextQueueOffset: ENTRIES - 1 })
     // The loss that the next leader reports.
     const [offset = 0, end = 0] = early.value.rotten ?? []
-    expect(end - offset).toBe(recovery.lackedBytes)
+    expect(end - offset).toBe(recovery.corruptBytes)
   })
 
   test('are skipped on a node that is already the only voter, without other changes', async () => {

@@ -33,7 +33,7 @@ export async function recoverSingleNode(flags: SingleNodeFlags, io: ClientIo): P
         io,
         `WARNING: other nodes are reachable: ${reachable.join(', ')}. If they belong to this group, start ${nodeId} normally instead.`,
       )
-    const isSafe = replica.flaws.length === 0 && reachable.length === 0
+    const isSafe = replica.warnings.length === 0 && reachable.length === 0
     const missingFlags = [...(unsafe || isSafe ? [] : ['--unsafe']), ...(confirm ? [] : ['--confirm'])]
     const unchangedMessage = `Nothing was changed. To recover from this replica, add ${missingFlags.join(' ')}`
     if (!confirm) return printStatus(io, unchangedMessage)
@@ -50,18 +50,20 @@ export async function recoverSingleNode(flags: SingleNodeFlags, io: ClientIo): P
 }
 
 function describe(id: string, broker: string, replica: SingleNodeRecovery): string {
-  const { end, flaws, membership, others, lacks, lackedBytes, isAlone } = replica
-  const state = flaws.length === 0 ? 'complete' : 'incomplete'
+  const { end, warnings, membership, others, corruptRanges, corruptBytes, isAlone } = replica
+  const state = warnings.length === 0 ? 'complete' : 'incomplete'
   const row = [id, state, end.term, end.index, new Date(end.timestampMs).toISOString()]
   const voters = [...new Set([...membership.voters, ...membership.outgoing])].join(', ')
-  const entries = lacks.map(({ first, last }) => (first === last ? String(first) : `${first} to ${last}`)).join(', ')
+  const entries = corruptRanges
+    .map(({ first, last }) => (first === last ? String(first) : `${first} to ${last}`))
+    .join(', ')
   return [
     formatTable(['node', 'log', 'term', 'last index', 'stored'], [row]).trimEnd(),
-    ...flaws.map((flaw) => `The log is incomplete: ${flaw}.`),
-    ...(lacks.length === 0
+    ...warnings.map((warning) => `The log is incomplete: ${warning}.`),
+    ...(corruptRanges.length === 0
       ? []
       : [
-          `DATA LOSS if you continue: entries ${entries} (${formatBytes(lackedBytes)}), which ${id} has not applied, including their messages and ` +
+          `DATA LOSS if you continue: entries ${entries} (${formatBytes(corruptBytes)}), which ${id} has not applied, including their messages and ` +
             'their changes to topics, groups and offsets.',
         ]),
     ...(isAlone
