@@ -20,9 +20,9 @@ await producer.send(message, async () => {
 })
 await producer.send(message, () => 'rollback')
 await producer.send(message, async ({ mayBeDuplicate }) => (mayBeDuplicate ? 'unknown' : 'commit'))
-// @ts-expect-error: no state
+// @ts-expect-error: invalid transaction state
 await producer.send(message, async () => 'comit')
-// @ts-expect-error: no state
+// @ts-expect-error: invalid transaction state
 await producer.send(message, () => 'comit')
 `
 
