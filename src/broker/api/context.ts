@@ -16,12 +16,24 @@ import {
 import { brokerError } from '../common/errors.ts'
 import { bytes, OffsetTable, SendRequest } from './shapes.ts'
 
+/** Shows that a client knows a user's password. For a protocol that sends the password, the gateway signs with it. */
+export const SignedCredentials = shape({
+  username: isString,
+  /** What was signed. */
+  content: bytes,
+  /** HMAC-SHA1 of `content` under the password, in base64. */
+  signature: isString,
+})
+export type SignedCredentials = Guarded<typeof SignedCredentials>
+
 /** A user whose credentials the gateway has verified, if authentication is enabled. The broker does the authorization. */
 export const Principal = shape({
   /** Empty for an anonymous client. */
   username: isString,
   /** The request is on `authorizationWhitelist`: ACL 2.0 policies do not apply to it. */
   isWhitelisted: maybe(isBoolean),
+  /** Set by `ClusterApi.authenticate`, for other groups to verify. */
+  credentials: maybe(SignedCredentials),
 })
 export type Principal = Guarded<typeof Principal>
 

@@ -28,6 +28,10 @@ export const brokerErrors = defineErrors({
     doc: 'A request parameter is invalid. The error message names it.',
     retriable: false,
   },
+  BROKER_UNAUTHENTICATED: {
+    doc: 'The credentials are missing or wrong, or the user is disabled.',
+    retriable: false,
+  },
   BROKER_NO_PERMISSION: {
     doc: 'The permissions of the topic, consumer group or broker do not allow the request.',
     retriable: false,

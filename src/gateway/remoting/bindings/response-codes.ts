@@ -24,6 +24,7 @@ const brokerReplies: Readonly<Record<BrokerErrorCode, ErrorReply>> = {
   },
   BROKER_MESSAGE_ILLEGAL: { code: ResponseCode.MESSAGE_ILLEGAL },
   BROKER_INVALID_PARAMETER: { code: ResponseCode.INVALID_PARAMETER },
+  BROKER_UNAUTHENTICATED: { code: ResponseCode.NO_PERMISSION },
   BROKER_NO_PERMISSION: { code: ResponseCode.NO_PERMISSION },
   BROKER_TOPIC_NOT_EXIST: { code: ResponseCode.TOPIC_NOT_EXIST },
   BROKER_GROUP_NOT_EXIST: { code: ResponseCode.SUBSCRIPTION_GROUP_NOT_EXIST },
