@@ -28,10 +28,11 @@ const layers: Readonly<Record<string, readonly string[]>> = {
   server: [...engine, 'remoting', 'broker', 'gateway'],
   namesrv: ['lib', 'net', 'remoting'],
   client: [...base, 'remoting'],
+  console: [...base, 'remoting', 'client', 'broker'],
   host: application,
   cluster: [...application, 'host'],
-  tools: [...application, 'host', 'cluster'],
-  cli: [...application, 'host', 'cluster', 'tools'],
+  tools: [...application, 'host', 'cluster', 'console'],
+  cli: [...application, 'host', 'cluster', 'tools', 'console'],
   'index.ts': [...application, 'host', 'cluster'],
 }
 

@@ -1,0 +1,64 @@
+/** The chaos panel, which exists only under `raftmq up`. */
+import * as z from 'zod'
+import { Mode } from './schemas.ts'
+
+const count = z.number()
+
+export const ChaosLoad = z.object({
+  messagesPerSecond: z.int().min(1).max(20_000).default(500),
+  bodyBytes: z.int().min(64).max(65_536).default(256),
+})
+export type ChaosLoad = z.infer<typeof ChaosLoad>
+
+export const ChaosFault = z.object({
+  fault: z.enum(['kill', 'pause', 'isolate']),
+  broker: z.string().optional().describe('Default: the first broker group.'),
+  node: z.string().optional().describe('Default: the leader.'),
+  durationMs: z.int().min(100).max(60_000).default(5_000).describe('Time until the node is restored.'),
+})
+export type ChaosFault = z.infer<typeof ChaosFault>
+
+export const ChaosEvent = z.object({
+  atMs: z.number(),
+  fault: ChaosFault.shape.fault,
+  broker: z.string(),
+  node: z.string(),
+  healedAtMs: z.number().nullable(),
+  newLeader: z.string().nullable(),
+  electionMs: z.number().nullable().describe('Time from the fault until another node was leader.'),
+  gapMs: z.number().nullable().describe('The longest time without an acknowledged send after the fault.'),
+  mode: Mode.nullable(),
+})
+export type ChaosEvent = z.infer<typeof ChaosEvent>
+
+export const ChaosState = z.object({
+  phase: z.enum(['idle', 'running', 'verifying', 'done']),
+  load: ChaosLoad.nullable(),
+  topic: z.string().nullable(),
+  startedAtMs: z.number().nullable(),
+  counts: z.object({
+    sent: count,
+    acknowledged: count,
+    failed: count.describe('Sends that were rejected or whose outcome is unknown.'),
+    verified: count.describe('Acknowledged messages that were read back.'),
+    lost: count.describe('Acknowledged messages that are known to be missing.'),
+    duplicated: count,
+  }),
+  series: z.array(z.object({ atMs: z.number(), acknowledgedPerSecond: count, p99Ms: z.number().nullable() })),
+  events: z.array(ChaosEvent),
+  error: z.string().nullable(),
+})
+export type ChaosState = z.infer<typeof ChaosState>
+
+/** The engine behind the chaos endpoints. An error with the code `CLUSTER_INVALID` is reported as a conflict (409). */
+export interface ChaosController {
+  state(): ChaosState
+  /** Starts a recorded load and resets the counts. */
+  start(load: ChaosLoad): Promise<void>
+  /** Stops the load and restores all nodes. Verification may continue in the phase `verifying`. */
+  stop(): Promise<void>
+  /** Resolves once the fault is in effect. */
+  inject(fault: ChaosFault): Promise<void>
+  /** Ends all faults now. */
+  heal(): Promise<void>
+}

@@ -1,0 +1,329 @@
+/**
+ * The route table of the HTTP API, from which request validation, the OpenAPI document and the front end's types derive.
+ *
+ * A route has one input object. Fields named in the path (`:topic`) are URL-encoded into it. The others form the query
+ * string of a GET or DELETE, and the JSON body of any other method.
+ */
+import * as z from 'zod'
+import { ChaosFault, ChaosLoad, ChaosState } from './chaos.ts'
+import * as s from './schemas.ts'
+
+export const API_BASE = '/api/v1'
+
+export interface Route<In extends z.ZodObject = z.ZodObject, Out extends z.ZodType = z.ZodType> {
+  readonly method: 'GET' | 'POST' | 'PUT' | 'PATCH' | 'DELETE'
+  /** Relative to `API_BASE`. */
+  readonly path: string
+  readonly summary: string
+  readonly input: In
+  readonly output: Out
+  /** `public`: needs no login. `audited`: is written to the audit log. `destructive`: audited, and confirmed in the UI. */
+  readonly kind: 'public' | 'plain' | 'audited' | 'destructive'
+}
+
+function route<Shape extends z.ZodRawShape, Out extends z.ZodType>(
+  target: readonly [Route['method'], string, Route['kind']?],
+  summary: string,
+  input: Shape,
+  output: Out,
+): Route<z.ZodObject<Shape, z.core.$strict>, Out> {
+  const [method, path, kind = 'plain'] = target
+  return { method, path, kind, summary, input: z.strictObject(input), output }
+}
+
+const name = z.string().min(1).max(255)
+const [broker, topic, group, username] = [name, name, name, name]
+const password = z.string().min(1).max(1_024)
+const position = z.int().min(0)
+const queueId = z
+  .int()
+  .min(0)
+  .max(2 ** 31 - 1)
+const queueCount = z.int().min(0).max(1_024)
+const limit = z.int().min(1).max(200).default(50)
+const cursor = z.string().max(12_000).optional().describe('The cursor of the previous response.')
+const paging = {
+  search: z.string().max(255).default('').describe('Case-insensitive substring of the name.'),
+  system: z.boolean().default(false).describe('Whether to include system, retry and dead-letter entries.'),
+  offset: position.default(0),
+  limit,
+}
+const reset = {
+  group,
+  topic,
+  to: z.enum(['first', 'last', 'time', 'offset']),
+  timeMs: position.optional().describe('Required if `to` is time.'),
+  queueOffset: position.optional().describe('Required if `to` is offset, together with broker and queueId.'),
+  broker: broker.optional(),
+  queueId: queueId.optional(),
+}
+const topicSettings = {
+  queues: queueCount.min(1).optional().describe('Read and write queues per broker group. Default for a new topic: 4.'),
+  readQueues: queueCount.optional(),
+  writeQueues: queueCount.optional(),
+  permission: s.TopicPermission.optional(),
+  ordered: z.boolean().optional(),
+  messageType: z.enum(['NORMAL', 'FIFO', 'DELAY', 'TRANSACTION']).optional(),
+  broker: broker.optional().describe('Default: every broker group.'),
+}
+
+const done = z.object({})
+const list = <Item extends z.ZodType>(item: Item) => z.object({ items: z.array(item) })
+const page = <Item extends z.ZodType>(item: Item) => list(item).extend({ total: z.number() })
+const partial = <Item extends z.ZodType>(item: Item) =>
+  list(item).extend({ truncated: z.boolean().describe('Whether more items may exist.') })
+
+const session = {
+  getSession: route(['GET', '/session', 'public'], 'Describe the console and the current session', {}, s.Session),
+  login: route(['POST', '/session', 'public'], 'Log in and set a session cookie', { username, password }, s.Session),
+  logout: route(['DELETE', '/session', 'public'], 'Log out', {}, done),
+}
+
+const cluster = {
+  getCluster: route(['GET', '/cluster'], 'Get the broker groups and their nodes', {}, s.Cluster),
+  getSeries: route(
+    ['GET', '/cluster/series'],
+    'Get up to 15 minutes of throughput, latency and lag, one point per second',
+    { sinceMs: position.default(0).describe('Return only later points.') },
+    list(z.object({ broker: z.string(), points: z.array(s.SeriesPoint) })),
+  ),
+  listEvents: route(['GET', '/cluster/events'], 'List elections and losses, newest first', {}, list(s.ClusterEvent)),
+  listProducers: route(['GET', '/cluster/producers'], 'List connected producers', {}, list(s.ConnectedProducer)),
+  listAudit: route(['GET', '/cluster/audit'], 'List recent changes made here, newest first', {}, list(s.AuditEntry)),
+}
+
+const brokers = {
+  transferLeader: route(
+    ['POST', '/brokers/:broker/leader', 'destructive'],
+    'Transfer leadership to another node',
+    { broker, to: name },
+    done,
+  ),
+  setMode: route(
+    ['PUT', '/brokers/:broker/mode', 'destructive'],
+    'Change the durability mode',
+    { broker, ...s.Mode.shape },
+    done,
+  ),
+  getMembers: route(['GET', '/brokers/:broker/members'], 'Get the Raft membership', { broker }, s.Members),
+  changeMembers: route(
+    ['POST', '/brokers/:broker/members', 'destructive'],
+    'Change the Raft membership',
+    {
+      broker,
+      change: z.enum(['add', 'move', 'promote', 'remove', 'replace']),
+      id: name,
+      peerAddress: name.optional().describe('host:port; required for add and move.'),
+      by: name.optional().describe('The learner that replaces the voter; required for replace.'),
+    },
+    done,
+  ),
+  getConfig: route(['GET', '/brokers/:broker/config'], "Get the leader's settings", { broker }, list(s.ConfigEntry)),
+  updateConfig: route(
+    ['PATCH', '/brokers/:broker/config', 'destructive'],
+    'Change settings on every node',
+    { broker, settings: z.record(z.string().regex(/^[\w.]{1,255}$/), z.string().regex(/^.{0,4096}$/)) },
+    done,
+  ),
+}
+
+const topics = {
+  listTopics: route(['GET', '/topics'], 'List topics by name', paging, page(s.TopicSummary)),
+  createTopic: route(['POST', '/topics', 'audited'], 'Create a topic', { topic, ...topicSettings }, done),
+  getTopic: route(['GET', '/topics/:topic'], 'Get the settings, queues and groups of a topic', { topic }, s.Topic),
+  updateTopic: route(['PATCH', '/topics/:topic', 'audited'], 'Change a topic', { topic, ...topicSettings }, done),
+  deleteTopic: route(['DELETE', '/topics/:topic', 'destructive'], 'Delete a topic and its messages', { topic }, done),
+}
+
+const groupSettings = { group, ...s.GroupSettings.partial().shape }
+
+const groups = {
+  listGroups: route(['GET', '/groups'], 'List consumer groups by name', paging, page(s.GroupSummary)),
+  createGroup: route(['POST', '/groups', 'audited'], 'Create a consumer group', groupSettings, done),
+  getGroup: route(['GET', '/groups/:group'], 'Get the settings and lag of a consumer group', { group }, s.Group),
+  updateGroup: route(['PATCH', '/groups/:group', 'audited'], 'Change a consumer group', groupSettings, done),
+  deleteGroup: route(['DELETE', '/groups/:group', 'destructive'], 'Delete a group and its offsets', { group }, done),
+  getGroupClients: route(
+    ['GET', '/groups/:group/clients'],
+    'Get connected clients and subscription mismatches',
+    { group },
+    s.GroupClients,
+  ),
+  previewReset: route(['GET', '/groups/:group/reset'], 'Preview an offset reset', reset, s.OffsetReset),
+  resetOffsets: route(['POST', '/groups/:group/reset', 'destructive'], 'Reset offsets', reset, s.OffsetReset),
+  listDeadLetters: route(
+    ['GET', '/groups/:group/dead-letters'],
+    'List dead letters, oldest first',
+    { group, cursor, limit },
+    list(s.DeadLetter).extend({ cursor: z.string().nullable().describe('null on the last page.') }),
+  ),
+  resendDeadLetters: route(
+    ['POST', '/groups/:group/dead-letters/resend', 'destructive'],
+    'Resend dead letters',
+    {
+      group,
+      messageIds: z.array(name).min(1).max(200).optional().describe('Default: all that were not resent yet.'),
+      toTopic: z.boolean().default(false).describe('Resend to every group of the topic, not only to this one.'),
+    },
+    z.object({ resent: z.number() }),
+  ),
+}
+
+const messages = {
+  sendMessage: route(
+    ['POST', '/topics/:topic/messages'],
+    'Send a message',
+    {
+      topic,
+      body: z.string().min(1),
+      bodyEncoding: s.BodyEncoding.default('utf8'),
+      tag: name.optional(),
+      keys: z.array(name).max(64).optional(),
+      properties: z.record(name, z.string()).optional(),
+      shardingKey: name.optional().describe('Messages with the same sharding key go to the same queue.'),
+      delayMs: position.optional(),
+      deliverAtMs: position.optional(),
+    },
+    z.object({
+      messageId: z.string(),
+      status: z.string(),
+      broker: z.string(),
+      queueId: z.number(),
+      queueOffset: z.number(),
+    }),
+  ),
+  receiveMessages: route(
+    ['POST', '/topics/:topic/receive'],
+    'Receive messages, which are delivered again unless acknowledged within invisibleMs',
+    {
+      topic,
+      group,
+      max: z.int().min(1).max(32).default(1),
+      waitMs: z.int().min(0).max(20_000).default(0).describe('How long to wait if there is no message.'),
+      invisibleMs: z.int().min(1_000).max(43_200_000).default(30_000),
+      tags: name.default('*').describe('A tag expression such as `a || b`.'),
+      from: z.enum(['first', 'last']).default('first').describe('Where a group without offsets starts.'),
+    },
+    list(s.Message.extend({ receipt: z.string(), deliveries: z.number().describe('Earlier deliveries.') })),
+  ),
+  ackMessage: route(
+    ['POST', '/topics/:topic/ack'],
+    'Acknowledge a received message',
+    { topic, group, receipt: z.string().min(1).max(2_048) },
+    done,
+  ),
+  searchMessages: route(
+    ['GET', '/topics/:topic/messages'],
+    'Find messages by ID, key, tag or time, oldest first',
+    {
+      topic,
+      id: name.optional(),
+      key: name.optional(),
+      tag: name.optional(),
+      fromMs: position.optional(),
+      toMs: position.optional(),
+      cursor,
+      limit,
+    },
+    partial(s.Message).extend({ cursor: z.string().nullable().describe('Continues a search by time.') }),
+  ),
+  tailMessages: route(
+    ['GET', '/topics/:topic/tail'],
+    'Get the latest messages, oldest first, without consuming them; poll with the cursor to follow a topic',
+    { topic, cursor, limit },
+    list(s.Message).extend({
+      cursor: z.string(),
+      skipped: z.number().describe('Messages since the cursor that exceeded the limit.'),
+    }),
+  ),
+  getMessage: route(
+    ['GET', '/topics/:topic/queues/:broker/:queueId/:queueOffset'],
+    'Get a whole message by its position; topic is its storedTopic',
+    { topic, broker, queueId, queueOffset: position },
+    s.Message,
+  ),
+  getTrace: route(['GET', '/topics/:topic/messages/:id/trace'], 'Trace a message', { topic, id: name }, s.Trace),
+  listScheduled: route(
+    ['GET', '/messages/scheduled'],
+    'List messages that wait for their delivery time, earliest first',
+    { topic: topic.optional(), limit },
+    partial(s.ScheduledMessage),
+  ),
+  listTransactions: route(
+    ['GET', '/messages/transactions'],
+    'List open transactions, oldest first',
+    { topic: topic.optional(), limit },
+    partial(s.OpenTransaction),
+  ),
+}
+
+const users = {
+  listUsers: route(['GET', '/users'], 'List users and their ACL rules', {}, list(s.User)),
+  createUser: route(
+    ['POST', '/users', 'audited'],
+    'Create a user',
+    { username, password, type: s.UserType.default('Normal') },
+    done,
+  ),
+  updateUser: route(
+    ['PATCH', '/users/:username', 'audited'],
+    'Change a user',
+    { username, password: password.optional(), type: s.UserType.optional(), enabled: z.boolean().optional() },
+    done,
+  ),
+  deleteUser: route(['DELETE', '/users/:username', 'destructive'], 'Delete a user and its ACL', { username }, done),
+  setAclRule: route(
+    ['PUT', '/users/:username/acl', 'audited'],
+    'Add or replace the rule for a resource',
+    { username, ...s.AclRule.shape, sourceIps: s.AclRule.shape.sourceIps.default([]) },
+    done,
+  ),
+  deleteAclRule: route(
+    ['DELETE', '/users/:username/acl', 'destructive'],
+    'Delete the rule for a resource',
+    { username, resource: s.AclRule.shape.resource },
+    done,
+  ),
+}
+
+const chaos = {
+  getChaos: route(['GET', '/chaos'], 'Get the load, the faults and the verified counts', {}, ChaosState),
+  startChaosLoad: route(['POST', '/chaos/load', 'audited'], 'Start a recorded load', ChaosLoad.shape, ChaosState),
+  stopChaosLoad: route(['DELETE', '/chaos/load', 'audited'], 'Stop the load and verify it', {}, ChaosState),
+  injectFault: route(['POST', '/chaos/faults', 'destructive'], 'Inject a fault', ChaosFault.shape, ChaosState),
+  healFaults: route(['DELETE', '/chaos/faults', 'audited'], 'End all faults', {}, ChaosState),
+}
+
+/** The routes by OpenAPI tag. */
+export const sections = { session, cluster, brokers, topics, groups, messages, users, chaos }
+
+export const routes = { ...session, ...cluster, ...brokers, ...topics, ...groups, ...messages, ...users, ...chaos }
+
+export type RouteName = keyof typeof routes
+/** What a caller sends. */
+export type Input<Name extends RouteName> = z.input<(typeof routes)[Name]['input']>
+/** The validated input, with defaults applied. */
+export type ParsedInput<Name extends RouteName> = z.output<(typeof routes)[Name]['input']>
+export type Output<Name extends RouteName> = z.output<(typeof routes)[Name]['output']>
+
+export const hasBody = ({ method }: Route): boolean => method !== 'GET' && method !== 'DELETE'
+
+export const pathFields = ({ path }: Route): string[] => (path.match(/:\w+/g) ?? []).map((part) => part.slice(1))
+
+/** The arguments of `fetch` for a route. The URL is relative to the console's origin. */
+export function requestOf<Name extends RouteName>(
+  routeName: Name,
+  input: Input<Name>,
+): { url: string; method: string; headers: Record<string, string>; body?: string } {
+  const target: Route = routes[routeName]
+  const fields = new Map<string, unknown>(Object.entries(input).filter(([, value]) => value !== undefined))
+  const path = target.path.replace(/:(\w+)/g, (_, field: string) => encodeURIComponent(String(fields.get(field))))
+  for (const field of pathFields(target)) fields.delete(field)
+  const { method } = target
+  if (hasBody(target)) {
+    const body = JSON.stringify(Object.fromEntries(fields))
+    return { url: API_BASE + path, method, headers: { 'content-type': 'application/json' }, body }
+  }
+  const query = String(new URLSearchParams([...fields].map(([key, value]): [string, string] => [key, String(value)])))
+  return { url: API_BASE + path + (query === '' ? '' : `?${query}`), method, headers: {} }
+}

@@ -1,0 +1,296 @@
+/**
+ * The resources of the HTTP API. Times are Unix milliseconds, and `null` means unknown or not applicable. The browser
+ * imports this directory too, so it must not depend on Node.js.
+ */
+import * as z from 'zod'
+
+const text = z.string()
+const number = z.number()
+const flag = z.boolean()
+const record = z.record(text, text)
+
+export const SyncMode = z.enum(['sync', 'async'])
+export const Mode = z.object({ flush: SyncMode, replication: SyncMode })
+export type Mode = z.infer<typeof Mode>
+
+/** The body of every response with a status of 400 or higher. */
+export const ApiError = z.object({
+  error: z.object({ code: text.describe('A stable code from the error reference.'), message: text }),
+})
+export type ApiError = z.infer<typeof ApiError>
+
+export const Session = z.object({
+  version: text,
+  namesrv: z.array(text),
+  loginRequired: flag,
+  user: text.nullable().describe('The logged-in broker user.'),
+  chaos: flag.describe('Whether the chaos endpoints are available.'),
+})
+export type Session = z.infer<typeof Session>
+
+export const ClusterNode = z.object({
+  id: text.nullable(),
+  address: text.nullable(),
+  role: text.describe('leader, follower, candidate, learner, master, slave, down, …'),
+  up: flag,
+  error: text.nullable(),
+  version: text.nullable(),
+  pid: number.nullable(),
+  startedAtMs: number.nullable(),
+  term: number.nullable(),
+  lastIndex: number.nullable(),
+  commitIndex: number.nullable(),
+  lagEntries: number.nullable().describe('Replication lag, as seen by the leader.'),
+  lagBytes: number.nullable(),
+  lastContactMs: number.nullable().describe('Milliseconds since the leader last received a message from the node.'),
+  bytesOnDisk: number.nullable(),
+  diskUsedRatio: number.nullable(),
+  conditions: z.array(z.enum(['diskFull', 'initialSync', 'untrustedLog', 'corruptRanges'])),
+})
+export type ClusterNode = z.infer<typeof ClusterNode>
+
+export const Loss = z.object({
+  term: number,
+  maxBytes: number.nullable().describe('Upper bound of the loss; null if unbounded.'),
+  unclean: flag,
+  messages: number.nullable().describe('Lost messages that the former leader reported, once it has returned.'),
+})
+export type Loss = z.infer<typeof Loss>
+
+export const Broker = z.object({
+  broker: text,
+  cluster: text,
+  health: z.enum(['healthy', 'degraded', 'unavailable']),
+  leader: text.nullable(),
+  term: number.nullable(),
+  mode: Mode.nullable(),
+  nodes: z.array(ClusterNode),
+  losses: z.array(Loss),
+})
+export type Broker = z.infer<typeof Broker>
+
+export const Cluster = z.object({
+  atMs: number,
+  brokers: z.array(Broker),
+  error: text.nullable().describe('Set if no name server responded; the nodes last seen are then queried.'),
+})
+export type Cluster = z.infer<typeof Cluster>
+
+/** One second of one broker group. Values are null while it has no leader, and latencies also while it is idle. */
+export const SeriesPoint = z.object({
+  atMs: number,
+  messagesInPerSecond: number.nullable(),
+  messagesOutPerSecond: number.nullable(),
+  bytesInPerSecond: number.nullable(),
+  sendP50Ms: number.nullable(),
+  sendP99Ms: number.nullable(),
+  commitP99Ms: number.nullable(),
+  fsyncP99Ms: number.nullable(),
+  maxLagBytes: number.nullable(),
+  diskUsedRatio: number.nullable(),
+})
+export type SeriesPoint = z.infer<typeof SeriesPoint>
+
+export const ClusterEvent = z.object({
+  id: number,
+  atMs: number,
+  broker: text,
+  type: z.enum(['leaderElected', 'leaderLost', 'nodeDown', 'nodeUp', 'modeChanged', 'lossDeclared']),
+  node: text.nullable(),
+  term: number.nullable(),
+  mode: Mode.nullable().describe('Set for modeChanged.'),
+  loss: Loss.nullable().describe('Set for lossDeclared.'),
+})
+export type ClusterEvent = z.infer<typeof ClusterEvent>
+
+export const Members = z.object({
+  term: number,
+  isChanging: flag,
+  members: z.array(
+    z.object({
+      id: text,
+      role: text,
+      peerAddress: text.nullable(),
+      isLeader: flag,
+      isInitialSyncComplete: flag,
+      lagEntries: number,
+      lastContactMs: number,
+    }),
+  ),
+  removed: z.array(text),
+})
+export type Members = z.infer<typeof Members>
+
+export const ConfigEntry = z.object({
+  key: text,
+  value: text,
+  editable: flag.describe('Whether the setting can be changed without a restart.'),
+  doc: text.nullable(),
+})
+export type ConfigEntry = z.infer<typeof ConfigEntry>
+
+export const TopicKind = z.enum(['user', 'retry', 'deadLetter', 'system'])
+export const TopicPermission = z.enum(['r', 'w', 'rw'])
+
+export const TopicSummary = z.object({
+  topic: text,
+  kind: TopicKind,
+  queues: number.nullable(),
+  messages: number.nullable().describe('Retained messages.'),
+  lastMessageAtMs: number.nullable(),
+})
+export type TopicSummary = z.infer<typeof TopicSummary>
+
+const queue = { broker: text, queueId: number }
+
+export const Topic = z.object({
+  topic: text,
+  kind: TopicKind,
+  settings: z.array(
+    z.object({
+      broker: text,
+      readQueues: number,
+      writeQueues: number,
+      permission: TopicPermission.nullable(),
+      ordered: flag,
+      messageType: text.nullable(),
+    }),
+  ),
+  queues: z.array(z.object({ ...queue, minOffset: number, maxOffset: number, lastMessageAtMs: number.nullable() })),
+  groups: z.array(z.object({ group: text, lag: number.nullable() })),
+})
+export type Topic = z.infer<typeof Topic>
+
+export const GroupSummary = z.object({
+  group: text,
+  isSystem: flag,
+  consumeEnable: flag,
+  topics: z.array(text),
+  lag: number.nullable(),
+  clients: number.nullable(),
+})
+export type GroupSummary = z.infer<typeof GroupSummary>
+
+export const GroupSettings = z.object({
+  consumeEnable: flag,
+  consumeBroadcastEnable: flag,
+  consumeMessageOrderly: flag,
+  retryMaxTimes: z.int().min(0).max(1_000_000),
+})
+export type GroupSettings = z.infer<typeof GroupSettings>
+
+export const Group = z.object({
+  group: text,
+  settings: GroupSettings,
+  lag: number,
+  queues: z.array(z.object({ topic: text, ...queue, brokerOffset: number, consumerOffset: number, lag: number })),
+  deadLetters: number,
+})
+export type Group = z.infer<typeof Group>
+
+const client = { clientId: text, address: text, language: text }
+
+export const GroupClients = z.object({
+  clients: z.array(
+    z.object({
+      ...client,
+      subscriptions: z.array(z.object({ topic: text, expression: text })),
+      queues: z.array(z.object({ topic: text, ...queue })),
+      error: text.nullable().describe('Set if the client did not report its state.'),
+    }),
+  ),
+  mismatches: z
+    .array(
+      z.object({
+        topic: text,
+        variants: z.array(
+          z.object({ expression: text.nullable().describe('null: not subscribed.'), clientIds: z.array(text) }),
+        ),
+      }),
+    )
+    .describe('Topics to which the clients subscribe differently, which can skip or strand messages.'),
+})
+export type GroupClients = z.infer<typeof GroupClients>
+
+export const ConnectedProducer = z.object({ group: text, broker: text, ...client })
+export type ConnectedProducer = z.infer<typeof ConnectedProducer>
+
+export const OffsetReset = z.object({
+  queues: z.array(z.object({ ...queue, from: number.nullable(), to: number, minOffset: number, maxOffset: number })),
+  replayed: number.describe('Messages that are consumed again.'),
+  skipped: number.describe('Messages that are never consumed.'),
+})
+export type OffsetReset = z.infer<typeof OffsetReset>
+
+export const BodyEncoding = z.enum(['utf8', 'base64'])
+
+export const Message = z.object({
+  messageId: text,
+  offsetMessageId: text,
+  topic: text.describe('The topic that the producer sent the message to.'),
+  storedTopic: text,
+  ...queue,
+  queueOffset: number,
+  tag: text.nullable(),
+  keys: z.array(text),
+  properties: record.describe('Application-defined properties.'),
+  systemProperties: record,
+  bornAtMs: number,
+  storedAtMs: number,
+  reconsumeTimes: number,
+  body: text,
+  bodyEncoding: BodyEncoding.describe('utf8 if the body is valid UTF-8, otherwise base64.'),
+  bodyBytes: number.describe('Size of the whole body.'),
+  bodyTruncated: flag.describe('Lists carry only the start of a large body; getMessage returns all of it.'),
+  bodyError: text.nullable().describe('Set if the body cannot be decompressed.'),
+})
+export type Message = z.infer<typeof Message>
+
+export const TraceEvent = z.object({
+  type: z.enum(['sent', 'consume started', 'consume finished', 'committed', 'rolled back', 'recalled']),
+  atMs: number,
+  group: text,
+  isSuccess: flag.nullable(),
+  costMs: number.nullable(),
+})
+export type TraceEvent = z.infer<typeof TraceEvent>
+
+export const Trace = z.object({
+  events: z.array(TraceEvent).describe('Reported only by clients that have tracing enabled.'),
+  groups: z
+    .array(z.object({ group: text, consumed: flag }))
+    .describe("Whether each consumer group's committed offset has passed the message."),
+})
+export type Trace = z.infer<typeof Trace>
+
+export const ScheduledMessage = z.object({ message: Message, deliverAtMs: number })
+export type ScheduledMessage = z.infer<typeof ScheduledMessage>
+
+export const OpenTransaction = z.object({ message: Message, producerGroup: text, checks: number })
+export type OpenTransaction = z.infer<typeof OpenTransaction>
+
+export const DeadLetter = z.object({ message: Message, isResent: flag })
+export type DeadLetter = z.infer<typeof DeadLetter>
+
+export const UserType = z.enum(['Normal', 'Super'])
+
+export const AclRule = z.object({
+  resource: text.min(1).describe('Topic:orders, Topic:app-*, Group:*, Cluster:DefaultCluster or *.'),
+  actions: z.array(text).min(1).describe('Pub, Sub, Create, Update, Delete, Get, List or All.'),
+  sourceIps: z.array(text),
+  decision: z.enum(['Allow', 'Deny']),
+})
+export type AclRule = z.infer<typeof AclRule>
+
+export const User = z.object({ username: text, type: UserType, enabled: flag, rules: z.array(AclRule) })
+export type User = z.infer<typeof User>
+
+export const AuditEntry = z.object({
+  atMs: number,
+  user: text.nullable(),
+  address: text,
+  action: text.describe('The operationId of the request.'),
+  input: text.describe('The request as JSON, without passwords.'),
+  error: text.nullable(),
+})
+export type AuditEntry = z.infer<typeof AuditEntry>
