@@ -118,7 +118,9 @@ export async function buildProgram(argv: readonly string[], version: string): Pr
       'after',
       '\nQuick start:\n  raftmq up\n  raftmq produce -t demo hello\n  raftmq consume -t demo\n\nEnvironment variables:\n  NAMESRV_ADDR            default for --namesrv' +
         '\n  RAFTMQ_TLS_CA           CA certificate file; enables TLS\n  RAFTMQ_ACCESS_KEY       user name\n  RAFTMQ_SECRET_KEY       password (prompted for if not set)' +
-        '\n  RAFTMQ_SECRET_KEY_FILE  password file, or "-" for standard input\nSee docs/operations/security.md and docs/operations/tls.md.',
+        '\n  RAFTMQ_SECRET_KEY_FILE  password file, or "-" for standard input' +
+        '\n  RAFTMQ_<SERVER>_<KEY>   any server setting, such as RAFTMQ_BROKER_LISTEN_PORT' +
+        '\nSee docs/operations/security.md, tls.md and deployment.md.',
     )
     .showHelpAfterError('(run raftmq --help for usage)')
     .configureHelp({

@@ -10,7 +10,7 @@ import { defineErrors } from '../lib/errors.ts'
 import { readFromChild, type ToChild } from '../host/child-channel.ts'
 import { describeError } from '../host/user-errors.ts'
 import type { NodePlan } from './cluster-plan.ts'
-import { nodeProcessOptions } from './node-environment.ts'
+import { nodeProcessOptions } from '../host/node-environment.ts'
 import { isServing, describeUnreadyNodes } from './readiness.ts'
 
 export const supervisorErrors = defineErrors({

@@ -18,7 +18,7 @@ export interface AddressDeps {
   sleep(ms: number): Promise<void>
 }
 
-const systemDeps: AddressDeps = {
+export const systemAddresses: AddressDeps = {
   async resolve(name) {
     const found = await lookup(name, { all: true }).catch(() => [])
     return found.toSorted((a, b) => a.family - b.family).map(({ address }) => address)
@@ -37,7 +37,7 @@ const RESOLVE_RETRY_MS = 1000
  */
 export async function checkAddresses(
   configuration: BrokerConfiguration,
-  deps = systemDeps,
+  deps = systemAddresses,
 ): Promise<BrokerConfiguration> {
   const { options, explicit: explicitKeys } = configuration
   const { brokerIP1, bindAddress, peerListen } = options

@@ -1,9 +1,12 @@
-/** Loads a broker's configuration from its file, command line, host and data directory. */
+/** Loads a broker's configuration from its file, environment, command line, host and data directory. */
 import { storedGroup } from '../server/stored-group.ts'
 import { type BrokerConfiguration, brokerKeys, readBrokerOptions } from '../broker/config/options.ts'
+import { brokerOptionTable } from '../broker/config/options-table.ts'
 import { override, type Properties } from '../lib/properties.ts'
+import { withEnvironment } from './environment-settings.ts'
 import { thisMachine } from './machine.ts'
 import { readPropertiesFile } from './properties-file.ts'
+import { findSelfId } from './self-id.ts'
 
 export interface BrokerSources {
   /** If undefined, all defaults apply. */
@@ -21,7 +24,8 @@ export async function loadBrokerConfiguration(
     configFile === undefined
       ? { source: 'defaults', entries: [] }
       : readPropertiesFile(configFile, (key) => brokerKeys.of(key).class !== 'unknown')
-  const properties = namesrvAddr === undefined ? file : override(file, 'namesrvAddr', namesrvAddr)
+  const configured = await withSelfId(withEnvironment(file, 'BROKER', brokerKeys.names), machine.hostName)
+  const properties = namesrvAddr === undefined ? configured : override(configured, 'namesrvAddr', namesrvAddr)
   const configuration = readBrokerOptions(properties, machine)
   const { options, explicit: explicitKeys } = configuration
   if (explicitKeys.has('brokerName') || explicitKeys.has('dLegerGroup')) return { ...configuration, properties }
@@ -35,4 +39,12 @@ export async function loadBrokerConfiguration(
     `the name that ${options.storePathRootDir} was created with`
   const renamed = readBrokerOptions(properties, { ...machine, hostName: stored })
   return { ...renamed, warnings: [...renamed.warnings, warning], properties }
+}
+
+/** Adds `dLegerSelfId` if it is missing and this machine is found in `dLegerPeers`. */
+async function withSelfId(properties: Properties, hostName: string): Promise<Properties> {
+  const setting = (name: string): string => properties.entries.find(({ key }) => key === name)?.value ?? ''
+  if (setting('dLegerSelfId') !== '' || setting('enableDLegerCommitLog').toLowerCase() !== 'true') return properties
+  const id = await findSelfId(brokerOptionTable.dLegerPeers.parse(setting('dLegerPeers')) ?? [], hostName)
+  return id === undefined ? properties : override(properties, 'dLegerSelfId', id)
 }

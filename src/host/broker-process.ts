@@ -28,6 +28,8 @@ export interface BrokerProcessOptions {
   readonly verbose: boolean
   /** The configuration file, to which runtime changes are written back. */
   readonly configFile?: string | undefined
+  /** Keys that environment variables set. Runtime changes to them cannot be saved. */
+  readonly environmentKeys?: readonly string[]
   /** The RaftMQ version. */
   readonly version?: string | undefined
   /** Overrides used to inject disk faults and power losses. */
@@ -50,7 +52,7 @@ export async function runBrokerProcess(
 
 async function run(
   configuration: BrokerConfiguration,
-  { verbose, configFile, version, machine }: BrokerProcessOptions,
+  { verbose, configFile, environmentKeys = [], version, machine }: BrokerProcessOptions,
 ): Promise<void> {
   const { options, warnings } = configuration
   const node = options.nodeId === '' ? `slave ${options.brokerId}` : options.nodeId
@@ -75,6 +77,8 @@ async function run(
       saveSettings(changes) {
         if (configFile === undefined) throw new Error('the broker was started without a configuration file (-c)')
         changePropertiesFile(configFile, changes)
+        const overridden = environmentKeys.filter((key) => changes.has(key))
+        if (overridden.length > 0) throw new Error(`an environment variable overrides ${overridden.join(', ')}`)
       },
       ...machine,
       onStatus: (status) => supervisor?.send({ type: 'status', status }),

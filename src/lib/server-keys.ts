@@ -44,6 +44,11 @@ export class ServerKeys {
     return this.#others
   }
 
+  /** All known keys, honoured or not. */
+  get names(): readonly string[] {
+    return [...this.#others.keys(), ...Object.keys(this.#deps.honoured)]
+  }
+
   of(key: string): KeyClassification {
     if (Object.hasOwn(this.#deps.honoured, key)) return { class: 'honoured', reason: '' }
     return (

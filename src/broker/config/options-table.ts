@@ -118,6 +118,7 @@ const group = {
   ),
   dLegerSelfId: optional(
     string({ default: '', pattern: NODE_ID, allowed: 'an id such as n0', doc: 'The id of this node in dLegerPeers.' }),
+    'the only member with the host name or an address of this machine',
   ),
   preferredLeaderId: optional(
     string({

@@ -265,7 +265,7 @@ const rules: readonly Rule[] = [
     must(
       !v.enableDLegerCommitLog || v.dLegerSelfId !== undefined,
       'dLegerSelfId',
-      'set with enableDLegerCommitLog=true: the id of this node in dLegerPeers',
+      'set with enableDLegerCommitLog=true: the id of this node in dLegerPeers. It is optional only if exactly one member has the name or an address of this machine',
     ),
   (v) =>
     must(

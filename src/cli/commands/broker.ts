@@ -4,6 +4,8 @@ import { reviewArguments } from '../../lib/file-policy.ts'
 import { javaTlsArguments } from '../support/arguments.ts'
 import { type BrokerSources, loadBrokerConfiguration } from '../../host/broker-configuration.ts'
 import type { BrokerProcessOptions } from '../../host/broker-process.ts'
+import { environmentKeys } from '../../host/environment-settings.ts'
+import { applyMemorySettings } from '../../host/node-environment.ts'
 import { describeOptions } from '../support/option-report.ts'
 
 interface BrokerFlags extends BrokerSources {
@@ -36,6 +38,7 @@ async function run(
   args: readonly string[],
   processOptions: Pick<BrokerProcessOptions, 'verbose' | 'version'>,
 ): Promise<void> {
+  if (flags.printConfig !== true) applyMemorySettings()
   const { properties, ...configuration } = await loadBrokerConfiguration(flags)
   const { effective } = configuration
   const warnings = [
@@ -49,5 +52,8 @@ async function run(
     return
   }
   const { runBrokerProcess } = await import('../../host/broker-process.ts')
-  await runBrokerProcess({ ...configuration, warnings }, { ...processOptions, configFile: flags.configFile })
+  await runBrokerProcess(
+    { ...configuration, warnings },
+    { ...processOptions, configFile: flags.configFile, environmentKeys: environmentKeys(properties) },
+  )
 }

@@ -5,6 +5,7 @@ import type { Properties } from '../../lib/properties.ts'
 import { namesrvFilePolicy, namesrvKeys, readNamesrvOptions, maskedNamesrvOptions } from '../../namesrv/options.ts'
 import { javaTlsArguments } from '../support/arguments.ts'
 import { describeOptions } from '../support/option-report.ts'
+import { environmentKeys, withEnvironment } from '../../host/environment-settings.ts'
 import { readPropertiesFile } from '../../host/properties-file.ts'
 import { pinoLog } from '../../host/pino-log.ts'
 import { startNamesrv } from '../../host/start-namesrv.ts'
@@ -33,10 +34,11 @@ async function run(flags: NamesrvFlags, args: readonly string[], verbose: boolea
   const { homeDirectory, localAddress } = thisMachine()
   // UPDATE_NAMESRV_CONFIG writes to this file, so the next start must read it.
   const configFile = flags.configFile ?? `${homeDirectory}/namesrv/namesrv.properties`
-  const properties: Properties =
+  const file: Properties =
     flags.configFile === undefined && !existsSync(configFile)
       ? { source: 'defaults', entries: [] }
       : readPropertiesFile(configFile, (key) => namesrvKeys.of(key).class !== 'unknown')
+  const properties = withEnvironment(file, 'NAMESRV', namesrvKeys.names)
   const { options, warnings: fileWarnings } = readNamesrvOptions(properties, {
     homeDirectory,
     localAddress,
@@ -64,7 +66,9 @@ async function run(flags: NamesrvFlags, args: readonly string[], verbose: boolea
   const log = await pinoLog({ verbose, isTerminal: process.stderr.isTTY })
   const signal = stopSignal()
   for (const warning of warnings) log.warn({}, warning)
-  const namesrv = await startNamesrv(options, log)
+  // A remote change to a key that the environment overrides would be lost on restart.
+  const configBlackList = [options.configBlackList, ...environmentKeys(properties)].join(';')
+  const namesrv = await startNamesrv({ ...options, configBlackList }, log)
   await signal.requested
   await namesrv.close()
   log.info({}, 'stopped')

@@ -1,6 +1,6 @@
 import { execFileSync } from 'node:child_process'
 import { describe, expect, test } from 'vitest'
-import { nodeProcessOptions } from '../../src/cluster/node-environment.ts'
+import { applyMemorySettings, nodeProcessOptions, type ReplaceableProcess } from '../../src/host/node-environment.ts'
 
 const nodeEnvironment = (env: NodeJS.ProcessEnv): NodeJS.ProcessEnv => nodeProcessOptions({ env, execArgv: [] }).env
 
@@ -34,4 +34,26 @@ describe('node environment', () => {
     const NODE_OPTIONS = '--max-semi-space-size=32'
     expect(nodeEnvironment({ NODE_OPTIONS })['NODE_OPTIONS']).toBe(NODE_OPTIONS)
   })
+})
+
+test('a broker replaces its process once to apply the memory settings', () => {
+  const replacements = (overrides: Partial<ReplaceableProcess>) => {
+    const calls: { args: readonly string[]; env: NodeJS.ProcessEnv }[] = []
+    applyMemorySettings({
+      platform: 'linux',
+      execPath: '/bin/node',
+      execArgv: [],
+      argv: ['/bin/node', 'main.js', 'broker'],
+      env: {},
+      execve: (_file, args, env) => calls.push({ args, env }),
+      ...overrides,
+    })
+    return calls
+  }
+  expect(replacements({})).toMatchObject([
+    { args: ['/bin/node', '--no-memory-reducer', 'main.js', 'broker'], env: { MALLOC_MMAP_THRESHOLD_: '16384' } },
+  ])
+  expect(replacements({ execArgv: ['--no-memory-reducer'] })).toEqual([])
+  expect(replacements({ send: () => true })).toEqual([])
+  expect(replacements({ argv: ['/bin/node', 'main.js', 'broker', '-c', '/dev/fd/63'] })).toEqual([])
 })
