@@ -119,7 +119,12 @@ const table = {
   }),
   /** Stores batches for many queues (`message/send-parts.ts`), each with its own outcome. */
   sendMany: operation({
-    request: shape({ parts: bytes, defaultTopic: maybe(isString), defaultTopicQueueNums: maybe(int32) }),
+    request: shape({
+      parts: bytes,
+      defaultTopic: maybe(isString),
+      defaultTopicQueueNums: maybe(int32),
+      sendId: maybe(isString),
+    }),
     result: shape({
       parts: arrayOf(PartResult),
       /** An offset message id is this prefix and the offset in 16 hex digits. */

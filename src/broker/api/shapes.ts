@@ -60,6 +60,8 @@ export const SendRequest = shape({
   /** The template from which a missing topic is created, and the number of queues it gets. */
   defaultTopic: maybe(isString),
   defaultTopicQueueNums: maybe(int32),
+  /** Makes the send safe to retry at the same group (`message/send-id.ts`). */
+  sendId: maybe(isString),
 })
 export type SendRequest = Guarded<typeof SendRequest>
 

@@ -17,6 +17,8 @@ export const SendMessageRequestHeader = defineHeader({
   maxReconsumeTimes: int.optional('l'),
   batch: boolean.optional('m'),
   brokerName: string.optional('n'),
+  /** A RaftMQ extension (`message/send-id.ts`), which stock brokers ignore. */
+  sendId: text.optional('sendId'),
 })
 export type SendMessageRequestHeader = HeaderOf<typeof SendMessageRequestHeader.fields>
 
@@ -25,6 +27,7 @@ export const SendToManyQueuesRequestHeader = defineHeader({
   producerGroup: string.required(),
   defaultTopic: string.required(),
   defaultTopicQueueNums: int.required(),
+  sendId: text.optional(),
 })
 export type SendToManyQueuesRequestHeader = HeaderOf<typeof SendToManyQueuesRequestHeader.fields>
 

@@ -48,6 +48,7 @@ function decodeSend(header: SendMessageRequestHeader, { body }: RequestFrame): S
     producerGroup: header.producerGroup,
     defaultTopic: header.defaultTopic,
     defaultTopicQueueNums: header.defaultTopicQueueNums,
+    sendId: header.sendId,
   }
 }
 
@@ -97,10 +98,11 @@ export const produceBindings: readonly Binding[] = [
   bind('sendMany', {
     code: RaftmqCode.SEND_TO_MANY_QUEUES,
     header: SendToManyQueuesRequestHeader,
-    decode: ({ defaultTopic, defaultTopicQueueNums }, { body }) => ({
+    decode: ({ defaultTopic, defaultTopicQueueNums, sendId }, { body }) => ({
       parts: body,
       defaultTopic,
       defaultTopicQueueNums,
+      sendId,
     }),
     encode: ({ parts, messageIdPrefix }) => ({
       ...withHeader({ storeHost: messageIdPrefix }),

@@ -1,0 +1,59 @@
+/**
+ * Send ids make retries idempotent (client sessions, Raft thesis §6.3). An id is the text
+ * `producerId:sequence:firstPending`:
+ * - `producerId` is unique to one sender and one broker group.
+ * - `sequence` numbers the send. The parts of a multi-queue request have consecutive numbers, starting with this one.
+ * - `firstPending` is the lowest sequence that the sender may still retry. The group forgets the results of earlier
+ *   sends, and never stores a late copy of one.
+ */
+import { messageErrors } from './errors.ts'
+
+export interface SendId {
+  readonly producerId: string
+  readonly sequence: number
+  readonly firstPending: number
+}
+
+const SEND_ID = /^([\w-]{1,64}):(\d{1,15}):(\d{1,15})$/
+
+/** Throws `MESSAGE_BAD_ID`. */
+export function parseSendId(text: string): SendId {
+  const [, producerId, sequence, firstPending] = SEND_ID.exec(text) ?? []
+  if (producerId !== undefined && Number(firstPending) <= Number(sequence))
+    return { producerId, sequence: Number(sequence), firstPending: Number(firstPending) }
+  throw messageErrors.create(
+    'MESSAGE_BAD_ID',
+    `sendId must be producerId:sequence:firstPending with firstPending <= sequence, got ${JSON.stringify(text.slice(0, 100))}`,
+  )
+}
+
+/** Numbers the sends of one sender to one broker group. */
+export class SendSequence {
+  readonly #producerId: string
+  #next = 0
+  #firstPending = 0
+  /** Sequences above `#firstPending` that have ended. */
+  readonly #ended = new Set<number>()
+
+  /** `producerId` has up to 64 letters, digits, `_` and `-`, and must never be used again, even after a restart. */
+  constructor(producerId: string) {
+    this.#producerId = producerId
+  }
+
+  /** Returns the sequence of a new send. Call `end` exactly once for it. */
+  begin(): number {
+    return this.#next++
+  }
+
+  /** The send id for every attempt of a pending send. */
+  idOf(sequence: number): string {
+    return `${this.#producerId}:${sequence}:${this.#firstPending}`
+  }
+
+  /** The send has succeeded or failed, and will not be attempted again. */
+  end(sequence: number): void {
+    if (sequence !== this.#firstPending) return void this.#ended.add(sequence)
+    do this.#firstPending++
+    while (this.#ended.size > 0 && this.#ended.delete(this.#firstPending))
+  }
+}
