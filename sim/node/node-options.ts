@@ -56,6 +56,8 @@ export function nodeConfiguration(
     bindAddress: self.host,
     listenPort: CLIENT_PORT,
     namesrvAddr,
+    // Simulated sockets do not support protocol detection.
+    'tls.server.mode': 'disabled',
     storePathRootDir: '/store',
     flushDiskType: flush === 'sync' ? 'SYNC_FLUSH' : 'ASYNC_FLUSH',
     raftReplication: replication,

@@ -7,7 +7,7 @@ import { planErrors } from './cluster-plan.ts'
 
 /** With this configuration the nodes could never reach the name server. */
 const MIXED_TLS_MESSAGE =
-  'some servers in this cluster enforce TLS while others have it disabled; add the tls.server.* settings to ' +
+  'some servers in this cluster enforce TLS while others have it disabled or have no certificate; add the tls.server.* settings to ' +
   'namesrv/namesrv.properties and to the broker.properties of every node (docs/operations/tls.md)'
 
 /**
@@ -17,7 +17,12 @@ const MIXED_TLS_MESSAGE =
 export function localClusterTls(servers: readonly ReadonlyMap<string, string>[]): ClientTls | undefined {
   const enforcing = servers.find((properties) => properties.get('tls.server.mode') === 'enforcing')
   if (enforcing === undefined) return undefined
-  if (servers.some((properties) => (properties.get('tls.server.mode') ?? 'disabled') === 'disabled')) {
+  if (
+    servers.some(
+      (properties) =>
+        properties.get('tls.server.mode') === 'disabled' || (properties.get('tls.server.certPath') ?? '') === '',
+    )
+  ) {
     throw planErrors.create('CLUSTER_INVALID', MIXED_TLS_MESSAGE)
   }
   const setting = (key: string): string => enforcing.get(`tls.server.${key}`) ?? ''

@@ -6,7 +6,6 @@ import {
   formatOptions,
   integer,
   invalidOptions,
-  option,
   type OptionValues,
   readOptions,
   throwIfProblems,
@@ -15,10 +14,10 @@ import {
 } from '../lib/options.ts'
 import { type Properties, propertiesOf } from '../lib/properties.ts'
 import { ServerKeys } from '../lib/server-keys.ts'
-import { isAddressRange } from '../net/address-ranges.ts'
+import { addressRangesOption } from '../net/address-ranges.ts'
 import { userOption } from '../net/user-option.ts'
 import type { NodeNames } from '../net/tls/checks.ts'
-import { configuredNodeNames, tlsConfigFileRule, tlsOptions, tlsRules } from '../net/tls/options.ts'
+import { configuredNodeNames, tlsConfigFileRule, clientPortOptions, tlsRules } from '../net/tls/options.ts'
 
 export const namesrvOptionTable = {
   listenPort: integer({ default: 9876, max: 65_535, doc: 'The port for brokers and clients; 0 selects a free port.' }),
@@ -101,24 +100,16 @@ export const namesrvOptionTable = {
   initAuthenticationUser: userOption({
     doc: 'An administrator that this name server verifies itself, in addition to those of the brokers.',
   }),
-  brokerAllowlist: option<readonly string[]>({
-    default: [],
-    defaultDoc: 'none',
-    allowed: 'IP addresses or ranges such as 10.0.0.0/24, separated by "," or ";"',
-    parse(text) {
-      const ranges = text.split(/[,;\s]+/).filter((range) => range !== '')
-      return ranges.every(isAddressRange) ? ranges : undefined
-    },
-    format: (ranges) => ranges.join(','),
-    doc: 'Source addresses from which brokers may register without a node identity: stock brokers during a migration.',
-  }),
+  brokerAllowlist: addressRangesOption(
+    'Source addresses from which brokers may register without a node identity: stock brokers during a migration.',
+  ),
   ...clusterSecretOptions,
   maxConnectionBufferBytes: integer({
     default: 33_554_432,
     min: 20_971_520,
     doc: 'Memory limit for incomplete frames and unsent responses across all connections. Above it, the connections that use the most are closed.',
   }),
-  ...tlsOptions,
+  ...clientPortOptions,
 } as const
 
 export type NamesrvOptions = OptionValues<typeof namesrvOptionTable>
@@ -183,7 +174,7 @@ const unsupported: readonly (readonly [reason: string, defaults: string])[] = [
   ['broker groups elect leaders with Raft and need no controller', 'enableControllerInNamesrv=false'],
   ['brokers are not notified when the lowest broker id changes', 'notifyMinBrokerIdChanged=false'],
   ['there is no fallback to a production environment', 'clusterTest=false'],
-  ['self-signed test certificates are not generated', 'tls.test.mode.enable=false'],
+  ['a certificate is generated only if tls.server.certPath is not set', 'tls.test.mode.enable=false'],
   ['put the TLS keys in the main configuration file', 'tls.config.file='],
 ]
 
@@ -210,13 +201,14 @@ export const namesrvFilePolicy: FilePolicy = {
     'supportActingMaster',
     'serverChannelMaxIdleTimeSeconds',
   ]),
-  safety: /^(?:bindAddress|configBlackList|clusterSecret\w*|tls\.config\.file|tls\.server\..*)$/,
+  safety:
+    /^(?:bindAddress|configBlackList|clusterSecret\w*|proxyProtocolTrustedSources|tls\.config\.file|tls\.server\..*)$/,
   unsupportedSettings: [
     tlsConfigFileRule,
     {
       keys: ['tls.enable', 'useTLS'],
       applies: (value, setting) => isRequested(value) && setting('tls.server.mode') === '',
-      reason: 'the name server would accept only plain text. Set tls.server.mode (docs/operations/tls.md).',
+      reason: 'the name server would still accept plain text. Set tls.server.mode (docs/operations/tls.md).',
     },
   ],
 }

@@ -1,11 +1,25 @@
 /** Address allowlists of single IP addresses and CIDR ranges such as 10.0.0.0/8 (RocketMQ IPAddressUtils). */
 import { BlockList, isIP } from 'node:net'
+import { option, type Option } from '../lib/options.ts'
 
 const BITS: Readonly<Record<number, number>> = { 4: 32, 6: 128 }
 
 export function isAddressRange(text: string): boolean {
   return rangeOf(text) !== undefined
 }
+
+export const addressRangesOption = (doc: string): Option<readonly string[]> =>
+  option<readonly string[]>({
+    default: [],
+    defaultDoc: 'none',
+    allowed: 'IP addresses or ranges such as 10.0.0.0/24, separated by "," or ";"',
+    parse(text) {
+      const ranges = text.split(/[,;\s]+/).filter((range) => range !== '')
+      return ranges.every(isAddressRange) ? ranges : undefined
+    },
+    format: (ranges) => ranges.join(','),
+    doc,
+  })
 
 export class AddressRanges {
   readonly #list = new BlockList()

@@ -34,6 +34,8 @@ export interface ListenDeps extends HostPort {
    * still in their handshake. It may destroy one of them to make room. Returns false after rejecting the socket.
    */
   readonly admits?: (socket: StreamSocket, pending: ConnectionLimiter<StreamSocket>) => boolean
+  /** The protocols to offer in a TLS handshake, such as `h2` for gRPC. */
+  readonly alpnProtocols?: string[]
   /** The listener failed after it was opened. */
   readonly failed: (error: Error) => void
 }

@@ -3,6 +3,7 @@ import { SlaveNode } from './slave-node.ts'
 import { nodeSockets } from '../net/sockets.ts'
 import type { NodeNames } from '../net/tls/checks.ts'
 import { configuredNodeNames } from '../net/tls/options.ts'
+import { serverSockets } from '../net/tls/server-sockets.ts'
 import { childLog } from '../lib/log.ts'
 import { invalidOptions } from '../lib/options.ts'
 import { controlsAccess } from '../broker/config/options-access.ts'
@@ -20,7 +21,7 @@ import { nodeFileSystem } from '../store/index.ts'
 export async function startBroker(configuration: BrokerConfiguration, parts: BrokerParts): Promise<RunningBroker> {
   const { options } = configuration
   checkPeerAuthentication(options, parts)
-  const secured = options['tls.server.mode'] === 'disabled' ? parts : await withTls(options, parts)
+  const secured = withTls(options, parts)
   const plainAcl = options.aclEnable ? await openPlainAcl(options, parts) : undefined
   const nodeParts = { ...secured, plainAcl }
   const node =
@@ -71,10 +72,8 @@ function nodeNamesOf(options: BrokerOptions, parts: BrokerParts): NodeNames | un
   return requiresSecret(options, parts) ? undefined : { hosts: options.peers.map(({ host }) => host) }
 }
 
-async function withTls(options: BrokerOptions, parts: BrokerParts): Promise<BrokerParts> {
+function withTls(options: BrokerOptions, parts: BrokerParts): BrokerParts {
   const { clock, log, sockets = nodeSockets } = parts
-  // Loaded lazily to speed up start-up without TLS.
-  const { serverSockets } = await import('../net/tls/server-sockets.ts')
   const { clients, nodes, inMode } = serverSockets({
     options,
     usesOutboundTls: usesOutboundTls(options),

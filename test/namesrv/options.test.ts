@@ -45,7 +45,7 @@ test('warns about unsupported and unknown keys only', () => {
   )
   expect(warnings).toEqual([
     'namesrv.conf:2: enableControllerInNamesrv is not supported and is ignored: broker groups elect leaders with Raft and need no controller',
-    'namesrv.conf:4: tls.test.mode.enable is not supported and is ignored: self-signed test certificates are not generated',
+    'namesrv.conf:4: tls.test.mode.enable is not supported and is ignored: a certificate is generated only if tls.server.certPath is not set',
     'namesrv.conf:5: nonsense is not a known name server key and is ignored',
   ])
 })
@@ -80,7 +80,7 @@ test('applies and persists changes, except to blacklisted keys', () => {
     'nonsense=1',
     'listenport=1',
     'useTLS=true',
-    'tls.server.mode=disabled',
+    'tls.server.mode=permissive',
   ].map((text) => messageOf(() => live.change(text)))
   expect(errors).toEqual([
     'Can not update config in black list.',
@@ -104,8 +104,8 @@ test('TLS requires certificate and key files, and the key password is masked', (
   expect(text).toContain('tls.server.keyPath=/k')
   expect(text).not.toContain('secret')
   expect(messageOf(() => read('tls.server.mode=enforcing'))).toBe(
-    'namesrv.conf: tls.server.certPath is not set, it must be set unless tls.server.mode is disabled\n' +
-      'namesrv.conf: tls.server.keyPath is not set, it must be set unless tls.server.mode is disabled',
+    'namesrv.conf: tls.server.certPath is not set, it must be set with tls.server.mode=enforcing or any other tls.server.* setting\n' +
+      'namesrv.conf: tls.server.keyPath is not set, it must be set with tls.server.mode=enforcing or any other tls.server.* setting',
   )
 })
 

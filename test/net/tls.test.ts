@@ -35,7 +35,7 @@ async function open(tlsOptions?: Partial<TlsListenerOptions>, overrides: Partial
   const files = new CertificateFiles({ paths: nodePaths, clock, log })
   const listen = tlsListener({
     sockets: nodeSockets,
-    files,
+    certificates: files,
     acceptsPlaintext: false,
     check: noClientCheck,
     clock,

@@ -23,7 +23,7 @@ export const metricsOptions = {
       default: 'disabled',
       doc: 'TLS mode of the metrics endpoint: plain text only (disabled), both (permissive) or TLS only (enforcing).',
     }),
-    'tls.server.mode',
+    'tls.server.mode if tls.server.certPath is set, otherwise disabled',
   ),
   metricsLabel: option<ReadonlyMap<string, string>>({
     default: new Map(),

@@ -24,6 +24,7 @@ const lenient = `
 const safety = `
   brokerName brokerRole brokerPermission enableDLegerCommitLog dLegerPeers dLegerSelfId enableControllerMode
   inSyncReplicas storePathRootDir storePathCommitLog bindAddress configBlackList useTLS aclEnable
+  proxyProtocolTrustedSources
   auth\\w+Enabled clusterSecret\\w* tls\\.enable tls\\.config\\.file tls\\.server\\..*
 `
 

@@ -235,7 +235,7 @@ export const unsupported: readonly (readonly [reason: string, defaults: string])
     'tls.client.certPath= tls.client.keyPath= tls.client.keyPassword= tls.client.trustCertPath=',
   ],
   ['certificates of name servers and other nodes are always verified', 'tls.client.authServer=true'],
-  ['self-signed test certificates are not generated', 'tls.test.mode.enable=false'],
+  ['a certificate is generated only if tls.server.certPath is not set', 'tls.test.mode.enable=false'],
   ['put the TLS keys in the broker configuration file', 'tls.config.file='],
   ['use tls.enable', 'useTLS=false'],
   ['RocketMQ 4 only; use haMaxGapNotInSync', 'haSlaveFallbehindMax=268435456'],

@@ -9,7 +9,7 @@ import { defaultRaftConfig } from '../../raft/protocol/config.ts'
 import { messageOptions } from './options-messages.ts'
 import { metricsOptions } from './options-metrics.ts'
 import { slaveOptions } from './options-slaves.ts'
-import { tlsOptions } from '../../net/tls/options.ts'
+import { clientPortOptions } from '../../net/tls/options.ts'
 import { timedOptions } from './options-timed.ts'
 import {
   address,
@@ -241,7 +241,7 @@ export const brokerOptionTable = {
   ...network,
   ...group,
   ...slaveOptions,
-  ...tlsOptions,
+  ...clientPortOptions,
   'tls.enable': boolean({
     default: false,
     doc: 'Uses TLS for outbound connections to name servers and peers. Implied by tls.server.mode=enforcing.',

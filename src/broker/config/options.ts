@@ -17,7 +17,7 @@ import { locationOf, type Properties, type PropertyEntry } from '../../lib/prope
 import { ServerKeys } from '../../lib/server-keys.ts'
 import { brokerFileRules } from './options-policy.ts'
 import { unsupported, inapplicable } from './options-rocketmq.ts'
-import { tlsRules } from '../../net/tls/options.ts'
+import { tlsRules, usesCertificateFiles } from '../../net/tls/options.ts'
 import { brokerOptionTable } from './options-table.ts'
 import { parseAddress, type Address, type PeerAddress } from './options-values.ts'
 
@@ -325,15 +325,21 @@ const rules: readonly Rule[] = [
     ),
   (v) =>
     must(
+      !v['tls.enable'] || v['tls.server.certPath'] !== '',
+      'tls.server.certPath',
+      'set with tls.enable=true, because a generated certificate does not identify a node',
+    ),
+  (v) =>
+    must(
       !usesOutboundTls(v) || v['tls.server.trustCertPath'] !== '',
       'tls.server.trustCertPath',
       'set with tls.enable=true or tls.server.mode=enforcing, to verify name servers and other nodes',
     ),
   (v) =>
     must(
-      v['tls.server.mode'] !== 'disabled' || (v.metricsPromExporterTls ?? 'disabled') === 'disabled',
+      usesCertificateFiles(v) || (v.metricsPromExporterTls ?? 'disabled') === 'disabled',
       'metricsPromExporterTls',
-      'disabled with tls.server.mode=disabled, because the metrics endpoint uses the server certificate',
+      'disabled with tls.server.mode=disabled or without tls.server.certPath, because the metrics endpoint uses the server certificate',
     ),
 ]
 

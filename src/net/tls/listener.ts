@@ -1,14 +1,16 @@
 /**
  * A listener that accepts TLS and optionally plain text on one port, distinguished by the first byte (RocketMQ
- * NettyRemotingServer.TlsModeHandler). A connection is passed on only after detection and the handshake.
+ * NettyRemotingServer.TlsModeHandler), after an optional PROXY protocol header from a trusted load balancer. A
+ * connection is passed on only after detection and the handshake, and then reports the real client's address.
  */
-import { createServer, type Server, type TLSSocket } from 'node:tls'
+import { createServer, type SecureContextOptions, type Server, type TLSSocket } from 'node:tls'
 import type { Clock, Timer } from '../../lib/clock.ts'
 import type { Log } from '../../lib/log.ts'
 import { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
+import type { AddressRanges } from '../address-ranges.ts'
 import { ConnectionLimiter } from '../connection-limiter.ts'
+import { parseProxyHeader } from '../proxy-protocol.ts'
 import { type Listener, type ListenDeps, plainHost, type Sockets, type StreamSocket } from '../sockets.ts'
-import type { CertificateFiles, Certificates } from './certificate-files.ts'
 import { reasonOf } from './pem.ts'
 
 /** A listener's policy for peer certificates. */
@@ -21,9 +23,20 @@ export interface CertificateCheck {
   isNode?(socket: TLSSocket): boolean
 }
 
+export type ServerCertificate = Pick<SecureContextOptions, 'cert' | 'key' | 'passphrase' | 'ca'>
+
+export interface CertificateSource {
+  /** A new object after each change. Undefined until `load` has resolved. */
+  readonly current: ServerCertificate | undefined
+  load?(): Promise<void>
+}
+
 export interface TlsListenerOptions {
   readonly sockets: Sockets
-  readonly files: CertificateFiles
+  /** Undefined disables TLS. */
+  readonly certificates: CertificateSource | undefined
+  /** The sources whose PROXY header is accepted. They may also connect without one. */
+  readonly trustedProxies?: AddressRanges | undefined
   /** Whether plain-text connections are also accepted. */
   readonly acceptsPlaintext: boolean
   readonly check: CertificateCheck
@@ -48,6 +61,12 @@ interface PendingConnections {
   readonly byAddressPair: Map<string, StreamSocket>
 }
 
+interface Arrival {
+  /** Of the TCP connection, even after a PROXY header. */
+  readonly addressPair: string
+  deadline: Timer
+}
+
 export function tlsListener(options: TlsListenerOptions): Sockets['listen'] {
   const pending: PendingConnections = { limiter: new ConnectionLimiter(), byAddressPair: new Map() }
   return async (deps) => {
@@ -68,14 +87,15 @@ class TlsAcceptor {
   readonly #options: TlsListenerOptions
   readonly #deps: ListenDeps
   readonly #pending: PendingConnections
-  /** Timeouts of this port's pending connections. */
-  readonly #deadlines = new Map<StreamSocket, Timer>()
-  readonly #server: Server
+  /** This port's pending connections. */
+  readonly #arrivals = new Map<StreamSocket, Arrival>()
   readonly #warnings: RateLimitedLogger
   /** Connections whose handshake has not been started yet. */
-  readonly #handshakes: StreamSocket[] = []
+  readonly #handshakes = new Set<StreamSocket>()
   #handshakesInTurn = 0
-  #certificates: Certificates
+  #server: Server | undefined
+  #certificate: ServerCertificate | undefined
+  #isLoading = false
   #isClosed = false
 
   constructor(options: TlsListenerOptions, deps: ListenDeps, pending: PendingConnections) {
@@ -83,15 +103,6 @@ class TlsAcceptor {
     this.#deps = deps
     this.#pending = pending
     this.#warnings = new RateLimitedLogger(options)
-    this.#certificates = options.files.current
-    const certificateOptions = { requestCert: options.check.requestsCertificate, rejectUnauthorized: false }
-    // This server never listens; connections are injected with `emit`.
-    this.#server = createServer({ ...this.#certificates, ...certificateOptions })
-    this.#server.on('secureConnection', (socket) => this.#secured(socket))
-    this.#server.on('tlsClientError', (error, socket) => {
-      this.#warnings.warn({ peer: plainHost(socket.remoteAddress), reason: reasonOf(error) }, 'a TLS handshake failed')
-      socket.destroy()
-    })
   }
 
   onSocket(socket: StreamSocket): void {
@@ -102,14 +113,28 @@ class TlsAcceptor {
     const addressPair = addressPairOf(socket)
     byAddressPair.set(addressPair, socket)
     limiter.add(socket, plainHost(socket.remoteAddress))
-    this.#setTimeout(FIRST_BYTE_TIMEOUT_MS, socket)
-    socket.once('close', () => this.#removePending(addressPair, socket))
+    const arrival: Arrival = { addressPair, deadline: this.#deadline(FIRST_BYTE_TIMEOUT_MS, socket) }
+    this.#arrivals.set(socket, arrival)
+    socket.once('close', () => this.#removePending(socket))
+    let head: Buffer = Buffer.alloc(0)
+    // Only the first header is the balancer's. Whatever follows it comes from the client.
+    let mayHaveHeader = true
     const detectProtocol = (): void => {
-      const first: unknown = socket.read()
-      if (!Buffer.isBuffer(first)) return
+      const chunk: unknown = socket.read()
+      if (!Buffer.isBuffer(chunk)) return
+      head = head.length === 0 ? chunk : Buffer.concat([head, chunk])
+      if (mayHaveHeader) {
+        const headerBytes = this.#readProxyHeader(socket, head)
+        if (headerBytes === undefined) return
+        mayHaveHeader = false
+        head = head.subarray(headerBytes)
+        if (head.length === 0) return
+      }
       socket.off('readable', detectProtocol)
-      socket.unshift(first)
-      this.#begin(socket, first[0] === HANDSHAKE)
+      socket.unshift(head)
+      this.#begin(socket, arrival, head[0] === HANDSHAKE)
+      // The `close` listener keeps this scope alive for as long as the connection.
+      head = Buffer.alloc(0)
     }
     socket.on('readable', detectProtocol)
   }
@@ -117,37 +142,62 @@ class TlsAcceptor {
   /** Destroys all pending connections. */
   close(): void {
     this.#isClosed = true
-    for (const socket of this.#deadlines.keys()) socket.destroy()
+    for (const socket of this.#arrivals.keys()) socket.destroy()
   }
 
-  #setTimeout(ms: number, socket: StreamSocket): void {
-    this.#deadlines.get(socket)?.cancel()
-    const timer = this.#options.clock.after(ms, () => socket.destroy())
-    this.#deadlines.set(socket, timer)
+  #deadline(ms: number, socket: StreamSocket): Timer {
+    return this.#options.clock.after(ms, () => socket.destroy())
   }
 
-  #begin(socket: StreamSocket, isTls: boolean): void {
-    if (isTls) {
-      this.#setTimeout(HANDSHAKE_TIMEOUT_MS, socket)
-      this.#handshakes.push(socket)
-      if (this.#handshakesInTurn < HANDSHAKES_PER_TURN) this.#startHandshakes()
-      return
+  /** Applies a PROXY header and returns its length, or 0 if there is none. Undefined: incomplete or rejected. */
+  #readProxyHeader(socket: StreamSocket, head: Buffer): number | undefined {
+    const header = parseProxyHeader(head)
+    if (header.kind === 'absent') return 0
+    if (header.kind === 'incomplete') return undefined
+    if (this.#options.trustedProxies?.has(plainHost(socket.remoteAddress)) !== true) {
+      return void this.#reject(socket, 'PROXY header from an address that is not in proxyProtocolTrustedSources')
     }
-    this.#removePending(addressPairOf(socket), socket)
-    if (this.#options.acceptsPlaintext) return this.#deps.accept(socket)
-    this.#warnings.warn({ peer: plainHost(socket.remoteAddress) }, 'connection rejected: the peer does not use TLS')
+    if (header.kind === 'invalid') return void this.#reject(socket, 'invalid PROXY header', header.reason)
+    if (header.source === undefined) return header.bytes
+    const { limiter } = this.#pending
+    limiter.delete(socket)
+    setRemoteAddress(socket, header.source.host, header.source.port)
+    if (this.#deps.admits?.(socket, limiter) === false) return undefined
+    limiter.add(socket, header.source.host)
+    return header.bytes
+  }
+
+  #reject(socket: StreamSocket, message: string, reason?: string): void {
+    const fields = { peer: plainHost(socket.remoteAddress), ...(reason === undefined ? {} : { reason }) }
+    this.#warnings.warn(fields, `connection rejected: ${message}`)
     socket.destroy()
   }
 
+  #begin(socket: StreamSocket, arrival: Arrival, isTls: boolean): void {
+    if (isTls && this.#options.certificates !== undefined) {
+      arrival.deadline.cancel()
+      arrival.deadline = this.#deadline(HANDSHAKE_TIMEOUT_MS, socket)
+      this.#handshakes.add(socket)
+      if (this.#handshakesInTurn < HANDSHAKES_PER_TURN) this.#startHandshakes()
+      return
+    }
+    this.#removePending(socket)
+    if (this.#options.acceptsPlaintext) this.#deps.accept(socket)
+    else this.#reject(socket, 'the peer does not use TLS')
+  }
+
   #startHandshakes(): void {
+    if (this.#handshakes.size === 0) return
+    const certificate = this.#options.certificates?.current
+    if (certificate === undefined) return void this.#loadCertificate()
+    const server = this.#serverWith(certificate)
     const isFirst = this.#handshakesInTurn === 0
-    while (this.#handshakesInTurn < HANDSHAKES_PER_TURN) {
-      const socket = this.#handshakes.shift()
-      if (socket === undefined) break
+    for (const socket of this.#handshakes) {
+      if (this.#handshakesInTurn === HANDSHAKES_PER_TURN) break
+      this.#handshakes.delete(socket)
       if (socket.destroyed) continue
       this.#handshakesInTurn++
-      this.#refreshContext()
-      this.#server.emit('connection', socket)
+      server.emit('connection', socket)
     }
     if (!isFirst || this.#handshakesInTurn === 0) return
     this.#options.clock.after(1, () => {
@@ -156,38 +206,62 @@ class TlsAcceptor {
     })
   }
 
-  #secured(socket: TLSSocket): void {
-    const addressPair = addressPairOf(socket)
-    const rawSocket = this.#pending.byAddressPair.get(addressPair)
-    if (rawSocket !== undefined) this.#removePending(addressPair, rawSocket)
-    const reason = this.#options.check.fault(socket)
-    if (reason === undefined && !this.#isClosed) {
-      return this.#deps.accept(
-        Object.assign(socket, { hasNodeCertificate: this.#options.check.isNode?.(socket) === true }),
-      )
+  async #loadCertificate(): Promise<void> {
+    if (this.#isLoading) return
+    this.#isLoading = true
+    try {
+      await this.#options.certificates?.load?.()
+      this.#startHandshakes()
+    } catch (error) {
+      for (const socket of this.#handshakes) this.#reject(socket, 'cannot generate a certificate', reasonOf(error))
     }
-    if (reason !== undefined) {
-      this.#warnings.warn({ peer: plainHost(socket.remoteAddress), reason }, 'connection rejected: invalid certificate')
-    }
-    socket.on('error', () => undefined)
-    socket.destroy()
+    this.#isLoading = false
   }
 
-  #removePending(addressPair: string, socket: StreamSocket): void {
-    this.#deadlines.get(socket)?.cancel()
-    this.#deadlines.delete(socket)
+  /** The server never listens; connections are injected with `emit`. Existing connections keep their certificate. */
+  #serverWith(certificate: ServerCertificate): Server {
+    if (certificate !== this.#certificate) this.#server?.setSecureContext(certificate)
+    this.#certificate = certificate
+    return (this.#server ??= createServer({
+      ...certificate,
+      requestCert: this.#options.check.requestsCertificate,
+      rejectUnauthorized: false,
+      ALPNProtocols: this.#deps.alpnProtocols,
+    })
+      .on('secureConnection', (socket) => this.#secured(socket))
+      .on('tlsClientError', (error, socket) => {
+        const fields = { peer: plainHost(socket.remoteAddress), reason: reasonOf(error) }
+        this.#warnings.warn(fields, 'a TLS handshake failed')
+        socket.destroy()
+      }))
+  }
+
+  #secured(socket: TLSSocket): void {
+    const rawSocket = this.#pending.byAddressPair.get(addressPairOf(socket))
+    const reason = this.#options.check.fault(socket)
+    socket.on('error', () => undefined)
+    // Without the raw socket, the connection has closed and its real address is unknown.
+    if (rawSocket === undefined || this.#isClosed) return void socket.destroy()
+    this.#removePending(rawSocket)
+    setRemoteAddress(socket, rawSocket.remoteAddress, rawSocket.remotePort)
+    if (reason !== undefined) return this.#reject(socket, 'invalid certificate', reason)
+    this.#deps.accept(Object.assign(socket, { hasNodeCertificate: this.#options.check.isNode?.(socket) === true }))
+  }
+
+  #removePending(socket: StreamSocket): void {
+    const arrival = this.#arrivals.get(socket)
+    if (arrival === undefined) return
+    arrival.deadline.cancel()
+    this.#arrivals.delete(socket)
+    this.#handshakes.delete(socket)
     const { limiter, byAddressPair } = this.#pending
     limiter.delete(socket)
-    if (byAddressPair.get(addressPair) === socket) byAddressPair.delete(addressPair)
+    if (byAddressPair.get(arrival.addressPair) === socket) byAddressPair.delete(arrival.addressPair)
   }
+}
 
-  /** Existing connections keep their context. */
-  #refreshContext(): void {
-    const { current } = this.#options.files
-    if (current === this.#certificates) return
-    this.#certificates = current
-    this.#server.setSecureContext(current)
-  }
+function setRemoteAddress(socket: StreamSocket, host: string | undefined, port: number | undefined): void {
+  Object.defineProperties(socket, { remoteAddress: { value: host }, remotePort: { value: port } })
 }
 
 function addressPairOf({ remoteAddress, remotePort, localAddress, localPort }: StreamSocket): string {

@@ -4,15 +4,17 @@
  */
 import type { UnsupportedSettingRule } from '../../lib/file-policy.ts'
 import { boolean, must, oneOf, type OptionValues, type Problem, string } from '../../lib/options.ts'
+import { addressRangesOption } from '../address-ranges.ts'
 import type { CertificatePaths } from './certificate-files.ts'
 
-export const tlsOptions = {
+export const clientPortOptions = {
   'tls.server.mode': oneOf(['disabled', 'permissive', 'enforcing'], {
-    default: 'disabled',
+    default: 'permissive',
     doc: 'TLS on the client port: off, accepted alongside plain text, or required.',
   }),
   'tls.server.certPath': string({
     default: '',
+    defaultDoc: 'a generated self-signed certificate, which authenticates nothing',
     doc: 'PEM file with the certificate and its intermediate certificates.',
   }),
   'tls.server.keyPath': string({ default: '', doc: 'PEM file with the private key.' }),
@@ -38,19 +40,36 @@ export const tlsOptions = {
     defaultDoc: "without a cluster secret: the subject of this server's certificate, or a host in `dLegerPeers`",
     doc: 'Comma-separated common names or subjectAltNames. A node certificate must contain one of them (docs/operations/tls.md).',
   }),
+  proxyProtocolTrustedSources: addressRangesOption(
+    'Load balancers whose PROXY protocol header (version 1 or 2) replaces the client address for ACLs, limits and logs.',
+  ),
 } as const
 
-export type TlsOptions = OptionValues<typeof tlsOptions>
+export type TlsOptions = OptionValues<typeof clientPortOptions>
 
 /** The entries of `tls.node.names`. */
 export function configuredNodeNames(options: TlsOptions): string[] {
   return options['tls.node.names'].split(',').flatMap((name) => (name.trim() === '' ? [] : [name.trim()]))
 }
 
+/** Settings that express a wish for security, which a generated certificate would only appear to grant. */
+const requestsRealTls = (v: TlsOptions): boolean =>
+  v['tls.server.mode'] === 'enforcing' ||
+  v['tls.server.need.client.auth'] !== 'none' ||
+  [v['tls.server.certPath'], v['tls.server.keyPath'], v['tls.server.trustCertPath']].some((path) => path !== '')
+
+/** Whether the server uses TLS with a configured certificate. A generated one never counts. */
+export const usesCertificateFiles = (v: TlsOptions): boolean =>
+  v['tls.server.mode'] !== 'disabled' && v['tls.server.certPath'] !== ''
+
 export const tlsRules: readonly ((values: TlsOptions) => Problem<keyof TlsOptions> | undefined)[] = [
   ...(['tls.server.certPath', 'tls.server.keyPath'] as const).map(
     (key) => (v: TlsOptions) =>
-      must(v['tls.server.mode'] === 'disabled' || v[key] !== '', key, 'set unless tls.server.mode is disabled'),
+      must(
+        v['tls.server.mode'] === 'disabled' || v[key] !== '' || !requestsRealTls(v),
+        key,
+        'set with tls.server.mode=enforcing or any other tls.server.* setting',
+      ),
   ),
   (v) =>
     must(

@@ -1,14 +1,16 @@
-/** Builds a server's TLS-enabled `Sockets` from its options. */
+/** Builds a server's `Sockets` from its options: TLS and the PROXY protocol. */
 import type { PeerCertificate } from 'node:tls'
 import type { Clock } from '../../lib/clock.ts'
 import type { Log } from '../../lib/log.ts'
 import { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
+import { AddressRanges } from '../address-ranges.ts'
 import type { Sockets } from '../sockets.ts'
 import { CertificateFiles } from './certificate-files.ts'
 import { clientCheck, nodeCheck, nodeNameError, type NodeNames } from './checks.ts'
 import { createTlsDialer } from './dialer.ts'
-import { type CertificateCheck, tlsListener } from './listener.ts'
-import { certificatePaths, type TlsOptions } from './options.ts'
+import { GeneratedCertificate } from './generated-certificate.ts'
+import { type CertificateCheck, type CertificateSource, tlsListener } from './listener.ts'
+import { certificatePaths, type TlsOptions, usesCertificateFiles } from './options.ts'
 
 export interface ServerSocketsDeps {
   readonly options: TlsOptions
@@ -28,7 +30,7 @@ export interface ServerSockets {
   readonly clientsAndNodes: Sockets
   /** For connections between nodes, with mutual authentication. */
   readonly nodes: Sockets
-  /** Like `clients`, for a port with a separate TLS mode. Rejected connections are reported to `log`. */
+  /** Like `clients`, for a port with a separate TLS mode, without PROXY protocol or generated certificate. Rejected connections are reported to `log`. */
   readonly inMode: (mode: TlsMode, log: Log) => Sockets
 }
 
@@ -37,10 +39,29 @@ type TlsMode = TlsOptions['tls.server.mode']
 /** @throws `REMOTING_TLS_FILE`. */
 export function serverSockets({ options, usesOutboundTls, nodeNames, ...deps }: ServerSocketsDeps): ServerSockets {
   const { sockets } = deps
+  const acceptsPlaintext = options['tls.server.mode'] !== 'enforcing'
+  const trustedProxies = new AddressRanges(options.proxyProtocolTrustedSources)
+  const forClients = (certificates: CertificateSource | undefined, check: CertificateCheck): Sockets['listen'] =>
+    tlsListener({ ...deps, certificates, check, acceptsPlaintext, trustedProxies })
+  const clients = clientCheck({
+    auth: options['tls.server.need.client.auth'],
+    isVerified: options['tls.server.authClient'],
+  })
+  if (!usesCertificateFiles(options)) {
+    const generated = options['tls.server.mode'] === 'disabled' ? undefined : new GeneratedCertificate(deps.log)
+    const isPlain = generated === undefined && options.proxyProtocolTrustedSources.length === 0
+    const clientPort: Sockets = isPlain
+      ? sockets
+      : {
+          connect: (endpoint, connected) => sockets.connect(endpoint, connected),
+          listen: forClients(generated, clients),
+        }
+    return { clients: clientPort, clientsAndNodes: clientPort, nodes: sockets, inMode: () => sockets }
+  }
   const warnings = new RateLimitedLogger(deps)
   const files = new CertificateFiles({ ...deps, paths: certificatePaths(options) })
   const listening = (check: CertificateCheck, mode = options['tls.server.mode'], log = deps.log): Sockets['listen'] =>
-    tlsListener({ ...deps, log, files, check, acceptsPlaintext: mode === 'permissive' })
+    tlsListener({ ...deps, log, certificates: files, check, acceptsPlaintext: mode === 'permissive' })
   // Nodes are addressed by IP and may move, so verify the issuer but not the host name.
   const tlsOptions = { checkServerIdentity: () => undefined }
   const outbound = usesOutboundTls
@@ -63,17 +84,14 @@ export function serverSockets({ options, usesOutboundTls, nodeNames, ...deps }: 
         connect: createTlsDialer({ context: () => files.current.context, tlsOptions: { checkServerIdentity } }),
       }
     : sockets
-  const clients = clientCheck({
-    auth: options['tls.server.need.client.auth'],
-    isVerified: options['tls.server.authClient'],
-  })
   // Without a CA, nodes cannot be verified, so the peer port stays plain text.
   const hasTrust = options['tls.server.trustCertPath'] !== ''
   return {
-    clients: { ...outbound, listen: listening(clients) },
+    clients: { ...outbound, listen: forClients(files, clients) },
     clientsAndNodes: {
       ...outbound,
-      listen: listening(
+      listen: forClients(
+        files,
         hasTrust
           ? { ...clients, requestsCertificate: true, isNode: (socket) => peerCheck.fault(socket) === undefined }
           : clients,

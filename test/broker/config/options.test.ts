@@ -5,7 +5,7 @@ import { brokerOptionTable } from '../../../src/broker/config/options-table.ts'
 import { brokerKeys, readBrokerOptions, type BrokerConfiguration } from '../../../src/broker/config/options.ts'
 import { errorMessage } from '../../../src/lib/errors.ts'
 import { parseProperties } from '../../../src/lib/properties.ts'
-import { tlsOptions } from '../../../src/net/tls/options.ts'
+import { clientPortOptions } from '../../../src/net/tls/options.ts'
 import { machine } from '../../support/machine.ts'
 
 /** The minimum TLS configuration. */
@@ -199,9 +199,16 @@ describe('broker options', () => {
     ['raftHeartbeatMs=400', 'raftElectionTimeoutMinMs is 500, it must be at least twice raftHeartbeatMs (400)'],
     ['storePathCommitLog=/a,/b', 'it must be a single directory'],
     ['tls.server.mode=on', 'tls.server.mode is "on", it must be disabled, permissive or enforcing'],
-    ['tls.server.mode=permissive', 'tls.server.certPath is not set, it must be set unless tls.server.mode is disabled'],
+    ['tls.server.mode=enforcing', 'tls.server.certPath is not set, it must be set with tls.server.mode=enforcing'],
+    ['tls.server.need.client.auth=require', 'tls.server.certPath is not set'],
+    ['tls.server.trustCertPath=ca.pem', 'tls.server.certPath is not set'],
+    ['tls.enable=true', 'a generated certificate does not identify a node'],
+    ['proxyProtocolTrustedSources=balancer', 'it must be IP addresses or ranges'],
     [`${tls}tls.server.mode=enforcing`, 'tls.server.trustCertPath is not set, it must be set with tls.enable=true or'],
-    [`${tls}tls.enable=true`, 'tls.server.mode is disabled, it must be permissive or enforcing with tls.enable=true'],
+    [
+      `${tls}tls.server.mode=disabled\ntls.enable=true`,
+      'tls.server.mode is "disabled", it must be permissive or enforcing with tls.enable=true',
+    ],
     [`${tls}tls.server.authClient=true`, 'tls.server.need.client.auth is none, it must be optional or require'],
     [
       'tls.server.authClient=true\ntls.server.need.client.auth=require',
@@ -265,7 +272,7 @@ describe('broker options', () => {
       'tls.enable',
       'configBlackList',
       // These are read by code shared between all servers.
-      ...Object.keys(tlsOptions),
+      ...Object.keys(clientPortOptions),
     ]
     const directory = new URL('../../../src/broker/', import.meta.url)
     const code = readdirSync(directory, { recursive: true, encoding: 'utf8' })

@@ -115,7 +115,7 @@ describe('reloading', () => {
     const accepted: StreamSocket[] = []
     const listen = tlsListener({
       sockets: nodeSockets,
-      files: new CertificateFiles({ paths, clock, log }),
+      certificates: new CertificateFiles({ paths, clock, log }),
       acceptsPlaintext: false,
       check: clientCheck({ auth: 'none', isVerified: false }),
       clock,
