@@ -71,6 +71,8 @@ function raftRows(
   const rows: Record<string, string | number> = {
     nodeId: options.nodeId,
     pid: parts.pid,
+    nowMs: parts.clock.nowMs(),
+    hasClusterSecret: String(parts.clusterSecret !== undefined),
     version: parts.version ?? '',
     role: roleText(deps, replica.role),
     term: replica.term,

@@ -9,6 +9,8 @@ const names = [
   'up',
   'namesrv',
   'broker',
+  'init',
+  'doctor',
   'produce',
   'consume',
   'status',
@@ -78,7 +80,7 @@ test('directory options reject an empty string', async () => {
       }
     }
   }
-  expect(rejecting).toEqual(['up', 'export', 'lost', 'lost', 'compare'])
+  expect(rejecting).toEqual(['up', 'init', 'export', 'lost', 'lost', 'compare'])
 })
 
 /** Commands that run servers, or that read or write raw data. */

@@ -1,0 +1,350 @@
+/** The checks of `raftmq doctor`: pure functions from an observation to findings (docs/operations/deployment.md). */
+import { brokerOptionTable } from '../../broker/config/options-table.ts'
+import { parseAddress } from '../../broker/config/options-values.ts'
+import { isLoopback } from '../../lib/hosts.ts'
+import type { OptionTable } from '../../lib/options.ts'
+import { PeerRejections } from '../../remoting/bodies/namesrv.ts'
+import type { Observation, ObservedNode } from './observe.ts'
+
+export interface Finding {
+  /** `skipped`: the check lacked the data to reach a verdict. */
+  readonly severity: 'error' | 'warning' | 'skipped'
+  readonly problem: string
+  readonly fix: string
+}
+
+export interface CheckResult {
+  readonly check: string
+  readonly status: Finding['severity'] | 'ok'
+  readonly findings: readonly Finding[]
+}
+
+const SKEW_WARNING_MS = 1000
+/** The tolerance of the store and of the peers' own warning. */
+const SKEW_ERROR_MS = 5000
+const FSYNC_MEDIAN_WARNING_MS = 20
+const FSYNC_P99_WARNING_MS = 200
+/** At this median, a few consecutive flushes exceed the 3 s send timeout of stock clients. */
+const FSYNC_MEDIAN_ERROR_MS = 500
+
+const finding =
+  (severity: Finding['severity']) =>
+  (problem: string, fix: string): Finding => ({ severity, problem, fix })
+const [error, warning, skipped] = [finding('error'), finding('warning'), finding('skipped')]
+
+type Check = (observation: Observation) => Iterable<Finding>
+
+const checks: Readonly<Record<string, Check>> = {
+  'name servers': nameServers,
+  'advertised addresses': advertisedAddresses,
+  replication: needsNodes(replication),
+  'clock skew': needsNodes(clockSkew),
+  'fsync latency': needsNodes(fsyncLatency),
+  'disk space': needsNodes(diskSpace),
+  'configuration drift': needsNodes(configurationDrift),
+  'unauthenticated ports': unauthenticatedPorts,
+}
+
+export function diagnose(observation: Observation): readonly CheckResult[] {
+  return Object.entries(checks).map(([check, run]) => {
+    const findings = [...run(observation)]
+    const worst = (['error', 'warning', 'skipped'] as const).find((level) => findings.some((f) => f.severity === level))
+    return { check, status: worst ?? 'ok', findings }
+  })
+}
+
+const hostOf = (address: string): string => parseAddress(address)?.host ?? address
+const row = (node: ObservedNode, key: string): string => node.runtime?.get(`raftmq.${key}`) ?? ''
+const setting = ({ config }: Pick<ObservedNode, 'config'>, key: string): string => config?.get(key) ?? ''
+const nameOf = (node: ObservedNode): string => `${node.brokerName} ${row(node, 'nodeId') || node.address}`
+const responding = ({ nodes }: Observation): ObservedNode[] => nodes.filter(({ runtime }) => runtime !== undefined)
+
+function groupBy<T>(items: readonly T[], keyOf: (item: T) => string): Map<string, T[]> {
+  const groups = new Map<string, T[]>()
+  for (const item of items) groups.set(keyOf(item), [...(groups.get(keyOf(item)) ?? []), item])
+  return groups
+}
+
+function needsNodes(check: Check): Check {
+  const none = [skipped('no broker node reported its status', 'Fix the findings above and run the command again.')]
+  return (observation) => (responding(observation).length === 0 ? none : check(observation))
+}
+
+function* nameServers({ namesrvs, nodes }: Observation): Iterable<Finding> {
+  const expected = groupBy(nodes, ({ brokerName }) => brokerName)
+  for (const { address, error: reason, groups, rejected } of namesrvs) {
+    if (reason !== undefined) {
+      yield error(
+        `name server ${address} is unreachable: ${reason}`,
+        'Start it and open its port. If it requires TLS, set RAFTMQ_TLS_CA for this command.',
+      )
+      continue
+    }
+    const missing = [...expected].filter(([name, members]) => (groups.get(name) ?? 0) < members.length)
+    if (groups.size === 0 || missing.length > 0) {
+      const what = groups.size === 0 ? 'any broker' : `all nodes of ${missing.map(([name]) => name).join(', ')}`
+      yield error(
+        `name server ${address} does not know ${what}`,
+        'List every name server in namesrvAddr on every node. A restarted name server needs up to 30 s to learn routes.',
+      )
+    }
+    for (const broker of rejected) {
+      const problem = `name server ${address} rejected ${broker.brokerName} at ${broker.address}: ${broker.reason}`
+      // Any client can cause a rejection, so only a conflict is certain to be a fault.
+      yield broker.isRival
+        ? error(problem, 'Two groups have the same brokerName. Stop or rename one of them.')
+        : warning(problem, 'If it is your broker, give it the cluster secret of the name server.')
+    }
+  }
+  const registered = new Set(nodes.flatMap((node) => setting(node, 'namesrvAddr').split(';')).filter(Boolean))
+  if (registered.size === 1 && ![...registered].some((address) => isLoopback(hostOf(address)))) {
+    yield warning(
+      'brokers register with a single name server, so clients cannot follow a failover while it is down',
+      'Run a name server on a second host and add it to namesrvAddr on brokers and clients.',
+    )
+  }
+}
+
+function* advertisedAddresses({ namesrvs, nodes }: Observation): Iterable<Finding> {
+  const isRemote = namesrvs.some(({ address }) => !isLoopback(hostOf(address)))
+  for (const node of nodes) {
+    const { address, brokerName } = node
+    const answersAs = setting(node, 'brokerName')
+    if (isRemote && isLoopback(hostOf(address))) {
+      yield error(
+        `${nameOf(node)} advertises the loopback address ${address}, which clients on other hosts cannot use`,
+        'Set brokerIP1 to an address that clients can reach.',
+      )
+    } else if (node.responseCode !== undefined) {
+      yield error(
+        `${nameOf(node)} rejected the status request: ${node.error}`,
+        'Run this command as an administrator: set RAFTMQ_ACCESS_KEY and RAFTMQ_SECRET_KEY_FILE.',
+      )
+    } else if (node.runtime === undefined) {
+      yield error(
+        `${brokerName} advertises ${address}, which is unreachable from this host: ${node.error}`,
+        'Start the node and open its port. Behind NAT or a port mapping, set brokerIP1 and raftAdvertisedPort.',
+      )
+    } else if (answersAs !== '' && answersAs !== brokerName) {
+      yield error(
+        `${brokerName} advertises ${address}, but ${answersAs} answers there`,
+        'Correct brokerIP1 and raftAdvertisedPort, or the port mapping.',
+      )
+    }
+  }
+}
+
+function* replication(observation: Observation): Iterable<Finding> {
+  for (const [group, members] of groupBy(responding(observation), ({ brokerName }) => brokerName)) {
+    for (const node of members) {
+      for (const { peer, reason } of PeerRejections.decode(Buffer.from(row(node, 'peerRefusals') || '[]'))) {
+        yield error(
+          `${nameOf(node)} failed the handshake with peer ${peer}: ${reason}`,
+          'Use the same dLegerGroup, cluster secret and certificate authority on all members.',
+        )
+      }
+      if (row(node, 'filled') === 'false' || row(node, 'trusted') === 'false') {
+        yield warning(`${nameOf(node)} has an incomplete log`, 'Restart no other node until it has caught up.')
+      }
+    }
+    // Stock brokers report no role.
+    const leader = members.find((node) => (row(node, 'role') || (node.brokerId === 0 && 'leader')) === 'leader')
+    if (leader === undefined) {
+      yield error(`${group} has no leader`, 'Start a majority of its nodes and open the peer ports between them.')
+      continue
+    }
+    const voters = row(leader, 'voters').split(',').filter(Boolean)
+    const missing = voters.filter((id) => !members.some((node) => row(node, 'nodeId') === id))
+    if (missing.length > 0) {
+      yield error(
+        `${group} is missing ${missing.join(', ')} of its ${voters.length} voters`,
+        'Start them, each with its own advertised address, or replace them (docs/operations/membership.md).',
+      )
+    }
+    for (const node of members.filter((member) => row(member, 'role') !== '' && row(member, 'leader') === '')) {
+      yield error(
+        `${nameOf(node)} has no contact with the leader`,
+        'Open the peer ports in dLegerPeers to all members.',
+      )
+    }
+    if (voters.length === 1 || voters.length === 2) {
+      yield warning(
+        `${group} has fewer than three voters and cannot survive the loss of one`,
+        'Run three nodes (docs/operations/membership.md).',
+      )
+    }
+  }
+}
+
+function* clockSkew(observation: Observation): Iterable<Finding> {
+  const clocks = observation.nodes.flatMap((node) =>
+    node.clockOffset === undefined ? [] : { node, ...node.clockOffset },
+  )
+  const [ahead] = clocks.toSorted((a, b) => b.minMs - a.minMs)
+  const [behind] = clocks.toSorted((a, b) => a.maxMs - b.maxMs)
+  const silent = responding(observation).filter(({ clockOffset }) => clockOffset === undefined)
+  if (silent.length > 0) yield skipped(`no clock reading from ${silent.map(nameOf).join(', ')}`, 'Upgrade the nodes.')
+  if (ahead === undefined || behind === undefined) return
+  const fix = 'Synchronize clocks with NTP. Timers, invisible times and retention follow the clock of the leader.'
+  const seconds = (ms: number): string => `at least ${(ms / 1000).toFixed(1)} s`
+  const skewMs = ahead.minMs - behind.maxMs
+  // The bounds exclude network delay, so a slow response cannot look like skew.
+  if (skewMs >= SKEW_WARNING_MS) {
+    const problem = `the clock of ${nameOf(ahead.node)} is ${seconds(skewMs)} ahead of ${nameOf(behind.node)}`
+    yield (skewMs >= SKEW_ERROR_MS ? error : warning)(problem, fix)
+    return
+  }
+  const localMs = Math.max(ahead.minMs, -behind.maxMs)
+  if (localMs >= SKEW_ERROR_MS)
+    yield warning(`the clock of this host differs from the cluster by ${seconds(localMs)}`, fix)
+}
+
+function* fsyncLatency(observation: Observation): Iterable<Finding> {
+  const unmeasured = responding(observation).filter((node) => row(node, 'fsyncP50Ms') === '')
+  if (unmeasured.length > 0) {
+    yield skipped(
+      `no flush was measured on ${unmeasured.map(nameOf).join(', ')}`,
+      'Send some messages, for example with "raftmq probe --count 100", and run the command again.',
+    )
+  }
+  for (const node of responding(observation)) {
+    const [medianMs, p99Ms] = [Number(row(node, 'fsyncP50Ms')), Number(row(node, 'fsyncP99Ms'))]
+    if (!(medianMs > FSYNC_MEDIAN_WARNING_MS || p99Ms > FSYNC_P99_WARNING_MS)) continue
+    yield (medianMs > FSYNC_MEDIAN_ERROR_MS ? error : warning)(
+      `${nameOf(node)} flushes slowly: median ${medianMs.toFixed(1)} ms, 99th percentile ${p99Ms.toFixed(1)} ms`,
+      'Move storePathRootDir to a dedicated local SSD, or consider async flush (docs/concepts/durability.md).',
+    )
+  }
+}
+
+function* diskSpace(observation: Observation): Iterable<Finding> {
+  const fix = 'Add space or lower fileReservedTime.'
+  for (const node of responding(observation)) {
+    const percent = Math.floor(Number(node.runtime?.get('commitLogDiskRatio')) * 100)
+    const limit = Number(setting(node, 'diskSpaceCleanForciblyRatio') || Number.NaN)
+    if (row(node, 'diskFull') === 'true') yield error(`the disk of ${nameOf(node)} is full`, fix)
+    else if (percent >= limit - 5) {
+      yield warning(
+        `the disk of ${nameOf(node)} is ${percent}% full; above ${limit}%, unconsumed messages can be deleted`,
+        fix,
+      )
+    }
+  }
+}
+
+/** Identities, addresses and paths, which legitimately differ between servers. */
+const PER_SERVER =
+  /(?:Port|Host|Address(?:es)?|Path|Dir|File)$|^(?:broker(?:Id|Role|IP\d)|dLeger(?:SelfId|Peers)|raftListen|storePathCommitLog|metricsLabel)$/
+
+function* configurationDrift(observation: Observation): Iterable<Finding> {
+  const table: OptionTable = brokerOptionTable
+  const nodes = responding(observation)
+  const unread = nodes.filter(({ config }) => config === undefined)
+  if (unread.length > 0) {
+    yield skipped(`cannot read the configuration of ${unread.map(nameOf).join(', ')}`, 'Run as an administrator.')
+  }
+  for (const [group, members] of groupBy(nodes, ({ brokerName }) => brokerName)) {
+    for (const [key, values] of differences(members, nameOf)) {
+      const option = Object.hasOwn(table, key) ? table[key] : undefined
+      yield (option?.scope === 'group' ? error : warning)(
+        `${key} differs within ${group}, so behavior changes with the leader: ${values}`,
+        option?.isLive === true
+          ? `Run "raftmq config set ${key}=VALUE --broker ${group}".`
+          : 'Set the same value on all nodes and restart them one at a time.',
+      )
+    }
+  }
+  for (const [key, values] of differences(observation.namesrvs, ({ address }) => address)) {
+    yield warning(`${key} differs between name servers: ${values}`, 'Set the same value on all name servers.')
+  }
+  const versions = describeValues(nodes, (node) => row(node, 'version'), nameOf)
+  if (versions !== undefined) yield warning(`nodes run different versions: ${versions}`, 'Finish the rolling upgrade.')
+}
+
+/** The keys whose values differ between the servers that know them. */
+function* differences<Server extends Pick<ObservedNode, 'config'>>(
+  servers: readonly Server[],
+  name: (server: Server) => string,
+): Iterable<readonly [key: string, values: string]> {
+  for (const key of new Set(servers.flatMap(({ config }) => [...(config?.keys() ?? [])]))) {
+    if (PER_SERVER.test(key)) continue
+    const knowing = servers.filter(({ config }) => config?.has(key))
+    const comparable = (server: Server): string =>
+      key === 'namesrvAddr' ? setting(server, key).split(';').toSorted().join(';') : setting(server, key)
+    const values = describeValues(knowing, comparable, name)
+    if (values !== undefined) yield [key, values]
+  }
+}
+
+/** Such as `"48" on a, b; "72" on c`. Undefined if all values are equal. */
+function describeValues<T>(items: readonly T[], value: (item: T) => string, name: (item: T) => string) {
+  const groups = [...groupBy(items, value)]
+  if (groups.length <= 1) return undefined
+  return groups.map(([text, owners]) => `${JSON.stringify(text)} on ${owners.map(name).join(', ')}`).join('; ')
+}
+
+const isExposed = (server: Pick<ObservedNode, 'config'>): boolean => !isLoopback(setting(server, 'bindAddress'))
+const enforcesTls = (server: Pick<ObservedNode, 'config'>): boolean =>
+  setting(server, 'tls.server.mode') === 'enforcing'
+const checksCertificates = (server: Pick<ObservedNode, 'config'>): boolean =>
+  enforcesTls(server) &&
+  setting(server, 'tls.server.need.client.auth') === 'require' &&
+  setting(server, 'tls.server.authClient') === 'true'
+const isOpen = (server: Pick<ObservedNode, 'config' | 'isOpen'>): boolean =>
+  server.isOpen && isExposed(server) && !checksCertificates(server)
+const hasOpenPeerPort = (node: ObservedNode): boolean =>
+  !isLoopback(hostOf(setting(node, 'raftListen'))) &&
+  !enforcesTls(node) &&
+  (row(node, 'hasClusterSecret') === 'false' || setting(node, 'raftPeerSecretRequired') === 'false')
+
+function* unauthenticatedPorts(observation: Observation): Iterable<Finding> {
+  const guide = '(docs/operations/security.md)'
+  const nodes = responding(observation)
+  if (nodes.length === 0) yield skipped('no broker node reported its status', 'Fix the findings above.')
+  const guarded = nodes.filter((node) => !node.isOpen && node.config !== undefined && isExposed(node))
+
+  const cases: readonly (readonly [servers: readonly { readonly address: string }[], Finding])[] = [
+    [
+      nodes.filter(isOpen),
+      error(
+        'the client port gives anyone full access',
+        `Set authenticationEnabled, authorizationEnabled and initAuthenticationUser ${guide}.`,
+      ),
+    ],
+    [
+      nodes.filter(hasOpenPeerPort),
+      error(
+        'the peer port lets anyone act as a member of the group',
+        `Set clusterSecretFile on all nodes, then remove raftPeerSecretRequired=false ${guide}.`,
+      ),
+    ],
+    [
+      observation.namesrvs.filter(isOpen),
+      error(
+        'the name server lets anyone change routes',
+        `Set clusterSecretFile on it and enable authentication on the brokers ${guide}.`,
+      ),
+    ],
+    [
+      guarded.filter(
+        (node) => setting(node, 'aclEnable') !== 'true' && setting(node, 'authorizationEnabled') === 'false',
+      ),
+      warning('every user is an administrator', 'Set authorizationEnabled=true.'),
+    ],
+    [
+      guarded.filter((node) => setting(node, 'authenticationWhitelist') !== ''),
+      warning('some requests are exempt from authentication', 'Remove authenticationWhitelist.'),
+    ],
+    [
+      guarded.filter((node) => !enforcesTls(node)),
+      warning(
+        'plaintext is accepted, so an eavesdropper can replay signatures',
+        'Set tls.server.mode=enforcing (docs/operations/tls.md).',
+      ),
+    ],
+  ]
+  for (const [servers, { problem, ...rest }] of cases) {
+    if (servers.length > 0)
+      yield { ...rest, problem: `${problem}: ${servers.map(({ address }) => address).join(', ')}` }
+  }
+}

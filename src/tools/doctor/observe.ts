@@ -1,0 +1,108 @@
+/** Collects what `raftmq doctor` needs to know about a cluster. It only reads, and a failed request is an observation. */
+import { Admin, type BrokerNode } from '../../client/admin/admin.ts'
+import { readConfig } from '../../client/admin/config-text.ts'
+import { AdminConnection } from '../../client/admin/connection.ts'
+import { NameServers } from '../../client/admin/name-servers.ts'
+import { succeeded } from '../../client/core/broker-client.ts'
+import type { ClientOptions } from '../../client/core/options.ts'
+import type { Clock } from '../../lib/clock.ts'
+import { errorMessage } from '../../lib/errors.ts'
+import type { NamesrvReport } from '../../remoting/bodies/namesrv.ts'
+import { RequestCode } from '../../remoting/codes.ts'
+
+interface ObservedServer {
+  readonly address: string
+  /** Undefined if the server did not return its configuration. */
+  readonly config: ReadonlyMap<string, string> | undefined
+  /** Whether it answered an administrative request that had no credentials. */
+  readonly isOpen: boolean
+}
+
+export interface ObservedNamesrv extends ObservedServer {
+  /** Why it could not be queried. */
+  readonly error: string | undefined
+  /** The number of registered nodes by broker group. */
+  readonly groups: ReadonlyMap<string, number>
+  readonly rejected: NamesrvReport['rejected']
+}
+
+/** The node's clock minus the local clock lies between these bounds, which differ by the round-trip time. */
+export interface ClockOffset {
+  readonly minMs: number
+  readonly maxMs: number
+}
+
+export interface ObservedNode extends BrokerNode, ObservedServer {
+  readonly clockOffset: ClockOffset | undefined
+}
+
+export interface Observation {
+  readonly namesrvs: readonly ObservedNamesrv[]
+  readonly nodes: readonly ObservedNode[]
+}
+
+type Options = ClientOptions & { readonly clock: Clock }
+
+export async function observe(options: Options): Promise<Observation> {
+  const connection = new AdminConnection(options)
+  const anonymous = new AdminConnection({ namesrv: options.namesrv, clock: options.clock, tls: options.tls })
+  const inspect = async (address: string, code: number): Promise<ObservedServer> => {
+    const [config, open] = await Promise.all(
+      [connection, anonymous].map(({ invoke }) =>
+        invoke(address, { code })
+          .then((response) => readConfig(succeeded(response).body))
+          .catch(() => undefined),
+      ),
+    )
+    return { address, config, isOpen: open !== undefined }
+  }
+  try {
+    const namesrvs = await Promise.all(
+      connection.options.namesrv.map(async (address) => {
+        const [server, routes] = await Promise.all([
+          inspect(address, RequestCode.GET_NAMESRV_CONFIG),
+          observeRoutes({ ...options, namesrv: address }),
+        ])
+        return { ...server, ...routes }
+      }),
+    )
+    const size = ({ groups }: ObservedNamesrv): number => [...groups.values()].reduce((sum, count) => sum + count, 0)
+    const [fullest] = namesrvs.filter((namesrv) => size(namesrv) > 0).toSorted((a, b) => size(b) - size(a))
+    if (fullest === undefined) return { namesrvs, nodes: [] }
+    const admin = new Admin({ ...options, namesrv: fullest.address })
+    const observeNode = async (node: BrokerNode): Promise<ObservedNode> => {
+      if (node.runtime === undefined) return { ...node, config: undefined, isOpen: false, clockOffset: undefined }
+      const server = await inspect(node.address, RequestCode.GET_BROKER_CONFIG)
+      return { ...node, ...server, clockOffset: await clockOffset(admin, node.address, options.clock) }
+    }
+    try {
+      return { namesrvs, nodes: await Promise.all((await admin.nodes()).map(observeNode)) }
+    } finally {
+      admin.close()
+    }
+  } finally {
+    connection.close()
+    anonymous.close()
+  }
+}
+
+async function observeRoutes(options: Options): Promise<Omit<ObservedNamesrv, keyof ObservedServer>> {
+  const connection = new AdminConnection(options)
+  try {
+    const [brokers, { rejected }] = await Promise.all([connection.brokers(), new NameServers(connection).report()])
+    const groups = new Map(brokers.map(({ brokerName, addresses }) => [brokerName, addresses.size]))
+    return { error: undefined, groups, rejected }
+  } catch (error) {
+    return { error: errorMessage(error), groups: new Map(), rejected: [] }
+  } finally {
+    connection.close()
+  }
+}
+
+/** Cristian's algorithm: the node read its clock between the request and the response. */
+async function clockOffset(admin: Admin, address: string, clock: Clock): Promise<ClockOffset | undefined> {
+  const sentMs = clock.nowMs()
+  const runtime = await admin.runtimeInfo(address).catch(() => undefined)
+  const nodeMs = Number(runtime?.get('raftmq.nowMs'))
+  return Number.isNaN(nodeMs) ? undefined : { minMs: nodeMs - clock.nowMs(), maxMs: nodeMs - sentMs }
+}

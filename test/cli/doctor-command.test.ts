@@ -1,0 +1,117 @@
+import { describe, expect, onTestFinished, test } from 'vitest'
+import { register } from '../../src/cli/commands/doctor.ts'
+import { startCluster } from '../../src/index.ts'
+import { diagnose } from '../../src/tools/doctor/diagnose.ts'
+import type { ObservedNamesrv, ObservedNode } from '../../src/tools/doctor/observe.ts'
+import { runWith } from '../support/terminal.ts'
+import { until } from '../support/until.ts'
+
+interface Change extends Partial<ObservedNode> {
+  readonly rows?: Readonly<Record<string, string>>
+  readonly settings?: Readonly<Record<string, string>>
+}
+
+function node(index: number, { rows, settings, ...fields }: Change = {}): ObservedNode {
+  const runtime = {
+    nodeId: `n${index}`,
+    role: index === 0 ? 'leader' : 'follower',
+    leader: 'n0',
+    voters: 'n0,n1,n2',
+    version: '1.0.0',
+    fsyncP50Ms: '1',
+    fsyncP99Ms: '5',
+    hasClusterSecret: 'true',
+    ...rows,
+  }
+  const config = {
+    brokerName: 'a',
+    brokerIP1: `10.0.0.${index + 1}`,
+    namesrvAddr: index === 0 ? 'x:1;y:1' : 'y:1;x:1',
+    fileReservedTime: '72',
+    authorizationEnabled: 'true',
+    'tls.server.mode': 'enforcing',
+    ...settings,
+  }
+  return {
+    brokerName: 'a',
+    cluster: 'c',
+    brokerId: index,
+    address: `10.0.0.${index + 1}:10911`,
+    error: undefined,
+    runtime: new Map(Object.entries(runtime).map(([key, value]) => [`raftmq.${key}`, value])),
+    config: new Map(Object.entries(config)),
+    isOpen: false,
+    clockOffset: { minMs: -2, maxMs: 2 },
+    ...fields,
+  }
+}
+
+/** The checks that do not pass when the first node and the name server are changed. */
+function failures(change: Change, namesrv: Partial<ObservedNamesrv> = {}): Record<string, string> {
+  const healthy = { address: 'x:1', error: undefined, config: undefined, isOpen: false, rejected: [] }
+  const results = diagnose({
+    namesrvs: [{ ...healthy, groups: new Map([['a', 3]]), ...namesrv }],
+    nodes: [node(0, change), node(1), node(2)],
+  })
+  return Object.fromEntries(results.filter(({ status }) => status !== 'ok').map(({ check, status }) => [check, status]))
+}
+
+describe('checks', () => {
+  test.each<[string, Change, Record<string, string>]>([
+    ['a healthy cluster', {}, {}],
+    ['a loopback address', { address: '127.0.0.1:10911' }, { 'advertised addresses': 'error' }],
+    ['an unreachable leader', { runtime: undefined }, { 'advertised addresses': 'error', replication: 'error' }],
+    ['a missing voter', { rows: { voters: 'n0,n1,n2,n3' } }, { replication: 'error' }],
+    ['a clock 2 s ahead', { clockOffset: { minMs: 2000, maxMs: 2004 } }, { 'clock skew': 'warning' }],
+    ['a clock 9 s behind', { clockOffset: { minMs: -9004, maxMs: -9000 } }, { 'clock skew': 'error' }],
+    ['a slow response', { clockOffset: { minMs: -10, maxMs: 9000 } }, {}],
+    ['a slow disk', { rows: { fsyncP99Ms: '900' } }, { 'fsync latency': 'warning' }],
+    ['an unusable disk', { rows: { fsyncP50Ms: '900' } }, { 'fsync latency': 'error' }],
+    ['no flush yet', { rows: { fsyncP50Ms: '' } }, { 'fsync latency': 'skipped' }],
+    ['a full disk', { rows: { diskFull: 'true' } }, { 'disk space': 'error' }],
+    ['another retention', { settings: { fileReservedTime: '1' } }, { 'configuration drift': 'warning' }],
+    ['another version', { rows: { version: '0.9.0' } }, { 'configuration drift': 'warning' }],
+    ['an open client port', { isOpen: true }, { 'unauthenticated ports': 'error' }],
+    ['an open port on loopback', { isOpen: true, settings: { bindAddress: '127.0.0.1' } }, {}],
+    [
+      'an open peer port',
+      { rows: { hasClusterSecret: 'false' }, settings: { 'tls.server.mode': 'permissive' } },
+      { 'configuration drift': 'warning', 'unauthenticated ports': 'error' },
+    ],
+    [
+      'authorization on some nodes only',
+      { settings: { authorizationEnabled: 'false' } },
+      { 'configuration drift': 'error', 'unauthenticated ports': 'warning' },
+    ],
+  ])('%s', (_case, change, expected) => {
+    expect(failures(change)).toEqual(expected)
+  })
+
+  test('name servers that are open, down or incomplete', () => {
+    expect(failures({}, { isOpen: true })).toEqual({ 'unauthenticated ports': 'error' })
+    expect(failures({}, { error: 'refused' })).toEqual({ 'name servers': 'error' })
+    expect(failures({}, { groups: new Map([['a', 2]]) })).toEqual({ 'name servers': 'error' })
+  })
+})
+
+test('passes a local cluster, and fails with a fix once a name server is unreachable', async () => {
+  const cluster = await startCluster()
+  onTestFinished(() => cluster.close())
+  const doctor = (namesrv: string) => runWith([register])(['doctor', '-n', namesrv])
+  const { out } = await until('a healthy cluster', async () => {
+    const outcome = await doctor(cluster.namesrv)
+    return /^ok +replication/m.test(outcome.out) && outcome
+  })
+  for (const check of [
+    'name servers',
+    'advertised addresses',
+    'clock skew',
+    'configuration drift',
+    'unauthenticated',
+  ]) {
+    expect(out).toMatch(new RegExp(`^ok +${check}`, 'm'))
+  }
+  const broken = await doctor(`127.0.0.1:1;${cluster.namesrv}`)
+  expect(broken.out).toMatch(/error: name server 127\.0\.0\.1:1 is unreachable.*\n +fix: Start it/)
+  expect(broken.error).toMatch(/^found \d+ error/)
+})
