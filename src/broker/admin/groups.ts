@@ -17,7 +17,7 @@ import type { AutoCreate } from '../metadata/auto-create.ts'
 import type { ConsumerOffsets } from '../metadata/consumer-offsets.ts'
 import { type GroupForbidden, forbiddenCommands } from '../metadata/group-forbidden.ts'
 import type { SubscriptionGroups } from '../metadata/subscription-groups.ts'
-import type { Topics } from '../metadata/topics.ts'
+import { checkQueueCount, type Topics } from '../metadata/topics.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { Clients } from '../sessions/clients.ts'
 import type { BrokerStats } from '../stats/broker-stats.ts'
@@ -49,9 +49,11 @@ export function groupAdminHandlers(deps: GroupAdminDeps) {
 
   return {
     async updateGroups({ groups: updates }) {
-      for (const { groupName, attributes } of updates) {
+      for (const { groupName, retryQueueNums, attributes } of updates) {
         const problem = groupNameError(groupName)
         if (problem !== undefined) throw brokerError('BROKER_INVALID_PARAMETER', problem)
+        // RocketMQ treats a negative number as 0, which disables retries.
+        checkQueueCount('retryQueueNums', Math.max(0, retryQueueNums))
         checkAttributeChanges(groupAttributes, groups.get(groupName)?.attributes, attributes)
       }
       if (updates.length === 0) return

@@ -12,7 +12,7 @@ import { checkAttributeChanges, topicAttributes } from '../metadata/attributes.t
 import type { ConsumerOffsets } from '../metadata/consumer-offsets.ts'
 import { MESSAGE_TYPE } from '../metadata/message-types.ts'
 import type { SubscriptionGroups } from '../metadata/subscription-groups.ts'
-import { type Topics, type TopicConfig, TOPIC_QUEUES_MAX } from '../metadata/topics.ts'
+import { type Topics, type TopicConfig, checkQueueCount } from '../metadata/topics.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { BrokerStats } from '../stats/broker-stats.ts'
 import { pageOf, dataVersion } from './listing.ts'
@@ -98,13 +98,8 @@ export function topicAdminHandlers(deps: TopicAdminDeps) {
     const problem = topicNameError(topicName)
     if (problem !== undefined) throw brokerError('BROKER_INVALID_PARAMETER', problem)
     rejectSystemTopic(topicName)
-    for (const queues of [readQueueNums, writeQueueNums]) {
-      if (queues >= 0 && queues <= TOPIC_QUEUES_MAX) continue
-      throw brokerError(
-        'BROKER_INVALID_PARAMETER',
-        `the number of queues must be between 0 and ${TOPIC_QUEUES_MAX}, got ${queues}`,
-      )
-    }
+    checkQueueCount('readQueueNums', readQueueNums)
+    checkQueueCount('writeQueueNums', writeQueueNums)
     if (changes[`+${MESSAGE_TYPE}`] === 'MIXED' && !options.enableMixedMessageType) {
       throw brokerError('BROKER_INVALID_PARAMETER', 'MIXED message type is not supported.')
     }

@@ -2,7 +2,7 @@
 import type { Clock } from '../../lib/clock.ts'
 import { Perm } from '../../lib/topic-flags.ts'
 import type { QueueRef } from '../api/shapes.ts'
-import { isReadable, type Topics } from '../metadata/topics.ts'
+import { clampQueueCount, isReadable, type Topics } from '../metadata/topics.ts'
 
 export interface TopicQueuesDeps {
   /** The topic's queues in each broker group; undefined if no name server responds. */
@@ -57,7 +57,7 @@ export class TopicQueues {
     return route
       ?.filter(({ brokerName, perm }) => brokerName !== this.#deps.brokerName && (perm & Perm.read) !== 0)
       .flatMap(({ brokerName, readQueueNums }) =>
-        Array.from({ length: readQueueNums }, (_, queueId) => ({ topic, brokerName, queueId })),
+        Array.from({ length: clampQueueCount(readQueueNums) }, (_, queueId) => ({ topic, brokerName, queueId })),
       )
   }
 }

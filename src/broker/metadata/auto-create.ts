@@ -7,7 +7,7 @@ import { Perm } from '../../lib/topic-flags.ts'
 import { dlqTopic, groupNameError, retryTopic, SystemTopic } from '../../message/topic-name.ts'
 import type { Command, Proposals } from '../common/ports.ts'
 import { type SubscriptionGroup, type SubscriptionGroups, subscriptionGroup } from './subscription-groups.ts'
-import { TOPIC_QUEUES_MAX, type TopicConfig, type Topics, topicConfig } from './topics.ts'
+import { clampQueueCount, type TopicConfig, type Topics, topicConfig } from './topics.ts'
 
 export interface AutoCreateDeps {
   readonly topics: Topics
@@ -51,7 +51,7 @@ export class AutoCreate {
     const template = topics.get(defaultTopic)
     const mayInherit = defaultTopic !== SystemTopic.autoCreate || options.autoCreateTopicEnable
     if (template === undefined || !mayInherit || (template.perm & Perm.inherit) === 0) return undefined
-    const queueNums = Math.max(0, Math.min(params.queueNums, template.writeQueueNums, TOPIC_QUEUES_MAX))
+    const queueNums = clampQueueCount(Math.min(params.queueNums, template.writeQueueNums))
     return this.topic(
       topicConfig(topic, {
         readQueueNums: queueNums,
@@ -68,7 +68,7 @@ export class AutoCreate {
     group: SubscriptionGroup,
     params: { readonly sysFlag: number; readonly order?: boolean },
   ): MaybePromise<TopicConfig> {
-    const queueNums = group.retryQueueNums
+    const queueNums = clampQueueCount(group.retryQueueNums)
     return this.topic(
       topicConfig(retryTopic(group.groupName), {
         readQueueNums: queueNums,

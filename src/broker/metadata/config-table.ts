@@ -27,6 +27,8 @@ export interface ConfigTableDeps<Row extends Config> {
   readonly name: string
   /** Returns the name of a row from the log or a snapshot. */
   readonly nameOf: (row: Row) => string
+  /** Applied to every row from the log or a snapshot, so it must be deterministic. */
+  readonly normalize?: (row: Row) => Row
   /** Removes related rows from other tables after a delete. Runs during apply, so it must be deterministic. */
   readonly deleted: (name: string, detail: unknown, row: Row | undefined) => void
 }
@@ -177,7 +179,7 @@ export class ConfigTable<Row extends Config> implements ReplicatedTable {
     // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- bytes that this table wrote, under a checksum
     const row = value as Row
     assert(typeof this.#deps.nameOf(row) === 'string', 'row must have a name')
-    return row
+    return this.#deps.normalize?.(row) ?? row
   }
 }
 

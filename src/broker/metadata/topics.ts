@@ -6,6 +6,7 @@ import { Perm } from '../../lib/topic-flags.ts'
 import type { RecordDraft } from '../../message/record.ts'
 import { replyTopic, SystemTopic } from '../../message/topic-name.ts'
 import type { Attributes } from './attributes.ts'
+import { brokerError } from '../common/errors.ts'
 import { ConfigTable } from './config-table.ts'
 
 /** Maximum number of queues per topic. RocketMQ has no limit, but each queue costs memory and disk on every replica. */
@@ -23,6 +24,14 @@ export interface TopicConfig {
   readonly attributes: Attributes
 }
 
+/** @throws `BROKER_INVALID_PARAMETER` unless `count` is a valid number of queues. */
+export function checkQueueCount(name: string, count: number): void {
+  if (count >= 0 && count <= TOPIC_QUEUES_MAX) return
+  throw brokerError('BROKER_INVALID_PARAMETER', `${name} must be between 0 and ${TOPIC_QUEUES_MAX}, got ${count}`)
+}
+
+export const clampQueueCount = (count: number): number => Math.max(0, Math.min(count, TOPIC_QUEUES_MAX))
+
 export type Topics = ConfigTable<TopicConfig>
 
 /**
@@ -35,6 +44,12 @@ export function createTopics(deps: {
   return new ConfigTable<TopicConfig>({
     name: 'topics',
     nameOf: (row) => row.topicName,
+    // Older logs can hold retry topics with any number of queues, and the broker iterates over them.
+    normalize: (row) => ({
+      ...row,
+      readQueueNums: clampQueueCount(row.readQueueNums),
+      writeQueueNums: clampQueueCount(row.writeQueueNums),
+    }),
     deleted: (topic, detail, row) => deps.deleted(topic, row, Array.isArray(detail) ? detail.map(String) : []),
   })
 }

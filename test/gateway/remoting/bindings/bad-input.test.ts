@@ -253,6 +253,24 @@ describe('an out-of-range offset', () => {
   })
 })
 
+describe('more queues than the limit', () => {
+  test('are rejected for a retry topic', async () => {
+    const harness = await withTopic()
+    const body = JSON.stringify({ groupName: 'CG', retryQueueNums: 2 ** 31 - 1 })
+    expect(await harness.sendRequest(200, {}, body)).toMatchObject({
+      code: 29,
+      remark: 'retryQueueNums must be between 0 and 16384, got 2147483647',
+    })
+  })
+
+  test('are capped in an entry that is already in the log', async () => {
+    const harness = await withTopic()
+    const row = topicConfig('%RETRY%CG', { readQueueNums: 2 ** 31 - 1, writeQueueNums: 2 ** 48 })
+    harness.topics.apply('create', [row], { timestampMs: 1 })
+    expect(harness.topics.get('%RETRY%CG')).toMatchObject({ readQueueNums: 16_384, writeQueueNums: 16_384 })
+  })
+})
+
 describe('a malformed header', () => {
   const commit = { consumerGroup: 'CG', topic: 'T', queueId: '0', commitOffset: '1' }
   const { commitOffset: _offset, ...withoutOffset } = commit
