@@ -2,7 +2,7 @@
  * `npm run fuzz`: attacks the ports of a live cluster under traffic. Fails if a process exits, an anonymous attack causes an
  * election or exceeds the memory bound, honest clients are not served, or an acknowledged message is lost.
  */
-import { mkdtempSync, rmSync } from 'node:fs'
+import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
@@ -103,6 +103,16 @@ async function withstand(
   return `${connections} connections; ${sends}; 4 MB sent at attempt ${attempts}; ${memory}`
 }
 
+/** Prints the errors that the servers logged, because CI does not keep their files. */
+function printErrors(): void {
+  for (const file of readdirSync(dir, { recursive: true, encoding: 'utf8' })) {
+    if (!/(node|namesrv)\.log$/.test(file)) continue
+    const lines = readFileSync(join(dir, file), 'utf8').split('\n')
+    for (const line of lines.filter((text) => !/^$|"level":[1-4]0/.test(text)).slice(-10))
+      console.log(`${file}: ${line}`)
+  }
+}
+
 const dir = mkdtempSync(join(tmpdir(), 'raftmq-fuzz-'))
 console.log(`seed ${seed}`)
 await withKeepAlive(systemClock, async () => {
@@ -112,8 +122,8 @@ await withKeepAlive(systemClock, async () => {
   try {
     await clients.start()
     for (const attack of chosen) {
-      if (exitedProcesses(target).length > 0) return
       await step(attack.name, () => withstand(attack, { target, fuzzer, seed, usesTls: values.tls }, clients))
+      if (exitedProcesses(target).length > 0) return printErrors()
     }
     await step('no-loss', () =>
       clients.verify().then(() => `all ${clients.acknowledged} acknowledged messages consumed`),
