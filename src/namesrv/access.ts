@@ -3,7 +3,7 @@ import { assert } from '../lib/assert.ts'
 import type { ClusterSecret } from '../lib/cluster-secret.ts'
 import { AddressRanges } from '../net/address-ranges.ts'
 import type { AuthThrottle } from '../net/auth-throttle.ts'
-import { RequestCode, requestCodeName, ResponseCode } from '../remoting/codes.ts'
+import { type LeaderWatchCode, RequestCode, requestCodeName, ResponseCode } from '../remoting/codes.ts'
 import { ProofVerifier } from '../remoting/node-proof.ts'
 import type { Call, Origin, Reply, Route } from '../remoting/route.ts'
 import type { AdminCheck, AdminRule } from './admin-check.ts'
@@ -15,34 +15,36 @@ type Access = 'public' | 'node' | (AdminRule & { readonly orNode?: true })
 const admin = (...fields: string[]): AdminRule => ({ fields, brokerCode: RequestCode.UPDATE_BROKER_CONFIG })
 
 /** The access rule of every request. A route without a rule fails at start-up. */
-export const requestAccess: Readonly<Partial<Record<keyof typeof RequestCode, Access>>> = {
-  GET_ROUTEINFO_BY_TOPIC: 'public',
-  GET_BROKER_CLUSTER_INFO: 'public',
-  GET_ALL_TOPIC_LIST_FROM_NAMESERVER: 'public',
-  GET_TOPICS_BY_CLUSTER: 'public',
-  GET_SYSTEM_TOPIC_LIST_FROM_NS: 'public',
-  GET_UNIT_TOPIC_LIST: 'public',
-  GET_HAS_UNIT_SUB_TOPIC_LIST: 'public',
-  GET_HAS_UNIT_SUB_UNUNIT_TOPIC_LIST: 'public',
-  // Routing data: it is also part of routes and of the response to a registration.
-  GET_KV_CONFIG: 'public',
-  GET_KVLIST_BY_NAMESPACE: 'public',
+export const requestAccess: Readonly<Partial<Record<keyof typeof RequestCode | keyof typeof LeaderWatchCode, Access>>> =
+  {
+    GET_ROUTEINFO_BY_TOPIC: 'public',
+    WATCH_LEADERS: 'public',
+    GET_BROKER_CLUSTER_INFO: 'public',
+    GET_ALL_TOPIC_LIST_FROM_NAMESERVER: 'public',
+    GET_TOPICS_BY_CLUSTER: 'public',
+    GET_SYSTEM_TOPIC_LIST_FROM_NS: 'public',
+    GET_UNIT_TOPIC_LIST: 'public',
+    GET_HAS_UNIT_SUB_TOPIC_LIST: 'public',
+    GET_HAS_UNIT_SUB_UNUNIT_TOPIC_LIST: 'public',
+    // Routing data: it is also part of routes and of the response to a registration.
+    GET_KV_CONFIG: 'public',
+    GET_KVLIST_BY_NAMESPACE: 'public',
 
-  REGISTER_BROKER: 'node',
-  UNREGISTER_BROKER: 'node',
-  BROKER_HEARTBEAT: 'node',
-  QUERY_DATA_VERSION: 'node',
-  GET_BROKER_MEMBER_GROUP: 'node',
+    REGISTER_BROKER: 'node',
+    UNREGISTER_BROKER: 'node',
+    BROKER_HEARTBEAT: 'node',
+    QUERY_DATA_VERSION: 'node',
+    GET_BROKER_MEMBER_GROUP: 'node',
 
-  REGISTER_TOPIC_IN_NAMESRV: { ...admin('topic'), hasBody: true, orNode: true },
-  DELETE_TOPIC_IN_NAMESRV: { fields: ['topic', 'clusterName'], brokerCode: RequestCode.DELETE_TOPIC_IN_BROKER },
-  WIPE_WRITE_PERM_OF_BROKER: admin('brokerName'),
-  ADD_WRITE_PERM_OF_BROKER: admin('brokerName'),
-  PUT_KV_CONFIG: admin('namespace', 'key', 'value'),
-  DELETE_KV_CONFIG: admin('namespace', 'key'),
-  UPDATE_NAMESRV_CONFIG: { ...admin(), hasBody: true },
-  GET_NAMESRV_CONFIG: admin(),
-}
+    REGISTER_TOPIC_IN_NAMESRV: { ...admin('topic'), hasBody: true, orNode: true },
+    DELETE_TOPIC_IN_NAMESRV: { fields: ['topic', 'clusterName'], brokerCode: RequestCode.DELETE_TOPIC_IN_BROKER },
+    WIPE_WRITE_PERM_OF_BROKER: admin('brokerName'),
+    ADD_WRITE_PERM_OF_BROKER: admin('brokerName'),
+    PUT_KV_CONFIG: admin('namespace', 'key', 'value'),
+    DELETE_KV_CONFIG: admin('namespace', 'key'),
+    UPDATE_NAMESRV_CONFIG: { ...admin(), hasBody: true },
+    GET_NAMESRV_CONFIG: admin(),
+  }
 
 export interface NamesrvAccessDeps {
   readonly options: NamesrvOptions

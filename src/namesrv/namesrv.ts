@@ -12,6 +12,7 @@ import { NamesrvAccess } from './access.ts'
 import { AdminCheck } from './admin-check.ts'
 import { Rejections } from './rejections.ts'
 import { KvConfig } from './kv-config.ts'
+import { LeaderWatchers } from './leader-watchers.ts'
 import { LiveOptions } from './live-options.ts'
 import type { NamesrvOptions } from './options.ts'
 import { namesrvRoutes } from './processors.ts'
@@ -43,6 +44,7 @@ export class Namesrv {
   readonly #kv: KvConfig
   readonly #admins: AdminCheck
   readonly #server: RemotingServer
+  readonly #watchers: LeaderWatchers
   /** Connections on which brokers have registered. */
   readonly #brokers = new Set<Origin>()
   #scan: Timer | undefined
@@ -71,7 +73,9 @@ export class Namesrv {
     })
     if (!access.isSecured) rejectSecuritySettings(options)
     const parts = { table: this.#table, kv: this.#kv, options: live, access, admins, rejections, throttle }
-    const routes = namesrvRoutes({ ...parts, clock, log, registered }).map((route) => access.guard(route))
+    const watchers = new LeaderWatchers(clock)
+    this.#watchers = watchers
+    const routes = namesrvRoutes({ ...parts, watchers, clock, log, registered }).map((route) => access.guard(route))
     this.#server = new RemotingServer({
       host: options.bindAddress,
       port: options.listenPort,
@@ -104,6 +108,7 @@ export class Namesrv {
   async close(): Promise<void> {
     this.#scan?.cancel()
     await this.#server.close(CLOSE_GRACE_MS)
+    this.#watchers.close()
   }
 
   #trackBroker(origin: Origin): void {

@@ -8,7 +8,7 @@ import {
   RegisterBrokerBody,
 } from '../remoting/bodies/register-broker.ts'
 import { ClusterInfo, GetBrokerMemberGroupResponseBody, TopicList, TopicRouteData } from '../remoting/bodies/route.ts'
-import { RequestCode, ResponseCode } from '../remoting/codes.ts'
+import { LeaderWatchCode, RequestCode, ResponseCode } from '../remoting/codes.ts'
 import { EmptyHeader } from '../remoting/header.ts'
 import {
   BrokerHeartbeatRequestHeader,
@@ -35,6 +35,7 @@ import type { NamesrvAccess } from './access.ts'
 import type { AdminCheck } from './admin-check.ts'
 import type { Rejections } from './rejections.ts'
 import type { KvConfig } from './kv-config.ts'
+import type { LeaderWatchers } from './leader-watchers.ts'
 import type { LiveOptions } from './live-options.ts'
 import type { Registration, RegistrationOutcome, RouteTable } from './route-table.ts'
 import { unitTopics } from './topic-table.ts'
@@ -49,6 +50,7 @@ export interface ProcessorDeps {
   readonly access: Pick<NamesrvAccess, 'isIdentified'>
   readonly admins: Pick<AdminCheck, 'registered'>
   readonly rejections: Rejections
+  readonly watchers: LeaderWatchers
   readonly throttle: Pick<AuthThrottle, 'counts'>
   /** Called when a broker registers, so that its routes can be removed when the connection closes. */
   readonly registered: (origin: Origin) => void
@@ -73,7 +75,7 @@ export function namesrvRoutes(deps: ProcessorDeps): Route<unknown>[] {
   ]
 }
 
-function routes({ table, kv, options, clock, rejections, throttle }: ProcessorDeps): Route<unknown>[] {
+function routes({ table, kv, options, clock, rejections, throttle, watchers }: ProcessorDeps): Route<unknown>[] {
   const startedMs = clock.monotonicMs()
   return [
     route({
@@ -92,6 +94,14 @@ function routes({ table, kv, options, clock, rejections, throttle }: ProcessorDe
         const orderTopicConf = orderMessageEnable ? kv.get(ORDER_TOPIC_CONFIG, topic) : undefined
         const standard = version >= Version.V4_9_4 || acceptStandardJsonOnly === true
         return { ...success, body: TopicRouteData.encode({ ...found, orderTopicConf }, { standard }) }
+      },
+    }),
+    route({
+      code: LeaderWatchCode.WATCH_LEADERS,
+      request: EmptyHeader,
+      handle(_, { connection }) {
+        watchers.add(connection)
+        return success
       },
     }),
     route({
@@ -223,6 +233,7 @@ function register(deps: ProcessorDeps, header: RegisterBrokerRequestHeader, call
     if (conflict === undefined) rejections.delete(brokerAddr)
     else rejections.add({ ...rejected, reason: conflict }, ...connections)
     deps.registered(connection)
+    if (isNewMember && brokerId === 0) deps.watchers.leaderChanged(brokerName)
     if (isNewMember) log.info({ broker: brokerName, id: brokerId, address: brokerAddr }, 'broker registered')
   }
   const leader = outcome.kind === 'registered' ? outcome.leader : undefined

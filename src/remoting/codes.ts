@@ -189,6 +189,9 @@ export const RaftmqCode = {
 /** A RaftMQ extension, sent by a name server to a broker over the broker's connection. */
 export const VERIFY_ADMIN = 700_031
 
+/** RaftMQ extensions between clients and name servers. See `leader-watch.ts`. */
+export const LeaderWatchCode = { WATCH_LEADERS: 700_091, NOTIFY_LEADER_CHANGED: 700_092 } as const
+
 export const ResponseCode = {
   SUCCESS: 0,
   SYSTEM_ERROR: 1,
@@ -268,7 +271,7 @@ export type SerializeType = (typeof SerializeType)[keyof typeof SerializeType]
  */
 export const PullFlag = { commitOffset: 1, suspend: 2, subscription: 4 } as const
 
-const requestNames = namesOf(RequestCode)
+const requestNames = namesOf({ ...RequestCode, ...LeaderWatchCode })
 const responseNames = namesOf(ResponseCode)
 
 /** The name of a request code, such as `SEND_MESSAGE_V2`, or the number if it is unknown. */

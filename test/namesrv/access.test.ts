@@ -17,7 +17,7 @@ import {
 } from '../../src/namesrv/options.ts'
 import { NamesrvReport } from '../../src/remoting/bodies/namesrv.ts'
 import { RemotingClient } from '../../src/remoting/client.ts'
-import { RequestCode, ResponseCode } from '../../src/remoting/codes.ts'
+import { LeaderWatchCode, RequestCode, ResponseCode } from '../../src/remoting/codes.ts'
 import type { Request } from '../../src/remoting/connection.ts'
 import { ProvingClient } from '../../src/remoting/node-proof.ts'
 import { requestSigner, Signatures } from '../../src/remoting/signature.ts'
@@ -85,12 +85,12 @@ test('every request code is unsupported or classified, and only public ones are 
   const { code } = (await start()).connect()
   const header = { ...identity, topic: 'T', cluster: 'c', namespace: 'n', key: 'k', value: 'v' }
   const rules = new Map(Object.entries(requestAccess))
-  for (const [name, request] of Object.entries(RequestCode)) {
+  for (const [name, request] of Object.entries({ ...RequestCode, ...LeaderWatchCode })) {
     const response = await code({ code: request, header })
     const found = response === ResponseCode.REQUEST_CODE_NOT_SUPPORTED ? undefined : response !== NO_PERMISSION
     expect([name, found]).toEqual([name, rules.has(name) ? rules.get(name) === 'public' : undefined])
   }
-  expect([...rules].filter(([name, rule]) => rule === 'public' && !name.startsWith('GET_'))).toEqual([])
+  expect([...rules].filter(([name, rule]) => rule === 'public' && !/^(GET|WATCH)_/.test(name))).toEqual([])
 })
 
 describe('node identity', () => {

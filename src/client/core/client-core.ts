@@ -9,6 +9,7 @@ import { RemotingClient } from '../../remoting/client.ts'
 import { RequestCode } from '../../remoting/codes.ts'
 import type { RemotingCommand } from '../../remoting/command.ts'
 import type { Connection } from '../../remoting/connection.ts'
+import { abandonIfSilent, LeaderWatch } from '../../remoting/leader-watch.ts'
 import { Router, type Route } from '../../remoting/route.ts'
 import {
   heartbeat,
@@ -80,6 +81,7 @@ export class ClientCore {
   readonly #closing = sharedController()
   readonly #timers: Timer[] = []
   readonly #refresher: RouteRefresher
+  readonly #leaderWatch: LeaderWatch
   readonly #registered = new WeakSet<Connection>()
   /** Addresses of brokers whose connection was lost. */
   readonly #lost = new Set<string>()
@@ -99,11 +101,17 @@ export class ClientCore {
     this.clientId = newClientId(this.identity, clock.nowMs(), options.instanceName)
     const { namesrv: addresses, requestTimeoutMs } = options
     this.#namesrv = new NamesrvSelector({ addresses, first: random.integer(0, addresses.length - 1), requestTimeoutMs })
+    this.#leaderWatch = new LeaderWatch({
+      addresses,
+      clock,
+      remoting: () => this.remoting,
+      onChange: (namesrv, brokerName) => void this.#queryLeaders(namesrv, brokerName),
+    })
     this.remoting = new RemotingClient({
       clock,
       log,
       sockets,
-      router: new Router({ routes: deps.routes ?? [], log }),
+      router: new Router({ routes: [this.#leaderWatch.route, ...(deps.routes ?? [])], log }),
       connectTimeoutMs: options.connectTimeoutMs,
       credentials: credentialsOf(options),
       limits: { invocationsMax: 1_000_000, outgoingBytesRequestMax: OUTGOING_BYTES },
@@ -120,6 +128,7 @@ export class ClientCore {
       backOffMs: ROUTE_BACK_OFF_MS,
       maxTopics: options.maxTopics,
       query: (topic, unchangedCount) => this.#queryRoute(topic, unchangedCount),
+      onLeaderLost: (address) => abandonIfSilent(this.remoting, address),
     })
     this.routes.onChange((route) => this.#routeChanged(route))
     this.#refresher = new RouteRefresher({ routes: this.routes, log })
@@ -145,6 +154,7 @@ export class ClientCore {
     this.#closing.abort(clientErrors.create('CLIENT_CLOSED', 'the client is closed'))
     for (const timer of this.#timers) timer.cancel()
     this.#refresher.close()
+    this.#leaderWatch.close()
     this.remoting.close()
     this.#keepAlive?.cancel()
   }
@@ -327,7 +337,18 @@ export class ClientCore {
     return this.#namesrv.firstDefined((address, timeoutMs) => queryRoute(this.invoke, address, topic, { timeoutMs }))
   }
 
+  /** Asks the name server that announced a new leader. A pending refresh may be waiting for one that is down. */
+  async #queryLeaders(namesrv: string, brokerName: string | undefined): Promise<void> {
+    for (const topic of this.routes.representativeTopics(brokerName)) {
+      const route = await queryRoute(this.invoke, namesrv, topic).catch(() => undefined)
+      if (route === undefined) continue
+      this.#namesrv.prefer(namesrv)
+      this.routes.set(route)
+    }
+  }
+
   #routeChanged(route: TopicRoute): void {
+    this.#leaderWatch.start()
     if (channels.route.hasSubscribers) {
       const leaders = Object.fromEntries(
         [...route.brokers.values()].map((group) => [group.brokerName, leaderOf(group)]),

@@ -12,7 +12,6 @@ export interface NamesrvSelectorDeps {
   readonly requestTimeoutMs: number
 }
 
-/** Fields common to index queries. */
 type Query<T> = (address: string, timeoutMs: number) => Promise<T>
 
 /** Request timeout per server when several are configured. */
@@ -67,6 +66,12 @@ export class NamesrvSelector {
   /** Makes the next server the preferred one. */
   rotate(): void {
     this.#next += 1
+  }
+
+  /** Makes `address` the preferred server. */
+  prefer(address: string): void {
+    const count = this.#addresses.length
+    this.#next += (this.#addresses.indexOf(address) - (this.#next % count) + count) % count
   }
 
   #skip(at: number): void {

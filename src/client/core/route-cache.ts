@@ -13,6 +13,8 @@ export interface RouteCacheDeps {
    * earlier queries that failed or returned no change.
    */
   query(topic: string, unchangedCount: number): Promise<TopicRoute | undefined>
+  /** Called when `address` is no longer the leader of its group. */
+  readonly onLeaderLost?: (address: string) => void
   /** Initial and maximum backoff between queries that return no change. */
   readonly backOffMs: { readonly first: number; readonly longest: number }
   /** Maximum number of cached topics. */
@@ -137,6 +139,21 @@ export class RouteCache {
     return entry.pending
   }
 
+  /** One cached topic for each broker group, or only for `brokerName`. Their routes name the groups' leaders. */
+  representativeTopics(brokerName: string | undefined): ReadonlySet<string> {
+    const topics = new Map<string, string>()
+    for (const [topic, { route }] of this.#entries) {
+      for (const name of route?.brokers.keys() ?? []) if (name === (brokerName ?? name)) topics.set(name, topic)
+    }
+    return new Set(topics.values())
+  }
+
+  /** Stores a route of a cached topic that was queried out of turn. */
+  set(route: TopicRoute): void {
+    const entry = this.#entries.get(route.topic)
+    if (entry !== undefined) this.#update(entry, route)
+  }
+
   #newEntry(topic: string): Entry {
     if (this.#entries.size >= this.#deps.maxTopics) {
       throw clientErrors.create(
@@ -193,8 +210,11 @@ export class RouteCache {
       entry.route = route
     }
     for (const group of route.brokers.values()) {
-      if (leaderOf(group) !== this.leader(group.brokerName)) this.#suspects.clear()
+      const previous = this.leader(group.brokerName)
       this.#brokers.set(group.brokerName, group)
+      if (leaderOf(group) === previous) continue
+      this.#suspects.clear()
+      if (previous !== undefined) this.#deps.onLeaderLost?.(previous)
     }
     if (!isSame) for (const listener of this.#listeners) listener(route)
   }
