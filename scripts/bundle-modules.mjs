@@ -8,7 +8,7 @@ import { fileURLToPath } from 'node:url'
 const ZOD = fileURLToPath(new URL('../node_modules/zod/', import.meta.url))
 
 /** Modules that are imported or started by path. */
-const ENTRIES = ['index', 'client/index', 'raft/index', 'cli/main', 'tools/launcher/faulty-broker']
+const ENTRIES = ['index', 'client/index', 'raft/index', 'cli/main', 'cluster/faults/fault-agent']
 
 /**
  * Replaces the compiled modules in `directory` with bundles and source maps. The code is not minified or reordered,

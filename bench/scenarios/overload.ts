@@ -39,7 +39,7 @@ async function measure(bench: Bench): Promise<Measured> {
     await producer.start()
     await producer.send({ topic: TOPIC, body: 'first' })
     for (const node of cluster.nodes) {
-      await node.setFaults([{ on: 'write', path: 'commitlog', bytesPerSecond: DISK_BYTES_PER_SECOND }])
+      await node.setFaults({ disk: [{ on: 'write', path: 'commitlog', bytesPerSecond: DISK_BYTES_PER_SECOND }] })
     }
     const address = `${HOST}:${cluster.leader?.plan.ports.client ?? 0}`
     const raw = (ratePerSecond: number): RawSends =>

@@ -1,17 +1,17 @@
 /** Scenarios with failing, full and slow disks. */
 import { present } from '../../src/lib/assert.ts'
 import type { NodeProcess } from '../../src/tools/launcher/node-process.ts'
-import type { DiskFault } from '../../src/tools/faults/faulty-disk.ts'
+import type { DiskFault } from '../../src/cluster/faults/faulty-disk.ts'
 import { limitElections } from '../elections.ts'
 import type { Heal, Scenario, FaultContext } from '../scenario.ts'
 
 /** Injects disk faults into one node until they are healed. */
 async function breakDisk(context: FaultContext, node: NodeProcess, faults: readonly DiskFault[]): Promise<Heal> {
   context.note(`${node.id}: ${JSON.stringify(faults)}`)
-  await node.setFaults(faults)
+  await node.setFaults({ disk: faults })
   return async () => {
     if (node.pid === undefined) node.start()
-    else await node.setFaults([])
+    else await node.setFaults({})
   }
 }
 

@@ -26,6 +26,9 @@ import { makeDirectory } from '../host/make-directory.ts'
 import { startNamesrv } from '../host/start-namesrv.ts'
 import { ensureLocalSecret, localSecretFile, localNamesrvOptions } from './cluster-directory.ts'
 import { HOST, planCluster, planErrors, planNewNode, type NodePlan, type NodePorts } from './cluster-plan.ts'
+import { FaultyNetwork } from './faults/faulty-network.ts'
+import { Partitions } from './faults/partitions.ts'
+import { pausableClock } from './faults/pausable-clock.ts'
 import { isAddressInUse, unusedPorts } from './free-ports.ts'
 import { isServing } from './readiness.ts'
 import { nodeCredentials, localClusterTls } from './admin-access.ts'
@@ -74,11 +77,14 @@ export interface Cluster {
   /** The name server address (host:port) to pass to clients. */
   readonly namesrv: string
   readonly nodes: readonly ClusterNode[]
-  /** The leader of `broker` (default `broker-a`); undefined if the group has no ready leader. */
+  /**
+   * The leader of `broker` (default `broker-a`); undefined if the group has no ready leader. A node that is paused or
+   * cut off from the majority is never returned.
+   */
   leader(broker?: string): ClusterNode | undefined
   /**
-   * Resolves when every group has a ready leader and every running node is ready. Rejects with `CLUSTER_NOT_READY` on
-   * timeout.
+   * Resolves when every group has a ready leader and every running node is ready, except those that are paused or cut
+   * off from the majority. Rejects with `CLUSTER_NOT_READY` on timeout.
    */
   ready(): Promise<void>
   /** Shuts a node down gracefully: transfers leadership and completes requests in flight. Its data is kept. */
@@ -87,6 +93,19 @@ export interface Cluster {
   kill(node: ClusterNode): void
   /** Restarts a stopped or killed node with its existing data. Resolves when it has started. */
   restart(node: ClusterNode): Promise<void>
+  /**
+   * Freezes a node, like SIGSTOP or a long garbage collection: its connections stay open, but it sends and receives
+   * nothing and its timers do not fire. Stopping or killing the node ends the pause.
+   */
+  pause(node: ClusterNode): void
+  resume(node: ClusterNode): void
+  /**
+   * Cuts `nodes` off from the other nodes of their groups, in both directions and across restarts. They still reach
+   * each other, clients and the name server. Each call creates one more side.
+   */
+  partition(nodes: ClusterNode | readonly ClusterNode[]): void
+  /** Ends all partitions and pauses. Stopped and killed nodes stay down. */
+  heal(): void
   /** Adds a node to `broker` (default `broker-a`). Resolves when it has synced the log and become a voter. */
   addNode(broker?: string): Promise<ClusterNode>
   /** Permanently removes a node, running or not, from its group. Resolves when the change is committed. */
@@ -144,6 +163,9 @@ class Member implements ClusterNode {
   status: BrokerStatus | undefined
   /** The most recently started instance, which may still be starting or may have stopped. */
   latest: Promise<RunningBroker> | undefined
+  isPaused = false
+  readonly clock = pausableClock(randomPhaseClock(systemRandom))
+  readonly network = new FaultyNetwork(systemClock)
 
   constructor(plan: NodePlan) {
     this.plan = plan
@@ -176,6 +198,7 @@ class InProcessCluster implements Cluster {
   readonly #dir: string
   readonly #options: StartClusterOptions
   readonly #listeners = new Set<() => void>()
+  readonly #partitions = new Partitions()
   #members: readonly Member[] = []
   /** The highest node ID allocated in each group. IDs are never reused. */
   readonly #lastId = new Map<string, number>()
@@ -225,9 +248,21 @@ class InProcessCluster implements Cluster {
   }
 
   leader(broker = 'broker-a'): ClusterNode | undefined {
-    return this.#members.find(
+    return this.#available.find(
       ({ plan, status }) => plan.broker === broker && status?.role === 'leader' && status.isReady,
     )
+  }
+
+  get #plans(): readonly NodePlan[] {
+    return this.#members.map(({ plan }) => plan)
+  }
+
+  /** The nodes that can take part in a quorum, highest term first, because a deposed leader may not know it yet. */
+  get #available(): readonly Member[] {
+    return this.#members
+      .filter(({ running, isPaused }) => running !== undefined && !isPaused)
+      .filter(({ plan }) => !this.#partitions.isInMinority(plan, this.#plans))
+      .sort((a, b) => (b.status?.term ?? 0) - (a.status?.term ?? 0))
   }
 
   async ready(): Promise<void> {
@@ -236,9 +271,11 @@ class InProcessCluster implements Cluster {
     const check = (): void => {
       if (this.#closing !== undefined)
         readiness.reject(clusterErrors.create('CLUSTER_NOT_READY', 'the cluster was closed'))
-      const up = this.#members.filter(({ running }) => running !== undefined)
+      const up = this.#available
       const hasRunningNode = ({ broker }: Member): boolean => up.some((other) => other.broker === broker)
-      if (this.#members.every(hasRunningNode) && isServing(up)) readiness.resolve()
+      const isDeposed = (member: Member): boolean =>
+        member.status?.role === 'leader' && member !== this.leader(member.broker)
+      if (this.#members.every(hasRunningNode) && isServing(up) && !up.some(isDeposed)) readiness.resolve()
     }
     const timeout = systemClock.after(readyTimeoutMs, () => {
       const states = this.#members.map(({ broker, id, status }) => `${broker} ${id}: ${describe(status)}`).join(', ')
@@ -260,6 +297,7 @@ class InProcessCluster implements Cluster {
     const { running } = member
     member.running = undefined
     member.status = undefined
+    this.resume(member)
     await running?.close()
   }
 
@@ -268,6 +306,37 @@ class InProcessCluster implements Cluster {
     member.running?.kill()
     member.running = undefined
     member.status = undefined
+    this.resume(member)
+  }
+
+  pause(node: ClusterNode): void {
+    const member = this.#findMember(node)
+    member.isPaused = member.running !== undefined
+    this.#applyFaults()
+  }
+
+  resume(node: ClusterNode): void {
+    this.#findMember(node).isPaused = false
+    this.#applyFaults()
+  }
+
+  partition(nodes: ClusterNode | readonly ClusterNode[]): void {
+    this.#partitions.separate([nodes].flat().map((node) => this.#findMember(node).plan))
+    this.#applyFaults()
+  }
+
+  heal(): void {
+    this.#partitions.rejoin(this.#plans)
+    for (const member of this.#members) member.isPaused = false
+    this.#applyFaults()
+  }
+
+  #applyFaults(): void {
+    for (const { plan, isPaused, clock, network } of this.#members) {
+      network.set({ isPaused, blockedPorts: this.#partitions.blockedPorts(plan, this.#plans) })
+      clock.setPaused(isPaused)
+    }
+    for (const check of this.#listeners) check()
   }
 
   async restart(node: ClusterNode): Promise<void> {
@@ -290,6 +359,7 @@ class InProcessCluster implements Cluster {
       admin.changeMembers(broker, { change: 'add', id: plan.id, peerAddress: `${HOST}:${peer}` }),
     )
     this.#members = [...this.#members, member]
+    this.#applyFaults()
     await this.#run(member)
     await this.#withAdmin((admin) => admin.changeMembers(broker, { change: 'promote', id: plan.id }))
     return member
@@ -298,7 +368,8 @@ class InProcessCluster implements Cluster {
   async removeNode(node: ClusterNode): Promise<void> {
     const member = this.#findMember(node)
     await this.#withAdmin((admin) => admin.changeMembers(node.broker, { change: 'remove', id: node.id }))
-    // A running node shuts itself down when it learns of its removal.
+    // A running node shuts itself down when it learns of its removal, which a fault would prevent.
+    if (!this.#available.includes(member)) this.kill(member)
     await member.running?.ended
     this.#members = this.#members.filter((other) => other !== member)
   }
@@ -317,7 +388,7 @@ class InProcessCluster implements Cluster {
   close(): Promise<void> {
     if (this.#closing !== undefined) return this.#closing
     this.#closing = this.#close()
-    for (const check of this.#listeners) check()
+    this.heal()
     return this.#closing
   }
 
@@ -340,7 +411,8 @@ class InProcessCluster implements Cluster {
     member.latest = startChecked(configuration, {
       clusterSecret: loadClusterSecret(configuration.options),
       log: childLog({ broker: member.broker, node: member.id }, log),
-      clock: randomPhaseClock(systemRandom),
+      clock: member.clock,
+      wrapSockets: member.network.wrap,
       random: systemRandom,
       pid: process.pid,
       onStatus: (status) => {
@@ -363,6 +435,8 @@ class InProcessCluster implements Cluster {
     if (member.running !== running) return
     member.running = undefined
     member.status = undefined
+    member.isPaused = false
+    this.#applyFaults()
     if (reason !== undefined) log.error({ broker: member.broker, node: member.id }, errorMessage(reason))
   }
 

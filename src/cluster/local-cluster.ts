@@ -31,7 +31,7 @@ import {
 } from './cluster-plan.ts'
 import { checkPortsAreFree } from './free-ports.ts'
 import { localClusterTls } from './admin-access.ts'
-import { supervise, type SupervisedNode, type Supervisor } from './supervisor.ts'
+import { supervise, type SupervisedNode, type Supervisor, type SupervisorFaults } from './supervisor.ts'
 
 export interface LocalClusterRequest {
   /** Defaults to the stored topology, or to three nodes in one group. */
@@ -52,6 +52,7 @@ export interface LocalCluster {
   readonly topology: ClusterTopology
   readonly namesrv: string
   readonly nodes: readonly SupervisedNode[]
+  readonly faults: SupervisorFaults
   /** See `Supervisor.ready`. */
   readonly ready: Promise<void>
   stop(): Promise<void>
@@ -117,6 +118,7 @@ export async function startLocalCluster(
     get nodes() {
       return supervisor.nodes
     },
+    faults: supervisor.faults,
     ready: supervisor.ready.then(() => joiner?.done),
     async stop() {
       joiner?.stop()

@@ -4,12 +4,15 @@ import { closeSync, openSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import type { BrokerStatus } from '../server/running-broker.ts'
+import { present } from '../lib/assert.ts'
 import type { Clock } from '../lib/clock.ts'
 import { deferred } from '../lib/deferred.ts'
 import { defineErrors } from '../lib/errors.ts'
 import { readFromChild, type ToChild } from '../host/child-channel.ts'
 import { describeError } from '../host/user-errors.ts'
 import type { NodePlan } from './cluster-plan.ts'
+import { type FaultsMessage, type NodeFaults, withFaultAgent } from './faults/node-faults.ts'
+import { Partitions } from './faults/partitions.ts'
 import { nodeProcessOptions } from '../host/node-environment.ts'
 import { isServing, describeUnreadyNodes } from './readiness.ts'
 
@@ -27,6 +30,21 @@ export interface SupervisedNode {
   readonly status: BrokerStatus | undefined
 }
 
+/**
+ * - `kill`: SIGKILL, and the node stays down
+ * - `pause`: SIGSTOP, which Windows does not have
+ * - `isolate`: the node is cut off from its peers; clients and the name server still reach it
+ */
+export type ProcessFault = 'kill' | 'pause' | 'isolate'
+
+/** Injects faults into the nodes of a supervisor. `node` is a `SupervisedNode.plan`. */
+export interface SupervisorFaults {
+  /** The node must be running and have no fault. */
+  inject(node: NodePlan, fault: ProcessFault): void
+  /** Ends the node's fault, if it has one. */
+  restore(node: NodePlan): void
+}
+
 export interface SupervisorDeps {
   readonly nodes: readonly NodePlan[]
   /** Writes the node's `.properties` file, recreating its directory if needed, and returns the path. May throw. */
@@ -42,6 +60,7 @@ export interface SupervisorDeps {
 
 export interface Supervisor {
   readonly nodes: readonly SupervisedNode[]
+  readonly faults: SupervisorFaults
   /** Resolves when all nodes are ready and every group has a leader. Rejects if a node fails to start. */
   readonly ready: Promise<void>
   /** Shuts down all nodes gracefully and kills those that exceed the shutdown timeout. */
@@ -64,6 +83,9 @@ interface Child {
   consecutiveCrashes: number
   failure: string | undefined
   isRemoved: boolean
+  fault: ProcessFault | undefined
+  /** Whether the current process was ended by `inject`, so that its exit is not a crash. */
+  wasKilled: boolean
 }
 
 export function supervise(deps: SupervisorDeps): Supervisor {
@@ -81,7 +103,13 @@ export function supervise(deps: SupervisorDeps): Supervisor {
     consecutiveCrashes: 0,
     failure: undefined,
     isRemoved: false,
+    fault: undefined,
+    wasKilled: false,
   }))
+  const partitions = new Partitions()
+  const faultsOf = ({ plan }: Child): NodeFaults => ({
+    network: { blockedPorts: partitions.blockedPorts(plan, deps.nodes) },
+  })
   const slowStartTimer = clock.after(SLOW_START_MS, () => {
     printLine(
       `not ready after ${SLOW_START_MS / 1000} s: ${describeUnreadyNodes(children)}; see the node.log files for details`,
@@ -93,9 +121,10 @@ export function supervise(deps: SupervisorDeps): Supervisor {
   function start(child: Child): void {
     child.startedMs = clock.monotonicMs()
     child.failure = undefined
+    child.wasKilled = false
     let forked: ChildProcess
     try {
-      forked = forkNode(deps, child.plan)
+      forked = forkNode(deps, child.plan, faultsOf(child))
     } catch (error) {
       child.failure = describeError(error)
       return onExit(child, 'spawn failed')
@@ -143,6 +172,7 @@ export function supervise(deps: SupervisorDeps): Supervisor {
     child.process = undefined
     child.status = undefined
     if (isStopping) return
+    if (child.wasKilled) return child.fault === 'kill' ? undefined : start(child)
     if (child.isRemoved) {
       printLine(`${nodeName(child.plan)} was removed from its group and will not be restarted`)
       return checkReady()
@@ -168,14 +198,55 @@ export function supervise(deps: SupervisorDeps): Supervisor {
     for (const { process: running } of children) running?.kill(signal)
   }
 
+  function sendFaults(): void {
+    for (const child of children) {
+      const message: FaultsMessage = { type: 'faults', faults: faultsOf(child) }
+      if (child.process?.connected === true) child.process.send(message, () => {})
+    }
+  }
+
+  const childOf = (node: NodePlan): Child =>
+    present(
+      children.find(({ plan }) => plan === node),
+      'a supervised node',
+    )
+
+  const faults: SupervisorFaults = {
+    inject(node, fault) {
+      const child = childOf(node)
+      const running = present(child.process, 'a running node')
+      if (fault === 'isolate') {
+        partitions.separate([node])
+        sendFaults()
+      } else running.kill(fault === 'kill' ? 'SIGKILL' : 'SIGSTOP')
+      child.fault = fault
+      child.wasKilled ||= fault === 'kill'
+      printLine(`${nodeName(node)} has an injected fault: ${fault}`)
+    },
+    restore(node) {
+      const child = childOf(node)
+      const { fault, process: running } = child
+      if (fault === undefined) return
+      child.fault = undefined
+      partitions.rejoin([node])
+      sendFaults()
+      if (fault === 'pause') running?.kill('SIGCONT')
+      if (isStopping) return
+      printLine(`${nodeName(node)} is restored`)
+      if (fault === 'kill' && running === undefined) start(child)
+    },
+  }
+
   return {
     get nodes() {
       return children.map(({ plan, process: running, status }) => ({ plan, pid: running?.pid, status }))
     },
+    faults,
     ready: ready.promise,
     async stop() {
       isStopping = true
       slowStartTimer.cancel()
+      for (const { plan } of children) faults.restore(plan)
       const exits = children.flatMap(({ process: running }) => (running === undefined ? [] : [waitForExit(running)]))
       const stop: ToChild = { type: 'stop' }
       for (const { process: running } of children) {
@@ -196,13 +267,14 @@ export function supervise(deps: SupervisorDeps): Supervisor {
   }
 }
 
-function forkNode(deps: SupervisorDeps, plan: NodePlan): ChildProcess {
+function forkNode(deps: SupervisorDeps, plan: NodePlan, faults: NodeFaults): ChildProcess {
   const config = deps.writeConfig(plan)
   const log = openSync(join(plan.dir, 'node.log'), 'a')
   try {
     const flags = deps.verbose ? ['--verbose'] : []
-    const main = fileURLToPath(new URL('../cli/main.js', import.meta.url))
-    const { env, execArgv } = nodeProcessOptions(process)
+    const dist = new URL('../', import.meta.url)
+    const main = fileURLToPath(new URL('cli/main.js', dist))
+    const { env, execArgv } = withFaultAgent(nodeProcessOptions(process), dist, { disk: 'plain', faults })
     return fork(main, [...flags, 'broker', '-c', config], { stdio: ['ignore', log, log, 'ipc'], env, execArgv })
   } finally {
     closeSync(log)

@@ -2,7 +2,7 @@
 import { formatAddress } from '../broker/config/options-values.ts'
 import type { BrokerConfiguration } from '../broker/config/options.ts'
 import { startBroker } from '../server/main.ts'
-import type { BrokerParts, RunningBroker } from '../server/running-broker.ts'
+import type { RunningBroker } from '../server/running-broker.ts'
 import { systemClock } from '../lib/clock.ts'
 import { errorCode } from '../lib/errors.ts'
 import { childLog, type Log } from '../lib/log.ts'
@@ -11,6 +11,7 @@ import { checkAddresses } from './broker-addresses.ts'
 import { supervisorChannel, type SupervisorChannel } from './child-channel.ts'
 import { loadClusterSecret } from './cluster-secret-file.ts'
 import { tuneGarbageCollector } from './garbage-collection.ts'
+import { machineOverrides } from './machine-overrides.ts'
 import { openFilesMax } from './open-files.ts'
 import { pinoLog } from './pino-log.ts'
 import { changePropertiesFile } from './properties-file.ts'
@@ -32,8 +33,6 @@ export interface BrokerProcessOptions {
   readonly environmentKeys?: readonly string[]
   /** The RaftMQ version. */
   readonly version?: string | undefined
-  /** Overrides used to inject disk faults and power losses. */
-  readonly machine?: Partial<Pick<BrokerParts, 'fileSystem' | 'bootId'>>
 }
 
 export async function runBrokerProcess(
@@ -52,7 +51,7 @@ export async function runBrokerProcess(
 
 async function run(
   configuration: BrokerConfiguration,
-  { verbose, configFile, environmentKeys = [], version, machine }: BrokerProcessOptions,
+  { verbose, configFile, environmentKeys = [], version }: BrokerProcessOptions,
 ): Promise<void> {
   const { options, warnings } = configuration
   const node = options.nodeId === '' ? `slave ${options.brokerId}` : options.nodeId
@@ -80,7 +79,7 @@ async function run(
         const overridden = environmentKeys.filter((key) => changes.has(key))
         if (overridden.length > 0) throw new Error(`an environment variable overrides ${overridden.join(', ')}`)
       },
-      ...machine,
+      ...machineOverrides(),
       onStatus: (status) => supervisor?.send({ type: 'status', status }),
     })
   } catch (error) {

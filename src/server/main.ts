@@ -23,7 +23,8 @@ export async function startBroker(configuration: BrokerConfiguration, parts: Bro
   checkPeerAuthentication(options, parts)
   const secured = withTls(options, parts)
   const plainAcl = options.aclEnable ? await openPlainAcl(options, parts) : undefined
-  const nodeParts = { ...secured, plainAcl }
+  const { sockets = nodeSockets, peerSockets = sockets } = secured
+  const nodeParts = { ...secured, ...parts.wrapSockets?.({ sockets, peerSockets }), plainAcl }
   const node =
     options.role === 'slave' ? new SlaveNode(configuration, nodeParts) : new ResyncingNode(configuration, nodeParts)
   try {

@@ -10,6 +10,11 @@ import type { Address } from '../broker/config/options-values.ts'
 import type { Mode } from '../broker/config/mode.ts'
 import type { BrokerApi } from '../broker/api/broker-api.ts'
 
+export interface NodeSockets {
+  readonly sockets: Sockets
+  readonly peerSockets: Sockets
+}
+
 export interface BrokerParts {
   readonly log: Log
   readonly clock: Clock
@@ -35,6 +40,8 @@ export interface BrokerParts {
   readonly peerSockets?: Sockets
   /** Sockets for the metrics endpoint. Defaults to `sockets`. */
   readonly metricsSockets?: Sockets
+  /** Wraps the sockets above TLS. Local clusters use it to inject network faults. */
+  readonly wrapSockets?: (sockets: NodeSockets) => NodeSockets
   /** Persists run-time changes to the configuration file. Throws on I/O errors. */
   readonly saveSettings?: (changes: ReadonlyMap<string, string>) => void
   /** Called asynchronously whenever the status changes. */

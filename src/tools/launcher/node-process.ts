@@ -2,24 +2,27 @@
 import { type ChildProcess, fork } from 'node:child_process'
 import { closeSync, openSync } from 'node:fs'
 import { join } from 'node:path'
+import { pathToFileURL } from 'node:url'
 import { writeNodeProperties } from '../../cluster/cluster-directory.ts'
 import type { NodePlan } from '../../cluster/cluster-plan.ts'
+import type { DiskFault } from '../../cluster/faults/faulty-disk.ts'
+import {
+  type FaultsMessage,
+  isFaultsMessage,
+  type NodeDisk,
+  type NodeFaults,
+  withFaultAgent,
+} from '../../cluster/faults/node-faults.ts'
 import { nodeProcessOptions } from '../../host/node-environment.ts'
 import { readFromChild, type ToChild } from '../../host/child-channel.ts'
 import { assert, present } from '../../lib/assert.ts'
 import type { BrokerStatus } from '../../server/running-broker.ts'
-import { type DiskFault, type DiskMessage, isDiskMessage } from '../faults/faulty-disk.ts'
-
-/**
- * - `plain`: the real disk, through `raftmq broker`
- * - `faulty`: the real disk with injectable faults
- * - `write-back`: like `faulty`, but unsynced writes stay in the process, so a kill acts as a power loss
- */
-export type NodeDisk = 'plain' | 'faulty' | 'write-back'
 
 export interface NodeProcessOptions {
   readonly namesrv: string
   readonly disk: NodeDisk
+  /** Conditions that apply whenever the process runs, such as network latency. */
+  readonly baseFaults?: NodeFaults | undefined
   /** The compiled package whose programs are run. */
   readonly distDir: string
   /** Additional environment variables. */
@@ -62,15 +65,13 @@ export class NodeProcess {
   /** Starts the process, with output in `node.log`. `faults` apply from its first disk access. */
   start(faults: readonly DiskFault[] = []): void {
     const { namesrv, disk, distDir, environment } = this.#options
-    const config = ['-c', writeNodeProperties(this.plan, namesrv)]
-    const [program, args] =
-      disk === 'plain'
-        ? ['cli/main.js', ['broker', ...config]]
-        : ['tools/launcher/faulty-broker.js', [...config, '--disk', disk, '--faults', JSON.stringify(faults)]]
+    const config = writeNodeProperties(this.plan, namesrv)
+    const options = nodeProcessOptions({ env: { ...process.env, ...environment }, execArgv: [] })
+    const agent = { disk, faults: this.#withBase({ disk: faults }) }
     const log = openSync(join(this.plan.dir, 'node.log'), 'a')
-    const child = fork(join(distDir, program), args, {
+    const child = fork(join(distDir, 'cli/main.js'), ['broker', '-c', config], {
       stdio: ['ignore', log, log, 'ipc'],
-      ...nodeProcessOptions({ env: { ...process.env, ...environment }, execArgv: [] }),
+      ...(this.#hasAgent ? withFaultAgent(options, pathToFileURL(`${distDir}/`), agent) : options),
     })
     closeSync(log)
     this.#child = child
@@ -87,19 +88,19 @@ export class NodeProcess {
     })
   }
 
-  /** Replaces the disk faults. Resolves when they are in effect or the process has exited. */
-  async setFaults(faults: readonly DiskFault[]): Promise<void> {
-    assert(this.#options.disk !== 'plain', 'faults cannot be injected into a plain disk')
+  /** Replaces the faults other than `baseFaults`. Resolves when they are in effect or the process has exited. */
+  async setFaults(faults: NodeFaults): Promise<void> {
+    assert(this.#hasAgent, 'injecting faults requires a faulty disk or baseFaults')
     const child = present(this.#child, 'faults can only be injected into a running node')
     const applied = new Promise<void>((resolve) => {
       const onMessage = (raw: unknown): void => {
-        if (!isDiskMessage(raw)) return
+        if (!isFaultsMessage(raw)) return
         child.off('message', onMessage)
         resolve()
       }
       child.on('message', onMessage)
     })
-    const message: DiskMessage = { type: 'disk', faults }
+    const message: FaultsMessage = { type: 'faults', faults: this.#withBase(faults) }
     child.send(message)
     await Promise.race([applied, this.#exit])
   }
@@ -114,5 +115,14 @@ export class NodeProcess {
   async kill(): Promise<void> {
     this.#child?.kill('SIGKILL')
     await this.#exit
+  }
+
+  get #hasAgent(): boolean {
+    return this.#options.disk !== 'plain' || this.#options.baseFaults !== undefined
+  }
+
+  #withBase({ network, disk = [] }: NodeFaults): NodeFaults {
+    const base = this.#options.baseFaults
+    return { network: { ...base?.network, ...network }, disk: [...(base?.disk ?? []), ...disk] }
   }
 }

@@ -1,6 +1,6 @@
 /**
  * Launches a name server and one broker group as real processes on free ports. The caller stops, kills and restarts
- * nodes and injects disk faults. Used by `raftmq compare`, the chaos suite, the fuzzer, benchmarks and tests.
+ * nodes and injects faults. Used by `raftmq compare`, the chaos suite, the fuzzer, benchmarks and tests.
  */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -9,6 +9,7 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { localNamesrvOptions } from '../../cluster/cluster-directory.ts'
 import { HOST, type NodePlan, planCluster, planNewNode } from '../../cluster/cluster-plan.ts'
+import type { NodeDisk, NodeFaults } from '../../cluster/faults/node-faults.ts'
 import { unusedPorts } from '../../cluster/free-ports.ts'
 import { isServing } from '../../cluster/readiness.ts'
 import { startNamesrv } from '../../host/start-namesrv.ts'
@@ -16,7 +17,7 @@ import { sleep, systemClock } from '../../lib/clock.ts'
 import { silentLog } from '../../lib/log.ts'
 import { systemRandom } from '../../lib/prng.ts'
 import { formatProperties } from '../../lib/properties.ts'
-import { type NodeDisk, NodeProcess } from './node-process.ts'
+import { NodeProcess } from './node-process.ts'
 
 type Properties = readonly (readonly [key: string, value: string])[]
 
@@ -27,6 +28,8 @@ export interface ProcessClusterOptions {
   readonly replication: 'sync' | 'async'
   /** Default: `faulty`. */
   readonly disk?: NodeDisk
+  /** Conditions that apply to every node for as long as it runs, such as network latency. */
+  readonly baseFaults?: NodeFaults
   /** Additional entries of one node's `broker.properties`. */
   readonly properties?: (id: string, plans: readonly NodePlan[]) => Properties
   /** Additional environment variables of one node. */
@@ -151,8 +154,14 @@ export class ProcessCluster {
   }
 
   #launch(plan: NodePlan): NodeProcess {
-    const { disk = 'faulty', distDir = OWN_DIST_DIR, environment } = this.#options
-    const node = new NodeProcess(plan, { namesrv: this.namesrv, disk, distDir, environment: environment?.(plan) })
+    const { disk = 'faulty', baseFaults, distDir = OWN_DIST_DIR, environment } = this.#options
+    const node = new NodeProcess(plan, {
+      namesrv: this.namesrv,
+      disk,
+      baseFaults,
+      distDir,
+      environment: environment?.(plan),
+    })
     this.#nodes = [...this.#nodes, node]
     node.start()
     return node

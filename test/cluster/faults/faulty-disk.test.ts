@@ -1,5 +1,5 @@
 import { beforeEach, describe, expect, test } from 'vitest'
-import { type DiskFault, FaultyDisk, isDiskMessage } from '../../../src/tools/faults/faulty-disk.ts'
+import { type DiskFault, FaultyDisk } from '../../../src/cluster/faults/faulty-disk.ts'
 import type { OpenFile } from '../../../src/store/fs/file-system.ts'
 import { nodeFileSystem } from '../../../src/store/fs/node-file-system.ts'
 import { fileSystemSuite } from '../../suites/file-system.ts'
@@ -105,10 +105,4 @@ describe('FaultyDisk', () => {
     await file.writev([Buffer.from('abc')], 0)
     expect(memory.content('d/a').toString()).toBe('abc')
   })
-})
-
-test('isDiskMessage distinguishes fault messages from supervisor messages', () => {
-  expect(isDiskMessage({ type: 'disk', faults: [] })).toBe(true)
-  expect(isDiskMessage({ type: 'stop' })).toBe(false)
-  expect(isDiskMessage('disk')).toBe(false)
 })

@@ -35,16 +35,6 @@ interface Active {
   freeAtMs: number
 }
 
-/** IPC message to `faulty-broker.ts`, which echoes it once the faults are in effect. */
-export interface DiskMessage {
-  readonly type: 'disk'
-  readonly faults: readonly DiskFault[]
-}
-
-export function isDiskMessage(message: unknown): message is DiskMessage {
-  return typeof message === 'object' && message !== null && 'type' in message && message.type === 'disk'
-}
-
 export class FaultyDisk implements FileSystem {
   readonly #disk: FileSystem
   readonly #clock: Clock

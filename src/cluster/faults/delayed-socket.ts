@@ -1,0 +1,102 @@
+/** Adds latency to a socket without limiting its throughput. The resolution is that of timers, about 1 ms. */
+import { Duplex } from 'node:stream'
+import type { Clock } from '../../lib/clock.ts'
+import type { StreamSocket } from '../../net/sockets.ts'
+
+export interface SocketDelays {
+  /** Propagation delay: data arrives even if its sender has died in the meantime. */
+  readonly receiveMs: number
+  /** Queueing delay in the sender: data is lost if the sender dies first. */
+  readonly sendMs: number
+}
+
+export class DelayedSocket extends Duplex implements StreamSocket {
+  readonly #socket: StreamSocket
+  readonly #received: DelayLine
+  readonly #sent: DelayLine
+
+  constructor(socket: StreamSocket, clock: Clock, delays: () => SocketDelays) {
+    super({ allowHalfOpen: false })
+    this.#socket = socket
+    this.#received = new DelayLine(clock, () => delays().receiveMs)
+    this.#sent = new DelayLine(clock, () => delays().sendMs)
+    socket.on('data', (chunk: Buffer) => {
+      // The chunk is valid only during this event.
+      const copy = Buffer.from(chunk)
+      this.#received.add(() => void (this.push(copy) || socket.pause()))
+    })
+    socket.on('error', (error) => this.#received.add(() => void this.destroy(error)))
+    socket.once('close', () => this.#received.add(() => void this.destroy()))
+  }
+
+  get remoteAddress(): string | undefined {
+    return this.#socket.remoteAddress
+  }
+
+  get remotePort(): number | undefined {
+    return this.#socket.remotePort
+  }
+
+  get localAddress(): string {
+    return this.#socket.localAddress ?? ''
+  }
+
+  get localPort(): number {
+    return this.#socket.localPort ?? 0
+  }
+
+  setNoDelay(on: boolean): unknown {
+    return this.#socket.setNoDelay(on)
+  }
+
+  override _read(): void {
+    this.#socket.resume()
+  }
+
+  override _writev(chunks: { readonly chunk: Buffer }[], done: () => void): void {
+    const socket = this.#socket
+    const copy = Buffer.concat(chunks.map(({ chunk }) => chunk))
+    this.#sent.add(() => void (socket.writable && socket.write(copy)))
+    if (socket.writableNeedDrain) socket.once('drain', done)
+    else done()
+  }
+
+  override _final(done: () => void): void {
+    this.#sent.add(() => void this.#socket.end(done))
+  }
+
+  override _destroy(error: Error | null, done: (error: Error | null) => void): void {
+    this.#socket.destroy()
+    done(error)
+  }
+}
+
+/** Timers are rounded to whole milliseconds, so waiting for less than this would add more error than it removes. */
+const TOLERANCE_MS = 0.5
+
+/** Runs each action after the current delay, in order. */
+class DelayLine {
+  readonly #clock: Clock
+  readonly #delayMs: () => number
+  readonly #waiting: { readonly dueMs: number; readonly run: () => void }[] = []
+
+  constructor(clock: Clock, delayMs: () => number) {
+    this.#clock = clock
+    this.#delayMs = delayMs
+  }
+
+  add(run: () => void): void {
+    this.#waiting.push({ dueMs: this.#clock.monotonicMs() + this.#delayMs(), run })
+    if (this.#waiting.length === 1) this.#advance()
+  }
+
+  #advance(): void {
+    for (let next = this.#waiting[0]; next !== undefined; next = this.#waiting[0]) {
+      const leftMs = next.dueMs - this.#clock.monotonicMs()
+      if (leftMs >= TOLERANCE_MS) return void this.#clock.after(Math.round(leftMs), () => this.#advance())
+      // Removed afterwards, so that an `add` from within the action does not start a second loop.
+      next.run()
+      this.#waiting.shift()
+    }
+  }
+}
