@@ -192,6 +192,18 @@ export const VERIFY_ADMIN = 700_031
 /** RaftMQ extensions between clients and name servers. See `leader-watch.ts`. */
 export const LeaderWatchCode = { WATCH_LEADERS: 700_091, NOTIFY_LEADER_CHANGED: 700_092 } as const
 
+/** A RaftMQ extension between proxies and brokers (`gateway/cluster/relay-protocol.ts`). */
+export const RelayCode = {
+  HELLO: 700_041,
+  CALL: 700_042,
+  CLOSE: 700_043,
+  STATUS: 700_044,
+  EVENT: 700_045,
+  QUERY: 700_046,
+} as const
+
+export const isRelayCode = (code: number): boolean => code >= RelayCode.HELLO && code <= RelayCode.QUERY
+
 export const ResponseCode = {
   SUCCESS: 0,
   SYSTEM_ERROR: 1,

@@ -65,13 +65,21 @@ export class Signatures {
   }
 
   /** Verifies `signature` with a constant-time comparison. */
-  isSignedBy(key: SigningKey, { code, fields, body }: SignedRequest, signature: string): boolean {
+  isSignedBy(key: SigningKey, request: SignedRequest, signature: string): boolean {
+    const values = this.#boundValues(request)
+    return values !== undefined && isSameSignature(key.sign(values, partsOf(request.body)), signature)
+  }
+
+  /** The bytes that the signature of a request covers. Undefined if they were signed for another request code. */
+  contentOf(request: SignedRequest): Buffer | undefined {
+    const values = this.#boundValues(request)
+    return values === undefined ? undefined : Buffer.concat([Buffer.from(values), request.body])
+  }
+
+  #boundValues({ code, fields, body }: SignedRequest): string | undefined {
     const values = this.#valuesOf(fields)
     const start = values.length < BINDING_LENGTH_MAX ? values + body.toString('latin1', 0, BINDING_LENGTH_MAX) : values
-    if (start.startsWith(BINDING_PREFIX) && !start.startsWith(bindingOf(code))) return false
-    const expected = Buffer.from(key.sign(values, partsOf(body)))
-    const received = Buffer.from(signature)
-    return received.length === expected.length && timingSafeEqual(received, expected)
+    return start.startsWith(BINDING_PREFIX) && !start.startsWith(bindingOf(code)) ? undefined : values
   }
 
   #valuesOf(fields: HeaderRecord): string {
@@ -92,6 +100,12 @@ export class Signatures {
     if (received.join('').length <= NAMES_LENGTH_MAX) this.#orders[slot] = { received, sorted }
     return sorted
   }
+}
+
+/** Compares in constant time. */
+export function isSameSignature(expected: string, received: string): boolean {
+  const [a, b] = [Buffer.from(expected), Buffer.from(received)]
+  return a.length === b.length && timingSafeEqual(a, b)
 }
 
 function isSame(known: readonly string[], received: readonly string[]): boolean {

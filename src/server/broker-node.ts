@@ -38,6 +38,8 @@ import { NodeTables } from './node-tables.ts'
 import type { BrokerApi } from '../broker/api/broker-api.ts'
 import { Authorizer } from '../broker/auth/authorizer.ts'
 import { brokerRoutes } from '../gateway/remoting/routes.ts'
+import type { ClusterApi } from '../gateway/cluster/cluster-api.ts'
+import { ClusterAccess } from './cluster-access.ts'
 import { identityOf } from './node-identity.ts'
 
 const LOCK_LEASE_MS = 60_000
@@ -52,6 +54,7 @@ export class BrokerNode implements RunningBroker {
   readonly #parts: BrokerParts
   readonly #leadership: Leadership
   readonly #network: NodeNetwork
+  readonly #clusterAccess: ClusterAccess
   readonly #ended = deferred<Error | undefined>()
   #directory: DataDirectory | undefined
   #state: NodeState | undefined
@@ -93,6 +96,13 @@ export class BrokerNode implements RunningBroker {
       isDiskFull: () => this.status.isDiskFull,
       accessCheck: () => this.#accessCheck,
     })
+    this.#clusterAccess = new ClusterAccess({
+      options,
+      parts,
+      api: this.#network.api,
+      leadership: this.#leadership,
+      accessCheck: () => this.#accessCheck,
+    })
   }
 
   get listenAddress(): RunningBroker['listenAddress'] {
@@ -101,6 +111,11 @@ export class BrokerNode implements RunningBroker {
 
   get api(): BrokerApi {
     return this.#network.api
+  }
+
+  /** For gateways that serve the topics of every group. */
+  get cluster(): ClusterApi {
+    return this.#clusterAccess.cluster
   }
 
   get status(): BrokerStatus {
@@ -153,6 +168,7 @@ export class BrokerNode implements RunningBroker {
       this.#build(this.#directory, this.#state, tables)
     } catch (error) {
       const leader = errorCode(error) === 'STORE_TABLES_LOST' ? await this.#leaderToResyncFrom() : undefined
+      this.#clusterAccess.close()
       await this.#network.close(0)
       await this.#state?.abandon()
       try {
@@ -298,7 +314,7 @@ export class BrokerNode implements RunningBroker {
       log,
       options,
     })
-    network.dispatcher.open(routes, this.#accessCheck)
+    network.dispatcher.open([...routes, ...this.#clusterAccess.relayRoutes(broker, authThrottle)], this.#accessCheck)
     core.replica.setHealth({ diskFull: state.log.isDiskFull })
     core.start()
     this.#services.start()
@@ -373,6 +389,7 @@ export class BrokerNode implements RunningBroker {
     await this.#registration?.close()
     await this.#services?.close()
     await this.#network.close(DRAIN_MS)
+    this.#clusterAccess.close()
     await this.#state?.close()
     await this.#directory?.close()
     this.#ended.resolve(reason)
@@ -386,6 +403,7 @@ export class BrokerNode implements RunningBroker {
   }
 
   async #abandon(error: Error | undefined): Promise<void> {
+    this.#clusterAccess.close()
     this.#registration?.abandon()
     const [services, network] = [this.#services?.close(), this.#network.close(0)]
     await this.#core?.stop().catch(() => undefined)

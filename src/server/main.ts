@@ -1,4 +1,5 @@
 import { ResyncingNode } from './resyncing-node.ts'
+import { nodeIdentityOf } from './cluster-access.ts'
 import { SlaveNode } from './slave-node.ts'
 import { nodeSockets } from '../net/sockets.ts'
 import type { NodeNames } from '../net/tls/checks.ts'
@@ -75,7 +76,7 @@ function nodeNamesOf(options: BrokerOptions, parts: BrokerParts): NodeNames | un
 
 function withTls(options: BrokerOptions, parts: BrokerParts): BrokerParts {
   const { clock, log, sockets = nodeSockets } = parts
-  const { clients, nodes, inMode } = serverSockets({
+  const { clients, clientsAndNodes, nodes, inMode } = serverSockets({
     options,
     usesOutboundTls: usesOutboundTls(options),
     nodeNames: nodeNamesOf(options, parts),
@@ -85,5 +86,6 @@ function withTls(options: BrokerOptions, parts: BrokerParts): BrokerParts {
   })
   const metricsMode = options.metricsPromExporterTls ?? options['tls.server.mode']
   const metricsSockets = inMode(metricsMode, childLog({ port: 'metrics' }, log))
-  return { ...parts, sockets: clients, peerSockets: nodes, metricsSockets }
+  const clientPort = nodeIdentityOf(options, parts) === 'certificate' ? clientsAndNodes : clients
+  return { ...parts, sockets: clientPort, peerSockets: nodes, metricsSockets }
 }

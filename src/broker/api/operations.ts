@@ -352,6 +352,8 @@ const table = {
     // C++ producers send an empty consumer group.
     permissions: ({ consumerGroup = '' }) => (consumerGroup === '' ? [] : onGroup(consumerGroup, 'Sub')),
   }),
+  /** Does nothing. A proxy calls it to have a client's credentials verified. */
+  ping: operation({ request: empty, result: none, placement: 'node', permissions: anyone }),
   /** Fails if the broker cannot evaluate the filter. */
   checkFilter: operation({ request: MessageFilter, result: none, placement: 'node', permissions: anyone }),
   /** The sorted client ids of a group. The same array is returned until the members change. */

@@ -189,7 +189,7 @@ interface PendingCall<Name extends OperationName> {
 }
 
 /** Undefined if `encoded` is malformed or fails the guard. */
-function unpacked<T>(guard: Guard<T>, encoded: Buffer): { readonly value: T } | undefined {
+export function unpacked<T>(guard: Guard<T>, encoded: Buffer): { readonly value: T } | undefined {
   try {
     const value = unpackBounded(encoded)
     return guard(value) ? { value } : undefined
@@ -199,7 +199,7 @@ function unpacked<T>(guard: Guard<T>, encoded: Buffer): { readonly value: T } | 
 }
 
 /** Packing copies leased records, so their lease ends here. */
-function packResult(result: unknown): Buffer {
+export function packResult(result: unknown): Buffer {
   if (!isObject(result)) return pack(result)
   const { lease, ...rest } = result
   const packed = pack(rest)
@@ -207,7 +207,7 @@ function packResult(result: unknown): Buffer {
   return packed
 }
 
-function errorOf({ code, message }: { readonly code?: string | undefined; readonly message: string }): Error {
+export function errorOf({ code, message }: { readonly code?: string | undefined; readonly message: string }): Error {
   return code !== undefined && isBrokerErrorCode(code)
     ? brokerError(code, message)
     : Object.assign(new Error(message), { code })

@@ -20,6 +20,8 @@ export function sessionHandlers({ sessions, clients, leadership, options }: Sess
     unregisterClient: ({ clientId, producerGroup, consumerGroup }, { session }) =>
       sessions.unregister(session, { clientId, producerGroup, consumerGroup }),
 
+    ping: () => undefined,
+
     checkFilter({ type = '', expression = '' }) {
       if (isTagExpression(type)) return
       checkExpressionType(type, options)

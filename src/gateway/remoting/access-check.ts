@@ -3,6 +3,8 @@
  * the accounts of ACL 1.0. If both are enabled, both must accept it. Authorization is the broker's (`Authorizer`).
  */
 import { randomBytes } from 'node:crypto'
+import type { Principal, RequestContext } from '../../broker/api/context.ts'
+import { brokerError } from '../../broker/common/errors.ts'
 import type { Authorizer } from '../../broker/auth/authorizer.ts'
 import type { PlainAcl } from '../../broker/auth/plain-acl.ts'
 import type { Users, User } from '../../broker/metadata/users.ts'
@@ -15,7 +17,7 @@ import { requestCodeName, VERIFY_ADMIN, ResponseCode } from '../../remoting/code
 import { Fields } from '../../remoting/fields.ts'
 import { EmptyHeader } from '../../remoting/header.ts'
 import { type Reply, type Route, route } from '../../remoting/route.ts'
-import { Signatures, AccessField } from '../../remoting/signature.ts'
+import { Signatures, AccessField, isSameSignature } from '../../remoting/signature.ts'
 import { type RequestFrame, usernameOf, protocolRequestOf, SUCCESS } from './bindings/binding.ts'
 import { accessDenied } from './bindings/response-codes.ts'
 import { bindingOf } from './routes.ts'
@@ -43,6 +45,12 @@ export type CheckedCall = RequestFrame & {
 const UNSIGNED_FIELD = '_UNIQUE_KEY_QUERY'
 
 type Failure = readonly [kind: AuthRejection, remark: string]
+
+/** A user name and its proof, in any protocol. */
+interface Claim extends Pick<RequestFrame, 'code' | 'connection'> {
+  readonly username: string
+  isSignedBy(key: SigningKey, isAcl1: boolean): boolean
+}
 
 export class AccessCheck {
   readonly #deps: AccessCheckDeps
@@ -73,6 +81,21 @@ export class AccessCheck {
     return this.#reject(call, this.#authenticationFailure(call) ?? this.#authorizationFailure(call), isFinal)
   }
 
+  /**
+   * Verifies the credentials of a principal from `ClusterApi`, and returns the principal that the broker authorizes.
+   * @throws `BROKER_UNAUTHENTICATED`, which is counted and logged if `isFinal`.
+   */
+  verify({ principal, session: connection, protocolRequest }: RequestContext, isFinal: boolean): Principal {
+    const { username = '', content, signature = '' } = principal.credentials ?? {}
+    const { code, name: request } = protocolRequest ?? { code: -1, name: 'unknown' }
+    const isSignedBy = (key: SigningKey): boolean =>
+      content !== undefined && isSameSignature(key.sign('', [content]), signature)
+    const failure = this.#claimFailure({ code, connection, username, isSignedBy })
+    if (failure === undefined) return { username, isWhitelisted: this.#skipsAuthorization.has(code) }
+    if (isFinal) this.#deps.authThrottle.record(failure[0], { request, connection }, username, failure[1])
+    throw brokerError('BROKER_UNAUTHENTICATED', failure[1])
+  }
+
   #reject(call: CheckedCall, failure: Failure | undefined, isFinal: boolean): Reply | undefined {
     if (failure === undefined) return undefined
     const [kind, remark] = failure
@@ -87,44 +110,50 @@ export class AccessCheck {
   }
 
   #authenticationFailure(call: CheckedCall): Failure | undefined {
-    return this.#checkAccount(call) ?? this.#checkUser(call)
+    const { body, code, connection, signedCode = code } = call
+    const signature = call.fields.get(AccessField.signature) ?? ''
+    const isSignedBy = (key: SigningKey, isAcl1: boolean): boolean => {
+      const covers = (fields: Readonly<Record<string, string>>): boolean =>
+        this.#signatures.isSignedBy(key, { code: signedCode, fields, body }, signature)
+      const fields = call.fields.toRecord()
+      if (covers(fields)) return true
+      if ((!isAcl1 && call.version > Version.V4_9_3) || !Object.hasOwn(fields, UNSIGNED_FIELD)) return false
+      return covers(Object.fromEntries(Object.entries(fields).filter(([name]) => name !== UNSIGNED_FIELD)))
+    }
+    return this.#claimFailure({ code, connection, username: usernameOf(call), isSignedBy })
   }
 
-  #checkUser(call: CheckedCall): Failure | undefined {
+  #claimFailure(claim: Claim): Failure | undefined {
+    return this.#checkAccount(claim) ?? this.#checkUser(claim)
+  }
+
+  #checkUser(claim: Claim): Failure | undefined {
     const { options, users } = this.#deps
-    if (!options.authenticationEnabled || this.#skipsAuthentication.has(call.code)) return undefined
-    const username = usernameOf(call)
+    const { code, username } = claim
+    if (!options.authenticationEnabled || this.#skipsAuthentication.has(code)) return undefined
     if (username === '') return ['failed', 'username cannot be null.']
     const user = users.get(username)
-    const failure = this.#verify(call, user && this.#keyOf(user), call.version <= Version.V4_9_3)
+    const failure = this.#verify(claim, user && this.#keyOf(user), false)
     return failure ?? (user?.userStatus === 'disable' ? ['failed', `User:${username} is disabled.`] : undefined)
   }
 
-  #checkAccount(call: CheckedCall): Failure | undefined {
+  #checkAccount(claim: Claim): Failure | undefined {
     const acl = this.#deps.plainAcl?.current
     if (acl === undefined) return undefined
-    const username = usernameOf(call)
-    if (acl.isAllowlisted(username, call.connection)) {
-      call.connection.authenticated?.()
+    const { username, connection } = claim
+    if (acl.isAllowlisted(username, connection)) {
+      connection.authenticated?.()
       return undefined
     }
     if (username === '') return ['failed', 'No accessKey is configured']
-    return this.#verify(call, acl.account(username)?.key, true)
+    return this.#verify(claim, acl.account(username)?.key, true)
   }
 
-  /** `key` is undefined for an unknown user. `isFlagUnsigned`: the signature may leave out `UNSIGNED_FIELD`. */
-  #verify(call: CheckedCall, key: SigningKey | undefined, isFlagUnsigned: boolean): Failure | undefined {
-    const { body, signedCode: code = call.code } = call
-    const signature = call.fields.get(AccessField.signature) ?? ''
-    const covers = (fields: Readonly<Record<string, string>>): boolean =>
-      this.#signatures.isSignedBy(key ?? this.#decoy, { code, fields, body }, signature) && key !== undefined
-    const outcome = this.#deps.authThrottle.verify(call, usernameOf(call), () => {
-      const fields = call.fields.toRecord()
-      if (covers(fields)) return true
-      if (!isFlagUnsigned || !Object.hasOwn(fields, UNSIGNED_FIELD)) return false
-      return covers(Object.fromEntries(Object.entries(fields).filter(([name]) => name !== UNSIGNED_FIELD)))
-    })
-    if (outcome === 'ok') call.connection.authenticated?.()
+  /** `key` is undefined for an unknown user. */
+  #verify(claim: Claim, key: SigningKey | undefined, isAcl1: boolean): Failure | undefined {
+    const isValid = (): boolean => claim.isSignedBy(key ?? this.#decoy, isAcl1) && key !== undefined
+    const outcome = this.#deps.authThrottle.verify(claim, claim.username, isValid)
+    if (outcome === 'ok') claim.connection.authenticated?.()
     return outcome === 'ok' ? undefined : [outcome, outcome === 'failed' ? WRONG_SIGNATURE : THROTTLED]
   }
 

@@ -10,7 +10,7 @@ import { diskFull } from '../../broker/replication/proposal-outcomes.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { errorCode } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
-import { ResponseCode } from '../../remoting/codes.ts'
+import { isRelayCode, ResponseCode } from '../../remoting/codes.ts'
 import { type Reply, Router, type Call, type Route, retainedBytes } from '../../remoting/route.ts'
 import type { AccessCheck } from './access-check.ts'
 import { SUCCESS } from './bindings/binding.ts'
@@ -134,6 +134,8 @@ export class RequestDispatcher {
   /** The broker authorizes every operation that it executes. Followers also check early, so that they can check twice. */
   #reject(call: Call, access: Access): boolean {
     if (call.connection instanceof ForwardedOrigin && call.connection.isChecked) return false
+    // `RelayServer` checks the proxy, and the credentials of its client.
+    if (isRelayCode(call.code)) return false
     const { isReady } = this.#deps.leadership
     const rejection = isReady ? access.authenticate(call) : access.precheck(call, false)
     if (rejection === undefined) return false

@@ -1,0 +1,187 @@
+/** The implementation of `ClusterApi`, for broker nodes and proxies alike. */
+import { type BrokerApi, callAsync } from '../../broker/api/broker-api.ts'
+import type { ClientSession, Principal, ProtocolRequest, SignedCredentials } from '../../broker/api/context.ts'
+import { brokerError } from '../../broker/common/errors.ts'
+import { errorCode, toError } from '../../lib/errors.ts'
+import { evictOldest } from '../../lib/evict-oldest.ts'
+import type { BrokerData, TopicRouteData } from '../../remoting/bodies/route.ts'
+import { RemotingClient } from '../../remoting/client.ts'
+import type { ClusterApi } from './cluster-api.ts'
+import type { LinkDeps } from './member-link.ts'
+import { RemoteBroker } from './remote-broker.ts'
+import { RetryingBroker } from './retrying-broker.ts'
+import { RouteDirectory } from './route-directory.ts'
+
+export interface ClusterClientDeps extends LinkDeps {
+  readonly namesrvs: () => readonly string[]
+  /** In a broker node: its own group. `broker` must verify credentials. */
+  readonly own?: { readonly brokerName: string; readonly broker: BrokerApi }
+  /** How long a call without a deadline waits for a leader. */
+  readonly holdMs?: number
+}
+
+export interface GroupStatus {
+  readonly brokerName: string
+  /** Whether any member has accepted this proxy. */
+  readonly isConnected: boolean
+  readonly hasLeader: boolean
+  /** Why a member has refused this proxy, if one has. */
+  readonly refusal: string | undefined
+  /** Calls that wait for a leader. */
+  readonly heldCount: number
+}
+
+interface Verification {
+  readonly credentials: SignedCredentials | undefined
+  readonly expiresMs: number
+  readonly principal: Promise<Principal>
+}
+
+/** Below the 3 s timeout of stock clients, so that they learn whether a send was stored. */
+export const HOLD_MS = 2_800
+/** Matters only for requests that reach no broker, such as route queries: groups verify every call. */
+const VERIFICATION_MS = 5_000
+const VERIFICATIONS_PER_SESSION = 16
+
+export class ClusterClient implements ClusterApi {
+  readonly #deps: ClusterClientDeps
+  readonly #namesrvClient: RemotingClient
+  readonly #directory: RouteDirectory
+  readonly #brokers = new Map<string, RetryingBroker>()
+  readonly #remotes = new Map<string, RemoteBroker>()
+  /** Every group that a name server has listed. */
+  readonly #listed = new Map<string, BrokerData>()
+  readonly #verifications = new WeakMap<ClientSession, Map<string, Verification>>()
+  #isClosed = false
+
+  constructor(deps: ClusterClientDeps) {
+    const { clock, log, sockets, namesrvs, own, holdMs = HOLD_MS } = deps
+    this.#deps = deps
+    this.#namesrvClient = new RemotingClient({ clock, log, sockets })
+    this.#directory = new RouteDirectory({
+      client: this.#namesrvClient,
+      namesrvs,
+      clock,
+      onGroup: (group) => {
+        this.#listed.set(group.brokerName, group)
+        this.#remotes.get(group.brokerName)?.setMembers(group.brokerAddrs.values())
+        // A node connects to another group only when a client needs it.
+        if (own === undefined) this.broker(group.brokerName)
+      },
+    })
+    if (own !== undefined) this.#brokers.set(own.brokerName, new RetryingBroker({ broker: own.broker, holdMs, clock }))
+  }
+
+  /** The groups that are reached over the network. */
+  get groups(): GroupStatus[] {
+    return [...this.#remotes].map(([brokerName, { isConnected, hasLeader, refusal }]) => ({
+      brokerName,
+      isConnected,
+      hasLeader,
+      refusal,
+      heldCount: this.#brokers.get(brokerName)?.heldCount ?? 0,
+    }))
+  }
+
+  async route(topic: string): Promise<TopicRouteData | undefined> {
+    return this.#directory.cached(topic) ?? (await this.#directory.refresh(topic))
+  }
+
+  cachedRoute(topic: string): TopicRouteData | undefined {
+    return this.#directory.cached(topic)
+  }
+
+  onRouteChange(listener: (topic: string) => void): () => void {
+    return this.#directory.onChange(listener)
+  }
+
+  async brokerNames(): Promise<readonly string[]> {
+    if (this.#directory.groups.size === 0 && !this.groups.some(({ isConnected }) => isConnected))
+      await this.#directory.refreshGroups()
+    const connected = this.groups.filter(({ isConnected }) => isConnected).map(({ brokerName }) => brokerName)
+    const own = this.#deps.own?.brokerName ?? []
+    return [...new Set([...this.#directory.groups.keys(), ...connected].concat(own))].sort()
+  }
+
+  broker(brokerName: string): BrokerApi {
+    return this.#brokers.get(brokerName) ?? this.#connect(brokerName) ?? this.#unlisted(brokerName)
+  }
+
+  authenticate(
+    credentials: SignedCredentials | undefined,
+    session: ClientSession,
+    protocolRequest?: ProtocolRequest,
+  ): Promise<Principal> {
+    let verifications = this.#verifications.get(session)
+    if (verifications === undefined) this.#verifications.set(session, (verifications = new Map<string, Verification>()))
+    const key = `${protocolRequest?.code} ${credentials?.username} ${credentials?.signature}`
+    const known = verifications.get(key)
+    const nowMs = this.#deps.clock.monotonicMs()
+    if (known !== undefined && nowMs < known.expiresMs && isSameContent(known.credentials, credentials))
+      return known.principal
+    const principal = this.#verify({ username: credentials?.username ?? '', credentials }, session, protocolRequest)
+    verifications.delete(key)
+    verifications.set(key, { credentials, principal, expiresMs: nowMs + VERIFICATION_MS })
+    evictOldest(verifications, VERIFICATIONS_PER_SESSION)
+    principal.catch(() => verifications.delete(key))
+    return principal
+  }
+
+  close(): void {
+    this.#isClosed = true
+    this.#directory.close()
+    this.#namesrvClient.close()
+    for (const broker of this.#brokers.values()) broker.close()
+    for (const remote of this.#remotes.values()) remote.close()
+  }
+
+  /** Any group may accept the client. Those that can respond at once are asked first. */
+  async #verify(principal: Principal, session: ClientSession, protocolRequest?: ProtocolRequest): Promise<Principal> {
+    const { own } = this.#deps
+    const isReady = (name: string): number => Number(this.#remotes.get(name)?.hasLeader === true)
+    const names =
+      own === undefined ? [...(await this.brokerNames())].sort((a, b) => isReady(b) - isReady(a)) : [own.brokerName]
+    let failure: Error | undefined
+    for (const name of names) {
+      if (errorCode(failure) === 'BROKER_UNAUTHENTICATED' && isReady(name) === 0) break
+      try {
+        await callAsync(this.broker(name), 'ping', { principal, session, protocolRequest }, {})
+        return principal
+      } catch (error) {
+        failure = errorCode(failure) === 'BROKER_UNAUTHENTICATED' ? failure : toError(error)
+      }
+    }
+    throw failure ?? brokerError('BROKER_NOT_LEADER', 'no broker group is registered with the name servers')
+  }
+
+  #connect(brokerName: string): BrokerApi | undefined {
+    const group = this.#listed.get(brokerName)
+    if (group === undefined || this.#isClosed) return undefined
+    const { clock, holdMs = HOLD_MS } = this.#deps
+    const remote = new RemoteBroker({ ...this.#deps, brokerName, onLeader: () => broker.retry() })
+    const broker: RetryingBroker = new RetryingBroker({ broker: remote, holdMs, clock })
+    this.#remotes.set(brokerName, remote)
+    this.#brokers.set(brokerName, broker)
+    remote.setMembers(group.brokerAddrs.values())
+    return broker
+  }
+
+  /** The name comes from a client, so nothing is kept for it unless a name server confirms it. */
+  #unlisted(brokerName: string): BrokerApi {
+    return {
+      call: (operation, context, request, done) => {
+        const proceed = (): void => {
+          const broker = this.#brokers.get(brokerName) ?? this.#connect(brokerName)
+          if (broker !== undefined) return broker.call(operation, context, request, done)
+          done(brokerError('BROKER_NOT_LEADER', `no broker group is named ${JSON.stringify(brokerName.slice(0, 200))}`))
+        }
+        if (this.#listed.has(brokerName)) proceed()
+        else void this.#directory.refreshGroups().then(proceed, proceed)
+      },
+    }
+  }
+}
+
+function isSameContent(a: SignedCredentials | undefined, b: SignedCredentials | undefined): boolean {
+  return a === undefined || b === undefined ? a === b : a.username === b.username && a.content.equals(b.content)
+}

@@ -1,0 +1,115 @@
+/** A proxy's connection to one member of a broker group. It reconnects until it is closed. */
+import type { Clock, Timer } from '../../lib/clock.ts'
+import type { ClusterSecret } from '../../lib/cluster-secret.ts'
+import { errorMessage } from '../../lib/errors.ts'
+import type { Log } from '../../lib/log.ts'
+import type { Sockets } from '../../net/sockets.ts'
+import { RemotingClient } from '../../remoting/client.ts'
+import { RelayCode, ResponseCode } from '../../remoting/codes.ts'
+import type { Connection } from '../../remoting/connection.ts'
+import { EmptyHeader } from '../../remoting/header.ts'
+import { ProvingClient } from '../../remoting/node-proof.ts'
+import { type Route, Router, route } from '../../remoting/route.ts'
+import { messageOf, NodeStatus } from './relay-protocol.ts'
+
+export interface LinkDeps {
+  readonly clusterSecret: ClusterSecret | undefined
+  readonly sockets: Sockets
+  readonly clock: Clock
+  readonly log: Log
+}
+
+export interface MemberLinkDeps extends LinkDeps {
+  readonly brokerName: string
+  readonly address: string
+  /** For the requests that the node sends to clients. */
+  readonly routes: readonly Route<unknown>[]
+  /** `status` or `connection` has changed. */
+  readonly changed: () => void
+}
+
+const KEEP_ALIVE_MS = 2_000
+const REDIAL_MS = 200
+const CONNECT_TIMEOUT_MS = 1_000
+/** A connection is closed after this long without input. Failover does not depend on it. */
+const SILENCE_MS = 5_000
+/** A response holds what the broker would send to the client, and an envelope. */
+const RESPONSE_BYTES_MAX = 67_108_864
+
+export class MemberLink {
+  readonly address: string
+  /** Undefined until the node has accepted the current connection. */
+  status: NodeStatus | undefined
+  /** Why the node has refused this proxy, if it has. */
+  refusal: string | undefined
+  readonly #deps: MemberLinkDeps
+  readonly #client: RemotingClient
+  readonly #prover: ProvingClient
+  /** Undefined while a HELLO is in flight. */
+  #timer: Timer | undefined
+  #isClosed = false
+
+  constructor(deps: MemberLinkDeps) {
+    const { clock, log, sockets, changed } = deps
+    this.#deps = deps
+    this.address = deps.address
+    const statusRoute = route({
+      code: RelayCode.STATUS,
+      request: EmptyHeader,
+      handle: (_, call) => {
+        this.status = messageOf(NodeStatus, call)
+        changed()
+        return { code: ResponseCode.SUCCESS }
+      },
+    })
+    this.#client = new RemotingClient({
+      clock,
+      log,
+      sockets,
+      connectTimeoutMs: CONNECT_TIMEOUT_MS,
+      limits: { frameBytesMax: RESPONSE_BYTES_MAX },
+      router: new Router({ routes: [statusRoute, ...deps.routes], log }),
+      onConnection: (connection) =>
+        connection.onClose(() => {
+          this.status = undefined
+          if (this.#timer !== undefined) this.#helloAfter(REDIAL_MS)
+          changed()
+        }),
+    })
+    this.#prover = new ProvingClient(this.#client, deps.clusterSecret)
+    void this.#hello()
+  }
+
+  get connection(): Connection | undefined {
+    return this.#client.existing(this.address)
+  }
+
+  close(): void {
+    this.#isClosed = true
+    this.#timer?.cancel()
+    this.#client.close()
+  }
+
+  async #hello(): Promise<void> {
+    const { brokerName, address, log } = this.#deps
+    this.#timer = undefined
+    try {
+      const request = { code: RelayCode.HELLO, header: { brokerName } }
+      const { code, remark = '' } = await this.#prover.invoke(address, request, SILENCE_MS)
+      const isTransient = code === ResponseCode.SYSTEM_BUSY || code === ResponseCode.SERVICE_NOT_AVAILABLE
+      const refusal = code === ResponseCode.SUCCESS || isTransient ? undefined : remark.trim()
+      if (refusal !== undefined && refusal !== this.refusal)
+        log.error({ brokerName, address, reason: refusal }, 'a broker node refuses this proxy')
+      this.refusal = refusal
+    } catch (error) {
+      log.debug({ brokerName, address, reason: errorMessage(error) }, 'a broker node is unreachable')
+      this.#client.closeIfUnresponsive(address, SILENCE_MS)
+    }
+    this.#helloAfter(this.status === undefined && this.refusal === undefined ? REDIAL_MS : KEEP_ALIVE_MS)
+  }
+
+  #helloAfter(delayMs: number): void {
+    this.#timer?.cancel()
+    if (!this.#isClosed) this.#timer = this.#deps.clock.after(delayMs, () => void this.#hello())
+  }
+}

@@ -1,0 +1,212 @@
+/**
+ * The node's side of the relay protocol (`relay-protocol.ts`). A proxy vouches for the address of its client, so it must
+ * identify itself like a peer. It does not vouch for the user: this node verifies the client's own credentials.
+ *
+ * Relayed operations are never forwarded, because the proxy is connected to every member and follows the leader itself.
+ */
+import type { BrokerApi } from '../../broker/api/broker-api.ts'
+import { type ClientEvent, type ClientQuery, ClientReply, type ClientSession } from '../../broker/api/context.ts'
+import { dispositionOf, type OperationName, operations } from '../../broker/api/operations.ts'
+import { brokerError } from '../../broker/common/errors.ts'
+import type { Leadership } from '../../broker/replication/leadership.ts'
+import { diskFull } from '../../broker/replication/proposal-outcomes.ts'
+import type { Clock } from '../../lib/clock.ts'
+import type { ClusterSecret } from '../../lib/cluster-secret.ts'
+import { errorCode, toError } from '../../lib/errors.ts'
+import type { AuthThrottle } from '../../net/auth-throttle.ts'
+import { RelayCode, ResponseCode } from '../../remoting/codes.ts'
+import { EmptyHeader } from '../../remoting/header.ts'
+import { ProofVerifier } from '../../remoting/node-proof.ts'
+import { type Call, type Origin, type Reply, type Route, route } from '../../remoting/route.ts'
+import { isPoll } from './retrying-broker.ts'
+import {
+  messageOf,
+  type NodeStatus,
+  outcomeOf,
+  RelayedCall,
+  relayReply,
+  relayRequest,
+  SessionClose,
+} from './relay-protocol.ts'
+
+export interface RelayServerDeps {
+  /** Verifies the principal's credentials and executes on this node. */
+  readonly broker: BrokerApi
+  readonly leadership: Pick<Leadership, 'isReady' | 'isAlone' | 'isReadOnly' | 'isServing' | 'term' | 'onChange'>
+  readonly brokerName: string
+  /** What a proxy must present. */
+  readonly nodeIdentity: ClusterSecret | 'certificate' | 'none'
+  readonly authThrottle: Pick<AuthThrottle, 'record'>
+  readonly clock: Clock
+}
+
+/** Over all proxies. */
+const SESSIONS_MAX = 200_000
+
+export class RelayServer {
+  readonly routes: readonly Route<unknown>[] = [
+    route({ code: RelayCode.HELLO, request: EmptyHeader, handle: (_, call) => this.#hello(call) }),
+    route({ code: RelayCode.CALL, request: EmptyHeader, handle: (_, call) => this.#call(call) }),
+    route({ code: RelayCode.CLOSE, request: EmptyHeader, handle: (_, call) => this.#close(call) }),
+  ]
+  readonly #deps: RelayServerDeps
+  readonly #proofs: ProofVerifier | undefined
+  /** The sessions of each proxy that has identified itself. */
+  readonly #proxies = new Map<Origin, Map<number, RelayedSession>>()
+  #sessionCount = 0
+
+  constructor(deps: RelayServerDeps) {
+    this.#deps = deps
+    this.#proofs = typeof deps.nodeIdentity === 'object' ? new ProofVerifier(deps.nodeIdentity) : undefined
+    deps.leadership.onChange(() => {
+      for (const connection of this.#proxies.keys()) this.#sendStatus(connection)
+    })
+  }
+
+  #hello(call: Call): Reply {
+    const { connection } = call
+    const { brokerName } = this.#deps
+    const rejection = this.#checkIdentity(call)
+    if (rejection !== undefined) return rejection
+    if (call.fields.get('brokerName') !== brokerName)
+      return { code: ResponseCode.SYSTEM_ERROR, remark: `this node belongs to ${brokerName}` }
+    if (!this.#proxies.has(connection)) {
+      const sessions = new Map<number, RelayedSession>()
+      this.#proxies.set(connection, sessions)
+      connection.authenticated?.()
+      connection.onClose(() => {
+        this.#proxies.delete(connection)
+        this.#sessionCount -= sessions.size
+        for (const session of sessions.values()) session.close()
+      })
+    }
+    this.#sendStatus(connection)
+    return { code: ResponseCode.SUCCESS }
+  }
+
+  #checkIdentity(call: Call): Reply | undefined {
+    const { nodeIdentity, authThrottle } = this.#deps
+    const { connection } = call
+    if (nodeIdentity === 'none') return undefined
+    if (nodeIdentity === 'certificate' && connection.hasNodeCertificate === true) return undefined
+    const proof = this.#proofs?.check(call)
+    if (proof === 'valid') return undefined
+    const code = ResponseCode.NO_PERMISSION
+    if (typeof proof === 'object') return { code, header: proof.challenge, remark: 'prove the cluster secret' }
+    const needed = nodeIdentity === 'certificate' ? 'a node certificate (tls.node.names)' : "this node's cluster secret"
+    const remark = `a proxy needs a node identity: give it ${needed}`
+    authThrottle.record('failed', { request: 'RELAY_HELLO', connection }, '', remark)
+    return { code, remark }
+  }
+
+  #sendStatus(connection: Origin): void {
+    const { leadership } = this.#deps
+    const status: NodeStatus = { term: leadership.isServing ? leadership.term : undefined }
+    connection.invokeOneway(relayRequest(RelayCode.STATUS, status))
+  }
+
+  #call(call: Call): undefined {
+    call.hold()
+    try {
+      const sessions = this.#sessionsOf(call)
+      const relayed = messageOf(RelayedCall, call)
+      const session = sessions.get(relayed.sessionId) ?? this.#open(sessions, call.connection, relayed)
+      this.#execute(relayed.operation, relayed, session, call)
+    } catch (error) {
+      if (errorCode(error) === 'RMQ_ASSERTION') throw error
+      call.respond(relayReply(toError(error)))
+    }
+  }
+
+  #sessionsOf({ connection }: Call): Map<number, RelayedSession> {
+    const sessions = this.#proxies.get(connection)
+    if (sessions !== undefined) return sessions
+    throw brokerError('BROKER_NO_PERMISSION', 'this connection has not identified itself as a proxy')
+  }
+
+  #execute<Name extends OperationName>(
+    operation: Name,
+    relayed: RelayedCall,
+    session: RelayedSession,
+    call: Call,
+  ): void {
+    const { broker, leadership, clock } = this.#deps
+    const { request, principal, protocolRequest, timeoutMs } = relayed
+    const policy = operations[operation]
+    if (!policy.request(request))
+      throw brokerError('BROKER_INVALID_PARAMETER', `the relayed ${operation} request is invalid`)
+    const disposition = dispositionOf(policy, leadership)
+    if (disposition === 'diskFull') throw diskFull()
+    if (disposition === 'forward') throw brokerError('BROKER_NOT_LEADER', 'this node is not the leader')
+    const context = { principal, protocolRequest, session, deadlineMs: clock.monotonicMs() + timeoutMs }
+    const isHeld = isPoll(request)
+    if (isHeld) session.polls.add(call)
+    broker.call(operation, context, request, (...[error, result]) => {
+      if (!isHeld || session.polls.delete(call)) call.respond(relayReply(error, result))
+    })
+  }
+
+  #open(sessions: Map<number, RelayedSession>, connection: Origin, relayed: RelayedCall): RelayedSession {
+    if (this.#sessionCount >= SESSIONS_MAX)
+      throw brokerError('BROKER_BUSY', 'too many clients are connected to proxies')
+    const session = new RelayedSession(connection, relayed)
+    sessions.set(relayed.sessionId, session)
+    this.#sessionCount++
+    return session
+  }
+
+  #close(call: Call): Reply {
+    const sessions = this.#sessionsOf(call)
+    const { sessionId } = messageOf(SessionClose, call)
+    sessions.get(sessionId)?.close()
+    if (sessions.delete(sessionId)) this.#sessionCount--
+    return { code: ResponseCode.SUCCESS }
+  }
+}
+
+/** A client that is connected to a proxy. */
+class RelayedSession implements ClientSession {
+  readonly remoteAddress: string
+  readonly remoteHost: string
+  readonly remotePort: number
+  readonly isForwarded = false
+  /** The broker never completes the long polls of a closed session, but they count against the shared connection. */
+  readonly polls = new Set<Call>()
+  closed = false
+  readonly #connection: Origin
+  readonly #sessionId: number
+  readonly #closeListeners: (() => void)[] = []
+
+  constructor(connection: Origin, { sessionId, remoteHost, remotePort }: RelayedCall) {
+    this.#connection = connection
+    this.#sessionId = sessionId
+    this.remoteHost = remoteHost
+    this.remotePort = remotePort
+    this.remoteAddress = `${remoteHost}:${remotePort}`
+  }
+
+  onClose(listener: () => void): void {
+    if (this.closed) listener()
+    else this.#closeListeners.push(listener)
+  }
+
+  notify(event: ClientEvent): void {
+    this.#connection.invokeOneway(relayRequest(RelayCode.EVENT, { sessionId: this.#sessionId, event }))
+  }
+
+  async query(query: ClientQuery, timeoutMs: number): Promise<ClientReply> {
+    const request = relayRequest(RelayCode.QUERY, { sessionId: this.#sessionId, query, timeoutMs })
+    const outcome = outcomeOf(ClientReply, await this.#connection.invoke(request, timeoutMs))
+    if (outcome[0] !== undefined) throw outcome[0]
+    return outcome[1]
+  }
+
+  close(): void {
+    this.closed = true
+    for (const call of this.polls) call.respond(DISCONNECTED)
+    this.polls.clear()
+    for (const listener of this.#closeListeners.splice(0)) listener()
+  }
+}
+
+const DISCONNECTED: Reply = { code: ResponseCode.SERVICE_NOT_AVAILABLE, remark: 'the client has disconnected' }

@@ -1,0 +1,227 @@
+/**
+ * The `BrokerApi` of a group that runs in other processes (`relay-protocol.ts`). It is connected to every member, and a new
+ * leader announces itself, so failover depends on neither name servers nor timeouts. Calls to the previous leader are then
+ * abandoned. Each call is attempted once: `RetryingBroker` repeats it.
+ */
+import type { BrokerApi, Callback } from '../../broker/api/broker-api.ts'
+import type { ClientSession, RequestContext } from '../../broker/api/context.ts'
+import { type OperationName, operations, type RequestOf, type ResultOf } from '../../broker/api/operations.ts'
+import { brokerError } from '../../broker/common/errors.ts'
+import { errorCode, toError } from '../../lib/errors.ts'
+import { evictOldest } from '../../lib/evict-oldest.ts'
+import { RelayCode, ResponseCode } from '../../remoting/codes.ts'
+import type { Connection } from '../../remoting/connection.ts'
+import { EmptyHeader } from '../../remoting/header.ts'
+import { defaultConnectionLimits } from '../../remoting/limits.ts'
+import { type Route, route } from '../../remoting/route.ts'
+import { type LinkDeps, MemberLink } from './member-link.ts'
+import {
+  messageOf,
+  outcomeOf,
+  type RelayedCall,
+  relayReply,
+  relayRequest,
+  SessionEvent,
+  SessionQuery,
+} from './relay-protocol.ts'
+
+export interface RemoteBrokerDeps extends LinkDeps {
+  readonly brokerName: string
+  /** Calls can be made to a new leader. */
+  readonly onLeader: () => void
+}
+
+interface SessionState {
+  readonly id: number
+  readonly session: ClientSession
+  /** Repeat the client's heartbeats and unregistrations at a new leader, oldest first. */
+  readonly registrations: Map<string, () => void>
+}
+
+/** A name server that has restarted lists the members again within this time. */
+const UNLISTED_MS = 60_000
+/** How long after its deadline a call waits for the response. A write in flight may still succeed. */
+const RESPONSE_GRACE_MS = 1_000
+/** For a caller without a deadline. */
+const TIMEOUT_MS = 3_000
+/** A larger frame would make the node close the connection, which all clients share. */
+const CALL_BYTES_MAX = defaultConnectionLimits.frameBytesMax - 1_024
+const REGISTRATIONS_MAX = 32
+
+export class RemoteBroker implements BrokerApi {
+  readonly #deps: RemoteBrokerDeps
+  readonly #members = new Map<string, { readonly link: MemberLink; listedMs: number }>()
+  readonly #states = new WeakMap<ClientSession, SessionState>()
+  readonly #open = new Map<number, SessionState>()
+  /** Shared, because thousands of calls may fail with it repeatedly during an election. */
+  readonly #noLeader: Error
+  /** Holds the sessions. It outlives the node's leadership until there is a successor, so that writes can complete. */
+  #connection: Connection | undefined
+  #hasLeader = false
+  #nextSessionId = 0
+
+  readonly #routes: readonly Route<unknown>[] = [
+    route({
+      code: RelayCode.EVENT,
+      request: EmptyHeader,
+      handle: (_, call) => {
+        const { sessionId, event } = messageOf(SessionEvent, call)
+        this.#open.get(sessionId)?.session.notify(event)
+        return { code: ResponseCode.SUCCESS }
+      },
+    }),
+    route({
+      code: RelayCode.QUERY,
+      request: EmptyHeader,
+      handle: (_, call) => {
+        const { sessionId, query, timeoutMs } = messageOf(SessionQuery, call)
+        const session = this.#open.get(sessionId)?.session
+        if (session === undefined)
+          return relayReply(brokerError('BROKER_CLIENT_TIMEOUT', 'the client has disconnected'))
+        return session.query(query, timeoutMs).then(
+          (reply) => relayReply(undefined, reply),
+          (error: unknown) => relayReply(toError(error)),
+        )
+      },
+    }),
+  ]
+
+  constructor(deps: RemoteBrokerDeps) {
+    this.#deps = deps
+    this.#noLeader = brokerError('BROKER_NOT_LEADER', `no leader of ${deps.brokerName} is reachable`)
+  }
+
+  get hasLeader(): boolean {
+    return this.#hasLeader
+  }
+
+  /** Whether any member has accepted this proxy. */
+  get isConnected(): boolean {
+    return [...this.#members.values()].some(({ link }) => link.status !== undefined)
+  }
+
+  /** Why a member has refused this proxy, if one has. */
+  get refusal(): string | undefined {
+    return [...this.#members.values()].find(({ link }) => link.refusal !== undefined)?.link.refusal
+  }
+
+  /** Connects to the addresses that the name servers list, and gives up those that are neither listed nor reachable. */
+  setMembers(addresses: Iterable<string>): void {
+    const listedMs = this.#deps.clock.monotonicMs()
+    for (const address of addresses) {
+      const link =
+        this.#members.get(address)?.link ??
+        new MemberLink({ ...this.#deps, address, routes: this.#routes, changed: () => this.#followLeader() })
+      this.#members.set(address, { link, listedMs })
+    }
+    for (const [address, member] of this.#members) {
+      if (member.link.status !== undefined || listedMs - member.listedMs < UNLISTED_MS) continue
+      this.#members.delete(address)
+      member.link.close()
+    }
+  }
+
+  call<Name extends OperationName>(
+    operation: Name,
+    context: RequestContext,
+    request: RequestOf<Name>,
+    done: Callback<ResultOf<Name>>,
+  ): void {
+    const connection = this.#connection
+    if (!this.#hasLeader || connection === undefined || connection.closed) return done(this.#noLeader)
+    const { session, principal, protocolRequest, deadlineMs } = context
+    const state = this.#stateOf(session)
+    const timeoutMs = deadlineMs === undefined ? TIMEOUT_MS : Math.max(0, deadlineMs - this.#deps.clock.monotonicMs())
+    const { remoteHost, remotePort } = session
+    const sessionId = state.id
+    const call: RelayedCall = {
+      operation,
+      request,
+      principal,
+      protocolRequest,
+      sessionId,
+      remoteHost,
+      remotePort,
+      timeoutMs,
+    }
+    const frame = relayRequest(RelayCode.CALL, call)
+    if (frame.body.length > CALL_BYTES_MAX) {
+      const message = `the request has ${frame.body.length} bytes with its signed content; a proxy relays at most ${CALL_BYTES_MAX}`
+      return done(brokerError('BROKER_MESSAGE_ILLEGAL', message))
+    }
+    const { result, placement } = operations[operation]
+    connection.invokeCallback(frame, timeoutMs + RESPONSE_GRACE_MS, (error, response) => {
+      if (response === undefined) {
+        const wasSent = errorCode(error) !== 'REMOTING_TOO_MANY_REQUESTS'
+        return done(brokerError(wasSent ? 'BROKER_OUTCOME_UNKNOWN' : 'BROKER_BUSY', toError(error).message))
+      }
+      const outcome = outcomeOf(result, response)
+      if (placement === 'session' && outcome[0] === undefined) {
+        const key = registrationKey(request)
+        state.registrations.delete(key)
+        state.registrations.set(key, () =>
+          this.call(operation, { session, principal, protocolRequest }, request, () => {}),
+        )
+        evictOldest(state.registrations, REGISTRATIONS_MAX)
+      }
+      done(...outcome)
+    })
+    // The call has opened the session on the node again.
+    if (session.closed) this.#closeSession(state)
+  }
+
+  close(): void {
+    const members = [...this.#members.values()]
+    this.#members.clear()
+    for (const { link } of members) link.close()
+  }
+
+  #stateOf(session: ClientSession): SessionState {
+    const known = this.#states.get(session)
+    if (known !== undefined) return known
+    const state: SessionState = { id: this.#nextSessionId++, session, registrations: new Map() }
+    this.#states.set(session, state)
+    this.#open.set(state.id, state)
+    session.onClose(() => this.#closeSession(state))
+    return state
+  }
+
+  #closeSession({ id: sessionId }: SessionState): void {
+    this.#open.delete(sessionId)
+    const connection = this.#connection
+    const send = (): void => {
+      if (connection === undefined || connection.closed) return
+      // An overloaded connection rejects it, and the node would keep the session forever.
+      if (!connection.invokeOneway(relayRequest(RelayCode.CLOSE, { sessionId })))
+        this.#deps.clock.after(TIMEOUT_MS, send)
+    }
+    send()
+  }
+
+  #followLeader(): void {
+    const { brokerName, log, onLeader } = this.#deps
+    let leader: MemberLink | undefined
+    for (const { link } of this.#members.values())
+      if (termOf(link) > termOf(leader)) leader = link
+    const [previous, hadLeader] = [this.#connection, this.#hasLeader]
+    this.#hasLeader = leader !== undefined
+    if (leader === undefined || (hadLeader && leader.connection === previous)) return
+    this.#connection = leader.connection
+    if (previous !== this.#connection) {
+      log.info({ brokerName, address: leader.address, term: leader.status?.term }, 'relaying to a new leader')
+      previous?.close('another node is the leader')
+      for (const { registrations } of this.#open.values()) for (const repeat of registrations.values()) repeat()
+    }
+    onLeader()
+  }
+}
+
+/** -1 unless the member claims to be the leader. */
+function termOf(link: MemberLink | undefined): number {
+  return link?.connection === undefined ? -1 : (link.status?.term ?? -1)
+}
+
+/** Equal for two requests if the later one makes the earlier one redundant. */
+function registrationKey(request: unknown): string {
+  return JSON.stringify(request, (name, value: unknown) => (name === 'subscriptionDataSet' ? undefined : value))
+}

@@ -1,0 +1,90 @@
+/** A node's two roles in proxying: it reaches other groups for its own gateways, and serves the proxies of others. */
+import type { BrokerApi } from '../broker/api/broker-api.ts'
+import { brokerError } from '../broker/common/errors.ts'
+import { controlsAccess } from '../broker/config/options-access.ts'
+import { formatAddress } from '../broker/config/options-values.ts'
+import type { BrokerOptions } from '../broker/config/options.ts'
+import type { Leadership } from '../broker/replication/leadership.ts'
+import type { ClusterApi } from '../gateway/cluster/cluster-api.ts'
+import { ClusterClient } from '../gateway/cluster/cluster-client.ts'
+import { RelayServer, type RelayServerDeps } from '../gateway/cluster/relay-server.ts'
+import { verifyingBroker } from '../gateway/cluster/verifying-broker.ts'
+import type { AccessCheck } from '../gateway/remoting/access-check.ts'
+import type { AuthThrottle } from '../net/auth-throttle.ts'
+import { nodeSockets } from '../net/sockets.ts'
+import type { Route } from '../remoting/route.ts'
+import type { BrokerParts } from './running-broker.ts'
+
+export interface ClusterAccessDeps {
+  readonly options: BrokerOptions
+  readonly parts: BrokerParts
+  /** Forwards to the leader. */
+  readonly api: BrokerApi
+  readonly leadership: Leadership
+  /** Undefined until the node is open, or if access control is disabled. */
+  readonly accessCheck: () => Pick<AccessCheck, 'verify'> | undefined
+}
+
+/** A proxy must present what a peer must. */
+export function nodeIdentityOf(
+  options: BrokerOptions,
+  { clusterSecret }: BrokerParts,
+): RelayServerDeps['nodeIdentity'] {
+  if (clusterSecret !== undefined && options.raftPeerSecretRequired) return clusterSecret
+  return options['tls.server.mode'] === 'enforcing' || controlsAccess(options) ? 'certificate' : 'none'
+}
+
+export class ClusterAccess {
+  readonly #deps: ClusterAccessDeps
+  #cluster: ClusterClient | undefined
+
+  constructor(deps: ClusterAccessDeps) {
+    this.#deps = deps
+  }
+
+  /** Created on first use, because it polls the name servers. */
+  get cluster(): ClusterApi {
+    const { options, parts, api } = this.#deps
+    const { clock, log, clusterSecret, sockets = nodeSockets } = parts
+    return (this.#cluster ??= new ClusterClient({
+      own: { brokerName: options.brokerName, broker: this.#verifying(api) },
+      namesrvs: () => options.namesrvAddr.map(formatAddress),
+      clusterSecret,
+      sockets,
+      clock,
+      log,
+    }))
+  }
+
+  /** `local` executes on this node. */
+  relayRoutes(local: BrokerApi, authThrottle: AuthThrottle): readonly Route<unknown>[] {
+    const { options, parts, leadership } = this.#deps
+    return new RelayServer({
+      broker: this.#verifying(local),
+      brokerName: options.brokerName,
+      nodeIdentity: nodeIdentityOf(options, parts),
+      leadership,
+      authThrottle,
+      clock: parts.clock,
+    }).routes
+  }
+
+  close(): void {
+    this.#cluster?.close()
+  }
+
+  #verifying(broker: BrokerApi): BrokerApi {
+    const { options, parts, leadership, accessCheck } = this.#deps
+    if (!controlsAccess(options)) return broker
+    return verifyingBroker({
+      broker,
+      leadership,
+      clock: parts.clock,
+      verify(context, isFinal) {
+        const access = accessCheck()
+        if (access === undefined) throw brokerError('BROKER_NOT_LEADER', 'this node is starting')
+        return access.verify(context, isFinal)
+      },
+    })
+  }
+}
