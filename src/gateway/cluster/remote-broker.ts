@@ -201,8 +201,7 @@ export class RemoteBroker implements BrokerApi {
   #followLeader(): void {
     const { brokerName, log, onLeader } = this.#deps
     let leader: MemberLink | undefined
-    for (const { link } of this.#members.values())
-      if (termOf(link) > termOf(leader)) leader = link
+    for (const { link } of this.#members.values()) if (termOf(link) > termOf(leader)) leader = link
     const [previous, hadLeader] = [this.#connection, this.#hasLeader]
     this.#hasLeader = leader !== undefined
     if (leader === undefined || (hadLeader && leader.connection === previous)) return
