@@ -45,6 +45,7 @@ const ioAdapters: readonly (readonly [RegExp, readonly string[]])[] = [
     /^node:fs/,
     [
       'src/client/',
+      'src/console/http/',
       'src/lib/private-files.ts',
       'src/message/zstd.ts',
       'src/namesrv/text-files.ts',
@@ -54,7 +55,7 @@ const ioAdapters: readonly (readonly [RegExp, readonly string[]])[] = [
       'src/tools/load/history.ts',
     ],
   ],
-  [/^node:(net|tls|dns|dgram|http)/, ['src/net/', 'src/broker/auth/', 'src/broker/metrics/']],
+  [/^node:(net|tls|dns|dgram|http)/, ['src/net/', 'src/console/http/', 'src/broker/auth/', 'src/broker/metrics/']],
   [/^level$/, ['src/store/']],
   [/^node:(child_process|cluster|worker_threads)/, []],
 ]

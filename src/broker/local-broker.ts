@@ -6,6 +6,7 @@ import { type GroupAdminDeps, groupAdminHandlers } from './admin/groups.ts'
 import { type MessageAdminDeps, messageAdminHandlers } from './admin/messages.ts'
 import { type NodeAdminDeps, nodeAdminHandlers } from './admin/node.ts'
 import { type OffsetAdminDeps, offsetAdminHandlers } from './admin/offsets.ts'
+import { type PendingMessagesDeps, pendingMessageHandlers } from './admin/pending-messages.ts'
 import { type TopicAdminDeps, topicAdminHandlers } from './admin/topics.ts'
 import { type Handlers, type BrokerApi, type Callback, type Handler, fail, DEFERRED } from './api/broker-api.ts'
 import type { RequestContext } from './api/context.ts'
@@ -47,6 +48,7 @@ function handlersOf(
     GroupAdminDeps &
     OffsetAdminDeps &
     MessageAdminDeps &
+    PendingMessagesDeps &
     AccessAdminDeps &
     NodeAdminDeps,
 ): Handlers {
@@ -69,6 +71,7 @@ function handlersOf(
     ...groupAdminHandlers(deps),
     ...offsetAdminHandlers(deps),
     ...messageAdminHandlers(deps),
+    ...pendingMessageHandlers(deps),
     ...accessAdminHandlers(deps),
     ...nodeAdminHandlers(deps),
   }

@@ -20,6 +20,7 @@ const entries: Readonly<Record<string, Entry>> = {
   },
   init: { summary: 'write a secured configuration for each host', load: () => import('./commands/init.ts') },
   doctor: { summary: 'check a cluster and suggest fixes', load: () => import('./commands/doctor.ts') },
+  console: { summary: 'serve the web console and the HTTP API', load: () => import('./commands/console.ts') },
   produce: { summary: 'send messages to a topic', load: () => import('./commands/produce.ts') },
   consume: { summary: 'print messages from a topic', load: () => import('./commands/consume.ts') },
   status: { summary: 'show the health of broker groups and nodes', load: () => import('./commands/status.ts') },

@@ -51,6 +51,8 @@ export interface LocalCluster {
   readonly dir: string
   readonly topology: ClusterTopology
   readonly namesrv: string
+  /** The settings that clients need, if a server enforces TLS. */
+  readonly tls: ClientTls | undefined
   readonly nodes: readonly SupervisedNode[]
   readonly faults: SupervisorFaults
   /** See `Supervisor.ready`. */
@@ -115,6 +117,7 @@ export async function startLocalCluster(
     dir,
     topology,
     namesrv: address,
+    tls,
     get nodes() {
       return supervisor.nodes
     },

@@ -184,6 +184,7 @@ export const RaftmqCode = {
   CHANGE_MEMBERS: 700_012,
   JOIN_MASTER: 700_013,
   SEND_TO_MANY_QUEUES: 700_021,
+  LIST_PENDING_MESSAGES: 700_071,
 } as const
 
 /** A RaftMQ extension, sent by a name server to a broker over the broker's connection. */

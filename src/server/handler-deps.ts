@@ -18,6 +18,7 @@ export function handlerDeps({ tables, clients, schedule, pop }: HandlerServices)
     groups: tables.groups,
     offsets: tables.offsets,
     delayOffsets: tables.delayOffsets,
+    halfMessages: tables.halfMessages,
     locks: tables.locks,
     access: tables.access,
     forbidden: tables.forbidden,

@@ -148,6 +148,7 @@ export class NodeServices {
       relay: network.relay,
       responses: network.server,
       store: state.store,
+      timerIndex: state.timers,
       topicQueues: new TopicQueues({
         lookUpRoute: routeLookup({ client: network.client, namesrvs: () => options.namesrvAddr.map(formatAddress) }),
         topics: tables.topics,

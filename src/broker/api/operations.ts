@@ -650,6 +650,20 @@ const table = {
     placement: 'node',
     permissions: named('Get'),
   }),
+  /**
+   * Scheduled messages by due time, or open transactions by start time: `atMs`. Messages that the requester may not view
+   * are left out. `isTruncated`: more may exist.
+   */
+  listPendingMessages: operation({
+    request: shape({ kind: literal('scheduled', 'transaction'), topic: maybe(isString), maxCount: int32 }),
+    result: shape({
+      messages: arrayOf(shape({ record: bytes, atMs: isNumber, checks: isInteger })),
+      isTruncated: isBoolean,
+    }),
+    placement: 'leader',
+    permissions: ({ topic }, clusterName) =>
+      topic === undefined ? cluster('Get')(undefined, clusterName) : onTopic(topic, 'Get'),
+  }),
 
   // Administration: users and ACLs
 

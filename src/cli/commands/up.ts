@@ -4,6 +4,8 @@ import { describeCluster, describeClusterJson, modeMismatchWarnings } from '../s
 import { startLocalCluster, type LocalCluster } from '../../cluster/local-cluster.ts'
 import { directoryArgument, integerArgument } from '../support/arguments.ts'
 import { MAX_BROKERS, MAX_NODES } from '../../cluster/cluster-plan.ts'
+import type { RunningConsole } from '../../console/index.ts'
+import { CONSOLE_PORT, startLocalConsole } from '../support/local-console.ts'
 import { stopSignal } from '../../host/stop-signal.ts'
 import { STANDARD_ERROR, STANDARD_OUTPUT, writeOut } from '../../host/safe-output.ts'
 
@@ -16,6 +18,8 @@ interface UpFlags {
   readonly flush?: 'sync' | 'async'
   readonly replication?: 'sync' | 'async'
   readonly restart: boolean
+  readonly console: boolean
+  readonly consolePort?: number
   readonly json?: boolean
 }
 
@@ -48,12 +52,18 @@ export function register(program: Command): void {
         'replication mode of new groups: sync, the default, waits for a majority',
       ).choices(['sync', 'async']),
     )
+    .option(
+      '--console-port <port>',
+      `port of the web console (default: ${CONSOLE_PORT}, or a free port)`,
+      integerArgument(0, 65_535),
+    )
+    .option('--no-console', 'do not serve the web console')
     .option('--no-restart', 'do not restart nodes that exit')
     .option('--json', 'print one line of JSON when the cluster is ready')
-    .action(async (flags: UpFlags) => run(flags, program.opts()['verbose'] === true))
+    .action(async (flags: UpFlags) => run(flags, program.opts()['verbose'] === true, program.version() ?? ''))
 }
 
-async function run(flags: UpFlags, verbose: boolean): Promise<void> {
+async function run(flags: UpFlags, verbose: boolean, version: string): Promise<void> {
   const { json = false } = flags
   const printLine = (line: string): void => writeOut(json ? STANDARD_ERROR : STANDARD_OUTPUT, `${line}\n`)
   let cluster: LocalCluster | undefined
@@ -69,15 +79,18 @@ async function run(flags: UpFlags, verbose: boolean): Promise<void> {
     },
     { clock: systemClock, print: printLine },
   )
+  let web: RunningConsole | undefined
   try {
+    if (flags.console) web = await startLocalConsole(cluster, { port: flags.consolePort, version })
     const stopped = await Promise.race([cluster.ready, signal.requested])
     if (stopped === undefined) {
       for (const warning of modeMismatchWarnings(cluster, flags)) process.stderr.write(`warning: ${warning}\n`)
-      process.stdout.write(json ? `${describeClusterJson(cluster)}\n` : describeCluster(cluster))
+      process.stdout.write(json ? `${describeClusterJson(cluster, web?.url)}\n` : describeCluster(cluster, web?.url))
       await signal.requested
     }
     if (!json) printLine('Stopping (Ctrl-C again to force)')
   } finally {
+    await web?.close()
     await cluster.stop()
   }
 }

@@ -6,9 +6,10 @@ import type { Mode } from '../../broker/config/mode.ts'
 type ClusterSummary = Pick<LocalCluster, 'namesrv' | 'nodes' | 'dir' | 'topology'>
 
 /** The `--json` output. */
-export function describeClusterJson({ namesrv, nodes }: ClusterSummary): string {
+export function describeClusterJson({ namesrv, nodes }: ClusterSummary, consoleUrl?: string): string {
   return JSON.stringify({
     namesrv,
+    console: consoleUrl,
     groups: modesOf(nodes).map(({ broker, mode }) => ({ broker, ...mode })),
     nodes: nodes.map(({ plan, pid, status }) => ({
       broker: plan.broker,
@@ -45,7 +46,7 @@ export function modeMismatchWarnings({ namesrv, nodes }: ClusterSummary, request
   })
 }
 
-export function describeCluster({ namesrv, nodes, dir, topology }: ClusterSummary): string {
+export function describeCluster({ namesrv, nodes, dir, topology }: ClusterSummary, consoleUrl?: string): string {
   const rows = nodes.map(({ plan, pid, status }) => {
     const address = `${HOST}:${plan.ports.client}`
     return `  ${plan.broker} ${plan.id}  ${address}  pid ${String(pid).padEnd(7)}  ${status?.role ?? ''}`
@@ -66,6 +67,7 @@ export function describeCluster({ namesrv, nodes, dir, topology }: ClusterSummar
   return [
     `Cluster ready: ${groups} with ${groupSize} (${(texts.size === 1 ? [...texts] : groupModes).join('; ')})`,
     '',
+    ...(consoleUrl === undefined ? [] : [`  console      ${consoleUrl}`]),
     `  name server  ${namesrv}`,
     ...rows,
     '',

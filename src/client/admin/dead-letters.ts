@@ -52,7 +52,7 @@ const resendSchema = z.strictObject({
 } satisfies Fields<ResendOptions>)
 
 /** Consumer group whose offsets record resend progress. */
-const RESEND_GROUP = 'raftmq_dlq'
+export const RESEND_GROUP = 'raftmq_dlq'
 
 /** Delivery-specific properties that are stripped before resending. */
 const deliveryProperties: ReadonlySet<string> = new Set([
@@ -168,7 +168,7 @@ function bodyOf(message: ReceivedMessage): Buffer | undefined {
 }
 
 /** For a popped message, stock brokers record the POP retry topic as the origin; strip its prefix. */
-function topicOf(message: ReceivedMessage, group: string): string {
+export function topicOf(message: ReceivedMessage, group: string): string {
   const topic =
     message.property(PropertyName.DLQ_ORIGIN_TOPIC) ?? message.property(PropertyName.RETRY_TOPIC) ?? message.storedTopic
   const popped = popRetryTopics('', group).find((prefix) => topic.startsWith(prefix))

@@ -140,7 +140,7 @@ export class Messages {
     checkQueue(queue)
     checkArgument('queueOffset', integer(0), queueOffset)
     const address = readAddress(await this.#connection.brokerOf(queue.brokerName))
-    const [message] = await this.#pull(address, queue, queueOffset, 1)
+    const [message] = await pullStored(this.#connection, address, queue, queueOffset, 1)
     return message?.queueOffset === queueOffset ? message : undefined
   }
 
@@ -176,7 +176,7 @@ export class Messages {
         ? await minOffset(invoke, address, queue)
         : await searchOffset(invoke, address, { queue, timestampMs: fromMs })
     while (next < end) {
-      const messages = await this.#pull(address, queue, next, READ_BATCH)
+      const messages = await pullStored(this.#connection, address, queue, next, READ_BATCH)
       const last = messages.at(-1)
       if (last === undefined) return undefined
       for (const message of messages) {
@@ -190,22 +190,6 @@ export class Messages {
 
   async #groupAt(address: string): Promise<BrokerGroup | undefined> {
     return (await this.#connection.brokers()).find(({ addresses }) => [...addresses.values()].includes(address))
-  }
-
-  async #pull(address: string, queue: MessageQueue, from: number, max: number): Promise<ReceivedMessage[]> {
-    const request = {
-      group: TOOLS_GROUP,
-      queue,
-      queueOffset: from,
-      maxMessages: max,
-      suspendTimeoutMs: 0,
-      subscription: subscriptionOf(queue.topic, '*', 0),
-    }
-    const response = await pull(this.#connection.invoke, address, request)
-    if (response.status === 'offsetMoved' && response.nextOffset > from) {
-      return this.#pull(address, queue, response.nextOffset, max)
-    }
-    return response.status === 'found' ? receivedMessages(response.body, queue, true) : []
   }
 
   async #query(query: Query, key: string, index: keyof typeof indexes): Promise<ReceivedMessage[]> {
@@ -227,6 +211,29 @@ export class Messages {
       .filter((message) => message.storedTopic === topic && matches(message, key))
       .sort((a, b) => a.storeTimestampMs - b.storeTimestampMs || a.queueOffset - b.queueOffset)
   }
+}
+
+/** Reads up to `max` messages from queue offset `from`, or from the oldest if that one was deleted. */
+export async function pullStored(
+  connection: AdminConnection,
+  address: string,
+  queue: MessageQueue,
+  from: number,
+  max: number,
+): Promise<ReceivedMessage[]> {
+  const request = {
+    group: TOOLS_GROUP,
+    queue,
+    queueOffset: from,
+    maxMessages: max,
+    suspendTimeoutMs: 0,
+    subscription: subscriptionOf(queue.topic, '*', 0),
+  }
+  const response = await pull(connection.invoke, address, request)
+  if (response.status === 'offsetMoved' && response.nextOffset > from) {
+    return pullStored(connection, address, queue, response.nextOffset, max)
+  }
+  return response.status === 'found' ? receivedMessages(response.body, queue, true) : []
 }
 
 /** Decodes an offset message ID; returns undefined if it is malformed. */

@@ -10,6 +10,7 @@ export interface TopicSettings {
   /** Undefined if the topic is neither readable nor writable. */
   readonly permission: 'r' | 'w' | 'rw' | undefined
   readonly ordered: boolean
+  readonly messageType: string | undefined
 }
 
 const permissions = [undefined, 'w', 'r', 'rw'] as const
@@ -29,7 +30,8 @@ export async function topicSettings(
     const config = TopicConfigWrapper.decode(response.body).topicConfigTable.get(topic)
     if (config === undefined) return []
     const { readQueueNums: readQueues, writeQueueNums: writeQueues, perm, order: ordered } = config
-    return [{ readQueues, writeQueues, permission: permissions[(perm >> 1) & 3], ordered }]
+    const messageType = config.attributes.get('message.type')
+    return [{ readQueues, writeQueues, permission: permissions[(perm >> 1) & 3], ordered, messageType }]
   })
   return (await Promise.all(settings)).flat()
 }

@@ -87,7 +87,12 @@ export async function pop(
   })
 }
 
-export async function acknowledge(invoke: Invoke, address: string, group: string, popped: Popped): Promise<void> {
+/** What identifies a delivery to the broker. */
+type Delivery = Pick<Popped, 'topic' | 'receipt'> & {
+  readonly message: Pick<ReceivedMessage, 'brokerName' | 'queueId' | 'queueOffset'>
+}
+
+export async function acknowledge(invoke: Invoke, address: string, group: string, popped: Delivery): Promise<void> {
   succeeded(await invoke(address, { code: RequestCode.ACK_MESSAGE, header: headerOf(group, popped) }))
 }
 
@@ -109,7 +114,7 @@ export async function changeInvisible(
 const ORDER_REVIVE_QID = '999'
 const emptyCodes: ReadonlySet<number> = new Set([ResponseCode.PULL_NOT_FOUND, ResponseCode.POLLING_TIMEOUT])
 
-function headerOf(group: string, { message, topic, receipt }: Popped) {
+function headerOf(group: string, { message, topic, receipt }: Delivery) {
   return {
     consumerGroup: group,
     topic,

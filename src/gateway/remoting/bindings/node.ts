@@ -1,11 +1,12 @@
 /** Administration of users, ACLs, the node and its Raft group. */
 import type { UserDetails, AclDetails } from '../../../broker/api/shapes.ts'
+import { brokerError } from '../../../broker/common/errors.ts'
 import { errorCode } from '../../../lib/errors.ts'
 import { raftErrors } from '../../../raft/protocol/errors.ts'
 import { UserInfo, AclInfo, UserInfoList, AclInfoList } from '../../../remoting/bodies/auth.ts'
 import { KvTable, BrokerStatsData } from '../../../remoting/bodies/broker.ts'
 import { ResponseCode, RequestCode, RaftmqCode } from '../../../remoting/codes.ts'
-import { defineHeader, string, EmptyHeader } from '../../../remoting/header.ts'
+import { defineHeader, int, string, EmptyHeader } from '../../../remoting/header.ts'
 import {
   UserRequestHeader,
   AclRequestHeader,
@@ -21,6 +22,7 @@ import { type RequestFrame, type Binding, bind, SUCCESS, withBody, withHeader } 
 const TransferLeadershipRequestHeader = defineHeader({ to: string.required() })
 /** `voters` are comma-separated node ids. */
 const AcceptDoubtRequestHeader = defineHeader({ voters: string.required() })
+const ListPendingRequestHeader = defineHeader({ kind: string.required(), topic: string, maxCount: int.required() })
 
 function decodeUser({ username = '' }: UserRequestHeader, { body }: RequestFrame): UserDetails {
   return { ...UserInfo.decode(body), username }
@@ -136,6 +138,22 @@ export const nodeBindings: readonly Binding[] = [
     bind('cleanUp', { code, header: EmptyHeader, decode: () => ({}) }),
   ),
 
+  bind('listPendingMessages', {
+    code: RaftmqCode.LIST_PENDING_MESSAGES,
+    header: ListPendingRequestHeader,
+    decode({ kind, topic, maxCount }) {
+      if (kind === 'scheduled' || kind === 'transaction') return { kind, topic, maxCount }
+      throw brokerError('BROKER_INVALID_PARAMETER', `kind must be scheduled or transaction, got ${kind}`)
+    },
+    encode: ({ messages, isTruncated }) => ({
+      ...withHeader({
+        atMs: messages.map(({ atMs }) => atMs).join(),
+        checks: messages.map(({ checks }) => checks).join(),
+        isTruncated,
+      }),
+      body: Buffer.concat(messages.map(({ record }) => record)),
+    }),
+  }),
   bind('getMetadataDigest', {
     code: RaftmqCode.GET_TABLES_STATE,
     header: EmptyHeader,

@@ -1,0 +1,37 @@
+/** The console of `raftmq up`. */
+import { appendFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { HOST } from '../../cluster/cluster-plan.ts'
+import type { LocalCluster } from '../../cluster/local-cluster.ts'
+import type { ConsoleOptions, RunningConsole } from '../../console/index.ts'
+import { systemClock } from '../../lib/clock.ts'
+import { errorCode, errorMessage } from '../../lib/errors.ts'
+import type { Log } from '../../lib/log.ts'
+
+export const CONSOLE_PORT = 8090
+
+/** Without `port`, uses the default port, or a free one if that is taken. */
+export async function startLocalConsole(
+  { namesrv, tls, dir }: Pick<LocalCluster, 'namesrv' | 'tls' | 'dir'>,
+  { port, ...options }: Pick<ConsoleOptions, 'version' | 'chaos'> & { readonly port: number | undefined },
+): Promise<RunningConsole> {
+  const { startConsole } = await import('../../console/index.ts')
+  const log = fileLog(join(dir, 'console.log'))
+  const start = (at: number): Promise<RunningConsole> =>
+    startConsole({ ...options, client: { namesrv, tls }, host: HOST, port: at, clock: systemClock, log })
+  if (port !== undefined) return start(port)
+  return start(CONSOLE_PORT).catch((error: unknown) =>
+    errorCode(error) === 'EADDRINUSE' ? start(0) : Promise.reject(error),
+  )
+}
+
+function fileLog(path: string): Log {
+  const writer = (level: string) => (fields: object, msg: string) => {
+    try {
+      appendFileSync(path, `${JSON.stringify({ level, time: systemClock.nowMs(), ...fields, msg })}\n`, { mode: 0o600 })
+    } catch (error) {
+      process.stderr.write(`warning: cannot write ${path}: ${errorMessage(error)}\n`)
+    }
+  }
+  return { debug() {}, info: writer('info'), warn: writer('warn'), error: writer('error') }
+}

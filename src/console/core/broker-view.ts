@@ -1,0 +1,169 @@
+/** Derives the state, chart points and events of a broker group from the runtime information of its nodes. */
+import { parseLosses } from '../../client/admin/loss-status.ts'
+import { field, integerOf, listOf, parseBody, textOf } from '../../client/core/java-json.ts'
+import { compareText } from '../../client/core/message-queue.ts'
+import { countsSince, quantileMs } from '../../lib/histogram.ts'
+import { type Broker, type ClusterEvent, type ClusterNode, Mode, type SeriesPoint } from '../api/schemas.ts'
+
+export type Runtime = ReadonlyMap<string, string>
+
+export interface NodeReading {
+  readonly address: string
+  /** Undefined if the node is no longer registered. */
+  readonly brokerId: number | undefined
+  /** The ID that the node last reported. */
+  readonly id: string | undefined
+  /** Undefined if the node is down. */
+  readonly runtime: Runtime | undefined
+  readonly error: string | undefined
+  /** Monotonic time of `runtime`. */
+  readonly readAtMs: number
+}
+
+/** Followers respond to heartbeats many times per second. */
+const SILENT_AFTER_MS = 2_000
+
+function numberOf(runtime: Runtime | undefined, key: string): number | null {
+  const value = Number.parseFloat(runtime?.get(key) ?? '')
+  return Number.isFinite(value) ? value : null
+}
+
+const jsonOf = (runtime: Runtime | undefined, key: string): unknown => parseBody(Buffer.from(runtime?.get(key) ?? '[]'))
+
+/** Stock brokers report no role. */
+const roleOf = ({ runtime, brokerId }: NodeReading): string =>
+  runtime === undefined ? 'down' : (runtime.get('raftmq.role') ?? (brokerId === 0 ? 'master' : 'slave'))
+
+/** A deposed leader may not know it yet, so the highest term decides. */
+export function leaderIn(readings: readonly NodeReading[]): NodeReading | undefined {
+  const termOf = ({ runtime }: NodeReading): number => numberOf(runtime, 'raftmq.term') ?? 0
+  const term = Math.max(...readings.map(termOf))
+  return readings.find((node) => ['leader', 'master'].includes(roleOf(node)) && termOf(node) === term)
+}
+
+export function brokerView(name: Pick<Broker, 'broker' | 'cluster'>, readings: readonly NodeReading[]): Broker {
+  const leader = leaderIn(readings)
+  const source = (leader ?? readings.find(({ runtime }) => runtime !== undefined))?.runtime
+  const followers = listOf(jsonOf(leader?.runtime, 'raftmq.followers'))
+  const idsIn = (key: string): string[] => (source?.get(key) ?? '').split(',').filter((id) => id !== '')
+  const members = [...idsIn('raftmq.voters'), ...idsIn('raftmq.learners')]
+  // An unregistered node that is no longer a member was removed.
+  const current = readings.filter(
+    ({ brokerId, id }) => brokerId !== undefined || source === undefined || members.includes(id ?? ''),
+  )
+  const unseen = members.filter((id) => !current.some((node) => node.id === id))
+  // A node that never responded cannot be told from an unseen member.
+  const known = unseen.length > 0 ? current.filter(({ id }) => id !== undefined) : current
+  const nodes = [...known, ...unseen.map((id) => ({ id }))]
+    .map((node) =>
+      nodeView(
+        node,
+        followers.find((row) => field(row, 'id') === node.id),
+        idsIn('raftmq.learners').includes(node.id ?? ''),
+      ),
+    )
+    .sort((a, b) => compareText(a.id ?? a.address ?? '', b.id ?? b.address ?? ''))
+  const isHealthy = nodes.every(
+    ({ up, conditions, lastContactMs }) => up && conditions.length === 0 && (lastContactMs ?? 0) < SILENT_AFTER_MS,
+  )
+  const mode = { flush: source?.get('raftmq.mode.flush'), replication: source?.get('raftmq.mode.replication') }
+  return {
+    ...name,
+    health: leader === undefined ? 'unavailable' : isHealthy ? 'healthy' : 'degraded',
+    leader: leader === undefined ? null : (leader.id ?? leader.address),
+    term: numberOf(source, 'raftmq.term'),
+    mode: Mode.safeParse(mode).data ?? null,
+    nodes,
+    losses: parseLosses(source?.get('raftmq.losses') ?? null).map(({ term, maxBytes, inDoubt, found }) => ({
+      term,
+      maxBytes: Number.isFinite(maxBytes) ? maxBytes : null,
+      unclean: inDoubt,
+      messages: found?.messages ?? null,
+    })),
+  }
+}
+
+/** `progress` is the leader's view of the node. */
+function nodeView(node: NodeReading | { readonly id: string }, progress: unknown, isLearner: boolean): ClusterNode {
+  const reading = 'address' in node ? node : undefined
+  const runtime = reading?.runtime
+  const role = reading === undefined ? 'down' : roleOf(reading)
+  const conditions = [
+    ['diskFull', runtime?.get('raftmq.diskFull') === 'true'],
+    ['initialSync', runtime?.get('raftmq.filled') === 'false' || textOf(field(progress, 'state')) === 'filling'],
+    ['untrustedLog', runtime?.get('raftmq.trusted') === 'false'],
+    ['corruptRanges', (numberOf(runtime, 'raftmq.badRanges') ?? 0) > 0],
+  ] as const
+  return {
+    id: node.id ?? null,
+    address: reading?.address ?? null,
+    role: role === 'follower' && isLearner ? 'learner' : role,
+    up: runtime !== undefined,
+    error: reading === undefined ? 'not registered with a name server' : (reading.error ?? null),
+    version: runtime?.get('raftmq.version') ?? runtime?.get('brokerVersionDesc') ?? null,
+    pid: numberOf(runtime, 'raftmq.pid'),
+    startedAtMs: numberOf(runtime, 'bootTimestamp'),
+    term: numberOf(runtime, 'raftmq.term'),
+    lastIndex: numberOf(runtime, 'raftmq.lastIndex'),
+    commitIndex: numberOf(runtime, 'raftmq.commitIndex'),
+    lagEntries: integerOf(field(progress, 'lagEntries')) ?? null,
+    lagBytes: integerOf(field(progress, 'lagBytes')) ?? null,
+    lastContactMs: integerOf(field(progress, 'lastContactMs')) ?? null,
+    bytesOnDisk: numberOf(runtime, 'raftmq.bytesOnDisk'),
+    diskUsedRatio: numberOf(runtime, 'commitLogDiskRatio'),
+    conditions: conditions.flatMap(([condition, isSet]) => (isSet && runtime !== undefined ? [condition] : [])),
+  }
+}
+
+/** Rates and latencies between two readings of the leader. */
+export function seriesPoint(atMs: number, broker: Broker, now?: NodeReading, before?: NodeReading): SeriesPoint {
+  const seconds = ((now?.readAtMs ?? 0) - (before?.readAtMs ?? 0)) / 1_000
+  const [is, was] = [now?.runtime, before?.runtime]
+  const isComparable = is !== undefined && is.get('bootTimestamp') === was?.get('bootTimestamp') && seconds > 0
+  const rate = (key: string): number | null =>
+    isComparable ? Math.max(0, Math.round(((numberOf(is, key) ?? 0) - (numberOf(was, key) ?? 0)) / seconds)) : null
+  const latency = (name: string, quantile: number): number | null => {
+    const counts = (runtime: Runtime | undefined): number[] =>
+      (runtime?.get(`raftmq.latency.${name}`) ?? '').split(',').map(Number)
+    const ms = isComparable ? quantileMs(countsSince(counts(is), counts(was)), quantile) : undefined
+    return ms === undefined ? null : Math.round(ms * 100) / 100
+  }
+  const highest = (key: 'lagBytes' | 'diskUsedRatio'): number | null => {
+    const values = broker.nodes.flatMap((node) => node[key] ?? [])
+    return values.length === 0 ? null : Math.max(...values)
+  }
+  return {
+    atMs,
+    messagesInPerSecond: rate('putMessageTimesTotal'),
+    messagesOutPerSecond: rate('msgGetTotalTodayNow'),
+    bytesInPerSecond: rate('putMessageSizeTotal'),
+    sendP50Ms: latency('send', 0.5),
+    sendP99Ms: latency('send', 0.99),
+    commitP99Ms: latency('commit', 0.99),
+    fsyncP99Ms: latency('fsync', 0.99),
+    maxLagBytes: highest('lagBytes'),
+    diskUsedRatio: highest('diskUsedRatio'),
+  }
+}
+
+type Change = Pick<ClusterEvent, 'type'> & Partial<Pick<ClusterEvent, 'node' | 'term' | 'mode' | 'loss'>>
+
+/** What happened between two views, in causal order. Without `before`: the current leader and the known losses. */
+export function changesOf(now: Broker, before: Broker | undefined): Change[] {
+  const changes: Change[] = []
+  for (const { id, address, up, startedAtMs } of now.nodes) {
+    const was = before?.nodes.find((node) => (id === null ? node.address === address : node.id === id))
+    const hasRestarted = up && was?.up === true && was.startedAtMs !== startedAtMs
+    if (was?.up === true && (!up || hasRestarted)) changes.push({ type: 'nodeDown', node: id ?? address })
+    if (up && (was?.up === false || hasRestarted)) changes.push({ type: 'nodeUp', node: id ?? address })
+  }
+  if (now.leader === null) {
+    if (before?.leader != null) changes.push({ type: 'leaderLost', node: before.leader, term: before.term })
+  } else if (now.leader !== before?.leader || now.term !== before.term) {
+    changes.push({ type: 'leaderElected', node: now.leader, term: now.term })
+  }
+  const { mode } = now
+  if (mode !== null && before?.mode != null && JSON.stringify(mode) !== JSON.stringify(before.mode))
+    changes.push({ type: 'modeChanged', mode })
+  return [...changes, ...now.losses.map((loss): Change => ({ type: 'lossDeclared', term: loss.term, loss }))]
+}

@@ -1,0 +1,208 @@
+/** Reads every node once per second, so that pages never wait for a node that is down, and keeps a short history. */
+import { clientErrors } from '../../client/core/errors.ts'
+import type { BrokerGroup } from '../../client/core/topic-route.ts'
+import type { Clock, Timer } from '../../lib/clock.ts'
+import { errorMessage } from '../../lib/errors.ts'
+import type { Log } from '../../lib/log.ts'
+import type { Broker, Cluster, ClusterEvent, SeriesPoint } from '../api/schemas.ts'
+import { brokerView, changesOf, leaderIn, type NodeReading, type Runtime, seriesPoint } from './broker-view.ts'
+import { type ClusterClient, within } from './cluster-client.ts'
+import { isDenied } from './errors.ts'
+
+const PERIOD_MS = 1_000
+/** How long a round waits for a response. A later one counts in the next round. */
+const WAIT_MS = 450
+const UNRESPONSIVE_AFTER_MS = 1_400
+/** How long a group is shown after its last node has unregistered. */
+const FORGET_AFTER_MS = 15 * 60_000
+const POINTS_MAX = 900
+const EVENTS_MAX = 500
+const PERMISSION_CACHE_MS = 2_000
+
+/** The latest outcome of a request that is repeated, one at a time. */
+class Poll<T> {
+  value: T | undefined
+  error: unknown
+  readAtMs = 0
+  #startedAtMs = 0
+  #pending: Promise<void> | undefined
+
+  async refresh(clock: Clock, read: () => Promise<T>): Promise<void> {
+    if (this.#pending === undefined) {
+      this.#startedAtMs = clock.monotonicMs()
+      this.#pending = read()
+        .then(
+          (value) => void Object.assign(this, { value, error: undefined, readAtMs: clock.monotonicMs() }),
+          (error: unknown) => void Object.assign(this, { value: undefined, error }),
+        )
+        .finally(() => (this.#pending = undefined))
+    }
+    // A target that failed last time is not waited for, and the first request also has to connect.
+    if (this.error === undefined)
+      await within(clock, this.value === undefined ? UNRESPONSIVE_AFTER_MS : WAIT_MS, this.#pending)
+    if (this.#pending !== undefined && clock.monotonicMs() - this.#startedAtMs >= UNRESPONSIVE_AFTER_MS)
+      Object.assign(this, { value: undefined, error: new Error('no response') })
+  }
+}
+
+interface WatchedGroup {
+  registered: BrokerGroup
+  registeredAtMs: number
+  readonly nodes: Map<string, { readonly poll: Poll<Runtime>; id: string | undefined }>
+  readonly points: SeriesPoint[]
+  readings: readonly NodeReading[]
+  view: Broker | undefined
+}
+
+export interface ClusterMonitorDeps {
+  /** Reads the cluster. Without it, or if brokers reject it, the client of the latest permitted viewer is used. */
+  readonly client: ClusterClient | undefined
+  readonly clock: Clock
+  readonly log: Log
+}
+
+export class ClusterMonitor {
+  /** Newest first. */
+  readonly events: ClusterEvent[] = []
+  readonly #deps: ClusterMonitorDeps
+  readonly #groups = new Map<string, WatchedGroup>()
+  readonly #registry = new Poll<BrokerGroup[]>()
+  readonly #permittedAtMs = new WeakMap<ClusterClient, number>()
+  readonly #timer: Timer
+  #client: ClusterClient | undefined
+  #round: Promise<void> | undefined
+  #cluster: Cluster | undefined
+  #isRejected = false
+
+  constructor(deps: ClusterMonitorDeps) {
+    this.#deps = deps
+    this.#client = deps.client
+    this.#timer = deps.clock.every(PERIOD_MS, () => void this.#refresh())
+  }
+
+  /** Whether the brokers have rejected the console's own client. */
+  async isRejected(): Promise<boolean> {
+    if (this.#cluster === undefined && !this.#isRejected) await this.#refresh()
+    return this.#isRejected
+  }
+
+  /** Throws the broker's rejection unless `client` may read the state of the cluster. */
+  async authorize(client: ClusterClient): Promise<void> {
+    if (client === this.#deps.client && !(await this.isRejected())) return
+    const { clock } = this.#deps
+    const permittedAtMs = this.#permittedAtMs.get(client)
+    if (permittedAtMs === undefined || clock.monotonicMs() - permittedAtMs > PERMISSION_CACHE_MS) {
+      try {
+        const groups = this.#registry.value ?? (await client.connection.brokers())
+        const addresses = groups.flatMap((group) => [...group.addresses.values()])
+        await Promise.any(addresses.map((address) => client.admin.runtimeInfo(address)))
+        this.#permittedAtMs.set(client, clock.monotonicMs())
+      } catch (error) {
+        const errors: readonly unknown[] = error instanceof AggregateError ? error.errors : [error]
+        const denial = errors.find(isDenied)
+        if (denial !== undefined) this.#permittedAtMs.delete(client)
+        // A viewer who was permitted can still watch an outage.
+        if (!this.#permittedAtMs.has(client)) throw denial ?? errors[0] ?? noBroker()
+      }
+    }
+    if (this.#client?.isClosed === false) return
+    this.#client = client
+    await this.#refresh()
+  }
+
+  async cluster(): Promise<Cluster> {
+    if (this.#cluster === undefined || this.#cluster.brokers.length === 0) await this.#refresh()
+    return this.#cluster ?? { atMs: this.#deps.clock.nowMs(), brokers: [], error: null }
+  }
+
+  series(sinceMs: number): { broker: string; points: SeriesPoint[] }[] {
+    return Array.from(this.#groups, ([broker, { points }]) => ({
+      broker,
+      points: points.filter(({ atMs }) => atMs > sinceMs),
+    }))
+  }
+
+  close(): void {
+    this.#timer.cancel()
+  }
+
+  #refresh(): Promise<void> {
+    this.#round ??= this.#read()
+      .catch((error: unknown) => this.#deps.log.warn({ reason: errorMessage(error) }, 'failed to read the cluster'))
+      .finally(() => (this.#round = undefined))
+    return this.#round
+  }
+
+  async #read(): Promise<void> {
+    const { clock } = this.#deps
+    const client = this.#client
+    if (client === undefined || client.isClosed) return
+    await this.#registry.refresh(clock, () => client.connection.brokers())
+    this.#register()
+    const groups = [...this.#groups].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, group]) => group)
+    const nodes = groups.flatMap((group) => [...group.nodes])
+    await Promise.all(nodes.map(([address, { poll }]) => poll.refresh(clock, () => client.admin.runtimeInfo(address))))
+    const polls = nodes.map(([, { poll }]) => poll)
+    if (polls.some(({ error }) => isDenied(error)) && polls.every(({ value }) => value === undefined)) {
+      // Polling on would fill the brokers' logs with authentication failures.
+      this.#isRejected ||= client === this.#deps.client
+      this.#client = undefined
+      for (const [, { poll }] of nodes) poll.error = undefined
+      return
+    }
+    const atMs = clock.nowMs()
+    const { error } = this.#registry
+    const brokers = groups.map((group) => this.#update(group, atMs))
+    this.#cluster = { atMs, brokers, error: error === undefined ? null : errorMessage(error) }
+  }
+
+  #register(): void {
+    const nowMs = this.#deps.clock.monotonicMs()
+    if (this.#registry.value === undefined) return
+    for (const registered of this.#registry.value) {
+      const known = this.#groups.get(registered.brokerName)
+      const group = known ?? { nodes: new Map(), points: [], readings: [], view: undefined }
+      this.#groups.set(registered.brokerName, Object.assign(group, { registered, registeredAtMs: nowMs }))
+      for (const address of registered.addresses.values())
+        if (!group.nodes.has(address)) group.nodes.set(address, { poll: new Poll<Runtime>(), id: undefined })
+    }
+    for (const [name, group] of this.#groups)
+      if (nowMs - group.registeredAtMs > FORGET_AFTER_MS) this.#groups.delete(name)
+  }
+
+  #update(group: WatchedGroup, atMs: number): Broker {
+    const { brokerName: broker, cluster, addresses } = group.registered
+    const brokerIds = new Map(Array.from(addresses, ([brokerId, address]) => [address, brokerId]))
+    for (const node of group.nodes.values()) node.id = node.poll.value?.get('raftmq.nodeId') ?? node.id
+    const all = Array.from(group.nodes, ([address, { poll, id }]): NodeReading => {
+      const error = poll.error === undefined ? undefined : errorMessage(poll.error)
+      return { address, brokerId: brokerIds.get(address), id, runtime: poll.value, error, readAtMs: poll.readAtMs }
+    })
+    // A node that came back at another address replaces its old one.
+    const readings = all.filter(
+      ({ id, runtime }) =>
+        runtime !== undefined || id === undefined || !all.some((other) => other.id === id && other.runtime),
+    )
+    const view = brokerView({ broker, cluster }, readings)
+    for (const address of group.nodes.keys())
+      if (!brokerIds.has(address) && !view.nodes.some((node) => node.address === address)) group.nodes.delete(address)
+    const leader = leaderIn(readings)
+    const before = group.readings.find(({ address }) => address === leader?.address)
+    if (group.points.push(seriesPoint(atMs, view, leader, before)) > POINTS_MAX) group.points.shift()
+    for (const change of changesOf(view, group.view)) {
+      const isSameLoss = (event: ClusterEvent): boolean =>
+        event.broker === broker && event.loss !== null && event.term === change.loss?.term
+      const declared = this.events.find(isSameLoss)
+      // The former leader reports the number of lost messages later.
+      if (declared !== undefined) declared.loss = change.loss ?? null
+      else if (change.loss == null || group.view?.losses.some(({ term }) => term === change.term) !== true) {
+        const id = (this.events[0]?.id ?? 0) + 1
+        this.events.unshift({ id, atMs, broker, node: null, term: null, mode: null, loss: null, ...change })
+      }
+    }
+    this.events.splice(EVENTS_MAX)
+    return Object.assign(group, { readings, view }).view
+  }
+}
+
+const noBroker = (): Error => clientErrors.create('CLIENT_NO_LEADER', 'no broker is registered')

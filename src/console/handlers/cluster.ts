@@ -1,0 +1,76 @@
+import { brokerOptionTable } from '../../broker/config/options-table.ts'
+import { BrokerStats } from '../../client/admin/broker-stats.ts'
+import { setGroupMode } from '../../client/admin/group-modes.ts'
+import type { GroupChange } from '../../client/admin/member-admin.ts'
+import type { Option } from '../../lib/options.ts'
+import type { ParsedInput } from '../api/routes.ts'
+import { consoleError } from '../core/errors.ts'
+import type { Handlers } from './context.ts'
+
+export const brokerOptions: ReadonlyMap<string, Option<unknown>> = new Map(Object.entries(brokerOptionTable))
+
+/** Below the idle timeout of common reverse proxies. The change is idempotent, so it can be repeated. */
+const CATCH_UP_TIMEOUT_MS = 30_000
+
+export const clusterHandlers = {
+  async getCluster(_, { client, monitor }) {
+    await monitor.authorize(client)
+    return monitor.cluster()
+  },
+
+  async getSeries({ sinceMs }, { client, monitor }) {
+    await monitor.authorize(client)
+    return { items: monitor.series(sinceMs) }
+  },
+
+  async listEvents(_, { client, monitor }) {
+    await monitor.authorize(client)
+    return { items: monitor.events }
+  },
+
+  async listProducers(_, { client }) {
+    const producers = await new BrokerStats(client.connection).producers()
+    return { items: producers.map(({ brokerName, ...producer }) => ({ broker: brokerName, ...producer })) }
+  },
+
+  async transferLeader(transfer, { client }) {
+    await client.admin.transferLeader(transfer)
+    return {}
+  },
+
+  async setMode({ broker, ...mode }, { client }) {
+    await setGroupMode(client.admin, broker, mode)
+    return {}
+  },
+
+  async getMembers({ broker }, { client }) {
+    const { term, isChanging, members, removed } = await client.admin.members(broker)
+    return { term, isChanging, members: [...members], removed: [...removed] }
+  },
+
+  async changeMembers(input, { client }) {
+    await client.admin.changeMembers(input.broker, changeOf(input), CATCH_UP_TIMEOUT_MS)
+    return {}
+  },
+
+  async getConfig({ broker }, { client }) {
+    const config = await new BrokerStats(client.connection).config(broker)
+    const items = Array.from(config, ([key, value]) => {
+      const option = brokerOptions.get(key)
+      return { key, value, editable: option?.isLive === true, doc: option?.doc ?? null }
+    })
+    return { items: items.sort((a, b) => (a.key < b.key ? -1 : 1)) }
+  },
+
+  async updateConfig({ broker, settings }, { client }) {
+    await client.admin.updateConfig(broker, settings)
+    return {}
+  },
+} satisfies Partial<Handlers>
+
+function changeOf({ change, id, peerAddress, by }: ParsedInput<'changeMembers'>): GroupChange {
+  if (change === 'promote' || change === 'remove') return { change, id }
+  if (change === 'replace' && by !== undefined) return { change, id, by }
+  if (change !== 'replace' && peerAddress !== undefined) return { change, id, peerAddress }
+  throw consoleError('CONSOLE_BAD_REQUEST', `${change} requires ${change === 'replace' ? 'by' : 'peerAddress'}`)
+}

@@ -1,0 +1,203 @@
+import { leaderAddress } from '../../client/admin/connection.ts'
+import { DeadLetters, RESEND_GROUP, topicOf } from '../../client/admin/dead-letters.ts'
+import { type ClientState, groupClients } from '../../client/admin/group-clients.ts'
+import { groupMembers } from '../../client/admin/group-members.ts'
+import { GroupOffsets } from '../../client/admin/group-offsets.ts'
+import { GroupSettings } from '../../client/admin/group-settings.ts'
+import { searchOffset } from '../../client/core/broker-client.ts'
+import { queueKey } from '../../client/core/message-queue.ts'
+import { checkGroupName } from '../../client/core/names.ts'
+import { dlqTopic, isRetryTopic, isSystemGroup } from '../../message/topic-name.ts'
+import type { ParsedInput } from '../api/routes.ts'
+import type { GroupClients, OffsetReset } from '../api/schemas.ts'
+import { consoleError } from '../core/errors.ts'
+import { type Context, detail, type Handlers, pageOfNames, sum } from './context.ts'
+import { messageViews } from './message-view.ts'
+import { readPage, readableRanges } from './topic-reader.ts'
+
+const isSystem = (group: string): boolean => isSystemGroup(group) || group === RESEND_GROUP
+
+export const groupHandlers = {
+  async listGroups(input, context) {
+    const { admin, connection } = context.client
+    const isEnabled = new Map<string, boolean>()
+    const { names, total } = await pageOfNames(input, context, {
+      async all() {
+        for (const { group, consumeEnable } of await admin.groups()) isEnabled.set(group, consumeEnable)
+        return [...isEnabled.keys()]
+      },
+      isSystem,
+      verify: async (group) => isEnabled.set(group, (await new GroupSettings(connection).get(group)).consumeEnable),
+    })
+    const items = names.map(async (group) => {
+      const [queues, members] = await Promise.all([
+        detail(context, admin.groupStats(group)),
+        detail(context, groupMembers(connection, group)),
+      ])
+      return {
+        group,
+        isSystem: isSystem(group),
+        consumeEnable: isEnabled.get(group) === true,
+        topics: [...new Set(queues?.map(({ queue }) => queue.topic))].filter((topic) => !isRetryTopic(topic)),
+        lag: queues === undefined ? null : sum(queues.map(({ lag }) => lag)),
+        clients: members?.length ?? null,
+      }
+    })
+    return { items: await Promise.all(items), total }
+  },
+
+  async getGroup({ group }, context) {
+    const { admin, connection } = context.client
+    const config = await new GroupSettings(connection).get(group)
+    const { consumeEnable, consumeBroadcastEnable, consumeMessageOrderly, retryMaxTimes } = config
+    const [rows, dead = []] = await Promise.all([
+      admin.groupStats(group),
+      detail(context, admin.topicStats(dlqTopic(group))),
+    ])
+    return {
+      group,
+      settings: { consumeEnable, consumeBroadcastEnable, consumeMessageOrderly, retryMaxTimes },
+      lag: sum(rows.map(({ lag }) => lag)),
+      queues: rows.map(({ queue: { topic, brokerName, queueId }, ...offsets }) => ({
+        topic,
+        broker: brokerName,
+        queueId,
+        ...offsets,
+      })),
+      deadLetters: sum(dead.map(({ minOffset, maxOffset }) => maxOffset - minOffset)),
+    }
+  },
+
+  async createGroup(input, context) {
+    if (!(await new GroupSettings(context.client.connection).create(input.group)))
+      throw consoleError('CONSOLE_EXISTS', `consumer group ${input.group} already exists; update it instead`)
+    return updateGroup(input, context)
+  },
+
+  updateGroup,
+
+  async deleteGroup({ group }, { client }) {
+    await client.admin.deleteGroup(group)
+    return {}
+  },
+
+  async getGroupClients({ group }, { client }) {
+    const states = await groupClients(client.connection, { group })
+    return {
+      clients: states.map(({ member, subscriptions, queues, error = null }) => ({
+        ...member,
+        subscriptions: [...subscriptions],
+        queues: queues.map(({ queue: { topic, brokerName, queueId } }) => ({ topic, broker: brokerName, queueId })),
+        error,
+      })),
+      mismatches: mismatchesOf(states.filter(({ error }) => error === undefined)),
+    }
+  },
+
+  previewReset: async (input, context) => summarize(await planReset(input, context)),
+
+  async resetOffsets(input, context) {
+    const { group, topic, to, timeMs = 0, queueOffset = 0, broker, queueId } = input
+    const planned = await planReset(input, context)
+    const positions = await new GroupOffsets(context.client.connection).reset({
+      group,
+      topic,
+      to: to === 'time' ? new Date(timeMs) : to === 'offset' ? queueOffset : to,
+      queue: broker === undefined || queueId === undefined ? undefined : { brokerName: broker, queueId },
+    })
+    const actual = new Map(positions.map(({ queue, queueOffset: offset }) => [queueKey(queue), offset]))
+    return summarize(
+      planned.map((row) => ({
+        ...row,
+        to: actual.get(queueKey({ topic, brokerName: row.broker, queueId: row.queueId })) ?? row.to,
+      })),
+    )
+  },
+
+  async listDeadLetters({ group, cursor, limit }, { client }) {
+    checkGroupName(group)
+    const topic = dlqTopic(group)
+    if ((await client.connection.route(topic)) === undefined) return { items: [], cursor: null }
+    const ranges = await readableRanges(client, topic)
+    const offsets = new GroupOffsets(client.connection)
+    const resentTo = new Map<string, number>()
+    for (const { queue } of ranges) resentTo.set(queueKey(queue), (await offsets.committed(RESEND_GROUP, queue)) ?? 0)
+    const view = messageViews()
+    const page = await readPage(client, ranges, { cursor, limit }, (message) => ({
+      ...view(message),
+      topic: topicOf(message, group),
+    }))
+    const items = page.items.map((message) => {
+      const key = queueKey({ topic, brokerName: message.broker, queueId: message.queueId })
+      return { message, isResent: message.queueOffset < (resentTo.get(key) ?? 0) }
+    })
+    return { items, cursor: page.cursor }
+  },
+
+  async resendDeadLetters({ group, messageIds: ids, toTopic }, { client }) {
+    const letters = new DeadLetters(client.connection, group)
+    const producer = await client.producer()
+    return { resent: await letters.resend((message) => producer.send(message), { ids, toTopic }) }
+  },
+} satisfies Partial<Handlers>
+
+async function updateGroup({ group, ...settings }: ParsedInput<'updateGroup'>, { client }: Context) {
+  const changes = Object.fromEntries(Object.entries(settings).map(([name, value]) => [name, String(value)]))
+  await new GroupSettings(client.connection).change(group, changes)
+  return {}
+}
+
+function mismatchesOf(states: readonly ClientState[]): GroupClients['mismatches'] {
+  const topics = new Set(states.flatMap(({ subscriptions }) => subscriptions.map(({ topic }) => topic)))
+  return [...topics].flatMap((topic) => {
+    const variants = new Map<string | null, string[]>()
+    for (const { member, subscriptions } of states) {
+      const expression = subscriptions.find((subscription) => subscription.topic === topic)?.expression ?? null
+      variants.set(expression, [...(variants.get(expression) ?? []), member.clientId])
+    }
+    if (variants.size === 1 || isRetryTopic(topic)) return []
+    return [{ topic, variants: Array.from(variants, ([expression, clientIds]) => ({ expression, clientIds })) }]
+  })
+}
+
+async function planReset(input: ParsedInput<'previewReset'>, { client }: Context): Promise<OffsetReset['queues']> {
+  const { group, topic, to, timeMs, queueOffset, broker, queueId } = input
+  const invalid = (message: string): Error => consoleError('CONSOLE_BAD_REQUEST', message)
+  if ((broker === undefined) !== (queueId === undefined)) throw invalid('broker and queueId must be given together')
+  if (to === 'time' && timeMs === undefined) throw invalid('resetting to a time requires timeMs')
+  if (to === 'offset' && (queueOffset === undefined || broker === undefined))
+    throw invalid('resetting to an offset requires queueOffset, broker and queueId')
+  const { admin, connection } = client
+  await new GroupSettings(connection).get(group)
+  const [route, all, progress] = await Promise.all([
+    connection.requireRoute(topic),
+    admin.topicStats(topic),
+    admin.groupStats(group),
+  ])
+  const committed = new Map(progress.map(({ queue, consumerOffset }) => [queueKey(queue), consumerOffset]))
+  const queues = all.filter(
+    ({ queue }) => broker === undefined || (queue.brokerName === broker && queue.queueId === queueId),
+  )
+  if (queues.length === 0) throw consoleError('CONSOLE_NOT_FOUND', `topic ${topic} has no such queue`)
+  const rows = queues.map(async ({ queue, minOffset, maxOffset }) => {
+    const brokerGroup = route.brokers.get(queue.brokerName) ?? (await connection.brokerOf(queue.brokerName))
+    const target =
+      to === 'time'
+        ? await searchOffset(connection.invoke, leaderAddress(brokerGroup), { queue, timestampMs: timeMs ?? 0 })
+        : { first: minOffset, last: maxOffset, offset: queueOffset ?? 0 }[to]
+    if (to === 'offset' && (target < minOffset || target > maxOffset))
+      throw invalid(`queueOffset must be from ${minOffset} to ${maxOffset}, got ${target}`)
+    const from = committed.get(queueKey(queue)) ?? null
+    return { broker: queue.brokerName, queueId: queue.queueId, from, to: target, minOffset, maxOffset }
+  })
+  return Promise.all(rows)
+}
+
+function summarize(queues: OffsetReset['queues']): OffsetReset {
+  const moves = queues.map(({ from, to, minOffset }) => to - Math.max(from ?? 0, minOffset))
+  return {
+    queues,
+    replayed: sum(moves.map((move) => Math.max(0, -move))),
+    skipped: sum(moves.map((move) => Math.max(0, move))),
+  }
+}

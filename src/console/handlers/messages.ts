@@ -1,0 +1,176 @@
+import * as z from 'zod'
+import { leaderAddress } from '../../client/admin/connection.ts'
+import { GroupOffsets } from '../../client/admin/group-offsets.ts'
+import { traceOf } from '../../client/admin/message-traces.ts'
+import { Messages } from '../../client/admin/messages.ts'
+import { pendingMessages } from '../../client/admin/pending-messages.ts'
+import { topicConsumers } from '../../client/admin/topic-consumers.ts'
+import { searchOffset } from '../../client/core/broker-client.ts'
+import { clientErrors } from '../../client/core/errors.ts'
+import { checkGroupName } from '../../client/core/names.ts'
+import { subscriptionOf } from '../../client/core/subscription.ts'
+import { leaderOf } from '../../client/core/topic-route.ts'
+import { acknowledge, pop } from '../../client/pop/pop-requests.ts'
+import { PropertyName } from '../../message/properties.ts'
+import { consoleError, isDenied } from '../core/errors.ts'
+import { detail, type Handlers } from './context.ts'
+import { messageViews, wholeMessage } from './message-view.ts'
+import { decodeToken, encodeToken } from './tokens.ts'
+import { readableRanges, readPage, readTail } from './topic-reader.ts'
+
+const position = z.int().min(0)
+/** The stored topic, broker group, queue ID, queue offset and RocketMQ's receipt handle. */
+const Receipt = z.tuple([z.string(), z.string(), position, position, z.string()])
+/** With several broker groups, a receive waits this long at one before it tries the next. */
+const POLL_SLICE_MS = 250
+const TRACKED_GROUPS_MAX = 100
+
+export const messageHandlers = {
+  async sendMessage({ body, bodyEncoding, deliverAtMs, ...message }, { client }) {
+    if (bodyEncoding === 'base64' && Buffer.from(body, 'base64').toString('base64') !== body)
+      throw consoleError('CONSOLE_BAD_REQUEST', 'body is not padded base64')
+    const { messageId, status, queue, queueOffset } = await (await client.producer()).send({
+      ...message,
+      body: Buffer.from(body, bodyEncoding),
+      deliverAt: deliverAtMs === undefined ? undefined : new Date(deliverAtMs),
+    })
+    return { messageId, status, broker: queue.brokerName, queueId: queue.queueId, queueOffset }
+  },
+
+  async receiveMessages(
+    { topic, group, max, waitMs, invisibleMs, tags, from },
+    { client: { connection }, clock, signal },
+  ) {
+    checkGroupName(group)
+    const subscription = subscriptionOf(topic, tags, 0)
+    const deadlineMs = clock.monotonicMs() + waitMs
+    const brokers = [...(await connection.requireRoute(topic)).brokers.values()].filter(leaderOf)
+    if (brokers.length === 0) throw clientErrors.create('CLIENT_NO_LEADER', `no broker group of ${topic} has a leader`)
+    // Start at a random group, so that a backlog in one does not starve the others.
+    brokers.push(...brokers.splice(0, connection.options.random.integer(0, brokers.length - 1)))
+    const sliceMs = brokers.length === 1 ? waitMs : POLL_SLICE_MS
+    for (let round = 0; round === 0 || clock.monotonicMs() < deadlineMs; round++) {
+      for (const broker of brokers) {
+        const pollMs = round === 0 ? 0 : Math.max(0, Math.min(sliceMs, Math.ceil(deadlineMs - clock.monotonicMs())))
+        const { brokerName } = broker
+        const request = { group, topic, brokerName, subscription, maxMessages: max, invisibleMs, pollMs }
+        const popped = await pop(
+          connection.invoke,
+          leaderAddress(broker),
+          { ...request, isFromFirst: from === 'first', ordered: false, bornMs: clock.nowMs() },
+          { timeoutMs: pollMs + connection.options.requestTimeoutMs, signal },
+        )
+        const items = popped.map(({ message, topic: stored, receipt, deliveries }) => ({
+          ...wholeMessage(message),
+          topic,
+          receipt: encodeToken([stored, brokerName, message.queueId, message.queueOffset, receipt]),
+          deliveries,
+        }))
+        if (items.length > 0) return { items }
+      }
+    }
+    return { items: [] }
+  },
+
+  async ackMessage({ group, receipt: token }, { client: { connection } }) {
+    checkGroupName(group)
+    const [topic, brokerName, queueId, queueOffset, receipt] = decodeToken('receipt', Receipt, token)
+    const address = leaderAddress(await connection.brokerOf(brokerName))
+    await acknowledge(connection.invoke, address, group, {
+      message: { brokerName, queueId, queueOffset },
+      topic,
+      receipt,
+    })
+    return {}
+  },
+
+  async searchMessages({ topic, id, key, tag, fromMs, toMs, cursor, limit }, { client }) {
+    const messages = new Messages(client.connection)
+    if (id !== undefined) {
+      const found = await messages.byId(id, topic)
+      return { items: found === undefined ? [] : [wholeMessage(found)], truncated: false, cursor: null }
+    }
+    const query = { topic, fromMs, toMs, max: limit }
+    const indexed =
+      key === undefined
+        ? tag !== undefined && (await messages.byTag({ ...query, tag }))
+        : await messages.byKey({ ...query, key })
+    if (indexed !== false) {
+      const matching = indexed.filter((message) => (tag ?? message.tag) === message.tag)
+      return { items: matching.slice(-limit).map(messageViews()), truncated: indexed.length >= limit, cursor: null }
+    }
+    const ranges = (await readableRanges(client, topic)).map(async (range) => {
+      const { queue, address, from, to } = range
+      const offsetAt = (timestampMs: number): Promise<number> =>
+        searchOffset(client.connection.invoke, address, { queue, timestampMs })
+      if (from === to) return range
+      return {
+        ...range,
+        from: fromMs === undefined ? from : await offsetAt(fromMs),
+        to: toMs === undefined ? to : await offsetAt(Math.min(toMs + 1, Number.MAX_SAFE_INTEGER)),
+      }
+    })
+    const page = await readPage(client, await Promise.all(ranges), { cursor, limit }, messageViews())
+    return { ...page, truncated: page.cursor !== null }
+  },
+
+  tailMessages: async ({ topic, ...paging }, { client }) =>
+    readTail(client, await readableRanges(client, topic), paging, messageViews()),
+
+  async getMessage({ topic, broker, queueId, queueOffset }, { client }) {
+    const message = await new Messages(client.connection).byOffset({ topic, brokerName: broker, queueId }, queueOffset)
+    if (message !== undefined) return wholeMessage(message)
+    throw consoleError(
+      'CONSOLE_NOT_FOUND',
+      `queue ${queueId} of ${topic} on ${broker} has no message at ${queueOffset}`,
+    )
+  },
+
+  async getTrace({ topic, id }, context) {
+    const { connection } = context.client
+    const message = await new Messages(connection).byId(id, topic)
+    // The trace topic has its own permission.
+    const events = await traceOf(connection, message?.messageId ?? id).catch((error: unknown) =>
+      isDenied(error) ? [] : Promise.reject(error),
+    )
+    const groups = message?.storedTopic === topic ? await topicConsumers(connection, topic) : []
+    const progress = groups.slice(0, TRACKED_GROUPS_MAX).map(async (group) => {
+      const { brokerName = '', queueId = 0, queueOffset = 0 } = message ?? {}
+      const committed = new GroupOffsets(connection).committed(group, { topic, brokerName, queueId })
+      const consumed = await detail(
+        context,
+        committed.then((offset = 0) => offset > queueOffset),
+      )
+      return consumed === undefined ? [] : [{ group, consumed }]
+    })
+    return {
+      events: events.map(({ type, atMs, group, isSuccess = null, costMs = null }) => ({
+        type,
+        atMs,
+        group,
+        isSuccess,
+        costMs,
+      })),
+      groups: (await Promise.all(progress)).flat(),
+    }
+  },
+
+  async listScheduled(query, { client }) {
+    const { items, truncated } = await pendingMessages(client.connection, { kind: 'scheduled', ...query })
+    const view = messageViews()
+    return { items: items.map(({ message, atMs }) => ({ message: view(message), deliverAtMs: atMs })), truncated }
+  },
+
+  async listTransactions(query, { client }) {
+    const { items, truncated } = await pendingMessages(client.connection, { kind: 'transaction', ...query })
+    const view = messageViews()
+    return {
+      items: items.map(({ message, checks }) => ({
+        message: view(message),
+        producerGroup: message.property(PropertyName.PGROUP) ?? '',
+        checks,
+      })),
+      truncated,
+    }
+  },
+} satisfies Partial<Handlers>

@@ -1,0 +1,131 @@
+/** Reads the queues of a topic in the order of store time, without consuming. */
+import * as z from 'zod'
+import { readAddress } from '../../client/admin/connection.ts'
+import { pullStored } from '../../client/admin/messages.ts'
+import { type MessageQueue, queueKey } from '../../client/core/message-queue.ts'
+import type { ReceivedMessage } from '../../client/core/received-message.ts'
+import type { Output } from '../api/routes.ts'
+import type { Message } from '../api/schemas.ts'
+import type { ClusterClient } from '../core/cluster-client.ts'
+import { sum } from './context.ts'
+import { decodeToken, encodeToken } from './tokens.ts'
+
+/** The queue offsets `[from, to)`. */
+export interface QueueRange {
+  readonly queue: MessageQueue
+  readonly address: string
+  readonly from: number
+  readonly to: number
+}
+
+interface Paging {
+  readonly cursor?: string | undefined
+  readonly limit: number
+}
+
+type View = (message: ReceivedMessage) => Message
+
+/** Queue offsets by broker group and queue ID. */
+const Cursor = z.array(z.tuple([z.string(), z.array(z.int().min(0).nullable())]))
+const BATCH_MAX = 32
+const READ_CONCURRENCY = 16
+
+/** The retained messages of every readable queue. */
+export async function readableRanges({ admin, connection }: ClusterClient, topic: string): Promise<QueueRange[]> {
+  const [route, stats] = await Promise.all([connection.requireRoute(topic), admin.topicStats(topic)])
+  const readable = new Set(route.readQueues.map(queueKey))
+  return stats.flatMap(({ queue, minOffset: from, maxOffset: to }) => {
+    const group = route.brokers.get(queue.brokerName)
+    return group !== undefined && readable.has(queueKey(queue))
+      ? [{ queue, address: readAddress(group), from, to }]
+      : []
+  })
+}
+
+/** The oldest messages after the cursor. The returned cursor is null if there are no more. */
+export async function readPage(
+  client: ClusterClient,
+  all: readonly QueueRange[],
+  { cursor, limit }: Paging,
+  view: View,
+): Promise<{ items: Message[]; cursor: string | null }> {
+  const ranges = after(all, cursor)
+  const { items, hasMore } = await merge(client, ranges, { limit, isBackward: false, view })
+  const nextOffset = ({ queue, from }: QueueRange): number => {
+    const last = items.findLast(({ broker, queueId }) => broker === queue.brokerName && queueId === queue.queueId)
+    return last === undefined ? from : last.queueOffset + 1
+  }
+  return { items, cursor: hasMore ? cursorOf(ranges, nextOffset) : null }
+}
+
+/** The newest messages after the cursor, oldest first. */
+export async function readTail(
+  client: ClusterClient,
+  all: readonly QueueRange[],
+  { cursor, limit }: Paging,
+  view: View,
+): Promise<Output<'tailMessages'>> {
+  const ranges = after(all, cursor)
+  const { items } = await merge(client, ranges, { limit, isBackward: true, view })
+  const skipped = cursor === undefined ? 0 : sum(ranges.map(({ from, to }) => to - from)) - items.length
+  return { items: items.toReversed(), cursor: cursorOf(ranges, ({ to }) => to), skipped }
+}
+
+function after(ranges: readonly QueueRange[], cursor: string | undefined): readonly QueueRange[] {
+  const offsets = new Map(cursor === undefined ? [] : decodeToken('cursor', Cursor, cursor))
+  return ranges.map((range) => {
+    const offset = offsets.get(range.queue.brokerName)?.[range.queue.queueId] ?? 0
+    return { ...range, from: Math.min(Math.max(range.from, offset), range.to) }
+  })
+}
+
+function cursorOf(ranges: readonly QueueRange[], offsetOf: (range: QueueRange) => number): string {
+  const offsets = new Map<string, number[]>()
+  for (const range of ranges) {
+    const ofBroker = offsets.get(range.queue.brokerName) ?? []
+    ofBroker[range.queue.queueId] = offsetOf(range)
+    offsets.set(range.queue.brokerName, ofBroker)
+  }
+  return encodeToken([...offsets])
+}
+
+/** A k-way merge that reads each queue only as far as needed. */
+async function merge(
+  client: ClusterClient,
+  ranges: readonly QueueRange[],
+  { limit, isBackward, view }: { readonly limit: number; readonly isBackward: boolean; readonly view: View },
+): Promise<{ items: Message[]; hasMore: boolean }> {
+  const nonEmpty = ranges.filter(({ from, to }) => from < to)
+  const size = Math.min(BATCH_MAX, Math.ceil(limit / nonEmpty.length))
+  async function* read({ queue, address, from, to }: QueueRange): AsyncGenerator<Message, undefined> {
+    for (let done = 0; done < to - from; done += size) {
+      const start = isBackward ? Math.max(from, to - done - size) : from + done
+      const end = isBackward ? to - done : Math.min(to, start + size)
+      const batch: Message[] = []
+      // A response is limited in bytes, so a batch can take several.
+      for (let next = start; next < end; ) {
+        const messages = await pullStored(client.connection, address, queue, next, end - next)
+        batch.push(...messages.filter(({ queueOffset }) => queueOffset >= next && queueOffset < end).map(view))
+        next = Math.max(next + 1, (messages.at(-1)?.queueOffset ?? end) + 1)
+      }
+      // The rest was deleted in the meantime.
+      if (batch.length === 0) return undefined
+      yield* isBackward ? batch.toReversed() : batch
+    }
+    return undefined
+  }
+  const sources = nonEmpty.map((range) => ({ rest: read(range), head: undefined as Message | undefined }))
+  type Source = (typeof sources)[number]
+  const advance = async (source: Source): Promise<unknown> => (source.head = (await source.rest.next()).value)
+  for (let at = 0; at < sources.length; at += READ_CONCURRENCY)
+    await Promise.all(sources.slice(at, at + READ_CONCURRENCY).map(advance))
+  const rank = ({ head }: Source): number => (head === undefined ? Infinity : head.storedAtMs * (isBackward ? -1 : 1))
+  const items: Message[] = []
+  while (items.length < limit && sources.length > 0) {
+    const first = sources.reduce((best, source) => (rank(source) < rank(best) ? source : best))
+    if (first.head === undefined) break
+    items.push(first.head)
+    await advance(first)
+  }
+  return { items, hasMore: sources.some(({ head }) => head !== undefined) }
+}

@@ -1,0 +1,131 @@
+import type { AdminConnection } from '../../client/admin/connection.ts'
+import { topicSettings } from '../../client/admin/topic-configs.ts'
+import { topicConsumers } from '../../client/admin/topic-consumers.ts'
+import { sleep } from '../../lib/clock.ts'
+import { isDlqTopic, isRetryTopic, isSystemTopic, replyTopic } from '../../message/topic-name.ts'
+import type { Topic } from '../api/schemas.ts'
+import { consoleError } from '../core/errors.ts'
+import { type Context, detail, type Handlers, pageOfNames, sum } from './context.ts'
+
+const GROUPS_WITH_LAG_MAX = 100
+const ROUTE_WAITS = 40
+const ROUTE_WAIT_MS = 50
+
+export const topicHandlers = {
+  async listTopics(input, context) {
+    const { admin, connection } = context.client
+    const kindOf = await topicKinds(connection)
+    const { names, total } = await pageOfNames(input, context, {
+      all: () => admin.topics(),
+      isSystem: (topic) => kindOf(topic) !== 'user',
+      verify: (topic) => admin.topicStats(topic),
+    })
+    const items = names.map(async (topic) => {
+      const queues = await detail(context, admin.topicStats(topic))
+      return {
+        topic,
+        kind: kindOf(topic),
+        queues: queues?.length ?? null,
+        messages: queues === undefined ? null : sum(queues.map(({ minOffset, maxOffset }) => maxOffset - minOffset)),
+        lastMessageAtMs: Math.max(0, ...(queues ?? []).map(({ lastUpdateMs }) => lastUpdateMs)) || null,
+      }
+    })
+    return { items: await Promise.all(items), total }
+  },
+
+  async getTopic({ topic }, context) {
+    const { admin, connection } = context.client
+    const [queues, settings, groups, kindOf] = await Promise.all([
+      admin.topicStats(topic),
+      settingsOf(connection, topic),
+      topicConsumers(connection, topic),
+      topicKinds(connection),
+    ])
+    const lags = groups.map(async (group, at) => {
+      const rows = at < GROUPS_WITH_LAG_MAX ? await detail(context, admin.groupStats(group)) : undefined
+      const ofTopic = rows?.filter(({ queue }) => queue.topic === topic)
+      return { group, lag: ofTopic === undefined ? null : sum(ofTopic.map(({ lag }) => lag)) }
+    })
+    return {
+      topic,
+      kind: kindOf(topic),
+      settings,
+      queues: queues.map(({ queue: { brokerName, queueId }, minOffset, maxOffset, lastUpdateMs }) => ({
+        broker: brokerName,
+        queueId,
+        minOffset,
+        maxOffset,
+        lastMessageAtMs: lastUpdateMs > 0 ? lastUpdateMs : null,
+      })),
+      groups: await Promise.all(lags),
+    }
+  },
+
+  async createTopic(input, context) {
+    const { topic, broker } = input
+    const { admin, connection } = context.client
+    // Brokers would update the topic, which can hide queues that still hold messages.
+    if ((await topicSettings(connection, topic, { broker })).length > 0)
+      throw consoleError('CONSOLE_EXISTS', `topic ${topic} already exists; update it instead`)
+    await routed(context, topic, await admin.createTopic(input))
+    return {}
+  },
+
+  async updateTopic({ topic, broker, queues, ...change }, { client: { admin, connection } }) {
+    const settings = (await settingsOf(connection, topic)).filter((row) => (broker ?? row.broker) === row.broker)
+    if (settings.length === 0) throw consoleError('CONSOLE_NOT_FOUND', `topic ${topic} does not exist on ${broker}`)
+    for (const current of settings) {
+      const permission = change.permission ?? current.permission
+      if (permission === null)
+        throw consoleError('CONSOLE_BAD_REQUEST', `permission is required: ${topic} is neither readable nor writable`)
+      await admin.createTopic({
+        topic,
+        broker: current.broker,
+        readQueues: change.readQueues ?? queues ?? current.readQueues,
+        writeQueues: change.writeQueues ?? queues ?? current.writeQueues,
+        ordered: change.ordered ?? current.ordered,
+        permission,
+        messageType: change.messageType,
+      })
+    }
+    return {}
+  },
+
+  async deleteTopic({ topic }, { client }) {
+    await client.admin.deleteTopic(topic)
+    return {}
+  },
+} satisfies Partial<Handlers>
+
+/** Brokers also create topics that are named after their cluster and after themselves. */
+async function topicKinds(connection: AdminConnection): Promise<(topic: string) => Topic['kind']> {
+  const groups = await connection.brokers()
+  const builtIn = new Set(groups.flatMap(({ brokerName, cluster }) => [brokerName, cluster, replyTopic(cluster)]))
+  return (topic) => {
+    if (isRetryTopic(topic)) return 'retry'
+    if (isDlqTopic(topic)) return 'deadLetter'
+    return isSystemTopic(topic) || builtIn.has(topic) ? 'system' : 'user'
+  }
+}
+
+async function settingsOf(connection: AdminConnection, topic: string): Promise<Topic['settings']> {
+  const brokers = [...(await connection.requireRoute(topic)).brokers.keys()].sort()
+  const rows = brokers.map(async (broker) =>
+    (await topicSettings(connection, topic, { broker })).map(({ permission = null, messageType = null, ...rest }) => ({
+      broker,
+      permission,
+      messageType,
+      ...rest,
+    })),
+  )
+  return (await Promise.all(rows)).flat()
+}
+
+/** Waits briefly for the name servers to learn of a new topic, so that the next request finds it. */
+async function routed({ client, clock }: Context, topic: string, brokers: readonly string[]): Promise<void> {
+  for (let waits = 0; waits < ROUTE_WAITS; waits++) {
+    const route = await client.connection.route(topic)
+    if (brokers.every((broker) => route?.brokers.has(broker))) return
+    await sleep(clock, ROUTE_WAIT_MS)
+  }
+}

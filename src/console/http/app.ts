@@ -1,0 +1,197 @@
+/** The console's HTTP application: guards, authentication, the routes of the API and the front end's files. */
+import { existsSync } from 'node:fs'
+import type { HttpBindings } from '@hono/node-server'
+import { serveStatic } from '@hono/node-server/serve-static'
+import { Hono, type Context as HonoContext } from 'hono'
+import { deleteCookie, getCookie, setCookie } from 'hono/cookie'
+import type { Clock } from '../../lib/clock.ts'
+import { errorCode, errorMessage, formatErrorForLog } from '../../lib/errors.ts'
+import type { Log } from '../../lib/log.ts'
+import { plainHost } from '../../net/sockets.ts'
+import type { ChaosController } from '../api/chaos.ts'
+import { API_BASE, hasBody, type Route, routes } from '../api/routes.ts'
+import type { ApiError, Session } from '../api/schemas.ts'
+import type { ClusterClient } from '../core/cluster-client.ts'
+import type { ClusterMonitor } from '../core/cluster-monitor.ts'
+import { consoleError, statusOf } from '../core/errors.ts'
+import type { Logins } from '../core/logins.ts'
+import { chaosHandlers } from '../handlers/chaos.ts'
+import { clusterHandlers } from '../handlers/cluster.ts'
+import type { Context, Handlers } from '../handlers/context.ts'
+import { groupHandlers } from '../handlers/groups.ts'
+import { messageHandlers } from '../handlers/messages.ts'
+import { topicHandlers } from '../handlers/topics.ts'
+import { userHandlers } from '../handlers/users.ts'
+import { Audit } from './audit.ts'
+import { browserHeaders, hostGuard, originGuard } from './guards.ts'
+import { parseInput, readBody } from './input.ts'
+import { openApiDocument } from './openapi.ts'
+
+export interface AppDeps {
+  /** The client for requests without a login. */
+  readonly client: ClusterClient
+  readonly isLoginRequired: () => Promise<boolean>
+  readonly logins: Logins
+  readonly monitor: ClusterMonitor
+  readonly chaos: ChaosController | undefined
+  readonly allowedHosts: readonly string[]
+  readonly assetsDirectory: string
+  readonly version: string
+  readonly clock: Clock
+  readonly log: Log
+}
+
+type Env = { Bindings: HttpBindings }
+type Http = HonoContext<Env>
+
+const BODY_BYTES_MAX = 64 * 1024
+/** Holds the largest message, 4 MiB, in base64. */
+const SEND_BODY_BYTES_MAX = 6 * 1024 * 1024
+const REQUESTS_MAX = 512
+const LARGE_REQUESTS_MAX = 16
+
+const addressOf = (c: Http): string => plainHost(c.env.incoming.socket.remoteAddress)
+/** Browsers share cookies between the ports of a host. */
+const cookieOf = (c: Http): string => `raftmq_session_${c.env.incoming.socket.localPort}`
+
+export function consoleApp(deps: AppDeps): Hono<Env> {
+  const { logins, monitor, clock, log } = deps
+  const audit = new Audit(log)
+  const [limited, limitedLarge] = [concurrencyLimit(REQUESTS_MAX), concurrencyLimit(LARGE_REQUESTS_MAX)]
+
+  const sessionOf = async (user: string | undefined): Promise<Session> => ({
+    version: deps.version,
+    namesrv: user !== undefined || !(await deps.isLoginRequired()) ? [...deps.client.connection.options.namesrv] : [],
+    loginRequired: await deps.isLoginRequired(),
+    user: user ?? null,
+    chaos: deps.chaos !== undefined,
+  })
+
+  const handlers: Handlers<Context & { readonly http: Http }> = {
+    ...clusterHandlers,
+    ...topicHandlers,
+    ...groupHandlers,
+    ...messageHandlers,
+    ...userHandlers,
+    ...chaosHandlers(deps.chaos),
+    getSession: async (_, { http }) => sessionOf((await loginOf(http))?.user),
+    async login({ username, password }, { http }) {
+      const token = logins.openSession(await logins.authenticate(username, password, addressOf(http)))
+      const secure = 'encrypted' in http.env.incoming.socket || http.req.header('x-forwarded-proto') === 'https'
+      setCookie(http, cookieOf(http), token, { httpOnly: true, sameSite: 'Strict', path: API_BASE, secure })
+      log.info({ user: username, address: addressOf(http) }, 'user logged in')
+      return sessionOf(username)
+    },
+    logout(_, { http }) {
+      logins.closeSession(deleteCookie(http, cookieOf(http), { path: API_BASE }) ?? '')
+      return {}
+    },
+    async listAudit(_, { client }) {
+      await monitor.authorize(client)
+      return { items: audit.entries }
+    },
+  }
+
+  async function loginOf(c: Http): Promise<ClusterClient | undefined> {
+    if (!(await deps.isLoginRequired())) return undefined
+    const authorization = c.req.header('authorization')
+    if (authorization === undefined) return logins.session(getCookie(c, cookieOf(c)) ?? '')
+    const pair = Buffer.from(/^Basic +(\S+)$/i.exec(authorization)?.[1] ?? '', 'base64').toString()
+    const [, username, password] = /^([^:]{1,255}):(.+)$/s.exec(pair) ?? []
+    if (username === undefined || password === undefined)
+      throw consoleError('CONSOLE_UNAUTHENTICATED', 'the Authorization header must hold Basic credentials')
+    return logins.authenticate(username, password, addressOf(c))
+  }
+
+  async function clientOf(c: Http): Promise<ClusterClient> {
+    const client = (await deps.isLoginRequired()) ? await loginOf(c) : deps.client
+    if (client !== undefined) return client
+    // No WWW-Authenticate challenge: a browser would remember the credentials and attach them to forged requests.
+    throw consoleError('CONSOLE_UNAUTHENTICATED', 'log in, or send the Basic credentials of a broker user')
+  }
+
+  async function serve(c: Http, action: string, route: Route, handler: Function): Promise<Response> {
+    const client = route.kind === 'public' ? deps.client : await clientOf(c)
+    const { incoming } = c.env
+    const isLarge = route === routes.sendMessage && !(Number(incoming.headers['content-length']) <= BODY_BYTES_MAX)
+    const run = async (): Promise<Response> => {
+      const body = hasBody(route) ? await readBody(incoming, isLarge ? SEND_BODY_BYTES_MAX : BODY_BYTES_MAX) : {}
+      const input = parseInput(route, { path: c.req.param(), query: c.req.query(), body })
+      const address = addressOf(c)
+      const record = (error: string | null): void => {
+        if (route.kind === 'audited' || route.kind === 'destructive')
+          audit.record({ atMs: clock.nowMs(), user: client.user ?? null, address, action, input, error })
+      }
+      try {
+        const context = { client, monitor, clock, signal: c.req.raw.signal, http: c }
+        const output = await limited<object>(async () => Reflect.apply(handler, undefined, [input, context]))
+        record(null)
+        return c.json(output)
+      } catch (error) {
+        record(errorMessage(error))
+        throw error
+      }
+    }
+    return isLarge ? limitedLarge(run) : run()
+  }
+
+  const app = new Hono<Env>()
+  app.onError((error, c) => {
+    const status = statusOf(error)
+    if (status === 500) log.error({ path: c.req.path, reason: formatErrorForLog(error) }, 'HTTP request failed')
+    const failure = status === 500 ? consoleError('CONSOLE_INTERNAL', "internal error; see the console's log") : error
+    if (status === 429 || status === 503) c.header('retry-after', '1')
+    return c.json({ error: { code: errorCode(failure) ?? '', message: failure.message } } satisfies ApiError, status)
+  })
+  app.get('/healthz', (c) => c.text('ok\n'))
+  app.use(browserHeaders, hostGuard(deps.allowedHosts))
+  app.use('/api/*', originGuard, (c, next) => {
+    c.header('cache-control', 'no-store')
+    return next()
+  })
+  let document: object | undefined
+  app.get(`${API_BASE}/openapi.json`, (c) => c.json((document ??= openApiDocument(deps.version))))
+  const handlerByName = new Map<string, Function>(Object.entries(handlers))
+  for (const [name, route] of Object.entries<Route>(routes)) {
+    const handler = handlerByName.get(name)
+    if (handler !== undefined) app.on(route.method, API_BASE + route.path, (c) => serve(c, name, route, handler))
+  }
+  app.all('/api/*', notFound)
+  serveFrontEnd(app, deps.assetsDirectory)
+  app.all('*', notFound)
+  return app
+}
+
+function notFound(c: Http): never {
+  throw consoleError('CONSOLE_NOT_FOUND', `no endpoint ${c.req.method} ${c.req.path}; see ${API_BASE}/openapi.json`)
+}
+
+function serveFrontEnd(app: Hono<Env>, root: string): void {
+  if (!existsSync(root)) {
+    app.get('*', (c) => c.text(`The front end is not built; run "npm run build". The API is at ${API_BASE}.\n`, 404))
+    return
+  }
+  app.get('*', async (c, next) => {
+    await next()
+    // The names of assets contain a hash of their content.
+    const isImmutable = c.res.ok && c.req.path.startsWith('/assets/')
+    c.header('cache-control', isImmutable ? 'public, max-age=31536000, immutable' : 'no-cache')
+  })
+  app.get('*', serveStatic({ root }))
+  app.get('/assets/*', notFound)
+  // All other paths belong to the front end's router.
+  app.get('*', serveStatic({ root, path: 'index.html' }))
+}
+
+function concurrencyLimit(max: number): <T>(work: () => Promise<T>) => Promise<T> {
+  let running = 0
+  return async (work) => {
+    if (running >= max) throw consoleError('CONSOLE_BUSY', `more than ${max} requests are in flight; retry later`)
+    running++
+    try {
+      return await work()
+    } finally {
+      running--
+    }
+  }
+}

@@ -1,0 +1,42 @@
+/** Protects the console from other web pages that are open in the operator's browser. */
+import type { MiddlewareHandler } from 'hono'
+import { secureHeaders } from 'hono/secure-headers'
+import { canonicalIp } from '../../lib/hosts.ts'
+import { consoleError } from '../core/errors.ts'
+
+/** Message content is untrusted: even if it were rendered as markup, it could neither run nor load anything. */
+export const browserHeaders = secureHeaders({
+  contentSecurityPolicy: {
+    defaultSrc: ["'self'"],
+    imgSrc: ["'self'", 'data:'],
+    objectSrc: ["'none'"],
+    baseUri: ["'none'"],
+    formAction: ["'self'"],
+    frameAncestors: ["'none'"],
+  },
+  xFrameOptions: 'DENY',
+  // It would apply to every other port of the host.
+  strictTransportSecurity: false,
+})
+
+/** DNS rebinding needs a name that the attacker controls, so IP addresses and `localhost` are always allowed. */
+export function hostGuard(allowedHosts: readonly string[]): MiddlewareHandler {
+  const allowed = new Set(['localhost', ...allowedHosts.map((host) => host.toLowerCase())])
+  return (c, next) => {
+    const host = (c.req.header('host') ?? '').replace(/:\d*$/, '').toLowerCase()
+    if (allowed.has('*') || allowed.has(host) || canonicalIp(host.replace(/^\[(.*)\]$/, '$1')) !== undefined)
+      return next()
+    throw consoleError('CONSOLE_FORBIDDEN', `host ${JSON.stringify(host)} is not allowed; add it to --allowed-hosts`)
+  }
+}
+
+/** Rejects requests that a browser makes for another origin (CSRF). Other clients send neither header. */
+export const originGuard: MiddlewareHandler = (c, next) => {
+  const [site, origin] = [c.req.header('sec-fetch-site'), c.req.header('origin')]
+  const isSameOrigin =
+    site === undefined
+      ? origin === undefined || (URL.canParse(origin) && new URL(origin).host === c.req.header('host')?.toLowerCase())
+      : site === 'same-origin' || site === 'none'
+  if (isSameOrigin) return next()
+  throw consoleError('CONSOLE_FORBIDDEN', 'cross-origin requests are not allowed')
+}

@@ -1,0 +1,113 @@
+/** The web console and its HTTP API (docs/operations/http-api.md). Import it lazily: it loads an HTTP framework. */
+import { fileURLToPath } from 'node:url'
+import { getRequestListener } from '@hono/node-server'
+import type { ClientOptions } from '../client/core/options.ts'
+import type { Clock } from '../lib/clock.ts'
+import { errorCode, errorMessage } from '../lib/errors.ts'
+import { isLoopback, isWildcard } from '../lib/hosts.ts'
+import type { Log } from '../lib/log.ts'
+import { CertificateFiles } from '../net/tls/certificate-files.ts'
+import type { ChaosController } from './api/chaos.ts'
+import { ClusterClient } from './core/cluster-client.ts'
+import { ClusterMonitor } from './core/cluster-monitor.ts'
+import { consoleError } from './core/errors.ts'
+import { Logins } from './core/logins.ts'
+import { consoleApp } from './http/app.ts'
+import { listen } from './http/listener.ts'
+
+export interface ConsoleOptions {
+  /** How to reach the cluster. Its credentials serve requests without a login, and collect the charts' history. */
+  readonly client: Pick<ClientOptions, 'namesrv' | 'tls' | 'accessKey' | 'secretKey' | 'securityToken'>
+  readonly host: string
+  /** 0 selects a free port. */
+  readonly port: number
+  /** Default: required unless `host` is a loopback address, and there if the brokers reject the console's client. */
+  readonly login?: boolean | undefined
+  /** Host names that browsers may use, besides `localhost` and IP addresses. `*` allows all, and requires login. */
+  readonly allowedHosts?: readonly string[] | undefined
+  /** PEM files, which are reloaded when they change. */
+  readonly tls?: { readonly certPath: string; readonly keyPath: string } | undefined
+  /** Allows logins without TLS beyond loopback, for a reverse proxy that terminates TLS. */
+  readonly allowPlaintext?: boolean | undefined
+  readonly chaos?: ChaosController | undefined
+  /** The built front end. Default: the one in this package. */
+  readonly assetsDirectory?: string | undefined
+  readonly version: string
+  readonly clock: Clock
+  readonly log: Log
+}
+
+export interface RunningConsole {
+  readonly url: string
+  close(): Promise<void>
+}
+
+/** @throws `CONSOLE_INSECURE`, `CLIENT_OPTION`, `REMOTING_TLS_FILE`, or the system error if the port is unavailable. */
+export async function startConsole(options: ConsoleOptions): Promise<RunningConsole> {
+  const { host, tls, allowedHosts = [], clock, log } = options
+  const login = options.login ?? !isLoopback(host)
+  checkExposure(options, login)
+  const certificates =
+    tls && new CertificateFiles({ paths: { ...tls, keyPassword: '', trustCertPath: '' }, clock, log })
+  const anonymous = {
+    namesrv: options.client.namesrv,
+    tls: options.client.tls,
+    clock,
+    log,
+    openTelemetry: false,
+  } as const
+  const client = new ClusterClient({ ...anonymous, ...options.client })
+  const logins = new Logins({ client: anonymous, clock, log })
+  const monitor = new ClusterMonitor({ client: login && client.user === undefined ? undefined : client, clock, log })
+  const closeClients = (): Promise<void> => {
+    monitor.close()
+    logins.close()
+    return client.close()
+  }
+  try {
+    if (login) {
+      await logins.checkEnforced('raftmq-console').catch((error: unknown) => {
+        if (errorCode(error) === 'CONSOLE_INSECURE') throw error
+        log.warn({ reason: errorMessage(error) }, 'the cluster is unreachable; logins fail until it responds')
+      })
+    }
+    const app = consoleApp({
+      client,
+      isLoginRequired: async () => login || (client.user === undefined && (await monitor.isRejected())),
+      logins,
+      monitor,
+      chaos: options.chaos,
+      allowedHosts: [host, ...allowedHosts],
+      assetsDirectory: options.assetsDirectory ?? fileURLToPath(new URL('public', import.meta.url)),
+      version: options.version,
+      clock,
+      log,
+    })
+    const serve = getRequestListener(app.fetch, { overrideGlobalObjects: false })
+    const listener = await listen({ ...options, certificates }, (request, response) => void serve(request, response))
+    const name = isWildcard(host) ? 'localhost' : host.includes(':') ? `[${host}]` : host
+    return {
+      url: `${tls === undefined ? 'http' : 'https'}://${name}:${listener.port}`,
+      close: () => listener.close().finally(closeClients),
+    }
+  } catch (error) {
+    await closeClients()
+    throw error
+  }
+}
+
+function checkExposure({ host, tls, allowPlaintext, allowedHosts, log }: ConsoleOptions, login: boolean): void {
+  if (!login && allowedHosts?.includes('*') === true)
+    throw consoleError(
+      'CONSOLE_INSECURE',
+      '--allowed-hosts "*" permits DNS rebinding without login; list the host names',
+    )
+  if (isLoopback(host)) return
+  if (!login) log.warn({ host }, 'login is disabled: everyone who can reach the console controls the cluster')
+  else if (tls === undefined && allowPlaintext !== true) {
+    throw consoleError(
+      'CONSOLE_INSECURE',
+      `logins on ${host} would send passwords in plain text; use --tls-cert and --tls-key, or --allow-plaintext behind a proxy that terminates TLS`,
+    )
+  }
+}
