@@ -1,4 +1,5 @@
 import type { AdminConnection } from '../../client/admin/connection.ts'
+import { OrderedTopics } from '../../client/admin/ordered-topics.ts'
 import { topicSettings } from '../../client/admin/topic-configs.ts'
 import { topicConsumers } from '../../client/admin/topic-consumers.ts'
 import { sleep } from '../../lib/clock.ts'
@@ -88,6 +89,8 @@ export const topicHandlers = {
         messageType: change.messageType,
       })
     }
+    if (change.ordered === false && broker === undefined && settings.some(({ ordered }) => ordered))
+      await new OrderedTopics(connection).delete(topic)
     return {}
   },
 

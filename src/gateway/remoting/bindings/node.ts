@@ -22,7 +22,11 @@ import { type RequestFrame, type Binding, bind, SUCCESS, withBody, withHeader } 
 const TransferLeadershipRequestHeader = defineHeader({ to: string.required() })
 /** `voters` are comma-separated node ids. */
 const AcceptDoubtRequestHeader = defineHeader({ voters: string.required() })
-const ListPendingRequestHeader = defineHeader({ kind: string.required(), topic: string, maxCount: int.required() })
+const ListPendingRequestHeader = defineHeader({
+  kind: string.required(),
+  topic: string.optional(),
+  maxCount: int.required(),
+})
 
 function decodeUser({ username = '' }: UserRequestHeader, { body }: RequestFrame): UserDetails {
   return { ...UserInfo.decode(body), username }

@@ -220,6 +220,7 @@ export function createHarness(
   }
   const authThrottle = new AuthThrottle({ clock, log: silentLog })
   const broker = new LocalBroker({
+    timerIndex,
     authorizer: new Authorizer({
       ...access,
       authThrottle,
