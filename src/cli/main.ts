@@ -3,14 +3,14 @@ import { createRequire } from 'node:module'
 import { isOperationalError } from '../lib/errors.ts'
 import { GROUP_AND_OTHERS } from '../lib/private-files.ts'
 import { nodeVersionError } from './node-version.ts'
-import { buildProgram, verboseFirst } from './program.ts'
+import { buildProgram, verboseFirst, withLongFlags } from './program.ts'
 import { notifySupervisor } from '../host/notify-supervisor.ts'
 import { describeError } from '../host/user-errors.ts'
 
 // Also covers files that native code (LevelDB) and child processes create.
 process.umask(process.umask(GROUP_AND_OTHERS) | GROUP_AND_OTHERS)
 
-const argv = verboseFirst(process.argv.slice(2))
+const argv = withLongFlags(verboseFirst(process.argv.slice(2)))
 
 function fail(error: unknown, isUnexpected = false): void {
   process.stderr.write(`raftmq: ${describeError(error, isUnexpected || argv.includes('--verbose'))}\n`)

@@ -18,6 +18,7 @@ const entries: Readonly<Record<string, Entry>> = {
     summary: 'start a broker node',
     load: () => import('./commands/broker.ts'),
   },
+  proxy: { summary: 'start a proxy for gRPC and remoting clients', load: () => import('./commands/proxy.ts') },
   init: { summary: 'write a secured configuration for each host', load: () => import('./commands/init.ts') },
   doctor: { summary: 'check a cluster and suggest fixes', load: () => import('./commands/doctor.ts') },
   console: { summary: 'serve the web console and the HTTP API', load: () => import('./commands/console.ts') },
@@ -146,6 +147,16 @@ export async function buildProgram(argv: readonly string[], version: string): Pr
 export function verboseFirst(argv: readonly string[]): readonly string[] {
   const others = argv.filter((arg) => arg !== '--verbose')
   return others.length === argv.length ? argv : ['--verbose', ...others]
+}
+
+const MQPROXY_FLAGS: ReadonlyMap<string, string> = new Map([
+  ['-pc', '--proxyConfigPath'],
+  ['-pm', '--proxyMode'],
+])
+
+/** Replaces the two-letter flags of RocketMQ's mqproxy, which commander cannot declare. */
+export function withLongFlags(argv: readonly string[]): readonly string[] {
+  return requestedCommand(argv) === 'proxy' ? argv.map((arg) => MQPROXY_FLAGS.get(arg) ?? arg) : argv
 }
 
 /** Makes usage errors point to the help of the subcommand that failed. */

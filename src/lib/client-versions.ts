@@ -24,6 +24,7 @@ export const Version = {
   /** The first version whose clients parse routes in standard JSON (RocketMQ ClientRequestProcessor). */
   V4_9_4: 401,
   V5_0_0: 413,
+  V5_3_1: 475,
   V5_3_3: 479,
 } as const
 

@@ -63,6 +63,10 @@ export class ClusterAccess {
       broker: this.#verifying(local),
       brokerName: options.brokerName,
       nodeIdentity: nodeIdentityOf(options, parts),
+      enforces: {
+        authentication: options.authenticationEnabled || options.aclEnable,
+        authorization: options.authorizationEnabled || options.aclEnable,
+      },
       leadership,
       authThrottle,
       clock: parts.clock,

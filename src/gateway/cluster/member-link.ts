@@ -10,10 +10,12 @@ import type { Connection } from '../../remoting/connection.ts'
 import { EmptyHeader } from '../../remoting/header.ts'
 import { ProvingClient } from '../../remoting/node-proof.ts'
 import { type Route, Router, route } from '../../remoting/route.ts'
-import { messageOf, NodeStatus } from './relay-protocol.ts'
+import { type AccessControl, messageOf, NodeStatus } from './relay-protocol.ts'
 
 export interface LinkDeps {
   readonly clusterSecret: ClusterSecret | undefined
+  /** A node that does not enforce these refuses the proxy. */
+  readonly requires?: AccessControl
   readonly sockets: Sockets
   readonly clock: Clock
   readonly log: Log
@@ -94,7 +96,7 @@ export class MemberLink {
     const { brokerName, address, log } = this.#deps
     this.#timer = undefined
     try {
-      const request = { code: RelayCode.HELLO, header: { brokerName } }
+      const request = { code: RelayCode.HELLO, header: { brokerName, ...this.#deps.requires } }
       const { code, remark = '' } = await this.#prover.invoke(address, request, SILENCE_MS)
       const isTransient = code === ResponseCode.SYSTEM_BUSY || code === ResponseCode.SERVICE_NOT_AVAILABLE
       const refusal = code === ResponseCode.SUCCESS || isTransient ? undefined : remark.trim()

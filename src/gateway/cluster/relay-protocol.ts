@@ -42,6 +42,9 @@ export type RelayedCall = Guarded<typeof RelayedCall>
 export const NodeStatus = shape({ term: maybe(isCount) })
 export type NodeStatus = Guarded<typeof NodeStatus>
 
+/** In HELLO: what the proxy's configuration demands of the node. */
+export type AccessControl = Readonly<Record<'authentication' | 'authorization', boolean>>
+
 export const SessionClose = shape({ sessionId: isCount })
 export const SessionEvent = shape({ sessionId: isCount, event: ClientEvent })
 export const SessionQuery = shape({ sessionId: isCount, query: ClientQuery, timeoutMs: isNumber })

@@ -20,6 +20,7 @@ import { ProofVerifier } from '../../remoting/node-proof.ts'
 import { type Call, type Origin, type Reply, type Route, route } from '../../remoting/route.ts'
 import { isPoll } from './retrying-broker.ts'
 import {
+  type AccessControl,
   messageOf,
   type NodeStatus,
   outcomeOf,
@@ -36,6 +37,7 @@ export interface RelayServerDeps {
   readonly brokerName: string
   /** What a proxy must present. */
   readonly nodeIdentity: ClusterSecret | 'certificate' | 'none'
+  readonly enforces: AccessControl
   readonly authThrottle: Pick<AuthThrottle, 'record'>
   readonly clock: Clock
 }
@@ -70,6 +72,11 @@ export class RelayServer {
     if (rejection !== undefined) return rejection
     if (call.fields.get('brokerName') !== brokerName)
       return { code: ResponseCode.SYSTEM_ERROR, remark: `this node belongs to ${brokerName}` }
+    for (const [check, isEnforced] of Object.entries(this.#deps.enforces)) {
+      if (isEnforced || call.fields.get(check) !== 'true') continue
+      const remark = `the proxy has ${check}Enabled=true, but ${brokerName} does not: enable it on the brokers`
+      return { code: ResponseCode.NO_PERMISSION, remark }
+    }
     if (!this.#proxies.has(connection)) {
       const sessions = new Map<number, RelayedSession>()
       this.#proxies.set(connection, sessions)

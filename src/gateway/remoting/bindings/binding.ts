@@ -34,7 +34,7 @@ export interface BindingSpec<Name extends OperationName, Header> {
   readonly invalidHeaderCode?: number
   readonly decode: (header: Header, frame: RequestFrame) => RequestOf<Name>
   /** Default: SUCCESS without content. */
-  readonly encode?: (result: ResultOf<Name>, header: Header, identity: BrokerIdentity) => Reply
+  readonly encode?: (result: ResultOf<Name>, header: Header, identity: RouteDeps['identity']) => Reply
   /** Overrides the response of `response-codes.ts` unless it returns undefined. */
   readonly encodeError?: (error: Error) => Reply | undefined
   /**
@@ -45,9 +45,9 @@ export interface BindingSpec<Name extends OperationName, Header> {
 }
 
 export interface RouteDeps {
-  /** Executes on this node: `RequestDispatcher` forwards what belongs to the leader. */
-  readonly broker: BrokerApi
-  readonly identity: BrokerIdentity
+  /** Executes on this node: `RequestDispatcher` forwards what belongs to the leader. A proxy chooses one for each call. */
+  readonly broker: BrokerApi | ((call: Call) => BrokerApi)
+  readonly identity: Pick<BrokerIdentity, 'address' | 'regionId' | 'traceOn'>
   /** Takes over a call that failed, and returns true, if it can be forwarded to a new leader. */
   readonly recover: (error: unknown, call: Call) => boolean
   readonly log: Log
@@ -99,7 +99,8 @@ export function bind<Name extends OperationName, Header>(operation: Name, spec: 
         handle(header, call) {
           const request = decode(header, call)
           if (releasesFrame !== undefined) call.hold()
-          broker.call(operation, new CallContext(call, protocolRequest, isWhitelisted), request, (...outcome) => {
+          const api: BrokerApi = typeof broker === 'function' ? broker(call) : broker
+          api.call(operation, new CallContext(call, protocolRequest, isWhitelisted), request, (...outcome) => {
             if (outcome[0] !== undefined) return respondWithError(call, outcome[0])
             let reply: Reply
             try {

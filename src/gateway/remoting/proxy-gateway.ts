@@ -1,0 +1,187 @@
+/**
+ * The remoting gateway of a proxy (RocketMQ RemotingProtocolServer). Clients use the proxy as their name server. Its routes
+ * name the proxy as the leader of every group, so each request says which group it is for (`bname`).
+ */
+import type { BrokerApi, Callback } from '../../broker/api/broker-api.ts'
+import type { Principal } from '../../broker/api/context.ts'
+import { type OperationName, operations, type ResultOf } from '../../broker/api/operations.ts'
+import { brokerError } from '../../broker/common/errors.ts'
+import { LanguageCode, Version } from '../../lib/client-versions.ts'
+import type { Clock } from '../../lib/clock.ts'
+import { errorCode, toError } from '../../lib/errors.ts'
+import { isObject } from '../../lib/guards.ts'
+import type { Log } from '../../lib/log.ts'
+import { BatchAckMessageRequestBody } from '../../remoting/bodies/queue.ts'
+import { TopicRouteData } from '../../remoting/bodies/route.ts'
+import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
+import { GetRouteInfoRequestHeader } from '../../remoting/headers/namesrv.ts'
+import { type Call, type Route, Router, route } from '../../remoting/route.ts'
+import { AccessField, Signatures } from '../../remoting/signature.ts'
+import type { ClusterApi } from '../cluster/cluster-api.ts'
+import { usernameOf, withBody } from './bindings/binding.ts'
+import { consumeBindings } from './bindings/consume.ts'
+import { popBindings } from './bindings/pop.ts'
+import { produceBindings } from './bindings/produce.ts'
+import { errorReplies } from './bindings/response-codes.ts'
+import { withClientFallbacks } from './client-fallbacks.ts'
+
+export interface ProxyGatewayDeps {
+  readonly cluster: ClusterApi
+  /** The `host:port` in routes. Undefined: the address that the client connected to. */
+  readonly advertised: string | undefined
+  readonly clock: Clock
+  readonly log: Log
+}
+
+/** The requests of producers and consumers. Our producer sends single messages where `sendMany` is not supported. */
+const clientBindings = [...produceBindings, ...consumeBindings, ...popBindings].filter(
+  ({ operation }) => operations[operation].audit === undefined && operation !== 'sendMany',
+)
+
+/** These go to every group, so every group knows every client and the first result is as good as any. */
+const FOR_ALL_GROUPS: ReadonlySet<OperationName> = new Set([
+  'heartbeat',
+  'unregisterClient',
+  'checkFilter',
+  'listConsumerIds',
+  'getAssignment',
+])
+
+export class ProxyGateway {
+  /** For the `RemotingServer`. */
+  readonly router: Router
+  readonly #deps: ProxyGatewayDeps
+  readonly #signatures = new Signatures()
+  #isDraining = false
+
+  constructor(deps: ProxyGatewayDeps) {
+    const { clock, log } = deps
+    this.#deps = deps
+    const routeDeps = {
+      broker: (call: Call) => this.#brokerFor(call),
+      identity: { address: deps.advertised ?? '', regionId: 'DefaultRegion', traceOn: true },
+      recover: () => false,
+      log,
+      // Each group applies its own.
+      options: { authorizationWhitelist: [] },
+    }
+    this.router = new Router({
+      routes: [this.#routeQuery(), ...clientBindings.map((binding) => binding.route(routeDeps))],
+      errors: errorReplies,
+      unsupportedReason: () => 'a proxy serves producers and consumers only; connect tools to the name servers',
+      adapt: (call) => withClientFallbacks(call, clock),
+      intercept: (call) => this.#sendAway(call),
+      log,
+    })
+  }
+
+  /** Asks clients to reconnect, which takes them to another proxy behind a load balancer. */
+  drain(): void {
+    this.#isDraining = true
+  }
+
+  /** Only newer Java clients repeat a request on GO_AWAY (RocketMQ NettyRemotingAbstract). Others are served to the end. */
+  #sendAway(call: Call): boolean {
+    if (!this.#isDraining || call.oneway || call.language !== LanguageCode.JAVA || call.version <= Version.V5_3_1)
+      return false
+    call.respond({ code: ResponseCode.GO_AWAY, remark: 'this proxy is stopping' })
+    return true
+  }
+
+  /** Needs no credentials, as on a name server. */
+  #routeQuery(): Route<unknown> {
+    const { cluster, advertised } = this.#deps
+    return route({
+      code: RequestCode.GET_ROUTEINFO_BY_TOPIC,
+      request: GetRouteInfoRequestHeader,
+      async handle({ topic, acceptStandardJsonOnly }, { version, connection }) {
+        const found = await cluster.route(topic)
+        if (found === undefined) {
+          const remark = `No topic route info in name server for the topic: ${topic}`
+          return { code: ResponseCode.TOPIC_NOT_EXIST, remark }
+        }
+        const brokerAddrs = new Map([[0, advertised ?? connection.localAddress]])
+        const brokerDatas = found.brokerDatas.map((group) => ({ ...group, brokerAddrs }))
+        const standard = version >= Version.V4_9_4 || acceptStandardJsonOnly === true
+        return withBody(TopicRouteData.encode({ ...found, brokerDatas, filterServerTable: new Map() }, { standard }))
+      },
+    })
+  }
+
+  #brokerFor(call: Call): BrokerApi {
+    const { cluster } = this.#deps
+    return {
+      call: (operation, { session, protocolRequest }, request, done) => {
+        const isForAll = FOR_ALL_GROUPS.has(operation)
+        const named = isForAll ? undefined : brokerNameOf(call, request)
+        const context = { session, protocolRequest, principal: this.#principalOf(call) }
+        const settle: typeof done = (...outcome) => {
+          // The group has accepted the client's credentials, or needs none.
+          if (outcome[0] === undefined) call.connection.authenticated?.()
+          done(...outcome)
+        }
+        call.hold()
+        if (named !== undefined) return cluster.broker(named).call(operation, context, request, settle)
+        this.#candidates(isForAll ? undefined : request).then(
+          (names) => {
+            if (names.length === 0) return done(brokerError('BROKER_NOT_LEADER', 'no broker group is available'))
+            if (names.length > 1 && !isForAll) return done(brokerError('BROKER_REJECTED', MISSING_BROKER_NAME))
+            const first = firstSuccess(names.length, settle)
+            for (const name of names) cluster.broker(name).call(operation, context, request, first)
+          },
+          (error: unknown) => done(toError(error)),
+        )
+      },
+    }
+  }
+
+  /** The groups that have the topic of `request`, or all of them if it has none. */
+  async #candidates(request: unknown): Promise<readonly string[]> {
+    const { cluster } = this.#deps
+    const all = await cluster.brokerNames()
+    const topic = isObject(request) ? request['topic'] : undefined
+    const found = all.length > 1 && typeof topic === 'string' ? await cluster.route(topic) : undefined
+    return found?.brokerDatas.map(({ brokerName }) => brokerName) ?? all
+  }
+
+  /** The proxy has no passwords: the group verifies the signature of every request. */
+  #principalOf(call: Call): Principal {
+    const { code, fields, body } = call
+    const username = usernameOf(call)
+    if (username === '') return { username }
+    const content = this.#signatures.contentOf({ code, fields: fields.toRecord(), body })
+    const signature = content === undefined ? '' : (fields.get(AccessField.signature) ?? '')
+    return { username, credentials: { username, signature, content: content ?? Buffer.alloc(0) } }
+  }
+}
+
+const MISSING_BROKER_NAME =
+  'the request does not name its broker group (bname), and there are several: use a RocketMQ 5 client with this proxy'
+
+function brokerNameOf({ code, fields, body }: Call, request: unknown): string | undefined {
+  // `n` is the name in the short header of a send.
+  const name = fields.get('bname') ?? fields.get('brokerName') ?? fields.get('n') ?? ''
+  if (name !== '') return name
+  if (code === RequestCode.BATCH_ACK_MESSAGE && body.length > 0)
+    return BatchAckMessageRequestBody.decode(body).brokerName
+  // Clients lock the queues of one group at a time.
+  const queue: unknown = isObject(request) && Array.isArray(request['queues']) ? request['queues'][0] : undefined
+  return isObject(queue) && typeof queue['brokerName'] === 'string' ? queue['brokerName'] : undefined
+}
+
+/** Passes on the first success of `count` calls. If all fail, a rejection is more informative than a missing leader. */
+function firstSuccess<Name extends OperationName>(
+  count: number,
+  done: Callback<ResultOf<Name>>,
+): Callback<ResultOf<Name>> {
+  let remaining = count
+  let failure: Error | undefined
+  return (...outcome) => {
+    if (remaining === 0) return
+    const [error] = outcome
+    remaining = error === undefined ? 0 : remaining - 1
+    if (error === undefined) return done(...outcome)
+    if (failure === undefined || errorCode(failure) === 'BROKER_NOT_LEADER') failure = error
+    if (remaining === 0) done(failure)
+  }
+}

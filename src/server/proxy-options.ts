@@ -1,0 +1,243 @@
+/** Proxy options, with the keys of RocketMQ's `rmq-proxy.json` (ProxyConfig, AuthConfig) and the broker's for TLS. */
+import { messageOptions } from '../broker/config/options-messages.ts'
+import { metricsOptions } from '../broker/config/options-metrics.ts'
+import { address, addresses, host, port } from '../broker/config/options-values.ts'
+import { HOLD_MS } from '../gateway/cluster/cluster-client.ts'
+import { clusterSecretOptions } from '../lib/cluster-secret.ts'
+import { type FilePolicy, isRequested, reviewFile } from '../lib/file-policy.ts'
+import { isObject } from '../lib/guards.ts'
+import {
+  boolean,
+  integer,
+  invalidOptions,
+  must,
+  oneOf,
+  optional,
+  type OptionValues,
+  readOptions,
+  throwIfProblems,
+} from '../lib/options.ts'
+import type { Properties } from '../lib/properties.ts'
+import { ServerKeys } from '../lib/server-keys.ts'
+import { clientPortOptions, tlsConfigFileRule, tlsRules } from '../net/tls/options.ts'
+
+export const proxyOptionTable = {
+  namesrvAddr: addresses({
+    default: [],
+    defaultDoc: 'the `NAMESRV_ADDR` environment variable',
+    doc: 'Name servers, such as `a:9876;b:9876`.',
+  }),
+  proxyMode: oneOf(['CLUSTER', 'cluster'], {
+    default: 'CLUSTER',
+    doc: 'For local mode, run `raftmq broker --enable-proxy`.',
+  }),
+  bindAddress: host({ default: '0.0.0.0', doc: 'The address to listen on.' }),
+  remotingListenPort: integer({
+    default: 8_080,
+    max: 65_535,
+    doc: 'The port for remoting clients; 0 selects a free port.',
+  }),
+  remotingAccessAddr: optional(
+    address({
+      default: { host: '', port: 0 },
+      doc: 'The address in the routes of remoting clients, such as a load balancer.',
+    }),
+    'the address that the client connected to',
+  ),
+  requestHoldMs: integer({
+    default: HOLD_MS,
+    min: 100,
+    max: 60_000,
+    doc: "How long a request without a deadline waits for a leader. Keep it below the clients' timeout.",
+  }),
+  serverChannelMaxIdleTimeSeconds: integer({
+    default: 120,
+    min: 1,
+    max: 86_400,
+    doc: 'Idle time after which a remoting connection is closed.',
+  }),
+  maxConnectionBufferBytes: {
+    ...messageOptions.maxConnectionBufferBytes,
+    doc: 'Memory budget for partial frames and unsent responses across all remoting connections.',
+  },
+  maxUnauthenticatedBufferBytes: {
+    ...messageOptions.maxUnauthenticatedBufferBytes,
+    doc: 'A separate budget for remoting connections from which no broker has accepted a request yet.',
+  },
+  authenticationEnabled: boolean({
+    default: false,
+    doc: 'Relays only to groups that authenticate clients. The groups verify credentials in either case.',
+  }),
+  authorizationEnabled: boolean({ default: false, doc: 'Relays only to groups that check permissions.' }),
+  ...clusterSecretOptions,
+  ...clientPortOptions,
+  'tls.enable': boolean({
+    default: false,
+    doc: 'Uses TLS for connections to name servers and brokers, and presents tls.server.certPath to them.',
+  }),
+  tlsTestModeEnable: boolean({
+    default: true,
+    doc: 'Whether a generated certificate may be used if none is configured.',
+  }),
+  ...metricsOptions,
+  metricsPromExporterPort: port({ default: 5_559, doc: 'Port of the metrics and health endpoints.' }),
+  metricsPromExporterHost: { ...metricsOptions.metricsPromExporterHost, defaultDoc: 'bindAddress' },
+} as const
+
+export type ProxyOptions = OptionValues<typeof proxyOptionTable>
+
+/** RocketMQ's proxy has its own names for these. */
+const ALIASES: ReadonlyMap<string, string> = new Map([
+  ['tlsCertPath', 'tls.server.certPath'],
+  ['tlsKeyPath', 'tls.server.keyPath'],
+  ['tlsKeyPassword', 'tls.server.keyPassword'],
+])
+
+/** RocketMQ keys that have no observable effect in RaftMQ. */
+const inapplicable: readonly (readonly [reason: string, keys: string])[] = [
+  [
+    'one event loop serves all requests, so there are no thread pools or request queues',
+    `
+      heartbeatSyncerThreadPoolNums heartbeatSyncerThreadPoolQueueCapacity enablePrintJstack printJstackInMillis
+      printThreadPoolStatusInMillis grpcBossLoopNum grpcWorkerLoopNum enableGrpcEpoll grpcThreadPoolNums
+      grpcThreadPoolQueueCapacity rocketmqMQClientNum grpcProducerThreadPoolNums grpcProducerThreadQueueCapacity
+      grpcConsumerThreadPoolNums grpcConsumerThreadQueueCapacity grpcRouteThreadPoolNums
+      grpcRouteThreadQueueCapacity grpcClientManagerThreadPoolNums grpcClientManagerThreadQueueCapacity
+      grpcTransactionThreadPoolNums grpcTransactionThreadQueueCapacity producerProcessorThreadPoolNums
+      producerProcessorThreadPoolQueueCapacity consumerProcessorThreadPoolNums
+      consumerProcessorThreadPoolQueueCapacity topicRouteServiceThreadPoolNums
+      topicRouteServiceThreadPoolQueueCapacity metadataThreadPoolNums metadataThreadPoolQueueCapacity
+      transactionHeartbeatThreadPoolNums transactionHeartbeatThreadPoolQueueCapacity renewThreadPoolNums
+      renewMaxThreadPoolNums renewThreadPoolQueueCapacity remotingHeartbeatThreadPoolNums
+      remotingTopicRouteThreadPoolNums remotingSendMessageThreadPoolNums remotingPullMessageThreadPoolNums
+      remotingUpdateOffsetThreadPoolNums remotingDefaultThreadPoolNums remotingHeartbeatThreadPoolQueueCapacity
+      remotingTopicRouteThreadPoolQueueCapacity remotingSendThreadPoolQueueCapacity
+      remotingPullThreadPoolQueueCapacity remotingUpdateOffsetThreadPoolQueueCapacity
+      remotingDefaultThreadPoolQueueCapacity remotingWaitTimeMillsInSendQueue remotingWaitTimeMillsInPullQueue
+      remotingWaitTimeMillsInHeartbeatQueue remotingWaitTimeMillsInUpdateOffsetQueue
+      remotingWaitTimeMillsInTopicRouteQueue remotingWaitTimeMillsInDefaultQueue
+    `,
+  ],
+  [
+    'routes are refreshed every second while in use, and users, topics and groups stay on the brokers',
+    `
+      topicRouteServiceCacheExpiredSeconds topicRouteServiceCacheRefreshSeconds topicRouteServiceCacheMaxNum
+      topicConfigCacheExpiredSeconds topicConfigCacheRefreshSeconds topicConfigCacheMaxNum
+      subscriptionGroupConfigCacheExpiredSeconds subscriptionGroupConfigCacheRefreshSeconds
+      subscriptionGroupConfigCacheMaxNum userCacheExpiredSeconds userCacheRefreshSeconds userCacheMaxNum
+      aclCacheExpiredSeconds aclCacheRefreshSeconds aclCacheMaxNum userCacheExpiredSecond userCacheRefreshSecond
+      aclCacheExpiredSecond aclCacheRefreshSecond statefulAuthenticationCacheMaxNum
+      statefulAuthenticationCacheExpiredSecond statefulAuthorizationCacheMaxNum
+      statefulAuthorizationCacheExpiredSecond
+    `,
+  ],
+  [
+    'brokers know the clients of all proxies and send transaction checks through them',
+    `
+      heartbeatSyncerTopicClusterName heartbeatSyncerTopicName transactionHeartbeatPeriodSecond
+      transactionHeartbeatBatchNum transactionDataExpireScanPeriodMillis transactionDataMaxWaitClearMillis
+      transactionDataExpireMillis transactionDataMaxNum channelExpiredInSeconds contextExpiredInSeconds
+    `,
+  ],
+  [
+    'a proxy serves all groups of its name servers, and does not register itself',
+    'rocketMQClusterName proxyClusterName proxyName localServeAddr clusterName configName',
+  ],
+  ['certificate files are reloaded when they change', 'tlsCertWatchIntervalMs'],
+]
+
+/** Keys of unimplemented features, as `key=default`. */
+const unsupported: readonly (readonly [reason: string, defaults: string])[] = [
+  ['set namesrvAddr', 'namesrvDomain= namesrvDomainSubgroup='],
+  ['for local mode, run `raftmq broker --enable-proxy`', 'brokerConfigPath='],
+  ['gRPC is served on its own port only', 'enableRemotingLocalProxyGrpc=false localProxyConnectTimeoutMs=3000'],
+  [
+    'the brokers hold users and permissions, and a proxy identifies itself with the cluster secret or a node certificate',
+    `
+      enableACL=false enableAclRpcHookForClusterMode=false authConfigPath= authenticationProvider=
+      authenticationMetadataProvider= authenticationStrategy= authenticationWhitelist= initAuthenticationUser=
+      innerClientAuthenticationCredentials= authorizationProvider= authorizationMetadataProvider=
+      authorizationStrategy= authorizationWhitelist= migrateAuthFromV1Enabled=false
+    `,
+  ],
+  [
+    'the proxy follows leaders instead of avoiding slow brokers',
+    'sendLatencyEnable=false startDetectorEnable=false detectTimeout=200 detectInterval=2000',
+  ],
+  [
+    'metrics are exported to Prometheus only',
+    `
+      metricCollectorMode=off metricCollectorAddress= metricsGrpcExporterTarget= metricsGrpcExporterHeader=
+      metricGrpcExporterTimeOutInMills=3000 metricGrpcExporterIntervalInMills=60000
+      metricLoggingExporterIntervalInMills=10000 metricsInDelta=false
+    `,
+  ],
+  ['put the TLS keys in the proxy configuration file', 'tls.config.file='],
+  ['not configurable', 'regionId= traceOn=false enableBatchAck=false channelExpiredTimeout=120000'],
+]
+
+export const proxyKeys = new ServerKeys({ server: 'proxy', honoured: proxyOptionTable, inapplicable, unsupported })
+
+const filePolicy: FilePolicy = {
+  table: proxyOptionTable,
+  keys: proxyKeys,
+  lenient: new Set(),
+  safety:
+    /^(?:bindAddress|auth\w+Enabled|enableACL|clusterSecret\w*|proxyProtocolTrustedSources|tls\.enable|tls\.config\.file|tls\.server\..*)$/,
+  unsupportedSettings: [
+    tlsConfigFileRule,
+    {
+      keys: ['enableACL'],
+      applies: isRequested,
+      reason: 'clients would not be checked. Set aclEnable on the brokers and authenticationEnabled on the proxy.',
+    },
+  ],
+}
+
+/** Reads the text of a `rmq-proxy.json`. @throws `OPTIONS_INVALID` */
+export function parseProxyConfig(text: string, source: string): Properties {
+  let json: unknown
+  try {
+    json = JSON.parse(text.replace(/^\uFEFF/, ''))
+  } catch {
+    // The parser's message quotes the file, which may contain passwords.
+  }
+  if (!isObject(json))
+    throw invalidOptions([`${source} must contain one JSON object, such as {"grpcServerPort": 8081}`])
+  const entries = Object.entries(json).map(([key, value]) => ({
+    key,
+    value: typeof value === 'string' ? value.trim() : value === null ? '' : JSON.stringify(value),
+    source,
+    line: 0,
+  }))
+  return { source, entries }
+}
+
+/** @throws `OPTIONS_INVALID`, with one line per invalid value. */
+export function readProxyOptions(file: Properties): {
+  readonly options: ProxyOptions
+  readonly warnings: readonly string[]
+} {
+  const entries = file.entries.map((entry) => ({ ...entry, key: ALIASES.get(entry.key) ?? entry.key }))
+  const { properties, warnings } = reviewFile(filePolicy, { ...file, entries })
+  const options = readOptions(proxyOptionTable, properties)
+  const hasCertificate = options['tls.server.certPath'] !== '' && options['tls.server.mode'] !== 'disabled'
+  const withCertificate = 'unless tls.server.certPath is set and tls.server.mode is not disabled'
+  throwIfProblems(proxyOptionTable, properties, options, [
+    ...tlsRules.map((rule) => rule(options)),
+    must(options.namesrvAddr.length > 0, 'namesrvAddr', 'set: pass -n host:port'),
+    must(options.tlsTestModeEnable || hasCertificate, 'tlsTestModeEnable', `true ${withCertificate}`),
+    must(!options['tls.enable'] || hasCertificate, 'tls.enable', `false ${withCertificate}`),
+    must(
+      !options['tls.enable'] || options['tls.server.trustCertPath'] !== '',
+      'tls.server.trustCertPath',
+      'set with tls.enable=true, to verify name servers and brokers',
+    ),
+    must(
+      (options.metricsPromExporterTls ?? 'disabled') === 'disabled' || hasCertificate,
+      'metricsPromExporterTls',
+      `disabled ${withCertificate}`,
+    ),
+  ])
+  return { options, warnings: [...warnings, ...proxyKeys.warnings(properties)] }
+}

@@ -1,0 +1,153 @@
+/** A stateless proxy (RocketMQ's cluster mode): client gateways on top of a `ClusterClient`. */
+import { formatAddress } from '../broker/config/options-values.ts'
+import { exposition, type Metric } from '../broker/metrics/exposition.ts'
+import { MetricsServer } from '../broker/metrics/metrics-server.ts'
+import { ClusterClient, type GroupStatus } from '../gateway/cluster/cluster-client.ts'
+import { ProxyGateway } from '../gateway/remoting/proxy-gateway.ts'
+import type { Clock } from '../lib/clock.ts'
+import type { ClusterSecret } from '../lib/cluster-secret.ts'
+import { errorMessage } from '../lib/errors.ts'
+import { childLog, type Log } from '../lib/log.ts'
+import { nodeSockets, type Sockets } from '../net/sockets.ts'
+import { serverSockets } from '../net/tls/server-sockets.ts'
+import { maxConnectionsFor, RemotingServer } from '../remoting/server.ts'
+import type { ProxyOptions } from './proxy-options.ts'
+
+export interface ProxyParts {
+  readonly clock: Clock
+  readonly log: Log
+  readonly clusterSecret?: ClusterSecret | undefined
+  /** The file descriptor limit of the process. Undefined means unlimited. */
+  readonly openFilesMax?: number | undefined
+  readonly sockets?: Sockets
+}
+
+export class ProxyServer {
+  readonly #options: ProxyOptions
+  readonly #log: Log
+  readonly #cluster: ClusterClient
+  readonly #gateway: ProxyGateway
+  readonly #remoting: RemotingServer
+  readonly #metrics: MetricsServer | undefined
+  #closing: Promise<void> | undefined
+
+  /** @throws `REMOTING_TLS_FILE` */
+  constructor(options: ProxyOptions, parts: ProxyParts) {
+    const { clock, log, clusterSecret } = parts
+    const { bindAddress: host, remotingAccessAddr } = options
+    this.#options = options
+    this.#log = log
+    const { clients: sockets, inMode } = serverSockets({
+      options,
+      usesOutboundTls: options['tls.enable'],
+      sockets: parts.sockets ?? nodeSockets,
+      clock,
+      log,
+    })
+    const namesrvs = options.namesrvAddr.map(formatAddress)
+    const cluster = new ClusterClient({
+      namesrvs: () => namesrvs,
+      holdMs: options.requestHoldMs,
+      requires: { authentication: options.authenticationEnabled, authorization: options.authorizationEnabled },
+      clusterSecret,
+      sockets,
+      clock,
+      log,
+    })
+    this.#cluster = cluster
+    const advertised = remotingAccessAddr === undefined ? undefined : formatAddress(remotingAccessAddr)
+    this.#gateway = new ProxyGateway({ cluster, advertised, clock, log })
+    const connectionsMax = maxConnectionsFor(parts.openFilesMax)
+    this.#remoting = new RemotingServer({
+      host,
+      port: options.remotingListenPort,
+      router: this.#gateway.router,
+      limits: { idleMs: options.serverChannelMaxIdleTimeSeconds * 1_000 },
+      connectionsMax,
+      bufferBytesMax: options.maxConnectionBufferBytes,
+      unauthenticatedBufferBytesMax: options.maxUnauthenticatedBufferBytes,
+      sockets,
+      clock,
+      log,
+    })
+    if (options.metricsExporterType === 'PROM') {
+      this.#metrics = new MetricsServer({
+        host: options.metricsPromExporterHost ?? host,
+        port: options.metricsPromExporterPort,
+        sockets: inMode(
+          options.metricsPromExporterTls ?? options['tls.server.mode'],
+          childLog({ port: 'metrics' }, log),
+        ),
+        clock,
+        log,
+      })
+    }
+  }
+
+  get remotingPort(): number {
+    return this.#remoting.port
+  }
+
+  /** Undefined once some broker group has accepted this proxy. An election does not count: requests are held through it. */
+  get notReadyReason(): string | undefined {
+    if (this.#closing !== undefined) return 'the proxy is stopping'
+    const { groups } = this.#cluster
+    if (groups.some(({ isConnected }) => isConnected)) return undefined
+    const refused = groups.find(({ refusal }) => refusal !== undefined)
+    if (refused !== undefined) return `${refused.brokerName} refuses this proxy: ${refused.refusal}`
+    return groups.length === 0 ? 'no name server lists a broker group' : 'no broker node is reachable'
+  }
+
+  /** Opens the ports. The cluster need not be up. Rejects with `REMOTING_LISTEN_FAILED`. */
+  async start(): Promise<void> {
+    try {
+      await this.#remoting.listen()
+      await this.#metrics?.listen()
+    } catch (error) {
+      await this.close(0)
+      throw error
+    }
+    this.#metrics?.serve({
+      metrics: () => this.#scrape(),
+      notReadyReason: () => Promise.resolve(this.notReadyReason),
+    })
+    this.#cluster.brokerNames().catch((error: unknown) => this.#log.warn({}, errorMessage(error)))
+  }
+
+  /** Stops accepting connections and gives the requests in flight `graceMs` to complete. Idempotent. */
+  close(graceMs = this.#options.requestHoldMs): Promise<void> {
+    return (this.#closing ??= this.#close(graceMs))
+  }
+
+  async #close(graceMs: number): Promise<void> {
+    this.#gateway.drain()
+    await this.#remoting.close(graceMs)
+    this.#cluster.close()
+    await this.#metrics?.close()
+  }
+
+  async #scrape(): Promise<string> {
+    const byGroup = (value: (group: GroupStatus) => number): Metric['samples'] =>
+      this.#cluster.groups.map((group) => ({ labels: { broker: group.brokerName }, value: value(group) }))
+    const samples = {
+      raftmq_proxy_connections: [{ labels: { protocol: 'remoting' }, value: this.#remoting.connections.size }],
+      raftmq_proxy_leader_connected: byGroup(({ hasLeader }) => Number(hasLeader)),
+      raftmq_proxy_held_requests: byGroup(({ heldCount }) => heldCount),
+    }
+    const metrics = proxyFamilies.map((family) => ({ ...family, samples: samples[family.name] }))
+    let text = ''
+    const labels = { ...Object.fromEntries(this.#options.metricsLabel), node_type: 'proxy' }
+    for await (const chunk of exposition(metrics, labels)) text += chunk
+    return text
+  }
+}
+
+export const proxyFamilies = [
+  { name: 'raftmq_proxy_connections', type: 'gauge', help: 'Client connections, by protocol.' },
+  {
+    name: 'raftmq_proxy_leader_connected',
+    type: 'gauge',
+    help: '1 if the proxy is connected to the leader of a group.',
+  },
+  { name: 'raftmq_proxy_held_requests', type: 'gauge', help: 'Requests that wait for the leader of a group.' },
+] as const
