@@ -33,6 +33,8 @@ export interface UpOptions {
   readonly flush?: 'sync' | 'async'
   /** Additional lines of every node's `broker.properties`. */
   readonly settings?: readonly string[]
+  /** Whether stock clients connect through the group's balancer. Default: they connect to the leader. */
+  readonly stableAddress?: boolean
   /** Replaces `child_process.spawn`, for callers that track their child processes. */
   readonly spawn?: (command: string, args: readonly string[], options: SpawnOptions) => ChildProcess
 }
@@ -61,7 +63,13 @@ export interface UpCluster {
 }
 
 /** Starts a name server and three nodes on free ports. Resolves when they accept traffic. */
-export async function raftmqUp({ dir, flush, settings = [], spawn: start = spawn }: UpOptions): Promise<UpCluster> {
+export async function raftmqUp({
+  dir,
+  flush,
+  settings = [],
+  stableAddress = false,
+  spawn: start = spawn,
+}: UpOptions): Promise<UpCluster> {
   for (const id of settings.length === 0 ? [] : ['n0', 'n1', 'n2']) {
     mkdirSync(join(dir, 'broker-a', id), { recursive: true })
     writeFileSync(join(dir, 'broker-a', id, 'broker.properties'), `${settings.join('\n')}\n`)
@@ -74,6 +82,7 @@ export async function raftmqUp({ dir, flush, settings = [], spawn: start = spawn
     '--dir',
     dir,
     ...ports,
+    ...(stableAddress ? [] : ['--no-stable-address']),
     ...(flush === undefined ? [] : ['--flush', flush]),
   ]
   const child = start(process.execPath, args, { stdio: ['ignore', 'pipe', 'pipe'] })

@@ -24,6 +24,8 @@ export interface ClusterRequest {
   readonly clusterSecretFile?: string
   /** The client and peer ports of a node. Both indexes start at 0. */
   readonly ports: (group: number, node: number) => NodePorts
+  /** The port of a group's balancer. If undefined, or with a single node, groups have no stable address. */
+  readonly stablePort?: ((group: number) => number) | undefined
 }
 
 export interface NodePorts {
@@ -37,6 +39,8 @@ export interface NodePlan {
   readonly broker: string
   readonly id: string
   readonly ports: NodePorts
+  /** The port of the group's stable address. */
+  readonly stablePort?: number | undefined
   readonly dir: string
   /** The node's configuration, except for `namesrvAddr`. */
   readonly properties: ReadonlyMap<string, string>
@@ -58,6 +62,8 @@ export const plannedKeys: ReadonlySet<string> = new Set([
   'bindAddress',
   'listenPort',
   'haListenPort',
+  'stableAddress',
+  'proxyProtocolTrustedSources',
   'storePathRootDir',
   'namesrvAddr',
   'clusterSecretFile',
@@ -76,6 +82,12 @@ export function portsFrom(base: number): (group: number, node: number) => NodePo
     return { client, peer: client + 1, hasVip: true }
   }
 }
+
+/** Lies between the ports of the first two nodes, as does its VIP channel port, which is two less. */
+export const stablePortFrom =
+  (base: number) =>
+  (group: number): number =>
+    base + PORT_STEP_PER_BROKER * group + 6
 
 /** @throws `CLUSTER_INVALID` if an option is out of range. */
 export function planCluster(request: ClusterRequest): readonly NodePlan[] {
@@ -100,6 +112,7 @@ function planGroup(request: ClusterRequest, group: number): readonly NodePlan[] 
   const highest = Math.max(...members.map(({ ports }) => Math.max(ports.client, ports.peer)))
   if (highest > 65_535) throw invalid(`port ${highest} for ${broker} exceeds 65535; choose a lower --port`)
   const peers = members.map(({ id, ports }) => `${id}-${HOST}:${ports.peer}`).join(';')
+  const stablePort = request.nodes > 1 ? request.stablePort?.(group) : undefined
   return members.map(({ id, ports }) => {
     const dir = joinPath(request.dir, broker, id)
     const properties = new Map([
@@ -121,7 +134,10 @@ function planGroup(request: ClusterRequest, group: number): readonly NodePlan[] 
       properties.set('enableDLegerCommitLog', 'true').set('dLegerGroup', broker)
       properties.set('dLegerPeers', peers).set('dLegerSelfId', id)
     } else properties.set('haListenPort', String(ports.peer))
-    return { broker, id, ports, dir, properties }
+    if (stablePort !== undefined) {
+      properties.set('stableAddress', `${HOST}:${stablePort}`).set('proxyProtocolTrustedSources', HOST)
+    }
+    return { broker, id, ports, stablePort, dir, properties }
   })
 }
 
@@ -145,7 +161,9 @@ export function planNewNode(members: readonly NodePlan[], id: string, ports: Nod
 
 /** @throws `CLUSTER_INVALID` if the name server port collides with a port of a node. */
 export function checkNamesrvPort(plans: readonly NodePlan[], namesrvPort: number): void {
-  const conflict = plans.find(({ ports }) => ports.client === namesrvPort || ports.peer === namesrvPort)
+  const conflict = plans.find(
+    ({ ports, stablePort }) => stablePort === namesrvPort || ports.client === namesrvPort || ports.peer === namesrvPort,
+  )
   if (conflict === undefined) return
   const owner = `${conflict.broker} ${conflict.id}`
   throw invalid(`name server port ${namesrvPort} is also assigned to ${owner}; choose another --namesrv-port or --port`)

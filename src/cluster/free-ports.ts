@@ -9,7 +9,10 @@ import { HOST, planErrors, type NodePlan } from './cluster-plan.ts'
 export async function checkPortsAreFree(plans: readonly NodePlan[], namesrvPort: number): Promise<void> {
   const required = [
     { port: namesrvPort, purpose: 'name server', option: '--namesrv-port' },
-    ...plans.flatMap(({ broker, id, ports }) => [
+    ...plans.flatMap(({ broker, id, ports, stablePort }) => [
+      ...(stablePort === undefined
+        ? []
+        : [{ port: stablePort, purpose: `${broker} stable address`, option: '--port' }]),
       { port: ports.client, purpose: `${broker} ${id}`, option: '--port' },
       { port: ports.peer, purpose: `${broker} ${id} peer port`, option: '--port' },
     ]),

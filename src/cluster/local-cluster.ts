@@ -18,6 +18,7 @@ import {
   writeTopology,
   localNamesrvOptions,
 } from './cluster-directory.ts'
+import { Balancer } from './balancer.ts'
 import { MemberJoiner } from './join-members.ts'
 import {
   checkNamesrvPort,
@@ -26,6 +27,7 @@ import {
   nodeKey,
   planCluster,
   portsFrom,
+  stablePortFrom,
   type ClusterTopology,
   type NodePlan,
 } from './cluster-plan.ts'
@@ -44,6 +46,8 @@ export interface LocalClusterRequest {
   readonly flush: 'sync' | 'async' | undefined
   readonly replication: 'sync' | 'async' | undefined
   readonly restart: boolean
+  /** Whether each group gets a balancer as its stable address. */
+  readonly stableAddress: boolean
   readonly verbose: boolean
 }
 
@@ -76,6 +80,7 @@ export async function startLocalCluster(
     clusterName: 'DefaultCluster',
     clusterSecretFile: localSecretFile(dir),
     ports: portsFrom(request.port),
+    stablePort: request.stableAddress ? stablePortFrom(request.port) : undefined,
   })
   checkNamesrvPort(plans, request.namesrvPort)
   // For a new directory, check ports first so that a failed start creates nothing. For an existing one, take the lock
@@ -86,7 +91,8 @@ export async function startLocalCluster(
   const namesrvOptions = localNamesrvOptions(dir, request.namesrvPort, localSecretFile(dir))
   const lock = await nodeFileSystem.lock(dir)
   let namesrv: Namesrv | undefined
-  let supervisor: Supervisor
+  let supervisor: Supervisor | undefined
+  const balancers: Balancer[] = []
   let tls: ClientTls | undefined
   const address = `${HOST}:${request.namesrvPort}`
   try {
@@ -105,8 +111,20 @@ export async function startLocalCluster(
       writeTopology(dir, { ...topology, removed: removedNodes })
     }
     supervisor = supervise({ nodes: plans, writeConfig, restart, verbose, onRemoved, ...deps })
+    for (const [broker, port] of new Map(plans.map((plan) => [plan.broker, plan.stablePort]))) {
+      if (port === undefined) continue
+      const balancer = new Balancer({
+        port,
+        sidePort: port - 2,
+        backends: supervisor.backendsOf(broker),
+        clock: deps.clock,
+      })
+      balancers.push(balancer)
+      await balancer.listen()
+    }
   } catch (error) {
-    await release(namesrv, lock)
+    supervisor?.kill()
+    await release(namesrv, balancers, lock)
     throw error
   }
   // The plan may contain nodes that are not members yet: requested in this run, or in one that crashed.
@@ -126,7 +144,7 @@ export async function startLocalCluster(
     async stop() {
       joiner?.stop()
       await supervisor.stop()
-      await release(namesrv, lock)
+      await release(namesrv, balancers, lock)
     },
     kill() {
       joiner?.stop()
@@ -135,7 +153,12 @@ export async function startLocalCluster(
   }
 }
 
-async function release(namesrv: Namesrv | undefined, lock: DirectoryLock): Promise<void> {
+async function release(
+  namesrv: Namesrv | undefined,
+  balancers: readonly Balancer[],
+  lock: DirectoryLock,
+): Promise<void> {
+  for (const balancer of balancers) await balancer.close()
   await namesrv?.close()
   await lock.release()
 }

@@ -10,6 +10,7 @@ import { deferred } from '../lib/deferred.ts'
 import { defineErrors } from '../lib/errors.ts'
 import { readFromChild, type ToChild } from '../host/child-channel.ts'
 import { describeError } from '../host/user-errors.ts'
+import type { Backend } from './balancer.ts'
 import type { NodePlan } from './cluster-plan.ts'
 import { type FaultsMessage, type NodeFaults, withFaultAgent } from './faults/node-faults.ts'
 import { Partitions } from './faults/partitions.ts'
@@ -60,6 +61,8 @@ export interface SupervisorDeps {
 
 export interface Supervisor {
   readonly nodes: readonly SupervisedNode[]
+  /** The nodes of a group, for its balancer. */
+  backendsOf(broker: string): readonly Backend[]
   readonly faults: SupervisorFaults
   /** Resolves when all nodes are ready and every group has a leader. Rejects if a node fails to start. */
   readonly ready: Promise<void>
@@ -83,6 +86,8 @@ interface Child {
   consecutiveCrashes: number
   failure: string | undefined
   isRemoved: boolean
+  /** Receives the answer to the latest health check. */
+  onHealthy?: () => void
   fault: ProcessFault | undefined
   /** Whether the current process was ended by `inject`, so that its exit is not a crash. */
   wasKilled: boolean
@@ -146,6 +151,7 @@ export function supervise(deps: SupervisorDeps): Supervisor {
   function onMessage(child: Child, raw: unknown): void {
     const message = readFromChild(raw)
     if (message === undefined) return
+    if (message.type === 'healthy') return child.onHealthy?.()
     if (message.type === 'failed') {
       child.failure = message.message
       return
@@ -242,6 +248,7 @@ export function supervise(deps: SupervisorDeps): Supervisor {
       return children.map(({ plan, process: running, status }) => ({ plan, pid: running?.pid, status }))
     },
     faults,
+    backendsOf: (broker) => children.filter(({ plan }) => plan.broker === broker).map(backendOf),
     ready: ready.promise,
     async stop() {
       isStopping = true
@@ -263,6 +270,24 @@ export function supervise(deps: SupervisorDeps): Supervisor {
       isStopping = true
       slowStartTimer.cancel()
       signalAll('SIGKILL')
+    },
+  }
+}
+
+function backendOf(child: Child): Backend {
+  const check: ToChild = { type: 'check' }
+  let isUnsent = false
+  return {
+    port: child.plan.ports.client,
+    get status() {
+      return child.status
+    },
+    check(passed) {
+      child.onHealthy = passed
+      // Checks must not pile up once the channel of a paused node is full.
+      if (isUnsent || child.process?.connected !== true) return
+      isUnsent = true
+      child.process.send(check, () => (isUnsent = false))
     },
   }
 }

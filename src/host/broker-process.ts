@@ -58,10 +58,13 @@ async function run(
   const rootLog = await pinoLog({ verbose, isTerminal: process.stderr.isTTY })
   const log = childLog({ broker: options.brokerName, node }, rootLog)
   const signal = stopSignal({ ignoreInterrupt: process.send !== undefined })
-  const supervisor = supervisorChannel((reason) => signal.request(reason))
+  let broker: RunningBroker | undefined
+  const supervisor = supervisorChannel(
+    (reason) => signal.request(reason),
+    () => broker?.isHealthy === true,
+  )
   for (const warning of warnings) log.warn({}, warning)
   if (options.namesrvAddr.length === 0) log.warn({}, 'namesrvAddr is not set, so clients cannot discover this broker')
-  let broker: RunningBroker
   try {
     const clusterSecret = loadClusterSecret(options)
     for (const warning of brokerSecurityWarnings(options, clusterSecret !== undefined)) log.warn({}, warning)

@@ -8,12 +8,14 @@ import { notifySupervisor } from './notify-supervisor.ts'
 
 export type FromChild =
   | { readonly type: 'status'; readonly status: BrokerStatus }
+  /** The answer to `check`. An unhealthy node does not answer. */
+  | { readonly type: 'healthy' }
   /** The node was removed from its group and must not be restarted. */
   | { readonly type: 'removed' }
   /** The node failed to start or hit a fatal error, and will exit. */
   | { readonly type: 'failed'; readonly message: string }
 
-export type ToChild = { readonly type: 'stop' }
+export type ToChild = { readonly type: 'stop' } | { readonly type: 'check' }
 
 export interface SupervisorChannel {
   send(message: FromChild): void
@@ -22,10 +24,14 @@ export interface SupervisorChannel {
 }
 
 /** The channel to the supervisor; undefined if the process has no IPC channel. */
-export function supervisorChannel(onStop: (reason: string) => void): SupervisorChannel | undefined {
+export function supervisorChannel(
+  onStop: (reason: string) => void,
+  isHealthy: () => boolean,
+): SupervisorChannel | undefined {
   if (process.send === undefined) return undefined
   process.on('message', (message: unknown) => {
     if (messageType(message) === 'stop') onStop('stop requested by the supervisor')
+    if (messageType(message) === 'check' && isHealthy()) notifySupervisor({ type: 'healthy' } satisfies FromChild)
   })
   process.on('disconnect', () => onStop('the supervisor disconnected'))
   return {
@@ -41,7 +47,7 @@ export function readFromChild(message: unknown): FromChild | undefined {
   if (typeof message !== 'object' || message === null) return undefined
   const type = messageType(message)
   if (type === 'failed' && 'message' in message) return { type, message: String(message.message) }
-  if (type === 'removed') return { type }
+  if (type === 'removed' || type === 'healthy') return { type }
   if (type !== 'status' || !('status' in message) || typeof message.status !== 'object') return undefined
   const fields = new Map<string, unknown>(Object.entries(message.status ?? {}))
   const [role, term, leader] = [fields.get('role'), fields.get('term'), fields.get('leader')]

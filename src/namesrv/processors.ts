@@ -37,7 +37,7 @@ import type { Rejections } from './rejections.ts'
 import type { KvConfig } from './kv-config.ts'
 import type { LeaderWatchers } from './leader-watchers.ts'
 import type { LiveOptions } from './live-options.ts'
-import type { Registration, RegistrationOutcome, RouteTable } from './route-table.ts'
+import type { AddressView, Registration, RegistrationOutcome, RouteTable } from './route-table.ts'
 import { unitTopics } from './topic-table.ts'
 import { Version } from '../lib/client-versions.ts'
 
@@ -64,6 +64,8 @@ const FAQ_SUFFIX = '\nSee https://rocketmq.apache.org/docs/bestPractice/06FAQ fo
 const success: Reply = { code: ResponseCode.SUCCESS }
 const disabled: Reply = { code: ResponseCode.SYSTEM_ERROR, remark: 'disable' }
 
+const viewOf = (fields: Call['fields']): AddressView => (fields.get('raftmqNodeAddrs') === 'true' ? 'nodes' : 'stock')
+
 export function namesrvRoutes(deps: ProcessorDeps): Route<unknown>[] {
   return [
     ...routes(deps),
@@ -81,12 +83,12 @@ function routes({ table, kv, options, clock, rejections, throttle, watchers }: P
     route({
       code: RequestCode.GET_ROUTEINFO_BY_TOPIC,
       request: GetRouteInfoRequestHeader,
-      handle({ topic, acceptStandardJsonOnly }, { version }) {
+      handle({ topic, acceptStandardJsonOnly }, { version, fields }) {
         const { needWaitForService, waitSecondsForService, orderMessageEnable } = options.current
         if (needWaitForService && clock.monotonicMs() - startedMs < waitSecondsForService * 1000) {
           return { code: ResponseCode.SYSTEM_ERROR, remark: 'name server not ready' }
         }
-        const found = table.route(topic)
+        const found = table.route(topic, viewOf(fields))
         if (found === undefined) {
           const remark = `No topic route info in name server for the topic: ${topic}${FAQ_SUFFIX}`
           return { code: ResponseCode.TOPIC_NOT_EXIST, remark }
@@ -108,7 +110,7 @@ function routes({ table, kv, options, clock, rejections, throttle, watchers }: P
       code: RequestCode.GET_BROKER_CLUSTER_INFO,
       request: EmptyHeader,
       handle(_, call) {
-        const body = ClusterInfo.encode(table.clusterInfo())
+        const body = ClusterInfo.encode(table.clusterInfo(viewOf(call.fields)))
         if (call.fields.get('raftmqReport') !== 'true') return { ...success, body }
         const report = { authRefusals: new Map(Object.entries(throttle.counts)), rejected: rejections.list() }
         return { ...success, body, header: { raftmqReport: NamesrvReport.encode(report).toString() } }
@@ -203,6 +205,7 @@ function register(deps: ProcessorDeps, header: RegisterBrokerRequestHeader, call
       controlsAccess,
     })
   }
+  const { raftmqStableAddr, raftmqFollowerId: followerId = brokerId } = header
   const outcome = registerOrReport(deps, {
     clusterName,
     brokerName,
@@ -217,6 +220,7 @@ function register(deps: ProcessorDeps, header: RegisterBrokerRequestHeader, call
     channel: connection,
     logId: header.raftmqLogId,
     isComplete: header.raftmqComplete,
+    stable: raftmqStableAddr === undefined ? undefined : { address: raftmqStableAddr, followerId },
   })
   if (outcome.kind === 'unknown-broker') return { code: ResponseCode.SYSTEM_ERROR, remark: 'register broker failed' }
   const rejected = { brokerName, address: brokerAddr, isRival: outcome.rival !== undefined }
@@ -244,6 +248,7 @@ function register(deps: ProcessorDeps, header: RegisterBrokerRequestHeader, call
       haServerAddr: leader?.haServerAddr,
       masterAddr: leader?.address,
       raftmqIdentified: isIdentified || undefined,
+      raftmqStableAddr,
     },
     body: orders === undefined ? undefined : KvTable.encode({ table: orders }),
   }

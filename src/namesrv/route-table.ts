@@ -57,7 +57,18 @@ export interface Registration extends BrokerIdentity {
   readonly logId?: string | undefined
   /** Whether `topics` is the full set rather than a delta. Undefined for stock brokers. */
   readonly isComplete?: boolean | undefined
+  readonly stable?: StableAddress | undefined
 }
+
+/** A load balancer in front of a group. It is listed as the master, even during an election. */
+interface StableAddress {
+  readonly address: string
+  /** The id under which the registering node is listed while it is the leader. */
+  readonly followerId: number
+}
+
+/** `stock`: id 0 is the stable address, if the group has one. `nodes`: id 0 is the leader's own address. */
+export type AddressView = 'stock' | 'nodes'
 
 /** Another master with the same broker name. */
 interface Rival {
@@ -96,6 +107,8 @@ interface Group {
   readonly addresses: Map<number, string>
   zoneName: string | undefined
   enableActingMaster: boolean
+  /** As registered by the last leader or, before there is one, by a follower. */
+  stable: StableAddress | undefined
   /** State of the last accepted leader, kept after its registration ends. */
   leaderStateVersion: number
   leaderLogId: string | undefined
@@ -167,6 +180,7 @@ export class RouteTable {
       if (address === brokerAddr && id !== brokerId) group.addresses.delete(id)
     }
     group.addresses.set(brokerId, brokerAddr)
+    if (isLeader || group.leaderLastContactMs === Number.NEGATIVE_INFINITY) group.stable = registration.stable
     if (isLeader) {
       group.cluster = registration.clusterName
       group.leaderStateVersion = stateVersion
@@ -227,13 +241,13 @@ export class RouteTable {
   }
 
   /** Returns undefined if no registered broker serves the topic. */
-  route(topic: string): TopicRouteData | undefined {
+  route(topic: string, view: AddressView = 'stock'): TopicRouteData | undefined {
     const queues = this.topics.queues(topic)
     if (queues === undefined) return undefined
     const groups = [...queues.keys()].flatMap((brokerName) => this.#groups.get(brokerName) ?? [])
     if (groups.length === 0) return undefined
     return {
-      brokerDatas: groups.map((group) => this.#brokerData(group, topic, queues.get(group.brokerName))),
+      brokerDatas: groups.map((group) => this.#brokerData(group, topic, queues.get(group.brokerName), view)),
       filterServerTable: this.#filterServers(groups),
       orderTopicConf: undefined,
       queueDatas: [...queues.values()],
@@ -241,9 +255,11 @@ export class RouteTable {
     }
   }
 
-  clusterInfo(): ClusterInfo {
+  clusterInfo(view: AddressView = 'stock'): ClusterInfo {
     return {
-      brokerAddrTable: new Map([...this.#groups].map(([name, group]) => [name, brokerDataOf(group, group.addresses)])),
+      brokerAddrTable: new Map(
+        [...this.#groups].map(([name, group]) => [name, brokerDataOf(group, group.addresses, view)]),
+      ),
       clusterAddrTable: this.#clusters(),
     }
   }
@@ -291,6 +307,7 @@ export class RouteTable {
     if (filterServers.length > FILTER_SERVERS_MAX) throw limitError(`more than ${FILTER_SERVERS_MAX} filter servers`)
     for (const name of [clusterName, brokerName, brokerAddr, haServerAddr, zoneName, logId, ...filterServers])
       checkLength(name)
+    checkLength(registration.stable?.address)
     for (const { topicName } of topics.topicConfigTable.values()) checkLength(topicName)
     for (const { bname, scope, topic } of topics.topicQueueMappingInfoMap.values()) {
       for (const name of [bname, scope, topic]) checkLength(name)
@@ -356,6 +373,7 @@ export class RouteTable {
       addresses: new Map(),
       zoneName: undefined,
       enableActingMaster: false,
+      stable: undefined,
       leaderStateVersion: 0,
       leaderLogId: undefined,
       leaderLastContactMs: Number.NEGATIVE_INFINITY,
@@ -421,7 +439,7 @@ export class RouteTable {
     this.topics.deleteBroker(identity.brokerName)
   }
 
-  #brokerData(group: Group, topic: string, queues: QueueData | undefined): BrokerData {
+  #brokerData(group: Group, topic: string, queues: QueueData | undefined, view: AddressView): BrokerData {
     const { addresses } = group
     const actsForLeader =
       this.#options().supportActingMaster &&
@@ -430,7 +448,7 @@ export class RouteTable {
       !topic.startsWith(SYNC_MEMBER_TOPIC) &&
       queues !== undefined &&
       (queues.perm & Perm.write) === 0
-    return brokerDataOf(group, actsForLeader ? withActingLeader(addresses) : addresses)
+    return brokerDataOf(group, actsForLeader ? withActingLeader(addresses) : addresses, view)
   }
 
   #filterServers(groups: readonly Group[]): ReadonlyMap<string, readonly string[]> {
@@ -477,9 +495,17 @@ function liveOf(registration: Registration, nowMs: number): LiveBroker {
   }
 }
 
-function brokerDataOf(group: Group, addresses: ReadonlyMap<number, string>): BrokerData {
-  const { brokerName, cluster, enableActingMaster, zoneName } = group
-  return { brokerAddrs: new Map(addresses), brokerName, cluster, enableActingMaster, zoneName }
+function brokerDataOf(group: Group, addresses: ReadonlyMap<number, string>, view: AddressView): BrokerData {
+  const { brokerName, cluster, enableActingMaster, zoneName, stable } = group
+  const brokerAddrs = new Map(addresses)
+  if (stable !== undefined && view === 'stock') {
+    // Consumers send heartbeats to every listed node, so whichever one the balancer moves them to knows their subscriptions.
+    const leader = addresses.get(LEADER_ID)
+    if (leader !== undefined) brokerAddrs.set(stable.followerId, leader)
+    brokerAddrs.set(LEADER_ID, stable.address)
+  }
+  const raftmqStableAddr = view === 'nodes' ? stable?.address : undefined
+  return { brokerAddrs, brokerName, cluster, enableActingMaster, raftmqStableAddr, zoneName }
 }
 
 function withActingLeader(addresses: ReadonlyMap<number, string>): ReadonlyMap<number, string> {

@@ -13,7 +13,7 @@ import { type ConnectionLimits, defaultConnectionLimits, SWEEP_MS } from './limi
 import { SharedLoad } from './requests-in-flight.ts'
 import { Router } from './route.ts'
 import { requestSigner } from './signature.ts'
-import { nodeSockets, type Sockets, type StreamSocket } from '../net/sockets.ts'
+import { type HostPort, nodeSockets, type Sockets, type StreamSocket } from '../net/sockets.ts'
 import { Sweeper } from './sweeper.ts'
 import type { Credentials } from '../net/signing-key.ts'
 
@@ -28,6 +28,8 @@ export interface ClientDeps {
   readonly connectTimeoutMs?: number
   /** Requests are signed if this is set. */
   readonly credentials?: Credentials | (() => Credentials) | undefined
+  /** Another way to reach the service at `address`, such as its load balancer. Used while `address` has never been reached. */
+  readonly fallbackOf?: (address: string) => string | undefined
   readonly onConnection?: (connection: Connection, address: string) => void
 }
 
@@ -47,6 +49,9 @@ interface PendingConnect {
 type OnConnected = (error: Error | undefined, connection: Connection | undefined) => void
 
 const CONNECT_TIMEOUT_MS = 3000
+/** A firewall may drop packets silently, and the fallback must still connect within a request's timeout. */
+const BEFORE_FALLBACK_MS = 500
+const REACHED_MAX = 1_024
 /** Longer than a long-polling request is held, so a live server has responded by then. */
 const UNRESPONSIVE_MS = 20_000
 
@@ -66,6 +71,7 @@ export class RemotingClient {
   readonly #shared = new SharedLoad({})
   readonly #open = new Map<string, Connection>()
   readonly #pendingConnects = new Map<string, PendingConnect>()
+  readonly #reached = new Set<string>()
   readonly #sweeper: Sweeper
   readonly #warnings: RateLimitedLogger
   /**
@@ -184,6 +190,45 @@ export class RemotingClient {
   #dial(address: string): PendingConnect | undefined {
     const endpoint = parseAddress(address)
     if (endpoint === undefined) return undefined
+    const { clock, connectTimeoutMs: timeoutMs = CONNECT_TIMEOUT_MS } = this.#deps
+    const finish = (outcome: StreamSocket | Error): void => {
+      if ('write' in outcome) return this.#finishConnect(address, undefined, this.#connectionOf(outcome, address))
+      this.#finishConnect(
+        address,
+        this.#closed ? this.#closedError() : failed(address, errorMessage(outcome)),
+        undefined,
+      )
+    }
+    const fallback = this.#reached.has(address) ? undefined : parseAddress(this.#deps.fallbackOf?.(address) ?? '')
+    let isAborted = false
+    let abort = this.#openSocket(endpoint, fallback === undefined ? timeoutMs : BEFORE_FALLBACK_MS, (outcome) => {
+      if ('write' in outcome) {
+        if (this.#reached.size >= REACHED_MAX) this.#reached.clear()
+        this.#reached.add(address)
+      } else if (fallback !== undefined && !isAborted) {
+        abort = this.#openSocket(fallback, timeoutMs, finish)
+        return
+      }
+      finish(outcome)
+    })
+    const pendingConnect: PendingConnect = {
+      waiting: [],
+      overdue: new Alarm(clock, () => this.#expireWaiters(address)),
+      abort(reason) {
+        isAborted = true
+        abort(new Error(reason))
+      },
+    }
+    this.#pendingConnects.set(address, pendingConnect)
+    return pendingConnect
+  }
+
+  /** Calls `done` once. Returns a function that aborts the attempt. */
+  #openSocket(
+    endpoint: HostPort,
+    timeoutMs: number,
+    done: (outcome: StreamSocket | Error) => void,
+  ): (error: Error) => void {
     const { sockets = nodeSockets, clock } = this.#deps
     const socket = this.#asyncScope.runInAsyncScope(() => sockets.connect(endpoint, () => end(undefined)))
     let isSettled = false
@@ -192,18 +237,14 @@ export class RemotingClient {
       isSettled = true
       timeout.cancel()
       socket.off('error', end)
-      if (error === undefined) return this.#finishConnect(address, undefined, this.#connectionOf(socket, address))
+      if (error === undefined) return done(socket)
       socket.on('error', () => undefined)
       socket.destroy()
-      this.#finishConnect(address, this.#closed ? this.#closedError() : failed(address, errorMessage(error)), undefined)
+      done(error)
     }
-    const timeoutMs = this.#deps.connectTimeoutMs ?? CONNECT_TIMEOUT_MS
     const timeout = clock.after(timeoutMs, () => end(new Error(`timed out after ${timeoutMs} ms`)))
     socket.once('error', end)
-    const overdue = new Alarm(clock, () => this.#expireWaiters(address))
-    const pendingConnect: PendingConnect = { waiting: [], overdue, abort: (reason) => end(new Error(reason)) }
-    this.#pendingConnects.set(address, pendingConnect)
-    return pendingConnect
+    return end
   }
 
   /** Fails the waiters whose deadline has passed. */
@@ -261,7 +302,7 @@ function connectTimeoutError(address: string): Error {
 }
 
 /** Parses `host:port`. Brackets around an IPv6 host are optional. */
-function parseAddress(address: string): { readonly host: string; readonly port: number } | undefined {
+function parseAddress(address: string): HostPort | undefined {
   const colon = address.lastIndexOf(':')
   const port = Number(address.slice(colon + 1))
   const host = address.slice(0, colon).replace(/^\[(.*)\]$/, '$1')

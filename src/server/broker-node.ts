@@ -94,6 +94,7 @@ export class BrokerNode implements RunningBroker {
       }),
       leadership: this.#leadership,
       isDiskFull: () => this.status.isDiskFull,
+      hasData: () => this.#core?.replica.status().filled === true,
       accessCheck: () => this.#accessCheck,
     })
     this.#clusterAccess = new ClusterAccess({
@@ -127,6 +128,10 @@ export class BrokerNode implements RunningBroker {
         : this.#core !== undefined && this.#network.locator.current() !== undefined
     const mode = this.#tables?.mode.current ?? null
     return { role, term, leader, isReady, mode, isDiskFull: this.#state?.log.isDiskFull ?? false }
+  }
+
+  get isHealthy(): boolean {
+    return this.#network.health.isHealthy
   }
 
   get ended(): Promise<Error | undefined> {
@@ -387,8 +392,11 @@ export class BrokerNode implements RunningBroker {
     await this.#services?.leave()
     await this.#core?.stop()
     await this.#registration?.close()
+    // Behind a stable address, a consumer whose poll ends now repeats it on another node without a pause.
+    const closingEarly = this.#options.stableAddress && this.#network.close(DRAIN_MS)
+    if (closingEarly !== undefined) this.#services?.endPolls()
     await this.#services?.close()
-    await this.#network.close(DRAIN_MS)
+    await (closingEarly ?? this.#network.close(DRAIN_MS))
     this.#clusterAccess.close()
     await this.#state?.close()
     await this.#directory?.close()

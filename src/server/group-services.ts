@@ -21,6 +21,9 @@ import type { Leadership } from '../broker/replication/leadership.ts'
 import { exposureOf, LossReport } from '../broker/cluster/loss-report.ts'
 import { ModeSwitch } from '../broker/cluster/mode-switch.ts'
 import { PreferredLeader } from '../broker/cluster/preferred-leader.ts'
+import { LeaderBalancer } from '../broker/cluster/leader-balancer.ts'
+import { formatAddress } from '../broker/config/options-values.ts'
+import { groupHostsLookup } from '../gateway/remoting/route-lookup.ts'
 import { Readiness } from '../broker/cluster/readiness.ts'
 import { ConfigDrift } from '../broker/cluster/config-drift.ts'
 import { SlaveJoins } from '../broker/cluster/slave-joins.ts'
@@ -34,7 +37,7 @@ export interface GroupServicesDeps {
   readonly state: Pick<NodeState, 'log' | 'slowDisk' | 'reserve' | 'early' | 'lost' | 'stableStore'>
   readonly tables: Pick<NodeTables, 'mode' | 'losses'>
   readonly core: NodeCore
-  readonly network: Pick<NodeNetwork, 'peers'>
+  readonly network: Pick<NodeNetwork, 'peers' | 'client'>
   readonly leadership: Leadership
   readonly configuration: LiveConfiguration
   /** Pending consumer offsets, which are committed before leadership is transferred. */
@@ -64,8 +67,14 @@ export class GroupServices {
     this.#replica = withOffsetFlush(replica, deps.commits)
     this.readiness = new Readiness({ ...common, peers: network.peers })
     const preferred = (options.preferredLeaderId ?? '').split(';').filter((id) => id !== '')
+    const preferredLeader = new PreferredLeader({ ...common, preferred, replica: this.#replica })
+    const groupHosts = groupHostsLookup({
+      client: network.client,
+      namesrvs: () => options.namesrvAddr.map(formatAddress),
+    })
     this.#monitors = [
-      new PreferredLeader({ ...common, preferred, replica: this.#replica }),
+      preferredLeader,
+      new LeaderBalancer({ ...common, groupHosts, prefer: (ids) => preferredLeader.check(ids) }),
       new SlowDiskStepDown({ ...common, state }),
       new ApplyLagStepDown({ ...common, machine }),
       new ConfigDrift({ ...common, peers: network.peers }),

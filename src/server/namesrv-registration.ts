@@ -71,6 +71,7 @@ interface Target {
   /** Backoff after a rejection, because every retry carries all topics. */
   pausedUntilMs: number
   warnedUnsecured: boolean
+  warnedUnstable: boolean
 }
 
 const REJECTED = 'registration rejected: clients of this name server cannot find this node'
@@ -190,6 +191,7 @@ export class NamesrvRegistration {
           rejection: undefined,
           pausedUntilMs: 0,
           warnedUnsecured: false,
+          warnedUnstable: false,
         }
         this.#targets.set(address, target)
       }
@@ -241,6 +243,7 @@ export class NamesrvRegistration {
       if (response.code === ResponseCode.SYSTEM_BUSY) throw new Error(response.remark ?? 'the name server is busy')
       if (response.code !== ResponseCode.SUCCESS) return this.#handleRejection(address, target, response)
       this.#warnIfUnsecured(address, target, response)
+      this.#warnIfUnstable(address, target, response)
       target.rejection = undefined
       target.version = version
       // Frequent registrations must not postpone the check indefinitely.
@@ -288,6 +291,12 @@ export class NamesrvRegistration {
     const advice =
       'a name server did not authenticate this node, so its routes may be unprotected: configure the cluster secret on the name server'
     this.#deps.log.warn({ namesrv }, advice)
+  }
+
+  #warnIfUnstable(namesrv: string, target: Target, response: RemotingCommand): void {
+    if (target.warnedUnstable || response.fields.get('raftmqStableAddr') === this.#deps.self.stableAddress) return
+    target.warnedUnstable = true
+    this.#deps.log.warn({ namesrv }, 'a name server ignores stableAddress: it must be a RaftMQ name server')
   }
 
   #noteLeaderRegistered(target: Target): void {

@@ -7,7 +7,9 @@ import type { BrokerParts } from './running-broker.ts'
 import { either, isCount, isString, literal, struct } from '../lib/guards.ts'
 import { RemotingClient } from '../remoting/client.ts'
 import { maxConnectionsFor, CONNECTIONS_MAX, RemotingServer } from '../remoting/server.ts'
-import { nodeSockets } from '../net/sockets.ts'
+import { listenForHealthChecks } from '../net/health-server.ts'
+import { type Listener, nodeSockets } from '../net/sockets.ts'
+import { ServingHealth } from '../broker/cluster/serving-health.ts'
 import { Router } from '../remoting/route.ts'
 import { ClientRelay } from '../broker/sessions/client-relay.ts'
 import { Clients } from '../broker/sessions/clients.ts'
@@ -33,6 +35,8 @@ export interface NodeNetworkDeps {
   readonly identity: () => Omit<Identity, 'place' | 'maxUnflushedBytes' | 'nowMs'>
   readonly leadership: Leadership
   readonly isDiskFull: () => boolean
+  /** See `ServingHealthDeps`. */
+  readonly hasData: () => boolean
   /** Undefined until the node is open, or if access control is disabled. */
   readonly accessCheck: () => Pick<AccessCheck, 'precheck'> | undefined
 }
@@ -63,10 +67,12 @@ export class NodeNetwork {
   readonly dispatcher: RequestDispatcher
   readonly server: RemotingServer
   readonly metrics: MetricsServer | undefined
+  readonly health: ServingHealth
   /** For name servers. */
   readonly client: RemotingClient
   readonly #deps: NodeNetworkDeps
   readonly #addresses: PeerAddresses
+  #healthListener: Listener | undefined
   #namesrvLost: (address: string) => void = () => {}
 
   constructor(deps: NodeNetworkDeps) {
@@ -108,7 +114,14 @@ export class NodeNetwork {
       },
     })
     this.api = new ForwardingBroker({ leadership, forwarder, peers, clock })
-    this.dispatcher = new RequestDispatcher({ leadership, forwarder, peers, clock, log })
+    this.dispatcher = new RequestDispatcher({
+      hasStableAddress: options.stableAddress !== undefined,
+      leadership,
+      forwarder,
+      peers,
+      clock,
+      log,
+    })
     const { openFilesMax } = deps.parts
     const connectionsMax = maxConnectionsFor(openFilesMax)
     if (connectionsMax < CONNECTIONS_MAX)
@@ -153,6 +166,8 @@ export class NodeNetwork {
       router: new Router({ routes: [adminVerification(deps.accessCheck)], log }),
       onConnection: (connection, address) => connection.onClose(() => this.#namesrvLost(address)),
     })
+    const { raftElectionTimeoutMaxMs: electionTimeoutMaxMs } = options
+    this.health = new ServingHealth({ leadership, hasData: deps.hasData, clock, electionTimeoutMaxMs })
     this.#shareViews()
   }
 
@@ -166,6 +181,18 @@ export class NodeNetwork {
     await this.peers.start()
     await this.server.listen()
     await this.metrics?.listen()
+    const { options, leadership, parts } = this.#deps
+    if (options.healthCheckPort === undefined) return
+    this.#healthListener = await listenForHealthChecks({
+      ...parts,
+      host: options.bindAddress,
+      port: options.healthCheckPort,
+      sockets: parts.healthSockets ?? nodeSockets,
+      checks: new Map([
+        ['/health', () => this.health.isHealthy],
+        ['/leader', () => leadership.isServing],
+      ]),
+    })
   }
 
   /** Updates the peer connections after a membership change. */
@@ -186,7 +213,7 @@ export class NodeNetwork {
     this.api.close()
     this.dispatcher.close()
     this.clients.close()
-    await this.server.close(graceMs)
+    await Promise.all([this.#healthListener?.close(), this.server.close(graceMs)])
     await this.metrics?.close()
     this.client.close()
     await this.peers.close()

@@ -2,6 +2,7 @@
 import { Admission } from '../broker/replication/admission.ts'
 import type { AutoCreate } from '../broker/metadata/auto-create.ts'
 import { ClientServices } from '../broker/consume/client-services.ts'
+import { FollowerResets } from '../broker/consume/follower-resets.ts'
 import { identityOf } from './node-identity.ts'
 import type { Leadership } from '../broker/replication/leadership.ts'
 import type { Command } from '../broker/common/ports.ts'
@@ -60,6 +61,7 @@ export class NodeServices {
   readonly #stats: BrokerStats
   readonly #corruptMessages: CorruptMessages
   readonly #clients: ClientServices
+  readonly #followerResets: FollowerResets | undefined
   readonly #schedule: ScheduleServices
   readonly #pop: PopServices
   readonly #group: GroupServices
@@ -93,6 +95,10 @@ export class NodeServices {
     const isElectedUncleanly = (): boolean => replica.status().electedUncleanly
     const identity = identityOf(options)
     this.#clients = new ClientServices({ ...common, clients, relay, identity, isElectedUncleanly })
+    const { resets, hold } = this.#clients
+    this.#followerResets =
+      options.stableAddress &&
+      new FollowerResets({ offsets: tables.offsets, resets, hold, peers, locator: network.locator, leadership })
     this.#schedule = new ScheduleServices({ ...common, timers: state.timers, network, identity })
     this.#pop = new PopServices(common)
     this.#group = new GroupServices({ ...deps, commits: this.#clients.commits })
@@ -129,6 +135,7 @@ export class NodeServices {
     const identity = identityOf(options)
     const deps: LocalBrokerDeps = {
       ...handlerDeps({ tables, clients: this.#clients, schedule: this.#schedule, pop: this.#pop }),
+      followerResets: this.#followerResets,
       autoCreate,
       proposals: core.proposals,
       admission: new Admission({
@@ -201,6 +208,7 @@ export class NodeServices {
     this.#group.applied(term, command)
     if (command === undefined) return
     this.#stats.applied(command)
+    this.#followerResets?.applied(command)
     if (command.table === 'logStart') this.#retention.apply()
     const topic = deletedTopic(command)
     if (topic === undefined) return
@@ -233,6 +241,11 @@ export class NodeServices {
   /** Called when a name server lists this node as the leader. */
   onLeaderRegistered(): void {
     this.#clients.sessions.onLeaderRegistered()
+  }
+
+  /** Completes all held pulls. */
+  endPolls(): void {
+    this.#clients.hold.wakeAll(undefined, false)
   }
 
   /** Prepares a graceful shutdown. */

@@ -11,6 +11,8 @@ export interface RegisteredSelf {
   readonly brokerName: string
   /** Advertised to clients, `host:port`. */
   readonly address: string
+  /** The group's load balancer, `host:port`. */
+  readonly stableAddress?: string | undefined
   /** Advertised to peers, `host:port`. */
   readonly haAddress: string
   /** The brokerId of this node while it is not the leader, starting at 1. */
@@ -44,6 +46,7 @@ export function selfOf(options: BrokerOptions): RegisteredSelf {
     clusterName: options.brokerClusterName,
     brokerName: options.brokerName,
     address: formatAddress(options.advertised),
+    stableAddress: options.stableAddress && formatAddress(options.stableAddress),
     haAddress: formatAddress(
       role === undefined ? { host: brokerIP1, port: peerListen.port } : { host: brokerIP2, port: haListenPort },
     ),
@@ -81,6 +84,9 @@ export function registerRequest(self: RegisteredSelf, registration: Registration
     // RocketMQ UtilAll.crc32 clears the sign bit.
     bodyCrc32: crc32(body) & 0x7fffffff,
     raftmqLogId: registration.logId ?? undefined,
+    ...(self.stableAddress === undefined
+      ? {}
+      : { raftmqStableAddr: self.stableAddress, raftmqFollowerId: self.followerId }),
     raftmqComplete: registration.isComplete,
     raftmqControlsAccess: registration.controlsAccess,
   }

@@ -35,6 +35,10 @@ export class ResyncingNode implements RunningBroker {
     return this.#node.status
   }
 
+  get isHealthy(): boolean {
+    return this.#node.isHealthy
+  }
+
   get ended(): Promise<Error | undefined> {
     return this.#ended.promise
   }

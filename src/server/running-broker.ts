@@ -42,6 +42,8 @@ export interface BrokerParts {
   readonly metricsSockets?: Sockets
   /** Wraps the sockets above TLS. Local clusters use it to inject network faults. */
   readonly wrapSockets?: (sockets: NodeSockets) => NodeSockets
+  /** Sockets for `healthCheckPort`, without TLS. Defaults to real TCP sockets. */
+  readonly healthSockets?: Sockets
   /** Persists run-time changes to the configuration file. Throws on I/O errors. */
   readonly saveSettings?: (changes: ReadonlyMap<string, string>) => void
   /** Called asynchronously whenever the status changes. */
@@ -71,6 +73,8 @@ export interface RunningBroker {
   /** The client address. The port is the bound one, even if port 0 was configured. */
   readonly listenAddress: Address
   readonly status: BrokerStatus
+  /** Whether a load balancer should send clients to this node: see `ServingHealth`. */
+  readonly isHealthy: boolean
   /** Serves every operation, whether or not this node is the leader. The caller vouches for the principal. */
   readonly api: BrokerApi
   /** Resolves when the node has stopped: with undefined after `close`, otherwise with the error that stopped it. */

@@ -86,6 +86,10 @@ export class SlaveNode implements RunningBroker {
     return this.#node?.status ?? unjoined
   }
 
+  get isHealthy(): boolean {
+    return this.#node?.isHealthy === true
+  }
+
   get ended(): Promise<Error | undefined> {
     return this.#ended.promise
   }

@@ -43,10 +43,10 @@ export class PreferredLeader {
   }
 
   /** Transfers leadership if a more preferred member is eligible. Never rejects. */
-  async check(): Promise<void> {
-    const { leadership, replica, clock, log } = this.#deps
+  async check(preferred = this.#deps.preferred): Promise<void> {
+    const { ownId, leadership, replica, clock, log } = this.#deps
     if (this.#isTransferring || !leadership.isReady || clock.monotonicMs() < this.#nextAttemptMs) return
-    const to = betterLeader(this.#deps, replica.status())
+    const to = betterLeader({ ownId, preferred }, replica.status())
     if (to === undefined) return
     const sinceTransferMs = clock.monotonicMs() - this.#transferredAtMs
     this.#transferredAtMs = Number.NEGATIVE_INFINITY

@@ -71,6 +71,16 @@ const network = {
     port({ default: 1, doc: 'Port advertised to clients, if it differs from listenPort (NAT, proxies).' }),
     'listenPort',
   ),
+  stableAddress: optional(
+    address({
+      default: { host: '127.0.0.1', port: 1 },
+      scope: 'group',
+      doc: 'Address of a load balancer in front of all nodes of the Raft group. Routes show it to stock clients as the master, so they need no route refresh after a failover (docs/operations/failover.md).',
+    }),
+  ),
+  healthCheckPort: optional(
+    port({ default: 1, doc: 'Port on bindAddress for the HTTP checks of a load balancer: `/health` and `/leader`.' }),
+  ),
   namesrvAddr: optional(
     addresses({ default: [], doc: 'Name servers to register with, such as `a:9876;b:9876`.' }),
     'the `NAMESRV_ADDR` environment variable',
@@ -128,6 +138,11 @@ const group = {
       doc: 'Preferred leaders, in order. Leadership is transferred to the first one that is caught up.',
     }),
   ),
+  raftBalanceLeaders: boolean({
+    default: false,
+    isLive: true,
+    doc: 'Transfers leadership to a member whose host has at least two leaders fewer. Set it in all groups that share hosts.',
+  }),
   raftListen: optional(
     address({
       default: { host: '0.0.0.0', port: 1 },

@@ -316,6 +316,18 @@ const rules: readonly Rule[] = [
       'listenPort',
       'different from the port in dLegerPeers, because clients and peers use separate ports',
     ),
+  (v) =>
+    must(
+      v.stableAddress === undefined || (v.enableDLegerCommitLog && !isWildcard(v.stableAddress.host)),
+      'stableAddress',
+      'an address that clients can reach (not 0.0.0.0), and set only with enableDLegerCommitLog=true',
+    ),
+  (v) =>
+    must(
+      !v.raftBalanceLeaders || v.preferredLeaderId === undefined,
+      'raftBalanceLeaders',
+      'false with preferredLeaderId, because both choose the leader',
+    ),
   ...tlsRules,
   (v) =>
     must(

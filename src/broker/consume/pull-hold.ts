@@ -81,10 +81,10 @@ export class PullHold {
    * Resumes every parked pull after a leadership change or a topic deletion. Iterates over copies, because resumed
    * pulls may park again.
    */
-  wakeAll(topic?: string): void {
+  wakeAll(topic?: string, mayPark = true): void {
     for (const name of topic === undefined ? Array.from(this.#queues.keys()) : [topic]) {
       for (const queueId of Array.from(this.#queues.get(name)?.keys() ?? []))
-        this.#wake(name, queueId, () => true, true)
+        this.#wake(name, queueId, () => true, mayPark)
     }
   }
 

@@ -29,6 +29,7 @@ import type { SubscriptionWaits } from '../sessions/subscription-waits.ts'
 import { type Subscription, checkExpressionType, parseSubscription, isTagExpression } from '../sessions/subscription.ts'
 import type { BrokerStats } from '../stats/broker-stats.ts'
 import { FilterCache } from './filter-cache.ts'
+import type { FollowerResets } from './follower-resets.ts'
 import type { MissingTopics } from './missing-topics.ts'
 import type { OffsetCommits } from './offset-commits.ts'
 import type { PullHold } from './pull-hold.ts'
@@ -48,6 +49,8 @@ export interface PullDeps {
   readonly subscriptionWaits: Pick<SubscriptionWaits, 'wait'>
   readonly pullOffsets: Pick<PullOffsets, 'record'>
   readonly resets: PullResets
+  /** Only in a group with a stable address. */
+  readonly followerResets?: Pick<FollowerResets, 'resetTarget'> | undefined
   readonly missingTopics: MissingTopics
   readonly truncatedQueues: Pick<TruncatedQueues, 'observe'>
   readonly commits: Pick<OffsetCommits, 'isOpen' | 'offer'>
@@ -168,10 +171,16 @@ export function pullHandlers(deps: PullDeps): Pick<Handlers, 'pull'> {
   }
 
   function run(pull: Pull, mayPark: boolean): void {
+    const asked = deps.followerResets?.resetTarget(pull.request)
+    if (asked === undefined) return serve(pull, mayPark, deps.resets.resetTarget(pull.request))
+    asked.then((resetTo) => serve(pull, mayPark, resetTo)).catch((error: unknown) => fail(pull.done, error))
+  }
+
+  function serve(pull: Pull, mayPark: boolean, pendingReset: number | undefined): void {
     const { request, tagsCodes, accept } = pull
     const { topic, queueId } = request
     // Resets compare with the client's offset, not with the position after skipped messages.
-    const resetTo = deps.resets.resetTarget(request) ?? deps.missingTopics.resetTarget(request, pull.context.session)
+    const resetTo = pendingReset ?? deps.missingTopics.resetTarget(request, pull.context.session)
     if (resetTo !== undefined) {
       const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
       return complete(pull, emptyResult('tooSmall', resetTo, min, max), OFFSET_RESET)

@@ -101,6 +101,11 @@ export class ConsumerOffsets implements ReplicatedTable {
     }
   }
 
+  /** Whether `moved` lists the queue. */
+  isMoved(topic: string, group: string, queueId: number): boolean {
+    return this.#moved.size > 0 && this.#moved.get(keyOf(topic, group))?.has(queueId) === true
+  }
+
   /** All rows: `topic@group` → queueId → queueOffset. */
   all(): Iterable<readonly [key: string, offsets: ReadonlyMap<number, number>]> {
     return this.#rows.entries()

@@ -20,6 +20,7 @@ interface UpFlags {
   readonly restart: boolean
   readonly console: boolean
   readonly consolePort?: number
+  readonly stableAddress: boolean
   readonly json?: boolean
 }
 
@@ -59,6 +60,10 @@ export function register(program: Command): void {
     )
     .option('--no-console', 'do not serve the web console')
     .option('--no-restart', 'do not restart nodes that exit')
+    .option(
+      '--no-stable-address',
+      "route stock clients to the leader instead of each group's load balancer (first client port + 6)",
+    )
     .option('--json', 'print one line of JSON when the cluster is ready')
     .action(async (flags: UpFlags) => run(flags, program.opts()['verbose'] === true, program.version() ?? ''))
 }

@@ -10,7 +10,11 @@ export function describeClusterJson({ namesrv, nodes }: ClusterSummary, consoleU
   return JSON.stringify({
     namesrv,
     console: consoleUrl,
-    groups: modesOf(nodes).map(({ broker, mode }) => ({ broker, ...mode })),
+    groups: modesOf(nodes).map(({ broker, mode }) => ({
+      broker,
+      ...mode,
+      stableAddress: stableAddresses(nodes).get(broker),
+    })),
     nodes: nodes.map(({ plan, pid, status }) => ({
       broker: plan.broker,
       id: plan.id,
@@ -20,6 +24,11 @@ export function describeClusterJson({ namesrv, nodes }: ClusterSummary, consoleU
     })),
   })
 }
+
+const stableAddresses = (nodes: ClusterSummary['nodes']): ReadonlyMap<string, string> =>
+  new Map(
+    nodes.flatMap(({ plan }) => (plan.stablePort === undefined ? [] : [[plan.broker, `${HOST}:${plan.stablePort}`]])),
+  )
 
 /** The mode of each group as reported by its leader. */
 function modesOf(nodes: ClusterSummary['nodes']): readonly { readonly broker: string; readonly mode: Mode }[] {
@@ -70,6 +79,10 @@ export function describeCluster({ namesrv, nodes, dir, topology }: ClusterSummar
     ...(consoleUrl === undefined ? [] : [`  console      ${consoleUrl}`]),
     `  name server  ${namesrv}`,
     ...rows,
+    ...Array.from(
+      stableAddresses(nodes),
+      ([broker, address]) => `  ${broker}     ${address}  stable address for stock clients`,
+    ),
     '',
     `Data directory: ${dir} (logs: <broker>/<id>/node.log)`,
     '',

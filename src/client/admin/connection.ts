@@ -1,8 +1,15 @@
 /** The connection to name servers and brokers that the administration classes share. */
 import * as z from 'zod/mini'
-import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
+import { ResponseCode } from '../../remoting/codes.ts'
 import type { RemotingCommand } from '../../remoting/command.ts'
-import { queryRoute, rejection, succeeded, type Invoke, type Request } from '../core/broker-client.ts'
+import {
+  clusterInfoRequest,
+  queryRoute,
+  rejection,
+  succeeded,
+  type Invoke,
+  type Request,
+} from '../core/broker-client.ts'
 import { ClientCore } from '../core/client-core.ts'
 import { clientErrors, noNamesrv, noRoute, responseCodeOf } from '../core/errors.ts'
 import { parseBody } from '../core/java-json.ts'
@@ -106,7 +113,7 @@ export class AdminConnection {
 
   /** Lists the broker groups, sorted by name. */
   async brokers(): Promise<BrokerGroup[]> {
-    const response = await this.namesrv({ code: RequestCode.GET_BROKER_CLUSTER_INFO })
+    const response = await this.namesrv(clusterInfoRequest)
     return parseBrokerGroups(parseBody(response.body)).sort((a, b) => compareText(a.brokerName, b.brokerName))
   }
 
@@ -171,7 +178,17 @@ export class AdminConnection {
 
   /** Sends a request to the leader of a broker group and returns its successful response. */
   async leader(group: BrokerGroup, request: Request): Promise<RemotingCommand> {
-    return succeeded(await this.invoke(leaderAddress(group), request))
+    const { remoting } = this.#core
+    const address = leaderAddress(group)
+    // The leader's own connection is also used for requests about that node, so it must not go through the balancer.
+    const reachable =
+      group.stableAddress === undefined
+        ? address
+        : await remoting.connect(address).then(
+            () => address,
+            () => group.stableAddress ?? address,
+          )
+    return succeeded(await this.invoke(reachable, request))
   }
 
   /** Sends a request to each group's leader and returns the parsed JSON bodies, skipping TOPIC_NOT_EXIST responses. */

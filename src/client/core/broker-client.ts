@@ -65,6 +65,12 @@ const pullStatuses: ReadonlyMap<number, PullStatus> = new Map([
   [ResponseCode.PULL_OFFSET_MOVED, 'offsetMoved'],
 ])
 
+/** Lists the broker groups, with the leader's own address rather than a stable one. */
+export const clusterInfoRequest: Request = {
+  code: RequestCode.GET_BROKER_CLUSTER_INFO,
+  header: { raftmqNodeAddrs: true },
+}
+
 /** Returns the topic's route, or undefined if the topic does not exist. */
 export async function queryRoute(
   invoke: Invoke,
@@ -72,7 +78,7 @@ export async function queryRoute(
   topic: string,
   options?: InvokeOptions,
 ): Promise<TopicRoute | undefined> {
-  const header = { topic, acceptStandardJsonOnly: true }
+  const header = { topic, acceptStandardJsonOnly: true, raftmqNodeAddrs: true }
   const response = await invoke(address, { code: RequestCode.GET_ROUTEINFO_BY_TOPIC, header }, options)
   if (response.code === ResponseCode.TOPIC_NOT_EXIST) return undefined
   return parseTopicRoute(topic, succeeded(response).body)

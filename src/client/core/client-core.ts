@@ -12,6 +12,7 @@ import type { Connection } from '../../remoting/connection.ts'
 import { abandonIfSilent, LeaderWatch } from '../../remoting/leader-watch.ts'
 import { Router, type Route } from '../../remoting/route.ts'
 import {
+  clusterInfoRequest,
   heartbeat,
   queryRoute,
   succeeded,
@@ -115,6 +116,7 @@ export class ClientCore {
       connectTimeoutMs: options.connectTimeoutMs,
       credentials: credentialsOf(options),
       limits: { invocationsMax: 1_000_000, outgoingBytesRequestMax: OUTGOING_BYTES },
+      fallbackOf: (address) => this.routes.brokers().find((group) => leaderOf(group) === address)?.stableAddress,
       onConnection: (connection, address) => this.#watch(connection, address),
     })
     const rateLimited = new RateLimitedLogger({ clock, log })
@@ -208,7 +210,7 @@ export class ClientCore {
    * @throws `CLIENT_NO_NAMESRV`, `CLIENT_REJECTED`
    */
   async hasAnyLeader(): Promise<boolean> {
-    const { body } = succeeded(await this.invokeNamesrv({ code: RequestCode.GET_BROKER_CLUSTER_INFO }))
+    const { body } = succeeded(await this.invokeNamesrv(clusterInfoRequest))
     return parseBrokerGroups(parseBody(body)).some((group) => leaderOf(group) !== undefined)
   }
 

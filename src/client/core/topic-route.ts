@@ -12,6 +12,8 @@ export interface BrokerGroup {
   readonly cluster: string
   /** brokerId → `host:port`. ID 0 is the leader (RocketMQ's master) and is absent while the group has no leader. */
   readonly addresses: ReadonlyMap<number, string>
+  /** The group's load balancer, if it has one. It is used only if the leader's own address is unreachable. */
+  readonly stableAddress?: string
 }
 
 /** The broker groups and queues of a topic. */
@@ -99,7 +101,9 @@ function parseBrokerGroup(data: unknown): BrokerGroup | undefined {
     const text = textOf(address)
     if (brokerId !== undefined && text !== undefined) addresses.set(brokerId, text)
   }
-  return { brokerName, cluster: textOf(field(data, 'cluster')) ?? '', addresses }
+  const group = { brokerName, cluster: textOf(field(data, 'cluster')) ?? '', addresses }
+  const stableAddress = textOf(field(data, 'raftmqStableAddr'))
+  return stableAddress === undefined ? group : { stableAddress, ...group }
 }
 
 /** Extracts the broker groups from a ClusterInfo. */

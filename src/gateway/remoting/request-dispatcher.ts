@@ -7,6 +7,7 @@ import type { Forwarder } from '../../broker/forwarding/forwarder.ts'
 import type { Peers } from '../../broker/peers/peers.ts'
 import type { ServiceHandler } from '../../broker/peers/service-handlers.ts'
 import { diskFull } from '../../broker/replication/proposal-outcomes.ts'
+import { LanguageCode, Version } from '../../lib/client-versions.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { errorCode } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
@@ -23,6 +24,8 @@ import { StaleRequestFilter } from './stale-request-filter.ts'
 import { unsupportedReason } from './unsupported-requests.ts'
 
 export interface RequestDispatcherDeps {
+  /** Whether a client that reconnects to the same address can reach another node. */
+  readonly hasStableAddress?: boolean
   readonly leadership: LeadershipState
   readonly forwarder: Forwarder
   readonly peers: Pick<Peers, 'handle'>
@@ -41,6 +44,8 @@ const HELD_BYTES_MAX = 8_388_608
 
 const NOT_LEADER: Reply = { code: ResponseCode.SERVICE_NOT_AVAILABLE, remark: 'this node is not the leader' }
 const STOPPING: Reply = { code: ResponseCode.SERVICE_NOT_AVAILABLE, remark: 'this node is stopping' }
+/** The Java client reconnects and repeats the request, even one that it would not retry (NettyRemotingClient.invokeImpl). */
+const GO_AWAY: Reply = { ...STOPPING, code: ResponseCode.GO_AWAY }
 
 export class RequestDispatcher {
   /** For the `RemotingServer`. */
@@ -89,7 +94,7 @@ export class RequestDispatcher {
   close(): void {
     this.#isClosed = true
     this.#staleRequests.close()
-    for (const call of this.#waiting.splice(0)) call.respond(STOPPING)
+    for (const call of this.#waiting.splice(0)) call.respond(this.#stopping(call))
   }
 
   /** Forwards a call that failed with `BROKER_NOT_LEADER`. False: the caller must respond. */
@@ -101,7 +106,7 @@ export class RequestDispatcher {
   }
 
   readonly #dispatch = (call: Call): void => {
-    if (this.#isClosed) return call.respond(STOPPING)
+    if (this.#isClosed) return call.respond(this.#stopping(call))
     if (this.#routes !== undefined) return this.#routes.dispatch(call)
     const policy = policyOf(call.code)
     if (policy !== undefined && isForwardedDuringRecovery(policy)) return this.#forward(call)
@@ -110,6 +115,11 @@ export class RequestDispatcher {
     // Recovery may take minutes, so one-way requests count towards flow control as well.
     call.hold()
     this.#waiting.push(call)
+  }
+
+  #stopping({ version, language, connection }: Call): Reply {
+    const canMove = this.#deps.hasStableAddress === true && !(connection instanceof ForwardedOrigin)
+    return canMove && language === LanguageCode.JAVA && version > Version.V5_3_1 ? GO_AWAY : STOPPING
   }
 
   #forward(call: Call, hasFailedHere = false): void {
@@ -151,7 +161,7 @@ export class RequestDispatcher {
     this.#heldBytes += bytes
     this.#deps.clock.after(RECHECK_DELAY_MS, () => {
       this.#heldBytes -= bytes
-      const rejection = this.#isClosed ? STOPPING : access.precheck(call)
+      const rejection = this.#isClosed ? this.#stopping(call) : access.precheck(call)
       if (rejection === undefined) this.#dispatch(call)
       else call.respond(rejection)
     })

@@ -1,7 +1,8 @@
-/** Looks up a topic's queues on the name servers for `TopicQueues`. */
+/** Name server lookups: a topic's queues for `TopicQueues`, and the hosts of all groups for `LeaderBalancer`. */
 import type { Request } from '../../remoting/connection.ts'
+import type { LeaderBalancerDeps } from '../../broker/cluster/leader-balancer.ts'
 import type { TopicQueuesDeps } from '../../broker/consume/topic-queues.ts'
-import { TopicRouteData } from '../../remoting/bodies/route.ts'
+import { ClusterInfo, TopicRouteData } from '../../remoting/bodies/route.ts'
 import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
 import type { RemotingCommand } from '../../remoting/command.ts'
 
@@ -19,6 +20,23 @@ export function routeLookup({ client, namesrvs }: RouteLookupDeps): TopicQueuesD
       const response = await client.invoke(namesrv, request, TIMEOUT_MS).catch(() => undefined)
       if (response?.code === ResponseCode.TOPIC_NOT_EXIST) return []
       if (response?.code === ResponseCode.SUCCESS) return TopicRouteData.decode(response.body).queueDatas
+    }
+    return undefined
+  }
+}
+
+export function groupHostsLookup({ client, namesrvs }: RouteLookupDeps): LeaderBalancerDeps['groupHosts'] {
+  const request = { code: RequestCode.GET_BROKER_CLUSTER_INFO, header: { raftmqNodeAddrs: true } }
+  const hostsOf = (addresses: ReadonlyMap<number, string>): ReadonlyMap<number, string> =>
+    new Map(Array.from(addresses, ([id, address]) => [id, address.slice(0, address.lastIndexOf(':'))]))
+  return async () => {
+    for (const namesrv of namesrvs()) {
+      const info = await client
+        .invoke(namesrv, request, TIMEOUT_MS)
+        .then(({ code, body }) => (code === ResponseCode.SUCCESS ? ClusterInfo.decode(body) : undefined))
+        .catch(() => undefined)
+      if (info === undefined) continue
+      return new Map(Array.from(info.brokerAddrTable, ([name, { brokerAddrs }]) => [name, hostsOf(brokerAddrs)]))
     }
     return undefined
   }

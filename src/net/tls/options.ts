@@ -41,7 +41,7 @@ export const clientPortOptions = {
     doc: 'Comma-separated common names or subjectAltNames. A node certificate must contain one of them (docs/operations/tls.md).',
   }),
   proxyProtocolTrustedSources: addressRangesOption(
-    'Load balancers whose PROXY protocol header (version 1 or 2) replaces the client address for ACLs, limits and logs.',
+    'Load balancers whose PROXY protocol header (version 1 or 2) replaces the client address for ACLs, limits and logs (docs/operations/failover.md).',
   ),
 } as const
 

@@ -24,12 +24,16 @@ const QueueData = objectOf({
 })
 export type QueueData = Of<typeof QueueData>
 
-/** `brokerAddrs` by broker id; 0 is the leader. */
+/**
+ * `brokerAddrs` by broker id. 0 is the group's stable address if it has one, and otherwise the leader. A request with
+ * the field `raftmqNodeAddrs=true` always gets the leader as 0, and the stable address in `raftmqStableAddr`.
+ */
 const BrokerData = objectOf({
   brokerAddrs: withDefault(integerMapOf(text), new Map()),
   brokerName: required(text),
   cluster: withDefault(text, ''),
   enableActingMaster: withDefault(flag, false),
+  raftmqStableAddr: optional(text),
   zoneName: optional(text),
 })
 export type BrokerData = Of<typeof BrokerData>

@@ -38,6 +38,10 @@ export const RegisterBrokerRequestHeader = defineHeader({
   raftmqComplete: boolean.optional(),
   /** The broker authenticates or authorizes clients, and handles VERIFY_ADMIN. */
   raftmqControlsAccess: boolean.optional(),
+  /** The address of the group's load balancer. */
+  raftmqStableAddr: string.optional(),
+  /** With `raftmqStableAddr`: the id under which the node is listed even while it is the leader. */
+  raftmqFollowerId: long.optional(),
 })
 export type RegisterBrokerRequestHeader = HeaderOf<typeof RegisterBrokerRequestHeader.fields>
 
@@ -46,6 +50,8 @@ export const RegisterBrokerResponseHeader = defineHeader({
   masterAddr: string.optional(),
   /** The name server verified the node identity. */
   raftmqIdentified: boolean.optional(),
+  /** Confirms the request's field. */
+  raftmqStableAddr: string.optional(),
 })
 export type RegisterBrokerResponseHeader = HeaderOf<typeof RegisterBrokerResponseHeader.fields>
 

@@ -15,9 +15,13 @@ const RESTART_TIMEOUT_MS = 30_000
 /** Stock clients refresh routes every 30 s and send to the old leader until then. */
 const ROUTE_REFRESH_MS = 32_000
 
-/** The leader as clients see it: broker ID 0 in the route. */
+/** The leader as the name server knows it: broker ID 0 in the route. */
 export async function leaderAddress(namesrv: string): Promise<string> {
-  const { body } = await sendRaw(namesrv, GET_ROUTEINFO_BY_TOPIC, { topic: 'TBW102', acceptStandardJsonOnly: 'true' })
+  const { body } = await sendRaw(namesrv, GET_ROUTEINFO_BY_TOPIC, {
+    topic: 'TBW102',
+    acceptStandardJsonOnly: 'true',
+    raftmqNodeAddrs: 'true',
+  })
   const route = parseJson<{ brokerDatas: { brokerAddrs: Record<string, string> }[] }>(body.toString())
   const address = route.brokerDatas[0]?.brokerAddrs['0']
   if (address === undefined) throw new Error('the route has no leader')

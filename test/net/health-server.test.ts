@@ -1,0 +1,71 @@
+import { connect } from 'node:net'
+import fc from 'fast-check'
+import { expect, test } from 'vitest'
+import { ServingHealth } from '../../src/broker/cluster/serving-health.ts'
+import { systemClock } from '../../src/lib/clock.ts'
+import { silentLog } from '../../src/lib/log.ts'
+import { listenForHealthChecks } from '../../src/net/health-server.ts'
+import { nodeSockets } from '../../src/net/sockets.ts'
+import { opened } from '../support/open.ts'
+
+test('answers health checks despite garbage and idle connections', async () => {
+  const host = '127.0.0.1'
+  const checks = new Map([
+    ['/up', () => true],
+    ['/down', () => false],
+  ])
+  const { port } = opened(
+    await listenForHealthChecks({ host, port: 0, checks, sockets: nodeSockets, clock: systemClock, log: silentLog }),
+  )
+  const statusOf = (request: string | Uint8Array): Promise<string> =>
+    new Promise((resolve) => {
+      let text = ''
+      const socket = connect(port, host)
+        .on('error', () => undefined)
+        .on('data', (chunk) => (text += String(chunk)))
+      socket.end(request).once('close', () => resolve(text.slice(9, 12)))
+    })
+  for (let idle = 0; idle < 100; idle++)
+    connect(port, host)
+      .on('error', () => undefined)
+      .resume()
+  for (const bytes of fc.sample(fc.uint8Array({ maxLength: 6_000, size: 'max' }), { seed: 1, numRuns: 50 })) {
+    expect(['', '400']).toContain(await statusOf(Buffer.concat([bytes, Buffer.from('\r\n\r\n')])))
+  }
+  const paths = ['/up', '/up?x', '/down', '/other']
+  expect(await Promise.all(paths.map((path) => statusOf(`GET ${path} HTTP/1.0\r\n\r\n`)))).toEqual([
+    '200',
+    '200',
+    '503',
+    '404',
+  ])
+})
+
+test('a node stays healthy through an election, but not through a long time without a leader', () => {
+  let nowMs = 0
+  let changed = (): void => {}
+  const leadership = {
+    view: { leader: null as string | null },
+    onChange: (listener: () => void) => (changed = listener),
+  }
+  const health = new ServingHealth({
+    leadership,
+    hasData: () => true,
+    clock: { monotonicMs: () => nowMs },
+    electionTimeoutMaxMs: 1_000,
+  })
+  const at = (ms: number, leader: string | null): boolean => {
+    nowMs = ms
+    leadership.view = { leader }
+    changed()
+    return health.isHealthy
+  }
+  expect([at(0, null), at(1, 'n0'), at(9_000, null), at(11_999, null), at(12_000, null), at(12_001, 'n1')]).toEqual([
+    false,
+    true,
+    true,
+    true,
+    false,
+    true,
+  ])
+})
