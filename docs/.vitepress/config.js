@@ -22,6 +22,7 @@ const guides = [
   }),
   section('Operations', {
     Deployment: '/docs/operations/deployment',
+    'Failover for stock clients': '/docs/operations/failover',
     Security: '/docs/operations/security',
     TLS: '/docs/operations/tls',
     'Name server security': '/docs/operations/name-servers',

@@ -101,7 +101,7 @@ export class ProxyGateway {
           return { code: ResponseCode.TOPIC_NOT_EXIST, remark }
         }
         const brokerAddrs = new Map([[0, advertised ?? connection.localAddress]])
-        const brokerDatas = found.brokerDatas.map((group) => ({ ...group, brokerAddrs }))
+        const brokerDatas = found.brokerDatas.map((group) => ({ ...group, brokerAddrs, raftmqStableAddr: undefined }))
         const standard = version >= Version.V4_9_4 || acceptStandardJsonOnly === true
         return withBody(TopicRouteData.encode({ ...found, brokerDatas, filterServerTable: new Map() }, { standard }))
       },
