@@ -54,6 +54,9 @@ export async function verify(deps: {
     ...(scenario.acknowledgesAll === true && workload === 'own' && unanswered > 0
       ? [`${unanswered} sends failed or had an unknown outcome`]
       : []),
+    ...(workload === 'own' && report.allowedDuplicates > 0
+      ? [`${report.allowedDuplicates} messages of an idempotent producer were stored twice`]
+      : []),
     ...(bound.ms === 0 ? [] : beyondBound(bound, losses)),
     ...[...new Set(broken.map(({ kind }) => kind))].map((kind) => `${report.counts[kind]} ${kind}`),
     ...broken.slice(0, 3).map(({ text }) => text),

@@ -1,6 +1,7 @@
 import type { Scenario } from '../scenario.ts'
 import { consume } from './consume.ts'
 import { failover } from './failover.ts'
+import { idempotence } from './idempotence.ts'
 import { micro } from './micro.ts'
 import { modes } from './modes.ts'
 import { overload } from './overload.ts'
@@ -14,6 +15,7 @@ export const scenarios: readonly Scenario[] = [
   send,
   consume,
   modes,
+  idempotence,
   curve,
   sizes,
   topics,

@@ -64,7 +64,7 @@ export class Pops implements Feature {
   }
 
   check(): void {
-    this.#checker.check((id) => this.sends.all.get(id)?.mayBeDuplicate === false)
+    this.#checker.check((id) => this.sends.all.has(id))
   }
 
   async close(): Promise<void> {

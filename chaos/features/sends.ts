@@ -13,7 +13,7 @@ export interface SendsDeps extends Pick<FeatureDeps, 'random' | 'note'> {
   /** The number of concurrent sequential senders. */
   readonly lanes: number
   /** Resolves when the send is acknowledged. */
-  readonly send: (id: string, lane: number) => Promise<Pick<SentMessage, 'mayBeDuplicate'>>
+  readonly send: (id: string, lane: number) => Promise<unknown>
 }
 
 const LONGEST_PAUSE_MS = 100
@@ -77,11 +77,11 @@ export class Sends {
     const { note, send } = this.#deps
     note(`${id} is sent`)
     try {
-      const { mayBeDuplicate } = await send(id, lane)
-      this.#all.set(id, { isDurable: true, mayBeDuplicate })
-      note(`${id} is acknowledged${mayBeDuplicate ? ', possibly as a duplicate' : ''}`)
+      await send(id, lane)
+      this.#all.set(id, { isDurable: true })
+      note(`${id} is acknowledged`)
     } catch (error) {
-      this.#all.set(id, { isDurable: false, mayBeDuplicate: true })
+      this.#all.set(id, { isDurable: false })
       note(`${id} is not acknowledged: ${errorCode(error)}`)
     }
   }

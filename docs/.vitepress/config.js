@@ -14,6 +14,7 @@ const guides = [
     Overview: '/docs/concepts/overview',
     Durability: '/docs/concepts/durability',
     Failover: '/docs/concepts/failover',
+    'Idempotent sends': '/docs/concepts/deduplication',
   }),
   section('Clients', {
     'Node.js client guide': '/docs/client/guide',

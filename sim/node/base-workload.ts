@@ -2,6 +2,7 @@
 import { Producer } from '../../src/client/producer/producer.ts'
 import type { PushConsumer } from '../../src/client/consumer/push-consumer.ts'
 import { errorCode } from '../../src/lib/errors.ts'
+import { DEDUPLICATION_WINDOW_MAX_MS } from '../../src/lib/topic-flags.ts'
 import { bodyOf, idFor, idOf } from './bodies.ts'
 import type { ClientHost } from './client-host.ts'
 import type { Cluster } from './cluster.ts'
@@ -31,6 +32,7 @@ export class BaseWorkload {
   readonly #producer: Producer
   readonly #consumers: PushConsumer[] = []
   readonly #bodyBytes: number
+  readonly #hasWindow: boolean
   #sends = 0
   #isStopped = false
 
@@ -39,17 +41,22 @@ export class BaseWorkload {
     this.#host = host
     this.ledger = new HistoryChecker(cluster.modes)
     this.#bodyBytes = host.random.next() < 0.2 ? LARGE_BYTES : SMALL_BYTES
+    const retries = host.random.next()
+    this.#hasWindow = retries > 0.6 && retries < 0.9
     this.#producer = new Producer({
       ...host.producerOptions('writers'),
       sendTimeoutMs: 4000,
-      retryUnknownOutcome: host.random.next() < 0.7,
+      retryUnknownOutcome: retries < 0.7,
     })
   }
 
   /** Starts the producer and creates the topic. */
   async prepare(): Promise<void> {
     await this.#producer.start()
-    await this.#host.retryForever(() => this.#host.admin.createTopic({ topic: TOPIC, queues: QUEUES }))
+    const deduplicationWindowMs = this.#hasWindow ? DEDUPLICATION_WINDOW_MAX_MS : undefined
+    await this.#host.retryForever(() =>
+      this.#host.admin.createTopic({ topic: TOPIC, queues: QUEUES, deduplicationWindowMs }),
+    )
   }
 
   start(): void {
@@ -75,10 +82,15 @@ export class BaseWorkload {
     const sent = history.begin(id, nowMs(), this.#bodyBytes)
     const { copies } = this.#cluster
     const pending = copies.begin(id)
+    // The application repeats a failed send that has an idempotency key.
+    const isKeyed = this.#hasWindow && this.#sends % 2 === 0
     try {
-      const result = await this.#producer.send({ topic: TOPIC, body: bodyOf(id) })
-      const { queue, queueOffset, mayBeDuplicate } = result
-      sent.mayBeDuplicate = mayBeDuplicate
+      const message = { topic: TOPIC, body: bodyOf(id), idempotencyKey: isKeyed ? id : undefined }
+      const result = await this.#producer.send(message).catch((error: unknown) => {
+        if (!isKeyed) throw error
+        return this.#producer.send(message)
+      })
+      const { queue, queueOffset } = result
       this.#cluster.log(`${id} is acknowledged at ${queue.queueId}/${queueOffset}`)
       this.#cluster.guard(() => {
         history.acked(sent, `${queue.topic}/${queue.queueId}`, queueOffset, nowMs())
@@ -87,7 +99,7 @@ export class BaseWorkload {
       return true
     } catch (error) {
       const code = errorCode(error) ?? 'thrown'
-      sent.outcome = NOT_STORED_CODES.has(code) ? 'failed' : 'unknown'
+      sent.outcome = NOT_STORED_CODES.has(code) && !isKeyed ? 'failed' : 'unknown'
       this.#cluster.log(`send of ${id} ended as ${sent.outcome}: ${code}`)
       return false
     }

@@ -4,8 +4,8 @@
  * - a send that starts after another was acknowledged gets a higher queueOffset in the same queue (I3);
  * - bodies are read exactly as sent (I10).
  *
- * At the end, on every replica: no acknowledged message is lost (I1), and only sends with an unknown outcome are
- * duplicated (I7).
+ * At the end, on every replica: no acknowledged message is lost (I1), and no message is stored twice, although sends
+ * are retried (I7).
  *
  * A message acknowledged while the group may have been in an async mode may be lost, within the bound that the group
  * declares (I9). Consumed messages must still survive, except under async flush after an election with untrusted logs.
@@ -25,7 +25,6 @@ export interface SentMessage {
   outcome: 'pending' | 'acknowledged' | 'failed' | 'unknown'
   /** Acknowledged under sync flush and sync replication. */
   isDurable: boolean
-  mayBeDuplicate: boolean
   position: string | undefined
 }
 
@@ -61,7 +60,6 @@ export class HistoryChecker {
       epoch,
       outcome: 'pending',
       isDurable: false,
-      mayBeDuplicate: false,
       position: undefined,
     }
     this.sent.set(id, sent)
@@ -119,12 +117,7 @@ export class HistoryChecker {
       if (sent.outcome === 'failed' && count > 0) {
         throw new Violation('rejected', `${replica} contains ${sent.id}, whose send definitely failed`)
       }
-      if (count > 1 && sent.outcome === 'acknowledged' && !sent.mayBeDuplicate) {
-        throw new Violation(
-          'duplicate',
-          `${replica} contains ${sent.id} ${count} times, but no send attempt had an unknown outcome`,
-        )
-      }
+      if (count > 1) throw new Violation('duplicate', `${replica} contains ${sent.id} ${count} times`)
       if (sent.outcome === 'acknowledged' && !contents.containsOrExpired(sent.position ?? '', sent.id)) lost.push(sent)
     }
     this.#checkLoss(replica, lost, declared)

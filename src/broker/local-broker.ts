@@ -21,7 +21,7 @@ import { type AckDeps, ackHandlers } from './pop/ack.ts'
 import { type PopHandlersDeps, popHandlers } from './pop/handlers.ts'
 import { type RecallDeps, recallHandlers } from './produce/recall.ts'
 import { type ReplyDeps, replyHandlers } from './produce/reply.ts'
-import { type SendManyDeps, sendManyHandlers } from './produce/send-many.ts'
+import { sendManyHandlers } from './produce/send-many.ts'
 import { type SendDeps, sendHandlers } from './produce/send.ts'
 import { type SessionHandlersDeps, sessionHandlers } from './sessions/handlers.ts'
 import { type TransactionHandlersDeps, transactionHandlers } from './transaction/handlers.ts'
@@ -31,7 +31,6 @@ export type LocalBrokerDeps = Parameters<typeof handlersOf>[0] & { readonly log:
 
 function handlersOf(
   deps: SendDeps &
-    SendManyDeps &
     ReplyDeps &
     RecallDeps &
     TransactionHandlersDeps &

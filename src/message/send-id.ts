@@ -6,12 +6,26 @@
  * - `firstPending` is the lowest sequence that the sender may still retry. The group forgets the results of earlier
  *   sends, and never stores a late copy of one.
  */
+import type { Random } from '../lib/prng.ts'
 import { messageErrors } from './errors.ts'
 
 export interface SendId {
   readonly producerId: string
   readonly sequence: number
   readonly firstPending: number
+}
+
+/** The replicated table that remembers stored sends. Its command shares an entry with the records of clients. */
+export const SENDS_TABLE = 'sends'
+
+/** A new `producerId`: the time and 75 random bits. */
+export function newProducerId(random: Random, nowMs: number): string {
+  const part = (): string =>
+    random
+      .integer(0, 2 ** 25 - 1)
+      .toString(36)
+      .padStart(5, '0')
+  return Math.floor(Math.abs(nowMs)).toString(36) + part() + part() + part()
 }
 
 const SEND_ID = /^([\w-]{1,64}):(\d{1,15}):(\d{1,15})$/

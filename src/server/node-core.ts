@@ -35,6 +35,8 @@ import { SlaveAcks } from '../broker/replication/slave-acks.ts'
 import { forwardCommands } from '../broker/cluster/forwarded-commands.ts'
 import { brokerError } from '../broker/common/errors.ts'
 import { requiresSyncFlush } from '../broker/replication/flush-changes.ts'
+import { Deduplicator } from '../broker/deduplication/deduplicator.ts'
+import { deduplicatesSends } from '../broker/metadata/command-codec.ts'
 import { lossCommands } from '../broker/metadata/losses.ts'
 import { isTimerRemoval } from '../broker/schedule/timer-removals.ts'
 import type { NodeTables } from './node-tables.ts'
@@ -68,6 +70,7 @@ export class NodeCore {
   /** For request handlers. Commands are forwarded to the leader if necessary. */
   readonly proposals: Proposals
   readonly counters: QueueCounters
+  readonly deduplicator: Deduplicator
   readonly members: Members
   /** Defined only on a SYNC_MASTER. */
   readonly slaveAcks: SlaveAcks | undefined
@@ -94,6 +97,7 @@ export class NodeCore {
     })
     this.slaveAcks = this.#newSlaveAcks()
     this.counters = new QueueCounters(state.store)
+    this.deduplicator = this.#newDeduplicator()
     this.#earlyGate = this.#newEarlyGate()
     this.#local = this.#newLocalProposals()
     this.proposals = forwardCommands({
@@ -238,7 +242,7 @@ export class NodeCore {
 
   /** Proposes entries to the local log while this node is the leader. */
   #newLocalProposals(): LocalProposals {
-    const { options, parts, tables, leadership, network } = this.#deps
+    const { options, parts, tables, leadership } = this.#deps
     return new LocalProposals({
       log: this.replica,
       leadership,
@@ -248,9 +252,27 @@ export class NodeCore {
       proposing: (command) => {
         if (requiresSyncFlush(command)) this.replica.setFlushPolicy('durable')
       },
-      commandVersion: () => network.peers.commandVersionOf(membersOf(this.replica.status().members), COMMAND_VERSION),
+      commandVersion: () => this.#commandVersion(),
       clock: parts.clock,
       options: proposalOptionsOf(options),
+    })
+  }
+
+  #commandVersion(): number {
+    return this.#deps.network.peers.commandVersionOf(membersOf(this.replica.status().members), COMMAND_VERSION)
+  }
+
+  #newDeduplicator(): Deduplicator {
+    const { options, parts, tables } = this.#deps
+    // Never reset: once the log has a command of the table, an older member cannot follow it anyway.
+    let isSupported = false
+    return new Deduplicator({
+      table: tables.sends,
+      halfMessages: tables.halfMessages,
+      isSupported: () => (isSupported ||= deduplicatesSends(this.#commandVersion())),
+      appliedIndex: () => this.machine.appliedIndex,
+      clock: parts.clock,
+      options,
     })
   }
 

@@ -27,6 +27,8 @@ import type { MembershipEntry } from '../raft/protocol/types.ts'
 import { fromPeer } from '../broker/peers/peer-wire.ts'
 import { type AccessCheck, adminVerification } from '../gateway/remoting/access-check.ts'
 import { ForwardingBroker } from '../broker/forwarding/forwarding-broker.ts'
+import { deduplicatesSends } from '../broker/metadata/command-codec.ts'
+import { COMMAND_VERSION } from '../broker/peers/peer-wire.ts'
 import { Forwarder } from '../broker/forwarding/forwarder.ts'
 
 export interface NodeNetworkDeps {
@@ -106,6 +108,10 @@ export class NodeNetwork {
       locator,
       peers,
       isDiskFull: deps.isDiskFull,
+      sendIds: {
+        isSupported: () => deduplicatesSends(peers.commandVersionOf(peers.ids, COMMAND_VERSION)),
+        random: deps.parts.random,
+      },
       clock,
       options: {
         withinMs: options.forwardTimeoutMs,

@@ -145,6 +145,7 @@ export class NodeServices {
       }),
       authorizer: this.#deps.authorizer,
       slaveAcks: core.slaveAcks,
+      deduplicator: core.deduplicator,
       stats: this.#stats,
       corruptMessages: this.#corruptMessages,
       warnings: new RateLimitedLogger(parts),

@@ -6,6 +6,7 @@ import { createTopics, type TopicConfig, type Topics } from '../broker/metadata/
 import { createSubscriptionGroups, type SubscriptionGroups } from '../broker/metadata/subscription-groups.ts'
 import { ConsumerOffsets } from '../broker/metadata/consumer-offsets.ts'
 import { DelayOffsets } from '../broker/schedule/delay-offsets.ts'
+import { SendsTable } from '../broker/deduplication/sends-table.ts'
 import { GroupMode } from '../broker/metadata/group-mode.ts'
 import { Acls } from '../broker/metadata/acls.ts'
 import { Users } from '../broker/metadata/users.ts'
@@ -39,6 +40,7 @@ export class NodeTables {
   })
   readonly delayOffsets = new DelayOffsets()
   readonly halfMessages = new PendingHalfMessages()
+  readonly sends = new SendsTable()
   readonly logStart = new LogStartTable()
   readonly mode = new GroupMode(() => this.losses.account(this.#applying.term))
   readonly losses = new Losses()
@@ -66,6 +68,7 @@ export class NodeTables {
         if (row !== undefined) deps.beforeTopicDeleted(row)
         this.offsets.forgetTopic(topic, { readers, queues: row?.readQueueNums ?? 0 })
         deps.locks.forgetTopic(topic)
+        this.sends.windows.forgetTopic(topic)
         this.checkpoints.forget((queue) => queue.topic === topic)
         this.requestModes.forget((name) => name === topic)
         deps.topicDeleted(topic, this.#applying.index)
@@ -90,6 +93,7 @@ export class NodeTables {
       this.offsets,
       this.delayOffsets,
       this.halfMessages,
+      this.sends,
       this.logStart,
       this.mode,
       this.losses,

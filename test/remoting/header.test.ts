@@ -106,6 +106,8 @@ describe('header codec', () => {
       'l maxReconsumeTimes',
       'm batch',
       'n brokerName',
+      // A RaftMQ extension.
+      'sendId sendId',
     ])
   })
 

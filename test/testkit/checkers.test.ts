@@ -60,16 +60,17 @@ describe('KeyOrderChecker', () => {
 
 describe('checkStoredOnce', () => {
   const sent = new Map([
-    ['a', { isDurable: true, mayBeDuplicate: false }],
-    ['b', { isDurable: true, mayBeDuplicate: true }],
-    ['c', { isDurable: false, mayBeDuplicate: true }],
+    ['a', { isDurable: true }],
+    ['b', { isDurable: true }],
+    ['c', { isDurable: false }],
   ])
   const check = (ids: string, options: Partial<TopicContents> = {}): void =>
     checkStoredOnce({ where: 'T', stored: ids.split(''), sent, ...options })
 
-  test('rejects lost messages, and duplicates unless a response was lost', () => {
-    check('abb')
-    check('abcc')
+  test('rejects lost messages, and duplicates even of unacknowledged ones', () => {
+    check('ab')
+    check('abc')
+    expect(() => check('abcc')).toThrow('duplicate: c is in T 2 times')
     expect(() => check('b')).toThrow('loss: acknowledged message a is missing from T')
     expect(() => check('aab')).toThrow('duplicate: a is in T 2 times')
   })

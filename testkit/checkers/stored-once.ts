@@ -3,8 +3,6 @@ import { Violation } from './violation.ts'
 export interface SentMessage {
   /** The message was acknowledged and must not be lost. */
   readonly isDurable: boolean
-  /** A response was lost, so the message may be stored more than once. */
-  readonly mayBeDuplicate: boolean
 }
 
 export interface TopicContents {
@@ -19,7 +17,7 @@ export interface TopicContents {
   readonly isOptional?: (id: string) => boolean
 }
 
-/** Checks that acknowledged messages are stored, and that only sends with a lost response cause duplicates. */
+/** Checks that acknowledged messages are stored, and that no message is stored twice. */
 export function checkStoredOnce(contents: TopicContents): void {
   const { where, stored, sent, isExpected = () => true, isOptional = () => false } = contents
   const copies = new Map<string, number>()
@@ -31,7 +29,6 @@ export function checkStoredOnce(contents: TopicContents): void {
   }
   for (const [id, count] of copies) {
     if (!isExpected(id)) throw new Violation('unwanted', `${id} must not be in ${where}`)
-    if (count > 1 && sent.get(id)?.mayBeDuplicate === false)
-      throw new Violation('duplicate', `${id} is in ${where} ${count} times`)
+    if (count > 1 && sent.has(id)) throw new Violation('duplicate', `${id} is in ${where} ${count} times`)
   }
 }

@@ -99,8 +99,7 @@ export class NoWaitWorkload implements Feature {
     try {
       const message = { topic: TOPIC, body: bodyOf(id), properties: { WAIT: 'false' } }
       const result = await this.#producer.send(message)
-      const { queue, queueOffset, mayBeDuplicate } = result
-      sent.mayBeDuplicate = mayBeDuplicate
+      const { queue, queueOffset } = result
       cluster.log(`${id} is acknowledged without replication at ${queue.queueId}/${queueOffset}`)
       cluster.guard(() => {
         this.#history.acked(sent, `${queue.topic}/${queue.queueId}`, queueOffset, scheduler.nowMs)

@@ -71,7 +71,7 @@ export class PopWorkload implements Feature {
 
   async check(_machine: Machine, { isSettled }: AuditContext): Promise<void> {
     if (!isSettled || this.#deps.cluster.isTimeShifted) return
-    this.#checker.check((id) => this.#sends.all.get(id)?.mayBeDuplicate === false)
+    this.#checker.check((id) => this.#sends.all.has(id))
   }
 
   async #produce(): Promise<void> {

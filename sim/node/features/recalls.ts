@@ -88,7 +88,7 @@ export class RecallWorkload implements Feature {
     })
     if (recallHandle === undefined || host.random.next() < 0.4) return
     await host.sleep(host.random.next() * delayMs)
-    await this.#recall({ id, recallHandle, isKnown: sent.isDurable && !sent.mayBeDuplicate, epoch: sent.epoch })
+    await this.#recall({ id, recallHandle, isKnown: sent.isDurable, epoch: sent.epoch })
   }
 
   async #recall(message: {

@@ -12,14 +12,11 @@ export interface SendRecord {
    * few logs were untrusted to lose it.
    */
   readonly isDurable: boolean
-  /** A response was lost, so the message may be stored more than once. */
-  mayBeDuplicate: boolean
 }
 
 /** The fields of a send result that the checks use. */
 interface Stored {
   readonly offsetMessageId: string
-  readonly mayBeDuplicate: boolean
 }
 
 export class SendHistory {
@@ -61,14 +58,12 @@ export class SendHistory {
       get isDurable() {
         return isStrict || (isAcknowledged && !modes.wasAsync.replication && !mayHaveLostCommitted(cluster))
       },
-      mayBeDuplicate: true,
     }
     this.#all.set(id, sent)
     try {
       const stored = await work()
       isAcknowledged = true
       isStrict = sent.epoch !== undefined && sent.epoch === modes.strictEpoch
-      sent.mayBeDuplicate = stored.mayBeDuplicate
       this.#cluster.log(`${id} is acknowledged`)
       this.#cluster.guard(() => copies.acknowledged(pending, stored))
     } catch {

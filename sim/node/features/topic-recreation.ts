@@ -123,10 +123,10 @@ export class TopicRecreationWorkload implements Feature {
     const { random } = this.#deps.host
     const delay = random.next() < 0.2 ? { delayMs: random.integer(100, 1500) } : {}
     this.#generations.beginSend(id)
-    const { isDurable, mayBeDuplicate } = await this.#sends.send(id, () =>
+    const { isDurable } = await this.#sends.send(id, () =>
       this.#producer.send({ topic: this.#name, body: bodyOf(id), ...delay }),
     )
-    if (isDurable && !mayBeDuplicate && delay.delayMs === undefined) this.#generations.stored(id)
+    if (isDurable && delay.delayMs === undefined) this.#generations.stored(id)
   }
 
   #handle({ body, reconsumeTimes }: ReceivedMessage, context: MessageContext): void {

@@ -131,6 +131,7 @@ const table = {
       messageIdPrefix: isString,
       /** The broker may still read the request's `parts`, so their memory must not be reused. */
       retainsRequest: isBoolean,
+      isIdempotent: maybe(isBoolean),
     }),
     placement: 'leader',
     isUnsafeToRetry: true,

@@ -80,6 +80,10 @@ export const SendResult = shape({
   uniqueKey: maybe(isString),
   /** Present for a timer message: the argument of `recall`. */
   recallHandle: maybe(isString),
+  /** The request had a `sendId`, and the group recognizes its retries. */
+  isIdempotent: maybe(isBoolean),
+  /** Nothing was stored, and the other fields describe the original. */
+  isDuplicate: maybe(isBoolean),
 })
 export type SendResult = Guarded<typeof SendResult>
 

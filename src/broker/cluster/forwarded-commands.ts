@@ -29,7 +29,7 @@ export function forwardCommands(deps: ForwardedCommandsDeps): Proposals {
   })
   return {
     admissionError: (bytes) => local.admissionError(bytes),
-    records: (drafts, done, when) => local.records(drafts, done, when),
+    records: (drafts, done, when, receipt) => local.records(drafts, done, when, receipt),
     commandWithRecords: (command, drafts) => local.commandWithRecords(command, drafts),
     async command(command) {
       const leader = locator.current()

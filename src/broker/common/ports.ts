@@ -20,6 +20,15 @@ export interface Stored {
  */
 export type AckWhen = 'written' | 'byMode' | 'applied'
 
+/** What the `sends` table records about a request, in the entry that holds its records (`deduplication`). */
+export interface SendReceipt {
+  readonly value: unknown
+  /** Its estimated size in the log. */
+  readonly bytes: number
+  /** Called once: after the entry is applied, or when this leader can no longer commit it. */
+  resolved(): void
+}
+
 /** Proposes Raft entries. Every change to replicated state goes through this interface. */
 export interface Proposals {
   /**
@@ -36,6 +45,7 @@ export interface Proposals {
     drafts: readonly MessagesDraft[],
     done: (error: Error | undefined, stored: readonly Stored[] | undefined) => void,
     when?: AckWhen,
+    receipt?: SendReceipt,
   ): void
   /** Appends a table command and resolves with its result after it is committed and applied, in every mode. */
   command(command: Command): Promise<unknown>
@@ -53,11 +63,18 @@ export interface Command {
   readonly args: readonly unknown[]
 }
 
+/** The entry whose command is being applied. */
+export interface AppliedAt {
+  readonly timestampMs: number
+  /** Valid only during the call. */
+  readonly frame?: Buffer
+}
+
 /** One table of the replicated state machine. */
 export interface ReplicatedTable {
   readonly name: string
   /** Applies an operation deterministically and returns the result for the proposer. An unknown operation is a bug. */
-  apply(op: string, args: readonly unknown[], at: { readonly timestampMs: number }): unknown
+  apply(op: string, args: readonly unknown[], at: AppliedAt): unknown
   /** The rows changed since the last call, for incremental snapshots. `undefined` marks a deleted row. */
   takeChanges(): ReadonlyMap<string, unknown>
   /** All rows in key order, for full snapshots and digests. */

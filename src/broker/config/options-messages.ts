@@ -34,6 +34,14 @@ export const messageOptions = {
     min: 1,
     doc: 'Maximum number of sends queued for the log. Further sends are rejected with SYSTEM_BUSY.',
   }),
+  deduplicationMaxKeys: integer({
+    default: 500_000,
+    min: 1_000,
+    max: 10_000_000,
+    scope: 'group',
+    isLive: true,
+    doc: 'Maximum number of messages in the deduplication windows of all topics, at about 250 bytes of memory each. Above it, the oldest messages of the topic with the most are forgotten early.',
+  }),
   brokerFastFailureEnable: boolean({
     default: true,
     doc: 'Rejects a send immediately with SYSTEM_BUSY if it is expected to wait longer than waitTimeMillsInSendQueue.',

@@ -4,10 +4,13 @@
  * so the request is retried until the deadline.
  *
  * A request that reached a leader and got no response may have been executed. It is retried only if that is safe, and
- * otherwise fails with `BROKER_OUTCOME_UNKNOWN`.
+ * otherwise fails with `BROKER_OUTCOME_UNKNOWN`. A send is made safe by giving it a send id. A leader that has not responded
+ * shortly after its successor is known is treated as having sent no response.
  */
 import type { Clock } from '../../lib/clock.ts'
 import { errorCode } from '../../lib/errors.ts'
+import type { Random } from '../../lib/prng.ts'
+import { newProducerId, SendSequence } from '../../message/send-id.ts'
 import type { OperationPolicy } from '../api/operations.ts'
 import type { LeaderLocator, KnownLeader } from '../cluster/leader-locator.ts'
 import { brokerError } from '../common/errors.ts'
@@ -20,6 +23,8 @@ export interface ForwarderDeps {
   readonly peers: Pick<Peers, 'request'>
   /** Mentioned when no leader is found, because elections take longer on full disks. */
   readonly isDiskFull: () => boolean
+  /** Absent: sends are never retried. `isSupported` is false during a rolling upgrade. */
+  readonly sendIds?: { readonly isSupported: () => boolean; readonly random: Random }
   readonly clock: Clock
   readonly options: {
     /** Total time to find a leader and get its response. Below the 3 s timeout of stock clients. */
@@ -31,9 +36,19 @@ export interface ForwarderDeps {
   }
 }
 
+/** A send that may be retried, at another leader or on this node, because the group recognizes its id. */
+export interface RetriableSend {
+  readonly sendId: string
+  /** Set by the forwarder. A later failure then does not mean that the message was not stored. */
+  hadUnknownOutcome: boolean
+  /** Must be called once, when the client gets its response. */
+  end(): void
+}
+
 /** A request in some encoding. Exactly one of `executeHere`, `succeed` and `fail` is called. */
 export interface Forwardable<Response> {
   readonly policy: OperationPolicy
+  readonly send?: RetriableSend | undefined
   readonly bytes: number
   /** Monotonic; can only shorten `withinMs`. */
   readonly deadlineMs?: number | undefined
@@ -53,6 +68,15 @@ interface Pending {
   readonly deadlineMs: number
 }
 
+/** A request that a leader has not answered yet. */
+interface Attempt {
+  readonly leader: KnownLeader
+  readonly abandon: () => void
+}
+
+/** A deposed leader that is alive answers within this time. */
+const DEPOSED_GRACE_MS = 200
+
 /** Delay before a retry, unless another leader becomes known sooner. */
 const RETRY_MS = 50
 
@@ -60,9 +84,23 @@ export class Forwarder {
   readonly #deps: ForwarderDeps
   #inFlight = 0
   #bytes = 0
+  readonly #attempts = new Set<Attempt>()
+  #sequences: SendSequence | undefined
+  #knownTerm = 0
 
   constructor(deps: ForwarderDeps) {
     this.#deps = deps
+    deps.locator.onChange(() => this.#abandonDeposed())
+  }
+
+  /** Prepares a send for `forward`. It keeps its own id if it has one. Undefined if the group ignores send ids. */
+  retriableSend(ownId: string | undefined): RetriableSend | undefined {
+    const { sendIds, clock } = this.#deps
+    if (sendIds?.isSupported() !== true) return undefined
+    if (ownId !== undefined) return { sendId: ownId, hadUnknownOutcome: false, end: () => undefined }
+    const sequences = (this.#sequences ??= new SendSequence(newProducerId(sendIds.random, clock.nowMs())))
+    const sequence = sequences.begin()
+    return { sendId: sequences.idOf(sequence), hadUnknownOutcome: false, end: () => sequences.end(sequence) }
   }
 
   /** `hasFailedHere`: it failed here with `BROKER_NOT_LEADER`, so this node is skipped in its current term. */
@@ -103,14 +141,30 @@ export class Forwarder {
     if (isUnsafe && request.isAbandoned()) return this.#failWithoutLeader(pending, 'the client has disconnected')
     if (leader.id === ownId) return this.#release(pending).executeHere()
     const timeoutMs = Math.max(1, pending.deadlineMs - clock.monotonicMs())
-    peers.request(leader.id, { ...request.encode(), timeoutMs }, (error, reply) => {
+    const attempt: Attempt = { leader, abandon: () => onOutcome(undefined, undefined) }
+    const onOutcome = (error: Error | undefined, reply: ServiceResponse | undefined): void => {
+      if (!this.#attempts.delete(attempt)) return
       const response = reply === undefined ? undefined : request.decode(reply)
       if (response === 'notLeader') return this.#retry(pending, leader)
       if (response !== undefined) return this.#release(pending).succeed(response)
       const wasNotSent = ['PEER_UNREACHABLE', 'PEER_BUSY'].includes(errorCode(error) ?? '')
       if (wasNotSent || !isUnsafe) return this.#retry(pending, leader)
-      this.#release(pending).fail(brokerError('BROKER_OUTCOME_UNKNOWN', 'the leader did not respond'))
-    })
+      if (request.send === undefined)
+        return this.#release(pending).fail(brokerError('BROKER_OUTCOME_UNKNOWN', 'the leader did not respond'))
+      request.send.hadUnknownOutcome = true
+      this.#retry(pending, leader)
+    }
+    this.#attempts.add(attempt)
+    peers.request(leader.id, { ...request.encode(), timeoutMs }, onOutcome)
+  }
+
+  #abandonDeposed(): void {
+    const { locator, clock } = this.#deps
+    const current = locator.current()
+    if (current === undefined || current.term === this.#knownTerm) return
+    this.#knownTerm = current.term
+    const deposed = [...this.#attempts].filter(({ leader }) => leader.id !== current.id && leader.term < current.term)
+    if (deposed.length > 0) clock.after(DEPOSED_GRACE_MS, () => deposed.forEach(({ abandon }) => abandon()))
   }
 
   /**

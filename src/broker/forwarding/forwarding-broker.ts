@@ -20,12 +20,13 @@ import {
   isForwardedDuringRecovery,
   dispositionOf,
 } from '../api/operations.ts'
+import { SendRequest } from '../api/shapes.ts'
 import { brokerError, type BrokerErrorCode, brokerErrors } from '../common/errors.ts'
 import { fromPeer } from '../peers/peer-wire.ts'
 import type { Peers } from '../peers/peers.ts'
 import type { ServiceHandler } from '../peers/service-handlers.ts'
-import { diskFull } from '../replication/proposal-outcomes.ts'
-import type { Forwarder } from './forwarder.ts'
+import { diskFull, outcomeUnknown } from '../replication/proposal-outcomes.ts'
+import type { Forwarder, RetriableSend } from './forwarder.ts'
 
 export interface ForwardingBrokerDeps {
   readonly leadership: LeadershipState
@@ -99,9 +100,23 @@ export class ForwardingBroker implements BrokerApi {
     })
   }
 
-  #forward<Name extends OperationName>(
+  #forward<Name extends OperationName>(call: PendingCall<Name>, hasFailedHere = false): void {
+    const { operation, request, done } = call
+    const send =
+      operation === 'send' && SendRequest(request) ? this.#deps.forwarder.retriableSend(request.sendId) : undefined
+    if (send === undefined || !isObject(request)) return this.#forwardAsIs(call, hasFailedHere)
+    const end: typeof done = (...outcome) => {
+      send.end()
+      if (outcome[0] === undefined || !send.hadUnknownOutcome) done(...outcome)
+      else done(outcomeUnknown(`the leader did not respond, and a retry failed: ${outcome[0].message}`))
+    }
+    this.#forwardAsIs({ ...call, request: { ...request, sendId: send.sendId }, done: end }, hasFailedHere, send)
+  }
+
+  #forwardAsIs<Name extends OperationName>(
     { operation, context, request, done }: PendingCall<Name>,
-    hasFailedHere = false,
+    hasFailedHere: boolean,
+    send?: RetriableSend,
   ): void {
     const { forwarder, clock } = this.#deps
     const { principal, protocolRequest, session, deadlineMs } = context
@@ -111,6 +126,7 @@ export class ForwardingBroker implements BrokerApi {
     forwarder.forward<Parameters<typeof done>>(
       {
         policy,
+        send,
         deadlineMs,
         bytes: payload.length,
         isAbandoned: () => session.closed,

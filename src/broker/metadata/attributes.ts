@@ -1,4 +1,5 @@
 /** Topic and group attributes, and changes to them (RocketMQ AttributeParser, AttributeUtil). */
+import { DEDUPLICATION_WINDOW, DEDUPLICATION_WINDOW_MAX_MS } from '../../lib/topic-flags.ts'
 import { brokerError } from '../common/errors.ts'
 
 export type Attributes = Readonly<Record<string, string>>
@@ -15,7 +16,7 @@ const oneOf =
   (value) =>
     values.includes(value)
 
-/** RocketMQ TopicAttributes. */
+/** RocketMQ TopicAttributes, and the deduplication window of RaftMQ. */
 export const topicAttributes: Readonly<Record<string, AttributeSpec>> = {
   'queue.type': { changeable: false, accepts: oneOf('SimpleCQ') },
   'cleanup.policy': { changeable: false, accepts: oneOf('DELETE') },
@@ -26,6 +27,10 @@ export const topicAttributes: Readonly<Record<string, AttributeSpec>> = {
   },
   // Only RocketMQ's tiered store reads this. Like a stock broker without one, we store it and apply `fileReservedTime`.
   'reserve.time': { changeable: true, accepts: (value) => /^(?:-1|\+?\d{1,19})$/.test(value) },
+  [DEDUPLICATION_WINDOW]: {
+    changeable: true,
+    accepts: (value) => /^\d{1,9}$/.test(value) && Number(value) <= DEDUPLICATION_WINDOW_MAX_MS,
+  },
 }
 
 /** Empty, because RocketMQ's SubscriptionGroupAttributes apply only to priority and lite topics. */

@@ -6,6 +6,7 @@ import { pack, unpack } from 'msgpackr'
 import { assert } from '../../lib/assert.ts'
 import { unpackBounded } from '../../lib/bounded-msgpack.ts'
 import { arrayOf, between, isString, tupleOf } from '../../lib/guards.ts'
+import { SENDS_TABLE } from '../../message/send-id.ts'
 import type { Command } from '../common/ports.ts'
 import { COMMAND_VERSION, fromPeer } from '../peers/peer-wire.ts'
 
@@ -26,6 +27,7 @@ export const firstVersions: Readonly<Record<string, number>> = {
   popCheckpoints: 2,
   queueLocks: 1,
   requestModes: 2,
+  sends: 3,
   subscriptionGroups: 1,
   timers: 2,
   topics: 1,
@@ -36,6 +38,9 @@ export const firstVersions: Readonly<Record<string, number>> = {
 export function versionOf(command: Command): number {
   return firstVersions[command.table] ?? COMMAND_VERSION
 }
+
+/** Whether a group whose members all support `version` deduplicates sends. */
+export const deduplicatesSends = (version: number): boolean => version >= (firstVersions[SENDS_TABLE] ?? Infinity)
 
 /** Encodes `command` in the format of `version`, the highest version that every voter supports. */
 export function encodeCommand(command: Command, version: number): Buffer {

@@ -68,6 +68,13 @@ export class TableRows<Row> {
     }
   }
 
+  /** Like `load`, for rows that are already decoded. */
+  restore(rows: Iterable<readonly [key: string, row: Row]>): void {
+    this.#rows.clear()
+    this.#changed.clear()
+    for (const [key, row] of rows) this.#rows.set(key, row)
+  }
+
   /** Replaces all rows with those of a snapshot and clears the change set. */
   load(rows: Iterable<readonly [key: string, value: unknown]>, decode: (value: unknown, key: string) => Row): void {
     this.#rows.clear()

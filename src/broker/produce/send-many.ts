@@ -2,36 +2,25 @@
  * Sends to many queues in one request, so that a producer with many topics does not need a request per message. Each part is
  * validated like a batch send and has its own outcome. The valid parts share one log entry.
  */
-import { present, assert } from '../../lib/assert.ts'
-import type { Clock, Timer } from '../../lib/clock.ts'
+import { present } from '../../lib/assert.ts'
+import type { Timer } from '../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
-import { draftMessages } from '../../message/batch-draft.ts'
 import { encodeOffsetMessageId } from '../../message/message-id.ts'
+import type { SendId } from '../../message/send-id.ts'
 import { decodeSendParts, type SendPart } from '../../message/send-parts.ts'
 import { type Handlers, DEFERRED } from '../api/broker-api.ts'
 import type { ClientSession } from '../api/context.ts'
 import type { RequestOf } from '../api/operations.ts'
 import type { SendRequest, PartResult } from '../api/shapes.ts'
 import { brokerError } from '../common/errors.ts'
-import { type SendDeps, type PreparedSend, SendValidator, SendWriter } from './send.ts'
-
-export type SendManyDeps = SendDeps & {
-  readonly clock: Clock
-  /** After `proposalTimeoutMs`, parts that are still pending fail with `BROKER_OUTCOME_UNKNOWN`. */
-  readonly options: { readonly proposalTimeoutMs: number }
-}
+import { type PreparedSend, SendWriter } from './send-writer.ts'
+import { type SendDeps, sendIdOf, SendValidator } from './send.ts'
 
 /** The client's largest `batch.maxBytes`, which is accepted even where `maxMessageSize` is smaller. */
 const PARTS_BYTES_MAX = 4 * 1024 * 1024
 const OFFSET_HEX_DIGITS = 16
 
-/** Prepared parts, and the position of each in the request. */
-interface PreparedParts {
-  readonly sends: PreparedSend[]
-  readonly positions: number[]
-}
-
-export function sendManyHandlers(deps: SendManyDeps): Pick<Handlers, 'sendMany'> {
+export function sendManyHandlers(deps: SendDeps): Pick<Handlers, 'sendMany'> {
   const { clock, options } = deps
   const validator = new SendValidator(deps)
   const writer = new SendWriter(deps)
@@ -47,12 +36,18 @@ export function sendManyHandlers(deps: SendManyDeps): Pick<Handlers, 'sendMany'>
       const rejection = writer.rejection(request.parts.length)
       if (rejection !== undefined) throw rejection
       const parts = decodeSendParts(request.parts)
-      const prepared: PreparedParts = { sends: [], positions: [] }
+      const id = sendIdOf(request)
+      const prepared: PreparedSend[] = []
       const unresolved: { readonly at: number; readonly part: SendPart }[] = []
       let timeout: Timer | undefined
-      const results = new PartResults(parts.length, (all) => {
+      const results = new PartResults(parts.length, (all, isIdempotent) => {
         timeout?.cancel()
-        done(undefined, { parts: all, messageIdPrefix, retainsRequest: timeout !== undefined })
+        done(undefined, {
+          parts: all,
+          messageIdPrefix,
+          retainsRequest: timeout !== undefined,
+          isIdempotent: isIdempotent || undefined,
+        })
       })
       // One object is reused for thousands of parts; the validator does not keep it.
       const batch = batchRequest(request)
@@ -61,16 +56,13 @@ export function sendManyHandlers(deps: SendManyDeps): Pick<Handlers, 'sendMany'>
         try {
           const topic = validator.existingTopic(select(batch, part))
           if (topic === undefined) unresolved.push({ at, part })
-          else {
-            prepared.sends.push(validator.prepare(batch, session, topic, part))
-            prepared.positions.push(at)
-          }
+          else prepared.push(validator.prepare(batch, session, topic, part, at))
         } catch (error) {
           results.settle(at, failedPart(error))
         }
       }
       // If all parts fail together, the whole request fails and can be retried elsewhere like any send.
-      store(prepared, results, prepared.sends.length === parts.length ? done : undefined)
+      store(prepared, id, results, prepared.length === parts.length ? done : undefined)
       if (unresolved.length > 0) {
         timeout = clock.after(options.proposalTimeoutMs, () =>
           results.settleRest(
@@ -84,27 +76,22 @@ export function sendManyHandlers(deps: SendManyDeps): Pick<Handlers, 'sendMany'>
   }
 
   function store(
-    { sends, positions }: PreparedParts,
+    sends: readonly PreparedSend[],
+    id: SendId | undefined,
     results: PartResults,
     failRequest?: (error: Error) => void,
   ): void {
     if (sends.length === 0) return
     // The callbacks must not capture the drafts, which would stay in memory until the entry commits.
-    const queueIds = sends.map((send) => send.queueId)
-    const counts = sends.map((send) => draftMessages(send.draft))
-    const records = counts.reduce((sum, count) => sum + count, 0)
+    const positions = sends.map(({ part }) => part)
     const failParts = (error: Error): void => {
       for (const at of positions) results.settle(at, failedPart(error))
     }
-    writer.write(sends, failRequest ?? failParts, (stored, status) => {
-      assert(stored.length === records, 'every record of the parts was stored')
-      let from = 0
-      for (let n = 0; n < queueIds.length; n++) {
-        const queueOffset = stored[from]?.queueOffset ?? 0
-        const offsets: number[] = []
-        for (const end = from + (counts[n] ?? 0); from < end; from++) offsets.push(stored[from]?.offset ?? 0)
-        results.settle(positions[n] ?? 0, { status, queueId: queueIds[n] ?? 0, queueOffset, offsets })
-      }
+    writer.write(sends, id, failRequest ?? failParts, (outcomes, status, isIdempotent) => {
+      results.isIdempotent &&= isIdempotent
+      outcomes.forEach(({ queueId, queueOffset, offsets }, n) =>
+        results.settle(positions[n] ?? 0, { status, queueId, queueOffset, offsets }),
+      )
     })
   }
 
@@ -118,18 +105,17 @@ export function sendManyHandlers(deps: SendManyDeps): Pick<Handlers, 'sendMany'>
     const topics = await Promise.allSettled(
       unresolved.map(({ part }) => validator.resolveTopic(select(batchRequest(request), part))),
     )
-    const prepared: PreparedParts = { sends: [], positions: [] }
+    const prepared: PreparedSend[] = []
     for (const [n, { at, part }] of unresolved.entries()) {
       const topic = topics[n]
       try {
         if (topic?.status !== 'fulfilled') throw topic?.reason
-        prepared.sends.push(validator.prepare(select(batchRequest(request), part), session, topic.value, part))
-        prepared.positions.push(at)
+        prepared.push(validator.prepare(select(batchRequest(request), part), session, topic.value, part, at))
       } catch (error) {
         results.settle(at, failedPart(error))
       }
     }
-    store(prepared, results)
+    store(prepared, sendIdOf(request), results)
   }
 }
 
@@ -154,11 +140,13 @@ function failedPart(error: unknown): PartResult {
 
 /** Collects the first outcome of each part, and calls `complete` once all are known. */
 class PartResults {
+  /** Whether retries of the stored parts will be recognized. */
+  isIdempotent = true
   readonly #results: (PartResult | undefined)[] = []
-  readonly #complete: (results: readonly PartResult[]) => void
+  readonly #complete: (results: readonly PartResult[], isIdempotent: boolean) => void
   #missing: number
 
-  constructor(count: number, complete: (results: readonly PartResult[]) => void) {
+  constructor(count: number, complete: (results: readonly PartResult[], isIdempotent: boolean) => void) {
     // Much faster than `Array.from` for hundreds of parts.
     for (let part = 0; part < count; part++) this.#results.push(undefined)
     this.#complete = complete
@@ -168,7 +156,11 @@ class PartResults {
   settle(part: number, result: PartResult): void {
     if (this.#results[part] !== undefined) return
     this.#results[part] = result
-    if (--this.#missing === 0) this.#complete(this.#results.filter((one) => one !== undefined))
+    if (--this.#missing === 0)
+      this.#complete(
+        this.#results.filter((one) => one !== undefined),
+        this.isIdempotent,
+      )
   }
 
   settleRest(result: PartResult): void {

@@ -3,17 +3,17 @@
  * AbstractSendMessageProcessor, HookUtils). Error messages are RocketMQ's, because clients and tools match on them.
  */
 import { Buffer } from 'node:buffer'
-import { present } from '../../lib/assert.ts'
-import { toError, errorCode } from '../../lib/errors.ts'
+import { createHash } from 'node:crypto'
+import { assert } from '../../lib/assert.ts'
+import { errorMessage } from '../../lib/errors.ts'
 import type { Random } from '../../lib/prng.ts'
-import type { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
-import { TopicFlag, Perm } from '../../lib/topic-flags.ts'
-import { type MessagesDraft, batchDraft } from '../../message/batch-draft.ts'
-import { type BatchRange, bodyLengthInBatch } from '../../message/batch.ts'
-import { FRAME_RECORDS_MAX } from '../../message/entry-frame.ts'
+import { DEDUPLICATION_WINDOW, TopicFlag, Perm } from '../../lib/topic-flags.ts'
+import { batchDraft } from '../../message/batch-draft.ts'
+import { type BatchRange, bodyLengthInBatch, decodeBatch } from '../../message/batch.ts'
 import { offsetMessageIds } from '../../message/message-id.ts'
 import { parseProperties, PropertyName, findProperty } from '../../message/properties.ts'
 import { type RecordHead, PROPERTIES_BYTES_MAX, type RecordDraft, type Host } from '../../message/record.ts'
+import { parseSendId, type SendId } from '../../message/send-id.ts'
 import { withTransactionType, SysFlag, transactionType } from '../../message/sys-flag.ts'
 import {
   isRetryTopic,
@@ -25,21 +25,21 @@ import {
 import { ipBytes } from '../../net/ip-bytes.ts'
 import { type Handlers, fail, DEFERRED, type Callback } from '../api/broker-api.ts'
 import type { ClientSession } from '../api/context.ts'
-import type { SendRequest, SendResult, SendStatus } from '../api/shapes.ts'
+import type { SendRequest, SendResult } from '../api/shapes.ts'
 import { brokerError } from '../common/errors.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
-import type { AckWhen, Proposals, Stored } from '../common/ports.ts'
+import type { AckWhen } from '../common/ports.ts'
+import type { SendWindow } from '../deduplication/deduplicator.ts'
+import { messageKey } from '../deduplication/message-key.ts'
 import type { AutoCreate } from '../metadata/auto-create.ts'
 import { MESSAGE_TYPE, checkMessageType } from '../metadata/message-types.ts'
 import type { QueueLocks } from '../metadata/queue-locks.ts'
 import { checkRetryTopicGroup, groupNotFound } from '../metadata/subscription-groups.ts'
 import type { TopicConfig, Topics } from '../metadata/topics.ts'
-import type { Admission } from '../replication/admission.ts'
-import type { SlaveAcks, SlaveAckResult } from '../replication/slave-acks.ts'
 import { encodeRecallHandle } from '../schedule/recall-handle.ts'
 import type { ScheduledMessages } from '../schedule/scheduled-messages.ts'
-import { type BrokerStats, putCountsOf } from '../stats/broker-stats.ts'
 import { halfDraft } from '../transaction/half-messages.ts'
+import { type PreparedSend, SendWriter, type SendWriterDeps } from './send-writer.ts'
 
 export type SendDeps = SendValidatorDeps & SendWriterDeps
 
@@ -50,13 +50,14 @@ export function sendHandlers(deps: SendDeps): Pick<Handlers, 'send'> {
 
   return {
     send(request, { session }, done) {
+      const sendId = sendIdOf(request)
       const topic = validator.existingTopic(request)
-      if (topic !== undefined) store(request, session, topic, done)
+      if (topic !== undefined) store(request, sendId, session, topic, done)
       else {
         validator.resolveTopic(request).then(
           (resolved) => {
             try {
-              store(request, session, resolved, done)
+              store(request, sendId, session, resolved, done)
             } catch (error) {
               fail(done, error)
             }
@@ -68,16 +69,48 @@ export function sendHandlers(deps: SendDeps): Pick<Handlers, 'send'> {
     },
   }
 
-  function store(request: SendRequest, session: ClientSession, topic: TopicConfig, done: Callback<SendResult>): void {
+  function store(
+    request: SendRequest,
+    sendId: SendId | undefined,
+    session: ClientSession,
+    topic: TopicConfig,
+    done: Callback<SendResult>,
+  ): void {
     const rejection = writer.rejection(request.body.length)
     if (rejection !== undefined) return done(rejection)
     const prepared = validator.prepare(request, session, topic)
-    const { queueId, uniqueKey, recallHandle } = prepared
-    writer.write([prepared], done, (stored, status) => {
-      const { offset, queueOffset } = present(stored[0], 'a send stores at least one record')
-      const ids = stored.length === 1 ? messageId(offset) : stored.map((record) => messageId(record.offset)).join(',')
-      done(undefined, { status, messageId: ids, queueId, queueOffset, uniqueKey, recallHandle })
+    const { uniqueKey: ownKey } = prepared
+    const { topic: name, isBatch } = request
+    writer.write([prepared], sendId, done, ([outcome], status, isIdempotent) => {
+      assert(outcome !== undefined, 'a send has an outcome')
+      const { offsets, queueId, queueOffset, timerMs } = outcome
+      const uniqueKey = (isBatch === true ? undefined : outcome.uniqueKey) ?? ownKey
+      done(undefined, {
+        status,
+        messageId: offsets.length === 1 ? messageId(offsets[0] ?? 0) : offsets.map(messageId).join(','),
+        queueId,
+        queueOffset,
+        uniqueKey,
+        recallHandle: recallHandleOf(name, timerMs, uniqueKey),
+        isIdempotent: isIdempotent || undefined,
+        isDuplicate: outcome.isDuplicate || undefined,
+      })
     })
+  }
+
+  /** RocketMQ attachRecallHandle. */
+  function recallHandleOf(topic: string, timerMs: number, uniqueKey: string | undefined): string | undefined {
+    if (timerMs === 0 || uniqueKey === undefined || isRetryTopic(topic)) return undefined
+    return encodeRecallHandle({ topic, brokerName: deps.identity.brokerName, timestampMs: timerMs + 1, uniqueKey })
+  }
+}
+
+/** Throws `BROKER_MESSAGE_ILLEGAL`. */
+export function sendIdOf({ sendId }: Pick<SendRequest, 'sendId'>): SendId | undefined {
+  try {
+    return sendId === undefined ? undefined : parseSendId(sendId)
+  } catch (error) {
+    throw brokerError('BROKER_MESSAGE_ILLEGAL', errorMessage(error))
   }
 }
 
@@ -96,16 +129,6 @@ export interface SendValidatorDeps {
     readonly rejectTransactionMessage: boolean
     readonly enableTopicMessageTypeCheck: boolean
   }
-}
-
-/** A validated send, ready to be stored. */
-export interface PreparedSend {
-  readonly draft: MessagesDraft
-  /** For a delayed message, the queue it will be delivered to. */
-  readonly queueId: number
-  readonly uniqueKey: string | undefined
-  readonly recallHandle: string | undefined
-  readonly ackWhen: AckWhen
 }
 
 /** Properties that need more than plain storage. */
@@ -158,8 +181,14 @@ export class SendValidator {
     return isRetry && request.isBatch !== true ? this.#retryOrDeadLetter(request, topic) : topic
   }
 
-  /** `range` locates a batch that is only a part of the request's body. */
-  prepare(request: SendRequest, session: ClientSession, topic: TopicConfig, range?: BatchRange): PreparedSend {
+  /** `range` and `part` locate a batch that is only a part of the request's body. */
+  prepare(
+    request: SendRequest,
+    session: ClientSession,
+    topic: TopicConfig,
+    range?: BatchRange,
+    part = 0,
+  ): PreparedSend {
     const { random, identity } = this.#deps
     const isDeadLetter = topic.topicName !== request.topic
     // The broker decides the transaction state of a record, not the client.
@@ -176,8 +205,8 @@ export class SendValidator {
       preparedTransactionOffset: 0,
     }
     return request.isBatch === true
-      ? this.#prepareBatch(request, head, range)
-      : this.#prepareSingle(request, head, isDeadLetter)
+      ? this.#prepareBatch(request, head, topic, range, part)
+      : this.#prepareSingle(request, head, topic)
   }
 
   async #createRetryTopic(name: string, sysFlag: number): Promise<TopicConfig | undefined> {
@@ -233,7 +262,8 @@ export class SendValidator {
     }
   }
 
-  #prepareSingle(request: SendRequest, head: RecordHead, isDeadLetter: boolean): PreparedSend {
+  #prepareSingle(request: SendRequest, head: RecordHead, topic: TopicConfig): PreparedSend {
+    const isDeadLetter = topic.topicName !== request.topic
     const { options, uniqueId, scheduledMessages } = this.#deps
     if (request.body.length > options.maxMessageSize) throw this.#illegalMessage()
     let properties = request.properties ?? ''
@@ -242,7 +272,7 @@ export class SendValidator {
     if (isSpecial) properties = this.#sanitize(properties, head, isDeadLetter)
     let uniqueKey = lastProperty(properties, PropertyName.UNIQ_KEY)
     if (uniqueKey === undefined) {
-      uniqueKey = uniqueId()
+      uniqueKey = request.sendId === undefined ? uniqueId() : uniqueKeyOfSend(request.sendId)
       properties += `${PropertyName.UNIQ_KEY}\u0001${uniqueKey}\u0002`
     }
     const encoded = propertyBytes(properties, this.#suffix)
@@ -262,20 +292,19 @@ export class SendValidator {
       properties: encoded,
     }
     let ackWhen = ackWhenOf(properties)
+    const isHalf = isSpecial && this.#isHalfMessage(request, properties)
+    const window = windowOf(topic, () => [
+      messageKey({ flag: request.flag ?? 0, body: request.body, properties: request.properties ?? '' }, isHalf),
+    ])
     if (isSpecial) {
-      const isHalf = this.#isHalfMessage(request, properties)
       // Also validates the delay of a half message: an error at commit time would never reach its producer.
       const scheduled = scheduledMessages.schedule(draft)
       draft = isHalf ? halfDraft(draft, uniqueKey) : scheduled
       if (isHalf) ackWhen = 'applied'
     }
-    return {
-      draft,
-      queueId: head.queueId,
-      uniqueKey,
-      recallHandle: this.#recallHandle(request, draft, uniqueKey),
-      ackWhen,
-    }
+    const timerMs =
+      draft.topic === SystemTopic.timer ? Number(findProperty(draft.properties, PropertyName.TIMER_OUT_MS)) || 0 : 0
+    return { draft, topic, part: 0, queueId: head.queueId, timerMs, window, uniqueKey, ackWhen }
   }
 
   /** Removes the properties that only the broker may set, as RocketMQ's hooks do. */
@@ -302,7 +331,13 @@ export class SendValidator {
     return true
   }
 
-  #prepareBatch(request: SendRequest, head: RecordHead, range: BatchRange | undefined): PreparedSend {
+  #prepareBatch(
+    request: SendRequest,
+    head: RecordHead,
+    topic: TopicConfig,
+    range: BatchRange | undefined,
+    part: number,
+  ): PreparedSend {
     const { body, properties = '' } = request
     if (isRetryTopic(request.topic)) {
       throw brokerError('BROKER_MESSAGE_ILLEGAL', `batch request does not support retry group ${request.topic}`)
@@ -314,14 +349,10 @@ export class SendValidator {
     const size = range !== undefined && draft.messages === 1 ? bodyLengthInBatch(body, start) : end - start
     if (size > this.#deps.options.maxMessageSize) throw this.#illegalMessage()
     const uniqueKey = lastProperty(properties, PropertyName.UNIQ_KEY)
-    return { draft, queueId: head.queueId, uniqueKey, recallHandle: undefined, ackWhen: ackWhenOf(properties) }
-  }
-
-  /** RocketMQ attachRecallHandle. */
-  #recallHandle({ topic }: SendRequest, draft: RecordDraft, uniqueKey: string): string | undefined {
-    if (draft.topic !== SystemTopic.timer || isRetryTopic(topic)) return undefined
-    const timestampMs = Number(findProperty(draft.properties, PropertyName.TIMER_OUT_MS)) + 1
-    return encodeRecallHandle({ topic, brokerName: this.#deps.identity.brokerName, timestampMs, uniqueKey })
+    const window = windowOf(topic, () =>
+      decodeBatch(body, range).map((message) => messageKey({ ...message, properties: message.properties.toString() })),
+    )
+    return { draft, topic, part, queueId: head.queueId, timerMs: 0, window, uniqueKey, ackWhen: ackWhenOf(properties) }
   }
 
   /** RocketMQ uses this one text for every MESSAGE_ILLEGAL. */
@@ -334,98 +365,16 @@ export class SendValidator {
   }
 }
 
-export interface SendWriterDeps {
-  readonly proposals: Pick<Proposals, 'records' | 'admissionError'>
-  readonly admission: Admission
-  /** Present on a SYNC_MASTER. */
-  readonly slaveAcks: Pick<SlaveAcks, 'confirm'> | undefined
-  readonly stats: Pick<BrokerStats, 'put' | 'putFailed'>
-  readonly warnings: Pick<RateLimitedLogger, 'warn'>
+/** Undefined if the topic has no deduplication window. */
+function windowOf({ topicName, attributes }: TopicConfig, keys: () => SendWindow['keys']): SendWindow | undefined {
+  const windowMs = Number(attributes[DEDUPLICATION_WINDOW] ?? 0)
+  return windowMs > 0 ? { topic: topicName, windowMs, keys: keys() } : undefined
 }
 
-const STATUS_BY_SLAVE_OUTCOME: Readonly<Record<SlaveAckResult, SendStatus>> = {
-  replicated: 'stored',
-  unavailable: 'slaveUnavailable',
-  timeout: 'slaveTimeout',
-}
-
-/** Failures caused by the state of the broker rather than by the request, which operators need to know about. */
-const WARNINGS: ReadonlyMap<string | undefined, string> = new Map([
-  ['BROKER_BUSY', 'rejecting sends: the broker is busy'],
-  ['BROKER_DISK_FULL', 'rejecting sends: disk full'],
-  ['BROKER_OUTCOME_UNKNOWN', 'sends timed out with an unknown outcome'],
-])
-
-/** Admits prepared sends, proposes them and, on a SYNC_MASTER, waits for a slave. */
-export class SendWriter {
-  readonly #deps: SendWriterDeps
-
-  constructor(deps: SendWriterDeps) {
-    this.#deps = deps
-  }
-
-  /** The error that a send of this size would fail with now, counted as a failure. Lets overload skip the parsing. */
-  rejection(bodyBytes: number): Error | undefined {
-    const error = this.#deps.proposals.admissionError(bodyBytes)
-    return error && this.#countFailure(error)
-  }
-
-  /** Stores the sends in one log entry. Calls exactly one of the callbacks, possibly before it returns. */
-  write(
-    sends: readonly PreparedSend[],
-    onError: (error: Error) => void,
-    onStored: (stored: readonly Stored[], status: SendStatus) => void,
-  ): void {
-    const { admission, proposals, slaveAcks, stats } = this.#deps
-    const puts = sends.map((send) => putCountsOf(send.draft))
-    const messages = puts.reduce((sum, put) => sum + put.messages, 0)
-    if (messages > FRAME_RECORDS_MAX) {
-      return onError(
-        brokerError(
-          'BROKER_MESSAGE_ILLEGAL',
-          `the request has ${messages} messages; the maximum is ${FRAME_RECORDS_MAX}`,
-        ),
-      )
-    }
-    try {
-      admission.enter()
-    } catch (error) {
-      return onError(this.#countFailure(toError(error)))
-    }
-    const when = strictest(sends)
-    const onOutcome = (error: Error | undefined, stored: readonly Stored[] | undefined): void => {
-      const first = stored?.[0]
-      if (stored === undefined || first === undefined) {
-        admission.leave()
-        return onError(this.#countFailure(present(error, 'a proposal either stores records or fails')))
-      }
-      const complete = (status: SendStatus): void => {
-        admission.leave()
-        for (const put of puts) stats.put(put)
-        onStored(stored, status)
-      }
-      if (when === 'written' || slaveAcks === undefined) complete('stored')
-      else slaveAcks.confirm(first.index, (outcome) => complete(STATUS_BY_SLAVE_OUTCOME[outcome]))
-    }
-    proposals.records(
-      sends.map(({ draft }) => draft),
-      onOutcome,
-      when,
-    )
-  }
-
-  #countFailure(error: Error): Error {
-    this.#deps.stats.putFailed()
-    const warning = WARNINGS.get(errorCode(error))
-    if (warning !== undefined) this.#deps.warnings.warn({ reason: error.message }, warning)
-    return error
-  }
-}
-
-/** Sends that share an entry are acknowledged together. */
-function strictest(sends: readonly PreparedSend[]): AckWhen {
-  if (sends.some(({ ackWhen }) => ackWhen === 'applied')) return 'applied'
-  return sends.every(({ ackWhen }) => ackWhen === 'written') ? 'written' : 'byMode'
+/** The id for a message that has none. Every attempt must get the same one, because the result contains it. */
+function uniqueKeyOfSend(sendId: string): string {
+  const send = sendId.slice(0, sendId.lastIndexOf(':'))
+  return createHash('sha256').update(send).digest().toString('hex', 0, 16).toUpperCase()
 }
 
 /** RocketMQ Message.isWaitStoreMsgOK: true by default, otherwise Boolean.parseBoolean. */

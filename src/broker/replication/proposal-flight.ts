@@ -2,9 +2,10 @@
 import { assert } from '../../lib/assert.ts'
 import type { MessagesDraft } from '../../message/batch-draft.ts'
 import type { EntryDraft } from '../../message/entry-frame.ts'
+import { SENDS_TABLE } from '../../message/send-id.ts'
 import type { EntryId } from '../../raft/protocol/types.ts'
 import type { Appended } from '../../store/index.ts'
-import type { AckWhen, Command, Stored } from '../common/ports.ts'
+import type { AckWhen, Command, SendReceipt, Stored } from '../common/ports.ts'
 
 /** The argument of `Replica.propose`. The log adapter sets `placed` when it encodes the entry. */
 export interface Draft {
@@ -20,6 +21,7 @@ export interface ProposalItem {
   /** The number of records. */
   readonly records: number
   readonly command: Command | undefined
+  readonly receipt: SendReceipt | undefined
   readonly bytes: number
   readonly queuedMs: number
   /** At this time a queued item is rejected, and a proposed one fails with `BROKER_OUTCOME_UNKNOWN`. */
@@ -51,6 +53,17 @@ export function draftsOf(items: readonly ProposalItem[]): readonly MessagesDraft
   const all: MessagesDraft[] = []
   for (const { drafts } of items) for (const draft of drafts) all.push(draft)
   return all
+}
+
+/** The command that records the items' receipts, if they have any. Unlike other commands, it delays no acknowledgement. */
+export function receiptsCommand(items: readonly ProposalItem[]): Command | undefined {
+  const args: unknown[] = []
+  let record = 0
+  for (const { receipt, records } of items) {
+    if (receipt !== undefined) args.push([record, receipt.value])
+    record += records
+  }
+  return args.length === 0 ? undefined : { table: SENDS_TABLE, op: 'stored', args }
 }
 
 export function inFlightEntry(

@@ -19,7 +19,7 @@ import { draftLength, draftMessages, type MessagesDraft } from '../../message/ba
 import type { RecordDraft } from '../../message/record.ts'
 import type { ProposalRejection } from '../../raft/core/core.ts'
 import type { EntryId } from '../../raft/protocol/types.ts'
-import type { Command, AckWhen, Proposals, Stored } from '../common/ports.ts'
+import type { Command, AckWhen, Proposals, SendReceipt, Stored } from '../common/ports.ts'
 import { encodeCommand, versionOf } from '../metadata/command-codec.ts'
 import { deletedTopic } from './deleted-topic.ts'
 import { EarlyAcks, type EarlyAcksDeps } from './early-acks.ts'
@@ -31,6 +31,7 @@ import {
   type ProposalItem,
   draftsOf,
   inFlightEntry,
+  receiptsCommand,
   storedOf,
   type Done,
   type Draft,
@@ -117,9 +118,10 @@ export class LocalProposals implements Proposals {
     drafts: readonly MessagesDraft[],
     done: (error: Error | undefined, stored: readonly Stored[] | undefined) => void,
     when: AckWhen = 'byMode',
+    receipt?: SendReceipt,
   ): void {
     assert(drafts.length > 0, 'records need at least one draft')
-    this.#admit(drafts, undefined, done, when)
+    this.#admit(drafts, undefined, done, when, receipt)
   }
 
   command(command: Command): Promise<unknown> {
@@ -184,20 +186,32 @@ export class LocalProposals implements Proposals {
     }
   }
 
-  #admit(drafts: readonly MessagesDraft[], command: Command | undefined, done: Done, when: AckWhen = 'applied'): void {
+  #admit(
+    drafts: readonly MessagesDraft[],
+    command: Command | undefined,
+    done: Done,
+    when: AckWhen = 'applied',
+    receipt?: SendReceipt,
+  ): void {
     const { options, clock, commandVersion } = this.#deps
-    const bytes = drafts.reduce((sum, draft) => sum + draftLength(draft), command === undefined ? 0 : COMMAND_BYTES)
+    const bytes = drafts.reduce(
+      (sum, draft) => sum + draftLength(draft),
+      command === undefined ? (receipt?.bytes ?? 0) : COMMAND_BYTES,
+    )
     const records = drafts.reduce((sum, draft) => sum + draftMessages(draft), 0)
     const rejection =
       this.#rejection(bytes, command !== undefined) ??
       (command !== undefined && versionOf(command) > commandVersion()
         ? busy('not all nodes of the group support this command yet; complete the upgrade first')
         : this.#exclusive.rejection(drafts, command))
-    if (rejection !== undefined) return done(rejection, undefined, undefined)
+    if (rejection !== undefined) {
+      receipt?.resolved()
+      return done(rejection, undefined, undefined)
+    }
     this.#exclusive.began(command)
     const nowMs = clock.monotonicMs()
     const deadlineMs = nowMs + options.proposalTimeoutMs
-    const item: ProposalItem = { drafts, records, command, bytes, queuedMs: nowMs, deadlineMs, when, done }
+    const item: ProposalItem = { drafts, records, command, receipt, bytes, queuedMs: nowMs, deadlineMs, when, done }
     this.#queue.push(item)
     this.#backlog.queued(bytes, nowMs)
     this.#sweep ??= everyUnlessStalled(clock, SWEEP_PERIOD_MS, () => this.#expire())
@@ -255,7 +269,11 @@ export class LocalProposals implements Proposals {
     const queueOffsets = counters.take(records)
     let bytes = 0
     for (const item of items) bytes += item.bytes
-    const command = first.command === undefined ? undefined : encodeCommand(first.command, this.#deps.commandVersion())
+    const receipts = receiptsCommand(items)
+    const command =
+      first.command === undefined
+        ? receipts && encodeCommand(receipts, versionOf(receipts))
+        : encodeCommand(first.command, this.#deps.commandVersion())
     if (first.command !== undefined) this.#deps.proposing(first.command)
     const draft: Draft = { entry: { records, queueOffsets, command }, placed: undefined }
     const id = log.propose(draft)
@@ -321,6 +339,7 @@ export class LocalProposals implements Proposals {
     this.#flightBytes -= flight.bytes
     this.#early.resolved(flight)
     this.#exclusive.ended(flight.items[0]?.command)
+    for (const { receipt } of flight.items) receipt?.resolved()
     this.#drain(flight)
     this.#schedule()
   }
@@ -368,6 +387,7 @@ export class LocalProposals implements Proposals {
   #drop(item: ProposalItem, error: Error): void {
     this.#backlog.withdrawn(item.bytes, this.#deps.clock.monotonicMs())
     this.#exclusive.ended(item.command)
+    item.receipt?.resolved()
     this.#fail(item, error)
   }
 

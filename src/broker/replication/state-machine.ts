@@ -194,7 +194,7 @@ export class StateMachine {
       command = decodeCommand(entry.command)
       const table = this.#deps.tables.get(command.table)
       assert(table !== undefined, 'unknown table %', command.table)
-      result = table.apply(command.op, command.args, { timestampMs: entry.timestampMs })
+      result = table.apply(command.op, command.args, entry)
     }
     this.#deps.dispatch(entry)
     this.#appliedIndex = entry.id.index

@@ -31,6 +31,7 @@ interface SendFlags extends BenchFlags {
   readonly size: number
   readonly inFlight: number
   readonly rate?: number
+  readonly idempotent: boolean
 }
 
 interface ConsumeFlags extends BenchFlags {
@@ -58,6 +59,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
       'total messages per second; latency is measured from the scheduled send time (default: unlimited)',
       positiveArgument,
     )
+    .option('--no-idempotent', 'send without the ids that let the broker recognize retries')
     .option('--seconds <s>', 'duration of the benchmark', positiveArgument, 10)
     .addOption(jsonOption())
     .action((flags: SendFlags) => benchSend(flags, io))
@@ -84,6 +86,7 @@ async function benchSend(flags: SendFlags, io: ClientIo): Promise<void> {
         namesrv,
         group: 'raftmq_bench',
         maxInFlight: inFlight,
+        idempotent: flags.idempotent,
         compressOverBytes: Number.POSITIVE_INFINITY,
         clock,
         ...io.connectionOptions,

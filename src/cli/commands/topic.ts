@@ -5,6 +5,7 @@ import type { AdminConnection } from '../../client/admin/connection.ts'
 import { OrderedTopics } from '../../client/admin/ordered-topics.ts'
 import { topicSettings, type TopicSettings } from '../../client/admin/topic-configs.ts'
 import { leaderOf } from '../../client/core/topic-route.ts'
+import { DEDUPLICATION_WINDOW_MAX_MS } from '../../lib/topic-flags.ts'
 import { integerArgument, usageError } from '../support/arguments.ts'
 import { isUserTopic } from '../support/user-topics.ts'
 import { allocateQueuesBy, allocateStrategies } from '../../client/consumer/allocate-queues.ts'
@@ -36,6 +37,7 @@ interface CreateFlags extends TopicFlags {
   readonly permission?: 'r' | 'w' | 'rw'
   readonly ordered?: boolean
   readonly type?: string
+  readonly deduplicationWindowMs?: number
 }
 
 const messageTypes = ['NORMAL', 'FIFO', 'DELAY', 'TRANSACTION', 'MIXED', 'UNSPECIFIED']
@@ -69,6 +71,11 @@ export function register(program: Command, io: ClientIo = processIo()): void {
         'the message.type attribute; enforced by a proxy, or with enableTopicMessageTypeCheck=true',
       ).choices(messageTypes),
     )
+    .option(
+      '--deduplication-window-ms <ms>',
+      'store a message only once if it is sent again within this time; 0 turns it off (default for a new topic: 0)',
+      integerArgument(0, DEDUPLICATION_WINDOW_MAX_MS),
+    )
     .addOption(jsonOption())
     .action((name: string, flags: CreateFlags) =>
       withConnection(flags, io, (connection) => create(connection, name, flags, io)),
@@ -85,7 +92,9 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .description('show the broker groups and queue offsets of a topic')
     .addOption(namesrvOption())
     .addOption(jsonOption())
-    .action((name: string, flags: TopicFlags) => withAdmin(flags, io, (admin) => show(admin, name, flags, io)))
+    .action((name: string, flags: TopicFlags) =>
+      withConnection(flags, io, (connection) => show(connection, name, flags, io)),
+    )
   topic
     .command('delete <topic>')
     .description('delete a topic and its messages')
@@ -100,7 +109,7 @@ function queuesText(read: number, write: number): string {
 }
 
 async function create(connection: AdminConnection, topic: string, flags: CreateFlags, io: ClientIo): Promise<void> {
-  const { queues, readQueues = queues, writeQueues = queues, broker, type: messageType } = flags
+  const { queues, readQueues = queues, writeQueues = queues, broker, type: messageType, deduplicationWindowMs } = flags
   const where = broker === undefined ? {} : { broker }
   const existing = await topicSettings(connection, topic, where)
   const config = {
@@ -109,7 +118,13 @@ async function create(connection: AdminConnection, topic: string, flags: CreateF
     permission: flags.permission ?? currentSetting(existing, 'permission') ?? DEFAULTS.permission,
     ordered: flags.ordered ?? currentSetting(existing, 'ordered') ?? false,
   }
-  const brokers = await new Admin(connection).createTopic({ topic, ...config, messageType, ...where })
+  const brokers = await new Admin(connection).createTopic({
+    topic,
+    ...config,
+    messageType,
+    deduplicationWindowMs,
+    ...where,
+  })
   if (flags.ordered === false && broker === undefined) await new OrderedTopics(connection).delete(topic)
   const line = `${topic}: ${queuesText(config.readQueues, config.writeQueues)} on ${brokers.join(', ')}`
   const previousReadQueues = Math.max(0, ...existing.map((old) => old.readQueues))
@@ -117,7 +132,14 @@ async function create(connection: AdminConnection, topic: string, flags: CreateF
     const warning = `warning: queues ${config.readQueues} and above are no longer consumed, even if they contain messages`
     printStatus(io, `${warning}; use --read-queues ${previousReadQueues} to consume them again`)
   }
-  await reportChange(io, flags, line, { command: 'topic create', topic, ...config, type: messageType ?? null, brokers })
+  await reportChange(io, flags, line, {
+    command: 'topic create',
+    topic,
+    ...config,
+    type: messageType ?? null,
+    deduplicationWindowMs,
+    brokers,
+  })
 }
 
 /**
@@ -141,7 +163,13 @@ async function list(admin: Admin, { json = false, all = false }: TopicFlags, io:
   await print(io, json ? `${JSON.stringify(topics)}\n` : topics.map((topic) => `${topic}\n`).join(''))
 }
 
-async function show(admin: Admin, topic: string, { json = false }: TopicFlags, io: ClientIo): Promise<void> {
+async function show(
+  connection: AdminConnection,
+  topic: string,
+  { json = false }: TopicFlags,
+  io: ClientIo,
+): Promise<void> {
+  const admin = new Admin(connection)
   const stats = await admin.topicStats(topic)
   const route = await admin.route(topic)
   const leaders = [...(route?.brokers.values() ?? [])].map((group) => ({
@@ -149,6 +177,9 @@ async function show(admin: Admin, topic: string, { json = false }: TopicFlags, i
     cluster: group.cluster,
     leader: leaderOf(group) ?? null,
   }))
+  // Reading the configuration needs more permissions than the rest, and a leader in every group.
+  const settings = await topicSettings(connection, topic, {}).catch(() => [])
+  const deduplicationWindowMs = Math.max(0, ...settings.map((one) => one.deduplicationWindowMs)) || undefined
   if (json) {
     const queues = stats.map(({ queue, minOffset, maxOffset, lastUpdateMs }) => ({
       broker: queue.brokerName,
@@ -157,7 +188,7 @@ async function show(admin: Admin, topic: string, { json = false }: TopicFlags, i
       maxOffset,
       lastUpdateMs,
     }))
-    return print(io, `${JSON.stringify({ topic, brokers: leaders, queues })}\n`)
+    return print(io, `${JSON.stringify({ topic, brokers: leaders, queues, deduplicationWindowMs })}\n`)
   }
   const messages = stats.reduce((sum, row) => sum + row.maxOffset - row.minOffset, 0)
   const where = leaders.map(({ broker, leader }) => `${broker} (${leader ?? 'no leader'})`).join(', ')
@@ -170,6 +201,7 @@ async function show(admin: Admin, topic: string, { json = false }: TopicFlags, i
     lastUpdateMs > 0 ? new Date(lastUpdateMs).toISOString() : '–',
   ])
   await print(io, `${topic}: ${pluralize(messages, 'message')} in ${pluralize(stats.length, 'queue')} on ${where}\n`)
+  if (deduplicationWindowMs !== undefined) await print(io, `deduplication window: ${deduplicationWindowMs} ms\n`)
   await print(io, formatTable(['broker', 'queue', 'min offset', 'max offset', 'messages', 'last stored'], rows))
 }
 

@@ -1,5 +1,6 @@
 /** Administration of topics, consumer groups and broker groups. */
 import * as z from 'zod/mini'
+import { DEDUPLICATION_WINDOW, DEDUPLICATION_WINDOW_MAX_MS } from '../../lib/topic-flags.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { RaftmqCode, RequestCode } from '../../remoting/codes.ts'
 import { succeeded } from '../core/broker-client.ts'
@@ -118,9 +119,16 @@ export class Admin {
    * its write queues on the name servers.
    */
   async createTopic(options: CreateTopicOptions): Promise<string[]> {
-    const { queues, permission, ordered, messageType } = parseOptions(createTopicSchema, options, 'createTopic')
+    const { queues, permission, ordered, messageType, deduplicationWindowMs } = parseOptions(
+      createTopicSchema,
+      options,
+      'createTopic',
+    )
     const { topic } = options
     checkTopicName(topic)
+    const attributes = Object.entries({ 'message.type': messageType, [DEDUPLICATION_WINDOW]: deduplicationWindowMs })
+      .filter(([, value]) => value !== undefined)
+      .map(([name, value]) => `+${name}=${value}`)
     const header = {
       topic,
       defaultTopic: 'TBW102',
@@ -130,7 +138,7 @@ export class Admin {
       topicFilterType: 'SINGLE_TAG',
       topicSysFlag: 0,
       order: ordered,
-      attributes: messageType === undefined ? undefined : `+message.type=${messageType}`,
+      attributes: attributes.length === 0 ? undefined : attributes.join(','),
     }
     const groups = await this.#connection.brokersOf(options)
     await Promise.all(
@@ -331,6 +339,11 @@ export interface CreateTopicOptions {
    * `enableTopicMessageTypeCheck=true`. Default: unchanged.
    */
   readonly messageType?: string | undefined
+  /**
+   * For this many milliseconds, up to 7 days, a message with the content and the message ID or idempotency key of an
+   * earlier one is not stored again. 0 turns this off. RaftMQ brokers only. Default: unchanged, and off for a new topic.
+   */
+  readonly deduplicationWindowMs?: number | undefined
 }
 
 const createTopicSchema = z.strictObject({
@@ -342,6 +355,7 @@ const createTopicSchema = z.strictObject({
   permission: withDefault(oneOf(['r', 'w', 'rw']), 'rw'),
   ordered: withDefault(boolean, false),
   messageType: z.optional(string),
+  deduplicationWindowMs: z.optional(integer(0, DEDUPLICATION_WINDOW_MAX_MS)),
 } satisfies Fields<CreateTopicOptions>)
 
 /** Arguments of {@link Admin.transferLeader}. */

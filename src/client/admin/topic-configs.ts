@@ -1,4 +1,5 @@
 /** Reads topic configuration with GET_ALL_TOPIC_CONFIG, which every RocketMQ version supports. */
+import { DEDUPLICATION_WINDOW } from '../../lib/topic-flags.ts'
 import { TopicConfigWrapper } from '../../remoting/bodies/topic.ts'
 import { RequestCode } from '../../remoting/codes.ts'
 import { checkTopicName } from '../core/names.ts'
@@ -11,6 +12,8 @@ export interface TopicSettings {
   readonly permission: 'r' | 'w' | 'rw' | undefined
   readonly ordered: boolean
   readonly messageType: string | undefined
+  /** 0 if the topic has no deduplication window. */
+  readonly deduplicationWindowMs: number
 }
 
 const permissions = [undefined, 'w', 'r', 'rw'] as const
@@ -31,7 +34,17 @@ export async function topicSettings(
     if (config === undefined) return []
     const { readQueueNums: readQueues, writeQueueNums: writeQueues, perm, order: ordered } = config
     const messageType = config.attributes.get('message.type')
-    return [{ readQueues, writeQueues, permission: permissions[(perm >> 1) & 3], ordered, messageType }]
+    const deduplicationWindowMs = Number(config.attributes.get(DEDUPLICATION_WINDOW) ?? 0)
+    return [
+      {
+        readQueues,
+        writeQueues,
+        permission: permissions[(perm >> 1) & 3],
+        ordered,
+        messageType,
+        deduplicationWindowMs,
+      },
+    ]
   })
   return (await Promise.all(settings)).flat()
 }

@@ -11,6 +11,7 @@ import { isDelayed, type OutgoingMessage, type PreparedMessage } from './outgoin
 import type { ResolvedProducerOptions } from './producer-options.ts'
 import { requestAllocator } from './request-buffers.ts'
 import type { QueueChoice, SendRequest, SendResult } from './send-request.ts'
+import type { SendHandle } from './send.ts'
 import type { Sender } from './sender.ts'
 
 export interface BatchSendDeps {
@@ -35,9 +36,10 @@ export function sendMembers(
     done(clientErrors.create('CLIENT_MESSAGE_ILLEGAL', reason), undefined, unpack)
     return noop
   }
-  const handle = sender.send(request, (error, response) => {
+  let handle: SendHandle | undefined = undefined
+  handle = sender.send(request, (error, response) => {
     // Reuse the buffer only if every attempt got a response; otherwise a socket may still reference it.
-    if (response?.mayBeDuplicate === false) lease.end()
+    if (response !== undefined && handle?.hadUnknownOutcome === false) lease.end()
     done(error, response && batchResults(ids, response), unpack)
   })
   return (error) => sender.cancel(handle, error)

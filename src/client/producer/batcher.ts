@@ -73,6 +73,8 @@ const UNBATCHABLE_PROPERTIES: readonly string[] = [
   PropertyName.PGROUP,
   // A reply needs the cluster name, which brokers add only to single messages.
   PropertyName.REPLY_TO_CLIENT,
+  // A duplicate has the result of its original, which a batch response cannot express.
+  PropertyName.IDEMPOTENCY_KEY,
   PropertyName.TIMER_DELAY_SEC,
   PropertyName.TIMER_DELAY_MS,
   PropertyName.TIMER_DELIVER_MS,
@@ -102,7 +104,8 @@ export class Batcher<Result, Handle> {
   /** Whether a message can be batched: it must be plain, uncompressed and within the size limit. */
   accepts(message: OutgoingMessage, prepared: PreparedMessage): boolean {
     if (isDelayed(message) || prepared.sysFlag !== 0 || isRetryTopic(message.topic)) return false
-    const { properties } = message
+    const { properties, idempotencyKey } = message
+    if (idempotencyKey !== undefined) return false
     if (properties !== undefined && UNBATCHABLE_PROPERTIES.some((name) => Object.hasOwn(properties, name))) return false
     return batchedSize(prepared) <= this.#deps.limits.maxBytes
   }

@@ -37,6 +37,11 @@ export interface OutgoingMessage {
    * starting the next; concurrent sends can be reordered by retries.
    */
   readonly shardingKey?: string | undefined
+  /**
+   * In a topic with a deduplication window, a message with the key and content of an earlier one is not stored again,
+   * even if another producer sends it. Ignored in other topics and in transactions.
+   */
+  readonly idempotencyKey?: string | undefined
   /** Explicit destination queue; see `Producer.queues`. Overrides `shardingKey`. */
   readonly queue?: MessageQueue | undefined
 }
@@ -78,13 +83,14 @@ export function prepareMessage(message: OutgoingMessage, messageId: string, opti
 
 export function propertiesText(message: OutgoingMessage, messageId: string): string {
   let text = `${PropertyName.UNIQ_KEY}\u0001${messageId}\u0002`
-  const { tag, keys, shardingKey, properties } = message
+  const { tag, keys, shardingKey, idempotencyKey, properties } = message
   // Accept an empty array, which is what a received message without keys has.
   if (keys !== undefined && (typeof keys === 'string' || keys.length > 0))
     text += pair(PropertyName.KEYS, keysText(keys))
   if (tag !== undefined) text += pair(PropertyName.TAGS, tag)
   if (isDelayed(message)) text += delayText(message)
   if (shardingKey !== undefined) text += pair(PropertyName.SHARDING_KEY, shardingKey)
+  if (idempotencyKey !== undefined) text += pair(PropertyName.IDEMPOTENCY_KEY, idempotencyKey)
   if (properties !== undefined) {
     for (const name of Object.keys(properties)) text += pair(name, properties[name] ?? '')
   }
@@ -130,6 +136,7 @@ const fieldNames: Readonly<Record<string, string>> = {
   [PropertyName.TAGS]: 'tag',
   [PropertyName.KEYS]: 'keys',
   [PropertyName.SHARDING_KEY]: 'shardingKey',
+  [PropertyName.IDEMPOTENCY_KEY]: 'idempotencyKey',
 }
 
 function pair(name: string, value: string): string {

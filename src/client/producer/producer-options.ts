@@ -32,8 +32,13 @@ export interface ProducerOptions extends NamespacedOptions {
   /** Maximum retries after a failed attempt. Waiting for a leader or for a busy broker does not count. Default 2. */
   readonly retries?: number | undefined
   /**
-   * Whether to resend a message whose response was lost, which may store a duplicate. If false, the send fails with
-   * `CLIENT_OUTCOME_UNKNOWN`. Default true, as in RocketMQ.
+   * Whether a message that is resent after a lost response is stored only once. Such a retry goes to the same queue and
+   * returns the original result. Stock RocketMQ brokers do not support this; see `SendResult.mayBeDuplicate`. Default true.
+   */
+  readonly idempotent?: boolean | undefined
+  /**
+   * Whether to resend a message whose response was lost. If false, the send fails with `CLIENT_OUTCOME_UNKNOWN`. Default
+   * true, as in RocketMQ.
    */
   readonly retryUnknownOutcome?: boolean | undefined
   /** Bodies larger than this many bytes are compressed. `Infinity` disables compression. Default 4,096. */
@@ -61,7 +66,8 @@ export interface ProducerOptions extends NamespacedOptions {
   /**
    * Automatic batching: messages sent to one destination in the same event loop turn share a request. Messages without
    * a queue or sharding key are spread over up to four batches. Each batch succeeds or fails as a whole. Delayed,
-   * compressed, transactional, request and retry messages are never batched. False sends one request per message.
+   * compressed, transactional, request and retry messages, and those with an `idempotencyKey`, are never batched.
+   * False sends one request per message.
    * Default: enabled.
    */
   readonly batch?: BatchOptions | false | undefined
@@ -88,6 +94,7 @@ export const producerFields = {
   sendTimeoutMs: withDefault(integer(1, 3_600_000), 10_000),
   attemptTimeoutMs: withDefault(integer(1, 600_000), 3_000),
   retries: withDefault(integer(0, 1_000), 2),
+  idempotent: withDefault(boolean, true),
   retryUnknownOutcome: withDefault(boolean, true),
   compressOverBytes: withDefault(
     z.custom<number>((bytes) => typeof bytes === 'number' && bytes >= 0, 'a non-negative number or Infinity'),

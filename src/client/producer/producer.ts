@@ -45,8 +45,8 @@ export type SendCallback = SendDone
  * await producer.close()
  * ```
  *
- * Delivery is at least once. With `retryUnknownOutcome` (the default), a message whose response was lost is resent and
- * may be stored twice; consumers can deduplicate by `messageId`.
+ * A message whose response was lost is resent, and a RaftMQ broker stores it only once (`idempotent`). Delivery to
+ * consumers is at least once.
  */
 export class Producer {
   readonly #options: ResolvedProducerOptions

@@ -23,8 +23,16 @@ export interface SendResult {
   readonly queue: MessageQueue
   /** The message's position in its queue. */
   readonly queueOffset: number
-  /** True if the message was resent after a lost response and may be stored more than once. */
+  /**
+   * True if the message was resent after a lost response and may be stored more than once. This happens only with stock
+   * RocketMQ brokers, or without {@link ProducerOptions.idempotent}.
+   */
   readonly mayBeDuplicate: boolean
+  /**
+   * Set if the topic's deduplication window already had a message with this `idempotencyKey` and content. Nothing was
+   * stored, and the result describes that message. Not reported by `sendBatch`.
+   */
+  readonly wasDeduplicated?: true | undefined
   /** Handle for `Producer.recall`. Set for messages sent with `delayMs` or `deliverAt`. */
   readonly recallHandle?: string | undefined
 }
@@ -86,6 +94,7 @@ export function sendCommand(
   request: SendRequest,
   queue: MessageQueue,
   { group, autoCreateQueues }: { readonly group: string; readonly autoCreateQueues: number },
+  sendId?: string,
 ): SendCommand {
   return {
     code: request.isBatch ? RequestCode.SEND_BATCH_MESSAGE : RequestCode.SEND_MESSAGE_V2,
@@ -106,6 +115,7 @@ export function sendCommand(
       k: false,
       m: request.isBatch,
       n: queue.brokerName,
+      sendId,
     },
     body: request.body,
   }

@@ -25,6 +25,7 @@ import { requestAllocator } from './request-buffers.ts'
 import { sendCommand, type SendRequest } from './send-request.ts'
 import { readSendResponse, type SendResponse } from './send-response.ts'
 import { sendStatus } from './send-retry.ts'
+import { canFollow, SendIds, sendIdOf } from './send-ids.ts'
 import type { Send } from './send.ts'
 
 export interface SendTransportDeps {
@@ -55,12 +56,14 @@ const PART_BYTES_MAX = 16_384
 export class SendTransport {
   readonly #deps: SendTransportDeps
   readonly #probe: CapabilityProbe
+  readonly #ids: SendIds
   /** By address. */
   readonly #pending = new Map<string, PendingParts>()
   readonly #flushAtEndOfTurn: () => void
 
   constructor(deps: SendTransportDeps) {
     this.#deps = deps
+    this.#ids = new SendIds(deps.options)
     this.#probe = new CapabilityProbe(deps.core.remoting, (address, timeoutMs, done) =>
       this.#invokeMany(address, {}, timeoutMs, done),
     )
@@ -111,7 +114,8 @@ export class SendTransport {
     const maxBytes = this.#deps.options.batch?.maxBytes ?? 0
     const bytes = sendPartLength(send)
     let parts = this.#pending.get(address)
-    if (parts !== undefined && parts.bytes + bytes > maxBytes) {
+    const last = parts?.sends[parts.sends.length - 1]
+    if (parts !== undefined && (parts.bytes + bytes > maxBytes || (last !== undefined && !canFollow(last, send)))) {
       this.#flushAddress(address)
       parts = undefined
     }
@@ -129,6 +133,11 @@ export class SendTransport {
     if (parts === undefined) return
     this.#pending.delete(address)
     const { sends } = parts
+    if (sends.some(({ done }) => done === undefined)) {
+      // A cancelled send has given up its sequence number, so the rest may no longer be consecutive.
+      for (const send of sends) if (send.done !== undefined) this.#enqueue(send)
+      return this.#flushAddress(address)
+    }
     if (sends.length > 1 && this.#probe.isSupported(address, this.#deps.options.attemptTimeoutMs)) {
       return this.#sendCombined(address, parts)
     }
@@ -139,17 +148,25 @@ export class SendTransport {
     const { options, onResponse, onFailure } = this.#deps
     const { queue, address, request } = send
     if (send.done === undefined || queue === undefined) return
-    this.#invoke(address, sendCommand(request, queue, options), this.#timeoutMs([send]), (error, response) => {
-      if (response === undefined) onFailure(send, error)
-      else onResponse(send, readSendResponse(response))
-    })
+    this.#ids.assign(send)
+    this.#invoke(
+      address,
+      sendCommand(request, queue, options, sendIdOf(send)),
+      this.#timeoutMs([send]),
+      (error, response) => {
+        if (response === undefined) onFailure(send, error)
+        else onResponse(send, readSendResponse(response))
+      },
+    )
   }
 
   #sendCombined(address: string, { sends, bytes }: PendingParts): void {
     const { onResponse, onFailure, sendAgain } = this.#deps
     const lease = new Lease()
     const body = encodeSendParts(sends, bytes, requestAllocator(lease))
-    this.#invokeMany(address, { body, lease }, this.#timeoutMs(sends), (error, response) => {
+    for (const send of sends) this.#ids.assign(send)
+    const sendId = sends[0] && sendIdOf(sends[0])
+    this.#invokeMany(address, { body, lease, sendId }, this.#timeoutMs(sends), (error, response) => {
       if (response === undefined) {
         for (const send of sends) onFailure(send, error)
       } else if (response.code === ResponseCode.REQUEST_CODE_NOT_SUPPORTED) {
@@ -165,7 +182,7 @@ export class SendTransport {
 
   #invokeMany(
     address: string,
-    { body, lease }: Pick<Request, 'body' | 'lease'>,
+    { body, lease, sendId }: Pick<Request, 'body' | 'lease'> & { readonly sendId?: string | undefined },
     timeoutMs: number,
     done: OnResponse,
   ): void {
@@ -174,6 +191,7 @@ export class SendTransport {
       producerGroup: options.group,
       defaultTopic: SystemTopic.autoCreate,
       defaultTopicQueueNums: options.autoCreateQueues,
+      sendId,
     }
     const request = { code: RaftmqCode.SEND_TO_MANY_QUEUES, language: LanguageCode.OTHER, header, body, lease }
     this.#invoke(address, request, timeoutMs, done)
@@ -267,6 +285,7 @@ function partResponses(response: RemotingCommand, count: number): (part: number)
     const all = errorResponse(ResponseCode.SYSTEM_ERROR, errorMessage(error))
     return () => all
   }
+  const isIdempotent = response.fields.get('idempotent') !== undefined
   return (part) => {
     const result = responses[part] ?? { code: ResponseCode.SYSTEM_ERROR, remark: 'missing response part' }
     if ('remark' in result) return errorResponse(result.code, result.remark)
@@ -277,6 +296,7 @@ function partResponses(response: RemotingCommand, count: number): (part: number)
       queueId: result.queueId,
       queueOffset: result.queueOffset,
       recallHandle: undefined,
+      isIdempotent,
     }
   }
 }
@@ -289,5 +309,6 @@ function errorResponse(code: number, remark: string): SendResponse {
     queueId: Number.NaN,
     queueOffset: Number.NaN,
     recallHandle: undefined,
+    isIdempotent: false,
   }
 }

@@ -1,6 +1,14 @@
+import type { SendSequence } from '../../message/send-id.ts'
 import type { MessageQueue } from '../core/message-queue.ts'
 import type { SendDone, SendRequest } from './send-request.ts'
 import type { BackOff, Verdict } from './send-retry.ts'
+
+/** The send ids of a producer for one broker group. */
+export interface GroupIds {
+  readonly sequences: SendSequence
+  /** False if the group's last response showed that it ignores them, as a stock broker does. */
+  isRecognized: boolean
+}
 
 /** The state of one in-flight send. */
 export class Send {
@@ -14,6 +22,11 @@ export class Send {
   attempts = 0
   counted = 0
   hadUnknownOutcome = false
+  /** Defined while `sequence` is in use (`send-ids.ts`). */
+  ids: GroupIds | undefined = undefined
+  sequence = 0
+  /** An attempt with an unknown outcome had no id, or one that later attempts do not have. */
+  mayBeDuplicate = false
   /** Created on the first retry. */
   backOff: BackOff | undefined = undefined
   /** The last attempt's error, reported if the send fails. */
@@ -29,5 +42,5 @@ export class Send {
   }
 }
 
-/** An opaque handle for cancelling a send. */
-export type SendHandle = Pick<Send, 'startMs'>
+/** A handle for cancelling a send. */
+export type SendHandle = Readonly<Pick<Send, 'hadUnknownOutcome'>>

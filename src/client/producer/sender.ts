@@ -32,6 +32,7 @@ import {
   type TransportFailure,
   type Verdict,
 } from './send-retry.ts'
+import { releaseId } from './send-ids.ts'
 import { SendTransport } from './send-transport.ts'
 import { Send, type SendHandle } from './send.ts'
 
@@ -92,7 +93,10 @@ export class Sender {
       options,
       onResponse: (send, response) => this.#onResponse(send, response),
       onFailure: (send, error) => this.#onFailure(send, error),
-      sendAgain: (send) => this.#attempt(send),
+      sendAgain: (send) => {
+        this.#attemptEnded(send)
+        this.#attempt(send)
+      },
       forwardedBy: (address) => this.#destinations.forwardedBy(address),
     })
     this.#retries = new RetryQueue({
@@ -169,7 +173,8 @@ export class Sender {
   /** `isNext` is true for a send just released from the backpressure queue. */
   #attempt(send: Send, isNext = false): void {
     if (send.done === undefined) return
-    const queue = this.#destinations.choose(send.request, this.#inFlight.messages)
+    // Only the group that got the first attempt can recognize a retry.
+    const queue = send.ids === undefined ? this.#destinations.choose(send.request, this.#inFlight.messages) : send.queue
     if (queue === 'noRoute') return this.#park(send, true)
     if (queue === undefined) return this.#attemptFailed(send, 'noRoute', noWriteQueueError(send.request.topic))
     const address = this.#core.routes.leader(queue.brokerName)
@@ -186,16 +191,25 @@ export class Sender {
     const status = sendStatus(response.code)
     if (status === undefined) return this.#onRejection(send, response)
     const queue = present(send.queue, 'an acknowledged send has a queue')
-    const { offsetMessageId, queueId, queueOffset, recallHandle } = response
-    this.#end(send, undefined, {
+    const { offsetMessageId, queueId, queueOffset, recallHandle, isIdempotent, original } = response
+    const { messageId } = send.request
+    if (send.ids !== undefined) send.ids.isRecognized = isIdempotent
+    releaseId(send)
+    const result: SendResult = {
       status,
-      messageId: send.request.messageId,
+      messageId,
       offsetMessageId,
       queue: this.#options.namespace.unwrapQueue(queueId === queue.queueId ? queue : { ...queue, queueId }),
       queueOffset,
-      mayBeDuplicate: send.hadUnknownOutcome,
+      mayBeDuplicate: send.mayBeDuplicate || (send.hadUnknownOutcome && !isIdempotent),
       recallHandle,
-    })
+    }
+    const originalId = original?.messageId ?? messageId
+    this.#end(
+      send,
+      undefined,
+      originalId === messageId ? result : { ...result, messageId: originalId, wasDeduplicated: true },
+    )
   }
 
   #onRejection(send: Send, response: SendResponse): void {
@@ -222,8 +236,10 @@ export class Sender {
     const code = errorCode(error)
     if (code === 'REMOTING_CONNECT_FAILED') this.#attemptFailed(send, 'connectFailed', error)
     else if (code === 'REMOTING_TIMEOUT') this.#attemptFailed(send, 'timedOut', error)
-    else if (code === 'REMOTING_TOO_MANY_REQUESTS') this.#waitForCapacity(send)
-    else this.#attemptFailed(send, 'connectionLost', error)
+    else if (code === 'REMOTING_TOO_MANY_REQUESTS') {
+      this.#attemptEnded(send)
+      this.#waitForCapacity(send)
+    } else this.#attemptFailed(send, 'connectionLost', error)
   }
 
   #attemptFailed(send: Send, failure: TransportFailure, error: Error | undefined): void {
@@ -231,7 +247,7 @@ export class Sender {
   }
 
   #retryOrFail(send: Send, verdict: Verdict, error: Error | undefined, { nowMs, jitter } = this.#backOffStart()): void {
-    if (send.done === undefined) return
+    if (send.done === undefined) return releaseId(send)
     send.lastError = error
     send.lastVerdict = verdict
     if (verdict.counts) send.counted += 1
@@ -245,11 +261,19 @@ export class Sender {
     }
     const decision = decideSend(verdict, state, { retries, retryUnknownOutcome, minAttemptMs: MIN_ATTEMPT_MS })
     if (verdict.outcome === 'unknown') send.hadUnknownOutcome = true
+    this.#attemptEnded(send)
     if (decision.action === 'fail') return this.#end(send, this.#failure(send, decision.error), undefined)
     send.backOff ??= new BackOff()
     send.backOff.update(decision, at, jitter)
     if (verdict.suspectMs > 0 && send.address !== '') this.#core.routes.suspect(send.address, verdict.suspectMs)
     this.#park(send, verdict.refreshRoute)
+  }
+
+  /** After an attempt that did not succeed. A send keeps its id, and thus its group, only if that prevents a duplicate. */
+  #attemptEnded(send: Send): void {
+    if (send.hadUnknownOutcome && send.ids?.isRecognized === true && send.done !== undefined) return
+    send.mayBeDuplicate ||= send.hadUnknownOutcome
+    releaseId(send)
   }
 
   #park(send: Send, needsRoute: boolean): void {
@@ -316,6 +340,7 @@ export class Sender {
     const { done } = send
     if (done === undefined) return
     send.done = undefined
+    releaseId(send)
     this.#inFlight.end(send.request)
     const channel = error === undefined ? channels.acknowledged : channels.failed
     if (channel.hasSubscribers) {

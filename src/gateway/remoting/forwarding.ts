@@ -2,8 +2,9 @@
  * Forwards remoting requests to the leader's remoting gateway without decoding them. Unlike `ForwardingBroker`, this
  * does not copy bodies, and a node that is still recovering its user table can leave the signature check to the leader.
  */
-import type { Forwardable } from '../../broker/forwarding/forwarder.ts'
+import type { Forwardable, Forwarder, RetriableSend } from '../../broker/forwarding/forwarder.ts'
 import { fromPeer } from '../../broker/peers/peer-wire.ts'
+import { outcomeUnknown } from '../../broker/replication/proposal-outcomes.ts'
 import { present } from '../../lib/assert.ts'
 import {
   shape,
@@ -21,6 +22,7 @@ import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
 import { Fields } from '../../remoting/fields.ts'
 import { partsOf } from '../../remoting/frame-writer.ts'
 import type { Call, Reply } from '../../remoting/route.ts'
+import type { RequestFrame } from './bindings/binding.ts'
 import { errorReply } from './bindings/response-codes.ts'
 import { ForwardedOrigin } from './bindings/session.ts'
 import { policyOf } from './routes.ts'
@@ -38,6 +40,8 @@ const ForwardedHead = shape({
   remotePort: between(0, 65_535),
   /** The forwarding node has authenticated the request. */
   isChecked: maybe(isBoolean),
+  /** See `RequestFrame.sendId`. */
+  sendId: maybe(isString),
 })
 
 const ResponseHead = shape({
@@ -46,11 +50,64 @@ const ResponseHead = shape({
   header: maybe(recordOf(maybe(either(isString, either(isNumber, isBoolean))))),
 })
 
-/** Adapts `call` to the `Forwarder`. */
-export function forwardableCall(call: Call, isChecked: boolean, executeHere: (call: Call) => void): Forwardable<Reply> {
+type SendCall = Call & Pick<RequestFrame, 'sendId'>
+
+const sendCodes: ReadonlySet<number> = new Set([
+  RequestCode.SEND_MESSAGE,
+  RequestCode.SEND_MESSAGE_V2,
+  RequestCode.SEND_BATCH_MESSAGE,
+])
+
+const storedCodes: ReadonlySet<number> = new Set([
+  ResponseCode.SUCCESS,
+  ResponseCode.SLAVE_NOT_AVAILABLE,
+  ResponseCode.FLUSH_SLAVE_TIMEOUT,
+])
+
+/** Adapts `call` to the `Forwarder`. A send gets an id, so that it can be retried if the leader fails. */
+export function forwardableCall(
+  call: SendCall,
+  isChecked: boolean,
+  executeHere: (call: Call) => void,
+  forwarder?: Pick<Forwarder, 'retriableSend'>,
+): Forwardable<Reply> {
+  const isSend = sendCodes.has(call.code) && !call.oneway
+  const send = isSend ? forwarder?.retriableSend(call.fields.get('sendId') ?? call.sendId) : undefined
+  return adapt(send === undefined ? call : withSendId(call, send), send, isChecked, executeHere)
+}
+
+/** The result has no `release`, because the connection to an abandoned leader may still refer to the body. */
+function withSendId(call: Call, send: RetriableSend): SendCall {
+  const { code, version, language, fields, body, oneway, connection } = call
+  const respond = (reply: Reply): void => {
+    send.end()
+    if (!send.hadUnknownOutcome || storedCodes.has(reply.code)) return call.respond(reply)
+    call.respond(errorReply(outcomeUnknown(`the leader did not respond, and a retry failed with code ${reply.code}`)))
+  }
+  return {
+    code,
+    version,
+    language,
+    fields,
+    body,
+    oneway,
+    connection,
+    sendId: send.sendId,
+    hold: () => call.hold(),
+    respond,
+  }
+}
+
+function adapt(
+  call: SendCall,
+  send: RetriableSend | undefined,
+  isChecked: boolean,
+  executeHere: (call: Call) => void,
+): Forwardable<Reply> {
   const policy = present(policyOf(call.code), 'only requests with a binding are forwarded')
   return {
     policy,
+    send,
     bytes: call.body.length,
     isAbandoned: () => !call.oneway && call.connection.closed,
     encode() {
@@ -72,6 +129,7 @@ export function forwardableCall(call: Call, isChecked: boolean, executeHere: (ca
         remoteHost,
         remotePort,
         ...(isChecked && { isChecked }),
+        ...(send && { sendId: send.sendId }),
       }
       return { method: FORWARD_METHOD, meta, payload: call.body.length === 0 ? [] : [call.body] }
     },
@@ -91,14 +149,14 @@ export function forwardableCall(call: Call, isChecked: boolean, executeHere: (ca
 }
 
 /** Throws `PEER_BAD_FRAME` if `meta` is malformed. */
-export function decodeForwardedCall(meta: unknown, body: Buffer): Omit<Call, 'hold' | 'respond'> {
-  const { code, language, version, oneway, fields, remoteHost, remotePort, isChecked } = fromPeer(
+export function decodeForwardedCall(meta: unknown, body: Buffer): Omit<SendCall, 'hold' | 'respond'> {
+  const { code, language, version, oneway, fields, remoteHost, remotePort, isChecked, sendId } = fromPeer(
     ForwardedHead,
     meta,
     'forwarded request',
   )
   const connection = new ForwardedOrigin(remoteHost, remotePort, isChecked === true)
-  return { code, version, language, fields: Fields.ofRecord(fields), body, oneway, connection }
+  return { code, version, language, fields: Fields.ofRecord(fields), body, oneway, connection, sendId }
 }
 
 export function encodeForwardedReply({ code, remark, header, body }: Reply): {

@@ -124,7 +124,8 @@ export class RequestDispatcher {
 
   #forward(call: Call, hasFailedHere = false): void {
     call.hold()
-    this.#deps.forwarder.forward(forwardableCall(call, this.#access !== undefined, this.#dispatch), hasFailedHere)
+    const { forwarder } = this.#deps
+    forwarder.forward(forwardableCall(call, this.#access !== undefined, this.#dispatch, forwarder), hasFailedHere)
   }
 
   /** True if the call does not reach its binding now, because it was rejected, delayed or forwarded. */

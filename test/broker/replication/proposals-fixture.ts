@@ -1,5 +1,6 @@
 /** Proposals over a log that accepts everything, with a record of their outcomes. */
 import type { Draft } from '../../../src/broker/replication/proposal-flight.ts'
+import { COMMAND_VERSION } from '../../../src/broker/peers/peer-wire.ts'
 import { LocalProposals } from '../../../src/broker/replication/proposals.ts'
 import { QueueCounters } from '../../../src/broker/replication/queue-counters.ts'
 import type { RecordDraft } from '../../../src/message/record.ts'
@@ -66,7 +67,7 @@ export function setup(options: Partial<ConstructorParameters<typeof LocalProposa
     replication: () => fixture.mode,
     mayBegin: () => true,
     proposing: (command) => log.proposing.push(command.table),
-    commandVersion: () => 2,
+    commandVersion: () => COMMAND_VERSION,
     clock,
     options: {
       maxInFlightBytes: 100_000,

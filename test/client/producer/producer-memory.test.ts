@@ -70,9 +70,10 @@ test('multi-queue requests in the same turn use separate buffers', async () => {
 })
 
 test.each([
-  { mayBeDuplicate: false, behavior: 'is reused once the batch is stored' },
-  { mayBeDuplicate: true, behavior: 'is not reused if an attempt got no response' },
-])('a batch buffer $behavior', ({ mayBeDuplicate }) => {
+  { hadUnknownOutcome: false, behavior: 'is reused once the batch is stored' },
+  { hadUnknownOutcome: true, behavior: 'is not reused if an attempt got no response' },
+])('a batch buffer $behavior', ({ hadUnknownOutcome }) => {
+  let respond: (() => void) | undefined
   const requests: SendRequest[] = []
   const queue = { topic: 'T', brokerName: 'a', queueId: 0 }
   for (const name of ['a', 'b']) {
@@ -88,22 +89,25 @@ test.each([
         options: resolveProducerOptions({ namesrv: '127.0.0.1:1' }),
         sender: {
           cancel() {},
-          send(request, done): undefined {
+          send(request, done) {
             requests.push(request)
-            done(undefined, {
-              status: 'SEND_OK',
-              messageId: name,
-              offsetMessageId: '',
-              queue,
-              queueOffset: 0,
-              mayBeDuplicate,
-            })
+            respond = () =>
+              done(undefined, {
+                status: 'SEND_OK',
+                messageId: name,
+                offsetMessageId: '',
+                queue,
+                queueOffset: 0,
+                mayBeDuplicate: false,
+              })
+            return { hadUnknownOutcome }
           },
         },
       },
       { first: { topic: 'T', body: name }, members },
       () => undefined,
     )
+    respond?.()
   }
-  expect(requests[0]?.body.includes('a1')).toBe(mayBeDuplicate)
+  expect(requests[0]?.body.includes('a1')).toBe(hadUnknownOutcome)
 })

@@ -17,6 +17,7 @@ test.each(Object.entries(SerializeType))('parses a send response in %s format', 
   expect(readSendResponse(decodeCommand(frame, 4))).toEqual({
     code: 0,
     remark: undefined,
+    isIdempotent: false,
     offsetMessageId: header.msgId,
     queueId: 3,
     queueOffset: 4_294_967_296,

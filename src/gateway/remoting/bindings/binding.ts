@@ -25,6 +25,8 @@ import { sessionOf } from './session.ts'
 export type RequestFrame = Pick<Call, 'code' | 'fields' | 'body' | 'version'> &
   Partial<Pick<Call, 'language' | 'oneway'>> & {
     readonly connection: Pick<Origin, 'remoteHost'> & Partial<Pick<Origin, 'remoteAddress' | 'authenticated'>>
+    /** Set by a node that forwards a send which has none. The header cannot carry it, because it may be signed. */
+    readonly sendId?: string | undefined
   }
 
 export interface BindingSpec<Name extends OperationName, Header> {

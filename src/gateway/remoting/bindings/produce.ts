@@ -32,7 +32,7 @@ const TRANSACTION_OUTCOMES: ReadonlyMap<number, RequestOf<'endTransaction'>['out
   [SysFlag.transactionRollback, 'rollback'],
 ] as const)
 
-function decodeSend(header: SendMessageRequestHeader, { body }: RequestFrame): SendRequest {
+function decodeSend(header: SendMessageRequestHeader, { body, sendId }: RequestFrame): SendRequest {
   return {
     topic: header.topic,
     queueId: header.queueId,
@@ -48,7 +48,7 @@ function decodeSend(header: SendMessageRequestHeader, { body }: RequestFrame): S
     producerGroup: header.producerGroup,
     defaultTopic: header.defaultTopic,
     defaultTopicQueueNums: header.defaultTopicQueueNums,
-    sendId: header.sendId,
+    sendId: header.sendId ?? sendId,
   }
 }
 
@@ -57,7 +57,11 @@ const send = (code: number, header: HeaderSchema<SendMessageRequestHeader>): Bin
     code,
     header,
     decode: decodeSend,
-    encode: ({ status, messageId, queueId, queueOffset, uniqueKey, recallHandle }, _header, { regionId, traceOn }) => ({
+    encode: (
+      { status, messageId, queueId, queueOffset, uniqueKey, recallHandle, isIdempotent, isDuplicate },
+      _header,
+      { regionId, traceOn },
+    ) => ({
       code: SEND_CODES[status],
       header: {
         msgId: messageId,
@@ -65,6 +69,8 @@ const send = (code: number, header: HeaderSchema<SendMessageRequestHeader>): Bin
         queueOffset,
         transactionId: uniqueKey,
         recallHandle,
+        idempotent: isIdempotent,
+        duplicate: isDuplicate,
         MSG_REGION: regionId,
         TRACE_ON: traceOn ? 'true' : 'false',
       },
@@ -104,8 +110,8 @@ export const produceBindings: readonly Binding[] = [
       defaultTopicQueueNums,
       sendId,
     }),
-    encode: ({ parts, messageIdPrefix }) => ({
-      ...withHeader({ storeHost: messageIdPrefix }),
+    encode: ({ parts, messageIdPrefix, isIdempotent }) => ({
+      ...withHeader({ storeHost: messageIdPrefix, idempotent: isIdempotent }),
       body: encodePartResults(parts.map(encodePart)),
     }),
     encodeError: (error) =>

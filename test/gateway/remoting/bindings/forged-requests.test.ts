@@ -44,6 +44,7 @@ const validByName: Readonly<Record<string, string>> = {
   batch: 'false',
   properties: 'TAGS\u0001A\u0002',
   commitOrRollback: '8',
+  sendId: 'p:0:0',
 }
 const validByKind = { string: 'T', text: 'x', int: '1', long: '1', boolean: 'true', double: '1' } as const
 

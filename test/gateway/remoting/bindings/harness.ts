@@ -29,6 +29,7 @@ import { BrokerStats } from '../../../../src/broker/stats/broker-stats.ts'
 import { NodeTables } from '../../../../src/server/node-tables.ts'
 import { brokerRoutes } from '../../../../src/gateway/remoting/routes.ts'
 import { AuthThrottle } from '../../../../src/net/auth-throttle.ts'
+import { Deduplicator } from '../../../../src/broker/deduplication/deduplicator.ts'
 import { LocalBroker } from '../../../../src/broker/local-broker.ts'
 import { Authorizer } from '../../../../src/broker/auth/authorizer.ts'
 import { handlerDeps } from '../../../../src/server/handler-deps.ts'
@@ -262,6 +263,14 @@ export function createHarness(
     },
     slaves: { join: () => Promise.reject(new Error('slaves are not supported in this harness')) },
     slaveAcks: overrides.slaveAcks,
+    deduplicator: new Deduplicator({
+      table: tables.sends,
+      halfMessages: tables.halfMessages,
+      isSupported: () => false,
+      appliedIndex: () => 0,
+      clock,
+      options: { deduplicationMaxKeys: 1_000 },
+    }),
     options,
   })
   const routes = brokerRoutes({

@@ -1,0 +1,286 @@
+/**
+ * Decides on the leader which messages of a request are new. A ready leader has applied every entry of earlier terms, so
+ * an earlier copy is either in the `SendsTable` or among this leader's own unresolved proposals. In the second case the
+ * request waits for that proposal and is then planned again.
+ */
+import { present } from '../../lib/assert.ts'
+import { batchDraft, draftMessages, type MessagesDraft } from '../../message/batch-draft.ts'
+import { nextInBatch } from '../../message/batch.ts'
+import type { SendId } from '../../message/send-id.ts'
+import { SystemTopic } from '../../message/topic-name.ts'
+import { brokerError } from '../common/errors.ts'
+import type { SendReceipt, Stored } from '../common/ports.ts'
+import type { MessageKey } from './message-key.ts'
+import type { StoredSend } from './producer-sessions.ts'
+import type { Receipt, ReceiptKey, ReceiptRun, SendsTable } from './sends-table.ts'
+import type { WindowEntry } from './topic-windows.ts'
+
+export interface DeduplicatorDeps {
+  readonly table: Pick<SendsTable, 'sessions' | 'windows'>
+  readonly halfMessages: { isPending(queueOffset: number): boolean }
+  /** False during a rolling upgrade, until every member knows the table. */
+  readonly isSupported: () => boolean
+  /** The index of the last applied entry. */
+  readonly appliedIndex: () => number
+  readonly clock: { nowMs(): number }
+  readonly options: { readonly deduplicationMaxKeys: number }
+}
+
+/** One message or one batch. */
+export interface CandidateSend extends Pick<StoredSend, 'queueId' | 'timerMs'> {
+  readonly draft: MessagesDraft
+  /** Its position in the request, which is added to the sequence of the send id. */
+  readonly part: number
+  /** Present if its topic has a deduplication window. */
+  readonly window: SendWindow | undefined
+}
+
+export interface SendWindow {
+  readonly topic: string
+  readonly windowMs: number
+  /** One per message. */
+  readonly keys: readonly (MessageKey | undefined)[]
+}
+
+export interface SendOutcome extends StoredSend {
+  /** Nothing was stored, and the other fields describe the original. */
+  readonly isDuplicate: boolean
+  /** The id of the original, if it may differ from that of the duplicate. */
+  readonly uniqueKey: string | undefined
+}
+
+/** An unresolved proposal. Its waiters are called when it is applied or can no longer commit in this term. */
+export class Claim {
+  waiters: Set<() => void> | undefined = undefined
+  readonly runs: readonly ReceiptRun[]
+  readonly keys: readonly ReceiptKey[]
+
+  constructor(runs: readonly ReceiptRun[], keys: readonly ReceiptKey[]) {
+    this.runs = runs
+    this.keys = keys
+  }
+}
+
+/** For one send: its original result, or how to compute its result from those of the new records. */
+type Source = SendOutcome | NewSend
+
+interface NewSend extends Pick<StoredSend, 'queueId' | 'timerMs'> {
+  /** The number of messages if all are new. Otherwise, the original of each message that has one. */
+  readonly messages: number | readonly (Original | undefined)[]
+}
+
+/** A message in the window, or an earlier message of the same request. */
+type Original = { readonly entry: WindowEntry } | { readonly key: ReceiptKey }
+
+export interface SendPlan {
+  /** The records to propose, if any. */
+  readonly drafts: readonly MessagesDraft[]
+  /** Must be passed to `Proposals.records` with the drafts, in the same turn. */
+  readonly receipt: SendReceipt | undefined
+  /** Whether a retry with the same send id will be recognized. */
+  readonly isIdempotent: boolean
+  /** Every original is in this entry or an earlier one. */
+  readonly appliedIndex: number
+  /** The outcome of each send, given the results of the drafts. Does not retain the drafts. */
+  readonly outcomes: (stored: readonly Stored[]) => SendOutcome[]
+}
+
+interface ProducerClaims {
+  /** Above every claimed sequence. */
+  end: number
+  readonly claims: Set<Claim>
+}
+
+/** Estimated sizes in the log, without strings of variable length. */
+const RUN_BYTES = 48
+const SEND_BYTES = 3
+const KEY_BYTES = 48
+
+export class Deduplicator {
+  readonly #deps: DeduplicatorDeps
+  readonly #byProducer = new Map<string, ProducerClaims>()
+  readonly #byKey = new Map<string, Claim>()
+
+  constructor(deps: DeduplicatorDeps) {
+    this.#deps = deps
+  }
+
+  /** Returns a claim if the request must wait for it. Throws `BROKER_OUTCOME_UNKNOWN` if a send id is too old. */
+  plan(sends: readonly CandidateSend[], sendId: SendId | undefined): SendPlan | Claim {
+    const isNeeded = sendId !== undefined || sends.some(({ window }) => window !== undefined)
+    const isActive = isNeeded && this.#deps.isSupported()
+    const id = isActive ? sendId : undefined
+    const builder = new PlanBuilder(id)
+    for (const send of sends) {
+      const original = id && this.#findSend(id.producerId, id.sequence + send.part)
+      if (original instanceof Claim) return original
+      if (original !== undefined) builder.sources.push({ isDuplicate: true, uniqueKey: undefined, ...original })
+      else if (send.window === undefined || !isActive) builder.addNew(send)
+      else {
+        const matches = this.#findMessages(send.draft, send.window)
+        if (matches instanceof Claim) return matches
+        builder.addChecked(send, send.window, matches)
+      }
+    }
+    return {
+      drafts: builder.drafts,
+      receipt: this.#claim(builder),
+      isIdempotent: id !== undefined,
+      appliedIndex: this.#deps.appliedIndex(),
+      outcomes: outcomesOf.bind(undefined, builder.sources),
+    }
+  }
+
+  #findSend(producerId: string, sequence: number): StoredSend | Claim | undefined {
+    const stored = this.#deps.table.sessions.find(producerId, sequence)
+    if (stored === 'forgotten')
+      throw brokerError('BROKER_OUTCOME_UNKNOWN', `the result of send ${producerId}:${sequence} is no longer known`)
+    if (stored !== undefined) return stored
+    const pending = this.#byProducer.get(producerId)
+    if (pending === undefined || sequence >= pending.end) return undefined
+    for (const claim of pending.claims) {
+      if (claim.runs.some((run) => sequence >= run[2] && sequence < endOf(run))) return claim
+    }
+    return undefined
+  }
+
+  #findMessages(draft: MessagesDraft, { topic, windowMs, keys }: SendWindow): (WindowEntry | undefined)[] | Claim {
+    const { table, halfMessages, clock } = this.#deps
+    const nowMs = clock.nowMs()
+    const matches: (WindowEntry | undefined)[] = []
+    for (const key of keys) {
+      const claim = key && this.#byKey.get(topic + key.digest)
+      if (claim !== undefined) return claim
+      const entry = key && table.windows.find(topic, key.digest)
+      // After its transaction has ended, perhaps by a rollback, the same half message starts a new one.
+      const isCurrent =
+        entry !== undefined &&
+        nowMs - entry[1] < windowMs &&
+        (draft.topic !== SystemTopic.transactionHalf || halfMessages.isPending(entry[3]))
+      matches.push(isCurrent ? entry : undefined)
+    }
+    return matches
+  }
+
+  #claim({ runs, keys, bytes }: PlanBuilder): SendReceipt | undefined {
+    if (runs.length === 0 && keys.length === 0) return undefined
+    const claim = new Claim(runs, keys)
+    for (const run of runs) {
+      let pending = this.#byProducer.get(run[1])
+      if (pending === undefined) this.#byProducer.set(run[1], (pending = { end: 0, claims: new Set() }))
+      pending.end = Math.max(pending.end, endOf(run))
+      pending.claims.add(claim)
+    }
+    for (const key of keys) this.#byKey.set(key[1] + key[3], claim)
+    const value: Receipt = keys.length === 0 ? [runs] : [runs, keys, this.#deps.options.deduplicationMaxKeys]
+    return { value, bytes, resolved: () => this.#release(claim) }
+  }
+
+  #release(claim: Claim): void {
+    for (const [, producerId] of claim.runs) {
+      const claims = this.#byProducer.get(producerId)?.claims
+      claims?.delete(claim)
+      if (claims?.size === 0) this.#byProducer.delete(producerId)
+    }
+    for (const key of claim.keys) this.#byKey.delete(key[1] + key[3])
+    if (claim.waiters !== undefined) for (const wake of claim.waiters) wake()
+  }
+}
+
+const endOf = (run: ReceiptRun): number => run[2] + run[4].length / 3
+
+class PlanBuilder {
+  readonly drafts: MessagesDraft[] = []
+  readonly sources: Source[] = []
+  readonly runs: ReceiptRun[] = []
+  readonly keys: ReceiptKey[] = []
+  bytes = 0
+  readonly #id: SendId | undefined
+  #records = 0
+  #ownKeys: Map<string, ReceiptKey> | undefined
+
+  constructor(id: SendId | undefined) {
+    this.#id = id
+  }
+
+  addNew(send: CandidateSend): void {
+    const { draft, queueId, timerMs, part } = send
+    const messages = draftMessages(draft)
+    if (this.#id !== undefined) {
+      const { producerId, sequence, firstPending } = this.#id
+      let run = this.runs.at(-1)
+      if (run === undefined || endOf(run) !== sequence + part) {
+        this.runs.push((run = [this.#records, producerId, sequence + part, firstPending, []]))
+        this.bytes += RUN_BYTES
+      }
+      run[4].push(messages, queueId, timerMs)
+      this.bytes += SEND_BYTES
+    }
+    this.drafts.push(draft)
+    this.sources.push({ queueId, timerMs, messages })
+    this.#records += messages
+  }
+
+  /** `matches` has the original of each message that is in the window. */
+  addChecked(send: CandidateSend, window: SendWindow, matches: readonly (WindowEntry | undefined)[]): void {
+    const { draft, queueId, timerMs } = send
+    const { topic, windowMs, keys } = window
+    const ownKeys = (this.#ownKeys ??= new Map<string, ReceiptKey>())
+    let record = this.#records
+    const messages = keys.map((key, at): Original | undefined => {
+      const entry = matches[at]
+      if (entry !== undefined) return { entry }
+      const earlier = key && ownKeys.get(topic + key.digest)
+      if (earlier !== undefined) return { key: earlier }
+      if (key !== undefined) {
+        const added: ReceiptKey = [record, topic, windowMs, key.digest, queueId, timerMs, key.uniqueKey]
+        ownKeys.set(topic + key.digest, added)
+        this.keys.push(added)
+        this.bytes += KEY_BYTES + topic.length + key.uniqueKey.length
+      }
+      record++
+      return undefined
+    })
+    if (record - this.#records === messages.length) return this.addNew(send)
+    // A retry of this send is recognized by the window alone: a session lists only records of one entry.
+    this.sources.push({ queueId, timerMs, messages })
+    this.#records = record
+    if (!('batch' in draft)) return
+    let { start } = draft.range
+    for (const match of messages) {
+      const end = nextInBatch(draft.batch, start)
+      if (match === undefined) this.drafts.push(batchDraft(draft.head, draft.batch, { start, end }))
+      start = end
+    }
+  }
+}
+
+function outcomesOf(sources: readonly Source[], stored: readonly Stored[]): SendOutcome[] {
+  const storedAt = (record: number): Stored => present(stored[record], 'every new record was stored')
+  let record = 0
+  const newOutcome = ({ queueId, timerMs }: NewSend, messages: number): SendOutcome => {
+    const { queueOffset } = storedAt(record)
+    const offsets: number[] = []
+    while (offsets.length < messages) offsets.push(storedAt(record++).offset)
+    return { isDuplicate: false, uniqueKey: undefined, queueId, timerMs, queueOffset, offsets }
+  }
+  const originalOutcome = (original: Original): SendOutcome => {
+    const [, , , , queueId, timerMs, uniqueKey] = 'entry' in original ? original.entry : original.key
+    const { offset, queueOffset } =
+      'entry' in original ? { offset: original.entry[2], queueOffset: original.entry[3] } : storedAt(original.key[0])
+    return { isDuplicate: true, uniqueKey: uniqueKey || undefined, queueId, timerMs, queueOffset, offsets: [offset] }
+  }
+  return sources.map((source) => {
+    if ('offsets' in source) return source
+    const { messages } = source
+    if (typeof messages === 'number') return newOutcome(source, messages)
+    const each = messages.map((original) =>
+      original === undefined ? newOutcome(source, 1) : originalOutcome(original),
+    )
+    return {
+      ...present(each[0], 'a send has at least one message'),
+      isDuplicate: each.every(({ isDuplicate }) => isDuplicate),
+      offsets: each.flatMap(({ offsets }) => offsets),
+    }
+  })
+}

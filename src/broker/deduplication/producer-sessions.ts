@@ -1,0 +1,142 @@
+/**
+ * The results of the sends that each producer may still retry (client sessions, Raft thesis §6.3). Producers report the
+ * first sequence that is still pending, so a session normally holds only what is in flight. Nothing depends on a clock:
+ * at the limits, the least recently active producers give way.
+ */
+import { assert } from '../../lib/assert.ts'
+import { arrayOf, type Guarded, isNumber, shape } from '../../lib/guards.ts'
+import type { SendId } from '../../message/send-id.ts'
+import { TableRows } from '../metadata/table-rows.ts'
+
+/** Where a send was stored. */
+export interface StoredSend {
+  /** For a delayed message, the queue it will be delivered to. */
+  readonly queueId: number
+  /** The delivery time of a timer message, otherwise 0. */
+  readonly timerMs: number
+  /** Of the first message. */
+  readonly queueOffset: number
+  /** The CommitLog offset of each message. */
+  readonly offsets: readonly number[]
+}
+
+/**
+ * The sends with sequences in `[first, end)`. For each, `results` has the queue id, timer, queue offset, number of
+ * messages and their offsets. A flat array costs far less than an object per send.
+ */
+const Run = shape({ first: isNumber, end: isNumber, results: arrayOf(isNumber) })
+type Run = Guarded<typeof Run>
+const RESULT_FIELDS = 4
+
+const SessionRow = shape({ usedAt: isNumber, floor: isNumber, runs: arrayOf(Run) })
+
+interface Session {
+  /** Orders the sessions by their last send. */
+  usedAt: number
+  /** Sends below this sequence are forgotten. */
+  floor: number
+  /** In sequence order. */
+  readonly runs: Run[]
+}
+
+export interface SessionLimits {
+  readonly maxProducers: number
+  /** The total size of the results, in numbers: one per message and four per send. */
+  readonly maxSize: number
+}
+
+/** Every replica must evict the same sessions, so changing these requires a new `COMMAND_VERSION`. */
+const LIMITS: SessionLimits = { maxProducers: 50_000, maxSize: 4_000_000 }
+const RUN_OVERHEAD = 16
+
+const sizeOf = (runs: readonly Run[]): number => runs.reduce((sum, run) => sum + run.results.length + RUN_OVERHEAD, 0)
+
+export class ProducerSessions {
+  /** By producer id, least recently used first. */
+  readonly rows = new TableRows<Session>()
+  readonly #limits: SessionLimits
+  #size = 0
+  #usedAt = 0
+
+  constructor(limits = LIMITS) {
+    this.#limits = limits
+  }
+
+  /** Undefined if the send is not stored, and `forgotten` if that is no longer known. */
+  find(producerId: string, sequence: number): StoredSend | 'forgotten' | undefined {
+    const session = this.rows.get(producerId)
+    if (session === undefined) return undefined
+    if (sequence < session.floor) return 'forgotten'
+    const run = session.runs[runsUpTo(session.runs, sequence) - 1]
+    if (run === undefined || sequence >= run.end) return undefined
+    const { results } = run
+    let at = 0
+    for (let skipped = run.first; skipped < sequence; skipped++) at += RESULT_FIELDS + (results[at + 3] ?? 0)
+    const [queueId = 0, timerMs = 0, queueOffset = 0, messages = 0] = results.slice(at, (at += RESULT_FIELDS))
+    return { queueId, timerMs, queueOffset, offsets: results.slice(at, at + messages) }
+  }
+
+  /** Records `count` consecutive sends, starting with `id`. See `Run` for `results`. */
+  add({ producerId, sequence, firstPending }: SendId, count: number, results: readonly number[]): void {
+    const session = this.rows.get(producerId) ?? { usedAt: 0, floor: 0, runs: [] }
+    session.usedAt = ++this.#usedAt
+    this.rows.delete(producerId)
+    this.rows.set(producerId, session)
+    const { runs } = session
+    runs.splice(runsUpTo(runs, sequence), 0, { first: sequence, end: sequence + count, results })
+    this.#size += results.length + RUN_OVERHEAD
+    this.#forget(session, firstPending)
+    if (this.rows.size > this.#limits.maxProducers) this.#evictOldest()
+    if (this.#size > this.#limits.maxSize) this.#shrink()
+  }
+
+  load(rows: readonly (readonly [key: string, value: unknown])[]): void {
+    const sessions = rows.map(([producerId, row]) => {
+      assert(SessionRow(row), 'invalid session of producer %', producerId)
+      return { producerId, session: { usedAt: row.usedAt, floor: row.floor, runs: [...row.runs] } }
+    })
+    sessions.sort((a, b) => a.session.usedAt - b.session.usedAt)
+    this.rows.restore(sessions.map(({ producerId, session }) => [producerId, session]))
+    this.#size = sessions.reduce((sum, { session }) => sum + sizeOf(session.runs), 0)
+    this.#usedAt = sessions.at(-1)?.session.usedAt ?? 0
+  }
+
+  #forget(session: Session, floor: number): void {
+    if (floor <= session.floor) return
+    session.floor = floor
+    const { runs } = session
+    let count = 0
+    while ((runs[count]?.end ?? Infinity) <= floor) count++
+    this.#size -= sizeOf(runs.splice(0, count))
+  }
+
+  #evictOldest(): void {
+    const [oldest] = this.rows.entries()
+    if (oldest === undefined) return
+    this.#size -= sizeOf(oldest[1].runs)
+    this.rows.delete(oldest[0])
+  }
+
+  /** Keeps the sessions, so that a retry of a forgotten send fails instead of being stored again. */
+  #shrink(): void {
+    for (const [producerId, session] of this.rows.entries()) {
+      if (this.#size <= this.#limits.maxSize * 0.75) return
+      const last = session.runs.at(-1)
+      if (last === undefined) continue
+      this.#forget(session, last.end)
+      this.rows.touch(producerId)
+    }
+  }
+}
+
+/** The number of runs that start at or before `sequence`. */
+function runsUpTo(runs: readonly Run[], sequence: number): number {
+  let high = runs.length
+  if ((runs[high - 1]?.first ?? 0) <= sequence) return high
+  for (let low = 0; low < high; ) {
+    const middle = (low + high) >>> 1
+    if ((runs[middle]?.first ?? 0) <= sequence) low = middle + 1
+    else high = middle
+  }
+  return high
+}

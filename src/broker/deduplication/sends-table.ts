@@ -1,0 +1,116 @@
+/**
+ * Replicated table of recently stored sends. Its only command, `stored`, is part of the entry that holds the sends, so a
+ * message and the knowledge that it is stored commit, or are lost, together. Each argument is
+ * `[position of a request's first record in the entry, Receipt]`.
+ */
+import { assert, present } from '../../lib/assert.ts'
+import { frameOffset, frameRecordsStart } from '../../message/entry-frame.ts'
+import { recordQueueOffset, recordSize } from '../../message/record.ts'
+import { SENDS_TABLE } from '../../message/send-id.ts'
+import type { AppliedAt, ReplicatedTable } from '../common/ports.ts'
+import { unknownOperation } from '../metadata/table-rows.ts'
+import { ProducerSessions, type SessionLimits } from './producer-sessions.ts'
+import { TopicWindows } from './topic-windows.ts'
+
+/** Consecutive sends of a producer. `sends` has the number of messages, the queue id and the timer of each. */
+export type ReceiptRun = readonly [
+  record: number,
+  producerId: string,
+  sequence: number,
+  firstPending: number,
+  sends: number[],
+]
+
+/** A message for its topic's window. */
+export type ReceiptKey = readonly [
+  record: number,
+  topic: string,
+  windowMs: number,
+  digest: string,
+  queueId: number,
+  timerMs: number,
+  uniqueKey: string,
+]
+
+/** What to remember about one request. `record` counts from its first record, and `maxKeys` is the leader's limit. */
+export type Receipt = readonly [runs: readonly ReceiptRun[], keys?: readonly ReceiptKey[], maxKeys?: number]
+
+const SESSION = 'p'
+const WINDOW = 'w'
+
+export class SendsTable implements ReplicatedTable {
+  readonly name = SENDS_TABLE
+  readonly sessions: ProducerSessions
+  readonly windows = new TopicWindows()
+
+  constructor(limits?: SessionLimits) {
+    this.sessions = new ProducerSessions(limits)
+  }
+
+  apply(op: string, args: readonly unknown[], at: AppliedAt): undefined {
+    if (op !== 'stored') return unknownOperation(this.name, op)
+    const frame = present(at.frame, 'sends are applied with their entry')
+    const base = frameOffset(frame, 0)
+    const starts: number[] = []
+    for (let start = frameRecordsStart(frame, 0); start < frame.length; start += recordSize(frame, start))
+      starts.push(start)
+    const startOf = (record: number): number => present(starts[record], 'a receipt refers to a record of its entry')
+    for (const arg of args) {
+      assert(isPlacedReceipt(arg), 'the arguments of stored must be receipts')
+      const [first, [runs, keys = [], maxKeys = Infinity]] = arg
+      for (const [from, producerId, sequence, firstPending, sends] of runs) {
+        const results: number[] = []
+        for (let send = 0, record = first + from; send < sends.length; send += 3) {
+          const messages = sends[send] ?? 0
+          results.push(sends[send + 1] ?? 0, sends[send + 2] ?? 0, recordQueueOffset(frame, startOf(record)), messages)
+          for (const end = record + messages; record < end; record++) results.push(base + startOf(record))
+        }
+        this.sessions.add({ producerId, sequence, firstPending }, sends.length / 3, results)
+      }
+      for (const [record, topic, windowMs, digest, queueId, timerMs, uniqueKey] of keys) {
+        const start = startOf(first + record)
+        const queueOffset = recordQueueOffset(frame, start)
+        this.windows.add(topic, windowMs, [
+          digest,
+          at.timestampMs,
+          base + start,
+          queueOffset,
+          queueId,
+          timerMs,
+          uniqueKey,
+        ])
+      }
+      this.windows.limitTo(maxKeys, at.timestampMs)
+    }
+    return undefined
+  }
+
+  takeChanges(): ReadonlyMap<string, unknown> {
+    return new Map([
+      ...prefixed(SESSION, this.sessions.rows.takeChanges(unchanged)),
+      ...prefixed(WINDOW, this.windows.rows.takeChanges(unchanged)),
+    ])
+  }
+
+  *rows(): Iterable<readonly [key: string, value: unknown]> {
+    yield* prefixed(SESSION, this.sessions.rows.sorted(unchanged))
+    yield* prefixed(WINDOW, this.windows.rows.sorted(unchanged))
+  }
+
+  load(rows: Iterable<readonly [key: string, value: unknown]>): void {
+    const all = [...rows]
+    const withPrefix = (prefix: string): (readonly [string, unknown])[] =>
+      all.filter(([key]) => key.startsWith(prefix)).map(([key, value]) => [key.slice(prefix.length), value])
+    this.sessions.load(withPrefix(SESSION))
+    this.windows.load(withPrefix(WINDOW))
+  }
+}
+
+/** A shallow check: this runs for every send, on bytes that the leader encoded and that passed the frame checksum. */
+const isPlacedReceipt = (arg: unknown): arg is readonly [number, Receipt] => Array.isArray(arg) && Array.isArray(arg[1])
+
+const unchanged = (row: unknown): unknown => row
+
+function* prefixed(prefix: string, rows: Iterable<readonly [string, unknown]>): Generator<readonly [string, unknown]> {
+  for (const [key, value] of rows) yield [prefix + key, value]
+}

@@ -1,0 +1,122 @@
+/**
+ * The messages stored recently in topics that have a deduplication window, by digest (`message-key.ts`). Entries are
+ * persisted and dropped in chunks, because a row per message would dominate every checkpoint.
+ */
+import { assert } from '../../lib/assert.ts'
+import { arrayOf, type Guarded, isNumber, isString, shape, tupleOf } from '../../lib/guards.ts'
+import { TableRows } from '../metadata/table-rows.ts'
+
+/** `uniqueKey` is empty if a duplicate has the same one. See `StoredSend` for the other fields. */
+export type WindowEntry = readonly [
+  digest: string,
+  storedMs: number,
+  offset: number,
+  queueOffset: number,
+  queueId: number,
+  timerMs: number,
+  uniqueKey: string,
+]
+
+const ChunkRow = shape({
+  topic: isString,
+  serial: isNumber,
+  untilMs: isNumber,
+  entries: arrayOf(tupleOf<[...WindowEntry]>(isString, isNumber, isNumber, isNumber, isNumber, isNumber, isString)),
+})
+
+interface Chunk extends Pick<Guarded<typeof ChunkRow>, 'topic' | 'serial'> {
+  /** When its last entry expires. */
+  untilMs: number
+  readonly entries: WindowEntry[]
+}
+
+interface TopicWindow {
+  readonly topic: string
+  readonly byDigest: Map<string, WindowEntry>
+  /** Oldest first; never empty. */
+  readonly chunks: Chunk[]
+}
+
+const CHUNK_ENTRIES = 256
+
+const keyOf = ({ topic, serial }: Chunk): string => `${topic}/${serial}`
+
+export class TopicWindows {
+  readonly rows = new TableRows<Chunk>()
+  readonly #windows = new Map<string, TopicWindow>()
+  #size = 0
+
+  /** The latest message with this digest, which may have expired. */
+  find(topic: string, digest: string): WindowEntry | undefined {
+    return this.#windows.get(topic)?.byDigest.get(digest)
+  }
+
+  add(topic: string, windowMs: number, entry: WindowEntry): void {
+    const [digest, storedMs] = entry
+    const window = this.#windowOf(topic)
+    let chunk = window.chunks.at(-1)
+    if (chunk === undefined || chunk.entries.length === CHUNK_ENTRIES) {
+      chunk = { topic, serial: (chunk?.serial ?? -1) + 1, untilMs: 0, entries: [] }
+      window.chunks.push(chunk)
+    }
+    chunk.entries.push(entry)
+    chunk.untilMs = Math.max(chunk.untilMs, storedMs + windowMs)
+    this.rows.set(keyOf(chunk), chunk)
+    window.byDigest.set(digest, entry)
+    this.#size++
+    while (hasExpired(window, storedMs)) this.#dropOldest(window)
+  }
+
+  /** Drops expired entries first, and then those of the largest topic, so that a busy topic cannot displace the others. */
+  limitTo(maxEntries: number, nowMs: number): void {
+    if (this.#size <= maxEntries) return
+    for (const window of this.#windows.values()) while (hasExpired(window, nowMs)) this.#dropOldest(window)
+    while (this.#size > maxEntries) {
+      // The name breaks ties, because the order of the map differs between replicas.
+      const largest = [...this.#windows.values()].reduce((a, b) =>
+        (a.byDigest.size - b.byDigest.size || (a.topic < b.topic ? 1 : -1)) > 0 ? a : b,
+      )
+      this.#dropOldest(largest)
+    }
+  }
+
+  forgetTopic(topic: string): void {
+    const window = this.#windows.get(topic)
+    if (window === undefined) return
+    while (window.chunks.length > 0) this.#dropOldest(window)
+  }
+
+  load(rows: readonly (readonly [key: string, value: unknown])[]): void {
+    const chunks = rows.map(([key, row]): Chunk => {
+      assert(ChunkRow(row), 'invalid deduplication window row %', key)
+      return { topic: row.topic, serial: row.serial, untilMs: row.untilMs, entries: [...row.entries] }
+    })
+    chunks.sort((a, b) => a.serial - b.serial)
+    this.rows.restore(chunks.map((chunk) => [keyOf(chunk), chunk]))
+    this.#windows.clear()
+    this.#size = 0
+    for (const chunk of chunks) {
+      const window = this.#windowOf(chunk.topic)
+      window.chunks.push(chunk)
+      for (const entry of chunk.entries) window.byDigest.set(entry[0], entry)
+      this.#size += chunk.entries.length
+    }
+  }
+
+  #windowOf(topic: string): TopicWindow {
+    let window = this.#windows.get(topic)
+    if (window === undefined) this.#windows.set(topic, (window = { topic, byDigest: new Map(), chunks: [] }))
+    return window
+  }
+
+  #dropOldest({ topic, byDigest, chunks }: TopicWindow): void {
+    const chunk = chunks.shift()
+    assert(chunk !== undefined, 'a deduplication window has at least one chunk')
+    for (const entry of chunk.entries) if (byDigest.get(entry[0]) === entry) byDigest.delete(entry[0])
+    this.#size -= chunk.entries.length
+    this.rows.delete(keyOf(chunk))
+    if (chunks.length === 0) this.#windows.delete(topic)
+  }
+}
+
+const hasExpired = ({ chunks }: TopicWindow, nowMs: number): boolean => (chunks[0]?.untilMs ?? Infinity) <= nowMs
