@@ -1,0 +1,57 @@
+/** Options of the gRPC gateway, in a broker node or a proxy. The names are those of RocketMQ's ProxyConfig where it has one. */
+import { boolean, integer, optional } from '../../lib/options.ts'
+import { addresses, port } from './options-values.ts'
+
+const MiB = 1024 * 1024
+
+export const grpcOptions = {
+  grpcServerPort: port({ default: 8_081, doc: 'Port for RocketMQ 5 gRPC clients.' }),
+  grpcEndpoints: addresses({
+    default: [],
+    defaultDoc: 'none',
+    doc: 'IPv4 addresses of all gRPC ports of the cluster. A client that is configured with some of them learns the others from its routes, and fails over to them.',
+  }),
+  grpcMessageTypeCheck: boolean({
+    default: true,
+    doc: "Rejects gRPC messages that do not match the message.type of their topic, which is NORMAL unless set. RocketMQ's proxy calls this enableTopicMessageTypeCheck.",
+  }),
+  grpcMaxInboundMessageSize: optional(
+    integer({ default: 0, min: 65_536, max: 2 ** 31 - 1, doc: 'Maximum size of a SendMessage request in bytes.' }),
+    '4 × maxMessageSize, at least 4 MiB',
+  ),
+  grpcMaxBufferBytes: integer({
+    default: 128 * MiB,
+    min: MiB,
+    doc: 'Memory for open gRPC calls, their requests and unsent responses. Above it, calls fail with RESOURCE_EXHAUSTED.',
+  }),
+  grpcClientConsumerMinLongPollingTimeoutMillis: integer({
+    default: 5_000,
+    max: 60_000,
+    doc: 'Shortest long poll of ReceiveMessage. A call with an earlier deadline is rejected.',
+  }),
+  grpcClientConsumerMaxLongPollingTimeoutMillis: integer({
+    default: 20_000,
+    max: 600_000,
+    doc: 'Longest long poll of a gRPC consumer.',
+  }),
+  minInvisibleTimeMillsForRecv: integer({
+    default: 10_000,
+    min: 1,
+    doc: 'Shortest invisible duration that ReceiveMessage accepts.',
+  }),
+  defaultInvisibleTimeMills: integer({
+    default: 60_000,
+    min: 4_000,
+    max: 43_200_000,
+    doc: 'Invisible duration of the messages of gRPC push consumers, which is renewed while they are processed. If the gateway fails, messages that were on their way reappear after this time.',
+  }),
+  renewMaxTimeMillis: integer({
+    default: 10_800_000,
+    doc: 'How long a message of a gRPC push consumer is renewed at most.',
+  }),
+  maxDelayTimeMills: integer({
+    default: 86_400_000,
+    min: 1,
+    doc: 'Longest delay of a message sent through gRPC. timerMaxDelaySec also applies.',
+  }),
+} as const

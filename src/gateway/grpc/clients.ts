@@ -1,0 +1,225 @@
+/**
+ * The clients that this gateway represents at the brokers (RocketMQ GrpcClientChannel, GrpcChannelManager). A broker
+ * reaches a client through its telemetry stream.
+ */
+import { randomUUID } from 'node:crypto'
+import type { ClientEvent, ClientQuery, ClientReply } from '../../broker/api/context.ts'
+import type { ConsumerInfo, Heartbeat } from '../../broker/api/shapes.ts'
+import { brokerError } from '../../broker/common/errors.ts'
+import { languageCode, Version } from '../../lib/client-versions.ts'
+import type { Clock, Timer } from '../../lib/clock.ts'
+import { decodeProperties, PropertyName } from '../../message/properties.ts'
+import { decodeRecord } from '../../message/record.ts'
+import { type CallContext, callBroker, type HandlerDeps, header } from './context.ts'
+import { encodeTransactionId } from './handles.ts'
+import { toMessage } from './messages.ts'
+import { brokersOf } from './metadata.ts'
+import { Code, type Message, type Status } from './protocol.ts'
+import { Session } from './session.ts'
+import { StatusError } from './status.ts'
+import type { Call } from './transport.ts'
+
+/** What a client's settings declare. */
+export interface Registration {
+  readonly producerTopics: readonly string[]
+  readonly consumer?: ConsumerInfo
+}
+
+/** SDKs reopen a failed telemetry stream after a second. */
+const RECONNECT_GRACE_MS = 10_000
+/** For a client without a telemetry stream. */
+const IDLE_MS = 120_000
+const SCAN_MS = 1_000
+/** The memory for all clients, estimated by `Client.bytes`. */
+const BYTES_MAX = 32 * 1024 * 1024
+const CLIENT_BYTES = 1_024
+const LANGUAGES: Readonly<Record<string, string>> = { GOLANG: 'GO', DOT_NET: 'DOTNET' }
+
+function messageOf(record: Buffer): Message {
+  const stored = decodeRecord(record, 0)
+  const properties = decodeProperties(stored.properties)
+  return toMessage(stored, properties, { topic: properties.get(PropertyName.RETRY_TOPIC) ?? stored.topic })
+}
+
+export class Client extends Session {
+  registration: Registration | undefined
+  /** Topics of transactional sends. SDKs declare only the topics that they were configured with. */
+  readonly transactionTopics = new Set<string>()
+  telemetry: Call | undefined
+  expiresAtMs = 0
+  bytes = 0
+  readonly #clock: Clock
+  /** By nonce. */
+  readonly #queries = new Map<string, (status: Status | null, text: string) => void>()
+
+  constructor({ session }: CallContext, clock: Clock) {
+    super(session)
+    this.#clock = clock
+  }
+
+  override notify(event: ClientEvent): void {
+    if (event.kind !== 'transactionCheck') return
+    const command = { message: messageOf(event.record), transactionId: encodeTransactionId(event) }
+    this.telemetry?.write({ recoverOrphanedTransactionCommand: command })
+  }
+
+  /** The replies have the bodies that `mqadmin` expects (RocketMQ ClientActivity). */
+  override async query(query: ClientQuery, timeoutMs: number): Promise<ClientReply> {
+    const reply = (body: object): ClientReply => ({ status: 0, fields: {}, body: Buffer.from(JSON.stringify(body)) })
+    if (query.kind === 'runningInfo') {
+      const subscriptionSet = this.registration?.consumer?.subscriptionDataSet ?? []
+      if (query.fields['jstackEnable'] !== 'true') return reply({ subscriptionSet })
+      const [, jstack] = await this.#ask((nonce) => ({ printThreadStackTraceCommand: { nonce } }), timeoutMs)
+      return reply({ subscriptionSet, jstack })
+    }
+    if (query.kind !== 'consumeMessage') return super.query(query, timeoutMs)
+    const message = messageOf(query.body)
+    const [status] = await this.#ask((nonce) => ({ verifyMessageCommand: { nonce, message } }), timeoutMs)
+    const failure = status?.code === Code.MESSAGE_CORRUPTED ? 'CR_RETURN_NULL' : 'CR_LATER'
+    return reply({ consumeResult: status?.code === Code.OK ? 'CR_SUCCESS' : failure, remark: 'from gRPC client' })
+  }
+
+  onReply(nonce: string, status: Status | null, text = ''): void {
+    this.#queries.get(nonce)?.(status, text)
+  }
+
+  #ask(command: (nonce: string) => object, timeoutMs: number): Promise<[Status | null, string]> {
+    const nonce = randomUUID()
+    return new Promise<[Status | null, string]>((resolve, reject) => {
+      const timer = this.#clock.after(timeoutMs, () =>
+        reject(brokerError('BROKER_CLIENT_TIMEOUT', `the client did not reply within ${timeoutMs} ms`)),
+      )
+      this.#queries.set(nonce, (...reply) => {
+        timer.cancel()
+        resolve(reply)
+      })
+      this.telemetry?.write(command(nonce))
+    }).finally(() => this.#queries.delete(nonce))
+  }
+}
+
+export class Clients {
+  readonly #deps: HandlerDeps
+  /** A client id is not a secret, so the key includes the user and the address. */
+  readonly #clients = new Map<string, Client>()
+  readonly #timer: Timer
+  #bytes = 0
+
+  constructor(deps: HandlerDeps) {
+    this.#deps = deps
+    this.#timer = deps.clock.every(SCAN_MS, () => {
+      const nowMs = deps.clock.monotonicMs()
+      for (const client of this.#clients.values()) {
+        if (client.telemetry === undefined && client.expiresAtMs <= nowMs) client.close()
+      }
+    })
+  }
+
+  get size(): number {
+    return this.#clients.size
+  }
+
+  find(context: CallContext): Client | undefined {
+    return this.#clients.get(keyOf(context))
+  }
+
+  /** Finds or adds the client, and postpones its expiry. Throws `TOO_MANY_REQUESTS`. */
+  touch(context: CallContext): Client {
+    const { clock } = this.#deps
+    const key = keyOf(context)
+    const client = this.#clients.get(key) ?? this.#add(key, new Client(context, clock))
+    client.expiresAtMs = clock.monotonicMs() + IDLE_MS
+    return client
+  }
+
+  /** Records the settings that arrived on a telemetry stream. */
+  register(context: CallContext, registration: Registration): Client {
+    const { call } = context
+    const client = this.touch(context)
+    this.#resize(client, CLIENT_BYTES + 4 * (keyOf(context).length + JSON.stringify(registration).length))
+    client.registration = registration
+    if (client.telemetry === call) return client
+    client.telemetry = call
+    call.onClose(() => {
+      if (client.telemetry !== call) return
+      client.telemetry = undefined
+      client.expiresAtMs = this.#deps.clock.monotonicMs() + RECONNECT_GRACE_MS
+    })
+    return client
+  }
+
+  addProducerTopic(context: CallContext, topic: string): void {
+    const client = this.find(context)
+    if (client === undefined || client.transactionTopics.has(topic)) return
+    client.transactionTopics.add(topic)
+    if (client.registration?.producerTopics.includes(topic) !== true) void this.announce(context, client)
+  }
+
+  /**
+   * Registers the client with every group that has one of its topics. A topic is also the producer group, whose members
+   * receive the half messages of the topic, so each group is asked first whether the user may send to it.
+   */
+  async announce(context: CallContext, client: Client): Promise<void> {
+    const deps = this.#deps
+    const { consumer, producerTopics = [] } = client.registration ?? {}
+    const topics = consumer?.subscriptionDataSet.map(({ topic }) => topic) ?? producerTopics
+    const topicsByBroker = new Map<string, string[]>()
+    for (const topic of new Set([...topics, ...client.transactionTopics])) {
+      const route = await deps.cluster.route(topic).catch(() => undefined)
+      for (const name of route === undefined ? [] : brokersOf(route)) {
+        topicsByBroker.set(name, [...(topicsByBroker.get(name) ?? []), topic])
+      }
+    }
+    const own = { principal: context.principal, session: client, deadlineMs: context.deadlineMs }
+    const language = header(context.call, 'x-mq-language')
+    // A failure is repaired by the client's next heartbeat.
+    await Promise.allSettled(
+      Array.from(topicsByBroker, async ([name, local]) => {
+        const checks = (consumer === undefined ? local : []).map((topic) =>
+          callBroker(deps, [name, 'getTopicType'], own, { topic, toSend: true }).then(() => topic),
+        )
+        const allowed = (await Promise.allSettled(checks)).flatMap((one) => (one.status === 'fulfilled' ? one.value : []))
+        const heartbeat: Heartbeat = {
+          clientId: context.clientId,
+          language: languageCode(LANGUAGES[language] ?? language),
+          version: Version.V5_0_0,
+          address: client.remoteAddress,
+          producerGroups: allowed,
+          consumers: consumer === undefined ? [] : [consumer],
+          withoutSubscriptions: false,
+        }
+        if (!client.closed) await callBroker(deps, [name, 'heartbeat'], own, heartbeat)
+      }),
+    )
+  }
+
+  close(): void {
+    this.#timer.cancel()
+    for (const client of this.#clients.values()) client.close()
+  }
+
+  #add(key: string, client: Client): Client {
+    this.#resize(client, CLIENT_BYTES + 4 * key.length)
+    this.#clients.set(key, client)
+    client.onClose(() => {
+      this.#clients.delete(key)
+      this.#bytes -= client.bytes
+    })
+    return client
+  }
+
+  /** Makes room by dropping the oldest clients that have no telemetry stream. */
+  #resize(client: Client, bytes: number): void {
+    const isFull = (): boolean => this.#bytes + bytes - client.bytes > BYTES_MAX
+    for (const other of this.#clients.values()) {
+      if (!isFull()) break
+      if (other !== client && other.telemetry === undefined) other.close()
+    }
+    if (isFull()) throw new StatusError('TOO_MANY_REQUESTS', 'too many clients are registered at this gateway')
+    this.#bytes += bytes - client.bytes
+    client.bytes = bytes
+  }
+}
+
+const keyOf = ({ clientId, principal, session }: CallContext): string =>
+  JSON.stringify([clientId, principal.username, session.remoteHost])

@@ -1,0 +1,223 @@
+/** `ReceiveMessage` and the requests that settle a received message (RocketMQ ConsumerProcessor). */
+import { randomUUID } from 'node:crypto'
+import type { RequestContext } from '../../broker/api/context.ts'
+import type { PopRequest, PopResult } from '../../broker/api/shapes.ts'
+import { nextTurn, sleep } from '../../lib/clock.ts'
+import { retryFlag } from '../../message/pop-retries.ts'
+import { decodeProperties } from '../../message/properties.ts'
+import { decodeRecords, type StoredMessage } from '../../message/record.ts'
+import type { Clients } from './clients.ts'
+import {
+  type CallContext,
+  callBroker,
+  filterOf,
+  groupOf,
+  type HandlerDeps,
+  header,
+  type MethodHandlers,
+  topicOf,
+} from './context.ts'
+import { ackRequest, decodeReceipt, encodeReceipt, expiryMs, type InFlight } from './handles.ts'
+import { isCompressed, toMessage } from './messages.ts'
+import { isUnavailable, type Metadata } from './metadata.ts'
+import { longPoll, tagMatcher } from './polls.ts'
+import { Code, fromMs, type OfMessage, type Requests, type Time, toMs } from './protocol.ts'
+import { changeInvisibility, release, type Renewals } from './renewals.ts'
+import { readCount } from './routes.ts'
+import { OK, StatusError, statusOf, withEntries } from './status.ts'
+
+interface ConsumeDeps extends HandlerDeps {
+  readonly metadata: Metadata
+  readonly clients: Clients
+  readonly renewals: Renewals
+}
+
+interface Popped extends InFlight {
+  readonly stored: StoredMessage
+  readonly deliveries: number
+}
+
+export const BATCH_SIZE_MAX = 32
+const INVISIBLE_MAX_MS = 12 * 3_600_000
+/** Assumed for a client that sends neither a polling time nor its request timeout. */
+const REQUEST_TIMEOUT_MS = 3_000
+const RETRY_MS = 50
+const NO_MESSAGES = { code: Code.MESSAGE_NOT_FOUND, message: 'no new message' }
+
+export function consumeHandlers(deps: ConsumeDeps) {
+  const { metadata, renewals, clock, options } = deps
+  let turn = 0
+
+  return {
+    async ReceiveMessage(request, context) {
+      const untilMs = clock.monotonicMs() + pollingMs(request, context)
+      const [topic, group] = [topicOf(request.messageQueue?.topic), groupOf(request.group)]
+      const client = request.autoRenew ? deps.clients.touch(context) : undefined
+      const invisibleMs =
+        client === undefined
+          ? invisibleMsOf(request.invisibleDuration, options.minInvisibleTimeMillsForRecv)
+          : options.defaultInvisibleTimeMills
+      const filter = filterOf(request.filterExpression)
+      const matches = tagMatcher(filter)
+      const brokerName = await selectBroker(topic, request.messageQueue?.broker?.name)
+      const settings = await metadata.group({ group, topic }, context, 'cached')
+      if (!settings.consumeEnable) throw new StatusError('FORBIDDEN', `consumption is disabled for the group ${group}`)
+      const ordered = settings.consumeMessageOrderly
+      const pop: PopRequest = {
+        group,
+        topic,
+        queueId: -1,
+        maxCount: Math.min(request.batchSize, BATCH_SIZE_MAX),
+        invisibleMs,
+        initMode: 'max',
+        ordered,
+        // Repeating an ordered pop with the same id returns the messages whose response was lost.
+        attemptId: ordered ? request.attemptId?.slice(0, 128) || randomUUID() : undefined,
+        filter,
+      }
+      const releaseAll = (popped: readonly Popped[]): void => {
+        for (const message of popped) release(deps, background(context), message)
+      }
+      const responses: object[] = []
+      while (responses.length === 0) {
+        const poll = (polling: RequestContext) => popUntil(untilMs, brokerName, pop, polling)
+        const popped = (await longPoll(context, poll, releaseAll)) ?? []
+        for (const message of popped) {
+          const { stored, handle, deliveries } = message
+          const properties = decodeProperties(stored.properties)
+          // If either fails, the message reappears and gets here again.
+          if (!matches(properties)) ack(background(context), message).catch(statusOf)
+          else if (deliveries > settings.retryMaxTimes) deadLetter(background(context), message).catch(statusOf)
+          else {
+            if (isCompressed(stored)) await nextTurn(clock)
+            const receiptHandle = encodeReceipt(handle)
+            if (client !== undefined) renewals.add(context, client, { topic, group, handle }, receiptHandle)
+            responses.push({ message: toMessage(stored, properties, { topic, receiptHandle, deliveries }) })
+          }
+        }
+        if (popped.length === 0 || ordered) break
+      }
+      const status = responses.length === 0 ? NO_MESSAGES : OK
+      return [{ status }, ...responses, { deliveryTimestamp: fromMs(clock.nowMs()) }]
+    },
+
+    async AckMessage(request, context) {
+      const subscription = { topic: topicOf(request.topic), group: groupOf(request.group) }
+      const entries = request.entries.map(async (entry) => {
+        const status = await settle(subscription, entry, context, (message) => ack(context, message)).then(
+          () => OK,
+          statusOf,
+        )
+        return { messageId: entry.messageId, receiptHandle: entry.receiptHandle, status }
+      })
+      return withEntries(await Promise.all(entries))
+    },
+
+    async ChangeInvisibleDuration(request, context) {
+      const subscription = { topic: topicOf(request.topic), group: groupOf(request.group) }
+      const invisibleMs = invisibleMsOf(request.invisibleDuration, 0)
+      const handle = await settle(subscription, request, context, (message) =>
+        changeInvisibility(deps, context, message, invisibleMs),
+      )
+      return { status: OK, receiptHandle: encodeReceipt(handle) }
+    },
+
+    async ForwardMessageToDeadLetterQueue(request, context) {
+      const subscription = { topic: topicOf(request.topic), group: groupOf(request.group) }
+      await settle(subscription, request, context, (message) => deadLetter(context, message), true)
+      return { status: OK }
+    },
+  } satisfies Partial<MethodHandlers>
+
+  /** RocketMQ ReceiveMessageActivity. */
+  function pollingMs({ longPollingTimeout }: Requests['ReceiveMessage'], context: CallContext): number {
+    const { remainingMs } = context.call
+    const minMs = options.grpcClientConsumerMinLongPollingTimeoutMillis
+    if (remainingMs < minMs) {
+      const code = header(context.call, 'x-mq-client-version') < '5.0.3' ? 'BAD_REQUEST' : 'ILLEGAL_POLLING_TIME'
+      throw new StatusError(code, `The deadline time remaining is not enough for polling, the minimum is ${minMs} ms`)
+    }
+    const requestedMs = longPollingTimeout ? toMs(longPollingTimeout) : remainingMs - REQUEST_TIMEOUT_MS / 2
+    const allowedMs = Math.min(Math.max(requestedMs, minMs), options.grpcClientConsumerMaxLongPollingTimeoutMillis)
+    return Math.min(allowedMs, context.deadlineMs - clock.monotonicMs() - 2 * RETRY_MS)
+  }
+
+  /** The group that the client named, or else each readable group in turn. */
+  async function selectBroker(topic: string, named: string | undefined): Promise<string> {
+    const readable = (await metadata.route(topic)).queueDatas.filter((data) => readCount(data) > 0)
+    const selected = readable.find(({ brokerName }) => brokerName === named) ?? readable[turn++ % readable.length]
+    if (selected === undefined) throw new StatusError('FORBIDDEN', 'no readable queue')
+    return selected.brokerName
+  }
+
+  /** A forwarded poll returns early, and a change of leader ends it, so it is repeated. */
+  async function popUntil(untilMs: number, brokerName: string, pop: PopRequest, context: RequestContext) {
+    for (;;) {
+      const startMs = clock.monotonicMs()
+      const waitMs = Math.max(0, Math.floor(untilMs - startMs))
+      const isOver = (): boolean => context.session.closed || clock.monotonicMs() + RETRY_MS >= untilMs
+      const result = await callBroker(deps, [brokerName, 'pop'], context, { waitMs, ...pop }).catch((error: unknown) => {
+        if (!isUnavailable(error) || isOver()) throw error
+      })
+      if (result?.outcome === 'found') return poppedOf(brokerName, pop, result)
+      if (result?.outcome === 'tooManyWaiters') throw new StatusError('TOO_MANY_REQUESTS', 'polling full')
+      if (clock.monotonicMs() - startMs < RETRY_MS && !isOver()) await sleep(clock, RETRY_MS)
+      if (isOver()) return []
+    }
+  }
+
+  /** Runs `action` with the current receipt of a message, and ends its renewal. */
+  async function settle<Result>(
+    subscription: Pick<InFlight, 'topic' | 'group'>,
+    { receiptHandle }: OfMessage,
+    context: CallContext,
+    action: (message: InFlight) => Promise<Result>,
+    mayBeExpired = false,
+  ): Promise<Result> {
+    const { topic, group } = subscription
+    const renewed = await renewals.take(context, subscription, receiptHandle)
+    const handle = renewed?.handle ?? decodeReceipt(receiptHandle)
+    if (!mayBeExpired && expiryMs(handle) <= clock.nowMs()) {
+      renewed?.forget()
+      throw new StatusError('INVALID_RECEIPT_HANDLE', 'receipt handle is expired')
+    }
+    await metadata.checkBroker(topic, handle.brokerName)
+    const result = await action({ topic, group, handle })
+    renewed?.forget()
+    return result
+  }
+
+  function ack(context: RequestContext, message: InFlight): Promise<void> {
+    return callBroker(deps, [message.handle.brokerName, 'ack'], context, ackRequest(message))
+  }
+
+  async function deadLetter(context: RequestContext, message: InFlight): Promise<void> {
+    const { brokerName, offset } = message.handle
+    await callBroker(deps, [brokerName, 'sendBack'], context, { group: message.group, offset, delayLevel: -1 })
+    await ack(context, message)
+  }
+}
+
+/** For work that outlives the call. */
+const background = ({ principal, session }: CallContext): RequestContext => ({ principal, session })
+
+function invisibleMsOf(duration: Time | null, minMs: number): number {
+  const ms = toMs(duration)
+  if (ms >= minMs && ms <= INVISIBLE_MAX_MS) return ms
+  throw new StatusError('ILLEGAL_INVISIBLE_TIME', `the invisible time must be ${minMs} to ${INVISIBLE_MAX_MS} ms, got ${ms}`)
+}
+
+function poppedOf(brokerName: string, pop: PopRequest, { popTimeMs, queues, slices }: PopResult): Popped[] {
+  const { topic, group, invisibleMs, ordered = false } = pop
+  const records = slices.flatMap(decodeRecords)
+  let next = 0
+  return queues.flatMap(({ topic: source, queueId, start, offsets, counts }) => {
+    const receipt = { start, popTimeMs, ordered }
+    const retry = source === topic ? '0' : retryFlag(source)
+    return records.slice(next, (next += offsets.length)).map((stored, at) => {
+      const { queueOffset, offset } = stored
+      const handle = { brokerName, receipt, invisibleMs, retry, queueId, queueOffset, offset }
+      return { topic, group, handle, stored, deliveries: counts?.[at] || stored.reconsumeTimes }
+    })
+  })
+}

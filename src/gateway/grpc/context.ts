@@ -1,0 +1,73 @@
+/** What the handlers of all methods share. */
+import { callAsync } from '../../broker/api/broker-api.ts'
+import type { RequestContext } from '../../broker/api/context.ts'
+import type { OperationName, RequestOf, ResultOf } from '../../broker/api/operations.ts'
+import type { MessageFilter } from '../../broker/api/shapes.ts'
+import type { grpcOptions } from '../../broker/config/options-grpc.ts'
+import type { Clock } from '../../lib/clock.ts'
+import type { OptionValues } from '../../lib/options.ts'
+import { groupNameError, isSystemTopic, topicNameError } from '../../message/topic-name.ts'
+import type { ClusterApi } from '../cluster/cluster-api.ts'
+import { type FilterExpression, FilterType, type MethodName, type Requests, type Resource } from './protocol.ts'
+import { StatusError } from './status.ts'
+import type { Call } from './transport.ts'
+
+export type GrpcOptions = OptionValues<typeof grpcOptions> & { readonly maxMessageSize: number }
+
+export interface HandlerDeps {
+  readonly cluster: ClusterApi
+  readonly clock: Clock
+  readonly options: GrpcOptions
+}
+
+/** An authenticated request. Its session is the connection. */
+export interface CallContext extends RequestContext {
+  readonly call: Call
+  readonly clientId: string
+  readonly deadlineMs: number
+}
+
+/** A response message, or the messages of a response stream. */
+export type Response = object | readonly object[]
+
+export type MethodHandlers = {
+  readonly [Name in MethodName]: (request: Requests[Name], context: CallContext) => Promise<Response>
+}
+
+export function header({ headers }: Pick<Call, 'headers'>, name: string): string {
+  const value = headers[name]
+  return typeof value === 'string' ? value : ''
+}
+
+/** Calls an operation of the broker group `brokerName`. */
+export function callBroker<Name extends OperationName>(
+  { cluster }: Pick<HandlerDeps, 'cluster'>,
+  [brokerName, operation]: readonly [string, Name],
+  context: RequestContext,
+  request: RequestOf<Name>,
+): Promise<ResultOf<Name>> {
+  return callAsync(cluster.broker(brokerName), operation, context, request)
+}
+
+/** RocketMQ GrpcValidator.validateTopic. */
+export function topicOf(resource: Resource | null | undefined): string {
+  const name = resource?.name ?? ''
+  const problem = topicNameError(name) ?? (isSystemTopic(name) ? 'cannot access system topic' : undefined)
+  if (problem !== undefined) throw new StatusError('ILLEGAL_TOPIC', problem)
+  return name
+}
+
+/** RocketMQ GrpcValidator.validateConsumerGroup. */
+export function groupOf(resource: Resource | null | undefined): string {
+  const name = resource?.name ?? ''
+  const problem = name.startsWith('CID_RMQ_SYS_') ? 'cannot use system consumer group' : groupNameError(name)
+  if (problem !== undefined) throw new StatusError('ILLEGAL_CONSUMER_GROUP', problem)
+  return name
+}
+
+export function filterOf(filter: FilterExpression | null): MessageFilter {
+  const expression = filter?.expression ?? ''
+  // As in RocketMQ's FilterAPI.build, these select everything whatever the type.
+  if (expression === '' || expression === '*') return { type: 'TAG', expression: '*' }
+  return { type: filter?.type === FilterType.SQL ? 'SQL92' : 'TAG', expression }
+}

@@ -1,0 +1,170 @@
+/**
+ * The gRPC gateway: `apache.rocketmq.v2.MessagingService` over a `ClusterApi` (RocketMQ GrpcMessagingApplication).
+ * Importing this module loads grpc-js, so import it dynamically.
+ */
+import type { SignedCredentials } from '../../broker/api/context.ts'
+import { errorCode, formatErrorForLog } from '../../lib/errors.ts'
+import type { Log } from '../../lib/log.ts'
+import { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
+import { nodeSockets, type Sockets } from '../../net/sockets.ts'
+import { CONNECTIONS_MAX } from '../../remoting/server.ts'
+import { Clients } from './clients.ts'
+import { consumeHandlers } from './consume.ts'
+import { type CallContext, type HandlerDeps, header, type MethodHandlers, type Response } from './context.ts'
+import { Metadata } from './metadata.ts'
+import { produceHandlers } from './produce.ts'
+import { Code, type MethodName, type Requests, type Status } from './protocol.ts'
+import { pullHandlers } from './pull.ts'
+import { Renewals } from './renewals.ts'
+import { routeHandlers } from './routes.ts'
+import { StatusError, statusOf } from './status.ts'
+import { telemetryHandlers } from './telemetry.ts'
+import { type Call, type GrpcStatus, Transport } from './transport.ts'
+
+export interface GrpcGatewayDeps extends HandlerDeps {
+  readonly host: string
+  /** 0 selects a free port. */
+  readonly port: number
+  /** Defaults to plain TCP. */
+  readonly sockets?: Sockets | undefined
+  readonly connectionsMax?: number | undefined
+  readonly log: Log
+}
+
+export interface GrpcStats {
+  readonly connections: number
+  readonly clients: number
+  /** Messages of push consumers that are being kept invisible. */
+  readonly renewals: number
+  readonly bufferBytes: number
+  /** Counts by method, then by the name of the response's status, or of the gRPC status if a limit rejected the call. */
+  readonly requests: ReadonlyMap<string, ReadonlyMap<string, number>>
+}
+
+/** The broker stops waiting this much before the client does, so that the client learns why. */
+const RESPONSE_MARGIN_MS = 100
+/** For a call without a deadline or with a later one, in addition to its polling time. */
+const TIMEOUT_MAX_MS = 10_000
+const CLIENT_ID_LENGTH_MAX = 255
+const CODE_NAMES: ReadonlyMap<number, string> = new Map(Object.entries(Code).map(([name, code]) => [code, name]))
+
+export class GrpcGateway {
+  readonly #deps: GrpcGatewayDeps
+  readonly #clients: Clients
+  readonly #renewals: Renewals
+  readonly #handlers: MethodHandlers
+  readonly #transport: Transport
+  readonly #warnings: RateLimitedLogger
+  readonly #requests = new Map<string, Map<string, number>>()
+
+  constructor(deps: GrpcGatewayDeps) {
+    this.#deps = deps
+    const { options, sockets = nodeSockets, connectionsMax = CONNECTIONS_MAX } = deps
+    this.#warnings = new RateLimitedLogger(deps)
+    this.#clients = new Clients(deps)
+    this.#renewals = new Renewals(deps)
+    const shared = { ...deps, metadata: new Metadata(deps), clients: this.#clients, renewals: this.#renewals }
+    this.#handlers = {
+      ...routeHandlers(shared),
+      ...telemetryHandlers(shared),
+      ...produceHandlers(shared),
+      ...consumeHandlers(shared),
+      ...pullHandlers(shared),
+    }
+    this.#transport = new Transport({
+      ...deps,
+      sockets,
+      connectionsMax,
+      sendBytesMax: options.grpcMaxInboundMessageSize ?? 4 * Math.max(options.maxMessageSize, 1024 * 1024),
+      bufferBytesMax: options.grpcMaxBufferBytes,
+      methods: Object.keys(this.#handlers),
+      // The transport has decoded the request with the definition of its method.
+      handle: (call, request) => this.#handle(call, call.method.name as MethodName, request as Requests[MethodName]),
+      onRejected: (method, reason) => this.#count(method, reason),
+    })
+  }
+
+  /** The bound port. */
+  get port(): number {
+    return this.#transport.port
+  }
+
+  get stats(): GrpcStats {
+    const { connections, bufferBytes } = this.#transport
+    const [clients, renewals] = [this.#clients.size, this.#renewals.size]
+    return { connections, bufferBytes, clients, renewals, requests: this.#requests }
+  }
+
+  /** Rejects with `REMOTING_LISTEN_FAILED`; call `close` in that case too. */
+  listen(): Promise<void> {
+    return this.#transport.listen()
+  }
+
+  /** Tells clients to reconnect elsewhere, and waits up to `graceMs` for their requests. With 0 it closes at once. */
+  async close(graceMs = 0): Promise<void> {
+    await this.#transport.close(graceMs)
+    this.#renewals.close()
+    this.#clients.close()
+  }
+
+  async #handle<Name extends MethodName>(call: Call, name: Name, request: Requests[Name]): Promise<void> {
+    let response: Response
+    try {
+      response = await this.#handlers[name](request, await this.#authenticate(call))
+    } catch (error) {
+      const status = statusOf(error)
+      if (!(error instanceof StatusError) && errorCode(error) === undefined) {
+        this.#warnings.warn({ method: name, error: formatErrorForLog(error) }, 'a gRPC request failed unexpectedly')
+      }
+      // SDKs ignore the status of a telemetry command.
+      if (call.method.requestStream) call.end(streamStatusOf(status), status.message)
+      // SDKs adopt the returned receipt before they check the status.
+      response = 'receiptHandle' in request ? { status, receiptHandle: request.receiptHandle } : { status }
+    }
+    const messages: readonly { readonly status?: Status }[] = Array.isArray(response) ? response : [response]
+    this.#count(name, CODE_NAMES.get(messages[0]?.status?.code ?? Code.OK) ?? '')
+    for (const message of messages) call.write(message)
+  }
+
+  async #authenticate(call: Call): Promise<CallContext> {
+    const { cluster, clock, options } = this.#deps
+    const { method, connection: session } = call
+    const isPoll = method.responseStream && !method.requestStream
+    const maxMs = TIMEOUT_MAX_MS + (isPoll ? options.grpcClientConsumerMaxLongPollingTimeoutMillis : 0)
+    const deadlineMs = clock.monotonicMs() + Math.min(call.remainingMs - RESPONSE_MARGIN_MS, maxMs)
+    const protocolRequest = { name: method.name, code: -1 }
+    const principal = await cluster.authenticate(credentialsOf(call), session, protocolRequest)
+    const clientId = header(call, 'x-mq-client-id')
+    if (clientId.trim() === '' || clientId.length > CLIENT_ID_LENGTH_MAX) {
+      throw new StatusError('CLIENT_ID_REQUIRED', `x-mq-client-id must have 1 to ${CLIENT_ID_LENGTH_MAX} characters`)
+    }
+    return { principal, session, deadlineMs, protocolRequest, call, clientId }
+  }
+
+  #count(method: string, status: string): void {
+    let counts = this.#requests.get(method)
+    if (counts === undefined) this.#requests.set(method, (counts = new Map()))
+    counts.set(status, (counts.get(status) ?? 0) + 1)
+  }
+}
+
+/**
+ * `MQv2-HMAC-SHA1 Credential=user, SignedHeaders=x-mq-date-time, Signature=hex` (RocketMQ
+ * DefaultAuthenticationContextBuilder). Malformed credentials count as none. Only a time may be signed; otherwise a
+ * captured remoting request would be a valid credential.
+ */
+function credentialsOf(call: Call): SignedCredentials | undefined {
+  const authorization = header(call, 'authorization')
+  if (authorization === '') return undefined
+  const time = header(call, 'x-mq-date-time')
+  const username = /[ ,]Credential=([^,/]+)/.exec(authorization)?.[1]
+  const signature = /[ ,]Signature=([\da-f]{40})(?:,|$)/i.exec(authorization)?.[1]
+  if (username === undefined || signature === undefined || !/^\d[\dTZ:.+-]{9,34}$/.test(time)) return undefined
+  return { username, content: Buffer.from(time), signature: Buffer.from(signature, 'hex').toString('base64') }
+}
+
+function streamStatusOf({ code }: Status): GrpcStatus {
+  if (code === Code.UNAUTHORIZED) return 'PERMISSION_DENIED'
+  if (code === Code.TOO_MANY_REQUESTS) return 'RESOURCE_EXHAUSTED'
+  return code < Code.INTERNAL_ERROR ? 'INVALID_ARGUMENT' : 'INTERNAL'
+}

@@ -1,0 +1,77 @@
+/** Receipt handles and transaction ids. They hold everything that the broker needs, so any gateway accepts them. */
+import type { RequestOf } from '../../broker/api/operations.ts'
+import type { Receipt } from '../../broker/api/shapes.ts'
+import { popRetryTopic } from '../../message/pop-retries.ts'
+import { StatusError } from './status.ts'
+
+/** One delivery of a popped message (RocketMQ ReceiptHandle). */
+export interface ReceiptHandle {
+  readonly brokerName: string
+  readonly receipt: Receipt
+  /** Counted from `receipt.popTimeMs`. */
+  readonly invisibleMs: number
+  /** See `retryFlag`. */
+  readonly retry: string
+  readonly queueId: number
+  readonly queueOffset: number
+  readonly offset: number
+}
+
+/** The revive queue that marks an ordered pop (RocketMQ KeyBuilder.POP_ORDER_REVIVE_QUEUE). */
+const ORDERED = '999'
+const RECEIPT = /^(\d{1,15}) (\d{1,15}) (\d{1,15}) (\d{1,9}) ([012]) (\S{1,255}) (\d{1,9}) (\d{1,15}) (\d{1,15})$/
+
+export function encodeReceipt(handle: ReceiptHandle): string {
+  const { receipt, invisibleMs, retry, brokerName, queueId, queueOffset, offset } = handle
+  const delivery = `${receipt.start} ${receipt.popTimeMs} ${invisibleMs} ${receipt.ordered ? ORDERED : 0}`
+  return `${delivery} ${retry} ${brokerName} ${queueId} ${queueOffset} ${offset}`
+}
+
+export function decodeReceipt(text: string): ReceiptHandle {
+  const [, start, popTimeMs, invisibleMs, revive, retry, brokerName, queueId, queueOffset, offset] =
+    RECEIPT.exec(text) ?? []
+  if (retry === undefined || brokerName === undefined) {
+    throw new StatusError('INVALID_RECEIPT_HANDLE', `invalid receipt handle ${JSON.stringify(text.slice(0, 100))}`)
+  }
+  return {
+    brokerName,
+    receipt: { start: Number(start), popTimeMs: Number(popTimeMs), ordered: revive === ORDERED },
+    invisibleMs: Number(invisibleMs),
+    retry,
+    queueId: Number(queueId),
+    queueOffset: Number(queueOffset),
+    offset: Number(offset),
+  }
+}
+
+/** When the message becomes visible again. */
+export const expiryMs = ({ receipt, invisibleMs }: ReceiptHandle): number => receipt.popTimeMs + invisibleMs
+
+/** A popped message as its consumer knows it. */
+export interface InFlight {
+  readonly topic: string
+  readonly group: string
+  readonly handle: ReceiptHandle
+}
+
+export function ackRequest({ topic, group, handle }: InFlight): RequestOf<'ack'> {
+  const { retry, queueId, queueOffset, receipt } = handle
+  const stored = retry === '0' ? topic : popRetryTopic(topic, group, retry === '2')
+  return { topic: stored, group, queueId, queueOffset, receipt }
+}
+
+/** Locates a half message. */
+export interface TransactionId {
+  readonly brokerName: string
+  readonly offset: number
+  readonly queueOffset: number
+}
+
+export const encodeTransactionId = ({ brokerName, offset, queueOffset }: TransactionId): string =>
+  `${offset}-${queueOffset}-${brokerName}`
+
+export function decodeTransactionId(text: string): TransactionId {
+  const [, offset, queueOffset, brokerName] = /^(\d{1,15})-(\d{1,15})-(\S{1,255})$/.exec(text) ?? []
+  if (brokerName !== undefined) return { brokerName, offset: Number(offset), queueOffset: Number(queueOffset) }
+  throw new StatusError('INVALID_TRANSACTION_ID', `invalid transaction id ${JSON.stringify(text.slice(0, 100))}`)
+}

@@ -1,0 +1,217 @@
+/** Converts between gRPC messages and stored records (RocketMQ SendMessageActivity, GrpcConverter). */
+import { hash } from 'node:crypto'
+import { gunzipSync, gzipSync } from 'node:zlib'
+import { decompressBody } from '../../message/compression.ts'
+import { encodeOffsetMessageId } from '../../message/message-id.ts'
+import { KEY_SEPARATOR, type Properties, PropertyName } from '../../message/properties.ts'
+import type { Host, StoredMessage } from '../../message/record.ts'
+import { SysFlag } from '../../message/sys-flag.ts'
+import type { GrpcOptions } from './context.ts'
+import { DigestType, Encoding, fromMs, type Message, MessageType, type SystemProperties, toMs } from './protocol.ts'
+import { StatusError } from './status.ts'
+
+export type TypeName = Exclude<keyof typeof MessageType, 'UNSPECIFIED'>
+
+/** A validated message of a `SendMessage` request. */
+export interface Outgoing {
+  readonly messageId: string
+  readonly type: TypeName
+  readonly messageGroup: string
+  readonly body: Buffer
+  readonly properties: string
+  readonly bornMs: number
+}
+
+/** RocketMQ's MessageConst.STRING_HASH_SET lacks these, so its consumers see them as user properties. */
+const VISIBLE: readonly string[] = [
+  PropertyName.SHARDING_KEY,
+  PropertyName.TRACE_CONTEXT,
+  PropertyName.TRANSACTION_ID,
+  PropertyName.TRANSACTION_CHECK_TIMES,
+  PropertyName.CHECK_IMMUNITY_TIME_IN_SECONDS,
+]
+const SYSTEM_PROPERTIES: ReadonlySet<string> = new Set(
+  Object.values(PropertyName).filter((name) => !VISIBLE.includes(name)),
+)
+
+const USER_PROPERTIES_MAX = 128
+const USER_PROPERTY_BYTES_MAX = 16_384
+const MESSAGE_GROUP_BYTES_MAX = 63
+const TRANSACTION_RECOVERY_SECONDS_MAX = 3_600
+// oxlint-disable-next-line no-control-regex -- they would break the encoding of properties
+const CONTROL = /[\u0000-\u001f\u007f-\u009f]/
+const isBlank = (text: string): boolean => text.trim() === ''
+const pair = (name: string, value: string): string => (value === '' ? '' : `${name}\u0001${value}\u0002`)
+
+function checkText(text: string, what: string, code: ConstructorParameters<typeof StatusError>[0]): string {
+  if (text !== '' && isBlank(text)) throw new StatusError(code, `${what} cannot be the char sequence of whitespace`)
+  if (CONTROL.test(text)) throw new StatusError(code, `${what} cannot contain control character`)
+  return text
+}
+
+interface SendContext {
+  readonly topic: string
+  readonly nowMs: number
+  readonly options: GrpcOptions
+}
+
+export function toOutgoing(message: Message, context: SendContext): Outgoing {
+  const { topic, nowMs, options } = context
+  const system: Partial<SystemProperties> = message.systemProperties ?? {}
+  const body = bodyOf(message, options.maxMessageSize)
+  let properties = userProperties(message.userProperties, system)
+  const { messageId = '', orphanedTransactionRecoveryDuration: recovery, deliveryTimestamp } = system
+  if (isBlank(messageId)) throw new StatusError('ILLEGAL_MESSAGE_ID', 'message id cannot be empty')
+  properties += pair(PropertyName.UNIQ_KEY, checkText(messageId, 'message id', 'ILLEGAL_MESSAGE_ID'))
+  const isTransaction = system.messageType === MessageType.TRANSACTION
+  if (isTransaction) properties += pair(PropertyName.TRAN_MSG, 'true')
+  if (isTransaction && recovery) {
+    const seconds = Math.trunc(toMs(recovery) / 1000)
+    if (seconds > TRANSACTION_RECOVERY_SECONDS_MAX) {
+      const limit = `max is ${TRANSACTION_RECOVERY_SECONDS_MAX}`
+      throw new StatusError('BAD_REQUEST', `the max transaction recovery time of message is too large, ${limit}`)
+    }
+    properties += pair(PropertyName.CHECK_IMMUNITY_TIME_IN_SECONDS, String(seconds))
+  }
+  if (deliveryTimestamp) {
+    const deliverMs = Math.max(0, toMs(deliveryTimestamp))
+    if (deliverMs - nowMs > options.maxDelayTimeMills) {
+      const limit = `max is ${options.maxDelayTimeMills}`
+      throw new StatusError('ILLEGAL_DELIVERY_TIME', `the max delay time of message is too large, ${limit}`)
+    }
+    properties += pair(PropertyName.TIMER_DELIVER_MS, String(deliverMs))
+  }
+  const messageGroup = checkText(system.messageGroup ?? '', 'message group', 'ILLEGAL_MESSAGE_GROUP')
+  if (Buffer.byteLength(messageGroup) > MESSAGE_GROUP_BYTES_MAX) {
+    throw new StatusError('ILLEGAL_MESSAGE_GROUP', `message group exceeds ${MESSAGE_GROUP_BYTES_MAX} bytes`)
+  }
+  properties +=
+    // The broker asks the producers of this group about a pending transaction.
+    (isTransaction ? pair(PropertyName.PGROUP, topic) : '') +
+    pair(PropertyName.SHARDING_KEY, messageGroup) +
+    pair(PropertyName.TRACE_CONTEXT, checkText(system.traceContext ?? '', 'trace context', 'BAD_REQUEST')) +
+    pair(PropertyName.BORN_HOST, checkText(system.bornHost?.trim() ?? '', 'born host', 'BAD_REQUEST'))
+  const bornMs = system.bornTimestamp ? toMs(system.bornTimestamp) : nowMs
+  const type = isTransaction ? 'TRANSACTION' : deliveryTimestamp ? 'DELAY' : messageGroup === '' ? 'NORMAL' : 'FIFO'
+  return { messageId, type, messageGroup, body, properties, bornMs: Number.isSafeInteger(bornMs) ? bornMs : nowMs }
+}
+
+/** A gzip body is stored uncompressed, because remoting consumers cannot read gzip. */
+function bodyOf({ body, systemProperties }: Message, maxBytes: number): Buffer {
+  if (!Buffer.isBuffer(body) || body.length === 0) {
+    throw new StatusError('MESSAGE_BODY_EMPTY', 'message body cannot be empty')
+  }
+  const tooLarge = (): Error => new StatusError('MESSAGE_BODY_TOO_LARGE', `message body cannot exceed the max ${maxBytes}`)
+  if (body.length > maxBytes) throw tooLarge()
+  if (systemProperties?.bodyEncoding !== Encoding.GZIP) return body
+  try {
+    return gunzipSync(body, { maxOutputLength: maxBytes })
+  } catch (error) {
+    throw error instanceof RangeError ? tooLarge() : new StatusError('MESSAGE_CORRUPTED', 'the body is not valid gzip')
+  }
+}
+
+function userProperties(user: Message['userProperties'], { tag, keys = [] }: Partial<SystemProperties>): string {
+  const names = Object.keys(user)
+  if (names.length > USER_PROPERTIES_MAX) {
+    throw new StatusError('MESSAGE_PROPERTIES_TOO_LARGE', `too many user properties, max is ${USER_PROPERTIES_MAX}`)
+  }
+  let text = ''
+  let bytes = 0
+  for (const name of names) {
+    const value = user[name] ?? ''
+    if (SYSTEM_PROPERTIES.has(name)) {
+      throw new StatusError('ILLEGAL_MESSAGE_PROPERTY_KEY', `property is used by system: ${name}`)
+    }
+    if (CONTROL.test(name) || CONTROL.test(value)) {
+      throw new StatusError('ILLEGAL_MESSAGE_PROPERTY_KEY', 'a property cannot contain control character')
+    }
+    bytes += Buffer.byteLength(name) + Buffer.byteLength(value)
+    if (name !== '') text += pair(name, value)
+  }
+  const tags = checkText(tag ?? '', 'tag', 'ILLEGAL_MESSAGE_TAG')
+  if (tags.includes('|')) throw new StatusError('ILLEGAL_MESSAGE_TAG', "tag cannot contain '|'")
+  bytes += Buffer.byteLength(tags)
+  for (const key of keys) bytes += Buffer.byteLength(checkText(key, 'key', 'ILLEGAL_MESSAGE_KEY'))
+  if (bytes > USER_PROPERTY_BYTES_MAX) {
+    const limit = `max is ${USER_PROPERTY_BYTES_MAX}`
+    throw new StatusError('MESSAGE_PROPERTIES_TOO_LARGE', `the total size of user property is too large, ${limit}`)
+  }
+  return text + pair(PropertyName.TAGS, tags) + pair(PropertyName.KEYS, keys.join(KEY_SEPARATOR))
+}
+
+export interface Delivery {
+  /** The topic that the client knows. A retried message is stored under another one. */
+  readonly topic: string
+  readonly receiptHandle?: string
+  /** Earlier deliveries, if the record does not count them. */
+  readonly deliveries?: number
+}
+
+export const isCompressed = ({ sysFlag }: StoredMessage): boolean => (sysFlag & SysFlag.compressed) !== 0
+
+export function toMessage(stored: StoredMessage, properties: Properties, delivery: Delivery): Message {
+  const { topic, receiptHandle, deliveries = stored.reconsumeTimes } = delivery
+  const user: Record<string, string> = {}
+  for (const [name, value] of properties) if (!SYSTEM_PROPERTIES.has(name)) user[name] = value
+  const [body, bodyEncoding] = isCompressed(stored) ? transcoded(stored) : [stored.body, Encoding.IDENTITY]
+  const deliverMs = Number(properties.get(PropertyName.TIMER_DELIVER_MS))
+  const originTopic = properties.get(PropertyName.DLQ_ORIGIN_TOPIC)
+  const originId = properties.get(PropertyName.DLQ_ORIGIN_MESSAGE_ID)
+  return {
+    topic: { name: topic },
+    userProperties: user,
+    body,
+    systemProperties: {
+      tag: properties.get(PropertyName.TAGS),
+      keys: properties.get(PropertyName.KEYS)?.split(KEY_SEPARATOR) ?? [],
+      messageId: properties.get(PropertyName.UNIQ_KEY) ?? encodeOffsetMessageId(stored.storeHost, stored.offset),
+      // The SDKs disagree on the format of a CRC-32.
+      bodyDigest: { type: DigestType.MD5, checksum: hash('md5', body, 'hex').toUpperCase() },
+      bodyEncoding,
+      messageType: MessageType[typeOf(properties)],
+      bornTimestamp: fromMs(stored.bornTimestampMs),
+      bornHost: properties.get(PropertyName.BORN_HOST) ?? ipText(stored.bornHost),
+      storeTimestamp: fromMs(stored.storeTimestampMs),
+      storeHost: `${ipText(stored.storeHost)}:${stored.storeHost.port}`,
+      deliveryTimestamp: Number.isSafeInteger(deliverMs) ? fromMs(deliverMs) : undefined,
+      receiptHandle,
+      queueId: stored.queueId,
+      queueOffset: stored.queueOffset,
+      deliveryAttempt: Math.min(deliveries + 1, 2 ** 31 - 1),
+      messageGroup: properties.get(PropertyName.SHARDING_KEY),
+      traceContext: properties.get(PropertyName.TRACE_CONTEXT),
+      deadLetterQueue:
+        originTopic === undefined || originId === undefined ? undefined : { topic: originTopic, messageId: originId },
+    },
+  }
+}
+
+const INFLATED_BYTES_MAX = 32 * 1024 * 1024
+/** A larger body is compressed again, so that a batch of them stays small. */
+const PLAIN_BYTES_MAX = 1024 * 1024
+
+/** Remoting producers compress with zlib, LZ4 or Zstandard, but gRPC consumers know only gzip. */
+function transcoded({ body, sysFlag }: StoredMessage): [body: Buffer, encoding: number] {
+  try {
+    const plain = decompressBody(body, sysFlag, INFLATED_BYTES_MAX)
+    return plain.length > PLAIN_BYTES_MAX ? [gzipSync(plain, { level: 1 }), Encoding.GZIP] : [plain, Encoding.IDENTITY]
+  } catch {
+    // RocketMQ's proxy stores gzip under this flag. Anything else is delivered as it is stored.
+    return [body, body[0] === 0x1f && body[1] === 0x8b ? Encoding.GZIP : Encoding.IDENTITY]
+  }
+}
+
+function typeOf(properties: Properties): TypeName {
+  if (properties.get(PropertyName.TRAN_MSG) === 'true') return 'TRANSACTION'
+  const { DELAY, TIMER_DELIVER_MS, TIMER_DELAY_SEC, SHARDING_KEY } = PropertyName
+  if (properties.has(DELAY) || properties.has(TIMER_DELIVER_MS) || properties.has(TIMER_DELAY_SEC)) return 'DELAY'
+  return properties.has(SHARDING_KEY) ? 'FIFO' : 'NORMAL'
+}
+
+function ipText({ ip }: Host): string {
+  if (ip.length === 4) return `${ip[0]}.${ip[1]}.${ip[2]}.${ip[3]}`
+  return Buffer.from(ip)
+    .toString('hex')
+    .replace(/(.{4})(?!$)/g, '$1:')
+}

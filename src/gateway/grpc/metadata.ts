@@ -1,0 +1,112 @@
+/** Routes, topic types and group settings. Asking a broker for them also checks the client's permissions. */
+import { LRUCache } from 'lru-cache'
+import type { RequestContext } from '../../broker/api/context.ts'
+import type { RequestOf, ResultOf } from '../../broker/api/operations.ts'
+import type { SubscriptionGroup } from '../../broker/metadata/subscription-groups.ts'
+import { errorCode } from '../../lib/errors.ts'
+import type { TopicRouteData } from '../../remoting/bodies/route.ts'
+import { callBroker, type HandlerDeps } from './context.ts'
+import { StatusError } from './status.ts'
+
+/** `fresh` asks a broker. `cached` may return an older value, and then refreshes it in the background. */
+export type Freshness = 'fresh' | 'cached'
+
+const REFRESH_MS = 1_000
+const ENTRIES_MAX = 20_000
+/** Several groups are asked at once, so that one without a leader does not delay the answer. */
+const GROUPS_ASKED_MAX = 3
+const UNAVAILABLE: ReadonlySet<string | undefined> = new Set([
+  'BROKER_NOT_LEADER',
+  'BROKER_BUSY',
+  'BROKER_OUTCOME_UNKNOWN',
+])
+
+/** Whether the failure says nothing about the request itself. */
+export const isUnavailable = (error: unknown): boolean => UNAVAILABLE.has(errorCode(error))
+
+export const brokersOf = ({ queueDatas }: TopicRouteData): string[] =>
+  queueDatas.map(({ brokerName }) => brokerName).sort()
+
+class Lookups<Value> {
+  readonly #deps: HandlerDeps
+  readonly #entries = new LRUCache<string, { value: Promise<Value>; refreshAtMs: number }>({ max: ENTRIES_MAX })
+
+  constructor(deps: HandlerDeps) {
+    this.#deps = deps
+  }
+
+  /** Concurrent callers share one promise, which keeps their requests in order. Permissions depend on user and address. */
+  get(name: string, { principal, session }: RequestContext, freshness: Freshness, load: () => Promise<Value>) {
+    const key = `${name} ${session.remoteHost} ${principal.username}`
+    const nowMs = this.#deps.clock.monotonicMs()
+    const known = this.#entries.get(key)
+    if (known !== undefined && freshness === 'cached' && nowMs < known.refreshAtMs) return known.value
+    const value = load()
+    const entry = known ?? { value, refreshAtMs: 0 }
+    entry.refreshAtMs = nowMs + REFRESH_MS
+    this.#entries.set(key, entry)
+    value.then(
+      () => (entry.value = value),
+      (error: unknown) => (known === undefined || !isUnavailable(error)) && this.#entries.delete(key),
+    )
+    return freshness === 'fresh' ? value : entry.value
+  }
+}
+
+export class Metadata {
+  readonly #deps: HandlerDeps
+  readonly #types: Lookups<string>
+  readonly #groups: Lookups<SubscriptionGroup>
+
+  constructor(deps: HandlerDeps) {
+    this.#deps = deps
+    this.#types = new Lookups(deps)
+    this.#groups = new Lookups(deps)
+  }
+
+  async route(topic: string): Promise<TopicRouteData> {
+    const { cluster } = this.#deps
+    const route = cluster.cachedRoute(topic) ?? (await cluster.route(topic))
+    if (route !== undefined) return route
+    throw new StatusError('TOPIC_NOT_FOUND', `No topic route info in name server for the topic: ${topic}`)
+  }
+
+  /** The route, after checking that it includes the broker group that a client named. */
+  async checkBroker(topic: string, brokerName: string): Promise<TopicRouteData['queueDatas'][number]> {
+    const queues = (await this.route(topic)).queueDatas.find((data) => data.brokerName === brokerName)
+    if (queues !== undefined) return queues
+    throw new StatusError('BAD_REQUEST', `topic ${topic} has no queues on the broker ${JSON.stringify(brokerName)}`)
+  }
+
+  topicType(request: RequestOf<'getTopicType'>, context: RequestContext, freshness: Freshness): Promise<string> {
+    return this.#types.get(`${request.topic} ${request.toSend}`, context, freshness, async () =>
+      this.#askAny(brokersOf(await this.route(request.topic)), 'getTopicType', context, request),
+    )
+  }
+
+  group(request: RequestOf<'getConsumerSettings'>, context: RequestContext, freshness: Freshness) {
+    const { cluster } = this.#deps
+    const { group, topic } = request
+    return this.#groups.get(`${group} ${topic ?? ''}`, context, freshness, async () => {
+      const route = topic === undefined ? undefined : await cluster.route(topic)
+      const brokers = route === undefined ? await cluster.brokerNames() : brokersOf(route)
+      return this.#askAny(brokers, 'getConsumerSettings', context, request)
+    })
+  }
+
+  async #askAny<Name extends 'getTopicType' | 'getConsumerSettings'>(
+    brokers: readonly string[],
+    operation: Name,
+    context: RequestContext,
+    request: RequestOf<Name>,
+  ): Promise<ResultOf<Name>> {
+    const asked = brokers.slice(0, GROUPS_ASKED_MAX)
+    try {
+      return await Promise.any(asked.map((name) => callBroker(this.#deps, [name, operation], context, request)))
+    } catch (error) {
+      const errors: unknown[] = error instanceof AggregateError ? error.errors : [error]
+      const cause = errors.find((one) => !isUnavailable(one)) ?? errors[0]
+      throw cause instanceof Error ? cause : new StatusError('INTERNAL_SERVER_ERROR', 'no broker is registered')
+    }
+  }
+}

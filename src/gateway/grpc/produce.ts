@@ -1,0 +1,194 @@
+/** `SendMessage`, `EndTransaction` and `RecallMessage` (RocketMQ ProducerProcessor, TransactionProcessor). */
+import type { SendResult } from '../../broker/api/shapes.ts'
+import { decodeRecallHandle } from '../../broker/schedule/recall-handle.ts'
+import { errorCode } from '../../lib/errors.ts'
+import { encodeBatch } from '../../message/batch.ts'
+import { decodeOffsetMessageId } from '../../message/message-id.ts'
+import { PROPERTIES_BYTES_MAX } from '../../message/record.ts'
+import { javaHashCode } from '../../message/tags-code.ts'
+import { isDlqTopic, isRetryTopic } from '../../message/topic-name.ts'
+import type { TopicRouteData } from '../../remoting/bodies/route.ts'
+import type { Clients } from './clients.ts'
+import { type CallContext, callBroker, type HandlerDeps, type MethodHandlers, topicOf } from './context.ts'
+import { decodeTransactionId, encodeTransactionId } from './handles.ts'
+import { type Outgoing, toOutgoing, type TypeName } from './messages.ts'
+import type { Metadata } from './metadata.ts'
+import { Code, type Message, type Status, TransactionResolution, TransactionSource } from './protocol.ts'
+import { byBrokerName, writeCount } from './routes.ts'
+import { OK, StatusError, statusOf, withEntries } from './status.ts'
+
+interface Queue {
+  readonly brokerName: string
+  readonly queueId: number
+}
+
+const STATUSES: Readonly<Record<SendResult['status'], Status>> = {
+  stored: OK,
+  slaveUnavailable: { code: Code.HA_NOT_AVAILABLE, message: 'the message is stored, but no slave is available' },
+  slaveTimeout: { code: Code.SLAVE_PERSISTENCE_TIMEOUT, message: 'the message is stored, but no slave confirmed it' },
+}
+
+/** How long unordered messages avoid a group that could not take one. */
+const AVOID_MS = 5_000
+
+export function produceHandlers(deps: HandlerDeps & { readonly metadata: Metadata; readonly clients: Clients }) {
+  const { metadata, clock, options } = deps
+  const writeQueues = new WeakMap<TopicRouteData, readonly Queue[]>()
+  const avoidedUntilMs = new Map<string, number>()
+
+  return {
+    async SendMessage(request, context) {
+      const [topic, messages] = validate(request.messages)
+      const [first] = messages
+      const route = await metadata.route(topic)
+      await checkTypes(topic, messages, context)
+      if (messages.some(({ type }) => type === 'TRANSACTION')) deps.clients.addProducerTopic(context, topic)
+      const isPlain = ({ type, messageGroup }: Outgoing): boolean =>
+        (type === 'NORMAL' || type === 'FIFO') && messageGroup === first.messageGroup
+      // The broker stores a batch atomically, but only in one queue and without delays or transactions.
+      if (messages.length === 1 || messages.every(isPlain)) return withEntries(await send(topic, route, messages, context))
+      const entries = messages.map((message) =>
+        send(topic, route, [message], context).catch((error: unknown) => [
+          { status: statusOf(error), messageId: message.messageId },
+        ]),
+      )
+      return withEntries((await Promise.all(entries)).flat())
+    },
+
+    async EndTransaction(request, context) {
+      const { resolution, source } = request
+      const topic = topicOf(request.topic)
+      const { brokerName, ...half } = decodeTransactionId(request.transactionId)
+      await metadata.checkBroker(topic, brokerName)
+      const { COMMIT, ROLLBACK } = TransactionResolution
+      await callBroker(deps, [brokerName, 'endTransaction'], context, {
+        producerGroup: topic,
+        topic,
+        outcome: resolution === COMMIT ? 'commit' : resolution === ROLLBACK ? 'rollback' : 'unknown',
+        isFromCheck: source === TransactionSource.SERVER_CHECK,
+        ...half,
+      })
+      return { status: OK }
+    },
+
+    async RecallMessage(request, context) {
+      const topic = topicOf(request.topic)
+      const { recallHandle } = request
+      await checkTypes(topic, [{ type: 'DELAY' }], context)
+      const { brokerName } = decodeRecallHandle(recallHandle)
+      await metadata.checkBroker(topic, brokerName)
+      const { uniqueKey } = await callBroker(deps, [brokerName, 'recall'], context, { topic, recallHandle })
+      return { status: OK, messageId: uniqueKey }
+    },
+  } satisfies Partial<MethodHandlers>
+
+  function validate([first, ...rest]: readonly Message[]): [topic: string, messages: [Outgoing, ...Outgoing[]]] {
+    if (first === undefined) throw new StatusError('MESSAGE_CORRUPTED', 'no message to send')
+    const topic = topicOf(first.topic)
+    const nowMs = clock.nowMs()
+    let bytes = 0
+    const convert = (message: Message): Outgoing => {
+      if (message.topic?.name !== topic) throw new StatusError('MESSAGE_CORRUPTED', 'topic in message is not same')
+      const outgoing = toOutgoing(message, { topic, nowMs, options })
+      if (outgoing.properties.length * 3 > PROPERTIES_BYTES_MAX) checkPropertyBytes(outgoing.properties)
+      bytes += outgoing.body.length
+      if (bytes <= options.maxMessageSize) return outgoing
+      throw new StatusError('MESSAGE_BODY_TOO_LARGE', `the bodies of a batch cannot exceed ${options.maxMessageSize}`)
+    }
+    return [topic, [convert(first), ...rest.map(convert)]]
+  }
+
+  /** RocketMQ DefaultTopicMessageTypeValidator. */
+  async function checkTypes(topic: string, messages: readonly { readonly type: TypeName }[], context: CallContext) {
+    if (!options.grpcMessageTypeCheck || isRetryTopic(topic) || isDlqTopic(topic)) return
+    const conflict = (expected: string) => messages.find(({ type }) => expected !== type && expected !== 'MIXED')
+    if (conflict(await metadata.topicType({ topic, toSend: true }, context, 'cached')) === undefined) return
+    const expected = await metadata.topicType({ topic, toSend: true }, context, 'fresh')
+    const actual = conflict(expected)?.type
+    if (actual === undefined) return
+    throw new StatusError(
+      'MESSAGE_PROPERTY_CONFLICT_WITH_TYPE',
+      `TopicMessageType validate failed, the expected type is ${expected}, but actual type is ${actual}`,
+    )
+  }
+
+  async function send(
+    topic: string,
+    route: TopicRouteData,
+    messages: readonly [Outgoing, ...Outgoing[]],
+    context: CallContext,
+  ): Promise<{ readonly status: Status; readonly messageId: string }[]> {
+    const [first] = messages
+    const { brokerName, queueId } = selectQueue(route, first)
+    const isBatch = messages.length > 1
+    const result = await callBroker(deps, [brokerName, 'send'], context, {
+      topic,
+      queueId,
+      isBatch,
+      body: isBatch ? encodeBatch(messages.map(({ body, properties }) => ({ flag: 0, body, properties }))) : first.body,
+      // On a batch they identify it, and let the broker check its type.
+      properties: first.properties,
+      bornMs: first.bornMs,
+      producerGroup: topic,
+    }).catch((error: unknown) => {
+      if (['BROKER_NOT_LEADER', 'BROKER_DISK_FULL'].includes(errorCode(error) ?? '')) {
+        avoidedUntilMs.set(brokerName, clock.monotonicMs() + AVOID_MS)
+      }
+      throw error
+    })
+    const { queueOffset, recallHandle } = result
+    const transactionId =
+      first.type === 'TRANSACTION'
+        ? encodeTransactionId({ brokerName, queueOffset, offset: decodeOffsetMessageId(result.messageId).offset })
+        : undefined
+    return messages.map(({ messageId }, at) => {
+      return { status: STATUSES[result.status], messageId, offset: queueOffset + at, transactionId, recallHandle }
+    })
+  }
+
+  /**
+   * A message group has the same queue as in RocketMQ's proxy. Other messages are spread by their id, so that an SDK's
+   * retry reaches the group that can recognize it as a duplicate.
+   */
+  function selectQueue(route: TopicRouteData, { messageGroup, messageId }: Outgoing): Queue {
+    let queues = writeQueues.get(route)
+    if (queues === undefined) {
+      queues = route.queueDatas
+        .toSorted(byBrokerName)
+        .flatMap((data) => Array.from({ length: writeCount(data) }, (_, queueId) => ({ ...data, queueId })))
+      writeQueues.set(route, queues)
+    }
+    if (messageGroup === '' && avoidedUntilMs.size > 0) {
+      for (const [name, untilMs] of avoidedUntilMs) if (untilMs <= clock.monotonicMs()) avoidedUntilMs.delete(name)
+      const available = queues.filter(({ brokerName }) => !avoidedUntilMs.has(brokerName))
+      if (available.length > 0) queues = available
+    }
+    const at =
+      messageGroup === ''
+        ? fibonacciHash(javaHashCode(messageId), queues.length)
+        : consistentHash(javaHashCode(messageGroup), queues.length)
+    const queue = queues[at]
+    if (queue === undefined) throw new StatusError('FORBIDDEN', 'no writable queue')
+    return queue
+  }
+}
+
+function checkPropertyBytes(properties: string): void {
+  if (Buffer.byteLength(properties) <= PROPERTIES_BYTES_MAX) return
+  throw new StatusError('MESSAGE_PROPERTIES_TOO_LARGE', `the properties cannot exceed ${PROPERTIES_BYTES_MAX} bytes`)
+}
+
+/** Spreads consecutive keys evenly. */
+const fibonacciHash = (key: number, buckets: number): number =>
+  Math.floor(((Math.imul(key, 0x9e3779b1) >>> 0) / 2 ** 32) * buckets)
+
+/** Jump consistent hashing (Lamping and Veach), as in Guava's `Hashing.consistentHash`. */
+export function consistentHash(key: number, buckets: number): number {
+  let state = BigInt(key)
+  for (let bucket = 0; ; ) {
+    state = BigInt.asUintN(64, state * 2_862_933_555_777_941_757n + 1n)
+    const next = Math.trunc((bucket + 1) / (((Number(state >> 33n) + 1) | 0) / 2 ** 31))
+    if (next < 0 || next >= buckets) return bucket
+    bucket = next
+  }
+}

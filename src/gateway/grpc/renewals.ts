@@ -1,0 +1,120 @@
+/**
+ * Keeps the messages of push consumers invisible while they are processed (RocketMQ DefaultReceiptHandleManager). A
+ * renewal replaces the receipt, but the consumer keeps using the one that it was given.
+ */
+import type { ClientSession, RequestContext } from '../../broker/api/context.ts'
+import type { Timer } from '../../lib/clock.ts'
+import { evictOldest } from '../../lib/evict-oldest.ts'
+import { callBroker, type HandlerDeps } from './context.ts'
+import { ackRequest, type InFlight, type ReceiptHandle } from './handles.ts'
+import { isUnavailable } from './metadata.ts'
+
+interface Renewal {
+  message: InFlight
+  readonly context: RequestContext
+  readonly sinceMs: number
+  dueMs: number
+  /** The renewal in flight. It never rejects. */
+  pending?: Promise<void> | undefined
+}
+
+const SCAN_MS = 1_000
+/** Beyond this, the oldest messages are no longer renewed. */
+const MESSAGES_MAX = 100_000
+/** How soon a message is redelivered when its consumer has gone. */
+const RELEASE_MS = 1_000
+
+export async function changeInvisibility(
+  deps: HandlerDeps,
+  context: RequestContext,
+  message: InFlight,
+  invisibleMs: number,
+): Promise<ReceiptHandle> {
+  const { handle } = message
+  const request = { invisibleMs, ...ackRequest(message) }
+  return { ...handle, ...(await callBroker(deps, [handle.brokerName, 'changeInvisibility'], context, request)) }
+}
+
+/** Returns a message that no consumer is processing. If that fails, its invisibility expires as usual. */
+export function release(deps: HandlerDeps, context: RequestContext, message: InFlight): void {
+  changeInvisibility(deps, context, message, RELEASE_MS).catch(() => undefined)
+}
+
+export class Renewals {
+  readonly #deps: HandlerDeps
+  /** By user, group, topic and original receipt handle. */
+  readonly #renewals = new Map<string, Renewal>()
+  readonly #timer: Timer
+
+  constructor(deps: HandlerDeps) {
+    this.#deps = deps
+    this.#timer = deps.clock.every(SCAN_MS, () => this.#scan())
+  }
+
+  get size(): number {
+    return this.#renewals.size
+  }
+
+  /** Renews the message until it is taken, or `client` closes. */
+  add({ principal }: RequestContext, client: ClientSession, message: InFlight, receiptHandle: string): void {
+    const context = { principal, session: client }
+    const sinceMs = this.#deps.clock.monotonicMs()
+    const renewal = { message, context, sinceMs, dueMs: this.#nextDueMs() }
+    this.#renewals.set(keyOf(context, message, receiptHandle), renewal)
+    evictOldest(this.#renewals, MESSAGES_MAX)
+  }
+
+  /** Stops renewing a message and returns its current receipt; undefined if it is not being renewed. */
+  async take(context: RequestContext, subscription: Subscription, receiptHandle: string) {
+    const key = keyOf(context, subscription, receiptHandle)
+    const renewal = this.#renewals.get(key)
+    if (renewal === undefined) return undefined
+    // If the request fails, the consumer retries it with the original receipt.
+    renewal.dueMs = Infinity
+    await renewal.pending
+    return { handle: renewal.message.handle, forget: () => void this.#renewals.delete(key) }
+  }
+
+  /** Messages are not released: their consumers can acknowledge them through another gateway. */
+  close(): void {
+    this.#timer.cancel()
+    this.#renewals.clear()
+  }
+
+  /** Leaves time for an election before the message would reappear. */
+  #nextDueMs(): number {
+    const { clock, options } = this.#deps
+    const invisibleMs = options.defaultInvisibleTimeMills
+    return clock.monotonicMs() + Math.max(invisibleMs / 2, invisibleMs - 10_000)
+  }
+
+  #scan(): void {
+    const { clock, options } = this.#deps
+    const nowMs = clock.monotonicMs()
+    for (const [key, renewal] of this.#renewals) {
+      if (renewal.pending !== undefined) continue
+      const { context, message, sinceMs, dueMs } = renewal
+      if (context.session.closed || nowMs - sinceMs >= options.renewMaxTimeMillis) {
+        this.#renewals.delete(key)
+        if (dueMs !== Infinity && context.session.closed) release(this.#deps, context, message)
+      } else if (nowMs >= dueMs) renewal.pending = this.#renew(key, renewal)
+    }
+  }
+
+  async #renew(key: string, renewal: Renewal): Promise<void> {
+    const { context, message } = renewal
+    try {
+      const handle = await changeInvisibility(this.#deps, context, message, this.#deps.options.defaultInvisibleTimeMills)
+      renewal.message = { ...message, handle }
+      if (renewal.dueMs !== Infinity) renewal.dueMs = this.#nextDueMs()
+    } catch (error) {
+      if (!isUnavailable(error)) this.#renewals.delete(key)
+    }
+    renewal.pending = undefined
+  }
+}
+
+type Subscription = Pick<InFlight, 'topic' | 'group'>
+
+const keyOf = ({ principal }: RequestContext, { topic, group }: Subscription, receiptHandle: string): string =>
+  `${group} ${topic} ${receiptHandle} ${principal.username}`

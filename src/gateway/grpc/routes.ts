@@ -1,0 +1,103 @@
+/** `QueryRoute` and `QueryAssignment` (RocketMQ RouteActivity). Every queue is reached through a gateway. */
+import type { Address } from '../../broker/config/options-values.ts'
+import { canonicalIp } from '../../lib/hosts.ts'
+import { Perm } from '../../lib/topic-flags.ts'
+import type { QueueData } from '../../remoting/bodies/route.ts'
+import { type CallContext, groupOf, type HandlerDeps, header, type MethodHandlers, topicOf } from './context.ts'
+import type { Metadata } from './metadata.ts'
+import { AddressScheme, type Endpoints, type MessageQueue, MessageType, Permission } from './protocol.ts'
+import { OK, StatusError } from './status.ts'
+
+const { NORMAL, FIFO, DELAY, TRANSACTION } = MessageType
+const ACCEPTED_TYPES: ReadonlyMap<string, readonly number[]> = new Map([
+  ['NORMAL', [NORMAL]],
+  ['FIFO', [FIFO]],
+  ['DELAY', [DELAY]],
+  ['TRANSACTION', [TRANSACTION]],
+  ['MIXED', [NORMAL, FIFO, DELAY, TRANSACTION]],
+])
+
+/** The addresses are repeated in every queue of a response. */
+const ADDRESSES_MAX = 32
+const HOST_LENGTH_MAX = 255
+const IPV4_TARGET = 'ipv4:'
+
+export function routeHandlers(deps: HandlerDeps & { readonly metadata: Metadata }) {
+  const { metadata, options } = deps
+  return {
+    async QueryRoute(request, context) {
+      const topic = topicOf(request.topic)
+      const endpoints = routeEndpoints(request.endpoints, context, options.grpcEndpoints)
+      const type = await metadata.topicType({ topic, toSend: false }, context, 'fresh')
+      const acceptMessageTypes = ACCEPTED_TYPES.get(type) ?? [MessageType.UNSPECIFIED]
+      const messageQueues = (await queueDatas(topic)).flatMap((data) => {
+        const broker = { name: data.brokerName, id: 0, endpoints }
+        const count = Math.max(readCount(data), writeCount(data)) || Math.max(1, data.readQueueNums, data.writeQueueNums)
+        return Array.from({ length: count }, (_, id): MessageQueue => {
+          return { topic: request.topic, id, permission: permissionOf(data, id), broker, acceptMessageTypes }
+        })
+      })
+      return { status: OK, messageQueues }
+    },
+
+    async QueryAssignment(request, context) {
+      const [topic, group] = [topicOf(request.topic), groupOf(request.group)]
+      const endpoints = routeEndpoints(request.endpoints, context, options.grpcEndpoints)
+      const readable = (await queueDatas(topic)).filter((data) => readCount(data) > 0)
+      const { consumeMessageOrderly } = await metadata.group({ group, topic }, context, 'fresh')
+      if (readable.length === 0) throw new StatusError('FORBIDDEN', 'no readable queue')
+      const assignments = readable.flatMap((data) => {
+        const broker = { name: data.brokerName, id: 0, endpoints }
+        const ids = consumeMessageOrderly ? Array.from({ length: data.readQueueNums }, (_, id) => id) : [-1]
+        return ids.map((id) => ({
+          messageQueue: { topic: request.topic, id, permission: permissionOf(data, 0), broker },
+        }))
+      })
+      return { status: OK, assignments }
+    },
+  } satisfies Partial<MethodHandlers>
+
+  async function queueDatas(topic: string): Promise<QueueData[]> {
+    return (await metadata.route(topic)).queueDatas.toSorted(byBrokerName)
+  }
+}
+
+export const byBrokerName = (a: QueueData, b: QueueData): number => (a.brokerName < b.brokerName ? -1 : 1)
+export const readCount = ({ perm, readQueueNums }: QueueData): number => (perm & Perm.read ? readQueueNums : 0)
+export const writeCount = ({ perm, writeQueueNums }: QueueData): number => (perm & Perm.write ? writeQueueNums : 0)
+
+function permissionOf(data: QueueData, id: number): number {
+  if (id < readCount(data)) return id < writeCount(data) ? Permission.READ_WRITE : Permission.READ
+  return id < writeCount(data) ? Permission.WRITE : Permission.NONE
+}
+
+/**
+ * The client's own addresses, which also work through a load balancer. If they are all among the `known` gateways, the
+ * other gateways follow: an SDK connects to the first address that responds, and moves on when that connection fails.
+ */
+export function routeEndpoints(
+  requested: Endpoints | null,
+  { call }: { readonly call: Pick<CallContext['call'], 'headers'> },
+  known: readonly Address[],
+): Endpoints {
+  const own = (requested?.addresses ?? []).map(({ host, port }) => ({ host: host.replace(IPV4_TARGET, ''), port }))
+  if (own.length > ADDRESSES_MAX || own.some(({ host }) => host.length > HOST_LENGTH_MAX)) {
+    throw new StatusError('ILLEGAL_ACCESS_POINT', `the endpoints must be at most ${ADDRESSES_MAX} valid addresses`)
+  }
+  const asRequested = { scheme: requested?.scheme ?? 0, addresses: own }
+  const isIn = (list: readonly Address[], { host, port }: Address): boolean =>
+    list.some((other) => other.host === host && other.port === port)
+  // SDKs accept several addresses only if they are IP addresses of one family.
+  const others = known.filter((address) => !isIn(own, address))
+  const isIpv4 = ({ host }: Address): boolean => canonicalIp(host) !== undefined && !host.includes(':')
+  if (others.length === 0 || !own.every((address) => isIn(known, address)) || !known.every(isIpv4)) return asRequested
+  const addresses = [...own, ...others].slice(0, ADDRESSES_MAX)
+  if (!['HTTP', 'NODE_JS'].includes(header(call, 'x-mq-language'))) return { scheme: AddressScheme.IPv4, addresses }
+  // The Node.js SDK joins the addresses into a grpc-js target, but omits the scheme that a list needs. Later versions
+  // may add it themselves, so they are not given a list.
+  if (!/^1\.0\.[0-8]$/.test(header(call, 'x-mq-client-version'))) return asRequested
+  return {
+    scheme: AddressScheme.IPv4,
+    addresses: addresses.map(({ host, port }, at) => ({ host: at === 0 ? IPV4_TARGET + host : host, port })),
+  }
+}

@@ -1,0 +1,131 @@
+/** `Telemetry`, `Heartbeat` and `NotifyClientTermination` (RocketMQ ClientActivity, GrpcClientSettingsManager). */
+import type { SubscriptionGroup } from '../../broker/metadata/subscription-groups.ts'
+import { compileFilter, parseSubscription } from '../../broker/sessions/subscription.ts'
+import { sleep } from '../../lib/clock.ts'
+import { isObject } from '../../lib/guards.ts'
+import type { Client, Clients } from './clients.ts'
+import { BATCH_SIZE_MAX } from './consume.ts'
+import { type CallContext, filterOf, groupOf, type HandlerDeps, type MethodHandlers, topicOf } from './context.ts'
+import type { Metadata } from './metadata.ts'
+import { ClientType, fromMs, type Settings } from './protocol.ts'
+import { OK, StatusError } from './status.ts'
+
+const PRODUCER_BACKOFF = {
+  maxAttempts: 3,
+  exponentialBackoff: { initial: fromMs(10), max: fromMs(1_000), multiplier: 2 },
+}
+/** RocketMQ CustomizedRetryPolicy. */
+const RETRY_DELAYS_MS = [1, 5, 10, 30, 60, 120, 180, 240, 300, 360, 420, 480, 540, 600, 1_200, 1_800, 3_600, 7_200].map(
+  (seconds) => seconds * 1_000,
+)
+/** A group without a leader must not delay the start of a client for longer. */
+const ANNOUNCE_WAIT_MS = 500
+const TOPICS_MAX = 1_024
+
+export function telemetryHandlers(deps: HandlerDeps & { readonly metadata: Metadata; readonly clients: Clients }) {
+  const { metadata, clients, clock, options } = deps
+
+  return {
+    async Telemetry({ status, settings, threadStackTrace: trace, verifyMessageResult: result }, context) {
+      const { call } = context
+      call.interrupt = () => call.end('UNAVAILABLE', 'the server is shutting down')
+      if (trace) clients.find(context)?.onReply(trace.nonce, status, trace.threadStackTrace ?? '')
+      if (result) clients.find(context)?.onReply(result.nonce, status)
+      if (!settings) return []
+      const { clientType, accessPoint, requestTimeout, userAgent, publishing, subscription } = settings
+      const own = publishing
+        ? await registerProducer(publishing, context)
+        : await registerConsumer(subscription, clientType, context)
+      return { status: OK, settings: { clientType, accessPoint, requestTimeout, userAgent, metric: { on: false }, ...own } }
+    },
+
+    async Heartbeat(request, context) {
+      const client = registered(context)
+      const consumer = client.registration?.consumer
+      if (consumer !== undefined) await metadata.group({ group: groupOf(request.group) }, context, 'cached')
+      await announce(context, clients.touch(context))
+      return { status: OK }
+    },
+
+    async NotifyClientTermination(request, context) {
+      const client = registered(context)
+      if (client.registration?.consumer !== undefined) groupOf(request.group)
+      client.close()
+      return { status: OK }
+    },
+  } satisfies Partial<MethodHandlers>
+
+  function registered(context: CallContext): Client {
+    const client = clients.find(context)
+    if (client?.registration !== undefined) return client
+    throw new StatusError('UNRECOGNIZED_CLIENT_TYPE', 'cannot find client settings for this client')
+  }
+
+  async function announce(context: CallContext, client: Client): Promise<void> {
+    await Promise.race([clients.announce(context, client), sleep(clock, ANNOUNCE_WAIT_MS)])
+  }
+
+  async function registerProducer({ topics }: NonNullable<Settings['publishing']>, context: CallContext) {
+    await announce(context, clients.register(context, { producerTopics: limited(topics).map(topicOf) }))
+    return {
+      backoffPolicy: PRODUCER_BACKOFF,
+      publishing: { topics, maxBodySize: options.maxMessageSize, validateMessageType: options.grpcMessageTypeCheck },
+    }
+  }
+
+  async function registerConsumer(subscription: Settings['subscription'], type: Settings['clientType'], context: CallContext) {
+    if (!subscription) throw new StatusError('BAD_REQUEST', 'there is no publishing or subscription data in settings')
+    const { PUSH_CONSUMER, SIMPLE_CONSUMER, PULL_CONSUMER } = ClientType
+    if (type !== PUSH_CONSUMER && type !== SIMPLE_CONSUMER && type !== PULL_CONSUMER) {
+      throw new StatusError('UNRECOGNIZED_CLIENT_TYPE', `client type ${type} is not a push, simple or pull consumer`)
+    }
+    const group = groupOf(subscription.group)
+    const subscriptionDataSet = limited(subscription.subscriptions).map(({ topic, expression }) => {
+      const source = { topic: topicOf(topic), version: clock.nowMs(), type: undefined, ...filterOf(expression) }
+      return parseSubscription({ expression: undefined, ...source }, compileFilter).data
+    })
+    const config = await metadata.group({ group, topic: subscriptionDataSet[0]?.topic }, context, 'fresh')
+    const consumer = {
+      groupName: group,
+      consumeType: type === PUSH_CONSUMER ? 'CONSUME_PASSIVELY' : 'CONSUME_ACTIVELY',
+      messageModel: 'CLUSTERING',
+      consumeFromWhere: 'CONSUME_FROM_LAST_OFFSET',
+      subscriptionDataSet,
+      unitMode: false,
+    }
+    await announce(context, clients.register(context, { producerTopics: [], consumer }))
+    return {
+      backoffPolicy: backoffPolicyOf(config),
+      subscription: {
+        group: subscription.group,
+        subscriptions: subscription.subscriptions,
+        fifo: config.consumeMessageOrderly,
+        receiveBatchSize: BATCH_SIZE_MAX,
+        longPollingTimeout: fromMs(options.grpcClientConsumerMaxLongPollingTimeoutMillis),
+      },
+    }
+  }
+}
+
+function limited<Item>(topics: readonly Item[]): readonly Item[] {
+  if (topics.length <= TOPICS_MAX) return topics
+  throw new StatusError('BAD_REQUEST', `a client can declare at most ${TOPICS_MAX} topics, got ${topics.length}`)
+}
+
+/** The broker stores a group's policy without validating it, so anything invalid gets RocketMQ's default. */
+function backoffPolicyOf({ retryMaxTimes, groupRetryPolicy: policy }: SubscriptionGroup): object {
+  const maxAttempts = Math.min(Math.max(retryMaxTimes, 0) + 1, 2 ** 31 - 1)
+  const field = (holder: unknown, name: string): unknown =>
+    holder instanceof Map ? holder.get(name) : isObject(holder) ? holder[name] : undefined
+  const isAmount = (value: unknown): value is number => typeof value === 'number' && value >= 0
+  if (policy.type === 'EXPONENTIAL') {
+    const [initial, max, multiplier] = ['initial', 'max', 'multiplier'].map((name) =>
+      [field(policy.exponentialRetryPolicy, name)].find(isAmount),
+    )
+    const exponentialBackoff = { initial: fromMs(initial ?? 5_000), max: fromMs(max ?? 7_200_000), multiplier: multiplier ?? 2 }
+    return { maxAttempts, exponentialBackoff }
+  }
+  const next = field(policy.customizedRetryPolicy, 'next')
+  const delaysMs = Array.isArray(next) && next.length > 0 && next.every(isAmount) ? next : RETRY_DELAYS_MS
+  return { maxAttempts, customizedBackoff: { next: delaysMs.map(fromMs) } }
+}

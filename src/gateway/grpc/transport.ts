@@ -1,0 +1,431 @@
+/**
+ * The gRPC server: connections, calls and their limits. Sockets are accepted through `Sockets` and injected into grpc-js.
+ *
+ * Calls are driven through the interceptor API. Unlike the stream objects of ordinary handlers, it lets a call be
+ * charged for its memory from the first byte, and writes a batch of responses with one flush.
+ */
+import type { ServerHttp2Stream } from 'node:http2'
+import {
+  Server,
+  ServerCredentials,
+  ServerInterceptingCall,
+  type ServerInterceptingCallInterface,
+  status,
+} from '@grpc/grpc-js'
+import { present } from '../../lib/assert.ts'
+import { type Clock, type Timer, sleep, withKeepAlive } from '../../lib/clock.ts'
+import { errorMessage } from '../../lib/errors.ts'
+import type { Log } from '../../lib/log.ts'
+import { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
+import { ConnectionLimiter } from '../../net/connection-limiter.ts'
+import { remotingErrors } from '../../net/errors.ts'
+import { type Listener, type Sockets, type StreamSocket, plainHost } from '../../net/sockets.ts'
+import { type MethodDefinition, methodDefinitions } from './definitions.ts'
+import { Session } from './session.ts'
+
+export type GrpcStatus = keyof typeof status
+
+export interface TransportDeps {
+  readonly host: string
+  readonly port: number
+  readonly sockets: Sockets
+  readonly clock: Clock
+  readonly log: Log
+  readonly connectionsMax: number
+  /** The size limit of a `SendMessage` request. */
+  readonly sendBytesMax: number
+  /** The budget for calls, their requests and their unsent responses, over all connections. */
+  readonly bufferBytesMax: number
+  /** The methods that are served. Others fail with `UNIMPLEMENTED`. */
+  readonly methods: readonly string[]
+  /** Handles one request message. The messages of a stream are handled one at a time. Must not reject. */
+  readonly handle: (call: Call, request: object) => Promise<void>
+  /** A call failed before its request was handled, or was aborted by a limit. */
+  readonly onRejected: (method: string, reason: GrpcStatus) => void
+}
+
+const STREAMS_PER_CONNECTION_MAX = 2_048
+/** What an idle call costs in grpc-js and Node.js. */
+const CALL_BYTES = 8_192
+const HEADER_BYTES_MAX = 8_192
+/** For requests other than `SendMessage`. */
+const REQUEST_BYTES_MAX = 262_144
+/** The time to send a complete request, and to read a complete response. */
+const TRANSFER_TIMEOUT_MS = 30_000
+const SWEEP_MS = 1_000
+const COMMANDS_PER_SWEEP_MAX = 1_000
+const COMMANDS_QUEUED_MAX = 256
+/** A ping is sent this often, and the connection is closed if it goes unanswered for as long. */
+const KEEPALIVE_MS = 15_000
+const IDLE_MS = 120_000
+const DRAIN_POLL_MS = 10
+
+/** The property by which a socket names its connection. An HTTP/2 session exposes only a proxy of its socket. */
+const CONNECTION = Symbol('connection')
+
+class Connection extends Session {
+  readonly socket: StreamSocket
+  readonly calls = new Set<Call>()
+  bytes = 0
+
+  constructor(socket: StreamSocket) {
+    super({ remoteHost: plainHost(socket.remoteAddress), remotePort: socket.remotePort ?? 0 })
+    this.socket = socket
+  }
+}
+
+interface CallDeps {
+  readonly method: MethodDefinition
+  readonly inner: ServerInterceptingCallInterface
+  readonly stream: ServerHttp2Stream
+  readonly connection: Connection
+  readonly transport: TransportDeps
+  /** Returns false if the budget is exceeded and no memory can be reclaimed. */
+  readonly charge: (connection: Connection, bytes: number) => boolean
+}
+
+/** Closes when its response has ended, or the client has cancelled it. */
+export class Call extends Session {
+  readonly method: MethodDefinition
+  readonly connection: Connection
+  headers: Readonly<Record<string, unknown>> = {}
+  /** Set during a long poll or a telemetry stream. Completes it early, for a shutdown. */
+  interrupt: (() => void) | undefined
+  readonly #deps: CallDeps
+  readonly #requests: (readonly [request: object, bytes: number])[] = []
+  /** Everything that this call has charged. */
+  #bytes = 0
+  /** The message being received: its size so far, and the memory that it pins. */
+  #received = 0
+  #pinned = 0
+  #lastBuffer: ArrayBufferLike | undefined
+  #commands = 0
+  #isHandling = false
+  #isHalfClosed = false
+  #isStreamClosed = false
+  /** Since when the call has been waiting for the client to write or read. */
+  #stalledSinceMs: number | undefined
+
+  constructor(deps: CallDeps) {
+    super(deps.connection)
+    this.#deps = deps
+    this.method = deps.method
+    this.connection = deps.connection
+  }
+
+  /** The time left until the client's deadline; Infinity if it has none. */
+  get remainingMs(): number {
+    return Number(this.#deps.inner.getDeadline()) - this.#deps.transport.clock.nowMs()
+  }
+
+  get isStalled(): boolean {
+    return this.#stalledSinceMs !== undefined && !this.#isHandling
+  }
+
+  start(): void {
+    const { inner, stream, connection, transport } = this.#deps
+    connection.calls.add(this)
+    this.#stalledSinceMs = transport.clock.monotonicMs()
+    stream.once('close', () => {
+      this.#isStreamClosed = true
+      this.close()
+      this.#release()
+    })
+    // Runs after the listener of grpc-js, which delivers messages asynchronously.
+    stream.on('data', (chunk: Buffer) => this.#onData(chunk))
+    inner.start({
+      onReceiveMetadata: (metadata) => this.#onHeaders(metadata.getMap()),
+      onReceiveMessage: (bytes: Buffer) => this.#onMessage(bytes),
+      onReceiveHalfClose: () => this.#onHalfClose(),
+      onCancel: () => this.#finish(),
+    })
+  }
+
+  write(response: object): void {
+    if (this.closed) return
+    const bytes = this.method.response.encode(response)
+    // A response that exceeds the budget is still sent, because its operation has taken effect.
+    if (!this.#charge(bytes.length) && this.method.requestStream) return this.#exhausted()
+    this.#deps.inner.sendMessage(bytes, () => this.#charge(-bytes.length))
+  }
+
+  end(code: GrpcStatus = 'OK', details = ''): void {
+    if (this.closed) return
+    this.#deps.inner.sendStatus({ code: status[code], details })
+    this.#finish()
+  }
+
+  /** Frees the memory of a stalled call at once. */
+  evict(): void {
+    this.#exhausted()
+    this.#deps.stream.destroy()
+    this.#isStreamClosed = true
+    this.#release()
+  }
+
+  sweep(nowMs: number): void {
+    this.#commands = 0
+    if (this.#stalledSinceMs === undefined || nowMs - this.#stalledSinceMs < TRANSFER_TIMEOUT_MS) return
+    if (this.closed) this.#deps.stream.destroy()
+    else this.#reject('DEADLINE_EXCEEDED', `no complete request arrived within ${TRANSFER_TIMEOUT_MS} ms`)
+  }
+
+  #finish(): void {
+    if (this.closed) return
+    const { stream, transport } = this.#deps
+    this.#stalledSinceMs = transport.clock.monotonicMs()
+    this.close()
+    // Otherwise the stream stays open for as long as the client keeps writing. Trailers are sent asynchronously.
+    if (!this.#isHalfClosed) transport.clock.after(SWEEP_MS, () => stream.close())
+  }
+
+  #reject(code: GrpcStatus, details: string): void {
+    if (this.closed) return
+    this.#deps.transport.onRejected(this.method.name, code)
+    this.end(code, details)
+  }
+
+  #exhausted(): void {
+    this.#reject('RESOURCE_EXHAUSTED', 'too many requests and responses are in flight; retry later')
+  }
+
+  #onHeaders(headers: Readonly<Record<string, string | Buffer>>): void {
+    const { inner } = this.#deps
+    let bytes = 0
+    for (const name in headers) bytes += name.length + (headers[name]?.length ?? 0)
+    if (bytes > HEADER_BYTES_MAX) {
+      return this.#reject('RESOURCE_EXHAUSTED', `metadata of ${bytes} bytes exceeds the limit of ${HEADER_BYTES_MAX}`)
+    }
+    // grpc-js inflates messages before they can be charged. No RocketMQ SDK compresses at this level.
+    if (Reflect.get(inner, 'incomingEncoding') !== 'identity') {
+      return this.#reject('UNIMPLEMENTED', 'grpc-encoding is not supported; compress the message body instead')
+    }
+    if (!this.#charge(CALL_BYTES + bytes)) return this.#exhausted()
+    this.headers = headers
+    inner.startRead()
+  }
+
+  #onData(chunk: Buffer): void {
+    if (this.closed) return
+    const { transport } = this.#deps
+    const bytesMax = this.method.name === 'SendMessage' ? transport.sendBytesMax : REQUEST_BYTES_MAX
+    // A chunk is a view of a socket read. The first one shares it with other calls; later ones may be its only user.
+    const pinsRead = this.#received > 0 && chunk.buffer !== this.#lastBuffer
+    const bytes = 256 + (pinsRead ? chunk.buffer.byteLength : chunk.length)
+    this.#lastBuffer = chunk.buffer
+    this.#received += chunk.length
+    this.#pinned += bytes
+    if (this.#received > bytesMax) {
+      this.#reject('RESOURCE_EXHAUSTED', `the request exceeds the limit of ${bytesMax} bytes`)
+    } else if (!this.#charge(bytes)) this.#exhausted()
+  }
+
+  #onMessage(bytes: Buffer): void {
+    if (this.closed) return
+    const { method, inner } = this.#deps
+    // The chunks have been copied into one buffer.
+    this.#charge(bytes.length - this.#pinned)
+    this.#received = this.#pinned = 0
+    this.#lastBuffer = undefined
+    if (!method.requestStream && this.#requests.length > 0) {
+      return this.#reject('INTERNAL', `${method.name} takes a single request`)
+    }
+    if (++this.#commands > COMMANDS_PER_SWEEP_MAX || this.#requests.length >= COMMANDS_QUEUED_MAX) {
+      return this.#exhausted()
+    }
+    try {
+      this.#requests.push([method.request.decode(bytes), bytes.length])
+    } catch (error) {
+      return this.#reject('INTERNAL', `cannot decode the request: ${errorMessage(error)}`)
+    }
+    inner.startRead()
+    if (method.requestStream) void this.#handle()
+  }
+
+  #onHalfClose(): void {
+    this.#isHalfClosed = true
+    if (this.#received > 0 || (this.#requests.length === 0 && !this.method.requestStream)) {
+      this.#reject('INTERNAL', 'the stream ended without a complete request')
+    } else void this.#handle()
+  }
+
+  async #handle(): Promise<void> {
+    if (this.#isHandling || this.closed) return
+    this.#isHandling = true
+    this.#stalledSinceMs = undefined
+    for (let next = this.#requests.shift(); next !== undefined && !this.closed; next = this.#requests.shift()) {
+      await this.#deps.transport.handle(this, next[0])
+      this.#charge(-next[1])
+    }
+    this.#isHandling = false
+    if (this.#isHalfClosed) this.end()
+    this.#release()
+  }
+
+  #charge(bytes: number): boolean {
+    if (!this.connection.calls.has(this)) return true
+    this.#bytes += bytes
+    return this.#deps.charge(this.connection, bytes)
+  }
+
+  /** A cancelled call stays charged while its request is being executed. */
+  #release(): void {
+    if (!this.#isStreamClosed || this.#isHandling) return
+    this.#charge(-this.#bytes)
+    this.connection.calls.delete(this)
+  }
+}
+
+export class Transport {
+  readonly #deps: TransportDeps
+  readonly #server: Server
+  readonly #injector: ReturnType<Server['createConnectionInjector']>
+  readonly #connections = new Set<Connection>()
+  readonly #limiter = new ConnectionLimiter<Connection>()
+  readonly #warnings: RateLimitedLogger
+  #listener: Listener | undefined
+  #sweeper: Timer | undefined
+  #bytes = 0
+  #isClosing = false
+
+  constructor(deps: TransportDeps) {
+    this.#deps = deps
+    this.#warnings = new RateLimitedLogger(deps)
+    const served = methodDefinitions().filter(({ name }) => deps.methods.includes(name))
+    const methods = new Map(served.map((method) => [method.path, method]))
+    this.#server = new Server({
+      'grpc.enable_channelz': 0,
+      'grpc.max_concurrent_streams': STREAMS_PER_CONNECTION_MAX,
+      'grpc.max_receive_message_length': deps.sendBytesMax,
+      'grpc.keepalive_time_ms': KEEPALIVE_MS,
+      'grpc.keepalive_timeout_ms': KEEPALIVE_MS,
+      'grpc.max_connection_idle_ms': IDLE_MS,
+      interceptors: [
+        ({ path }, inner) =>
+          Object.assign(new ServerInterceptingCall(inner), {
+            start: () => this.#start(present(methods.get(path), 'only registered methods are intercepted'), inner),
+          }),
+      ],
+    })
+    const raw = (bytes: Buffer): Buffer => bytes
+    for (const { path } of served) this.#server.register(path, () => undefined, raw, raw, 'unary')
+    this.#injector = this.#server.createConnectionInjector(ServerCredentials.createInsecure())
+  }
+
+  get port(): number {
+    return this.#listener?.port ?? 0
+  }
+
+  get connections(): number {
+    return this.#connections.size
+  }
+
+  get bufferBytes(): number {
+    return this.#bytes
+  }
+
+  /** Rejects with `REMOTING_LISTEN_FAILED`. */
+  async listen(): Promise<void> {
+    const { host, port, sockets, clock, log } = this.#deps
+    try {
+      this.#listener = await sockets.listen({
+        host,
+        port,
+        alpnProtocols: ['h2'],
+        accept: (socket) => this.#accept(socket),
+        admits: (socket, pending) => this.#admits(socket, pending),
+        failed: (error) => log.error({ port, error: errorMessage(error) }, 'the gRPC listener failed'),
+      })
+    } catch (error) {
+      const message = `cannot listen on ${host}:${port} (grpcServerPort): ${errorMessage(error)}`
+      throw remotingErrors.create('REMOTING_LISTEN_FAILED', message, error)
+    }
+    if (this.#isClosing) return this.#listener.close()
+    this.#sweeper = clock.every(SWEEP_MS, () => {
+      const nowMs = clock.monotonicMs()
+      for (const call of this.#calls()) call.sweep(nowMs)
+    })
+  }
+
+  /** Sends GOAWAY, ends long polls and telemetry streams, and waits up to `graceMs` for other calls. */
+  async close(graceMs: number): Promise<void> {
+    const { clock } = this.#deps
+    this.#isClosing = true
+    this.#sweeper?.cancel()
+    const stopped = this.#listener?.close()
+    if (graceMs > 0) {
+      this.#injector.destroy()
+      const deadlineMs = clock.monotonicMs() + graceMs
+      await withKeepAlive(clock, async () => {
+        while (this.#connections.size > 0 && clock.monotonicMs() < deadlineMs) {
+          for (const call of this.#calls()) call.interrupt?.()
+          await sleep(clock, DRAIN_POLL_MS)
+        }
+      })
+    }
+    for (const { socket } of this.#connections) socket.destroy()
+    this.#server.forceShutdown()
+    await stopped
+  }
+
+  *#calls(): Iterable<Call> {
+    for (const { calls } of this.#connections) yield* calls
+  }
+
+  #admits(socket: StreamSocket, pending?: ConnectionLimiter<StreamSocket>): boolean {
+    const peer = plainHost(socket.remoteAddress)
+    if (!this.#isClosing && this.#limiter.hasCapacity(peer, this.#deps.connectionsMax, pending)) return true
+    if (!this.#isClosing) this.#warnings.warn({ peer }, 'gRPC connection rejected: too many connections')
+    socket.on('error', () => undefined).destroy()
+    return false
+  }
+
+  #accept(socket: StreamSocket): void {
+    if (!this.#admits(socket)) return
+    const connection = new Connection(socket)
+    this.#connections.add(connection)
+    this.#limiter.add(connection, connection.remoteHost)
+    socket.on('error', () => undefined)
+    socket.once('close', () => {
+      this.#connections.delete(connection)
+      this.#limiter.delete(connection)
+      connection.close()
+    })
+    // After it has ended its side, Node.js waits for the client without a timeout.
+    socket.once('finish', () => {
+      const timer = this.#deps.clock.after(SWEEP_MS, () => socket.destroy())
+      connection.onClose(() => timer.cancel())
+    })
+    // Node.js refuses TLS connections that did not negotiate HTTP/2, but only gRPC is spoken on this port.
+    if (Reflect.get(socket, 'alpnProtocol') === false) Reflect.set(socket, 'alpnProtocol', 'h2')
+    Reflect.set(socket, CONNECTION, connection)
+    this.#injector.injectConnection(socket)
+  }
+
+  #start(method: MethodDefinition, inner: ServerInterceptingCallInterface): void {
+    // grpc-js has no public way to observe a partial message. Its version is pinned, and every test depends on this.
+    const stream = Reflect.get(inner, 'stream') as ServerHttp2Stream
+    const connection: unknown = Reflect.get(stream.session?.socket ?? {}, CONNECTION)
+    if (!(connection instanceof Connection) || stream.closed) return void stream.destroy()
+    new Call({ method, inner, stream, connection, transport: this.#deps, charge: this.#charge }).start()
+  }
+
+  /** Over budget, the connection that uses the most memory loses its stalled calls, or else its next call. */
+  readonly #charge = (connection: Connection, bytes: number): boolean => {
+    const { bufferBytesMax } = this.#deps
+    connection.bytes += bytes
+    this.#bytes += bytes
+    if (bytes <= 0 || this.#bytes <= bufferBytesMax) return true
+    let largest = connection
+    for (const other of this.#connections) if (other.bytes > largest.bytes) largest = other
+    this.#warnings.warn({ peer: largest.remoteHost, bytes: largest.bytes }, 'grpcMaxBufferBytes is exhausted')
+    for (const call of largest.calls) {
+      if (call.isStalled) call.evict()
+      if (this.#bytes <= bufferBytesMax) return true
+    }
+    if (largest === connection || largest.bytes < 2 * connection.bytes + bufferBytesMax / 8) return false
+    // One client must not lock out the others with calls that are legitimately idle, such as long polls.
+    largest.socket.destroy()
+    return true
+  }
+}
