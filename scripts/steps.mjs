@@ -3,6 +3,7 @@ import { spawn } from 'node:child_process'
 import { createHash } from 'node:crypto'
 import {
   chmodSync,
+  cpSync,
   existsSync,
   mkdirSync,
   readdirSync,
@@ -155,7 +156,14 @@ export async function build() {
     config: 'tsconfig.build.json',
     sources: ['src', 'scripts/bundle-modules.mjs'],
     entry: 'cli/main.js',
-    finish: bundleModules,
+    async finish(directory) {
+      await bundleModules(directory)
+      // Users need only these files of the SDK. See src/gateway/grpc/definitions.ts.
+      for (const name of ['definition.proto', 'service.proto']) {
+        const path = join('proto/apache/rocketmq/v2', name)
+        cpSync(join(root, 'node_modules/rocketmq-client-nodejs', path), join(directory, 'gateway/grpc', path))
+      }
+    },
   })
   chmodSync(join(root, 'dist/cli/main.js'), 0o755)
 }

@@ -46,6 +46,7 @@ const ioAdapters: readonly (readonly [RegExp, readonly string[]])[] = [
     [
       'src/client/',
       'src/console/http/',
+      'src/gateway/grpc/definitions.ts',
       'src/lib/private-files.ts',
       'src/message/zstd.ts',
       'src/namesrv/text-files.ts',
@@ -55,7 +56,10 @@ const ioAdapters: readonly (readonly [RegExp, readonly string[]])[] = [
       'src/tools/load/history.ts',
     ],
   ],
-  [/^node:(net|tls|dns|dgram|http)/, ['src/net/', 'src/console/http/', 'src/broker/auth/', 'src/broker/metrics/']],
+  [
+    /^node:(net|tls|dns|dgram|http)/,
+    ['src/net/', 'src/console/http/', 'src/broker/auth/', 'src/gateway/grpc/transport.ts', 'src/broker/metrics/'],
+  ],
   [/^level$/, ['src/store/']],
   [/^node:(child_process|cluster|worker_threads)/, []],
 ]

@@ -33,6 +33,8 @@ export interface NodePorts {
   readonly peer: number
   /** Whether the VIP channel port, `client - 2`, is reserved for this node. */
   readonly hasVip?: boolean
+  /** Undefined if the node does not serve gRPC. */
+  readonly grpc?: number | undefined
 }
 
 export interface NodePlan {
@@ -73,13 +75,21 @@ export const plannedKeys: ReadonlySet<string> = new Set([
   'dLegerGroup',
   'dLegerPeers',
   'dLegerSelfId',
+  'enableProxy',
+  'grpcServerPort',
+  'grpcEndpoints',
 ])
 
-/** The port layout of `raftmq up`: client port `base + 10·node + 100·group`, and the next port for peers. */
-export function portsFrom(base: number): (group: number, node: number) => NodePorts {
+/** The port layout of `raftmq up`: client port `base + 10·node + 100·group`, and the next port for peers. gRPC ports advance likewise. */
+export function portsFrom(base: number, grpcBase?: number): (group: number, node: number) => NodePorts {
   return (group, node) => {
     const client = base + PORT_STEP_PER_BROKER * group + PORT_STEP_PER_NODE * node
-    return { client, peer: client + 1, hasVip: true }
+    return {
+      client,
+      peer: client + 1,
+      hasVip: true,
+      grpc: grpcBase === undefined ? undefined : grpcBase + client - base,
+    }
   }
 }
 
@@ -101,7 +111,24 @@ export function planCluster(request: ClusterRequest): readonly NodePlan[] {
     if (value !== undefined && parseSyncMode(value) === undefined)
       throw invalid(`${name} must be sync or async, got ${value}`)
   }
-  return range(brokers).flatMap((group) => planGroup(request, group))
+  const plans = range(brokers).flatMap((group) => planGroup(request, group))
+  return plans.map((plan) => withGrpc(plan, plans))
+}
+
+/** The gRPC addresses of the nodes as `host:port;…`; undefined if they do not serve gRPC. */
+export function grpcEndpoints(plans: readonly NodePlan[]): string | undefined {
+  return plans.flatMap(({ ports }) => (ports.grpc === undefined ? [] : `${HOST}:${ports.grpc}`)).join(';') || undefined
+}
+
+function withGrpc(plan: NodePlan, all: readonly NodePlan[]): NodePlan {
+  const { grpc } = plan.ports
+  if (grpc === undefined) return plan
+  if (grpc > 65_535) throw invalid(`gRPC port ${grpc} for ${plan.broker} exceeds 65535; choose a lower --grpc-port`)
+  const properties = new Map(plan.properties)
+    .set('enableProxy', 'true')
+    .set('grpcServerPort', String(grpc))
+    .set('grpcEndpoints', grpcEndpoints(all) ?? '')
+  return { ...plan, properties }
 }
 
 function planGroup(request: ClusterRequest, group: number): readonly NodePlan[] {
@@ -156,13 +183,14 @@ export function planNewNode(members: readonly NodePlan[], id: string, ports: Nod
     .set('storePathRootDir', joinPath(dir, 'store'))
     .set('dLegerPeers', peers)
     .set('dLegerSelfId', id)
-  return { broker: first.broker, id, ports, dir, properties }
+  const plan = { broker: first.broker, id, ports, dir, properties }
+  return withGrpc(plan, [...members, plan])
 }
 
 /** @throws `CLUSTER_INVALID` if the name server port collides with a port of a node. */
 export function checkNamesrvPort(plans: readonly NodePlan[], namesrvPort: number): void {
-  const conflict = plans.find(
-    ({ ports, stablePort }) => stablePort === namesrvPort || ports.client === namesrvPort || ports.peer === namesrvPort,
+  const conflict = plans.find(({ ports, stablePort }) =>
+    [stablePort, ports.client, ports.peer, ports.grpc].includes(namesrvPort),
   )
   if (conflict === undefined) return
   const owner = `${conflict.broker} ${conflict.id}`

@@ -15,6 +15,9 @@ export async function checkPortsAreFree(plans: readonly NodePlan[], namesrvPort:
         : [{ port: stablePort, purpose: `${broker} stable address`, option: '--port' }]),
       { port: ports.client, purpose: `${broker} ${id}`, option: '--port' },
       { port: ports.peer, purpose: `${broker} ${id} peer port`, option: '--port' },
+      ...(ports.grpc === undefined
+        ? []
+        : [{ port: ports.grpc, purpose: `${broker} ${id} gRPC port`, option: '--grpc-port' }]),
     ]),
   ]
   for (const { port, purpose, option } of required) {
@@ -22,6 +25,11 @@ export async function checkPortsAreFree(plans: readonly NodePlan[], namesrvPort:
     const message = `port ${port} (${purpose}) is already in use; stop the other process or choose another ${option}`
     throw planErrors.create('CLUSTER_INVALID', message)
   }
+}
+
+/** RocketMQ's first gRPC port next to its first client port, unless another program uses it. Otherwise `port + 2`. */
+export async function defaultGrpcPort(port: number): Promise<number> {
+  return port === 10_911 && (await isFree(8_081)) ? 8_081 : port + 2
 }
 
 /** Below the ephemeral port range (32,768 and up on Linux), which outgoing connections can take at any time. */

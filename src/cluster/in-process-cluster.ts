@@ -25,7 +25,15 @@ import { thisMachine } from '../host/machine.ts'
 import { makeDirectory } from '../host/make-directory.ts'
 import { startNamesrv } from '../host/start-namesrv.ts'
 import { ensureLocalSecret, localSecretFile, localNamesrvOptions } from './cluster-directory.ts'
-import { HOST, planCluster, planErrors, planNewNode, type NodePlan, type NodePorts } from './cluster-plan.ts'
+import {
+  grpcEndpoints,
+  HOST,
+  planCluster,
+  planErrors,
+  planNewNode,
+  type NodePlan,
+  type NodePorts,
+} from './cluster-plan.ts'
 import { FaultyNetwork } from './faults/faulty-network.ts'
 import { Partitions } from './faults/partitions.ts'
 import { pausableClock } from './faults/pausable-clock.ts'
@@ -52,6 +60,8 @@ export interface StartClusterOptions {
    */
   readonly flush?: 'sync' | 'async' | undefined
   readonly replication?: 'sync' | 'async' | undefined
+  /** Whether the nodes also serve RocketMQ 5 gRPC clients; see `Cluster.grpc`. Default false. */
+  readonly grpc?: boolean | undefined
   /** Additional broker properties for every node (`docs/reference/options.md`). */
   readonly properties?: Readonly<Record<string, string>> | undefined
   /** A logger such as `console` or a pino instance. Default: no logging. */
@@ -76,6 +86,8 @@ export interface ClusterNode {
 export interface Cluster {
   /** The name server address (host:port) to pass to clients. */
   readonly namesrv: string
+  /** The gRPC addresses (`host:port;…`, in the order of `nodes`); undefined without the `grpc` option. */
+  readonly grpc: string | undefined
   readonly nodes: readonly ClusterNode[]
   /**
    * The leader of `broker` (default `broker-a`); undefined if the group has no ready leader. A node that is paused or
@@ -122,6 +134,7 @@ const keys = knownKeys<StartClusterOptions>({
   dir: true,
   flush: true,
   replication: true,
+  grpc: true,
   properties: true,
   log: true,
   readyTimeoutMs: true,
@@ -215,6 +228,10 @@ class InProcessCluster implements Cluster {
     return `${HOST}:${this.#namesrv?.port ?? 0}`
   }
 
+  get grpc(): string | undefined {
+    return grpcEndpoints(this.#plans)
+  }
+
   get nodes(): readonly ClusterNode[] {
     return this.#members
   }
@@ -225,9 +242,10 @@ class InProcessCluster implements Cluster {
     ensureLocalSecret(this.#dir)
     const clusterSecretFile = this.#options.properties?.['clusterSecretFile'] ?? localSecretFile(this.#dir)
     const free = await unusedPorts(nodes * brokers * 2, systemRandom)
+    const grpc = await this.#grpcPorts(nodes * brokers)
     const ports = (group: number, node: number): NodePorts => {
       const index = (group * nodes + node) * 2
-      return { client: free[index] ?? 0, peer: free[index + 1] ?? 0 }
+      return { client: free[index] ?? 0, peer: free[index + 1] ?? 0, grpc: grpc[index / 2] }
     }
     const plans = planCluster({
       nodes,
@@ -352,7 +370,8 @@ class InProcessCluster implements Cluster {
     const latest = this.#lastId.get(broker)
     if (latest === undefined) throw new TypeError(`unknown broker group: ${broker}`)
     const [client = 0, peer = 0] = await unusedPorts(2, systemRandom)
-    const plan = planNewNode(plans, `n${latest + 1}`, { client, peer })
+    const [grpc] = await this.#grpcPorts(1)
+    const plan = planNewNode(plans, `n${latest + 1}`, { client, peer, grpc })
     this.#lastId.set(broker, latest + 1)
     const member = new Member(plan)
     await this.#withAdmin((admin) =>
@@ -372,6 +391,10 @@ class InProcessCluster implements Cluster {
     if (!this.#available.includes(member)) this.kill(member)
     await member.running?.ended
     this.#members = this.#members.filter((other) => other !== member)
+  }
+
+  #grpcPorts(nodes: number): Promise<readonly number[]> {
+    return unusedPorts(this.#options.grpc === true ? nodes : 0, systemRandom)
   }
 
   async #withAdmin(callback: (admin: Admin) => Promise<void>): Promise<void> {

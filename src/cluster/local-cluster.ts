@@ -42,6 +42,8 @@ export interface LocalClusterRequest {
   readonly dir: string
   readonly namesrvPort: number
   readonly port: number
+  /** The first gRPC port. Undefined disables gRPC. */
+  readonly grpcPort?: number | undefined
   /** Applies only to new groups. Default `sync`. */
   readonly flush: 'sync' | 'async' | undefined
   readonly replication: 'sync' | 'async' | undefined
@@ -79,7 +81,7 @@ export async function startLocalCluster(
     replication: request.replication,
     clusterName: 'DefaultCluster',
     clusterSecretFile: localSecretFile(dir),
-    ports: portsFrom(request.port),
+    ports: portsFrom(request.port, request.grpcPort),
     stablePort: request.stableAddress ? stablePortFrom(request.port) : undefined,
   })
   checkNamesrvPort(plans, request.namesrvPort)

@@ -13,11 +13,12 @@ export interface BrokerSources {
   readonly configFile?: string | undefined
   /** Overrides the configuration file. */
   readonly namesrvAddr?: string | undefined
+  readonly enableProxy?: boolean | undefined
 }
 
 /** @throws `OPTIONS_INVALID`, or the file system error if the file cannot be read. */
 export async function loadBrokerConfiguration(
-  { configFile, namesrvAddr }: BrokerSources,
+  { configFile, namesrvAddr, enableProxy = false }: BrokerSources,
   machine = thisMachine(),
 ): Promise<BrokerConfiguration & { readonly properties: Properties }> {
   const file =
@@ -25,7 +26,8 @@ export async function loadBrokerConfiguration(
       ? { source: 'defaults', entries: [] }
       : readPropertiesFile(configFile, (key) => brokerKeys.of(key).class !== 'unknown')
   const configured = await withSelfId(withEnvironment(file, 'BROKER', brokerKeys.names), machine.hostName)
-  const properties = namesrvAddr === undefined ? configured : override(configured, 'namesrvAddr', namesrvAddr)
+  const located = namesrvAddr === undefined ? configured : override(configured, 'namesrvAddr', namesrvAddr)
+  const properties = enableProxy ? override(located, 'enableProxy', 'true') : located
   const configuration = readBrokerOptions(properties, machine)
   const { options, explicit: explicitKeys } = configuration
   if (explicitKeys.has('brokerName') || explicitKeys.has('dLegerGroup')) return { ...configuration, properties }

@@ -81,10 +81,10 @@ export function groupAdminHandlers(deps: GroupAdminDeps) {
 
     async getGroup({ group }) {
       await leadership.readBarrier()
-      const config = await deps.autoCreate.group(group)
-      if (config === undefined) throw noSuchGroup(group)
-      return config
+      return existingOrCreated(group)
     },
+
+    getConsumerSettings: ({ group }) => existingOrCreated(group),
 
     listGroups(request) {
       const { name = '' } = request
@@ -133,6 +133,12 @@ export function groupAdminHandlers(deps: GroupAdminDeps) {
 
     getSubscription: ({ group, topic }) => (topic === undefined ? undefined : clients.subscription(group, topic)?.data),
   } satisfies Partial<Handlers>
+
+  async function existingOrCreated(group: string) {
+    const config = await deps.autoCreate.group(group)
+    if (config === undefined) throw noSuchGroup(group)
+    return config
+  }
 
   /** `only`, or the topics with committed offsets; restricted to current subscriptions if the group is online. */
   function consumedTopics(group: string, only = ''): string[] {

@@ -63,6 +63,12 @@ export function topicAdminHandlers(deps: TopicAdminDeps) {
       return config
     },
 
+    getTopicType({ topic }) {
+      const config = topics.get(topic)
+      if (config === undefined) throw brokerError('BROKER_TOPIC_NOT_EXIST', `No topic in this broker. topic: ${topic}`)
+      return config.attributes[MESSAGE_TYPE] ?? 'NORMAL'
+    },
+
     listTopics(request) {
       const { rows, total } = pageOf(topics, request, ({ topicName }) => topicName)
       return { topics: rows, total, version: dataVersion(topics.version, leadership.term) }

@@ -450,6 +450,14 @@ const table = {
     staleReads: 'readOnlyLeader',
     permissions: named('Get'),
   }),
+  /** The `message.type` of a topic, for any client that may use the topic or, with `toSend`, send to it. */
+  getTopicType: operation({
+    request: shape({ topic: isString, toSend: isBoolean }),
+    result: isString,
+    placement: 'leader',
+    staleReads: 'isolatedSlave',
+    permissions: ({ topic, ...request }) => (request.toSend ? toSend(topic) : onTopic(topic, 'Pub', 'Sub', 'Get')),
+  }),
   /** A page of the topics, sorted by name, or only the topic `name`. */
   listTopics: operation({
     request: page,
@@ -507,6 +515,14 @@ const table = {
     placement: 'leader',
     staleReads: 'readOnlyLeader',
     permissions: named('Get'),
+  }),
+  /** Like `getGroup`, for a consumer of the group and, if given, of `topic`. */
+  getConsumerSettings: operation({
+    request: shape({ group: isString, topic: maybe(isString) }),
+    result: isSubscriptionGroup,
+    placement: 'leader',
+    staleReads: 'isolatedSlave',
+    permissions: named('Sub'),
   }),
   /** A page of the groups, sorted by name, or only the group `name`. `forbidden` is by group, then topic. */
   listGroups: operation({

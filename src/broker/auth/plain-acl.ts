@@ -89,7 +89,7 @@ function requiredFor(
 ): number | 'admin' | 'nothing' {
   const { PUB, SUB } = PlainPermission
   if (operation === 'getConsumerOffset') return 'nothing'
-  if (actions.includes('Pub')) return name === SystemTopic.trace ? 'nothing' : PUB
+  if (actions.includes('Pub')) return name === SystemTopic.trace ? 'nothing' : actions.includes('Sub') ? PUB | SUB : PUB
   if (actions.includes('Sub')) return SUB
   if (isAdmin) return 'nothing'
   if (operation === 'viewMessage') return PUB | SUB

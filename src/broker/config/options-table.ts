@@ -6,6 +6,7 @@ import { boolean, integer, oneOf, optional, string } from '../../lib/options.ts'
 import { accessOptions } from './options-access.ts'
 import { durability } from './options-durability.ts'
 import { defaultRaftConfig } from '../../raft/protocol/config.ts'
+import { grpcOptions } from './options-grpc.ts'
 import { messageOptions } from './options-messages.ts'
 import { metricsOptions } from './options-metrics.ts'
 import { slaveOptions } from './options-slaves.ts'
@@ -270,5 +271,10 @@ export const brokerOptionTable = {
   ...messageOptions,
   ...timedOptions,
   ...metricsOptions,
+  enableProxy: boolean({
+    default: false,
+    doc: 'Serves RocketMQ 5 gRPC clients on grpcServerPort, for every topic of the cluster. Also set by `--enable-proxy`.',
+  }),
+  ...grpcOptions,
   ...accessOptions,
 } as const

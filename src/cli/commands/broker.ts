@@ -10,7 +10,6 @@ import { describeOptions } from '../support/option-report.ts'
 
 interface BrokerFlags extends BrokerSources {
   readonly printConfig?: boolean
-  readonly enableProxy?: boolean
 }
 
 export function register(program: Command): void {
@@ -22,11 +21,11 @@ export function register(program: Command): void {
     )
     .option('-c, --configFile <file>', 'configuration file (default: a single master with default settings)')
     .option('-n, --namesrvAddr <addresses>', 'name servers (host:port;host:port); overrides the configuration file')
+    .option('--enable-proxy', 'also serve RocketMQ 5 gRPC clients, on grpcServerPort (default 8081)')
     .option('-p, --printConfig', 'print the effective configuration and exit')
     // Hidden options for compatibility with mqbroker.
     .addOption(new Option('--printConfigItem').implies({ printConfig: true }).hideHelp())
     .addOption(new Option('-m, --printImportantConfig').implies({ printConfig: true }).hideHelp())
-    .addOption(new Option('--enable-proxy').hideHelp())
     .allowExcessArguments()
     .action(async (flags: BrokerFlags, { args }: Command) => {
       await run(flags, args, { verbose: program.opts()['verbose'] === true, version: program.version() })
@@ -44,7 +43,6 @@ async function run(
   const warnings = [
     ...configuration.warnings,
     ...reviewArguments(brokerFilePolicy, [...args, ...javaTlsArguments(process.env)], new Map(effective)),
-    ...(flags.enableProxy === true ? ['--enable-proxy is ignored: gRPC clients need a separate RocketMQ proxy'] : []),
   ]
   if (flags.printConfig === true) {
     for (const warning of warnings) process.stderr.write(`warning: ${warning}\n`)

@@ -6,6 +6,7 @@ import { directoryArgument, integerArgument } from '../support/arguments.ts'
 import { MAX_BROKERS, MAX_NODES } from '../../cluster/cluster-plan.ts'
 import type { RunningConsole } from '../../console/index.ts'
 import { CONSOLE_PORT, startLocalConsole } from '../support/local-console.ts'
+import { defaultGrpcPort } from '../../cluster/free-ports.ts'
 import { stopSignal } from '../../host/stop-signal.ts'
 import { STANDARD_ERROR, STANDARD_OUTPUT, writeOut } from '../../host/safe-output.ts'
 
@@ -18,6 +19,8 @@ interface UpFlags {
   readonly flush?: 'sync' | 'async'
   readonly replication?: 'sync' | 'async'
   readonly restart: boolean
+  readonly grpc: boolean
+  readonly grpcPort?: number
   readonly console: boolean
   readonly consolePort?: number
   readonly stableAddress: boolean
@@ -54,6 +57,12 @@ export function register(program: Command): void {
       ).choices(['sync', 'async']),
     )
     .option(
+      '--grpc-port <port>',
+      'first gRPC port, advancing like the client ports (default: 8081 if free and --port is not changed, else --port + 2)',
+      integerArgument(1, 65_535),
+    )
+    .option('--no-grpc', 'do not serve RocketMQ 5 gRPC clients')
+    .option(
       '--console-port <port>',
       `port of the web console (default: ${CONSOLE_PORT}, or a free port)`,
       integerArgument(0, 65_535),
@@ -76,6 +85,7 @@ async function run(flags: UpFlags, verbose: boolean, version: string): Promise<v
   cluster = await startLocalCluster(
     {
       ...flags,
+      grpcPort: flags.grpc ? (flags.grpcPort ?? (await defaultGrpcPort(flags.port))) : undefined,
       nodes: flags.nodes,
       brokers: flags.brokers,
       flush: flags.flush,

@@ -1,5 +1,5 @@
 /** Formats the output of `raftmq up` for a cluster that is ready. */
-import { HOST } from '../../cluster/cluster-plan.ts'
+import { grpcEndpoints, HOST } from '../../cluster/cluster-plan.ts'
 import type { LocalCluster } from '../../cluster/local-cluster.ts'
 import type { Mode } from '../../broker/config/mode.ts'
 
@@ -9,6 +9,7 @@ type ClusterSummary = Pick<LocalCluster, 'namesrv' | 'nodes' | 'dir' | 'topology
 export function describeClusterJson({ namesrv, nodes }: ClusterSummary, consoleUrl?: string): string {
   return JSON.stringify({
     namesrv,
+    grpc: grpcEndpoints(nodes.map(({ plan }) => plan)),
     console: consoleUrl,
     groups: modesOf(nodes).map(({ broker, mode }) => ({
       broker,
@@ -61,6 +62,7 @@ export function describeCluster({ namesrv, nodes, dir, topology }: ClusterSummar
     return `  ${plan.broker} ${plan.id}  ${address}  pid ${String(pid).padEnd(7)}  ${status?.role ?? ''}`
   })
   const leader = nodes.find(({ status }) => status?.role === 'leader')
+  const grpc = grpcEndpoints(nodes.map(({ plan }) => plan))
   const raftmq = 'npx raftmq'
   const groups = topology.brokers === 1 ? '1 broker group' : `${topology.brokers} broker groups`
   // Count the actual nodes, because some planned ones may have been removed.
@@ -76,6 +78,7 @@ export function describeCluster({ namesrv, nodes, dir, topology }: ClusterSummar
   return [
     `Cluster ready: ${groups} with ${groupSize} (${(texts.size === 1 ? [...texts] : groupModes).join('; ')})`,
     '',
+    ...(grpc === undefined ? [] : [`  gRPC         ${grpc}`]),
     ...(consoleUrl === undefined ? [] : [`  console      ${consoleUrl}`]),
     `  name server  ${namesrv}`,
     ...rows,

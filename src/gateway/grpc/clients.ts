@@ -178,7 +178,9 @@ export class Clients {
         const checks = (consumer === undefined ? local : []).map((topic) =>
           callBroker(deps, [name, 'getTopicType'], own, { topic, toSend: true }).then(() => topic),
         )
-        const allowed = (await Promise.allSettled(checks)).flatMap((one) => (one.status === 'fulfilled' ? one.value : []))
+        const allowed = (await Promise.allSettled(checks)).flatMap((one) =>
+          one.status === 'fulfilled' ? one.value : [],
+        )
         const heartbeat: Heartbeat = {
           clientId: context.clientId,
           language: languageCode(LANGUAGES[language] ?? language),

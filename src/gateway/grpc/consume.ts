@@ -156,9 +156,11 @@ export function consumeHandlers(deps: ConsumeDeps) {
       const startMs = clock.monotonicMs()
       const waitMs = Math.max(0, Math.floor(untilMs - startMs))
       const isOver = (): boolean => context.session.closed || clock.monotonicMs() + RETRY_MS >= untilMs
-      const result = await callBroker(deps, [brokerName, 'pop'], context, { waitMs, ...pop }).catch((error: unknown) => {
-        if (!isUnavailable(error) || isOver()) throw error
-      })
+      const result = await callBroker(deps, [brokerName, 'pop'], context, { waitMs, ...pop }).catch(
+        (error: unknown) => {
+          if (!isUnavailable(error) || isOver()) throw error
+        },
+      )
       if (result?.outcome === 'found') return poppedOf(brokerName, pop, result)
       if (result?.outcome === 'tooManyWaiters') throw new StatusError('TOO_MANY_REQUESTS', 'polling full')
       if (clock.monotonicMs() - startMs < RETRY_MS && !isOver()) await sleep(clock, RETRY_MS)
@@ -204,7 +206,10 @@ const background = ({ principal, session }: CallContext): RequestContext => ({ p
 function invisibleMsOf(duration: Time | null, minMs: number): number {
   const ms = toMs(duration)
   if (ms >= minMs && ms <= INVISIBLE_MAX_MS) return ms
-  throw new StatusError('ILLEGAL_INVISIBLE_TIME', `the invisible time must be ${minMs} to ${INVISIBLE_MAX_MS} ms, got ${ms}`)
+  throw new StatusError(
+    'ILLEGAL_INVISIBLE_TIME',
+    `the invisible time must be ${minMs} to ${INVISIBLE_MAX_MS} ms, got ${ms}`,
+  )
 }
 
 function poppedOf(brokerName: string, pop: PopRequest, { popTimeMs, queues, slices }: PopResult): Popped[] {

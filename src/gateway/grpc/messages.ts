@@ -101,7 +101,8 @@ function bodyOf({ body, systemProperties }: Message, maxBytes: number): Buffer {
   if (!Buffer.isBuffer(body) || body.length === 0) {
     throw new StatusError('MESSAGE_BODY_EMPTY', 'message body cannot be empty')
   }
-  const tooLarge = (): Error => new StatusError('MESSAGE_BODY_TOO_LARGE', `message body cannot exceed the max ${maxBytes}`)
+  const tooLarge = (): Error =>
+    new StatusError('MESSAGE_BODY_TOO_LARGE', `message body cannot exceed the max ${maxBytes}`)
   if (body.length > maxBytes) throw tooLarge()
   if (systemProperties?.bodyEncoding !== Encoding.GZIP) return body
   try {

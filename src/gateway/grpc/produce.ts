@@ -46,7 +46,8 @@ export function produceHandlers(deps: HandlerDeps & { readonly metadata: Metadat
       const isPlain = ({ type, messageGroup }: Outgoing): boolean =>
         (type === 'NORMAL' || type === 'FIFO') && messageGroup === first.messageGroup
       // The broker stores a batch atomically, but only in one queue and without delays or transactions.
-      if (messages.length === 1 || messages.every(isPlain)) return withEntries(await send(topic, route, messages, context))
+      if (messages.length === 1 || messages.every(isPlain))
+        return withEntries(await send(topic, route, messages, context))
       const entries = messages.map((message) =>
         send(topic, route, [message], context).catch((error: unknown) => [
           { status: statusOf(error), messageId: message.messageId },

@@ -104,7 +104,12 @@ export class Renewals {
   async #renew(key: string, renewal: Renewal): Promise<void> {
     const { context, message } = renewal
     try {
-      const handle = await changeInvisibility(this.#deps, context, message, this.#deps.options.defaultInvisibleTimeMills)
+      const handle = await changeInvisibility(
+        this.#deps,
+        context,
+        message,
+        this.#deps.options.defaultInvisibleTimeMills,
+      )
       renewal.message = { ...message, handle }
       if (renewal.dueMs !== Infinity) renewal.dueMs = this.#nextDueMs()
     } catch (error) {

@@ -32,7 +32,8 @@ export function routeHandlers(deps: HandlerDeps & { readonly metadata: Metadata 
       const acceptMessageTypes = ACCEPTED_TYPES.get(type) ?? [MessageType.UNSPECIFIED]
       const messageQueues = (await queueDatas(topic)).flatMap((data) => {
         const broker = { name: data.brokerName, id: 0, endpoints }
-        const count = Math.max(readCount(data), writeCount(data)) || Math.max(1, data.readQueueNums, data.writeQueueNums)
+        const count =
+          Math.max(readCount(data), writeCount(data)) || Math.max(1, data.readQueueNums, data.writeQueueNums)
         return Array.from({ length: count }, (_, id): MessageQueue => {
           return { topic: request.topic, id, permission: permissionOf(data, id), broker, acceptMessageTypes }
         })

@@ -36,7 +36,10 @@ export function telemetryHandlers(deps: HandlerDeps & { readonly metadata: Metad
       const own = publishing
         ? await registerProducer(publishing, context)
         : await registerConsumer(subscription, clientType, context)
-      return { status: OK, settings: { clientType, accessPoint, requestTimeout, userAgent, metric: { on: false }, ...own } }
+      return {
+        status: OK,
+        settings: { clientType, accessPoint, requestTimeout, userAgent, metric: { on: false }, ...own },
+      }
     },
 
     async Heartbeat(request, context) {
@@ -73,7 +76,11 @@ export function telemetryHandlers(deps: HandlerDeps & { readonly metadata: Metad
     }
   }
 
-  async function registerConsumer(subscription: Settings['subscription'], type: Settings['clientType'], context: CallContext) {
+  async function registerConsumer(
+    subscription: Settings['subscription'],
+    type: Settings['clientType'],
+    context: CallContext,
+  ) {
     if (!subscription) throw new StatusError('BAD_REQUEST', 'there is no publishing or subscription data in settings')
     const { PUSH_CONSUMER, SIMPLE_CONSUMER, PULL_CONSUMER } = ClientType
     if (type !== PUSH_CONSUMER && type !== SIMPLE_CONSUMER && type !== PULL_CONSUMER) {
@@ -122,7 +129,11 @@ function backoffPolicyOf({ retryMaxTimes, groupRetryPolicy: policy }: Subscripti
     const [initial, max, multiplier] = ['initial', 'max', 'multiplier'].map((name) =>
       [field(policy.exponentialRetryPolicy, name)].find(isAmount),
     )
-    const exponentialBackoff = { initial: fromMs(initial ?? 5_000), max: fromMs(max ?? 7_200_000), multiplier: multiplier ?? 2 }
+    const exponentialBackoff = {
+      initial: fromMs(initial ?? 5_000),
+      max: fromMs(max ?? 7_200_000),
+      multiplier: multiplier ?? 2,
+    }
     return { maxAttempts, exponentialBackoff }
   }
   const next = field(policy.customizedRetryPolicy, 'next')
