@@ -151,20 +151,20 @@ export interface Settings {
   readonly userAgent?: object | Absent
 }
 
-interface OfGroup {
+export interface OfGroup {
   readonly group: Resource | null
 }
-interface OfTopic {
+export interface OfTopic {
   readonly topic: Resource | null
 }
-interface OfQueue {
+export interface OfQueue {
   readonly messageQueue: MessageQueue | null
 }
 export interface OfMessage {
   readonly messageId: string
   readonly receiptHandle: string
 }
-interface Poll extends OfGroup, OfQueue {
+export interface Poll extends OfGroup, OfQueue {
   readonly filterExpression: FilterExpression | null
   readonly batchSize: number
   readonly longPollingTimeout: Time | null
