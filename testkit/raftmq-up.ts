@@ -53,6 +53,8 @@ export interface NodeStatus extends Partial<UpNode> {
 }
 
 export interface UpCluster {
+  /** The URL of the web console. */
+  readonly console: string
   readonly namesrv: string
   /** The nodes at startup. A restarted node has a new `pid`; see `status`. */
   readonly nodes: readonly UpNode[]
@@ -95,8 +97,8 @@ export async function raftmqUp({
       reject(new Error(`raftmq up exited with code ${code} before it was ready:\n${stderr}`)),
     )
   }).finally(() => clearTimeout(timer))
-  const { namesrv, nodes } = parseJson<Pick<UpCluster, 'namesrv' | 'nodes'>>(line)
-  return { namesrv, nodes, status: () => status(namesrv), stderr: () => stderr, stop: () => stop(child) }
+  const { namesrv, nodes, console } = parseJson<Pick<UpCluster, 'namesrv' | 'nodes' | 'console'>>(line)
+  return { namesrv, nodes, console, status: () => status(namesrv), stderr: () => stderr, stop: () => stop(child) }
 }
 
 async function status(namesrv: string): Promise<readonly NodeStatus[]> {

@@ -7,6 +7,7 @@ import { silentLog } from '../lib/log.ts'
 import type { Namesrv } from '../namesrv/namesrv.ts'
 import { formatNamesrvOptions } from '../namesrv/options.ts'
 import { type DirectoryLock, nodeFileSystem } from '../store/index.ts'
+import type { EnvironmentCredentials } from '../host/environment-credentials.ts'
 import { startNamesrv } from '../host/start-namesrv.ts'
 import {
   ensureLocalSecret,
@@ -32,7 +33,7 @@ import {
   type NodePlan,
 } from './cluster-plan.ts'
 import { checkPortsAreFree } from './free-ports.ts'
-import { localClusterTls } from './admin-access.ts'
+import { localClusterTls, nodeCredentials } from './admin-access.ts'
 import { supervise, type SupervisedNode, type Supervisor, type SupervisorFaults } from './supervisor.ts'
 
 export interface LocalClusterRequest {
@@ -59,6 +60,8 @@ export interface LocalCluster {
   readonly namesrv: string
   /** The settings that clients need, if a server enforces TLS. */
   readonly tls: ClientTls | undefined
+  /** A super user from the nodes' configuration; empty if there is none. */
+  readonly credentials: EnvironmentCredentials
   readonly nodes: readonly SupervisedNode[]
   readonly faults: SupervisorFaults
   /** See `Supervisor.ready`. */
@@ -96,12 +99,14 @@ export async function startLocalCluster(
   let supervisor: Supervisor | undefined
   const balancers: Balancer[] = []
   let tls: ClientTls | undefined
+  let credentials: EnvironmentCredentials
   const address = `${HOST}:${request.namesrvPort}`
   try {
     if (!isNew) await checkPortsAreFree(plans, request.namesrvPort)
     const nodeProperties = plans.map((plan) => withUserSettings(plan).properties)
     // Read the certificates before starting anything, so that a failure leaves no processes running.
     tls = localClusterTls([new Map(formatNamesrvOptions(namesrvOptions)), ...nodeProperties])
+    credentials = nodeCredentials(nodeProperties[0] ?? new Map())
     ensureLocalSecret(dir)
     namesrv = await startNamesrv(namesrvOptions, silentLog)
     writeTopology(dir, topology)
@@ -138,6 +143,7 @@ export async function startLocalCluster(
     topology,
     namesrv: address,
     tls,
+    credentials,
     get nodes() {
       return supervisor.nodes
     },

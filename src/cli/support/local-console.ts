@@ -12,17 +12,26 @@ export const CONSOLE_PORT = 8090
 
 /** Without `port`, uses the default port, or a free one if that is taken. */
 export async function startLocalConsole(
-  { namesrv, tls, dir }: Pick<LocalCluster, 'namesrv' | 'tls' | 'dir'>,
-  { port, ...options }: Pick<ConsoleOptions, 'version' | 'chaos'> & { readonly port: number | undefined },
+  cluster: LocalCluster,
+  { port, ...options }: Pick<ConsoleOptions, 'version'> & { readonly port: number | undefined },
 ): Promise<RunningConsole> {
   const { startConsole } = await import('../../console/index.ts')
+  const { ChaosEngine } = await import('../../tools/chaos-panel/chaos-engine.ts')
+  const { namesrv, tls, credentials, dir } = cluster
+  const chaos = new ChaosEngine({ clock: systemClock, cluster, access: { namesrv, tls, ...credentials } })
   const log = fileLog(join(dir, 'console.log'))
   const start = (at: number): Promise<RunningConsole> =>
-    startConsole({ ...options, client: { namesrv, tls }, host: HOST, port: at, clock: systemClock, log })
-  if (port !== undefined) return start(port)
-  return start(CONSOLE_PORT).catch((error: unknown) =>
-    errorCode(error) === 'EADDRINUSE' ? start(0) : Promise.reject(error),
+    startConsole({ ...options, chaos, client: { namesrv, tls }, host: HOST, port: at, clock: systemClock, log })
+  const running = await start(port ?? CONSOLE_PORT).catch((error: unknown) =>
+    port === undefined && errorCode(error) === 'EADDRINUSE' ? start(0) : Promise.reject(error),
   )
+  return {
+    url: running.url,
+    async close() {
+      await running.close()
+      chaos.close()
+    },
+  }
 }
 
 function fileLog(path: string): Log {

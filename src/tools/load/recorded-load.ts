@@ -9,11 +9,11 @@ import { silentLog } from '../../lib/log.ts'
 import type { HistoryWriter } from './history.ts'
 import type { LoadRecord } from './load-record.ts'
 import { SendLoad, type SendLoadDeps, type SendReport } from './send-load.ts'
+import type { ClusterAccess } from './topic-follower.ts'
 import { Workload } from './workload.ts'
 
-export interface RecordedLoadDeps {
+export interface RecordedLoadDeps extends ClusterAccess {
   readonly clock: Clock
-  readonly namesrv: string
   /** Must already exist. */
   readonly topic: string
   /** Distinguishes this run's messages from those of other runs. */
@@ -41,10 +41,10 @@ export class RecordedLoad {
   #loads: readonly SendLoad[] = []
 
   constructor(deps: RecordedLoadDeps) {
-    const { clock, namesrv } = deps
+    const { clock, namesrv, tls, accessKey, secretKey, securityToken } = deps
     this.#deps = deps
     // The history records every outcome, so client warnings are redundant.
-    const options = { namesrv, group: 'recorded', clock, log: silentLog }
+    const options = { namesrv, tls, accessKey, secretKey, securityToken, group: 'recorded', clock, log: silentLog }
     this.#producers = Array.from({ length: PRODUCERS }, () => new Producer(options))
   }
 
@@ -60,7 +60,7 @@ export class RecordedLoad {
         message: (producerIndex, sequence) => workload.message(from + producerIndex, sequence),
         onOutcome: (producerIndex, sequence, error, result) => {
           workload.outcome(from + producerIndex, sequence, error, result)
-          if (error === undefined) record.recordAck(clock.monotonicMs())
+          if (result?.status === 'SEND_OK') record.recordAck(clock.monotonicMs())
         },
       })
     const inOrder = orderedQueues.map((_, index) => present(this.#producers[index % PRODUCERS], 'a producer'))

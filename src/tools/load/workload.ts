@@ -55,7 +55,9 @@ export class Workload {
       history.append({ type: mayBeStored(error) ? 'undecided' : 'failed', code, ...common })
       return
     }
-    const { queueOffset, mayBeDuplicate } = result
+    const { status, queueOffset, mayBeDuplicate } = result
+    // The broker stored the message but promised neither its flush nor its replication.
+    if (status !== 'SEND_OK') return history.append({ type: 'undecided', code: status, ...common })
     history.append({
       type: 'acknowledged',
       queue: queueKey(result.queue),
