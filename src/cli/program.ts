@@ -102,6 +102,10 @@ const entries: Readonly<Record<string, Entry>> = {
     summary: 'compare the speed and durability of all modes',
     load: () => import('./commands/compare.ts'),
   },
+  verify: {
+    summary: 'check a cluster for message loss while you inject faults',
+    load: () => import('./commands/verify.ts'),
+  },
 }
 
 /** Whether commander rejected the command line: an unknown command or option, or an invalid or missing value. */

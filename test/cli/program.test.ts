@@ -37,6 +37,7 @@ const names = [
   'member',
   'bench',
   'compare',
+  'verify',
 ]
 
 test('the top-level help lists every command without loading any', async () => {
@@ -80,7 +81,7 @@ test('directory options reject an empty string', async () => {
       }
     }
   }
-  expect(rejecting).toEqual(['up', 'init', 'export', 'lost', 'lost', 'compare'])
+  expect(rejecting).toEqual(['up', 'init', 'export', 'lost', 'lost', 'compare', 'verify'])
 })
 
 /** Commands that run servers, or that read or write raw data. */

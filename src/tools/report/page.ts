@@ -1,6 +1,7 @@
 /** Renders self-contained HTML reports: one file with no scripts or external resources, in light and dark themes. */
 import type { Chart } from './chart.ts'
 import { seriesColor, renderChart } from './chart.ts'
+import type { Rows } from './text.ts'
 
 const STYLE = `
 :root { color-scheme: light dark; --ink: #1c1c1c; --page: #fff; --soft: #666; --line: #ddd; --good: #00734f; --bad: #b3261e }
@@ -12,7 +13,7 @@ h1 { font-size: 1.6rem; margin: 0.5rem 0 }
 h2 { font-size: 1.25rem; margin: 2.5rem 0 0.25rem; border-top: 1px solid var(--line); padding-top: 1rem }
 a { color: inherit }
 p.where { color: var(--soft); font-size: 0.85rem; margin: 0.25rem 0 }
-.plots { display: grid; grid-template-columns: repeat(auto-fit, minmax(min(100%, 420px), 1fr)); gap: 1rem; margin: 1rem 0 }
+.plots { display: grid; grid-template-columns: repeat(auto-fill, minmax(min(100%, 420px), 1fr)); gap: 1rem; margin: 1rem 0 }
 figure { margin: 0; border: 1px solid var(--line); border-radius: 6px; padding: 0.6rem }
 figcaption { font-weight: 600; font-size: 0.95rem }
 .legend { display: flex; flex-wrap: wrap; gap: 0 0.9rem; font-size: 0.85rem; margin-bottom: 0.2rem }
@@ -56,6 +57,15 @@ export function renderFigure(plot: Chart): string {
   )
   const hasLegend = plot.series.length > 1 || plot.series.some(({ name }) => name !== '')
   return `<figure><figcaption>${escapeHtml(plot.title)}</figcaption>${hasLegend ? `<div class="legend">${legend.join('')}</div>` : ''}${renderChart(plot)}</figure>`
+}
+
+/** Renders a table. Cells that contain `VIOLATION` are highlighted. */
+export function renderTable([head, ...body]: Rows): string {
+  const heads = head.map((cell) => `<th>${escapeHtml(cell)}</th>`).join('')
+  const cell = (text: string): string =>
+    `<td${text.includes('VIOLATION') ? ' class="no"' : ''}>${escapeHtml(text)}</td>`
+  const rows = body.map((row) => `<tr>${row.map(cell).join('')}</tr>`)
+  return `<div class="wide"><table><thead><tr>${heads}</tr></thead><tbody>${rows.join('\n')}</tbody></table></div>`
 }
 
 export const escapeHtml = (content: string): string =>

@@ -2,6 +2,8 @@
 import { markdownTable as formatMarkdownTable } from 'markdown-table'
 import { spreadOf } from './statistics.ts'
 
+export type Rows = readonly [head: readonly string[], ...body: (readonly string[])[]]
+
 /** Formats a number with thousands separators and a precision that suits its magnitude. */
 export function formatNumber(value: number): string {
   const size = Math.abs(value)

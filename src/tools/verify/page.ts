@@ -1,0 +1,49 @@
+/** Renders the result of `raftmq verify` as a self-contained HTML page. */
+import type { Chart, Series } from '../report/chart.ts'
+import { escapeHtml, page, renderFigure, renderTable } from '../report/page.ts'
+import { formatNumber } from '../report/text.ts'
+import { checkName, checkRows, sendsText, verdictText, type Verification } from './verification.ts'
+
+export function verificationPage(result: Verification): string {
+  const { namesrv, topic, begunAt, violations, gaps, findings } = result
+  const gapRows = gaps.map(({ broker, atMs, lengthMs }) => [
+    broker,
+    `${formatNumber(atMs / 1_000)} s`,
+    `${formatNumber(lengthMs)} ms`,
+  ])
+  const examples = findings.map(({ kind, text }) => [checkName(kind), text])
+  return page({
+    title: 'RaftMQ: cluster verification',
+    style: 'p.verdict { font-size: 1.15rem; font-weight: 600 }',
+    body: `<p class="where">${escapeHtml(`Name servers ${namesrv}, topic ${topic}, started ${begunAt}`)}</p>
+<p class="verdict ${violations.length === 0 ? 'yes' : 'no'}">${escapeHtml(verdictText(result))}</p>
+<p>${escapeHtml(sendsText(result))}</p>
+${renderTable(checkRows(result))}
+<div class="plots">${charts(result).map(renderFigure).join('')}</div>
+${gaps.length === 0 ? '' : `<h2>Longest send gaps</h2>${renderTable([['broker group', 'start', 'length'], ...gapRows])}`}
+${examples.length === 0 ? '' : `<h2>First findings of each kind</h2>${renderTable([['check', 'finding'], ...examples])}`}`,
+  })
+}
+
+function charts({ timeline, counts }: Verification): readonly Chart[] {
+  const stepSeconds = timeline.stepMs / 1_000
+  // The last step is partial and includes the responses that arrived after the load ended.
+  const rate = (name: string, values: readonly number[]): Series => ({
+    name,
+    points: values.slice(0, -1).map((count, step) => [step * stepSeconds, count / stepSeconds]),
+  })
+  const common = { kind: 'lines', x: { label: 'time since the start', unit: 's' } } as const
+  const sends: Chart = {
+    ...common,
+    title: 'Sends over time',
+    y: { label: 'sends', unit: 'messages/s' },
+    series: [rate('acknowledged', timeline.acknowledged), rate('failed or unknown', timeline.failed)],
+  }
+  const lost: Chart = {
+    ...common,
+    title: 'When the lost messages were acknowledged',
+    y: { label: `lost per ${formatNumber(timeline.stepMs)} ms`, unit: '', isInteger: true },
+    series: [{ name: '', points: timeline.lost.map((count, step) => [step * stepSeconds, count]) }],
+  }
+  return counts.lost === 0 ? [sends] : [sends, lost]
+}

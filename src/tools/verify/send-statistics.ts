@@ -1,0 +1,72 @@
+/** Derives availability over time from a recorded history. */
+import type { HistoryEvent } from '../load/history.ts'
+import type { WorkloadMessageId } from '../load/workload.ts'
+
+/** A period in which a broker group acknowledged no send. Times are relative to the start of the load. */
+export interface Outage {
+  readonly broker: string
+  readonly atMs: number
+  readonly lengthMs: number
+}
+
+export interface SendStatistics {
+  /** The longest gaps between acknowledgements, longest first: at least one, and up to 20 of 500 ms or more. */
+  readonly gaps: readonly Outage[]
+  /** Counts per `stepMs`. A lost message counts at the time of its acknowledgement. */
+  readonly timeline: {
+    readonly stepMs: number
+    readonly acknowledged: readonly number[]
+    readonly failed: readonly number[]
+    readonly lost: readonly number[]
+  }
+  /** Error code → sends that failed or have an unknown outcome. */
+  readonly errors: Readonly<Record<string, number>>
+}
+
+const NOTABLE_GAP_MS = 500
+const MAX_GAPS = 20
+const MAX_STEPS = 400
+const STEP_UNIT_MS = 250
+
+export async function sendStatistics(
+  events: AsyncIterable<HistoryEvent> | Iterable<HistoryEvent>,
+  run: { readonly startMs: number; readonly endMs: number; readonly lost: readonly WorkloadMessageId[] },
+): Promise<SendStatistics> {
+  const { startMs, endMs } = run
+  const lostKeys = new Set(run.lost.map(keyOf))
+  const stepMs = Math.max(1, Math.ceil((endMs - startMs) / MAX_STEPS / STEP_UNIT_MS)) * STEP_UNIT_MS
+  const steps = (): number[] => Array.from({ length: Math.ceil((endMs - startMs) / stepMs) }, () => 0)
+  const timeline = { stepMs, acknowledged: steps(), failed: steps(), lost: steps() }
+  const count = (series: number[], atMs: number): void => {
+    const step = Math.min(series.length - 1, Math.max(0, Math.floor((atMs - startMs) / stepMs)))
+    series[step] = (series[step] ?? 0) + 1
+  }
+  const errors = new Map<string, number>()
+  const lastAckMs = new Map<string, number>()
+  let gaps: readonly Outage[] = []
+  const endGap = (broker: string, atMs: number): void => {
+    const fromMs = lastAckMs.get(broker) ?? startMs
+    lastAckMs.set(broker, atMs)
+    const lengthMs = Math.round(atMs - fromMs)
+    if (lengthMs < NOTABLE_GAP_MS && lengthMs <= (gaps[0]?.lengthMs ?? -1)) return
+    gaps = [...gaps, { broker, atMs: Math.round(fromMs - startMs), lengthMs }]
+      .sort((a, b) => b.lengthMs - a.lengthMs)
+      .filter((gap, rank) => rank === 0 || (gap.lengthMs >= NOTABLE_GAP_MS && rank < MAX_GAPS))
+  }
+  for await (const event of events) {
+    if (event.type === 'acknowledged') {
+      count(timeline.acknowledged, event.atMs)
+      if (lostKeys.has(keyOf(event))) count(timeline.lost, event.atMs)
+      // Nothing is sent after `endMs`, so a silence that begins later is not an outage.
+      const broker = event.queue.split('@')[1] ?? ''
+      if ((lastAckMs.get(broker) ?? startMs) < endMs) endGap(broker, event.atMs)
+    } else if (event.type === 'failed' || event.type === 'undecided') {
+      count(timeline.failed, event.atMs)
+      errors.set(event.code, (errors.get(event.code) ?? 0) + 1)
+    }
+  }
+  for (const [broker, atMs] of lastAckMs) if (atMs < endMs) endGap(broker, endMs)
+  return { gaps, timeline, errors: Object.fromEntries(errors) }
+}
+
+const keyOf = ({ producer, sequence }: WorkloadMessageId): string => `${producer}/${sequence}`

@@ -1,0 +1,137 @@
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { expect, onTestFinished, test } from 'vitest'
+import { register } from '../../../src/cli/commands/verify.ts'
+import type { ConnectionOptions } from '../../../src/cli/support/environment.ts'
+import { Admin } from '../../../src/client/index.ts'
+import { startCluster } from '../../../src/index.ts'
+import { present } from '../../../src/lib/assert.ts'
+import { formatProperties } from '../../../src/lib/properties.ts'
+import { RequestCode } from '../../../src/remoting/codes.ts'
+import type { Verification } from '../../../src/tools/verify/verification.ts'
+import { parseJson } from '../../../testkit/json.ts'
+import { clientAs, tlsProperties } from '../../support/certificates.ts'
+import type { FakeCluster } from '../../support/fake-broker.ts'
+import { opened } from '../../support/open.ts'
+import { clusterWithTopic } from '../../support/sending.ts'
+import { temporaryDirectory } from '../../support/temporary-directory.ts'
+import { runWith, terminal } from '../../support/terminal.ts'
+import { until } from '../../support/until.ts'
+
+const run = runWith([register])
+
+/** Runs the load until `meanwhile` resolves, then presses Ctrl-C. */
+async function verify(
+  args: readonly string[],
+  meanwhile: () => Promise<void>,
+  connectionOptions: ConnectionOptions = {},
+) {
+  const out = temporaryDirectory()
+  const at = terminal()
+  const running = run(['verify', '--seconds', '3600', '--out', out, ...args], {
+    ...at,
+    io: { ...at.io, connectionOptions },
+  })
+  await Promise.race([running, until('the load starts', () => at.text().notes.includes('sending to')).then(meanwhile)])
+  at.interrupt.abort()
+  const outcome = await running
+  const read = (name: string): string => readFileSync(join(out, name), 'utf8')
+  return { ...outcome, result: parseJson<Verification>(read('verify.json')), html: read('verify.html') }
+}
+
+async function moreStored(fake: FakeCluster): Promise<void> {
+  const goal = fake.bodies('T').length + 100
+  await until('more messages are stored', () => fake.bodies('T').length >= goal)
+}
+
+/** Verifies a fake broker, on which `tamper` runs once during the load. */
+async function verifyFake(tamper: (fake: FakeCluster) => void, ...args: string[]) {
+  const fake = await clusterWithTopic()
+  return verify(['-n', fake.namesrv, '-t', 'T', ...args], async () => {
+    await moreStored(fake)
+    tamper(fake)
+    await moreStored(fake)
+  })
+}
+
+test('passes across a leader kill, with TLS and credentials, and deletes its topic', async () => {
+  const dir = temporaryDirectory()
+  const secured = { ...tlsProperties, 'tls.server.mode': 'enforcing' }
+  mkdirSync(join(dir, 'namesrv'))
+  writeFileSync(join(dir, 'namesrv/namesrv.properties'), formatProperties(Object.entries(secured)))
+  const users = {
+    authenticationEnabled: 'true',
+    initAuthenticationUser: '{"username":"root","password":"root-secret"}',
+  }
+  const cluster = await startCluster({ dir, properties: { ...secured, ...users } })
+  onTestFinished(() => cluster.close())
+  const access = { tls: clientAs('client'), accessKey: 'root', secretKey: 'root-secret' }
+  const admin = opened(new Admin({ namesrv: cluster.namesrv, ...access }))
+  const topics = async (): Promise<string[]> => (await admin.topics()).filter((name) => name.includes('verify-'))
+  const stored = async (): Promise<number> => {
+    const queues = await admin.topicStats((await topics())[0] ?? '').catch(() => [])
+    return queues.reduce((sum, { maxOffset }) => sum + maxOffset, 0)
+  }
+  const killLeader = async (): Promise<void> => {
+    await until('messages are stored', async () => (await stored()) > 100)
+    cluster.kill(present(cluster.leader(), 'a leader'))
+    await cluster.ready()
+    const before = await stored()
+    await until('more messages are stored', async () => (await stored()) > before + 100)
+  }
+  const { error, out, notes, result } = await verify(['-n', cluster.namesrv], killLeader, access)
+  expect(error).toBeUndefined()
+  expect(out).toMatch(/^lost +0 +ok /m)
+  expect(notes).toContain('PASSED')
+  expect(result.acknowledged).toBeGreaterThan(100)
+  expect(await topics()).toEqual([])
+})
+
+test('fails when acknowledged messages are lost', async () => {
+  const { error, out, html, result } = await verifyFake(
+    (fake) =>
+      void fake.topics
+        .get('T')
+        ?.queues.find(({ length }) => length > 10)
+        ?.splice(-10),
+  )
+  expect(result.counts.lost).toBe(10)
+  expect(error).toMatch(/^FAILED: lost: 10\b/)
+  expect(out).toMatch(/^lost +10 +VIOLATION /m)
+  expect(html).toContain('When the lost messages were acknowledged')
+  expect(html).not.toMatch(/<script|https?:\/\/|NaN|undefined|Infinity/)
+})
+
+test('fails when the broker stores a message twice', async () => {
+  const { error } = await verifyFake((fake) => void fake.put('T', 0, fake.bodies('T')[0] ?? ''))
+  expect(error).toMatch(/^FAILED: duplicated: 1\b/)
+})
+
+test('ignores the messages of other producers', async () => {
+  expect((await verifyFake((fake) => void fake.put('T', 0, 'other'))).error).toBeUndefined()
+})
+
+test('fails when a gap exceeds --max-gap-ms', async () => {
+  // At this rate, the load itself pauses for longer than the limit.
+  const { error } = await verifyFake(() => {}, '--rate', '1', '--max-gap-ms', '1')
+  expect(error).toMatch(/^FAILED: longest send gap: /)
+})
+
+test('does not pass, and claims no loss, when the messages cannot be read back', async () => {
+  const { error, out } = await verifyFake(
+    (fake) => {
+      fake.fault = ({ code }) =>
+        code === RequestCode.PULL_MESSAGE || code === RequestCode.LITE_PULL_MESSAGE ? 'disconnect' : undefined
+    },
+    '--read-timeout',
+    '1',
+  )
+  expect(error).toMatch(/^FAILED: inconclusive: cannot read T@/)
+  expect(out).toMatch(/^lost +– +not checked /m)
+})
+
+test('rejects a topic that does not exist', async () => {
+  const fake = await clusterWithTopic()
+  const { error } = await run(['verify', '-n', fake.namesrv, '-t', 'Missing', '--out', temporaryDirectory()])
+  expect(error).toBe('topic Missing does not exist or is not writable; create it, or omit --topic')
+})

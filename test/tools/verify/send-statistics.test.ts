@@ -1,0 +1,27 @@
+import { expect, test } from 'vitest'
+import type { HistoryEvent } from '../../../src/tools/load/history.ts'
+import { sendStatistics } from '../../../src/tools/verify/send-statistics.ts'
+
+const acks = (broker: string, times: readonly number[]): HistoryEvent[] =>
+  times.map((atMs) => {
+    const position = { queue: `T@${broker}@0`, queueOffset: atMs }
+    return { type: 'acknowledged', atMs, producer: 0, sequence: atMs, mayBeTwice: false, ...position }
+  })
+
+test('reports the gaps of each broker group, including one that never ends', async () => {
+  const events = [...acks('a', [1_100, 1_200, 1_900, 2_300, 2_700, 3_010, 9_000]), ...acks('b', [1_100])]
+  const { gaps, timeline } = await sendStatistics(events, {
+    startMs: 1_000,
+    endMs: 3_000,
+    lost: [{ producer: 0, sequence: 1_900 }],
+  })
+  expect(gaps).toEqual([
+    { broker: 'b', atMs: 100, lengthMs: 1_900 },
+    { broker: 'a', atMs: 200, lengthMs: 700 },
+  ])
+  expect(timeline).toMatchObject({
+    stepMs: 250,
+    acknowledged: [3, 0, 0, 1, 0, 1, 1, 2],
+    lost: [0, 0, 0, 1, 0, 0, 0, 0],
+  })
+})
