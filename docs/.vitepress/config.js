@@ -29,6 +29,7 @@ const guides = [
     'Name server security': '/docs/operations/name-servers',
     'Membership and recovery': '/docs/operations/membership',
     'Resource limits': '/docs/operations/limits',
+    'Fault testing': '/docs/operations/fault-testing',
   }),
   section('Reference', {
     Options: '/docs/reference/options',

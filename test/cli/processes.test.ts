@@ -316,6 +316,8 @@ test.each([
   [2, ['help', 'nothing'], "error: unknown command 'nothing'"],
   [2, ['compare', '--fast'], "error: unknown option '--fast'"],
   [2, ['compare', '--nodes', '8'], 'It must be an integer from 1 to 7.'],
+  [2, ['compare', '--profile', 'moon'], 'Allowed choices are local, cross-zone, cross-region, slow-disk.'],
+  [2, ['compare', '--rtt-ms', '-1'], 'It must be a number from 0 to 200.'],
   [2, ['compare', '--rate', '0'], 'It must be an integer from 1 to 100000.'],
   [2, ['compare', '--seconds', 'x'], 'It must be a positive number.'],
   [1, ['broker', '-c', '.'], 'raftmq: . is a directory, not a file'],

@@ -1,10 +1,13 @@
 import { join, resolve } from 'node:path'
-import type { Command } from 'commander'
+import { type Command, InvalidArgumentError, Option } from 'commander'
 import { FULL, parametersText, planSteps, QUICK, remaining, type Parameters } from '../../tools/compare/plan.ts'
 import { type Comparison, FORMAT } from '../../tools/compare/results.ts'
 import { runComparison, type Progress } from '../../tools/compare/run.ts'
-import { summaries } from '../../tools/compare/summary.ts'
-import { NO_VIOLATIONS, medianCell, speedRows, findViolations } from '../../tools/compare/tables.ts'
+import { conditionsText, DEFAULT_PROFILE, MAX_CONDITIONS, PROFILES } from '../../tools/compare/profiles.ts'
+import { recommend } from '../../tools/compare/recommendation.ts'
+import { findViolations, summaries } from '../../tools/compare/summary.ts'
+import { lossCaption, lossRows, medianCell, NO_VIOLATIONS, NOISE_NOTE, speedRows } from '../../tools/compare/tables.ts'
+import type { Rows } from '../../tools/report/text.ts'
 import { directoryArgument, integerArgument } from '../support/arguments.ts'
 import { MAX_NODES } from '../../cluster/cluster-plan.ts'
 import { comparisonWriter, readComparison } from '../support/compare-directory.ts'
@@ -17,6 +20,9 @@ import type { ClientIo } from '../support/client-io.ts'
 
 interface CompareFlags {
   readonly quick?: boolean
+  readonly profile: keyof typeof PROFILES
+  readonly rttMs?: number
+  readonly fsyncMs?: number
   readonly nodes?: number
   readonly rounds?: number
   readonly kills?: number
@@ -34,15 +40,26 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .command('compare')
     .description(
       'Benchmark every combination of flush and replication mode, and a single node, as local processes on ' +
-        '127.0.0.1. Measures throughput, latency and bytes written, then counts the acknowledged messages lost by leader kills and by ' +
-        'simulated power losses, which discard unsynced writes. Prints ' +
-        'a summary and writes compare.html, compare.json and compare.md to --out. An interrupted run resumes when you repeat the command. ' +
-        'Takes about ten minutes; keep the machine otherwise idle.',
+        '127.0.0.1 with injected network and disk delays. Measures throughput and latency, then counts the acknowledged messages lost by a ' +
+        'leader kill, by a leader kill while the followers lag, and by a simulated power loss. Prints ' +
+        'a recommendation and writes compare.html, compare.json and compare.md to --out. An interrupted run resumes when you repeat the command. ' +
+        'Takes about 15 minutes; keep the machine otherwise idle.',
     )
     .option('--quick', 'run one short round (about two minutes, less accurate)')
+    .addOption(
+      new Option('--profile <name>', 'network and disk delays to inject')
+        .choices(Object.keys(PROFILES))
+        .default(DEFAULT_PROFILE),
+    )
+    .option(
+      '--rtt-ms <ms>',
+      "delay per round trip between nodes; overrides the profile's",
+      delayArgument(MAX_CONDITIONS.rttMs),
+    )
+    .option('--fsync-ms <ms>', "delay per fsync; overrides the profile's", integerArgument(0, MAX_CONDITIONS.fsyncMs))
     .option('--nodes <n>', 'nodes in the replicated group', integerArgument(1, MAX_NODES))
     .option('--rounds <n>', 'repetitions of each setup', integerArgument(1, 100))
-    .option('--kills <n>', 'leader kills and power losses per setup and round', integerArgument(1, 100))
+    .option('--kills <n>', 'faults of each kind per setup and round', integerArgument(1, 100))
     .option('--seconds <s>', 'duration of each measurement', positiveArgument)
     .option('--rate <n>', 'messages per second for the latency and fault tests', integerArgument(1, 100_000))
     .option(
@@ -53,9 +70,24 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     )
     .option('--fresh', 'discard previous results in the output directory')
     .option('--json', 'print the results as JSON')
-    .addHelpText('after', `\nDefaults: ${parametersText(FULL)}\n--quick:  ${parametersText(QUICK)}`)
+    .addHelpText(
+      'after',
+      `\nDefaults: ${parametersText(FULL)}\n--quick:  ${parametersText(QUICK)}\n\nProfiles:${profilesText()}`,
+    )
     .action(async (flags: CompareFlags) => compare(flags, io, program.version() ?? ''))
 }
+
+function delayArgument(maxMs: number): (text: string) => number {
+  return (text) => {
+    if (/^\d+(\.\d+)?$/.test(text) && Number(text) <= maxMs) return Number(text)
+    throw new InvalidArgumentError(`It must be a number from 0 to ${maxMs}.`)
+  }
+}
+
+const profilesText = (): string =>
+  Object.entries(PROFILES)
+    .map(([name, { rttMs, fsyncMs }]) => `\n  ${name.padEnd(14)}--rtt-ms ${rttMs} --fsync-ms ${fsyncMs}`)
+    .join('')
 
 async function compare(flags: CompareFlags, io: ClientIo, version: string): Promise<void> {
   const parameters = parametersOf(flags)
@@ -80,7 +112,8 @@ async function compare(flags: CompareFlags, io: ClientIo, version: string): Prom
   }
 }
 
-function parametersOf({ quick, nodes, rounds, kills, seconds, rate }: CompareFlags): Parameters {
+function parametersOf(flags: CompareFlags): Parameters {
+  const { quick, profile, rttMs, fsyncMs, nodes, rounds, kills, seconds, rate } = flags
   const preset = quick === true ? QUICK : FULL
   return {
     nodes: nodes ?? preset.nodes,
@@ -88,6 +121,8 @@ function parametersOf({ quick, nodes, rounds, kills, seconds, rate }: CompareFla
     kills: kills ?? preset.kills,
     seconds: seconds ?? preset.seconds,
     ratePerSecond: rate ?? preset.ratePerSecond,
+    rttMs: rttMs ?? PROFILES[profile].rttMs,
+    fsyncMs: fsyncMs ?? PROFILES[profile].fsyncMs,
   }
 }
 
@@ -115,7 +150,7 @@ async function run(
   const { clock } = io
   if (remaining(initial.parameters, initial.results).length === 0) return initial
   const signal = io.interrupted()
-  const groups = new ComparedGroups({ dir: join(dir, 'groups'), clock, signal })
+  const groups = new ComparedGroups({ dir: join(dir, 'groups'), conditions: initial.parameters, clock, signal })
   const progress = progressDisplay(io)
   let latest = initial
   const save = (comparison: Comparison): void => {
@@ -147,11 +182,16 @@ function exitInterrupted({ parameters, results }: Comparison, out: string, io: C
 }
 
 function report(comparison: Comparison): string {
+  const { parameters } = comparison
   const all = summaries(comparison)
-  const [head, ...rows] = speedRows(all, comparison.parameters, medianCell)
-  const violations = findViolations(all)
-  const lines = violations.length === 0 ? [NO_VIOLATIONS] : violations
-  return `${formatTable(head, rows)}\n${lines.map((line) => `${line}\n`).join('')}`
+  const table = ([head, ...rows]: Rows): string => formatTable(head, rows)
+  const { headline, details } = recommend(comparison)
+  return [
+    `${conditionsText(parameters)}\n`,
+    `${table(speedRows(all, parameters, medianCell))}${NOISE_NOTE}\n`,
+    `${lossCaption(parameters)}\n${table(lossRows(all, parameters))}${findViolations(all).length === 0 ? `${NO_VIOLATIONS}\n` : ''}`,
+    `${headline}\n${details.map((line) => `- ${line}\n`).join('')}`,
+  ].join('\n')
 }
 
 interface ProgressDisplay {

@@ -68,7 +68,7 @@ function parse(path: string): Comparison | undefined {
   } catch (error) {
     throw incompatible(`cannot parse ${path}`, error)
   }
-  throw incompatible(`${path} is not a raftmq compare result`)
+  throw incompatible(`${path} is not a result of this version of raftmq compare`)
 }
 
 const incompatible = (reason: string, cause?: unknown): Error =>

@@ -79,6 +79,8 @@ class DelayLine {
   readonly #clock: Clock
   readonly #delayMs: () => number
   readonly #waiting: { readonly dueMs: number; readonly run: () => void }[] = []
+  /** Fractions of a millisecond carry over to the next action, so that they count on average. */
+  #remainderMs = 0
 
   constructor(clock: Clock, delayMs: () => number) {
     this.#clock = clock
@@ -86,7 +88,9 @@ class DelayLine {
   }
 
   add(run: () => void): void {
-    this.#waiting.push({ dueMs: this.#clock.monotonicMs() + this.#delayMs(), run })
+    const delayMs = this.#delayMs() + this.#remainderMs
+    this.#remainderMs = delayMs % 1
+    this.#waiting.push({ dueMs: this.#clock.monotonicMs() + Math.floor(delayMs), run })
     if (this.#waiting.length === 1) this.#advance()
   }
 

@@ -3,9 +3,9 @@ import type { Chart, Series } from '../report/chart.ts'
 import { median } from '../report/statistics.ts'
 import { formatNumber } from '../report/text.ts'
 import type { Parameters } from './plan.ts'
-import { type FaultOutcome, TIMELINE } from './results.ts'
+import { TIMELINE } from './results.ts'
 import { setupName, shortName } from './setups.ts'
-import type { LossSummary, SetupSummary } from './summary.ts'
+import type { SetupSummary } from './summary.ts'
 
 type Values = readonly number[]
 
@@ -38,8 +38,6 @@ export function comparisonCharts(
       medianSeries('', all, ({ gapsMs }) => gapsMs),
     ]),
     timeline(all, rate),
-    histogram('Messages lost per leader kill', all, ({ kill }) => kill),
-    histogram('Messages lost per power loss', all, ({ power }) => power),
     bars('Bytes written per message, all nodes', { label: 'written', unit: 'B' }, [
       medianSeries('maximum rate', all, ({ bytesSaturated }) => bytesSaturated),
       medianSeries(rate, all, ({ bytesPaced }) => bytesPaced),
@@ -82,33 +80,5 @@ function timeline(all: readonly SetupSummary[], rate: string): Chart {
     x: { label: 'time since the kill', unit: 's' },
     y: { label: 'acknowledged', unit: 'messages/s' },
     series,
-  }
-}
-
-const BINS = [
-  { name: '0', from: 0, to: 0 },
-  { name: '1–9', from: 1, to: 9 },
-  { name: '10–99', from: 10, to: 99 },
-  { name: '100–999', from: 100, to: 999 },
-  { name: '1,000 or more', from: 1_000, to: Infinity },
-] as const
-
-/** A histogram of faults by the number of lost messages, with one series per setup. */
-function histogram(title: string, all: readonly SetupSummary[], select: (summary: SetupSummary) => LossSummary): Chart {
-  const inBin = (outcomes: readonly FaultOutcome[], { from, to }: (typeof BINS)[number]): number =>
-    outcomes.filter(({ lost }) => lost >= from && lost <= to).length
-  return {
-    title,
-    kind: 'bars',
-    categories: BINS.map(({ name }) => name),
-    x: { label: 'acknowledged messages lost', unit: '' },
-    y: { label: 'faults', unit: '', isInteger: true },
-    series: all.flatMap((summary) => {
-      const { outcomes } = select(summary)
-      if (outcomes.length === 0) return []
-      return [
-        { name: setupName(summary.setup), points: BINS.map((bin, index) => [index, inBin(outcomes, bin)] as const) },
-      ]
-    }),
   }
 }

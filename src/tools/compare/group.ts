@@ -1,4 +1,5 @@
 /** The broker group interface that the comparison drives. `src/tools/launcher` implements it with processes. */
+import type { StepKind } from './plan.ts'
 import type { ReportedLoss } from './results.ts'
 import type { Fault, Setup } from './setups.ts'
 
@@ -13,7 +14,7 @@ export interface Group {
   readonly namesrv: string
   /** Total bytes written by all nodes since they started. */
   bytesWritten(): Promise<{ readonly bytes: number; readonly from: 'system' | 'logs' }>
-  /** The nodes that a fault affects: the leader, or all nodes. */
+  /** The nodes that a fault affects: the leader, or all nodes. For `lag`, resolves once the followers lag. */
   faultTargets(fault: Fault): Promise<FaultTargets>
   /** Resolves when all nodes are up and the group has a leader. */
   waitUntilReady(): Promise<void>
@@ -25,8 +26,8 @@ export interface Group {
 
 export interface Groups {
   /**
-   * Resolves when the group is ready. With `discardUnsynced`, the nodes buffer unsynced writes in memory, so that
-   * killing them simulates a power loss.
+   * Resolves when the group is ready for a step of this kind. For `power`, the nodes buffer unsynced writes in memory,
+   * so that killing them simulates a power loss.
    */
-  start(setup: Setup, options: { readonly discardUnsynced: boolean }): Promise<Group>
+  start(setup: Setup, kind: StepKind): Promise<Group>
 }

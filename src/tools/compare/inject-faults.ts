@@ -39,7 +39,7 @@ const POLL_INTERVAL_MS = 50
 export async function injectFaults(
   deps: InjectFaultsDeps,
 ): Promise<Pick<FaultsResult, 'outcomes' | 'undecided' | 'violations'>> {
-  const { clock, group, setup, fault, parameters, signal, print: reportActivity } = deps
+  const { clock, group, parameters, signal, print: reportActivity } = deps
   const { namesrv } = group
   const events: HistoryEvent[] = []
   const history = { append: (event: HistoryEvent) => void events.push(event), flush: () => {}, close: () => {} }
@@ -79,7 +79,7 @@ export async function injectFaults(
   const unattributed = unattributedLosses({ events, lost, faults })
   if (unattributed > 0) violations.push(`${unattributed} messages acknowledged after the last recovery were lost`)
   return {
-    outcomes: faultOutcomes({ events, lost, faults, windowMs: lossWindowMs(setup, fault) }),
+    outcomes: faultOutcomes({ events, lost, faults }),
     undecided,
     violations,
   }
@@ -99,10 +99,14 @@ async function injectFault(
   await targets.kill()
   const downtimeMs = fault === 'power' ? POWER_DOWNTIME_MS : setup.nodes > 2 ? LEADER_DOWNTIME_MS : 0
   if (downtimeMs > 0) await sleep(clock, downtimeMs, signal)
+  // Wait for more acknowledgements than could still be in flight from the killed nodes.
+  const recovered = (): Promise<void> =>
+    record.waitForAcks(Math.ceil(parameters.ratePerSecond / 4), RECOVERY_TIMEOUT_MS, signal)
+  // The old leader has the longest log. If it returned before the election, it would win and hide the loss.
+  if (fault === 'lag' && setup.nodes > 2) await recovered()
   targets.restart()
   await group.waitUntilReady()
-  // Wait for more acknowledgements than could still be in flight from the killed nodes.
-  await record.waitForAcks(Math.ceil(parameters.ratePerSecond / 4), RECOVERY_TIMEOUT_MS, signal)
+  await recovered()
   const { gap } = record
   const mayLose = lossWindowMs(setup, fault) > 0
   const declared = await lossesReportedSince(before, {

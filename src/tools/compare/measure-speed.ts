@@ -18,6 +18,9 @@ export interface SpeedDeps {
 const TOPIC = 'compare'
 /** Warm-up time as a fraction of the measurement time. */
 const WARM_UP_FRACTION = 0.4
+/** Each measurement is split into intervals, so that even a single round shows its noise. */
+const INTERVALS = 4
+const STALL_SECONDS = 60
 
 export async function measureSpeed(deps: SpeedDeps): Promise<Pick<SpeedResult, 'saturated' | 'paced' | 'bytesFrom'>> {
   const { clock, group, parameters, print: reportActivity } = deps
@@ -47,28 +50,28 @@ async function measure(
   { clock, group, parameters, signal }: SpeedDeps,
   producers: readonly Producer[],
   ratePerSecond: number | undefined,
-): Promise<LoadStats> {
+): Promise<readonly LoadStats[]> {
   const ms = parameters.seconds * 1_000
   const message = { topic: TOPIC, body: Buffer.alloc(LOAD.bodyBytes, 0x61) }
-  const load = (): SendLoad =>
-    new SendLoad({ clock, producers, inFlight: LOAD.inFlight, ratePerSecond, message: () => message })
-  const warmUp = load()
-  await sleep(clock, ms * WARM_UP_FRACTION, signal).finally(() => void warmUp.stop())
-  await warmUp.stop()
-  const before = await group.bytesWritten()
-  const measured = load()
-  await sleep(clock, ms, signal).finally(() => void measured.stop())
-  const { seconds, acknowledged, failed, undecided, latencyMs } = measured.report()
-  const after = await group.bytesWritten()
-  await measured.stop()
-  return {
-    seconds,
-    acknowledged,
-    failed: failed + undecided,
-    p50Ms: latencyMs.p50,
-    p99Ms: latencyMs.p99,
-    p999Ms: latencyMs.p999,
-    maxMs: latencyMs.max,
-    bytesWritten: after.bytes - before.bytes,
+  const load = new SendLoad({ clock, producers, inFlight: LOAD.inFlight, ratePerSecond, message: () => message })
+  const intervals: LoadStats[] = []
+  try {
+    await sleep(clock, ms * WARM_UP_FRACTION, signal)
+    while (intervals.length < INTERVALS) {
+      const before = await group.bytesWritten()
+      load.resetStats()
+      // An interval without an acknowledgement would report a latency of zero.
+      do await sleep(clock, ms / INTERVALS, signal)
+      while (load.report().acknowledged === 0 && load.report().seconds < STALL_SECONDS)
+      const { seconds, acknowledged, failed, undecided, latencyMs } = load.report()
+      if (acknowledged === 0) throw new Error(`no send was acknowledged for ${STALL_SECONDS} s`)
+      const { p50: p50Ms, p99: p99Ms, p999: p999Ms, max: maxMs } = latencyMs
+      const bytesWritten = (await group.bytesWritten()).bytes - before.bytes
+      intervals.push({ seconds, acknowledged, failed: failed + undecided, p50Ms, p99Ms, p999Ms, maxMs, bytesWritten })
+    }
+  } finally {
+    void load.stop()
   }
+  await load.stop()
+  return intervals
 }

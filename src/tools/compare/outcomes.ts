@@ -18,15 +18,13 @@ export interface OutcomesDeps {
   readonly lost: readonly WorkloadMessageId[]
   /** In chronological order. */
   readonly faults: readonly ObservedFault[]
-  /** The mode may lose messages acknowledged within this time before a fault. */
-  readonly windowMs: number
 }
 
 /**
  * Attributes each lost message to the first fault after its acknowledgement. Acknowledgements that were in flight can
  * arrive just after a fault, so the cutoff is the start of the gap.
  */
-export function faultOutcomes({ events, lost, faults, windowMs }: OutcomesDeps): readonly FaultOutcome[] {
+export function faultOutcomes({ events, lost, faults }: OutcomesDeps): readonly FaultOutcome[] {
   const missing = new Set(lost.map(messageKey))
   const acks = events.flatMap((event) =>
     event.type === 'acknowledged' ? [{ atMs: event.atMs, isLost: missing.has(messageKey(event)) }] : [],
@@ -43,7 +41,6 @@ export function faultOutcomes({ events, lost, faults, windowMs }: OutcomesDeps):
       acknowledged: faultAcks.length,
       lost: lostAcks.length,
       oldestLostMs: lostAcks.reduce((oldest, ack) => Math.max(oldest, atMs - ack.atMs), 0),
-      atRisk: faultAcks.filter((ack) => atMs - ack.atMs <= windowMs).length,
       declared,
       timeline: buildTimeline(
         acks.map((ack) => ack.atMs - atMs),
@@ -54,7 +51,7 @@ export function faultOutcomes({ events, lost, faults, windowMs }: OutcomesDeps):
 }
 
 /** Counts lost messages that were acknowledged after the last fault and so cannot be attributed to one. */
-export function unattributedLosses({ events, lost, faults }: Omit<OutcomesDeps, 'windowMs'>): number {
+export function unattributedLosses({ events, lost, faults }: OutcomesDeps): number {
   const last = faults.at(-1)
   const from = last === undefined ? -Infinity : cutoffMs(last)
   const missing = new Set(lost.map(messageKey))

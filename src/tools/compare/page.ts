@@ -1,44 +1,62 @@
 /** Renders the comparison as a self-contained HTML page. */
-import { renderFigure, page as pageOf, escapeHtml } from '../report/page.ts'
+import { renderFigure, renderTable, page as pageOf, escapeHtml } from '../report/page.ts'
 import { LOAD } from './plan.ts'
 import { comparisonCharts } from './charts.ts'
+import { conditionsText } from './profiles.ts'
+import { recommend } from './recommendation.ts'
 import type { Comparison } from './results.ts'
-import { summaries } from './summary.ts'
+import { LAG_MS } from './setups.ts'
+import { findViolations, summaries } from './summary.ts'
 import {
-  NO_VIOLATIONS,
+  acknowledgementRows,
+  faultRows,
+  lossCaption,
   lossRows,
-  guaranteeRows,
+  NO_VIOLATIONS,
+  NOISE_NOTE,
   provenanceText,
   speedRows,
-  findViolations,
-  type Rows,
 } from './tables.ts'
+import { tradeoffChart } from './tradeoff-chart.ts'
 
 const STYLE = `
-p.good { color: var(--good) }
-ul.violations { color: var(--bad); font-weight: 600 }
+.opening { display: flex; flex-wrap: wrap; gap: 1rem 1.5rem; align-items: flex-start }
+.opening figure { flex: 3 1 520px }
+.opening section { flex: 2 1 340px }
+.opening h2 { margin: 0; border: 0; padding: 0 }
+.opening ul { padding-left: 1.1rem; font-size: 0.92rem }
+.opening li { margin-bottom: 0.4rem }
 td { white-space: nowrap }
 `
 
 export function page(comparison: Comparison): string {
   const all = summaries(comparison)
   const { parameters } = comparison
-  const violations = findViolations(all)
+  const hasViolations = findViolations(all).length > 0
+  const { headline, details } = recommend(comparison)
   return pageOf({
     title: 'RaftMQ: flush and replication modes compared',
     style: STYLE,
-    body: `<p class="where">${code(provenanceText(comparison))}. Medians, with minimum and maximum in parentheses.</p>
-${violations.length === 0 ? `<p class="good">${NO_VIOLATIONS}</p>` : `<ul class="violations">${violations.map((line) => `<li>${escapeHtml(line)}</li>`).join('')}</ul>`}
-${table(speedRows(all, parameters))}
+    body: `<p>${escapeHtml(conditionsText(parameters))}</p>
+<div class="opening">
+<figure><figcaption>Latency against loss: lower left is better</figcaption>
+<div class="legend"><span>● observed loss</span><span>○ promised bound</span><span>— range of the latency</span></div>
+${tradeoffChart(all, parameters)}</figure>
+<section${hasViolations ? ' class="no"' : ''}><h2>Recommendation</h2><p><strong>${escapeHtml(headline)}</strong></p>${list(details)}</section>
+</div>
+<h2>Loss</h2>
+<p>${lossCaption(parameters)} ${hasViolations ? '' : NO_VIOLATIONS}</p>
+${renderTable(lossRows(all, parameters))}
+<h2>Speed</h2>
+<p>Median (minimum–maximum). ${NOISE_NOTE}</p>
+${renderTable(speedRows(all, parameters))}
 <div class="plots">${comparisonCharts(all, parameters).map(renderFigure).join('')}</div>
-<h2>Durability guarantees</h2>
-${table(guaranteeRows(all))}
-<h2>Measured data loss</h2>
-${table(lossRows(all))}
+<h2>All faults</h2>
+${renderTable(faultRows(all))}
 <h2>Method</h2>
-<ul>${methodLines(comparison)
-      .map((line) => `<li>${escapeHtml(line)}</li>`)
-      .join('')}</ul>`,
+${renderTable(acknowledgementRows(all))}
+${list(methodLines(comparison))}
+<p class="where">${code(provenanceText(comparison))}.</p>`,
   })
 }
 
@@ -49,24 +67,25 @@ function methodLines({ parameters, results }: Comparison): readonly string[] {
   return [
     `All nodes and the load generator run on this machine, each node in a separate process. Message bodies are ${LOAD.bodyBytes} bytes. ` +
       `Each setup is measured once per round, for ${rounds} ${rounds === 1 ? 'round' : 'rounds'}.`,
-    `Throughput: ${LOAD.producers} producers with ${LOAD.inFlight.toLocaleString('en-US')} messages in flight each, for ${seconds} s.`,
+    'Delays are injected with timers inside the nodes, to about 1 ms. They add no jitter, packet loss or bandwidth limit, and clients are not delayed.',
+    `Throughput: ${LOAD.producers} producers with ${LOAD.inFlight.toLocaleString('en-US')} messages in flight each, for ${seconds} s. ` +
+      'With long delays, this limit on messages in flight bounds the throughput.',
     `Latency: ${rate} for ${seconds} s, measured from the scheduled send time to avoid coordinated omission.`,
-    `Failover: the longest gap between acknowledgements after kill -9 of the leader at ${rate}, ${kills} times per round. ` +
+    'Noise: each measurement is split into four intervals. Two results are within noise if their ranges overlap, their medians differ by less than 10%, or either has fewer than four samples.',
+    `Failover: the longest gap between acknowledgements after kill -9 of the leader at ${rate}, ${kills} ${kills === 1 ? 'time' : 'times'} per round. ` +
       'A single node is restarted immediately.',
-    'Lost (leader kill): acknowledged messages that a consumer does not find when it reads the whole topic afterwards.',
-    'Lost (power loss): the same count after killing all nodes, which buffer unsynced writes in memory for this ' +
+    'Lost: acknowledged messages that a consumer does not find when it reads the whole topic afterwards.',
+    `Kill with lag: what the leader sends to its followers first waits in a queue for ${LAG_MS} ms, as on a congested link, and is lost with the leader. The loss is proportional to the lag.`,
+    'Power loss: all nodes are killed, and they buffer unsynced writes in memory for this ' +
       'test. The simulation drops whole writes; it does not produce torn writes.',
-    'Allowed loss: the window that the mode permits (maxUnflushedMs, maxUnreplicatedMs) and the number of messages acknowledged in that ' +
-      'window. Reported: whether the broker reported the loss (raftmq status, raftmq lost).',
+    'Bound: the messages sent in the window that the mode may lose (maxUnflushedMs, maxUnreplicatedMs). ' +
+      'Reported: whether the broker reported the loss (raftmq status, raftmq lost).',
     `Bytes written: the total of all nodes, ${hasIoCounters ? 'from the I/O counters of their processes' : 'from log growth, because process I/O counters are unavailable'}.`,
   ]
 }
 
-function table([head, ...body]: Rows): string {
-  const heads = head.map((cell) => `<th>${escapeHtml(cell)}</th>`).join('')
-  const rows = body.map((row) => `<tr>${row.map((cell) => `<td>${escapeHtml(cell)}</td>`).join('')}</tr>`)
-  return `<div class="wide"><table><thead><tr>${heads}</tr></thead><tbody>${rows.join('\n')}</tbody></table></div>`
-}
+const list = (lines: readonly string[]): string =>
+  `<ul>${lines.map((line) => `<li>${escapeHtml(line)}</li>`).join('')}</ul>`
 
 /** Escapes text and renders backtick spans as `<code>`. */
 const code = (text: string): string => escapeHtml(text).replaceAll(/`([^`]*)`/g, '<code>$1</code>')

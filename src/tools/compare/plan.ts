@@ -1,11 +1,12 @@
 /** The parameters of a comparison and its ordered list of steps. */
-import { setupName, setupsOf, type Fault, type Setup } from './setups.ts'
+import { type Conditions, DEFAULT_PROFILE, PROFILES } from './profiles.ts'
+import { faultsOf, setupName, setupsOf, type Fault, type Setup } from './setups.ts'
 
-export interface Parameters {
+export interface Parameters extends Conditions {
   /** Size of the replicated group. A single node is always measured too. */
   readonly nodes: number
   readonly rounds: number
-  /** Leader kills, and power losses, per setup and round. */
+  /** Faults of each kind per setup and round. */
   readonly kills: number
   /** Duration of each measurement. */
   readonly seconds: number
@@ -16,8 +17,15 @@ export interface Parameters {
 /** The load for the throughput test. The latency test uses the same body size. */
 export const LOAD = { bodyBytes: 128, producers: 4, inFlight: 1_024 } as const
 
-export const FULL: Parameters = { nodes: 3, rounds: 3, kills: 4, seconds: 5, ratePerSecond: 2_000 }
-export const QUICK: Parameters = { nodes: 3, rounds: 1, kills: 2, seconds: 2, ratePerSecond: 2_000 }
+export const FULL: Parameters = {
+  nodes: 3,
+  rounds: 3,
+  kills: 3,
+  seconds: 5,
+  ratePerSecond: 2_000,
+  ...PROFILES[DEFAULT_PROFILE],
+}
+export const QUICK: Parameters = { ...FULL, rounds: 1, kills: 1, seconds: 2 }
 
 export type StepKind = 'speed' | Fault
 
@@ -28,12 +36,12 @@ export interface Step {
   readonly kind: StepKind
 }
 
-const KINDS: readonly StepKind[] = ['speed', 'kill', 'power']
-
 /** Rounds are the outer loop, so that background noise affects all setups equally. */
 export function planSteps({ nodes, rounds }: Parameters): readonly Step[] {
   return Array.from({ length: rounds }, (_, index) => index + 1).flatMap((round) =>
-    setupsOf(nodes).flatMap((setup) => KINDS.map((kind): Step => ({ round, setup, kind }))),
+    setupsOf(nodes).flatMap((setup) =>
+      (['speed', ...faultsOf(setup)] as const).map((kind): Step => ({ round, setup, kind })),
+    ),
   )
 }
 
@@ -50,6 +58,6 @@ export function sameParameters(a: Parameters, b: Parameters): boolean {
 }
 
 /** Formats the parameters as command-line options. */
-export function parametersText({ nodes, rounds, kills, seconds, ratePerSecond }: Parameters): string {
-  return `--nodes ${nodes} --rounds ${rounds} --kills ${kills} --seconds ${seconds} --rate ${ratePerSecond}`
+export function parametersText({ nodes, rounds, kills, seconds, ratePerSecond, rttMs, fsyncMs }: Parameters): string {
+  return `--nodes ${nodes} --rounds ${rounds} --kills ${kills} --seconds ${seconds} --rate ${ratePerSecond} --rtt-ms ${rttMs} --fsync-ms ${fsyncMs}`
 }

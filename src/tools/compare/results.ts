@@ -3,7 +3,7 @@ import type { MachineFacts } from '../report/machine.ts'
 import type { Parameters, Step } from './plan.ts'
 import type { Fault } from './setups.ts'
 
-/** The measurements of one load run. */
+/** The measurements of one interval of a load run. */
 export interface LoadStats {
   readonly seconds: number
   readonly acknowledged: number
@@ -21,9 +21,9 @@ export interface LoadStats {
 export interface SpeedResult extends Step {
   readonly kind: 'speed'
   /** At maximum throughput. */
-  readonly saturated: LoadStats
+  readonly saturated: readonly LoadStats[]
   /** At `Parameters.ratePerSecond`. */
-  readonly paced: LoadStats
+  readonly paced: readonly LoadStats[]
   /** The source of the byte count: `/proc/PID/io`, or log growth if that is unavailable. */
   readonly bytesFrom: 'system' | 'logs'
 }
@@ -47,8 +47,6 @@ export interface FaultOutcome {
   readonly lost: number
   /** The time between the oldest lost acknowledgement and the fault; 0 if nothing was lost. */
   readonly oldestLostMs: number
-  /** Messages acknowledged within the mode's loss window before the fault. */
-  readonly atRisk: number
   /** The losses that leaders reported after the fault. */
   readonly declared: readonly ReportedLoss[]
   /**
@@ -79,5 +77,5 @@ export interface Comparison {
   readonly results: readonly StepResult[]
 }
 
-export const FORMAT = 1
+export const FORMAT = 2
 export const TIMELINE = { fromMs: -500, toMs: 3_000, stepMs: 50 } as const

@@ -27,7 +27,7 @@ export interface Progress {
 }
 
 /** Kept short so that a progress line fits in 80 columns. */
-const TITLES = { speed: 'speed', kill: 'kills', power: 'power losses' } as const
+const TITLES = { speed: 'speed', kill: 'kills', lag: 'kills with lag', power: 'power losses' } as const
 
 /** Resolves with all results. Rejects with the abort reason or with the error of a failed step. */
 export async function runComparison(initial: Comparison, deps: RunDeps): Promise<Comparison> {
@@ -58,7 +58,7 @@ async function runStep(
 ): Promise<StepResult> {
   const { setup, kind } = step
   reportActivity('starting')
-  const group = await groups.start(setup, { discardUnsynced: kind === 'power' })
+  const group = await groups.start(setup, kind)
   const shared = { clock, group, parameters, signal, print: reportActivity }
   try {
     if (kind === 'speed') return { ...step, kind, ...(await measureSpeed(shared)) }

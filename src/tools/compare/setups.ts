@@ -9,8 +9,23 @@ export interface Setup {
   readonly replication: SyncMode
 }
 
-/** `kill`: `kill -9` of the leader. `power`: a simultaneous power loss on all nodes, which discards unsynced writes. */
-export type Fault = 'kill' | 'power'
+/**
+ * - `kill`: `kill -9` of the leader
+ * - `lag`: the same while the leader's messages to its followers wait in a queue for `LAG_MS`, and die with it
+ * - `power`: a simultaneous power loss on all nodes, which discards unsynced writes
+ */
+export const FAULTS = ['kill', 'lag', 'power'] as const
+export type Fault = (typeof FAULTS)[number]
+
+export const LAG_MS = 200
+
+export const FAULT_NAMES: Readonly<Record<Fault, string>> = {
+  kill: 'leader killed',
+  lag: `killed, ${LAG_MS} ms lag`,
+  power: 'power loss',
+}
+
+export const faultsOf = ({ nodes }: Setup): readonly Fault[] => FAULTS.filter((fault) => nodes > 1 || fault !== 'lag')
 
 /** The loss bounds used in every setup. They equal the broker defaults (docs/reference/options.md). */
 export const BOUNDS = { maxUnflushedMs: 500, maxUnreplicatedMs: 1_000 } as const
@@ -28,6 +43,15 @@ export function setupsOf(nodes: number): readonly Setup[] {
 export function setupName({ nodes, flush, replication }: Setup): string {
   return nodes === 1 ? `1 node, ${flush}` : `${nodes} nodes, ${flush} × ${replication}`
 }
+
+/** The mode in words. */
+export function modeName({ nodes, flush, replication }: Setup): string {
+  return nodes === 1 ? `${flush} flush` : `${flush} flush with ${replication} replication`
+}
+
+/** The number of messages that a steady load sends in a loss window. */
+export const messagesIn = (windowMs: number, ratePerSecond: number): number =>
+  Math.ceil((windowMs * ratePerSecond) / 1_000)
 
 /** A compact name for chart axes. */
 export function shortName({ nodes, flush, replication }: Setup): string {

@@ -1,6 +1,7 @@
 /** Aggregates the results of each setup. */
+import { formatNumber } from '../report/text.ts'
 import type { Comparison, FaultOutcome, FaultsResult, LoadStats, SpeedResult, StepResult } from './results.ts'
-import { setupName, setupsOf, lossWindowMs, type Fault, type Setup } from './setups.ts'
+import { FAULT_NAMES, FAULTS, setupName, setupsOf, lossWindowMs, type Fault, type Setup } from './setups.ts'
 
 export interface LossSummary {
   readonly windowMs: number
@@ -12,27 +13,23 @@ export interface LossSummary {
   /** The most messages lost by one fault. */
   readonly worst: number
   readonly oldestLostMs: number
-  /** The most messages within the loss window of any one fault. */
-  readonly mostAtRisk: number
   /** The number of faults that lost messages without a leader reporting it. */
   readonly undeclared: number
   readonly exceedsBound: boolean
   readonly violations: readonly string[]
 }
 
-export interface SetupSummary {
+export interface SetupSummary extends Readonly<Record<Fault, LossSummary>> {
   readonly setup: Setup
-  /** One value per completed round. */
+  /** One value per interval of each completed round. */
   readonly acksPerSecond: readonly number[]
   readonly p50Ms: readonly number[]
   readonly p99Ms: readonly number[]
-  /** Bytes written per message by all nodes, at maximum throughput and at the fixed rate. */
+  /** Bytes written per message by all nodes, at maximum throughput and at the fixed rate; one value per round. */
   readonly bytesSaturated: readonly number[]
   readonly bytesPaced: readonly number[]
   /** The failover time of each leader kill. */
   readonly gapsMs: readonly number[]
-  readonly kill: LossSummary
-  readonly power: LossSummary
 }
 
 /** One summary per setup, in the order of `setupsOf`. */
@@ -43,17 +40,18 @@ export function summaries({
   return setupsOf(parameters.nodes).map((setup) => {
     const matching = results.filter((result) => setupName(result.setup) === setupName(setup))
     const speeds = matching.filter(isSpeed)
-    const select = (read: (speed: SpeedResult) => number): readonly number[] => speeds.map(read)
+    const [saturated, paced] = [speeds.flatMap((speed) => speed.saturated), speeds.flatMap((speed) => speed.paced)]
     const kill = lossSummary(setup, 'kill', matching)
     return {
       setup,
-      acksPerSecond: select(({ saturated }) => saturated.acknowledged / saturated.seconds),
-      p50Ms: select(({ paced }) => paced.p50Ms),
-      p99Ms: select(({ paced }) => paced.p99Ms),
-      bytesSaturated: select(({ saturated }) => bytesPerMessage(saturated)),
-      bytesPaced: select(({ paced }) => bytesPerMessage(paced)),
+      acksPerSecond: saturated.map(({ acknowledged, seconds }) => acknowledged / seconds),
+      p50Ms: paced.map(({ p50Ms }) => p50Ms),
+      p99Ms: paced.map(({ p99Ms }) => p99Ms),
+      bytesSaturated: speeds.map((speed) => bytesPerMessage(speed.saturated)),
+      bytesPaced: speeds.map((speed) => bytesPerMessage(speed.paced)),
       gapsMs: kill.outcomes.map(({ gapMs }) => gapMs),
       kill,
+      lag: lossSummary(setup, 'lag', matching),
       power: lossSummary(setup, 'power', matching),
     }
   })
@@ -76,7 +74,6 @@ function lossSummary(setup: Setup, fault: Fault, results: readonly StepResult[])
     lossyFaults: lossyFaults.length,
     worst: max(({ lost }) => lost),
     oldestLostMs: max(({ oldestLostMs }) => oldestLostMs),
-    mostAtRisk: max(({ atRisk }) => atRisk),
     undeclared: lossyFaults.filter(({ declared }) => declared.length === 0).length,
     exceedsBound: lossyFaults.some(({ oldestLostMs }) => allowedMs === 0 || oldestLostMs > allowedMs),
     violations: matching.flatMap(({ violations }) => violations),
@@ -85,5 +82,32 @@ function lossSummary(setup: Setup, fault: Fault, results: readonly StepResult[])
 
 const isSpeed = (result: StepResult): result is SpeedResult => result.kind === 'speed'
 
-const bytesPerMessage = ({ bytesWritten, acknowledged }: LoadStats): number =>
-  acknowledged === 0 ? 0 : bytesWritten / acknowledged
+function bytesPerMessage(intervals: readonly LoadStats[]): number {
+  const sum = (field: keyof LoadStats): number => intervals.reduce((total, stats) => total + stats[field], 0)
+  return sum('bytesWritten') / sum('acknowledged')
+}
+
+/** The fault that lost the most messages, with the widest loss window of any fault. */
+export function worstFault(summary: SetupSummary): {
+  readonly fault: Fault
+  readonly lost: number
+  readonly windowMs: number
+} {
+  const fault = FAULTS.reduce((worst, other) => (summary[other].worst > summary[worst].worst ? other : worst))
+  return { fault, lost: summary[fault].worst, windowMs: Math.max(...FAULTS.map((each) => summary[each].windowMs)) }
+}
+
+/** One line per violated guarantee. */
+export function findViolations(all: readonly SetupSummary[]): readonly string[] {
+  return all.flatMap((summary) =>
+    FAULTS.flatMap((fault) => {
+      const { exceedsBound, windowMs, undeclared, violations } = summary[fault]
+      const allowed = windowMs === 0 ? 'none' : `last ${formatNumber(windowMs)} ms`
+      return [
+        ...(exceedsBound ? [`exceeded the allowed loss (${allowed})`] : []),
+        ...(undeclared > 0 ? [`${undeclared} losses were not reported`] : []),
+        ...violations,
+      ].map((text) => `${setupName(summary.setup)}, ${FAULT_NAMES[fault]}: ${text}`)
+    }),
+  )
+}

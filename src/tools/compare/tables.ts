@@ -1,131 +1,101 @@
 /** Builds the comparison tables for the terminal, HTML and Markdown reports. */
 import { machineText } from '../report/machine.ts'
-import { spreadOf } from '../report/statistics.ts'
-import { formatNumber, markdownTable, spreadText } from '../report/text.ts'
+import { isWithinNoise, median } from '../report/statistics.ts'
+import { formatNumber, markdownTable, type Rows, spreadText } from '../report/text.ts'
 import { parametersText, planSteps, type Parameters } from './plan.ts'
+import { conditionsText } from './profiles.ts'
+import { recommend } from './recommendation.ts'
 import type { Comparison } from './results.ts'
-import { acknowledgementCondition, setupName, type Fault } from './setups.ts'
+import { acknowledgementCondition, FAULT_NAMES, FAULTS, faultsOf, messagesIn, setupName } from './setups.ts'
 import { summaries, type LossSummary, type SetupSummary } from './summary.ts'
 
-export type Rows = readonly [head: readonly string[], ...body: (readonly string[])[]]
-
 type Cell = (values: readonly number[], unit: string) => string
+type Rate = Pick<Parameters, 'ratePerSecond'>
 
-/** The summary table, one row per setup. Pass `medianCell` for a narrow table without ranges. */
-export function speedRows(
-  all: readonly SetupSummary[],
-  { ratePerSecond }: Pick<Parameters, 'ratePerSecond'>,
-  cell: Cell = rangeCell,
-): Rows {
-  const rate = `${formatNumber(ratePerSecond)}/s`
-  const head = ['setup', 'acknowledged/s', `p50 at ${rate}`, `p99 at ${rate}`, 'failover', 'bytes/message']
-  return [
-    [...head, 'lost (leader kill)', 'lost (power loss)'],
-    ...all.map((summary) => [
-      setupName(summary.setup),
-      cell(summary.acksPerSecond, ''),
-      cell(summary.p50Ms, 'ms'),
-      cell(summary.p99Ms, 'ms'),
-      cell(summary.gapsMs, 'ms'),
-      cell(summary.bytesSaturated, 'B'),
-      lostText(summary.kill),
-      lostText(summary.power),
-    ]),
-  ]
-}
+const SETUP = 'flush × replication'
 
-/** One row per setup and fault: the actual loss, the allowed loss, and whether the loss was reported. */
-export function lossRows(all: readonly SetupSummary[]): Rows {
-  return [
-    [
-      'setup',
-      'fault',
-      'faults',
-      'acknowledged',
-      'lost',
-      'lossy faults',
-      'max per fault',
-      'oldest lost',
-      'allowed loss',
-      'reported',
-    ],
-    ...all.flatMap(({ setup, kill, power }) =>
-      (['kill', 'power'] as const).map((fault) => {
-        const loss = fault === 'kill' ? kill : power
-        return [setupName(setup), FAULTS[fault], formatNumber(loss.outcomes.length), ...lossCells(loss)]
-      }),
-    ),
-  ]
-}
-
-/** The durability guarantees of each setup. */
-export function guaranteeRows(all: readonly SetupSummary[]): Rows {
-  return [
-    ['setup', 'acknowledged when the message is', 'allowed loss on leader kill', 'allowed loss on power loss'],
-    ...all.map(({ setup, kill, power }) => [
-      setupName(setup),
-      acknowledgementCondition(setup),
-      allowedLossText(kill),
-      allowedLossText(power),
-    ]),
-  ]
-}
-
-const FAULTS: Readonly<Record<Fault, string>> = { kill: 'leader kill', power: 'power loss' }
+export const NOISE_NOTE = '≈ marks a value that is within noise of the first row.'
 
 /** Printed when there are no violations. */
 export const NO_VIOLATIONS = 'All modes met their durability guarantees, and every loss was reported.'
 
-/** One line per violated guarantee. */
-export function findViolations(all: readonly SetupSummary[]): readonly string[] {
-  return all.flatMap(({ setup, kill, power }) =>
-    [['kill', kill] as const, ['power', power] as const].flatMap(([fault, loss]) => {
-      const where = `${setupName(setup)}, ${FAULTS[fault]}`
-      return [
-        ...(loss.exceedsBound ? [`${where}: exceeded the allowed loss (${allowedLossText(loss)})`] : []),
-        ...(loss.undeclared > 0 ? [`${where}: ${loss.undeclared} losses were not reported`] : []),
-        ...loss.violations.map((text) => `${where}: ${text}`),
-      ]
-    }),
-  )
-}
+const rangeCell: Cell = (values, unit) => spreadText({ values, unit })
 
-function lossCells(loss: LossSummary): readonly string[] {
-  const {
-    outcomes,
-    acknowledged,
-    lost,
-    worst: maxLost,
-    oldestLostMs,
-    lossyFaults,
-    undeclared: unreported,
-    mostAtRisk: maxAtRisk,
-  } = loss
-  if (outcomes.length === 0) return ['–', '–', '–', '–', '–', allowedLossText(loss), '–']
-  const isLossless = lost === 0
-  const reported = unreported === 0 ? 'yes' : `NO (${unreported} of ${lossyFaults} unreported)`
+export const medianCell: Cell = (values, unit) => spreadText({ values: [median(values)], unit })
+
+/** One row per setup. Pass `medianCell` for a narrow table without ranges. */
+export function speedRows(all: readonly SetupSummary[], { ratePerSecond }: Rate, cell: Cell = rangeCell): Rows {
+  const rate = `${formatNumber(ratePerSecond)}/s`
+  const [baseline] = all
+  const metrics = [
+    ['acksPerSecond', ''],
+    ['p50Ms', 'ms'],
+    ['p99Ms', 'ms'],
+    ['gapsMs', 'ms'],
+  ] as const
   return [
-    formatNumber(acknowledged),
-    formatNumber(lost),
-    isLossless ? '' : `${lossyFaults} of ${outcomes.length}`,
-    isLossless ? '' : formatNumber(maxLost),
-    isLossless ? '' : `${formatNumber(Math.round(oldestLostMs))} ms`,
-    loss.windowMs === 0 ? 'none' : `${allowedLossText(loss)}: ${formatNumber(maxAtRisk)}`,
-    isLossless ? '' : reported,
+    [SETUP, 'max messages/s', `p50 at ${rate}`, `p99 at ${rate}`, 'failover'],
+    ...all.map((summary) => [
+      setupName(summary.setup),
+      ...metrics.map(([metric, unit]) => {
+        if (summary[metric].length === 0) return '–'
+        const isNoise = summary !== baseline && isWithinNoise(summary[metric], baseline?.[metric] ?? [])
+        return `${isNoise ? '≈ ' : ''}${cell(summary[metric], unit)}`
+      }),
+    ]),
   ]
 }
 
-const allowedLossText = ({ windowMs }: LossSummary): string =>
-  windowMs === 0 ? 'none' : `last ${formatNumber(windowMs)} ms`
+export const lossCaption = ({ ratePerSecond }: Rate): string =>
+  `Acknowledged messages lost in the worst fault of each kind, beside the bound that the mode promises at ${formatNumber(ratePerSecond)} messages/s.`
 
-/** For example `0 of 9,000`. */
-const lostText = ({ outcomes, acknowledged, lost }: LossSummary): string =>
-  outcomes.length === 0 ? '–' : `${formatNumber(lost)} of ${formatNumber(acknowledged)}`
+/** One row per setup: the observed loss and the promised bound for each fault. */
+export function lossRows(all: readonly SetupSummary[], { ratePerSecond }: Rate): Rows {
+  return [
+    [SETUP, ...FAULTS.map((fault) => FAULT_NAMES[fault])],
+    ...all.map((summary) => [
+      setupName(summary.setup),
+      ...FAULTS.map((fault) => {
+        if (!faultsOf(summary.setup).includes(fault)) return 'no followers'
+        const { outcomes, worst, windowMs, exceedsBound } = summary[fault]
+        const observed = outcomes.length === 0 ? '–' : formatNumber(worst)
+        return `${observed} (bound ${formatNumber(messagesIn(windowMs, ratePerSecond))})${exceedsBound ? ' VIOLATION' : ''}`
+      }),
+    ]),
+  ]
+}
 
-const rangeCell: Cell = (values, unit) => (values.length === 0 ? '–' : spreadText({ values, unit }))
+/** One row per setup and fault. */
+export function faultRows(all: readonly SetupSummary[]): Rows {
+  return [
+    [SETUP, 'fault', 'runs', 'with loss', 'acknowledged', 'lost in total', 'oldest lost', 'may lose', 'reported'],
+    ...all.flatMap((summary) =>
+      faultsOf(summary.setup).map((fault) => [
+        setupName(summary.setup),
+        FAULT_NAMES[fault],
+        ...faultCells(summary[fault]),
+      ]),
+    ),
+  ]
+}
 
-export const medianCell: Cell = (values, unit) =>
-  values.length === 0 ? '–' : spreadText({ values: [spreadOf(values).median], unit })
+function faultCells(loss: LossSummary): readonly string[] {
+  const { outcomes, acknowledged, lost, oldestLostMs, lossyFaults, undeclared, windowMs } = loss
+  const reported = undeclared === 0 ? 'yes' : `VIOLATION: ${undeclared} of ${lossyFaults} unreported`
+  return [
+    ...[outcomes.length, lossyFaults, acknowledged, lost].map(formatNumber),
+    lost === 0 ? '' : `${formatNumber(Math.round(oldestLostMs))} ms`,
+    windowMs === 0 ? 'nothing' : `last ${formatNumber(windowMs)} ms`,
+    lost === 0 ? '' : reported,
+  ]
+}
+
+export function acknowledgementRows(all: readonly SetupSummary[]): Rows {
+  return [
+    [SETUP, 'a send is acknowledged when the message is'],
+    ...all.map(({ setup }) => [setupName(setup), acknowledgementCondition(setup)]),
+  ]
+}
 
 /** Describes the command, version and machine that produced the results. */
 export function provenanceText({ version, parameters, machine, begunAt, results }: Comparison): string {
@@ -137,18 +107,20 @@ export function provenanceText({ version, parameters, machine, begunAt, results 
   )
 }
 
-/** Renders the tables and their provenance as Markdown. */
+/** Renders the recommendation, the main tables and their provenance as Markdown. */
 export function markdown(comparison: Comparison): string {
+  const { parameters } = comparison
   const all = summaries(comparison)
-  const violations = findViolations(all)
-  return [
-    `Median (minimum–maximum) of ${provenanceText(comparison)}.`,
-    markdownTable(speedRows(all, comparison.parameters)),
-    markdownTable(lossRows(all)),
-    ...(violations.length === 0 ? [] : [violations.map((line) => `- **${line}**`).join('\n')]),
-    '',
+  const { headline, details } = recommend(comparison)
+  const blocks = [
+    conditionsText(parameters),
+    `**${headline}**`,
+    details.map((line) => `- ${line}`).join('\n'),
+    lossCaption(parameters),
+    markdownTable(lossRows(all, parameters)),
+    `Median (minimum–maximum). ${NOISE_NOTE}`,
+    markdownTable(speedRows(all, parameters)),
+    `${provenanceText(comparison)}.`,
   ]
-    .join('\n\n')
-    .trimEnd()
-    .concat('\n')
+  return `${blocks.filter((block) => block !== '').join('\n\n')}\n`
 }

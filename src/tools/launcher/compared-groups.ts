@@ -3,15 +3,20 @@ import { readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { Admin } from '../../client/index.ts'
 import type { Group, Groups } from '../compare/group.ts'
+import type { StepKind } from '../compare/plan.ts'
+import type { Conditions } from '../compare/profiles.ts'
 import type { ReportedLoss } from '../compare/results.ts'
-import type { Setup } from '../compare/setups.ts'
+import { type Fault, LAG_MS, type Setup } from '../compare/setups.ts'
 import { type Clock, sleep } from '../../lib/clock.ts'
 import { parseLosses } from '../../client/admin/loss-status.ts'
-import { ProcessCluster } from './process-cluster.ts'
+import { ProcessCluster, type ProcessClusterOptions } from './process-cluster.ts'
 
 export interface ComparedGroupsDeps {
   /** A directory that this class owns and removes. */
   readonly dir: string
+  readonly conditions: Conditions
+  /** The compiled package whose programs are run. Default: the build that contains this module. */
+  readonly distDir?: string
   readonly clock: Clock
   readonly signal: AbortSignal
 }
@@ -29,14 +34,17 @@ export class ComparedGroups implements Groups {
     this.#clear()
   }
 
-  async start(setup: Setup, { discardUnsynced }: { readonly discardUnsynced: boolean }): Promise<Group> {
-    const { dir, clock, signal } = this.#deps
+  async start(setup: Setup, kind: StepKind): Promise<Group> {
+    const { dir, conditions, clock, signal, ...build } = this.#deps
     this.#count += 1
     const directory = join(dir, String(this.#count))
-    const disk = discardUnsynced ? 'write-back' : 'plain'
-    const starting = ProcessCluster.start({ ...setup, dir: directory, disk, signal }).then(
-      (cluster) => new ComparedGroup(cluster, { directory, clock, signal }),
-    )
+    const starting = ProcessCluster.start({
+      ...setup,
+      ...build,
+      ...machineFor(conditions, kind),
+      dir: directory,
+      signal,
+    }).then((cluster) => new ComparedGroup(cluster, { directory, conditions, clock, signal }))
     this.#open.add(starting)
     const group = await starting
     await group.waitForMode(setup)
@@ -54,7 +62,22 @@ export class ComparedGroups implements Groups {
   }
 }
 
+/** Wraps only what a step needs, because the wrappers cost CPU time. */
+function machineFor(
+  { rttMs, fsyncMs }: Conditions,
+  kind: StepKind,
+): Pick<ProcessClusterOptions, 'disk' | 'baseFaults'> {
+  return {
+    disk: kind === 'power' ? 'write-back' : fsyncMs > 0 ? 'faulty' : 'plain',
+    baseFaults: {
+      network: rttMs > 0 || kind === 'lag' ? { peerDelays: { receiveMs: rttMs / 2, sendMs: 0 } } : {},
+      disk: fsyncMs > 0 ? [{ on: 'sync', delayMs: fsyncMs }] : [],
+    },
+  }
+}
+
 interface GroupDeps {
+  readonly conditions: Conditions
   readonly directory: string
   readonly clock: Clock
   readonly signal: AbortSignal
@@ -92,8 +115,13 @@ class ComparedGroup implements Group {
     return { bytes: ends.reduce((sum, end) => sum + end, 0), from: 'logs' }
   }
 
-  async faultTargets(fault: 'kill' | 'power'): Promise<{ kill(): Promise<void>; restart(): void }> {
-    const nodes = fault === 'kill' ? [await this.#cluster.waitForLeader()] : this.#cluster.nodes
+  async faultTargets(fault: Fault): Promise<{ kill(): Promise<void>; restart(): void }> {
+    const { conditions, clock, signal } = this.#deps
+    const nodes = fault === 'power' ? this.#cluster.nodes : [await this.#cluster.waitForLeader()]
+    if (fault === 'lag') {
+      await nodes[0]?.setFaults({ network: { peerDelays: { receiveMs: conditions.rttMs / 2, sendMs: LAG_MS } } })
+      await sleep(clock, 3 * LAG_MS, signal)
+    }
     return {
       async kill() {
         await Promise.all(nodes.map((node) => node.kill()))

@@ -26,6 +26,19 @@ export function spreadOf(values: readonly number[]): Spread {
   return { median: median(values), min: Math.min(...values), max: Math.max(...values) }
 }
 
+/** With four samples each, two equal distributions have disjoint ranges in 3% of runs. */
+const MIN_SAMPLES = 4
+/** Samples from one run share its conditions, so their range understates the variation between runs. */
+const MIN_RELATIVE_DIFFERENCE = 0.1
+
+/** Whether the samples fail to show a difference: too few, overlapping ranges, or medians within 10%. */
+export function isWithinNoise(a: readonly number[], b: readonly number[]): boolean {
+  if (Math.min(a.length, b.length) < MIN_SAMPLES) return true
+  const [first, second] = [spreadOf(a), spreadOf(b)]
+  const isClose = Math.abs(first.median - second.median) < MIN_RELATIVE_DIFFERENCE * Math.abs(second.median)
+  return isClose || (first.min <= second.max && second.min <= first.max)
+}
+
 /** The slope of the least-squares line through the points; 0 for fewer than two points. */
 export function slope(points: Points): number {
   if (points.length < 2) return 0

@@ -17,7 +17,23 @@ beforeEach(() => {
 
 afterEach(() => processes.end())
 
-const TINY = ['compare', '--nodes', '1', '--rounds', '1', '--kills', '1', '--seconds', '0.2', '--rate', '300']
+const TINY = [
+  'compare',
+  '--nodes',
+  '1',
+  '--rounds',
+  '1',
+  '--kills',
+  '1',
+  '--seconds',
+  '0.2',
+  '--rate',
+  '300',
+  '--profile',
+  'slow-disk',
+  '--fsync-ms',
+  '5',
+]
 
 function comparison(): Comparison {
   // Written by the command under test.
@@ -45,8 +61,10 @@ test('resumes an interrupted comparison and does not repeat a completed one', as
   const second = processes.raftmq(dir, TINY)
   expect(await second.exit, second.errors()).toBe(0)
   expect(second.errors()).toContain('resuming from raftmq-compare: 1 of 6 steps complete (use --fresh to start over)\n')
-  expect(second.output()).toMatch(/^1 node, async {2,}[\d,]+ {2,}/m)
+  expect(second.output()).toMatch(/^1 node, async {2,}(≈ )?[\d,]+ {2,}/m)
+  expect(second.output()).toContain('an injected delay of 5 ms per fsync')
   const done = comparison()
+  expect(done.parameters).toMatchObject({ rttMs: 0, fsyncMs: 5 })
   expect(done.results.slice(0, 1)).toEqual(partial.results)
   expect(done.results.map(({ kind }) => kind)).toEqual(planSteps(done.parameters).map(({ kind }) => kind))
   // With sync flush, a power loss must not lose acknowledged messages.
@@ -67,6 +85,6 @@ test('resumes an interrupted comparison and does not repeat a completed one', as
   const other = processes.raftmq(dir, [...TINY, '--rate', '400'])
   expect(await other.exit).toBe(1)
   expect(other.errors()).toMatch(
-    /^raftmq: .*compare\.json was created with --nodes 1 .* --rate 300, not .* --rate 400; use --fresh to start over or --out to choose another directory\n$/,
+    /^raftmq: .*compare\.json was created with --nodes 1 .* --rate 300 .*, not .* --rate 400 .*; use --fresh to start over or --out to choose another directory\n$/,
   )
 }, 300_000)

@@ -23,7 +23,7 @@ test('the setups cover every mode of a group and a single node', () => {
 
 test('every round runs each step of each setup once', () => {
   const steps = planSteps({ ...FULL, rounds: 2 })
-  expect(steps).toHaveLength(2 * 6 * 3)
+  expect(steps).toHaveLength(2 * (4 * 4 + 2 * 3))
   expect(new Set(steps.map(stepKey)).size).toBe(steps.length)
   expect(steps.map(({ round }) => round)).toEqual(steps.map(({ round }) => round).toSorted((a, b) => a - b))
 })
@@ -42,7 +42,15 @@ test('skips completed steps regardless of result order', () => {
 
 test('comparisons match only if all parameters are equal', () => {
   expect(sameParameters(QUICK, { ...QUICK })).toBe(true)
-  for (const other of [{ nodes: 5 }, { rounds: 9 }, { kills: 9 }, { seconds: 9 }, { ratePerSecond: 9 }]) {
+  for (const other of [
+    { nodes: 5 },
+    { rounds: 9 },
+    { kills: 9 },
+    { seconds: 9 },
+    { ratePerSecond: 9 },
+    { rttMs: 9 },
+    { fsyncMs: 9 },
+  ]) {
     expect(sameParameters(QUICK, { ...QUICK, ...other })).toBe(false)
   }
 })

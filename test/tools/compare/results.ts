@@ -3,23 +3,30 @@ import { planSteps, type Parameters, type Step } from '../../../src/tools/compar
 import type { Comparison, FaultOutcome, StepResult } from '../../../src/tools/compare/results.ts'
 import { setupName, type Fault } from '../../../src/tools/compare/setups.ts'
 
-export const parameters: Parameters = { nodes: 3, rounds: 2, kills: 2, seconds: 5, ratePerSecond: 2_000 }
+export const parameters: Parameters = {
+  nodes: 3,
+  rounds: 2,
+  kills: 2,
+  seconds: 5,
+  ratePerSecond: 2_000,
+  rttMs: 2,
+  fsyncMs: 0,
+}
 
 const outcome: FaultOutcome = {
   gapMs: 400,
   acknowledged: 3_000,
   lost: 0,
   oldestLostMs: 0,
-  atRisk: 100,
   declared: [],
   timeline: Array.from({ length: 70 }, () => 100),
 }
 
-const load = (acknowledged: number) => ({
+const load = (acknowledged: number, p50Ms: number) => ({
   seconds: 5,
   acknowledged,
   failed: 0,
-  p50Ms: 1.5,
+  p50Ms,
   p99Ms: 4,
   p999Ms: 9,
   maxMs: 20,
@@ -33,15 +40,18 @@ export function comparisonOf(
 ): Comparison {
   const results = steps.map(({ kind, round, setup }): StepResult => {
     if (kind === 'speed') {
-      const saturated = load(setup.nodes === 1 ? 500_000 : 250_000 + round * 1_000)
-      return { kind, round, setup, saturated, paced: load(10_000), bytesFrom: 'system' }
+      // Only async replication is faster by more than the noise.
+      const p50Ms = (setup.replication === 'async' ? 1 : setup.flush === 'async' ? 3.9 : 4) + (round - 1) * 0.2
+      const intervals = (acknowledged: number) => Array.from({ length: 4 }, () => load(acknowledged, p50Ms))
+      const saturated = intervals(setup.nodes === 1 ? 500_000 : 250_000 + round * 1_000)
+      return { kind, round, setup, saturated, paced: intervals(10_000), bytesFrom: 'system' }
     }
     const losses = lossesOf(setupName(setup), kind)
     const outcomes = Array.from({ length: parameters.kills }, (_, index) => ({ ...outcome, ...losses[index] }))
     return { kind, round, setup, outcomes, undecided: 0, violations: [] }
   })
   return {
-    format: 1,
+    format: 2,
     version: '1.2.3',
     parameters,
     machine: {

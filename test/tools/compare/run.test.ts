@@ -9,7 +9,7 @@ import { systemClock } from '../../../src/lib/clock.ts'
 import { FakeCluster } from '../../support/fake-broker.ts'
 import { comparisonOf } from './results.ts'
 
-const parameters: Parameters = { nodes: 1, rounds: 1, kills: 1, seconds: 0.2, ratePerSecond: 400 }
+const parameters: Parameters = { nodes: 1, rounds: 1, kills: 1, seconds: 0.2, ratePerSecond: 400, rttMs: 0, fsyncMs: 0 }
 const initial: Comparison = { ...comparisonOf(() => [], []), parameters }
 /** A comparison in which all steps except those at the given indexes are complete. */
 const completeExcept = (...indexes: readonly number[]): Comparison => ({
@@ -31,8 +31,8 @@ function fakeGroups(onKill: (fake: FakeCluster) => void = () => {}): Groups & { 
   const started: string[] = []
   return {
     started,
-    async start(setup, { discardUnsynced }): Promise<Group> {
-      started.push(`${setupName(setup)}${discardUnsynced ? ', discarding unsynced writes' : ''}`)
+    async start(setup, kind): Promise<Group> {
+      started.push(`${setupName(setup)}${kind === 'power' ? ', discarding unsynced writes' : ''}`)
       const fake = await FakeCluster.start()
       open.add(fake)
       let bytes = 0
@@ -91,7 +91,7 @@ describe('a comparison', () => {
     // The space left in 80 columns after "step 10 of 54, 16 min left: 3 nodes, async × async, ".
     for (const line of lines) expect(line.replace(/^.*sync, /, '').length).toBeLessThan(28)
     const [sync] = summaries(comparison)
-    expect(sync?.acksPerSecond).toHaveLength(1)
+    expect(sync?.acksPerSecond).toHaveLength(4)
     expect(sync?.kill).toMatchObject({ lost: 0, undeclared: 0, exceedsBound: false, violations: [] })
     expect(sync?.kill.acknowledged).toBeGreaterThan(0)
   })

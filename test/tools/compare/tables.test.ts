@@ -1,69 +1,96 @@
 import { describe, expect, test } from 'vitest'
 import { page } from '../../../src/tools/compare/page.ts'
 import { planSteps } from '../../../src/tools/compare/plan.ts'
+import { conditionsText, PROFILES } from '../../../src/tools/compare/profiles.ts'
+import { recommend } from '../../../src/tools/compare/recommendation.ts'
 import type { ReportedLoss } from '../../../src/tools/compare/results.ts'
-import { summaries } from '../../../src/tools/compare/summary.ts'
-import { lossRows, markdown, medianCell, speedRows, findViolations } from '../../../src/tools/compare/tables.ts'
+import { findViolations, summaries } from '../../../src/tools/compare/summary.ts'
+import { faultRows, lossRows, markdown, medianCell, speedRows } from '../../../src/tools/compare/tables.ts'
 import { comparisonOf, parameters } from './results.ts'
 
 const reportedLoss: ReportedLoss = { term: 3, maxBytes: 67_108_864, inDoubt: false, foundMessages: 7 }
 const rowsOf = (comparison: ReturnType<typeof comparisonOf>) => speedRows(summaries(comparison), parameters)
 const violationsOf = (comparison: ReturnType<typeof comparisonOf>) => findViolations(summaries(comparison))
 
-/** With async flush and replication, the first kill of each round causes a reported loss of 7 messages. */
+/** With async flush and replication, the first kill with lag of each round causes a reported loss of 7 messages. */
 const withReportedLoss = comparisonOf((setup, fault) =>
-  setup === '3 nodes, async × async' && fault === 'kill'
+  setup === '3 nodes, async × async' && fault === 'lag'
     ? [{ lost: 7, oldestLostMs: 12.4, declared: [reportedLoss] }]
     : [],
 )
 
 describe('the tables', () => {
-  test('have one row per setup with the range over all rounds', () => {
-    const [head, first, ...rest] = rowsOf(withReportedLoss)
+  test('have one row per setup, and mark differences from the first that are within noise', () => {
+    const [head, first, second, third, ...rest] = rowsOf(withReportedLoss)
     expect(head).toContain('p99 at 2,000/s')
-    expect(first?.slice(0, 6)).toEqual([
+    expect(first).toEqual([
       '3 nodes, sync × sync',
       '50,300 (50,200–50,400)',
-      '1.50 (1.50–1.50) ms',
+      '4.10 (4–4.20) ms',
       '4 (4–4) ms',
       '400 (400–400) ms',
-      '900 (900–900) B',
     ])
-    expect(first?.slice(6)).toEqual(['0 of 12,000', '0 of 12,000'])
-    expect(rest).toHaveLength(5)
-    expect(rest[2]?.slice(6)).toEqual(['14 of 12,000', '0 of 12,000'])
+    expect([second?.[2], third?.[2]]).toEqual(['≈ 4 (3.90–4.10) ms', '1.10 (1–1.20) ms'])
+    expect(rest).toHaveLength(3)
   })
 
   test('show only medians in the narrow form', () => {
     const [, first] = speedRows(summaries(withReportedLoss), parameters, medianCell)
-    expect(first?.slice(0, 6)).toEqual(['3 nodes, sync × sync', '50,300', '1.50 ms', '4 ms', '400 ms', '900 B'])
+    expect(first).toEqual(['3 nodes, sync × sync', '50,300', '4.10 ms', '4 ms', '400 ms'])
   })
 
-  test('show the oldest loss, the allowed loss and whether it was reported', () => {
-    const rows = lossRows(summaries(withReportedLoss))
-    expect(rows).toHaveLength(1 + 2 * 6)
-    expect(rows.find(([setup, fault]) => setup === '3 nodes, async × async' && fault === 'leader kill')).toEqual([
-      '3 nodes, async × async',
-      'leader kill',
-      '4',
-      '12,000',
-      '14',
-      '2 of 4',
-      '7',
-      '12 ms',
-      'last 1,000 ms: 100',
-      'yes',
+  test('show the observed loss beside the promised bound', () => {
+    const rows = lossRows(summaries(withReportedLoss), parameters)
+    expect([rows[1], rows[4], rows[6]]).toEqual([
+      ['3 nodes, sync × sync', '0 (bound 0)', '0 (bound 0)', '0 (bound 0)'],
+      ['3 nodes, async × async', '0 (bound 2,000)', '7 (bound 2,000)', '0 (bound 3,000)'],
+      ['1 node, async', '0 (bound 0)', 'no followers', '0 (bound 1,000)'],
     ])
+  })
+
+  test('show the oldest loss and whether it was reported', () => {
+    const rows = faultRows(summaries(withReportedLoss))
+    expect(rows).toHaveLength(1 + 4 * 3 + 2 * 2)
+    expect(rows.map((row) => row.join('; '))).toContain(
+      '3 nodes, async × async; killed, 200 ms lag; 4; 2; 12,000; 14; 12 ms; last 1,000 ms; yes',
+    )
   })
 
   test('show dashes for missing measurements', () => {
     const partial = comparisonOf(() => [], planSteps(parameters).slice(0, 1))
-    const [, first, second] = rowsOf(partial)
-    expect(first?.slice(4)).toEqual(['–', '900 B', '–', '–'])
-    expect(second?.slice(1)).toEqual(['–', '–', '–', '–', '–', '–', '–'])
-    expect(markdown(partial)).toContain('1 of 36 steps complete')
-    expect(markdown(partial).match(/^\| setup \|/gm)).toHaveLength(2)
+    expect(rowsOf(partial)[2]?.slice(1)).toEqual(['–', '–', '–', '–'])
+    expect(lossRows(summaries(partial), parameters)[1]?.[1]).toBe('– (bound 0)')
+    expect(markdown(partial)).toContain('1 of 44 steps complete')
   })
+})
+
+describe('the recommendation', () => {
+  test('weighs each measurable gain against the observed and the possible loss', () => {
+    const { headline, details } = recommend(withReportedLoss)
+    expect(headline).toMatch(/^Use the default, sync flush with sync replication, unless .* nothing in 12 faults/)
+    expect(details.slice(0, 3)).toEqual([
+      'Async flush with sync replication was not measurably faster. It happened to lose nothing in this run, but may lose the last 500 ms of sends. Do not choose it here.',
+      'Sync flush with async replication cut the median latency by 3.00 ms (73%). It happened to lose nothing in this run, but may lose the last 1,000 ms of sends.',
+      'Async flush with async replication cut the median latency by 3.00 ms (73%). It lost 7 acknowledged messages when the leader was lost while its followers lagged, and may lose the last 1,500 ms of sends.',
+    ])
+  })
+
+  test('is withheld after a violation and while steps remain', () => {
+    expect(recommend(comparisonOf(() => [{ lost: 1 }])).headline).toMatch(/^No recommendation: /)
+    expect(recommend(comparisonOf(() => [], planSteps(parameters).slice(1))).headline).toMatch(/incomplete/)
+  })
+})
+
+test('injected delays are labelled as such', () => {
+  expect(
+    [PROFILES['cross-zone'], PROFILES.local, { rttMs: 7, fsyncMs: 3 }].map((each) =>
+      conditionsText({ ...each, nodes: 3 }),
+    ),
+  ).toEqual([
+    'Profile cross-zone: one machine, with an injected delay of 2 ms per round trip between nodes.',
+    'Profile local: one machine with no injected delay, so replication is faster than on a real network.',
+    'Profile custom: one machine, with an injected delay of 7 ms per round trip between nodes and 3 ms per fsync.',
+  ])
 })
 
 describe('guarantee violations', () => {
@@ -83,8 +110,8 @@ describe('guarantee violations', () => {
       setup === '3 nodes, sync × async' && fault === 'kill' ? [{ lost: 1, oldestLostMs: 1_001 }] : [],
     )
     expect(violationsOf(old)).toEqual([
-      '3 nodes, sync × async, leader kill: exceeded the allowed loss (last 1,000 ms)',
-      '3 nodes, sync × async, leader kill: 2 losses were not reported',
+      '3 nodes, sync × async, leader killed: exceeded the allowed loss (last 1,000 ms)',
+      '3 nodes, sync × async, leader killed: 2 losses were not reported',
     ])
   })
 
@@ -93,7 +120,7 @@ describe('guarantee violations', () => {
     const withFindings = results.map((result, index) =>
       index === 1 && result.kind === 'kill' ? { ...result, violations: ['1 hole: x'] } : result,
     )
-    expect(violationsOf({ ...rest, results: withFindings })).toEqual(['3 nodes, sync × sync, leader kill: 1 hole: x'])
+    expect(violationsOf({ ...rest, results: withFindings })).toEqual(['3 nodes, sync × sync, leader killed: 1 hole: x'])
   })
 })
 
@@ -102,24 +129,21 @@ describe('the HTML report', () => {
     const html = page(withReportedLoss)
     expect(html).not.toMatch(/<script|https?:\/\/|url\(|NaN|undefined|Infinity/)
     expect(html).toContain('Some &lt;CPU&gt;')
-    expect(html).toContain('<code>raftmq compare --nodes 3 --rounds 2 --kills 2 --seconds 5 --rate 2000</code>')
+    expect(html).toContain(
+      '<code>raftmq compare --nodes 3 --rounds 2 --kills 2 --seconds 5 --rate 2000 --rtt-ms 2 --fsync-ms 0</code>',
+    )
   })
 
-  test('has charts for throughput, latency, failover, losses and bytes written', () => {
+  test('opens with latency against loss and the recommendation', () => {
     const html = page(withReportedLoss)
-    expect(html.match(/<svg /g)).toHaveLength(7)
-    for (const title of [
-      'Throughput',
-      'Latency at 2,000 messages/s',
-      'Failover',
-      'Mean throughput around a leader kill',
-      'Messages lost per leader kill',
-      'Messages lost per power loss',
-      'Bytes written',
-    ]) {
-      expect(html).toContain(`<figcaption>${title}`)
-    }
-    expect(html).toContain('3 nodes, async × async, 1–9: 2')
+    expect(html.match(/(?<=<figcaption>|<h2>)[^<,:]+/g)?.slice(0, 4)).toEqual([
+      'Latency against loss',
+      'Recommendation',
+      'Loss',
+      'Speed',
+    ])
+    expect(html).toContain('1.10 ms; lost 7, may lose 3,000')
+    expect(html.match(/<svg /g)).toHaveLength(6)
   })
 
   test('states whether the guarantees were met', () => {

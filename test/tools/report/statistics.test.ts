@@ -1,6 +1,6 @@
 import { fc, test } from '@fast-check/vitest'
 import { describe, expect } from 'vitest'
-import { median, percentile, spreadOf, slope, downsample } from '../../../src/tools/report/statistics.ts'
+import { isWithinNoise, median, percentile, spreadOf, slope, downsample } from '../../../src/tools/report/statistics.ts'
 
 /** Adding 0 normalizes -0. */
 const sample = fc.double({ noNaN: true, min: -1e9, max: 1e9 }).map((value) => value + 0)
@@ -50,4 +50,13 @@ describe('trends', () => {
     expect(slope(sampled)).toBeCloseTo(3)
     expect(downsample(points.slice(0, 50), 100)).toHaveLength(50)
   })
+})
+
+test.each([
+  ['disjoint ranges far apart', [1, 2, 3, 4], [5, 6, 7, 8], false],
+  ['overlapping ranges', [1, 2, 3, 5], [5, 6, 7, 8], true],
+  ['close medians', [100, 100, 100, 100], [105, 105, 105, 105], true],
+  ['too few samples', [1, 2, 3], [5, 6, 7, 8], true],
+])('isWithinNoise: %s', (_name, a, b, expected) => {
+  expect(isWithinNoise(a, b)).toBe(expected)
 })

@@ -1,0 +1,71 @@
+/** Turns the results into advice on which mode to choose. */
+import { isWithinNoise, median } from '../report/statistics.ts'
+import { formatNumber } from '../report/text.ts'
+import { remaining } from './plan.ts'
+import type { Comparison } from './results.ts'
+import { faultsOf, type Fault, modeName } from './setups.ts'
+import { findViolations, summaries, type SetupSummary, worstFault } from './summary.ts'
+
+export interface Recommendation {
+  readonly headline: string
+  /** One paragraph per alternative. */
+  readonly details: readonly string[]
+}
+
+const WHEN: Readonly<Record<Fault, string>> = {
+  kill: 'the leader was killed',
+  lag: 'the leader was lost while its followers lagged',
+  power: 'all nodes lost power',
+}
+
+export function recommend(comparison: Pick<Comparison, 'parameters' | 'results'>): Recommendation {
+  const { parameters, results } = comparison
+  const all = summaries(comparison)
+  const violations = findViolations(all)
+  if (violations.length > 0) return { headline: 'No recommendation: a guarantee was violated.', details: violations }
+  const [safest, ...others] = all.filter(({ setup }) => setup.nodes === parameters.nodes)
+  if (safest === undefined || remaining(parameters, results).length > 0) {
+    return { headline: 'No recommendation yet: the comparison is incomplete.', details: [] }
+  }
+  const faults = faultsOf(safest.setup).reduce((sum, fault) => sum + safest[fault].outcomes.length, 0)
+  const isFastest = others.every((other) => gains(other, safest).length === 0)
+  return {
+    headline:
+      `Use the default, ${modeName(safest.setup)}${isFastest ? '. No other mode was measurably faster' : ', unless you can afford to lose messages'}. ` +
+      `It lost nothing in ${faults} faults, is the only mode that promises this, and had a median latency of ${formatNumber(median(safest.p50Ms))} ms.`,
+    details: [
+      ...others.map((other) => alternative(other, safest)),
+      `A single node${parameters.nodes > 1 ? ' is listed for reference only. It' : ''} stops while it restarts and loses everything with its disk, which this comparison does not test.`,
+    ],
+  }
+}
+
+function alternative(summary: SetupSummary, safest: SetupSummary): string {
+  const name = modeName(summary.setup)
+  const benefits = gains(summary, safest)
+  const { fault, lost, windowMs } = worstFault(summary)
+  const observed =
+    lost === 0
+      ? 'It happened to lose nothing in this run, but'
+      : `It lost ${formatNumber(lost)} acknowledged ${lost === 1 ? 'message' : 'messages'} when ${WHEN[fault]}, and`
+  return (
+    `${name.charAt(0).toUpperCase()}${name.slice(1)} ` +
+    `${benefits.length === 0 ? 'was not measurably faster' : benefits.join(' and ')}. ` +
+    `${observed} may lose the last ${formatNumber(windowMs)} ms of sends.` +
+    (benefits.length === 0 ? ' Do not choose it here.' : '')
+  )
+}
+
+/** The improvements over `safest` that exceed the noise. */
+function gains(summary: SetupSummary, safest: SetupSummary): readonly string[] {
+  const change = (metric: 'p50Ms' | 'acksPerSecond'): number =>
+    isWithinNoise(summary[metric], safest[metric]) ? 0 : median(summary[metric]) - median(safest[metric])
+  const percent = (metric: 'p50Ms' | 'acksPerSecond'): number =>
+    Math.round((Math.abs(change(metric)) / median(safest[metric])) * 100)
+  return [
+    ...(change('p50Ms') < 0
+      ? [`cut the median latency by ${formatNumber(-change('p50Ms'))} ms (${percent('p50Ms')}%)`]
+      : []),
+    ...(change('acksPerSecond') > 0 ? [`raised the throughput by ${percent('acksPerSecond')}%`] : []),
+  ]
+}
