@@ -58,7 +58,7 @@ const ioAdapters: readonly (readonly [RegExp, readonly string[]])[] = [
   ],
   [
     /^node:(net|tls|dns|dgram|http)/,
-    ['src/net/', 'src/console/http/', 'src/broker/auth/', 'src/gateway/grpc/transport.ts', 'src/broker/metrics/'],
+    ['src/net/', 'src/console/http/', 'src/broker/auth/', 'src/gateway/grpc/transport.ts'],
   ],
   [/^level$/, ['src/store/']],
   [/^node:(child_process|cluster|worker_threads)/, []],

@@ -24,10 +24,14 @@ import { type ReplyDeps, replyHandlers } from './produce/reply.ts'
 import { sendManyHandlers } from './produce/send-many.ts'
 import { type SendDeps, sendHandlers } from './produce/send.ts'
 import { type SessionHandlersDeps, sessionHandlers } from './sessions/handlers.ts'
+import type { BrokerStats } from './stats/broker-stats.ts'
 import { type TransactionHandlersDeps, transactionHandlers } from './transaction/handlers.ts'
 
 /** The dependencies of all handlers. */
-export type LocalBrokerDeps = Parameters<typeof handlersOf>[0] & { readonly log: Log }
+export type LocalBrokerDeps = Parameters<typeof handlersOf>[0] & {
+  readonly log: Log
+  readonly stats: Pick<BrokerStats, 'rejected'>
+}
 
 function handlersOf(
   deps: SendDeps &
@@ -81,11 +85,13 @@ export class LocalBroker implements BrokerApi {
   readonly #handlers: Handlers
   readonly #authorizer: Authorizer
   readonly #log: Log
+  readonly #stats: Pick<BrokerStats, 'rejected'>
 
   constructor(deps: LocalBrokerDeps) {
     this.#handlers = handlersOf(deps)
     this.#authorizer = deps.authorizer
     this.#log = deps.log
+    this.#stats = deps.stats
   }
 
   call<Name extends OperationName>(
@@ -94,8 +100,12 @@ export class LocalBroker implements BrokerApi {
     request: RequestOf<Name>,
     callback: Callback<ResultOf<Name>>,
   ): void {
+    const counted: typeof callback = (...outcome) => {
+      if (outcome[0] !== undefined) this.#stats.rejected(outcome[0])
+      callback(...outcome)
+    }
     const done =
-      operations[operation].audit === undefined ? callback : this.#audited(operation, context, request, callback)
+      operations[operation].audit === undefined ? counted : this.#audited(operation, context, request, counted)
     let result: ReturnType<Handler<Name>>
     try {
       this.#authorizer.check(operation, context, request)

@@ -8,7 +8,14 @@ import { PRIVATE_FILE } from '../lib/private-files.ts'
 import { nodeTextFiles } from '../namesrv/text-files.ts'
 import { makeDirectory } from '../host/make-directory.ts'
 import { readNamesrvOptions, type NamesrvOptions } from '../namesrv/options.ts'
-import { planErrors, plannedKeys, type ClusterTopology, type NodePlan, HOST } from './cluster-plan.ts'
+import {
+  planErrors,
+  METRICS_PORT_OFFSET,
+  plannedKeys,
+  type ClusterTopology,
+  type NodePlan,
+  HOST,
+} from './cluster-plan.ts'
 
 const TOPOLOGY_FILE = 'cluster.json'
 
@@ -74,14 +81,26 @@ export function withUserSettings(node: NodePlan): NodePlan {
   const file = propertiesPath(node)
   if (!existsSync(file)) return node
   const { entries } = parseProperties(readFileSync(file, 'utf8'), file)
-  const userSettings = entries.filter(({ key }) => !plannedKeys.has(key)).map(({ key, value }) => [key, value] as const)
+  // A generated metrics port follows --port; one that the user chose is kept.
+  const generatedPort = Number(entries.findLast(({ key }) => key === 'listenPort')?.value) + METRICS_PORT_OFFSET
+  const userSettings = entries
+    .filter(
+      ({ key, value }) =>
+        !plannedKeys.has(key) && !(key === 'metricsPromExporterPort' && Number(value) === generatedPort),
+    )
+    .map(({ key, value }) => [key, value] as const)
   return { ...node, properties: new Map([...node.properties, ...userSettings]) }
 }
 
 const propertiesPath = (node: NodePlan): string => join(node.dir, 'broker.properties')
 
 /** Options for the name server of the local cluster in `dir`. Port 0 selects a free port. */
-export function localNamesrvOptions(dir: string, port: number, clusterSecretFile = ''): NamesrvOptions {
+export function localNamesrvOptions(
+  dir: string,
+  port: number,
+  clusterSecretFile = '',
+  metricsPort?: number,
+): NamesrvOptions {
   const directory = join(dir, 'namesrv')
   const values = {
     listenPort: port,
@@ -94,7 +113,12 @@ export function localNamesrvOptions(dir: string, port: number, clusterSecretFile
   const { entries } = parseProperties(nodeTextFiles.read(configFile) ?? '', configFile)
   const userSettings = entries.filter(({ key }) => !Object.hasOwn(values, key))
   const planned = propertiesOf(values, configFile)
-  const properties = { source: configFile, entries: [...userSettings, ...planned.entries] }
+  const metrics = { metricsExporterType: 'PROM', metricsPromExporterPort: metricsPort ?? 0 }
+  const defaults = propertiesOf(
+    metricsPort === undefined || metricsPort > 65_535 ? {} : metrics,
+    configFile,
+  ).entries.filter(({ key }) => !userSettings.some((entry) => entry.key === key))
+  const properties = { source: configFile, entries: [...defaults, ...userSettings, ...planned.entries] }
   return readNamesrvOptions(properties, { homeDirectory: directory, configFile }).options
 }
 

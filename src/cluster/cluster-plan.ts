@@ -31,6 +31,8 @@ export interface ClusterRequest {
 export interface NodePorts {
   readonly client: number
   readonly peer: number
+  /** If undefined, the node serves no metrics by default. */
+  readonly metrics?: number
   /** Whether the VIP channel port, `client - 2`, is reserved for this node. */
   readonly hasVip?: boolean
   /** Undefined if the node does not serve gRPC. */
@@ -51,6 +53,10 @@ export interface NodePlan {
 export const HOST = '127.0.0.1'
 export const MAX_NODES = 7
 export const MAX_BROKERS = 26
+/** From a node's client port. */
+export const METRICS_PORT_OFFSET = 3
+/** From the first client port. */
+export const NAMESRV_METRICS_PORT_OFFSET = 7
 const PORT_STEP_PER_NODE = 10
 const PORT_STEP_PER_BROKER = 100
 /** Includes removed nodes, because IDs are never reused. More IDs would overlap the ports of the next group. */
@@ -87,6 +93,7 @@ export function portsFrom(base: number, grpcBase?: number): (group: number, node
     return {
       client,
       peer: client + 1,
+      metrics: client + METRICS_PORT_OFFSET,
       hasVip: true,
       grpc: grpcBase === undefined ? undefined : grpcBase + client - base,
     }
@@ -152,6 +159,8 @@ function planGroup(request: ClusterRequest, group: number): readonly NodePlan[] 
       // Disabled by default in RocketMQ, but useful in a cluster meant for experimenting.
       ['enablePropertyFilter', 'true'],
     ])
+    if (ports.metrics !== undefined && ports.metrics <= 65_535)
+      properties.set('metricsExporterType', 'PROM').set('metricsPromExporterPort', String(ports.metrics))
     if (ports.hasVip !== true) properties.set('vipChannel', 'false')
     const { flush, replication, clusterSecretFile } = request
     if (clusterSecretFile !== undefined) properties.set('clusterSecretFile', clusterSecretFile)

@@ -25,6 +25,7 @@ import {
   checkNamesrvPort,
   chooseTopology,
   HOST,
+  NAMESRV_METRICS_PORT_OFFSET,
   nodeKey,
   planCluster,
   portsFrom,
@@ -58,6 +59,8 @@ export interface LocalCluster {
   readonly dir: string
   readonly topology: ClusterTopology
   readonly namesrv: string
+  /** The port of the name server's metrics, if they are enabled. */
+  readonly namesrvMetricsPort?: number | undefined
   /** The settings that clients need, if a server enforces TLS. */
   readonly tls: ClientTls | undefined
   /** A super user from the nodes' configuration; empty if there is none. */
@@ -93,7 +96,12 @@ export async function startLocalCluster(
   const isNew = !existsSync(dir)
   if (isNew) await checkPortsAreFree(plans, request.namesrvPort)
   makeClusterDirectory(dir)
-  const namesrvOptions = localNamesrvOptions(dir, request.namesrvPort, localSecretFile(dir))
+  const namesrvOptions = localNamesrvOptions(
+    dir,
+    request.namesrvPort,
+    localSecretFile(dir),
+    request.port + NAMESRV_METRICS_PORT_OFFSET,
+  )
   const lock = await nodeFileSystem.lock(dir)
   let namesrv: Namesrv | undefined
   let supervisor: Supervisor | undefined
@@ -142,6 +150,8 @@ export async function startLocalCluster(
     dir,
     topology,
     namesrv: address,
+    namesrvMetricsPort:
+      namesrvOptions.metricsExporterType === 'PROM' ? namesrvOptions.metricsPromExporterPort : undefined,
     tls,
     credentials,
     get nodes() {

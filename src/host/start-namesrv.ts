@@ -1,6 +1,6 @@
 /** Starts a name server with the real file system, clock and network. */
 import { systemClock } from '../lib/clock.ts'
-import type { Log } from '../lib/log.ts'
+import { childLog, type Log } from '../lib/log.ts'
 import { Namesrv } from '../namesrv/namesrv.ts'
 import { brokerCertificateNames, type NamesrvOptions } from '../namesrv/options.ts'
 import { nodeTextFiles } from '../namesrv/text-files.ts'
@@ -15,8 +15,10 @@ export async function startNamesrv(options: NamesrvOptions, log: Log): Promise<N
   const clusterSecret = loadClusterSecret(options)
   const nodeNames = brokerCertificateNames(options, clusterSecret !== undefined)
   const network = { sockets: nodeSockets, clock: systemClock, log }
-  const sockets = serverSockets({ options, nodeNames, usesOutboundTls: false, ...network }).clientsAndNodes
-  const deps = { files: nodeTextFiles, clock: systemClock, log, sockets, openFilesMax: openFilesMax() }
+  const { clientsAndNodes: sockets, inMode } = serverSockets({ options, nodeNames, usesOutboundTls: false, ...network })
+  const metricsMode = options.metricsPromExporterTls ?? options['tls.server.mode']
+  const metricsSockets = inMode(metricsMode, childLog({ port: 'metrics' }, log))
+  const deps = { files: nodeTextFiles, clock: systemClock, log, sockets, metricsSockets, openFilesMax: openFilesMax() }
   const namesrv = new Namesrv({ options, clusterSecret, ...deps })
   for (const warning of namesrvSecurityWarnings(options, clusterSecret !== undefined)) log.warn({}, warning)
   await namesrv.start()

@@ -3,7 +3,7 @@
 /** Upper bounds of the buckets, inclusive. A last, unbounded bucket follows. */
 export const BOUNDS_MS: readonly number[] = [
   0.1, 0.2, 0.3, 0.5, 0.75, 1, 1.5, 2, 3, 5, 7.5, 10, 15, 20, 30, 50, 75, 100, 150, 200, 300, 500, 750, 1_000, 2_000,
-  3_000, 5_000, 10_000, 30_000, 60_000, 300_000,
+  3_000, 4_000, 5_000, 10_000, 30_000, 60_000, 300_000,
 ]
 
 export class Histogram {

@@ -5,7 +5,8 @@ import type { Log } from '../lib/log.ts'
 import { ResponseCode } from '../remoting/codes.ts'
 import { type ErrorReplies, type Origin, Router } from '../remoting/route.ts'
 import { maxConnectionsFor, RemotingServer } from '../remoting/server.ts'
-import type { Sockets } from '../net/sockets.ts'
+import { MetricsServer } from '../net/metrics/metrics-server.ts'
+import { nodeSockets, type Sockets } from '../net/sockets.ts'
 import { invalidOptions } from '../lib/options.ts'
 import { AuthThrottle } from '../net/auth-throttle.ts'
 import { NamesrvAccess } from './access.ts'
@@ -14,6 +15,7 @@ import { Rejections } from './rejections.ts'
 import { KvConfig } from './kv-config.ts'
 import { LeaderWatchers } from './leader-watchers.ts'
 import { LiveOptions } from './live-options.ts'
+import { namesrvMetricsText } from './metrics.ts'
 import type { NamesrvOptions } from './options.ts'
 import { namesrvRoutes } from './processors.ts'
 import { RouteTable } from './route-table.ts'
@@ -28,6 +30,8 @@ export interface NamesrvDeps {
   readonly clusterSecret?: ClusterSecret | undefined
   /** Defaults to real TCP sockets. */
   readonly sockets?: Sockets
+  /** For the metrics endpoint. Defaults to `sockets`. */
+  readonly metricsSockets?: Sockets
   /** The process's file descriptor limit; undefined if unlimited. */
   readonly openFilesMax?: number | undefined
 }
@@ -44,6 +48,7 @@ export class Namesrv {
   readonly #kv: KvConfig
   readonly #admins: AdminCheck
   readonly #server: RemotingServer
+  readonly #metrics: MetricsServer | undefined
   readonly #watchers: LeaderWatchers
   /** Connections on which brokers have registered. */
   readonly #brokers = new Set<Origin>()
@@ -87,6 +92,25 @@ export class Namesrv {
       bufferBytesMax: options.maxConnectionBufferBytes,
       connectionsMax: maxConnectionsFor(deps.openFilesMax),
     })
+    if (options.metricsExporterType !== 'PROM') return
+    this.#metrics = new MetricsServer({
+      host: options.metricsPromExporterHost ?? options.bindAddress,
+      port: options.metricsPromExporterPort,
+      sockets: deps.metricsSockets ?? deps.sockets ?? nodeSockets,
+      clock,
+      log,
+    })
+    this.#metrics.serve({
+      metrics: () =>
+        namesrvMetricsText({
+          table: this.#table,
+          connections: this.#server.connections.size,
+          authFailures: throttle.counts,
+          labels: options.metricsLabel,
+        }),
+      // Readiness cannot wait for routes: brokers may reach a name server only once it is ready.
+      notReadyReason: () => Promise.resolve(undefined),
+    })
   }
 
   /** The bound port, which differs from `listenPort` if that is 0. */
@@ -100,6 +124,7 @@ export class Namesrv {
     this.#kv.load()
     this.#admins.load()
     await this.#server.listen()
+    await this.#metrics?.listen()
     // Timers fire before sockets are read. After a pause, process buffered heartbeats before expiring brokers.
     this.#scan = clock.every(options.scanNotActiveBrokerInterval, () => clock.endOfTurn(() => this.#expire()))
     log.info({ host: options.bindAddress, port: this.port }, 'name server is listening')
@@ -107,6 +132,7 @@ export class Namesrv {
 
   async close(): Promise<void> {
     this.#scan?.cancel()
+    await this.#metrics?.close()
     await this.#server.close(CLOSE_GRACE_MS)
     this.#watchers.close()
   }

@@ -15,6 +15,7 @@ import {
 import { type Properties, propertiesOf } from '../lib/properties.ts'
 import { ServerKeys } from '../lib/server-keys.ts'
 import { addressRangesOption } from '../net/address-ranges.ts'
+import { metricsOptions } from '../net/metrics/options.ts'
 import { userOption } from '../net/user-option.ts'
 import type { NodeNames } from '../net/tls/checks.ts'
 import { configuredNodeNames, tlsConfigFileRule, clientPortOptions, tlsRules } from '../net/tls/options.ts'
@@ -110,6 +111,9 @@ export const namesrvOptionTable = {
     doc: 'Memory limit for incomplete frames and unsent responses across all connections. Above it, the connections that use the most are closed.',
   }),
   ...clientPortOptions,
+  ...metricsOptions,
+  metricsPromExporterPort: { ...metricsOptions.metricsPromExporterPort, default: 5_558 },
+  metricsPromExporterHost: { ...metricsOptions.metricsPromExporterHost, defaultDoc: 'bindAddress' },
 } as const
 
 export type NamesrvOptions = OptionValues<typeof namesrvOptionTable>

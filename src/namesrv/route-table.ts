@@ -269,6 +269,10 @@ export class RouteTable {
     return new Map(this.#groups.get(brokerName)?.addresses)
   }
 
+  groupMembers(): ReadonlyMap<number, string>[] {
+    return Array.from(this.#groups.keys(), (brokerName) => this.members(brokerName))
+  }
+
   hasGroup(brokerName: string): boolean {
     return this.#groups.has(brokerName)
   }

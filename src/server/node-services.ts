@@ -76,7 +76,12 @@ export class NodeServices {
     const { clock, log: logger } = parts
     const { proposals, replica } = core
     const { peers, clients, relay } = network
-    this.#stats = new BrokerStats({ clock, clusterName: options.brokerClusterName, maxItems: MAX_STAT_ITEMS })
+    this.#stats = new BrokerStats({
+      clock,
+      clusterName: options.brokerClusterName,
+      maxItems: MAX_STAT_ITEMS,
+      latencies: { commit: core.pending.commitLatency, fsync: state.slowDisk.latency },
+    })
     const { store } = state
     const isAlone = (): boolean => isOnlyCopy(replica.status(), peers.ids, state.log.corruptRanges())
     this.#corruptMessages = new CorruptMessages({ isOnlyCopy: isAlone, store, stats: this.#stats, clock, log: logger })
@@ -234,6 +239,7 @@ export class NodeServices {
   roleChanged(): void {
     const { role, term } = this.#deps.leadership.view
     if (role === 'leader') this.#deps.tables.locks.elected(term)
+    this.#stats.roleChanged(this.#deps.leadership.view)
     this.#clients.roleChanged()
     this.#pop.popHold.wakeAll()
     this.#group.roleChanged()

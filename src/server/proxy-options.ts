@@ -1,6 +1,6 @@
 /** Proxy options, with the keys of RocketMQ's `rmq-proxy.json` (ProxyConfig, AuthConfig) and the broker's for TLS. */
 import { messageOptions } from '../broker/config/options-messages.ts'
-import { metricsOptions } from '../broker/config/options-metrics.ts'
+import { metricsOptions } from '../net/metrics/options.ts'
 import { address, addresses, host, port } from '../broker/config/options-values.ts'
 import { HOLD_MS } from '../gateway/cluster/cluster-client.ts'
 import { clusterSecretOptions } from '../lib/cluster-secret.ts'

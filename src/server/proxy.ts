@@ -1,7 +1,7 @@
 /** A stateless proxy (RocketMQ's cluster mode): client gateways on top of a `ClusterClient`. */
 import { formatAddress } from '../broker/config/options-values.ts'
-import { exposition, type Metric } from '../broker/metrics/exposition.ts'
-import { MetricsServer } from '../broker/metrics/metrics-server.ts'
+import { exposition, type Metric } from '../net/metrics/exposition.ts'
+import { MetricsServer } from '../net/metrics/metrics-server.ts'
 import { ClusterClient, type GroupStatus } from '../gateway/cluster/cluster-client.ts'
 import { ProxyGateway } from '../gateway/remoting/proxy-gateway.ts'
 import type { Clock } from '../lib/clock.ts'

@@ -2,6 +2,8 @@
  * Detects a disk that is too slow for a leader: its 99th percentile fsync latency has exceeded a limit for some time,
  * or a single fsync has been pending for that long. Callers pass in monotonic times in milliseconds.
  */
+import { Histogram } from '../../lib/histogram.ts'
+
 export interface SlowDiskOptions {
   /** An fsync that takes longer than this is slow. */
   readonly limitMs: number
@@ -19,6 +21,8 @@ const SLOW_FRACTION = 0.01
 const SAMPLES_MAX = 4096
 
 export class SlowDisk {
+  /** All fsyncs since start-up. */
+  readonly latency = new Histogram()
   readonly #options: SlowDiskOptions
   /** Oldest first. Samples from index `#from` on are within the window; earlier ones have expired. */
   #samples: Sample[] = []
@@ -44,6 +48,7 @@ export class SlowDisk {
     if (this.#startedAtMs === undefined) return
     const durationMs = nowMs - this.#startedAtMs
     this.#startedAtMs = undefined
+    this.latency.record(durationMs)
     this.#samples.push({ endMs: nowMs, durationMs })
     if (durationMs > limitMs) {
       this.#slowCount++

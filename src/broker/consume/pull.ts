@@ -60,7 +60,7 @@ export interface PullDeps {
   readonly responses: { readonly isBackedUp: boolean }
   readonly leadership: Pick<Leadership, 'isReady'>
   readonly identity: BrokerIdentity
-  readonly stats: Pick<BrokerStats, 'got' | 'getMissed'>
+  readonly stats: Pick<BrokerStats, 'got' | 'getMissed' | 'started' | 'finished'>
   readonly clock: Clock
   readonly options: {
     readonly brokerPermission: number
@@ -197,12 +197,19 @@ export function pullHandlers(deps: PullDeps): Pick<Handlers, 'pull'> {
       accept,
       lease: pull.lease,
     }
+    const startedMs = deps.stats.started()
     const result = store.pull(read)
-    if (!(result instanceof Promise)) return finish(pull, result, mayPark)
+    if (!(result instanceof Promise)) {
+      deps.stats.finished('read', startedMs)
+      return finish(pull, result, mayPark)
+    }
     result
       .catch((error: unknown) => deps.corruptMessages.skipLost(read, error))
       .then(
-        (value) => finish(pull, value, mayPark),
+        (value) => {
+          deps.stats.finished('read', startedMs)
+          finish(pull, value, mayPark)
+        },
         (error: unknown) => fail(pull.done, error),
       )
   }
@@ -220,7 +227,7 @@ export function pullHandlers(deps: PullDeps): Pick<Handlers, 'pull'> {
     if (status.outcome === 'empty' && mayPark && park(pull)) return
     const skippedAll = result.status === 'noMatched' && result.nextQueueOffset >= result.maxQueueOffset
     if (pull.isResumed && skippedAll && park({ ...pull, queueOffset: result.nextQueueOffset })) return
-    if (status.outcome === 'found') deps.stats.got(topic, group, result.count, result.bytes)
+    if (status.outcome === 'found') deps.stats.got(topic, group, result)
     else deps.stats.getMissed()
     complete(pull, result, status)
   }

@@ -7,6 +7,7 @@ import { languageName } from '../../lib/client-versions.ts'
 import { nextTurn } from '../../lib/clock.ts'
 import { isDlqTopic, isRetryTopic, isSystemGroup, isSystemTopic } from '../../message/topic-name.ts'
 import type { AuthRejection } from '../../net/auth-throttle.ts'
+import { exposition, histogramSamples, type Metric, type Sample } from '../../net/metrics/exposition.ts'
 import { usedRatio } from '../../store/index.ts'
 import type { BrokerOptions } from '../config/options.ts'
 import type { SubscriptionGroups } from '../metadata/subscription-groups.ts'
@@ -15,11 +16,10 @@ import type { Leadership } from '../replication/leadership.ts'
 import type { Clients, Member } from '../sessions/clients.ts'
 import type { BrokerStats, StatName } from '../stats/broker-stats.ts'
 import { type ConsumerLag, type ConsumerLagDeps, consumerLags } from './consumer-lag.ts'
-import { exposition, type Metric, type Sample } from './exposition.ts'
 import type { NodeRuntime } from './runtime-table.ts'
 
 export interface BrokerMetricsDeps extends ConsumerLagDeps {
-  readonly stats: Pick<BrokerStats, 'sums'>
+  readonly stats: Pick<BrokerStats, 'sums' | 'latencies' | 'rejections' | 'elections'>
   readonly clients: Pick<Clients, 'producerGroups' | 'producers' | 'consumerGroups' | 'consumerGroup'>
   readonly topics: Pick<Topics, 'all'>
   readonly groups: Pick<SubscriptionGroups, 'all'>
@@ -102,6 +102,23 @@ export const families: readonly Family[] = [
   ),
   gauge('rocketmq_storage_message_reserve_time', 'Age of the oldest message in milliseconds', ({ runtime }) =>
     stored(runtime.earliestMessageTimestampMs < 0 ? 0 : runtime.nowMs - runtime.earliestMessageTimestampMs),
+  ),
+  latency('send', 'Time from admitting a send request to its outcome, on the leader'),
+  latency('commit', 'Time from proposing a log entry to its commit, on the leader'),
+  latency('fsync', 'Duration of an fsync or a synchronous write of the CommitLog'),
+  latency('delivery', 'Time from storing a message to delivering it to a consumer group'),
+  counter(
+    'raftmq_elections_total',
+    'Elections in which this node was a candidate, not counting pre-votes',
+    ({ deps }) => one(deps.stats.elections.campaigns),
+  ),
+  counter(
+    'raftmq_leader_changes_total',
+    'Terms in which this node has seen a leader, including the first',
+    ({ deps }) => one(deps.stats.elections.leaderChanges),
+  ),
+  counter('raftmq_rejections_total', 'Operations that failed on this node, by error code (`reason`)', ({ deps }) =>
+    Array.from(deps.stats.rejections, ([reason, value]) => ({ labels: { reason }, value })),
   ),
   counter('raftmq_authentication_failures_total', 'Requests rejected for missing or wrong credentials', ({ deps }) =>
     one(deps.authFailures.failed),
@@ -192,6 +209,11 @@ function counter(name: string, help: string, samples: Family['samples']): Family
 
 function gauge(name: string, help: string, samples: Family['samples']): Family {
   return { name, type: 'gauge', help, samples }
+}
+
+function latency(of: keyof BrokerStats['latencies'], help: string): Family {
+  const samples: Family['samples'] = ({ deps }) => histogramSamples(deps.stats.latencies[of])
+  return { name: `raftmq_${of}_latency_seconds`, type: 'histogram', help, samples }
 }
 
 /** A gauge for one `raftmq.*` runtime info key. By default `commitIndex` becomes `raftmq_commit_index`. */

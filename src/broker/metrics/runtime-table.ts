@@ -3,6 +3,7 @@
  * ScheduleMessageService.buildRunningStats). Every key is always present, because tools parse most values as numbers.
  */
 import { PROTOCOL_VERSION } from '../../lib/client-versions.ts'
+import { BOUNDS_MS, quantileMs } from '../../lib/histogram.ts'
 import { SystemTopic } from '../../message/topic-name.ts'
 import { type DiskSpace, type MessageStore, usedRatio } from '../../store/index.ts'
 import type { PullHold } from '../consume/pull-hold.ts'
@@ -66,11 +67,7 @@ export function runtimeTable(deps: RuntimeTableDeps, node: NodeRuntime): Map<str
     putMessageFailedTimes: counters.putFailed,
     putMessageSizeTotal: counters.putBytes,
     putMessageAverageSize: averageBytes,
-    putMessageEntireTimeMax: 0,
-    putMessageDistributeTime: '',
-    getMessageEntireTimeMax: 0,
-    putLatency99: 0,
-    putLatency999: 0,
+    ...latencies(deps.stats),
     getFoundTimesTotal: counters.getFound,
     getMissTimesTotal: counters.getMissed,
     getTransferredMsgCount: counters.getMessages,
@@ -132,6 +129,51 @@ function rates(stats: BrokerStats): Record<string, string> {
     getTotalTps: text('getFound', 'getMissed'),
     getTransferredTps: transferred,
     getTransferedTps: transferred,
+  }
+}
+
+/** RocketMQ StoreStatsService.PUT_MESSAGE_ENTIRE_TIME_MAX_DESC, which counts whole milliseconds. */
+const DISTRIBUTION: readonly (readonly [label: string, upToMs: number])[] = [
+  ['<=0ms', 1],
+  ['0~10ms', 10],
+  ['10~50ms', 50],
+  ['50~100ms', 100],
+  ['100~200ms', 200],
+  ['200~500ms', 500],
+  ['500ms~1s', 1_000],
+  ['1~2s', 2_000],
+  ['2~3s', 3_000],
+  ['3~4s', 4_000],
+  ['4~5s', 5_000],
+  ['5~10s', 10_000],
+  ['10s~', Infinity],
+]
+
+/** In milliseconds. As in RocketMQ, maxima are since start-up, and the send distribution covers the last minute. */
+function latencies({ latencies: all, recentSendCounts: recent }: BrokerStats): Record<string, string | number> {
+  const { send, commit, fsync, read } = all
+  const distribution = DISTRIBUTION.map(([label, upToMs], at) => {
+    const aboveMs = DISTRIBUTION[at - 1]?.[1] ?? 0
+    const inRange = recent.filter((_, bucket) => {
+      const boundMs = BOUNDS_MS[bucket] ?? Infinity
+      return boundMs > aboveMs && boundMs <= upToMs
+    })
+    return `[${label}]:${inRange.reduce((sum, count) => sum + count, 0)} `
+  })
+  const ofSends = (quantile: number): string => Math.min(quantileMs(recent, quantile) ?? 0, send.maxMs).toFixed(2)
+  const ofFsyncs = (quantile: number): string => quantileMs([...fsync.counts], quantile)?.toFixed(2) ?? ''
+  return {
+    putMessageEntireTimeMax: Math.ceil(send.maxMs),
+    putMessageDistributeTime: distribution.join(''),
+    getMessageEntireTimeMax: Math.ceil(read.maxMs),
+    putLatency99: ofSends(0.99),
+    putLatency999: ofSends(0.999),
+    'raftmq.fsyncP50Ms': ofFsyncs(0.5),
+    'raftmq.fsyncP99Ms': ofFsyncs(0.99),
+    // Bucket counts, from which the console derives its charts.
+    'raftmq.latency.send': send.counts.join(),
+    'raftmq.latency.commit': commit.counts.join(),
+    'raftmq.latency.fsync': fsync.counts.join(),
   }
 }
 

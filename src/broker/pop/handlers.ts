@@ -151,7 +151,7 @@ export function popHandlers(deps: PopHandlersDeps) {
 
   function deliver({ selection: { topic, group }, done }: PendingPop, result: Popped): void {
     const { popTimeMs, queues, slices, rest: remaining } = result
-    deps.stats.got(topic, group, result.count, result.bytes)
+    deps.stats.got(topic, group, result)
     for (const { topic: source, queueId, start, offsets: popped } of queues) {
       deps.resets.onPop(source, group, queueId)
       deps.pullOffsets.record({ topic: source, group, queueId, queueOffset: (popped.at(-1) ?? start) + 1 })

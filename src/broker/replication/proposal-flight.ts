@@ -42,6 +42,7 @@ export interface InFlightEntry {
   readonly proposedMs: number
   /** Whether the entry has been removed from the backlog. */
   isDrained: boolean
+  isCommitted: boolean
   /** Bytes of its items that were acknowledged before the commit. */
   earlyBytes: number
 }
@@ -77,7 +78,18 @@ export function inFlightEntry(
   }: Pick<InFlightEntry, 'items' | 'queueOffsets' | 'placed' | 'bytes' | 'proposedMs'>,
 ): InFlightEntry {
   // Avoid spread syntax: each property after a spread is a slow call into the V8 runtime.
-  return { index, term, items, queueOffsets, placed, bytes, proposedMs, isDrained: false, earlyBytes: 0 }
+  return {
+    index,
+    term,
+    items,
+    queueOffsets,
+    placed,
+    bytes,
+    proposedMs,
+    isDrained: false,
+    isCommitted: false,
+    earlyBytes: 0,
+  }
 }
 
 /** The send results for the entry's records in the range [`from`, `to`). */

@@ -14,6 +14,7 @@
  */
 import { assert, present } from '../../lib/assert.ts'
 import { type Clock, type Timer, oncePerTurn } from '../../lib/clock.ts'
+import { Histogram } from '../../lib/histogram.ts'
 import { TransitMap } from '../../lib/transit-map.ts'
 import { draftLength, draftMessages, type MessagesDraft } from '../../message/batch-draft.ts'
 import type { RecordDraft } from '../../message/record.ts'
@@ -79,6 +80,8 @@ export interface ProposalsDeps {
 const COMMAND_BYTES = 256
 
 export class LocalProposals implements Proposals {
+  /** From proposing an entry to its commit. */
+  readonly commitLatency = new Histogram()
   readonly #deps: ProposalsDeps
   readonly #queue: ProposalQueue
   readonly #flights = new TransitMap<number, InFlightEntry>()
@@ -312,6 +315,8 @@ export class LocalProposals implements Proposals {
   }
 
   #acknowledge(flight: InFlightEntry, result: unknown): void {
+    if (!flight.isCommitted) this.commitLatency.record(this.#deps.clock.monotonicMs() - flight.proposedMs)
+    flight.isCommitted = true
     this.#drain(flight)
     let from = 0
     for (const item of flight.items) {

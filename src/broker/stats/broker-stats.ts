@@ -4,8 +4,11 @@
  * restart.
  */
 import type { Clock, Timer } from '../../lib/clock.ts'
+import { errorCode } from '../../lib/errors.ts'
+import { countsSince, Histogram } from '../../lib/histogram.ts'
 import { type MessagesDraft, draftMessages, draftLength } from '../../message/batch-draft.ts'
-import type { RecordDraft } from '../../message/record.ts'
+import { type RecordDraft, recordSize, recordStoreTimestampMs } from '../../message/record.ts'
+import { isSystemGroup } from '../../message/topic-name.ts'
 import type { Command } from '../common/ports.ts'
 
 /** The statistic names are RocketMQ's, except for the last. */
@@ -78,6 +81,8 @@ const MINUTE_SAMPLES = 7
 const HOUR_SAMPLES = 7
 const DAY_SAMPLES = 25
 const RATE_SECONDS = [10, 60, 600] as const
+/** Ordinary answers to queries. */
+const NOT_REJECTIONS: ReadonlySet<string> = new Set(['BROKER_NOT_FOUND', 'BROKER_CONSUMER_OFFLINE'])
 
 export interface BrokerStatsDeps {
   readonly clock: Clock
@@ -85,9 +90,19 @@ export interface BrokerStatsDeps {
   readonly clusterName: string
   /** Maximum number of (name, key) items. Further items count only toward the totals. */
   readonly maxItems: number
+  /** Recorded by the layers below. */
+  readonly latencies?: { readonly commit: Histogram; readonly fsync: Histogram }
 }
 
 export class BrokerStats {
+  readonly latencies: Readonly<Record<'send' | 'commit' | 'fsync' | 'read' | 'delivery', Histogram>>
+  /** By error code. Some start at 0, because Prometheus cannot see the first increase of a new series. */
+  readonly rejections = new Map(['BROKER_BUSY', 'BROKER_DISK_FULL', 'BROKER_OUTCOME_UNKNOWN'].map((code) => [code, 0]))
+  readonly elections = { campaigns: 0, leaderChanges: 0 }
+  #campaignTerm = 0
+  #leaderTerm = 0
+  /** Readings of the send latency buckets, for the last minute. */
+  readonly #sendCounts: ArrayLike<number>[] = [[]]
   readonly #deps: BrokerStatsDeps
   /** By name, then by key. */
   readonly #items = new Map<string, Map<string, Item>>()
@@ -104,6 +119,8 @@ export class BrokerStats {
 
   constructor(deps: BrokerStatsDeps) {
     this.#deps = deps
+    const { commit = new Histogram(), fsync = new Histogram() } = deps.latencies ?? {}
+    this.latencies = { send: new Histogram(), commit, fsync, read: new Histogram(), delivery: new Histogram() }
     this.#day = Math.floor(deps.clock.nowMs() / DAY_MS)
     this.#seconds.push(this.#counterSample())
     this.#timers = [
@@ -138,8 +155,55 @@ export class BrokerStats {
     this.#counters.putFailed++
   }
 
-  /** Counts messages delivered to a consumer. */
-  got(topic: string, group: string, messages: number, bytes: number): void {
+  /** Returns the start time to pass to `finished`. */
+  started(): number {
+    return this.#deps.clock.monotonicMs()
+  }
+
+  finished(operation: 'send' | 'read', startedMs: number): void {
+    this.latencies[operation].record(this.#deps.clock.monotonicMs() - startedMs)
+  }
+
+  /** The send latency buckets of about the last minute. */
+  get recentSendCounts(): number[] {
+    return countsSince(this.latencies.send.counts, this.#sendCounts[0] ?? [])
+  }
+
+  rejected(error: Error): void {
+    const code = errorCode(error) ?? 'UNKNOWN'
+    if (!NOT_REJECTIONS.has(code)) this.rejections.set(code, (this.rejections.get(code) ?? 0) + 1)
+  }
+
+  /** Counts each term at most once. The only voter of a group becomes leader without being seen as a candidate. */
+  roleChanged({
+    role,
+    term,
+    leader,
+  }: {
+    readonly role: string
+    readonly term: number
+    readonly leader: string | null
+  }): void {
+    if ((role === 'candidate' || role === 'leader') && term > this.#campaignTerm) {
+      this.#campaignTerm = term
+      this.elections.campaigns++
+    }
+    if (leader !== null && term > this.#leaderTerm) {
+      this.#leaderTerm = term
+      this.elections.leaderChanges++
+    }
+  }
+
+  /** Counts messages delivered to a consumer. `slices` hold their records. */
+  got(topic: string, group: string, { count: messages, bytes, slices }: Delivered): void {
+    // Tools browse old messages, which says nothing about consumers.
+    if (!isSystemGroup(group)) {
+      const nowMs = this.#deps.clock.nowMs()
+      for (const slice of slices) {
+        for (let at = 0; at < slice.length; at += recordSize(slice, at))
+          this.latencies.delivery.record(Math.max(0, nowMs - recordStoreTimestampMs(slice, at)))
+      }
+    }
     this.#counters.getFound++
     this.#counters.getMessages += messages
     const key = `${topic}@${group}`
@@ -259,6 +323,8 @@ export class BrokerStats {
   }
 
   #sample(window: 'minute' | 'hour' | 'day', keep: number): void {
+    if (window === 'minute' && this.#sendCounts.push(this.latencies.send.counts.slice()) > keep)
+      this.#sendCounts.shift()
     for (const items of this.#items.values()) {
       for (const item of items.values()) {
         const samples = item[window]
@@ -281,6 +347,12 @@ export class BrokerStats {
     const elapsedMs = last.atMs - first.atMs
     return { sum, tps: elapsedMs <= 0 ? 0 : (sum * 1_000) / elapsedMs, avgpt: times === 0 ? 0 : sum / times }
   }
+}
+
+interface Delivered {
+  readonly count: number
+  readonly bytes: number
+  readonly slices: readonly Buffer[]
 }
 
 export interface Totals {

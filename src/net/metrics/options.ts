@@ -1,6 +1,6 @@
-/** Prometheus exporter options (RocketMQ BrokerConfig, MetricsExporterType), used by `src/broker/metrics`. */
-import { oneOf, option, optional } from '../../lib/options.ts'
-import { host, port } from './options-values.ts'
+/** Prometheus exporter options (RocketMQ BrokerConfig, MetricsExporterType), shared by all servers. */
+import { isHost } from '../../lib/hosts.ts'
+import { integer, oneOf, option, optional } from '../../lib/options.ts'
 
 /** A valid Prometheus label name. */
 const LABEL = /^[a-zA-Z_][a-zA-Z0-9_]*$/
@@ -10,12 +10,20 @@ export const metricsOptions = {
     default: 'DISABLE',
     doc: 'PROM serves Prometheus metrics at `http://metricsPromExporterHost:metricsPromExporterPort/metrics` (`https` with TLS).',
   }),
-  metricsPromExporterPort: port({
+  metricsPromExporterPort: integer({
     default: 5_557,
+    min: 1,
+    max: 65_535,
     doc: 'Port of the metrics endpoint. Nodes on the same host need different ports.',
   }),
   metricsPromExporterHost: optional(
-    host({ default: '', doc: 'Address that the metrics endpoint listens on.' }),
+    option<string>({
+      default: '',
+      allowed: 'a host name or IP address, without a port',
+      doc: 'Address that the metrics endpoint listens on.',
+      parse: (text) => [text.replace(/^\[(.*)\]$/, '$1')].find(isHost),
+      format: String,
+    }),
     'brokerIP1, or bindAddress if brokerIP1 is not a local address',
   ),
   metricsPromExporterTls: optional(

@@ -1,14 +1,15 @@
 /**
- * Serves `GET /metrics` for Prometheus, like RocketMQ's PrometheusHttpServer, and `GET /ready` for rolling restarts.
- * The injected sockets determine whether TLS is used.
+ * Serves `GET /metrics` for Prometheus, like RocketMQ's PrometheusHttpServer, `GET /health` for liveness and
+ * `GET /ready` for rolling restarts. The injected sockets determine whether TLS is used.
  */
 import type { IncomingMessage, Server } from 'node:http'
 import { getBuiltinModule } from 'node:process'
 import type { Clock, Timer } from '../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
-import { ConnectionLimiter } from '../../net/connection-limiter.ts'
-import { type Listener, plainHost, type Sockets, type StreamSocket } from '../../net/sockets.ts'
+import { ConnectionLimiter } from '../connection-limiter.ts'
+import { type Listener, plainHost, type Sockets, type StreamSocket } from '../sockets.ts'
+import { watchEventLoop } from './event-loop-delay.ts'
 import { CONTENT_TYPE } from './exposition.ts'
 
 export interface MetricsServerDeps {
@@ -29,12 +30,13 @@ export interface MetricsSources {
   readonly notReadyReason: () => Promise<string | undefined>
 }
 
-/** Prometheus needs one connection. The limit protects the broker's file descriptors. */
+/** Prometheus needs one connection. The limit protects the server's file descriptors. */
 const CONNECTIONS_MAX = 16
 /** Idle timeout for sending a request and reading a response. */
 const TIMEOUT_MS = 10_000
 /** The advertised address may belong to a proxy, or be a name that resolves only once the node is up. */
 const NOT_LOCAL: ReadonlySet<string | undefined> = new Set(['EADDRNOTAVAIL', 'ENOTFOUND', 'EAI_AGAIN'])
+const PATHS: ReadonlySet<string | undefined> = new Set(['/', '/metrics', '/health', '/ready'])
 
 export class MetricsServer {
   readonly #deps: MetricsServerDeps
@@ -48,6 +50,7 @@ export class MetricsServer {
   #sources: MetricsSources | undefined
   /** The scrape in progress, shared by concurrent requests. */
   #scrape: Promise<string> | undefined
+  #eventLoopWatch: Timer | undefined
   #isClosed = false
 
   constructor(deps: MetricsServerDeps) {
@@ -76,7 +79,7 @@ export class MetricsServer {
     })
   }
 
-  /** Starts listening. A failure is logged and does not stop the broker. */
+  /** Starts listening. A failure is logged and does not stop the server. */
   async listen(): Promise<void> {
     const { host, fallbackHost, port, log } = this.#deps
     try {
@@ -86,6 +89,7 @@ export class MetricsServer {
       })
       // `close` was called while the listener was opening.
       if (this.#isClosed) await this.#listener.close()
+      else this.#eventLoopWatch = watchEventLoop()
     } catch (error) {
       log.error({ host, port, reason: errorMessage(error) }, 'metrics are disabled: cannot listen on the metrics port')
     }
@@ -99,6 +103,7 @@ export class MetricsServer {
   async close(): Promise<void> {
     this.#isClosed = true
     this.#sources = undefined
+    this.#eventLoopWatch?.cancel()
     const closed = this.#listener?.close()
     for (const socket of this.#connections.keys()) socket.destroy()
     await closed
@@ -143,8 +148,10 @@ export class MetricsServer {
   async #respond({ url = '', method }: IncomingMessage): Promise<{ readonly status: number; readonly text: string }> {
     const [path] = url.split('?')
     const isReadiness = path === '/ready'
-    if (path !== '/' && path !== '/metrics' && !isReadiness) return { status: 404, text: 'see /metrics and /ready\n' }
+    if (!PATHS.has(path)) return { status: 404, text: 'see /metrics, /health and /ready\n' }
     if (method !== 'GET' && method !== 'HEAD') return { status: 405, text: 'use GET or HEAD\n' }
+    // Also during recovery, which can take a long time.
+    if (path === '/health') return { status: 200, text: 'ok\n' }
     const sources = this.#sources
     if (sources === undefined) return { status: 503, text: 'the node is starting\n' }
     try {

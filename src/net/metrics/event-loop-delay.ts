@@ -1,0 +1,28 @@
+/** Samples the delay of the event loop, which all servers in a process share. */
+import { systemClock, type Timer } from '../../lib/clock.ts'
+import { Histogram } from '../../lib/histogram.ts'
+
+const PERIOD_MS = 100
+
+export const eventLoopDelay = new Histogram()
+const watchers = new Set<Timer>()
+let timer: Timer | undefined
+
+/** Sampling runs until every watcher is cancelled. */
+export function watchEventLoop(): Timer {
+  const watcher = {
+    cancel() {
+      if (watchers.delete(watcher) && watchers.size === 0) timer?.cancel()
+    },
+  }
+  if (watchers.add(watcher).size === 1) sample()
+  return watcher
+}
+
+function sample(): void {
+  const dueMs = systemClock.monotonicMs() + PERIOD_MS
+  timer = systemClock.after(PERIOD_MS, () => {
+    eventLoopDelay.record(Math.max(0, systemClock.monotonicMs() - dueMs))
+    sample()
+  })
+}

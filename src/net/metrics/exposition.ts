@@ -1,0 +1,90 @@
+/** Renders metrics in the Prometheus text format with prom-client, which is loaded on the first scrape. */
+import type { Registry } from 'prom-client'
+import { BOUNDS_MS, type Histogram } from '../../lib/histogram.ts'
+import { eventLoopDelay } from './event-loop-delay.ts'
+
+type Labels = Readonly<Record<string, string>>
+
+export interface Sample {
+  /** Appended to the name, for the parts of a histogram. */
+  readonly suffix?: string
+  readonly labels?: Labels
+  readonly value: number
+}
+
+export interface Metric {
+  readonly name: string
+  readonly type: 'counter' | 'gauge' | 'histogram'
+  readonly help: string
+  readonly samples: readonly Sample[]
+}
+
+export const CONTENT_TYPE = 'text/plain; version=0.0.4; charset=utf-8'
+
+export const eventLoopFamily = {
+  name: 'raftmq_event_loop_delay_seconds',
+  type: 'histogram',
+  help: 'How late a timer fires, sampled every 100 ms',
+} as const
+
+/** The samples of a metric of the type `histogram`, in seconds. */
+export function histogramSamples({ counts, sumMs }: Pick<Histogram, 'counts' | 'sumMs'>): Sample[] {
+  let total = 0
+  const buckets = Array.from(counts, (count, at) => {
+    const boundMs = BOUNDS_MS[at]
+    const le = boundMs === undefined ? '+Inf' : String(Math.round(boundMs * 1_000) / 1e6)
+    return { suffix: '_bucket', labels: { le }, value: (total += count) }
+  })
+  return [...buckets, { suffix: '_sum', value: sumMs / 1_000 }, { suffix: '_count', value: total }]
+}
+
+/** prom-client renders a metric synchronously, so thousands of topics would block the event loop. */
+const SAMPLES_PER_CHUNK = 500
+
+/** Shared by all nodes in the process: the collectors cannot be stopped. */
+let processMetrics: Registry | undefined
+
+/**
+ * Yields the text in chunks, followed by the event loop delay and the standard `process_*` and `nodejs_*` metrics. `common` labels are added to
+ * every sample unless it has a label of the same name. Metrics without samples are omitted.
+ */
+export async function* exposition(metrics: Iterable<Metric>, common: Labels): AsyncGenerator<string, void, void> {
+  const client = await import('prom-client')
+  // prom-client's histogram cannot be filled from bucket counts, so the samples are supplied as a custom metric.
+  const histogram = ({ name, type, help, samples }: Metric): Promise<string> => {
+    const registry = new client.Registry()
+    const values = samples.map(({ suffix = '', labels, value }) => ({
+      metricName: name + suffix,
+      labels: { ...common, ...labels },
+      value,
+    }))
+    const custom = new client.Gauge({ name, help, registers: [registry] })
+    Object.assign(custom, { get: () => Promise.resolve({ name, type, help, values }) })
+    return registry.metrics()
+  }
+  for (const family of metrics) {
+    const { name, type, help, samples } = family
+    if (type === 'histogram') {
+      yield await histogram(family)
+      continue
+    }
+    for (let start = 0; start < samples.length; start += SAMPLES_PER_CHUNK) {
+      const chunk = samples.slice(start, start + SAMPLES_PER_CHUNK)
+      const registry = new client.Registry()
+      const labelNames = Object.keys(Object.assign({}, common, ...chunk.map(({ labels }) => labels)))
+      const config = { name, help, labelNames, registers: [registry] }
+      const metric = type === 'counter' ? new client.Counter(config) : new client.Gauge(config)
+      for (const { labels, value } of chunk) metric.inc({ ...common, ...labels }, value)
+      const text = await registry.metrics()
+      yield start === 0 ? text : text.replace(/^# HELP .*\n# TYPE .*\n/, '')
+    }
+  }
+  if (processMetrics === undefined) {
+    processMetrics = new client.Registry()
+    client.collectDefaultMetrics({ register: processMetrics })
+  }
+  const labelled = client.Registry.merge([processMetrics])
+  labelled.setDefaultLabels(common)
+  yield (await histogram({ ...eventLoopFamily, samples: histogramSamples(eventLoopDelay) })) +
+    (await labelled.metrics())
+}
