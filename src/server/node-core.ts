@@ -115,7 +115,7 @@ export class NodeCore {
   }
 
   /** The bytes that a leader has in flight, and those it acknowledged before commit. */
-  get pending(): Pick<LocalProposals, 'inFlightBytes' | 'unreplicatedBytes'> {
+  get pending(): Pick<LocalProposals, 'inFlightBytes' | 'unreplicatedBytes' | 'commitLatency'> {
     return this.#local
   }
 

@@ -75,6 +75,7 @@ export class NodeNetwork {
   readonly #deps: NodeNetworkDeps
   readonly #addresses: PeerAddresses
   #healthListener: Listener | undefined
+  #forwardFailed: (error: Error) => void = () => {}
   #namesrvLost: (address: string) => void = () => {}
 
   constructor(deps: NodeNetworkDeps) {
@@ -112,6 +113,7 @@ export class NodeNetwork {
         isSupported: () => deduplicatesSends(peers.commandVersionOf(peers.ids, COMMAND_VERSION)),
         random: deps.parts.random,
       },
+      onFailure: (error) => this.#forwardFailed(error),
       clock,
       options: {
         withinMs: options.forwardTimeoutMs,
@@ -175,6 +177,11 @@ export class NodeNetwork {
     const { raftElectionTimeoutMaxMs: electionTimeoutMaxMs } = options
     this.health = new ServingHealth({ leadership, hasData: deps.hasData, clock, electionTimeoutMaxMs })
     this.#shareViews()
+  }
+
+  /** Calls `listener` for each request that could not be forwarded to a leader. */
+  onForwardFailed(listener: (error: Error) => void): void {
+    this.#forwardFailed = listener
   }
 
   /** Calls `listener` with the address when either side closes a name server connection. */

@@ -82,6 +82,7 @@ export class NodeServices {
       maxItems: MAX_STAT_ITEMS,
       latencies: { commit: core.pending.commitLatency, fsync: state.slowDisk.latency },
     })
+    network.onForwardFailed((error) => this.#stats.rejected(error))
     const { store } = state
     const isAlone = (): boolean => isOnlyCopy(replica.status(), peers.ids, state.log.corruptRanges())
     this.#corruptMessages = new CorruptMessages({ isOnlyCopy: isAlone, store, stats: this.#stats, clock, log: logger })

@@ -7,7 +7,10 @@ import { families } from '../../src/broker/metrics/broker-metrics.ts'
 import type { ErrorSpec } from '../../src/lib/errors.ts'
 import { documentOptions } from '../../src/lib/options.ts'
 import type { KeyClassification, ServerKeys } from '../../src/lib/server-keys.ts'
+import { namesrvFamilies } from '../../src/namesrv/metrics.ts'
+import { eventLoopFamily, exposition } from '../../src/net/metrics/exposition.ts'
 import { namesrvKeys, namesrvOptionTable } from '../../src/namesrv/options.ts'
+import { proxyFamilies } from '../../src/server/proxy.ts'
 import { expectReferencePage, readPage, root } from './pages.ts'
 
 test('the options page matches the option tables', async () => {
@@ -60,13 +63,36 @@ function ignoredKeys(server: string, { others }: ServerKeys): string[] {
   ]
 }
 
+type MetricRow = { readonly name: string; readonly type: string; readonly help: string }
+
+function metricsTable(rows: readonly MetricRow[]): string[] {
+  const lines = rows.map(({ name, type, help }) => `| \`${name}\` | ${type} | ${help.replace(/\.$/, '')} |`)
+  return ['| Name | Type | Description |', '| --- | --- | --- |', ...lines]
+}
+
+/** The default metrics of prom-client. They depend on the platform, so elsewhere than on Linux the page is trusted. */
+async function processFamilies(): Promise<MetricRow[]> {
+  if (process.platform !== 'linux') {
+    const rows = readPage('docs/reference/metrics.md').matchAll(/^\| `((?:process|nodejs)_\w+)` \| (\w+) \| (.*) \|$/gm)
+    return Array.from(rows, ([, name = '', type = '', help = '']) => ({ name, type, help }))
+  }
+  let text = ''
+  for await (const chunk of exposition([], {})) text += chunk
+  const rows = text.matchAll(/^# HELP ((?:process|nodejs)_\w+) (.*)\n# TYPE \w+ (\w+)$/gm)
+  return Array.from(rows, ([, name = '', help = '', type = '']) => ({ name, type, help }))
+}
+
 test('the metrics page matches the metric definitions', async () => {
   await expectReferencePage('metrics', [
     '# Metrics',
     '',
     'With `metricsExporterType=PROM`, a node serves Prometheus metrics at `http://brokerIP1:5557/metrics`. Change the address',
     'with `metricsPromExporterHost` and `metricsPromExporterPort`. If the port is in use, the node logs a warning and runs',
-    'without metrics. The port [uses TLS](../operations/tls.md#prometheus) if the client port does.',
+    'without metrics. The port [uses TLS](../operations/tls.md#prometheus) if the client port does. Name servers (port 5558)',
+    'and proxies (port 5559) have the same options.',
+    '',
+    '`raftmq up` enables metrics: a node serves them on its client port + 3 (10914, 10924, …), and the name server on',
+    '`--port` + 7 (10918).',
     '',
     '```yaml',
     'scrape_configs:',
@@ -83,17 +109,36 @@ test('the metrics page matches the metric definitions', async () => {
     'counted on one node, so you can sum over a group. Every series has the labels `cluster`, `node_type`, `node_id` (the',
     'broker name, as in RocketMQ), `node` (such as `n0`) and those in `metricsLabel`.',
     '',
-    '| Name | Type | Description |',
-    '| --- | --- | --- |',
-    ...families.map(({ name, type, help }) => `| \`${name}\` | ${type} | ${help} |`),
+    ...metricsTable(families),
+    '',
+    'Histograms have buckets from 0.1 ms to 5 minutes. Delivery latency includes the time that a message waits for its consumer.',
+    '',
+    '## Name server metrics',
+    '',
+    'These have the label `node_type="nameserver"`.',
+    '',
+    ...metricsTable(namesrvFamilies),
+    '',
+    '## Proxy metrics',
+    '',
+    'These have the label `node_type="proxy"`.',
+    '',
+    ...metricsTable(proxyFamilies),
+    '',
+    '## Process metrics',
+    '',
+    'Every server exports these. Some `process_*` metrics exist only on Linux.',
+    '',
+    ...metricsTable([eventLoopFamily, ...(await processFamilies())]),
     '',
     '## Readiness',
     '',
     '`GET /ready` on the metrics port returns 200 when the node has caught up with its group, and otherwise 503 with a reason.',
     'Wait for it between the steps of a rolling restart. An open client port does not indicate readiness.',
     '',
-    'Do not configure a liveness probe: a node exits by itself on a fatal error, and recovering a large log can take a long',
-    'time. If the port requires client certificates, give it [its own TLS mode](../operations/tls.md#prometheus) for probes.',
+    '`GET /health` returns 200 as long as the process responds, also during recovery. Never use `/ready` as a liveness probe:',
+    'recovering a large log can take a long time. A node exits by itself on a fatal error.',
+    'If the port requires client certificates, give it [its own TLS mode](../operations/tls.md#prometheus) for probes.',
   ])
 })
 

@@ -25,6 +25,8 @@ export interface ForwarderDeps {
   readonly isDiskFull: () => boolean
   /** Absent: sends are never retried. `isSupported` is false during a rolling upgrade. */
   readonly sendIds?: { readonly isSupported: () => boolean; readonly random: Random }
+  /** Called for each request that no leader has answered. */
+  readonly onFailure?: (error: Error) => void
   readonly clock: Clock
   readonly options: {
     /** Total time to find a leader and get its response. Below the 3 s timeout of stock clients. */
@@ -108,7 +110,7 @@ export class Forwarder {
     const { options, clock, locator, ownId } = this.#deps
     const isFull = this.#bytes > 0 && this.#bytes + request.bytes > options.maxInFlightBytes
     if (this.#inFlight >= options.maxInFlight || isFull) {
-      return request.fail(brokerError('BROKER_BUSY', 'too many requests are waiting for the leader'))
+      return this.#fail(request, brokerError('BROKER_BUSY', 'too many requests are waiting for the leader'))
     }
     this.#inFlight++
     this.#bytes += request.bytes
@@ -150,7 +152,7 @@ export class Forwarder {
       const wasNotSent = ['PEER_UNREACHABLE', 'PEER_BUSY'].includes(errorCode(error) ?? '')
       if (wasNotSent || !isUnsafe) return this.#retry(pending, leader)
       if (request.send === undefined)
-        return this.#release(pending).fail(brokerError('BROKER_OUTCOME_UNKNOWN', 'the leader did not respond'))
+        return this.#fail(this.#release(pending), brokerError('BROKER_OUTCOME_UNKNOWN', 'the leader did not respond'))
       request.send.hadUnknownOutcome = true
       this.#retry(pending, leader)
     }
@@ -189,9 +191,15 @@ export class Forwarder {
 
   #failWithoutLeader(pending: Pending, reason: string): void {
     const { isDiskFull, ownId } = this.#deps
-    this.#release(pending).fail(
+    this.#fail(
+      this.#release(pending),
       brokerError('BROKER_NOT_LEADER', isDiskFull() ? `${reason}; disk full on ${ownId}` : reason),
     )
+  }
+
+  #fail(request: Pick<Forwardable<unknown>, 'fail'>, error: Error): void {
+    this.#deps.onFailure?.(error)
+    request.fail(error)
   }
 
   #release({ request }: Pending): Forwardable<unknown> {

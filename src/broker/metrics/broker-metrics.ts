@@ -117,8 +117,10 @@ export const families: readonly Family[] = [
     'Terms in which this node has seen a leader, including the first',
     ({ deps }) => one(deps.stats.elections.leaderChanges),
   ),
-  counter('raftmq_rejections_total', 'Operations that failed on this node, by error code (`reason`)', ({ deps }) =>
-    Array.from(deps.stats.rejections, ([reason, value]) => ({ labels: { reason }, value })),
+  counter(
+    'raftmq_rejections_total',
+    'Requests that failed on this node or could not be forwarded, by error code (`reason`)',
+    ({ deps }) => Array.from(deps.stats.rejections, ([reason, value]) => ({ labels: { reason }, value })),
   ),
   counter('raftmq_authentication_failures_total', 'Requests rejected for missing or wrong credentials', ({ deps }) =>
     one(deps.authFailures.failed),

@@ -38,7 +38,7 @@ export interface SendWriterDeps {
   readonly topics: Pick<Topics, 'get'>
   /** Present on a SYNC_MASTER. */
   readonly slaveAcks: Pick<SlaveAcks, 'confirm'> | undefined
-  readonly stats: Pick<BrokerStats, 'put' | 'putFailed'>
+  readonly stats: Pick<BrokerStats, 'put' | 'putFailed' | 'started' | 'finished'>
   readonly warnings: Pick<RateLimitedLogger, 'warn'>
   readonly clock: Clock
   /** After `proposalTimeoutMs`, sends that are still pending fail with `BROKER_OUTCOME_UNKNOWN`. */
@@ -51,6 +51,7 @@ type OnStored = (outcomes: readonly SendOutcome[], status: SendStatus, isIdempot
 /** An admitted request. */
 interface Write {
   readonly id: SendId | undefined
+  readonly startedMs: number
   readonly onFailure: (error: Error) => void
   readonly onStored: OnStored
   /** Set when it first waits for an earlier copy. */
@@ -91,7 +92,7 @@ export class SendWriter {
     onError: (error: Error) => void,
     onStored: OnStored,
   ): void {
-    const { admission } = this.#deps
+    const { admission, stats } = this.#deps
     const messages = sends.reduce((sum, { draft }) => sum + draftMessages(draft), 0)
     if (messages > FRAME_RECORDS_MAX) {
       return onError(
@@ -106,11 +107,13 @@ export class SendWriter {
     } catch (error) {
       return onError(this.#countFailure(toError(error)))
     }
+    const startedMs = stats.started()
     const onFailure = (error: Error): void => {
       admission.leave()
+      stats.finished('send', startedMs)
       onError(this.#countFailure(error))
     }
-    this.#submit(sends, { id, onFailure, onStored, deadlineMs: undefined })
+    this.#submit(sends, { id, startedMs, onFailure, onStored, deadlineMs: undefined })
   }
 
   #submit(sends: readonly PreparedSend[], write: Write): void {
@@ -130,6 +133,7 @@ export class SendWriter {
       if (stored === undefined) return write.onFailure(present(error, 'a proposal either stores records or fails'))
       const complete = (status: SendStatus): void => {
         admission.leave()
+        stats.finished('send', write.startedMs)
         for (const put of puts) stats.put(put)
         write.onStored(outcomes(stored), status, isIdempotent)
       }

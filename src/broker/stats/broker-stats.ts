@@ -97,7 +97,9 @@ export interface BrokerStatsDeps {
 export class BrokerStats {
   readonly latencies: Readonly<Record<'send' | 'commit' | 'fsync' | 'read' | 'delivery', Histogram>>
   /** By error code. Some start at 0, because Prometheus cannot see the first increase of a new series. */
-  readonly rejections = new Map(['BROKER_BUSY', 'BROKER_DISK_FULL', 'BROKER_OUTCOME_UNKNOWN'].map((code) => [code, 0]))
+  readonly rejections = new Map(
+    ['BROKER_BUSY', 'BROKER_NOT_LEADER', 'BROKER_DISK_FULL', 'BROKER_OUTCOME_UNKNOWN'].map((code) => [code, 0]),
+  )
   readonly elections = { campaigns: 0, leaderChanges: 0 }
   #campaignTerm = 0
   #leaderTerm = 0

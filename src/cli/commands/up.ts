@@ -33,7 +33,7 @@ export function register(program: Command): void {
     .description(
       'Start a local cluster on 127.0.0.1, with a name server in this process and each broker node in a child process. ' +
         'Ctrl-C stops the cluster; data is kept in --dir across restarts. Client ports start at ' +
-        '--port and increase by 10 per node and by 100 per group. The peer port of a node is its client port + 1.',
+        '--port and increase by 10 per node and by 100 per group. The peer port of a node is its client port + 1, and its metrics port + 3.',
     )
     .option('--nodes <n>', 'nodes per broker group (default: the existing size, or 3)', integerArgument(1, MAX_NODES))
     .option(

@@ -1,16 +1,21 @@
 /** Formats the output of `raftmq up` for a cluster that is ready. */
-import { grpcEndpoints, HOST } from '../../cluster/cluster-plan.ts'
+import { grpcEndpoints, HOST, type NodePlan } from '../../cluster/cluster-plan.ts'
+import { withUserSettings } from '../../cluster/cluster-directory.ts'
 import type { LocalCluster } from '../../cluster/local-cluster.ts'
 import type { Mode } from '../../broker/config/mode.ts'
 
-type ClusterSummary = Pick<LocalCluster, 'namesrv' | 'nodes' | 'dir' | 'topology'>
+type ClusterSummary = Pick<LocalCluster, 'namesrv' | 'nodes' | 'dir' | 'topology' | 'namesrvMetricsPort'>
 
 /** The `--json` output. */
-export function describeClusterJson({ namesrv, nodes }: ClusterSummary, consoleUrl?: string): string {
+export function describeClusterJson(
+  { namesrv, nodes, namesrvMetricsPort }: ClusterSummary,
+  consoleUrl?: string,
+): string {
   return JSON.stringify({
     namesrv,
     grpc: grpcEndpoints(nodes.map(({ plan }) => plan)),
     console: consoleUrl,
+    namesrvMetrics: namesrvMetricsPort === undefined ? undefined : `${HOST}:${namesrvMetricsPort}`,
     groups: modesOf(nodes).map(({ broker, mode }) => ({
       broker,
       ...mode,
@@ -21,6 +26,7 @@ export function describeClusterJson({ namesrv, nodes }: ClusterSummary, consoleU
       id: plan.id,
       pid,
       address: `${HOST}:${plan.ports.client}`,
+      metrics: metricsAddress(plan),
       role: status?.role ?? 'follower',
     })),
   })
@@ -30,6 +36,11 @@ const stableAddresses = (nodes: ClusterSummary['nodes']): ReadonlyMap<string, st
   new Map(
     nodes.flatMap(({ plan }) => (plan.stablePort === undefined ? [] : [[plan.broker, `${HOST}:${plan.stablePort}`]])),
   )
+function metricsAddress(plan: NodePlan): string | undefined {
+  const { properties } = withUserSettings(plan)
+  const port = properties.get('metricsPromExporterPort')
+  return properties.get('metricsExporterType') === 'PROM' && port !== undefined ? `${HOST}:${port}` : undefined
+}
 
 /** The mode of each group as reported by its leader. */
 function modesOf(nodes: ClusterSummary['nodes']): readonly { readonly broker: string; readonly mode: Mode }[] {

@@ -11,6 +11,7 @@ import { unusedPorts } from '../../../src/cluster/free-ports.ts'
 import { startCluster } from '../../../src/cluster/in-process-cluster.ts'
 import { Producer, PushConsumer } from '../../../src/client/index.ts'
 import { systemClock } from '../../../src/lib/clock.ts'
+import { Histogram } from '../../../src/lib/histogram.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { systemRandom } from '../../../src/lib/prng.ts'
 import { nodeSockets } from '../../../src/net/sockets.ts'
@@ -37,10 +38,17 @@ const runtime = {
 /** No popped messages. */
 const checkpoints = { inFlight: () => 0, firstInFlight: () => undefined }
 
+const empty = new Histogram()
+
 /** An idle node. */
 const idle: BrokerMetricsDeps = {
   authFailures: { failed: 0, throttled: 0, denied: 0 },
-  stats: { sums: () => [] },
+  stats: {
+    sums: () => [],
+    latencies: { send: empty, commit: empty, fsync: empty, read: empty, delivery: empty },
+    rejections: new Map(),
+    elections: { campaigns: 0, leaderChanges: 0 },
+  },
   clients: {
     producerGroups: () => [],
     producers: () => undefined,
@@ -292,7 +300,7 @@ describe('Prometheus metrics', () => {
       systemClock.endOfTurn(run)
     }
     const sums = (name: string): typeof topics => (name === 'TOPIC_PUT_NUMS' ? topics : [])
-    const text = await metricsText({ ...idle, stats: { sums }, clock: { endOfTurn } })
+    const text = await metricsText({ ...idle, stats: { ...idle.stats, sums }, clock: { endOfTurn } })
     expect(text.match(/^rocketmq_messages_in_total\{/gm)).toHaveLength(2_000)
     expect(text.match(/^# TYPE rocketmq_messages_in_total /gm)).toHaveLength(1)
     expect(turns).toBeGreaterThanOrEqual(4)
