@@ -271,9 +271,30 @@ describe('local cluster', () => {
       namesrv: '127.0.0.1:9876',
       groups: [{ broker: 'broker-a', flush: 'sync', replication: 'sync' }],
       nodes: [
-        { broker: 'broker-a', id: 'n0', pid: 100, address: '127.0.0.1:10911', metrics: '127.0.0.1:10914', role: 'follower' },
-        { broker: 'broker-a', id: 'n1', pid: 101, address: '127.0.0.1:10921', metrics: '127.0.0.1:10924', role: 'leader' },
-        { broker: 'broker-a', id: 'n2', pid: 102, address: '127.0.0.1:10931', metrics: '127.0.0.1:10934', role: 'follower' },
+        {
+          broker: 'broker-a',
+          id: 'n0',
+          pid: 100,
+          address: '127.0.0.1:10911',
+          metrics: '127.0.0.1:10914',
+          role: 'follower',
+        },
+        {
+          broker: 'broker-a',
+          id: 'n1',
+          pid: 101,
+          address: '127.0.0.1:10921',
+          metrics: '127.0.0.1:10924',
+          role: 'leader',
+        },
+        {
+          broker: 'broker-a',
+          id: 'n2',
+          pid: 102,
+          address: '127.0.0.1:10931',
+          metrics: '127.0.0.1:10934',
+          role: 'follower',
+        },
       ],
     })
     const text = describeCluster(cluster)
