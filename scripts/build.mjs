@@ -1,6 +1,6 @@
 import { build, install, main } from './steps.mjs'
 
-const USAGE = 'npm run build: builds dist/ from src/ if the sources changed'
+const USAGE = 'npm run build: builds dist/ from src/ and console/ if the sources changed'
 
 await main(async () => {
   await install()

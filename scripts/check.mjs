@@ -5,6 +5,7 @@ const checks = [
   { name: 'format (biome)', command: () => [tool('@biomejs/biome', 'biome'), ['format', '.']] },
   { name: 'lint (oxlint, with types)', command: () => [tool('oxlint'), ['--type-aware', '--deny-warnings']] },
   { name: 'types (tsc)', command: () => [tool('typescript', 'tsc'), ['-p', '.']] },
+  { name: 'types of the web console (tsc)', command: () => [tool('typescript', 'tsc'), ['-p', 'console']] },
   { name: 'unused files and exports (knip)', command: () => [tool('knip'), []] },
   { name: 'package (publint)', command: () => [tool('publint'), ['--strict']] },
   {

@@ -1,7 +1,7 @@
 // Optional development tools that npm cannot install. They are kept under node_modules; without them, their checks are skipped.
 import { spawnSync } from 'node:child_process'
 import { existsSync } from 'node:fs'
-import { join } from 'node:path'
+import { delimiter, join } from 'node:path'
 import { root } from './steps.mjs'
 
 const TOXIPROXY_MODULE = 'github.com/Shopify/toxiproxy/v2/cmd/server@v2.12.0'
@@ -23,6 +23,19 @@ export function installActionlint() {
     ['go', 'install', `github.com/rhysd/actionlint/cmd/actionlint@v${ACTIONLINT_VERSION}`],
   ]
   return install(join(prefix, 'bin', `actionlint${EXE}`), installers, { GOBIN: join(prefix, 'bin') })
+}
+
+/** Returns the path of Chromium or Chrome on the PATH. With `install`, root first gets a missing one from apt. */
+export function findChromium({ install = false } = {}) {
+  const names = ['chromium', 'google-chrome', 'chromium-browser']
+  const paths = names.flatMap((name) => (process.env.PATH ?? '').split(delimiter).map((one) => join(one, name + EXE)))
+  const find = () => [process.env.CHROMIUM_PATH, ...paths].find((path) => path !== undefined && existsSync(path))
+  if (find() === undefined && install && process.getuid?.() === 0) {
+    const options = { env: { ...process.env, DEBIAN_FRONTEND: 'noninteractive' }, stdio: 'ignore' }
+    spawnSync('apt-get', ['update'], options)
+    spawnSync('apt-get', ['install', '-y', '--no-install-recommends', 'chromium', 'fonts-dejavu-core'], options)
+  }
+  return find()
 }
 
 /** Runs the installers in order until `program` exists. */

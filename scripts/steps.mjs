@@ -14,7 +14,7 @@ import {
   writeFileSync,
 } from 'node:fs'
 import { constants, setPriority } from 'node:os'
-import { dirname, join } from 'node:path'
+import { basename, dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { bundleModules } from './bundle-modules.mjs'
 
@@ -149,52 +149,79 @@ function isInstalled() {
   })
 }
 
-/** Builds `dist/` from `src/` unless it is up to date. */
+/** The console's front end is cached apart from `dist/`, so that a change to `src/` does not rebuild it. */
+const CONSOLE_CACHE = 'node_modules/.cache/raftmq/console'
+const CONSOLE_SOURCES = [
+  'console/src',
+  'console/public',
+  'console/index.html',
+  'console/vite.config.ts',
+  'src/console/api',
+]
+
+/** Builds `dist/` from `src/` and `console/` unless it is up to date. */
 export async function build() {
-  await compile({
+  await buildCached({
     out: 'dist',
-    config: 'tsconfig.build.json',
-    sources: ['src', 'scripts/bundle-modules.mjs'],
+    sources: ['src', 'tsconfig.json', 'tsconfig.build.json', 'scripts/bundle-modules.mjs', ...CONSOLE_SOURCES],
     entry: 'cli/main.js',
-    async finish(directory) {
+    async produce(directory) {
+      await runBuildTool(tool('typescript', 'tsc'), ['-p', 'tsconfig.build.json', '--outDir', directory])
       await bundleModules(directory)
       // Users need only these files of the SDK. See src/gateway/grpc/definitions.ts.
       for (const name of ['definition.proto', 'service.proto']) {
         const path = join('proto/apache/rocketmq/v2', name)
         cpSync(join(root, 'node_modules/rocketmq-client-nodejs', path), join(directory, 'gateway/grpc', path))
       }
+      await buildConsole()
+      cpSync(join(root, CONSOLE_CACHE), join(directory, 'console/public'), { recursive: true })
     },
   })
   chmodSync(join(root, 'dist/cli/main.js'), 0o755)
 }
 
-/** Builds `dist-dev/`: the chaos suite, the simulator, the benchmarks and the sources they import. */
-export async function buildDev() {
-  await compile({
-    out: 'dist-dev',
-    config: 'tsconfig.dev.json',
-    sources: ['src', 'chaos', 'bench', 'sim', 'testkit'],
-    entry: 'src/index.js',
+function buildConsole() {
+  return buildCached({
+    out: CONSOLE_CACHE,
+    label: 'the web console',
+    sources: CONSOLE_SOURCES,
+    entry: 'index.html',
+    // Vitest sets NODE_ENV=test, which would select React's development build.
+    produce: (directory) =>
+      runBuildTool(tool('vite'), ['build', 'console', '--outDir', directory], { NODE_ENV: 'production' }),
   })
 }
 
-async function compile({ out, config, sources, entry, finish }) {
-  const stampFile = join(root, 'node_modules/.cache/raftmq', `${out}.stamp`)
-  const stamp = fingerprint([...sources, 'tsconfig.json', config, 'package-lock.json'])
+/** Builds `dist-dev/`: the chaos suite, the simulator, the benchmarks and the sources they import. */
+export async function buildDev() {
+  await buildCached({
+    out: 'dist-dev',
+    sources: ['src', 'chaos', 'bench', 'sim', 'testkit', 'tsconfig.json', 'tsconfig.dev.json'],
+    entry: 'src/index.js',
+    produce: (directory) => runBuildTool(tool('typescript', 'tsc'), ['-p', 'tsconfig.dev.json', '--outDir', directory]),
+  })
+}
+
+async function runBuildTool(script, args, env) {
+  if ((await runNode(script, args, { env })) !== 0) throw new Error('the build failed')
+}
+
+/** Calls `produce(directory)` and moves the result to `out`, unless `sources` are unchanged since the last build. */
+async function buildCached({ out, label = `${out}/`, sources, entry, produce }) {
+  const stampFile = join(root, 'node_modules/.cache/raftmq', `${basename(out)}.stamp`)
+  const stamp = fingerprint([...sources, 'package-lock.json'])
   const target = join(root, out)
   if (existsSync(join(target, entry)) && existsSync(stampFile) && readFileSync(stampFile, 'utf8') === stamp) return
-  console.error(`Building ${out}/`)
+  console.error(`Building ${label}`)
+  mkdirSync(dirname(stampFile), { recursive: true })
   // Build in a temporary directory and rename it, so that a failed or concurrent build leaves no partial output.
-  const temporary = join(root, `.${out}-${process.pid}`)
+  const temporary = join(dirname(target), `.${basename(out)}-${process.pid}`)
   try {
-    const code = await runNode(tool('typescript', 'tsc'), ['-p', config, '--outDir', temporary])
-    if (code !== 0) throw new Error('the build failed')
-    await finish?.(temporary)
+    await produce(temporary)
     replace(target, temporary)
   } finally {
     rmSync(temporary, { recursive: true, force: true })
   }
-  mkdirSync(dirname(stampFile), { recursive: true })
   writeFileSync(stampFile, stamp)
 }
 
@@ -226,7 +253,7 @@ function filesUnder(path) {
   if (!existsSync(join(root, path))) return []
   if (statSync(join(root, path)).isDirectory()) {
     return readdirSync(join(root, path), { recursive: true, withFileTypes: true })
-      .filter((entry) => entry.isFile() && entry.name.endsWith('.ts'))
+      .filter((entry) => entry.isFile() && /\.(tsx?|css|svg)$/.test(entry.name))
       .map((entry) => join(entry.parentPath ?? entry.path, entry.name).slice(root.length + 1))
   }
   return [path]

@@ -1,0 +1,71 @@
+/** The typed client of the HTTP API. */
+import { keepPreviousData, QueryClient, useQuery, type UseQueryResult } from '@tanstack/react-query'
+import { requestOf, type Input, type Output, type RouteName } from '../../src/console/api/routes.ts'
+import { ApiError } from '../../src/console/api/schemas.ts'
+
+export type { Input, Output }
+export type * from '../../src/console/api/chaos.ts'
+export type * from '../../src/console/api/schemas.ts'
+
+const REQUEST_TIMEOUT_MS = 60_000
+const DEFAULT_POLL_MS = 3_000
+
+export const queryClient = new QueryClient({
+  defaultOptions: {
+    // Polling is the retry. The browser's offline state says nothing about a console on loopback.
+    queries: { retry: false, networkMode: 'always', gcTime: 60_000 },
+    mutations: { networkMode: 'always' },
+  },
+})
+
+/** A failed request. `status` is 0 if the console did not respond. */
+export class RequestError extends Error {
+  readonly status: number
+  readonly code: string | undefined
+
+  constructor(status: number, message: string, code?: string) {
+    super(message)
+    this.status = status
+    this.code = code
+  }
+}
+
+export async function call<Name extends RouteName>(name: Name, input: Input<Name>): Promise<Output<Name>> {
+  const { url, ...init } = requestOf(name, input)
+  const response = await fetch(url, { ...init, signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS) }).catch(
+    (error: unknown) => {
+      throw new RequestError(0, String(error))
+    },
+  )
+  if (response.ok) return response.json()
+  // The session expired: reloading it brings up the login page.
+  if (response.status === 401 && name !== 'getSession') void queryClient.invalidateQueries({ queryKey: ['getSession'] })
+  const error = ApiError.safeParse(await response.json().catch(() => null)).data?.error
+  throw new RequestError(response.status, error?.message ?? `HTTP ${response.status}`, error?.code)
+}
+
+interface ApiOptions {
+  readonly pollMs?: number | false
+  readonly enabled?: boolean
+  /** Shows the result for the previous input while the next one loads. */
+  readonly keepPrevious?: boolean
+}
+
+/** Polls a route. Polling pauses while the tab is hidden. */
+export function useApi<Name extends RouteName>(
+  name: Name,
+  input: Input<Name>,
+  { pollMs = DEFAULT_POLL_MS, enabled = true, keepPrevious = false }: ApiOptions = {},
+): UseQueryResult<Output<Name>> {
+  return useQuery<Output<Name>>({
+    queryKey: [name, input],
+    queryFn: () => call(name, input),
+    refetchInterval: pollMs,
+    refetchOnWindowFocus: pollMs !== false,
+    enabled,
+    ...(keepPrevious && { placeholderData: keepPreviousData }),
+  })
+}
+
+export const useSession = () => useApi('getSession', {}, { pollMs: false })
+export const useCluster = () => useApi('getCluster', {}, { pollMs: 1_000 })

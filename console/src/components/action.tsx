@@ -1,0 +1,147 @@
+/** Every change to the cluster goes through a dialog that asks for input or confirmation and reports the outcome. */
+import { ActionIcon, Button, Group, Modal, Stack, Text, TextInput, type ButtonProps } from '@mantine/core'
+import { useDisclosure } from '@mantine/hooks'
+import { notifications } from '@mantine/notifications'
+import { useMutation } from '@tanstack/react-query'
+import { Check, type LucideIcon } from 'lucide-react'
+import { useState, type ReactNode } from 'react'
+import { queryClient } from '../api.ts'
+import { t } from '../i18n/index.ts'
+import { ErrorAlert } from './states.tsx'
+
+/** The values of a form's fields, by name. */
+export function fieldsOf(form: HTMLFormElement) {
+  const data = new FormData(form)
+  const all = (name: string): string[] => data.getAll(name).filter((value) => typeof value === 'string')
+  const raw = (name: string): string => all(name)[0] ?? ''
+  const text = (name: string): string => raw(name).trim()
+  return {
+    all,
+    raw,
+    text,
+    optional: (name: string): string | undefined => text(name) || undefined,
+    number: (name: string): number => Number(text(name)),
+    checked: (name: string): boolean => data.has(name),
+    /** A list separated by commas or white space. */
+    list: (name: string): string[] => text(name).match(/[^\s,]+/g) ?? [],
+    oneOf: <const Value extends string>(name: string, values: readonly [Value, ...Value[]]): Value =>
+      values.find((value) => value === text(name)) ?? values[0],
+  }
+}
+
+export type Fields = ReturnType<typeof fieldsOf>
+
+interface FormProps {
+  /** Makes the change and resolves with the text of the notification. */
+  readonly run: (fields: Fields) => Promise<string>
+  readonly submit: string
+  readonly message?: string
+  readonly danger?: boolean
+  /** A name that must be typed to confirm an irreversible change. */
+  readonly confirmName?: string
+  readonly canSubmit?: boolean
+  readonly children?: ReactNode
+}
+
+interface ActionProps extends FormProps {
+  readonly label: string
+  readonly title: string
+  readonly icon?: LucideIcon
+  /** Shows only the icon, with `title` as its name. */
+  readonly iconOnly?: boolean
+  readonly button?: ButtonProps
+  readonly wide?: boolean
+}
+
+/** A button and the dialog that it opens. */
+export function Action({ label, title, icon: Icon, iconOnly = false, button, wide = false, ...form }: ActionProps) {
+  const [opened, { open, close }] = useDisclosure()
+  return (
+    <>
+      {iconOnly ? (
+        <ActionIcon variant="subtle" color="gray" aria-label={title} title={label} onClick={open}>
+          {Icon && <Icon size={15} />}
+        </ActionIcon>
+      ) : (
+        <Button variant="default" leftSection={Icon && <Icon size={15} />} {...button} onClick={open}>
+          {label}
+        </Button>
+      )}
+      <Modal
+        opened={opened}
+        onClose={close}
+        title={title}
+        size={wide ? 680 : 480}
+        padding="lg"
+        closeOnClickOutside={false}
+        closeButtonProps={{ 'aria-label': t('Close') }}
+      >
+        <Form {...form} close={close} />
+      </Modal>
+    </>
+  )
+}
+
+function Form(props: FormProps & { readonly close: () => void }) {
+  const { run, submit, message, danger = false, confirmName, canSubmit = true, children, close } = props
+  const [typed, setTyped] = useState('')
+  const { mutate, isPending, isSuccess, error } = useMutation({
+    mutationFn: run,
+    onSuccess(text) {
+      notifications.show({
+        message: text,
+        color: 'teal',
+        icon: <Check size={16} />,
+        closeButtonProps: { 'aria-label': t('Close') },
+      })
+      close()
+    },
+    onSettled: () => void queryClient.invalidateQueries(),
+  })
+  const isReady = canSubmit && (confirmName === undefined || typed === confirmName)
+  return (
+    <form
+      onSubmit={(event) => {
+        event.preventDefault()
+        event.stopPropagation()
+        if (isReady && !isPending && !isSuccess) mutate(fieldsOf(event.currentTarget))
+      }}
+    >
+      <Stack>
+        {message && <Text size="sm">{message}</Text>}
+        {children}
+        {confirmName !== undefined && (
+          <TextInput
+            data-autofocus
+            autoComplete="off"
+            label={t('Type {name} to confirm', { name: confirmName })}
+            value={typed}
+            onChange={(event) => setTyped(event.currentTarget.value)}
+          />
+        )}
+        <ErrorAlert error={error} />
+        <Group justify="end" gap="xs" mt="xs">
+          <Button variant="default" onClick={close}>
+            {t('Cancel')}
+          </Button>
+          <Button type="submit" color={danger ? 'red.8' : 'indigo'} loading={isPending} disabled={!isReady}>
+            {submit}
+          </Button>
+        </Group>
+      </Stack>
+    </form>
+  )
+}
+
+/** Props of a text field for the name of a new topic or group. */
+export const nameField = (maxLength: number) => ({
+  required: true,
+  maxLength,
+  autoComplete: 'off',
+  pattern: '[\\w%\\|\\-]+',
+  description: t('Letters, digits, hyphens and underscores.'),
+  'data-autofocus': true,
+})
+
+export const PRIMARY: ButtonProps = { variant: 'filled' }
+export const SMALL: ButtonProps = { size: 'xs' }

@@ -1,0 +1,34 @@
+import { lazy, Suspense } from 'react'
+import { Panel } from './page.tsx'
+import { ErrorBoundary } from './states.tsx'
+import type { PlotProps } from './plot.tsx'
+
+// The chart library is large, and most pages do not need it.
+const Plot = lazy(() => import('./plot.tsx'))
+
+/** A time series chart in a panel, with a legend. */
+export function Chart({
+  title,
+  height = 170,
+  ...plot
+}: PlotProps & { readonly title: string; readonly height?: number }) {
+  const legend = plot.lines.map(({ key, label, color }) => (
+    <span key={key} className="legend">
+      <span className="dot" style={{ background: color }} />
+      {label}
+    </span>
+  ))
+  return (
+    <Panel title={title} actions={plot.lines.length > 1 && legend}>
+      <div className="chart" style={{ height }}>
+        <ErrorBoundary>
+          <Suspense>
+            <Plot {...plot} />
+          </Suspense>
+        </ErrorBoundary>
+      </div>
+    </Panel>
+  )
+}
+
+export const color = (name: 'indigo' | 'teal' | 'orange' | 'grape'): string => `var(--mantine-color-${name}-5)`

@@ -1,0 +1,264 @@
+/** Lists of messages: the live tail and the search. */
+import { Badge, Button, Group, NativeSelect, TextInput } from '@mantine/core'
+import { useInfiniteQuery, useQuery } from '@tanstack/react-query'
+import { Inbox, Pause, Play, Search, SearchX } from 'lucide-react'
+import { useState, type ReactNode } from 'react'
+import { Link } from 'react-router'
+import { call, queryClient, type Input, type Message } from '../api.ts'
+import { bytes, dateTimeInput, preciseTime, visible } from '../format.ts'
+import { t } from '../i18n/index.ts'
+import { positionOf, searchWith, useUrlState } from '../url-state.ts'
+import { fieldsOf } from './action.tsx'
+import { Panel } from './page.tsx'
+import { Empty, Loaded } from './states.tsx'
+import { DataTable } from './table.tsx'
+
+const TAIL_LENGTH = 100
+const PREVIEW_CHARACTERS = 200
+
+const preview = (text: string): string => visible(text.slice(0, PREVIEW_CHARACTERS))
+
+/** The columns of a table whose rows hold a message. */
+export function messageColumns<Row>(messageOf: (row: Row) => Message) {
+  const column = (header: string, kind: 'nowrap' | 'fill' | 'number', cell: (message: Message) => ReactNode) => ({
+    header,
+    kind,
+    cell: (row: Row) => cell(messageOf(row)),
+  })
+  return {
+    stored: column(t('Stored'), 'nowrap', (message) => <MessageLink message={message} />),
+    topic: column(t('Topic'), 'nowrap', ({ topic }) => <span className="clip">{preview(topic)}</span>),
+    position: column(t('Queue / offset'), 'nowrap', ({ broker, queueId, queueOffset }) => (
+      <span className="muted" title={broker}>
+        {queueId} / {queueOffset}
+      </span>
+    )),
+    tag: column(
+      t('Tag'),
+      'nowrap',
+      ({ tag }) =>
+        tag && (
+          <Badge color="gray">
+            <span className="clip">{preview(tag)}</span>
+          </Badge>
+        ),
+    ),
+    keys: column(t('Keys'), 'nowrap', ({ keys }) => <span className="clip">{preview(keys.join(' '))}</span>),
+    body: column(t('Body'), 'fill', ({ body, bodyEncoding }) =>
+      bodyEncoding === 'utf8' ? <code>{preview(body)}</code> : <i className="muted">{t('Binary data')}</i>,
+    ),
+    size: column(t('Size'), 'number', ({ bodyBytes }) => <span className="muted">{bytes(bodyBytes)}</span>),
+  }
+}
+
+function MessageLink({ message }: { readonly message: Message }) {
+  return (
+    <Link className="row-link" to={{ search: searchWith({ message: positionOf(message) }) }}>
+      {preciseTime(message.storedAtMs)}
+    </Link>
+  )
+}
+
+function MessageTable({ messages, empty }: { readonly messages: readonly Message[]; readonly empty: ReactNode }) {
+  const { stored, position, tag, keys, body, size } = messageColumns<Message>((message) => message)
+  return (
+    <DataTable rows={messages} rowKey={positionOf} columns={[stored, position, tag, keys, body, size]} empty={empty} />
+  )
+}
+
+interface Tail {
+  readonly messages: readonly Message[]
+  readonly cursor: string
+  readonly skipped: number
+}
+
+export function LiveTail({ topic }: { readonly topic: string }) {
+  const [isPaused, setPaused] = useState(false)
+  // The list holds still behind an open message.
+  const isInspecting = useUrlState().get('message') !== ''
+  const query = useQuery({
+    queryKey: ['tail', topic],
+    async queryFn({ queryKey }): Promise<Tail> {
+      const before = queryClient.getQueryData<Tail>(queryKey)
+      const { items, cursor, skipped } = await call('tailMessages', {
+        topic,
+        cursor: before?.cursor,
+        limit: TAIL_LENGTH,
+      })
+      const messages = [...items.toReversed(), ...(before?.messages ?? [])].slice(0, TAIL_LENGTH)
+      return { messages, cursor, skipped: before === undefined ? 0 : skipped }
+    },
+    refetchInterval: 1_000,
+    enabled: ({ state }) => state.data === undefined || !(isPaused || isInspecting),
+    gcTime: 0,
+  })
+  const skipped = query.data?.skipped ?? 0
+  return (
+    <Panel
+      toolbar={
+        <span className="legend">
+          <span className="dot" data-health={isPaused ? undefined : 'healthy'} />
+          {isPaused
+            ? t('Paused')
+            : t('Live: the latest {count} messages, newest first. Nothing is consumed.', { count: TAIL_LENGTH })}
+          {!isPaused && skipped > 0 && <Badge color="yellow">{t('{count} skipped', { count: skipped })}</Badge>}
+        </span>
+      }
+      actions={
+        <Button
+          variant="default"
+          size="xs"
+          leftSection={isPaused ? <Play size={14} /> : <Pause size={14} />}
+          onClick={() => setPaused(!isPaused)}
+        >
+          {isPaused ? t('Resume') : t('Pause')}
+        </Button>
+      }
+    >
+      <Loaded query={query}>
+        {({ messages }) => (
+          <MessageTable
+            messages={messages}
+            empty={
+              <Empty icon={Inbox} title={t('No messages yet')} hint={t('New messages appear here as they arrive.')} />
+            }
+          />
+        )}
+      </Loaded>
+    </Panel>
+  )
+}
+
+type Criteria = Omit<Input<'searchMessages'>, 'topic'>
+
+export function MessageSearch({ topic }: { readonly topic: string }) {
+  const url = useUrlState()
+  const [id, key, tag] = ['id', 'key', 'tag'].map((name) => url.get(name) || undefined)
+  const criteria = { id, key, tag, fromMs: url.integer('from'), toMs: url.integer('to') }
+  return (
+    <Panel toolbar={<SearchForm criteria={criteria} />}>
+      {Object.values(criteria).some((value) => value !== undefined) ? (
+        <SearchResults topic={topic} criteria={criteria} />
+      ) : (
+        <Empty icon={Search} title={t('Find messages by key, ID or time')} />
+      )}
+    </Panel>
+  )
+}
+
+function SearchForm({ criteria: { id, key, tag, fromMs, toMs } }: { readonly criteria: Criteria }) {
+  const url = useUrlState()
+  const [by, setBy] = useState(id ? 'id' : (fromMs ?? toMs ?? tag) === undefined ? 'key' : 'time')
+  const [hourAgoMs] = useState(() => Date.now() - 3_600_000)
+  const time = { type: 'datetime-local', step: 1 }
+  return (
+    <form
+      role="search"
+      className="search-form"
+      onSubmit={(event) => {
+        event.preventDefault()
+        const { optional, text } = fieldsOf(event.currentTarget)
+        const [from, to] = ['from', 'to'].map((name) => (text(name) ? Date.parse(text(name)) : undefined))
+        url.set({ id: optional('id'), key: optional('key'), tag: optional('tag'), from, to }, { push: true })
+        void queryClient.invalidateQueries({ queryKey: ['search'] })
+      }}
+    >
+      <NativeSelect
+        label={t('Search by')}
+        value={by}
+        onChange={(event) => setBy(event.currentTarget.value)}
+        data={[
+          { value: 'key', label: t('Key') },
+          { value: 'id', label: t('Message ID') },
+          { value: 'time', label: t('Time') },
+        ]}
+      />
+      {by === 'key' && <TextInput key={key} name="key" label={t('Key')} defaultValue={key} required w={380} />}
+      {by === 'id' && <TextInput key={id} name="id" label={t('Message ID')} defaultValue={id} required w={380} />}
+      {by === 'time' && (
+        <Group gap="sm">
+          <TextInput
+            {...time}
+            name="from"
+            label={t('From')}
+            defaultValue={dateTimeInput(fromMs ?? hourAgoMs)}
+            required
+          />
+          <TextInput {...time} name="to" label={t('To')} defaultValue={toMs === undefined ? '' : dateTimeInput(toMs)} />
+          <TextInput name="tag" label={t('Tag')} defaultValue={tag} w={140} />
+        </Group>
+      )}
+      <Button type="submit" leftSection={<Search size={15} />}>
+        {t('Search')}
+      </Button>
+    </form>
+  )
+}
+
+function SearchResults({ topic, criteria }: { readonly topic: string; readonly criteria: Criteria }) {
+  const query = useCursorPages(['search', topic, criteria], (cursor) =>
+    call('searchMessages', { topic, ...criteria, cursor }),
+  )
+  return (
+    <Loaded query={query}>
+      {({ pages }) => {
+        const messages = pages.flatMap(({ items }) => items)
+        const isCut = pages.at(-1)?.truncated === true && !query.hasNextPage
+        return (
+          <>
+            <MessageTable
+              messages={messages}
+              empty={
+                <Empty icon={SearchX} title={t('No matching messages')} hint={t('Keys and IDs must match exactly.')} />
+              }
+            />
+            <MoreFooter query={query} shown={messages.length} note={isCut ? t('More may exist.') : ''} />
+          </>
+        )
+      }}
+    </Loaded>
+  )
+}
+
+/** Loads a list page by page. */
+export function useCursorPages<Page extends { readonly cursor: string | null }>(
+  queryKey: readonly unknown[],
+  load: (cursor: string | undefined) => Promise<Page>,
+) {
+  return useInfiniteQuery({
+    queryKey,
+    queryFn: ({ pageParam }) => load(pageParam || undefined),
+    initialPageParam: '',
+    getNextPageParam: ({ cursor }) => cursor,
+    refetchOnWindowFocus: false,
+  })
+}
+
+interface MoreFooterProps {
+  readonly query: Pick<ReturnType<typeof useCursorPages>, 'hasNextPage' | 'isFetchingNextPage'> & {
+    readonly fetchNextPage: () => Promise<unknown>
+  }
+  readonly shown: number
+  readonly note?: string
+}
+
+export function MoreFooter({ query, shown, note }: MoreFooterProps) {
+  if (shown === 0 && !query.hasNextPage) return null
+  return (
+    <div className="panel-footer">
+      <span>
+        {t('Messages shown: {count}.', { count: shown })} {note}
+      </span>
+      {query.hasNextPage && (
+        <Button
+          variant="default"
+          size="xs"
+          loading={query.isFetchingNextPage}
+          onClick={() => void query.fetchNextPage()}
+        >
+          {t('Load more')}
+        </Button>
+      )}
+    </div>
+  )
+}

@@ -1,0 +1,109 @@
+import { Area, AreaChart, CartesianGrid, ReferenceArea, ReferenceLine, Tooltip, XAxis, YAxis } from 'recharts'
+import { clock } from '../format.ts'
+
+export interface PlotProps {
+  readonly points: readonly { readonly atMs: number }[]
+  readonly lines: readonly { readonly key: string; readonly label: string; readonly color: string }[]
+  readonly fromMs: number
+  readonly toMs: number
+  readonly format: (value: number) => string
+  /** The axis reaches at least this value, so that an idle chart has a sensible scale. */
+  readonly minTop: number
+  /** Events, drawn as vertical lines. One with `untilMs` also shades its duration. */
+  readonly marks: readonly { readonly atMs: number; readonly untilMs?: number; readonly label?: string }[]
+}
+
+const AXIS = { tickLine: false, axisLine: false, tick: { fill: 'var(--muted)', fontSize: 11 } }
+const MARK = 'var(--bad)'
+
+/** Five ticks from zero, in round multiples of a quarter of `minTop`, that cover `max`. */
+function valueTicks(max: number, minTop: number): number[] {
+  const base = minTop / 4
+  const magnitude = 10 ** Math.floor(Math.log10(Math.max(1, max / minTop)))
+  const factor = [1, 2, 3, 5, 10].find((one) => one * magnitude * minTop >= max) ?? 10
+  return [0, 1, 2, 3, 4].map((step) => step * factor * magnitude * base)
+}
+
+/** Ticks at round times, so that they scroll with the data. */
+function timeTicks(fromMs: number, toMs: number): number[] {
+  const stepMs = 1_000 * ([15, 30, 60].find((seconds) => seconds * 5_000 >= toMs - fromMs) ?? 180)
+  const ticks = []
+  for (let atMs = Math.ceil(fromMs / stepMs) * stepMs; atMs <= toMs; atMs += stepMs) ticks.push(atMs)
+  return ticks
+}
+
+export default function Plot({ points, lines, fromMs, toMs, format, minTop, marks }: PlotProps) {
+  const shown = points.filter(({ atMs }) => atMs >= fromMs)
+  const has = (index: number, key: string): boolean => typeof Reflect.get(shown[index] ?? {}, key) === 'number'
+  const values = shown.flatMap((point) => lines.map(({ key }) => Number(Reflect.get(point, key))))
+  const ticks = valueTicks(Math.max(0, ...values), minTop)
+  const recent = marks.filter(({ atMs, untilMs = atMs }) => untilMs >= fromMs)
+  return (
+    <AreaChart responsive width="100%" height="100%" data={shown} margin={{ top: 8, right: 16, bottom: 0, left: 0 }}>
+      <CartesianGrid vertical={false} stroke="var(--line)" />
+      <XAxis
+        {...AXIS}
+        dataKey="atMs"
+        type="number"
+        allowDataOverflow
+        domain={[fromMs, toMs]}
+        ticks={timeTicks(fromMs, toMs)}
+        tickFormatter={clock}
+      />
+      <YAxis
+        {...AXIS}
+        allowDataOverflow
+        width={62}
+        domain={[0, ticks.at(-1) ?? minTop]}
+        ticks={ticks}
+        tickFormatter={format}
+      />
+      <Tooltip
+        isAnimationActive={false}
+        cursor={{ stroke: 'var(--muted)' }}
+        contentStyle={{ background: 'var(--surface)', border: '1px solid var(--line)', borderRadius: 8, fontSize: 12 }}
+        labelFormatter={(atMs) => clock(Number(atMs))}
+        formatter={(value) => format(Number(value))}
+      />
+      {recent.map(
+        ({ atMs, untilMs }) =>
+          untilMs !== undefined && (
+            <ReferenceArea
+              key={atMs}
+              x1={Math.max(atMs, fromMs)}
+              x2={Math.min(untilMs, toMs)}
+              fill={MARK}
+              fillOpacity={0.07}
+            />
+          ),
+      )}
+      {lines.map(({ key, label, color }) => (
+        <Area
+          key={key}
+          dataKey={key}
+          name={label}
+          stroke={color}
+          strokeWidth={1.75}
+          fill={color}
+          fillOpacity={0.08}
+          // A value between two gaps has no line, so it needs a dot.
+          dot={({ index, cx, cy }) =>
+            has(index, key) &&
+            !has(index - 1, key) &&
+            !has(index + 1, key) && <circle key={index} cx={cx} cy={cy} r={2} fill={color} />
+          }
+          isAnimationActive={false}
+        />
+      ))}
+      {recent.map(({ atMs, label = '' }) => (
+        <ReferenceLine
+          key={atMs}
+          x={atMs}
+          stroke={MARK}
+          strokeDasharray="3 3"
+          label={{ value: label, position: 'insideTopRight', fill: MARK, fontSize: 11 }}
+        />
+      ))}
+    </AreaChart>
+  )
+}

@@ -1,0 +1,123 @@
+/** Loading, empty and error states. */
+import { Alert, Button, Skeleton, Stack } from '@mantine/core'
+import type { UseQueryResult } from '@tanstack/react-query'
+import { CloudOff, Lock, SearchX, TriangleAlert, type LucideIcon } from 'lucide-react'
+import { Component, type ReactNode } from 'react'
+import { RequestError } from '../api.ts'
+import { clock } from '../format.ts'
+import { t } from '../i18n/index.ts'
+
+interface EmptyProps {
+  readonly icon: LucideIcon
+  readonly title: string
+  readonly hint?: string | undefined
+  readonly children?: ReactNode
+}
+
+export function Empty({ icon: Icon, title, hint, children }: EmptyProps) {
+  return (
+    <div className="empty">
+      <span className="empty-icon">
+        <Icon size={22} />
+      </span>
+      <strong>{title}</strong>
+      {hint && <p>{hint}</p>}
+      {children}
+    </div>
+  )
+}
+
+export const statusOf = (error: Error | null): number | undefined =>
+  error instanceof RequestError ? error.status : undefined
+
+function describe(error: Error): EmptyProps {
+  const hint = error.message
+  switch (statusOf(error) ?? 500) {
+    case 0:
+      return { icon: CloudOff, title: t('The console is not responding'), hint: t('Check that it is still running.') }
+    case 403:
+      return { icon: Lock, title: t('You do not have permission'), hint }
+    case 404:
+      return { icon: SearchX, title: t('Not found'), hint }
+    case 503:
+      return { icon: CloudOff, title: t('The cluster is unavailable'), hint }
+    default:
+      return { icon: TriangleAlert, title: t('The request failed'), hint }
+  }
+}
+
+export function Failure({ error, retry }: { readonly error: Error; readonly retry: () => unknown }) {
+  return (
+    <div role="alert">
+      <Empty {...describe(error)}>
+        <Button variant="default" size="xs" onClick={() => void retry()}>
+          {t('Retry')}
+        </Button>
+      </Empty>
+    </div>
+  )
+}
+
+export function ErrorAlert({ error }: { readonly error: Error | null }) {
+  if (error === null) return null
+  const { icon: Icon, title, hint } = describe(error)
+  return (
+    <Alert color="red" icon={<Icon size={18} />} title={title}>
+      {hint}
+    </Alert>
+  )
+}
+
+export function Warning({ title, children }: { readonly title?: string; readonly children?: ReactNode }) {
+  return (
+    <Alert color="yellow" icon={<TriangleAlert size={18} />} title={title}>
+      {children}
+    </Alert>
+  )
+}
+
+interface LoadedProps<Data> {
+  readonly query: UseQueryResult<Data>
+  readonly children: (data: Data) => ReactNode
+}
+
+/** Renders a query's data. During an outage the last data stays visible, marked as out of date. */
+export function Loaded<Data>({ query, children }: LoadedProps<Data>) {
+  const { data, error, refetch, dataUpdatedAt } = query
+  const isOutage = (statusOf(error) ?? 0) === 0 || (statusOf(error) ?? 0) >= 429
+  if (error !== null && (data === undefined || !isOutage)) return <Failure error={error} retry={refetch} />
+  if (data === undefined) {
+    return (
+      <Stack p="md" gap="sm" aria-busy="true">
+        {['60%', '90%', '75%'].map((width) => (
+          <Skeleton key={width} h={18} w={width} />
+        ))}
+      </Stack>
+    )
+  }
+  return (
+    <>
+      {error && (
+        <div className="stale" role="status" title={error.message}>
+          <TriangleAlert size={14} />
+          {t('{problem}. Showing data from {time}.', { problem: describe(error).title, time: clock(dataUpdatedAt) })}
+        </div>
+      )}
+      {children(data)}
+    </>
+  )
+}
+
+/** Confines a rendering error, or a script that failed to load, to its part of the page. */
+export class ErrorBoundary extends Component<{ readonly children: ReactNode }, { readonly error: Error | null }> {
+  override state: { readonly error: Error | null } = { error: null }
+
+  static getDerivedStateFromError(error: Error) {
+    return { error }
+  }
+
+  override render() {
+    const { error } = this.state
+    return error === null ? this.props.children : <Failure error={error} retry={() => location.reload()} />
+  }
+}

@@ -1,0 +1,279 @@
+import { Alert, Button, Group, NativeSelect, TextInput } from '@mantine/core'
+import { useMutation } from '@tanstack/react-query'
+import { CircleCheck, HeartPulse, Pause, Play, Skull, Square, TriangleAlert, Unplug, Zap } from 'lucide-react'
+import { call, queryClient, useApi, useCluster, type Broker, type ChaosEvent, type ChaosState } from '../api.ts'
+import { Action, fieldsOf, SMALL } from '../components/action.tsx'
+import { Chart, color } from '../components/chart.tsx'
+import {
+  BrokerSelect,
+  HealthBadge,
+  ModeBadges,
+  NodeCards,
+  SwitchMode,
+  useSelectedBroker,
+} from '../components/nodes.tsx'
+import { Page, Panel, Stat } from '../components/page.tsx'
+import { Empty, ErrorAlert, Loaded, Warning } from '../components/states.tsx'
+import { DataTable } from '../components/table.tsx'
+import { clock, compact, count, duration, modeLabel, NONE } from '../format.ts'
+import { t } from '../i18n/index.ts'
+
+const CHART_MS = 60_000
+
+export function ChaosPage({ isAvailable }: { readonly isAvailable: boolean }) {
+  const query = useApi('getChaos', {}, { pollMs: 1_000, enabled: isAvailable })
+  const cluster = useCluster().data
+  const broker = useSelectedBroker(cluster?.brokers)
+  return (
+    <Page
+      title={t('Chaos')}
+      description={t('Start a load, break the leader, and check that every acknowledged message survives.')}
+      actions={<BrokerSelect brokers={cluster?.brokers} />}
+    >
+      {isAvailable ? (
+        <Loaded query={query}>
+          {(state) => <Experiment state={state} broker={broker} nowMs={cluster?.atMs ?? query.dataUpdatedAt} />}
+        </Loaded>
+      ) : (
+        <Empty icon={Zap} title={t('The chaos panel is available only under "raftmq up"')} />
+      )}
+    </Page>
+  )
+}
+
+const faultLabel = (fault: ChaosEvent['fault']): string =>
+  ({ kill: t('Kill'), pause: t('Pause'), isolate: t('Isolate') })[fault]
+
+function Experiment({ state, broker, nowMs }: { state: ChaosState; broker: Broker | undefined; nowMs: number }) {
+  const { phase, counts, series, events } = state
+  const control = useMutation({
+    mutationFn: (request: () => Promise<ChaosState>) => request(),
+    onSettled: () => queryClient.invalidateQueries({ queryKey: ['getChaos'] }),
+  })
+  const isRunning = phase === 'running'
+  const toMs = isRunning ? nowMs : (series.at(-1)?.atMs ?? nowMs)
+  const marks = events.map(({ atMs, healedAtMs, fault, node }) => ({
+    atMs,
+    untilMs: healedAtMs ?? toMs,
+    label: `${faultLabel(fault)} ${node}`,
+  }))
+  const plot = { points: series, fromMs: toMs - CHART_MS, toMs, marks, minTop: 4 }
+  const number = { type: 'number', size: 'xs', w: 150, required: true, withAsterisk: false, disabled: isRunning }
+  return (
+    <>
+      <ErrorAlert error={control.error} />
+      {state.error !== null && <Warning title={t('The load failed')}>{state.error}</Warning>}
+      <div className="steps">
+        <Panel title={t('1. Run a load')}>
+          <form
+            className="step"
+            onSubmit={(event) => {
+              event.preventDefault()
+              const fields = fieldsOf(event.currentTarget)
+              const load = { messagesPerSecond: fields.number('rate'), bodyBytes: fields.number('size') }
+              control.mutate(() => (isRunning ? call('stopChaosLoad', {}) : call('startChaosLoad', load)))
+            }}
+          >
+            <TextInput
+              {...number}
+              name="rate"
+              min={1}
+              max={20_000}
+              label={t('Messages per second')}
+              defaultValue={state.load?.messagesPerSecond ?? 500}
+            />
+            <TextInput
+              {...number}
+              w={100}
+              name="size"
+              min={64}
+              max={65_536}
+              label={t('Body bytes')}
+              defaultValue={state.load?.bodyBytes ?? 256}
+            />
+            <Button
+              type="submit"
+              size="xs"
+              variant={isRunning ? 'default' : 'filled'}
+              leftSection={isRunning ? <Square size={13} /> : <Play size={13} />}
+              loading={control.isPending || phase === 'verifying'}
+            >
+              {isRunning ? t('Stop and verify') : t('Start load')}
+            </Button>
+          </form>
+        </Panel>
+        <Panel title={t('2. Break something')}>
+          <div className="step">
+            {broker &&
+              (['kill', 'pause', 'isolate'] as const).map((fault) => (
+                <InjectFault key={fault} fault={fault} broker={broker} />
+              ))}
+            {broker && <SwitchMode broker={broker} />}
+            <Button
+              size="xs"
+              variant="default"
+              leftSection={<HeartPulse size={15} />}
+              disabled={events.every(({ healedAtMs }) => healedAtMs !== null)}
+              onClick={() => control.mutate(() => call('healFaults', {}))}
+            >
+              {t('Heal')}
+            </Button>
+          </div>
+        </Panel>
+      </div>
+      <Verdict {...state} />
+      <div className="stats">
+        <Stat label={t('Acknowledged')} value={count(counts.acknowledged)} />
+        <Stat label={t('Read back')} value={count(counts.verified)} />
+        <Stat
+          label={t('Lost')}
+          value={count(counts.lost)}
+          tone={counts.lost > 0 ? 'bad' : counts.verified > 0 ? 'good' : undefined}
+        />
+        <Stat
+          label={t('Duplicated')}
+          value={count(counts.duplicated)}
+          tone={counts.duplicated > 0 ? 'warning' : undefined}
+        />
+        <Stat label={t('Failed sends')} value={count(counts.failed)} note={t('not acknowledged')} />
+      </div>
+      {broker && (
+        <Panel
+          title={broker.broker}
+          badge={
+            <>
+              <HealthBadge health={broker.health} />
+              <ModeBadges mode={broker.mode} />
+            </>
+          }
+        >
+          <NodeCards broker={broker} brief />
+        </Panel>
+      )}
+      <div className="charts">
+        <Chart
+          {...plot}
+          title={t('Acknowledged per second')}
+          format={compact}
+          lines={[{ key: 'acknowledgedPerSecond', label: t('Acknowledged'), color: color('indigo') }]}
+        />
+        <Chart
+          {...plot}
+          title={t('Send latency, p99')}
+          format={duration}
+          lines={[{ key: 'p99Ms', label: 'p99', color: color('orange') }]}
+        />
+      </div>
+      <Panel title={t('Faults')}>
+        <DataTable
+          rows={events.toReversed()}
+          pageSize={20}
+          rowKey={({ atMs, node }) => `${atMs}:${node}`}
+          empty={
+            <Empty
+              icon={Zap}
+              title={t('No faults yet')}
+              hint={t('Each fault is listed with its election time and the gap in acknowledgements.')}
+            />
+          }
+          columns={[
+            { header: t('Time'), cell: ({ atMs }) => clock(atMs) },
+            {
+              header: t('Fault'),
+              cell: ({ fault, broker, node }) => <b>{`${faultLabel(fault)} ${broker}/${node}`}</b>,
+            },
+            { header: t('Mode'), cell: ({ mode }) => modeLabel(mode) },
+            { header: t('New leader'), cell: ({ newLeader }) => newLeader ?? NONE },
+            { header: t('Election'), kind: 'number', cell: ({ electionMs }) => duration(electionMs) },
+            { header: t('Gap'), kind: 'number', cell: ({ gapMs }) => duration(gapMs) },
+            { header: t('Healed'), kind: 'number', cell: ({ healedAtMs }) => clock(healedAtMs) },
+          ]}
+        />
+      </Panel>
+    </>
+  )
+}
+
+/** Claims success only if every acknowledged message was read back. */
+function Verdict({ phase, counts: { acknowledged, verified, lost } }: ChaosState) {
+  if (phase !== 'done') return null
+  if (lost > 0) {
+    return (
+      <Alert
+        color="red"
+        icon={<TriangleAlert size={18} />}
+        title={t('{lost} of {acknowledged} acknowledged messages were lost', { lost, acknowledged })}
+      />
+    )
+  }
+  if (verified < acknowledged || acknowledged === 0) {
+    return (
+      <Warning
+        title={t('Inconclusive: {verified} of {acknowledged} acknowledged messages were read back', {
+          verified,
+          acknowledged,
+        })}
+      />
+    )
+  }
+  return (
+    <Alert
+      color="teal"
+      icon={<CircleCheck size={18} />}
+      title={t('Nothing was lost: all {acknowledged} acknowledged messages were read back', { acknowledged })}
+    />
+  )
+}
+
+function InjectFault({ fault, broker }: { readonly fault: ChaosEvent['fault']; readonly broker: Broker }) {
+  const [icon, label, message] = (
+    {
+      kill: [Skull, t('Kill leader'), t('The process is killed without warning, and restarted afterwards.')],
+      pause: [
+        Pause,
+        t('Pause leader'),
+        t('The process freezes with its connections open, as in a long garbage collection.'),
+      ],
+      isolate: [
+        Unplug,
+        t('Isolate leader'),
+        t('The node is cut off from the other nodes, but clients can still reach it.'),
+      ],
+    } as const
+  )[fault]
+  const nodes = broker.nodes.flatMap(({ id, up }) => (up && id !== null ? [{ value: id, label: id }] : []))
+  return (
+    <Action
+      danger
+      label={label}
+      title={label}
+      icon={icon}
+      button={{ ...SMALL, variant: 'light', color: 'red' }}
+      message={message}
+      submit={faultLabel(fault)}
+      run={async (fields) => {
+        await call('injectFault', {
+          fault,
+          broker: broker.broker,
+          node: fields.optional('node'),
+          durationMs: fields.number('seconds') * 1_000,
+        })
+        return t('Fault injected')
+      }}
+    >
+      <Group grow>
+        <NativeSelect name="node" label={t('Node')} data={[{ value: '', label: t('Current leader') }, ...nodes]} />
+        <TextInput
+          name="seconds"
+          type="number"
+          min={1}
+          max={60}
+          required
+          label={t('Duration in seconds')}
+          defaultValue={5}
+          data-autofocus
+        />
+      </Group>
+    </Action>
+  )
+}

@@ -1,0 +1,203 @@
+import { SegmentedControl } from '@mantine/core'
+import { useQuery } from '@tanstack/react-query'
+import { History } from 'lucide-react'
+import { call, queryClient, useApi, type Broker, type ClusterEvent, type Loss, type SeriesPoint } from '../api.ts'
+import { Chart, color } from '../components/chart.tsx'
+import { HealthBadge, ModeBadges, NodeCards, SwitchMode, TransferLeader } from '../components/nodes.tsx'
+import { Panel, Stat } from '../components/page.tsx'
+import { Empty, Loaded, Warning } from '../components/states.tsx'
+import { bytes, clock, compact, count, dateTime, duration, modeLabel, NONE, percent } from '../format.ts'
+import { t } from '../i18n/index.ts'
+import { useUrlState } from '../url-state.ts'
+
+const RANGES_MINUTES = [1, 5, 15]
+const HISTORY_POINTS = 15 * 60
+
+/** The points of one broker group. Each poll fetches only the new ones. */
+function useSeries(broker: string): readonly SeriesPoint[] {
+  const { data = [] } = useQuery({
+    queryKey: ['series', broker],
+    async queryFn({ queryKey }) {
+      const known = queryClient.getQueryData<SeriesPoint[]>(queryKey) ?? []
+      const { items } = await call('getSeries', { sinceMs: Math.floor(known.at(-1)?.atMs ?? 0) })
+      return [...known, ...(items.find((item) => item.broker === broker)?.points ?? [])].slice(-HISTORY_POINTS)
+    },
+    refetchInterval: 1_000,
+    structuralSharing: false,
+  })
+  return data
+}
+
+export function Overview({ broker, nowMs }: { readonly broker: Broker; readonly nowMs: number }) {
+  const url = useUrlState()
+  const minutes = RANGES_MINUTES.find((one) => one === url.integer('minutes')) ?? 1
+  const points = useSeries(broker.broker)
+  const eventsQuery = useApi('listEvents', {}, { pollMs: 1_000 })
+  const events = eventsQuery.data?.items.filter((event) => event.broker === broker.broker) ?? []
+  const elections = events.filter(({ type }) => type === 'leaderElected')
+  const latest = points.at(-1)
+  const up = broker.nodes.filter((node) => node.up).length
+  const plot = { points, fromMs: nowMs - minutes * 60_000, toMs: nowMs, marks: elections.map(({ atMs }) => ({ atMs })) }
+  return (
+    <>
+      {broker.health === 'unavailable' && (
+        <Warning title={t('{broker} has no leader', { broker: broker.broker })}>
+          {t('Sends fail until a majority of the nodes is up and has elected one.')}
+        </Warning>
+      )}
+      {broker.losses.length > 0 && (
+        <Warning title={t('Acknowledged messages may have been lost')}>
+          {broker.losses.slice(-3).map((loss) => (
+            <div key={loss.term}>{lossText(loss)}</div>
+          ))}
+          {t('Run "raftmq lost list" to inspect the messages that the former leader saved.')}
+        </Warning>
+      )}
+      <div className="stats">
+        <Stat
+          label={t('Nodes up')}
+          value={`${up} / ${broker.nodes.length}`}
+          tone={up < broker.nodes.length ? 'bad' : undefined}
+        />
+        <Stat
+          label={t('Leader')}
+          value={broker.leader ?? NONE}
+          note={broker.term === null ? undefined : t('term {term}', { term: broker.term })}
+        />
+        <Stat label={t('Messages in')} value={count(latest?.messagesInPerSecond)} note={t('per second')} />
+        <Stat label={t('Messages out')} value={count(latest?.messagesOutPerSecond)} note={t('per second')} />
+        <Stat label={t('Send latency')} value={duration(latest?.sendP99Ms)} note="p99" />
+      </div>
+      <Panel
+        title={broker.broker}
+        badge={
+          <>
+            <HealthBadge health={broker.health} />
+            <ModeBadges mode={broker.mode} />
+          </>
+        }
+        actions={
+          <>
+            <SwitchMode broker={broker} />
+            <TransferLeader broker={broker} />
+          </>
+        }
+      >
+        <NodeCards broker={broker} />
+      </Panel>
+      <div className="overview">
+        <div className="charts">
+          <Chart
+            {...plot}
+            title={t('Messages per second')}
+            format={compact}
+            minTop={4}
+            marks={elections.map(({ atMs, node }) => ({ atMs, label: t('{node} elected', { node: node ?? NONE }) }))}
+            lines={[
+              { key: 'messagesInPerSecond', label: t('In'), color: color('indigo') },
+              { key: 'messagesOutPerSecond', label: t('Out'), color: color('teal') },
+            ]}
+          />
+          <Chart
+            {...plot}
+            title={t('Send latency')}
+            format={duration}
+            minTop={4}
+            lines={[
+              { key: 'sendP50Ms', label: 'p50', color: color('indigo') },
+              { key: 'sendP99Ms', label: 'p99', color: color('orange') },
+            ]}
+          />
+          <Chart
+            {...plot}
+            title={t('Replication lag')}
+            format={bytes}
+            minTop={4_096}
+            lines={[{ key: 'maxLagBytes', label: t('Slowest follower'), color: color('grape') }]}
+          />
+          <Chart
+            {...plot}
+            title={t('Log latency, p99')}
+            format={duration}
+            minTop={4}
+            lines={[
+              { key: 'commitP99Ms', label: t('Commit'), color: color('indigo') },
+              { key: 'fsyncP99Ms', label: 'fsync', color: color('teal') },
+            ]}
+          />
+          <Chart
+            {...plot}
+            title={t('Bytes in per second')}
+            format={bytes}
+            minTop={4_096}
+            lines={[{ key: 'bytesInPerSecond', label: t('In'), color: color('indigo') }]}
+          />
+          <Chart
+            {...plot}
+            title={t('Disk usage')}
+            format={percent}
+            minTop={1}
+            lines={[{ key: 'diskUsedRatio', label: t('Disk usage'), color: color('teal') }]}
+          />
+        </div>
+        <div className="overview-side">
+          <SegmentedControl
+            size="xs"
+            aria-label={t('Time range of the charts')}
+            value={String(minutes)}
+            onChange={(value) => url.set({ minutes: value })}
+            data={RANGES_MINUTES.map((one) => ({ value: String(one), label: t('Last {count} min', { count: one }) }))}
+          />
+          <Panel title={t('Timeline')}>
+            <Loaded query={eventsQuery}>{() => <Timeline events={events} />}</Loaded>
+          </Panel>
+        </div>
+      </div>
+    </>
+  )
+}
+
+function lossText({ term, maxBytes, messages }: Loss): string {
+  if (messages !== null) return t('Term {term}: {count} messages were lost.', { term, count: messages })
+  if (maxBytes === null) return t('Term {term}: the size of the loss is unknown.', { term })
+  return t('Term {term}: at most {size} was lost.', { term, size: bytes(maxBytes) })
+}
+
+function describe(event: ClusterEvent): readonly [tone: string, text: string] {
+  const node = event.node ?? NONE
+  const descriptions = {
+    leaderElected: ['accent', t('{node} became leader in term {term}', { node, term: event.term ?? NONE })],
+    leaderLost: ['warning', t('The group lost its leader')],
+    nodeDown: ['bad', t('{node} went down', { node })],
+    nodeUp: ['good', t('{node} is up', { node })],
+    modeChanged: ['accent', t('Mode changed to {mode}', { mode: modeLabel(event.mode) })],
+    lossDeclared: ['bad', `${t('Loss declared.')} ${event.loss === null ? '' : lossText(event.loss)}`],
+  } as const
+  return descriptions[event.type]
+}
+
+function Timeline({ events }: { readonly events: readonly ClusterEvent[] }) {
+  if (events.length === 0) {
+    return (
+      <Empty
+        icon={History}
+        title={t('No events yet')}
+        hint={t('Elections, node failures and declared losses appear here.')}
+      />
+    )
+  }
+  const today = new Date().toDateString()
+  return (
+    <ol className="timeline" tabIndex={0}>
+      {events.map((event) => {
+        const [tone, text] = describe(event)
+        return (
+          <li key={event.id} data-tone={tone}>
+            <span>{text}</span>
+            <time>{(new Date(event.atMs).toDateString() === today ? clock : dateTime)(event.atMs)}</time>
+          </li>
+        )
+      })}
+    </ol>
+  )
+}

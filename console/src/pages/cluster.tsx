@@ -1,0 +1,134 @@
+import { Badge } from '@mantine/core'
+import { Plug, ScrollText, ServerOff } from 'lucide-react'
+import type { ReactNode } from 'react'
+import { useApi, useCluster, type Broker } from '../api.ts'
+import { BrokerSelect, useSelectedBroker } from '../components/nodes.tsx'
+import { Page, Panel, TabRoutes } from '../components/page.tsx'
+import { Empty, Loaded, Warning } from '../components/states.tsx'
+import { DataTable } from '../components/table.tsx'
+import { dateTime, NONE, visible } from '../format.ts'
+import { t } from '../i18n/index.ts'
+import { useUrlState } from '../url-state.ts'
+import { Configuration } from './cluster-config.tsx'
+import { Membership } from './cluster-members.tsx'
+import { Overview } from './cluster-overview.tsx'
+
+export function ClusterPage() {
+  const cluster = useCluster()
+  const broker = useSelectedBroker(cluster.data?.brokers)
+  const selected = useUrlState().get('broker')
+  const forBroker = (render: (broker: Broker, nowMs: number) => ReactNode) => (
+    <Loaded query={cluster}>
+      {({ atMs, error }) => (
+        <>
+          {error !== null && <Warning title={t('No name server is responding')}>{error}</Warning>}
+          {broker ? (
+            render(broker, atMs)
+          ) : (
+            <Empty
+              icon={ServerOff}
+              title={t('No brokers')}
+              hint={t('No broker has registered with the name servers yet.')}
+            />
+          )}
+        </>
+      )}
+    </Loaded>
+  )
+  return (
+    <Page title={t('Cluster')} actions={<BrokerSelect brokers={cluster.data?.brokers} />}>
+      <TabRoutes
+        base="/cluster"
+        search={selected && `?broker=${encodeURIComponent(selected)}`}
+        tabs={[
+          {
+            path: '',
+            label: t('Overview'),
+            content: forBroker((one, nowMs) => <Overview broker={one} nowMs={nowMs} />),
+          },
+          { path: 'members', label: t('Membership'), content: forBroker((one) => <Membership broker={one.broker} />) },
+          {
+            path: 'config',
+            label: t('Configuration'),
+            content: forBroker((one) => <Configuration broker={one.broker} />),
+          },
+          { path: 'producers', label: t('Producers'), content: <Producers /> },
+          { path: 'audit', label: t('Audit log'), content: <AuditLog /> },
+        ]}
+      />
+    </Page>
+  )
+}
+
+function Producers() {
+  const query = useApi('listProducers', {})
+  return (
+    <Panel>
+      <Loaded query={query}>
+        {({ items }) => (
+          <DataTable
+            rows={items}
+            rowKey={(_, index) => index}
+            empty={<Empty icon={Plug} title={t('No producers are connected')} />}
+            columns={[
+              { header: t('Client ID'), kind: 'fill', cell: ({ clientId }) => <code>{visible(clientId)}</code> },
+              { header: t('Producer group'), kind: 'nowrap', cell: ({ group }) => visible(group) },
+              { header: t('Address'), kind: 'nowrap', cell: ({ address }) => address },
+              { header: t('Language'), kind: 'nowrap', cell: ({ language }) => language },
+              { header: t('Broker group'), kind: 'nowrap', cell: ({ broker }) => broker },
+            ]}
+          />
+        )}
+      </Loaded>
+    </Panel>
+  )
+}
+
+function AuditLog() {
+  const query = useApi('listAudit', {})
+  return (
+    <Panel>
+      <Loaded query={query}>
+        {({ items }) => (
+          <DataTable
+            rows={items}
+            rowKey={(_, index) => index}
+            pageSize={50}
+            empty={
+              <Empty
+                icon={ScrollText}
+                title={t('No changes yet')}
+                hint={t('Changes made through this console are listed here.')}
+              />
+            }
+            columns={[
+              { header: t('Time'), kind: 'nowrap', cell: ({ atMs }) => dateTime(atMs) },
+              { header: t('User'), kind: 'nowrap', cell: ({ user }) => visible(user ?? NONE) },
+              { header: t('Address'), kind: 'nowrap', cell: ({ address }) => address },
+              { header: t('Action'), kind: 'nowrap', cell: ({ action }) => <b>{action}</b> },
+              {
+                header: t('Request'),
+                cell: ({ input, error }) => (
+                  <>
+                    <code>{visible(input)}</code>
+                    {error !== null && <small data-tone="bad">{visible(error)}</small>}
+                  </>
+                ),
+              },
+              {
+                header: t('Result'),
+                kind: 'nowrap',
+                cell: ({ error }) =>
+                  error === null ? (
+                    <Badge color="teal">{t('Succeeded')}</Badge>
+                  ) : (
+                    <Badge color="red">{t('Failed')}</Badge>
+                  ),
+              },
+            ]}
+          />
+        )}
+      </Loaded>
+    </Panel>
+  )
+}

@@ -1,0 +1,231 @@
+import { Badge, Progress } from '@mantine/core'
+import { Gauge, Pencil, Plug, Trash2 } from 'lucide-react'
+import { Link, useNavigate, useParams } from 'react-router'
+import { call, useApi, type Group, type GroupClients } from '../api.ts'
+import { Action, SMALL } from '../components/action.tsx'
+import { Facts, Page, Panel, Stat, TabRoutes } from '../components/page.tsx'
+import { Empty, Loaded, Warning } from '../components/states.tsx'
+import { DataTable } from '../components/table.tsx'
+import { count, NONE, visible } from '../format.ts'
+import { t } from '../i18n/index.ts'
+import { groupPath, topicPath } from '../url-state.ts'
+import { DeadLetters } from './group-dead-letters.tsx'
+import { isRetryTopic, ResetOffsets } from './group-reset.tsx'
+import { GroupFields, groupSettingsOf, GroupState } from './groups.tsx'
+
+export function GroupPage() {
+  const { group = '' } = useParams()
+  const query = useApi('getGroup', { group }, { pollMs: 2_000 })
+  const clients = useApi('getGroupClients', { group }, { pollMs: 5_000 })
+  const connected = clients.data?.clients
+  return (
+    <Page
+      title={group}
+      parent={{ label: t('Consumer groups'), to: '/groups' }}
+      badge={query.data && <GroupState {...query.data.settings} clients={connected?.length ?? null} />}
+      actions={
+        query.data && (
+          <>
+            <DeleteGroup group={group} />
+            <ResetOffsets {...query.data} />
+          </>
+        )
+      }
+    >
+      <Loaded query={query}>
+        {(data) => (
+          <>
+            {clients.data?.mismatches.map((mismatch) => (
+              <Mismatch key={mismatch.topic} {...mismatch} />
+            ))}
+            <div className="stats">
+              <Stat label={t('Lag')} value={count(data.lag)} note={t('messages')} />
+              <Stat label={t('Clients')} value={count(connected?.length)} />
+              <Stat
+                label={t('Topics')}
+                value={count(
+                  new Set(data.queues.map(({ topic }) => topic).filter((topic) => !isRetryTopic(topic))).size,
+                )}
+              />
+              <Stat
+                label={t('Dead letters')}
+                value={count(data.deadLetters)}
+                tone={data.deadLetters > 0 ? 'warning' : undefined}
+              />
+            </div>
+            <TabRoutes
+              base={groupPath(group)}
+              tabs={[
+                { path: '', label: t('Lag'), content: <Lag queues={data.queues} clients={connected ?? []} /> },
+                {
+                  path: 'clients',
+                  label: t('Clients'),
+                  content: (
+                    <Panel>
+                      <Loaded query={clients}>{(found) => <Clients {...found} />}</Loaded>
+                    </Panel>
+                  ),
+                },
+                {
+                  path: 'dead-letters',
+                  label: t('Dead letters'),
+                  content: <DeadLetters group={group} total={data.deadLetters} />,
+                },
+                { path: 'settings', label: t('Settings'), content: <Settings {...data} /> },
+              ]}
+            />
+          </>
+        )}
+      </Loaded>
+    </Page>
+  )
+}
+
+function DeleteGroup({ group }: { readonly group: string }) {
+  const navigate = useNavigate()
+  return (
+    <Action
+      danger
+      label={t('Delete')}
+      title={t('Delete {name}', { name: group })}
+      icon={Trash2}
+      message={t('The group and its offsets are deleted from every broker group. This cannot be undone.')}
+      confirmName={group}
+      submit={t('Delete')}
+      run={async () => {
+        await call('deleteGroup', { group })
+        await navigate('/groups')
+        return t('Deleted {name}', { name: group })
+      }}
+    />
+  )
+}
+
+function Mismatch({ topic, variants }: GroupClients['mismatches'][number]) {
+  return (
+    <Warning title={t('Subscription mismatch on {topic}', { topic })}>
+      {t('Clients of one group must subscribe alike, or messages are skipped or never consumed.')}
+      <ul>
+        {variants.map(({ expression, clientIds }) => (
+          <li key={expression}>
+            <b>{expression === null ? t('Not subscribed') : visible(expression)}</b>:{' '}
+            <code>{visible(clientIds.join(', '))}</code>
+          </li>
+        ))}
+      </ul>
+    </Warning>
+  )
+}
+
+const queueKey = ({ topic, broker, queueId }: { topic: string; broker: string; queueId: number }): string =>
+  `${topic}:${broker}:${queueId}`
+
+function Lag({ queues, clients }: Pick<Group, 'queues'> & Pick<GroupClients, 'clients'>) {
+  const owners = new Map(
+    clients.flatMap(({ clientId, queues }) => queues.map((queue) => [queueKey(queue), clientId] as const)),
+  )
+  const maxLag = queues.reduce((max, { lag }) => Math.max(max, lag), 1)
+  return (
+    <Panel>
+      <DataTable
+        rows={queues}
+        rowKey={queueKey}
+        empty={
+          <Empty
+            icon={Gauge}
+            title={t('No offsets yet')}
+            hint={t('Lag appears once a consumer of this group has subscribed to a topic.')}
+          />
+        }
+        columns={[
+          { header: t('Topic'), kind: 'nowrap', cell: ({ topic }) => <Link to={topicPath(topic)}>{topic}</Link> },
+          { header: t('Queue'), kind: 'nowrap', cell: ({ broker, queueId }) => `${broker} / ${queueId}` },
+          {
+            header: t('Client'),
+            kind: 'fill',
+            cell: (queue) => <code className="muted">{visible(owners.get(queueKey(queue)) ?? NONE)}</code>,
+          },
+          { header: t('Group offset'), kind: 'number', cell: ({ consumerOffset }) => count(consumerOffset) },
+          { header: t('Next offset'), kind: 'number', cell: ({ brokerOffset }) => count(brokerOffset) },
+          {
+            header: t('Lag'),
+            kind: 'number',
+            cell: ({ lag }) => (
+              <div className="lag">
+                <Progress size="sm" w={110} color="orange.5" value={(lag / maxLag) * 100} aria-hidden />
+                <b>{count(lag)}</b>
+              </div>
+            ),
+          },
+        ]}
+      />
+    </Panel>
+  )
+}
+
+function Clients({ clients }: GroupClients) {
+  return (
+    <DataTable
+      rows={clients}
+      rowKey={({ clientId }) => clientId}
+      empty={<Empty icon={Plug} title={t('No consumers are connected')} />}
+      columns={[
+        {
+          header: t('Client ID'),
+          cell: ({ clientId, error }) => (
+            <>
+              <code>{visible(clientId)}</code>
+              {error !== null && <small data-tone="warning">{visible(error)}</small>}
+            </>
+          ),
+        },
+        { header: t('Address'), kind: 'nowrap', cell: ({ address }) => address },
+        { header: t('Language'), kind: 'nowrap', cell: ({ language }) => language },
+        {
+          header: t('Subscriptions'),
+          cell: ({ subscriptions }) =>
+            subscriptions.map(({ topic, expression }) => (
+              <div key={topic}>
+                {visible(topic)} <Badge color="gray">{visible(expression)}</Badge>
+              </div>
+            )),
+        },
+        { header: t('Queues'), kind: 'number', cell: ({ queues }) => count(queues.length) },
+      ]}
+    />
+  )
+}
+
+const yesNo = (value: boolean): string => (value ? t('Yes') : t('No'))
+
+function Settings({ group, settings }: Group) {
+  return (
+    <Panel
+      title={t('Settings')}
+      actions={
+        <Action
+          label={t('Edit')}
+          title={t('Edit {name}', { name: group })}
+          icon={Pencil}
+          button={SMALL}
+          submit={t('Save')}
+          run={async (fields) => {
+            await call('updateGroup', { group, ...groupSettingsOf(fields) })
+            return t('Saved {name}', { name: group })
+          }}
+        >
+          <GroupFields current={settings} />
+        </Action>
+      }
+    >
+      <Facts
+        items={[
+          [t('Maximum retries'), count(settings.retryMaxTimes)],
+          [t('Allow consumption'), yesNo(settings.consumeEnable)],
+          [t('Allow broadcast'), yesNo(settings.consumeBroadcastEnable)],
+          [t('Consume in order'), yesNo(settings.consumeMessageOrderly)],
+        ]}
+      />
+    </Panel>
+  )
+}

@@ -1,0 +1,137 @@
+import { Badge, Switch, TextInput } from '@mantine/core'
+import { Plus, SearchX, Users } from 'lucide-react'
+import { Link, useNavigate } from 'react-router'
+import { call, useApi, type GroupSettings } from '../api.ts'
+import { Action, nameField, PRIMARY, type Fields } from '../components/action.tsx'
+import { Page, Panel } from '../components/page.tsx'
+import { Empty, Loaded } from '../components/states.tsx'
+import { DataTable, Pager, SearchBox, UrlSwitch, usePagedList } from '../components/table.tsx'
+import { count, NONE } from '../format.ts'
+import { t } from '../i18n/index.ts'
+import { groupPath } from '../url-state.ts'
+
+export function GroupsPage() {
+  const { input, pager } = usePagedList()
+  const query = useApi('listGroups', input, { keepPrevious: true })
+  return (
+    <Page title={t('Consumer groups')} actions={<CreateGroup />}>
+      <Panel
+        toolbar={<SearchBox label={t('Search groups')} />}
+        actions={<UrlSwitch name="system" label={t('Show system groups')} />}
+      >
+        <Loaded query={query}>
+          {({ items, total }) => (
+            <>
+              <DataTable
+                rows={items}
+                rowKey={({ group }) => group}
+                empty={
+                  input.search || total > 0 ? (
+                    <Empty icon={SearchX} title={t('No matches')} />
+                  ) : (
+                    <Empty
+                      icon={Users}
+                      title={t('No consumer groups yet')}
+                      hint={t('Create a group, or start a consumer.')}
+                    />
+                  )
+                }
+                columns={[
+                  {
+                    header: t('Consumer group'),
+                    kind: 'nowrap',
+                    cell: ({ group, isSystem }) => (
+                      <>
+                        <Link className="row-link" to={groupPath(group)}>
+                          {group}
+                        </Link>
+                        {isSystem && <Badge color="gray">{t('System')}</Badge>}
+                      </>
+                    ),
+                  },
+                  { header: t('State'), kind: 'nowrap', cell: (group) => <GroupState {...group} /> },
+                  {
+                    header: t('Topics'),
+                    kind: 'fill',
+                    cell: ({ topics }) => <span className="muted">{topics.slice(0, 20).join(', ') || NONE}</span>,
+                  },
+                  { header: t('Clients'), kind: 'number', cell: ({ clients }) => count(clients) },
+                  { header: t('Lag'), kind: 'number', cell: ({ lag }) => count(lag) },
+                ]}
+              />
+              <Pager {...pager} total={total} />
+            </>
+          )}
+        </Loaded>
+      </Panel>
+    </Page>
+  )
+}
+
+export function GroupState({
+  consumeEnable,
+  clients,
+}: {
+  readonly consumeEnable: boolean
+  readonly clients: number | null
+}) {
+  if (!consumeEnable) return <Badge color="orange">{t('Disabled')}</Badge>
+  if (clients === null) return null
+  return clients > 0 ? <Badge color="teal">{t('Active')}</Badge> : <Badge color="gray">{t('No clients')}</Badge>
+}
+
+const DEFAULTS: GroupSettings = {
+  consumeEnable: true,
+  consumeBroadcastEnable: true,
+  consumeMessageOrderly: false,
+  retryMaxTimes: 16,
+}
+
+export const groupSettingsOf = (fields: Fields): GroupSettings => ({
+  consumeEnable: fields.checked('consume'),
+  consumeBroadcastEnable: fields.checked('broadcast'),
+  consumeMessageOrderly: fields.checked('orderly'),
+  retryMaxTimes: fields.number('retries'),
+})
+
+export function GroupFields({ current = DEFAULTS }: { readonly current?: GroupSettings }) {
+  return (
+    <>
+      <TextInput
+        name="retries"
+        type="number"
+        min={0}
+        max={1_000_000}
+        required
+        label={t('Maximum retries')}
+        description={t('A message that fails more often becomes a dead letter.')}
+        defaultValue={current.retryMaxTimes}
+      />
+      <Switch name="consume" label={t('Allow consumption')} defaultChecked={current.consumeEnable} />
+      <Switch name="broadcast" label={t('Allow broadcast')} defaultChecked={current.consumeBroadcastEnable} />
+      <Switch name="orderly" label={t('Consume in order')} defaultChecked={current.consumeMessageOrderly} />
+    </>
+  )
+}
+
+function CreateGroup() {
+  const navigate = useNavigate()
+  return (
+    <Action
+      label={t('Create group')}
+      title={t('Create group')}
+      icon={Plus}
+      button={PRIMARY}
+      submit={t('Create')}
+      run={async (fields) => {
+        const group = fields.text('name')
+        await call('createGroup', { group, ...groupSettingsOf(fields) })
+        await navigate(groupPath(group))
+        return t('Created {name}', { name: group })
+      }}
+    >
+      <TextInput name="name" label={t('Name')} {...nameField(120)} />
+      <GroupFields />
+    </Action>
+  )
+}

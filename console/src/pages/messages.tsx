@@ -1,0 +1,152 @@
+import { Clock, Hourglass, Layers } from 'lucide-react'
+import { useApi, type OpenTransaction, type ScheduledMessage } from '../api.ts'
+import { LiveTail, messageColumns, MessageSearch } from '../components/message-list.tsx'
+import { Page, Panel, TabRoutes } from '../components/page.tsx'
+import { SendMessage } from '../components/send-message.tsx'
+import { Empty, Loaded } from '../components/states.tsx'
+import { DataTable } from '../components/table.tsx'
+import { TopicPicker } from '../components/topic-picker.tsx'
+import { count, dateTime, relativeTime, visible } from '../format.ts'
+import { t } from '../i18n/index.ts'
+import { positionOf, useUrlState } from '../url-state.ts'
+import { Button, Group } from '@mantine/core'
+
+export function MessagesPage() {
+  const url = useUrlState()
+  const topic = url.get('topic')
+  const select = (topic: string): void => url.set({ topic }, { push: true })
+  const noTopic = <NoTopic select={select} />
+  return (
+    <Page
+      title={t('Messages')}
+      actions={
+        <>
+          <TopicPicker value={topic} onChange={select} />
+          <SendMessage topic={topic} />
+        </>
+      }
+    >
+      <TabRoutes
+        base="/messages"
+        search={topic && `?topic=${encodeURIComponent(topic)}`}
+        tabs={[
+          { path: '', label: t('Live tail'), content: topic ? <LiveTail key={topic} topic={topic} /> : noTopic },
+          { path: 'search', label: t('Search'), content: topic ? <MessageSearch topic={topic} /> : noTopic },
+          { path: 'scheduled', label: t('Scheduled'), content: <Scheduled topic={topic || undefined} /> },
+          { path: 'transactions', label: t('Open transactions'), content: <Transactions topic={topic || undefined} /> },
+        ]}
+      />
+    </Page>
+  )
+}
+
+function NoTopic({ select }: { readonly select: (topic: string) => void }) {
+  const { data } = useApi('listTopics', { search: '', limit: 10 }, { pollMs: false })
+  return (
+    <Panel>
+      <Empty
+        icon={Layers}
+        title={t('Select a topic')}
+        hint={t('Dead letters are on the page of their consumer group.')}
+      >
+        <Group gap="xs" justify="center" maw={640}>
+          {data?.items.map(({ topic }) => (
+            <Button key={topic} variant="default" size="xs" onClick={() => select(topic)}>
+              {topic}
+            </Button>
+          ))}
+        </Group>
+      </Empty>
+    </Panel>
+  )
+}
+
+function Truncated({ shown }: { readonly shown: number }) {
+  return (
+    <div className="panel-footer">
+      {t('Messages shown: {count}.', { count: shown })} {t('More may exist.')}
+    </div>
+  )
+}
+
+function Scheduled({ topic: name }: { readonly topic: string | undefined }) {
+  const query = useApi('listScheduled', { topic: name, limit: 100 })
+  const { stored, topic, keys, body } = messageColumns<ScheduledMessage>(({ message }) => message)
+  return (
+    <Panel>
+      <Loaded query={query}>
+        {({ items, truncated }) => (
+          <>
+            <DataTable
+              rows={items}
+              rowKey={({ message }) => positionOf(message)}
+              empty={
+                <Empty
+                  icon={Clock}
+                  title={t('No scheduled messages')}
+                  hint={t('Delayed messages wait here until they are due.')}
+                />
+              }
+              columns={[
+                stored,
+                topic,
+                keys,
+                body,
+                {
+                  header: t('Due'),
+                  kind: 'number',
+                  cell: ({ deliverAtMs }) => (
+                    <>
+                      <span className="muted">{relativeTime(deliverAtMs)} · </span>
+                      {dateTime(deliverAtMs)}
+                    </>
+                  ),
+                },
+              ]}
+            />
+            {truncated && <Truncated shown={items.length} />}
+          </>
+        )}
+      </Loaded>
+    </Panel>
+  )
+}
+
+function Transactions({ topic: name }: { readonly topic: string | undefined }) {
+  const query = useApi('listTransactions', { topic: name, limit: 100 })
+  const { stored, topic, keys, body } = messageColumns<OpenTransaction>(({ message }) => message)
+  return (
+    <Panel>
+      <Loaded query={query}>
+        {({ items, truncated }) => (
+          <>
+            <DataTable
+              rows={items}
+              rowKey={({ message }) => positionOf(message)}
+              empty={
+                <Empty
+                  icon={Hourglass}
+                  title={t('No open transactions')}
+                  hint={t('Transactional messages wait here until their producer commits or rolls back.')}
+                />
+              }
+              columns={[
+                stored,
+                topic,
+                keys,
+                body,
+                {
+                  header: t('Producer group'),
+                  kind: 'nowrap',
+                  cell: ({ producerGroup }) => <span className="clip">{visible(producerGroup)}</span>,
+                },
+                { header: t('Checks'), kind: 'number', cell: ({ checks }) => count(checks) },
+              ]}
+            />
+            {truncated && <Truncated shown={items.length} />}
+          </>
+        )}
+      </Loaded>
+    </Panel>
+  )
+}

@@ -1,0 +1,169 @@
+import { Pencil, Trash2, Users } from 'lucide-react'
+import { Link, useNavigate, useParams } from 'react-router'
+import { call, useApi, type Topic } from '../api.ts'
+import { Action, SMALL } from '../components/action.tsx'
+import { LiveTail, MessageSearch } from '../components/message-list.tsx'
+import { Page, Panel, Stat, TabRoutes } from '../components/page.tsx'
+import { SendMessage } from '../components/send-message.tsx'
+import { Empty, Loaded } from '../components/states.tsx'
+import { DataTable } from '../components/table.tsx'
+import { count, dateTime, relativeTime } from '../format.ts'
+import { t } from '../i18n/index.ts'
+import { groupPath, topicPath } from '../url-state.ts'
+import { KindBadge, permissionLabel, TopicFields, topicSettingsOf } from './topics.tsx'
+
+export function TopicPage() {
+  const { topic = '' } = useParams()
+  const query = useApi('getTopic', { topic })
+  const kind = query.data?.kind
+  return (
+    <Page
+      title={topic}
+      parent={{ label: t('Topics'), to: '/topics' }}
+      badge={kind && <KindBadge kind={kind} />}
+      actions={
+        kind !== undefined &&
+        kind !== 'system' && (
+          <>
+            <DeleteTopic topic={topic} />
+            <SendMessage topic={topic} />
+          </>
+        )
+      }
+    >
+      <Loaded query={query}>
+        {(data) => (
+          <>
+            <div className="stats">
+              <Stat
+                label={t('Messages')}
+                value={count(data.queues.reduce((sum, one) => sum + one.maxOffset - one.minOffset, 0))}
+              />
+              <Stat label={t('Queues')} value={count(data.queues.length)} />
+              <Stat label={t('Consumer groups')} value={count(data.groups.length)} />
+              <Stat
+                label={t('Last message')}
+                value={relativeTime(Math.max(0, ...data.queues.map((one) => one.lastMessageAtMs ?? 0)) || null)}
+              />
+            </div>
+            <TabRoutes
+              base={topicPath(topic)}
+              tabs={[
+                { path: '', label: t('Live tail'), content: <LiveTail topic={topic} /> },
+                { path: 'search', label: t('Search'), content: <MessageSearch topic={topic} /> },
+                { path: 'queues', label: t('Queues'), content: <Queues {...data} /> },
+                { path: 'groups', label: t('Consumer groups'), content: <Groups {...data} /> },
+                { path: 'settings', label: t('Settings'), content: <Settings {...data} /> },
+              ]}
+            />
+          </>
+        )}
+      </Loaded>
+    </Page>
+  )
+}
+
+function DeleteTopic({ topic }: { readonly topic: string }) {
+  const navigate = useNavigate()
+  return (
+    <Action
+      danger
+      label={t('Delete')}
+      title={t('Delete {name}', { name: topic })}
+      icon={Trash2}
+      message={t('The topic and all its messages are deleted from every broker group. This cannot be undone.')}
+      confirmName={topic}
+      submit={t('Delete')}
+      run={async () => {
+        await call('deleteTopic', { topic })
+        await navigate('/topics')
+        return t('Deleted {name}', { name: topic })
+      }}
+    />
+  )
+}
+
+function Queues({ queues }: Topic) {
+  return (
+    <Panel>
+      <DataTable
+        rows={queues}
+        rowKey={({ broker, queueId }) => `${broker}:${queueId}`}
+        columns={[
+          { header: t('Broker group'), cell: ({ broker }) => broker },
+          { header: t('Queue'), kind: 'number', cell: ({ queueId }) => queueId },
+          { header: t('First offset'), kind: 'number', cell: ({ minOffset }) => count(minOffset) },
+          { header: t('Next offset'), kind: 'number', cell: ({ maxOffset }) => count(maxOffset) },
+          { header: t('Messages'), kind: 'number', cell: ({ minOffset, maxOffset }) => count(maxOffset - minOffset) },
+          { header: t('Last message'), kind: 'number', cell: ({ lastMessageAtMs }) => dateTime(lastMessageAtMs) },
+        ]}
+      />
+    </Panel>
+  )
+}
+
+function Groups({ groups }: Topic) {
+  return (
+    <Panel>
+      <DataTable
+        rows={groups}
+        rowKey={({ group }) => group}
+        empty={<Empty icon={Users} title={t('No group consumes this topic')} />}
+        columns={[
+          {
+            header: t('Consumer group'),
+            kind: 'fill',
+            cell: ({ group }) => (
+              <Link className="row-link" to={groupPath(group)}>
+                {group}
+              </Link>
+            ),
+          },
+          { header: t('Lag'), kind: 'number', cell: ({ lag }) => count(lag) },
+        ]}
+      />
+    </Panel>
+  )
+}
+
+function Settings({ topic, kind, settings }: Topic) {
+  return (
+    <Panel>
+      <DataTable
+        rows={settings}
+        rowKey={({ broker }) => broker}
+        columns={[
+          { header: t('Broker group'), cell: ({ broker }) => broker },
+          { header: t('Permission'), cell: ({ permission }) => permissionLabel(permission) },
+          { header: t('Message type'), cell: ({ messageType }) => messageType ?? t('Any') },
+          { header: t('Ordered'), cell: ({ ordered }) => (ordered ? t('Yes') : t('No')) },
+          { header: t('Read queues'), kind: 'number', cell: ({ readQueues }) => readQueues },
+          { header: t('Write queues'), kind: 'number', cell: ({ writeQueues }) => writeQueues },
+          {
+            header: t('Actions'),
+            kind: 'actions',
+            cell: (current) =>
+              kind !== 'system' && (
+                <Action
+                  label={t('Edit')}
+                  title={t('Edit {name}', { name: topic })}
+                  icon={Pencil}
+                  button={SMALL}
+                  message={t(
+                    'To remove queues, lower the write queues first, and the read queues once they are drained.',
+                  )}
+                  submit={t('Save')}
+                  run={async (fields) => {
+                    await call('updateTopic', { topic, broker: current.broker, ...topicSettingsOf(fields) })
+                    return t('Saved {name}', { name: topic })
+                  }}
+                >
+                  <TopicFields current={current} />
+                </Action>
+              ),
+          },
+        ]}
+      />
+    </Panel>
+  )
+}

@@ -1,0 +1,257 @@
+/** The console of a healthy cluster. */
+import { readFileSync } from 'node:fs'
+import { expect } from '@playwright/test'
+import { client } from './cluster.ts'
+import { act, button, row, stat, test } from './fixtures.ts'
+import { ORDERS, PAGES } from './seed.ts'
+
+test.use({ baseURL: ({ shared }, use) => use(shared.url) })
+
+test('every page loads from its URL', async ({ page }) => {
+  for (const [path, text] of Object.entries(PAGES)) {
+    await page.goto(path)
+    await expect(page.getByRole('main'), path).toContainText(text)
+  }
+  await page.goto('/topics/missing')
+  await expect(page.getByRole('alert')).toContainText('Not found')
+})
+
+test('a topic is created, edited, and deleted only after its name is typed', async ({ page, shared }) => {
+  await page.goto('/topics')
+  await act(page, 'Create topic', { Name: 'scratch', Queues: '2' })
+  await expect(stat(page, 'Queues')).toHaveText('2')
+  await expect(page.getByText('No messages yet')).toBeVisible()
+  await act(page, 'Send message', { Body: 'hello', Keys: 'greeting', Properties: 'a=b=c' })
+  await row(page, 'greeting').getByText('hello').click()
+  await expect(page.getByRole('region', { name: 'Properties', exact: true })).toContainText('b=c')
+  await page.keyboard.press('Escape')
+  await page.getByRole('link', { name: 'Settings' }).click()
+  await act(page, 'Edit', { 'Read queues': '3', 'Write queues': '3' })
+  await expect(stat(page, 'Queues')).toHaveText('3')
+
+  await button(page, 'Delete').click()
+  const dialog = page.getByRole('dialog')
+  await dialog.getByRole('textbox').fill('scratc')
+  await dialog.getByRole('textbox').press('Enter')
+  await expect(button(dialog, 'Delete')).toBeDisabled()
+  await button(dialog, 'Cancel').click()
+  await expect(dialog).toBeHidden()
+  await shared.api('getTopic', { topic: 'scratch' })
+  await act(page, 'Delete', { Type: 'scratch' })
+  await expect(row(page, 'orders')).toBeVisible()
+  await expect(row(page, 'scratch')).toBeHidden()
+  await page.goto('/cluster/audit')
+  await expect(row(page, 'deleteTopic')).toHaveCount(1)
+})
+
+test('a rejected change keeps its dialog open and shows the reason', async ({ page }) => {
+  await page.goto('/topics')
+  await button(page, 'Create topic').click()
+  await page.getByLabel('Name').fill('orders')
+  await page.keyboard.press('Enter')
+  await expect(page.getByRole('dialog').getByRole('alert')).toContainText('orders')
+})
+
+test('a message is found by key and by ID, with its trace, and has its own URL', async ({ page }) => {
+  await page.goto('/topics/orders/search')
+  await page.getByRole('textbox', { name: 'Key' }).fill('order-7')
+  await button(page, 'Search').click()
+  await row(page, 'order-7').getByRole('link').click()
+  await page.reload()
+  const drawer = page.getByRole('dialog')
+  await expect(drawer.locator('pre')).toContainText('"orderId": 7')
+  await expect(drawer.getByRole('region', { name: 'Trace' })).toContainText('Sent · checkout')
+  const id = await drawer.locator('code').first().innerText()
+  await page.keyboard.press('Escape')
+  await page.getByLabel('Search by').selectOption('id')
+  await page.getByRole('textbox', { name: 'Message ID' }).fill(id)
+  await button(page, 'Search').click()
+  await expect(page).toHaveURL(`/topics/orders/search?id=${id}`)
+  await expect(row(page, 'order-7')).toHaveCount(1)
+})
+
+test('hostile message content is shown as text', async ({ page, shared }) => {
+  const topic = 'inventory'
+  const markup =
+    '<img src=//example.com/x onerror=alert(1)><script>alert(2)</script><a href="javascript:alert(3)">x</a>'
+  const deep = `${'['.repeat(3_000)}${']'.repeat(3_000)}`
+  const binary = Buffer.from([0, 255, 60, 128])
+  await shared.api('sendMessage', {
+    topic,
+    body: `${markup}\u202e`,
+    tag: '<b>t</b>',
+    keys: ['<i>k</i>'],
+    properties: { '<u>p</u>': markup },
+  })
+  await shared.api('sendMessage', {
+    topic,
+    keys: ['json'],
+    body: `{"id":9007199254740993,"html":"</pre><img src=x>","deep":${deep}}`,
+  })
+  await shared.api('sendMessage', { topic, keys: ['binary'], body: binary.toString('base64'), bodyEncoding: 'base64' })
+  await shared.api('sendMessage', { topic, keys: ['large'], body: 'x'.repeat(500_000) })
+  await page.goto(`/topics/${topic}`)
+  const drawer = page.getByRole('dialog')
+  const open = async (key: string, ...texts: string[]): Promise<void> => {
+    await page.keyboard.press('Escape')
+    await page
+      .getByRole('row')
+      .filter({ has: page.getByText(key, { exact: true }) })
+      .getByRole('link')
+      .click()
+    for (const text of texts) await expect(drawer).toContainText(text)
+    await expect(page.locator('body :is(img[src$=x], script, u, a[href^=javascript])')).toHaveCount(0)
+  }
+  await open('<i>k</i>', `${markup}\\u202e`, '<b>t</b>', '<u>p</u>')
+  await open('json', '"id": 9007199254740993', '</pre><img src=x>')
+  await open('large', 'Showing the first 64 KiB')
+  await open('binary', '00 ff 3c 80')
+  const [download] = await Promise.all([page.waitForEvent('download'), button(drawer, 'Download the body').click()])
+  expect(readFileSync(await download.path())).toEqual(binary)
+})
+
+test('an offset reset shows its effect before it is applied', async ({ page, shared }) => {
+  await page.goto('/groups')
+  await act(page, 'Create group', { Name: 'replay' })
+  await shared.api('resetOffsets', { group: 'replay', topic: 'orders', to: 'first' })
+  await expect(stat(page, 'Lag')).toHaveText(String(ORDERS))
+  await button(page, 'Reset offsets').click()
+  const dialog = page.getByRole('dialog')
+  await dialog.getByLabel('Move to').selectOption('last')
+  await expect(stat(dialog, 'Skipped')).toHaveText(String(ORDERS))
+  expect((await shared.api('getGroup', { group: 'replay' })).lag).toBe(ORDERS)
+  await button(dialog, 'Reset offsets').click()
+  await expect(stat(page, 'Lag')).toHaveText('0')
+  await page.getByRole('link', { name: 'Settings' }).click()
+  await act(page, 'Edit', { 'Maximum retries': '3' })
+  await expect(page.getByRole('definition').first()).toHaveText('3')
+  await act(page, 'Delete', { Type: 'replay' })
+  await expect(row(page, 'shipping')).toBeVisible()
+  await expect(row(page, 'replay')).toBeHidden()
+})
+
+test('a dead letter is resent', async ({ page }) => {
+  await page.goto('/groups/billing/dead-letters')
+  await act(page, button(row(page, 'payment-1'), 'Resend'))
+  await expect(row(page, 'payment-1').getByText('Resent', { exact: true })).toBeVisible()
+  await expect(row(page, 'payment-2')).toContainText('Not resent')
+})
+
+test('clients that subscribe differently are reported', async ({ page, shared: { namesrv } }) => {
+  const consumers = ['paid', 'created'].map((tags) =>
+    new client.PushConsumer({ namesrv, group: 'mixed' }).subscribe('orders', tags),
+  )
+  try {
+    for (const consumer of consumers) await consumer.run(() => undefined)
+    await page.goto('/groups/mixed')
+    await expect(page.getByRole('alert')).toContainText(
+      /Subscription mismatch on orders.*(paid.*created|created.*paid)/,
+    )
+  } finally {
+    await Promise.all(consumers.map((consumer) => consumer.close()))
+  }
+})
+
+test('users and their rules are managed', async ({ page }) => {
+  await page.goto('/users')
+  await act(page, 'Create user', { Username: 'reports', Password: 'a-long-password' })
+  await expect(page.getByRole('heading', { name: 'reports' })).toBeVisible()
+  await button(page, 'Add rule').click()
+  await page.getByLabel('Resource').fill('Topic:report-*')
+  await page.getByRole('checkbox', { name: 'Sub' }).check()
+  await button(page, 'Save').click()
+  await expect(row(page, 'Topic:report-*')).toContainText('Sub')
+  await expect(page.getByRole('dialog')).toBeHidden()
+  await act(page, 'Delete the rule for Topic:report-*')
+  await expect(page.getByText('No rules')).toBeVisible()
+  await act(page, 'Delete', { Type: 'reports' })
+  await expect(row(page, 'reports')).toBeHidden()
+})
+
+test('the language and theme follow the browser, and a choice survives a reload', async ({ page, browser, shared }) => {
+  const chinese = await browser.newPage({ locale: 'zh-CN', colorScheme: 'dark' })
+  await chinese.goto(`${shared.url}/topics`)
+  await expect(chinese.getByRole('heading', { name: '主题' })).toBeVisible()
+  await expect(chinese.locator('html')).toHaveAttribute('data-mantine-color-scheme', 'dark')
+  await chinese.close()
+
+  await page.goto('/topics')
+  await expect(page.locator('body')).toHaveCSS('background-color', 'rgb(246, 247, 249)')
+  await button(page, 'Use the dark theme').click()
+  await button(page, '中文').click()
+  await expect(page.getByRole('columnheader', { name: '队列' })).toBeVisible()
+  await page.reload()
+  await expect(page).toHaveTitle('主题 · RaftMQ')
+  await expect(page.locator('html')).toHaveAttribute('lang', 'zh-CN')
+  await expect(page.locator('body')).toHaveCSS('background-color', 'rgb(16, 18, 24)')
+})
+
+test('the keyboard alone reaches a message', async ({ page }) => {
+  const { keyboard } = page
+  await page.goto('/topics')
+  await expect(row(page, 'orders')).toBeVisible()
+  await keyboard.press('Tab')
+  await keyboard.press('Enter')
+  await expect(page.getByRole('main')).toBeFocused()
+  await keyboard.press('/')
+  await keyboard.type('paym')
+  await expect(page).toHaveURL('/topics?q=paym')
+  await expect(row(page, 'orders')).toBeHidden()
+
+  await keyboard.press('Control+k')
+  await expect(page.getByRole('dialog').getByRole('textbox')).toBeFocused()
+  await keyboard.type('orders')
+  await expect(button(page.getByRole('dialog'), 'orders')).toBeVisible()
+  await keyboard.press('Enter')
+  await expect(page.getByRole('heading', { name: 'orders' })).toBeVisible()
+  await expect(page.getByRole('dialog')).toBeHidden()
+
+  const link = page.locator('.row-link').first()
+  await expect(link).toBeVisible()
+  await expect(async () => {
+    await keyboard.press('Tab')
+    expect(await link.evaluate((element) => element === document.activeElement)).toBe(true)
+  }).toPass({ intervals: [0], timeout: 60_000 })
+  await keyboard.press('Enter')
+  await expect(button(page.getByRole('dialog'), 'Close')).toBeFocused()
+  await keyboard.press('Escape')
+  await expect(link).toBeFocused()
+})
+
+test('a setting, the membership and the leader are changed', async ({ page, shared }) => {
+  await page.goto('/cluster/config?q=fileReservedTime')
+  await act(page, 'Edit fileReservedTime', { Value: '99' })
+  await expect(row(page, 'fileReservedTime').first().locator('code')).toHaveText('99')
+
+  await page.getByRole('link', { name: 'Membership' }).click()
+  await act(page, 'Add learner', { 'Node ID': 'n9', 'Peer address': '127.0.0.1:1' })
+  await expect(row(page, 'n9')).toContainText('Learner')
+  await act(page, button(row(page, 'n9'), 'Remove'), { Type: 'n9' })
+  await expect(page.getByText('Removed nodes: n9')).toBeVisible()
+
+  await page.getByRole('link', { name: 'Overview' }).click()
+  const to = (await shared.healthy()) === 'n0' ? 'n1' : 'n0'
+  await act(page, 'Transfer leadership', { 'New leader': to })
+  await expect(page.getByRole('region', { name: 'Timeline' })).toContainText(`${to} became leader`)
+  await expect(page.locator('.recharts-surface')).toHaveCount(6)
+})
+
+test('the chaos panel shows an election and verifies that nothing was lost', async ({ page, shared }) => {
+  await shared.healthy()
+  await page.goto('/chaos')
+  await page.getByRole('spinbutton', { name: 'Messages per second' }).fill('100')
+  await button(page, 'Start load').click()
+  await expect(stat(page, 'Acknowledged')).not.toHaveText('0')
+  await act(page, 'Kill leader', { Duration: '60' })
+  await expect(page.getByRole('article').filter({ hasText: 'Down' })).toHaveCount(1)
+  // The cells are the new leader and the election time.
+  await expect(row(page, 'Kill broker-a')).toContainText(/replicationn\d[\d.]+ m?s/)
+  await button(page, 'Heal').click()
+  await button(page, 'Stop and verify').click()
+  await expect(page.getByRole('alert').filter({ hasText: 'Nothing was lost' })).toBeVisible()
+  await expect(stat(page, 'Lost')).toHaveText('0')
+
+  await shared.healthy()
+  await act(page, 'Switch mode', { Replication: 'async' })
+  await expect(page.getByRole('region', { name: 'broker-a' })).toContainText('Async replication')
+})
