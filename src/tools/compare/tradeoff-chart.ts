@@ -52,7 +52,7 @@ export function tradeoffChart(all: readonly SetupSummary[], { nodes, ratePerSeco
     y: { ...axis, domain: [0, maxLost], label: 'acknowledged messages lost in the worst fault' },
     marks: [
       ruleX(modes, { x: 'median', y1: 'lost', y2: 'bound', stroke: 'color', strokeDasharray: '3 4' }),
-      ruleY(modes, { y: 'lost', x1: 'min', x2: 'max', stroke: 'color', strokeWidth: 2, clip: true }),
+      ruleY(modes, { y: 'lost', x1: 'min', x2: ({ max }) => Math.min(max, maxMs), stroke: 'color', strokeWidth: 2 }),
       dot(modes, { x: 'median', y: 'bound', r: 7, stroke: 'color', strokeWidth: 2, fill: 'var(--page, #fff)' }),
       dot(modes, { x: 'median', y: 'lost', r: 7, fill: 'color', title: 'label' }),
       text(modes, { ...label, filter: ({ median }) => median < maxMs / 2, textAnchor: 'start', dx: 14, dy: -14 }),
