@@ -28,6 +28,7 @@ const guides = [
     TLS: '/docs/operations/tls',
     'Name server security': '/docs/operations/name-servers',
     'Membership and recovery': '/docs/operations/membership',
+    'Backup and restore': '/docs/operations/backup',
     'Resource limits': '/docs/operations/limits',
     'Fault testing': '/docs/operations/fault-testing',
   }),

@@ -1,6 +1,7 @@
 /** Assembles the handlers of all features into a `BrokerApi` that authorizes, executes and audits on this node. */
 import type { Log } from '../lib/log.ts'
 import { type AccessAdminDeps, accessAdminHandlers } from './admin/access.ts'
+import type { Backups } from './admin/backups.ts'
 import { type ClientAdminDeps, clientAdminHandlers } from './admin/clients.ts'
 import { type GroupAdminDeps, groupAdminHandlers } from './admin/groups.ts'
 import { type MessageAdminDeps, messageAdminHandlers } from './admin/messages.ts'
@@ -53,7 +54,7 @@ function handlersOf(
     MessageAdminDeps &
     PendingMessagesDeps &
     AccessAdminDeps &
-    NodeAdminDeps,
+    NodeAdminDeps & { readonly backups: Pick<Backups, 'handlers'> },
 ): Handlers {
   return {
     ...sendHandlers(deps),
@@ -77,6 +78,7 @@ function handlersOf(
     ...pendingMessageHandlers(deps),
     ...accessAdminHandlers(deps),
     ...nodeAdminHandlers(deps),
+    ...deps.backups.handlers,
   }
 }
 

@@ -85,6 +85,8 @@ const entries: Readonly<Record<string, Entry>> = {
     summary: 'list or resend messages lost in a failover',
     load: () => import('./commands/lost.ts'),
   },
+  backup: { summary: 'back up a running broker group to a file', load: () => import('./commands/backup.ts') },
+  restore: { summary: 'restore a backup into an empty node', load: () => import('./commands/restore.ts') },
   recover: {
     summary: 'recover a group after permanent node loss',
     load: () => import('./commands/recover.ts'),

@@ -129,6 +129,13 @@ export function writeLostFrame(
   assert(crc === undefined || frameCrc(target, 0) === crc, 'lost-entry marker has the wrong checksum')
 }
 
+/** Changes the kind and the predecessor of a valid frame in place. Its length and contents stay the same. */
+export function rechainFrame(frame: Buffer, previousCrc: number, kind: number): void {
+  frame[12] = frameEndsSegment(frame, 0) ? kind | ENDS_SEGMENT : kind
+  writeInt32(frame, 48, previousCrc)
+  seal(frame, 0, frame.length, frameRecordCount(frame, 0))
+}
+
 function writeHead(
   target: Buffer,
   at: number,

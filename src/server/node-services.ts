@@ -1,4 +1,5 @@
 /** Wires up the services between the request handlers and the replication core. */
+import { Backups } from '../broker/admin/backups.ts'
 import { Admission } from '../broker/replication/admission.ts'
 import type { AutoCreate } from '../broker/metadata/auto-create.ts'
 import { ClientServices } from '../broker/consume/client-services.ts'
@@ -67,6 +68,7 @@ export class NodeServices {
   readonly #group: GroupServices
   readonly #retention: RetentionService
   readonly #repair: CorruptionRepair
+  readonly #backups: Backups
   readonly #bootMs: number
 
   constructor(deps: NodeServicesDeps) {
@@ -130,6 +132,14 @@ export class NodeServices {
         forceUsedRatio: options.cleanFileForciblyEnable ? options.diskSpaceCleanForciblyRatio / 100 : 1,
       }),
     })
+    this.#backups = new Backups({
+      openBackup: () => state.openBackup(),
+      access: tables.access,
+      leadership,
+      identity,
+      clock,
+      options,
+    })
     const lost = new LostEntries({ log: state.log, store, replica, clock, logger })
     this.#repair = new CorruptionRepair({ log: state.log, lost, peers, replica, clock, logger })
   }
@@ -152,6 +162,7 @@ export class NodeServices {
       authorizer: this.#deps.authorizer,
       slaveAcks: core.slaveAcks,
       deduplicator: core.deduplicator,
+      backups: this.#backups,
       stats: this.#stats,
       corruptMessages: this.#corruptMessages,
       warnings: new RateLimitedLogger(parts),
@@ -264,6 +275,7 @@ export class NodeServices {
   async close(): Promise<void> {
     this.#group.close()
     this.#repair.close()
+    this.#backups.close()
     this.#schedule.close()
     this.#pop.close()
     this.#clients.close()

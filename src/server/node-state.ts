@@ -31,6 +31,7 @@ import {
 import { openNodeLog } from './node-log.ts'
 import { StateSnapshots } from './state-snapshots.ts'
 import { saveDiverged } from './save-uncommitted.ts'
+import type { BackupSource } from '../broker/admin/backups.ts'
 import { SlowDisk } from '../broker/cluster/slow-disk.ts'
 import { FlushSwitch } from '../broker/replication/flush-switch.ts'
 import type { BrokerOptions } from '../broker/config/options.ts'
@@ -62,6 +63,8 @@ export interface NodeState {
   readonly timers: TimerIndex
   /** Opens a snapshot for a follower that is behind the start of this node's log. */
   openSnapshot(): Promise<SnapshotSource>
+  /** Opens a backup of everything that is applied. */
+  openBackup(): Promise<BackupSource>
   /** Replaces all state with a snapshot from the leader. No entries may be applied concurrently. */
   installSnapshot(meta: SnapshotMeta, chunks: AsyncIterable<Uint8Array>): Promise<void>
   bytesOnDisk(): Promise<number>
@@ -185,6 +188,7 @@ export async function openNodeState(directory: DataDirectory, deps: NodeStateDep
     store,
     timers,
     openSnapshot: () => snapshots.open(),
+    openBackup: () => snapshots.openBackup(),
     installSnapshot: (meta, chunks) => snapshots.replace(meta, chunks),
     async archiveDiverged(index) {
       if (index === undefined) return

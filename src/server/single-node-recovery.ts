@@ -149,8 +149,8 @@ export class SingleNodeRecovery {
   }
 }
 
-/** Placeholder tables. Recovery applies no entries and leaves the stored tables unchanged. */
-function untouchedTables(): NodeStateDeps['tables'] {
+/** Placeholder tables. Offline tools apply no entries and leave the stored tables unchanged. */
+export function untouchedTables(): NodeStateDeps['tables'] {
   let lastAppliedIndex = 0
   return {
     byName: new Map(),

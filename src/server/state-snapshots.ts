@@ -1,10 +1,20 @@
 /** Creates snapshots for followers that are behind the start of the log, and installs snapshots from the leader. */
 import { present } from '../lib/assert.ts'
 import type { Log } from '../lib/log.ts'
+import { frameOffset } from '../message/entry-frame.ts'
 import { raftErrors } from '../raft/protocol/errors.ts'
 import type { SnapshotMeta, SnapshotSource } from '../raft/protocol/ports.ts'
 import type { MembershipEntry } from '../raft/protocol/types.ts'
-import type { CommitLog, FileSystem, LogPosition, MessageStore, SnapshotHeader } from '../store/index.ts'
+import {
+  type CommitLog,
+  type FileSystem,
+  type LogPosition,
+  type MessageStore,
+  positionAfter,
+  type SnapshotHeader,
+} from '../store/index.ts'
+import type { BackupSource } from '../broker/admin/backups.ts'
+import { brokerError } from '../broker/common/errors.ts'
 import { encodeMembership, membershipEntry } from '../broker/replication/raft-log.ts'
 import type { StateFiles } from './node-state.ts'
 import { saveUncommitted } from './save-uncommitted.ts'
@@ -57,6 +67,33 @@ export class StateSnapshots {
     }
   }
 
+  /** Opens a snapshot followed by the log up to the last applied entry. */
+  async openBackup(): Promise<BackupSource> {
+    const { log, store, files } = this.#deps
+    // A restored group has a membership of its own, which only a snapshot can carry to a new follower. So the log of a backup
+    // never includes the first entry, the initial membership, and the tables must be persisted beyond it.
+    const first = log.start.index === 0 ? await log.frameAt(0) : undefined
+    const afterFirst = first && positionAfter(first, 0)
+    await store.checkpoint()
+    const startNow = (): LogPosition => (log.start.index === 0 ? present(afterFirst, 'the first entry') : log.start)
+    const file = await store.openSnapshot(startNow, (use) => files.tableStore.read(use))
+    const { position: start } = file.start
+    // Read after the snapshot, because the log must reach at least as far as its tables.
+    const { appliedIndex: index, endOffset } = store
+    return {
+      start,
+      index,
+      snapshotBytes: file.byteLength,
+      logBytes: endOffset - start.offset,
+      async read(position, maxBytes) {
+        if (position < file.byteLength) return Buffer.from(await file.read(position, maxBytes))
+        const offset = start.offset + position - file.byteLength
+        return readLog(log, offset, Math.min(endOffset, offset + maxBytes))
+      },
+      close: () => void file.close().catch(() => undefined),
+    }
+  }
+
   /**
    * Replaces all state with the leader's snapshot. No entries may be applied concurrently. Rejects like
    * `stageSnapshot`.
@@ -89,6 +126,18 @@ export class StateSnapshots {
     if (log.termAt(start.index) === start.term) return
     await saveUncommitted({ log, early: files.early, lost: files.lost, logger }, tables.lastAppliedIndex)
   }
+}
+
+/** The verified bytes in `[from, to)`. */
+async function readLog(log: CommitLog, from: number, to: number): Promise<Buffer> {
+  const bytes = Buffer.alloc(to - from)
+  for (let offset = from; offset < to; ) {
+    const frame = log.frameInMemory(offset) ?? (await log.frameAt(offset))
+    if (frame === undefined)
+      throw brokerError('BROKER_REJECTED', `retention deleted offset ${offset} during the backup; start a new one`)
+    offset += frame.copy(bytes, offset - from, offset - frameOffset(frame, 0))
+  }
+  return bytes
 }
 
 /** The membership in effect at the start of the log. */

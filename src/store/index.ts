@@ -17,7 +17,7 @@ export {
   SegmentAgeTracker,
 } from './commitlog/retention.ts'
 export { isCorruption, storeErrors } from './common/errors.ts'
-export type { LogPosition } from './common/log-position.ts'
+export { type LogPosition, positionAfter } from './common/log-position.ts'
 export { emptyResult, type PullRequest, type PullResult, type PullStatus } from './consumequeue/consume-queue-pull.ts'
 export type { TouchedQueue } from './consumequeue/dispatcher.ts'
 export type { LogSource } from './consumequeue/log-source.ts'

@@ -792,6 +792,34 @@ const table = {
     placement: 'node',
     permissions: cluster('Get'),
   }),
+  /** Starts a backup (`admin/backups.ts`) on this node, which must be the leader. All three require a super user. */
+  openBackup: operation({
+    request: empty,
+    result: shape({
+      id: isString,
+      broker: isString,
+      startIndex: isInteger,
+      startTerm: isInteger,
+      index: isInteger,
+      snapshotBytes: isInteger,
+      logBytes: isInteger,
+    }),
+    placement: 'node',
+    permissions: cluster('Update'),
+    audit: () => ['backup started'],
+  }),
+  readBackup: operation({
+    request: shape({ id: isString, position: isNumber }),
+    result: shape({ bytes }),
+    placement: 'node',
+    permissions: cluster('Update'),
+  }),
+  closeBackup: operation({
+    request: shape({ id: isString }),
+    result: none,
+    placement: 'node',
+    permissions: cluster('Update'),
+  }),
   transferLeadership: operation({
     request: shape({ to: isString }),
     result: none,

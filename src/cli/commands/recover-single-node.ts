@@ -4,8 +4,8 @@ import type { BrokerOptions } from '../../broker/config/options.ts'
 import { formatAddress, parseAddress } from '../../broker/config/options-values.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { systemRandom } from '../../lib/prng.ts'
-import { nodeSockets, type HostPort } from '../../net/sockets.ts'
 import { loadBrokerConfiguration } from '../../host/broker-configuration.ts'
+import { acceptsConnections } from '../support/accepts-connections.ts'
 import { formatBytes, printStatus, stderrLog, formatTable, reportChange } from '../support/client-io.ts'
 import type { ClientIo } from '../support/client-io.ts'
 
@@ -15,9 +15,6 @@ interface SingleNodeFlags {
   readonly confirm?: boolean
   readonly json?: boolean
 }
-
-/** A running host accepts connections quickly; an unreachable one may never respond. */
-const CONNECT_TIMEOUT_MS = 2_000
 
 export async function recoverSingleNode(flags: SingleNodeFlags, io: ClientIo): Promise<void> {
   const { configFile, unsafe = false, confirm = false } = flags
@@ -90,17 +87,4 @@ async function reachableMembers(
     return isReachable ? [`${id} at ${formatAddress(address)}`] : []
   })
   return (await Promise.all(probes)).flat()
-}
-
-function acceptsConnections({ host, port }: HostPort, clock: Clock): Promise<boolean> {
-  return new Promise((resolve) => {
-    const end = (isReachable: boolean): void => {
-      timeout.cancel()
-      socket.destroy()
-      resolve(isReachable)
-    }
-    const socket = nodeSockets.connect({ host, port }, () => end(true))
-    const timeout = clock.after(CONNECT_TIMEOUT_MS, () => end(false))
-    socket.once('error', () => end(false))
-  })
 }

@@ -14,6 +14,7 @@ import {
   DeleteAclRequestHeader,
   ListAclsRequestHeader,
 } from '../../../remoting/headers/auth.ts'
+import { CloseBackupRequestHeader, ReadBackupRequestHeader } from '../../../remoting/headers/backup.ts'
 import { ViewBrokerStatsDataRequestHeader } from '../../../remoting/headers/broker.ts'
 import { ChangeMembersRequestHeader, JoinMasterRequestHeader } from '../../../remoting/headers/members.ts'
 import type { Reply } from '../../../remoting/route.ts'
@@ -164,6 +165,19 @@ export const nodeBindings: readonly Binding[] = [
     decode: () => ({}),
     encode: (state) => withHeader({ ...state }),
   }),
+  bind('openBackup', {
+    code: RaftmqCode.OPEN_BACKUP,
+    header: EmptyHeader,
+    decode: () => ({}),
+    encode: (backup) => withHeader({ ...backup }),
+  }),
+  bind('readBackup', {
+    code: RaftmqCode.READ_BACKUP,
+    header: ReadBackupRequestHeader,
+    decode: (header) => header,
+    encode: ({ bytes }) => withBody(bytes),
+  }),
+  bind('closeBackup', { code: RaftmqCode.CLOSE_BACKUP, header: CloseBackupRequestHeader, decode: (header) => header }),
   bind('transferLeadership', {
     code: RaftmqCode.TRANSFER_LEADERSHIP,
     header: TransferLeadershipRequestHeader,

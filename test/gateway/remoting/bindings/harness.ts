@@ -30,6 +30,8 @@ import { NodeTables } from '../../../../src/server/node-tables.ts'
 import { brokerRoutes } from '../../../../src/gateway/remoting/routes.ts'
 import { AuthThrottle } from '../../../../src/net/auth-throttle.ts'
 import { Deduplicator } from '../../../../src/broker/deduplication/deduplicator.ts'
+import { Backups } from '../../../../src/broker/admin/backups.ts'
+import { brokerError } from '../../../../src/broker/common/errors.ts'
 import { LocalBroker } from '../../../../src/broker/local-broker.ts'
 import { Authorizer } from '../../../../src/broker/auth/authorizer.ts'
 import { handlerDeps } from '../../../../src/server/handler-deps.ts'
@@ -263,6 +265,14 @@ export function createHarness(
     },
     slaves: { join: () => Promise.reject(new Error('slaves are not supported in this harness')) },
     slaveAcks: overrides.slaveAcks,
+    backups: new Backups({
+      openBackup: () => Promise.reject(brokerError('BROKER_UNSUPPORTED', 'this harness has no log files')),
+      access,
+      leadership,
+      identity,
+      clock,
+      options,
+    }),
     deduplicator: new Deduplicator({
       table: tables.sends,
       halfMessages: tables.halfMessages,

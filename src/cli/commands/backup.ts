@@ -1,0 +1,43 @@
+import type { Command } from 'commander'
+import { takeBackup } from '../../host/backup/take-backup.ts'
+import {
+  type ClientIo,
+  jsonOption,
+  namesrvOption,
+  processIo,
+  reportChange,
+  withConnection,
+} from '../support/client-io.ts'
+import { byteProgress } from '../support/progress.ts'
+
+interface BackupFlags {
+  readonly namesrv: string
+  readonly broker?: string
+  readonly json?: boolean
+}
+
+export function register(program: Command, io: ClientIo = processIo()): void {
+  program
+    .command('backup <file>')
+    .description('Back up a running broker group to a new file. It contains all messages and passwords.')
+    .addOption(namesrvOption())
+    .option('--broker <name>', 'broker group (default: the only one)')
+    .addOption(jsonOption())
+    .action((path: string, flags: BackupFlags) =>
+      withConnection(flags, io, async (connection) => {
+        const [group, ...others] = await connection.brokersOf({ broker: flags.broker })
+        if (group === undefined || others.length > 0)
+          throw new Error('the cluster has several broker groups; back up each of them with --broker')
+        const backup = await takeBackup({
+          connection,
+          group,
+          path,
+          clock: io.clock,
+          signal: io.interrupted(),
+          progress: byteProgress(io),
+        })
+        const line = `backed up ${backup.broker} at commit index ${backup.index} to ${path}`
+        await reportChange(io, flags, line, { command: 'backup', file: path, ...backup })
+      }),
+    )
+}

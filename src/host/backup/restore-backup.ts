@@ -1,0 +1,145 @@
+/**
+ * Builds a node's data directory from a backup, as a follower would: it installs the snapshot and appends the entries.
+ *
+ * The result belongs to a new Raft group, whose members are those of the node's configuration and whose cluster id is
+ * derived from the backup. Nodes restored from the same file therefore have the same log, and reject both the old group's
+ * nodes and nodes restored from another file. The old membership entries become no-ops of the same length, so that no node
+ * ever dials an old address, and every message keeps its offset.
+ */
+import { createHash } from 'node:crypto'
+import { existsSync, readdirSync } from 'node:fs'
+import { rm } from 'node:fs/promises'
+import { join, relative } from 'node:path'
+import type { BrokerOptions } from '../../broker/config/options.ts'
+import { frameIndex, FrameKind, frameKind, frameTerm, rechainFrame } from '../../message/entry-frame.ts'
+import { withoutEmpty } from '../../raft/membership/memberships.ts'
+import type { Membership } from '../../raft/protocol/types.ts'
+import { configuredMembership } from '../../server/core-options.ts'
+import { type NodeState, openDataDirectory, openNodeState } from '../../server/node-state.ts'
+import type { BrokerParts } from '../../server/running-broker.ts'
+import { untouchedTables } from '../../server/single-node-recovery.ts'
+import type { CommitLog, DataDirectory } from '../../store/index.ts'
+import { backupErrors, BackupReader, type OnProgress, type VerifiedBackup, verifyBackup } from './backup-file.ts'
+
+export interface RestoreDeps {
+  readonly path: string
+  readonly options: BrokerOptions
+  readonly parts: BrokerParts
+  readonly signal?: AbortSignal | undefined
+  readonly progress?: ((phase: 'verifying' | 'restoring') => OnProgress) | undefined
+}
+
+/** Created by `mkfs` at the top of a volume. */
+const LOST_AND_FOUND = 'lost+found'
+
+const refused = (message: string): Error => backupErrors.create('BACKUP_REFUSED', message)
+
+/** Rejects with `BACKUP_*` before anything is written. After a later failure, it removes what it has written. */
+export async function restoreBackup(deps: RestoreDeps): Promise<VerifiedBackup> {
+  const { path, options, parts, signal } = deps
+  const progress = (phase: 'verifying' | 'restoring'): OnProgress => {
+    const report = deps.progress?.(phase)
+    return (...bytes) => {
+      signal?.throwIfAborted()
+      report?.(...bytes)
+    }
+  }
+  if (options.role === 'slave')
+    throw refused('a slave copies its master: restore the master, and start the slave empty')
+  checkEmpty(options)
+  const backup = await verifyBackup(path, progress('verifying'))
+  if (backup.broker !== options.brokerName) {
+    throw refused(`${path} is a backup of ${backup.broker}, but this node's brokerName is ${options.brokerName}`)
+  }
+  // Verification can take hours.
+  checkEmpty(options)
+  const directory = await openDataDirectory(options, parts)
+  const { isNew } = directory
+  try {
+    if (!isNew) throw refused(`a node was started in ${directory.path} during the restore`)
+    await fill(directory, backup, deps, progress('restoring'))
+  } catch (error) {
+    await directory.close()
+    if (isNew) for (const entry of entriesOf(options)) await rm(entry, { recursive: true, force: true })
+    throw error
+  }
+  await directory.close()
+  return backup
+}
+
+function checkEmpty(options: BrokerOptions): void {
+  const [entry] = entriesOf(options)
+  if (entry !== undefined)
+    throw refused(`the data directory is not empty: it contains ${entry}; move its contents away`)
+}
+
+/** The contents of the node's directories, other than the directories themselves, which may be mount points. */
+function entriesOf({ storePathRootDir, storePathCommitLog }: BrokerOptions): string[] {
+  return [storePathRootDir, storePathCommitLog]
+    .filter((directory) => existsSync(directory))
+    .flatMap((directory) =>
+      readdirSync(directory)
+        .filter((name) => name !== LOST_AND_FOUND)
+        .map((name) => join(directory, name)),
+    )
+    .filter((entry) => relative(entry, storePathCommitLog) !== '')
+}
+
+async function fill(
+  directory: DataDirectory,
+  backup: VerifiedBackup,
+  { path, options, parts }: RestoreDeps,
+  onProgress: OnProgress,
+): Promise<void> {
+  const configured = configuredMembership(options)
+  const clusterId = clusterIdOf(backup, configured)
+  let state: NodeState | undefined = undefined
+  let failure: Error | undefined
+  const fail = (error: Error): void => {
+    failure ??= error
+    state?.log.abortRetries()
+  }
+  state = await openNodeState(directory, {
+    options,
+    parts,
+    tables: untouchedTables(),
+    onDiskFull: (isFull) => isFull && fail(refused(`the disk of ${options.storePathCommitLog} is full`)),
+    onCorruption: () => undefined,
+    fatal: fail,
+  })
+  const { log, stableStore } = state
+  try {
+    // Until the end, the node counts as not synchronized, so it cannot vote or lead if the restore is killed.
+    const hardState = { term: backup.startTerm, vote: null, filled: false, trusted: true, clusterId }
+    await stableStore.save(hardState)
+    await directory.join(clusterId)
+    await BackupReader.read(path, onProgress, async (reader) => {
+      const start = { index: backup.startIndex, term: backup.startTerm }
+      const membership = { index: start.index, membership: withoutEmpty({ ...configured, clusterId }) }
+      await state.installSnapshot({ start, membership, byteLength: backup.snapshotBytes }, reader.snapshot(backup))
+      for await (const frames of reader.frames(backup)) {
+        for (const frame of frames) append(log, frame)
+        await log.flush()
+      }
+      if (reader.checksum !== backup.checksum) throw refused(`${path} changed during the restore`)
+    })
+    await stableStore.save({ ...hardState, term: log.end.term, filled: true })
+  } catch (error) {
+    await state.abandon()
+    throw failure ?? error
+  }
+  await state.close()
+  if (failure !== undefined) throw failure
+}
+
+function append(log: CommitLog, frame: Buffer): void {
+  const kind = frameKind(frame, 0)
+  rechainFrame(frame, log.end.crc, kind === FrameKind.membership ? FrameKind.empty : kind)
+  const index = frameIndex(frame, 0)
+  const entry = { first: index, last: index }
+  log.appendFrames({ ...entry, bytes: [frame] }, [{ ...entry, term: frameTerm(frame, 0) }])
+}
+
+function clusterIdOf({ checksum }: VerifiedBackup, { voters }: Membership): string {
+  return createHash('sha256').update(`${checksum} ${voters.toSorted().join()}`).digest().toString('hex', 0, 16)
+}

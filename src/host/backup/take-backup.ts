@@ -1,0 +1,86 @@
+/** Downloads a backup from the leader of a running broker group. */
+import { existsSync } from 'node:fs'
+import { open, rename, rm, writeFile } from 'node:fs/promises'
+import { dirname, resolve } from 'node:path'
+import { type AdminConnection, leaderAddress } from '../../client/admin/connection.ts'
+import { succeeded } from '../../client/core/broker-client.ts'
+import { clientErrors } from '../../client/core/errors.ts'
+import type { BrokerGroup } from '../../client/core/topic-route.ts'
+import type { Clock } from '../../lib/clock.ts'
+import { PRIVATE_FILE } from '../../lib/private-files.ts'
+import { RaftmqCode } from '../../remoting/codes.ts'
+import type { HeaderRecord } from '../../remoting/fields.ts'
+import { OpenBackupResponseHeader } from '../../remoting/headers/backup.ts'
+import { nodeFileSystem } from '../../store/index.ts'
+import { backupErrors, encodeBackup, type OnProgress, type VerifiedBackup, verifyBackup } from './backup-file.ts'
+
+export interface TakeBackupDeps {
+  readonly connection: AdminConnection
+  readonly group: BrokerGroup
+  readonly path: string
+  readonly clock: Pick<Clock, 'nowMs'>
+  readonly signal?: AbortSignal | undefined
+  readonly progress?: ((phase: 'copying' | 'verifying') => OnProgress) | undefined
+}
+
+/** Opening a backup writes a checkpoint and copies the tables. */
+const REQUEST_TIMEOUT_MS = 300_000
+const CLOSE_TIMEOUT_MS = 3_000
+
+/** The file appears at `path` only when it is complete, durable and verified. Rejects with `BACKUP_*` or `CLIENT_*`. */
+export async function takeBackup(deps: TakeBackupDeps): Promise<VerifiedBackup> {
+  const { path, progress } = deps
+  const partial = `${path}.partial`
+  for (const name of [path, partial]) checkAbsent(name)
+  const file = await open(partial, 'wx', PRIVATE_FILE)
+  try {
+    try {
+      await download(deps, (chunks) => writeFile(file, chunks))
+      await file.sync()
+    } finally {
+      await file.close()
+    }
+    const backup = await verifyBackup(partial, progress?.('verifying'))
+    checkAbsent(path)
+    await rename(partial, path)
+    await nodeFileSystem.fsyncDirectory(dirname(resolve(path)))
+    return backup
+  } finally {
+    await rm(partial, { force: true })
+  }
+}
+
+function checkAbsent(path: string): void {
+  if (existsSync(path))
+    throw backupErrors.create('BACKUP_REFUSED', `${path} already exists; choose another name or delete it`)
+}
+
+/** Stays with one node, which can finish the backup even if it loses leadership. */
+async function download(
+  { connection, group, clock, signal, progress }: TakeBackupDeps,
+  write: (chunks: AsyncIterable<Buffer>) => Promise<void>,
+): Promise<void> {
+  const address = leaderAddress(group)
+  const request = async (code: number, header: HeaderRecord) =>
+    succeeded(await connection.invoke(address, { code, header }, { timeoutMs: REQUEST_TIMEOUT_MS, signal }))
+  const { id, ...header } = OpenBackupResponseHeader.decode((await request(RaftmqCode.OPEN_BACKUP, {})).fields)
+  const total = header.snapshotBytes + header.logBytes
+  const onProgress = progress?.('copying')
+  async function* contents(): AsyncGenerator<Buffer> {
+    for (let position = 0; position < total; ) {
+      const { body } = await request(RaftmqCode.READ_BACKUP, { id, position })
+      if (body.length === 0) throw clientErrors.create('CLIENT_REJECTED', `${address} ended the backup early`)
+      position += body.length
+      onProgress?.(position, total)
+      yield body
+    }
+  }
+  try {
+    await write(encodeBackup({ ...header, createdMs: Math.floor(clock.nowMs()) }, contents()))
+  } finally {
+    // If this fails, the backup expires.
+    await connection
+      .invoke(address, { code: RaftmqCode.CLOSE_BACKUP, header: { id } }, { timeoutMs: CLOSE_TIMEOUT_MS })
+      .catch(() => undefined)
+  }
+}

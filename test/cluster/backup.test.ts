@@ -1,0 +1,252 @@
+/** `raftmq backup` and `raftmq restore`. */
+import { existsSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { expect, test, vi } from 'vitest'
+import { readBrokerOptions } from '../../src/broker/config/options.ts'
+import { register as backupCommand } from '../../src/cli/commands/backup.ts'
+import { register as restoreCommand } from '../../src/cli/commands/restore.ts'
+import { pendingMessages } from '../../src/client/admin/pending-messages.ts'
+import { Access, Admin, AdminConnection, Producer, PushConsumer, TransactionProducer } from '../../src/client/index.ts'
+import { localNamesrvOptions } from '../../src/cluster/cluster-directory.ts'
+import { unusedPorts } from '../../src/cluster/free-ports.ts'
+import { verifyBackup } from '../../src/host/backup/backup-file.ts'
+import { takeBackup } from '../../src/host/backup/take-backup.ts'
+import { thisMachine } from '../../src/host/machine.ts'
+import { startNamesrv } from '../../src/host/start-namesrv.ts'
+import { startCluster } from '../../src/index.ts'
+import { systemClock } from '../../src/lib/clock.ts'
+import { ClusterSecret } from '../../src/lib/cluster-secret.ts'
+import { silentLog } from '../../src/lib/log.ts'
+import { systemRandom } from '../../src/lib/prng.ts'
+import { propertiesOf } from '../../src/lib/properties.ts'
+import { RequestCode } from '../../src/remoting/codes.ts'
+import { startBroker } from '../../src/server/main.ts'
+import { opened } from '../support/open.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
+import { runWith } from '../support/terminal.ts'
+
+type Properties = Readonly<Record<string, string>>
+
+const PATIENT = { timeout: 60_000, interval: 50 }
+const raftmq = runWith([backupCommand, restoreCommand])
+const root = { accessKey: 'root', secretKey: 'root-secret' }
+const clusterSecret = new ClusterSecret('0123456789abcdef'.repeat(4), 'a test')
+const app = { accessKey: 'app', secretKey: 'app-secret' }
+
+function restore(file: string, properties: Properties, ...args: string[]) {
+  const configFile = join(temporaryDirectory(), 'broker.properties')
+  writeFileSync(
+    configFile,
+    Object.entries(properties)
+      .map(([key, value]) => `${key}=${value}\n`)
+      .join(''),
+  )
+  return raftmq(['restore', file, '-c', configFile, ...args])
+}
+
+/** A name server and the configurations of a new group, with other ids and ports than any `startCluster` group. */
+async function newGroup(more: Properties) {
+  const ports = await unusedPorts(6, systemRandom)
+  const { port } = opened(await startNamesrv(localNamesrvOptions(temporaryDirectory(), 0), silentLog))
+  const namesrv = `127.0.0.1:${port}`
+  const ids = ['n5', 'n6', 'n7']
+  const nodes = ids.map((id, at) => ({
+    brokerName: 'broker-a',
+    brokerIP1: '127.0.0.1',
+    bindAddress: '127.0.0.1',
+    listenPort: String(ports[at]),
+    vipChannel: 'false',
+    namesrvAddr: namesrv,
+    enableDLegerCommitLog: 'true',
+    dLegerSelfId: id,
+    dLegerPeers: ids.map((peer, n) => `${peer}-127.0.0.1:${ports[3 + n]}`).join(';'),
+    storePathRootDir: temporaryDirectory(),
+    ...more,
+  }))
+  return { namesrv, nodes }
+}
+
+async function startNode(properties: Properties) {
+  const configuration = readBrokerOptions(propertiesOf(properties, 'a test'), thisMachine())
+  return opened(
+    await startBroker(configuration, {
+      log: silentLog,
+      clock: systemClock,
+      random: systemRandom,
+      pid: process.pid,
+      clusterSecret,
+    }),
+  )
+}
+
+/** Consumes from the committed offsets until `isDone`. */
+async function consume(options: { namesrv: string }, group: string, isDone: (bodies: string[]) => boolean) {
+  const consumer = new PushConsumer({ ...options, group, from: 'first' }).subscribe('T')
+  const bodies: string[] = []
+  try {
+    await consumer.run(({ body }) => Promise.resolve(void bodies.push(body.toString().trim())))
+    await vi.waitFor(() => expect(isDone(bodies), bodies.join()).toBe(true), PATIENT)
+  } finally {
+    await consumer.close()
+  }
+  return bodies
+}
+
+test('a group restored at other addresses has the messages, offsets, timers, transactions and users', {
+  timeout: 240_000,
+}, async () => {
+  const security = { authenticationEnabled: 'true', authorizationEnabled: 'true' }
+  const initAuthenticationUser = '{"username":"root","password":"root-secret"}'
+  const cluster = opened(await startCluster({ properties: { ...security, initAuthenticationUser } }))
+  const old = { namesrv: cluster.namesrv, ...root }
+  const connection = opened(new AdminConnection(old))
+  await new Admin(connection).createTopic({ topic: 'T', queues: 1 })
+  const access = new Access(connection)
+  await access.createUser(app.accessKey, { password: app.secretKey })
+  await access.setAcl(app.accessKey, [{ resource: '*', actions: ['All'], sourceIps: [], decision: 'Allow' }])
+  // Leaves more membership entries in the log.
+  await cluster.addNode()
+  const producer = opened(new Producer(old))
+  const transactions = opened(new TransactionProducer({ ...old, group: 'tx', check: () => 'unknown' }))
+  await Promise.all([producer.start(), transactions.start()])
+  await producer.send({ topic: 'T', body: 'consumed' })
+  await consume(old, 'readers', (bodies) => bodies.length > 0)
+  await producer.send({ topic: 'T', body: 'unread' })
+  const { recallHandle = '' } = await producer.send({ topic: 'T', body: 'tomorrow', delayMs: 86_400_000 })
+  await producer.send({ topic: 'T', body: 'soon', delayMs: 5_000 })
+  await transactions.send({ topic: 'T', body: 'pending' }, () => 'unknown')
+
+  const path = join(temporaryDirectory(), 'backup')
+  const group = await connection.brokerOf('broker-a')
+  const asApp = opened(new AdminConnection({ ...old, ...app }))
+  await expect(takeBackup({ connection: asApp, group, path, clock: systemClock })).rejects.toThrow('only a super user')
+  const state = { sent: 0, isRunning: true }
+  const load = (async () => {
+    while (state.isRunning) await producer.send({ topic: 'T', body: `load-${state.sent++}` })
+  })()
+  await vi.waitFor(() => expect(state.sent).toBeGreaterThan(5), PATIENT)
+  const acknowledged = state.sent - 1
+  await takeBackup({ connection, group, path, clock: systemClock }).finally(() => (state.isRunning = false))
+  await load
+  await producer.send({ topic: 'T', body: 'after the backup' })
+  expect(statSync(path).mode & 0o777).toBe(0o600)
+
+  // The old group keeps running. The third node starts empty and copies the others.
+  const { namesrv, nodes } = await newGroup({
+    ...security,
+    transactionCheckInterval: '1000',
+    transactionTimeOut: '1000',
+  })
+  for (const node of nodes.slice(0, 2)) expect(await restore(path, node)).toMatchObject({ error: undefined })
+  const brokers = await Promise.all(nodes.map(startNode))
+  await vi.waitFor(() => expect(brokers.every(({ status }) => status.isReady)).toBe(true), PATIENT)
+  const restored = { namesrv, ...app }
+  const checker = opened(
+    new TransactionProducer({
+      ...restored,
+      group: 'tx',
+      check: ({ body }) => (body.toString() === 'pending' ? 'commit' : 'rollback'),
+    }),
+  )
+  const sender = opened(new Producer({ ...restored, sendTimeoutMs: 60_000 }))
+  await Promise.all([checker.start(), sender.start()])
+  await sender.send({ topic: 'T', body: 'new' })
+  // Registers the producer, so that the broker can check back.
+  await checker.send({ topic: 'T', body: 'rolled back' }, () => 'rollback')
+  const restoredConnection = opened(new AdminConnection(restored))
+  const scheduled = async (): Promise<string[]> =>
+    (await pendingMessages(restoredConnection, { kind: 'scheduled', limit: 10 })).items.map(({ message }) =>
+      message.body.toString(),
+    )
+  expect(await scheduled()).toContain('tomorrow')
+  await sender.recall({ topic: 'T', recallHandle })
+  expect(await scheduled()).not.toContain('tomorrow')
+  const expected = ['unread', 'soon', 'pending', 'new']
+  const bodies = await consume(restored, 'readers', (seen) => expected.every((body) => seen.includes(body)))
+  const loaded = bodies.filter((body) => body.startsWith('load-'))
+  expect(bodies.filter((body) => !loaded.includes(body)).toSorted()).toEqual(expected.toSorted())
+  expect(loaded.length).toBeGreaterThanOrEqual(acknowledged)
+  expect(new Set(loaded)).toEqual(new Set(loaded.map((_, n) => `load-${n}`)))
+
+  // The node that started empty is now needed for a quorum.
+  await vi.waitFor(
+    async () => expect(await restoredConnection.brokers()).toMatchObject([{ addresses: { size: 3 } }]),
+    PATIENT,
+  )
+  await brokers[0]?.close()
+  await sender.send({ topic: 'T', body: 'after a failover' })
+  await producer.send({ topic: 'T', body: 'the old group is undisturbed' })
+})
+
+test('restores a log that retention has shortened, with its queue offsets', { timeout: 240_000 }, async () => {
+  const properties = { mappedFileSizeCommitLog: String(1024 * 1024), fileReservedTime: '0' }
+  const cluster = opened(await startCluster({ nodes: 1, properties }))
+  const connection = opened(new AdminConnection({ namesrv: cluster.namesrv }))
+  const admin = new Admin(connection)
+  await admin.createTopic({ topic: 'T', queues: 1 })
+  const producer = opened(new Producer({ namesrv: cluster.namesrv, compressOverBytes: Infinity }))
+  await producer.start()
+  const sendLarge = (n: number) => producer.send({ topic: 'T', body: String(n).padEnd(700_000) })
+  await admin.createTopic({ topic: 'Keyed', deduplicationWindowMs: 3_600_000 })
+  const keyed = { topic: 'Keyed', body: 'x', idempotencyKey: 'key' }
+  const { messageId } = await producer.send(keyed)
+  for (let n = 0; n < 5; n++) await sendLarge(n)
+  await vi.waitFor(async () => {
+    await connection.leader(await connection.brokerOf('broker-a'), { code: RequestCode.DELETE_EXPIRED_COMMITLOG })
+    expect(await admin.topicStats('T')).toMatchObject([{ minOffset: 4 }])
+  }, PATIENT)
+  await producer.send({ topic: 'T', body: '5' })
+  const path = join(temporaryDirectory(), 'backup')
+  const outcome = await raftmq(['backup', path, '-n', cluster.namesrv])
+  expect(outcome.notes).toMatch(
+    /^copying: .* \(100%\)\nverifying: .* \(100%\)\nbacked up broker-a at commit index \d+/m,
+  )
+  expect((await verifyBackup(path)).startIndex).toBeGreaterThan(1)
+
+  const { namesrv, nodes } = await newGroup({})
+  for (const node of nodes) await restore(path, node)
+  await Promise.all(nodes.map(startNode))
+  expect((await restore(path, { ...nodes[0], storePathRootDir: temporaryDirectory() })).error).toMatch('n6 is running')
+  expect((await consume({ namesrv }, 'readers', (bodies) => bodies.length > 1)).toSorted()).toEqual(['4', '5'])
+  expect(await opened(new Admin({ namesrv })).topicStats('T')).toMatchObject([{ minOffset: 4, maxOffset: 6 }])
+  // Only the snapshot knows this message, whose segment is deleted.
+  const another = opened(new Producer({ namesrv, sendTimeoutMs: 60_000 }))
+  await another.start()
+  expect(await another.send(keyed)).toMatchObject({ messageId, wasDeduplicated: true })
+})
+
+test('refuses a damaged backup and overwrites nothing', async () => {
+  const cluster = opened(await startCluster({ nodes: 1 }))
+  const dir = temporaryDirectory()
+  const path = join(dir, 'backup')
+  await raftmq(['backup', path, '-n', cluster.namesrv])
+  const bytes = readFileSync(path)
+  expect((await raftmq(['backup', path, '-n', cluster.namesrv])).error).toMatch('already exists')
+  expect([readdirSync(dir), readFileSync(path).equals(bytes)]).toEqual([['backup'], true])
+  expect((await raftmq(['restore', path, '--check'])).notes).toMatch('is a valid backup of broker-a')
+
+  const node = { brokerName: 'broker-a', storePathRootDir: join(dir, 'store') }
+  const damaged = join(dir, 'damaged')
+  const positions = Array.from({ length: 60 }, (_, n) => Math.floor((n / 59) ** 2 * (bytes.length - 1)))
+  for (const variant of [
+    ...positions.map((at) => bytes.map((byte, n) => (n === at ? byte ^ 1 : byte))),
+    ...positions.map((at) => bytes.subarray(0, at)),
+    Buffer.concat([bytes, Buffer.of(0)]),
+  ]) {
+    writeFileSync(damaged, variant)
+    await expect(verifyBackup(damaged)).rejects.toMatchObject({ code: 'BACKUP_DAMAGED' })
+  }
+  expect((await restore(damaged, node)).error).toMatch('is not a valid backup')
+  expect((await restore(path, { ...node, brokerName: 'broker-b' })).error).toMatch('is a backup of broker-a')
+  expect(existsSync(node.storePathRootDir)).toBe(false)
+
+  const used = join(dir, 'used')
+  mkdirSync(used)
+  writeFileSync(join(used, 'file'), 'mine')
+  for (const key of ['storePathRootDir', 'storePathCommitLog'])
+    expect((await restore(path, { ...node, [key]: used })).error).toMatch('is not empty')
+  expect(readdirSync(used)).toEqual(['file'])
+
+  expect((await restore(path, node)).error).toBeUndefined()
+  expect((await restore(path, node)).error).toMatch('is not empty')
+})
