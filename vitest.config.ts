@@ -5,7 +5,7 @@ import { defineConfig } from 'vitest/config'
 const integration = [
   'test/{bench,chaos,cli,cluster,docs,examples,sim,tools}/**/*.test.ts',
   'test/**/*crash*.test.ts',
-  'test/gateway/contract/**/*.test.ts',
+  'test/gateway/{contract,grpc}/**/*.test.ts',
   'test/scripts.test.ts',
 ]
 const interop = 'test/interop/**'

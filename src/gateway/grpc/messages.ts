@@ -17,13 +17,16 @@ export interface Outgoing {
   readonly messageId: string
   readonly type: TypeName
   readonly messageGroup: string
+  /** Equal for all attempts to send the message. */
+  readonly identity: string
   readonly body: Buffer
   readonly properties: string
   readonly bornMs: number
 }
 
-/** RocketMQ's MessageConst.STRING_HASH_SET lacks these, so its consumers see them as user properties. */
+/** Not in RocketMQ's MessageConst.STRING_HASH_SET, so clients see them as user properties. */
 const VISIBLE: readonly string[] = [
+  PropertyName.IDEMPOTENCY_KEY,
   PropertyName.SHARDING_KEY,
   PropertyName.TRACE_CONTEXT,
   PropertyName.TRANSACTION_ID,
@@ -93,7 +96,16 @@ export function toOutgoing(message: Message, context: SendContext): Outgoing {
     pair(PropertyName.BORN_HOST, checkText(system.bornHost?.trim() ?? '', 'born host', 'BAD_REQUEST'))
   const bornMs = system.bornTimestamp ? toMs(system.bornTimestamp) : nowMs
   const type = isTransaction ? 'TRANSACTION' : deliveryTimestamp ? 'DELAY' : messageGroup === '' ? 'NORMAL' : 'FIFO'
-  return { messageId, type, messageGroup, body, properties, bornMs: Number.isSafeInteger(bornMs) ? bornMs : nowMs }
+  const identity = message.userProperties[PropertyName.IDEMPOTENCY_KEY] ?? messageId
+  return {
+    messageId,
+    identity,
+    type,
+    messageGroup,
+    body,
+    properties,
+    bornMs: Number.isSafeInteger(bornMs) ? bornMs : nowMs,
+  }
 }
 
 /** A gzip body is stored uncompressed, because remoting consumers cannot read gzip. */

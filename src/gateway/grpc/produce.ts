@@ -151,7 +151,7 @@ export function produceHandlers(deps: HandlerDeps & { readonly metadata: Metadat
    * A message group has the same queue as in RocketMQ's proxy. Other messages are spread by their id, so that an SDK's
    * retry reaches the group that can recognize it as a duplicate.
    */
-  function selectQueue(route: TopicRouteData, { messageGroup, messageId }: Outgoing): Queue {
+  function selectQueue(route: TopicRouteData, { messageGroup, identity }: Outgoing): Queue {
     let queues = writeQueues.get(route)
     if (queues === undefined) {
       queues = route.queueDatas
@@ -166,7 +166,7 @@ export function produceHandlers(deps: HandlerDeps & { readonly metadata: Metadat
     }
     const at =
       messageGroup === ''
-        ? fibonacciHash(javaHashCode(messageId), queues.length)
+        ? fibonacciHash(javaHashCode(identity), queues.length)
         : consistentHash(javaHashCode(messageGroup), queues.length)
     const queue = queues[at]
     if (queue === undefined) throw new StatusError('FORBIDDEN', 'no writable queue')

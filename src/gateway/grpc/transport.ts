@@ -4,7 +4,7 @@
  * Calls are driven through the interceptor API. Unlike the stream objects of ordinary handlers, it lets a call be
  * charged for its memory from the first byte, and writes a batch of responses with one flush.
  */
-import type { ServerHttp2Stream } from 'node:http2'
+import type { Http2Server, Http2Session, IncomingHttpHeaders, ServerHttp2Stream } from 'node:http2'
 import {
   Server,
   ServerCredentials,
@@ -60,8 +60,14 @@ const KEEPALIVE_MS = 15_000
 const IDLE_MS = 120_000
 const DRAIN_POLL_MS = 10
 
-/** The property by which a socket names its connection. An HTTP/2 session exposes only a proxy of its socket. */
-const CONNECTION = Symbol('connection')
+const TIMEOUT_UNITS_MS: Readonly<Record<string, number>> = { H: 3_600_000, M: 60_000, S: 1_000, m: 1, u: 1e-3, n: 1e-6 }
+
+/** Infinity without a `grpc-timeout` header; NaN if it is malformed. */
+function timeoutMsOf({ 'grpc-timeout': text }: IncomingHttpHeaders): number {
+  if (text === undefined) return Infinity
+  const [, amount, unit = ''] = /^(\d{1,8})([HMSmun])$/.exec(String(text)) ?? []
+  return Number(amount) * (TIMEOUT_UNITS_MS[unit] ?? Number.NaN)
+}
 
 class Connection extends Session {
   readonly socket: StreamSocket
@@ -78,6 +84,7 @@ interface CallDeps {
   readonly method: MethodDefinition
   readonly inner: ServerInterceptingCallInterface
   readonly stream: ServerHttp2Stream
+  readonly headers: IncomingHttpHeaders
   readonly connection: Connection
   readonly transport: TransportDeps
   /** Returns false if the budget is exceeded and no memory can be reclaimed. */
@@ -88,10 +95,11 @@ interface CallDeps {
 export class Call extends Session {
   readonly method: MethodDefinition
   readonly connection: Connection
-  headers: Readonly<Record<string, unknown>> = {}
+  readonly headers: Readonly<IncomingHttpHeaders>
   /** Set during a long poll or a telemetry stream. Completes it early, for a shutdown. */
   interrupt: (() => void) | undefined
   readonly #deps: CallDeps
+  readonly #deadlineMs: number
   readonly #requests: (readonly [request: object, bytes: number])[] = []
   /** Everything that this call has charged. */
   #bytes = 0
@@ -111,11 +119,13 @@ export class Call extends Session {
     this.#deps = deps
     this.method = deps.method
     this.connection = deps.connection
+    this.headers = deps.headers
+    this.#deadlineMs = deps.transport.clock.monotonicMs() + timeoutMsOf(deps.headers)
   }
 
   /** The time left until the client's deadline; Infinity if it has none. */
   get remainingMs(): number {
-    return Number(this.#deps.inner.getDeadline()) - this.#deps.transport.clock.nowMs()
+    return this.#deadlineMs - this.#deps.transport.clock.monotonicMs()
   }
 
   get isStalled(): boolean {
@@ -134,7 +144,7 @@ export class Call extends Session {
     // Runs after the listener of grpc-js, which delivers messages asynchronously.
     stream.on('data', (chunk: Buffer) => this.#onData(chunk))
     inner.start({
-      onReceiveMetadata: (metadata) => this.#onHeaders(metadata.getMap()),
+      onReceiveMetadata: () => this.#onHeaders(),
       onReceiveMessage: (bytes: Buffer) => this.#onMessage(bytes),
       onReceiveHalfClose: () => this.#onHalfClose(),
       onCancel: () => this.#finish(),
@@ -165,6 +175,7 @@ export class Call extends Session {
 
   sweep(nowMs: number): void {
     this.#commands = 0
+    if (nowMs > this.#deadlineMs) this.#reject('DEADLINE_EXCEEDED', 'the deadline has passed')
     if (this.#stalledSinceMs === undefined || nowMs - this.#stalledSinceMs < TRANSFER_TIMEOUT_MS) return
     if (this.closed) this.#deps.stream.destroy()
     else this.#reject('DEADLINE_EXCEEDED', `no complete request arrived within ${TRANSFER_TIMEOUT_MS} ms`)
@@ -189,20 +200,20 @@ export class Call extends Session {
     this.#reject('RESOURCE_EXHAUSTED', 'too many requests and responses are in flight; retry later')
   }
 
-  #onHeaders(headers: Readonly<Record<string, string | Buffer>>): void {
-    const { inner } = this.#deps
+  #onHeaders(): void {
+    const { headers, inner } = this.#deps
     let bytes = 0
     for (const name in headers) bytes += name.length + (headers[name]?.length ?? 0)
     if (bytes > HEADER_BYTES_MAX) {
       return this.#reject('RESOURCE_EXHAUSTED', `metadata of ${bytes} bytes exceeds the limit of ${HEADER_BYTES_MAX}`)
     }
-    // grpc-js inflates messages before they can be charged. No RocketMQ SDK compresses at this level.
-    if (Reflect.get(inner, 'incomingEncoding') !== 'identity') {
+    // grpc-js would inflate messages before they can be charged. No RocketMQ SDK compresses at this level.
+    if ((headers['grpc-encoding'] ?? 'identity') !== 'identity') {
       return this.#reject('UNIMPLEMENTED', 'grpc-encoding is not supported; compress the message body instead')
     }
-    if (!this.#charge(CALL_BYTES + bytes)) return this.#exhausted()
-    this.headers = headers
-    inner.startRead()
+    if (Number.isNaN(this.#deadlineMs)) return this.#reject('INTERNAL', 'grpc-timeout is malformed')
+    if (this.#charge(CALL_BYTES + bytes)) inner.startRead()
+    else this.#exhausted()
   }
 
   #onData(chunk: Buffer): void {
@@ -280,9 +291,12 @@ export class Transport {
   readonly #deps: TransportDeps
   readonly #server: Server
   readonly #injector: ReturnType<Server['createConnectionInjector']>
+  readonly #http2: Http2Server
+  readonly #sessions = new WeakMap<Http2Session, Connection>()
   readonly #connections = new Set<Connection>()
   readonly #limiter = new ConnectionLimiter<Connection>()
   readonly #warnings: RateLimitedLogger
+  #arriving: Pick<CallDeps, 'stream' | 'headers'> | undefined
   #listener: Listener | undefined
   #sweeper: Timer | undefined
   #bytes = 0
@@ -310,6 +324,10 @@ export class Transport {
     const raw = (bytes: Buffer): Buffer => bytes
     for (const { path } of served) this.#server.register(path, () => undefined, raw, raw, 'unary')
     this.#injector = this.#server.createConnectionInjector(ServerCredentials.createInsecure())
+    // grpc-js has no public way to observe a partial message. Its version is pinned, and every test depends on this.
+    const [http2] = (Reflect.get(this.#server, 'http2Servers') as Map<Http2Server, unknown>).keys()
+    this.#http2 = present(http2, 'the injector has an HTTP/2 server')
+    this.#http2.prependListener('stream', (stream, headers) => this.#onStream(stream, headers))
   }
 
   get port(): number {
@@ -398,16 +416,28 @@ export class Transport {
     })
     // Node.js refuses TLS connections that did not negotiate HTTP/2, but only gRPC is spoken on this port.
     if (Reflect.get(socket, 'alpnProtocol') === false) Reflect.set(socket, 'alpnProtocol', 'h2')
-    Reflect.set(socket, CONNECTION, connection)
+    const onSession = (session: Http2Session): void => void this.#sessions.set(session, connection)
+    this.#http2.once('session', onSession)
     this.#injector.injectConnection(socket)
+    this.#http2.off('session', onSession)
+  }
+
+  /**
+   * Runs just before grpc-js sees the stream, and leaves it only the headers that it needs. It would log every invalid
+   * value, and it truncates timeouts to 32 bits, which fails the 60-year telemetry stream of the Java SDK at once.
+   */
+  #onStream(stream: ServerHttp2Stream, received: IncomingHttpHeaders): void {
+    const headers = { ...received }
+    for (const name in headers) if (name !== ':path' && name !== 'content-type') Reflect.deleteProperty(received, name)
+    this.#arriving = { stream, headers }
   }
 
   #start(method: MethodDefinition, inner: ServerInterceptingCallInterface): void {
-    // grpc-js has no public way to observe a partial message. Its version is pinned, and every test depends on this.
-    const stream = Reflect.get(inner, 'stream') as ServerHttp2Stream
-    const connection: unknown = Reflect.get(stream.session?.socket ?? {}, CONNECTION)
-    if (!(connection instanceof Connection) || stream.closed) return void stream.destroy()
-    new Call({ method, inner, stream, connection, transport: this.#deps, charge: this.#charge }).start()
+    const { stream, headers } = present(this.#arriving, 'grpc-js starts a call in the stream event')
+    this.#arriving = undefined
+    const connection = stream.session && this.#sessions.get(stream.session)
+    if (connection === undefined || stream.closed) return void stream.destroy()
+    new Call({ method, inner, stream, headers, connection, transport: this.#deps, charge: this.#charge }).start()
   }
 
   /** Over budget, the connection that uses the most memory loses its stalled calls, or else its next call. */

@@ -8,6 +8,10 @@ import { freePorts } from '../../../testkit/ports.ts'
 import { opened } from '../../support/open.ts'
 import { until } from '../../support/until.ts'
 import { type Driver, drivers, PASSWORD, type Queue, TestSession } from './drivers.ts'
+import { GRPC_PORT_OFFSET, grpcDriver } from './grpc-driver.ts'
+import { localNamesrvOptions } from '../../../src/cluster/cluster-directory.ts'
+import { startNamesrv } from '../../../src/host/start-namesrv.ts'
+import type { Namesrv } from '../../../src/namesrv/namesrv.ts'
 import type { RunningBroker } from '../../../src/server/running-broker.ts'
 import { present } from '../../../src/lib/assert.ts'
 import type { OperationName, RequestOf, ResultOf } from '../../../src/broker/api/operations.ts'
@@ -26,6 +30,7 @@ import { topicConfig } from '../../../src/broker/metadata/topics.ts'
 const MAX_MESSAGE_BYTES = 4_096
 let directory: string
 let nodes: RunningBroker[] = []
+let namesrv: Namesrv
 let names = 0
 
 function nodeIn(role: string): RunningBroker {
@@ -46,9 +51,10 @@ function call<Name extends OperationName>(
 
 beforeAll(async () => {
   directory = mkdtempSync(join(tmpdir(), 'raftmq-contract-'))
-  const port = await freePorts(6)
+  const port = await freePorts(9)
   const clusterSecret = new ClusterSecret('0123456789abcdef0123456789abcdef', 'the test')
   const parts = { log: silentLog, clock: systemClock, random: systemRandom, pid: process.pid, clusterSecret }
+  namesrv = await startNamesrv(localNamesrvOptions(directory, 0), silentLog)
   const ids = [0, 1, 2]
   nodes = await Promise.all(
     ids.map((id) => {
@@ -58,11 +64,16 @@ beforeAll(async () => {
         dLegerSelfId: `n${id}`,
         dLegerPeers: ids.map((peer) => `n${peer}-127.0.0.1:${port + 3 + peer}`).join(';'),
         storePathRootDir: join(directory, `n${id}`),
-        namesrvAddr: '127.0.0.1:1',
+        namesrvAddr: `127.0.0.1:${namesrv.port}`,
         brokerIP1: '127.0.0.1',
         bindAddress: '127.0.0.1',
         listenPort: port + id,
         vipChannel: false,
+        enableProxy: true,
+        grpcServerPort: port + id + GRPC_PORT_OFFSET,
+        grpcMessageTypeCheck: false,
+        grpcClientConsumerMinLongPollingTimeoutMillis: 0,
+        grpcClientConsumerMaxLongPollingTimeoutMillis: 60_000,
         autoCreateTopicEnable: false,
         maxMessageSize: MAX_MESSAGE_BYTES,
         authenticationEnabled: true,
@@ -87,6 +98,7 @@ beforeAll(async () => {
 afterAll(async () => {
   for (const node of nodes) node.kill()
   await Promise.all(nodes.map((node) => node.ended))
+  await namesrv.close()
   rmSync(directory, { recursive: true, force: true })
 })
 
@@ -111,7 +123,9 @@ const pullAll = (client: Driver, queue: Queue, count: number): Promise<StoredMes
   })
 
 describe.each(
-  Object.entries(drivers).flatMap(([name, connect]) => ['leader', 'follower'].map((role) => ({ name, role, connect }))),
+  Object.entries({ ...drivers, gRPC: grpcDriver }).flatMap(([name, connect]) =>
+    ['leader', 'follower'].map((role) => ({ name, role, connect })),
+  ),
 )('$name on a $role', ({ role, connect }) => {
   async function setUp(prefix = 'topic'): Promise<{ readonly client: Driver; readonly queue: Queue }> {
     const client = opened(connect(nodeIn(role), 'root'))
@@ -217,8 +231,8 @@ describe.each(
     await client.join(queue, 'a')
     await other.join(queue, 'b')
     await hasMembers('a,b')
-    await until('the join is announced', () => client.rebalances.includes(queue.group))
-    other.close()
+    await until('the join is announced', () => client.rebalances?.includes(queue.group) ?? true)
+    await other.close()
     await hasMembers('a')
   })
 

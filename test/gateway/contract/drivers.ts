@@ -57,13 +57,13 @@ export interface Driver {
   lock(queue: Queue, clientId: string): Promise<boolean>
   join(queue: Queue, clientId: string): Promise<unknown>
   consumerIds(group: string): Promise<readonly string[]>
-  /** The groups of the rebalance notifications received so far. */
-  readonly rebalances: readonly string[]
-  close(): void
+  /** The groups of the rebalance notifications received so far; undefined if the protocol has none. */
+  readonly rebalances: readonly string[] | undefined
+  close(): void | Promise<void>
 }
 
 export const PASSWORD = 'secret'
-const BROKER_NAME = 'broker-a'
+export const BROKER_NAME = 'broker-a'
 const PRODUCER_GROUP = 'producers'
 
 const bodiesOf = (records: Buffer): string[] => decodeRecords(records).map(({ body }) => body.toString())
@@ -115,7 +115,7 @@ export class TestSession implements ClientSession {
   }
 }
 
-function apiDriver({ api }: RunningBroker, username: string): Driver {
+export function apiDriver({ api }: RunningBroker, username: string): Driver {
   const session = new TestSession()
   const call = <Name extends OperationName>(operation: Name, request: RequestOf<Name>) =>
     callAsync(api, operation, { principal: { username }, session }, request)

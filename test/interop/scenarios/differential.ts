@@ -45,7 +45,7 @@ export const differential: readonly Scenario[] = [
       try {
         const name = (prefix: string): string => context.name(`diff-${prefix}`)
         const [raftmq = [], stock = []] = await Promise.all(targets.map((target) => runAgainst(target, name)))
-        const wrong = script.flatMap((step, at) => mismatchOf(step, raftmq[at] ?? '', stock[at] ?? ''))
+        const wrong = script.flatMap((step, at) => mismatchOf(step.name, raftmq[at] ?? '', stock[at] ?? ''))
         assert.equal(wrong.length, 0, `${wrong.length} of ${script.length} steps:\n${wrong.join('\n')}`)
         context.note(`${script.length} steps, ${Object.keys(differences).length} known to differ`)
       } finally {
@@ -70,8 +70,8 @@ async function runAgainst(target: Target, name: (prefix: string) => string): Pro
   }
 }
 
-function mismatchOf({ name }: Step, raftmq: string, stock: string): string[] {
-  const known = differences[name]
+export function mismatchOf(name: string, raftmq: string, stock: string, table = differences): string[] {
+  const known = table[name]
   if (known === undefined) return raftmq === stock ? [] : [`${name}\n    stock ${stock}\n    here  ${raftmq}`]
   if (known.raftmq === raftmq && known.stock === stock) return []
   return [

@@ -10,6 +10,7 @@ import { differential } from './differential.ts'
 import { failover } from './failover.ts'
 import { features } from './features.ts'
 import { go } from './go.ts'
+import { grpcDifferential } from './grpc-differential.ts'
 import { kill } from './kill/kill.ts'
 import { orderly } from './kill/orderly.ts'
 import { requestsOverTwoNodes } from './kill/requests.ts'
@@ -48,6 +49,7 @@ export const concurrent: readonly Scenario[] = [
   ...migration,
   ...traces,
   ...differential,
+  ...grpcDifferential,
   ...go,
   ...spring,
   ...configFiles,

@@ -1,0 +1,164 @@
+/** Hostile HTTP/2 clients against the transport, with a manual clock. */
+import { once } from 'node:events'
+import { type ClientHttp2Session, type ClientHttp2Stream, connect, type OutgoingHttpHeaders } from 'node:http2'
+import { connect as connectTcp } from 'node:net'
+import { status } from '@grpc/grpc-js'
+import { expect, onTestFinished, test } from 'vitest'
+import { Transport, type TransportDeps } from '../../../src/gateway/grpc/transport.ts'
+import { silentLog } from '../../../src/lib/log.ts'
+import { nodeSockets } from '../../../src/net/sockets.ts'
+import { grpcFrame, methodNamed } from '../../../testkit/grpc-client.ts'
+import { ManualClock } from '../../support/manual-clock.ts'
+import { until } from '../../support/until.ts'
+
+const MiB = 1024 * 1024
+const EMPTY = grpcFrame(Buffer.alloc(0))
+
+async function start(overrides: Partial<TransportDeps> = {}) {
+  const clock = new ManualClock()
+  const rejected: string[] = []
+  const transport = new Transport({
+    host: '127.0.0.1',
+    port: 0,
+    sockets: nodeSockets,
+    clock,
+    log: silentLog,
+    connectionsMax: 100,
+    sendBytesMax: 2 * MiB,
+    bufferBytesMax: 8 * MiB,
+    methods: ['SendMessage', 'Heartbeat', 'Telemetry', 'ReceiveMessage'],
+    handle: async (call) => call.write({}),
+    onRejected: (_, reason) => rejected.push(reason),
+    ...overrides,
+  })
+  await transport.listen()
+  onTestFinished(() => transport.close(0))
+  const dial = (): ClientHttp2Session => {
+    const session = connect(`http://127.0.0.1:${transport.port}`, { maxSessionMemory: 1_000 }).on('error', () => {})
+    onTestFinished(() => session.destroy())
+    return session
+  }
+  return { transport, clock, dial, rejected }
+}
+
+function open(session: ClientHttp2Session, method: string, headers: OutgoingHttpHeaders = {}): ClientHttp2Stream {
+  const common = { ':method': 'POST', ':path': methodNamed(method).path, 'content-type': 'application/grpc' }
+  return session.request({ ...common, ...headers }).on('error', () => {})
+}
+
+function statusOf(stream: ClientHttp2Stream): Promise<string> {
+  return new Promise((resolve) => {
+    const read = (headers: OutgoingHttpHeaders): void => {
+      if ('grpc-status' in headers) resolve(status[Number(headers['grpc-status'])] ?? '')
+    }
+    stream.on('response', read).on('trailers', read).resume()
+    stream.on('close', () => resolve('reset'))
+  })
+}
+
+const call = (session: ClientHttp2Session, method: string, bytes: Buffer, headers?: OutgoingHttpHeaders) =>
+  statusOf(open(session, method, headers).end(bytes))
+
+test.each<[string, string, Buffer, OutgoingHttpHeaders, string]>([
+  ['a valid request', 'Heartbeat', EMPTY, {}, 'OK'],
+  ['the 60-year timeout of the Java SDK', 'Heartbeat', EMPTY, { 'grpc-timeout': '31535999M' }, 'OK'],
+  ['a malformed timeout', 'Heartbeat', EMPTY, { 'grpc-timeout': 'soon' }, 'INTERNAL'],
+  ['invalid protobuf', 'Heartbeat', grpcFrame(Buffer.of(0x0a, 0x7f)), {}, 'INTERNAL'],
+  ['a truncated message', 'Heartbeat', grpcFrame(Buffer.alloc(9)).subarray(0, 8), {}, 'INTERNAL'],
+  ['no message', 'Heartbeat', Buffer.alloc(0), {}, 'INTERNAL'],
+  ['two messages', 'Heartbeat', Buffer.concat([EMPTY, EMPTY]), {}, 'INTERNAL'],
+  ['a million empty fields', 'SendMessage', grpcFrame(Buffer.alloc(2 * MiB - 8, '0a00', 'hex')), {}, 'INTERNAL'],
+  ['an oversized length', 'SendMessage', Buffer.of(0, 0x7f, 0, 0, 0), {}, 'RESOURCE_EXHAUSTED'],
+  ['a large request that is not a send', 'Heartbeat', grpcFrame(Buffer.alloc(MiB)), {}, 'RESOURCE_EXHAUSTED'],
+  ['large metadata', 'Heartbeat', EMPTY, { 'x-large': 'x'.repeat(20_000) }, 'RESOURCE_EXHAUSTED'],
+  ['compression', 'Heartbeat', EMPTY, { 'grpc-encoding': 'gzip' }, 'UNIMPLEMENTED'],
+  ['an unsupported method', 'SyncLiteSubscription', EMPTY, {}, 'UNIMPLEMENTED'],
+  ['a flood of commands', 'Telemetry', Buffer.alloc(5 * 5_000), {}, 'RESOURCE_EXHAUSTED'],
+])('%s', async (_, method, bytes, headers, expected) => {
+  const { transport, dial, clock } = await start()
+  const session = dial()
+  expect(await call(session, method, bytes, headers)).toBe(expected)
+  expect(await call(session, 'Heartbeat', EMPTY)).toBe('OK')
+  await until('the memory is released', () => {
+    clock.advance(1_000)
+    return transport.bufferBytes === 0
+  })
+})
+
+test('fails a call whose request does not arrive, or whose deadline passes', async () => {
+  const { transport, dial, clock } = await start({ handle: (held) => new Promise((resolve) => held.onClose(resolve)) })
+  const session = dial()
+  const late = call(session, 'ReceiveMessage', EMPTY, { 'grpc-timeout': '5S' })
+  const silent = statusOf(open(session, 'SendMessage'))
+  await until('both calls are open', () => transport.bufferBytes > 16_384)
+  clock.advance(7_000)
+  expect(await late).toBe('DEADLINE_EXCEEDED')
+  clock.advance(30_000)
+  expect(await silent).toBe('DEADLINE_EXCEEDED')
+  await until('the memory is released', () => {
+    clock.advance(1_000)
+    return transport.bufferBytes === 0
+  })
+})
+
+test('incomplete requests stay within the budget and do not lock out other clients', async () => {
+  const { transport, dial, rejected } = await start()
+  const attacker = dial()
+  const incomplete = grpcFrame(Buffer.alloc(MiB)).subarray(0, -1)
+  for (let at = 0; at < 40; at++) open(attacker, 'SendMessage').write(incomplete)
+  await until('most are evicted', () => {
+    expect(transport.bufferBytes).toBeLessThan(9 * MiB)
+    return rejected.length >= 32
+  })
+  expect(await call(dial(), 'Heartbeat', EMPTY)).toBe('OK')
+})
+
+test('unread responses stay within the budget, and are dropped after a timeout', async () => {
+  let handled = 0
+  const { transport, dial, clock } = await start({
+    async handle(served) {
+      served.write({ message: { body: Buffer.alloc(MiB) } })
+      handled++
+    },
+  })
+  const attacker = dial()
+  for (let at = 1; at <= 30; at++) {
+    open(attacker, 'ReceiveMessage').end(EMPTY)
+    await until('the call is handled', () => handled === at)
+    expect(transport.bufferBytes).toBeLessThan(10 * MiB)
+  }
+  await until('the memory is released', () => {
+    clock.advance(10_000)
+    return transport.bufferBytes === 0
+  })
+})
+
+test('cancelled calls count until they have been executed', async () => {
+  const finish: (() => void)[] = []
+  const { transport, dial } = await start({
+    bufferBytesMax: MiB,
+    handle: () => new Promise((done) => finish.push(done)),
+  })
+  const session = dial()
+  for (let at = 1; at <= 100; at++) {
+    const stream = open(session, 'Heartbeat').end(EMPTY)
+    while (finish.length < at) await new Promise(setImmediate)
+    stream.close(8)
+  }
+  const outcomes = Array.from({ length: 100 }, () => call(session, 'Heartbeat', EMPTY))
+  expect(await Promise.race(outcomes)).toMatch(/RESOURCE_EXHAUSTED|reset/)
+  session.destroy()
+  await until('the memory is released', () => {
+    for (const done of finish) done()
+    return transport.bufferBytes === 0
+  })
+})
+
+test('limits connections, and closes those that do not speak HTTP/2', async () => {
+  const { transport, dial } = await start({ connectionsMax: 1 })
+  const garbage = connectTcp(transport.port, '127.0.0.1').on('error', () => {})
+  await once(garbage.end('GET / HTTP/1.1\r\nHost: example\r\n\r\n').resume(), 'close')
+  await until('the connection is gone', () => transport.connections === 0)
+  expect(await call(dial(), 'Heartbeat', EMPTY)).toBe('OK')
+  expect(await call(dial(), 'Heartbeat', EMPTY)).toBe('reset')
+})
