@@ -113,6 +113,7 @@ describe('ReceiveMessage', () => {
   test('delivers compressed messages of remoting producers in a form that SDKs can read', async () => {
     const [topic, group] = await remote()
     const producer = opened(new Producer({ namesrv: servers.cluster.namesrv }))
+    await producer.start()
     for (const bytes of [10_000, 2_000_000]) await producer.send({ topic, body: 'x'.repeat(bytes) })
     const messages = await receiveAll(servers.connect(), [topic, group], 2)
     const sizes = messages.map(

@@ -13,6 +13,7 @@ export const grpcDifferential: readonly Scenario[] = [
     name: "raw gRPC requests give the same results as through RocketMQ's proxy",
     skip: (target) => (target.name === 'raftmq' ? undefined : "RocketMQ's proxy is the reference"),
     timeoutMs: 400_000,
+    isLong: true,
     async run(context) {
       const [raftmq, stock] = await Promise.allSettled([onRaftmq(), onStock()])
       if (raftmq.status === 'rejected') throw raftmq.reason
