@@ -1,0 +1,165 @@
+import { describe, expect, test } from 'vitest'
+import { callAsync } from '../../src/broker/api/broker-api.ts'
+import type { Heartbeat } from '../../src/broker/api/shapes.ts'
+import { Admin, Producer, PushConsumer } from '../../src/client/index.ts'
+import type { Cluster, ClusterNode } from '../../src/index.ts'
+import { errorCode } from '../../src/lib/errors.ts'
+import { decodeRecords } from '../../src/message/record.ts'
+import { TopicRouteData } from '../../src/remoting/bodies/route.ts'
+import { RemotingClient } from '../../src/remoting/client.ts'
+import { RequestCode, ResponseCode } from '../../src/remoting/codes.ts'
+import { opened } from '../support/open.ts'
+import { until } from '../support/until.ts'
+import { leaderOf } from './cluster-state.ts'
+import { clusterClient, local, PATIENT_MS, securedCluster, startProxy, TestSession } from './proxy-fixture.ts'
+
+const principal = { username: '' }
+const topic = 'Orders'
+const group = 'readers'
+
+async function clusterWithTopic(nodes: number, brokers = 1): Promise<Cluster> {
+  const cluster = await securedCluster({ nodes, brokers })
+  await opened(new Admin({ namesrv: cluster.namesrv })).createTopic({ topic })
+  return cluster
+}
+
+function heartbeatOf(clientId: string): Heartbeat {
+  const consumer = { groupName: group, consumeType: 'CONSUME_PASSIVELY', messageModel: 'CLUSTERING', unitMode: false }
+  const consumers = [{ ...consumer, subscriptionDataSet: [] }]
+  return { clientId, language: 0, version: 0, address: '', producerGroups: [], consumers, withoutSubscriptions: false }
+}
+
+const bodiesOf = (slices: readonly Buffer[]): string[] =>
+  decodeRecords(Buffer.concat(slices)).map(({ body }) => body.toString())
+
+describe('remoting through a proxy', () => {
+  test('names the proxy in routes and reaches every group', async () => {
+    const { namesrv } = await clusterWithTopic(1, 2)
+    const { address } = await startProxy(namesrv)
+    const producer = opened(new Producer({ namesrv: address, group: 'senders' }))
+    await producer.start()
+    const bodies = Array.from({ length: 40 }, (_, at) => `m${at}`)
+    const results = await Promise.all(bodies.map((body) => producer.send({ topic, body, shardingKey: body })))
+    expect(new Set(results.map(({ queue }) => queue.brokerName))).toEqual(new Set(['broker-a', 'broker-b']))
+
+    const received = new Set<string>()
+    const consumer = opened(new PushConsumer({ namesrv: address, group, from: 'first' }))
+    consumer.subscribe(topic)
+    void consumer.run(({ body }) => void received.add(body.toString()))
+    await until('every message is consumed', () => received.size === bodies.length)
+
+    const client = opened(new RemotingClient(local))
+    const invoke = (code: number, header: Record<string, string | number>) =>
+      client.invoke(address, { code, header }, PATIENT_MS)
+    const { brokerDatas } = TopicRouteData.decode((await invoke(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic })).body)
+    expect(brokerDatas.map(({ brokerAddrs }) => [...brokerAddrs])).toEqual([[[0, address]], [[0, address]]])
+    expect(await invoke(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'Missing' })).toMatchObject({ code: 17 })
+    expect((await invoke(RequestCode.GET_MAX_OFFSET, { topic, queueId: 0 })).remark).toContain('bname')
+    expect((await invoke(RequestCode.GET_MAX_OFFSET, { topic, queueId: 0, bname: 'x' })).remark).toContain('named "x"')
+    expect((await invoke(RequestCode.DELETE_TOPIC_IN_BROKER, { topic, bname: 'broker-a' })).code).toBe(
+      ResponseCode.REQUEST_CODE_NOT_SUPPORTED,
+    )
+  })
+
+  test('acknowledges a receipt through another proxy', async () => {
+    const { namesrv } = await clusterWithTopic(1)
+    const [first, second] = [await startProxy(namesrv), await startProxy(namesrv)]
+    const client = opened(new RemotingClient(local))
+    const queue = { topic, queueId: 0, consumerGroup: group, bname: 'broker-a' }
+    const invoke = ({ address }: typeof first, code: number, header: object, body?: Buffer) =>
+      client.invoke(address, { code, header: { ...queue, ...header }, body }, PATIENT_MS)
+    const send = { producerGroup: 'p', defaultTopic: 'TBW102', defaultTopicQueueNums: 4, sysFlag: 0, flag: 0 }
+    for (const body of ['a', 'b'])
+      await invoke(first, RequestCode.SEND_MESSAGE, { ...send, bornTimestamp: Date.now() }, Buffer.from(body))
+    // An ordered queue delivers the next message only after the acknowledgement.
+    const pop = { maxMsgNums: 1, invisibleTime: 600_000, pollTime: 0, bornTime: 0, initMode: 0, order: true }
+    const popped = await invoke(first, RequestCode.POP_MESSAGE, pop)
+    expect(bodiesOf([popped.body])).toEqual(['a'])
+    expect((await invoke(second, RequestCode.POP_MESSAGE, pop)).code).toBe(ResponseCode.POLLING_TIMEOUT)
+    await first.proxy.close()
+    const extraInfo = `0 ${popped.fields.get('popTime')} 600000 999 0 broker-a 0 0`
+    expect(await invoke(second, RequestCode.ACK_MESSAGE, { offset: 0, extraInfo })).toMatchObject({ code: 0 })
+    expect(bodiesOf([(await invoke(second, RequestCode.POP_MESSAGE, pop)).body])).toEqual(['b'])
+  })
+})
+
+describe('a remote group', () => {
+  test("sees the client's address, reaches the client and forgets it when it disconnects", async () => {
+    const broker = (await clusterClient(await clusterWithTopic(1))).broker('broker-a')
+    const [one, two] = [new TestSession(), new TestSession()]
+    const context = { principal, session: one }
+    await callAsync(broker, 'heartbeat', context, heartbeatOf('one'))
+    await callAsync(broker, 'heartbeat', { principal, session: two }, heartbeatOf('two'))
+    await until('the rebalance notification', () => one.events.length > 1)
+    const query = { group, clientId: 'two', fields: {}, body: Buffer.alloc(0) }
+    expect((await callAsync(broker, 'getConsumerRunningInfo', context, query)).body.toString()).toBe('running')
+
+    await callAsync(broker, 'send', context, { topic, queueId: 0, body: Buffer.from('x'), bornMs: 1 })
+    const pull = { group, topic, queueId: 0, maxCount: 1, filter: {}, waitMs: PATIENT_MS }
+    const { slices } = await callAsync(broker, 'pull', context, { ...pull, queueOffset: 0 })
+    expect(decodeRecords(Buffer.concat(slices))[0]?.bornHost).toEqual({ ip: Buffer.from([192, 0, 2, 7]), port: 4_711 })
+
+    const held = callAsync(broker, 'pull', { principal, session: two }, { ...pull, queueOffset: 1 })
+    two.close()
+    await expect(held).rejects.toThrow('the client has disconnected')
+    expect(await callAsync(broker, 'listConsumerIds', context, { group })).toEqual(['one'])
+
+    const huge = { topic, queueId: 0, body: Buffer.alloc(17_000_000), bornMs: 1 }
+    expect(errorCode(await callAsync(broker, 'send', context, huge).catch((error: unknown) => error))).toBe(
+      'BROKER_MESSAGE_ILLEGAL',
+    )
+  })
+
+  const faults: Record<string, (cluster: Cluster, leader: ClusterNode) => unknown> = {
+    killed: (cluster, leader) => cluster.kill(leader),
+    paused: (cluster, leader) => cluster.pause(leader),
+    partitioned: (cluster, leader) => cluster.partition(leader),
+    stopped: (cluster, leader) => cluster.stop(leader),
+  }
+
+  test.each(Object.entries(faults))(
+    'stores pipelined sends once and in order, and keeps polls and clients, when the leader is %s',
+    async (_name, fault) => {
+      const cluster = await clusterWithTopic(3)
+      const broker = (await clusterClient(cluster)).broker('broker-a')
+      const context = { principal, session: new TestSession() }
+      const send = (queueId: number, body: string) =>
+        callAsync(broker, 'send', context, { topic, queueId, body: Buffer.from(body), bornMs: 1 })
+      const pull = (queueId: number, queueOffset: number) =>
+        callAsync(broker, 'pull', context, {
+          group,
+          topic,
+          queueId,
+          queueOffset,
+          maxCount: 32,
+          filter: {},
+          waitMs: PATIENT_MS,
+        })
+      await callAsync(broker, 'heartbeat', context, heartbeatOf('one'))
+      const held = pull(1, 0)
+
+      // The fault strikes with 20 sends in flight, some of which are already replicated.
+      const bodies = Array.from({ length: 200 }, (_, at) => `m${at}`)
+      const leader = leaderOf(cluster)
+      let next = 0
+      let faulted: unknown
+      await Promise.all(
+        Array.from({ length: 20 }, async () => {
+          while (next < bodies.length) {
+            const at = next++
+            expect((await send(0, `m${at}`)).queueOffset).toBe(at)
+            if (at === 50) faulted = fault(cluster, leader)
+          }
+        }),
+      )
+      await faulted
+      await send(1, 'wake')
+      expect(bodiesOf((await held).slices)).toEqual(['wake'])
+      const stored: string[] = []
+      while (stored.length < bodies.length) stored.push(...bodiesOf((await pull(0, stored.length)).slices))
+      expect(stored).toEqual(bodies)
+      expect(await callAsync(broker, 'getQueueBounds', context, { topic, queueId: 0 })).toMatchObject({ max: 200 })
+      expect(await callAsync(broker, 'listConsumerIds', context, { group })).toEqual(['one'])
+    },
+  )
+})
