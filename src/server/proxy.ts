@@ -122,6 +122,7 @@ export class ProxyServer {
   async #close(graceMs: number): Promise<void> {
     this.#gateway.drain()
     await this.#remoting.close(graceMs)
+    this.#gateway.close()
     this.#cluster.close()
     await this.#metrics?.close()
   }

@@ -110,6 +110,15 @@ describe('a remote group', () => {
     )
   })
 
+  test('keeps the shared connection when one large message completes many pulls', async () => {
+    const broker = (await clusterClient(await clusterWithTopic(1))).broker('broker-a')
+    const context = { principal, session: new TestSession() }
+    const pull = { group, topic, queueId: 0, queueOffset: 0, maxCount: 1, filter: {}, waitMs: PATIENT_MS }
+    const pulls = Array.from({ length: 40 }, async () => (await callAsync(broker, 'pull', context, pull)).outcome)
+    await callAsync(broker, 'send', context, { topic, queueId: 0, body: Buffer.alloc(4_000_000), bornMs: 1 })
+    expect(new Set(await Promise.all(pulls))).toEqual(new Set(['found']))
+  })
+
   const faults: Record<string, (cluster: Cluster, leader: ClusterNode) => unknown> = {
     killed: (cluster, leader) => cluster.kill(leader),
     paused: (cluster, leader) => cluster.pause(leader),

@@ -11,6 +11,7 @@ import { namesrvFamilies } from '../../src/namesrv/metrics.ts'
 import { eventLoopFamily, exposition } from '../../src/net/metrics/exposition.ts'
 import { namesrvKeys, namesrvOptionTable } from '../../src/namesrv/options.ts'
 import { proxyFamilies } from '../../src/server/proxy.ts'
+import { proxyKeys, proxyOptionTable } from '../../src/server/proxy-options.ts'
 import { expectReferencePage, readPage, root } from './pages.ts'
 
 test('the options page matches the option tables', async () => {
@@ -35,6 +36,13 @@ test('the options page matches the option tables', async () => {
     documentOptions(namesrvOptionTable),
     '',
     ...ignoredKeys('name server', namesrvKeys),
+    '## Proxy options',
+    '',
+    'Set these in the JSON file passed to `raftmq proxy -pc`, or with `--set`. See [proxy](../operations/proxy.md).',
+    '',
+    documentOptions(proxyOptionTable),
+    '',
+    ...ignoredKeys('proxy', proxyKeys),
   ])
 })
 

@@ -15,6 +15,7 @@ import type { ClusterSecret } from '../../lib/cluster-secret.ts'
 import { errorCode, toError } from '../../lib/errors.ts'
 import type { AuthThrottle } from '../../net/auth-throttle.ts'
 import { RelayCode, ResponseCode } from '../../remoting/codes.ts'
+import { Connection } from '../../remoting/connection.ts'
 import { EmptyHeader } from '../../remoting/header.ts'
 import { ProofVerifier } from '../../remoting/node-proof.ts'
 import { type Call, type Origin, type Reply, type Route, route } from '../../remoting/route.ts'
@@ -44,6 +45,15 @@ export interface RelayServerDeps {
 
 /** Over all proxies. */
 const SESSIONS_MAX = 200_000
+/**
+ * One large message can complete the pulls of many clients at once. Beyond this backlog the proxy must repeat them, because
+ * the connection that its clients share would otherwise be closed for its unsent bytes.
+ */
+const BACKLOG_BYTES_MAX = 16_777_216
+const BACKED_UP: Reply = {
+  code: ResponseCode.SERVICE_NOT_AVAILABLE,
+  remark: 'the connection to the proxy is backed up',
+}
 
 export class RelayServer {
   readonly routes: readonly Route<unknown>[] = [
@@ -149,7 +159,10 @@ export class RelayServer {
     const isHeld = isPoll(request)
     if (isHeld) session.polls.add(call)
     broker.call(operation, context, request, (...[error, result]) => {
-      if (!isHeld || session.polls.delete(call)) call.respond(relayReply(error, result))
+      if (isHeld && !session.polls.delete(call)) return
+      const { connection } = call
+      const isBackedUp = connection instanceof Connection && connection.outgoingBytes > BACKLOG_BYTES_MAX
+      call.respond(isBackedUp && policy.placement === 'replica' ? BACKED_UP : relayReply(error, result))
     })
   }
 

@@ -24,6 +24,7 @@ import { popBindings } from './bindings/pop.ts'
 import { produceBindings } from './bindings/produce.ts'
 import { errorReplies } from './bindings/response-codes.ts'
 import { withClientFallbacks } from './client-fallbacks.ts'
+import { StaleRequestFilter } from './stale-request-filter.ts'
 
 export interface ProxyGatewayDeps {
   readonly cluster: ClusterApi
@@ -52,6 +53,7 @@ export class ProxyGateway {
   readonly router: Router
   readonly #deps: ProxyGatewayDeps
   readonly #signatures = new Signatures()
+  readonly #staleRequests: StaleRequestFilter
   #isDraining = false
 
   constructor(deps: ProxyGatewayDeps) {
@@ -65,12 +67,22 @@ export class ProxyGateway {
       // Each group applies its own.
       options: { authorizationWhitelist: [] },
     }
-    this.router = new Router({
+    const routes = new Router({
       routes: [this.#routeQuery(), ...clientBindings.map((binding) => binding.route(routeDeps))],
       errors: errorReplies,
       unsupportedReason: () => 'a proxy serves producers and consumers only; connect tools to the name servers',
-      adapt: (call) => withClientFallbacks(call, clock),
       intercept: (call) => this.#sendAway(call),
+      log,
+    })
+    const dispatch = (call: Call): void => routes.dispatch(call)
+    this.#staleRequests = new StaleRequestFilter({ clock, dispatch, leadership: { isReady: false } })
+    this.router = new Router({
+      routes: [],
+      adapt: (call) => withClientFallbacks(call, clock),
+      intercept: (call) => {
+        if (!this.#staleRequests.intercept(call)) dispatch(call)
+        return true
+      },
       log,
     })
   }
@@ -78,6 +90,10 @@ export class ProxyGateway {
   /** Asks clients to reconnect, which takes them to another proxy behind a load balancer. */
   drain(): void {
     this.#isDraining = true
+  }
+
+  close(): void {
+    this.#staleRequests.close()
   }
 
   /** Only newer Java clients repeat a request on GO_AWAY (RocketMQ NettyRemotingAbstract). Others are served to the end. */

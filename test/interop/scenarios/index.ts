@@ -21,6 +21,7 @@ import { pop, popFailover } from './pop.ts'
 import { produce } from './produce.ts'
 import { programs } from './programs.ts'
 import { proxy } from './proxy.ts'
+import { remotingProxy } from './remoting-proxy.ts'
 import { requests } from './requests.ts'
 import { slaves } from './slaves.ts'
 import { smokes } from './smoke.ts'
@@ -54,6 +55,7 @@ export const concurrent: readonly Scenario[] = [
   ...spring,
   ...configFiles,
   ...proxy,
+  ...remotingProxy,
   ...features,
   ...timed,
   ...tls,
