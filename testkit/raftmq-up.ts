@@ -29,6 +29,9 @@ export async function runRaftmq(args: readonly string[]): Promise<string> {
 
 export interface UpOptions {
   readonly dir: string
+  /** Broker groups and nodes per group. Default: one group of three. */
+  readonly brokers?: number
+  readonly nodes?: number
   /** Default: sync. Replication is always sync. */
   readonly flush?: 'sync' | 'async'
   /** Additional lines of every node's `broker.properties`. */
@@ -64,19 +67,27 @@ export interface UpCluster {
   stop(): Promise<void>
 }
 
-/** Starts a name server and three nodes on free ports. Resolves when they accept traffic. */
+/** Starts a name server and broker nodes on free ports. Resolves when they accept traffic. */
 export async function raftmqUp({
   dir,
   flush,
+  brokers = 1,
+  nodes: size = 3,
   settings = [],
   stableAddress = false,
   spawn: start = spawn,
 }: UpOptions): Promise<UpCluster> {
-  for (const id of settings.length === 0 ? [] : ['n0', 'n1', 'n2']) {
-    mkdirSync(join(dir, 'broker-a', id), { recursive: true })
-    writeFileSync(join(dir, 'broker-a', id, 'broker.properties'), `${settings.join('\n')}\n`)
+  for (let at = 0; settings.length > 0 && at < brokers * size; at++) {
+    const nodeDir = join(dir, `broker-${String.fromCodePoint(0x61 + Math.floor(at / size))}`, `n${at % size}`)
+    mkdirSync(nodeDir, { recursive: true })
+    writeFileSync(join(nodeDir, 'broker.properties'), `${settings.join('\n')}\n`)
   }
-  const ports = ['--namesrv-port', String(await freePorts(1)), '--port', String(await freePorts(40))]
+  const ports = [
+    '--namesrv-port',
+    String(await freePorts(1)),
+    '--port',
+    String(await freePorts(40 + 100 * (brokers - 1))),
+  ]
   const args = [
     raftmqProgram(),
     'up',
@@ -84,6 +95,8 @@ export async function raftmqUp({
     '--dir',
     dir,
     ...ports,
+    `--brokers=${brokers}`,
+    `--nodes=${size}`,
     ...(stableAddress ? [] : ['--no-stable-address']),
     ...(flush === undefined ? [] : ['--flush', flush]),
   ]

@@ -1,4 +1,5 @@
 /** Proxy options, with the keys of RocketMQ's `rmq-proxy.json` (ProxyConfig, AuthConfig) and the broker's for TLS. */
+import { grpcOptions } from '../broker/config/options-grpc.ts'
 import { messageOptions } from '../broker/config/options-messages.ts'
 import { metricsOptions } from '../net/metrics/options.ts'
 import { address, addresses, host, port } from '../broker/config/options-values.ts'
@@ -32,6 +33,14 @@ export const proxyOptionTable = {
     doc: 'For local mode, run `raftmq broker --enable-proxy`.',
   }),
   bindAddress: host({ default: '0.0.0.0', doc: 'The address to listen on.' }),
+  ...grpcOptions,
+  grpcServerPort: integer({ default: 8_081, max: 65_535, doc: 'The port for gRPC clients; 0 selects a free port.' }),
+  maxMessageSize: integer({
+    default: 4_194_304,
+    min: 1,
+    max: 15_728_640,
+    doc: "Maximum body size of a gRPC message in bytes. The broker's limit also applies.",
+  }),
   remotingListenPort: integer({
     default: 8_080,
     max: 65_535,
@@ -88,6 +97,7 @@ export type ProxyOptions = OptionValues<typeof proxyOptionTable>
 
 /** RocketMQ's proxy has its own names for these. */
 const ALIASES: ReadonlyMap<string, string> = new Map([
+  ['enableTopicMessageTypeCheck', 'grpcMessageTypeCheck'],
   ['tlsCertPath', 'tls.server.certPath'],
   ['tlsKeyPath', 'tls.server.keyPath'],
   ['tlsKeyPassword', 'tls.server.keyPassword'],
@@ -173,7 +183,21 @@ const unsupported: readonly (readonly [reason: string, defaults: string])[] = [
     `,
   ],
   ['put the TLS keys in the proxy configuration file', 'tls.config.file='],
-  ['not configurable', 'regionId= traceOn=false enableBatchAck=false channelExpiredTimeout=120000'],
+  ['shutdown waits for requestHoldMs', 'grpcShutdownTimeSeconds=30'],
+  [
+    'not configurable',
+    `
+      regionId= traceOn=false enableBatchAck=false channelExpiredTimeout=120000 enableMessageBodyEmptyCheck=true
+      maxUserPropertySize=16384 userPropertyMaxNum=128 maxMessageGroupSize=64 maxInvisibleTimeMills=43200000
+      maxTransactionRecoverySecond=3600 grpcClientProducerMaxAttempts=3 grpcClientProducerBackoffInitialMillis=10
+      grpcClientProducerBackoffMaxMillis=1000 grpcClientProducerBackoffMultiplier=2
+      grpcClientConsumerLongPollingBatchSize=32 grpcClientIdleTimeMills=120000
+      grpcProxyRelayRequestTimeoutInSeconds=5 useEndpointPortFromRequest=false longPollingReserveTimeInMillis=100
+      invisibleTimeMillisWhenClear=1000 enableProxyAutoRenew=true maxRenewRetryTimes=3
+      lockTimeoutMsInHandleGroup=3000 renewAheadTimeMillis=10000 renewSchedulePeriodMillis=5000 useDelayLevel=false
+      messageDelayLevel=
+    `,
+  ],
 ]
 
 export const proxyKeys = new ServerKeys({ server: 'proxy', honoured: proxyOptionTable, inapplicable, unsupported })

@@ -3,6 +3,7 @@ import { formatAddress } from '../broker/config/options-values.ts'
 import { exposition, type Metric } from '../net/metrics/exposition.ts'
 import { MetricsServer } from '../net/metrics/metrics-server.ts'
 import { ClusterClient, type GroupStatus } from '../gateway/cluster/cluster-client.ts'
+import { GrpcGateway } from '../gateway/grpc/gateway.ts'
 import { ProxyGateway } from '../gateway/remoting/proxy-gateway.ts'
 import type { Clock } from '../lib/clock.ts'
 import type { ClusterSecret } from '../lib/cluster-secret.ts'
@@ -28,6 +29,7 @@ export class ProxyServer {
   readonly #cluster: ClusterClient
   readonly #gateway: ProxyGateway
   readonly #remoting: RemotingServer
+  readonly #grpc: GrpcGateway
   readonly #metrics: MetricsServer | undefined
   #closing: Promise<void> | undefined
 
@@ -57,7 +59,10 @@ export class ProxyServer {
     this.#cluster = cluster
     const advertised = remotingAccessAddr === undefined ? undefined : formatAddress(remotingAccessAddr)
     this.#gateway = new ProxyGateway({ cluster, advertised, clock, log })
-    const connectionsMax = maxConnectionsFor(parts.openFilesMax)
+    // Both ports draw on the same file descriptors.
+    const connectionsMax = maxConnectionsFor((parts.openFilesMax ?? Infinity) / 2)
+    const port = options.grpcServerPort
+    this.#grpc = new GrpcGateway({ cluster, host, port, connectionsMax, options, sockets, clock, log })
     this.#remoting = new RemotingServer({
       host,
       port: options.remotingListenPort,
@@ -84,6 +89,10 @@ export class ProxyServer {
     }
   }
 
+  get grpcPort(): number {
+    return this.#grpc.port
+  }
+
   get remotingPort(): number {
     return this.#remoting.port
   }
@@ -102,6 +111,7 @@ export class ProxyServer {
   async start(): Promise<void> {
     try {
       await this.#remoting.listen()
+      await this.#grpc.listen()
       await this.#metrics?.listen()
     } catch (error) {
       await this.close(0)
@@ -121,7 +131,7 @@ export class ProxyServer {
 
   async #close(graceMs: number): Promise<void> {
     this.#gateway.drain()
-    await this.#remoting.close(graceMs)
+    await Promise.all([this.#remoting.close(graceMs), this.#grpc.close(graceMs)])
     this.#gateway.close()
     this.#cluster.close()
     await this.#metrics?.close()
@@ -131,7 +141,10 @@ export class ProxyServer {
     const byGroup = (value: (group: GroupStatus) => number): Metric['samples'] =>
       this.#cluster.groups.map((group) => ({ labels: { broker: group.brokerName }, value: value(group) }))
     const samples = {
-      raftmq_proxy_connections: [{ labels: { protocol: 'remoting' }, value: this.#remoting.connections.size }],
+      raftmq_proxy_connections: [
+        { labels: { protocol: 'remoting' }, value: this.#remoting.connections.size },
+        { labels: { protocol: 'grpc' }, value: this.#grpc.stats.connections },
+      ],
       raftmq_proxy_leader_connected: byGroup(({ hasLeader }) => Number(hasLeader)),
       raftmq_proxy_held_requests: byGroup(({ heldCount }) => heldCount),
     }

@@ -32,7 +32,13 @@ export async function startProxy(
   settings: Readonly<Record<string, string | number | boolean>> = {},
   parts: { readonly clusterSecret?: ClusterSecret } = { clusterSecret },
 ): Promise<{ readonly proxy: ProxyServer; readonly address: string }> {
-  const defaults = { namesrvAddr, bindAddress: '127.0.0.1', remotingListenPort: 0, requestHoldMs: PATIENT_MS }
+  const defaults = {
+    namesrvAddr,
+    bindAddress: '127.0.0.1',
+    remotingListenPort: 0,
+    grpcServerPort: 0,
+    requestHoldMs: PATIENT_MS,
+  }
   const { options } = readProxyOptions(propertiesOf({ ...defaults, ...settings }, 'test'))
   const proxy = new ProxyServer(options, { ...local, ...parts })
   opened({ close: () => proxy.close(0) })
@@ -41,8 +47,8 @@ export async function startProxy(
 }
 
 /** Resolves when the client is connected to the leader of every group. */
-export async function clusterClient({ namesrv }: Cluster): Promise<ClusterClient> {
-  const deps = { ...local, clusterSecret, sockets: nodeSockets, namesrvs: () => [namesrv], holdMs: PATIENT_MS }
+export async function clusterClient({ namesrv }: Cluster, log = silentLog): Promise<ClusterClient> {
+  const deps = { ...local, log, clusterSecret, sockets: nodeSockets, namesrvs: () => [namesrv], holdMs: PATIENT_MS }
   const client = opened(new ClusterClient(deps))
   await client.brokerNames()
   await until(

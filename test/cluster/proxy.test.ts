@@ -111,12 +111,15 @@ describe('a remote group', () => {
   })
 
   test('keeps the shared connection when one large message completes many pulls', async () => {
-    const broker = (await clusterClient(await clusterWithTopic(1))).broker('broker-a')
+    const logged: string[] = []
+    const log = { ...local.log, info: (_fields: object, text: string) => void logged.push(text) }
+    const broker = (await clusterClient(await clusterWithTopic(1), log)).broker('broker-a')
     const context = { principal, session: new TestSession() }
     const pull = { group, topic, queueId: 0, queueOffset: 0, maxCount: 1, filter: {}, waitMs: PATIENT_MS }
     const pulls = Array.from({ length: 40 }, async () => (await callAsync(broker, 'pull', context, pull)).outcome)
     await callAsync(broker, 'send', context, { topic, queueId: 0, body: Buffer.alloc(4_000_000), bornMs: 1 })
     expect(new Set(await Promise.all(pulls))).toEqual(new Set(['found']))
+    expect(logged).toEqual(['relaying to a new leader'])
   })
 
   const faults: Record<string, (cluster: Cluster, leader: ClusterNode) => unknown> = {

@@ -110,7 +110,7 @@ async function run(flags: ProxyFlags, verbose: boolean): Promise<void> {
   const clusterSecret = loadClusterSecret(options)
   const proxy = new ProxyServer(options, { clock: systemClock, log, clusterSecret, openFilesMax: openFilesMax() })
   await proxy.start()
-  const ports = { remotingPort: proxy.remotingPort }
+  const ports = { grpcPort: proxy.grpcPort, remotingPort: proxy.remotingPort }
   log.info(ports, 'started')
   const readiness = systemClock.every(READY_POLL_MS, () => {
     if (proxy.notReadyReason !== undefined) return
