@@ -35,12 +35,11 @@ export const proxyOptionTable = {
   bindAddress: host({ default: '0.0.0.0', doc: 'The address to listen on.' }),
   ...grpcOptions,
   grpcServerPort: integer({ default: 8_081, max: 65_535, doc: 'The port for gRPC clients; 0 selects a free port.' }),
-  maxMessageSize: integer({
-    default: 4_194_304,
-    min: 1,
-    max: 15_728_640,
+  maxMessageSize: {
+    ...messageOptions.maxMessageSize,
+    scope: 'process',
     doc: "Maximum body size of a gRPC message in bytes. The broker's limit also applies.",
-  }),
+  },
   remotingListenPort: integer({
     default: 8_080,
     max: 65_535,
