@@ -45,6 +45,8 @@ const accessControl = {
 }
 const relayed = { principal: { username: '' }, sessionId: 1, remoteHost: '10.0.0.1', remotePort: 1, timeoutMs: 0 }
 
+const sample = <T>(arbitrary: fc.Arbitrary<T>, numRuns: number): T[] => fc.sample(arbitrary, { seed: 38, numRuns })
+
 function signed({ accessKey: username, secretKey }: Credentials): SignedCredentials {
   const content = Buffer.from('20260101T000000Z')
   return { username, content, signature: new SigningKey(secretKey).sign('', [content]) }
@@ -143,7 +145,6 @@ test('fuzzing: the proxy and the relay respond to arbitrary requests and survive
   const { proxy, address } = await startProxy(cluster.namesrv)
   const client = opened(new RemotingClient(local))
   const bytes = fc.uint8Array({ maxLength: 200 }).map((array) => Buffer.from(array))
-  const sample = <T>(arbitrary: fc.Arbitrary<T>, numRuns: number): T[] => fc.sample(arbitrary, { seed: 38, numRuns })
 
   for (const noise of sample(bytes, 50)) {
     const length = Buffer.from([0, 0, 0, noise.length])

@@ -141,6 +141,8 @@ export class RelayServer {
     throw brokerError('BROKER_NO_PERMISSION', 'this connection has not identified itself as a proxy')
   }
 
+  // The type parameter ties the guard of the operation to its request.
+  // oxlint-disable-next-line typescript/no-unnecessary-type-parameters
   #execute<Name extends OperationName>(
     operation: Name,
     relayed: RelayedCall,
