@@ -23,11 +23,8 @@ const guides = [
   }),
   section('Operations', {
     Deployment: '/docs/operations/deployment',
-<<<<<<< HEAD
     'Failover for stock clients': '/docs/operations/failover',
-=======
     Proxy: '/docs/operations/proxy',
->>>>>>> 80ef6ba1 (proxy: add an interop scenario and documentation)
     Security: '/docs/operations/security',
     TLS: '/docs/operations/tls',
     'Name server security': '/docs/operations/name-servers',
