@@ -8,6 +8,7 @@ import { checkout } from '../testkit/paths.ts'
 import { environmentOf } from './environment.ts'
 import { readOptions, USAGE } from './options.ts'
 import { peerScenarios } from './peers/compare.ts'
+import { grpcProxies } from './peers/grpc-proxies.ts'
 import { reportPage } from './report.ts'
 import { compareResults, parseResults, type Result, resultText, twoColumns } from './results.ts'
 import type { Bench, Scenario } from './scenario.ts'
@@ -71,7 +72,9 @@ async function run(scenario: Scenario, bench: Bench): Promise<Result> {
 
 try {
   const args = process.argv.slice(2)
-  process.exitCode = await (args[0] === 'peers' ? main(peerScenarios, args.slice(1)) : main(scenarios, args))
+  process.exitCode = await (args[0] === 'peers'
+    ? main([...peerScenarios, grpcProxies], args.slice(1))
+    : main(scenarios, args))
 } catch (error) {
   console.error(errorMessage(error))
   process.exitCode = 1

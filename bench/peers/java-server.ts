@@ -8,9 +8,12 @@ import { eventually } from '../children.ts'
 import type { RunContext } from './contender.ts'
 
 /** Java 17 encapsulates these packages; RocketMQ's launch scripts open them in the same way. */
-const OPENS = ['java.base/java.nio', 'java.base/sun.nio.ch', 'java.base/java.lang', 'java.base/java.util'].flatMap(
-  (name) => ['--add-opens', `${name}=ALL-UNNAMED`],
-)
+export const OPENS = [
+  'java.base/java.nio',
+  'java.base/sun.nio.ch',
+  'java.base/java.lang',
+  'java.base/java.util',
+].flatMap((name) => ['--add-opens', `${name}=ALL-UNNAMED`])
 const OUTPUT_TAIL_CHARS = 8_192
 const WITHIN_MS = 180_000
 const EVERY_MS = 100

@@ -38,7 +38,7 @@ public final class GrpcClient {
     private final int count;
 
     private GrpcClient(String... args) {
-        ClientConfigurationBuilder builder = ClientConfiguration.newBuilder().setEndpoints(args[0]).enableSsl(false);
+        ClientConfigurationBuilder builder = ClientConfiguration.newBuilder().setEndpoints(args[0]);
         if (args.length > 3) builder.setCredentialProvider(new StaticSessionCredentialsProvider(args[3], args[4]));
         this.configuration = builder.build();
         this.stem = args[1];

@@ -30,12 +30,13 @@ export const go: readonly Scenario[] = [
     timeoutMs: 240_000,
     async run(context) {
       const printed = await runGoClient(
+        'go',
         context.target.namesrv,
         context.name('go'),
         context.name('go-group'),
         String(COUNT),
       )
-      const report = parseJson<Report>(printed)
+      const report = parseJson<Report>(printed.trim().split('\n').at(-1) ?? '')
       assert.ok(report.sync.every(({ status }) => status === 0))
       assert.equal(new Set(report.sync.map(({ queueId, queueOffset }) => `${queueId}@${queueOffset}`)).size, COUNT)
       assert.equal(new Set(report.sync.map(({ offsetMsgId }) => offsetMsgId)).size, COUNT)

@@ -20,7 +20,7 @@ import { packed } from './package.ts'
 import { pop, popFailover } from './pop.ts'
 import { produce } from './produce.ts'
 import { programs } from './programs.ts'
-import { proxy } from './proxy.ts'
+import { grpcSdks } from './grpc-sdks.ts'
 import { remotingProxy } from './remoting-proxy.ts'
 import { requests } from './requests.ts'
 import { slaves } from './slaves.ts'
@@ -54,7 +54,7 @@ export const concurrent: readonly Scenario[] = [
   ...go,
   ...spring,
   ...configFiles,
-  ...proxy,
+  ...grpcSdks,
   ...remotingProxy,
   ...features,
   ...timed,

@@ -6,7 +6,6 @@ import { promisify } from 'node:util'
 import { cacheDirectory, checkout } from '../../../testkit/paths.ts'
 
 const run = promisify(execFile)
-const sources = join(checkout, 'test/interop/go')
 const isWindows = process.platform === 'win32'
 
 /** The reason why the Go client cannot run on this machine, or undefined. */
@@ -17,8 +16,12 @@ export async function goSkipReason(): Promise<string | undefined> {
   )
 }
 
-/** Compiles test/interop/go. The binary is cached until a source changes. */
-async function goProgram(): Promise<string> {
+/** A directory of test/interop. */
+type Program = 'go' | 'go-grpc'
+
+/** Compiles a program. The binary is cached until a source changes. */
+async function goProgram(directory: Program): Promise<string> {
+  const sources = join(checkout, 'test/interop', directory)
   const hash = createHash('sha256')
   for (const name of ['go.mod', 'go.sum', 'main.go']) hash.update(readFileSync(join(sources, name)))
   const program = join(cacheDirectory(`go-${hash.digest('hex').slice(0, 12)}`), isWindows ? 'client.exe' : 'client')
@@ -28,8 +31,8 @@ async function goProgram(): Promise<string> {
   return program
 }
 
-/** Runs the Go client and resolves with its last output line. Rejects on failure or timeout. */
-export async function runGoClient(...rest: string[]): Promise<string> {
-  const { stdout } = await run(await goProgram(), rest, { timeout: 150_000, maxBuffer: 16 << 20 })
-  return stdout.trim().split('\n').at(-1) ?? ''
+/** Runs a Go client and resolves with its output. Rejects on failure or timeout. */
+export async function runGoClient(program: Program, ...rest: string[]): Promise<string> {
+  const env = { ...process.env, 'rocketmq.client.logRoot': cacheDirectory('home') }
+  return (await run(await goProgram(program), rest, { env, timeout: 400_000, maxBuffer: 16 << 20 })).stdout
 }

@@ -1,0 +1,135 @@
+/** The official RocketMQ 5 SDKs with default settings, against our gRPC gateway and through RocketMQ's proxy. */
+import assert from 'node:assert/strict'
+import { join } from 'node:path'
+import { sendRaw } from '../../../testkit/raw-request.ts'
+import { runJava } from '../../../testkit/java/jvm.ts'
+import { parseJson } from '../../../testkit/json.ts'
+import { programClassPath } from '../../../testkit/java/maven.ts'
+import { runNpmClient } from '../support/npm-client.ts'
+import { javaSources } from '../../../testkit/paths.ts'
+import { goSkipReason, runGoClient } from '../support/go-client.ts'
+import { startProxy } from '../support/proxy.ts'
+import { pythonSkipReason, runPythonClient } from '../support/python-client.ts'
+import { leaderAddress } from '../support/raftmq.ts'
+import type { Context, Scenario } from '../support/scenario.ts'
+import { createTopic } from '../support/topics.ts'
+
+const COUNT = 30
+
+const [noGo, noPython] = await Promise.all([goSkipReason(), pythonSkipReason()])
+
+type Check = (context: Context, endpoint: string) => Promise<void>
+
+const numbered = (prefix: string): string[] => Array.from({ length: COUNT }, (_, at) => `${prefix}-${at}`)
+
+/** Groups the output lines of java/GrpcClient.java by their first word. */
+function linesByPrefix(stdout: string): (word: string) => string[] {
+  const lines = stdout.trim().split('\n')
+  return (word) => lines.filter((line) => line.startsWith(`${word} `)).map((line) => line.slice(word.length + 1))
+}
+
+/** Checks a program with the arguments and output of java/GrpcClient.java. */
+function application(run: (...args: string[]) => Promise<string>): Check {
+  return async (context, endpoint) => {
+    const prefix = context.name('grpc')
+    const types = { normal: 'NORMAL', fifo: 'FIFO', delay: 'DELAY', transaction: 'TRANSACTION' }
+    for (const [name, type] of Object.entries(types)) {
+      await createTopic(context, `${prefix}-${name}`, `+message.type=${type}`)
+    }
+    const ordered = JSON.stringify({ groupName: `${prefix}-fifo`, consumeMessageOrderly: true })
+    assert.equal((await sendRaw(await leaderAddress(context.target.namesrv), 200, {}, ordered)).code, 0)
+    const stdout = await run(endpoint, prefix, String(COUNT))
+    const lines = linesByPrefix(stdout)
+    const taken = new Map(
+      lines('received').map((line) => {
+        const [body = '', ...rest] = line.split(' ')
+        return [body, rest] as const
+      }),
+    )
+    assert.deepEqual([...taken.keys()].sort(), numbered('normal').toSorted())
+    assert.deepEqual(taken.get('normal-3'), ['odd', 'key-3', '2'])
+    assert.deepEqual(taken.get('normal-4'), ['even', 'key-4', '1'])
+    const simple = new Set(lines('simple'))
+    const even = numbered('normal').filter((_, at) => at % 2 === 0)
+    assert.deepEqual([...simple].sort(), even.map((body) => `${body} ${body === 'normal-4' ? 2 : 1}`).toSorted())
+    for (let shard = 0; shard < 3; shard++) {
+      const steps = lines('ordered').filter((line) => line.startsWith(`shard${shard} `))
+      assert.deepEqual(
+        steps.map((line) => Number(line.split(' ')[1])),
+        Array.from({ length: COUNT / 3 }, (_, at) => at),
+      )
+    }
+    assert.deepEqual(lines('recalled'), [])
+    const [lateMs = Number.NaN] = lines('delayed').map(Number)
+    assert.ok(lateMs >= 0 && lateMs < 3_000, `${lateMs} ms late`)
+    assert.deepEqual(lines('settled').sort(), ['committed', 'forgotten'])
+    assert.deepEqual([...new Set(lines('checked'))], ['forgotten'])
+    context.note(`delayed message ${lateMs} ms late`)
+  }
+}
+
+const java = application(async (...args) => {
+  const classPath = await programClassPath('grpc-5.2', join(javaSources, 'GrpcClient.java'))
+  const { code, stdout, stderr } = await runJava({ classPath, main: 'GrpcClient', arguments: args }, 400_000)
+  assert.equal(code, 0, stdout.slice(-2_000) + stderr.slice(-4_000))
+  return stdout
+})
+
+const node: Check = async (context, endpoint) => {
+  const topic = context.name('grpc-node')
+  await createTopic(context, topic)
+  const group = context.name('grpc-node-group')
+  const printed = await runNpmClient('rocketmq-client-nodejs', endpoint, topic, group, String(COUNT))
+  // The output of node/grpc.mjs.
+  const { sent, pushed, redelivered, simple } = parseJson<{
+    sent: string[]
+    pushed: { body: string; tag: string; key: string }[]
+    redelivered: number
+    simple: string[]
+  }>(printed)
+  assert.equal(new Set(sent).size, COUNT)
+  assert.deepEqual([...new Set(pushed.map(({ body }) => body))].sort(), numbered('node').toSorted())
+  assert.deepEqual(
+    pushed.find(({ body }) => body === 'node-4'),
+    { body: 'node-4', tag: 'even', key: 'key-4' },
+  )
+  assert.ok(redelivered >= 1)
+  const odd = numbered('node').filter((_, at) => at % 2 === 1)
+  assert.deepEqual([...simple].sort(), odd.toSorted())
+}
+
+function native(name: string, check: Check, missing?: string): Scenario {
+  return {
+    name,
+    skip: ({ grpc }) => missing ?? (grpc === undefined ? 'the target has no gRPC gateway' : undefined),
+    timeoutMs: 300_000,
+    run: (context) => check(context, context.target.grpc ?? ''),
+  }
+}
+
+const FEATURES = 'push, simple, ordered, delayed, transactions with check-back'
+
+export const grpcSdks: readonly Scenario[] = [
+  native(`Java gRPC SDK: ${FEATURES}, recall`, java),
+  native(
+    `Go gRPC SDK: ${FEATURES}`,
+    application((...args) => runGoClient('go-grpc', ...args)),
+    noGo,
+  ),
+  native(`Python gRPC SDK: ${FEATURES}, recall`, application(runPythonClient), noPython),
+  native('Node.js gRPC SDK: produce, push with a retry, simple with a tag', node),
+  {
+    name: "Java and Node.js gRPC SDKs through RocketMQ's proxy",
+    timeoutMs: 300_000,
+    async run(context) {
+      const proxy = await startProxy(context.target)
+      try {
+        await Promise.all([java(context, proxy.endpoint), node(context, proxy.endpoint)])
+      } catch (error) {
+        throw new Error(`${String(error)}\nProxy output:\n${proxy.output().slice(-4_000)}`, { cause: error })
+      } finally {
+        await proxy.close()
+      }
+    },
+  },
+]

@@ -1,0 +1,38 @@
+import { execFile } from 'node:child_process'
+import { createHash } from 'node:crypto'
+import { existsSync, readFileSync, renameSync } from 'node:fs'
+import { join } from 'node:path'
+import { promisify } from 'node:util'
+import { cacheDirectory, checkout } from '../../../testkit/paths.ts'
+
+const run = promisify(execFile)
+const sources = join(checkout, 'test/interop/python')
+
+/** The reason why the Python client cannot run on this machine, or undefined. */
+export async function pythonSkipReason(): Promise<string | undefined> {
+  return run('python3', ['-m', 'pip', '--version']).then(
+    () => undefined,
+    () => 'python3 with pip is not installed',
+  )
+}
+
+/** Installs the pinned requirements into the cache and returns their directory. */
+async function installed(): Promise<string> {
+  const requirements = join(sources, 'requirements.txt')
+  const cache = cacheDirectory(
+    `python-${createHash('sha256').update(readFileSync(requirements)).digest('hex').slice(0, 12)}`,
+  )
+  const [staging, packages] = [join(cache, 'staging'), join(cache, 'packages')]
+  if (existsSync(packages)) return packages
+  await run('python3', ['-m', 'pip', 'install', '--quiet', '--upgrade', '--target', staging, '-r', requirements])
+  renameSync(staging, packages)
+  return packages
+}
+
+/** Runs the Python gRPC client and resolves with its output. Rejects on failure or timeout. */
+export async function runPythonClient(...args: string[]): Promise<string> {
+  // The SDK logs to the home directory.
+  const env = { ...process.env, PYTHONPATH: await installed(), HOME: cacheDirectory('home') }
+  const { stdout: python } = await run('python3', ['-c', 'import sys; print(sys.executable)'])
+  return (await run(python.trim(), [join(sources, 'grpc_client.py'), ...args], { env, timeout: 400_000 })).stdout
+}
