@@ -28,7 +28,7 @@ const inRealTime = [
   { name: 'console', minutes: 20, command: () => script('test-console', '--install-chromium') },
   { name: 'interop', minutes: 45, command: () => script('test-interop', '--quick') },
   { name: 'chaos', minutes: 20, command: () => script('chaos', '--smoke') },
-  { name: 'fuzz', minutes: 10, command: () => script('fuzz', '--seconds', '30') },
+  { name: 'fuzz', minutes: 10, command: () => script('fuzz', '--seconds', '30', '--seed', '1') },
 ]
 
 /** These steps are CPU-bound and deterministic, so they run in the background at low priority. */

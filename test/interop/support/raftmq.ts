@@ -62,6 +62,7 @@ function targetOf(cluster: UpCluster): Omit<Target, 'close' | 'clusterSecretFile
   return {
     name: 'raftmq',
     namesrv,
+    grpc: cluster.grpc,
     cluster: 'DefaultCluster',
     brokers: [...new Set(nodes.map(({ broker }) => broker))],
     nodes: nodes.length,

@@ -3,6 +3,8 @@ export interface Target {
   readonly name: 'raftmq' | 'stock'
   /** `host:port` of the name server. */
   readonly namesrv: string
+  /** The endpoints of the built-in gRPC gateway, `host:port;…`. */
+  readonly grpc?: string
   readonly cluster: string
   /** What a further broker needs to register with the name server; stock servers have none. */
   readonly clusterSecretFile?: string
