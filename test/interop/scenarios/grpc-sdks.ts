@@ -117,7 +117,10 @@ export const grpcSdks: readonly Scenario[] = [
     noGo,
   ),
   native(`Python gRPC SDK: ${FEATURES}, recall`, application(runPythonClient), noPython),
-  native('Node.js gRPC SDK: produce, push with a retry, simple with a tag', node),
+  // This SDK cannot use a list of endpoints.
+  native('Node.js gRPC SDK: produce, push with a retry, simple with a tag', (context, list) =>
+    node(context, list.split(';').at(-1) ?? ''),
+  ),
   {
     name: "Java and Node.js gRPC SDKs through RocketMQ's proxy",
     timeoutMs: 300_000,
