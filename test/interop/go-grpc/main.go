@@ -116,7 +116,7 @@ func ordered(producer rmq.Producer) {
 }
 
 func delayed(producer rmq.Producer) {
-	due := time.Now().Add(4 * time.Second).Truncate(time.Millisecond)
+	due := time.Now().Add(15 * time.Second).Truncate(time.Millisecond)
 	next := message("delay", "delayed")
 	next.SetDelayTimestamp(due)
 	must(producer.Send(ctx, next))

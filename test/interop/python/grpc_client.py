@@ -77,7 +77,7 @@ def ordered():
 
 
 def delayed():
-    due = int(time.time()) + 10
+    due = int(time.time()) + 15
     receipt = producer.send(message("delay", "recalled", delivery_timestamp=due))
     producer.recall_message(topic("delay"), receipt.recall_handle)
     producer.send(message("delay", "delayed", delivery_timestamp=due + 1))
