@@ -94,10 +94,11 @@ describe('checks', () => {
   })
 })
 
+  const doctor = (namesrv: string) => runWith([register])(['doctor', '-n', namesrv])
+
 test('passes a local cluster, and fails with a fix once a name server is unreachable', async () => {
   const cluster = await startCluster()
   onTestFinished(() => cluster.close())
-  const doctor = (namesrv: string) => runWith([register])(['doctor', '-n', namesrv])
   const { out } = await until('a healthy cluster', async () => {
     const outcome = await doctor(cluster.namesrv)
     return /^ok +replication/m.test(outcome.out) && outcome

@@ -36,7 +36,6 @@ describe('node environment', () => {
   })
 })
 
-test('a broker replaces its process once to apply the memory settings', () => {
   const replacements = (overrides: Partial<ReplaceableProcess>) => {
     const calls: { args: readonly string[]; env: NodeJS.ProcessEnv }[] = []
     applyMemorySettings({
@@ -50,6 +49,8 @@ test('a broker replaces its process once to apply the memory settings', () => {
     })
     return calls
   }
+
+test('a broker replaces its process once to apply the memory settings', () => {
   expect(replacements({})).toMatchObject([
     { args: ['/bin/node', '--no-memory-reducer', 'main.js', 'broker'], env: { MALLOC_MMAP_THRESHOLD_: '16384' } },
   ])

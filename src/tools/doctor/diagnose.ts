@@ -176,6 +176,8 @@ function* replication(observation: Observation): Iterable<Finding> {
   }
 }
 
+  const seconds = (ms: number): string => `at least ${(ms / 1000).toFixed(1)} s`
+
 function* clockSkew(observation: Observation): Iterable<Finding> {
   const clocks = observation.nodes.flatMap((node) =>
     node.clockOffset === undefined ? [] : { node, ...node.clockOffset },
@@ -186,7 +188,6 @@ function* clockSkew(observation: Observation): Iterable<Finding> {
   if (silent.length > 0) yield skipped(`no clock reading from ${silent.map(nameOf).join(', ')}`, 'Upgrade the nodes.')
   if (ahead === undefined || behind === undefined) return
   const fix = 'Synchronize clocks with NTP. Timers, invisible times and retention follow the clock of the leader.'
-  const seconds = (ms: number): string => `at least ${(ms / 1000).toFixed(1)} s`
   const skewMs = ahead.minMs - behind.maxMs
   // The bounds exclude network delay, so a slow response cannot look like skew.
   if (skewMs >= SKEW_WARNING_MS) {

@@ -1,0 +1,26 @@
+# Build from the repository root: docker build -f deploy/Dockerfile -t raftmq .
+# The base image must provide Node.js, npm and a user with id 1000.
+ARG BASE_IMAGE=docker.io/library/node:24-slim
+
+FROM ${BASE_IMAGE} AS build
+WORKDIR /opt/raftmq
+COPY .npmrc package.json package-lock.json ./
+RUN npm ci --ignore-scripts
+COPY . .
+RUN npm run build && npm prune --omit=dev --ignore-scripts && chmod -R a+rX .
+
+FROM ${BASE_IMAGE}
+LABEL org.opencontainers.image.title="RaftMQ" org.opencontainers.image.licenses="Apache-2.0"
+COPY --from=build /opt/raftmq/package.json /opt/raftmq/LICENSE /opt/raftmq/
+COPY --from=build /opt/raftmq/node_modules /opt/raftmq/node_modules
+COPY --from=build /opt/raftmq/dist /opt/raftmq/dist
+RUN ln -s /opt/raftmq/dist/cli/main.js /usr/local/bin/raftmq && install -d -o 1000 -g 1000 -m 700 /var/lib/raftmq
+# Brokers and name servers keep their data under $HOME. Mount a volume there.
+ENV HOME=/var/lib/raftmq NODE_ENV=production
+WORKDIR /var/lib/raftmq
+# Numeric, so that Kubernetes can verify runAsNonRoot.
+USER 1000:1000
+# Name server, broker, peers, gRPC, proxy remoting, console and metrics.
+EXPOSE 9876 10911 40911 8081 8080 8090 5557
+ENTRYPOINT ["raftmq"]
+CMD ["--help"]

@@ -1,0 +1,193 @@
+# A three-node cluster on one machine, for development and evaluation (docs/operations/containers.md):
+#
+#   docker compose -f deploy/compose/compose.yaml up --build --wait
+#   docker compose -f deploy/compose/compose.yaml --profile monitoring up --wait
+#
+# It has no authentication, so its ports are published on 127.0.0.1 only.
+#
+# Clients connect to the addresses that brokers advertise. All services share one network namespace and every port is
+# published under its own number, so those addresses are valid both in the containers and on the host.
+name: raftmq
+
+x-raftmq: &raftmq
+  image: ${RAFTMQ_IMAGE:-raftmq:local}
+  pull_policy: never
+  network_mode: service:network
+  restart: on-failure
+  stop_grace_period: 30s
+  read_only: true
+  cap_drop: [ALL]
+  security_opt: [no-new-privileges:true]
+  ulimits:
+    nofile: 65536
+
+x-client: &client
+  NAMESRV_ADDR: 127.0.0.1:9876;127.0.0.1:9877;127.0.0.1:9878
+
+x-namesrv: &namesrv
+  RAFTMQ_NAMESRV_METRICS_EXPORTER_TYPE: PROM
+  RAFTMQ_NAMESRV_METRICS_PROM_EXPORTER_HOST: 127.0.0.1
+
+x-broker: &broker
+  <<: *client
+  RAFTMQ_BROKER_BROKER_NAME: broker-a
+  RAFTMQ_BROKER_BROKER_IP1: 127.0.0.1
+  RAFTMQ_BROKER_STABLE_ADDRESS: 127.0.0.1:10911
+  RAFTMQ_BROKER_ENABLE_DLEGER_COMMIT_LOG: "true"
+  RAFTMQ_BROKER_DLEGER_PEERS: n0-127.0.0.1:40911;n1-127.0.0.1:40912;n2-127.0.0.1:40913
+  RAFTMQ_BROKER_METRICS_EXPORTER_TYPE: PROM
+
+x-healthcheck: &healthcheck
+  test:
+    - CMD
+    - node
+    - -e
+    - >-
+      const { RAFTMQ_BROKER_METRICS_PROM_EXPORTER_PORT: broker, RAFTMQ_NAMESRV_METRICS_PROM_EXPORTER_PORT: namesrv } = process.env;
+      fetch('http://127.0.0.1:' + (broker ?? namesrv) + '/ready').then(({ ok }) => process.exit(ok ? 0 : 1))
+  interval: 5s
+  start_period: 1m
+
+services:
+  # Holds the network namespace, so that any other service can be killed or restarted.
+  network:
+    image: ${RAFTMQ_IMAGE:-raftmq:local}
+    build:
+      context: ../..
+      dockerfile: deploy/Dockerfile
+    entrypoint: [sleep, infinity]
+    init: true
+    ports:
+      - 127.0.0.1:9876-9878:9876-9878 # name servers
+      - 127.0.0.1:10911:10911 # stable address
+      - 127.0.0.1:10921:10921 # n0
+      - 127.0.0.1:10931:10931 # n1
+      - 127.0.0.1:10941:10941 # n2
+      - 127.0.0.1:8081:8081 # gRPC
+      - 127.0.0.1:8090:8090 # console
+      - 127.0.0.1:9090:9090 # Prometheus
+      - 127.0.0.1:3000:3000 # Grafana
+
+  namesrv0:
+    <<: *raftmq
+    command: [namesrv]
+    environment:
+      <<: *namesrv
+      RAFTMQ_NAMESRV_LISTEN_PORT: 9876
+      RAFTMQ_NAMESRV_METRICS_PROM_EXPORTER_PORT: 5570
+    healthcheck: *healthcheck
+    volumes: [namesrv0:/var/lib/raftmq]
+
+  namesrv1:
+    <<: *raftmq
+    command: [namesrv]
+    environment:
+      <<: *namesrv
+      RAFTMQ_NAMESRV_LISTEN_PORT: 9877
+      RAFTMQ_NAMESRV_METRICS_PROM_EXPORTER_PORT: 5571
+    healthcheck: *healthcheck
+    volumes: [namesrv1:/var/lib/raftmq]
+
+  namesrv2:
+    <<: *raftmq
+    command: [namesrv]
+    environment:
+      <<: *namesrv
+      RAFTMQ_NAMESRV_LISTEN_PORT: 9878
+      RAFTMQ_NAMESRV_METRICS_PROM_EXPORTER_PORT: 5572
+    healthcheck: *healthcheck
+    volumes: [namesrv2:/var/lib/raftmq]
+
+  n0:
+    <<: *raftmq
+    command: [broker]
+    environment:
+      <<: *broker
+      RAFTMQ_BROKER_DLEGER_SELF_ID: n0
+      RAFTMQ_BROKER_LISTEN_PORT: 10921
+      RAFTMQ_BROKER_RAFT_LISTEN: 127.0.0.1:40911
+      RAFTMQ_BROKER_HEALTH_CHECK_PORT: 5550
+      RAFTMQ_BROKER_METRICS_PROM_EXPORTER_PORT: 5560
+    healthcheck: *healthcheck
+    volumes: [n0:/var/lib/raftmq]
+
+  n1:
+    <<: *raftmq
+    command: [broker]
+    environment:
+      <<: *broker
+      RAFTMQ_BROKER_DLEGER_SELF_ID: n1
+      RAFTMQ_BROKER_LISTEN_PORT: 10931
+      RAFTMQ_BROKER_RAFT_LISTEN: 127.0.0.1:40912
+      RAFTMQ_BROKER_HEALTH_CHECK_PORT: 5551
+      RAFTMQ_BROKER_METRICS_PROM_EXPORTER_PORT: 5561
+    healthcheck: *healthcheck
+    volumes: [n1:/var/lib/raftmq]
+
+  n2:
+    <<: *raftmq
+    command: [broker]
+    environment:
+      <<: *broker
+      RAFTMQ_BROKER_DLEGER_SELF_ID: n2
+      RAFTMQ_BROKER_LISTEN_PORT: 10941
+      RAFTMQ_BROKER_RAFT_LISTEN: 127.0.0.1:40913
+      RAFTMQ_BROKER_HEALTH_CHECK_PORT: 5552
+      RAFTMQ_BROKER_METRICS_PROM_EXPORTER_PORT: 5562
+    healthcheck: *healthcheck
+    volumes: [n2:/var/lib/raftmq]
+
+  # The stable address, which lets stock clients fail over without waiting for a route refresh.
+  haproxy:
+    image: docker.io/library/haproxy:3.2
+    network_mode: service:network
+    restart: on-failure
+    command: [-f, /etc/haproxy/haproxy.cfg]
+    volumes: [./haproxy.cfg:/etc/haproxy/haproxy.cfg:ro]
+
+  # Serves the gRPC SDKs of RocketMQ 5.
+  proxy:
+    <<: *raftmq
+    command: [proxy]
+    environment:
+      <<: *client
+      RAFTMQ_PROXY_METRICS_EXPORTER_TYPE: PROM
+      RAFTMQ_PROXY_METRICS_PROM_EXPORTER_HOST: 127.0.0.1
+
+  console:
+    <<: *raftmq
+    command: [console, --host, 0.0.0.0, --insecure-no-login]
+    environment: *client
+
+  prometheus:
+    profiles: [monitoring]
+    image: docker.io/prom/prometheus:v3.5.0
+    network_mode: service:network
+    restart: on-failure
+    command: [--config.file=/etc/prometheus/prometheus.yml, --storage.tsdb.path=/prometheus]
+    volumes:
+      - ./prometheus.yml:/etc/prometheus/prometheus.yml:ro
+      - ../prometheus/alerts.yml:/etc/prometheus/alerts.yml:ro
+      - prometheus:/prometheus
+
+  grafana:
+    profiles: [monitoring]
+    image: docker.io/grafana/grafana:12.1.0
+    network_mode: service:network
+    restart: on-failure
+    environment:
+      GF_AUTH_ANONYMOUS_ENABLED: "true"
+      GF_DASHBOARDS_DEFAULT_HOME_DASHBOARD_PATH: /etc/grafana/dashboards/raftmq.json
+    volumes:
+      - ./grafana-datasources.yml:/etc/grafana/provisioning/datasources/raftmq.yml:ro
+      - ./grafana-dashboards.yml:/etc/grafana/provisioning/dashboards/raftmq.yml:ro
+      - ../grafana/raftmq.json:/etc/grafana/dashboards/raftmq.json:ro
+
+volumes:
+  namesrv0:
+  namesrv1:
+  namesrv2:
+  n0:
+  n1:
+  n2:
+  prometheus:

@@ -1,0 +1,27 @@
+{{- range $group := .Values.groups }}
+{{- $values := mergeOverwrite (deepCopy $.Values.broker) $group }}
+{{- $self := dict "root" $ "name" $group.name }}
+{{- $domain := include "raftmq.podDomain" $ }}
+{{- $peers := list }}
+{{- range $i := until (int $values.replicas) }}
+{{- $peers = append $peers (printf "n%d-%s-%d.%s:40911" $i (include "raftmq.name" $self) $i $domain) }}
+{{- end }}
+{{- /* Each node finds its id by looking up its host name in dLegerPeers. */}}
+{{- $config := dict
+  "brokerName" $group.name
+  "brokerIP1" (printf "$(POD_NAME).%s" $domain)
+  "stableAddress" (printf "%s:10911" (include "raftmq.host" $self))
+  "enableDLegerCommitLog" true
+  "dLegerPeers" (join ";" $peers)
+}}
+{{- if $.Values.auth.enabled }}
+{{- $_ := set $config "authenticationEnabled" true }}
+{{- $_ := set $config "authorizationEnabled" true }}
+{{- $_ := set $config "initAuthenticationUser" (dict "username" "admin" "password" "$(ADMIN_PASSWORD)") }}
+{{- end }}
+---
+{{ include "raftmq.workload" (dict "root" $ "name" $group.name "values" $values "args" (list "broker") "config" $config "ports" (dict "remoting" 10911 "peer" 40911)) }}
+---
+# The stable address of the group. Followers forward to the leader.
+{{ include "raftmq.service" (dict "root" $ "name" $group.name "ports" (dict "remoting" 10911)) }}
+{{- end }}

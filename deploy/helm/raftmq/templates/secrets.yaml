@@ -1,0 +1,53 @@
+{{- $fullname := include "raftmq.fullname" . }}
+{{- if not .Values.auth.existingSecret }}
+{{- $kept := (lookup "v1" "Secret" .Release.Namespace (printf "%s-auth" $fullname)).data | default dict }}
+---
+apiVersion: v1
+kind: Secret
+metadata:
+  {{- include "raftmq.metadata" (dict "root" $ "name" "auth") | nindent 2 }}
+  annotations:
+    # The volumes outlive the release, and they hold the administrator's password.
+    helm.sh/resource-policy: keep
+data:
+  cluster-secret: {{ get $kept "cluster-secret" | default (randAlphaNum 48 | b64enc) }}
+  admin-password: {{ get $kept "admin-password" | default (randAlphaNum 32 | b64enc) }}
+{{- end }}
+{{- if and .Values.tls.enabled (not .Values.tls.existingSecret) }}
+{{- $ca := dict }}
+{{- with (lookup "v1" "Secret" .Release.Namespace (printf "%s-ca" $fullname)).data }}
+{{- $ca = buildCustomCert (get . "tls.crt") (get . "tls.key") }}
+{{- else }}
+{{- $ca = genCA (printf "%s-ca" $fullname) 3650 }}
+{{- end }}
+{{- $services := list "proxy" "console" }}
+{{- range .Values.groups }}{{ $services = append $services .name }}{{ end }}
+{{- $hosts := list "localhost" (printf "*.%s" (include "raftmq.podDomain" .)) }}
+{{- range $services }}
+{{- $self := dict "root" $ "name" . }}
+{{- $hosts = concat $hosts (list (include "raftmq.name" $self) (include "raftmq.host" $self)) }}
+{{- end }}
+{{- /* Every upgrade renews the certificate, and servers reload it without a restart. */}}
+{{- $cert := genSignedCert $fullname (list "127.0.0.1") $hosts 825 $ca }}
+---
+apiVersion: v1
+kind: Secret
+type: kubernetes.io/tls
+metadata:
+  {{- include "raftmq.metadata" (dict "root" $ "name" "ca") | nindent 2 }}
+  annotations:
+    helm.sh/resource-policy: keep
+data:
+  tls.crt: {{ b64enc $ca.Cert }}
+  tls.key: {{ b64enc $ca.Key }}
+---
+apiVersion: v1
+kind: Secret
+type: kubernetes.io/tls
+metadata:
+  {{- include "raftmq.metadata" (dict "root" $ "name" "tls") | nindent 2 }}
+data:
+  ca.crt: {{ b64enc $ca.Cert }}
+  tls.crt: {{ b64enc $cert.Cert }}
+  tls.key: {{ b64enc $cert.Key }}
+{{- end }}

@@ -1,0 +1,98 @@
+# See docs/operations/containers.md. Every "config" takes the keys in docs/reference/options.md.
+
+image:
+  # Build deploy/Dockerfile and push it to a registry that your cluster can read.
+  repository: raftmq
+  # Defaults to the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+clusterDomain: cluster.local
+
+# Each group is a StatefulSet with a stable address. An entry can override anything under "broker".
+groups:
+  - name: broker-a
+
+broker:
+  # The initial members. Changing this later does not change the membership (docs/operations/membership.md).
+  replicas: 3
+  config: {}
+  storage:
+    size: 20Gi
+    className: ""
+  # A node uses at most about one core. A CPU limit would add latency.
+  resources:
+    requests: { cpu: 500m, memory: 512Mi }
+  extraEnv: []
+  nodeSelector: {}
+  tolerations: []
+
+namesrv:
+  replicas: 3
+  config: {}
+  storage:
+    size: 1Gi
+    className: ""
+  resources:
+    requests: { cpu: 50m, memory: 128Mi }
+  extraEnv: []
+  nodeSelector: {}
+  tolerations: []
+
+# Serves gRPC (8081) and remoting (8080) clients on one Service, which can also be exposed outside the cluster.
+proxy:
+  enabled: true
+  replicas: 2
+  config: {}
+  service:
+    type: ClusterIP
+    annotations: {}
+  resources:
+    requests: { cpu: 250m, memory: 256Mi }
+  extraEnv: []
+  nodeSelector: {}
+  tolerations: []
+
+console:
+  enabled: true
+  # Additional host names under which browsers reach the console, such as that of an Ingress.
+  allowedHosts: []
+  resources:
+    requests: { cpu: 50m, memory: 128Mi }
+  extraEnv: []
+  nodeSelector: {}
+  tolerations: []
+
+auth:
+  # Requires clients to sign requests. Servers always authenticate each other with the cluster secret.
+  enabled: true
+  # A Secret with the keys cluster-secret and admin-password. If empty, one is generated and kept.
+  existingSecret: ""
+
+tls:
+  # Requires TLS on all ports except those for metrics and probes.
+  enabled: false
+  # A Secret with the keys tls.crt, tls.key and ca.crt. If empty, a CA is generated and kept.
+  existingSecret: ""
+
+antiAffinity:
+  # "required" never puts two members of a group in one failure domain. Use "preferred" on a single-node test cluster.
+  type: required
+  topologyKey: kubernetes.io/hostname
+
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 1000
+  runAsGroup: 1000
+  fsGroup: 1000
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile:
+    type: RuntimeDefault
+
+podAnnotations: {}
+
+# Needs the Prometheus Operator. Pods also carry prometheus.io annotations.
+podMonitor:
+  enabled: false
+  labels: {}
