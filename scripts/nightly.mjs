@@ -43,7 +43,9 @@ const fuzz = [
   { name: 'fuzz', args: ['--seconds', '600', '--open'] },
 ]
 
-const suites = { tests, simulation, chaos, 'chaos-modes': chaosModes, fuzz }
+const deploy = [{ name: 'test-deploy', args: [] }]
+
+const suites = { tests, deploy, simulation, chaos, 'chaos-modes': chaosModes, fuzz }
 const names = Object.keys(suites)
 
 const USAGE = `npm run nightly: runs the long suites (${names.join(', ')}); set NIGHTLY_SUITE to run only one`

@@ -17,12 +17,21 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        suite: [tests, simulation, chaos, chaos-modes, fuzz]
+        suite: [tests, deploy, simulation, chaos, chaos-modes, fuzz]
     steps:
       - uses: actions/checkout@v6
+        with:
+          # The deploy suite upgrades from an earlier revision.
+          fetch-depth: 0
       - uses: ./.github/actions/setup
       - run: npm ci
-      - run: npm run nightly
+      - if: matrix.suite == 'deploy'
+        uses: mamba-org/setup-micromamba@v2
+      # Network namespaces need root.
+      - if: matrix.suite == 'deploy'
+        run: sudo env "PATH=$PATH" NIGHTLY_SUITE=deploy npm run nightly
+      - if: matrix.suite != 'deploy'
+        run: npm run nightly
         env:
           NIGHTLY_SUITE: ${{ matrix.suite }}
       - uses: actions/upload-artifact@v6

@@ -57,6 +57,23 @@ groups:
         annotations:
           summary: The log of {{ $labels.node_id }} {{ $labels.node }} has corruption that has not been repaired
           description: Replace the disk. A group member can restart with an empty disk; back up a standalone node first.
+      - alert: RaftmqFrequentLeaderChanges
+        expr: max by (cluster, node_id) (increase(raftmq_leader_changes_total[15m])) > 5
+        annotations:
+          summary: The leader of {{ $labels.node_id }} changes frequently
+          description: Check the network between the nodes, and their disks and CPU. Run "raftmq doctor".
+      - alert: RaftmqSlowDisk
+        expr: histogram_quantile(0.99, rate(raftmq_fsync_latency_seconds_bucket[5m])) > 0.2
+        for: 10m
+        annotations:
+          summary: Flushes on {{ $labels.node_id }} {{ $labels.node }} take up to {{ $value | humanizeDuration }}
+          description: Move storePathRootDir to a dedicated local SSD.
+      - alert: RaftmqOverloaded
+        expr: histogram_quantile(0.99, rate(raftmq_event_loop_delay_seconds_bucket[5m])) > 0.2
+        for: 10m
+        annotations:
+          summary: The event loop of {{ $labels.instance }} is delayed by up to {{ $value | humanizeDuration }}
+          description: The process lacks CPU time, which can cause elections. Remove its CPU limit, or add broker groups or proxies.
       - alert: RocketmqConsumerLag
         expr: rocketmq_consumer_lag_latency{is_system="false"} > 600e3
         for: 5m

@@ -94,7 +94,7 @@ describe('checks', () => {
   })
 })
 
-  const doctor = (namesrv: string) => runWith([register])(['doctor', '-n', namesrv])
+const doctor = (namesrv: string) => runWith([register])(['doctor', '-n', namesrv])
 
 test('passes a local cluster, and fails with a fix once a name server is unreachable', async () => {
   const cluster = await startCluster()

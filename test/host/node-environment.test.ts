@@ -36,19 +36,19 @@ describe('node environment', () => {
   })
 })
 
-  const replacements = (overrides: Partial<ReplaceableProcess>) => {
-    const calls: { args: readonly string[]; env: NodeJS.ProcessEnv }[] = []
-    applyMemorySettings({
-      platform: 'linux',
-      execPath: '/bin/node',
-      execArgv: [],
-      argv: ['/bin/node', 'main.js', 'broker'],
-      env: {},
-      execve: (_file, args, env) => calls.push({ args, env }),
-      ...overrides,
-    })
-    return calls
-  }
+const replacements = (overrides: Partial<ReplaceableProcess>) => {
+  const calls: { args: readonly string[]; env: NodeJS.ProcessEnv }[] = []
+  applyMemorySettings({
+    platform: 'linux',
+    execPath: '/bin/node',
+    execArgv: [],
+    argv: ['/bin/node', 'main.js', 'broker'],
+    env: {},
+    execve: (_file, args, env) => calls.push({ args, env }),
+    ...overrides,
+  })
+  return calls
+}
 
 test('a broker replaces its process once to apply the memory settings', () => {
   expect(replacements({})).toMatchObject([

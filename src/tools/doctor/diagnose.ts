@@ -176,7 +176,7 @@ function* replication(observation: Observation): Iterable<Finding> {
   }
 }
 
-  const seconds = (ms: number): string => `at least ${(ms / 1000).toFixed(1)} s`
+const seconds = (ms: number): string => `at least ${(ms / 1000).toFixed(1)} s`
 
 function* clockSkew(observation: Observation): Iterable<Finding> {
   const clocks = observation.nodes.flatMap((node) =>

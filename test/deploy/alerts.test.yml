@@ -1,0 +1,85 @@
+# For "promtool test rules". Every series is healthy for at least 20 minutes and then shows a fault.
+rule_files: [../../deploy/prometheus/alerts.yml]
+tests:
+  - interval: 1m
+    input_series:
+      - series: 'raftmq_is_leader{cluster="c",node_id="a",node="n0"}'
+        values: 1x20 0x30
+      - series: 'raftmq_namesrvs_rejecting{cluster="c",node_id="a",node="n0"}'
+        values: 0x20 1x30
+      - series: 'up{job="raftmq"}'
+        values: 1x20 0x30
+      - series: 'raftmq_follower_last_contact_seconds{cluster="c",node_id="a",node="n0",follower="n1"}'
+        values: 0.1x20 60+60x30
+      - series: 'raftmq_follower_lag_bytes{cluster="c",node_id="a",node="n0",follower="n1"}'
+        values: 1000x20 300000000x30
+      - series: 'raftmq_disk_used_ratio{cluster="c",node_id="a",node="n0"}'
+        values: 0.5x20 0.82x30
+      - series: 'raftmq_disk_full{cluster="c",node_id="a",node="n0"}'
+        values: 0x20 1x30
+      - series: 'raftmq_loss_term{cluster="c",node_id="a",node="n0"}'
+        values: 3x20 7x30
+      - series: 'raftmq_corrupt_ranges{cluster="c",node_id="a",node="n0"}'
+        values: 0x20 1x30
+      - series: 'raftmq_leader_changes_total{cluster="c",node_id="a",node="n0"}'
+        values: 1x20 2+1x30
+      - series: 'rocketmq_consumer_lag_latency{cluster="c",node_id="a",node="n0",is_system="false"}'
+        values: 100x20 700000x30
+      - series: 'rocketmq_send_to_dlq_messages_total{cluster="c",node_id="a",node="n0"}'
+        values: _x28 1x30
+      - series: 'raftmq_fsync_latency_seconds_bucket{cluster="c",node_id="a",node="n0",le="0.01"}'
+        values: 0+100x20 2000x30
+      - series: 'raftmq_fsync_latency_seconds_bucket{cluster="c",node_id="a",node="n0",le="1"}'
+        values: 0+100x51
+      - series: 'raftmq_fsync_latency_seconds_bucket{cluster="c",node_id="a",node="n0",le="+Inf"}'
+        values: 0+100x51
+      - series: 'raftmq_event_loop_delay_seconds_bucket{cluster="c",node_id="a",node="n0",le="0.01"}'
+        values: 0+100x20 2000x30
+      - series: 'raftmq_event_loop_delay_seconds_bucket{cluster="c",node_id="a",node="n0",le="1"}'
+        values: 0+100x51
+      - series: 'raftmq_event_loop_delay_seconds_bucket{cluster="c",node_id="a",node="n0",le="+Inf"}'
+        values: 0+100x51
+    promql_expr_test:
+      - { expr: ALERTS, eval_time: 20m, exp_samples: [] }
+      - expr: count(ALERTS{alertstate="firing",alertname="RaftmqNoLeader"})
+        eval_time: 35m
+        exp_samples: [{ labels: "{}", value: 1 }]
+      - expr: count(ALERTS{alertstate="firing",alertname="RaftmqRegistrationRejected"})
+        eval_time: 35m
+        exp_samples: [{ labels: "{}", value: 1 }]
+      - expr: count(ALERTS{alertstate="firing",alertname="RaftmqNodeDown"})
+        eval_time: 35m
+        exp_samples: [{ labels: "{}", value: 1 }]
+      - expr: count(ALERTS{alertstate="firing",alertname="RaftmqFollowerUnreachable"})
+        eval_time: 35m
+        exp_samples: [{ labels: "{}", value: 1 }]
+      - expr: count(ALERTS{alertstate="firing",alertname="RaftmqFollowerLagging"})
+        eval_time: 35m
+        exp_samples: [{ labels: "{}", value: 1 }]
+      - expr: count(ALERTS{alertstate="firing",alertname="RaftmqDiskSpaceLow"})
+        eval_time: 35m
+        exp_samples: [{ labels: "{}", value: 1 }]
+      - expr: count(ALERTS{alertstate="firing",alertname="RaftmqDiskFull"})
+        eval_time: 35m
+        exp_samples: [{ labels: "{}", value: 1 }]
+      - expr: count(ALERTS{alertstate="firing",alertname="RaftmqMessagesLost"})
+        eval_time: 35m
+        exp_samples: [{ labels: "{}", value: 1 }]
+      - expr: count(ALERTS{alertstate="firing",alertname="RaftmqLogCorrupt"})
+        eval_time: 35m
+        exp_samples: [{ labels: "{}", value: 1 }]
+      - expr: count(ALERTS{alertstate="firing",alertname="RaftmqFrequentLeaderChanges"})
+        eval_time: 35m
+        exp_samples: [{ labels: "{}", value: 1 }]
+      - expr: count(ALERTS{alertstate="firing",alertname="RocketmqConsumerLag"})
+        eval_time: 35m
+        exp_samples: [{ labels: "{}", value: 1 }]
+      - expr: count(ALERTS{alertstate="firing",alertname="RocketmqDeadLetters"})
+        eval_time: 35m
+        exp_samples: [{ labels: "{}", value: 1 }]
+      - expr: count(ALERTS{alertstate="firing",alertname="RaftmqSlowDisk"})
+        eval_time: 35m
+        exp_samples: [{ labels: "{}", value: 1 }]
+      - expr: count(ALERTS{alertstate="firing",alertname="RaftmqOverloaded"})
+        eval_time: 35m
+        exp_samples: [{ labels: "{}", value: 1 }]

@@ -1,0 +1,34 @@
+/** Validates the files with their own tools. */
+import { readdirSync, readFileSync } from 'node:fs'
+import { expect, test } from 'vitest'
+import { parse } from 'yaml'
+import { has, run } from './tools.ts'
+
+const CHART = 'deploy/helm/raftmq'
+
+test.skipIf(!has('systemd-analyze'))('systemd accepts the units', async () => {
+  const units = readdirSync('deploy/systemd').map((name) => `deploy/systemd/${name}`)
+  // It only warns about an unknown key, and also reports on units of this machine.
+  const text = await run('sh', ['-c', `systemd-analyze verify ${units.join(' ')} 2>&1 || true`])
+  expect(text.split('\n').filter((line) => line.includes('raftmq'))).toEqual([])
+})
+
+test.skipIf(!has('helm'))('the chart passes lint and rejects unsafe values', async () => {
+  await run('helm', ['lint', '--strict', CHART])
+  await run('helm', ['lint', '--strict', CHART, '--set=tls.enabled=true,podMonitor.enabled=true,podMonitor.labels.a=b'])
+  await expect(run('helm', ['template', CHART, '--set=broker.replicas=2'])).rejects.toThrow('replicas')
+  await expect(run('helm', ['template', CHART, '--set=tls.enable=true'])).rejects.toThrow('enable')
+  await expect(run('helm', ['template', CHART, '--set=auth.enabled=false'])).rejects.toThrow('console needs auth')
+})
+
+test('the chart deploys the version of the package', () => {
+  const { version } = JSON.parse(readFileSync('package.json', 'utf8'))
+  expect(parse(readFileSync(`${CHART}/Chart.yaml`, 'utf8'))).toMatchObject({ appVersion: version })
+})
+
+test.skipIf(!has('promtool'))('every alert fires on its fault and not before', async () => {
+  await run('promtool', ['test', 'rules', 'test/deploy/alerts.test.yml'])
+  const alerts = readFileSync('deploy/prometheus/alerts.yml', 'utf8').match(/(?<=alert: )\w+/g) ?? []
+  const tested = readFileSync('test/deploy/alerts.test.yml', 'utf8')
+  expect(alerts.filter((alert) => !tested.includes(`alertname="${alert}"`))).toEqual([])
+})

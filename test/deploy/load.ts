@@ -1,0 +1,114 @@
+/** Sends and consumes continuously, then checks that every acknowledged message was delivered. */
+import { randomUUID } from 'node:crypto'
+import { expect } from 'vitest'
+import { AdminConnection } from '../../src/client/admin/connection.ts'
+import { succeeded } from '../../src/client/core/broker-client.ts'
+import { Admin, type ClientOptions, Producer, PushConsumer } from '../../src/client/index.ts'
+import { sleep, systemClock } from '../../src/lib/clock.ts'
+import { errorMessage } from '../../src/lib/errors.ts'
+import { silentLog } from '../../src/lib/log.ts'
+import { RequestCode } from '../../src/remoting/codes.ts'
+import { eventually } from './tools.ts'
+
+const TOPIC = 'deploy'
+const SENDERS = 4
+
+export class Load {
+  readonly admin: Admin
+  readonly #options: ClientOptions
+  readonly #producer: Producer
+  readonly #consumer: PushConsumer
+  readonly #acknowledged: string[] = []
+  readonly #failures: string[] = []
+  #senders: Promise<void>[] = []
+  #isStopped = false
+
+  constructor(options: ClientOptions) {
+    this.#options = { log: silentLog, ...options }
+    this.admin = new Admin(this.#options)
+    this.#producer = new Producer({ group: 'deploy', ...this.#options })
+    this.#consumer = new PushConsumer({ group: 'live', from: 'first', ...this.#options }).subscribe(TOPIC)
+  }
+
+  async start(): Promise<void> {
+    await eventually(() => this.admin.createTopic({ topic: TOPIC, queues: 4 }))
+    await this.#producer.start()
+    await this.#consumer.run(() => undefined)
+    this.#senders = Array.from({ length: SENDERS }, (_, sender) => this.#send(sender))
+    await this.progress()
+  }
+
+  /** Waits for more acknowledgements. */
+  async progress(): Promise<void> {
+    const target = this.#acknowledged.length + 50
+    await eventually(() => expect(this.#acknowledged.length, this.#failures.at(-1)).toBeGreaterThan(target))
+  }
+
+  /** Sends one message to `address` on a new connection, as a stock client with that address in its route does. */
+  async sendThrough(address: string): Promise<void> {
+    const connection = new AdminConnection(this.#options)
+    const body = randomUUID()
+    const header = {
+      producerGroup: 'deploy',
+      topic: TOPIC,
+      defaultTopic: 'TBW102',
+      defaultTopicQueueNums: 4,
+      queueId: 0,
+      sysFlag: 0,
+      bornTimestamp: systemClock.nowMs(),
+      flag: 0,
+      bname: 'broker-a',
+    }
+    try {
+      succeeded(await connection.invoke(address, { code: RequestCode.SEND_MESSAGE, header, body: Buffer.from(body) }))
+      this.#acknowledged.push(body)
+    } finally {
+      connection.close()
+    }
+  }
+
+  /** The id of the group's current leader, such as `n1`. */
+  leader(broker = 'broker-a'): Promise<string> {
+    return eventually(async () => {
+      const { members } = await this.admin.members(broker)
+      return members.find(({ isLeader }) => isLeader)?.id ?? expect.fail('no leader')
+    })
+  }
+
+  /** Stops the load and reads the topic from the beginning. Returns a summary. */
+  async verify(): Promise<string> {
+    await this.#stopSending()
+    const missing = new Set(this.#acknowledged)
+    const reader = new PushConsumer({ group: 'verify', from: 'first', ...this.#options }).subscribe(TOPIC)
+    try {
+      await reader.run(({ body }) => missing.delete(body.toString()))
+      await eventually(() => expect([...missing], 'acknowledged but not delivered').toEqual([]))
+    } finally {
+      await reader.close()
+    }
+    const reasons = [...new Set(this.#failures)].slice(0, 3).map((reason) => `\n  ${reason}`)
+    return `${this.#acknowledged.length} acknowledged, 0 lost, ${this.#failures.length} failed sends${reasons.join('')}`
+  }
+
+  async close(): Promise<void> {
+    await this.#stopSending()
+    await Promise.allSettled([this.#producer.close(), this.#consumer.close()])
+    this.admin.close()
+  }
+
+  async #stopSending(): Promise<void> {
+    this.#isStopped = true
+    await Promise.all(this.#senders)
+  }
+
+  async #send(sender: number): Promise<void> {
+    for (let sequence = 0; !this.#isStopped; sequence++) {
+      const body = `${sender}-${sequence}`
+      await this.#producer.send({ topic: TOPIC, body }).then(
+        () => this.#acknowledged.push(body),
+        (error: unknown) => this.#failures.push(errorMessage(error)),
+      )
+      await sleep(systemClock, 20)
+    }
+  }
+}
