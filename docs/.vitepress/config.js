@@ -25,6 +25,7 @@ const guides = [
     Deployment: '/docs/operations/deployment',
     'Failover for stock clients': '/docs/operations/failover',
     Proxy: '/docs/operations/proxy',
+    'Containers and Kubernetes': '/docs/operations/containers',
     Security: '/docs/operations/security',
     TLS: '/docs/operations/tls',
     'Name server security': '/docs/operations/name-servers',

@@ -14,7 +14,7 @@ const init = (out: string, ...args: string[]) => runWith([register])(['init', '-
 test('writes a secured configuration and a certificate for each host', async () => {
   const out = temporaryDirectory()
   const hosts = ['mq-0.example.com', '10.0.0.2', 'fd00::3']
-  expect((await init(out, '--hosts', hosts.join(','), '--groups', '2')).error).toBeUndefined()
+  expect((await init(out, '--hosts', hosts.join(','), '--groups', '2', '--tls-names', 'lb')).error).toBeUndefined()
   const read = (path: string): string => readFileSync(join(out, path), 'utf8')
   const authority = new X509Certificate(read('admin/ca.pem'))
   for (const [index, host] of hosts.entries()) {
@@ -30,6 +30,7 @@ test('writes a secured configuration and a certificate for each host', async () 
     const certificate = new X509Certificate(read(`hosts/${host}/node.pem`))
     expect(certificate.verify(authority.publicKey)).toBe(true)
     expect(index === 0 ? certificate.checkHost(host) : certificate.checkIP(host)).toBe(host)
+    expect(certificate.checkHost('lb')).toBe('lb')
     expect(existsSync(join(out, 'hosts', host, 'ca.key'))).toBe(false)
     expect(statSync(configFile).mode & 0o777).toBe(0o600)
   }

@@ -4,6 +4,7 @@ import { stopSignal } from '../../host/stop-signal.ts'
 import { systemClock } from '../../lib/clock.ts'
 import { integerArgument } from '../support/arguments.ts'
 import { namesrvOption } from '../support/client-io.ts'
+import { readFlagsFromEnvironment } from '../support/environment-flags.ts'
 import { connectionOptionsFromEnv } from '../support/environment.ts'
 import { CONSOLE_PORT } from '../support/local-console.ts'
 
@@ -21,7 +22,7 @@ interface ConsoleFlags {
 }
 
 export function register(program: Command): void {
-  program
+  const command = program
     .command('console')
     .description(
       'Serve the web console and the HTTP API for a cluster. On an address other than loopback, users must log in as ' +
@@ -43,6 +44,7 @@ export function register(program: Command): void {
     .option('--allow-plaintext', 'allow logins over HTTP, behind a proxy that terminates TLS')
     .option('--json', 'print one line of JSON when the console is ready')
     .action((flags: ConsoleFlags) => run(flags, program))
+  readFlagsFromEnvironment(command, 'CONSOLE')
 }
 
 async function run(flags: ConsoleFlags, program: Command): Promise<void> {

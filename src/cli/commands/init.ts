@@ -34,6 +34,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .option('--groups <n>', 'broker groups; their leaders are spread across the hosts', integerArgument(1, 26), 1)
     .option('--config-dir <dir>', 'where the files will be installed on each host', absolutePath, '/etc/raftmq')
     .option('--data-dir <dir>', 'data directory on each host', absolutePath, '/var/lib/raftmq')
+    .option('--tls-names <hosts>', 'more names for the certificates, such as a load balancer', hostsArgument)
     .option('--no-tls', 'do not create certificates or require TLS')
     .addOption(jsonOption())
     .action((flags: InitFlags) => init(flags, io))

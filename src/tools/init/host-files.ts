@@ -2,6 +2,7 @@
 import { randomBytes } from 'node:crypto'
 import { generate } from 'selfsigned'
 import { formatAddress } from '../../broker/config/options-values.ts'
+import type { Server } from '../../host/environment-settings.ts'
 import { canonicalIp } from '../../lib/hosts.ts'
 import { formatProperties } from '../../lib/properties.ts'
 
@@ -13,6 +14,8 @@ export interface InitPlan {
   readonly configDir: string
   readonly dataDir: string
   readonly tls: boolean
+  /** Additional names in every certificate, such as a stable address. */
+  readonly tlsNames?: readonly string[]
   readonly nowMs: number
 }
 
@@ -38,7 +41,11 @@ export async function generateFiles(plan: InitPlan): Promise<ReadonlyMap<string,
   const files = new Map([['admin/password', `${password}\n`]])
   if (authority !== undefined) files.set('admin/ca.pem', authority.cert).set('admin/ca.key', authority.key)
 
+  const anyAddress = hosts.some((host) => host.includes(':')) ? '::' : '0.0.0.0'
   const shared = {
+    metricsExporterType: 'PROM',
+    // The default is the host's own name, which often resolves to a loopback address.
+    metricsPromExporterHost: anyAddress,
     clusterSecretFile: `${configDir}/cluster.secret`,
     ...(plan.tls && {
       'tls.server.mode': 'enforcing',
@@ -47,6 +54,9 @@ export async function generateFiles(plan: InitPlan): Promise<ReadonlyMap<string,
       'tls.server.trustCertPath': `${configDir}/ca.pem`,
     }),
   }
+  const proxy = { bindAddress: anyAddress, authenticationEnabled: true, authorizationEnabled: true, ...shared }
+  const tlsFlags = { tlsCert: `${configDir}/node.pem`, tlsKey: `${configDir}/node.key` }
+  const client = `NAMESRV_ADDR=${namesrvAddr(hosts)}\n${plan.tls ? `RAFTMQ_TLS_CA=${configDir}/ca.pem\n` : ''}`
   for (const [index, host] of hosts.entries()) {
     const add = (name: string, text: string): unknown => files.set(`hosts/${host}/${name}`, text)
     const addProperties = (name: string, values: Readonly<Record<string, string | number | boolean>>): void => {
@@ -57,11 +67,15 @@ export async function generateFiles(plan: InitPlan): Promise<ReadonlyMap<string,
     }
     add('cluster.secret', `${secret}\n`)
     if (authority !== undefined) {
-      const { cert, private: key } = await issueCertificate(authority, host, nowMs)
+      const { cert, private: key } = await issueCertificate(authority, [host, ...(plan.tlsNames ?? [])], nowMs)
       add('ca.pem', authority.cert)
       add('node.pem', cert)
       add('node.key', key)
     }
+    add('proxy.env', client + variables('PROXY', { 'tls.enable': plan.tls, ...proxy }))
+    // Without TLS, the console stays on loopback so that passwords do not cross the network.
+    const access = plan.tls ? { host: anyAddress, allowedHosts: host, ...tlsFlags } : { login: true }
+    add('console.env', client + variables('CONSOLE', access))
     addProperties('namesrv', { kvConfigPath: `${dataDir}/namesrv/kvConfig.json` })
     for (const [group, brokerName] of groupNames(groups).entries()) {
       const step = group * PORT_STEP
@@ -75,9 +89,6 @@ export async function generateFiles(plan: InitPlan): Promise<ReadonlyMap<string,
         dLegerSelfId: `n${index}`,
         ...(groups > 1 && { preferredLeaderId: `n${group % hosts.length}` }),
         storePathRootDir: `${dataDir}/${brokerName}`,
-        metricsExporterType: 'PROM',
-        // The host's own name often resolves to a loopback address.
-        metricsPromExporterHost: host.includes(':') ? '::' : '0.0.0.0',
         metricsPromExporterPort: 5557 + step,
         authenticationEnabled: true,
         authorizationEnabled: true,
@@ -86,6 +97,14 @@ export async function generateFiles(plan: InitPlan): Promise<ReadonlyMap<string,
     }
   }
   return files
+}
+
+/** Lines for the `EnvironmentFile` of a systemd unit. */
+function variables(server: Server, settings: Readonly<Record<string, string | boolean>>): string {
+  const name = (key: string): string => `RAFTMQ_${server}_${key.replaceAll(/\.|(?=[A-Z])/g, '_').toUpperCase()}`
+  return Object.entries(settings)
+    .map(([key, value]) => `${name(key)}=${value}\n`)
+    .join('')
 }
 
 interface Authority {
@@ -112,8 +131,8 @@ async function createAuthority(nowMs: number): Promise<Authority> {
   return { key, cert }
 }
 
-function issueCertificate(ca: Authority, host: string, nowMs: number): ReturnType<typeof generate> {
-  const altNames = [...new Set([host, 'localhost', '127.0.0.1'])].map((name) => {
+function issueCertificate(ca: Authority, names: readonly string[], nowMs: number): ReturnType<typeof generate> {
+  const altNames = [...new Set([...names, 'localhost', '127.0.0.1'])].map((name) => {
     const ip = canonicalIp(name)
     // GeneralName tags of RFC 5280: 2 is dNSName and 7 is iPAddress.
     return ip === undefined ? ({ type: 2, value: name } as const) : ({ type: 7, ip } as const)
