@@ -127,7 +127,7 @@ function buildImage(storage) {
   buildah('config', ...environment.map((pair) => `--env=${pair}`), base)
   buildah('commit', '--quiet', '--rm', base, 'localhost/base')
   const flags = ['--isolation=chroot', '--pull-never', '--build-arg=BASE_IMAGE=localhost/base']
-  buildah('build', ...flags, '--file=deploy/Dockerfile', '--tag=localhost/raftmq', '.')
+  buildah('build', '--quiet', ...flags, '--file=deploy/Dockerfile', '--tag=localhost/raftmq', '.')
   const { config } = JSON.parse(buildah('inspect', '--type=image', 'localhost/raftmq')).OCIv1
   return { root: buildah('mount', buildah('from', '--pull-never', 'localhost/raftmq')), ...config }
 }

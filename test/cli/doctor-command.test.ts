@@ -28,6 +28,7 @@ function node(index: number, { rows, settings, ...fields }: Change = {}): Observ
     brokerIP1: `10.0.0.${index + 1}`,
     namesrvAddr: index === 0 ? 'x:1;y:1' : 'y:1;x:1',
     fileReservedTime: '72',
+    stableAddress: 'lb:1',
     authorizationEnabled: 'true',
     'tls.server.mode': 'enforcing',
     ...settings,
@@ -41,6 +42,7 @@ function node(index: number, { rows, settings, ...fields }: Change = {}): Observ
     runtime: new Map(Object.entries(runtime).map(([key, value]) => [`raftmq.${key}`, value])),
     config: new Map(Object.entries(config)),
     isOpen: false,
+    stableAddressGroup: 'a',
     clockOffset: { minMs: -2, maxMs: 2 },
     ...fields,
   }
@@ -61,6 +63,7 @@ describe('checks', () => {
     ['a healthy cluster', {}, {}],
     ['a loopback address', { address: '127.0.0.1:10911' }, { 'advertised addresses': 'error' }],
     ['an unreachable leader', { runtime: undefined }, { 'advertised addresses': 'error', replication: 'error' }],
+    ['a dead balancer', { stableAddressGroup: undefined }, { 'advertised addresses': 'error' }],
     ['a missing voter', { rows: { voters: 'n0,n1,n2,n3' } }, { replication: 'error' }],
     ['a clock 2 s ahead', { clockOffset: { minMs: 2000, maxMs: 2004 } }, { 'clock skew': 'warning' }],
     ['a clock 9 s behind', { clockOffset: { minMs: -9004, maxMs: -9000 } }, { 'clock skew': 'error' }],

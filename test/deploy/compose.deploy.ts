@@ -76,6 +76,13 @@ describe.skipIf(plan.canRun !== true || !has('docker-compose', ...THIRD_PARTY))(
     await eventually(async () => expect(await get('http://127.0.0.1:8090/api/v1/cluster')).toContain('broker-a'))
   })
 
+  test('the official gRPC SDK sends through the published port', async () => {
+    const script = `
+      const producer = new (require('rocketmq-client-nodejs').Producer)({ endpoints: '127.0.0.1:8081', namespace: '', logger: console })
+      producer.startup().then(() => producer.send({ topic: 'deploy', body: Buffer.from('gRPC') })).then(() => process.exit(0))`
+    await eventually(() => run('timeout', ['60', process.execPath, '--input-type=commonjs', '--eval', script]))
+  })
+
   test.skipIf(plan.image === undefined)('a node runs unprivileged as process 1, with its memory settings', () => {
     const read = (file: string): string => readFileSync(`/proc/${container('n0').pid}/${file}`, 'utf8')
     expect(read('status')).toMatch(/^Uid:\t1000\t[^]*^NSpid:.*\t1$/m)

@@ -107,6 +107,15 @@ function* nameServers({ namesrvs, nodes }: Observation): Iterable<Finding> {
 
 function* advertisedAddresses({ namesrvs, nodes }: Observation): Iterable<Finding> {
   const isRemote = namesrvs.some(({ address }) => !isLoopback(hostOf(address)))
+  const balanced = nodes.filter(
+    (node) => setting(node, 'stableAddress') !== '' && node.stableAddressGroup !== node.brokerName,
+  )
+  for (const name of new Set(balanced.map((node) => `${setting(node, 'stableAddress')} of ${node.brokerName}`))) {
+    yield error(
+      `the stable address ${name} does not lead to that group from this host`,
+      'Check the load balancer and its health checks. With TLS, the certificates must name it (docs/operations/failover.md).',
+    )
+  }
   for (const node of nodes) {
     const { address, brokerName } = node
     const answersAs = setting(node, 'brokerName')
@@ -268,7 +277,7 @@ function* differences<Server extends Pick<ObservedNode, 'config'>>(
   name: (server: Server) => string,
 ): Iterable<readonly [key: string, values: string]> {
   for (const key of new Set(servers.flatMap(({ config }) => [...(config?.keys() ?? [])]))) {
-    if (PER_SERVER.test(key)) continue
+    if (PER_SERVER.test(key) && key !== 'stableAddress') continue
     const knowing = servers.filter(({ config }) => config?.has(key))
     const comparable = (server: Server): string =>
       key === 'namesrvAddr' ? setting(server, key).split(';').toSorted().join(';') : setting(server, key)

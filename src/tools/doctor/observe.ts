@@ -34,6 +34,8 @@ export interface ClockOffset {
 
 export interface ObservedNode extends BrokerNode, ObservedServer {
   readonly clockOffset: ClockOffset | undefined
+  /** The broker group that answers at the node's `stableAddress`; undefined if none does. */
+  readonly stableAddressGroup?: string | undefined
 }
 
 export interface Observation {
@@ -47,13 +49,7 @@ export async function observe(options: Options): Promise<Observation> {
   const connection = new AdminConnection(options)
   const anonymous = new AdminConnection({ namesrv: options.namesrv, clock: options.clock, tls: options.tls })
   const inspect = async (address: string, code: number): Promise<ObservedServer> => {
-    const [config, open] = await Promise.all(
-      [connection, anonymous].map(({ invoke }) =>
-        invoke(address, { code })
-          .then((response) => readConfig(succeeded(response).body))
-          .catch(() => undefined),
-      ),
-    )
+    const [config, open] = await Promise.all([configOf(connection, address, code), configOf(anonymous, address, code)])
     return { address, config, isOpen: open !== undefined }
   }
   try {
@@ -73,7 +69,15 @@ export async function observe(options: Options): Promise<Observation> {
     const observeNode = async (node: BrokerNode): Promise<ObservedNode> => {
       if (node.runtime === undefined) return { ...node, config: undefined, isOpen: false, clockOffset: undefined }
       const server = await inspect(node.address, RequestCode.GET_BROKER_CONFIG)
-      return { ...node, ...server, clockOffset: await clockOffset(admin, node.address, options.clock) }
+      const stableAddress = server.config?.get('stableAddress') ?? ''
+      const balanced =
+        stableAddress === '' ? undefined : await configOf(connection, stableAddress, RequestCode.GET_BROKER_CONFIG)
+      return {
+        ...node,
+        ...server,
+        stableAddressGroup: balanced?.get('brokerName'),
+        clockOffset: await clockOffset(admin, node.address, options.clock),
+      }
     }
     try {
       return { namesrvs, nodes: await Promise.all((await admin.nodes()).map(observeNode)) }
@@ -84,6 +88,12 @@ export async function observe(options: Options): Promise<Observation> {
     connection.close()
     anonymous.close()
   }
+}
+
+function configOf({ invoke }: AdminConnection, address: string, code: number): Promise<ObservedServer['config']> {
+  return invoke(address, { code })
+    .then((response) => readConfig(succeeded(response).body))
+    .catch(() => undefined)
 }
 
 async function observeRoutes(options: Options): Promise<Omit<ObservedNamesrv, keyof ObservedServer>> {
