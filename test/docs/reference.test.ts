@@ -109,7 +109,7 @@ test('the metrics page matches the metric definitions', async () => {
     "      - targets: ['10.0.0.1:5557', '10.0.0.2:5557', '10.0.0.3:5557']",
     '```',
     '',
-    '[alerts.yml](../operations/alerts.yml) has recommended alerting rules.',
+    'RaftMQ ships [alerting rules and a Grafana dashboard](../operations/deployment.md#monitoring).',
     '',
     '## Broker metrics',
     '',
@@ -150,8 +150,8 @@ test('the metrics page matches the metric definitions', async () => {
   ])
 })
 
-test('the alerting rules use only existing metrics', () => {
-  const used = [...new Set(readPage('docs/operations/alerts.yml').match(/\b(?:raftmq|rocketmq)_\w+/g))]
+test.each(['deploy/prometheus/alerts.yml', 'deploy/grafana/raftmq.json'])('%s uses only existing metrics', (path) => {
+  const used = [...new Set(readPage(path).replaceAll('_bucket', '').match(/\b(?:raftmq|rocketmq)_\w+/g))]
   expect(used.length).toBeGreaterThan(10)
   expect(used.filter((name) => !families.some((family) => family.name === name))).toEqual([])
 })
