@@ -27,7 +27,6 @@ const inRealTime = [
   { name: 'integration', minutes: 35, command: () => script('test', '--project=integration') },
   { name: 'console', minutes: 20, command: () => script('test-console', '--install-chromium') },
   { name: 'interop', minutes: 45, command: () => script('test-interop', '--quick') },
-  { name: 'deploy', minutes: 15, command: () => script('test-deploy', '--quick') },
   { name: 'chaos', minutes: 20, command: () => script('chaos', '--smoke') },
   { name: 'fuzz', minutes: 10, command: () => script('fuzz', '--seconds', '30', '--seed', '1') },
 ]

@@ -84,7 +84,8 @@ describe.skipIf(plan.canRun !== true || !has('docker-compose', ...THIRD_PARTY))(
   })
 
   test.skipIf(plan.image === undefined)('a node runs unprivileged as process 1, with its memory settings', () => {
-    const read = (file: string): string => readFileSync(`/proc/${container('n0').pid}/${file}`, 'utf8')
+    const { pid } = container('n0')
+    const read = (file: string): string => readFileSync(`/proc/${pid}/${file}`, 'utf8')
     expect(read('status')).toMatch(/^Uid:\t1000\t[^]*^NSpid:.*\t1$/m)
     expect(read('environ')).toContain('MALLOC_MMAP_THRESHOLD_=')
   })
@@ -117,6 +118,11 @@ describe.skipIf(plan.canRun !== true || !has('docker-compose', ...THIRD_PARTY))(
 
   test('Prometheus scrapes every server, and every dashboard query returns data', async () => {
     await eventually(async () => expect(await query('up == 1')).toHaveLength(7))
+    // The counter of rejections has no series before the first one.
+    await eventually(async () => {
+      await load.sendThrough('127.0.0.1:10911', 'no/such/topic').catch(() => undefined)
+      expect(await query('raftmq_rejections_total{reason=~".*(ILLEGAL|INVALID|TOPIC).*"}')).not.toEqual([])
+    })
     const { panels }: { panels: { targets?: { expr: string }[] }[] } = JSON.parse(
       readFileSync('deploy/grafana/raftmq.json', 'utf8'),
     )

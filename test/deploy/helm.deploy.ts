@@ -71,6 +71,14 @@ async function list<Kind extends keyof Resources>(kind: Kind): Promise<Resources
   return JSON.parse(await api(`/${group}/v1/namespaces/mq/${kind}`)).items
 }
 
+const helm = (values: string): Promise<string> =>
+  run('helm', [
+    ...'upgrade --install raftmq deploy/helm/raftmq --namespace=mq --kube-insecure-skip-tls-verify'.split(' '),
+    `--kube-apiserver=${API}`,
+    `--kube-token=${token}`,
+    `--set=${values}`,
+  ])
+
 const workloads = async (): Promise<Workload[]> => [...(await list('statefulsets')), ...(await list('deployments'))]
 
 async function secret(name: string, key: string): Promise<string> {
@@ -87,13 +95,6 @@ describe.skipIf(plan.isFull !== true || plan.canRun !== true || !has('helm', 'ku
     writeFileSync(join(site.directory, name), text)
     return join(site.directory, name)
   }
-  const helm = (values: string): Promise<string> =>
-    run('helm', [
-      ...'upgrade --install raftmq deploy/helm/raftmq --namespace=mq --kube-insecure-skip-tls-verify'.split(' '),
-      `--kube-apiserver=${API}`,
-      `--kube-token=${token}`,
-      `--set=${values}`,
-    ])
 
   async function startPod(workload: Workload, host: Host): Promise<void> {
     const { containers, volumes = [] } = workload.spec.template.spec

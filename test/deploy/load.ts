@@ -45,12 +45,12 @@ export class Load {
   }
 
   /** Sends one message to `address` on a new connection, as a stock client with that address in its route does. */
-  async sendThrough(address: string): Promise<void> {
+  async sendThrough(address: string, topic = TOPIC): Promise<void> {
     const connection = new AdminConnection(this.#options)
     const body = randomUUID()
     const header = {
       producerGroup: 'deploy',
-      topic: TOPIC,
+      topic,
       defaultTopic: 'TBW102',
       defaultTopicQueueNums: 4,
       queueId: 0,

@@ -82,7 +82,10 @@ export class Site {
   async forward(host: string, port: number, target: () => { host: string; port: number } | undefined): Promise<void> {
     const server = createServer({ noDelay: true }, (client) => {
       const chosen = target()
-      if (chosen === undefined) return void client.destroy()
+      if (chosen === undefined) {
+        client.destroy()
+        return
+      }
       const upstream = connect({ noDelay: true, ...chosen })
       for (const [from, to] of [
         [client, upstream],

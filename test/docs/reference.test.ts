@@ -151,9 +151,16 @@ test('the metrics page matches the metric definitions', async () => {
 })
 
 test.each(['deploy/prometheus/alerts.yml', 'deploy/grafana/raftmq.json'])('%s uses only existing metrics', (path) => {
-  const used = [...new Set(readPage(path).replaceAll('_bucket', '').match(/\b(?:raftmq|rocketmq)_\w+/g))]
+  const used = [
+    ...new Set(
+      readPage(path)
+        .replaceAll('_bucket', '')
+        .match(/\b(?:raftmq|rocketmq)_\w+/g),
+    ),
+  ]
   expect(used.length).toBeGreaterThan(10)
-  expect(used.filter((name) => !families.some((family) => family.name === name))).toEqual([])
+  const all = [...families, ...namesrvFamilies, ...proxyFamilies, eventLoopFamily]
+  expect(used.filter((name) => !all.some((family) => family.name === name))).toEqual([])
 })
 
 test('the errors page matches the error tables', { timeout: 120_000 }, async () => {
