@@ -135,6 +135,7 @@ describe.skipIf(plan.isFull !== true || plan.canRun !== true || !has('helm', 'ku
     site.spawn('etcd', [`--data-dir=${site.directory}/etcd`])
     site.spawn('kube-apiserver', [
       '--etcd-servers=http://127.0.0.1:2379',
+      '--watch-cache=false',
       '--advertise-address=10.213.0.1',
       '--service-cluster-ip-range=10.214.0.0/24',
       '--disable-admission-plugins=ServiceAccount',
@@ -189,8 +190,12 @@ describe.skipIf(plan.isFull !== true || plan.canRun !== true || !has('helm', 'ku
         })
       }
     }
-    for (const { workload, host } of planned) await startPod(workload, host)
-    for (const name of pods.keys()) await waitUntilReady(name)
+    // Nothing restarts a pod here, so the Deployments wait for the brokers.
+    for (const isStateful of [true, false]) {
+      const wave = planned.filter(({ workload }) => (workload.spec.serviceName !== undefined) === isStateful)
+      for (const { workload, host } of wave) await startPod(workload, host)
+      for (const { host } of wave) await waitUntilReady(host.name)
+    }
     const client = new Load({
       namesrv: NAMESRV_ADDR,
       accessKey: 'admin',
