@@ -26,6 +26,7 @@ const guides = [
     'Failover for stock clients': '/docs/operations/failover',
     Proxy: '/docs/operations/proxy',
     'Containers and Kubernetes': '/docs/operations/containers',
+    'HTTP API': '/docs/operations/http-api',
     Security: '/docs/operations/security',
     TLS: '/docs/operations/tls',
     'Name server security': '/docs/operations/name-servers',

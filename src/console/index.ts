@@ -88,7 +88,7 @@ export async function startConsole(options: ConsoleOptions): Promise<RunningCons
     const name = isWildcard(host) ? 'localhost' : host.includes(':') ? `[${host}]` : host
     return {
       url: `${tls === undefined ? 'http' : 'https'}://${name}:${listener.port}`,
-      close: () => listener.close().finally(closeClients),
+      close: () => listener.close().then(closeClients),
     }
   } catch (error) {
     await closeClients()

@@ -64,6 +64,7 @@ const topicSettings = {
   permission: s.TopicPermission.optional(),
   ordered: z.boolean().optional(),
   messageType: z.enum(['NORMAL', 'FIFO', 'DELAY', 'TRANSACTION']).optional(),
+  deduplicationWindowMs: position.optional().describe('0 turns deduplication off.'),
   broker: broker.optional().describe('Default: every broker group.'),
 }
 

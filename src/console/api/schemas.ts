@@ -154,6 +154,7 @@ export const Topic = z.object({
       permission: TopicPermission.nullable(),
       ordered: flag,
       messageType: text.nullable(),
+      deduplicationWindowMs: number,
     }),
   ),
   queues: z.array(z.object({ ...queue, minOffset: number, maxOffset: number, lastMessageAtMs: number.nullable() })),
@@ -241,7 +242,7 @@ export const Message = z.object({
   body: text,
   bodyEncoding: BodyEncoding.describe('utf8 if the body is valid UTF-8, otherwise base64.'),
   bodyBytes: number.describe('Size of the whole body.'),
-  bodyTruncated: flag.describe('Lists carry only the start of a large body; getMessage returns all of it.'),
+  bodyTruncated: flag.describe('Lists carry only the start of a large body; getMessage returns up to 16 MiB.'),
   bodyError: text.nullable().describe('Set if the body cannot be decompressed.'),
 })
 export type Message = z.infer<typeof Message>

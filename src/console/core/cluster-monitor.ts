@@ -15,6 +15,10 @@ const WAIT_MS = 450
 const UNRESPONSIVE_AFTER_MS = 1_400
 /** How long a group is shown after its last node has unregistered. */
 const FORGET_AFTER_MS = 15 * 60_000
+/** A viewer triggers a round if the last one is older than this. */
+const FRESH_MS = 250
+/** Rounds that viewers trigger do not add points to the charts. */
+const POINT_INTERVAL_MIN_MS = 800
 const POINTS_MAX = 900
 const EVENTS_MAX = 500
 const PERMISSION_CACHE_MS = 2_000
@@ -50,7 +54,9 @@ interface WatchedGroup {
   registeredAtMs: number
   readonly nodes: Map<string, { readonly poll: Poll<Runtime>; id: string | undefined }>
   readonly points: SeriesPoint[]
+  /** Of the last point. */
   readings: readonly NodeReading[]
+  pointAtMs: number
   view: Broker | undefined
 }
 
@@ -72,6 +78,7 @@ export class ClusterMonitor {
   #client: ClusterClient | undefined
   #round: Promise<void> | undefined
   #cluster: Cluster | undefined
+  #readAtMs = -Infinity
   #isRejected = false
 
   constructor(deps: ClusterMonitorDeps) {
@@ -82,7 +89,8 @@ export class ClusterMonitor {
 
   /** Whether the brokers have rejected the console's own client. */
   async isRejected(): Promise<boolean> {
-    if (this.#cluster === undefined && !this.#isRejected) await this.#refresh()
+    if (!this.#isRejected && !this.#cluster?.brokers.some(({ nodes }) => nodes.some(({ up }) => up)))
+      await this.#freshen()
     return this.#isRejected
   }
 
@@ -111,7 +119,7 @@ export class ClusterMonitor {
   }
 
   async cluster(): Promise<Cluster> {
-    if (this.#cluster === undefined || this.#cluster.brokers.length === 0) await this.#refresh()
+    await this.#freshen()
     return this.#cluster ?? { atMs: this.#deps.clock.nowMs(), brokers: [], error: null }
   }
 
@@ -124,6 +132,10 @@ export class ClusterMonitor {
 
   close(): void {
     this.#timer.cancel()
+  }
+
+  async #freshen(): Promise<void> {
+    if (this.#deps.clock.monotonicMs() - this.#readAtMs > FRESH_MS) await this.#refresh()
   }
 
   #refresh(): Promise<void> {
@@ -151,6 +163,7 @@ export class ClusterMonitor {
       return
     }
     const atMs = clock.nowMs()
+    this.#readAtMs = clock.monotonicMs()
     const { error } = this.#registry
     const brokers = groups.map((group) => this.#update(group, atMs))
     this.#cluster = { atMs, brokers, error: error === undefined ? null : errorMessage(error) }
@@ -161,7 +174,7 @@ export class ClusterMonitor {
     if (this.#registry.value === undefined) return
     for (const registered of this.#registry.value) {
       const known = this.#groups.get(registered.brokerName)
-      const group = known ?? { nodes: new Map(), points: [], readings: [], view: undefined }
+      const group = known ?? { nodes: new Map(), points: [], readings: [], pointAtMs: -Infinity, view: undefined }
       this.#groups.set(registered.brokerName, Object.assign(group, { registered, registeredAtMs: nowMs }))
       for (const address of registered.addresses.values())
         if (!group.nodes.has(address)) group.nodes.set(address, { poll: new Poll<Runtime>(), id: undefined })
@@ -186,9 +199,12 @@ export class ClusterMonitor {
     const view = brokerView({ broker, cluster }, readings)
     for (const address of group.nodes.keys())
       if (!brokerIds.has(address) && !view.nodes.some((node) => node.address === address)) group.nodes.delete(address)
-    const leader = leaderIn(readings)
-    const before = group.readings.find(({ address }) => address === leader?.address)
-    if (group.points.push(seriesPoint(atMs, view, leader, before)) > POINTS_MAX) group.points.shift()
+    if (this.#readAtMs - group.pointAtMs >= POINT_INTERVAL_MIN_MS) {
+      const leader = leaderIn(readings)
+      const before = group.readings.find(({ address }) => address === leader?.address)
+      if (group.points.push(seriesPoint(atMs, view, leader, before)) > POINTS_MAX) group.points.shift()
+      Object.assign(group, { readings, pointAtMs: this.#readAtMs })
+    }
     for (const change of changesOf(view, group.view)) {
       const isSameLoss = (event: ClusterEvent): boolean =>
         event.broker === broker && event.loss !== null && event.term === change.loss?.term
@@ -201,7 +217,8 @@ export class ClusterMonitor {
       }
     }
     this.events.splice(EVENTS_MAX)
-    return Object.assign(group, { readings, view }).view
+    group.view = view
+    return view
   }
 }
 

@@ -61,7 +61,7 @@ export class Logins {
    */
   async checkEnforced(username: string): Promise<{ readonly rejecting: readonly string[] }> {
     const impostor = this.#clientOf(username, randomBytes(16).toString('hex'))
-    const { accepting, rejecting } = await this.#probe(impostor).finally(() => impostor.close())
+    const { accepting, rejecting } = await this.#probe(impostor).finally(() => void impostor.close())
     if (accepting.length === 0) return { rejecting }
     throw consoleError(
       'CONSOLE_INSECURE',

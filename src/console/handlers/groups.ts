@@ -16,6 +16,7 @@ import { messageViews } from './message-view.ts'
 import { readPage, readableRanges } from './topic-reader.ts'
 
 const isSystem = (group: string): boolean => isSystemGroup(group) || group === RESEND_GROUP
+const invalid = (message: string): Error => consoleError('CONSOLE_BAD_REQUEST', message)
 
 export const groupHandlers = {
   async listGroups(input, context) {
@@ -162,7 +163,6 @@ function mismatchesOf(states: readonly ClientState[]): GroupClients['mismatches'
 
 async function planReset(input: ParsedInput<'previewReset'>, { client }: Context): Promise<OffsetReset['queues']> {
   const { group, topic, to, timeMs, queueOffset, broker, queueId } = input
-  const invalid = (message: string): Error => consoleError('CONSOLE_BAD_REQUEST', message)
   if ((broker === undefined) !== (queueId === undefined)) throw invalid('broker and queueId must be given together')
   if (to === 'time' && timeMs === undefined) throw invalid('resetting to a time requires timeMs')
   if (to === 'offset' && (queueOffset === undefined || broker === undefined))

@@ -7,22 +7,24 @@ import { isSendForbidden } from '../../message/topic-name.ts'
 import type { Message } from '../api/schemas.ts'
 
 const PREVIEW_BYTES = 16 * 1024
+/** Four times the brokers' default limit, which a compressed body can exceed. */
+export const WHOLE_BODY_BYTES = 16 * 1024 * 1024
 /** A few kilobytes can decompress to 64 MiB, so a list stops decompressing after this many bytes. */
 const DECOMPRESSED_BYTES_MAX = 64 * 1024 * 1024
 
 /** Returns the converter for the messages of one list. */
-export function messageViews(): (message: ReceivedMessage) => Message {
+export function messageViews(maxBytes = PREVIEW_BYTES): (message: ReceivedMessage) => Message {
   let budget = DECOMPRESSED_BYTES_MAX
   return (message) => {
-    if ((message.sysFlag & SysFlag.compressed) === 0) return viewOf(message, PREVIEW_BYTES)
-    const view = viewOf(message, budget > 0 ? PREVIEW_BYTES : 0)
+    if ((message.sysFlag & SysFlag.compressed) === 0) return viewOf(message, maxBytes)
+    const view = viewOf(message, budget > 0 ? maxBytes : 0)
     // A failure may have decompressed up to the limit.
     budget -= view.bodyError === null ? view.bodyBytes : DECOMPRESSED_BYTES_MAX / 4
     return view
   }
 }
 
-export const wholeMessage = (message: ReceivedMessage): Message => viewOf(message, Infinity)
+export const wholeMessage = (message: ReceivedMessage): Message => viewOf(message, WHOLE_BODY_BYTES)
 
 function viewOf(message: ReceivedMessage, maxBytes: number): Message {
   const { messageId, offsetMessageId, storedTopic, queueId, queueOffset, reconsumeTimes, userProperties } = message

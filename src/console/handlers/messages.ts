@@ -14,7 +14,7 @@ import { acknowledge, pop } from '../../client/pop/pop-requests.ts'
 import { PropertyName } from '../../message/properties.ts'
 import { consoleError, isDenied } from '../core/errors.ts'
 import { detail, type Handlers } from './context.ts'
-import { messageViews, wholeMessage } from './message-view.ts'
+import { messageViews, WHOLE_BODY_BYTES, wholeMessage } from './message-view.ts'
 import { decodeToken, encodeToken } from './tokens.ts'
 import { readableRanges, readPage, readTail } from './topic-reader.ts'
 
@@ -60,8 +60,9 @@ export const messageHandlers = {
           { ...request, isFromFirst: from === 'first', ordered: false, bornMs: clock.nowMs() },
           { timeoutMs: pollMs + connection.options.requestTimeoutMs, signal },
         )
+        const view = messageViews(WHOLE_BODY_BYTES)
         const items = popped.map(({ message, topic: stored, receipt, deliveries }) => ({
-          ...wholeMessage(message),
+          ...view(message),
           topic,
           receipt: encodeToken([stored, brokerName, message.queueId, message.queueOffset, receipt]),
           deliveries,

@@ -87,6 +87,7 @@ export const topicHandlers = {
         ordered: change.ordered ?? current.ordered,
         permission,
         messageType: change.messageType,
+        deduplicationWindowMs: change.deduplicationWindowMs,
       })
     }
     if (change.ordered === false && broker === undefined && settings.some(({ ordered }) => ordered))

@@ -150,6 +150,11 @@ test('reports clients that subscribe differently', async () => {
   expect(mismatch.variants).toContainEqual({ expression: 'odd', clientIds: [odd.clientId] })
 })
 
+const scheduled = async (input: { topic?: string; limit?: number }) => {
+  const { items, truncated } = await api.call('listScheduled', input)
+  return [items.map(({ message }) => `${message.topic}:${message.body}`).join(), truncated]
+}
+
 test('lists scheduled messages and open transactions', async () => {
   const [topic, { namesrv }] = ['pending', cluster]
   await fill(topic, 0)
@@ -158,10 +163,6 @@ test('lists scheduled messages and open transactions', async () => {
   await producer.send({ topic, body: 'c', delayMs: 3 * 3_600_000 })
   await producer.send({ topic, body: 'b', delayLevel: 18 })
   await producer.send({ topic, body: 'a', delayMs: 3_600_000 })
-  const scheduled = async (input: { topic?: string; limit?: number }) => {
-    const { items, truncated } = await api.call('listScheduled', input)
-    return [items.map(({ message }) => `${message.topic}:${message.body}`).join(), truncated]
-  }
   expect(await scheduled({})).toEqual(['pending:a,pending:b,pending:c', false])
   expect(await scheduled({ topic, limit: 2 })).toEqual(['pending:a,pending:b', true])
   expect(await scheduled({ topic: 'other' })).toEqual(['', false])
@@ -218,7 +219,7 @@ test('changes the configuration, mode and leader', async () => {
 test('charts throughput and latency', async () => {
   await until('a point has traffic', async () => {
     await api.status('sendMessage', { topic: 'search', body: 'x' })
-    const [{ points = [] } = {}] = (await api.call('getSeries', {})).items
+    const points = (await api.call('getSeries', {})).items[0]?.points ?? []
     return points.some((point) => point.messagesInPerSecond && point.sendP99Ms && point.commitP99Ms && point.fsyncP99Ms)
   })
 })
@@ -228,8 +229,12 @@ test('keeps serving while a node hangs, and records its outage', async () => {
   const old = leaderOf(cluster)
   cluster.pause(old)
   await until('another node leads', async () => {
-    const [{ health, leader, nodes = [] } = {}] = (await api.call('getCluster', {})).brokers
-    return health === 'degraded' && leader !== old.id && nodes.find(({ id }) => id === old.id)?.up === false
+    const [group] = (await api.call('getCluster', {})).brokers
+    return (
+      group?.health === 'degraded' &&
+      group.leader !== old.id &&
+      group.nodes.find(({ id }) => id === old.id)?.up === false
+    )
   })
   await until('topics are readable', async () => (await api.status('getTopic', { topic: 'search' })) === 200)
   cluster.heal()

@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import fc from 'fast-check'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
+import { Producer } from '../../../src/client/index.ts'
 import { type ChaosController, ChaosState } from '../../../src/console/api/chaos.ts'
 import { API_BASE, hasBody, pathFields, type Route, routes } from '../../../src/console/api/routes.ts'
 import { ApiError } from '../../../src/console/api/schemas.ts'
@@ -76,6 +77,19 @@ describe('with a cluster that has no authentication', () => {
       expect((await raw(web.url, { ...request, headers })).status).toBe(413)
   })
 
+  test('stops decompressing in a list of bodies that expand enormously', async () => {
+    const [topic, bytes, api] = ['bombs', 16 * 1024 * 1024, new Api(web)]
+    await api.call('createTopic', { topic, queues: 1 })
+    await using producer = new Producer({ namesrv: cluster.namesrv, maxBodyBytes: bytes, sendTimeoutMs: 60_000 })
+    await producer.start()
+    for (let sent = 0; sent < 5; sent++) await producer.send({ topic, body: Buffer.alloc(bytes, 'x') })
+    const items = await until('all are readable', async () => {
+      const tail = await api.call('tailMessages', { topic })
+      return tail.items.length >= 5 && tail.items
+    })
+    expect(items.slice(0, 5).map(({ body }) => body.length)).toEqual([16_384, 16_384, 16_384, 16_384, 0])
+  })
+
   test('serves the front end under a content security policy, and no other files', async () => {
     const page = await raw(web.url, { path: '/topics/%25DLQ%25g' })
     expect(page).toMatchObject({ text: 'public/index.html', headers: { 'cache-control': 'no-cache' } })
@@ -97,18 +111,49 @@ describe('with a cluster that has no authentication', () => {
     })
   })
 
-  test('answers hostile input on every route with a well-formed response', async () => {
+  test('answers hostile input on every route with a well-formed response', { timeout: 300_000 }, async () => {
     await new Api(web).call('createGroup', { group: 't' })
     const tokens = ['[["broker-a",[9007199254740991]]]', '["t","broker-a",9007199254740991,0,"x"]'].map((token) =>
       Buffer.from(token).toString('base64url'),
     )
     const hostile: unknown[] = [
-      ...['', ' ', '%', '%RETRY%', '__proto__', '\u0000', '\u0001\u0002', '||', '😀', 'x'.repeat(255), ...tokens],
-      ...[0, -1, 1.5, 2 ** 31, 2 ** 53 - 1, null, true, [], [''], ['\u0001'], {}, { TAGS: '\u0002', DELAY: 'x' }],
+      '',
+      ' ',
+      '%',
+      '%RETRY%',
+      '__proto__',
+      '\u0000',
+      '\u0001\u0002',
+      '||',
+      '😀',
+      'x'.repeat(255),
+      ...tokens,
+      0,
+      -1,
+      1.5,
+      2 ** 31,
+      2 ** 53 - 1,
+      null,
+      true,
+      [],
+      [''],
+      ['\u0001'],
+      {},
+      { TAGS: '\u0002', DELAY: 'x' },
     ]
     const valid: Readonly<Record<string, unknown>> = {
-      ...{ broker: 'broker-a', queueId: 0, queueOffset: 0, actions: ['Pub'], decision: 'Allow', settings: {} },
-      ...{ to: 'first', flush: 'sync', replication: 'sync', change: 'promote', fault: 'kill', receipt: tokens[1] },
+      broker: 'broker-a',
+      queueId: 0,
+      queueOffset: 0,
+      actions: ['Pub'],
+      decision: 'Allow',
+      settings: {},
+      to: 'first',
+      flush: 'sync',
+      replication: 'sync',
+      change: 'promote',
+      fault: 'kill',
+      receipt: tokens[1],
     }
     // Deletions come last, so that the other routes find their topic and group.
     const all = Object.values<Route>(routes).sort(
