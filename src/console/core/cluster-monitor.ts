@@ -1,7 +1,7 @@
 /** Reads every node once per second, so that pages never wait for a node that is down, and keeps a short history. */
 import { clientErrors } from '../../client/core/errors.ts'
 import type { BrokerGroup } from '../../client/core/topic-route.ts'
-import type { Clock, Timer } from '../../lib/clock.ts'
+import { type Clock, nextTurn, type Timer } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import type { Broker, Cluster, ClusterEvent, SeriesPoint } from '../api/schemas.ts'
@@ -44,6 +44,8 @@ class Poll<T> {
     // A target that failed last time is not waited for, and the first request also has to connect.
     if (this.error === undefined)
       await within(clock, this.value === undefined ? UNRESPONSIVE_AFTER_MS : WAIT_MS, this.#pending)
+    // Timers fire before sockets are read, so a stall of this process must not count against the target.
+    await nextTurn(clock)
     if (this.#pending !== undefined && clock.monotonicMs() - this.#startedAtMs >= UNRESPONSIVE_AFTER_MS)
       Object.assign(this, { value: undefined, error: new Error('no response') })
   }

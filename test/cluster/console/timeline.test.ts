@@ -10,7 +10,8 @@ test('records a declared loss once, and forgets a removed node', async () => {
   onTestFinished(() => web.close())
   const api = new Api(web)
   const broker = async () => (await api.call('getCluster', {})).brokers[0]
-  await api.call('sendMessage', { topic: 't', body: 'x' })
+  // The leader records that it acknowledges early during the first few sends, which wait for their commit.
+  for (let sent = 0; sent < 30; sent++) await api.call('sendMessage', { topic: 't', body: 'x' })
   await until('all nodes are seen', async () => (await broker())?.health === 'healthy')
   const old = leaderOf(cluster)
   cluster.kill(old)
