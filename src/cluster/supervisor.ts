@@ -11,7 +11,7 @@ import { defineErrors } from '../lib/errors.ts'
 import { readFromChild, type ToChild } from '../host/child-channel.ts'
 import { describeError } from '../host/user-errors.ts'
 import type { Backend } from './balancer.ts'
-import type { NodePlan } from './cluster-plan.ts'
+import { type NodePlan, planErrors } from './cluster-plan.ts'
 import { type FaultsMessage, type NodeFaults, withFaultAgent } from './faults/node-faults.ts'
 import { Partitions } from './faults/partitions.ts'
 import { nodeProcessOptions } from '../host/node-environment.ts'
@@ -40,7 +40,10 @@ export type ProcessFault = 'kill' | 'pause' | 'isolate'
 
 /** Injects faults into the nodes of a supervisor. `node` is a `SupervisedNode.plan`. */
 export interface SupervisorFaults {
-  /** The node must be running and have no fault. */
+  /**
+   * The node must be running and have no fault.
+   * @throws `CLUSTER_INVALID` if the platform does not support the fault.
+   */
   inject(node: NodePlan, fault: ProcessFault): void
   /** Ends the node's fault, if it has one. */
   restore(node: NodePlan): void
@@ -219,6 +222,8 @@ export function supervise(deps: SupervisorDeps): Supervisor {
 
   const faults: SupervisorFaults = {
     inject(node, fault) {
+      if (fault === 'pause' && process.platform === 'win32')
+        throw planErrors.create('CLUSTER_INVALID', 'Windows cannot pause a process; isolate the node instead')
       const child = childOf(node)
       const running = present(child.process, 'a running node')
       if (fault === 'isolate') {

@@ -181,10 +181,11 @@ function exitInterrupted({ parameters, results }: Comparison, out: string, io: C
   process.exit(INTERRUPTED_EXIT_CODE)
 }
 
+const table = ([head, ...rows]: Rows): string => formatTable(head, rows)
+
 function report(comparison: Comparison): string {
   const { parameters } = comparison
   const all = summaries(comparison)
-  const table = ([head, ...rows]: Rows): string => formatTable(head, rows)
   const { headline, details } = recommend(comparison)
   return [
     `${conditionsText(parameters)}\n`,

@@ -61,6 +61,7 @@ async function verify(flags: VerifyFlags, io: ClientIo): Promise<void> {
     const result = await verifyCluster({
       clock: io.clock,
       access,
+      run: `${io.clock.nowMs()}-${process.pid}`,
       topic,
       group,
       seconds,

@@ -93,7 +93,6 @@ export class ChaosEngine implements ChaosController {
   #inject(request: ChaosFault): void {
     const { clock, cluster } = this.#deps
     const { fault, durationMs } = request
-    if (fault === 'pause' && process.platform === 'win32') throw conflict('Windows cannot pause a process')
     const node = this.#target(request)
     const { broker, id } = node.plan
     const mode = (this.#leader(broker) ?? node).status?.mode ?? null

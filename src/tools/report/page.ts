@@ -59,12 +59,13 @@ export function renderFigure(plot: Chart): string {
   return `<figure><figcaption>${escapeHtml(plot.title)}</figcaption>${hasLegend ? `<div class="legend">${legend.join('')}</div>` : ''}${renderChart(plot)}</figure>`
 }
 
+const renderCell = (text: string): string =>
+  `<td${text.includes('VIOLATION') ? ' class="no"' : ''}>${escapeHtml(text)}</td>`
+
 /** Renders a table. Cells that contain `VIOLATION` are highlighted. */
 export function renderTable([head, ...body]: Rows): string {
   const heads = head.map((cell) => `<th>${escapeHtml(cell)}</th>`).join('')
-  const cell = (text: string): string =>
-    `<td${text.includes('VIOLATION') ? ' class="no"' : ''}>${escapeHtml(text)}</td>`
-  const rows = body.map((row) => `<tr>${row.map(cell).join('')}</tr>`)
+  const rows = body.map((row) => `<tr>${row.map(renderCell).join('')}</tr>`)
   return `<div class="wide"><table><thead><tr>${heads}</tr></thead><tbody>${rows.join('\n')}</tbody></table></div>`
 }
 

@@ -15,6 +15,8 @@ import { type Verification, violationsOf } from './verification.ts'
 export interface VerifyDeps {
   readonly clock: Clock
   readonly access: ClusterAccess
+  /** Distinguishes this run's messages, and its topic, from those of other runs. */
+  readonly run: string
   /** An existing topic. If undefined, a topic is created, and deleted again if the run passes. */
   readonly topic: string | undefined
   readonly group: string
@@ -41,9 +43,8 @@ const OTHER_PRODUCER = 99
 
 /** @throws if the cluster is unreachable or the topic cannot be used. */
 export async function verifyCluster(deps: VerifyDeps): Promise<Verification> {
-  const { clock, access, ratePerSecond, maxGapMs, historyPath, print } = deps
+  const { clock, access, run, ratePerSecond, maxGapMs, historyPath, print } = deps
   const begunAt = new Date(clock.nowMs()).toISOString()
-  const run = `${clock.nowMs()}-${process.pid}`
   const topic = deps.topic ?? `raftmq-verify-${run}`
   const admin = new Admin({ ...access, clock })
   try {
@@ -53,7 +54,7 @@ export async function verifyCluster(deps: VerifyDeps): Promise<Verification> {
       throw new Error(`topic ${topic} does not exist or is not writable; create it, or omit --topic`)
     }
     const history = historyWriter(historyPath)
-    const session = { ...deps, topic, run, queues, history }
+    const session = { ...deps, topic, queues, history }
     let window: { readonly startMs: number; readonly endMs: number }
     let readError: string | undefined
     try {
@@ -87,7 +88,6 @@ export async function verifyCluster(deps: VerifyDeps): Promise<Verification> {
 
 interface Session extends VerifyDeps {
   readonly topic: string
-  readonly run: string
   readonly queues: readonly MessageQueue[]
   readonly history: HistoryWriter
 }
@@ -131,5 +131,9 @@ async function readBack({ clock, access, topic, run, queues, history, group, rea
     }
   }
   const follower = new TopicFollower({ clock, access, queues, group, run, onMessage })
-  await follower.readToEnd(readTimeoutMs).finally(() => follower.close())
+  try {
+    await follower.readToEnd(readTimeoutMs)
+  } finally {
+    await follower.close()
+  }
 }
