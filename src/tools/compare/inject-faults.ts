@@ -90,9 +90,10 @@ async function injectFault(
   record: LoadRecord,
 ): Promise<ObservedFault> {
   await sleep(clock, SETTLE_MS, signal)
-  await record.waitForAcks(1, RECOVERY_TIMEOUT_MS, signal)
   const before = await group.losses()
   const targets = await group.faultTargets(fault)
+  // Strike while sends are being acknowledged, or there would be nothing to lose.
+  await record.waitForAcks(1, RECOVERY_TIMEOUT_MS, signal)
   record.resetGap()
   const atMs = clock.monotonicMs()
   record.note(fault)

@@ -18,8 +18,8 @@ const WHEN: Readonly<Record<Fault, string>> = {
   power: 'all nodes lost power',
 }
 
-export function recommend(comparison: Pick<Comparison, 'parameters' | 'results'>): Recommendation {
-  const { parameters, results } = comparison
+export function recommend(comparison: Comparison): Recommendation {
+  const { parameters, results, machine } = comparison
   const all = summaries(comparison)
   const violations = findViolations(all)
   if (violations.length > 0) return { headline: 'No recommendation: a guarantee was violated.', details: violations }
@@ -34,6 +34,11 @@ export function recommend(comparison: Pick<Comparison, 'parameters' | 'results'>
       `Use the default, ${modeName(safest.setup)}${isFastest ? '. No other mode was measurably faster' : ', unless you can afford to lose messages'}. ` +
       `It lost nothing in ${faults} faults, is the only mode that promises this, and had a median latency of ${formatNumber(median(safest.p50Ms))} ms.`,
     details: [
+      ...(machine.loadBefore > machine.machine.cores
+        ? [
+            `The machine was busy (load average ${machine.loadBefore}), so the timings are unreliable. Measure again with --fresh when it is idle.`,
+          ]
+        : []),
       ...others.map((other) => alternative(other, safest)),
       `A single node${parameters.nodes > 1 ? ' is listed for reference only. It' : ''} stops while it restarts and loses everything with its disk, which this comparison does not test.`,
     ],

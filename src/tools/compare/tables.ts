@@ -14,7 +14,7 @@ type Rate = Pick<Parameters, 'ratePerSecond'>
 
 const SETUP = 'flush × replication'
 
-export const NOISE_NOTE = '≈ marks a value that is within noise of the first row.'
+export const NOISE_NOTE = '≈ marks a difference from the first row that is within noise, or rests on too few samples.'
 
 /** Printed when there are no violations. */
 export const NO_VIOLATIONS = 'All modes met their durability guarantees, and every loss was reported.'

@@ -41,10 +41,10 @@ export function tradeoffChart(all: readonly SetupSummary[], { nodes, ratePerSeco
   const svg: unknown = plot({
     document: parseHTML('<html></html>').document,
     width: 680,
-    height: 420,
+    height: 450,
     marginLeft: 68,
     marginBottom: 50,
-    insetBottom: 14,
+    insetBottom: 44,
     style: { fontSize: '13px' },
     ariaLabel: 'Latency against message loss',
     color: { type: 'identity' },
@@ -55,8 +55,12 @@ export function tradeoffChart(all: readonly SetupSummary[], { nodes, ratePerSeco
       ruleY(modes, { y: 'lost', x1: 'min', x2: ({ max }) => Math.min(max, maxMs), stroke: 'color', strokeWidth: 2 }),
       dot(modes, { x: 'median', y: 'bound', r: 7, stroke: 'color', strokeWidth: 2, fill: 'var(--page, #fff)' }),
       dot(modes, { x: 'median', y: 'lost', r: 7, fill: 'color', title: 'label' }),
-      text(modes, { ...label, filter: ({ median }) => median < maxMs / 2, textAnchor: 'start', dx: 14, dy: -14 }),
-      text(modes, { ...label, filter: ({ median }) => median >= maxMs / 2, textAnchor: 'end', dx: -14, dy: -14 }),
+      // The label of the lossless mode goes below the zero line, where it cannot cover another mode's point.
+      ...modes.map((mode) => {
+        const isLeft = mode.median < maxMs / 2
+        const side = { textAnchor: isLeft ? 'start' : 'end', dx: isLeft ? 14 : -14 } as const
+        return text([mode], { ...label, ...side, dy: mode.bound === 0 ? 24 : -14 })
+      }),
     ],
   })
   return String(svg)

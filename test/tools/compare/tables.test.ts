@@ -75,6 +75,11 @@ describe('the recommendation', () => {
     ])
   })
 
+  test('warns about a busy machine', () => {
+    const busy = { ...withReportedLoss, machine: { ...withReportedLoss.machine, loadBefore: 9 } }
+    expect(recommend(busy).details[0]).toMatch(/^The machine was busy \(load average 9\)/)
+  })
+
   test('is withheld after a violation and while steps remain', () => {
     expect(recommend(comparisonOf(() => [{ lost: 1 }])).headline).toMatch(/^No recommendation: /)
     expect(recommend(comparisonOf(() => [], planSteps(parameters).slice(1))).headline).toMatch(/incomplete/)
