@@ -8,6 +8,7 @@ import { sleep, systemClock } from '../src/lib/clock.ts'
 import { errorMessage } from '../src/lib/errors.ts'
 import { seededRandom } from '../src/lib/prng.ts'
 import { ProcessCluster } from '../src/tools/launcher/process-cluster.ts'
+import { distDir } from '../testkit/paths.ts'
 import { cpuUtilization } from './cpu-load.ts'
 import { termOf } from './elections.ts'
 import { FeatureLoad } from './feature-load.ts'
@@ -169,6 +170,7 @@ function startCluster(
     dir,
     ...mode,
     disk: discardUnsynced === true ? 'write-back' : 'faulty',
+    distDir,
     properties: (id, plans) => [
       ...(proxies === undefined ? [] : proxies.propertiesOf(id, plans)),
       ...(scenario.properties?.(id, plans) ?? []),

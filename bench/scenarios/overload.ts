@@ -8,6 +8,7 @@ import { HOST } from '../../src/cluster/cluster-plan.ts'
 import { Producer } from '../../src/client/index.ts'
 import { sleep, systemClock } from '../../src/lib/clock.ts'
 import { SendLoad } from '../../src/tools/load/send-load.ts'
+import { distDir } from '../../testkit/paths.ts'
 import { rssMegabytesOf } from '../process-usage.ts'
 import { type RawReport, RawSends } from '../load/raw-sends.ts'
 import type { Bench, Measured, Scenario } from '../scenario.ts'
@@ -33,7 +34,7 @@ const ownMessage = (): { topic: string; body: Buffer } => ({ topic: TOPIC, body:
 async function measure(bench: Bench): Promise<Measured> {
   const seconds = bench.isQuick ? 8 : SECONDS
   const dir = join(bench.dir, 'cluster')
-  const cluster = await ProcessCluster.start({ nodes: 3, dir, flush: 'sync', replication: 'sync' })
+  const cluster = await ProcessCluster.start({ nodes: 3, dir, distDir, flush: 'sync', replication: 'sync' })
   const producer = new Producer({ namesrv: cluster.namesrv, group: 'bench', sendTimeoutMs: 3_000 })
   try {
     await producer.start()
