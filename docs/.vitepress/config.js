@@ -18,6 +18,7 @@ const guides = [
   }),
   section('Clients', {
     'Node.js client guide': '/docs/client/guide',
+    'gRPC clients': '/docs/client/grpc',
     Examples: '/examples/README',
     'RocketMQ compatibility': '/docs/compatibility',
   }),

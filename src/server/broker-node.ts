@@ -40,6 +40,7 @@ import { Authorizer } from '../broker/auth/authorizer.ts'
 import { brokerRoutes } from '../gateway/remoting/routes.ts'
 import type { ClusterApi } from '../gateway/cluster/cluster-api.ts'
 import type { GrpcGateway } from '../gateway/grpc/gateway.ts'
+import { grpcMetrics } from '../gateway/grpc/metrics.ts'
 import { maxConnectionsFor } from '../remoting/server.ts'
 import { ClusterAccess } from './cluster-access.ts'
 import { identityOf } from './node-identity.ts'
@@ -280,6 +281,7 @@ export class BrokerNode implements RunningBroker {
       leadership,
       autoCreate,
       configuration: this.#configuration,
+      gatewayMetrics: () => grpcMetrics(this.#grpc?.stats),
       namesrvRejections: () => this.#registration?.rejections ?? [],
       fatal: (error) => this.#fatal(error),
     })

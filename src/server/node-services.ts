@@ -15,6 +15,7 @@ import type { BrokerOptions } from '../broker/config/options.ts'
 import { PopServices } from '../broker/pop/pop-services.ts'
 import { TopicQueues } from '../broker/consume/topic-queues.ts'
 import { formatAddress } from '../broker/config/options-values.ts'
+import type { Metric } from '../net/metrics/exposition.ts'
 import { metricsText } from '../broker/metrics/broker-metrics.ts'
 import { deletedTopic } from '../broker/replication/deleted-topic.ts'
 import { isOnlyCopy } from '../broker/maintenance/sole-replica.ts'
@@ -52,6 +53,7 @@ export interface NodeServicesDeps {
   readonly authorizer: Authorizer
   readonly configuration: LiveConfiguration
   readonly namesrvRejections: () => NamesrvRejections
+  readonly gatewayMetrics: () => readonly Metric[]
   readonly fatal: (error: Error) => void
 }
 
@@ -201,7 +203,8 @@ export class NodeServices {
         }),
     }
     network.metrics?.serve({
-      metrics: () => metricsText({ ...deps, authFailures: this.#deps.authThrottle.counts, options }),
+      metrics: () =>
+        metricsText({ ...deps, authFailures: this.#deps.authThrottle.counts, options }, this.#deps.gatewayMetrics()),
       notReadyReason: async () => this.#rejection() ?? (await this.#group.readiness.notReadyReason()),
     })
     return new LocalBroker(deps)

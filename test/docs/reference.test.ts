@@ -7,6 +7,7 @@ import { families } from '../../src/broker/metrics/broker-metrics.ts'
 import type { ErrorSpec } from '../../src/lib/errors.ts'
 import { documentOptions } from '../../src/lib/options.ts'
 import type { KeyClassification, ServerKeys } from '../../src/lib/server-keys.ts'
+import { grpcFamilies } from '../../src/gateway/grpc/metrics.ts'
 import { namesrvFamilies } from '../../src/namesrv/metrics.ts'
 import { eventLoopFamily, exposition } from '../../src/net/metrics/exposition.ts'
 import { namesrvKeys, namesrvOptionTable } from '../../src/namesrv/options.ts'
@@ -132,6 +133,12 @@ test('the metrics page matches the metric definitions', async () => {
     'These have the label `node_type="proxy"`.',
     '',
     ...metricsTable(proxyFamilies),
+    '',
+    '## gRPC metrics',
+    '',
+    'Proxies export these, and so do broker nodes that serve [gRPC clients](../client/grpc.md).',
+    '',
+    ...metricsTable(grpcFamilies),
     '',
     '## Process metrics',
     '',

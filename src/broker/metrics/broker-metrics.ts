@@ -180,12 +180,12 @@ const consumeModes: ReadonlyMap<string, string> = new Map([
 ])
 
 /** Renders all metrics in the Prometheus text format, yielding to the event loop between chunks. */
-export async function metricsText(deps: BrokerMetricsDeps): Promise<string> {
+export async function metricsText(deps: BrokerMetricsDeps, gatewayMetrics: readonly Metric[] = []): Promise<string> {
   const runtime = await deps.nodeRuntime()
   const lags = deps.leadership.isReady ? await consumerLags(deps) : []
   const scrape = { deps, runtime, lags }
   const { brokerClusterName, brokerName, nodeId, metricsLabel } = deps.options
-  const chunks = exposition(metricsOf(scrape), {
+  const chunks = exposition(metricsOf(scrape, gatewayMetrics), {
     ...Object.fromEntries(metricsLabel),
     cluster: brokerClusterName,
     node_type: 'broker',
@@ -201,8 +201,9 @@ export async function metricsText(deps: BrokerMetricsDeps): Promise<string> {
   return text
 }
 
-function* metricsOf(scrape: Scrape): Generator<Metric, void, void> {
+function* metricsOf(scrape: Scrape, more: readonly Metric[]): Generator<Metric, void, void> {
   for (const family of families) yield { ...family, samples: family.samples(scrape) }
+  yield* more
 }
 
 function counter(name: string, help: string, samples: Family['samples']): Family {

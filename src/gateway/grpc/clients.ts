@@ -46,6 +46,9 @@ export class Client extends Session {
   /** Topics of transactional sends. SDKs declare only the topics that they were configured with. */
   readonly transactionTopics = new Set<string>()
   telemetry: Call | undefined
+  /** The announcement in flight, and the one that follows it. */
+  announcing: Promise<void> = Promise.resolve()
+  isAnnouncementQueued = false
   expiresAtMs = 0
   bytes = 0
   readonly #clock: Clock
@@ -155,11 +158,21 @@ export class Clients {
     if (client.registration?.producerTopics.includes(topic) !== true) void this.announce(context, client)
   }
 
+  /** However often it is called, a client has one announcement in flight and one waiting. Never rejects. */
+  announce(context: CallContext, client: Client): Promise<void> {
+    if (client.isAnnouncementQueued) return client.announcing
+    client.isAnnouncementQueued = true
+    return (client.announcing = client.announcing.then(() => {
+      client.isAnnouncementQueued = false
+      return this.#announce(context, client)
+    }))
+  }
+
   /**
    * Registers the client with every group that has one of its topics. A topic is also the producer group, whose members
    * receive the half messages of the topic, so each group is asked first whether the user may send to it.
    */
-  async announce(context: CallContext, client: Client): Promise<void> {
+  async #announce(context: CallContext, client: Client): Promise<void> {
     const deps = this.#deps
     const { consumer, producerTopics = [] } = client.registration ?? {}
     const topics = consumer?.subscriptionDataSet.map(({ topic }) => topic) ?? producerTopics
@@ -170,7 +183,7 @@ export class Clients {
         topicsByBroker.set(name, [...(topicsByBroker.get(name) ?? []), topic])
       }
     }
-    const own = { principal: context.principal, session: client, deadlineMs: context.deadlineMs }
+    const own = { principal: context.principal, session: client }
     const language = header(context.call, 'x-mq-language')
     // A failure is repaired by the client's next heartbeat.
     await Promise.allSettled(

@@ -14,6 +14,7 @@ import {
   groupOf,
   type HandlerDeps,
   header,
+  limited,
   type MethodHandlers,
   topicOf,
 } from './context.ts'
@@ -103,7 +104,7 @@ export function consumeHandlers(deps: ConsumeDeps) {
 
     async AckMessage(request, context) {
       const subscription = { topic: topicOf(request.topic), group: groupOf(request.group) }
-      const entries = request.entries.map(async (entry) => {
+      const entries = limited(request.entries, 'entries').map(async (entry) => {
         const status = await settle(subscription, entry, context, (message) => ack(context, message)).then(
           () => OK,
           statusOf,

@@ -2,7 +2,6 @@
 import { callAsync } from '../../broker/api/broker-api.ts'
 import type { RequestContext } from '../../broker/api/context.ts'
 import type { OperationName, RequestOf, ResultOf } from '../../broker/api/operations.ts'
-import type { MessageFilter } from '../../broker/api/shapes.ts'
 import type { grpcOptions } from '../../broker/config/options-grpc.ts'
 import type { Clock } from '../../lib/clock.ts'
 import type { OptionValues } from '../../lib/options.ts'
@@ -49,11 +48,24 @@ export function callBroker<Name extends OperationName>(
   return callAsync(cluster.broker(brokerName), operation, context, request)
 }
 
+const NAMESPACE_LENGTH_MAX = 255
+const ITEMS_MAX = 1_024
+
+/** Bounds the work that one request can cause. */
+export function limited<Item>(items: readonly Item[], what: string): readonly Item[] {
+  if (items.length <= ITEMS_MAX) return items
+  throw new StatusError('BAD_REQUEST', `a request can have at most ${ITEMS_MAX} ${what}, got ${items.length}`)
+}
+
 /** RocketMQ GrpcValidator.validateTopic. */
 export function topicOf(resource: Resource | null | undefined): string {
   const name = resource?.name ?? ''
   const problem = topicNameError(name) ?? (isSystemTopic(name) ? 'cannot access system topic' : undefined)
   if (problem !== undefined) throw new StatusError('ILLEGAL_TOPIC', problem)
+  // A route repeats it for every queue.
+  if ((resource?.resourceNamespace?.length ?? 0) > NAMESPACE_LENGTH_MAX) {
+    throw new StatusError('ILLEGAL_TOPIC', `the namespace is longer than ${NAMESPACE_LENGTH_MAX} characters`)
+  }
   return name
 }
 
@@ -65,7 +77,7 @@ export function groupOf(resource: Resource | null | undefined): string {
   return name
 }
 
-export function filterOf(filter: FilterExpression | null): MessageFilter {
+export function filterOf(filter: FilterExpression | null): { readonly type: string; readonly expression: string } {
   const expression = filter?.expression ?? ''
   // As in RocketMQ's FilterAPI.build, these select everything whatever the type.
   if (expression === '' || expression === '*') return { type: 'TAG', expression: '*' }

@@ -3,7 +3,7 @@
  * Importing this module loads grpc-js, so import it dynamically.
  */
 import type { SignedCredentials } from '../../broker/api/context.ts'
-import { errorCode, formatErrorForLog } from '../../lib/errors.ts'
+import { formatErrorForLog, isOperationalError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
 import { nodeSockets, type Sockets } from '../../net/sockets.ts'
@@ -12,6 +12,7 @@ import { Clients } from './clients.ts'
 import { consumeHandlers } from './consume.ts'
 import { type CallContext, type HandlerDeps, header, type MethodHandlers, type Response } from './context.ts'
 import { Metadata } from './metadata.ts'
+import type { GrpcStats } from './metrics.ts'
 import { produceHandlers } from './produce.ts'
 import { Code, type MethodName, type Requests, type Status } from './protocol.ts'
 import { pullHandlers } from './pull.ts'
@@ -29,16 +30,6 @@ export interface GrpcGatewayDeps extends HandlerDeps {
   readonly sockets?: Sockets | undefined
   readonly connectionsMax?: number | undefined
   readonly log: Log
-}
-
-export interface GrpcStats {
-  readonly connections: number
-  readonly clients: number
-  /** Messages of push consumers that are being kept invisible. */
-  readonly renewals: number
-  readonly bufferBytes: number
-  /** Counts by method, then by the name of the response's status, or of the gRPC status if a limit rejected the call. */
-  readonly requests: ReadonlyMap<string, ReadonlyMap<string, number>>
 }
 
 /** The broker stops waiting this much before the client does, so that the client learns why. */
@@ -108,21 +99,23 @@ export class GrpcGateway {
   }
 
   async #handle<Name extends MethodName>(call: Call, name: Name, request: Requests[Name]): Promise<void> {
-    let response: Response
     try {
-      response = await this.#handlers[name](request, await this.#authenticate(call))
+      this.#respond(call, await this.#handlers[name](request, await this.#authenticate(call)))
     } catch (error) {
       const status = statusOf(error)
-      if (!(error instanceof StatusError) && errorCode(error) === undefined) {
+      if (!(error instanceof StatusError) && !isOperationalError(error)) {
         this.#warnings.warn({ method: name, error: formatErrorForLog(error) }, 'a gRPC request failed unexpectedly')
       }
       // SDKs ignore the status of a telemetry command.
       if (call.method.requestStream) call.end(streamStatusOf(status), status.message)
       // SDKs adopt the returned receipt before they check the status.
-      response = 'receiptHandle' in request ? { status, receiptHandle: request.receiptHandle } : { status }
+      this.#respond(call, 'receiptHandle' in request ? { status, receiptHandle: request.receiptHandle } : { status })
     }
+  }
+
+  #respond(call: Call, response: Response): void {
     const messages: readonly { readonly status?: Status }[] = Array.isArray(response) ? response : [response]
-    this.#count(name, CODE_NAMES.get(messages[0]?.status?.code ?? Code.OK) ?? '')
+    this.#count(call.method.name, CODE_NAMES.get(messages[0]?.status?.code ?? Code.OK) ?? '')
     for (const message of messages) call.write(message)
   }
 

@@ -61,6 +61,9 @@ interface SendContext {
 export function toOutgoing(message: Message, context: SendContext): Outgoing {
   const { topic, nowMs, options } = context
   const system: Partial<SystemProperties> = message.systemProperties ?? {}
+  if ((system.messageType ?? 0) > MessageType.TRANSACTION) {
+    throw new StatusError('MESSAGE_PROPERTY_CONFLICT_WITH_TYPE', 'lite and priority messages are not supported')
+  }
   const body = bodyOf(message, options.maxMessageSize)
   let properties = userProperties(message.userProperties, system)
   const { messageId = '', orphanedTransactionRecoveryDuration: recovery, deliveryTimestamp } = system

@@ -12,6 +12,7 @@ import { StatusError } from './status.ts'
 export type Freshness = 'fresh' | 'cached'
 
 const REFRESH_MS = 1_000
+const STALE_MAX_MS = 5_000
 const ENTRIES_MAX = 20_000
 /** Several groups are asked at once, so that one without a leader does not delay the answer. */
 const GROUPS_ASKED_MAX = 3
@@ -39,7 +40,8 @@ class Lookups<Value> {
   get(name: string, { principal, session }: RequestContext, freshness: Freshness, load: () => Promise<Value>) {
     const key = `${name} ${session.remoteHost} ${principal.username}`
     const nowMs = this.#deps.clock.monotonicMs()
-    const known = this.#entries.get(key)
+    const found = this.#entries.get(key)
+    const known = found !== undefined && nowMs < found.refreshAtMs + STALE_MAX_MS ? found : undefined
     if (known !== undefined && freshness === 'cached' && nowMs < known.refreshAtMs) return known.value
     const value = load()
     const entry = known ?? { value, refreshAtMs: 0 }

@@ -9,7 +9,7 @@ import { javaHashCode } from '../../message/tags-code.ts'
 import { isDlqTopic, isRetryTopic } from '../../message/topic-name.ts'
 import type { TopicRouteData } from '../../remoting/bodies/route.ts'
 import type { Clients } from './clients.ts'
-import { type CallContext, callBroker, type HandlerDeps, type MethodHandlers, topicOf } from './context.ts'
+import { type CallContext, callBroker, type HandlerDeps, limited, type MethodHandlers, topicOf } from './context.ts'
 import { decodeTransactionId, encodeTransactionId } from './handles.ts'
 import { type Outgoing, toOutgoing, type TypeName } from './messages.ts'
 import type { Metadata } from './metadata.ts'
@@ -38,7 +38,7 @@ export function produceHandlers(deps: HandlerDeps & { readonly metadata: Metadat
 
   return {
     async SendMessage(request, context) {
-      const [topic, messages] = validate(request.messages)
+      const [topic, messages] = validate(limited(request.messages, 'messages'))
       const [first] = messages
       const route = await metadata.route(topic)
       await checkTypes(topic, messages, context)

@@ -19,7 +19,7 @@ const ACCEPTED_TYPES: ReadonlyMap<string, readonly number[]> = new Map([
 
 /** The addresses are repeated in every queue of a response. */
 const ADDRESSES_MAX = 32
-const HOST_LENGTH_MAX = 255
+const HOSTS_LENGTH_MAX = 1_024
 const IPV4_TARGET = 'ipv4:'
 
 export function routeHandlers(deps: HandlerDeps & { readonly metadata: Metadata }) {
@@ -82,7 +82,7 @@ export function routeEndpoints(
   known: readonly Address[],
 ): Endpoints {
   const own = (requested?.addresses ?? []).map(({ host, port }) => ({ host: host.replace(IPV4_TARGET, ''), port }))
-  if (own.length > ADDRESSES_MAX || own.some(({ host }) => host.length > HOST_LENGTH_MAX)) {
+  if (own.length > ADDRESSES_MAX || own.reduce((sum, { host }) => sum + host.length, 0) > HOSTS_LENGTH_MAX) {
     throw new StatusError('ILLEGAL_ACCESS_POINT', `the endpoints must be at most ${ADDRESSES_MAX} valid addresses`)
   }
   const asRequested = { scheme: requested?.scheme ?? 0, addresses: own }

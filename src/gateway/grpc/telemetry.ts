@@ -5,7 +5,15 @@ import { sleep } from '../../lib/clock.ts'
 import { isObject } from '../../lib/guards.ts'
 import type { Client, Clients } from './clients.ts'
 import { BATCH_SIZE_MAX } from './consume.ts'
-import { type CallContext, filterOf, groupOf, type HandlerDeps, type MethodHandlers, topicOf } from './context.ts'
+import {
+  type CallContext,
+  filterOf,
+  groupOf,
+  type HandlerDeps,
+  limited,
+  type MethodHandlers,
+  topicOf,
+} from './context.ts'
 import type { Metadata } from './metadata.ts'
 import { ClientType, fromMs, type Settings } from './protocol.ts'
 import { OK, StatusError } from './status.ts'
@@ -20,7 +28,6 @@ const RETRY_DELAYS_MS = [1, 5, 10, 30, 60, 120, 180, 240, 300, 360, 420, 480, 54
 )
 /** A group without a leader must not delay the start of a client for longer. */
 const ANNOUNCE_WAIT_MS = 500
-const TOPICS_MAX = 1_024
 
 export function telemetryHandlers(deps: HandlerDeps & { readonly metadata: Metadata; readonly clients: Clients }) {
   const { metadata, clients, clock, options } = deps
@@ -69,7 +76,7 @@ export function telemetryHandlers(deps: HandlerDeps & { readonly metadata: Metad
   }
 
   async function registerProducer({ topics }: NonNullable<Settings['publishing']>, context: CallContext) {
-    await announce(context, clients.register(context, { producerTopics: limited(topics).map(topicOf) }))
+    await announce(context, clients.register(context, { producerTopics: limited(topics, 'topics').map(topicOf) }))
     return {
       backoffPolicy: PRODUCER_BACKOFF,
       publishing: { topics, maxBodySize: options.maxMessageSize, validateMessageType: options.grpcMessageTypeCheck },
@@ -87,9 +94,9 @@ export function telemetryHandlers(deps: HandlerDeps & { readonly metadata: Metad
       throw new StatusError('UNRECOGNIZED_CLIENT_TYPE', `client type ${type} is not a push, simple or pull consumer`)
     }
     const group = groupOf(subscription.group)
-    const subscriptionDataSet = limited(subscription.subscriptions).map(({ topic, expression }) => {
-      const source = { topic: topicOf(topic), version: clock.nowMs(), type: undefined, ...filterOf(expression) }
-      return parseSubscription({ expression: undefined, ...source }, compileFilter).data
+    const subscriptionDataSet = limited(subscription.subscriptions, 'subscriptions').map(({ topic, expression }) => {
+      const source = { topic: topicOf(topic), version: clock.nowMs(), ...filterOf(expression) }
+      return parseSubscription(source, compileFilter).data
     })
     const config = await metadata.group({ group, topic: subscriptionDataSet[0]?.topic }, context, 'fresh')
     const consumer = {
@@ -112,11 +119,6 @@ export function telemetryHandlers(deps: HandlerDeps & { readonly metadata: Metad
       },
     }
   }
-}
-
-function limited<Item>(topics: readonly Item[]): readonly Item[] {
-  if (topics.length <= TOPICS_MAX) return topics
-  throw new StatusError('BAD_REQUEST', `a client can declare at most ${TOPICS_MAX} topics, got ${topics.length}`)
 }
 
 /** The broker stores a group's policy without validating it, so anything invalid gets RocketMQ's default. */

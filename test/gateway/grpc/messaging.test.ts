@@ -81,6 +81,14 @@ describe('SendMessage', () => {
     }
   })
 
+  test('rejects lite and priority messages, and huge batches', async () => {
+    const [client, [topic]] = [servers.connect(), await remote()]
+    for (const messageType of [5, 6]) {
+      expect((await client.send(message(topic, 'x', { messageType }))).code).toBe('MESSAGE_PROPERTY_CONFLICT_WITH_TYPE')
+    }
+    expect((await client.send(...Array.from({ length: 1_025 }, () => message(topic, 'x')))).code).toBe('BAD_REQUEST')
+  })
+
   test('bounds gzip bodies by their inflated size', async () => {
     const [client, [topic]] = [servers.connect(), await remote()]
     const zipped = (bytes: number) => message(topic, gzipSync(Buffer.alloc(bytes)), { bodyEncoding: 2 })
