@@ -179,6 +179,7 @@ export class GrpcClient {
     const stream = this.#client.makeBidiStreamRequest(
       path,
       (value: object) => request.encode(value),
+      // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- the definitions give responses this shape
       (bytes) => response.decode(bytes) as Reply,
       this.#metadata(),
       { deadline: Date.now() + timeoutMs },

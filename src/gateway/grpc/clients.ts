@@ -41,6 +41,8 @@ function messageOf(record: Buffer): Message {
   return toMessage(stored, properties, { topic: properties.get(PropertyName.RETRY_TOPIC) ?? stored.topic })
 }
 
+const reply = (body: object): ClientReply => ({ status: 0, fields: {}, body: Buffer.from(JSON.stringify(body)) })
+
 export class Client extends Session {
   registration: Registration | undefined
   /** Topics of transactional sends. SDKs declare only the topics that they were configured with. */
@@ -68,7 +70,6 @@ export class Client extends Session {
 
   /** The replies have the bodies that `mqadmin` expects (RocketMQ ClientActivity). */
   override async query(query: ClientQuery, timeoutMs: number): Promise<ClientReply> {
-    const reply = (body: object): ClientReply => ({ status: 0, fields: {}, body: Buffer.from(JSON.stringify(body)) })
     if (query.kind === 'runningInfo') {
       const subscriptionSet = this.registration?.consumer?.subscriptionDataSet ?? []
       if (query.fields['jstackEnable'] !== 'true') return reply({ subscriptionSet })
@@ -92,9 +93,9 @@ export class Client extends Session {
       const timer = this.#clock.after(timeoutMs, () =>
         reject(brokerError('BROKER_CLIENT_TIMEOUT', `the client did not reply within ${timeoutMs} ms`)),
       )
-      this.#queries.set(nonce, (...reply) => {
+      this.#queries.set(nonce, (...answer) => {
         timer.cancel()
-        resolve(reply)
+        resolve(answer)
       })
       this.telemetry?.write(command(nonce))
     }).finally(() => this.#queries.delete(nonce))

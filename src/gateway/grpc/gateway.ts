@@ -69,7 +69,7 @@ export class GrpcGateway {
       sendBytesMax: options.grpcMaxInboundMessageSize ?? 4 * Math.max(options.maxMessageSize, 1024 * 1024),
       bufferBytesMax: options.grpcMaxBufferBytes,
       methods: Object.keys(this.#handlers),
-      // The transport has decoded the request with the definition of its method.
+      // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- the transport decodes a request with its method's definition
       handle: (call, request) => this.#handle(call, call.method.name as MethodName, request as Requests[MethodName]),
       onRejected: (method, reason) => this.#count(method, reason),
     })

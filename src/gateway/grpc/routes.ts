@@ -72,6 +72,11 @@ function permissionOf(data: QueueData, id: number): number {
   return id < writeCount(data) ? Permission.WRITE : Permission.NONE
 }
 
+const isIn = (list: readonly Address[], { host, port }: Address): boolean =>
+  list.some((other) => other.host === host && other.port === port)
+
+const isIpv4 = ({ host }: Address): boolean => canonicalIp(host) !== undefined && !host.includes(':')
+
 /**
  * The client's own addresses, which also work through a load balancer. If they are all among the `known` gateways, the
  * other gateways follow: an SDK connects to the first address that responds, and moves on when that connection fails.
@@ -86,11 +91,8 @@ export function routeEndpoints(
     throw new StatusError('ILLEGAL_ACCESS_POINT', `the endpoints must be at most ${ADDRESSES_MAX} valid addresses`)
   }
   const asRequested = { scheme: requested?.scheme ?? 0, addresses: own }
-  const isIn = (list: readonly Address[], { host, port }: Address): boolean =>
-    list.some((other) => other.host === host && other.port === port)
   // SDKs accept several addresses only if they are IP addresses of one family.
   const others = known.filter((address) => !isIn(own, address))
-  const isIpv4 = ({ host }: Address): boolean => canonicalIp(host) !== undefined && !host.includes(':')
   if (others.length === 0 || !own.every((address) => isIn(known, address)) || !known.every(isIpv4)) return asRequested
   const addresses = [...own, ...others].slice(0, ADDRESSES_MAX)
   if (!['HTTP', 'NODE_JS'].includes(header(call, 'x-mq-language'))) return { scheme: AddressScheme.IPv4, addresses }

@@ -121,12 +121,14 @@ export function telemetryHandlers(deps: HandlerDeps & { readonly metadata: Metad
   }
 }
 
+const field = (holder: unknown, name: string): unknown =>
+  holder instanceof Map ? holder.get(name) : isObject(holder) ? holder[name] : undefined
+
+const isAmount = (value: unknown): value is number => typeof value === 'number' && value >= 0
+
 /** The broker stores a group's policy without validating it, so anything invalid gets RocketMQ's default. */
 function backoffPolicyOf({ retryMaxTimes, groupRetryPolicy: policy }: SubscriptionGroup): object {
   const maxAttempts = Math.min(Math.max(retryMaxTimes, 0) + 1, 2 ** 31 - 1)
-  const field = (holder: unknown, name: string): unknown =>
-    holder instanceof Map ? holder.get(name) : isObject(holder) ? holder[name] : undefined
-  const isAmount = (value: unknown): value is number => typeof value === 'number' && value >= 0
   if (policy.type === 'EXPONENTIAL') {
     const [initial, max, multiplier] = ['initial', 'max', 'multiplier'].map((name) =>
       [field(policy.exponentialRetryPolicy, name)].find(isAmount),

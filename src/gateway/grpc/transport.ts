@@ -287,6 +287,8 @@ export class Call extends Session {
   }
 }
 
+const raw = (bytes: Buffer): Buffer => bytes
+
 export class Transport {
   readonly #deps: TransportDeps
   readonly #server: Server
@@ -321,11 +323,11 @@ export class Transport {
           }),
       ],
     })
-    const raw = (bytes: Buffer): Buffer => bytes
     for (const { path } of served) this.#server.register(path, () => undefined, raw, raw, 'unary')
     this.#injector = this.#server.createConnectionInjector(ServerCredentials.createInsecure())
     // grpc-js has no public way to observe a partial message. Its version is pinned, and every test depends on this.
-    const [http2] = (Reflect.get(this.#server, 'http2Servers') as Map<Http2Server, unknown>).keys()
+    const servers: Map<Http2Server, unknown> = Reflect.get(this.#server, 'http2Servers')
+    const [http2] = servers.keys()
     this.#http2 = present(http2, 'the injector has an HTTP/2 server')
     this.#http2.prependListener('stream', (stream, headers) => this.#onStream(stream, headers))
   }

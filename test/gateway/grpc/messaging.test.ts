@@ -260,6 +260,8 @@ test('pulls from an offset and stores the offset', async () => {
   expect(await offsetOf('GetOffset', at)).toBe(2)
 })
 
+const node = (version: string) => ({ 'x-mq-language': 'HTTP', 'x-mq-client-version': version })
+
 describe('the endpoints of a route', () => {
   const known = [1, 2, 3].map((port) => ({ host: '10.0.0.1', port }))
   const text = (addresses: typeof known, headers = {}): string =>
@@ -276,7 +278,6 @@ describe('the endpoints of a route', () => {
   })
 
   test('form a valid grpc-js target for the known versions of the Node.js SDK', () => {
-    const node = (version: string) => ({ 'x-mq-language': 'HTTP', 'x-mq-client-version': version })
     expect(text(known.slice(0, 1), node('1.0.8'))).toBe('ipv4:10.0.0.1:1,10.0.0.1:2,10.0.0.1:3')
     expect(text(known.slice(0, 1), node('2.0.0'))).toBe('10.0.0.1:1')
   })

@@ -165,12 +165,13 @@ async function routes(script: Script, client: GrpcClient): Promise<void> {
   await script.step('no client id', anonymous.call('QueryRoute', { topic: resource('normal'), endpoints }))
 }
 
+// Zero values are omitted, because they may or may not be on the wire. Lite topics are not supported.
+const plain = ({ reply }: Outcome): unknown =>
+  JSON.parse(JSON.stringify(reply.settings), (name, value: unknown) =>
+    /lite/i.test(name) || value === 0 || value === '0' || value === false || value === '' ? undefined : value,
+  )
+
 async function settings(script: Script): Promise<void> {
-  // Zero values are omitted, because they may or may not be on the wire. Lite topics are not supported.
-  const plain = ({ reply }: Outcome): unknown =>
-    JSON.parse(JSON.stringify(reply.settings), (name, value: unknown) =>
-      /lite/i.test(name) || value === 0 || value === '0' || value === false || value === '' ? undefined : value,
-    )
   const producer = script.client()
   await script.step('heartbeat: before settings', producer.call('Heartbeat', { clientType: 1 }))
   await script.step('termination: before settings', producer.call('NotifyClientTermination', {}))
@@ -192,8 +193,9 @@ async function settings(script: Script): Promise<void> {
   await script.step('settings: invalid filter', script.client().asConsumer('normal', 'simple', 3, unreadable).first)
 }
 
+const inHours = (hours: number) => ({ messageType: 3, deliveryTimestamp: fromMs(Date.now() + hours * 3_600_000) })
+
 async function invalidSends(script: Script, client: GrpcClient): Promise<void> {
-  const inHours = (hours: number) => ({ messageType: 3, deliveryTimestamp: fromMs(Date.now() + hours * 3_600_000) })
   const many = Object.fromEntries(Array.from({ length: 129 }, (_, at) => [`p${at}`, 'v']))
   const sends: Readonly<Record<string, readonly object[]>> = {
     nothing: [],
@@ -321,9 +323,10 @@ async function ordering(script: Script, client: GrpcClient): Promise<void> {
   await script.received('receive: FIFO redelivered', 1, receive)
 }
 
+const delayed = (body: string, ms: number) =>
+  fixed('delay', body, { messageType: 3, deliveryTimestamp: fromMs(Date.now() + ms) })
+
 async function delays(script: Script, client: GrpcClient): Promise<void> {
-  const delayed = (body: string, ms: number) =>
-    fixed('delay', body, { messageType: 3, deliveryTimestamp: fromMs(Date.now() + ms) })
   const { reply } = await script.step('send: delayed', client.send(delayed('recalled', 3_600_000)), sent)
   const recall = (topic: string, recallHandle = reply.entries[0]?.recallHandle) =>
     client.call('RecallMessage', { topic: resource(topic), recallHandle })

@@ -43,7 +43,11 @@ async function onStock(): Promise<ReadonlyMap<string, string>> {
   try {
     await prepareGrpcScript(await leaderAddress(stock.namesrv))
     const proxy = await startProxy(stock)
-    return await runGrpcScript(proxy.endpoint).finally(() => proxy.close())
+    try {
+      return await runGrpcScript(proxy.endpoint)
+    } finally {
+      await proxy.close()
+    }
   } finally {
     await stock.close()
   }
