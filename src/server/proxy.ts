@@ -4,6 +4,7 @@ import { exposition, type Metric } from '../net/metrics/exposition.ts'
 import { MetricsServer } from '../net/metrics/metrics-server.ts'
 import { ClusterClient, type GroupStatus } from '../gateway/cluster/cluster-client.ts'
 import { GrpcGateway } from '../gateway/grpc/gateway.ts'
+import { grpcMetrics } from '../gateway/grpc/metrics.ts'
 import { ProxyGateway } from '../gateway/remoting/proxy-gateway.ts'
 import type { Clock } from '../lib/clock.ts'
 import type { ClusterSecret } from '../lib/cluster-secret.ts'
@@ -151,7 +152,7 @@ export class ProxyServer {
     const metrics = proxyFamilies.map((family) => ({ ...family, samples: samples[family.name] }))
     let text = ''
     const labels = { ...Object.fromEntries(this.#options.metricsLabel), node_type: 'proxy' }
-    for await (const chunk of exposition(metrics, labels)) text += chunk
+    for await (const chunk of exposition([...metrics, ...grpcMetrics(this.#grpc.stats)], labels)) text += chunk
     return text
   }
 }
