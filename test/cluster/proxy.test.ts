@@ -3,6 +3,10 @@ import { callAsync } from '../../src/broker/api/broker-api.ts'
 import type { Heartbeat } from '../../src/broker/api/shapes.ts'
 import { Admin, Producer, PushConsumer } from '../../src/client/index.ts'
 import type { Cluster, ClusterNode } from '../../src/index.ts'
+import { unusedPorts } from '../../src/cluster/free-ports.ts'
+import { LanguageCode, Version } from '../../src/lib/client-versions.ts'
+import { systemRandom } from '../../src/lib/prng.ts'
+import { GrpcClient, message } from '../../testkit/grpc-client.ts'
 import { errorCode } from '../../src/lib/errors.ts'
 import { decodeRecords } from '../../src/message/record.ts'
 import { TopicRouteData } from '../../src/remoting/bodies/route.ts'
@@ -33,6 +37,23 @@ const bodiesOf = (slices: readonly Buffer[]): string[] =>
   decodeRecords(Buffer.concat(slices)).map(({ body }) => body.toString())
 
 describe('remoting through a proxy', () => {
+  test('asks Java clients to reconnect while it stops', async () => {
+    const { proxy, address } = await startProxy((await clusterWithTopic(1)).namesrv)
+    const client = opened(new RemotingClient(local))
+    const queue = { topic, queueId: 0, consumerGroup: group, bname: 'broker-a' }
+    // A long poll keeps the connection open.
+    const poll = { code: RequestCode.NOTIFICATION, header: { ...queue, pollTime: PATIENT_MS, bornTime: 0 } }
+    client.invoke(address, poll, PATIENT_MS).catch(() => undefined)
+    const query = { code: RequestCode.GET_MAX_OFFSET, header: queue, language: LanguageCode.JAVA }
+    const codeFor = async (version: number) => (await client.invoke(address, { ...query, version }, PATIENT_MS)).code
+    expect(await codeFor(Version.V5_3_3)).toBe(ResponseCode.SUCCESS)
+    const closed = proxy.close(PATIENT_MS)
+    expect(await codeFor(Version.V5_3_3)).toBe(ResponseCode.GO_AWAY)
+    expect(await codeFor(Version.V5_0_0)).toBe(ResponseCode.SUCCESS)
+    client.close()
+    await closed
+  })
+
   test('names the proxy in routes and reaches every group', async () => {
     const { namesrv } = await clusterWithTopic(1, 2)
     const { address } = await startProxy(namesrv)
@@ -81,6 +102,24 @@ describe('remoting through a proxy', () => {
     expect(await invoke(second, RequestCode.ACK_MESSAGE, { offset: 0, extraInfo })).toMatchObject({ code: 0 })
     expect(bodiesOf([(await invoke(second, RequestCode.POP_MESSAGE, pop)).body])).toEqual(['b'])
   })
+})
+
+test('serves gRPC, with receipts that any proxy accepts, and reports its state', async () => {
+  const { namesrv } = await clusterWithTopic(1)
+  const [metricsPromExporterPort = 0] = await unusedPorts(1, systemRandom)
+  const first = await startProxy(namesrv, { metricsExporterType: 'PROM', metricsPromExporterPort })
+  const one = opened(new GrpcClient(`127.0.0.1:${first.proxy.grpcPort}`))
+  const two = opened(new GrpcClient(`127.0.0.1:${(await startProxy(namesrv)).proxy.grpcPort}`))
+  await one.asConsumer(topic, group).first
+  const received = await until('a message', async () => {
+    expect((await one.send(message(topic, 'x'))).code).toBe('OK')
+    return (await one.receive(topic, group)).messages[0]
+  })
+  const get = (path: string): Promise<Response> => fetch(`http://127.0.0.1:${metricsPromExporterPort}${path}`)
+  expect(await (await get('/ready')).text()).toBe('ready\n')
+  expect(await (await get('/metrics')).text()).toMatch(/^raftmq_proxy_leader_connected\{.*broker="broker-a".*\} 1$/m)
+  await first.proxy.close(0)
+  expect((await two.settle('AckMessage', group, received)).code).toBe('OK')
 })
 
 describe('a remote group', () => {
