@@ -89,7 +89,7 @@ test('directory options reject an empty string', async () => {
 })
 
 /** Commands that run servers, or that read or write raw data. */
-const withoutJson = ['namesrv', 'broker', 'produce', 'kv get', 'export']
+const withoutJson = ['namesrv', 'broker', 'proxy', 'produce', 'kv get', 'export']
 
 test('all other commands support --json', async () => {
   const missing: string[] = []

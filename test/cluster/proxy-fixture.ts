@@ -50,7 +50,7 @@ export async function startProxy(
 export async function clusterClient({ namesrv }: Cluster, log = silentLog): Promise<ClusterClient> {
   const deps = { ...local, log, clusterSecret, sockets: nodeSockets, namesrvs: () => [namesrv], holdMs: PATIENT_MS }
   const client = opened(new ClusterClient(deps))
-  await client.brokerNames()
+  void client.brokerNames().catch(() => undefined)
   await until(
     'the leaders are known',
     () => client.groups.length > 0 && client.groups.every((group) => group.hasLeader),

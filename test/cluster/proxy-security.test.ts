@@ -126,7 +126,7 @@ test("groups verify the client's own credentials and address", async () => {
 
   const { address } = await startProxy(namesrv, { authenticationEnabled: true, authorizationEnabled: true })
   const remoting = opened(new RemotingClient(local))
-  const header = { a: 'p', b: 'Orders', c: 'TBW102', d: 4, e: 0, f: 0, g: 1, h: 0, n: 'broker-a' }
+  const header = { a: 'p', b: 'Orders', c: 'TBW102', d: 4, e: 0, f: 0, g: 0, h: 0, n: 'broker-a' }
   const request = { code: RequestCode.SEND_MESSAGE_V2, header, body: Buffer.from('x') }
   const valid = requestSigner(app)(request)
   const codes = [

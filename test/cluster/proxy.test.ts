@@ -43,7 +43,7 @@ describe('remoting through a proxy', () => {
     const queue = { topic, queueId: 0, consumerGroup: group, bname: 'broker-a' }
     // A long poll keeps the connection open.
     const poll = { code: RequestCode.NOTIFICATION, header: { ...queue, pollTime: PATIENT_MS, bornTime: 0 } }
-    client.invoke(address, poll, PATIENT_MS).catch(() => undefined)
+    const held = client.invoke(address, poll, PATIENT_MS).catch(errorCode)
     const query = { code: RequestCode.GET_MAX_OFFSET, header: queue, language: LanguageCode.JAVA }
     const codeFor = async (version: number) => (await client.invoke(address, { ...query, version }, PATIENT_MS)).code
     expect(await codeFor(Version.V5_3_3)).toBe(ResponseCode.SUCCESS)
@@ -51,6 +51,7 @@ describe('remoting through a proxy', () => {
     expect(await codeFor(Version.V5_3_3)).toBe(ResponseCode.GO_AWAY)
     expect(await codeFor(Version.V5_0_0)).toBe(ResponseCode.SUCCESS)
     client.close()
+    expect(await held).toBe('REMOTING_CONNECTION_CLOSED')
     await closed
   })
 
@@ -91,7 +92,7 @@ describe('remoting through a proxy', () => {
       client.invoke(address, { code, header: { ...queue, ...header }, body }, PATIENT_MS)
     const send = { producerGroup: 'p', defaultTopic: 'TBW102', defaultTopicQueueNums: 4, sysFlag: 0, flag: 0 }
     for (const body of ['a', 'b'])
-      await invoke(first, RequestCode.SEND_MESSAGE, { ...send, bornTimestamp: Date.now() }, Buffer.from(body))
+      await invoke(first, RequestCode.SEND_MESSAGE, { ...send, bornTimestamp: 0 }, Buffer.from(body))
     // An ordered queue delivers the next message only after the acknowledgement.
     const pop = { maxMsgNums: 1, invisibleTime: 600_000, pollTime: 0, bornTime: 0, initMode: 0, order: true }
     const popped = await invoke(first, RequestCode.POP_MESSAGE, pop)

@@ -28,7 +28,9 @@ const FRESH_MS = 1_000
 const SWEEP_MS = 10_000
 /** Several times the interval at which clients query routes. */
 const UNUSED_MS = 300_000
-const TIMEOUT_MS = 1_000
+const TIMEOUT_MS = 3_000
+/** Applies if there is another name server to ask. */
+const FAILOVER_TIMEOUT_MS = 1_000
 const TOPICS_MAX = 20_000
 const QUERIES_MAX = 4_096
 /** The longest valid name is that of a POP retry topic. */
@@ -139,11 +141,12 @@ export class RouteDirectory {
   async #ask<T>(request: Request, decode: (body: Buffer) => T | undefined): Promise<T | undefined> {
     const { client, namesrvs } = this.#deps
     const [addresses, first] = [namesrvs(), this.#preferred]
+    const timeoutMs = addresses.length > 1 ? FAILOVER_TIMEOUT_MS : TIMEOUT_MS
     let hasResponse = false
     for (let at = first; at < first + addresses.length; at++) {
       const address = addresses[at % addresses.length] ?? ''
       try {
-        const { code, body } = await client.invoke(address, request, TIMEOUT_MS)
+        const { code, body } = await client.invoke(address, request, timeoutMs)
         const result = code === ResponseCode.SUCCESS ? decode(body) : undefined
         if (code !== ResponseCode.SUCCESS && code !== ResponseCode.TOPIC_NOT_EXIST) continue
         if (!hasResponse) this.#preferred = at % addresses.length
