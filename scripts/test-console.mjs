@@ -2,6 +2,7 @@
 // (npm run test:console -- --grep login). --install-chromium installs Debian's package if no browser is on the PATH.
 import { existsSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
+import { stripVTControlCharacters } from 'node:util'
 import { findChromium } from './external-tools.mjs'
 import { build, install, main, readJson, root, runNode, summary, tool } from './steps.mjs'
 
@@ -23,12 +24,17 @@ await main(async (args) => {
   const project = args.some((arg) => arg.startsWith('--project')) ? [] : ['--project=tests']
   const options = ['--config=console', '--reporter=list,json', ...args.filter((arg) => arg !== INSTALL), ...project]
   const code = await runNode(tool('@playwright/test', 'playwright'), ['test', ...options], {
-    env: { CHROMIUM_PATH: chromium, PLAYWRIGHT_JSON_OUTPUT_FILE: results },
+    // The sample data's consumers fail on purpose.
+    env: {
+      NODE_OPTIONS: '--disable-warning=RaftmqWarning',
+      CHROMIUM_PATH: chromium,
+      PLAYWRIGHT_JSON_OUTPUT_FILE: results,
+    },
   })
   if (!existsSync(results)) return code
   const report = readJson(results)
   for (const { file, title, tests } of specsOf(report).filter(({ ok }) => !ok)) {
-    const reason = tests[0].results[0]?.error?.message ?? ''
+    const reason = stripVTControlCharacters(tests[0].results[0]?.error?.message ?? '')
     console.log(`✗ console/test/${file} ${title}\n${reason.replaceAll(/^/gm, '    ')}`)
   }
   console.log(

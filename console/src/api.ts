@@ -60,7 +60,8 @@ export function useApi<Name extends RouteName>(
   return useQuery<Output<Name>>({
     queryKey: [name, input],
     queryFn: () => call(name, input),
-    refetchInterval: pollMs,
+    // Repeating a denied request would only fill the broker's log.
+    refetchInterval: ({ state: { error } }) => !(error instanceof RequestError && error.status === 403) && pollMs,
     refetchOnWindowFocus: pollMs !== false,
     enabled,
     ...(keepPrevious && { placeholderData: keepPreviousData }),

@@ -48,7 +48,7 @@ export class TestCluster {
       'authorizationEnabled=true',
       `initAuthenticationUser=${JSON.stringify(ADMIN)}`,
     )
-    await this.#run(['namesrv', '-c', namesrv], /boot success|started|ready/)
+    await this.#run(['namesrv', '-c', namesrv], 'is listening')
     await this.#run(['broker', '-c', broker], 'started')
     const ready = await this.#run(
       ['console', '-n', this.namesrv, '--port', '0', '--login', '--json'],

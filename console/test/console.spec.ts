@@ -130,11 +130,14 @@ test('an offset reset shows its effect before it is applied', async ({ page, sha
   await expect(row(page, 'replay')).toBeHidden()
 })
 
-test('a dead letter is resent', async ({ page }) => {
+test('dead letters are resent', async ({ page, shared }) => {
+  const retries = async () =>
+    (await shared.api('tailMessages', { topic: '%RETRY%billing' })).items.map(({ keys }) => keys[0])
   await page.goto('/groups/billing/dead-letters')
-  await act(page, button(row(page, 'payment-1'), 'Resend'))
-  await expect(row(page, 'payment-1').getByText('Resent', { exact: true })).toBeVisible()
-  await expect(row(page, 'payment-2')).toContainText('Not resent')
+  await act(page, button(row(page, 'payment-2'), 'Resend'))
+  await expect.poll(retries).toEqual(['payment-2'])
+  await act(page, 'Resend all')
+  await expect(page.getByRole('cell', { name: 'Resent', exact: true })).toHaveCount(2)
 })
 
 test('clients that subscribe differently are reported', async ({ page, shared: { namesrv } }) => {

@@ -15,7 +15,7 @@ import {
   Users,
   Zap,
 } from 'lucide-react'
-import { useState, type ReactNode } from 'react'
+import { useEffect, useState, type KeyboardEvent, type ReactNode } from 'react'
 import { NavLink, useLocation, useNavigate } from 'react-router'
 import { call, useApi, useCluster, type Session } from '../api.ts'
 import { language, setLanguage, t } from '../i18n/index.ts'
@@ -34,7 +34,9 @@ const sectionsOf = ({ chaos }: Session) => [
 ]
 
 export function Shell({ session, children }: { readonly session: Session; readonly children: ReactNode }) {
-  const section = useLocation().pathname.split('/')[1]
+  const { pathname } = useLocation()
+  const section = pathname.split('/')[1]
+  useEffect(() => void scrollTo(0, 0), [pathname])
   return (
     <div className="shell">
       <a className="skip-link" href="#main">
@@ -153,6 +155,16 @@ function Palette({ session }: { readonly session: Session }) {
     ...topics.map(({ topic }) => ({ to: topicPath(topic), label: topic, icon: Layers })),
     ...groups.map(({ group }) => ({ to: groupPath(group), label: group, icon: Users })),
   ]
+  const targets = [...pages, ...(query === '' ? [] : resources)].filter(({ label }) =>
+    label.toLowerCase().includes(query.trim().toLowerCase()),
+  )
+  // Spotlight selects its first action only when the query changes, which is before the server's results arrive.
+  const openFirst = ({ key, nativeEvent }: KeyboardEvent): void => {
+    const selected = document.querySelector('.mantine-Spotlight-action[data-selected]')
+    if (key !== 'Enter' || nativeEvent.isComposing || selected !== null || targets[0] === undefined) return
+    void navigate(targets[0].to)
+    spotlight.close()
+  }
   const label = t('Go to a page, topic or consumer group')
   return (
     <Spotlight
@@ -160,8 +172,14 @@ function Palette({ session }: { readonly session: Session }) {
       onQueryChange={setQuery}
       tagsToIgnore={[]}
       nothingFound={t('No matches')}
-      searchProps={{ placeholder: label, 'aria-label': label, maxLength: 255, leftSection: <Search size={18} /> }}
-      actions={[...pages, ...(query === '' ? [] : resources)].map(({ to, label, icon: Icon }) => ({
+      searchProps={{
+        placeholder: label,
+        'aria-label': label,
+        maxLength: 255,
+        onKeyDown: openFirst,
+        leftSection: <Search size={18} />,
+      }}
+      actions={targets.map(({ to, label, icon: Icon }) => ({
         id: to,
         label,
         leftSection: <Icon size={17} />,

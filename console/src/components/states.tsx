@@ -2,7 +2,7 @@
 import { Alert, Button, Skeleton, Stack } from '@mantine/core'
 import type { UseQueryResult } from '@tanstack/react-query'
 import { CloudOff, Lock, SearchX, TriangleAlert, type LucideIcon } from 'lucide-react'
-import { Component, type ReactNode } from 'react'
+import { Component, useState, type ReactNode } from 'react'
 import { RequestError } from '../api.ts'
 import { clock } from '../format.ts'
 import { t } from '../i18n/index.ts'
@@ -83,7 +83,11 @@ interface LoadedProps<Data> {
 
 /** Renders a query's data. During an outage the last data stays visible, marked as out of date. */
 export function Loaded<Data>({ query, children }: LoadedProps<Data>) {
-  const { data, error, refetch, dataUpdatedAt } = query
+  const { data, refetch, dataUpdatedAt, errorUpdateCount } = query
+  // A query without data forgets its error while it polls again, which would make the page flicker.
+  const [lastError, setLastError] = useState(query.error)
+  if (query.error !== null && query.error !== lastError) setLastError(query.error)
+  const error = query.error ?? (data === undefined && errorUpdateCount > 0 ? lastError : null)
   const isOutage = (statusOf(error) ?? 0) === 0 || (statusOf(error) ?? 0) >= 429
   if (error !== null && (data === undefined || !isOutage)) return <Failure error={error} retry={refetch} />
   if (data === undefined) {

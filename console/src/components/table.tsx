@@ -82,7 +82,10 @@ export function Pager({ page, pageSize, total, onChange }: PagerProps) {
         hideWithOnePage={page === 1}
         value={page}
         total={Math.ceil(total / pageSize)}
-        onChange={onChange}
+        onChange={(page) => {
+          onChange(page)
+          scrollTo(0, 0)
+        }}
         getControlProps={(control) => ({ 'aria-label': control === 'next' ? t('Next page') : t('Previous page') })}
       />
     </div>

@@ -111,8 +111,8 @@ export const zh = {
   Enabled: '启用',
   Encoding: '编码',
   'Entries behind': '落后条目数',
-  'Every dead letter that was not resent yet is delivered to {group} again.':
-    '所有尚未重发的死信将再次投递给 {group}。',
+  'Every dead letter that is not marked as resent is delivered to {group} again, and marked.':
+    '所有未标记为已重发的死信将再次投递给 {group}，并被标记。',
   Failed: '失败',
   'Failed sends': '发送失败',
   Fault: '故障',
@@ -225,7 +225,6 @@ export const zh = {
   'not acknowledged': '未确认',
   'Not consumed yet': '尚未消费',
   'Not found': '未找到',
-  'Not resent': '未重发',
   'Not responding': '无响应',
   'Not responding for {time}': '已 {time} 无响应',
   'Not subscribed': '未订阅',
@@ -365,7 +364,8 @@ export const zh = {
   'The group lost its leader': '该组失去 Leader',
   'The learner is promoted and this node is removed permanently, in one step.': '提升 Learner，同时永久移除此节点。',
   'The load failed': '负载运行失败',
-  'The message is delivered to {group} again.': '该消息将再次投递给 {group}。',
+  'The message is delivered to {group} again. It is not marked as resent, so "Resend all" includes it.':
+    '该消息将再次投递给 {group}。它不会被标记为已重发，因此“全部重发”仍会包含它。',
   'The node becomes a voter and counts towards the majority.': '该节点将成为投票成员，并计入多数派。',
   'The node is cut off from the other nodes, but clients can still reach it.':
     '该节点与其他节点断开，但客户端仍可访问它。',

@@ -34,12 +34,7 @@ export function DeadLetters({ group, total }: { readonly group: string; readonly
                   {
                     header: t('State'),
                     kind: 'nowrap',
-                    cell: ({ isResent }) =>
-                      isResent ? (
-                        <Badge color="teal">{t('Resent')}</Badge>
-                      ) : (
-                        <Badge color="orange">{t('Not resent')}</Badge>
-                      ),
+                    cell: ({ isResent }) => isResent && <Badge color="teal">{t('Resent')}</Badge>,
                   },
                   {
                     header: t('Actions'),
@@ -67,8 +62,10 @@ function Resend({ group, messageId }: { readonly group: string; readonly message
       button={SMALL}
       message={
         isAll
-          ? t('Every dead letter that was not resent yet is delivered to {group} again.', { group })
-          : t('The message is delivered to {group} again.', { group })
+          ? t('Every dead letter that is not marked as resent is delivered to {group} again, and marked.', { group })
+          : t('The message is delivered to {group} again. It is not marked as resent, so "Resend all" includes it.', {
+              group,
+            })
       }
       submit={t('Resend')}
       run={async (fields) => {
