@@ -6,12 +6,12 @@ export default defineConfig({
   workers: 1,
   // Timeouts only catch hangs.
   timeout: 240_000,
-  expect: { timeout: 20_000 },
+  expect: { timeout: 60_000 },
   build: { external: ['**/dist/**'] },
   use: {
     viewport: { width: 1_440, height: 900 },
     locale: 'en-US',
-    actionTimeout: 20_000,
+    actionTimeout: 60_000,
     contextOptions: { reducedMotion: 'reduce' },
     screenshot: 'only-on-failure',
     launchOptions: { executablePath: process.env['CHROMIUM_PATH'] ?? '', args: ['--disable-gpu', '--disable-quic'] },

@@ -7,6 +7,8 @@ export const zh = {
   'A message that fails more often becomes a dead letter.': '超过此次数仍失败的消息会成为死信。',
   'A point in time': '指定时间',
   'A property must look like name=value, got {line}': '属性格式应为 name=value，实际为 {line}',
+  'A repeated message is stored only once within this time. 0 turns this off.':
+    '在此时间内，重复的消息只存储一次。0 表示关闭。',
   'A super user may do everything, regardless of rules.': '超级用户不受规则限制，可执行任何操作。',
   Acknowledged: '已确认',
   'Acknowledged messages can be lost if a majority of the nodes loses power.': '多数节点断电时，已确认的消息可能丢失。',
@@ -82,6 +84,8 @@ export const zh = {
   'Dead letters': '死信',
   'Dead letters are on the page of their consumer group.': '死信位于所属消费者组的页面。',
   Decision: '决策',
+  Deduplication: '去重',
+  'Deduplication window in seconds': '去重窗口（秒）',
   Degraded: '降级',
   'Delay in seconds': '延迟（秒）',
   'Delayed messages wait here until they are due.': '延迟消息在到期前会显示在这里。',
@@ -367,8 +371,8 @@ export const zh = {
   'The message is delivered to {group} again. It is not marked as resent, so "Resend all" includes it.':
     '该消息将再次投递给 {group}。它不会被标记为已重发，因此“全部重发”仍会包含它。',
   'The node becomes a voter and counts towards the majority.': '该节点将成为投票成员，并计入多数派。',
-  'The node is cut off from the other nodes, but clients can still reach it.':
-    '该节点与其他节点断开，但客户端仍可访问它。',
+  'The node is cut off from the other nodes, but clients can still reach it. With async replication, this loses messages.':
+    '该节点与其他节点断开，但客户端仍可访问它。在异步复制模式下，这会导致消息丢失。',
   'The node leaves the group and exits, and its ID cannot be reused. A group of two tolerates no failure.':
     '该节点将离开组并退出，其 ID 不能再使用。两个节点的组无法容忍任何故障。',
   'The oldest message': '最早的消息',

@@ -237,7 +237,9 @@ function InjectFault({ fault, broker }: { readonly fault: ChaosEvent['fault']; r
       isolate: [
         Unplug,
         t('Isolate leader'),
-        t('The node is cut off from the other nodes, but clients can still reach it.'),
+        t(
+          'The node is cut off from the other nodes, but clients can still reach it. With async replication, this loses messages.',
+        ),
       ],
     } as const
   )[fault]

@@ -7,7 +7,7 @@ import { Page, Panel, Stat, TabRoutes } from '../components/page.tsx'
 import { SendMessage } from '../components/send-message.tsx'
 import { Empty, Loaded } from '../components/states.tsx'
 import { DataTable } from '../components/table.tsx'
-import { count, dateTime, relativeTime } from '../format.ts'
+import { count, dateTime, duration, relativeTime } from '../format.ts'
 import { t } from '../i18n/index.ts'
 import { groupPath, topicPath } from '../url-state.ts'
 import { KindBadge, permissionLabel, TopicFields, topicSettingsOf } from './topics.tsx'
@@ -137,6 +137,7 @@ function Settings({ topic, kind, settings }: Topic) {
           { header: t('Permission'), cell: ({ permission }) => permissionLabel(permission) },
           { header: t('Message type'), cell: ({ messageType }) => messageType ?? t('Any') },
           { header: t('Ordered'), cell: ({ ordered }) => (ordered ? t('Yes') : t('No')) },
+          { header: t('Deduplication'), cell: ({ deduplicationWindowMs: ms }) => (ms > 0 ? duration(ms) : t('No')) },
           { header: t('Read queues'), kind: 'number', cell: ({ readQueues }) => readQueues },
           { header: t('Write queues'), kind: 'number', cell: ({ writeQueues }) => writeQueues },
           {

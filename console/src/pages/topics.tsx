@@ -86,6 +86,7 @@ export const topicSettingsOf = (fields: Fields) => ({
   permission: fields.oneOf('permission', PERMISSIONS),
   messageType: MESSAGE_TYPES.find((type) => type === fields.text('messageType')),
   ordered: fields.checked('ordered'),
+  deduplicationWindowMs: Math.round(fields.number('deduplication') * 1_000),
 })
 
 export function TopicFields({ current }: { readonly current?: Topic['settings'][number] }) {
@@ -137,6 +138,15 @@ export function TopicFields({ current }: { readonly current?: Topic['settings'][
           data={PERMISSIONS.map((value) => ({ value, label: permissionLabel(value) }))}
         />
       </Group>
+      <TextInput
+        name="deduplication"
+        type="number"
+        min={0}
+        step="any"
+        label={t('Deduplication window in seconds')}
+        description={t('A repeated message is stored only once within this time. 0 turns this off.')}
+        defaultValue={(current?.deduplicationWindowMs ?? 0) / 1_000}
+      />
       <Switch name="ordered" label={t('Ordered')} defaultChecked={current?.ordered ?? false} />
     </>
   )
