@@ -27,6 +27,7 @@ const guides = [
     'Failover for stock clients': '/docs/operations/failover',
     Proxy: '/docs/operations/proxy',
     'Containers and Kubernetes': '/docs/operations/containers',
+    'Web console': '/docs/operations/console',
     'HTTP API': '/docs/operations/http-api',
     Security: '/docs/operations/security',
     TLS: '/docs/operations/tls',

@@ -1,5 +1,5 @@
 import { Area, AreaChart, CartesianGrid, ReferenceArea, ReferenceLine, Tooltip, XAxis, YAxis } from 'recharts'
-import { clock } from '../format.ts'
+import { bytes, clock } from '../format.ts'
 
 export interface PlotProps {
   readonly points: readonly { readonly atMs: number }[]
@@ -16,12 +16,13 @@ export interface PlotProps {
 const AXIS = { tickLine: false, axisLine: false, tick: { fill: 'var(--muted)', fontSize: 11 } }
 const MARK = 'var(--bad)'
 
-/** Five ticks from zero, in round multiples of a quarter of `minTop`, that cover `max`. */
-function valueTicks(max: number, minTop: number): number[] {
-  const base = minTop / 4
-  const magnitude = 10 ** Math.floor(Math.log10(Math.max(1, max / minTop)))
-  const factor = [1, 2, 3, 5, 10].find((one) => one * magnitude * minTop >= max) ?? 10
-  return [0, 1, 2, 3, 4].map((step) => step * factor * magnitude * base)
+/** Five ticks from zero that cover `max`, in steps that are round in binary for bytes, and otherwise in decimal. */
+function valueTicks(max: number, minTop: number, isBinary: boolean): number[] {
+  const ratio = Math.max(1, max / minTop)
+  const magnitude = 10 ** Math.floor(Math.log10(ratio))
+  const decimal = magnitude * ([1, 2, 3, 5].find((one) => one * magnitude >= ratio) ?? 10)
+  const top = minTop * (isBinary ? 2 ** Math.ceil(Math.log2(ratio)) : decimal)
+  return [0, 1, 2, 3, 4].map((step) => (step * top) / 4)
 }
 
 /** Ticks at round times, so that they scroll with the data. */
@@ -36,10 +37,10 @@ export default function Plot({ points, lines, fromMs, toMs, format, minTop, mark
   const shown = points.filter(({ atMs }) => atMs >= fromMs)
   const has = (index: number, key: string): boolean => typeof Reflect.get(shown[index] ?? {}, key) === 'number'
   const values = shown.flatMap((point) => lines.map(({ key }) => Number(Reflect.get(point, key))))
-  const ticks = valueTicks(Math.max(0, ...values), minTop)
+  const ticks = valueTicks(Math.max(0, ...values), minTop, format === bytes)
   const recent = marks.filter(({ atMs, untilMs = atMs }) => untilMs >= fromMs)
   return (
-    <AreaChart responsive width="100%" height="100%" data={shown} margin={{ top: 8, right: 16, bottom: 0, left: 0 }}>
+    <AreaChart responsive width="100%" height="100%" data={shown} margin={{ top: 8, right: 26, bottom: 0, left: 0 }}>
       <CartesianGrid vertical={false} stroke="var(--line)" />
       <XAxis
         {...AXIS}
