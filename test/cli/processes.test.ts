@@ -71,6 +71,26 @@ test('up prints one JSON line when ready, restarts a killed node and shuts down 
   expect(others.filter(isAlive)).toEqual([])
 }, 60_000)
 
+test('up serves the console and metrics, and a separate console reaches the same cluster', async () => {
+  const up = raftmq(...(await upArguments()), '--nodes', '1', '--console-port', '0')
+  await up.waitForOutput(READY)
+  const ready = JSON.parse(up.output())
+  for (const address of [ready.namesrvMetrics, ready.nodes[0].metrics])
+    expect(await (await fetch(`http://${address}/metrics`)).text()).toContain('raftmq_event_loop_delay_seconds_bucket')
+  const creation = { method: 'POST', headers: { 'content-type': 'application/json' }, body: '{"topic":"orders"}' }
+  expect(await (await fetch(`${ready.console}/api/v1/topics`, creation)).json()).toEqual({})
+
+  const exposed = raftmq('console', '-n', ready.namesrv, '--host', '0.0.0.0', '--port', '0')
+  expect(await exposed.exit).toBe(1)
+  expect(exposed.errors()).toContain('--tls-cert')
+  const separate = raftmq('console', '-n', ready.namesrv, '--port', '0', '--json')
+  await separate.waitForOutput(READY)
+  const topics = await fetch(`${JSON.parse(separate.output()).console}/api/v1/topics`)
+  expect(await topics.json()).toMatchObject({ items: [{ topic: 'orders' }] })
+  separate.child.kill('SIGTERM')
+  expect(await separate.exit).toBe(0)
+})
+
 test('up reports the stored mode and warns if --flush differs from it', async () => {
   const args = [...(await upArguments()), '--nodes', '1']
   const up = raftmq(...args)

@@ -9,6 +9,7 @@ import {
   writeNodeProperties,
   localNamesrvOptions,
 } from '../../src/cluster/cluster-directory.ts'
+import { present } from '../../src/lib/assert.ts'
 import { describeCluster, describeClusterJson, modeMismatchWarnings } from '../../src/cli/support/cluster-report.ts'
 import {
   checkNamesrvPort,
