@@ -102,6 +102,16 @@ describe('local cluster plan', () => {
     expect(statSync(file).mode & 0o777).toBe(0o600)
   })
 
+  test('moves a generated metrics port with --port, and keeps one that the user chose', () => {
+    const dir = temporaryDirectory()
+    const planAt = (port: number) => present(planCluster({ ...request, dir, ports: portsFrom(port) })[0], 'a node')
+    const metricsPort = () => withUserSettings(planAt(20_000)).properties.get('metricsPromExporterPort')
+    const file = writeNodeProperties(planAt(10_911), 'namesrv:1')
+    expect(metricsPort()).toBe('20003')
+    writeFileSync(file, readFileSync(file, 'utf8').replace('10914', '5557'))
+    expect(metricsPort()).toBe('5557')
+  })
+
   test('adds a .gitignore only to a directory that it creates', () => {
     const project = temporaryDirectory()
     const directory = join(project, '.raftmq')
