@@ -187,7 +187,7 @@ test('up honors --no-restart, and nodes exit when their supervisor is killed', a
   up.child.kill('SIGKILL')
   await up.exit
   const again = raftmq(...(await upArguments()))
-  await again.waitForOutput('\n')
+  await again.waitForOutput(READY)
   const [survivor = 0] = pidsOf(again.output())
   again.child.kill('SIGKILL')
   await expect.poll(() => isAlive(survivor), { timeout: 20_000 }).toBe(false)
