@@ -20,6 +20,7 @@ const install = {
 /** These steps mostly wait for elections, delays and retries, and are sensitive to CPU starvation. */
 const inRealTime = [
   { name: 'Toxiproxy', minutes: 10, command: () => script('toxiproxy') },
+  { name: 'HAProxy', minutes: 10, command: () => script('haproxy') },
   { name: 'test', minutes: 20, command: () => script('test') },
   { name: 'check', minutes: 10, command: () => script('check') },
   { name: 'docs', minutes: 15, command: () => script('docs') },
@@ -28,6 +29,7 @@ const inRealTime = [
   { name: 'console', minutes: 20, command: () => script('test-console', '--install-chromium') },
   { name: 'interop', minutes: 45, command: () => script('test-interop', '--quick') },
   { name: 'chaos', minutes: 20, command: () => script('chaos', '--smoke') },
+  { name: 'failover', minutes: 15, command: () => script('chaos-failover', '--smoke') },
   { name: 'fuzz', minutes: 10, command: () => script('fuzz', '--seconds', '30', '--seed', '1') },
 ]
 

@@ -21,6 +21,8 @@ const simulation = [
 const chaos = [
   { name: 'chaos', args: ['--rounds', '20', '--record'] },
   { name: 'chaos', args: ['--scenario', 'partition-follower-10min', '--scenario', 'flapping-10min', '--record'] },
+  { name: 'haproxy', args: [] },
+  { name: 'chaos-failover', args: [] },
 ]
 
 const chaosModes = [

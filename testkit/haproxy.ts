@@ -13,12 +13,17 @@ export interface HaproxyOptions {
   readonly healthPort: number
 }
 
-/** The process logs the state changes of the nodes to its standard error. */
-export function startHaproxy({ bind, nodes, healthPort }: HaproxyOptions): ChildProcess {
+/** The command line, and the environment variables that replace the addresses in the file. */
+export function haproxyCommand({ bind, nodes, healthPort }: HaproxyOptions) {
   const addresses = Object.fromEntries(nodes.map((address, at) => [`RAFTMQ_N${at}`, address]))
-  // The limit of the shipped file may exceed the descriptors that a test process gets.
-  return spawn('haproxy', ['-db', '-n', '200', '-f', join(checkout, 'deploy/haproxy/haproxy.cfg')], {
-    env: { ...process.env, ...addresses, RAFTMQ_BIND: bind, RAFTMQ_HEALTH_PORT: String(healthPort) },
-    stdio: ['ignore', 'ignore', 'pipe'],
-  })
+  return {
+    // The connection limit of the file may exceed the descriptors that a test process gets.
+    command: ['haproxy', '-db', '-n', '200', '-f', join(checkout, 'deploy/haproxy/haproxy.cfg')],
+    env: { ...addresses, RAFTMQ_BIND: bind, RAFTMQ_HEALTH_PORT: String(healthPort) },
+  }
+}
+
+export function startHaproxy(options: HaproxyOptions): ChildProcess {
+  const { command, env } = haproxyCommand(options)
+  return spawn('haproxy', command.slice(1), { env: { ...process.env, ...env }, stdio: 'ignore' })
 }

@@ -59,6 +59,7 @@ export interface UpCluster {
   /** The URL of the web console. */
   readonly console: string
   readonly namesrv: string
+  readonly groups: readonly { readonly stableAddress?: string }[]
   /** The gRPC endpoints, `host:port;…`. */
   readonly grpc: string
   /** The nodes at startup. A restarted node has a new `pid`; see `status`. */
@@ -112,8 +113,8 @@ export async function raftmqUp({
       reject(new Error(`raftmq up exited with code ${code} before it was ready:\n${stderr}`)),
     )
   }).finally(() => clearTimeout(timer))
-  const { namesrv, nodes, console, grpc } = parseJson<Pick<UpCluster, 'namesrv' | 'nodes' | 'console' | 'grpc'>>(line)
-  return { namesrv, nodes, console, grpc, status: () => status(namesrv), stderr: () => stderr, stop: () => stop(child) }
+  const { namesrv, groups, nodes, console, grpc } = parseJson<Pick<UpCluster, 'namesrv' | 'groups' | 'nodes' | 'console' | 'grpc'>>(line)
+  return { namesrv, groups, nodes, console, grpc, status: () => status(namesrv), stderr: () => stderr, stop: () => stop(child) }
 }
 
 async function status(namesrv: string): Promise<readonly NodeStatus[]> {

@@ -2,6 +2,7 @@ import type { Scenario } from '../scenario.ts'
 import { consume } from './consume.ts'
 import { failover } from './failover.ts'
 import { idempotence } from './idempotence.ts'
+import { hop } from './hop.ts'
 import { micro } from './micro.ts'
 import { modes } from './modes.ts'
 import { overload } from './overload.ts'
@@ -23,6 +24,7 @@ export const scenarios: readonly Scenario[] = [
   start,
   restart,
   failover,
+  hop,
   overload,
   soak,
   micro,

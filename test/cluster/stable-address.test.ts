@@ -97,7 +97,6 @@ describe.runIf(hasLoopbackRange)('a group with a stable address', () => {
     async () => {
       const { namesrv, stableAddress, healthPort, nodes } = await openStableGroup()
       const haproxy = startHaproxy({ bind: stableAddress, nodes: nodes.map(({ address }) => address), healthPort })
-      haproxy.stderr?.resume()
       onTestFinished(() => stop(haproxy))
       const isServed = () =>
         sendRaw(stableAddress, RequestCode.GET_BROKER_CONFIG).then(

@@ -1,0 +1,137 @@
+/** Runs one `Lane` inside private namespaces. Arguments: a directory and the lane as JSON. Prints its samples as JSON. */
+import { Admin } from '../../src/client/index.ts'
+import { present } from '../../src/lib/assert.ts'
+import { sleep, systemClock as clock } from '../../src/lib/clock.ts'
+import { errorMessage } from '../../src/lib/errors.ts'
+import { parseJson } from '../../testkit/json.ts'
+import { runRaftmq } from '../../testkit/raftmq-up.ts'
+import { startClient } from './clients.ts'
+import { deploy, type Deployment, NAMESRV, type Server } from './deployment.ts'
+import { Ledger } from './ledger.ts'
+import type { Case, ClientName, Lane, Sample } from './plan.ts'
+
+/** A fault lasts until the clients have recovered, but at most this long. */
+const FAULT_MS_MAX = 40_000
+/** A stock client refreshes its routes every 30 s, and the previous round ended just after a refresh. */
+const REFRESH_SPREAD_MS = 24_000
+const SETTLE_MS = 500
+/** Longer than a queue lock and the invisible time of a gRPC push consumer. */
+const TIMEOUT_MS = 150_000
+
+async function isReached(condition: () => boolean | Promise<boolean>, timeoutMs: number): Promise<boolean> {
+  for (const deadlineMs = clock.monotonicMs() + timeoutMs; !(await condition()); await sleep(clock, 50)) {
+    if (clock.monotonicMs() > deadlineMs) return false
+  }
+  return true
+}
+
+async function until(description: string, condition: () => boolean | Promise<boolean>): Promise<void> {
+  if (!(await isReached(condition, TIMEOUT_MS))) throw new Error(`timed out waiting until ${description}`)
+}
+
+const succeeds = (attempt: Promise<unknown>): Promise<boolean> =>
+  attempt.then(
+    () => true,
+    () => false,
+  )
+
+async function untilHealthy({ nodes, proxies }: Deployment): Promise<void> {
+  for (const node of nodes) await until(`${node.host.address} is healthy`, () => node.passes('/health'))
+  for (const proxy of proxies) await until(`${proxy.host.address} is ready`, () => proxy.passes('/ready'))
+}
+
+async function findTarget(deployment: Deployment, { target }: Case): Promise<Server> {
+  for (const deadlineMs = clock.monotonicMs() + TIMEOUT_MS; clock.monotonicMs() < deadlineMs; await sleep(clock, 50)) {
+    const leads = await Promise.all(deployment.nodes.map((node) => node.passes('/leader')))
+    const server = target === 'leader' ? deployment.nodes[leads.indexOf(true)] : await deployment.connectedTo(target)
+    if (server !== undefined) return server
+  }
+  throw new Error(`found no server for the target ${target}`)
+}
+
+/** With one queue, a plain send keeps the order of its key, and a stock client still retries it. */
+async function createTopic(topic: ClientName): Promise<void> {
+  const admin = new Admin({ namesrv: NAMESRV })
+  const isGrpc = topic.startsWith('grpc')
+  const create = async (): Promise<void> => {
+    await admin.createTopic({ topic, queues: 1, messageType: isGrpc ? 'FIFO' : undefined })
+    await admin.createGroup(topic)
+    if (isGrpc) await runRaftmq(['group', 'set', '-n', NAMESRV, topic, 'consumeMessageOrderly=true'])
+  }
+  await until(`the topic ${topic} exists`, () => succeeds(create()))
+  admin.close()
+}
+
+async function run(dir: string, { clients, cases, rounds }: Lane): Promise<readonly Sample[]> {
+  const deployment = await deploy(dir, clients)
+  await untilHealthy(deployment)
+  const ledgers = new Map(clients.map((name) => [name, new Ledger()]))
+  const stops: (() => void)[] = []
+  for (const [name, ledger] of ledgers) {
+    await createTopic(name)
+    const address = deployment.addressFor(name)
+    stops.push(await startClient({ name, address, dir, onEvent: (event) => ledger.record(event, clock.monotonicMs()) }))
+  }
+  const untilAllProgress = async (): Promise<void> => {
+    for (const [name, ledger] of ledgers) await until(`${name} sends and receives`, ledger.awaitProgress())
+  }
+  await untilAllProgress()
+
+  const measured: (() => Sample)[] = []
+  for (let round = 0; round < rounds; round++) {
+    for (const one of cases) {
+      if (clients.includes('java-direct')) await sleep(clock, (REFRESH_SPREAD_MS * round) / rounds)
+      const server = await findTarget(deployment, one)
+      for (const ledger of ledgers.values()) ledger.beginPeriod(clock.monotonicMs())
+      await server.inject(one.fault)
+      const watched = [...ledgers].filter(([name]) => one.target === 'leader' || one.target === name)
+      // Events from before the fault may still be on their way from a client's process.
+      await sleep(clock, SETTLE_MS)
+      const recovered = await Promise.all(watched.map(([, ledger]) => isReached(ledger.awaitProgress(), FAULT_MS_MAX)))
+      await server.restore(one.fault)
+      await untilHealthy(deployment)
+      await sleep(clock, SETTLE_MS)
+      await untilAllProgress()
+      const gaps = watched.map(([client, ledger], at) => {
+        const result = { ...one, ...ledger.gaps(clock.monotonicMs()), client, isStalled: recovered[at] !== true }
+        const period = ledger.periods.length - 1
+        measured.push(() => ({ ...result, ...countsOf(ledger, period) }))
+        return `${client} ${Math.round(result.sendGapMs)}/${Math.round(result.deliveryGapMs)}`
+      })
+      console.error(`round ${round + 1}, ${one.fault} ${one.target} (${server.host.address}): ${gaps.join(', ')} ms`)
+    }
+  }
+
+  for (const stop of stops) stop()
+  // Every period is checked, including the start-up and those that measure another client.
+  const faultsOf = (ledger: Ledger): number =>
+    ledger.periods.reduce((sum, period) => sum + ledger.missing(period) + period.reordered, 0)
+  await isReached(
+    () => [...ledgers.values()].every((ledger) => ledger.periods.every((one) => ledger.missing(one) === 0)),
+    TIMEOUT_MS,
+  )
+  const samples = measured.map((sample) => sample())
+  for (const [name, ledger] of ledgers) {
+    const reported = samples
+      .filter(({ client }) => client === name)
+      .reduce((sum, one) => sum + one.lost + one.reordered, 0)
+    if (faultsOf(ledger) > reported) throw new Error(`${name} lost or reordered messages outside its measured rounds`)
+  }
+  return samples
+}
+
+function countsOf(ledger: Ledger, index: number) {
+  const period = present(ledger.periods[index], 'a recorded period')
+  return { ...period, acknowledged: period.acknowledged.length, lost: ledger.missing(period) }
+}
+
+// The parent holds standard input open, so this process does not outlive it.
+process.stdin.resume().on('end', () => process.exit(1))
+try {
+  const [dir = '', lane = ''] = process.argv.slice(2)
+  const samples = await run(dir, parseJson<Lane>(lane))
+  process.stdout.write(JSON.stringify(samples), () => process.exit(0))
+} catch (error) {
+  console.error(errorMessage(error))
+  process.exit(1)
+}

@@ -1,0 +1,124 @@
+/** Entry point of `npm run chaos:failover`: measures the matrix in docs/operations/failover.md. */
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { availableParallelism, cpus } from 'node:os'
+import { join } from 'node:path'
+import { text } from 'node:stream/consumers'
+import { fileURLToPath } from 'node:url'
+import { parseArgs } from 'node:util'
+import { errorMessage } from '../../src/lib/errors.ts'
+import { hasHaproxy } from '../../testkit/haproxy.ts'
+import { missingTool } from '../../testkit/java/maven.ts'
+import { parseJson } from '../../testkit/json.ts'
+import { checkout, temporaryDirectory } from '../../testkit/paths.ts'
+import { classPathOf } from './clients.ts'
+import { missingNamespaces } from './hosts.ts'
+import { CLIENTS, FAULTS, type Lane, planStages, type Sample } from './plan.ts'
+import { matrixTable } from './table.ts'
+
+const USAGE = `npm run chaos:failover -- [options]: measures clients × faults, and fails if a message is lost or reordered
+
+  --rounds N     rounds per cell (default: 10)
+  --client NAME  ${Object.keys(CLIENTS).join(', ')}; repeatable (default: all)
+  --fault NAME   ${Object.keys(FAULTS).join(', ')}; repeatable (default: all)
+  --target NAME  leader, or connected: the client's node or proxy; repeatable (default: both)
+  --smoke        one round of leader faults for the clients that recover quickly, as in CI
+  --record       write the table to docs/operations/failover.md
+  --keep         keep the logs, as after a failure`
+
+const PAGE = join(checkout, 'docs/operations/failover.md')
+const TABLE_IN_PAGE = /(?<=<!-- matrix -->\n)[^]*?(?=<!-- \/matrix -->)/
+
+function choose<Name extends string>(option: string, names: readonly Name[], given: readonly string[] | undefined) {
+  const unknown = given?.find((value) => !names.some((name) => name === value))
+  if (unknown !== undefined) throw new Error(`--${option} must be one of ${names.join(', ')}, got ${unknown}`)
+  return names.filter((name) => given?.includes(name) ?? true)
+}
+
+const keysOf = <Name extends string>(table: Readonly<Record<Name, unknown>>): readonly Name[] =>
+  Object.keys(table).filter((key): key is Name => key in table)
+
+/** Undefined after a failure, whose reason the lane has printed. Its PID namespace ends every process that it started. */
+async function runLane(lane: Lane, keep: boolean): Promise<readonly Sample[] | undefined> {
+  const dir = temporaryDirectory('failover')
+  const program = [process.execPath, fileURLToPath(new URL('lane.js', import.meta.url)), dir, JSON.stringify(lane)]
+  const namespaces = ['--net', '--pid', '--fork', '--kill-child', '--mount-proc']
+  const child = spawn('unshare', [...namespaces, ...program], { stdio: ['pipe', 'pipe', 'inherit'] })
+  const [output] = await Promise.all([text(child.stdout), once(child, 'exit')])
+  const samples = child.exitCode === 0 ? parseJson<Sample[]>(output) : undefined
+  if (keep || !isCorrect(samples)) console.error(`logs: ${dir}`)
+  else rmSync(dir, { recursive: true, force: true })
+  return samples
+}
+
+const isCorrect = (samples: readonly Sample[] | undefined): boolean =>
+  samples?.every(({ lost, reordered }) => lost + reordered === 0) === true
+
+async function main(args: string[]): Promise<number> {
+  const [flag, list] = [{ type: 'boolean' }, { type: 'string', multiple: true }] as const
+  const options = {
+    rounds: { type: 'string' },
+    client: list,
+    fault: list,
+    target: list,
+    smoke: flag,
+    record: flag,
+    keep: flag,
+    help: flag,
+  } as const
+  const { values } = parseArgs({ args, options })
+  if (values.help === true) {
+    console.log(USAGE)
+    return 0
+  }
+  const smoke = {
+    rounds: '1',
+    client: ['own', 'java-stable', 'java-proxy', 'grpc-balanced'],
+    fault: ['kill', 'drop'],
+    target: ['leader'],
+  }
+  const chosen = { ...(values.smoke === true ? smoke : {}), ...values }
+  const rounds = Number(chosen.rounds ?? 10)
+  if (!Number.isInteger(rounds) || rounds < 1)
+    throw new Error(`--rounds must be a positive integer, got ${chosen.rounds}`)
+  const clients = choose('client', keysOf(CLIENTS), chosen.client)
+  const faults = choose('fault', keysOf(FAULTS), chosen.fault)
+  const stages = planStages({
+    clients,
+    faults,
+    rounds,
+    targets: choose('target', ['leader', 'connected'], chosen.target),
+  })
+
+  const tool = hasHaproxy() ? await missingTool() : 'haproxy'
+  const skipReason = missingNamespaces() ?? (tool === undefined ? undefined : `needs ${tool}`)
+  if (skipReason !== undefined) {
+    console.log(`skipped: the failover matrix ${skipReason}\n0 passed, 0 failed, 1 skipped`)
+    return 0
+  }
+  for (const client of clients) if (client !== 'own') await classPathOf(client)
+
+  const results: (readonly Sample[] | undefined)[] = []
+  for (const lanes of stages)
+    results.push(...(await Promise.all(lanes.map((lane) => runLane(lane, values.keep === true)))))
+  const table = matrixTable(results.flatMap((samples) => samples ?? []))
+  const failed = results.filter((samples) => !isCorrect(samples)).length
+  if (values.record === true && failed === 0) {
+    const machine = `${availableParallelism()} cores (${cpus()[0]?.model}), Node.js ${process.versions.node}`
+    const command = ['npm run chaos:failover --', ...args].join(' ')
+    writeFileSync(
+      PAGE,
+      readFileSync(PAGE, 'utf8').replace(TABLE_IN_PAGE, `\n\`${command}\` on ${machine}:\n\n${table}\n\n`),
+    )
+  }
+  console.log(`\n${table}\n\n${results.length - failed} passed, ${failed} failed, 0 skipped`)
+  return failed === 0 ? 0 : 1
+}
+
+try {
+  process.exitCode = await main(process.argv.slice(2))
+} catch (error) {
+  console.error(errorMessage(error))
+  process.exitCode = 1
+}

@@ -1,0 +1,56 @@
+import java.io.PrintStream;
+import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
+import org.apache.rocketmq.client.consumer.listener.ConsumeOrderlyStatus;
+import org.apache.rocketmq.client.consumer.listener.MessageListenerOrderly;
+import org.apache.rocketmq.client.producer.DefaultMQProducer;
+import org.apache.rocketmq.client.producer.SendStatus;
+import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
+import org.apache.rocketmq.common.message.Message;
+import org.apache.rocketmq.common.message.MessageExt;
+
+/**
+ * The workload of {@code chaos/failover/ledger.ts} for the stock Java client with default settings. Arguments: NAMESRV
+ * TOPIC KEYS PAUSE_MS. Prints {@code acknowledged|failed|received KEY SEQUENCE}. Any input stops the sends.
+ */
+public final class FailoverLoad {
+    private static final PrintStream OUT = System.out;
+    private static volatile boolean sending = true;
+
+    public static void main(String[] args) throws Exception {
+        System.setOut(System.err);
+        String topic = args[1];
+        DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(topic);
+        consumer.setNamesrvAddr(args[0]);
+        consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
+        consumer.subscribe(topic, "*");
+        consumer.registerMessageListener((MessageListenerOrderly) (messages, context) -> {
+            for (MessageExt message : messages) OUT.println("received " + new String(message.getBody()));
+            return ConsumeOrderlyStatus.SUCCESS;
+        });
+        consumer.start();
+        DefaultMQProducer producer = new DefaultMQProducer(topic + "-producer");
+        producer.setNamesrvAddr(args[0]);
+        producer.start();
+        for (int at = 0; at < Integer.parseInt(args[2]); at++) {
+            int key = at;
+            new Thread(() -> sendAll(producer, topic, key, Long.parseLong(args[3]))).start();
+        }
+        System.in.read();
+        sending = false;
+    }
+
+    private static void sendAll(DefaultMQProducer producer, String topic, int key, long pauseMs) {
+        for (long sequence = 0; sending; java.util.concurrent.locks.LockSupport.parkNanos(pauseMs * 1_000_000)) {
+            String body = key + " " + sequence;
+            try {
+                SendStatus status = producer.send(new Message(topic, body.getBytes())).getSendStatus();
+                if (status != SendStatus.SEND_OK) throw new IllegalStateException(status.name());
+                OUT.println("acknowledged " + body);
+                sequence++;
+            } catch (Exception e) {
+                OUT.println("failed " + body);
+                System.err.println(java.time.Instant.now() + " " + e + " " + e.getCause());
+            }
+        }
+    }
+}
