@@ -113,8 +113,18 @@ export async function raftmqUp({
       reject(new Error(`raftmq up exited with code ${code} before it was ready:\n${stderr}`)),
     )
   }).finally(() => clearTimeout(timer))
-  const { namesrv, groups, nodes, console, grpc } = parseJson<Pick<UpCluster, 'namesrv' | 'groups' | 'nodes' | 'console' | 'grpc'>>(line)
-  return { namesrv, groups, nodes, console, grpc, status: () => status(namesrv), stderr: () => stderr, stop: () => stop(child) }
+  const { namesrv, groups, nodes, console, grpc } =
+    parseJson<Pick<UpCluster, 'namesrv' | 'groups' | 'nodes' | 'console' | 'grpc'>>(line)
+  return {
+    namesrv,
+    groups,
+    nodes,
+    console,
+    grpc,
+    status: () => status(namesrv),
+    stderr: () => stderr,
+    stop: () => stop(child),
+  }
 }
 
 async function status(namesrv: string): Promise<readonly NodeStatus[]> {

@@ -8,7 +8,7 @@ export const CLIENT_HOST = `${SUBNET}.1`
 
 /** Why this machine cannot build the network, or undefined if it can. */
 export function missingNamespaces(): string | undefined {
-  const probe = 'ip link add br0 type bridge && ip link add a type veth peer name b && command -v nsenter ss'
+  const probe = 'ip link add br0 type bridge && ip link add host0 type veth peer name eth0 && nsenter -V && ss -V'
   return spawnSync('unshare', ['--net', '--pid', '--fork', '--mount-proc', 'sh', '-c', probe]).status === 0
     ? undefined
     : 'needs root on Linux, iproute2 and util-linux, to create network namespaces'
