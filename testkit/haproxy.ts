@@ -6,9 +6,9 @@ import { checkout } from './paths.ts'
 export const hasHaproxy = (): boolean => spawnSync('haproxy', ['-v']).status === 0
 
 export interface HaproxyOptions {
-  /** `host:port` to listen on. */
+  /** Comma-separated `host:port` addresses to listen on. */
   readonly bind: string
-  /** The client addresses of n0, n1 and n2. */
+  /** The hosts or client addresses of n0, n1 and n2. */
   readonly nodes: readonly string[]
   readonly healthPort: number
 }

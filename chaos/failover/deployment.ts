@@ -72,10 +72,11 @@ export async function deploy(dir: string, clients: readonly ClientName[]): Promi
   }
   const raftmq = [process.execPath, raftmqProgram()]
   const at = (port: number) => (host: Host) => `${host.address}:${port}`
-  const balance = (port: number, servers: readonly Host[]): void => {
-    const nodes = [...servers, ...servers].slice(0, 3).map(at(port))
-    const { command, env } = haproxyCommand({ bind: at(port)(balancer), nodes, healthPort: PORT.health })
-    run(`haproxy-${port}`, [...balancer.prefix, ...command], env)
+  const balance = (ports: readonly number[], servers: readonly Host[]): void => {
+    const nodes = [...servers, ...servers].slice(0, 3).map(({ address }) => address)
+    const bind = ports.map((port) => at(port)(balancer)).join()
+    const { command, env } = haproxyCommand({ bind, nodes, healthPort: PORT.health })
+    run(`haproxy-${ports[0]}`, [...balancer.prefix, ...command], env)
   }
   const hasGrpc = clients.some((client) => client.startsWith('grpc'))
 
@@ -104,9 +105,8 @@ export async function deploy(dir: string, clients: readonly ClientName[]): Promi
     const trust = ['--set', `proxyProtocolTrustedSources=${balancer.address}`]
     return new Server(host, () => run(`proxy${number}`, [...host.prefix, ...raftmq, 'proxy', ...flags, ...trust]))
   })
-  if (clients.includes('java-stable')) balance(PORT.broker, nodeHosts)
-  if (clients.includes('java-proxy')) balance(PORT.proxy, proxyHosts)
-  if (clients.includes('grpc-balanced')) balance(PORT.grpc, nodeHosts)
+  if (clients.includes('java-stable') || clients.includes('grpc-balanced')) balance([PORT.broker, PORT.grpc], nodeHosts)
+  if (clients.includes('java-proxy')) balance([PORT.proxy], proxyHosts)
 
   return {
     nodes,

@@ -56,7 +56,10 @@ async function createTopic(topic: ClientName): Promise<void> {
   const create = async (): Promise<void> => {
     await admin.createTopic({ topic, queues: 1, messageType: isGrpc ? 'FIFO' : undefined })
     await admin.createGroup(topic)
-    if (isGrpc) await runRaftmq(['group', 'set', '-n', NAMESRV, topic, 'consumeMessageOrderly=true'])
+    if (!isGrpc) return
+    await runRaftmq(['group', 'set', '-n', NAMESRV, topic, 'consumeMessageOrderly=true'])
+    // Otherwise the group would start at the end of the queue as of its first receive.
+    await runRaftmq(['group', 'reset', '-n', NAMESRV, topic, '-t', topic, '--to', 'first'])
   }
   await until(`the topic ${topic} exists`, () => succeeds(create()))
   admin.close()

@@ -18,6 +18,10 @@ public final class FailoverLoad {
 
     public static void main(String[] args) throws Exception {
         System.setOut(System.err);
+        Thread.currentThread().setUncaughtExceptionHandler((thread, error) -> {
+            error.printStackTrace();
+            Runtime.getRuntime().halt(1);
+        });
         String topic = args[1];
         DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(topic);
         consumer.setNamesrvAddr(args[0]);

@@ -15,6 +15,10 @@ public final class GrpcFailoverLoad {
 
     public static void main(String[] args) throws Exception {
         System.setOut(System.err);
+        Thread.currentThread().setUncaughtExceptionHandler((thread, error) -> {
+            error.printStackTrace();
+            Runtime.getRuntime().halt(1);
+        });
         String topic = args[1];
         ClientConfiguration configuration = ClientConfiguration.newBuilder().setEndpoints(args[0]).build();
         PROVIDER.newPushConsumerBuilder()
@@ -26,8 +30,6 @@ public final class GrpcFailoverLoad {
                 return ConsumeResult.SUCCESS;
             })
             .build();
-        // A new group starts at the end of the queue when it first receives.
-        Thread.sleep(3_000);
         Producer producer = PROVIDER.newProducerBuilder().setClientConfiguration(configuration).setTopics(topic).build();
         for (int at = 0; at < Integer.parseInt(args[2]); at++) {
             int key = at;

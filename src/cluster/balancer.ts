@@ -10,10 +10,12 @@ import { remotingErrors } from '../net/errors.ts'
 import { formatProxyHeader } from '../net/proxy-protocol.ts'
 import { type Listener, nodeSockets, type StreamSocket } from '../net/sockets.ts'
 import type { BrokerStatus } from '../server/running-broker.ts'
-import { HOST } from './cluster-plan.ts'
+import { HOST, type NodePorts } from './cluster-plan.ts'
+
+type Protocol = 'client' | 'grpc'
 
 export interface Backend {
-  readonly port: number
+  readonly ports: Pick<NodePorts, Protocol>
   /** Undefined while the node is down. */
   readonly status: Pick<BrokerStatus, 'role' | 'term'> | undefined
   /** Starts a health check. `passed` is called if the node answers that it is healthy. */
@@ -24,6 +26,7 @@ export interface BalancerDeps {
   readonly port: number
   /** The VIP channel port. It is not served if it is in use. */
   readonly sidePort?: number
+  readonly grpcPort?: number | undefined
   readonly backends: readonly Backend[]
   readonly clock: Clock
 }
@@ -52,12 +55,10 @@ export class Balancer {
 
   /** Rejects with `REMOTING_LISTEN_FAILED`. */
   async listen(): Promise<void> {
-    const { port, sidePort, clock } = this.#deps
-    await this.#open(port).catch((error: unknown) => {
-      const message = `cannot listen on the stable address ${HOST}:${port}: ${errorMessage(error)}`
-      throw remotingErrors.create('REMOTING_LISTEN_FAILED', message, error)
-    })
-    if (sidePort !== undefined) await this.#open(sidePort).catch(() => undefined)
+    const { port, sidePort, grpcPort, clock } = this.#deps
+    await this.#open(port, 'client')
+    if (grpcPort !== undefined) await this.#open(grpcPort, 'grpc')
+    if (sidePort !== undefined) await this.#open(sidePort, 'client').catch(() => undefined)
     this.#timer = clock.every(CHECK_PERIOD_MS, () => this.#check())
   }
 
@@ -68,12 +69,17 @@ export class Balancer {
     await Promise.all(closed)
   }
 
-  async #open(port: number): Promise<void> {
+  async #open(port: number, protocol: Protocol): Promise<void> {
     const accept = (client: StreamSocket): void => {
       client.on('error', () => undefined)
-      this.#forward(client, this.#byPreference())
+      this.#forward(client, protocol, this.#byPreference())
     }
-    this.#listeners.push(await nodeSockets.listen({ host: HOST, port, accept, failed: () => undefined }))
+    try {
+      this.#listeners.push(await nodeSockets.listen({ host: HOST, port, accept, failed: () => undefined }))
+    } catch (error) {
+      const message = `cannot listen on the stable address ${HOST}:${port}: ${errorMessage(error)}`
+      throw remotingErrors.create('REMOTING_LISTEN_FAILED', message, error)
+    }
   }
 
   #check(): void {
@@ -99,10 +105,11 @@ export class Balancer {
   }
 
   /** Tries the targets in order until one accepts the connection. */
-  #forward(client: StreamSocket, [target, ...others]: readonly Target[]): void {
-    if (target === undefined || client.destroyed) return void client.destroy()
+  #forward(client: StreamSocket, protocol: Protocol, [target, ...others]: readonly Target[]): void {
+    const port = target?.backend.ports[protocol]
+    if (target === undefined || port === undefined || client.destroyed) return void client.destroy()
     const { remoteAddress = HOST, remotePort = 0, localPort = 0 } = client
-    const server: Socket = connect({ host: HOST, port: target.backend.port, noDelay: true })
+    const server: Socket = connect({ host: HOST, port, noDelay: true })
     const onClientClose = (): void => {
       target.clients.delete(client)
       server.destroySoon()
@@ -110,7 +117,7 @@ export class Balancer {
     target.clients.add(client.once('close', onClientClose))
     const onRefused = (): void => {
       target.clients.delete(client.off('close', onClientClose))
-      this.#forward(client, others)
+      this.#forward(client, protocol, others)
     }
     server.once('error', onRefused).once('connect', () => {
       server.off('error', onRefused).on('error', () => client.destroy())

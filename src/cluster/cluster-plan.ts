@@ -26,6 +26,8 @@ export interface ClusterRequest {
   readonly ports: (group: number, node: number) => NodePorts
   /** The port of a group's balancer. If undefined, or with a single node, groups have no stable address. */
   readonly stablePort?: ((group: number) => number) | undefined
+  /** Served by the balancer of the first group, because any node serves any topic over gRPC. */
+  readonly stableGrpcPort?: number | undefined
 }
 
 export interface NodePorts {
@@ -45,6 +47,7 @@ export interface NodePlan {
   readonly ports: NodePorts
   /** The port of the group's stable address. */
   readonly stablePort?: number | undefined
+  readonly stableGrpcPort?: number | undefined
   readonly dir: string
   /** The node's configuration, except for `namesrvAddr`. */
   readonly properties: ReadonlyMap<string, string>
@@ -100,6 +103,9 @@ export function portsFrom(base: number, grpcBase?: number): (group: number, node
   }
 }
 
+/** Added to the first gRPC port. The result is also free if that is the first client port + 2. */
+export const STABLE_GRPC_PORT_OFFSET = 3
+
 /** Lies between the ports of the first two nodes, as does its VIP channel port, which is two less. */
 export const stablePortFrom =
   (base: number) =>
@@ -147,6 +153,7 @@ function planGroup(request: ClusterRequest, group: number): readonly NodePlan[] 
   if (highest > 65_535) throw invalid(`port ${highest} for ${broker} exceeds 65535; choose a lower --port`)
   const peers = members.map(({ id, ports }) => `${id}-${HOST}:${ports.peer}`).join(';')
   const stablePort = request.nodes > 1 ? request.stablePort?.(group) : undefined
+  const stableGrpcPort = stablePort !== undefined && group === 0 ? request.stableGrpcPort : undefined
   return members.map(({ id, ports }) => {
     const dir = joinPath(request.dir, broker, id)
     const properties = new Map([
@@ -173,7 +180,7 @@ function planGroup(request: ClusterRequest, group: number): readonly NodePlan[] 
     if (stablePort !== undefined) {
       properties.set('stableAddress', `${HOST}:${stablePort}`).set('proxyProtocolTrustedSources', HOST)
     }
-    return { broker, id, ports, stablePort, dir, properties }
+    return { broker, id, ports, stablePort, stableGrpcPort, dir, properties }
   })
 }
 
@@ -198,8 +205,8 @@ export function planNewNode(members: readonly NodePlan[], id: string, ports: Nod
 
 /** @throws `CLUSTER_INVALID` if the name server port collides with a port of a node. */
 export function checkNamesrvPort(plans: readonly NodePlan[], namesrvPort: number): void {
-  const conflict = plans.find(({ ports, stablePort }) =>
-    [stablePort, ports.client, ports.peer, ports.grpc].includes(namesrvPort),
+  const conflict = plans.find(({ ports, stablePort, stableGrpcPort }) =>
+    [stablePort, stableGrpcPort, ports.client, ports.peer, ports.grpc].includes(namesrvPort),
   )
   if (conflict === undefined) return
   const owner = `${conflict.broker} ${conflict.id}`

@@ -3,13 +3,16 @@ import { createServer } from 'node:net'
 import { assert } from '../lib/assert.ts'
 import { errorCode } from '../lib/errors.ts'
 import type { Random } from '../lib/prng.ts'
-import { HOST, planErrors, type NodePlan } from './cluster-plan.ts'
+import { HOST, planErrors, STABLE_GRPC_PORT_OFFSET, type NodePlan } from './cluster-plan.ts'
 
 /** @throws `CLUSTER_INVALID` naming the first port in use, its purpose and the option to change. */
 export async function checkPortsAreFree(plans: readonly NodePlan[], namesrvPort: number): Promise<void> {
   const required = [
     { port: namesrvPort, purpose: 'name server', option: '--namesrv-port' },
-    ...plans.flatMap(({ broker, id, ports, stablePort }) => [
+    ...plans.flatMap(({ broker, id, ports, stablePort, stableGrpcPort }) => [
+      ...(stableGrpcPort === undefined
+        ? []
+        : [{ port: stableGrpcPort, purpose: 'stable gRPC address', option: '--grpc-port' }]),
       ...(stablePort === undefined
         ? []
         : [{ port: stablePort, purpose: `${broker} stable address`, option: '--port' }]),
@@ -29,7 +32,7 @@ export async function checkPortsAreFree(plans: readonly NodePlan[], namesrvPort:
 
 /** RocketMQ's first gRPC port next to its first client port, unless another program uses it. Otherwise `port + 2`. */
 export async function defaultGrpcPort(port: number): Promise<number> {
-  return port === 10_911 && (await isFree(8_081)) ? 8_081 : port + 2
+  return port === 10_911 && (await isFree(8_081)) && (await isFree(8_081 + STABLE_GRPC_PORT_OFFSET)) ? 8_081 : port + 2
 }
 
 /** Below the ephemeral port range (32,768 and up on Linux), which outgoing connections can take at any time. */

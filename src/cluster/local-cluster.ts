@@ -29,6 +29,7 @@ import {
   nodeKey,
   planCluster,
   portsFrom,
+  STABLE_GRPC_PORT_OFFSET,
   stablePortFrom,
   type ClusterTopology,
   type NodePlan,
@@ -89,6 +90,7 @@ export async function startLocalCluster(
     clusterSecretFile: localSecretFile(dir),
     ports: portsFrom(request.port, request.grpcPort),
     stablePort: request.stableAddress ? stablePortFrom(request.port) : undefined,
+    stableGrpcPort: request.grpcPort === undefined ? undefined : request.grpcPort + STABLE_GRPC_PORT_OFFSET,
   })
   checkNamesrvPort(plans, request.namesrvPort)
   // For a new directory, check ports first so that a failed start creates nothing. For an existing one, take the lock
@@ -126,11 +128,12 @@ export async function startLocalCluster(
       writeTopology(dir, { ...topology, removed: removedNodes })
     }
     supervisor = supervise({ nodes: plans, writeConfig, restart, verbose, onRemoved, ...deps })
-    for (const [broker, port] of new Map(plans.map((plan) => [plan.broker, plan.stablePort]))) {
+    for (const [broker, { stablePort: port, stableGrpcPort }] of new Map(plans.map((plan) => [plan.broker, plan]))) {
       if (port === undefined) continue
       const balancer = new Balancer({
         port,
         sidePort: port - 2,
+        grpcPort: stableGrpcPort,
         backends: supervisor.backendsOf(broker),
         clock: deps.clock,
       })

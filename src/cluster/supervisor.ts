@@ -283,7 +283,7 @@ function backendOf(child: Child): Backend {
   const check: ToChild = { type: 'check' }
   let isUnsent = false
   return {
-    port: child.plan.ports.client,
+    ports: child.plan.ports,
     get status() {
       return child.status
     },

@@ -17,7 +17,7 @@ async function node(name: string, role: 'leader' | 'follower') {
     failed: () => undefined,
   })
   onTestFinished(() => void listener.close())
-  const state = { port: listener.port, status: { role, term: 1 }, isHealthy: true, listener }
+  const state = { ports: { client: listener.port }, status: { role, term: 1 }, isHealthy: true, listener }
   return Object.assign(state, { check: (passed) => state.isHealthy && passed() } satisfies Pick<Backend, 'check'>)
 }
 

@@ -14,6 +14,7 @@ export function describeClusterJson(
   return JSON.stringify({
     namesrv,
     grpc: grpcEndpoints(nodes.map(({ plan }) => plan)),
+    grpcStableAddress: grpcStableAddress(nodes),
     console: consoleUrl,
     namesrvMetrics: namesrvMetricsPort === undefined ? undefined : `${HOST}:${namesrvMetricsPort}`,
     groups: modesOf(nodes).map(({ broker, mode }) => ({
@@ -30,6 +31,11 @@ export function describeClusterJson(
       role: status?.role ?? 'follower',
     })),
   })
+}
+
+function grpcStableAddress(nodes: ClusterSummary['nodes']): string | undefined {
+  const port = nodes[0]?.plan.stableGrpcPort
+  return port === undefined ? undefined : `${HOST}:${port}`
 }
 
 const stableAddresses = (nodes: ClusterSummary['nodes']): ReadonlyMap<string, string> =>
@@ -73,6 +79,7 @@ export function describeCluster({ namesrv, nodes, dir, topology }: ClusterSummar
     return `  ${plan.broker} ${plan.id}  ${address}  pid ${String(pid).padEnd(7)}  ${status?.role ?? ''}`
   })
   const leader = nodes.find(({ status }) => status?.role === 'leader')
+  const stableGrpc = grpcStableAddress(nodes)
   const grpc = grpcEndpoints(nodes.map(({ plan }) => plan))
   const raftmq = 'npx raftmq'
   const groups = topology.brokers === 1 ? '1 broker group' : `${topology.brokers} broker groups`
@@ -90,6 +97,7 @@ export function describeCluster({ namesrv, nodes, dir, topology }: ClusterSummar
     `Cluster ready: ${groups} with ${groupSize} (${(texts.size === 1 ? [...texts] : groupModes).join('; ')})`,
     '',
     ...(grpc === undefined ? [] : [`  gRPC         ${grpc}`]),
+    ...(stableGrpc === undefined ? [] : [`  gRPC         ${stableGrpc}  stable address`]),
     ...(consoleUrl === undefined ? [] : [`  console      ${consoleUrl}`]),
     `  name server  ${namesrv}`,
     ...rows,
