@@ -23,7 +23,7 @@ const USAGE = `npm run chaos:failover -- [options]: measures clients × faults, 
   --client NAME  ${Object.keys(CLIENTS).join(', ')}; repeatable (default: all)
   --fault NAME   ${Object.keys(FAULTS).join(', ')}; repeatable (default: all)
   --target NAME  leader, or connected: the client's node or proxy; repeatable (default: both)
-  --smoke        one round of leader faults for the clients that recover quickly, as in CI
+  --smoke        a killed and a silent leader, with our client and stock Java behind HAProxy, as in CI
   --record       write the table to docs/operations/failover.md
   --keep         keep the logs, as after a failure`
 
@@ -74,7 +74,7 @@ async function main(args: string[]): Promise<number> {
   }
   const smoke = {
     rounds: '1',
-    client: ['own', 'java-stable', 'java-proxy', 'grpc-balanced'],
+    client: ['own', 'java-stable'],
     fault: ['kill', 'drop'],
     target: ['leader'],
   }

@@ -232,7 +232,8 @@ class TlsAcceptor {
     })
       .on('secureConnection', (socket) => this.#secured(socket))
       .on('tlsClientError', (error, socket) => {
-        const fields = { peer: plainHost(socket.remoteAddress), reason: reasonOf(error) }
+        const rawSocket = this.#pending.byAddressPair.get(addressPairOf(socket)) ?? socket
+        const fields = { peer: plainHost(rawSocket.remoteAddress), reason: reasonOf(error) }
         this.#warnings.warn(fields, 'a TLS handshake failed')
         socket.destroy()
       }))
