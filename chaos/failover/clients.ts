@@ -1,5 +1,4 @@
 /** The workload of `ledger.ts` for each client, with default settings: one producer and one ordered consumer. */
-import type { ChildProcess } from 'node:child_process'
 import { appendFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Producer, PushConsumer } from '../../src/client/index.ts'
@@ -60,28 +59,19 @@ async function startOwn({ name: topic, address: namesrv, onEvent }: ClientReques
 }
 
 async function startStock({ name, address, dir, onEvent }: ClientRequest): Promise<() => void> {
-  const classPath = await classPathOf(name)
-  let hasStarted = false
-  const start = (): ChildProcess => {
-    const started = startJava({
-      classPath,
-      main: mainOf(name),
-      arguments: [address, name, String(KEYS), String(PAUSE_MS)],
-      home: dir,
-      properties: { 'rocketmq.log.root': join(dir, name) },
-    })
-    started.stderr?.on('data', (chunk: Buffer) => appendFileSync(join(dir, `${name}.log`), chunk))
-    started.stdin?.on('error', () => undefined)
-    // A stock client gives up at start-up if the balancer has not marked a server as up yet.
-    started.once('close', () => hasStarted || (child = start()))
-    linesOf(started, (line) => {
-      const [type, key, sequence] = line.split(' ')
-      if (type !== 'acknowledged' && type !== 'failed' && type !== 'received') return
-      hasStarted = true
-      onEvent({ type, key: Number(key), sequence: Number(sequence) })
-    })
-    return started
-  }
-  let child = start()
+  const child = startJava({
+    classPath: await classPathOf(name),
+    main: mainOf(name),
+    arguments: [address, name, String(KEYS), String(PAUSE_MS)],
+    home: dir,
+    properties: { 'rocketmq.log.root': join(dir, name) },
+  })
+  child.stderr?.on('data', (chunk: Buffer) => appendFileSync(join(dir, `${name}.log`), chunk))
+  child.stdin?.on('error', () => undefined)
+  linesOf(child, (line) => {
+    const [type, key, sequence] = line.split(' ')
+    if (type !== 'acknowledged' && type !== 'failed' && type !== 'received') return
+    onEvent({ type, key: Number(key), sequence: Number(sequence) })
+  })
   return () => child.stdin?.write('\n')
 }

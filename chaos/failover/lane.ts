@@ -74,6 +74,8 @@ async function run(dir: string, { clients, cases, rounds }: Lane): Promise<reado
     await createTopic(name)
     const address = deployment.addressFor(name)
     stops.push(await startClient({ name, address, dir, onEvent: (event) => ledger.record(event, clock.monotonicMs()) }))
+    // One at a time: several JVMs that start together starve the servers of CPU.
+    await until(`${name} has started`, ledger.awaitProgress())
   }
   const untilAllProgress = async (): Promise<void> => {
     for (const [name, ledger] of ledgers) await until(`${name} sends and receives`, ledger.awaitProgress())

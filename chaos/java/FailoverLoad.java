@@ -18,11 +18,11 @@ public final class FailoverLoad {
 
     public static void main(String[] args) throws Exception {
         System.setOut(System.err);
-        Thread.currentThread().setUncaughtExceptionHandler((thread, error) -> {
-            error.printStackTrace();
-            Runtime.getRuntime().halt(1);
-        });
         String topic = args[1];
+        DefaultMQProducer producer = new DefaultMQProducer(topic + "-producer");
+        producer.setNamesrvAddr(args[0]);
+        producer.start();
+        retried(() -> producer.fetchPublishMessageQueues(topic));
         DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(topic);
         consumer.setNamesrvAddr(args[0]);
         consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
@@ -32,15 +32,23 @@ public final class FailoverLoad {
             return ConsumeOrderlyStatus.SUCCESS;
         });
         consumer.start();
-        DefaultMQProducer producer = new DefaultMQProducer(topic + "-producer");
-        producer.setNamesrvAddr(args[0]);
-        producer.start();
         for (int at = 0; at < Integer.parseInt(args[2]); at++) {
             int key = at;
             new Thread(() -> sendAll(producer, topic, key, Long.parseLong(args[3]))).start();
         }
         System.in.read();
         sending = false;
+    }
+
+    /** The first request of a cold JVM can time out, and the balancer may not have marked a server as up yet. */
+    private static <T> T retried(java.util.concurrent.Callable<T> step) throws InterruptedException {
+        for (;; Thread.sleep(500)) {
+            try {
+                return step.call();
+            } catch (Exception e) {
+                System.err.println("start-up failed: " + e);
+            }
+        }
     }
 
     private static void sendAll(DefaultMQProducer producer, String topic, int key, long pauseMs) {

@@ -15,13 +15,9 @@ public final class GrpcFailoverLoad {
 
     public static void main(String[] args) throws Exception {
         System.setOut(System.err);
-        Thread.currentThread().setUncaughtExceptionHandler((thread, error) -> {
-            error.printStackTrace();
-            Runtime.getRuntime().halt(1);
-        });
         String topic = args[1];
         ClientConfiguration configuration = ClientConfiguration.newBuilder().setEndpoints(args[0]).build();
-        PROVIDER.newPushConsumerBuilder()
+        retried(() -> PROVIDER.newPushConsumerBuilder()
             .setClientConfiguration(configuration)
             .setConsumerGroup(topic)
             .setSubscriptionExpressions(Collections.singletonMap(topic, FilterExpression.SUB_ALL))
@@ -29,14 +25,25 @@ public final class GrpcFailoverLoad {
                 OUT.println("received " + StandardCharsets.UTF_8.decode(message.getBody().duplicate()));
                 return ConsumeResult.SUCCESS;
             })
-            .build();
-        Producer producer = PROVIDER.newProducerBuilder().setClientConfiguration(configuration).setTopics(topic).build();
+            .build());
+        Producer producer = retried(() -> PROVIDER.newProducerBuilder().setClientConfiguration(configuration).setTopics(topic).build());
         for (int at = 0; at < Integer.parseInt(args[2]); at++) {
             int key = at;
             new Thread(() -> sendAll(producer, topic, key, Long.parseLong(args[3]))).start();
         }
         System.in.read();
         sending = false;
+    }
+
+    /** The first request of a cold JVM can time out, and the balancer may not have marked a server as up yet. */
+    private static <T> T retried(java.util.concurrent.Callable<T> step) throws InterruptedException {
+        for (;; Thread.sleep(500)) {
+            try {
+                return step.call();
+            } catch (Exception e) {
+                System.err.println("start-up failed: " + e);
+            }
+        }
     }
 
     private static void sendAll(Producer producer, String topic, int key, long pauseMs) {
