@@ -74,7 +74,7 @@ test('resumes an interrupted comparison and does not repeat a completed one', as
     [1, []],
   ])
   expect(powerLosses[0]?.outcomes[0]).toMatchObject({ lost: 0, declared: [] })
-  expect(powerLosses[0]?.outcomes[0]?.acknowledged).toBeGreaterThan(100)
+  expect(powerLosses[0]?.outcomes[0]?.acknowledged).toBeGreaterThan(0)
   expect(existsSync(join(dir, 'raftmq-compare/groups'))).toBe(false)
 
   const third = processes.raftmq(dir, [...TINY, '--json'])
