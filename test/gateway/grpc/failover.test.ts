@@ -1,44 +1,36 @@
-import { Producer, SimpleConsumer } from 'rocketmq-client-nodejs'
+import { fork } from 'node:child_process'
+import { once } from 'node:events'
 import { expect, onTestFinished, test } from 'vitest'
-import { present } from '../../../src/lib/assert.ts'
 import { message } from '../../../testkit/grpc-client.ts'
 import { opened } from '../../support/open.ts'
 import { until } from '../../support/until.ts'
 import { bodies, grpcCluster } from './harness.ts'
 
-const quiet = { debug() {}, info() {}, warn() {}, error() {} }
-
 test('the official SDK survives the loss of the leader, which is the only node it was configured with', async () => {
   const servers = opened(await grpcCluster({ nodes: 3 }))
   const topic = await servers.topic()
-  const leader = present(servers.cluster.leader(), 'the group has a leader')
-  const endpoints = servers.address(servers.cluster.nodes.indexOf(leader))
-  // The longer timeout is only for slow machines.
-  const common = { endpoints, namespace: '', logger: quiet, requestTimeout: 30_000 }
-  const producer = new Producer({ ...common, topic })
-  const subscriptions = new Map([[topic, '*']])
-  const consumer = new SimpleConsumer({ ...common, consumerGroup: 'sdk', subscriptions, awaitDuration: 1_000 })
-  await Promise.all([producer.startup(), consumer.startup()])
-  onTestFinished(async () => void (await Promise.allSettled([producer.shutdown(), consumer.shutdown()])))
-  const receive = () => until('a message arrives', async () => (await consumer.receive(1, 600_000).catch(() => []))[0])
+  const leader = await until('the group has a leader', () => servers.cluster.leader())
+  const endpoint = servers.address(servers.cluster.nodes.indexOf(leader))
+  const sdk = fork(new URL('sdk-client.mjs', import.meta.url), [endpoint, topic], { execArgv: [] })
+  onTestFinished(() => void sdk.kill('SIGKILL'))
+  const exited = once(sdk, 'exit')
+  const received = async (): Promise<unknown> => (await Promise.race([once(sdk, 'message'), exited]))[0]
 
-  await producer.send({ topic, body: Buffer.from('before') })
-  const before = await receive()
+  expect(await received()).toBe('before')
   servers.cluster.kill(leader)
-  await producer.send({ topic, body: Buffer.from('after') })
-  await consumer.ack(before)
-  const after = await receive()
-  await consumer.ack(after)
-  expect([before, after].map(({ body }) => body.toString())).toEqual(['before', 'after'])
+  sdk.send('continue')
+  expect(await received()).toBe('after')
 })
 
 test('a follower holds polls and sends through an election, and a graceful stop ends calls in an orderly way', async () => {
   const servers = opened(await grpcCluster({ nodes: 3 }))
   const { cluster } = servers
   const topic = await servers.topic()
-  const leader = present(cluster.leader(), 'the group has a leader')
+  const leader = await until('the group has a leader', () => cluster.leader())
   const [atLeader, atFollower] = [0, 1].map((step) => servers.connect((cluster.nodes.indexOf(leader) + step) % 3))
   if (atLeader === undefined || atFollower === undefined) throw new Error('no clients')
+  // Creates the group, so that the next poll waits at once.
+  await atLeader.receive(topic, 'interrupted', { longPollingTimeout: { seconds: 0 } })
   const poll = atFollower.receive(topic, 'held')
   const interrupted = atLeader.receive(topic, 'interrupted')
   const { stream, first } = atLeader.asProducer(topic)

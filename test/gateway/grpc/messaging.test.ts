@@ -11,7 +11,7 @@ import { opened } from '../../support/open.ts'
 import { until } from '../../support/until.ts'
 import { bodies, type GrpcCluster, grpcCluster, receiveAll, uniqueName } from './harness.ts'
 
-const INVISIBLE_MS = 8_000
+const INVISIBLE_MS = 12_000
 const NO_WAIT = { longPollingTimeout: fromMs(0) }
 let servers: GrpcCluster
 

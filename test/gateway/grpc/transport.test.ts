@@ -1,5 +1,4 @@
 /** Hostile HTTP/2 clients against the transport, with a manual clock. */
-import { once } from 'node:events'
 import { type ClientHttp2Session, type ClientHttp2Stream, connect, type OutgoingHttpHeaders } from 'node:http2'
 import { connect as connectTcp } from 'node:net'
 import { status } from '@grpc/grpc-js'
@@ -157,7 +156,7 @@ test('cancelled calls count until they have been executed', async () => {
 test('limits connections, and closes those that do not speak HTTP/2', async () => {
   const { transport, dial } = await start({ connectionsMax: 1 })
   const garbage = connectTcp(transport.port, '127.0.0.1').on('error', () => {})
-  await once(garbage.end('GET / HTTP/1.1\r\nHost: example\r\n\r\n').resume(), 'close')
+  await new Promise((closed) => garbage.end('GET / HTTP/1.1\r\nHost: example\r\n\r\n').resume().on('close', closed))
   await until('the connection is gone', () => transport.connections === 0)
   expect(await call(dial(), 'Heartbeat', EMPTY)).toBe('OK')
   expect(await call(dial(), 'Heartbeat', EMPTY)).toBe('reset')
