@@ -43,9 +43,9 @@ async function startOwn({ name: topic, address: namesrv, onEvent }: ClientReques
   })
   const producer = new Producer({ namesrv, log: silentLog })
   await producer.start()
-  let isSending = true
+  const stopped = new AbortController()
   const sendAll = async (key: number): Promise<void> => {
-    for (let sequence = 0; isSending; await sleep(systemClock, PAUSE_MS)) {
+    for (let sequence = 0; !stopped.signal.aborted; await sleep(systemClock, PAUSE_MS)) {
       const type = await producer.send({ topic, body: `${key} ${sequence}` }).then(
         () => 'acknowledged' as const,
         () => 'failed' as const,
@@ -55,7 +55,7 @@ async function startOwn({ name: topic, address: namesrv, onEvent }: ClientReques
     }
   }
   for (let key = 0; key < KEYS; key++) void sendAll(key)
-  return () => (isSending = false)
+  return () => stopped.abort()
 }
 
 async function startStock({ name, address, dir, onEvent }: ClientRequest): Promise<() => void> {

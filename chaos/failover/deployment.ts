@@ -57,10 +57,13 @@ export interface Deployment {
   connectedTo(client: ClientName): Promise<Server | undefined>
 }
 
+const hosts = (...numbers: number[]): Promise<Host[]> => Promise.all(numbers.map((number) => Host.create(number)))
+
+const at = (port: number) => (host: Host) => `${host.address}:${port}`
+
 /** Starts what `clients` need. The processes end with the PID namespace of this one. */
 export async function deploy(dir: string, clients: readonly ClientName[]): Promise<Deployment> {
   await createBridge()
-  const hosts = (...numbers: number[]): Promise<Host[]> => Promise.all(numbers.map((number) => Host.create(number)))
   const [nodeHosts, proxyHosts, balancer] = await Promise.all([hosts(10, 11, 12), hosts(20, 21), Host.create(30)])
   const secret = randomBytes(32).toString('hex')
   const run = (name: string, [command = '', ...args]: readonly string[], env = {}): ChildProcess => {
@@ -71,7 +74,6 @@ export async function deploy(dir: string, clients: readonly ClientName[]): Promi
     return child
   }
   const raftmq = [process.execPath, raftmqProgram()]
-  const at = (port: number) => (host: Host) => `${host.address}:${port}`
   const balance = (ports: readonly number[], servers: readonly Host[]): void => {
     const nodes = [...servers, ...servers].slice(0, 3).map(({ address }) => address)
     const bind = ports.map((port) => at(port)(balancer)).join()

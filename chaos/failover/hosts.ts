@@ -15,7 +15,7 @@ export function missingNamespaces(): string | undefined {
 }
 
 async function shell(script: string, prefix: readonly string[] = []): Promise<string> {
-  const [command = '', ...args] = [...prefix, 'sh', '-ec', script]
+  const [command, ...args] = [...prefix, 'sh', '-ec', script]
   return (await promisify(execFile)(command, args)).stdout
 }
 

@@ -65,6 +65,9 @@ async function createTopic(topic: ClientName): Promise<void> {
   admin.close()
 }
 
+const faultsOf = (ledger: Ledger): number =>
+  ledger.periods.reduce((sum, period) => sum + ledger.missing(period) + period.reordered, 0)
+
 async function run(dir: string, { clients, cases, rounds }: Lane): Promise<readonly Sample[]> {
   const deployment = await deploy(dir, clients)
   await untilHealthy(deployment)
@@ -109,8 +112,6 @@ async function run(dir: string, { clients, cases, rounds }: Lane): Promise<reado
 
   for (const stop of stops) stop()
   // Every period is checked, including the start-up and those that measure another client.
-  const faultsOf = (ledger: Ledger): number =>
-    ledger.periods.reduce((sum, period) => sum + ledger.missing(period) + period.reordered, 0)
   await isReached(
     () => [...ledgers.values()].every((ledger) => ledger.periods.every((one) => ledger.missing(one) === 0)),
     TIMEOUT_MS,

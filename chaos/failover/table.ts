@@ -4,6 +4,8 @@ import { type Case, CLIENTS, FAULTS, type Sample } from './plan.ts'
 
 const seconds = (ms: number): string => (ms / 1_000).toFixed(ms < 9_995 ? 2 : 1)
 
+const gap = (values: number[]): string => `${seconds(median(values))} / ${seconds(Math.max(...values))}`
+
 function caseText({ fault, target }: Case): string {
   return `${FAULTS[fault]}, ${target === 'leader' ? 'leader' : target === 'java-proxy' ? 'its proxy' : 'its node'}`
 }
@@ -15,7 +17,6 @@ export function matrixTable(samples: readonly Sample[]): string {
     return [...new Set(own.map(caseText))].map((text) => {
       const cell = own.filter((sample) => caseText(sample) === text)
       const stalls = cell.filter(({ isStalled }) => isStalled).length
-      const gap = (values: number[]): string => `${seconds(median(values))} / ${seconds(Math.max(...values))}`
       const counts = (['acknowledged', 'failedSends', 'duplicates', 'lost', 'reordered'] as const).map((key) =>
         String(cell.reduce((sum, sample) => sum + sample[key], 0)),
       )

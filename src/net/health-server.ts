@@ -37,10 +37,10 @@ export async function listenForHealthChecks(deps: HealthServerDeps): Promise<Lis
     let request = ''
     socket.on('error', () => undefined)
     socket.on('data', (chunk: Buffer) => {
-      if (socket.writableEnded || request.length + chunk.length > REQUEST_BYTES_MAX) return void socket.destroy()
       request += chunk.toString('latin1')
-      if (!request.includes('\r\n\r\n')) return
-      socket.end(`HTTP/1.1 ${statusOf(request, deps.checks)}\r\ncontent-length: 0\r\nconnection: close\r\n\r\n`)
+      if (socket.writableEnded || request.length > REQUEST_BYTES_MAX) socket.destroy()
+      else if (request.includes('\r\n\r\n'))
+        socket.end(`HTTP/1.1 ${statusOf(request, deps.checks)}\r\ncontent-length: 0\r\nconnection: close\r\n\r\n`)
     })
     socket.once('close', () => {
       timer.cancel()

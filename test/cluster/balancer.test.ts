@@ -23,7 +23,7 @@ async function node(name: string, role: 'leader' | 'follower') {
 
 async function open() {
   const nodes = [await node('n0', 'follower'), await node('n1', 'leader')] as const
-  let tick = (): void => {}
+  let tick: (() => void) | undefined
   const every = (_ms: number, run: () => void) => {
     tick = run
     return { cancel() {} }
@@ -35,7 +35,7 @@ async function open() {
     return { socket, greeting: String(await once(socket, 'data')) }
   }
   const check = (): void => {
-    for (let times = 0; times <= FAILED_CHECKS_MAX; times++) tick()
+    for (let times = 0; times <= FAILED_CHECKS_MAX; times++) tick?.()
   }
   return { follower: nodes[0], leader: nodes[1], port, dial, check }
 }

@@ -43,7 +43,7 @@ test('answers health checks despite garbage and idle connections', async () => {
 
 test('a node stays healthy through an election, but not through a long time without a leader', () => {
   let nowMs = 0
-  let changed = (): void => {}
+  let changed: (() => void) | undefined
   const leadership = {
     view: { leader: null as string | null },
     onChange: (listener: () => void) => (changed = listener),
@@ -57,7 +57,7 @@ test('a node stays healthy through an election, but not through a long time with
   const at = (ms: number, leader: string | null): boolean => {
     nowMs = ms
     leadership.view = { leader }
-    changed()
+    changed?.()
     return health.isHealthy
   }
   expect([at(0, null), at(1, 'n0'), at(9_000, null), at(11_999, null), at(12_000, null), at(12_001, 'n1')]).toEqual([

@@ -25,10 +25,11 @@ export function routeLookup({ client, namesrvs }: RouteLookupDeps): TopicQueuesD
   }
 }
 
+const hostsOf = (addresses: ReadonlyMap<number, string>): ReadonlyMap<number, string> =>
+  new Map(Array.from(addresses, ([id, address]) => [id, address.slice(0, address.lastIndexOf(':'))]))
+
 export function groupHostsLookup({ client, namesrvs }: RouteLookupDeps): LeaderBalancerDeps['groupHosts'] {
   const request = { code: RequestCode.GET_BROKER_CLUSTER_INFO, header: { raftmqNodeAddrs: true } }
-  const hostsOf = (addresses: ReadonlyMap<number, string>): ReadonlyMap<number, string> =>
-    new Map(Array.from(addresses, ([id, address]) => [id, address.slice(0, address.lastIndexOf(':'))]))
   return async () => {
     for (const namesrv of namesrvs()) {
       const info = await client

@@ -157,9 +157,13 @@ class TlsAcceptor {
     if (header.kind === 'absent') return 0
     if (header.kind === 'incomplete') return undefined
     if (this.#options.trustedProxies?.has(plainHost(socket.remoteAddress)) !== true) {
-      return void this.#reject(socket, 'PROXY header from an address that is not in proxyProtocolTrustedSources')
+      this.#reject(socket, 'PROXY header from an address that is not in proxyProtocolTrustedSources')
+      return undefined
     }
-    if (header.kind === 'invalid') return void this.#reject(socket, 'invalid PROXY header', header.reason)
+    if (header.kind === 'invalid') {
+      this.#reject(socket, 'invalid PROXY header', header.reason)
+      return undefined
+    }
     if (header.source === undefined) return header.bytes
     const { limiter } = this.#pending
     limiter.delete(socket)
