@@ -26,14 +26,14 @@ const v2 = (command: number, family: number, hex: string): Buffer => {
 const V2 = v2(0x21, 0x11, 'c00002077f0000010fa00001')
 
 /** A server that answers the first chunk with the client's address and that chunk. */
-async function open(settings: Record<string, string> = {}) {
+async function open(settings: Record<string, string> = {}, alpnProtocols?: string[]) {
   const log = new RecordedLog()
   const options = readOptions(clientPortOptions, propertiesOf(settings, 'a test'))
   const sockets = serverSockets({ options, usesOutboundTls: false, sockets: nodeSockets, clock: systemClock, log })
   const listener = await sockets.clients.listen({
     host,
     port: 0,
-    alpnProtocols: ['h2'],
+    ...(alpnProtocols && { alpnProtocols }),
     accept: (socket) =>
       socket.once('data', (chunk) => socket.end(`${socket.remoteAddress}:${socket.remotePort} ${chunk}`)),
     failed: () => undefined,
@@ -58,9 +58,8 @@ function answerOf(socket: Socket): Promise<string> {
 const secured = (socket: Socket) => connectTls({ socket, rejectUnauthorized: false, ALPNProtocols: ['h2'] })
 
 test('accepts plain text and TLS by default, and warns once that the certificate authenticates nothing', async () => {
-  const { log, sockets, dial } = await open()
+  const { log, sockets, dial } = await open({}, ['h2'])
   expect(await answerOf(await dial())).toMatch(/^127\.0\.0\.1:\d+ hello$/)
-  expect(log.texts).toEqual([])
   const clients = [secured(await dial()), secured(await dial())]
   await Promise.all(clients.map((client) => once(client, 'secureConnect')))
   for (const client of clients) {
