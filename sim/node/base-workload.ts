@@ -82,8 +82,9 @@ export class BaseWorkload {
     const sent = history.begin(id, nowMs(), this.#bodyBytes)
     const { copies } = this.#cluster
     const pending = copies.begin(id)
-    // The application repeats a failed send that has an idempotency key.
+    // The application repeats a failed send that has an idempotency key, and sometimes a successful one.
     const isKeyed = this.#hasWindow && this.#sends % 2 === 0
+    const isRepeated = isKeyed && this.#sends % 8 === 0
     try {
       const message = { topic: TOPIC, body: bodyOf(id), idempotencyKey: isKeyed ? id : undefined }
       const result = await this.#producer.send(message).catch((error: unknown) => {
@@ -96,6 +97,7 @@ export class BaseWorkload {
         history.acked(sent, `${queue.topic}/${queue.queueId}`, queueOffset, nowMs())
         copies.acknowledged(pending, result)
       })
+      if (isRepeated) await this.#producer.send(message).catch(() => undefined)
       return true
     } catch (error) {
       const code = errorCode(error) ?? 'thrown'
