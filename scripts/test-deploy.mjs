@@ -47,7 +47,8 @@ await main(async (args) => {
       image: isFull && canRun ? buildImage(storage) : undefined,
       previous: isFull && canRun ? buildPrevious(values.previous) : undefined,
     }
-    const filters = positionals.length > 0 ? positionals : ['test/deploy']
+    const all = isFull ? ['test/deploy'] : ['files.deploy', 'compose.deploy']
+    const filters = positionals.length > 0 ? positionals : all
     const test = [process.execPath, 'scripts/test.mjs', '--config=test/deploy/vitest.config.ts', ...filters]
     const [command, ...rest] = canRun ? ['unshare', ...ISOLATE, ...test] : test
     const env = { ...process.env, DEPLOY_TEST_PLAN: JSON.stringify(plan) }

@@ -83,10 +83,12 @@ describe.skipIf(plan.canRun !== true || !has('docker-compose', ...THIRD_PARTY))(
     await eventually(() => run('timeout', ['60', process.execPath, '--input-type=commonjs', '--eval', script]))
   })
 
-  test.skipIf(plan.image === undefined)('a node runs unprivileged as process 1, with its memory settings', () => {
+  test('a node is process 1, and in the image it is unprivileged and applies its memory settings', () => {
     const { pid } = container('n0')
     const read = (file: string): string => readFileSync(`/proc/${pid}/${file}`, 'utf8')
-    expect(read('status')).toMatch(/^Uid:\t1000\t[^]*^NSpid:.*\t1$/m)
+    expect(read('status')).toMatch(/^NSpid:.*\t1$/m)
+    if (plan.image === undefined) return
+    expect(read('status')).toMatch(/^Uid:\t1000\t/m)
     expect(read('environ')).toContain('MALLOC_MMAP_THRESHOLD_=')
   })
 

@@ -120,6 +120,7 @@ describe.skipIf(plan.previous === undefined)('systemd units', () => {
     // A clock that is one minute ahead.
     const skew = `--import=data:text/javascript,${encodeURIComponent('const now = Date.now; Date.now = () => now() + 60000')}`
     site.start({ ...spec, env: { RAFTMQ_BROKER_FILE_RESERVED_TIME: '1', NODE_OPTIONS: skew } })
+    await eventually(() => load.sendThrough(`${host.name}:10911`))
     await eventually(async () =>
       expect(await doctorFindings(environment)).toEqual([
         expect.stringMatching(/^error: the clock of broker-a n0 is at least \d\d\.\d s ahead/),
