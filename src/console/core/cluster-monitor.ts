@@ -201,9 +201,11 @@ export class ClusterMonitor {
     const view = brokerView({ broker, cluster }, readings)
     for (const address of group.nodes.keys())
       if (!brokerIds.has(address) && !view.nodes.some((node) => node.address === address)) group.nodes.delete(address)
-    if (this.#readAtMs - group.pointAtMs >= POINT_INTERVAL_MIN_MS) {
-      const leader = leaderIn(readings)
-      const before = group.readings.find(({ address }) => address === leader?.address)
+    const leader = leaderIn(readings)
+    const before = group.readings.find(({ address }) => address === leader?.address)
+    // A busy leader can miss a round. A point without a new reading would look like an outage.
+    const isLate = leader !== undefined && leader.readAtMs === before?.readAtMs
+    if (!isLate && this.#readAtMs - group.pointAtMs >= POINT_INTERVAL_MIN_MS) {
       if (group.points.push(seriesPoint(atMs, view, leader, before)) > POINTS_MAX) group.points.shift()
       Object.assign(group, { readings, pointAtMs: this.#readAtMs })
     }
