@@ -36,7 +36,9 @@ const sectionsOf = ({ chaos }: Session) => [
 export function Shell({ session, children }: { readonly session: Session; readonly children: ReactNode }) {
   const { pathname } = useLocation()
   const section = pathname.split('/')[1]
-  useEffect(() => void scrollTo(0, 0), [pathname])
+  useEffect(() => {
+    scrollTo(0, 0)
+  }, [pathname])
   return (
     <div className="shell">
       <a className="skip-link" href="#main">
