@@ -17,7 +17,7 @@ export const grpcDifferential: readonly Scenario[] = [
     async run(context) {
       const [raftmq, stock] = await Promise.allSettled([onRaftmq(), onStock()])
       if (raftmq.status === 'rejected') throw raftmq.reason
-      if (stock.status === 'rejected') throw new Error('the script failed on stock RocketMQ', { cause: stock.reason })
+      if (stock.status === 'rejected') throw new Error(`the script failed on stock RocketMQ: ${stock.reason}`)
       const wrong = [...stock.value].flatMap(([name, expected]) =>
         mismatchOf(name, raftmq.value.get(name) ?? '', expected, grpcDifferences),
       )
