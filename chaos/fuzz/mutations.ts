@@ -72,7 +72,9 @@ export function mutateValue(random: Random, value: unknown, rate = 0.08): unknow
   }
   if (Array.isArray(value)) {
     const items = value.map((item) => mutateValue(random, item, rate))
-    return chance(random, rate) ? Array.from({ length: 50 }, () => items).flat() : items
+    // Nested repetitions would otherwise multiply to gigabytes.
+    const isRepeated = chance(random, rate) && JSON.stringify(items).length < 50_000
+    return isRepeated ? Array.from({ length: 50 }, () => items).flat() : items
   }
   if (typeof value !== 'object' || value === null) return value
   const kept = Object.entries(value).filter(() => !chance(random, rate / 2))
