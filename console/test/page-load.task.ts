@@ -6,7 +6,7 @@ import { test } from './fixtures.ts'
 import { PAGES } from './seed.ts'
 
 const TOPICS = 10_000
-const CONCURRENCY = 100
+const CONCURRENCY = 40
 const RUNS = 5
 
 const topicName = (index: number): string => `topic-${String(index).padStart(5, '0')}`
@@ -24,9 +24,9 @@ async function timeToText(page: Page, url: string, text: string): Promise<number
 test('page load with 10,000 topics', async ({ browser, shared }) => {
   const admin = new client.Admin({ namesrv: shared.namesrv })
   for (let first = 0; first < TOPICS; first += CONCURRENCY) {
-    await Promise.all(
-      Array.from({ length: CONCURRENCY }, (_, i) => admin.createTopic({ topic: topicName(first + i), queues: 4 })),
-    )
+    const topics = Array.from({ length: CONCURRENCY }, (_, i) => topicName(first + i))
+    // Creating a topic is idempotent, so a batch that timed out on a busy machine is repeated.
+    await expect(() => Promise.all(topics.map((topic) => admin.createTopic({ topic, queues: 4 })))).toPass()
   }
   admin.close()
   await expect.poll(async () => (await shared.api('listTopics', {})).total).toBeGreaterThan(TOPICS)
