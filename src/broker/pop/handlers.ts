@@ -142,8 +142,11 @@ export function popHandlers(deps: PopHandlersDeps) {
         if (result.count > 0) return deliver(pop, result)
         // There is no await between this check and parking, so a new message cannot be missed.
         const hasMore = pops.hasAvailable(pop.selection)
-        if (hasMore && round < ROUNDS_MAX) attempt(pop, mayWait, round + 1)
-        else parkOrComplete(pop, mayWait, hasMore)
+        if (hasMore && round < ROUNDS_MAX) return attempt(pop, mayWait, round + 1)
+        // A served attempt gets no new messages, so it does not wait, and passes its wake-up on.
+        const isServed = pops.isServed(pop.selection)
+        if (isServed) popHold.wake(pop.selection.topic, pop.selection.group)
+        parkOrComplete(pop, mayWait && !isServed, hasMore)
       },
       (error: unknown) => fail(pop.done, error),
     )

@@ -54,6 +54,11 @@ export class OrderedPops {
     return this.unblocksAtMs(queue) > nowMs
   }
 
+  /** The attempt whose messages are unacknowledged, if any. */
+  attemptOf(queue: PopQueue): string | undefined {
+    return this.#rows.get(keyOf(queue))?.attemptId
+  }
+
   /** The time at which the queue unblocks without further acknowledgements; -Infinity if it is not blocked. */
   unblocksAtMs(queue: PopQueue): number {
     const row = this.#rows.get(keyOf(queue))

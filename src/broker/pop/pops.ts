@@ -4,6 +4,7 @@
  * reset or an earlier leader), the checkpoint is rejected and its messages are not delivered.
  */
 import type { Clock } from '../../lib/clock.ts'
+import { evictOldest } from '../../lib/evict-oldest.ts'
 import type { Random } from '../../lib/prng.ts'
 import { popRetryTopics } from '../../message/pop-retries.ts'
 import { recordQueueOffset, recordSize } from '../../message/record.ts'
@@ -86,9 +87,14 @@ const NO_CAPACITY: Capacity = { count: 0, bytes: 0 }
 /** Limit across all queues, unless the limit for a pull is higher. Clients reject frames above 16 MiB. */
 const RESPONSE_BYTES_MAX = 4 * 1024 * 1024
 const READ_RETRIES_MAX = 4
+const SERVED_ATTEMPTS_MAX = 20_000
+/** SDKs use UUIDs. Longer ids are not remembered. */
+const ATTEMPT_ID_LENGTH_MAX = 128
 
 export class Pops {
   readonly #deps: PopsDeps
+  /** Attempt ids of recent ordered pops that returned messages, and their groups. */
+  readonly #servedAttempts = new Map<string, string>()
 
   constructor(deps: PopsDeps) {
     this.#deps = deps
@@ -124,6 +130,7 @@ export class Pops {
       const delivered = recorded.flatMap((batch) =>
         batch === undefined || batch.popped.offsets.length === 0 ? [] : [batch],
       )
+      if (delivered.length > 0) this.#onServed(request)
       return {
         popTimeMs,
         queues: delivered.map(({ popped }) => popped),
@@ -137,12 +144,16 @@ export class Pops {
     }
   }
 
+  /** Whether an earlier pop with this attempt id has returned messages. */
+  isServed({ ordered, group, attemptId }: PopRequest): boolean {
+    return ordered && attemptId !== undefined && this.#servedAttempts.get(attemptId) === group
+  }
+
   /** Whether a pop would find messages to read now. */
   hasAvailable(request: PopRequest): boolean {
-    const nowMs = this.#deps.clock.nowMs()
     return this.#queues(request).some((queue) => {
       if (this.#deps.claims.has(queueKey(queue)) || this.#isFull(queue)) return false
-      if (request.ordered && this.#deps.checkpoints.ordered.isBlocked(queue, nowMs, request.attemptId)) return false
+      if (this.#isBlocked(queue, request)) return false
       return this.#remaining(queue) > 0
     })
   }
@@ -204,15 +215,34 @@ export class Pops {
     return bounds === undefined || committed === bounds.max
   }
 
+  /**
+   * An attempt that has returned messages may only return those again. After a failover, the poll that a consumer sent
+   * through the failed gateway can outlive its retry, and would block the queue with messages that nobody receives.
+   */
+  #isBlocked(queue: PopQueue, request: PopRequest): boolean {
+    const { ordered, attemptId } = request
+    if (!ordered) return false
+    const { checkpoints, clock } = this.#deps
+    if (this.isServed(request)) return checkpoints.ordered.attemptOf(queue) !== attemptId
+    return checkpoints.ordered.isBlocked(queue, clock.nowMs(), attemptId)
+  }
+
+  #onServed({ ordered, group, queueId, attemptId = '' }: PopRequest): void {
+    // A client that names queues may use one id for several of them.
+    if (!ordered || queueId >= 0 || attemptId === '' || attemptId.length > ATTEMPT_ID_LENGTH_MAX) return
+    this.#servedAttempts.set(attemptId, group)
+    evictOldest(this.#servedAttempts, SERVED_ATTEMPTS_MAX)
+  }
+
   #isFull(queue: PopQueue): boolean {
     return this.#deps.checkpoints.inFlight(queue) >= this.#deps.options.popInflightMessageThreshold
   }
 
   /** Claims the queue and reads from it. Releases the claim and returns undefined if there is nothing to record. */
   async #take(queue: PopQueue, capacity: Capacity, request: PopRequest): Promise<ClaimedBatch | undefined> {
-    const { claims, checkpoints, clock } = this.#deps
+    const { claims } = this.#deps
     if (claims.has(queueKey(queue)) || this.#isFull(queue) || this.#isAtEnd(queue)) return undefined
-    if (request.ordered && checkpoints.ordered.isBlocked(queue, clock.nowMs(), request.attemptId)) return undefined
+    if (this.#isBlocked(queue, request)) return undefined
     const release = claims.take([queueKey(queue)])
     try {
       const taken = await this.#read(queue, capacity, request)

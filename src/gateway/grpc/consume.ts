@@ -82,7 +82,11 @@ export function consumeHandlers(deps: ConsumeDeps) {
       const responses: object[] = []
       while (responses.length === 0) {
         const poll = (polling: RequestContext) => popUntil(untilMs, brokerName, pop, polling)
-        const popped = (await longPoll(context, poll, releaseAll)) ?? []
+        const polled = await longPoll(context, poll, releaseAll)
+        // Only after a failure do SDKs repeat the attempt id, which recovers what the interrupted pop may have taken.
+        if (polled === undefined && ordered && request.attemptId)
+          throw new StatusError('PROXY_TIMEOUT', 'the gateway is stopping; repeat the request')
+        const popped = polled ?? []
         for (const message of popped) {
           const { stored, handle, deliveries } = message
           const properties = decodeProperties(stored.properties)

@@ -395,6 +395,25 @@ describe('an ordered pop', () => {
     expect(redelivered.fields['orderCountInfo']).toBe('0 qo0%1 1')
   })
 
+  test('gives new messages to the current attempt, not to a stale poll of one that was served', async () => {
+    const harness = await withMessages(2)
+    const attempt = (attemptId: string) => ({ ...ordered, queueId: -1, pollTime: 9_000, attemptId })
+    const first = await pop(harness, attempt('x'))
+    for (const receipt of receiptsOf(first)) await ack(harness, receipt)
+    const second = harness.send(200_050, popHeader(attempt('y')))
+    const stale = harness.send(200_050, popHeader(attempt('y')))
+    await harness.turn(5)
+    await harness.sendRequest(10, sendHeader('T'), 'a')
+    await harness.turn(10)
+    const [served, waiting] = second.length > 0 ? [second, stale] : [stale, second]
+    expect(bodies(served[0])).toEqual(['a'])
+    const third = harness.send(200_050, popHeader(attempt('z')))
+    for (const receipt of receiptsOf(served[0] ?? first)) await ack(harness, receipt)
+    await harness.sendRequest(10, sendHeader('T'), 'b')
+    await harness.turn(20)
+    expect([bodies(waiting[0]), bodies(third[0])]).toEqual([[], ['b']])
+  })
+
   test('returns the same messages for the same attemptId', async () => {
     const harness = await withMessages(4)
     await pop(harness, { ...ordered, attemptId: 'x' })
