@@ -142,7 +142,10 @@ export function produceHandlers(deps: HandlerDeps & { readonly metadata: Metadat
       first.type === 'TRANSACTION'
         ? encodeTransactionId({ brokerName, queueOffset, offset: decodeOffsetMessageId(result.messageId).offset })
         : undefined
-    return messages.map(({ messageId }, at) => {
+    // A duplicate by idempotency key has a new id, which no consumer or query will ever see.
+    const originalId = !isBatch && result.isDuplicate === true ? result.uniqueKey : undefined
+    return messages.map((message, at) => {
+      const messageId = originalId ?? message.messageId
       return { status: STATUSES[result.status], messageId, offset: queueOffset + at, transactionId, recallHandle }
     })
   }

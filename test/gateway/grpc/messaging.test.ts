@@ -105,11 +105,18 @@ describe('SendMessage', () => {
     }
     const byId = message(topic, 'id')
     const byKey = () => message(topic, 'key', {}, { IDEMPOTENCY_KEY: 'k' })
+    const reportedIds = new Set<string | undefined>()
     for (let retry = 0; retry < 6; retry++) {
-      for (const one of [byId, byKey()]) expect((await servers.connect(retry % 2).send(one)).code).toBe('OK')
+      for (const one of [byId, byKey()]) {
+        const { code, reply } = await servers.connect(retry % 2).send(one)
+        expect(code).toBe('OK')
+        reportedIds.add(reply.entries[0]?.messageId)
+      }
     }
     const [client, group] = [servers.connect(), uniqueName('group')]
-    expect(bodies(await receiveAll(client, [topic, group], 2)).sort()).toEqual(['id', 'key'])
+    const stored = await receiveAll(client, [topic, group], 2)
+    expect(bodies(stored).sort()).toEqual(['id', 'key'])
+    expect(reportedIds).toEqual(new Set(stored.map(({ systemProperties }) => systemProperties.messageId)))
     for (const name of ['broker-a', 'broker-b']) {
       const messageQueue = { topic: { name: topic }, broker: { name } }
       expect((await client.receive(topic, group, { messageQueue, ...NO_WAIT })).code).toBe('MESSAGE_NOT_FOUND')
