@@ -20,8 +20,17 @@ const proxies: Readonly<Record<string, (config: string, home: string) => Promise
   'raftmq proxy': async (config) => [process.execPath, raftmqProgram(), 'proxy', '-pc', config],
   // RocketMQ's start script reserves 4 GB. This heap grows only as needed.
   'RocketMQ proxy': async (config, home) => [
-    ...['java', '-Xms64m', '-Xmx1g', '-XX:+UseG1GC', ...OPENS, `-Duser.home=${home}`],
-    ...['-cp', await classPath('proxy-5.5'), 'org.apache.rocketmq.proxy.ProxyStartup', '-pc', config],
+    'java',
+    '-Xms64m',
+    '-Xmx1g',
+    '-XX:+UseG1GC',
+    ...OPENS,
+    `-Duser.home=${home}`,
+    '-cp',
+    await classPath('proxy-5.5'),
+    'org.apache.rocketmq.proxy.ProxyStartup',
+    '-pc',
+    config,
   ],
 }
 

@@ -1,11 +1,10 @@
-import type { Socket } from 'node:net'
 import { expect, test } from 'vitest'
 import { ClientCore } from '../../src/client/core/client-core.ts'
 import { maxOffset } from '../../src/client/core/broker-client.ts'
 import { resolveClientOptions } from '../../src/client/core/options.ts'
 import { Admin } from '../../src/client/index.ts'
 import { startCluster } from '../../src/index.ts'
-import { nodeSockets, type Sockets } from '../../src/net/sockets.ts'
+import { nodeSockets, type Sockets, type StreamSocket } from '../../src/net/sockets.ts'
 import { RaftmqCode } from '../../src/remoting/codes.ts'
 import { opened } from '../support/open.ts'
 import { until } from '../support/until.ts'
@@ -20,10 +19,10 @@ test('a client learns of a new leader without polling and abandons requests at t
   const cluster = opened(await startCluster())
   await opened(new Admin({ namesrv: cluster.namesrv })).createTopic({ topic: queue.topic, queues: 1 })
   const old = leaderOf(cluster)
-  let toOld: Socket | undefined
+  let toOld: StreamSocket | undefined
   const connect: Sockets['connect'] = (endpoint, connected) => {
     const socket = nodeSockets.connect(endpoint, connected)
-    if (old.address === `${endpoint.host}:${endpoint.port}`) toOld = socket as Socket
+    if (old.address === `${endpoint.host}:${endpoint.port}`) toOld = socket
     return socket
   }
   const timeouts = { requestTimeoutMs: LONG_MS, routeRefreshMs: LONG_MS }

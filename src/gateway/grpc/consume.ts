@@ -83,9 +83,9 @@ export function consumeHandlers(deps: ConsumeDeps) {
       while (responses.length === 0) {
         const poll = (polling: RequestContext) => popUntil(untilMs, brokerName, pop, polling)
         const polled = await longPoll(context, poll, releaseAll)
-        // Only after a failure do SDKs repeat the attempt id, which recovers what the interrupted pop may have taken.
+        // SDKs repeat the attempt id only after this status. That recovers what the interrupted pop may have taken.
         if (polled === undefined && ordered && request.attemptId)
-          throw new StatusError('PROXY_TIMEOUT', 'the gateway is stopping; repeat the request')
+          context.call.end('DEADLINE_EXCEEDED', 'the gateway is stopping; repeat the request')
         const popped = polled ?? []
         for (const message of popped) {
           const { stored, handle, deliveries } = message

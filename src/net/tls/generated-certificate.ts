@@ -2,7 +2,6 @@
  * The self-signed certificate of a server without certificate files (RocketMQ TlsHelper in test mode). It encrypts
  * traffic but authenticates nothing. It is generated for the first TLS connection, once per process, and never stored.
  */
-import { once } from 'node:events'
 import { getBuiltinModule } from 'node:process'
 import type { generate } from 'selfsigned'
 import type { Log } from '../../lib/log.ts'
@@ -36,8 +35,7 @@ async function generateCertificate(): Promise<ServerCertificate> {
     .createRequire(import.meta.url)
     .resolve('selfsigned')
   const worker = new Worker(WORKER_SOURCE, { eval: true, execArgv: [], workerData: { path, request } })
-  const [certificate] = (await once(worker, 'message')) as [ServerCertificate]
-  return certificate
+  return new Promise((resolve, reject) => void worker.once('message', resolve).once('error', reject))
 }
 
 export class GeneratedCertificate implements CertificateSource {

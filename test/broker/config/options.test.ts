@@ -273,6 +273,7 @@ describe('broker options', () => {
       'configBlackList',
       // These are read by code shared between all servers.
       ...Object.keys(clientPortOptions),
+      'metricsPromExporterHost',
     ]
     const directory = new URL('../../../src/broker/', import.meta.url)
     const code = readdirSync(directory, { recursive: true, encoding: 'utf8' })

@@ -2,9 +2,9 @@
 'use strict'
 
 const { createRequire } = require('node:module')
-const { join } = require('node:path')
+const path = require('node:path')
 
-const { Producer, Consumer, Message } = createRequire(join(process.cwd(), 'index.js'))('ali-ons')
+const { Producer, Consumer, Message } = createRequire(path.join(process.cwd(), 'index.js'))('ali-ons')
 const [nameSrv, topic, group, count] = process.argv.slice(2)
 const quiet = { debug() {}, info() {}, warn() {}, error: (...args) => console.error(...args) }
 const common = { nameSrv, httpclient: {}, logger: quiet, accessKeyId: 'none', accessKeySecret: 'none' }

@@ -44,11 +44,11 @@ test('rejected and read-only requests are not audited', async () => {
   expect(logged).toEqual(['group created or updated'])
 })
 
-test('every operation that needs Update on the cluster is audited, except no-ops and slave joins', () => {
+test('every operation that needs Update on the cluster is audited, except no-ops, slave joins and the steps of an audited backup', () => {
   const unaudited = Object.keys(operations)
     .filter(isOperationName)
     .filter((name) => operations[name].audit === undefined && updatesCluster(name))
-  expect(unaudited.sort()).toEqual(['cleanUp', 'joinMaster'])
+  expect(unaudited.sort()).toEqual(['cleanUp', 'closeBackup', 'joinMaster', 'readBackup'])
 })
 
 /** Operations that throw on an empty request require topic or group permissions instead. */
