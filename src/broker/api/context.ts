@@ -148,13 +148,20 @@ export class ForwardedSession implements ClientSession {
   readonly remoteAddress: string
   readonly remoteHost: string
   readonly remotePort: number
-  readonly closed = false
   readonly isForwarded = true
+  readonly #link: { readonly isClosed: boolean } | undefined
 
-  constructor(remoteHost: string, remotePort: number) {
+  /** `link` is the connection from the node that forwarded the request. */
+  constructor(remoteHost: string, remotePort: number, link?: { readonly isClosed: boolean }) {
+    this.#link = link
     this.remoteHost = remoteHost
     this.remotePort = remotePort
     this.remoteAddress = `${remoteHost}:${remotePort}`
+  }
+
+  /** A long poll must not take messages once its response can no longer be delivered. */
+  get closed(): boolean {
+    return this.#link?.isClosed ?? false
   }
 
   onClose(): void {}

@@ -63,7 +63,7 @@ export class ForwardingBroker implements BrokerApi {
 
   constructor(deps: ForwardingBrokerDeps) {
     this.#deps = deps
-    deps.peers.handle(FORWARD_OPERATION_METHOD, (_from, meta, payload) => this.#receive(meta, payload))
+    deps.peers.handle(FORWARD_OPERATION_METHOD, (_from, meta, payload, link) => this.#receive(meta, payload, link))
   }
 
   /** Recovery has finished: operations can be executed on this node. */
@@ -157,7 +157,7 @@ export class ForwardingBroker implements BrokerApi {
     )
   }
 
-  #receive(meta: unknown, payload: Buffer): ReturnType<ServiceHandler> {
+  #receive(meta: unknown, payload: Buffer, link: Parameters<ServiceHandler>[3]): ReturnType<ServiceHandler> {
     const { operation, principal, protocolRequest, remoteHost, remotePort, timeoutMs } = fromPeer(
       Envelope,
       meta,
@@ -165,7 +165,12 @@ export class ForwardingBroker implements BrokerApi {
     )
     const deadlineMs =
       timeoutMs === undefined ? undefined : this.#deps.clock.monotonicMs() + timeoutMs - RESPONSE_MARGIN_MS
-    const context = { principal, protocolRequest, deadlineMs, session: new ForwardedSession(remoteHost, remotePort) }
+    const context = {
+      principal,
+      protocolRequest,
+      deadlineMs,
+      session: new ForwardedSession(remoteHost, remotePort, link),
+    }
     return new Promise((resolve) => {
       this.#executeForwarded(operation, context, payload, (...outcome) => {
         if (outcome[0] === undefined) resolve({ meta: {}, payload: [packResult(outcome[1])] })

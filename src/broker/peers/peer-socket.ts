@@ -22,6 +22,7 @@ export interface PeerSocket {
   admit(): void
   /** The remote address, for logging. */
   readonly remoteHost: string
+  readonly isClosed: boolean
   close(): void
 }
 
@@ -121,6 +122,9 @@ function wrap(socket: StreamSocket, limits: PeerSocketLimits, blocks: BufferPool
   }
   return {
     remoteHost: plainHost(socket.remoteAddress),
+    get isClosed() {
+      return socket.destroyed
+    },
     admit() {
       splitter.maxFrameBytes = limits.maxFrameBytes
       admitted?.()

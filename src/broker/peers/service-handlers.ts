@@ -10,6 +10,8 @@ export type ServiceHandler = (
   from: string,
   meta: unknown,
   payload: Buffer,
+  /** The connection on which the response will be sent. */
+  link?: { readonly isClosed: boolean },
 ) => Promise<{ readonly meta: unknown; readonly payload?: readonly Uint8Array[] }>
 
 export class ServiceHandlers {
@@ -27,7 +29,7 @@ export class ServiceHandlers {
     try {
       const handler = this.#handlers.get(method)
       if (handler === undefined) throw peerErrors.create('PEER_FAILED', `unknown peer method ${method}`)
-      const response = await handler(from, meta, frame.payload)
+      const response = await handler(from, meta, frame.payload, socket)
       if (!isOneway) socket.send(PeerFrameKind.response, { id, meta: response.meta }, response.payload ?? [])
     } catch (error) {
       // A one-way message has no error response. Its content is either resent later or optional.

@@ -70,6 +70,14 @@ test.each([
   expect(state.attempts).toBeGreaterThan(10)
 })
 
+test('the session of a forwarded request closes with the connection from the forwarding node', () => {
+  const link = { isClosed: false }
+  const session = new ForwardedSession('10.0.0.1', 1, link)
+  expect(session.closed).toBe(false)
+  link.isClosed = true
+  expect(session.closed).toBe(true)
+})
+
 test("retries end at the caller's deadline", async () => {
   const { call, state } = follower(() => notLeader)
   await expect(call('send', message, 100)).rejects.toMatchObject({ code: 'BROKER_NOT_LEADER' })

@@ -5,6 +5,7 @@ import { toError } from '../../../src/lib/errors.ts'
 
 class MemorySocket implements PeerSocket {
   readonly remoteHost = 'memory'
+  isClosed = false
   other: MemorySocket | undefined
   #events: PeerSocketEvents | undefined
   #buffered: Buffer[] = []
@@ -54,6 +55,7 @@ class MemorySocket implements PeerSocket {
   #end(error: Error | undefined): void {
     if (!this.#open) return
     this.#open = false
+    this.isClosed = true
     this.#events?.closed(error)
     this.other?.close()
   }
