@@ -14,7 +14,7 @@ const systemErrors: Readonly<Record<string, (details: SystemErrorDetails) => str
   EROFS: ({ path }) => `${path} is on a read-only file system`,
   ENOENT: ({ path }) => `${path} does not exist`,
   ENOTDIR: ({ path }) => `a component of the path ${path} is not a directory`,
-  EISDIR: ({ path }) => `${path} is a directory, not a file`,
+  EISDIR: ({ path }) => `${path === '' ? 'the path' : path} is a directory, not a file`,
   EEXIST: ({ path }) => `${path} already exists`,
   ENOSPC: ({ path }) => `no space left on device${path === '' ? '' : `: ${path}`}`,
   EMFILE: () => 'out of file descriptors: raise the limit (ulimit -n)',

@@ -1,19 +1,20 @@
 import * as z from 'zod'
 import { leaderAddress } from '../../client/admin/connection.ts'
 import { GroupOffsets } from '../../client/admin/group-offsets.ts'
+import { GroupSettings } from '../../client/admin/group-settings.ts'
 import { traceOf } from '../../client/admin/message-traces.ts'
 import { Messages } from '../../client/admin/messages.ts'
 import { pendingMessages } from '../../client/admin/pending-messages.ts'
 import { topicConsumers } from '../../client/admin/topic-consumers.ts'
-import { searchOffset } from '../../client/core/broker-client.ts'
+import { searchOffset, sendBack } from '../../client/core/broker-client.ts'
 import { clientErrors } from '../../client/core/errors.ts'
 import { checkGroupName } from '../../client/core/names.ts'
 import { subscriptionOf } from '../../client/core/subscription.ts'
 import { leaderOf } from '../../client/core/topic-route.ts'
-import { acknowledge, pop } from '../../client/pop/pop-requests.ts'
-import { PropertyName } from '../../message/properties.ts'
+import { acknowledge, pop, type Popped } from '../../client/pop/pop-requests.ts'
+import { KEY_SEPARATOR, PropertyName } from '../../message/properties.ts'
 import { consoleError, isDenied } from '../core/errors.ts'
-import { detail, type Handlers } from './context.ts'
+import { type Context, detail, type Handlers } from './context.ts'
 import { messageViews, WHOLE_BODY_BYTES, wholeMessage } from './message-view.ts'
 import { decodeToken, encodeToken } from './tokens.ts'
 import { readableRanges, readPage, readTail } from './topic-reader.ts'
@@ -24,11 +25,23 @@ const Receipt = z.tuple([z.string(), z.string(), position, position, z.string()]
 /** With several broker groups, a receive waits this long at one before it tries the next. */
 const POLL_SLICE_MS = 250
 const TRACKED_GROUPS_MAX = 100
+const TO_DEAD_LETTERS = -1
+/** Senders may not set these: `TRAN_MSG`, for example, would store a half message that nobody commits. */
+const RESERVED_PROPERTIES: ReadonlySet<string> = new Set(
+  Object.values(PropertyName).filter(
+    (name) => name !== PropertyName.IDEMPOTENCY_KEY && name !== PropertyName.TRACE_CONTEXT,
+  ),
+)
 
 export const messageHandlers = {
   async sendMessage({ body, bodyEncoding, deliverAtMs, ...message }, { client }) {
     if (bodyEncoding === 'base64' && Buffer.from(body, 'base64').toString('base64') !== body)
       throw consoleError('CONSOLE_BAD_REQUEST', 'body is not padded base64')
+    const reserved = Object.keys(message.properties ?? {}).find((name) => RESERVED_PROPERTIES.has(name))
+    if (reserved !== undefined)
+      throw consoleError('CONSOLE_BAD_REQUEST', `${reserved} is a system property; choose another name`)
+    if (message.keys?.some((key) => key.includes(KEY_SEPARATOR)) === true)
+      throw consoleError('CONSOLE_BAD_REQUEST', 'a key must not contain a space, which separates keys')
     const { messageId, status, queue, queueOffset } = await (await client.producer()).send({
       ...message,
       body: Buffer.from(body, bodyEncoding),
@@ -37,10 +50,9 @@ export const messageHandlers = {
     return { messageId, status, broker: queue.brokerName, queueId: queue.queueId, queueOffset }
   },
 
-  async receiveMessages(
-    { topic, group, max, waitMs, invisibleMs, tags, from },
-    { client: { connection }, clock, signal },
-  ) {
+  async receiveMessages({ topic, group, max, waitMs, invisibleMs, tags, from }, context) {
+    const { clock, signal } = context
+    const { connection } = context.client
     checkGroupName(group)
     const subscription = subscriptionOf(topic, tags, 0)
     const deadlineMs = clock.monotonicMs() + waitMs
@@ -54,14 +66,16 @@ export const messageHandlers = {
         const pollMs = round === 0 ? 0 : Math.max(0, Math.min(sliceMs, Math.ceil(deadlineMs - clock.monotonicMs())))
         const { brokerName } = broker
         const request = { group, topic, brokerName, subscription, maxMessages: max, invisibleMs, pollMs }
+        const address = leaderAddress(broker)
         const popped = await pop(
           connection.invoke,
-          leaderAddress(broker),
+          address,
           { ...request, isFromFirst: from === 'first', ordered: false, bornMs: clock.nowMs() },
           { timeoutMs: pollMs + connection.options.requestTimeoutMs, signal },
         )
+        const deliverable = await withoutExhausted(context, { group, brokerName, address }, popped)
         const view = messageViews(WHOLE_BODY_BYTES)
-        const items = popped.map(({ message, topic: stored, receipt, deliveries }) => ({
+        const items = deliverable.map(({ message, topic: stored, receipt, deliveries }) => ({
           ...view(message),
           topic,
           receipt: encodeToken([stored, brokerName, message.queueId, message.queueOffset, receipt]),
@@ -175,3 +189,28 @@ export const messageHandlers = {
     }
   },
 } satisfies Partial<Handlers>
+
+/**
+ * Moves messages beyond the group's `retryMaxTimes` to its dead letters and returns the others. Brokers redeliver popped
+ * messages indefinitely and leave the limit to the consumer. A message is delivered if the limit cannot be read.
+ */
+async function withoutExhausted(
+  { client: { connection } }: Context,
+  { group, brokerName, address }: { readonly group: string; readonly brokerName: string; readonly address: string },
+  popped: readonly Popped[],
+): Promise<readonly Popped[]> {
+  if (popped.every(({ deliveries }) => deliveries === 0)) return popped
+  const settings = await new GroupSettings(connection).get(group, { broker: brokerName }).catch(() => undefined)
+  if (settings === undefined) return popped
+  const maxReconsumeTimes = Math.max(settings.retryMaxTimes, 0)
+  const deadLetter = async (delivery: Popped): Promise<void> => {
+    const { offset, messageId, storedTopic } = delivery.message
+    const request = { group, brokerName, offset, originMessageId: messageId, originTopic: storedTopic }
+    await sendBack(connection.invoke, address, { ...request, delayLevel: TO_DEAD_LETTERS, maxReconsumeTimes })
+    await acknowledge(connection.invoke, address, group, delivery)
+  }
+  // If this fails, the message reappears and gets here again.
+  const exhausted = popped.filter(({ deliveries }) => deliveries > maxReconsumeTimes)
+  await Promise.allSettled(exhausted.map(deadLetter))
+  return popped.filter(({ deliveries }) => deliveries <= maxReconsumeTimes)
+}

@@ -119,6 +119,29 @@ test('delivers a received message again unless it is acknowledged', async () => 
   expect((await api.call('receiveMessages', { topic, group })).items).toEqual([])
 })
 
+test('moves a received message to the dead letters after retryMaxTimes redeliveries', async () => {
+  const [topic, group] = ['unacknowledged', 'forgetful']
+  const [messageId] = await fill(topic, 1)
+  await api.call('createGroup', { group, retryMaxTimes: 1 })
+  const deliveries: number[] = []
+  const dead = await until('the message is a dead letter', async () => {
+    const { items } = await api.call('receiveMessages', { topic, group, invisibleMs: 1_000, waitMs: 500 })
+    deliveries.push(...items.map((item) => item.deliveries))
+    return (await api.call('listDeadLetters', { group })).items[0]
+  })
+  expect(deliveries).toEqual([0, 1])
+  expect(dead).toMatchObject({ message: { messageId, body: '0' } })
+})
+
+test('rejects system properties and keys that would be split', async () => {
+  const message = { topic: 'reserved', body: 'x' }
+  await api.call('createTopic', { topic: message.topic })
+  for (const name of ['TRAN_MSG', 'UNIQ_KEY', 'DELAY'])
+    expect(await api.status('sendMessage', { ...message, properties: { [name]: 'true' } })).toBe(400)
+  expect(await api.status('sendMessage', { ...message, keys: ['a b'] })).toBe(400)
+  await api.call('sendMessage', { ...message, properties: { IDEMPOTENCY_KEY: 'a', TRACE_CONTEXT: 'b', color: 'c' } })
+})
+
 test('previews an offset reset without applying it', async () => {
   const [topic, group] = ['reset', 'resetters']
   await fill(topic, 4)
