@@ -41,7 +41,7 @@ export interface ResendOptions {
   readonly ids?: readonly string[] | undefined
   /**
    * If true, resends to the original topic, so that every subscribed group receives the message again. Default false:
-   * resends to this group's retry topic.
+   * resends to this group's retry topic, which gRPC and HTTP consumers do not read.
    */
   readonly toTopic?: boolean | undefined
 }
