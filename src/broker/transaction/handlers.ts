@@ -16,8 +16,8 @@ import type { Transactions } from './transactions.ts'
 export interface TransactionHandlersDeps {
   readonly authorizer: Authorizer
   readonly transactions: Pick<Transactions, 'end'>
-  readonly leadership: Pick<Leadership, 'isReady'>
-  readonly store: Pick<MessageStore, 'recordAt'>
+  readonly leadership: Pick<Leadership, 'isReady' | 'readBarrier'>
+  readonly store: Pick<MessageStore, 'recordAt' | 'endOffset'>
   readonly proposals: Pick<Proposals, 'records'>
 }
 
@@ -28,6 +28,8 @@ export function transactionHandlers(
   return {
     async endTransaction({ producerGroup: group, queueOffset, offset, outcome, isFromCheck = false }, context) {
       if (outcome === 'unknown') return { wasAlreadyEnded: false }
+      // A send is acknowledged when it commits, which can be before it is applied.
+      if (offset >= store.endOffset) await deps.leadership.readBarrier()
       const half = authorizer.isEnforced ? await store.recordAt(offset) : undefined
       if (half !== undefined)
         authorizer.checkMessage('endTransaction', context, half, (message) => onTopic(originalTopic(message), 'Pub'))
