@@ -52,16 +52,16 @@ test('a producer refreshes its route as soon as its sends are forwarded', {
   await producer.start()
   await producer.send({ topic: 'demo', body: 'before' })
   const to = cluster.nodes.find(({ id }) => id !== old.id)?.id ?? ''
+  let events = ''
+  const onRoute = (event: unknown): void => void (events += JSON.stringify(event))
+  channels.route.subscribe(onRoute)
+  onTestFinished(() => channels.route.unsubscribe(onRoute))
   await withRemoting((client) =>
     client.invoke(old.address, { code: RaftmqCode.TRANSFER_LEADERSHIP, header: { to } }, 5_000),
   )
   const next = await nextLeader(cluster, old)
-  let isKnown = false
-  const onRoute = (event: unknown): void => void (isKnown ||= JSON.stringify(event).includes(`"${next.address}"`))
-  channels.route.subscribe(onRoute)
-  onTestFinished(() => channels.route.unsubscribe(onRoute))
   await until("the producer has the new leader's route", async () => {
     await producer.send({ topic: 'demo', body: 'after' })
-    return isKnown
+    return events.includes(`"${next.address}"`)
   })
 })
