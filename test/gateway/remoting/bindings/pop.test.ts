@@ -370,6 +370,7 @@ test('a notification request with an invalid expression is rejected', async () =
 
 describe('an ordered pop', () => {
   const ordered = { order: true, queueId: 0, maxMsgNums: 2 }
+  const attempt = (attemptId: string) => ({ ...ordered, queueId: -1, pollTime: 9_000, attemptId })
 
   test('blocks the queue until the delivered messages are acknowledged', async () => {
     const harness = await withMessages(4)
@@ -397,7 +398,6 @@ describe('an ordered pop', () => {
 
   test('gives new messages to the current attempt, not to a stale poll of one that was served', async () => {
     const harness = await withMessages(2)
-    const attempt = (attemptId: string) => ({ ...ordered, queueId: -1, pollTime: 9_000, attemptId })
     const first = await pop(harness, attempt('x'))
     for (const receipt of receiptsOf(first)) await ack(harness, receipt)
     const second = harness.send(200_050, popHeader(attempt('y')))
