@@ -71,3 +71,13 @@ export class SendSequence {
     while (this.#ended.size > 0 && this.#ended.delete(this.#firstPending))
   }
 }
+
+/** The table's name as a MessagePack fixstr. */
+const SENDS_TABLE_BYTES = Buffer.from([0xa0 + SENDS_TABLE.length, ...Buffer.from(SENDS_TABLE)])
+
+/**
+ * Whether an entry's command holds the receipts of sends. A command is the MessagePack array
+ * `[version, table, op, args]`, whose header and version take one byte each.
+ */
+export const isReceipts = (command: Buffer): boolean =>
+  command.subarray(2, 2 + SENDS_TABLE_BYTES.length).equals(SENDS_TABLE_BYTES)

@@ -100,7 +100,7 @@ async function startCorrupt(corrupt: (segment: Buffer) => void): Promise<Growing
 }
 
 test('a single node with a corrupt message grows to three, and the new nodes serve all other messages', {
-  timeout: 240_000,
+  timeout: 90_000,
 }, async () => {
   const group = await startCorrupt((bytes) => bytes.write('X', bytes.indexOf('9 of many') + 2))
   await group.add('n1')
@@ -109,7 +109,7 @@ test('a single node with a corrupt message grows to three, and the new nodes ser
   )
   expect(await group.isFilled('n1')).toBe(false)
   aheadMs += 60_000
-  await until('n1 has caught up', () => group.isFilled('n1'), 120_000)
+  await until('n1 has caught up', () => group.isFilled('n1'))
   await group.add('n2')
   await until('n2 has caught up', () => group.isFilled('n2'))
   for (const id of ['n1', 'n2']) await group.admin.changeMembers('broker-a', { change: 'promote', id })

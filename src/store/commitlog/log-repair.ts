@@ -70,9 +70,11 @@ export class LogRepair {
     const before = await this.#before(first)
     const after = await this.#after(last)
     if (before === undefined || after === undefined) throw invalidRepair('a neighbouring frame is corrupt')
+    const corruptBytes = await this.#readUnverified(ranges).catch(() => undefined)
     const ends = new Map(segments.all.flatMap(({ isFull, end }) => (isFull ? [[end.offset, end.crc]] : [])))
     const frames = lostFrames({ ...last, offset: first.offset, first: first.first }, messages, {
       ...after,
+      corruptBytes,
       previousCrc: before.crc,
       segmentCrc: (offset) => ends.get(offset),
       termAt: (index) => outline.termAt(index),
@@ -90,6 +92,19 @@ export class LogRepair {
    */
   async idle(): Promise<void> {
     await this.#running
+  }
+
+  /** The bytes of adjacent ranges, with zeros in place of those that are missing. */
+  async #readUnverified(ranges: readonly CorruptRange[]): Promise<Buffer> {
+    const { segments, fileSystem, directory } = this.#deps
+    const parts: Buffer[] = []
+    for (const { offset, end } of ranges) {
+      const start = segments.atOffset(offset)?.start.offset ?? offset
+      const file = await fileSystem.open(`${directory}/${segmentName(start)}`, 'read')
+      const bytes = await readExactly(file, offset - start, end - offset).finally(() => file.close())
+      parts.push(bytes ?? Buffer.alloc(end - offset))
+    }
+    return Buffer.concat(parts)
   }
 
   async #repair(range: CorruptRange, entries: EntryBytes): Promise<void> {

@@ -5,10 +5,12 @@
  *     |header|message|message|header|message|header|        header: 56 bytes
  *
  * That gives the entry boundaries and proves that no entry held a command, such as a topic deletion, whose effect could
- * not be reconstructed.
+ * not be reconstructed. The exception is the receipts of idempotent sends, which lie between a header and its first
+ * message and concern only the lost messages. They are recognized in the corrupt bytes, if that part is intact.
  */
-import { FRAME_HEADER_BYTES, frameCrc } from '../../message/entry-frame.ts'
+import { FRAME_HEADER_BYTES, frameCommand, frameCrc } from '../../message/entry-frame.ts'
 import { isLost, lostFrame, type LostMessage } from '../../message/lost-entry.ts'
+import { isReceipts } from '../../message/send-id.ts'
 import type { CorruptRange } from '../segment/corrupt-ranges.ts'
 import { storeErrors } from '../common/errors.ts'
 
@@ -31,6 +33,8 @@ export interface FrameContext {
   /** The checksum of the frame that ends a segment at `offset`, if any. It must be preserved for a future log start. */
   readonly segmentCrc: (offset: number) => number | undefined
   readonly termAt: (index: number) => number | undefined
+  /** What the disk returned for the range. */
+  readonly corruptBytes?: Buffer | undefined
 }
 
 /**
@@ -41,7 +45,7 @@ export function lostFrames(
   messages: readonly LostMessage[],
   context: FrameContext,
 ): readonly Buffer[] | undefined {
-  const entries = entriesOf(range, messages)
+  const entries = entriesOf(range, messages, context.corruptBytes)
   if (entries === undefined) return undefined
   const frames: Buffer[] = []
   let { previousCrc } = context
@@ -70,7 +74,18 @@ interface EntryExtent {
   readonly contents: readonly LostMessage[]
 }
 
-function entriesOf(range: CorruptRange, messages: readonly LostMessage[]): readonly EntryExtent[] | undefined {
+/** The length of the receipts in the frame at `at`, or 0 if it has none or they are not recognizable. */
+function receiptsLength(bytes: Buffer | undefined, at: number): number {
+  if (bytes === undefined || at + FRAME_HEADER_BYTES > bytes.length) return 0
+  const command = frameCommand(bytes, at)
+  return command !== undefined && isReceipts(command) ? command.length : 0
+}
+
+function entriesOf(
+  range: CorruptRange,
+  messages: readonly LostMessage[],
+  bytes: Buffer | undefined,
+): readonly EntryExtent[] | undefined {
   const count = range.last - range.first + 1
   const entries: EntryExtent[] = []
   let end = range.offset
@@ -79,6 +94,8 @@ function entriesOf(range: CorruptRange, messages: readonly LostMessage[]): reado
     const offset = end
     const from = consumed
     end += FRAME_HEADER_BYTES
+    const afterReceipts = end + receiptsLength(bytes, offset - range.offset)
+    if (messages[consumed]?.offset === afterReceipts) end = afterReceipts
     for (let next = messages[consumed]; next?.offset === end; next = messages[consumed]) {
       end += next.size
       consumed++

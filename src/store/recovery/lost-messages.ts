@@ -9,8 +9,7 @@
  * A file holds consecutive frames in log format (docs/internals/store.md), bounded by the leader's uncommitted limit.
  * Only the newest `LOST_FILES_MAX` files are kept.
  */
-import { pack } from 'msgpackr'
-import { SENDS_TABLE } from '../../message/send-id.ts'
+import { isReceipts } from '../../message/send-id.ts'
 import { errorCode } from '../../lib/errors.ts'
 import {
   frameCommand,
@@ -199,11 +198,6 @@ function mayBeAcknowledged(frame: Buffer, all: boolean): boolean {
   if (command !== undefined && !isReceipts(command)) return false
   return all || messagesOf(frame, false).length > 0
 }
-
-/** A command is the MessagePack array `[version, table, op, args]`, whose header and version take one byte each. */
-const SENDS_TABLE_BYTES = Buffer.from(pack(SENDS_TABLE))
-const isReceipts = (command: Buffer): boolean =>
-  command.subarray(2, 2 + SENDS_TABLE_BYTES.length).equals(SENDS_TABLE_BYTES)
 
 function messagesOf(frame: Buffer, all: boolean): StoredMessage[] {
   const messages = decodeRecords(frame.subarray(frameRecordsStart(frame, 0)))
