@@ -101,8 +101,11 @@ export class LogRepair {
     for (const { offset, end } of ranges) {
       const start = segments.atOffset(offset)?.start.offset ?? offset
       const file = await fileSystem.open(`${directory}/${segmentName(start)}`, 'read')
-      const bytes = await readExactly(file, offset - start, end - offset).finally(() => file.close())
-      parts.push(bytes ?? Buffer.alloc(end - offset))
+      try {
+        parts.push((await readExactly(file, offset - start, end - offset)) ?? Buffer.alloc(end - offset))
+      } finally {
+        await file.close()
+      }
     }
     return Buffer.concat(parts)
   }
