@@ -397,21 +397,12 @@ describe('an ordered pop', () => {
   })
 
   test('gives new messages to the current attempt, not to a stale poll of one that was served', async () => {
-    const harness = await withMessages(2)
-    const first = await pop(harness, attempt('x'))
-    for (const receipt of receiptsOf(first)) await ack(harness, receipt)
-    const second = harness.send(200_050, popHeader(attempt('y')))
-    const stale = harness.send(200_050, popHeader(attempt('y')))
-    await harness.turn(5)
-    await harness.sendRequest(10, sendHeader('T'), 'a')
+    const harness = await withMessages(4)
+    for (const receipt of receiptsOf(await pop(harness, attempt('x')))) await ack(harness, receipt)
+    const stale = harness.send(200_050, popHeader(attempt('x')))
     await harness.turn(10)
-    const [served, waiting] = second.length > 0 ? [second, stale] : [stale, second]
-    expect(bodies(served[0])).toEqual(['a'])
-    const third = harness.send(200_050, popHeader(attempt('z')))
-    for (const receipt of receiptsOf(served[0] ?? first)) await ack(harness, receipt)
-    await harness.sendRequest(10, sendHeader('T'), 'b')
-    await harness.turn(20)
-    expect([bodies(waiting[0]), bodies(third[0])]).toEqual([[], ['b']])
+    expect(stale.map(({ code }) => code)).toEqual([210])
+    expect(bodies(await pop(harness, attempt('y')))).toEqual(['m2', 'm3'])
   })
 
   test('returns the same messages for the same attemptId', async () => {
