@@ -38,6 +38,8 @@ export interface UpOptions {
   readonly settings?: readonly string[]
   /** Whether stock clients connect through the group's balancer. Default: they connect to the leader. */
   readonly stableAddress?: boolean
+  /** Additional arguments, such as `--mqtt`. */
+  readonly args?: readonly string[]
   /** Replaces `child_process.spawn`, for callers that track their child processes. */
   readonly spawn?: (command: string, args: readonly string[], options: SpawnOptions) => ChildProcess
 }
@@ -62,6 +64,9 @@ export interface UpCluster {
   readonly groups: readonly { readonly stableAddress?: string }[]
   /** The gRPC endpoints, `host:port;…`. */
   readonly grpc: string
+  /** Likewise, with `--mqtt` or `--amqp`. */
+  readonly mqtt: string | undefined
+  readonly amqp: string | undefined
   /** The nodes at startup. A restarted node has a new `pid`; see `status`. */
   readonly nodes: readonly UpNode[]
   status(): Promise<readonly NodeStatus[]>
@@ -78,6 +83,7 @@ export async function raftmqUp({
   nodes: size = 3,
   settings = [],
   stableAddress = false,
+  args: extra = [],
   spawn: start = spawn,
 }: UpOptions): Promise<UpCluster> {
   for (let at = 0; settings.length > 0 && at < brokers * size; at++) {
@@ -102,6 +108,7 @@ export async function raftmqUp({
     `--nodes=${size}`,
     ...(stableAddress ? [] : ['--no-stable-address']),
     ...(flush === undefined ? [] : ['--flush', flush]),
+    ...extra,
   ]
   const child = start(process.execPath, args, { stdio: ['ignore', 'pipe', 'pipe'] })
   let stderr = ''
@@ -113,14 +120,16 @@ export async function raftmqUp({
       reject(new Error(`raftmq up exited with code ${code} before it was ready:\n${stderr}`)),
     )
   }).finally(() => clearTimeout(timer))
-  const { namesrv, groups, nodes, console, grpc } =
-    parseJson<Pick<UpCluster, 'namesrv' | 'groups' | 'nodes' | 'console' | 'grpc'>>(line)
+  const { namesrv, groups, nodes, console, grpc, mqtt, amqp } =
+    parseJson<Pick<UpCluster, 'namesrv' | 'groups' | 'nodes' | 'console' | 'grpc' | 'mqtt' | 'amqp'>>(line)
   return {
     namesrv,
     groups,
     nodes,
     console,
     grpc,
+    mqtt,
+    amqp,
     status: () => status(namesrv),
     stderr: () => stderr,
     stop: () => stop(child),

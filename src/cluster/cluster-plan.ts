@@ -2,6 +2,7 @@
 import { inspect } from 'node:util'
 import { parseSyncMode } from '../broker/metadata/group-mode.ts'
 import { defineErrors } from '../lib/errors.ts'
+import { optionalProtocols, type ProtocolName, type ProtocolPorts, protocolPortsOf } from './optional-protocols.ts'
 
 export const planErrors = defineErrors({
   CLUSTER_INVALID: {
@@ -30,7 +31,7 @@ export interface ClusterRequest {
   readonly stableGrpcPort?: number | undefined
 }
 
-export interface NodePorts {
+export interface NodePorts extends ProtocolPorts {
   readonly client: number
   readonly peer: number
   /** If undefined, the node serves no metrics by default. */
@@ -87,10 +88,15 @@ export const plannedKeys: ReadonlySet<string> = new Set([
   'enableProxy',
   'grpcServerPort',
   'grpcEndpoints',
+  ...Object.values(optionalProtocols).flatMap(({ enableKey, portKey }) => [enableKey, portKey]),
 ])
 
-/** The port layout of `raftmq up`: client port `base + 10·node + 100·group`, and the next port for peers. gRPC ports advance likewise. */
-export function portsFrom(base: number, grpcBase?: number): (group: number, node: number) => NodePorts {
+/** The port layout of `raftmq up`: client port `base + 10·node + 100·group`, and the next port for peers. The ports of other protocols advance likewise. */
+export function portsFrom(
+  base: number,
+  grpcBase?: number,
+  protocolBases: ProtocolPorts = {},
+): (group: number, node: number) => NodePorts {
   return (group, node) => {
     const client = base + PORT_STEP_PER_BROKER * group + PORT_STEP_PER_NODE * node
     return {
@@ -99,6 +105,7 @@ export function portsFrom(base: number, grpcBase?: number): (group: number, node
       metrics: client + METRICS_PORT_OFFSET,
       hasVip: true,
       grpc: grpcBase === undefined ? undefined : grpcBase + client - base,
+      ...Object.fromEntries(protocolPortsOf(protocolBases).map(([name, first]) => [name, first + client - base])),
     }
   }
 }
@@ -125,12 +132,25 @@ export function planCluster(request: ClusterRequest): readonly NodePlan[] {
       throw invalid(`${name} must be sync or async, got ${value}`)
   }
   const plans = range(brokers).flatMap((group) => planGroup(request, group))
-  return plans.map((plan) => withGrpc(plan, plans))
+  return plans.map((plan) => withGrpc(withProtocols(plan), plans))
 }
 
-/** The gRPC addresses of the nodes as `host:port;…`; undefined if they do not serve gRPC. */
-export function grpcEndpoints(plans: readonly NodePlan[]): string | undefined {
-  return plans.flatMap(({ ports }) => (ports.grpc === undefined ? [] : `${HOST}:${ports.grpc}`)).join(';') || undefined
+/** The nodes' addresses for a protocol as `host:port;…`; undefined if they do not serve it. */
+export function endpointsOf(plans: readonly NodePlan[], name: ProtocolName | 'grpc'): string | undefined {
+  return (
+    plans.flatMap(({ ports }) => (ports[name] === undefined ? [] : `${HOST}:${ports[name]}`)).join(';') || undefined
+  )
+}
+
+function withProtocols(plan: NodePlan): NodePlan {
+  const properties = new Map(plan.properties)
+  for (const [name, port] of protocolPortsOf(plan.ports)) {
+    const { label, enableKey, portKey } = optionalProtocols[name]
+    if (port > 65_535)
+      throw invalid(`${label} port ${port} for ${plan.broker} exceeds 65535; choose a lower --${name}-port`)
+    properties.set(enableKey, 'true').set(portKey, String(port))
+  }
+  return { ...plan, properties }
 }
 
 function withGrpc(plan: NodePlan, all: readonly NodePlan[]): NodePlan {
@@ -140,7 +160,7 @@ function withGrpc(plan: NodePlan, all: readonly NodePlan[]): NodePlan {
   const properties = new Map(plan.properties)
     .set('enableProxy', 'true')
     .set('grpcServerPort', String(grpc))
-    .set('grpcEndpoints', grpcEndpoints(all) ?? '')
+    .set('grpcEndpoints', endpointsOf(all, 'grpc') ?? '')
   return { ...plan, properties }
 }
 
@@ -200,13 +220,20 @@ export function planNewNode(members: readonly NodePlan[], id: string, ports: Nod
     .set('dLegerPeers', peers)
     .set('dLegerSelfId', id)
   const plan = { broker: first.broker, id, ports, dir, properties }
-  return withGrpc(plan, [...members, plan])
+  return withGrpc(withProtocols(plan), [...members, plan])
 }
 
 /** @throws `CLUSTER_INVALID` if the name server port collides with a port of a node. */
 export function checkNamesrvPort(plans: readonly NodePlan[], namesrvPort: number): void {
   const conflict = plans.find(({ ports, stablePort, stableGrpcPort }) =>
-    [stablePort, stableGrpcPort, ports.client, ports.peer, ports.grpc].includes(namesrvPort),
+    [
+      stablePort,
+      stableGrpcPort,
+      ports.client,
+      ports.peer,
+      ports.grpc,
+      ...protocolPortsOf(ports).map(([, port]) => port),
+    ].includes(namesrvPort),
   )
   if (conflict === undefined) return
   const owner = `${conflict.broker} ${conflict.id}`

@@ -3,7 +3,21 @@ import { createServer } from 'node:net'
 import { assert } from '../lib/assert.ts'
 import { errorCode } from '../lib/errors.ts'
 import type { Random } from '../lib/prng.ts'
-import { HOST, planErrors, STABLE_GRPC_PORT_OFFSET, type NodePlan } from './cluster-plan.ts'
+import {
+  HOST,
+  planErrors,
+  portsFrom,
+  STABLE_GRPC_PORT_OFFSET,
+  type ClusterTopology,
+  type NodePlan,
+} from './cluster-plan.ts'
+import {
+  optionalProtocols,
+  type ProtocolName,
+  type ProtocolPorts,
+  protocolNames,
+  protocolPortsOf,
+} from './optional-protocols.ts'
 
 /** @throws `CLUSTER_INVALID` naming the first port in use, its purpose and the option to change. */
 export async function checkPortsAreFree(plans: readonly NodePlan[], namesrvPort: number): Promise<void> {
@@ -21,6 +35,11 @@ export async function checkPortsAreFree(plans: readonly NodePlan[], namesrvPort:
       ...(ports.grpc === undefined
         ? []
         : [{ port: ports.grpc, purpose: `${broker} ${id} gRPC port`, option: '--grpc-port' }]),
+      ...protocolPortsOf(ports).map(([name, port]) => ({
+        port,
+        purpose: `${broker} ${id} ${optionalProtocols[name].label} port`,
+        option: `--${name}-port`,
+      })),
     ]),
   ]
   for (const { port, purpose, option } of required) {
@@ -33,6 +52,40 @@ export async function checkPortsAreFree(plans: readonly NodePlan[], namesrvPort:
 /** RocketMQ's first gRPC port next to its first client port, unless another program uses it. Otherwise `port + 2`. */
 export async function defaultGrpcPort(port: number): Promise<number> {
   return port === 10_911 && (await isFree(8_081)) && (await isFree(8_081 + STABLE_GRPC_PORT_OFFSET)) ? 8_081 : port + 2
+}
+
+/** By protocol: its first port, or true to choose one. */
+export type ProtocolRequests = { readonly [Name in ProtocolName]?: number | boolean | undefined }
+
+/** The only offset from a client port that the layout of `portsFrom` leaves unused. */
+const SPARE_PORT_OFFSET = 9
+
+/**
+ * The first port of each requested protocol: its standard port next to RocketMQ's first client port, else `port + 9`,
+ * else that plus a multiple of 100, whichever is the first that leaves a free port for every node.
+ */
+export async function firstProtocolPorts(
+  requests: ProtocolRequests,
+  port: number,
+  { nodes, brokers }: ClusterTopology,
+): Promise<ProtocolPorts> {
+  const portsOf = (first: number): number[] =>
+    Array.from({ length: nodes * brokers }, (_, at) => portsFrom(first)(Math.floor(at / nodes), at % nodes).client)
+  const taken = new Set(Object.values(requests).flatMap((first) => (typeof first === 'number' ? portsOf(first) : [])))
+  const isUsable = async (candidate: number): Promise<boolean> =>
+    !taken.has(candidate) && (candidate > 65_535 || (await isFree(candidate)))
+  const chosen: { [Name in ProtocolName]?: number } = {}
+  for (const name of protocolNames) {
+    const request = requests[name]
+    if (typeof request === 'number') chosen[name] = request
+    if (request !== true) continue
+    let next = port + SPARE_PORT_OFFSET
+    let first = port === 10_911 ? optionalProtocols[name].standardPort : next
+    for (; (await Promise.all(portsOf(first).map(isUsable))).includes(false); next += 100) first = next
+    for (const used of portsOf(first)) taken.add(used)
+    chosen[name] = first
+  }
+  return chosen
 }
 
 /** Below the ephemeral port range (32,768 and up on Linux), which outgoing connections can take at any time. */

@@ -26,7 +26,7 @@ import { makeDirectory } from '../host/make-directory.ts'
 import { startNamesrv } from '../host/start-namesrv.ts'
 import { ensureLocalSecret, localSecretFile, localNamesrvOptions } from './cluster-directory.ts'
 import {
-  grpcEndpoints,
+  endpointsOf,
   HOST,
   planCluster,
   planErrors,
@@ -38,6 +38,7 @@ import { FaultyNetwork } from './faults/faulty-network.ts'
 import { Partitions } from './faults/partitions.ts'
 import { pausableClock } from './faults/pausable-clock.ts'
 import { isAddressInUse, unusedPorts } from './free-ports.ts'
+import { protocolNames } from './optional-protocols.ts'
 import { isServing } from './readiness.ts'
 import { nodeCredentials, localClusterTls } from './admin-access.ts'
 
@@ -62,6 +63,10 @@ export interface StartClusterOptions {
   readonly replication?: 'sync' | 'async' | undefined
   /** Whether the nodes also serve RocketMQ 5 gRPC clients; see `Cluster.grpc`. Default false. */
   readonly grpc?: boolean | undefined
+  /** Whether the nodes also serve MQTT clients; see `Cluster.mqtt`. Default false. */
+  readonly mqtt?: boolean | undefined
+  /** Whether the nodes also serve AMQP 1.0 and JMS clients; see `Cluster.amqp`. Default false. */
+  readonly amqp?: boolean | undefined
   /** Additional broker properties for every node (`docs/reference/options.md`). */
   readonly properties?: Readonly<Record<string, string>> | undefined
   /** A logger such as `console` or a pino instance. Default: no logging. */
@@ -88,6 +93,10 @@ export interface Cluster {
   readonly namesrv: string
   /** The gRPC addresses (`host:port;…`, in the order of `nodes`); undefined without the `grpc` option. */
   readonly grpc: string | undefined
+  /** The MQTT addresses, in the same form; undefined without the `mqtt` option. */
+  readonly mqtt: string | undefined
+  /** The AMQP addresses, in the same form; undefined without the `amqp` option. */
+  readonly amqp: string | undefined
   readonly nodes: readonly ClusterNode[]
   /**
    * The leader of `broker` (default `broker-a`); undefined if the group has no ready leader. A node that is paused or
@@ -135,6 +144,8 @@ const keys = knownKeys<StartClusterOptions>({
   flush: true,
   replication: true,
   grpc: true,
+  mqtt: true,
+  amqp: true,
   properties: true,
   log: true,
   readyTimeoutMs: true,
@@ -229,7 +240,15 @@ class InProcessCluster implements Cluster {
   }
 
   get grpc(): string | undefined {
-    return grpcEndpoints(this.#plans)
+    return endpointsOf(this.#plans, 'grpc')
+  }
+
+  get mqtt(): string | undefined {
+    return endpointsOf(this.#plans, 'mqtt')
+  }
+
+  get amqp(): string | undefined {
+    return endpointsOf(this.#plans, 'amqp')
   }
 
   get nodes(): readonly ClusterNode[] {
@@ -242,10 +261,10 @@ class InProcessCluster implements Cluster {
     ensureLocalSecret(this.#dir)
     const clusterSecretFile = this.#options.properties?.['clusterSecretFile'] ?? localSecretFile(this.#dir)
     const free = await unusedPorts(nodes * brokers * 2, systemRandom)
-    const grpc = await this.#grpcPorts(nodes * brokers)
+    const others = await this.#protocolPorts(nodes * brokers)
     const ports = (group: number, node: number): NodePorts => {
       const index = (group * nodes + node) * 2
-      return { client: free[index] ?? 0, peer: free[index + 1] ?? 0, grpc: grpc[index / 2] }
+      return { client: free[index] ?? 0, peer: free[index + 1] ?? 0, ...others[index / 2] }
     }
     const plans = planCluster({
       nodes,
@@ -370,8 +389,8 @@ class InProcessCluster implements Cluster {
     const latest = this.#lastId.get(broker)
     if (latest === undefined) throw new TypeError(`unknown broker group: ${broker}`)
     const [client = 0, peer = 0] = await unusedPorts(2, systemRandom)
-    const [grpc] = await this.#grpcPorts(1)
-    const plan = planNewNode(plans, `n${latest + 1}`, { client, peer, grpc })
+    const [others] = await this.#protocolPorts(1)
+    const plan = planNewNode(plans, `n${latest + 1}`, { client, peer, ...others })
     this.#lastId.set(broker, latest + 1)
     const member = new Member(plan)
     await this.#withAdmin((admin) =>
@@ -393,8 +412,13 @@ class InProcessCluster implements Cluster {
     this.#members = this.#members.filter((other) => other !== member)
   }
 
-  #grpcPorts(nodes: number): Promise<readonly number[]> {
-    return unusedPorts(this.#options.grpc === true ? nodes : 0, systemRandom)
+  /** For each node, a port for every protocol that the options enable. */
+  async #protocolPorts(nodes: number): Promise<readonly Partial<NodePorts>[]> {
+    const names = (['grpc', ...protocolNames] as const).filter((name) => this.#options[name] === true)
+    const free = await unusedPorts(nodes * names.length, systemRandom)
+    return Array.from({ length: free.length === 0 ? 0 : nodes }, (_, node) =>
+      Object.fromEntries(names.map((name, at) => [name, free[node * names.length + at]])),
+    )
   }
 
   async #withAdmin(callback: (admin: Admin) => Promise<void>): Promise<void> {

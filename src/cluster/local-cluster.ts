@@ -34,7 +34,7 @@ import {
   type ClusterTopology,
   type NodePlan,
 } from './cluster-plan.ts'
-import { checkPortsAreFree } from './free-ports.ts'
+import { checkPortsAreFree, firstProtocolPorts, type ProtocolRequests } from './free-ports.ts'
 import { localClusterTls, nodeCredentials } from './admin-access.ts'
 import { supervise, type SupervisedNode, type Supervisor, type SupervisorFaults } from './supervisor.ts'
 
@@ -47,6 +47,7 @@ export interface LocalClusterRequest {
   readonly port: number
   /** The first gRPC port. Undefined disables gRPC. */
   readonly grpcPort?: number | undefined
+  readonly protocols?: ProtocolRequests
   /** Applies only to new groups. Default `sync`. */
   readonly flush: 'sync' | 'async' | undefined
   readonly replication: 'sync' | 'async' | undefined
@@ -88,7 +89,11 @@ export async function startLocalCluster(
     replication: request.replication,
     clusterName: 'DefaultCluster',
     clusterSecretFile: localSecretFile(dir),
-    ports: portsFrom(request.port, request.grpcPort),
+    ports: portsFrom(
+      request.port,
+      request.grpcPort,
+      await firstProtocolPorts(request.protocols ?? {}, request.port, topology),
+    ),
     stablePort: request.stableAddress ? stablePortFrom(request.port) : undefined,
     stableGrpcPort: request.grpcPort === undefined ? undefined : request.grpcPort + STABLE_GRPC_PORT_OFFSET,
   })

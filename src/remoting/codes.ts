@@ -188,6 +188,7 @@ export const RaftmqCode = {
   READ_BACKUP: 700_052,
   CLOSE_BACKUP: 700_053,
   LIST_PENDING_MESSAGES: 700_071,
+  LIST_CONNECTIONS: 700_072,
 } as const
 
 /** A RaftMQ extension, sent by a name server to a broker over the broker's connection. */

@@ -239,5 +239,10 @@ const RESERVED_FILES = 1_000
  * them and prevent the log from creating segments.
  */
 export function maxConnectionsFor(openFilesMax = Infinity): number {
-  return Math.min(CONNECTIONS_MAX, Math.max(openFilesMax - RESERVED_FILES, Math.floor(openFilesMax / 2)))
+  return Math.min(CONNECTIONS_MAX, descriptorShare(openFilesMax))
+}
+
+/** How many of `available` file descriptors connections may use. */
+export function descriptorShare(available: number): number {
+  return Math.max(available - RESERVED_FILES, Math.floor(available / 2))
 }

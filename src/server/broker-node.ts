@@ -39,11 +39,9 @@ import type { BrokerApi } from '../broker/api/broker-api.ts'
 import { Authorizer } from '../broker/auth/authorizer.ts'
 import { brokerRoutes } from '../gateway/remoting/routes.ts'
 import type { ClusterApi } from '../gateway/cluster/cluster-api.ts'
-import type { GrpcGateway } from '../gateway/grpc/gateway.ts'
-import { grpcMetrics } from '../gateway/grpc/metrics.ts'
-import { maxConnectionsFor } from '../remoting/server.ts'
 import { ClusterAccess } from './cluster-access.ts'
 import { identityOf } from './node-identity.ts'
+import { ProtocolGateways } from './protocol-gateways.ts'
 
 const LOCK_LEASE_MS = 60_000
 const RESYNC_LEADER_WAIT_MS = 10_000
@@ -59,7 +57,7 @@ export class BrokerNode implements RunningBroker {
   readonly #network: NodeNetwork
   readonly #clusterAccess: ClusterAccess
   readonly #ended = deferred<Error | undefined>()
-  #grpc: GrpcGateway | undefined
+  readonly #gateways = new ProtocolGateways()
   #directory: DataDirectory | undefined
   #state: NodeState | undefined
   #tables: NodeTables | undefined
@@ -163,10 +161,10 @@ export class BrokerNode implements RunningBroker {
   async start(): Promise<void> {
     this.#directory = await openDataDirectory(this.#options, this.#parts)
     try {
-      // Loading it blocks the event loop, so that happens before peers expect responses.
-      if (this.#options.enableProxy) this.#grpc = await this.#newGrpcGateway()
+      // Loading them blocks the event loop, so that happens before peers expect responses.
+      await this.#gateways.load(this.#options, this.#parts, () => this.cluster)
       await this.#network.start()
-      await this.#grpc?.listen()
+      await this.#gateways.listen()
       const tables = this.#newTables()
       this.#state = await openNodeState(this.#directory, {
         options: this.#options,
@@ -180,7 +178,7 @@ export class BrokerNode implements RunningBroker {
       this.#build(this.#directory, this.#state, tables)
     } catch (error) {
       const leader = errorCode(error) === 'STORE_TABLES_LOST' ? await this.#leaderToResyncFrom() : undefined
-      await this.#grpc?.close()
+      await this.#gateways.close()
       this.#clusterAccess.close()
       await this.#network.close(0)
       await this.#state?.abandon()
@@ -212,16 +210,6 @@ export class BrokerNode implements RunningBroker {
   kill(): void {
     if (this.#closing !== undefined) return
     this.#closing = this.#abandon(undefined)
-  }
-
-  async #newGrpcGateway(): Promise<GrpcGateway> {
-    const { GrpcGateway } = await import('../gateway/grpc/gateway.ts')
-    const { clock, log, sockets, openFilesMax } = this.#parts
-    const options = this.#options
-    // Both ports draw on the same file descriptors.
-    const connectionsMax = maxConnectionsFor((openFilesMax ?? Infinity) - maxConnectionsFor(openFilesMax))
-    const { bindAddress: host, grpcServerPort: port } = options
-    return new GrpcGateway({ cluster: this.cluster, host, port, sockets, connectionsMax, clock, log, options })
   }
 
   #newTables(): NodeTables {
@@ -281,7 +269,7 @@ export class BrokerNode implements RunningBroker {
       leadership,
       autoCreate,
       configuration: this.#configuration,
-      gatewayMetrics: () => grpcMetrics(this.#grpc?.stats),
+      gateways: this.#gateways,
       namesrvRejections: () => this.#registration?.rejections ?? [],
       fatal: (error) => this.#fatal(error),
     })
@@ -409,7 +397,7 @@ export class BrokerNode implements RunningBroker {
 
   async #close(reason: Error | undefined): Promise<void> {
     await this.#services?.leave()
-    await this.#grpc?.close(DRAIN_MS)
+    await this.#gateways.close(DRAIN_MS)
     await this.#core?.stop()
     await this.#registration?.close()
     // Behind a stable address, a consumer whose poll ends now repeats it on another node without a pause.
@@ -431,12 +419,12 @@ export class BrokerNode implements RunningBroker {
   }
 
   async #abandon(error: Error | undefined): Promise<void> {
-    const grpc = this.#grpc?.close()
+    const gateways = this.#gateways.close()
     this.#clusterAccess.close()
     this.#registration?.abandon()
     const [services, network] = [this.#services?.close(), this.#network.close(0)]
     await this.#core?.stop().catch(() => undefined)
-    await Promise.allSettled([grpc, services, network])
+    await Promise.allSettled([gateways, services, network])
     const failure = await this.#state?.archiveDiverged(this.#divergedAfter).catch(toError)
     await this.#state?.abandon().catch(() => undefined)
     await this.#directory?.close().catch(() => undefined)

@@ -15,7 +15,6 @@ import type { BrokerOptions } from '../broker/config/options.ts'
 import { PopServices } from '../broker/pop/pop-services.ts'
 import { TopicQueues } from '../broker/consume/topic-queues.ts'
 import { formatAddress } from '../broker/config/options-values.ts'
-import type { Metric } from '../net/metrics/exposition.ts'
 import { metricsText } from '../broker/metrics/broker-metrics.ts'
 import { deletedTopic } from '../broker/replication/deleted-topic.ts'
 import { isOnlyCopy } from '../broker/maintenance/sole-replica.ts'
@@ -34,6 +33,7 @@ import type { TopicConfig } from '../broker/metadata/topics.ts'
 import { BrokerStats } from '../broker/stats/broker-stats.ts'
 import { GroupServices } from './group-services.ts'
 import type { NodeTables } from './node-tables.ts'
+import type { ProtocolGateways } from './protocol-gateways.ts'
 import { nodeRuntime } from './node-runtime.ts'
 import type { Authorizer } from '../broker/auth/authorizer.ts'
 import { LocalBroker, type LocalBrokerDeps } from '../broker/local-broker.ts'
@@ -53,7 +53,7 @@ export interface NodeServicesDeps {
   readonly authorizer: Authorizer
   readonly configuration: LiveConfiguration
   readonly namesrvRejections: () => NamesrvRejections
-  readonly gatewayMetrics: () => readonly Metric[]
+  readonly gateways: Pick<ProtocolGateways, 'metrics' | 'connections'>
   readonly fatal: (error: Error) => void
 }
 
@@ -173,6 +173,7 @@ export class NodeServices {
       uniqueId: uniqueIdGenerator({ clock, random, ip: identity.storeHost.ip, pid: parts.pid }),
       clients: network.clients,
       relay: network.relay,
+      gateways: this.#deps.gateways,
       responses: network.server,
       store: state.store,
       timerIndex: state.timers,
@@ -204,7 +205,7 @@ export class NodeServices {
     }
     network.metrics?.serve({
       metrics: () =>
-        metricsText({ ...deps, authFailures: this.#deps.authThrottle.counts, options }, this.#deps.gatewayMetrics()),
+        metricsText({ ...deps, authFailures: this.#deps.authThrottle.counts, options }, this.#deps.gateways.metrics()),
       notReadyReason: async () => this.#rejection() ?? (await this.#group.readiness.notReadyReason()),
     })
     return new LocalBroker(deps)

@@ -53,6 +53,7 @@ export function ClusterPage() {
             content: forBroker((one) => <Configuration broker={one.broker} />),
           },
           { path: 'producers', label: t('Producers'), content: <Producers /> },
+          { path: 'connections', label: t('MQTT and AMQP'), content: <Connections /> },
           { path: 'audit', label: t('Audit log'), content: <AuditLog /> },
         ]}
       />
@@ -78,6 +79,40 @@ function Producers() {
               { header: t('Broker group'), kind: 'nowrap', cell: ({ broker }) => broker },
             ]}
           />
+        )}
+      </Loaded>
+    </Panel>
+  )
+}
+
+function Connections() {
+  const query = useApi('listConnections', {})
+  return (
+    <Panel>
+      <Loaded query={query}>
+        {({ items, total }) => (
+          <>
+            {total > items.length && (
+              <Warning title={t('Only the first 1,000 connections of each node are listed')}>
+                {items.length} / {total}
+              </Warning>
+            )}
+            <DataTable
+              rows={items}
+              rowKey={(_, index) => index}
+              pageSize={50}
+              empty={<Empty icon={Plug} title={t('No MQTT or AMQP clients are connected')} />}
+              columns={[
+                { header: t('Client ID'), cell: ({ clientId }) => <code>{visible(clientId)}</code> },
+                { header: t('Protocol'), kind: 'nowrap', cell: ({ protocol }) => protocol },
+                { header: t('User'), kind: 'nowrap', cell: ({ username }) => visible(username || NONE) },
+                { header: t('Address'), kind: 'nowrap', cell: ({ address }) => address },
+                { header: t('Node'), kind: 'nowrap', cell: ({ node }) => node },
+                { header: t('Connected since'), kind: 'nowrap', cell: ({ connectedAtMs }) => dateTime(connectedAtMs) },
+                { header: t('Details'), kind: 'fill', cell: ({ detail }) => visible(detail) },
+              ]}
+            />
+          </>
         )}
       </Loaded>
     </Panel>

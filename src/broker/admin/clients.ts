@@ -7,7 +7,7 @@ import type { Member } from '../sessions/clients.ts'
 import type { MessageStore } from '../../store/index.ts'
 import type { Handlers } from '../api/broker-api.ts'
 import { toConsume } from '../api/permissions.ts'
-import type { ClientInfo } from '../api/shapes.ts'
+import type { ClientInfo, GatewayConnection } from '../api/shapes.ts'
 import { type Authorizer, consumedTopic } from '../auth/authorizer.ts'
 import { brokerError } from '../common/errors.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
@@ -24,12 +24,15 @@ export interface ClientAdminDeps {
   readonly relay: Pick<ClientRelay, 'query'>
   readonly store: Pick<MessageStore, 'recordAt'>
   readonly identity: BrokerIdentity
+  readonly gateways?: { connections(): Iterable<GatewayConnection> }
 }
 
 /** Below the 5 s that mqadmin waits. */
 const QUERY_TIMEOUT_MS = 4_500
+const CONNECTIONS_LISTED_MAX = 1_000
 
-export function clientAdminHandlers({ authorizer, topics, groups, clients, relay, store, identity }: ClientAdminDeps) {
+export function clientAdminHandlers(deps: ClientAdminDeps) {
+  const { authorizer, topics, groups, clients, relay, store, identity, gateways } = deps
   return {
     describeConsumers({ group: name }) {
       const group = clients.consumerGroup(name)
@@ -53,6 +56,11 @@ export function clientAdminHandlers({ authorizer, topics, groups, clients, relay
 
     listProducers: () =>
       clients.producerGroups().map((group) => [group, (clients.producers(group) ?? []).map(infoOf)] as const),
+
+    listConnections({ search = '' }) {
+      const found = [...(gateways?.connections() ?? [])].filter(({ clientId }) => clientId.includes(search))
+      return { connections: found.slice(0, CONNECTIONS_LISTED_MAX), total: found.length }
+    },
 
     getConsumerRunningInfo: ({ group, clientId, fields, body }) =>
       relay.query(consumer(group, clientId), { kind: 'runningInfo', fields, body }, QUERY_TIMEOUT_MS),

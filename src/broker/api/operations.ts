@@ -48,6 +48,7 @@ import {
   GroupProgress,
   UserDetails,
   AclDetails,
+  GatewayConnection,
 } from './shapes.ts'
 
 export interface OperationPolicy {
@@ -391,6 +392,13 @@ const table = {
     request: empty,
     result: pairs(isString, arrayOf(ClientInfo)),
     placement: 'leader',
+    permissions: cluster('Get'),
+  }),
+  /** The connections to this node's optional protocol listeners whose client id contains `search`; at most 1,000. */
+  listConnections: operation({
+    request: shape({ search: maybe(isString) }),
+    result: shape({ connections: arrayOf(GatewayConnection), total: isInteger }),
+    placement: 'node',
     permissions: cluster('Get'),
   }),
   /** Asks a consumer for diagnostics. `fields` and `body` are relayed to it. */

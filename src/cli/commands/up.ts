@@ -21,6 +21,10 @@ interface UpFlags {
   readonly restart: boolean
   readonly grpc: boolean
   readonly grpcPort?: number
+  readonly mqtt?: boolean
+  readonly mqttPort?: number
+  readonly amqp?: boolean
+  readonly amqpPort?: number
   readonly console: boolean
   readonly consolePort?: number
   readonly stableAddress: boolean
@@ -62,6 +66,18 @@ export function register(program: Command): void {
       integerArgument(1, 65_535),
     )
     .option('--no-grpc', 'do not serve RocketMQ 5 gRPC clients')
+    .option('--mqtt', 'serve MQTT 3.1.1 and 5 clients over TCP, TLS and WebSocket')
+    .option(
+      '--mqtt-port <port>',
+      'first MQTT port, advancing like the client ports; implies --mqtt (default: 1883 if free and --port is not changed, else a free port from --port + 9)',
+      integerArgument(1, 65_535),
+    )
+    .option('--amqp', 'serve AMQP 1.0 and JMS clients')
+    .option(
+      '--amqp-port <port>',
+      'first AMQP port, advancing like the client ports; implies --amqp (default: 5672 if free and --port is not changed, else a free port from --port + 9)',
+      integerArgument(1, 65_535),
+    )
     .option(
       '--console-port <port>',
       `port of the web console (default: ${CONSOLE_PORT}, or a free port)`,
@@ -86,6 +102,7 @@ async function run(flags: UpFlags, verbose: boolean, version: string): Promise<v
     {
       ...flags,
       grpcPort: flags.grpc ? (flags.grpcPort ?? (await defaultGrpcPort(flags.port))) : undefined,
+      protocols: { mqtt: flags.mqttPort ?? flags.mqtt, amqp: flags.amqpPort ?? flags.amqp },
       nodes: flags.nodes,
       brokers: flags.brokers,
       flush: flags.flush,

@@ -1,7 +1,8 @@
 /** Formats the output of `raftmq up` for a cluster that is ready. */
-import { grpcEndpoints, HOST, type NodePlan } from '../../cluster/cluster-plan.ts'
+import { endpointsOf, HOST, type NodePlan } from '../../cluster/cluster-plan.ts'
 import { withUserSettings } from '../../cluster/cluster-directory.ts'
 import type { LocalCluster } from '../../cluster/local-cluster.ts'
+import { optionalProtocols, protocolNames, type ProtocolName } from '../../cluster/optional-protocols.ts'
 import type { Mode } from '../../broker/config/mode.ts'
 
 type ClusterSummary = Pick<LocalCluster, 'namesrv' | 'nodes' | 'dir' | 'topology' | 'namesrvMetricsPort'>
@@ -13,8 +14,12 @@ export function describeClusterJson(
 ): string {
   return JSON.stringify({
     namesrv,
-    grpc: grpcEndpoints(nodes.map(({ plan }) => plan)),
+    grpc: endpointsOf(
+      nodes.map(({ plan }) => plan),
+      'grpc',
+    ),
     grpcStableAddress: grpcStableAddress(nodes),
+    ...Object.fromEntries(protocolEndpoints(nodes)),
     console: consoleUrl,
     namesrvMetrics: namesrvMetricsPort === undefined ? undefined : `${HOST}:${namesrvMetricsPort}`,
     groups: modesOf(nodes).map(({ broker, mode }) => ({
@@ -30,6 +35,16 @@ export function describeClusterJson(
       metrics: metricsAddress(plan),
       role: status?.role ?? 'follower',
     })),
+  })
+}
+
+function protocolEndpoints(nodes: ClusterSummary['nodes']): (readonly [ProtocolName, string])[] {
+  return protocolNames.flatMap((name) => {
+    const endpoints = endpointsOf(
+      nodes.map(({ plan }) => plan),
+      name,
+    )
+    return endpoints === undefined ? [] : [[name, endpoints] as const]
   })
 }
 
@@ -80,7 +95,10 @@ export function describeCluster({ namesrv, nodes, dir, topology }: ClusterSummar
   })
   const leader = nodes.find(({ status }) => status?.role === 'leader')
   const stableGrpc = grpcStableAddress(nodes)
-  const grpc = grpcEndpoints(nodes.map(({ plan }) => plan))
+  const grpc = endpointsOf(
+    nodes.map(({ plan }) => plan),
+    'grpc',
+  )
   const raftmq = 'npx raftmq'
   const groups = topology.brokers === 1 ? '1 broker group' : `${topology.brokers} broker groups`
   // Count the actual nodes, because some planned ones may have been removed.
@@ -98,6 +116,7 @@ export function describeCluster({ namesrv, nodes, dir, topology }: ClusterSummar
     '',
     ...(grpc === undefined ? [] : [`  gRPC         ${grpc}`]),
     ...(stableGrpc === undefined ? [] : [`  gRPC         ${stableGrpc}  stable address`]),
+    ...protocolEndpoints(nodes).map(([name, endpoints]) => `  ${optionalProtocols[name].label.padEnd(13)}${endpoints}`),
     ...(consoleUrl === undefined ? [] : [`  console      ${consoleUrl}`]),
     `  name server  ${namesrv}`,
     ...rows,

@@ -90,6 +90,12 @@ const cluster = {
   ),
   listEvents: route(['GET', '/cluster/events'], 'List elections and losses, newest first', {}, list(s.ClusterEvent)),
   listProducers: route(['GET', '/cluster/producers'], 'List connected producers', {}, list(s.ConnectedProducer)),
+  listConnections: route(
+    ['GET', '/cluster/connections'],
+    'List MQTT and AMQP connections, up to 1,000 per node',
+    { search: z.string().max(255).default('').describe('Substring of the client ID.') },
+    page(s.ProtocolConnection),
+  ),
   listAudit: route(['GET', '/cluster/audit'], 'List recent changes made here, newest first', {}, list(s.AuditEntry)),
 }
 

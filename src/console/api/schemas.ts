@@ -216,6 +216,16 @@ export type GroupClients = z.infer<typeof GroupClients>
 export const ConnectedProducer = z.object({ group: text, broker: text, ...client })
 export type ConnectedProducer = z.infer<typeof ConnectedProducer>
 
+export const ProtocolConnection = z.object({
+  protocol: text,
+  clientId: text,
+  username: text.describe('Empty for an anonymous client.'),
+  address: text,
+  connectedAtMs: number,
+  detail: text,
+  node: text.describe('The client address of the node that holds the connection.'),
+})
+
 export const OffsetReset = z.object({
   queues: z.array(z.object({ ...queue, from: number.nullable(), to: number, minOffset: number, maxOffset: number })),
   replayed: number.describe('Messages that are consumed again.'),

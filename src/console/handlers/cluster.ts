@@ -1,16 +1,22 @@
+import * as z from 'zod'
 import { brokerOptionTable } from '../../broker/config/options-table.ts'
 import { BrokerStats } from '../../client/admin/broker-stats.ts'
 import { setGroupMode } from '../../client/admin/group-modes.ts'
 import type { GroupChange } from '../../client/admin/member-admin.ts'
+import { succeeded } from '../../client/core/broker-client.ts'
 import type { Option } from '../../lib/options.ts'
+import { RaftmqCode } from '../../remoting/codes.ts'
 import type { ParsedInput } from '../api/routes.ts'
+import { ProtocolConnection } from '../api/schemas.ts'
 import { consoleError } from '../core/errors.ts'
-import type { Handlers } from './context.ts'
+import { detail, type Handlers, sum } from './context.ts'
 
 export const brokerOptions: ReadonlyMap<string, Option<unknown>> = new Map(Object.entries(brokerOptionTable))
 
 /** Below the idle timeout of common reverse proxies. The change is idempotent, so it can be repeated. */
 const CATCH_UP_TIMEOUT_MS = 30_000
+
+const NodeConnections = z.object({ connections: z.array(ProtocolConnection.omit({ node: true })), total: z.number() })
 
 export const clusterHandlers = {
   async getCluster(_, { client, monitor }) {
@@ -31,6 +37,19 @@ export const clusterHandlers = {
   async listProducers(_, { client }) {
     const producers = await new BrokerStats(client.connection).producers()
     return { items: producers.map(({ brokerName, ...producer }) => ({ broker: brokerName, ...producer })) }
+  },
+
+  async listConnections({ search }, context) {
+    const { client, monitor } = context
+    await monitor.authorize(client)
+    const read = async (node: string) => {
+      const response = await client.connection.invoke(node, { code: RaftmqCode.LIST_CONNECTIONS, header: { search } })
+      const { connections, total } = NodeConnections.parse(JSON.parse(succeeded(response).body.toString()))
+      return { items: connections.map((connection) => ({ node, ...connection })), total }
+    }
+    const nodes = (await client.connection.brokers()).flatMap(({ addresses }) => [...new Set(addresses.values())])
+    const pages = (await Promise.all(nodes.map((node) => detail(context, read(node))))).flatMap((page) => page ?? [])
+    return { items: pages.flatMap(({ items }) => items), total: sum(pages.map(({ total }) => total)) }
   },
 
   async transferLeader(transfer, { client }) {

@@ -159,6 +159,12 @@ export const nodeBindings: readonly Binding[] = [
       body: Buffer.concat(messages.map(({ record }) => record)),
     }),
   }),
+  bind('listConnections', {
+    code: RaftmqCode.LIST_CONNECTIONS,
+    header: defineHeader({ search: string.optional() }),
+    decode: (header) => header,
+    encode: (result) => withBody(Buffer.from(JSON.stringify(result))),
+  }),
   bind('getMetadataDigest', {
     code: RaftmqCode.GET_TABLES_STATE,
     header: EmptyHeader,

@@ -1,0 +1,64 @@
+/** The listeners of a broker node besides its remoting port. Each is loaded only if it is enabled. */
+import type { GatewayConnection } from '../broker/api/shapes.ts'
+import type { BrokerOptions } from '../broker/config/options.ts'
+import type { ClusterApi } from '../gateway/cluster/cluster-api.ts'
+import type { ProtocolGateway, ProtocolGatewayDeps } from '../gateway/cluster/protocol-gateway.ts'
+import { grpcMetrics } from '../gateway/grpc/metrics.ts'
+import type { Metric } from '../net/metrics/exposition.ts'
+import { nodeSockets } from '../net/sockets.ts'
+import { descriptorShare, maxConnectionsFor } from '../remoting/server.ts'
+import type { BrokerParts } from './running-broker.ts'
+
+interface Protocol {
+  readonly isEnabled: (options: BrokerOptions) => boolean
+  readonly load: (deps: ProtocolGatewayDeps) => Promise<ProtocolGateway>
+}
+
+const protocols: readonly Protocol[] = [
+  {
+    isEnabled: ({ enableProxy }) => enableProxy,
+    async load(deps) {
+      const { GrpcGateway } = await import('../gateway/grpc/gateway.ts')
+      const connectionsMax = Math.min(deps.connectionsMax, maxConnectionsFor())
+      const gateway = new GrpcGateway({ ...deps, port: deps.options.grpcServerPort, connectionsMax })
+      return {
+        listen: () => gateway.listen(),
+        close: (graceMs) => gateway.close(graceMs),
+        metrics: () => grpcMetrics(gateway.stats),
+        // Its clients are listed as producers and consumers.
+        connections: () => [],
+      }
+    },
+  },
+]
+
+export class ProtocolGateways {
+  readonly #gateways: ProtocolGateway[] = []
+
+  /** `cluster` is called only if a protocol is enabled. */
+  async load(options: BrokerOptions, parts: BrokerParts, cluster: () => ClusterApi): Promise<void> {
+    const { clock, log, sockets = nodeSockets, openFilesMax = Infinity } = parts
+    const enabled = protocols.filter(({ isEnabled }) => isEnabled(options))
+    // All ports draw on the same file descriptors.
+    const connectionsMax = Math.floor(descriptorShare(openFilesMax - maxConnectionsFor(openFilesMax)) / enabled.length)
+    const host = options.bindAddress
+    for (const { load } of enabled)
+      this.#gateways.push(await load({ cluster: cluster(), host, sockets, connectionsMax, options, clock, log }))
+  }
+
+  async listen(): Promise<void> {
+    for (const gateway of this.#gateways) await gateway.listen()
+  }
+
+  async close(graceMs = 0): Promise<void> {
+    await Promise.all(this.#gateways.map((gateway) => gateway.close(graceMs)))
+  }
+
+  metrics(): readonly Metric[] {
+    return this.#gateways.flatMap((gateway) => gateway.metrics())
+  }
+
+  *connections(): Iterable<GatewayConnection> {
+    for (const gateway of this.#gateways) yield* gateway.connections()
+  }
+}
