@@ -19,6 +19,7 @@ const guides = [
   section('Clients', {
     'Node.js client guide': '/docs/client/guide',
     'gRPC clients': '/docs/client/grpc',
+    'Priority messages': '/docs/client/priority',
     Examples: '/examples/README',
     'RocketMQ compatibility': '/docs/compatibility',
   }),

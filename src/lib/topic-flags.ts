@@ -9,3 +9,6 @@ export const TopicFlag = { unit: 1, unitSub: 2 } as const
 /** The topic attribute that sets the deduplication window, in milliseconds. Absent or 0: no window. */
 export const DEDUPLICATION_WINDOW = 'deduplication.window.ms'
 export const DEDUPLICATION_WINDOW_MAX_MS = 7 * 24 * 3_600_000
+
+/** The group attribute with the percentage of pops that follow the priorities of a PRIORITY topic. Default 100. */
+export const PRIORITY_FACTOR = 'priority.factor'

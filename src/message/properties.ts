@@ -72,6 +72,7 @@ export const PropertyName = {
   DLQ_ORIGIN_TOPIC: 'DLQ_ORIGIN_TOPIC',
   DLQ_ORIGIN_MESSAGE_ID: 'DLQ_ORIGIN_MESSAGE_ID',
   CRC32: '__CRC32#',
+  PRIORITY: '_SYS_MSG_PRIORITY_',
   /** A RaftMQ extension: identifies the message in its topic's deduplication window. */
   IDEMPOTENCY_KEY: 'IDEMPOTENCY_KEY',
 } as const

@@ -14,6 +14,7 @@ const printed: Readonly<Record<string, readonly string[]>> = {
   'ordered.mjs': ['alice: emptied', 'alice: filled', 'alice: opened', 'bob: emptied', 'bob: filled', 'bob: opened'],
   'pause.mjs': ['no database: paused', 'saved: 1', 'saved: 2', 'saved: 3'],
   'pop.mjs': ['done: dust', 'done: mop', 'done: sweep'],
+  'priority.mjs': ['priority 0: typo', 'priority 1: slow page', 'priority 2: outage'],
   'pull.mjs': ['again: 21 °C', 'again: 22 °C', 'read: 20 °C', 'read: 21 °C', 'read: 22 °C'],
   'request.mjs': ['reply: HOW ARE YOU'],
   'retry.mjs': [

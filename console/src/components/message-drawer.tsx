@@ -46,6 +46,7 @@ function MessageDetails({ position }: { readonly position: NonNullable<ReturnTyp
               [t('Position'), t('{broker}, queue {queueId}, offset {queueOffset}', position)],
               [t('Tag'), visible(message.tag ?? NONE)],
               [t('Keys'), visible(message.keys.join(' ') || NONE)],
+              ...(message.priority === null ? [] : [[t('Priority'), String(message.priority)] as const]),
               [t('Created'), preciseTime(message.bornAtMs)],
               [t('Stored'), preciseTime(message.storedAtMs)],
               [t('Retries'), count(message.reconsumeTimes)],

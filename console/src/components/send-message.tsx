@@ -33,6 +33,7 @@ export function SendMessage({ topic }: { readonly topic: string }) {
           keys: fields.list('keys'),
           properties: parseProperties(fields.raw('properties')),
           shardingKey: fields.optional('shardingKey'),
+          priority: fields.optional('priority') === undefined ? undefined : fields.number('priority'),
           delayMs: Math.round(fields.number('delay') * 1_000) || undefined,
         })
         return t('Sent {id}', { id: messageId }) + (status === 'SEND_OK' ? '' : ` (${status})`)
@@ -54,6 +55,7 @@ export function SendMessage({ topic }: { readonly topic: string }) {
       <Group grow>
         <TextInput name="shardingKey" label={t('Sharding key')} />
         <TextInput name="delay" type="number" min={0} step="any" label={t('Delay in seconds')} />
+        <TextInput name="priority" type="number" min={0} label={t('Priority')} />
         <NativeSelect
           name="encoding"
           label={t('Encoding')}

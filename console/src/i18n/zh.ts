@@ -265,6 +265,7 @@ export const zh = {
   Producers: '生产者',
   Promote: '提升',
   'Promote {node}': '提升 {node}',
+  Priority: '优先级',
   Properties: '属性',
   Protocol: '协议',
   Queue: '队列',

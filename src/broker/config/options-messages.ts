@@ -149,6 +149,22 @@ export const messageOptions = {
     scope: 'group',
     doc: 'Percentage of POP requests that check messages due for redelivery first. The others check them last.',
   }),
+  popFromRetryProbabilityForPriority: integer({
+    default: 0,
+    max: 100,
+    scope: 'group',
+    doc: 'Replaces popFromRetryProbability for POP requests that follow the priorities of a PRIORITY topic.',
+  }),
+  priorityOrderAsc: boolean({
+    default: true,
+    scope: 'group',
+    doc: 'Makes 0 the lowest priority of a PRIORITY topic. When disabled, 0 is the highest.',
+  }),
+  useSeparateRetryQueue: boolean({
+    default: false,
+    scope: 'group',
+    doc: 'Gives each queue its own POP retry queue, so that redeliveries keep their priority among themselves.',
+  }),
   serverLoadBalancerEnable: boolean({
     default: true,
     scope: 'group',

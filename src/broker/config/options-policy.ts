@@ -17,7 +17,7 @@ const lenient = `
   notifyConsumerIdsChangedEnable maxTransferBytesOnMessageInMemory maxTransferCountOnMessageInMemory defaultQueryMaxNum
   timerWheelEnable timerMaxDelaySec recallMessageEnable enableMixedMessageType rejectTransactionMessage
   transactionTimeOut transactionCheckInterval transactionCheckMax metricsExporterType metricsPromExporterPort
-  metricsLabel
+  metricsLabel priorityOrderAsc popFromRetryProbabilityForPriority useSeparateRetryQueue
 `
 
 // flushDiskType is not listed, because its default is already the safest value.

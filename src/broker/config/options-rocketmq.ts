@@ -133,13 +133,13 @@ export const inapplicable: readonly (readonly [reason: string, keys: string])[] 
     `,
   ],
   [
-    'only used by lite or priority topics',
+    'only used by lite topics',
     `
       enableLmqQuota enableLiteEventMode enableLitePopLog liteEventCheckInterval liteEventFullDispatchDelayTime
       liteEventFullDispatchDelayTimeForWildcardGroup liteLagCountMetricsEnable liteLagLatencyCollectEnable
       liteLagLatencyMetricsEnable liteLagLatencyTopK liteSubscriptionCheckInterval
       liteSubscriptionCheckTimeoutMills liteTtlCheckInterval maxClientEventCount maxLiteSubscriptionCount
-      minLiteTTl priorityOrderAsc popFromRetryProbabilityForPriority useSeparateRetryQueue
+      minLiteTTl
     `,
   ],
   ['only used with enableCalcFilterBitMap', 'bitMapLengthConsumeQueueExt'],

@@ -1,5 +1,5 @@
 /** Topic and group attributes, and changes to them (RocketMQ AttributeParser, AttributeUtil). */
-import { DEDUPLICATION_WINDOW, DEDUPLICATION_WINDOW_MAX_MS } from '../../lib/topic-flags.ts'
+import { DEDUPLICATION_WINDOW, DEDUPLICATION_WINDOW_MAX_MS, PRIORITY_FACTOR } from '../../lib/topic-flags.ts'
 import { brokerError } from '../common/errors.ts'
 
 export type Attributes = Readonly<Record<string, string>>
@@ -22,8 +22,8 @@ export const topicAttributes: Readonly<Record<string, AttributeSpec>> = {
   'cleanup.policy': { changeable: false, accepts: oneOf('DELETE') },
   'message.type': {
     changeable: true,
-    // PRIORITY and LITE topics are not supported.
-    accepts: oneOf('UNSPECIFIED', 'NORMAL', 'FIFO', 'DELAY', 'TRANSACTION', 'MIXED'),
+    // LITE topics are not supported.
+    accepts: oneOf('UNSPECIFIED', 'NORMAL', 'FIFO', 'DELAY', 'TRANSACTION', 'PRIORITY', 'MIXED'),
   },
   // Only RocketMQ's tiered store reads this. Like a stock broker without one, we store it and apply `fileReservedTime`.
   'reserve.time': { changeable: true, accepts: (value) => /^(?:-1|\+?\d{1,19})$/.test(value) },
@@ -33,8 +33,10 @@ export const topicAttributes: Readonly<Record<string, AttributeSpec>> = {
   },
 }
 
-/** Empty, because RocketMQ's SubscriptionGroupAttributes apply only to priority and lite topics. */
-export const groupAttributes: Readonly<Record<string, AttributeSpec>> = {}
+/** RocketMQ SubscriptionGroupAttributes, without those of lite topics. */
+export const groupAttributes: Readonly<Record<string, AttributeSpec>> = {
+  [PRIORITY_FACTOR]: { changeable: true, accepts: (value) => /^\+?\d{1,19}$/.test(value) && Number(value) <= 100 },
+}
 
 /** Parses `+key1=value1,-key2`. Throws `BROKER_REJECTED` with RocketMQ's error text. */
 export function parseAttributeChanges(text: string | undefined): AttributeChanges {

@@ -92,6 +92,17 @@ export class AutoCreate {
     return this.#create(row.topicName, topics.commands.create(row), () => topics.get(row.topicName) ?? row)
   }
 
+  /** Gets the topic with at least `queueNums` queues, creating or extending it. */
+  async topicWithQueues(name: string, queueNums: number): Promise<TopicConfig> {
+    const { topics } = this.#deps
+    const queues = { readQueueNums: queueNums, writeQueueNums: queueNums }
+    const topic = await this.topic(topicConfig(name, queues))
+    if (topic.readQueueNums >= queueNums) return topic
+    const extended = { ...topic, ...queues }
+    await this.#deps.proposals.command(topics.commands.update([extended], [{}]))
+    return extended
+  }
+
   async #create<T>(name: string, command: Command, read: () => T): Promise<T> {
     const key = `${command.table}/${name}`
     let creating = this.#creating.get(key)

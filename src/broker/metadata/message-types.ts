@@ -2,30 +2,23 @@
  * Validates messages against their topic's `message.type` attribute (RocketMQ TopicMessageType). In RocketMQ only the
  * proxy enforces it (DefaultTopicMessageTypeValidator).
  */
-import { parseProperties, PropertyName } from '../../message/properties.ts'
+import { type MessageTypeName, messageTypeOf } from '../../message/message-type.ts'
+import { parseProperties } from '../../message/properties.ts'
 import { brokerError } from '../common/errors.ts'
 import type { TopicConfig } from './topics.ts'
 
 export const MESSAGE_TYPE = 'message.type'
 
-type Type = 'NORMAL' | 'FIFO' | 'DELAY' | 'TRANSACTION'
-
-const DELAYS = [
-  PropertyName.DELAY,
-  PropertyName.TIMER_DELIVER_MS,
-  PropertyName.TIMER_DELAY_SEC,
-  PropertyName.TIMER_DELAY_MS,
-]
-
 /**
  * The message types that each topic type accepts; unlisted topic types accept all. FIFO topics accept messages without
  * a sharding key, because remoting clients preserve order by choosing the queue.
  */
-const acceptedTypes: Readonly<Record<string, readonly Type[]>> = {
+const acceptedTypes: Readonly<Record<string, readonly MessageTypeName[]>> = {
   NORMAL: ['NORMAL'],
   FIFO: ['FIFO', 'NORMAL'],
   DELAY: ['DELAY'],
   TRANSACTION: ['TRANSACTION'],
+  PRIORITY: ['PRIORITY'],
 }
 
 /** Throws `BROKER_MESSAGE_ILLEGAL` if the topic does not accept the message with these encoded properties. */
@@ -33,16 +26,10 @@ export function checkMessageType(topic: TopicConfig, properties: string): void {
   const expected = topic.attributes[MESSAGE_TYPE] ?? ''
   const types = Object.hasOwn(acceptedTypes, expected) ? acceptedTypes[expected] : undefined
   if (types === undefined) return
-  const actual = typeOf(parseProperties(properties))
+  const actual = messageTypeOf(parseProperties(properties))
   if (types.includes(actual)) return
   throw brokerError(
     'BROKER_MESSAGE_ILLEGAL',
     `TopicMessageType validate failed, the expected type is ${expected}, but actual type is ${actual}`,
   )
-}
-
-function typeOf(properties: ReadonlyMap<string, string>): Type {
-  if (properties.get(PropertyName.TRAN_MSG) === 'true') return 'TRANSACTION'
-  if (DELAYS.some((name) => properties.has(name))) return 'DELAY'
-  return properties.has(PropertyName.SHARDING_KEY) ? 'FIFO' : 'NORMAL'
 }

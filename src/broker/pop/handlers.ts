@@ -160,7 +160,7 @@ export function popHandlers(deps: PopHandlersDeps) {
       deps.pullOffsets.record({ topic: source, group, queueId, queueOffset: (popped.at(-1) ?? start) + 1 })
     }
     // Other pops could not read these queues in the meantime.
-    if (remaining > 0) popHold.wake(topic, group)
+    if (remaining > 0 || pops.hasPriorities(topic)) popHold.wake(topic, group)
     done(undefined, { outcome: 'found', popTimeMs, queues, slices, remaining })
   }
 

@@ -45,6 +45,9 @@ export interface PopServicesDeps {
     | 'maxTransferBytesOnMessageInMemory'
     | 'popInflightMessageThreshold'
     | 'popFromRetryProbability'
+    | 'popFromRetryProbabilityForPriority'
+    | 'priorityOrderAsc'
+    | 'useSeparateRetryQueue'
   >
 }
 

@@ -6,6 +6,7 @@
 import type { Clock } from '../../lib/clock.ts'
 import { evictOldest } from '../../lib/evict-oldest.ts'
 import type { Random } from '../../lib/prng.ts'
+import { PRIORITY_FACTOR } from '../../lib/topic-flags.ts'
 import { popRetryTopics } from '../../message/pop-retries.ts'
 import { recordQueueOffset, recordSize } from '../../message/record.ts'
 import type { MessageStore, PullRequest } from '../../store/index.ts'
@@ -13,6 +14,7 @@ import type { PoppedQueue } from '../api/shapes.ts'
 import { ownRetries } from '../consume/retry-topics.ts'
 import type { CorruptMessages } from '../maintenance/corrupt-messages.ts'
 import type { ConsumerOffsets } from '../metadata/consumer-offsets.ts'
+import { MESSAGE_TYPE } from '../metadata/message-types.ts'
 import type { SubscriptionGroups } from '../metadata/subscription-groups.ts'
 import type { Topics } from '../metadata/topics.ts'
 import type { Claims } from '../replication/claims.ts'
@@ -25,7 +27,7 @@ export interface PopsDeps {
   readonly checkpoints: PopCheckpoints
   readonly offsets: Pick<ConsumerOffsets, 'get'>
   readonly topics: Pick<Topics, 'get'>
-  readonly groups: Pick<SubscriptionGroups, 'has'>
+  readonly groups: Pick<SubscriptionGroups, 'has' | 'get'>
   readonly proposer: PopProposer
   /** Queues that a pop is currently reading, by `queueKey`. */
   readonly claims: Claims<string>
@@ -39,6 +41,8 @@ export interface PopsDeps {
     readonly maxTransferBytesOnMessageInMemory: number
     readonly popInflightMessageThreshold: number
     readonly popFromRetryProbability: number
+    readonly popFromRetryProbabilityForPriority: number
+    readonly priorityOrderAsc: boolean
   }
 }
 
@@ -84,6 +88,7 @@ interface Capacity {
 }
 
 const NO_CAPACITY: Capacity = { count: 0, bytes: 0 }
+const hasRoom = ({ count, bytes }: Capacity): boolean => count > 0 && bytes > 0
 /** Limit across all queues, unless the limit for a pull is higher. Clients reject frames above 16 MiB. */
 const RESPONSE_BYTES_MAX = 4 * 1024 * 1024
 const READ_RETRIES_MAX = 4
@@ -108,14 +113,20 @@ export class Pops {
     let rest = 0
     try {
       let capacity: Capacity = { count: request.maxCount, bytes: maxBytes }
-      for (const queue of this.#queues(request)) {
-        const batch = capacity.count > 0 && capacity.bytes > 0 ? await this.#take(queue, capacity, request) : 'later'
+      const byPriority = this.#followsPriority(request)
+      for (const queue of this.#queues(request, byPriority)) {
+        if (byPriority && this.#isContended(queue)) capacity = NO_CAPACITY
+        // A queue of low priority may not be read for a long time, so its initial offset is committed now.
+        const shouldTake = hasRoom(capacity) || (byPriority && this.#isNew(queue))
+        const batch = shouldTake ? await this.#take(queue, capacity, request) : 'later'
         if (batch === undefined) continue
         // The first message is returned regardless of its size.
-        const fits = batch !== 'later' && (batch.bytes <= capacity.bytes || capacity.bytes === maxBytes)
+        const fits = batch !== 'later' && (batch.bytes <= Math.max(0, capacity.bytes) || capacity.bytes === maxBytes)
         if (fits) {
           taken.push(batch)
           capacity = { count: capacity.count - batch.offsets.length, bytes: capacity.bytes - batch.bytes }
+          // A size limit or a filter can end a read early.
+          if (byPriority && this.#remainingAfter(batch) > 0) capacity = NO_CAPACITY
         } else {
           if (batch !== 'later') batch.release()
           capacity = NO_CAPACITY
@@ -151,11 +162,18 @@ export class Pops {
 
   /** Whether a pop would find messages to read now. */
   hasAvailable(request: PopRequest): boolean {
-    return this.#queues(request).some((queue) => {
-      if (this.#deps.claims.has(queueKey(queue)) || this.#isFull(queue)) return false
-      if (this.#isBlocked(queue, request)) return false
-      return this.#remaining(queue) > 0
-    })
+    const byPriority = this.#followsPriority(request)
+    for (const queue of this.#queues(request, byPriority)) {
+      if (byPriority && this.#isContended(queue)) return false
+      if (this.#deps.claims.has(queueKey(queue)) || this.#isFull(queue)) continue
+      if (!this.#isBlocked(queue, request) && this.#remaining(queue) > 0) return true
+    }
+    return false
+  }
+
+  /** Whether the queue ids of the topic are priorities (RIP-80). A pop may then wait for another pop to finish. */
+  hasPriorities(topic: string): boolean {
+    return this.#deps.topics.get(topic)?.attributes[MESSAGE_TYPE] === 'PRIORITY'
   }
 
   /**
@@ -176,16 +194,36 @@ export class Pops {
   }
 
   /** The queues to try, in order: those of the topic and, unless the pop is ordered, those of its retry topics. */
-  #queues({ topic, group, queueId, ordered }: PopRequest): PopQueue[] {
+  #queues({ topic, group, queueId, ordered }: PopRequest, byPriority: boolean): PopQueue[] {
     const { random, options } = this.#deps
-    const own = this.#queuesOf(topic, group).filter((queue) => queueId < 0 || queue.queueId === queueId)
-    const first = own.length > 1 ? random.integer(0, own.length - 1) : 0
-    const rotated = [...own.slice(first), ...own.slice(0, first)]
-    if (ordered) return rotated
-    const retryQueues = popRetryTopics(topic, group).flatMap((retry) => this.#queuesOf(retry, group))
-    return random.integer(0, 99) < options.popFromRetryProbability
-      ? [...retryQueues, ...rotated]
-      : [...rotated, ...retryQueues]
+    const arrange = (queues: PopQueue[]): PopQueue[] => {
+      if (byPriority) return options.priorityOrderAsc ? queues.toReversed() : queues
+      const first = queues.length > 1 ? random.integer(0, queues.length - 1) : 0
+      return [...queues.slice(first), ...queues.slice(0, first)]
+    }
+    const own = arrange(this.#queuesOf(topic, group).filter((queue) => queueId < 0 || queue.queueId === queueId))
+    if (ordered) return own
+    const retries = popRetryTopics(topic, group).flatMap((retry) => arrange(this.#queuesOf(retry, group)))
+    const retriesFirst = byPriority ? options.popFromRetryProbabilityForPriority : options.popFromRetryProbability
+    return random.integer(0, 99) < retriesFirst ? [...retries, ...own] : [...own, ...retries]
+  }
+
+  #followsPriority({ topic, group, ordered }: PopRequest): boolean {
+    if (ordered || !this.hasPriorities(topic)) return false
+    const { groups, random } = this.#deps
+    return random.integer(0, 99) < Number(groups.get(group)?.attributes[PRIORITY_FACTOR] ?? 100)
+  }
+
+  /**
+   * Whether another pop is taking messages from the queue. RocketMQ moves on to a lower priority, but here a claim
+   * lasts for a round of replication, so concurrent consumers would then be served from all priorities alike.
+   */
+  #isContended(queue: PopQueue): boolean {
+    return this.#deps.claims.has(queueKey(queue)) && this.#remaining(queue) > 0
+  }
+
+  #isNew({ topic, group, queueId }: PopQueue): boolean {
+    return this.#deps.offsets.get(topic, group, queueId) === undefined
   }
 
   #queuesOf(topic: string, group: string): PopQueue[] {
@@ -264,6 +302,7 @@ export class Pops {
     const { topic, group, queueId } = queue
     const from = offsets.get(topic, group, queueId)
     let at = from ?? (await this.#initialOffset(queue, request))
+    if (!hasRoom(capacity)) return { queue, from, next: at, offsets: [], slices: [], bytes: 0 }
     const isMainTopic = topic === request.topic
     for (let tries = 0; ; tries++) {
       const pull: PullRequest = {

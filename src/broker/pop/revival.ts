@@ -17,7 +17,6 @@ import type { Proposals } from '../common/ports.ts'
 import { isSharedRetryTopic, type RetryTables } from '../consume/retry-topics.ts'
 import type { CorruptMessages } from '../maintenance/corrupt-messages.ts'
 import type { AutoCreate } from '../metadata/auto-create.ts'
-import { topicConfig } from '../metadata/topics.ts'
 import type { Claims } from '../replication/claims.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { BrokerStats } from '../stats/broker-stats.ts'
@@ -35,12 +34,12 @@ export interface PopRevivalDeps {
   readonly proposals: Pick<Proposals, 'commandWithRecords'>
   readonly store: Pick<MessageStore, 'pull'>
   readonly corruptMessages: Pick<CorruptMessages, 'skipLost'>
-  readonly autoCreate: Pick<AutoCreate, 'topic'>
+  readonly autoCreate: Pick<AutoCreate, 'topicWithQueues'>
   readonly leadership: Pick<Leadership, 'isReady'>
   readonly stats: Pick<BrokerStats, 'delivered'>
   readonly clock: Clock
   readonly log: Log
-  readonly options: { readonly enableRetryTopicV2: boolean }
+  readonly options: { readonly enableRetryTopicV2: boolean; readonly useSeparateRetryQueue: boolean }
 }
 
 interface DueMessage {
@@ -159,10 +158,11 @@ export class PopRevival {
     const message = decodeRecord(record, 0)
     const isV2 = options.enableRetryTopicV2 || isSharedRetryTopic(tables, popRetryTopic(topic, group, false), group)
     const retry = isRetryTopic(topic) ? topic : popRetryTopic(topic, group, isV2)
-    await autoCreate.topic(topicConfig(retry, { readQueueNums: 1, writeQueueNums: 1 }))
+    const retryQueueId = options.useSeparateRetryQueue ? queueId : 0
+    await autoCreate.topicWithQueues(retry, retryQueueId + 1)
     return draftFrom(message, {
       topic: retry,
-      queueId: 0,
+      queueId: retryQueueId,
       reconsumeTimes: incrementReconsumeTimes(message.reconsumeTimes),
       preparedTransactionOffset: 0,
       properties: propertiesOf(message, { topic, group, popTimeMs }),

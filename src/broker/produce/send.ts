@@ -11,6 +11,7 @@ import { DEDUPLICATION_WINDOW, TopicFlag, Perm } from '../../lib/topic-flags.ts'
 import { batchDraft } from '../../message/batch-draft.ts'
 import { type BatchRange, bodyLengthInBatch, decodeBatch } from '../../message/batch.ts'
 import { offsetMessageIds } from '../../message/message-id.ts'
+import { messageTypeOf, parsePriority } from '../../message/message-type.ts'
 import { parseProperties, PropertyName, findProperty } from '../../message/properties.ts'
 import { type RecordHead, PROPERTIES_BYTES_MAX, type RecordDraft, type Host } from '../../message/record.ts'
 import { parseSendId, type SendId } from '../../message/send-id.ts'
@@ -132,8 +133,9 @@ export interface SendValidatorDeps {
 }
 
 /** Properties that need more than plain storage. */
-// oxlint-disable-next-line no-control-regex -- the separators of encoded properties are control characters
-const SPECIAL = /(?:^|\u0002)(?:DELAY|TRAN_MSG|POP_CK|INNER_NUM|TIMER_DELAY_SEC|TIMER_DELAY_MS|TIMER_DELIVER_MS)\u0001/
+const SPECIAL =
+  // oxlint-disable-next-line no-control-regex -- the separators of encoded properties are control characters
+  /(?:^|\u0002)(?:DELAY|TRAN_MSG|POP_CK|INNER_NUM|TIMER_DELAY_SEC|TIMER_DELAY_MS|TIMER_DELIVER_MS|_SYS_MSG_PRIORITY_)\u0001/
 /** Properties that delay a message. RocketMQ does not accept them on a batch. */
 // oxlint-disable-next-line no-control-regex -- the separators of encoded properties are control characters
 const DELAYED = /(?:^|\u0002)(?:DELAY\u0001[1-9]|TIMER_(?:DELAY_SEC|DELAY_MS|DELIVER_MS)\u0001)/
@@ -270,6 +272,9 @@ export class SendValidator {
     if (properties.length > 0 && properties.charCodeAt(properties.length - 1) !== 2) properties += '\u0002'
     const isSpecial = isDeadLetter || isRetryTopic(head.topic) || SPECIAL.test(properties)
     if (isSpecial) properties = this.#sanitize(properties, head, isDeadLetter)
+    // As in RocketMQ, a priority selects the queue whatever the type of the topic.
+    const priority = isSpecial ? parsePriority(lastProperty(properties, PropertyName.PRIORITY)) : undefined
+    const queueId = priority === undefined ? head.queueId : Math.max(0, Math.min(priority, topic.writeQueueNums - 1))
     let uniqueKey = lastProperty(properties, PropertyName.UNIQ_KEY)
     if (uniqueKey === undefined) {
       uniqueKey = request.sendId === undefined ? uniqueId() : uniqueKeyOfSend(request.sendId)
@@ -280,7 +285,7 @@ export class SendValidator {
     // Listed one by one, because an object spread is slow on this path.
     let draft: RecordDraft = {
       topic: head.topic,
-      queueId: head.queueId,
+      queueId,
       flag: request.flag ?? 0,
       sysFlag: head.sysFlag,
       bornTimestampMs: head.bornTimestampMs,
@@ -304,10 +309,10 @@ export class SendValidator {
     }
     const timerMs =
       draft.topic === SystemTopic.timer ? Number(findProperty(draft.properties, PropertyName.TIMER_OUT_MS)) || 0 : 0
-    return { draft, topic, part: 0, queueId: head.queueId, timerMs, window, uniqueKey, ackWhen }
+    return { draft, topic, part: 0, queueId, timerMs, window, uniqueKey, ackWhen }
   }
 
-  /** Removes the properties that only the broker may set, as RocketMQ's hooks do. */
+  /** Removes the properties that only the broker may set or that do not apply, as RocketMQ does. */
   #sanitize(text: string, { topic, sysFlag }: RecordHead, isDeadLetter: boolean): string {
     const properties = parseProperties(text)
     properties.delete(PropertyName.POP_CK)
@@ -315,6 +320,7 @@ export class SendValidator {
     if (isRetryTopic(topic)) properties.delete(PropertyName.ORIGIN_GROUP)
     if (properties.has(PropertyName.INNER_NUM) && (sysFlag & SysFlag.innerBatch) === 0) throw this.#illegalMessage()
     if (isDeadLetter) properties.set(PropertyName.DELAY, '-1')
+    if (messageTypeOf(properties) !== 'PRIORITY') properties.delete(PropertyName.PRIORITY)
     return propertyText(properties)
   }
 

@@ -2,6 +2,8 @@ import { createInterface } from 'node:readline'
 import type { Command } from 'commander'
 import { Producer } from '../../client/producer/producer.ts'
 import { errorMessage } from '../../lib/errors.ts'
+import { PRIORITY_MAX } from '../../message/message-type.ts'
+import { integerArgument } from '../support/arguments.ts'
 import { pluralize, findTopic, namesrvOption, printStatus, processIo } from '../support/client-io.ts'
 import type { ClientIo } from '../support/client-io.ts'
 
@@ -10,6 +12,7 @@ interface ProduceFlags {
   readonly topic: string
   readonly tag?: string
   readonly key?: string
+  readonly priority?: number
 }
 
 /** Limits unacknowledged sends to what a slow disk can store within the send timeout. */
@@ -26,12 +29,12 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .requiredOption('-t, --topic <topic>', 'topic name')
     .option('--tag <tag>', 'tag to set on every message')
     .option('--key <key>', 'key to set on every message')
+    .option('--priority <n>', 'priority of every message, for a PRIORITY topic', integerArgument(0, PRIORITY_MAX))
     .action((messages: readonly string[], flags: ProduceFlags) => produce(messages, flags, io))
 }
 
 async function produce(messages: readonly string[], flags: ProduceFlags, io: ClientIo): Promise<void> {
-  const { namesrv, topic, tag, key } = flags
-  const attributes = { ...(tag === undefined ? {} : { tag }), ...(key === undefined ? {} : { keys: key }) }
+  const { namesrv, topic, tag, key: keys, priority } = flags
   await findTopic(flags, io)
   const producer = new Producer({
     namesrv,
@@ -61,7 +64,7 @@ async function produce(messages: readonly string[], flags: ProduceFlags, io: Cli
   for await (const body of bodies) {
     if (interrupted.aborted) break
     await producer.waitForCapacity()
-    producer.sendCallback({ topic, body, ...attributes }, onResult)
+    producer.sendCallback({ topic, body, tag, keys, priority }, onResult)
   }
   await producer.close()
   const seconds = (io.clock.monotonicMs() - startMs) / 1_000

@@ -40,7 +40,7 @@ interface CreateFlags extends TopicFlags {
   readonly deduplicationWindowMs?: number
 }
 
-const messageTypes = ['NORMAL', 'FIFO', 'DELAY', 'TRANSACTION', 'MIXED', 'UNSPECIFIED']
+const messageTypes = ['NORMAL', 'FIFO', 'DELAY', 'TRANSACTION', 'PRIORITY', 'MIXED', 'UNSPECIFIED']
 const queueCountArgument = integerArgument(1, 1_024)
 const DEFAULTS = { queues: 4, permission: 'rw' } as const
 

@@ -335,7 +335,7 @@ export interface CreateTopicOptions {
   /** Whether this is an ordered topic, whose write queues stay fixed while a broker group is down. Default false. */
   readonly ordered?: boolean | undefined
   /**
-   * The `message.type` attribute: NORMAL, FIFO, DELAY or TRANSACTION. Enforced by RocketMQ's proxy, and by brokers with
+   * The `message.type` attribute: NORMAL, FIFO, DELAY, TRANSACTION or PRIORITY. Enforced by RocketMQ's proxy, and by brokers with
    * `enableTopicMessageTypeCheck=true`. Default: unchanged.
    */
   readonly messageType?: string | undefined

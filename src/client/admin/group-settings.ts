@@ -1,4 +1,5 @@
 /** Consumer group configuration (RocketMQ SubscriptionGroupConfig). */
+import { PRIORITY_FACTOR } from '../../lib/topic-flags.ts'
 import { SubscriptionGroupConfig, SubscriptionGroupWrapper } from '../../remoting/bodies/group.ts'
 import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
 import { rejection } from '../core/broker-client.ts'
@@ -25,6 +26,7 @@ const settings: Readonly<Record<string, Parse>> = {
   retryQueueNums: count,
   brokerId: count,
   whichBrokerWhenConsumeSlowly: count,
+  [PRIORITY_FACTOR]: count,
 }
 
 /** Reads and changes consumer group settings. Methods throw the errors of {@link AdminConnection}. */
@@ -73,9 +75,11 @@ export class GroupSettings {
     checkSelector('change', selector)
     checkStringRecord('changes', changes)
     const parsed = Object.entries(changes).map(([name, text]) => [name, parse(name, text)] as const)
+    const { [PRIORITY_FACTOR]: factor, ...fields } = Object.fromEntries(parsed)
+    const attributes = new Map(factor === undefined ? [] : [[`+${PRIORITY_FACTOR}`, String(factor)]])
     for (const { brokerName } of await this.#connection.brokersOf(selector)) {
       const current = await this.get(group, { broker: brokerName })
-      const body = SubscriptionGroupConfig.encode({ ...current, attributes: new Map(), ...Object.fromEntries(parsed) })
+      const body = SubscriptionGroupConfig.encode({ ...current, attributes, ...fields })
       const request = { code: RequestCode.UPDATE_AND_CREATE_SUBSCRIPTIONGROUP, body }
       await this.#connection.leader(await this.#connection.brokerOf(brokerName), request)
     }

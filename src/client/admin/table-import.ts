@@ -252,8 +252,10 @@ function topicText({ readQueueNums, writeQueueNums, perm, order, attributes }: T
   return `${queues} queues, perm ${perm}${order ? ', ordered' : ''}${more.join('')}`
 }
 
+/** The request that sets `config`. Brokers take attributes as changes, with a leading `+`. */
 function groupBytes(config: SubscriptionGroupConfig): Buffer {
-  return SubscriptionGroupConfig.encode(config)
+  const attributes = new Map(sorted(config.attributes).map(([key, value]) => [key.replace(/^\+?/, '+'), value]))
+  return SubscriptionGroupConfig.encode({ ...config, attributes })
 }
 
 function sorted<Value>(rows: ReadonlyMap<string, Value>): [string, Value][] {

@@ -3,6 +3,7 @@ import { inspect } from 'node:util'
 import { errorCode, toError } from '../../lib/errors.ts'
 import { decompressBody } from '../../message/compression.ts'
 import { encodeOffsetMessageId } from '../../message/message-id.ts'
+import { parsePriority } from '../../message/message-type.ts'
 import { decodeProperties, findProperty, KEY_SEPARATOR, PropertyName } from '../../message/properties.ts'
 import {
   decodeRecord,
@@ -148,6 +149,11 @@ export class ReceivedMessage {
   /** The sharding key, if the producer set one. */
   get shardingKey(): string | undefined {
     return this.property(PropertyName.SHARDING_KEY)
+  }
+
+  /** The priority, if the producer set one. */
+  get priority(): number | undefined {
+    return parsePriority(this.property(PropertyName.PRIORITY))
   }
 
   /** The producer-assigned ID, or the offset message ID if the producer assigned no ID. */

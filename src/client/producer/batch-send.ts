@@ -114,6 +114,9 @@ function checkBatchMember(first: OutgoingMessage, message: OutgoingMessage): voi
   if (isDelayed(message)) {
     throw clientErrors.create('CLIENT_MESSAGE_ILLEGAL', 'delayed messages cannot be sent in a batch')
   }
+  if (message.priority !== undefined) {
+    throw clientErrors.create('CLIENT_MESSAGE_ILLEGAL', 'messages with a priority cannot be sent in a batch')
+  }
   if (choiceKey(message.queue ?? message.shardingKey) !== choiceKey(first.queue ?? first.shardingKey)) {
     throw clientErrors.create(
       'CLIENT_MESSAGE_ILLEGAL',

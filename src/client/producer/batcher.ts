@@ -78,6 +78,8 @@ const UNBATCHABLE_PROPERTIES: readonly string[] = [
   PropertyName.TIMER_DELAY_SEC,
   PropertyName.TIMER_DELAY_MS,
   PropertyName.TIMER_DELIVER_MS,
+  // Brokers select the queue by priority only for single messages.
+  PropertyName.PRIORITY,
 ]
 
 export class Batcher<Result, Handle> {
@@ -104,8 +106,8 @@ export class Batcher<Result, Handle> {
   /** Whether a message can be batched: it must be plain, uncompressed and within the size limit. */
   accepts(message: OutgoingMessage, prepared: PreparedMessage): boolean {
     if (isDelayed(message) || prepared.sysFlag !== 0 || isRetryTopic(message.topic)) return false
-    const { properties, idempotencyKey } = message
-    if (idempotencyKey !== undefined) return false
+    const { properties, idempotencyKey, priority } = message
+    if (idempotencyKey !== undefined || priority !== undefined) return false
     if (properties !== undefined && UNBATCHABLE_PROPERTIES.some((name) => Object.hasOwn(properties, name))) return false
     return batchedSize(prepared) <= this.#deps.limits.maxBytes
   }

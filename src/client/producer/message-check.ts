@@ -17,6 +17,7 @@ const keys = knownKeys<OutgoingMessage>({
   deliverAt: true,
   shardingKey: true,
   idempotencyKey: true,
+  priority: true,
   queue: true,
 })
 

@@ -1,6 +1,7 @@
 /** Outgoing messages and their encoding. */
 import { inspect } from 'node:util'
 import { compressBody, compressionSysFlag, type CompressionType } from '../../message/compression.ts'
+import { PRIORITY_MAX } from '../../message/message-type.ts'
 import { KEY_SEPARATOR, PropertyName } from '../../message/properties.ts'
 import { PROPERTIES_BYTES_MAX } from '../../message/record.ts'
 import { clientErrors } from '../core/errors.ts'
@@ -42,6 +43,12 @@ export interface OutgoingMessage {
    * even if another producer sends it. Ignored in other topics and in transactions.
    */
   readonly idempotencyKey?: string | undefined
+  /**
+   * A non-negative integer. In a `PRIORITY` topic, POP consumers receive higher priorities first. It selects the queue,
+   * so values beyond the topic's last queue ID count as that ID. Mutually exclusive with delays, `shardingKey`, `queue`,
+   * transactions and `sendBatch`.
+   */
+  readonly priority?: number | undefined
   /** Explicit destination queue; see `Producer.queues`. Overrides `shardingKey`. */
   readonly queue?: MessageQueue | undefined
 }
@@ -90,6 +97,7 @@ export function propertiesText(message: OutgoingMessage, messageId: string): str
   if (tag !== undefined) text += pair(PropertyName.TAGS, tag)
   if (isDelayed(message)) text += delayText(message)
   if (shardingKey !== undefined) text += pair(PropertyName.SHARDING_KEY, shardingKey)
+  if (message.priority !== undefined) text += priorityText(message, message.priority)
   if (idempotencyKey !== undefined) text += pair(PropertyName.IDEMPOTENCY_KEY, idempotencyKey)
   if (properties !== undefined) {
     for (const name of Object.keys(properties)) text += pair(name, properties[name] ?? '')
@@ -104,6 +112,18 @@ function keysText(keys: string | readonly string[]): string {
   const list = typeof keys === 'string' ? [keys] : keys
   for (const key of list) if (key.trim() === '') throw illegal('keys must not contain an empty key')
   return list.join(KEY_SEPARATOR)
+}
+
+/** Brokers would silently ignore the priority or the queue of the combinations that this rejects. */
+function priorityText(message: OutgoingMessage, priority: number): string {
+  if (!Number.isInteger(priority) || priority < 0 || priority > PRIORITY_MAX) {
+    throw illegal(`priority must be an integer from 0 to ${PRIORITY_MAX}, got ${inspect(priority)}`)
+  }
+  const isTransactional = message.properties?.[PropertyName.TRAN_MSG] !== undefined
+  if (isDelayed(message) || isTransactional || (message.shardingKey ?? message.queue) !== undefined) {
+    throw illegal('priority cannot be combined with a delay, a transaction, shardingKey or queue')
+  }
+  return pair(PropertyName.PRIORITY, String(priority))
 }
 
 export function isDelayed({ delayLevel, delayMs, deliverAt }: OutgoingMessage): boolean {

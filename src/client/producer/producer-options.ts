@@ -66,7 +66,8 @@ export interface ProducerOptions extends NamespacedOptions {
   /**
    * Automatic batching: messages sent to one destination in the same event loop turn share a request. Messages without
    * a queue or sharding key are spread over up to four batches. Each batch succeeds or fails as a whole. Delayed,
-   * compressed, transactional, request and retry messages, and those with an `idempotencyKey`, are never batched.
+   * compressed, transactional, request and retry messages, and those with an `idempotencyKey` or a `priority`, are
+   * never batched.
    * False sends one request per message.
    * Default: enabled.
    */

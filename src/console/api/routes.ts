@@ -63,7 +63,7 @@ const topicSettings = {
   writeQueues: queueCount.optional(),
   permission: s.TopicPermission.optional(),
   ordered: z.boolean().optional(),
-  messageType: z.enum(['NORMAL', 'FIFO', 'DELAY', 'TRANSACTION']).optional(),
+  messageType: z.enum(['NORMAL', 'FIFO', 'DELAY', 'TRANSACTION', 'PRIORITY']).optional(),
   deduplicationWindowMs: position.optional().describe('0 turns deduplication off.'),
   broker: broker.optional().describe('Default: every broker group.'),
 }
@@ -188,6 +188,7 @@ const messages = {
       keys: z.array(name).max(64).optional(),
       properties: z.record(name, z.string()).optional(),
       shardingKey: name.optional().describe('Messages with the same sharding key go to the same queue.'),
+      priority: position.optional().describe('In a PRIORITY topic, higher priorities are received first.'),
       delayMs: position.optional(),
       deliverAtMs: position.optional(),
     },

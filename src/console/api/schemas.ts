@@ -244,6 +244,7 @@ export const Message = z.object({
   queueOffset: number,
   tag: text.nullable(),
   keys: z.array(text),
+  priority: number.nullable(),
   properties: record.describe('Application-defined properties.'),
   systemProperties: record,
   bornAtMs: number,

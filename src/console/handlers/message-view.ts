@@ -38,6 +38,7 @@ function viewOf(message: ReceivedMessage, maxBytes: number): Message {
     queueOffset,
     tag: message.tag ?? null,
     keys: [...message.keys],
+    priority: message.priority ?? null,
     properties: userProperties,
     systemProperties: Object.fromEntries(
       [...message.properties].filter(([name]) => !Object.hasOwn(userProperties, name)),

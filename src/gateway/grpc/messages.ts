@@ -3,6 +3,7 @@ import { hash } from 'node:crypto'
 import { gunzipSync, gzipSync } from 'node:zlib'
 import { decompressBody } from '../../message/compression.ts'
 import { encodeOffsetMessageId } from '../../message/message-id.ts'
+import { type MessageTypeName, messageTypeOf, parsePriority } from '../../message/message-type.ts'
 import { KEY_SEPARATOR, type Properties, PropertyName } from '../../message/properties.ts'
 import type { Host, StoredMessage } from '../../message/record.ts'
 import { SysFlag } from '../../message/sys-flag.ts'
@@ -10,12 +11,10 @@ import type { GrpcOptions } from './context.ts'
 import { DigestType, Encoding, fromMs, type Message, MessageType, type SystemProperties, toMs } from './protocol.ts'
 import { StatusError } from './status.ts'
 
-export type TypeName = Exclude<keyof typeof MessageType, 'UNSPECIFIED'>
-
 /** A validated message of a `SendMessage` request. */
 export interface Outgoing {
   readonly messageId: string
-  readonly type: TypeName
+  readonly type: MessageTypeName
   readonly messageGroup: string
   /** Equal for all attempts to send the message. */
   readonly identity: string
@@ -61,8 +60,8 @@ interface SendContext {
 export function toOutgoing(message: Message, context: SendContext): Outgoing {
   const { topic, nowMs, options } = context
   const system: Partial<SystemProperties> = message.systemProperties ?? {}
-  if ((system.messageType ?? 0) > MessageType.TRANSACTION) {
-    throw new StatusError('MESSAGE_PROPERTY_CONFLICT_WITH_TYPE', 'lite and priority messages are not supported')
+  if ((system.messageType ?? 0) > MessageType.TRANSACTION && system.messageType !== MessageType.PRIORITY) {
+    throw new StatusError('MESSAGE_PROPERTY_CONFLICT_WITH_TYPE', 'lite messages are not supported')
   }
   const body = bodyOf(message, options.maxMessageSize)
   let properties = userProperties(message.userProperties, system)
@@ -91,14 +90,17 @@ export function toOutgoing(message: Message, context: SendContext): Outgoing {
   if (Buffer.byteLength(messageGroup) > MESSAGE_GROUP_BYTES_MAX) {
     throw new StatusError('ILLEGAL_MESSAGE_GROUP', `message group exceeds ${MESSAGE_GROUP_BYTES_MAX} bytes`)
   }
+  const priority = priorityText(system)
   properties +=
+    pair(PropertyName.PRIORITY, priority) +
     // The broker asks the producers of this group about a pending transaction.
     (isTransaction ? pair(PropertyName.PGROUP, topic) : '') +
     pair(PropertyName.SHARDING_KEY, messageGroup) +
     pair(PropertyName.TRACE_CONTEXT, checkText(system.traceContext ?? '', 'trace context', 'BAD_REQUEST')) +
     pair(PropertyName.BORN_HOST, checkText(system.bornHost?.trim() ?? '', 'born host', 'BAD_REQUEST'))
   const bornMs = system.bornTimestamp ? toMs(system.bornTimestamp) : nowMs
-  const type = isTransaction ? 'TRANSACTION' : deliveryTimestamp ? 'DELAY' : messageGroup === '' ? 'NORMAL' : 'FIFO'
+  const immediateType = messageGroup !== '' ? 'FIFO' : priority !== '' ? 'PRIORITY' : 'NORMAL'
+  const type = isTransaction ? 'TRANSACTION' : deliveryTimestamp ? 'DELAY' : immediateType
   const identity = message.userProperties[PropertyName.IDEMPOTENCY_KEY] ?? messageId
   return {
     messageId,
@@ -109,6 +111,11 @@ export function toOutgoing(message: Message, context: SendContext): Outgoing {
     properties,
     bornMs: Number.isSafeInteger(bornMs) ? bornMs : nowMs,
   }
+}
+
+function priorityText({ priority }: Partial<SystemProperties>): string {
+  if ((priority ?? 0) < 0) throw new StatusError('BAD_REQUEST', `priority must be non-negative, got ${priority}`)
+  return String(priority ?? '')
 }
 
 /** A gzip body is stored uncompressed, because remoting consumers cannot read gzip. */
@@ -185,7 +192,7 @@ export function toMessage(stored: StoredMessage, properties: Properties, deliver
       // The SDKs disagree on the format of a CRC-32.
       bodyDigest: { type: DigestType.MD5, checksum: hash('md5', body, 'hex').toUpperCase() },
       bodyEncoding,
-      messageType: MessageType[typeOf(properties)],
+      messageType: MessageType[messageTypeOf(properties)],
       bornTimestamp: fromMs(stored.bornTimestampMs),
       bornHost: properties.get(PropertyName.BORN_HOST) ?? ipText(stored.bornHost),
       storeTimestamp: fromMs(stored.storeTimestampMs),
@@ -197,6 +204,7 @@ export function toMessage(stored: StoredMessage, properties: Properties, deliver
       deliveryAttempt: Math.min(deliveries + 1, 2 ** 31 - 1),
       messageGroup: properties.get(PropertyName.SHARDING_KEY),
       traceContext: properties.get(PropertyName.TRACE_CONTEXT),
+      priority: parsePriority(properties.get(PropertyName.PRIORITY)),
       deadLetterQueue:
         originTopic === undefined || originId === undefined ? undefined : { topic: originTopic, messageId: originId },
     },
@@ -216,13 +224,6 @@ function transcoded({ body, sysFlag }: StoredMessage): [body: Buffer, encoding: 
     // RocketMQ's proxy stores gzip under this flag. Anything else is delivered as it is stored.
     return [body, body[0] === 0x1f && body[1] === 0x8b ? Encoding.GZIP : Encoding.IDENTITY]
   }
-}
-
-function typeOf(properties: Properties): TypeName {
-  if (properties.get(PropertyName.TRAN_MSG) === 'true') return 'TRANSACTION'
-  const { DELAY, TIMER_DELIVER_MS, TIMER_DELAY_SEC, SHARDING_KEY } = PropertyName
-  if (properties.has(DELAY) || properties.has(TIMER_DELIVER_MS) || properties.has(TIMER_DELAY_SEC)) return 'DELAY'
-  return properties.has(SHARDING_KEY) ? 'FIFO' : 'NORMAL'
 }
 
 function ipText({ ip }: Host): string {

@@ -4,6 +4,7 @@ import { decodeRecallHandle } from '../../broker/schedule/recall-handle.ts'
 import { errorCode } from '../../lib/errors.ts'
 import { encodeBatch } from '../../message/batch.ts'
 import { decodeOffsetMessageId } from '../../message/message-id.ts'
+import type { MessageTypeName } from '../../message/message-type.ts'
 import { PROPERTIES_BYTES_MAX } from '../../message/record.ts'
 import { javaHashCode } from '../../message/tags-code.ts'
 import { isDlqTopic, isRetryTopic } from '../../message/topic-name.ts'
@@ -11,7 +12,7 @@ import type { TopicRouteData } from '../../remoting/bodies/route.ts'
 import type { Clients } from './clients.ts'
 import { type CallContext, callBroker, type HandlerDeps, limited, type MethodHandlers, topicOf } from './context.ts'
 import { decodeTransactionId, encodeTransactionId } from './handles.ts'
-import { type Outgoing, toOutgoing, type TypeName } from './messages.ts'
+import { type Outgoing, toOutgoing } from './messages.ts'
 import type { Metadata } from './metadata.ts'
 import { Code, type Message, type Status, TransactionResolution, TransactionSource } from './protocol.ts'
 import { byBrokerName, writeCount } from './routes.ts'
@@ -45,7 +46,7 @@ export function produceHandlers(deps: HandlerDeps & { readonly metadata: Metadat
       if (messages.some(({ type }) => type === 'TRANSACTION')) deps.clients.addProducerTopic(context, topic)
       const isPlain = ({ type, messageGroup }: Outgoing): boolean =>
         (type === 'NORMAL' || type === 'FIFO') && messageGroup === first.messageGroup
-      // The broker stores a batch atomically, but only in one queue and without delays or transactions.
+      // The broker stores a batch atomically, but only in one queue and without delays, transactions or priorities.
       if (messages.length === 1 || messages.every(isPlain))
         return withEntries(await send(topic, route, messages, context))
       const entries = messages.map((message) =>
@@ -100,7 +101,11 @@ export function produceHandlers(deps: HandlerDeps & { readonly metadata: Metadat
   }
 
   /** RocketMQ DefaultTopicMessageTypeValidator. */
-  async function checkTypes(topic: string, messages: readonly { readonly type: TypeName }[], context: CallContext) {
+  async function checkTypes(
+    topic: string,
+    messages: readonly { readonly type: MessageTypeName }[],
+    context: CallContext,
+  ) {
     if (!options.grpcMessageTypeCheck || isRetryTopic(topic) || isDlqTopic(topic)) return
     const conflict = (expected: string) => messages.find(({ type }) => expected !== type && expected !== 'MIXED')
     if (conflict(await metadata.topicType({ topic, toSend: true }, context, 'cached')) === undefined) return

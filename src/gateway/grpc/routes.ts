@@ -8,12 +8,13 @@ import type { Metadata } from './metadata.ts'
 import { AddressScheme, type Endpoints, type MessageQueue, MessageType, Permission } from './protocol.ts'
 import { OK, StatusError } from './status.ts'
 
-const { NORMAL, FIFO, DELAY, TRANSACTION } = MessageType
+const { NORMAL, FIFO, DELAY, TRANSACTION, PRIORITY } = MessageType
 const ACCEPTED_TYPES: ReadonlyMap<string, readonly number[]> = new Map([
   ['NORMAL', [NORMAL]],
   ['FIFO', [FIFO]],
   ['DELAY', [DELAY]],
   ['TRANSACTION', [TRANSACTION]],
+  ['PRIORITY', [PRIORITY]],
   ['MIXED', [NORMAL, FIFO, DELAY, TRANSACTION]],
 ])
 

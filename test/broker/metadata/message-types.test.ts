@@ -8,6 +8,7 @@ const kinds: Readonly<Record<string, string>> = {
   FIFO: '__SHARDINGKEY\u0001k\u0002',
   DELAY: 'DELAY\u00011\u0002',
   TRANSACTION: 'TRAN_MSG\u0001true\u0002PGROUP\u0001PG\u0002',
+  PRIORITY: '_SYS_MSG_PRIORITY_\u00011\u0002',
 }
 
 function withType(type: string | undefined): Harness {
@@ -33,6 +34,7 @@ describe('a topic', () => {
     ['FIFO', ['NORMAL', 'FIFO']],
     ['DELAY', ['DELAY']],
     ['TRANSACTION', ['TRANSACTION']],
+    ['PRIORITY', ['PRIORITY']],
     ['MIXED', Object.keys(kinds)],
     ['UNSPECIFIED', Object.keys(kinds)],
     [undefined, Object.keys(kinds)],

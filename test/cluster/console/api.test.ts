@@ -119,6 +119,15 @@ test('delivers a received message again unless it is acknowledged', async () => 
   expect((await api.call('receiveMessages', { topic, group })).items).toEqual([])
 })
 
+test('receives the messages of a PRIORITY topic by priority', async () => {
+  const topic = 'urgent'
+  await api.call('createTopic', { topic, messageType: 'PRIORITY' })
+  for (const priority of [0, 3, 1]) await api.call('sendMessage', { topic, body: 'x', priority })
+  await applied(topic, 3)
+  const { items } = await api.call('receiveMessages', { topic, group: 'triage', max: 3 })
+  expect(items.map(({ priority }) => priority)).toEqual([3, 1, 0])
+})
+
 test('moves a received message to the dead letters after retryMaxTimes redeliveries', async () => {
   const [topic, group] = ['unacknowledged', 'forgetful']
   const [messageId] = await fill(topic, 1)

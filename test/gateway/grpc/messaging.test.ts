@@ -81,9 +81,9 @@ describe('SendMessage', () => {
     }
   })
 
-  test('rejects lite and priority messages, and huge batches', async () => {
+  test('rejects lite messages, unknown types and huge batches', async () => {
     const [client, [topic]] = [servers.connect(), await remote()]
-    for (const messageType of [5, 6]) {
+    for (const messageType of [5, 7]) {
       expect((await client.send(message(topic, 'x', { messageType }))).code).toBe('MESSAGE_PROPERTY_CONFLICT_WITH_TYPE')
     }
     expect((await client.send(...Array.from({ length: 1_025 }, () => message(topic, 'x')))).code).toBe('BAD_REQUEST')

@@ -98,7 +98,6 @@ export const differences: Readonly<Record<string, Difference>> = {
   },
   'a compacted topic': unknownAttribute,
   'a BatchCQ topic': unknownAttribute,
-  'a group with an attribute of priority topics': unknownAttribute,
   'a pull by bad SQL': { reason: unreadable, stock: passed, raftmq: rejected },
   'a pull by an unknown kind of filter': { reason: unreadable, stock: passed, raftmq: rejected },
   'offsets of a nonexistent queue are reset': {

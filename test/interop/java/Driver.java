@@ -266,6 +266,13 @@ public final class Driver {
                     throw new IllegalArgumentException(name, e);
                 }
             }
+            if (name.equals("priority")) {
+                try {
+                    Message.class.getMethod("setPriority", int.class).invoke(message, a.number(name));
+                } catch (ReflectiveOperationException e) {
+                    throw new IllegalArgumentException(name, e);
+                }
+            }
             if (name.startsWith("prop.")) message.putUserProperty(name.substring(5), a.text(name));
         }
         return message;

@@ -18,6 +18,7 @@ import { migration } from './migration.ts'
 import { orderedPop, orderedPopFailover } from './ordered-pop.ts'
 import { packed } from './package.ts'
 import { pop, popFailover } from './pop.ts'
+import { priority } from './priority.ts'
 import { produce } from './produce.ts'
 import { programs } from './programs.ts'
 import { grpcSdks } from './grpc-sdks.ts'
@@ -41,6 +42,7 @@ export const concurrent: readonly Scenario[] = [
   ...requests,
   ...pop,
   ...orderedPop,
+  ...priority,
   ...programs,
   ...packed,
   ...administer,
