@@ -204,7 +204,7 @@ const topicsJson = `{"dataVersion":{"counter":3,"timestamp":1},"topicConfigTable
   "Moved":{"attributes":{"message.type":"NORMAL"},"order":true,"perm":6,"readQueueNums":2,"topicFilterType":"SINGLE_TAG","topicName":"Moved","topicSysFlag":0,"writeQueueNums":2}}}`
 const groupsJson = `{"dataVersion":{"counter":1,"timestamp":1},"subscriptionGroupTable":{
   "TOOLS_CONSUMER":{"groupName":"TOOLS_CONSUMER"},
-  "old":{"brokerId":0,"consumeBroadcastEnable":true,"consumeEnable":true,"consumeFromMinEnable":true,"groupName":"old","retryMaxTimes":5,"retryQueueNums":1,"whichBrokerWhenConsumeSlowly":1}}}`
+  "old":{"attributes":{"priority.factor":"50"},"brokerId":0,"consumeBroadcastEnable":true,"consumeEnable":true,"consumeFromMinEnable":true,"groupName":"old","retryMaxTimes":5,"retryQueueNums":1,"whichBrokerWhenConsumeSlowly":1}}}`
 const offsetsJson = '{"offsetTable":{"Moved@old":{0:1,1:900,7:0},"Gone@old":{0:5},"Moved":{0:0}}}'
 
 describe('import', () => {
