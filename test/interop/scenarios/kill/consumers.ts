@@ -59,7 +59,10 @@ export const consumers: readonly Row[] = [
         await sendEach(one, numbered('after', 20), { topic })
         for (const driver of [one, two]) {
           const received = await untilReceived(driver, 'broadcast', numbered('after', 20))
-          assert.equal(received.length, 40, 'each consumer receives every message once')
+          // A stock producer that retries after a timeout may store a body twice, so count queue positions.
+          const positions = received.map(({ queueId, queueOffset }) => `${queueId}@${queueOffset}`)
+          const repeated = positions.filter((position, at) => positions.indexOf(position) !== at)
+          assert.deepEqual(repeated, [], 'each consumer receives every stored message once')
         }
       }
     },
