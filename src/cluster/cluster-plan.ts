@@ -88,6 +88,7 @@ export const plannedKeys: ReadonlySet<string> = new Set([
   'enableProxy',
   'grpcServerPort',
   'grpcEndpoints',
+  'grpcStableAddress',
   ...Object.values(optionalProtocols).flatMap(({ enableKey, portKey }) => [enableKey, portKey]),
 ])
 
@@ -161,6 +162,8 @@ function withGrpc(plan: NodePlan, all: readonly NodePlan[]): NodePlan {
     .set('enableProxy', 'true')
     .set('grpcServerPort', String(grpc))
     .set('grpcEndpoints', endpointsOf(all, 'grpc') ?? '')
+  const stablePort = all[0]?.stableGrpcPort
+  if (stablePort !== undefined) properties.set('grpcStableAddress', `${HOST}:${stablePort}`)
   return { ...plan, properties }
 }
 

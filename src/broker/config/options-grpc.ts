@@ -1,6 +1,6 @@
 /** Options of the gRPC gateway, in a broker node or a proxy. The names are those of RocketMQ's ProxyConfig where it has one. */
 import { boolean, integer, optional } from '../../lib/options.ts'
-import { addresses, port } from './options-values.ts'
+import { address, addresses, port } from './options-values.ts'
 
 const MiB = 1024 * 1024
 
@@ -11,6 +11,12 @@ export const grpcOptions = {
     defaultDoc: 'none',
     doc: 'IPv4 addresses of all gRPC ports of the cluster. A client that is configured with some of them learns the others from its routes, and fails over to them.',
   }),
+  grpcStableAddress: optional(
+    address({
+      default: { host: '127.0.0.1', port: 1 },
+      doc: 'Address of a load balancer in front of the gRPC ports. Routes send every gRPC client to it, whichever address the client was configured with.',
+    }),
+  ),
   grpcMessageTypeCheck: boolean({
     default: true,
     doc: "Rejects gRPC messages that do not match the message.type of their topic, which is NORMAL unless set. RocketMQ's proxy calls this enableTopicMessageTypeCheck.",

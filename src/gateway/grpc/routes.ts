@@ -28,7 +28,7 @@ export function routeHandlers(deps: HandlerDeps & { readonly metadata: Metadata 
   return {
     async QueryRoute(request, context) {
       const topic = topicOf(request.topic)
-      const endpoints = routeEndpoints(request.endpoints, context, options.grpcEndpoints)
+      const endpoints = routeEndpoints(request.endpoints, context, options)
       const type = await metadata.topicType({ topic, toSend: false }, context, 'fresh')
       const acceptMessageTypes = ACCEPTED_TYPES.get(type) ?? [MessageType.UNSPECIFIED]
       const messageQueues = (await queueDatas(topic)).flatMap((data) => {
@@ -44,7 +44,7 @@ export function routeHandlers(deps: HandlerDeps & { readonly metadata: Metadata 
 
     async QueryAssignment(request, context) {
       const [topic, group] = [topicOf(request.topic), groupOf(request.group)]
-      const endpoints = routeEndpoints(request.endpoints, context, options.grpcEndpoints)
+      const endpoints = routeEndpoints(request.endpoints, context, options)
       const readable = (await queueDatas(topic)).filter((data) => readCount(data) > 0)
       const { consumeMessageOrderly } = await metadata.group({ group, topic }, context, 'fresh')
       if (readable.length === 0) throw new StatusError('FORBIDDEN', 'no readable queue')
@@ -78,19 +78,29 @@ const isIn = (list: readonly Address[], { host, port }: Address): boolean =>
 
 const isIpv4 = ({ host }: Address): boolean => canonicalIp(host) !== undefined && !host.includes(':')
 
+function schemeOf(address: Address): number {
+  if (canonicalIp(address.host) === undefined) return AddressScheme.DOMAIN_NAME
+  return isIpv4(address) ? AddressScheme.IPv4 : AddressScheme.IPv6
+}
+
 /**
- * The client's own addresses, which also work through a load balancer. If they are all among the `known` gateways, the
- * other gateways follow: an SDK connects to the first address that responds, and moves on when that connection fails.
+ * `grpcStableAddress` if it is set, otherwise the client's own addresses, which also work through a load balancer. If
+ * they are all among `grpcEndpoints`, the other gateways follow: an SDK connects to the first address that responds, and
+ * moves on when that connection fails.
  */
 export function routeEndpoints(
   requested: Endpoints | null,
   { call }: { readonly call: Pick<CallContext['call'], 'headers'> },
-  known: readonly Address[],
+  {
+    grpcEndpoints: known,
+    grpcStableAddress: stable,
+  }: Pick<HandlerDeps['options'], 'grpcEndpoints' | 'grpcStableAddress'>,
 ): Endpoints {
   const own = (requested?.addresses ?? []).map(({ host, port }) => ({ host: host.replace(IPV4_TARGET, ''), port }))
   if (own.length > ADDRESSES_MAX || own.reduce((sum, { host }) => sum + host.length, 0) > HOSTS_LENGTH_MAX) {
     throw new StatusError('ILLEGAL_ACCESS_POINT', `the endpoints must be at most ${ADDRESSES_MAX} valid addresses`)
   }
+  if (stable !== undefined) return { scheme: schemeOf(stable), addresses: [stable] }
   const asRequested = { scheme: requested?.scheme ?? 0, addresses: own }
   // SDKs accept several addresses only if they are IP addresses of one family.
   const others = known.filter((address) => !isIn(own, address))

@@ -271,13 +271,17 @@ const node = (version: string) => ({ 'x-mq-language': 'HTTP', 'x-mq-client-versi
 
 describe('the endpoints of a route', () => {
   const known = [1, 2, 3].map((port) => ({ host: '10.0.0.1', port }))
-  const text = (addresses: typeof known, headers = {}): string =>
-    routeEndpoints({ scheme: 1, addresses }, { call: { headers } }, known)
+  const text = (addresses: typeof known, headers = {}, grpcStableAddress?: (typeof known)[0]): string =>
+    routeEndpoints({ scheme: 1, addresses }, { call: { headers } }, { grpcEndpoints: known, grpcStableAddress })
       .addresses.map(({ host, port }) => `${host}:${port}`)
       .join()
 
   test("start with the client's own and add the other gateways", () => {
     expect(text(known.slice(1, 2))).toBe('10.0.0.1:2,10.0.0.1:1,10.0.0.1:3')
+  })
+
+  test('are only grpcStableAddress if it is set', () => {
+    expect(text(known, node('1.0.8'), { host: 'balancer', port: 9 })).toBe('balancer:9')
   })
 
   test('do not bypass a load balancer', () => {

@@ -11,6 +11,7 @@ import { failover } from './failover.ts'
 import { features } from './features.ts'
 import { go } from './go.ts'
 import { grpcDifferential } from './grpc-differential.ts'
+import { hostLoss } from './host-loss.ts'
 import { kill } from './kill/kill.ts'
 import { orderly } from './kill/orderly.ts'
 import { requestsOverTwoNodes } from './kill/requests.ts'
@@ -76,6 +77,6 @@ export const exclusive: readonly Scenario[] = [
 ]
 
 /** These measure client stalls under load, so no other scenario may run at the same time. */
-export const measured: readonly Scenario[] = failover
+export const measured: readonly Scenario[] = [...failover, ...hostLoss]
 
 export const all: readonly Scenario[] = [...concurrent, ...exclusive, ...measured]
