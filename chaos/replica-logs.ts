@@ -12,7 +12,8 @@ import {
   frameLength,
   frameRecordsStart,
 } from '../src/message/entry-frame.ts'
-import { decodeRecord, recordSize } from '../src/message/record.ts'
+import { unpackedRecords } from '../src/message/batch-record.ts'
+import { decodeRecord } from '../src/message/record.ts'
 
 export interface ReplicaLog {
   /** The node's id. */
@@ -46,8 +47,8 @@ export function receivedBy(log: ReplicaLog, run: string): readonly HistoryEvent[
   const events: HistoryEvent[] = []
   readFrames(log, (buffer, at) => {
     const end = at + frameLength(buffer, at)
-    for (let record = frameRecordsStart(buffer, at); record < end; record += recordSize(buffer, record)) {
-      const { topic, queueId, queueOffset, body } = decodeRecord(buffer, record)
+    for (const record of unpackedRecords(buffer.subarray(frameRecordsStart(buffer, at), end))) {
+      const { topic, queueId, queueOffset, body } = decodeRecord(record, 0)
       const name = parseWorkloadBody(run, Buffer.from(body))
       if (name === undefined) continue
       const queue = queueKey({ topic, brokerName: log.broker, queueId })

@@ -11,6 +11,7 @@ import type { Disk } from './disk.ts'
 export interface ReferenceUnit {
   /** CommitLog offset of the record. */
   readonly offset: number
+  /** The size of the record that a consumer receives. */
   readonly bytes: number
 }
 
@@ -30,6 +31,8 @@ const DATA = 2
 /** The msgpack encoding of the strings "topics" and "delete". */
 const DELETION = Buffer.from('\xa6topics\xa6delete', 'latin1')
 const V2_MAGIC = 0xdaa320ab
+/** Set in the magic code of a batch record. */
+const BATCH_BIT = 0x01000000
 const BORN_V6 = 1 << 4
 const STORE_V6 = 1 << 5
 /** MessageSysFlag transaction bits. */
@@ -91,7 +94,26 @@ export function* referenceEntries(bytes: Buffer, lastIndex: number): Generator<R
 }
 
 function* recordsIn(bytes: Buffer, start: number, end: number): Generator<ReferenceRecord> {
-  for (let at = start; at < end; at += bytes.readUInt32BE(at)) yield recordAt(bytes, at)
+  for (let at = start; at < end; at += bytes.readUInt32BE(at)) {
+    const record = recordAt(bytes, at)
+    if ((bytes.readUInt32BE(at + 4) & BATCH_BIT) === 0) yield record
+    else yield* messagesOfBatch(record, record.body.byteOffset - bytes.byteOffset - at)
+  }
+}
+
+/** The first message has the offset of the record, and each other one its own. `headBytes` precede the record's body. */
+function* messagesOfBatch(record: ReferenceRecord, headBytes: number): Generator<ReferenceRecord> {
+  const { body: batch, topic } = record
+  const topicBytes = Buffer.byteLength(topic) + (Buffer.byteLength(topic) > 127 ? 2 : 1)
+  for (let at = 0, n = 0; at < batch.length; at += batch.readUInt32BE(at), n++) {
+    yield {
+      ...record,
+      queueOffset: record.queueOffset + n,
+      offset: record.offset + (n === 0 ? 0 : headBytes + at),
+      body: batch.subarray(at + 20, at + 20 + batch.readUInt32BE(at + 16)),
+      bytes: headBytes + batch.readUInt32BE(at) - 20 + topicBytes,
+    }
+  }
 }
 
 /** A command is the msgpack array `[version, table, op, args]`, where the version takes one byte. */
@@ -130,7 +152,7 @@ function recordAt(bytes: Buffer, at: number): ReferenceRecord {
   const storeBytes = (sysFlag & STORE_V6) === 0 ? 8 : 20
   const body = at + 68 + bornBytes + storeBytes
   const topic = body + 4 + bytes.readUInt32BE(body)
-  const isLong = bytes.readUInt32BE(at + 4) === V2_MAGIC
+  const isLong = (bytes.readUInt32BE(at + 4) & ~BATCH_BIT) >>> 0 === V2_MAGIC
   const length = isLong ? bytes.readUInt16BE(topic) : bytes.readUInt8(topic)
   const start = topic + (isLong ? 2 : 1)
   const transactionType = sysFlag & TRANSACTION_TYPE

@@ -6,6 +6,11 @@ export const Perm = { read: 4, write: 2, inherit: 1 } as const
 /** Bits of `topicSysFlag` (RocketMQ TopicSysFlag): the topic is produced to, or consumed, in unit mode. */
 export const TopicFlag = { unit: 1, unitSub: 2 } as const
 
+/** The topic attribute that selects how batches are stored (RocketMQ CQType). It cannot be changed. */
+export const QUEUE_TYPE = 'queue.type'
+export const QUEUE_TYPES = ['SimpleCQ', 'BatchCQ'] as const
+export type QueueType = (typeof QUEUE_TYPES)[number]
+
 /** The topic attribute that sets the deduplication window, in milliseconds. Absent or 0: no window. */
 export const DEDUPLICATION_WINDOW = 'deduplication.window.ms'
 export const DEDUPLICATION_WINDOW_MAX_MS = 7 * 24 * 3_600_000

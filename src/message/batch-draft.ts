@@ -4,6 +4,7 @@
  */
 import { present } from '../lib/assert.ts'
 import { batchContentLength, type BatchRange, contentInBatch, countBatch, nextInBatch } from './batch.ts'
+import { BatchCursor, hasZeroMagicCodes, toggleBatchMagic, withZeroMagicCodes } from './batch-record.ts'
 import type { RecordDraft, RecordHead, RecordStamp } from './record.ts'
 import {
   emptyRecordLength,
@@ -22,9 +23,11 @@ export interface BatchDraft {
   readonly messages: number
   /** Total size of its records. */
   readonly bytes: number
+  /** Present if it is stored as one batch record: the properties of that record. */
+  readonly recordProperties: Buffer | undefined
 }
 
-/** One or more consecutive records of one queue. */
+/** One or more consecutive messages of one queue. */
 export type MessagesDraft = RecordDraft | BatchDraft
 
 /** The destination of a draft's records, and the values that the log assigns to them. */
@@ -33,9 +36,9 @@ export interface RecordsTarget {
   /** CommitLog offset of the first byte of `target`. */
   readonly offset: number
   readonly storeTimestampMs: number
-  /** Queue offsets of all records written to `target`, in order. */
+  /** Queue offsets of all messages written to `target`, in order. */
   readonly queueOffsets: readonly number[]
-  /** Output: the CommitLog offset of each record written so far. */
+  /** Output: the CommitLog offset of each message written so far. */
   readonly offsets: number[]
 }
 
@@ -43,7 +46,20 @@ export interface RecordsTarget {
 export function batchDraft(head: RecordHead, batch: Buffer, range: BatchRange): BatchDraft {
   const messages = countBatch(batch, range)
   const bytes = messages * emptyRecordLength(head) + batchContentLength(range, messages)
-  return { topic: head.topic, queueId: head.queueId, head, batch, range, messages, bytes }
+  return { topic: head.topic, queueId: head.queueId, head, batch, range, messages, bytes, recordProperties: undefined }
+}
+
+/** Makes `draft` a single batch record (`batch-record.ts`) with these encoded properties. */
+export function asBatchRecord(
+  { topic, queueId, head, batch, range, messages }: BatchDraft,
+  recordProperties: Buffer,
+): BatchDraft {
+  const length = range.end - range.start
+  const bytes = emptyRecordLength(head) + length + recordProperties.length
+  const body = hasZeroMagicCodes(batch, range)
+    ? batch.subarray(range.start, range.end)
+    : withZeroMagicCodes(batch, range)
+  return { topic, queueId, head, batch: body, range: { start: 0, end: length }, messages, bytes, recordProperties }
 }
 
 export function draftMessages(draft: MessagesDraft): number {
@@ -59,7 +75,13 @@ export function draftLength(draft: MessagesDraft): number {
 export function writeDraft(draft: MessagesDraft, destination: RecordsTarget, at: number): number {
   const { target } = destination
   if (!('batch' in draft)) return at + writeRecord(draft, target, at, nextStamp(destination, at))
-  const { head, batch, range } = draft
+  const { head, batch, range, recordProperties: properties } = draft
+  if (properties !== undefined) {
+    const size = writeRecordOf(head, { flag: 0, body: batch, properties }, target, at, nextStamp(destination, at))
+    toggleBatchMagic(target, at)
+    for (const cursor = new BatchCursor(target, at); cursor.next(); ) destination.offsets.push(cursor.offset)
+    return at + size
+  }
   const memory = batch.buffer
   let end = at + writeRecordOf(head, contentInBatch(batch, range.start, memory), target, at, nextStamp(destination, at))
   for (let from = nextInBatch(batch, range.start); from < range.end; from = nextInBatch(batch, from)) {

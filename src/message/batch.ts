@@ -5,7 +5,7 @@
  *     4  magic, 0    4  body CRC, 0    4  flag
  *     4 + n  body    2 + n  properties
  *
- * The broker stores each message as a separate record.
+ * The broker stores each message as a separate record, except in batch queues (`batch-record.ts`).
  */
 import { Buffer } from 'node:buffer'
 import { messageErrors } from './errors.ts'
@@ -30,7 +30,8 @@ export interface BatchMember {
   readonly properties: string
 }
 
-const FIXED_BYTES = 22
+/** The size of a message, excluding its body and properties. */
+export const BATCH_FIXED_BYTES = 22
 const BODY_AT = 20
 const MESSAGES_MAX = 65_536
 
@@ -51,7 +52,7 @@ export function encodeBatch(messages: readonly BatchMember[], allocate = default
 
 /** The encoded size of a message in bytes. Throws `MESSAGE_BAD_PROPERTIES`. */
 export function batchMemberLength({ body, properties }: BatchMember): number {
-  return FIXED_BYTES + body.length + checkPropertiesBytes(Buffer.byteLength(properties))
+  return BATCH_FIXED_BYTES + body.length + checkPropertiesBytes(Buffer.byteLength(properties))
 }
 
 /** Writes one message of a batch at `at` and returns the end position. */
@@ -61,11 +62,11 @@ export function writeBatchMember({ flag, body, properties }: BatchMember, bytes:
   writeInt32(bytes, at + 12, flag)
   writeInt32(bytes, at + 16, body.length)
   bytes.set(body, at + BODY_AT)
-  const propertiesAt = at + FIXED_BYTES + body.length
+  const propertiesAt = at + BATCH_FIXED_BYTES + body.length
   const propertiesBytes = bytes.write(properties, propertiesAt)
   bytes[propertiesAt - 2] = propertiesBytes >>> 8
   bytes[propertiesAt - 1] = propertiesBytes
-  writeInt32(bytes, at, FIXED_BYTES + body.length + propertiesBytes)
+  writeInt32(bytes, at, BATCH_FIXED_BYTES + body.length + propertiesBytes)
   return propertiesAt + propertiesBytes
 }
 
@@ -100,15 +101,15 @@ export function countBatch(bytes: Buffer, { start, end }: BatchRange, maxMessage
 
 /** Validates the message at `at` and returns its end position. */
 function checkedEnd(bytes: Buffer, at: number, end: number): number {
-  if (end - at < FIXED_BYTES) throw badBatch(`${end - at} trailing bytes are too short for a message`)
+  if (end - at < BATCH_FIXED_BYTES) throw badBatch(`${end - at} trailing bytes are too short for a message`)
   const size = readInt32(bytes, at)
-  if (size < FIXED_BYTES || size > end - at) throw badBatch(`invalid size ${size} of the message at byte ${at}`)
+  if (size < BATCH_FIXED_BYTES || size > end - at) throw badBatch(`invalid size ${size} of the message at byte ${at}`)
   const bodyLength = bodyLengthInBatch(bytes, at)
-  if (bodyLength < 0 || FIXED_BYTES + bodyLength > size) {
+  if (bodyLength < 0 || BATCH_FIXED_BYTES + bodyLength > size) {
     throw badBatch(`invalid body length ${bodyLength} of the message at byte ${at}`)
   }
   const propertiesLength = readUInt16(bytes, at + BODY_AT + bodyLength)
-  if (propertiesLength > PROPERTIES_BYTES_MAX || FIXED_BYTES + bodyLength + propertiesLength !== size) {
+  if (propertiesLength > PROPERTIES_BYTES_MAX || BATCH_FIXED_BYTES + bodyLength + propertiesLength !== size) {
     throw badBatch(`invalid properties length ${propertiesLength} of the message at byte ${at}`)
   }
   return at + size
@@ -118,7 +119,7 @@ function checkedEnd(bytes: Buffer, at: number, end: number): number {
 
 /** Total size of all bodies and properties. */
 export function batchContentLength({ start, end }: BatchRange, messages: number): number {
-  return end - start - messages * FIXED_BYTES
+  return end - start - messages * BATCH_FIXED_BYTES
 }
 export function nextInBatch(bytes: Buffer, at: number): number {
   return at + readInt32(bytes, at)

@@ -7,7 +7,7 @@
  *     8    4      total frame length
  *     12   1      kind: 1 empty, 2 data, 3 membership, 4 lost (`lost-entry.ts`); top bit: last frame of its segment
  *     13   1      format version: 1
- *     14   2      number of records
+ *     14   2      number of messages
  *     16   8      index
  *     24   8      term
  *     32   8      CommitLog offset of this frame (detects misdirected writes)
@@ -15,11 +15,12 @@
  *     48   4      CRC-32 of the previous frame (chain); 0 for the first frame of a log
  *     52   4      command length
  *     56   c      command: a table command or a membership, opaque to this module
- *     56+c …      concatenated message records (`record.ts`), in the format of a pull response
+ *     56+c …      concatenated records (`record.ts`) in the format of a pull response, or batch records (`batch-record.ts`)
  */
 import { crc32 } from 'node:zlib'
 import { assert } from '../lib/assert.ts'
 import { draftLength, type MessagesDraft, writeDraft } from './batch-draft.ts'
+import { messageInRecord } from './batch-record.ts'
 import { readInt64, readUInt16, readUInt32, writeInt32, writeInt64 } from './int64.ts'
 import { recordSize } from './record.ts'
 
@@ -40,7 +41,7 @@ const CHECKED_FROM = 8
 /** CRC-32 steps are reversible, so four appended bytes can force any checksum. This is zlib's reflected polynomial. */
 const CRC_POLYNOMIAL = 0xedb88320
 
-const CRC_FILLER_BYTES = 4
+export const CRC_FILLER_BYTES = 4
 
 /** The content of a data entry: records, a table command, or both. */
 export interface EntryDraft {
@@ -70,7 +71,7 @@ export function entryLength(draft: EntryDraft): number {
 
 /**
  * Encodes `draft` into `target[at, at + length)`, where `length` is `entryLength(draft)`. Returns the offset of each
- * record in the CommitLog.
+ * message in the CommitLog.
  */
 export function writeEntry(
   draft: EntryDraft,
@@ -281,12 +282,19 @@ function crcFiller(before: number, target: number): number {
 }
 
 /**
- * Returns the record that starts at CommitLog `offset` within a validated frame, or undefined. It walks the records
- * from the start of the frame, because a message body can contain a forged record that extends into other messages.
+ * The position of the record that contains position `at` of a validated frame, or undefined. It walks the records from
+ * `from`, the position of an earlier one, because a message body can contain a forged record.
  */
+export function recordContaining(frame: Buffer, at: number, from = frameRecordsStart(frame, 0)): number | undefined {
+  if (at < from || at >= frame.length) return undefined
+  let start = from
+  while (start + recordSize(frame, start) <= at) start += recordSize(frame, start)
+  return start
+}
+
+/** Returns the message that starts at CommitLog `offset` within a validated frame, as an ordinary record, or undefined. */
 export function recordInFrame(frame: Buffer, offset: number): Buffer | undefined {
-  const at = offset - frameOffset(frame, 0)
-  let start = frameRecordsStart(frame, 0)
-  while (start < at) start += recordSize(frame, start)
-  return start === at && at < frame.length ? frame.subarray(at, at + recordSize(frame, at)) : undefined
+  const start = offset - frameOffset(frame, 0)
+  const at = recordContaining(frame, start)
+  return at === undefined ? undefined : messageInRecord(frame, at, start)
 }

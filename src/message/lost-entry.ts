@@ -8,12 +8,16 @@
  *     56   c      the lost messages, msgpack: [[topic, queueId, queueOffset, offset, size, tagsCode], …]
  *     56+c …      zeros; the last four bytes of the frame force the checksum
  *
+ * Messages of batch records can be smaller than their rows. If the rows do not fit, each further message that directly
+ * follows in both the queue and the log only adds its size and tagsCode to the row.
+ *
  * A header-only entry has no metadata, and its CRC filler is at byte 52.
  */
 import { pack } from 'msgpackr'
 import { assert } from '../lib/assert.ts'
 import { unpackBounded } from '../lib/bounded-msgpack.ts'
 import {
+  CRC_FILLER_BYTES,
   FRAME_HEADER_BYTES,
   FrameKind,
   frameCommand,
@@ -44,16 +48,26 @@ export interface LostEntry {
 
 export function lostFrame({ position, length, messages, crc }: LostEntry): Buffer {
   const frame = Buffer.alloc(length)
-  const rows = messages.map((message) => [
-    message.topic,
-    message.queueId,
-    message.queueOffset,
-    message.offset,
-    message.size,
-    message.tagsCode,
-  ])
-  writeLostFrame(frame, position, { metadata: length > FRAME_HEADER_BYTES ? pack(rows) : undefined, crc })
+  // Versions without batch records cannot read merged rows, and never need them.
+  const plain = pack(rowsOf(messages, false))
+  const fits = FRAME_HEADER_BYTES + plain.length + CRC_FILLER_BYTES <= length
+  const metadata = length === FRAME_HEADER_BYTES ? undefined : fits ? plain : pack(rowsOf(messages, true))
+  writeLostFrame(frame, position, { metadata, crc })
   return frame
+}
+
+function rowsOf(messages: readonly LostMessage[], merges: boolean): unknown[][] {
+  const rows: unknown[][] = []
+  let last: LostMessage | undefined
+  for (const message of messages) {
+    const { topic, queueId, queueOffset, offset, size, tagsCode } = message
+    const isSameQueue = last?.topic === topic && last.queueId === queueId
+    const follows = isSameQueue && last?.queueOffset === queueOffset - 1 && last.offset + last.size === offset
+    if (merges && follows) rows.at(-1)?.push(size, tagsCode)
+    else rows.push([topic, queueId, queueOffset, offset, size, tagsCode])
+    last = message
+  }
+  return rows
 }
 
 export function isLost(frame: Buffer): boolean {
@@ -67,19 +81,23 @@ export function lostMessages(frame: Buffer): readonly LostMessage[] {
   const rows: unknown = unpackBounded(metadata)
   // The frame's checksum was verified, so an invalid shape is a programming error.
   assert(Array.isArray(rows), 'lost-entry metadata must be an array')
-  return rows.map(messageOf)
+  return rows.flatMap(messagesOf)
 }
 
-function messageOf(row: unknown): LostMessage {
+function messagesOf(row: unknown): LostMessage[] {
   assert(Array.isArray(row), 'a lost message must be an array')
-  const [topic, queueId, queueOffset, offset, size, tagsCode]: readonly unknown[] = row
+  const [topic, queueId, queueOffset, offset]: readonly unknown[] = row
   assert(
     typeof topic === 'string' && typeof queueId === 'number' && typeof queueOffset === 'number',
     'a lost message has an invalid queue position',
   )
-  assert(
-    typeof offset === 'number' && typeof size === 'number' && typeof tagsCode === 'number',
-    'a lost message has an invalid log position',
-  )
-  return { topic, queueId, queueOffset, offset, size, tagsCode }
+  assert(typeof offset === 'number' && row.length >= 6, 'a lost message has an invalid log position')
+  const messages: LostMessage[] = []
+  for (let at = 4, next = offset; at < row.length; at += 2) {
+    const [size, tagsCode]: readonly unknown[] = row.slice(at, at + 2)
+    assert(typeof size === 'number' && typeof tagsCode === 'number', 'a lost message has an invalid size or tags code')
+    messages.push({ topic, queueId, queueOffset: queueOffset + messages.length, offset: next, size, tagsCode })
+    next += size
+  }
+  return messages
 }

@@ -18,6 +18,8 @@ export interface RecordContent {
   readonly properties: Uint8Array
 }
 
+type RecordPosition = Pick<RecordStamp, 'queueOffset' | 'offset'>
+
 /** The encoded size of `draft` in bytes. */
 export function recordLength(draft: RecordDraft): number {
   return emptyRecordLength(draft) + draft.body.length + draft.properties.length
@@ -76,7 +78,7 @@ export function writeRecordFromTemplate(
   content: RecordContent,
   target: Buffer,
   at: number,
-  stamp: RecordStamp,
+  stamp: RecordPosition,
 ): number {
   const bodyStart = recordBodyStart(target, templateAt)
   const topicFrom = bodyStart + recordBodyLength(target, templateAt)
@@ -93,7 +95,7 @@ function writeContent(
   target: Buffer,
   at: number,
   topicEnd: number,
-  stamp: RecordStamp,
+  stamp: RecordPosition,
 ): number {
   const { flag, body, properties } = content
   const bodyStart = recordBodyStart(target, at)

@@ -28,6 +28,8 @@ import { SysFlag } from './sys-flag.ts'
 
 export const RECORD_MAGIC_V1 = 0xdaa320a7
 export const RECORD_MAGIC_V2 = 0xdaa320ab
+/** Set in the magic code of a batch record (`batch-record.ts`). */
+export const BATCH_MAGIC_BIT = 0x01000000
 /** Java reads the properties length as a signed short. */
 export const PROPERTIES_BYTES_MAX = 32_767
 /** Size of a record with two IPv4 hosts and an empty body, topic and properties. */
@@ -78,14 +80,21 @@ export interface StoredMessage extends RecordDraft, RecordStamp {
 /**
  * Validates the lengths and magic code of the record at the start of `buffer[at, end)`, and the body checksum if
  * `checkCrc` is set. Returns the reason if it is invalid, otherwise undefined; the field readers below are then safe to
- * use.
+ * use. `magicBit` must be set in the magic code.
  */
-export function recordError(buffer: Buffer, at: number, end: number, checkCrc = false): string | undefined {
+export function recordError(
+  buffer: Buffer,
+  at: number,
+  end: number,
+  checkCrc = false,
+  magicBit = 0,
+): string | undefined {
   if (end - at < RECORD_BYTES_MIN) return `${end - at} bytes are too short for a record`
   const size = readInt32(buffer, at)
   if (size < RECORD_BYTES_MIN || size > end - at) return `invalid record size ${size} with ${end - at} bytes available`
   const magic = readUInt32(buffer, at + 4)
-  if (magic !== RECORD_MAGIC_V1 && magic !== RECORD_MAGIC_V2) return `magic code ${magic.toString(16)}`
+  if (magic !== RECORD_MAGIC_V1 + magicBit && magic !== RECORD_MAGIC_V2 + magicBit)
+    return `magic code ${magic.toString(16)}`
   const bodyStart = recordBodyStart(buffer, at)
   const recordEnd = at + size
   if (bodyStart > recordEnd) return 'record ends before its body'

@@ -208,16 +208,20 @@ export class MessageStore {
     return messagesIn({ writer: this.#writer, reader: this.#reader, yieldTurn: () => nextTurn(this.#clock) }, range)
   }
 
-  /** The committed record that starts at `offset`, or undefined. Rejects with `STORE_CORRUPT` or `STORE_LOST`. */
+  /** The committed message at `offset` as a record, or undefined. Rejects with `STORE_CORRUPT` or `STORE_LOST`. */
   async recordAt(offset: number): Promise<Buffer | undefined> {
-    if (offset < this.logStart || offset >= this.endOffset) return undefined
+    if (!this.#isApplied(offset)) return undefined
     const frame = unlessLost(this.#log.frameInMemory(offset) ?? (await this.#log.frameAt(offset)), offset)
     return frame === undefined ? undefined : recordInFrame(frame, offset)
   }
 
   /** The newest `maxCount` records with a key or unique id, in log order. */
   byKey(query: KeyQuery): Promise<KeyResult> {
-    return findByKey(query, this.#writer.keys, this.#timeline(query.beginMs), (offset) => this.recordAt(offset))
+    return findByKey(query, this.#writer.keys, this.#timeline(query.beginMs), async (offset) =>
+      this.#isApplied(offset)
+        ? unlessLost(this.#log.frameInMemory(offset) ?? (await this.#log.frameAt(offset)), offset)
+        : undefined,
+    )
   }
 
   /** The queueOffset for a time (`time-index.ts`), at least `from`; 0 for a queue that does not exist. */
@@ -364,6 +368,10 @@ export class MessageStore {
     await raiseQueueMinimums({ writer, reader: this.#reader, yieldTurn: () => nextTurn(this.#clock) }, offset)
     writer.moveLogStart(offset)
     this.#dispatcher.logStart = offset
+  }
+
+  #isApplied(offset: number): boolean {
+    return offset >= this.logStart && offset < this.endOffset
   }
 
   #timeline(queryMs: number): Timeline {

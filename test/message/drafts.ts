@@ -1,6 +1,6 @@
 import { fc } from '@fast-check/vitest'
-import { decodeBatch } from '../../src/message/batch.ts'
-import type { MessagesDraft } from '../../src/message/batch-draft.ts'
+import { decodeBatch, encodeBatch } from '../../src/message/batch.ts'
+import { asBatchRecord, type BatchDraft, batchDraft, type MessagesDraft } from '../../src/message/batch-draft.ts'
 import { encodeProperties } from '../../src/message/properties.ts'
 import type { Host, RecordDraft } from '../../src/message/record.ts'
 
@@ -22,6 +22,17 @@ export function draft(changes: Partial<RecordDraft> = {}): RecordDraft {
     properties: encodeProperties([['TAGS', 'TagA']]),
     ...changes,
   }
+}
+
+/** One batch record with the head of the first draft and the contents of all. */
+export function batchRecordDraft(drafts: readonly RecordDraft[]): BatchDraft {
+  const batch = encodeBatch(
+    drafts.map(({ flag, body, properties }) => ({ flag, body, properties: properties.toString() })),
+  )
+  return asBatchRecord(
+    batchDraft(drafts[0] ?? draft(), batch, { start: 0, end: batch.length }),
+    encodeProperties([['UNIQ_KEY', 'batch-id']]),
+  )
 }
 
 /** Expands batches into one draft per record. */

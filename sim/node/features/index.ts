@@ -3,6 +3,7 @@ import type { Random } from '../../../src/lib/prng.ts'
 import { stepRandom } from '../../runtime/steps.ts'
 import { RESERVED_HOURS } from '../node-options.ts'
 import { OverloadWorkload } from './overload.ts'
+import { BatchWorkload } from './batches.ts'
 import { DelayedWorkload } from './delayed.ts'
 import type { FeatureFactory } from './feature.ts'
 import { OrderedPopWorkload } from './ordered-pops.ts'
@@ -16,6 +17,7 @@ import { NoWaitWorkload } from './no-wait.ts'
 const OVERLOAD = 0
 const TRANSACTIONS = 4
 const TOPIC_RECREATION = 6211
+const BATCHES = 33_094
 
 /**
  * Keyed by step number, which `--without` accepts. Low numbers are reserved for run-long steps and are used up. A new
@@ -32,11 +34,12 @@ const features: Readonly<Record<number, FeatureFactory>> = {
   8: (deps) => new RecallWorkload(deps),
   9: (deps) => new OrderedPopWorkload(deps),
   [TOPIC_RECREATION]: (deps) => new TopicRecreationWorkload(deps),
+  [BATCHES]: (deps) => new BatchWorkload(deps),
 }
 
 /** Fraction of runs that include a workload. Expensive workloads have a lower override. */
 const DEFAULT_PROBABILITY = 0.2
-const probabilities: Readonly<Record<number, number>> = { [TOPIC_RECREATION]: 0.15 }
+const probabilities: Readonly<Record<number, number>> = { [TOPIC_RECREATION]: 0.15, [BATCHES]: 0.15 }
 
 export function drawFeatures(seed: number, without: ReadonlySet<number>): readonly FeatureFactory[] {
   return Object.entries(features)

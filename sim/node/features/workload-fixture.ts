@@ -1,4 +1,5 @@
 /** Setup and teardown for a workload's topic, consumer groups and clients. */
+import type { QueueType } from '../../../src/lib/topic-flags.ts'
 import type { ClientHost } from '../client-host.ts'
 
 interface Client {
@@ -10,6 +11,7 @@ export interface WorkloadFixtureDeps {
   readonly host: ClientHost
   readonly topic: string
   readonly queues: number
+  readonly queueType?: QueueType
   /** Groups to create explicitly. Omit those that a consumer creates automatically. */
   readonly groups?: readonly string[]
   readonly producer: Client & { start(): Promise<void> }
@@ -25,8 +27,8 @@ export class WorkloadFixture {
 
   /** Creates the topic and groups, and starts the producer. */
   async prepare(): Promise<void> {
-    const { host, topic, queues, groups = [], producer } = this.#deps
-    await host.retryForever(() => host.admin.createTopic({ topic, queues }))
+    const { host, topic, queues, queueType, groups = [], producer } = this.#deps
+    await host.retryForever(() => host.admin.createTopic({ topic, queues, queueType }))
     for (const group of groups) await host.retryForever(() => host.admin.createGroup(group))
     await producer.start()
   }

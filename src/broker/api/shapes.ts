@@ -78,6 +78,8 @@ export const SendResult = shape({
   /** Of the first message. */
   queueOffset: isInteger,
   uniqueKey: maybe(isString),
+  /** The id of a batch in a batch queue. `messageId` is then that of its first message only. */
+  batchKey: maybe(isString),
   /** Present for a timer message: the argument of `recall`. */
   recallHandle: maybe(isString),
   /** The request had a `sendId`, and the group recognizes its retries. */

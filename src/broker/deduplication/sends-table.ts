@@ -1,9 +1,10 @@
 /**
  * Replicated table of recently stored sends. Its only command, `stored`, is part of the entry that holds the sends, so a
  * message and the knowledge that it is stored commit, or are lost, together. Each argument is
- * `[position of a request's first record in the entry, Receipt]`.
+ * `[position of a request's first message in the entry, Receipt]`.
  */
 import { assert, present } from '../../lib/assert.ts'
+import { BatchCursor, isBatchRecord } from '../../message/batch-record.ts'
 import { frameOffset, frameRecordsStart } from '../../message/entry-frame.ts'
 import { recordQueueOffset, recordSize } from '../../message/record.ts'
 import { SENDS_TABLE } from '../../message/send-id.ts'
@@ -52,8 +53,16 @@ export class SendsTable implements ReplicatedTable {
     const frame = present(at.frame, 'sends are applied with their entry')
     const base = frameOffset(frame, 0)
     const starts: number[] = []
-    for (let start = frameRecordsStart(frame, 0); start < frame.length; start += recordSize(frame, start))
+    const queueOffsets: number[] = []
+    for (let start = frameRecordsStart(frame, 0); start < frame.length; start += recordSize(frame, start)) {
       starts.push(start)
+      queueOffsets.push(recordQueueOffset(frame, start))
+      if (!isBatchRecord(frame, start)) continue
+      for (const batch = new BatchCursor(frame, start); batch.next(); ) {
+        starts.push(batch.start)
+        queueOffsets.push(batch.queueOffset)
+      }
+    }
     const startOf = (record: number): number => present(starts[record], 'a receipt refers to a record of its entry')
     for (const arg of args) {
       assert(isPlacedReceipt(arg), 'the arguments of stored must be receipts')
@@ -62,14 +71,14 @@ export class SendsTable implements ReplicatedTable {
         const results: number[] = []
         for (let send = 0, record = first + from; send < sends.length; send += 3) {
           const messages = sends[send] ?? 0
-          results.push(sends[send + 1] ?? 0, sends[send + 2] ?? 0, recordQueueOffset(frame, startOf(record)), messages)
+          results.push(sends[send + 1] ?? 0, sends[send + 2] ?? 0, queueOffsets[record] ?? 0, messages)
           for (const end = record + messages; record < end; record++) results.push(base + startOf(record))
         }
         this.sessions.add({ producerId, sequence, firstPending }, sends.length / 3, results)
       }
       for (const [record, topic, windowMs, digest, queueId, timerMs, uniqueKey] of keys) {
         const start = startOf(first + record)
-        const queueOffset = recordQueueOffset(frame, start)
+        const queueOffset = queueOffsets[first + record] ?? 0
         this.windows.add(topic, windowMs, [
           digest,
           at.timestampMs,

@@ -1,5 +1,11 @@
 /** Topic and group attributes, and changes to them (RocketMQ AttributeParser, AttributeUtil). */
-import { DEDUPLICATION_WINDOW, DEDUPLICATION_WINDOW_MAX_MS, PRIORITY_FACTOR } from '../../lib/topic-flags.ts'
+import {
+  DEDUPLICATION_WINDOW,
+  DEDUPLICATION_WINDOW_MAX_MS,
+  PRIORITY_FACTOR,
+  QUEUE_TYPE,
+  QUEUE_TYPES,
+} from '../../lib/topic-flags.ts'
 import { brokerError } from '../common/errors.ts'
 
 export type Attributes = Readonly<Record<string, string>>
@@ -18,7 +24,7 @@ const oneOf =
 
 /** RocketMQ TopicAttributes, and the deduplication window of RaftMQ. */
 export const topicAttributes: Readonly<Record<string, AttributeSpec>> = {
-  'queue.type': { changeable: false, accepts: oneOf('SimpleCQ') },
+  [QUEUE_TYPE]: { changeable: false, accepts: oneOf(...QUEUE_TYPES) },
   'cleanup.policy': { changeable: false, accepts: oneOf('DELETE') },
   'message.type': {
     changeable: true,

@@ -6,9 +6,11 @@ import { pack, unpack } from 'msgpackr'
 import { assert } from '../../lib/assert.ts'
 import { unpackBounded } from '../../lib/bounded-msgpack.ts'
 import { arrayOf, between, isString, tupleOf } from '../../lib/guards.ts'
+import { QUEUE_TYPE } from '../../lib/topic-flags.ts'
 import { SENDS_TABLE } from '../../message/send-id.ts'
 import type { Command } from '../common/ports.ts'
 import { COMMAND_VERSION, fromPeer } from '../peers/peer-wire.ts'
+import type { AttributeChanges } from './attributes.ts'
 
 /**
  * The command version that introduced each table. A new table requires a new `COMMAND_VERSION`, because a node without
@@ -34,8 +36,17 @@ export const firstVersions: Readonly<Record<string, number>> = {
   users: 2,
 }
 
+/** The version that introduced batch records. They are only written to topics that such a command has created. */
+const BATCH_QUEUES_VERSION = 4
+
+function createsBatchQueue({ table, op, args: [, changes] }: Command): boolean {
+  if (table !== 'topics' || op !== 'update' || !Array.isArray(changes)) return false
+  return changes.some((change: AttributeChanges) => change[`+${QUEUE_TYPE}`] === 'BatchCQ')
+}
+
 /** The version that a node must support to apply `command`. */
 export function versionOf(command: Command): number {
+  if (createsBatchQueue(command)) return BATCH_QUEUES_VERSION
   return firstVersions[command.table] ?? COMMAND_VERSION
 }
 

@@ -2,7 +2,7 @@
  * The replicated table of topics (RocketMQ TopicConfigManager). Only commands change it, so an acknowledged topic
  * creation survives any failover.
  */
-import { Perm } from '../../lib/topic-flags.ts'
+import { Perm, QUEUE_TYPE } from '../../lib/topic-flags.ts'
 import type { RecordDraft } from '../../message/record.ts'
 import { replyTopic, SystemTopic } from '../../message/topic-name.ts'
 import type { Attributes } from './attributes.ts'
@@ -67,6 +67,11 @@ export function topicConfig(topicName: string, overrides: Partial<Omit<TopicConf
     attributes: {},
     ...overrides,
   }
+}
+
+/** Whether the topic stores each batch as one record (`message/batch-record.ts`). */
+export function isBatchQueue(topic: TopicConfig): boolean {
+  return topic.attributes[QUEUE_TYPE] === 'BatchCQ'
 }
 
 export function isReadable(topic: TopicConfig): boolean {

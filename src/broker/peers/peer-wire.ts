@@ -25,7 +25,7 @@ import { peerErrors } from './peer-errors.ts'
 /** Version of this framing and of the log frame format. Nodes with different versions reject each other. */
 export const PEER_FORMAT_VERSION = 3
 /** The highest table command version that this build supports (see upgrades in `docs/operations/membership.md`). */
-export const COMMAND_VERSION = 3
+export const COMMAND_VERSION = 4
 
 export const PeerFrameKind = {
   hello: 1,

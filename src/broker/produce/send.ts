@@ -8,14 +8,15 @@ import { assert } from '../../lib/assert.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import type { Random } from '../../lib/prng.ts'
 import { DEDUPLICATION_WINDOW, TopicFlag, Perm } from '../../lib/topic-flags.ts'
-import { batchDraft } from '../../message/batch-draft.ts'
+import { asBatchRecord, type BatchDraft, batchDraft } from '../../message/batch-draft.ts'
 import { type BatchRange, bodyLengthInBatch, decodeBatch } from '../../message/batch.ts'
+import { decompressBody } from '../../message/compression.ts'
 import { offsetMessageIds } from '../../message/message-id.ts'
 import { messageTypeOf, parsePriority } from '../../message/message-type.ts'
-import { parseProperties, PropertyName, findProperty } from '../../message/properties.ts'
+import { encodeProperties, parseProperties, PropertyName, findProperty } from '../../message/properties.ts'
 import { type RecordHead, PROPERTIES_BYTES_MAX, type RecordDraft, type Host } from '../../message/record.ts'
 import { parseSendId, type SendId } from '../../message/send-id.ts'
-import { withTransactionType, SysFlag, transactionType } from '../../message/sys-flag.ts'
+import { COMPRESSION_MASK, withTransactionType, SysFlag, transactionType } from '../../message/sys-flag.ts'
 import {
   isRetryTopic,
   topicNameError,
@@ -36,7 +37,7 @@ import type { AutoCreate } from '../metadata/auto-create.ts'
 import { MESSAGE_TYPE, checkMessageType } from '../metadata/message-types.ts'
 import type { QueueLocks } from '../metadata/queue-locks.ts'
 import { checkRetryTopicGroup, groupNotFound } from '../metadata/subscription-groups.ts'
-import type { TopicConfig, Topics } from '../metadata/topics.ts'
+import { isBatchQueue, type TopicConfig, type Topics } from '../metadata/topics.ts'
 import { encodeRecallHandle } from '../schedule/recall-handle.ts'
 import type { ScheduledMessages } from '../schedule/scheduled-messages.ts'
 import { halfDraft } from '../transaction/half-messages.ts'
@@ -81,17 +82,24 @@ export function sendHandlers(deps: SendDeps): Pick<Handlers, 'send'> {
     if (rejection !== undefined) return done(rejection)
     const prepared = validator.prepare(request, session, topic)
     const { uniqueKey: ownKey } = prepared
-    const { topic: name, isBatch } = request
+    const { topic: name } = request
+    const isBatch = 'batch' in prepared.draft
+    // As in RocketMQ, a batch that has an id and is stored as one record is acknowledged like one message.
+    const batchKey = isBatch && isBatchQueue(topic) ? ownKey : undefined
     writer.write([prepared], sendId, done, ([outcome], status, isIdempotent) => {
       assert(outcome !== undefined, 'a send has an outcome')
       const { offsets, queueId, queueOffset, timerMs } = outcome
-      const uniqueKey = (isBatch === true ? undefined : outcome.uniqueKey) ?? ownKey
+      const uniqueKey = (isBatch ? undefined : outcome.uniqueKey) ?? ownKey
       done(undefined, {
         status,
-        messageId: offsets.length === 1 ? messageId(offsets[0] ?? 0) : offsets.map(messageId).join(','),
+        messageId:
+          offsets.length === 1 || batchKey !== undefined
+            ? messageId(offsets[0] ?? 0)
+            : offsets.map(messageId).join(','),
         queueId,
         queueOffset,
         uniqueKey,
+        batchKey,
         recallHandle: recallHandleOf(name, timerMs, uniqueKey),
         isIdempotent: isIdempotent || undefined,
         isDuplicate: outcome.isDuplicate || undefined,
@@ -139,6 +147,16 @@ const SPECIAL =
 /** Properties that delay a message. RocketMQ does not accept them on a batch. */
 // oxlint-disable-next-line no-control-regex -- the separators of encoded properties are control characters
 const DELAYED = /(?:^|\u0002)(?:DELAY\u0001[1-9]|TIMER_(?:DELAY_SEC|DELAY_MS|DELIVER_MS)\u0001)/
+
+/** The bits of `sysFlag` that describe the body of an inner batch, and not the messages in it. */
+const BATCH_BODY_FLAGS = SysFlag.innerBatch | SysFlag.needUnwrap | SysFlag.compressed | COMPRESSION_MASK
+/** Ids have 32 or 56 characters. */
+const BATCH_ID_LENGTH_MAX = 1_024
+const NO_PROPERTIES = Buffer.alloc(0)
+
+interface PreparedBatch extends PreparedSend {
+  readonly draft: BatchDraft
+}
 
 /** Its methods throw `BROKER_*` errors for sends that must be rejected. */
 export class SendValidator {
@@ -196,6 +214,10 @@ export class SendValidator {
     // The broker decides the transaction state of a record, not the client.
     let sysFlag = withTransactionType(request.sysFlag ?? 0, 0)
     if (topic.topicFilterType === 'MULTI_TAG') sysFlag |= SysFlag.multiTags
+    const isInnerBatch = (sysFlag & SysFlag.innerBatch) !== 0
+    if (isInnerBatch && !isBatchQueue(topic)) throw this.#illegalMessage()
+    const isBatchRecord = isBatchQueue(topic) && (isInnerBatch || request.isBatch === true)
+    if (isBatchRecord) sysFlag &= ~BATCH_BODY_FLAGS
     const head: RecordHead = {
       topic: topic.topicName,
       queueId: request.queueId >= 0 && !isDeadLetter ? request.queueId : random.integer(0, topic.writeQueueNums - 1),
@@ -206,6 +228,7 @@ export class SendValidator {
       reconsumeTimes: request.reconsumeTimes ?? 0,
       preparedTransactionOffset: 0,
     }
+    if (isBatchRecord) return this.#prepareBatchRecord(request, head, topic, range, part)
     return request.isBatch === true
       ? this.#prepareBatch(request, head, topic, range, part)
       : this.#prepareSingle(request, head, topic)
@@ -271,7 +294,7 @@ export class SendValidator {
     let properties = request.properties ?? ''
     if (properties.length > 0 && properties.charCodeAt(properties.length - 1) !== 2) properties += '\u0002'
     const isSpecial = isDeadLetter || isRetryTopic(head.topic) || SPECIAL.test(properties)
-    if (isSpecial) properties = this.#sanitize(properties, head, isDeadLetter)
+    if (isSpecial) properties = this.#sanitize(properties, head.topic, isDeadLetter)
     // As in RocketMQ, a priority selects the queue whatever the type of the topic.
     const priority = isSpecial ? parsePriority(lastProperty(properties, PropertyName.PRIORITY)) : undefined
     const queueId = priority === undefined ? head.queueId : Math.max(0, Math.min(priority, topic.writeQueueNums - 1))
@@ -313,12 +336,12 @@ export class SendValidator {
   }
 
   /** Removes the properties that only the broker may set or that do not apply, as RocketMQ does. */
-  #sanitize(text: string, { topic, sysFlag }: RecordHead, isDeadLetter: boolean): string {
+  #sanitize(text: string, topic: string, isDeadLetter: boolean): string {
     const properties = parseProperties(text)
     properties.delete(PropertyName.POP_CK)
     // It would assign the record to another group (`consume/retry-topics.ts`).
     if (isRetryTopic(topic)) properties.delete(PropertyName.ORIGIN_GROUP)
-    if (properties.has(PropertyName.INNER_NUM) && (sysFlag & SysFlag.innerBatch) === 0) throw this.#illegalMessage()
+    if (properties.has(PropertyName.INNER_NUM)) throw this.#illegalMessage()
     if (isDeadLetter) properties.set(PropertyName.DELAY, '-1')
     if (messageTypeOf(properties) !== 'PRIORITY') properties.delete(PropertyName.PRIORITY)
     return propertyText(properties)
@@ -343,7 +366,7 @@ export class SendValidator {
     topic: TopicConfig,
     range: BatchRange | undefined,
     part: number,
-  ): PreparedSend {
+  ): PreparedBatch {
     const { body, properties = '' } = request
     if (isRetryTopic(request.topic)) {
       throw brokerError('BROKER_MESSAGE_ILLEGAL', `batch request does not support retry group ${request.topic}`)
@@ -359,6 +382,49 @@ export class SendValidator {
       decodeBatch(body, range).map((message) => messageKey({ ...message, properties: message.properties.toString() })),
     )
     return { draft, topic, part, queueId: head.queueId, timerMs: 0, window, uniqueKey, ackWhen: ackWhenOf(properties) }
+  }
+
+  /**
+   * A batch for a batch queue: from SEND_BATCH_MESSAGE, or a single message that the client marked as an inner batch. A
+   * compressed batch is stored uncompressed, so that applying an entry never depends on a codec being installed.
+   */
+  #prepareBatchRecord(
+    request: SendRequest,
+    head: RecordHead,
+    topic: TopicConfig,
+    range: BatchRange | undefined,
+    part: number,
+  ): PreparedSend {
+    const { sysFlag = 0, properties = '' } = request
+    if (request.isBatch !== true && (sysFlag & SysFlag.needUnwrap) === 0) {
+      throw brokerError(
+        'BROKER_MESSAGE_ILLEGAL',
+        'an inner batch must have NEED_UNWRAP_FLAG and the body of a batch send',
+      )
+    }
+    if (lastProperty(properties, PropertyName.TRAN_MSG)?.toLowerCase() === 'true') throw this.#illegalMessage()
+    const plain = (sysFlag & SysFlag.compressed) === 0 ? request : { ...request, body: this.#decompress(request) }
+    const prepared = this.#prepareBatch(plain, head, topic, range, part)
+    const { draft, uniqueKey } = prepared
+    const declared = lastProperty(properties, PropertyName.INNER_NUM)
+    if (declared !== undefined && Number(declared) !== draft.messages) {
+      throw brokerError(
+        'BROKER_MESSAGE_ILLEGAL',
+        `INNER_NUM must be ${draft.messages}, the number of messages in the batch`,
+      )
+    }
+    if (uniqueKey === undefined)
+      return draft.messages === 1 ? prepared : { ...prepared, draft: asBatchRecord(draft, NO_PROPERTIES) }
+    if (uniqueKey.length > BATCH_ID_LENGTH_MAX) throw this.#illegalMessage()
+    return { ...prepared, draft: asBatchRecord(draft, encodeProperties([[PropertyName.UNIQ_KEY, uniqueKey]])) }
+  }
+
+  #decompress({ body, sysFlag = 0 }: SendRequest): Buffer {
+    try {
+      return decompressBody(body, sysFlag, this.#deps.options.maxMessageSize)
+    } catch (error) {
+      throw brokerError('BROKER_MESSAGE_ILLEGAL', `the batch cannot be decoded: ${errorMessage(error)}`)
+    }
   }
 
   /** RocketMQ uses this one text for every MESSAGE_ILLEGAL. */

@@ -5,6 +5,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { unpackBounded } from '../../lib/bounded-msgpack.ts'
 import { errorMessage } from '../../lib/errors.ts'
+import { logRecordError, messagesInRecord } from '../../message/batch-record.ts'
 import {
   frameCommand,
   frameIndex,
@@ -15,7 +16,7 @@ import {
   frameRecordsStart,
 } from '../../message/entry-frame.ts'
 import { lostMessages } from '../../message/lost-entry.ts'
-import { recordError, recordOffset, recordSize } from '../../message/record.ts'
+import { recordOffset, recordSize } from '../../message/record.ts'
 import { raftErrors } from '../../raft/protocol/errors.ts'
 import type { MembershipEntry } from '../../raft/protocol/types.ts'
 import { readCommand } from '../metadata/command-codec.ts'
@@ -52,10 +53,11 @@ function checkData(frame: Buffer): void {
   if (command !== undefined) readCommand(command)
   const offset = frameOffset(frame, 0)
   let records = 0
-  for (let at = frameRecordsStart(frame, 0); at < frame.length; at += recordSize(frame, at), records++) {
-    const problem = recordError(frame, at, frame.length)
+  for (let at = frameRecordsStart(frame, 0); at < frame.length; at += recordSize(frame, at)) {
+    const problem = logRecordError(frame, at, frame.length)
     if (problem !== undefined) throw new Error(problem)
     if (recordOffset(frame, at) !== offset + at) throw new Error("a record's offset field does not match its position")
+    records += messagesInRecord(frame, at)
   }
   if (records !== frameRecordCount(frame, 0)) throw new Error('the number of records is wrong')
 }

@@ -5,7 +5,7 @@ import type { AdminConnection } from '../../client/admin/connection.ts'
 import { OrderedTopics } from '../../client/admin/ordered-topics.ts'
 import { topicSettings, type TopicSettings } from '../../client/admin/topic-configs.ts'
 import { leaderOf } from '../../client/core/topic-route.ts'
-import { DEDUPLICATION_WINDOW_MAX_MS } from '../../lib/topic-flags.ts'
+import { DEDUPLICATION_WINDOW_MAX_MS, QUEUE_TYPES, type QueueType } from '../../lib/topic-flags.ts'
 import { integerArgument, usageError } from '../support/arguments.ts'
 import { isUserTopic } from '../support/user-topics.ts'
 import { allocateQueuesBy, allocateStrategies } from '../../client/consumer/allocate-queues.ts'
@@ -37,6 +37,7 @@ interface CreateFlags extends TopicFlags {
   readonly permission?: 'r' | 'w' | 'rw'
   readonly ordered?: boolean
   readonly type?: string
+  readonly queueType?: QueueType
   readonly deduplicationWindowMs?: number
 }
 
@@ -70,6 +71,12 @@ export function register(program: Command, io: ClientIo = processIo()): void {
         '--type <type>',
         'the message.type attribute; enforced by a proxy, or with enableTopicMessageTypeCheck=true',
       ).choices(messageTypes),
+    )
+    .addOption(
+      new Option(
+        '--queue-type <type>',
+        'BatchCQ stores each batch as one record; cannot be changed later (default for a new topic: SimpleCQ)',
+      ).choices(QUEUE_TYPES),
     )
     .option(
       '--deduplication-window-ms <ms>',
@@ -122,6 +129,7 @@ async function create(connection: AdminConnection, topic: string, flags: CreateF
     topic,
     ...config,
     messageType,
+    queueType: flags.queueType,
     deduplicationWindowMs,
     ...where,
   })
@@ -137,6 +145,7 @@ async function create(connection: AdminConnection, topic: string, flags: CreateF
     topic,
     ...config,
     type: messageType ?? null,
+    queueType: flags.queueType,
     deduplicationWindowMs,
     brokers,
   })
@@ -180,6 +189,7 @@ async function show(
   // Reading the configuration needs more permissions than the rest, and a leader in every group.
   const settings = await topicSettings(connection, topic, {}).catch(() => [])
   const deduplicationWindowMs = Math.max(0, ...settings.map((one) => one.deduplicationWindowMs)) || undefined
+  const queueType = settings.find((one) => one.queueType !== 'SimpleCQ')?.queueType
   if (json) {
     const queues = stats.map(({ queue, minOffset, maxOffset, lastUpdateMs }) => ({
       broker: queue.brokerName,
@@ -188,7 +198,7 @@ async function show(
       maxOffset,
       lastUpdateMs,
     }))
-    return print(io, `${JSON.stringify({ topic, brokers: leaders, queues, deduplicationWindowMs })}\n`)
+    return print(io, `${JSON.stringify({ topic, brokers: leaders, queues, queueType, deduplicationWindowMs })}\n`)
   }
   const messages = stats.reduce((sum, row) => sum + row.maxOffset - row.minOffset, 0)
   const where = leaders.map(({ broker, leader }) => `${broker} (${leader ?? 'no leader'})`).join(', ')
@@ -201,6 +211,7 @@ async function show(
     lastUpdateMs > 0 ? new Date(lastUpdateMs).toISOString() : '–',
   ])
   await print(io, `${topic}: ${pluralize(messages, 'message')} in ${pluralize(stats.length, 'queue')} on ${where}\n`)
+  if (queueType !== undefined) await print(io, `queue type: ${queueType}\n`)
   if (deduplicationWindowMs !== undefined) await print(io, `deduplication window: ${deduplicationWindowMs} ms\n`)
   await print(io, formatTable(['broker', 'queue', 'min offset', 'max offset', 'messages', 'last stored'], rows))
 }

@@ -1,6 +1,6 @@
 /** Administration of topics, consumer groups and broker groups. */
 import * as z from 'zod/mini'
-import { DEDUPLICATION_WINDOW, DEDUPLICATION_WINDOW_MAX_MS } from '../../lib/topic-flags.ts'
+import { DEDUPLICATION_WINDOW, DEDUPLICATION_WINDOW_MAX_MS, QUEUE_TYPE, QUEUE_TYPES } from '../../lib/topic-flags.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { RaftmqCode, RequestCode } from '../../remoting/codes.ts'
 import { succeeded } from '../core/broker-client.ts'
@@ -34,6 +34,7 @@ import {
   type MemberAdminDeps,
 } from './member-admin.ts'
 import { changeSettings } from './node-settings.ts'
+import { topicSettings } from './topic-configs.ts'
 import { OrderedTopics } from './ordered-topics.ts'
 import { Perm } from '../../lib/topic-flags.ts'
 
@@ -119,7 +120,7 @@ export class Admin {
    * its write queues on the name servers.
    */
   async createTopic(options: CreateTopicOptions): Promise<string[]> {
-    const { queues, permission, ordered, messageType, deduplicationWindowMs } = parseOptions(
+    const { queues, permission, ordered, messageType, queueType, deduplicationWindowMs } = parseOptions(
       createTopicSchema,
       options,
       'createTopic',
@@ -138,11 +139,19 @@ export class Admin {
       topicFilterType: 'SINGLE_TAG',
       topicSysFlag: 0,
       order: ordered,
-      attributes: attributes.length === 0 ? undefined : attributes.join(','),
     }
     const groups = await this.#connection.brokersOf(options)
     await Promise.all(
-      groups.map((group) => this.#connection.leader(group, { code: RequestCode.UPDATE_AND_CREATE_TOPIC, header })),
+      groups.map(async (group) => {
+        // Brokers reject the queue type of an existing topic even if it stays the same.
+        const [current] =
+          queueType === undefined ? [] : await topicSettings(this.#connection, topic, { broker: group.brokerName })
+        const all = queueType === current?.queueType ? attributes : [...attributes, `+${QUEUE_TYPE}=${queueType}`]
+        return this.#connection.leader(group, {
+          code: RequestCode.UPDATE_AND_CREATE_TOPIC,
+          header: { ...header, attributes: all.length === 0 ? undefined : all.join(',') },
+        })
+      }),
     )
     const names = groups.map((group) => group.brokerName)
     const created = { brokers: names, queues: header.writeQueueNums, isSingleBroker: options.broker !== undefined }
@@ -340,6 +349,11 @@ export interface CreateTopicOptions {
    */
   readonly messageType?: string | undefined
   /**
+   * The `queue.type` attribute. `BatchCQ` stores each batch as one record. It cannot be changed later. Default:
+   * unchanged, and `SimpleCQ` for a new topic.
+   */
+  readonly queueType?: 'SimpleCQ' | 'BatchCQ' | undefined
+  /**
    * For this many milliseconds, up to 7 days, a message with the content and the message ID or idempotency key of an
    * earlier one is not stored again. 0 turns this off. RaftMQ brokers only. Default: unchanged, and off for a new topic.
    */
@@ -355,6 +369,7 @@ const createTopicSchema = z.strictObject({
   permission: withDefault(oneOf(['r', 'w', 'rw']), 'rw'),
   ordered: withDefault(boolean, false),
   messageType: z.optional(string),
+  queueType: z.optional(oneOf(QUEUE_TYPES)),
   deduplicationWindowMs: z.optional(integer(0, DEDUPLICATION_WINDOW_MAX_MS)),
 } satisfies Fields<CreateTopicOptions>)
 

@@ -5,7 +5,7 @@ import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
 import { maxOffset, minOffset, pull, rejection, searchOffset, succeeded } from '../core/broker-client.ts'
 import { clientErrors } from '../core/errors.ts'
 import { compareQueues, type MessageQueue } from '../core/message-queue.ts'
-import { receivedMessages, type ReceivedMessage } from '../core/received-message.ts'
+import { pulledMessages, receivedMessages, type ReceivedMessage } from '../core/received-message.ts'
 import { subscriptionOf } from '../core/subscription.ts'
 import type { BrokerGroup } from '../core/topic-route.ts'
 import {
@@ -233,7 +233,10 @@ export async function pullStored(
   if (response.status === 'offsetMoved' && response.nextOffset > from) {
     return pullStored(connection, address, queue, response.nextOffset, max)
   }
-  return response.status === 'found' ? receivedMessages(response.body, queue, true) : []
+  if (response.status !== 'found') return []
+  return pulledMessages(response.body, queue, true)
+    .filter(({ queueOffset }) => queueOffset >= from)
+    .slice(0, max)
 }
 
 /** Decodes an offset message ID; returns undefined if it is malformed. */

@@ -84,7 +84,9 @@ export class TableImport {
       else if (current !== undefined && topicText(current) === topicText(config)) {
         yield { kind, name, result: 'unchanged', detail: topicText(config) }
       } else {
-        const attributes = new Map([...config.attributes].map(([key, value]) => [`+${key}`, value]))
+        // Brokers reject an unchangeable attribute even if its value stays the same.
+        const changed = [...config.attributes].filter(([key, value]) => current?.attributes.get(key) !== value)
+        const attributes = new Map(changed.map(([key, value]) => [`+${key}`, value]))
         const body = CreateTopicListRequestBody.encode({ topicConfigList: [{ ...config, attributes }] })
         const request = { code: RequestCode.UPDATE_AND_CREATE_TOPIC_LIST, body }
         const result = current === undefined ? 'created' : 'changed'
@@ -232,7 +234,6 @@ function topicSkipReason(name: string, config: TopicConfig, { brokerName, cluste
   }
   if (isRetryTopic(name) || isDlqTopic(name)) return 'created on demand for its group'
   if (config.attributes.get('cleanup.policy') === 'COMPACTION') return 'compaction is not supported'
-  if (config.attributes.get('queue.type') === 'BatchCQ') return 'batch queues are not supported'
   return undefined
 }
 

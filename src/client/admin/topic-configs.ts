@@ -1,5 +1,5 @@
 /** Reads topic configuration with GET_ALL_TOPIC_CONFIG, which every RocketMQ version supports. */
-import { DEDUPLICATION_WINDOW } from '../../lib/topic-flags.ts'
+import { DEDUPLICATION_WINDOW, QUEUE_TYPE } from '../../lib/topic-flags.ts'
 import { TopicConfigWrapper } from '../../remoting/bodies/topic.ts'
 import { RequestCode } from '../../remoting/codes.ts'
 import { checkTopicName } from '../core/names.ts'
@@ -12,6 +12,7 @@ export interface TopicSettings {
   readonly permission: 'r' | 'w' | 'rw' | undefined
   readonly ordered: boolean
   readonly messageType: string | undefined
+  readonly queueType: string
   /** 0 if the topic has no deduplication window. */
   readonly deduplicationWindowMs: number
 }
@@ -42,6 +43,7 @@ export async function topicSettings(
         permission: permissions[(perm >> 1) & 3],
         ordered,
         messageType,
+        queueType: config.attributes.get(QUEUE_TYPE) ?? 'SimpleCQ',
         deduplicationWindowMs,
       },
     ]

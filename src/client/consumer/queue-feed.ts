@@ -8,7 +8,7 @@ import { FailureReporter } from '../core/failure-reporter.ts'
 import type { Delivery, Feed, SendBack } from '../core/feed.ts'
 import { Idle } from '../core/idle.ts'
 import type { MessageQueue } from '../core/message-queue.ts'
-import { receivedMessages, type ReceivedMessage } from '../core/received-message.ts'
+import { pulledMessages, type ReceivedMessage } from '../core/received-message.ts'
 import { matchesTag, type SubscriptionData } from '../core/subscription.ts'
 import type { TopicRates } from '../core/topic-rates.ts'
 import type { ResolvedGroupOptions } from './group-options.ts'
@@ -248,7 +248,7 @@ export class QueueFeed implements Feed {
       return
     }
     const from = { brokerName: this.queue.brokerName, namespace: options.namespace }
-    const all = receivedMessages(response.body, from, options.checkCrc)
+    const all = pulledMessages(response.body, from, options.checkCrc)
     const matching = all.filter(
       (message) =>
         message.queueOffset >= messages.pulledTo &&

@@ -1,6 +1,7 @@
 /** Messages received by consumers. */
 import { inspect } from 'node:util'
-import { errorCode, toError } from '../../lib/errors.ts'
+import { errorCode, errorMessage, toError } from '../../lib/errors.ts'
+import { decodeBatch } from '../../message/batch.ts'
 import { decompressBody } from '../../message/compression.ts'
 import { encodeOffsetMessageId } from '../../message/message-id.ts'
 import { parsePriority } from '../../message/message-type.ts'
@@ -22,6 +23,8 @@ import {
   recordSysFlag,
   recordTopic,
 } from '../../message/record.ts'
+import { recordLength, writeRecord } from '../../message/record-writer.ts'
+import { COMPRESSION_MASK, SysFlag } from '../../message/sys-flag.ts'
 import { isRetryTopic } from '../../message/topic-name.ts'
 import { clientErrors } from './errors.ts'
 import type { Namespace } from './namespace.ts'
@@ -213,6 +216,43 @@ export class ReceivedMessage {
     const first = isRetryTopic(storedTopic) ? (this.property(PropertyName.RETRY_TOPIC) ?? storedTopic) : storedTopic
     return this.#namespace?.unwrap(first) ?? first
   }
+}
+
+const INNER_BATCH = SysFlag.innerBatch | SysFlag.needUnwrap
+
+/**
+ * Like `receivedMessages`, but unpacks the inner batches of a stock broker's batch queues (RocketMQ
+ * PullAPIWrapper.processPullResult). The first one may begin before the requested queueOffset.
+ * @throws `CLIENT_PROTOCOL`
+ */
+export function pulledMessages(body: Buffer, from: MessageOrigin, checkCrc: boolean): ReceivedMessage[] {
+  const records = receivedMessages(body, from, checkCrc)
+  if (!records.some(isInnerBatch)) return records
+  let at = 0
+  return records.flatMap((record) => {
+    at += record.bytes
+    if (!isInnerBatch(record)) return [record]
+    try {
+      const batch = decodeRecord(body, at - record.bytes)
+      const sysFlag = batch.sysFlag & ~(INNER_BATCH | SysFlag.compressed | COMPRESSION_MASK)
+      return decodeBatch(record.body).map((content, n) => {
+        const message = { ...batch, ...content, sysFlag, queueOffset: batch.queueOffset + n }
+        const bytes = Buffer.allocUnsafe(recordLength(message))
+        writeRecord(message, bytes, 0, message)
+        return new ReceivedMessage(bytes, 0, from)
+      })
+    } catch (error) {
+      throw clientErrors.create('CLIENT_PROTOCOL', `received a corrupt batch: ${errorMessage(error)}`, error)
+    }
+  })
+}
+
+/** Producers can set the flags. Only a broker that gave the record several queue offsets sets INNER_BASE. */
+function isInnerBatch(record: ReceivedMessage): boolean {
+  return (
+    (record.sysFlag & INNER_BATCH) === INNER_BATCH &&
+    record.property(PropertyName.INNER_BASE) === String(record.queueOffset)
+  )
 }
 
 /**

@@ -115,12 +115,14 @@ async function topicKinds(connection: AdminConnection): Promise<(topic: string) 
 async function settingsOf(connection: AdminConnection, topic: string): Promise<Topic['settings']> {
   const brokers = [...(await connection.requireRoute(topic)).brokers.keys()].sort()
   const rows = brokers.map(async (broker) =>
-    (await topicSettings(connection, topic, { broker })).map(({ permission = null, messageType = null, ...rest }) => ({
-      broker,
-      permission,
-      messageType,
-      ...rest,
-    })),
+    (await topicSettings(connection, topic, { broker })).map(
+      ({ permission = null, messageType = null, queueType: _queueType, ...rest }) => ({
+        broker,
+        permission,
+        messageType,
+        ...rest,
+      }),
+    ),
   )
   return (await Promise.all(rows)).flat()
 }

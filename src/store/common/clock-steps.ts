@@ -61,7 +61,7 @@ export class Timeline {
     this.horizonMs = queryMs > nowMs + CLOCK_SKEW_MS ? Infinity : Math.max(nowMs, queryMs) + CLOCK_SKEW_MS
   }
 
-  /** The latest possible store time of a record that is stamped `timestampMs` and ends at or before `offset`. */
+  /** The latest possible store time of a record that is stamped `timestampMs` and starts at or before `offset`. */
   latestMs(offset: number, timestampMs: number): number {
     if (timestampMs <= this.horizonMs) return timestampMs
     return this.steps.find((step) => step.offset >= offset && step.toMs <= this.horizonMs)?.toMs ?? timestampMs

@@ -3,7 +3,9 @@
  * records. Synchronous while the data is in memory; the queue is revalidated after each disk read.
  */
 import type { Lease } from '../../lib/buffer-pool.ts'
-import { frameOffset } from '../../message/entry-frame.ts'
+import { BatchCursor, isBatchRecord } from '../../message/batch-record.ts'
+import { frameOffset, recordContaining } from '../../message/entry-frame.ts'
+import { readInt32 } from '../../message/int64.ts'
 import { isLost } from '../../message/lost-entry.ts'
 import {
   recordError,
@@ -48,7 +50,7 @@ export type PullStatus =
 
 export interface PullResult {
   readonly status: PullStatus
-  /** Whole records in queue order, as read-only views. Records that are adjacent in the log share a slice. */
+  /** One record per message in queue order, read-only. Records that are adjacent in the log share a slice. */
   readonly slices: readonly Buffer[]
   readonly count: number
   readonly bytes: number
@@ -95,6 +97,10 @@ export class QueuePull {
   /** The pending slice of the current frame. Creating a view per record cost a tenth of the pull time. */
   #sliceStart = 0
   #sliceEnd = 0
+  /** The batch record of the current frame that was read last. */
+  #batch: BatchCursor | undefined
+  /** Consecutive messages of that record, to be unpacked into one slice. Exclusive with the pending slice. */
+  #packed: { readonly first: BatchCursor; count: number; bytes: number } | undefined
 
   constructor(deps: {
     queue: ConsumeQueue
@@ -168,17 +174,54 @@ export class QueuePull {
       const offset = unitOffset(bytes, at, minUnitOffset)
       if (!this.#hasFrame(offset)) return this.#readFrame(offset)
       const start = offset - this.#frameOffset
-      if (!this.#matchesUnit(start, size)) return this.#repair()
+      if (this.#matchesUnit(start, size)) {
+        this.#next++
+        if (accept === undefined || accept(this.#frame.subarray(start, start + size))) this.#addRecord(start, size)
+        continue
+      }
+      const batch = this.#findInBatch(start, size)
+      if (batch === undefined) return this.#repair()
+      this.#isDone = this.#count > 0 && this.#bytes + batch.unpackedSize > maxBytes
+      if (this.#isDone) return undefined
       this.#next++
-      if (accept === undefined || accept(this.#frame.subarray(start, start + size))) this.#addRecord(start, size)
+      if (accept === undefined || accept(batch.unpack())) this.#addFromBatch(batch)
     }
     return undefined
+  }
+
+  /** The message of a batch record at `start` of the frame, if it belongs to the current unit. */
+  #findInBatch(start: number, size: number): BatchCursor | undefined {
+    let batch = this.#batch
+    if (batch === undefined || start < batch.start || start >= batch.recordEnd) {
+      const from = batch !== undefined && start >= batch.recordEnd ? batch.recordEnd : undefined
+      const at = recordContaining(this.#frame, start, from)
+      if (at === undefined || !isBatchRecord(this.#frame, at) || !this.#isOfQueue(at)) return undefined
+      batch = this.#batch = new BatchCursor(this.#frame, at)
+    }
+    return batch.seek(start) && batch.size === size && batch.queueOffset === this.#next ? batch : undefined
+  }
+
+  /** Adds the current message of `batch` to the result. */
+  #addFromBatch(batch: BatchCursor): void {
+    const size = batch.unpackedSize
+    let packed = this.#packed
+    if (packed?.first.recordAt !== batch.recordAt || packed.first.queueOffset + packed.count !== batch.queueOffset) {
+      this.#beginSlice(0)
+      packed = this.#packed = { first: batch.clone(), count: 0, bytes: 0 }
+    }
+    packed.count++
+    packed.bytes += size
+    this.#countMessage(size)
   }
 
   /** Adds the record at `start` of the current frame to the result. */
   #addRecord(start: number, size: number): void {
     if (start !== this.#sliceEnd) this.#beginSlice(start)
     this.#sliceEnd += size
+    this.#countMessage(size)
+  }
+
+  #countMessage(size: number): void {
     this.#count++
     this.#bytes += size
     this.#status = 'found'
@@ -187,6 +230,8 @@ export class QueuePull {
   /** Completes the pending slice and starts a new one. */
   #beginSlice(start: number): void {
     if (this.#sliceEnd > this.#sliceStart) this.#slices.push(this.#frame.subarray(this.#sliceStart, this.#sliceEnd))
+    if (this.#packed !== undefined) this.#slices.push(this.#packed.first.unpack(this.#packed.bytes))
+    this.#packed = undefined
     this.#sliceStart = start
     this.#sliceEnd = start
   }
@@ -220,17 +265,24 @@ export class QueuePull {
 
   #useFrame(frame: Buffer): void {
     this.#beginSlice(0)
+    this.#batch = undefined
     this.#frame = frame
     this.#frameOffset = frameOffset(frame, 0)
   }
 
-  /** Whether the record at `start` of the frame has the topic, queue and queueOffset of the current unit. */
+  /** Whether an ordinary record at `start` of the frame has the topic, queue and queueOffset of the current unit. */
   #matchesUnit(start: number, size: number): boolean {
     const frame = this.#frame
     const end = start + size
+    // Checked first, because `recordError` would format an error for every message of a batch.
+    if (readInt32(frame, start + 4) === 0) return false
     if (end > frame.length || recordError(frame, start, end) !== undefined) return false
-    if (recordSize(frame, start) !== size || recordQueueId(frame, start) !== this.#queue.queueId) return false
-    if (recordQueueOffset(frame, start) !== this.#next) return false
+    return recordSize(frame, start) === size && recordQueueOffset(frame, start) === this.#next && this.#isOfQueue(start)
+  }
+
+  #isOfQueue(start: number): boolean {
+    const frame = this.#frame
+    if (recordQueueId(frame, start) !== this.#queue.queueId) return false
     const topicStart = recordTopicStart(frame, start)
     const topicLength = recordTopicLength(frame, start)
     if (topicLength !== this.#topic.length) return false

@@ -1,9 +1,10 @@
 /** Reads consume queue units from pages, and rebuilds corrupt pages from the log. */
+import { BatchCursor, isBatchRecord, logRecordError } from '../../message/batch-record.ts'
 import { frameLength, frameOffset, frameRecordsStart, frameTimestampMs } from '../../message/entry-frame.ts'
 import { isLost, lostMessages } from '../../message/lost-entry.ts'
 import {
-  recordError,
   recordOffset,
+  recordPropertiesStart,
   recordQueueId,
   recordQueueOffset,
   recordSize,
@@ -21,7 +22,7 @@ import {
   unitTagsCode,
   writeUnit,
 } from '../pages/consume-queue-unit.ts'
-import { recordTagsCode } from './dispatcher.ts'
+import { tagsCodeOf } from './dispatcher.ts'
 import { scanFramesFrom, type LogSource } from './log-source.ts'
 import {
   PAGE_BYTES,
@@ -165,28 +166,22 @@ export class ConsumeQueueReader implements UnitReader {
     let firstTimestampMs = 0
     await scanFramesFrom(this.#log, from, (frame) => {
       if (frameOffset(frame, 0) >= until) return false
-      for (const { topic, queueId, queueOffset: position, offset, size, tagsCode } of lostMessages(frame)) {
-        if (position < first || position >= end || queueId !== queue.queueId || topic !== queue.topic) continue
-        if (position === first) firstTimestampMs = frameTimestampMs(frame, 0)
+      const restore = (position: number, { offset, size, tagsCode }: QueueUnit, timestampMs: number): void => {
+        if (position < first || position >= end) return
+        if (position === first) firstTimestampMs = timestampMs
         writeUnit(units, (position - first) * UNIT_BYTES, offset, size, tagsCode, unitSalt(queue.number, position))
+      }
+      for (const lost of lostMessages(frame)) {
+        if (lost.queueId === queue.queueId && lost.topic === queue.topic)
+          restore(lost.queueOffset, lost, frameTimestampMs(frame, 0))
       }
       if (isLost(frame)) return true
       const frameEnd = frameLength(frame, 0)
       for (let at = frameRecordsStart(frame, 0); at < frameEnd; at += recordSize(frame, at)) {
-        if (recordError(frame, at, frameEnd) !== undefined) break
-        const position = recordQueueOffset(frame, at)
-        if (position < first || position >= end || recordOffset(frame, at) >= until) continue
+        if (logRecordError(frame, at, frameEnd) !== undefined || recordOffset(frame, at) >= until) break
         if (recordQueueId(frame, at) !== queue.queueId || recordTopic(frame, at) !== queue.topic) continue
-        if (position === first) firstTimestampMs = recordStoreTimestampMs(frame, at)
-        const salt = unitSalt(queue.number, position)
-        writeUnit(
-          units,
-          (position - first) * UNIT_BYTES,
-          recordOffset(frame, at),
-          recordSize(frame, at),
-          recordTagsCode(frame, at),
-          salt,
-        )
+        let position = recordQueueOffset(frame, at)
+        for (const unit of unitsOfRecord(frame, at)) restore(position++, unit, recordStoreTimestampMs(frame, at))
       }
       return true
     })
@@ -219,6 +214,27 @@ export class ConsumeQueueReader implements UnitReader {
       if (found instanceof Promise) await found
       else if (!found || !isUnitValid(run.bytes, run.at, unitSalt(queue.number, queueOffset))) return undefined
       else return unitOffset(run.bytes, run.at, queue.minUnitOffset)
+    }
+  }
+}
+
+/** The units of the log record at `at`, in queue order. */
+function* unitsOfRecord(frame: Buffer, at: number): Generator<QueueUnit> {
+  if (isBatchRecord(frame, at)) {
+    const batch = new BatchCursor(frame, at)
+    do
+      yield {
+        offset: batch.offset,
+        size: batch.size,
+        tagsCode: tagsCodeOf(frame, batch.propertiesStart, batch.propertiesEnd),
+      }
+    while (batch.next())
+  } else {
+    const size = recordSize(frame, at)
+    yield {
+      offset: recordOffset(frame, at),
+      size,
+      tagsCode: tagsCodeOf(frame, recordPropertiesStart(frame, at), at + size),
     }
   }
 }

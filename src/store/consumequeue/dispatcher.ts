@@ -4,11 +4,11 @@
  * record bytes.
  */
 import { assert } from '../../lib/assert.ts'
+import { BatchCursor, isBatchRecord, logRecordError } from '../../message/batch-record.ts'
 import { frameTimestampMs } from '../../message/entry-frame.ts'
 import { lostMessages } from '../../message/lost-entry.ts'
 import { findProperty, locateIndexed, PropertyName, type IndexedRanges } from '../../message/properties.ts'
 import {
-  recordError,
   recordOffset,
   recordPropertiesStart,
   recordQueueId,
@@ -105,10 +105,11 @@ export class Dispatcher {
     let logEnd = 0
     this.#topicLength = -1
     for (let at = start; at < end; ) {
-      const problem = recordError(bytes, at, end)
+      const problem = logRecordError(bytes, at, end)
       assert(problem === undefined, 'invalid record in a committed entry: %', problem)
       const size = recordSize(bytes, at)
-      this.#dispatchRecord(bytes, at, size, touched, round)
+      if (isBatchRecord(bytes, at)) this.#dispatchBatch(new BatchCursor(bytes, at), touched, round)
+      else this.#dispatchRecord(bytes, at, size, touched, round)
       logEnd = recordOffset(bytes, at) + size
       at += size
     }
@@ -146,6 +147,24 @@ export class Dispatcher {
     const queue = this.#findQueue(bytes, topicStart, topicLength, queueId, queueOffset)
     if (queueOffset !== queue.next) this.#fillLostGap(queue, { queueOffset, offset, timestampMs })
     this.#deps.onUnitAppended(queue, queue.append(offset, size, tags, timestampMs))
+    touch(queue, touched, round)
+  }
+
+  /** Each message gets its own unit and index entries. The id of the batch is indexed at the first one. */
+  #dispatchBatch(batch: BatchCursor, touched: ConsumeQueue[], round: number): void {
+    const { bytes, recordAt: at, queueOffset, offset } = batch
+    if (offset < this.logStart) return
+    const topicStart = recordTopicStart(bytes, at)
+    const topicLength = topicLengthBefore(bytes, at, topicStart)
+    this.#selectTopic(bytes, topicStart, topicLength)
+    const timestampMs = recordStoreTimestampMs(bytes, at)
+    this.#scan(bytes, topicStart + topicLength + 2, batch.recordEnd, offset, timestampMs)
+    const queue = this.#findQueue(bytes, topicStart, topicLength, recordQueueId(bytes, at), queueOffset)
+    if (queueOffset !== queue.next) this.#fillLostGap(queue, { queueOffset, offset, timestampMs })
+    do {
+      const tags = this.#scan(bytes, batch.propertiesStart, batch.propertiesEnd, batch.offset, timestampMs)
+      this.#deps.onUnitAppended(queue, queue.append(batch.offset, batch.size, tags, timestampMs))
+    } while (batch.next())
     touch(queue, touched, round)
   }
 
@@ -255,9 +274,9 @@ function touch(queue: ConsumeQueue, touched: ConsumeQueue[], round: number): voi
   touched.push(queue)
 }
 
-/** The tags code of the record at `at`. */
-export function recordTagsCode(bytes: Buffer, at: number): number {
+/** The tags code of the encoded properties in `bytes[start, end)`. */
+export function tagsCodeOf(bytes: Buffer, start: number, end: number): number {
   const spans: IndexedRanges = { tags: -1, tagsEnd: -1, keys: -1, keysEnd: -1, uniqueKey: -1, uniqueKeyEnd: -1 }
-  locateIndexed(bytes, recordPropertiesStart(bytes, at), at + recordSize(bytes, at), spans)
+  locateIndexed(bytes, start, end, spans)
   return spans.tags >= 0 ? javaHashCodeOfBytes(bytes, spans.tags, spans.tagsEnd) : 0
 }

@@ -1,6 +1,14 @@
 /** Finds messages by key (RocketMQ DefaultMessageStore.queryMessage) by checking each candidate from the key index. */
+import { asInnerBatch, isBatchRecord, messageInRecord } from '../../message/batch-record.ts'
+import { frameOffset, recordContaining } from '../../message/entry-frame.ts'
 import { findProperty, KEY_SEPARATOR, PropertyName } from '../../message/properties.ts'
-import { decodeRecord, recordProperties, recordStoreTimestampMs, recordTopic } from '../../message/record.ts'
+import {
+  decodeRecord,
+  recordProperties,
+  recordSize,
+  recordStoreTimestampMs,
+  recordTopic,
+} from '../../message/record.ts'
 import { javaHashCode } from '../../message/tags-code.ts'
 import type { Timeline } from '../common/clock-steps.ts'
 import { TAG_PREFIX } from '../consumequeue/dispatcher.ts'
@@ -41,7 +49,7 @@ export async function findByKey(
   query: KeyQuery,
   index: KeyIndex,
   timeline: Timeline,
-  recordAt: (offset: number) => Promise<Buffer | undefined>,
+  frameAt: (offset: number) => Promise<Buffer | undefined>,
 ): Promise<KeyResult> {
   const { topic, key, isTag = false, beginMs, endMs, fromOffset = 0 } = query
   const maxCount = Math.min(query.maxCount, RECORDS_MAX)
@@ -60,13 +68,13 @@ export async function findByKey(
     // A message whose key equals its unique id has two consecutive entries.
     if (offset === previous) continue
     previous = offset
-    const record = await recordAt(offset).catch((error: unknown) => {
+    const frame = await frameAt(offset).catch((error: unknown) => {
       if (!isCorruption(error)) throw error
       corruption = error
       return undefined
     })
-    if (record === undefined || !(isTag ? hasTag : hasKey)(record, topic, key)) continue
-    if (!isInRange(record, query, timeline)) continue
+    const record = frame && matchAt(frame, offset, query)
+    if (record === undefined || !isInRange(record, query, timeline)) continue
     if (bytes + record.length > BYTES_MAX && records.length > 0) break
     records.push(record)
     bytes += record.length
@@ -78,6 +86,19 @@ export async function findByKey(
   return { records, bytes, lastUpdateTimestampMs, lastUpdateOffset: last.offset }
 }
 
+/** The message at `offset` if it has the key, or the whole batch that starts there if the key is its id. */
+function matchAt(frame: Buffer, offset: number, { topic, key, isTag }: KeyQuery): Buffer | undefined {
+  const start = offset - frameOffset(frame, 0)
+  const at = recordContaining(frame, start)
+  if (at === undefined) return undefined
+  const matches = isTag === true ? hasTag : hasKey
+  const message = messageInRecord(frame, at, start)
+  if (message !== undefined && matches(message, topic, key)) return message
+  if (at !== start || !isBatchRecord(frame, at)) return undefined
+  const batch = frame.subarray(at, at + recordSize(frame, at))
+  return matches(batch, topic, key) ? asInnerBatch(batch) : undefined
+}
+
 /**
  * A record stamped in the future also matches by its real store time: between its creation and the clock correction.
  */
@@ -85,8 +106,8 @@ function isInRange(record: Buffer, { beginMs, endMs }: KeyQuery, timeline: Timel
   const stampedMs = recordStoreTimestampMs(record, 0)
   if (stampedMs >= beginMs && stampedMs <= endMs) return true
   if (stampedMs <= timeline.horizonMs) return false
-  const { offset, size, bornTimestampMs } = decodeRecord(record, 0)
-  const latestMs = timeline.latestMs(offset + size, stampedMs)
+  const { offset, bornTimestampMs } = decodeRecord(record, 0)
+  const latestMs = timeline.latestMs(offset, stampedMs)
   return latestMs >= beginMs && Math.min(bornTimestampMs, latestMs) <= endMs
 }
 

@@ -19,8 +19,9 @@ import {
   frameRecordsStart,
   frameTerm,
 } from '../../message/entry-frame.ts'
+import { unpackedRecords } from '../../message/batch-record.ts'
 import { findProperty, PropertyName } from '../../message/properties.ts'
-import { decodeRecords, type StoredMessage } from '../../message/record.ts'
+import { decodeRecord, type StoredMessage } from '../../message/record.ts'
 import type { EarlyAckState } from '../directory/early-ack-file.ts'
 import { type FileSystem, readFile } from '../fs/file-system.ts'
 import { validFrames } from '../segment/frame-parser.ts'
@@ -200,7 +201,9 @@ function mayBeAcknowledged(frame: Buffer, all: boolean): boolean {
 }
 
 function messagesOf(frame: Buffer, all: boolean): StoredMessage[] {
-  const messages = decodeRecords(frame.subarray(frameRecordsStart(frame, 0)))
+  const messages = Array.from(unpackedRecords(frame.subarray(frameRecordsStart(frame, 0))), (record) =>
+    decodeRecord(record, 0),
+  )
   if (all) return messages
   return messages.filter(({ properties }) => {
     const value = findProperty(properties, PropertyName.WAIT)

@@ -25,6 +25,7 @@ interface Setup {
   readonly outcomes: string[]
   readonly send: (topic: string, count?: number, bytes?: number) => void
   mode: 'sync' | 'async'
+  commandVersion: number
 }
 
 export function setup(options: Partial<ConstructorParameters<typeof LocalProposals>[0]['options']> = {}): Setup {
@@ -38,6 +39,7 @@ export function setup(options: Partial<ConstructorParameters<typeof LocalProposa
     leadership,
     outcomes,
     mode: 'sync',
+    commandVersion: COMMAND_VERSION,
     send: (topic, count = 1, bytes = 10) => {
       const drafts = Array.from({ length: count }, () => record(topic, 0, bytes))
       proposals.records(drafts, (error, stored) => {
@@ -67,7 +69,7 @@ export function setup(options: Partial<ConstructorParameters<typeof LocalProposa
     replication: () => fixture.mode,
     mayBegin: () => true,
     proposing: (command) => log.proposing.push(command.table),
-    commandVersion: () => COMMAND_VERSION,
+    commandVersion: () => fixture.commandVersion,
     clock,
     options: {
       maxInFlightBytes: 100_000,

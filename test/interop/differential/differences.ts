@@ -97,7 +97,6 @@ export const differences: Readonly<Record<string, Difference>> = {
     raftmq: 'code=0 hasMsg=true',
   },
   'a compacted topic': unknownAttribute,
-  'a BatchCQ topic': unknownAttribute,
   'a pull by bad SQL': { reason: unreadable, stock: passed, raftmq: rejected },
   'a pull by an unknown kind of filter': { reason: unreadable, stock: passed, raftmq: rejected },
   'offsets of a nonexistent queue are reset': {

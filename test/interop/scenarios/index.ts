@@ -4,6 +4,7 @@ import { adminLongRunning } from './admin-long-running.ts'
 import { adminUnsupported } from './admin-unsupported.ts'
 import { adminTable } from './admin-table.ts'
 import { administer } from './administer.ts'
+import { batchQueues } from './batch-queues.ts'
 import { configFiles } from './config-files.ts'
 import { consume } from './consume.ts'
 import { differential } from './differential.ts'
@@ -39,6 +40,7 @@ export const concurrent: readonly Scenario[] = [
   ...smokes,
   ...consume,
   ...produce,
+  ...batchQueues,
   ...sql,
   ...requests,
   ...pop,

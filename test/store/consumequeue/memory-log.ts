@@ -8,7 +8,7 @@ import {
   writeEntry,
   writePlainEntry,
 } from '../../../src/message/entry-frame.ts'
-import type { RecordDraft } from '../../../src/message/record.ts'
+import type { MessagesDraft } from '../../../src/message/batch-draft.ts'
 import type { LogSource } from '../../../src/store/consumequeue/log-source.ts'
 
 export class MemoryLog implements LogSource {
@@ -22,7 +22,7 @@ export class MemoryLog implements LogSource {
   flushed = 0
 
   /** Appends an entry and returns its frame. */
-  append(records: readonly RecordDraft[], queueOffsets: readonly number[], command?: Buffer): Buffer {
+  append(records: readonly MessagesDraft[], queueOffsets: readonly number[], command?: Buffer): Buffer {
     const draft = { records, queueOffsets, command }
     const frame = Buffer.alloc(entryLength(draft))
     writeEntry(draft, frame, 0, frame.length, this.#placement())

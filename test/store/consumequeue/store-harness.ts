@@ -2,10 +2,11 @@
 import { seededRandom, type Random } from '../../../src/lib/prng.ts'
 import { frameIndex, frameOffset, frameRecordsStart } from '../../../src/message/entry-frame.ts'
 import { encodeProperties } from '../../../src/message/properties.ts'
-import { recordOffset, recordSize } from '../../../src/message/record.ts'
+import { type RecordDraft, recordBodyStart, recordOffset, recordSize } from '../../../src/message/record.ts'
+import { recordLength, writeRecord } from '../../../src/message/record-writer.ts'
 import type { DerivedOptions } from '../../../src/store/checkpoint/derived-options.ts'
 import { MessageStore } from '../../../src/store/message-store.ts'
-import { draft } from '../../message/drafts.ts'
+import { batchRecordDraft, draft } from '../../message/drafts.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { RecordedLog } from '../../support/recorded-log.ts'
 import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
@@ -44,6 +45,13 @@ export const SMALL: Partial<DerivedOptions> = {
   dirtyBytes: 1e9,
   tailBytes: 2048,
   recentQueueBytes: 20_000,
+}
+
+function draftOf({ topic, queueId, tag, keys = [], bodyBytes = 10 }: MessageSpec): RecordDraft {
+  const properties: [string, string][] = []
+  if (tag !== undefined) properties.push(['TAGS', tag])
+  if (keys.length > 0) properties.push(['KEYS', keys.join(' ')])
+  return draft({ topic, queueId, body: Buffer.alloc(bodyBytes, 0x61), properties: encodeProperties(properties) })
 }
 
 export class StoreHarness {
@@ -137,13 +145,7 @@ export class StoreHarness {
       offsets.push(queue.next++)
       queues.push(queue)
     }
-    const drafts = sent.map(({ topic, queueId, tag, keys = [], bodyBytes = 10 }) => {
-      const properties: [string, string][] = []
-      if (tag !== undefined) properties.push(['TAGS', tag])
-      if (keys.length > 0) properties.push(['KEYS', keys.join(' ')])
-      return draft({ topic, queueId, body: Buffer.alloc(bodyBytes, 0x61), properties: encodeProperties(properties) })
-    })
-    const frame = this.log.append(drafts, offsets)
+    const frame = this.log.append(sent.map(draftOf), offsets)
     let at = frameRecordsStart(frame, 0)
     sent.forEach(({ tag, keys = [] }, i) => {
       const size = recordSize(frame, at)
@@ -153,6 +155,33 @@ export class StoreHarness {
       queues[i]?.messages.push({ queueOffset, offset, record: frame.subarray(at, at + size), timestampMs, tag, keys })
       at += size
     })
+    this.store.apply(frame)
+    this.store.takeTouched()
+  }
+
+  /** Appends one entry with a batch record for each list. The model expects the records of ordinary sends. */
+  sendBatches(...batches: readonly (readonly MessageSpec[])[]): void {
+    const timestampMs = (this.log.timestampMs += this.random.integer(0, 3))
+    const queueOffsets = batches.flat().map(({ topic, queueId }) => this.modelQueue(topic, queueId).next++)
+    const drafts = batches.map((batch) =>
+      batch.length === 1 && batch[0] ? draftOf(batch[0]) : batchRecordDraft(batch.map(draftOf)),
+    )
+    const frame = this.log.append(drafts, [...queueOffsets])
+    let at = frameRecordsStart(frame, 0)
+    for (const batch of batches) {
+      let member = recordBodyStart(frame, at)
+      for (const [n, spec] of batch.entries()) {
+        const message = draftOf(spec)
+        const offset = frameOffset(frame, 0) + (n === 0 ? at : member)
+        const queueOffset = queueOffsets.shift() ?? 0
+        const record = Buffer.alloc(recordLength(message))
+        writeRecord(message, record, 0, { queueOffset, offset, storeTimestampMs: timestampMs })
+        const { topic, queueId, tag, keys = [] } = spec
+        this.modelQueue(topic, queueId).messages.push({ queueOffset, offset, record, timestampMs, tag, keys })
+        member += 22 + message.body.length + message.properties.length
+      }
+      at += recordSize(frame, at)
+    }
     this.store.apply(frame)
     this.store.takeTouched()
   }

@@ -58,7 +58,7 @@ const send = (code: number, header: HeaderSchema<SendMessageRequestHeader>): Bin
     header,
     decode: decodeSend,
     encode: (
-      { status, messageId, queueId, queueOffset, uniqueKey, recallHandle, isIdempotent, isDuplicate },
+      { status, messageId, queueId, queueOffset, uniqueKey, batchKey, recallHandle, isIdempotent, isDuplicate },
       _header,
       { regionId, traceOn },
     ) => ({
@@ -68,6 +68,7 @@ const send = (code: number, header: HeaderSchema<SendMessageRequestHeader>): Bin
         queueId,
         queueOffset,
         transactionId: uniqueKey,
+        batchUniqId: batchKey,
         recallHandle,
         idempotent: isIdempotent,
         duplicate: isDuplicate,

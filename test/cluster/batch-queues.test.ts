@@ -1,0 +1,165 @@
+/** Topics with `queue.type=BatchCQ` store a batch as one record, and consumers see ordinary messages. */
+import { expect, test, vi } from 'vitest'
+import {
+  Admin,
+  AdminConnection,
+  DeadLetters,
+  Messages,
+  PopConsumer,
+  Producer,
+  PushConsumer,
+  sql,
+  tag,
+} from '../../src/client/index.ts'
+import { startCluster } from '../../src/index.ts'
+import { present } from '../../src/lib/assert.ts'
+import { encodeBatch } from '../../src/message/batch.ts'
+import { compressBody, compressionSysFlag } from '../../src/message/compression.ts'
+import { SysFlag } from '../../src/message/sys-flag.ts'
+import { RequestCode, ResponseCode } from '../../src/remoting/codes.ts'
+import { GrpcClient } from '../../testkit/grpc-client.ts'
+import { sendRaw } from '../../testkit/raw-request.ts'
+import { bodies, receiveAll } from '../gateway/grpc/harness.ts'
+import { opened } from '../support/open.ts'
+
+const PATIENT = { timeout: 60_000, interval: 20 }
+const topic = 'batched'
+const INNER = SysFlag.innerBatch | SysFlag.needUnwrap
+
+async function setUp(options: Parameters<typeof startCluster>[0], deduplicationWindowMs?: number) {
+  const properties = {
+    brokerFastFailureEnable: 'false',
+    enablePropertyFilter: 'true',
+    grpcClientConsumerMinLongPollingTimeoutMillis: '0',
+  }
+  const cluster = opened(await startCluster({ ...options, properties }))
+  const connection = opened(new AdminConnection({ namesrv: cluster.namesrv }))
+  const admin = new Admin(connection)
+  await admin.createTopic({ topic, queues: 1, queueType: 'BatchCQ', deduplicationWindowMs })
+  await vi.waitFor(() => admin.topicStats(topic), PATIENT)
+  const messages = new Messages(connection)
+  const stored = async (): Promise<string[]> => {
+    const found: string[] = []
+    for await (const { queueOffset, body } of messages.range({ topic })) found.push(`${queueOffset} ${body.toString()}`)
+    return found
+  }
+  /** Sends as a stock client does. */
+  const send = async (body: Buffer, fields: Readonly<Record<string, string>> = {}) => {
+    const header = { b: topic, e: '0', f: '0', g: '1', h: '0', i: 'UNIQ_KEY\u0001BATCH\u0002', m: 'true', ...fields }
+    const { code, extFields } = await sendRaw(
+      present(cluster.leader(), 'a leader').address,
+      RequestCode.SEND_MESSAGE_V2,
+      header,
+      body,
+    )
+    const { msgId = '', queueOffset, batchUniqId } = extFields ?? {}
+    return { code, queueOffset, batchUniqId, offsets: msgId.split(',').map((id) => id.slice(-16)) }
+  }
+  return { cluster, connection, admin, messages, stored, send }
+}
+
+const batchOf = (...ids: readonly string[]): Buffer =>
+  encodeBatch(ids.map((id) => ({ flag: 0, body: Buffer.from(id), properties: `UNIQ_KEY\u0001${id}\u0002` })))
+
+test('filters, retries, POP, gRPC and queries work on single messages of a batch', async () => {
+  const { cluster, connection, admin, messages } = await setUp({ nodes: 1, grpc: true })
+  const { namesrv } = cluster
+  await admin.createTopic({ topic, queues: 1, queueType: 'BatchCQ' })
+  await expect(admin.createTopic({ topic, queues: 1, queueType: 'SimpleCQ' })).rejects.toThrow('unchangeable')
+  const producer = opened(new Producer({ namesrv, sendTimeoutMs: 60_000 }))
+  await producer.start()
+  const all = ['m0', 'm1', 'm2', 'm3']
+  const results = await producer.sendBatch(
+    all.map((body, n) => ({
+      topic,
+      body,
+      tag: n % 2 === 0 ? 'even' : 'odd',
+      keys: [`key${n}`],
+      properties: { n: String(n) },
+    })),
+  )
+  expect(results.map(({ queueOffset }) => queueOffset)).toEqual([0, 1, 2, 3])
+  const [, second, third] = await Promise.all(results.map(({ offsetMessageId }) => messages.byId(offsetMessageId)))
+  expect(third?.body.toString()).toBe('m2')
+  // In the log, a message takes less space than its record.
+  expect((third?.offset ?? Infinity) - (second?.offset ?? 0)).toBeLessThan(second?.bytes ?? 0)
+  expect((await messages.byKey({ topic, key: 'key3' })).map(({ queueOffset }) => queueOffset)).toEqual([3])
+
+  const [pushed, popped]: [string[], string[]] = [[], []]
+  const push = opened(new PushConsumer({ namesrv, group: 'push', from: 'first', maxReconsumeTimes: 0 }))
+  await push.subscribe(topic, tag('odd')).run(({ body }) => {
+    if (body.toString() === 'm3') throw new Error('simulated failure')
+    pushed.push(body.toString())
+  })
+  const pop = opened(new PopConsumer({ namesrv, group: 'pop', from: 'first', pollMs: 500, popBatch: 1 }))
+  await pop.subscribe(topic, sql('n >= 2')).run(({ body }) => popped.push(body.toString()))
+  await vi.waitFor(async () => {
+    const dead: string[] = []
+    for await (const { message } of new DeadLetters(connection, 'push').list()) dead.push(message.body.toString())
+    expect([[...new Set(pushed)], [...new Set(dead)], [...new Set(popped)].sort()]).toEqual([
+      ['m1'],
+      ['m3'],
+      ['m2', 'm3'],
+    ])
+  }, PATIENT)
+  const grpc = opened(new GrpcClient(present(cluster.grpc, 'a gRPC port')))
+  expect(bodies(await receiveAll(grpc, [topic, 'grpc'], 4)).sort()).toEqual(all)
+})
+
+test('accepts compressed and client-built inner batches, and rejects malformed ones', async () => {
+  const { admin, stored, send } = await setUp({ nodes: 1 })
+  const single = (sysFlag: number, count = 2) => ({
+    m: 'false',
+    f: String(sysFlag),
+    i: `INNER_NUM\u0001${count}\u0002`,
+  })
+  const zlib = compressionSysFlag('zlib')
+  expect(await send(batchOf('a', 'b'))).toMatchObject({ code: 0, batchUniqId: 'BATCH', offsets: { length: 1 } })
+  expect(await send(compressBody(batchOf('c', 'd'), 'zlib'), { f: String(zlib) })).toMatchObject({ queueOffset: '2' })
+  expect(await send(compressBody(batchOf('e', 'f'), 'zstd'), single(INNER | compressionSysFlag('zstd')))).toMatchObject(
+    { queueOffset: '4' },
+  )
+  await admin.createTopic({ topic: 'simple' })
+  const rejected = [
+    await send(batchOf('x', 'y'), single(INNER, 3)),
+    await send(batchOf('x', 'y'), single(SysFlag.innerBatch)),
+    await send(batchOf('x', 'y'), single(0)),
+    await send(batchOf('x', 'y'), { ...single(INNER), b: 'simple' }),
+    await send(batchOf('x', 'y'), { ...single(INNER), i: 'TRAN_MSG\u0001true\u0002' }),
+    await send(batchOf('x', 'y'), { ...single(INNER), i: 'DELAY\u00011\u0002' }),
+    await send(batchOf('x', 'y'), { i: `UNIQ_KEY\u0001${'k'.repeat(40_000)}\u0002` }),
+    await send(batchOf('x', 'y'), { f: String(zlib) }),
+    await send(batchOf('x', 'y').subarray(0, -1)),
+    await send(compressBody(batchOf('x'.repeat(30_000)).fill(0), 'zlib'), { f: String(zlib) }),
+    await send(compressBody(Buffer.alloc(5 << 20), 'zlib'), { f: String(zlib) }),
+  ]
+  expect(rejected.map(({ code }) => code)).toEqual(rejected.map(() => ResponseCode.MESSAGE_ILLEGAL))
+  expect(await stored()).toEqual(['0 a', '1 b', '2 c', '3 d', '4 e', '5 f'])
+})
+
+test('batches and their deduplication survive a failover and a restart of the group', async () => {
+  const { cluster, stored, send } = await setUp({}, 3_600_000)
+  // Every send is idempotent, so it can be repeated until a leader accepts it.
+  const sendUntilStored = (body: Buffer, fields = {}) =>
+    vi.waitFor(async () => {
+      const result = await send(body, fields)
+      expect(result.code).toBe(0)
+      return result
+    }, PATIENT)
+  const sendAll = async () => [
+    await sendUntilStored(batchOf('a', 'b', 'c')),
+    await sendUntilStored(batchOf('d', 'e'), { i: '', sendId: 'p:0:0' }),
+    await sendUntilStored(batchOf('b', 'f', 'e'), { i: '' }),
+  ]
+  const originals = await sendAll()
+  expect(originals.map(({ queueOffset }) => queueOffset)).toEqual(['0', '3', '1'])
+  cluster.kill(present(cluster.leader(), 'a leader'))
+  await cluster.ready()
+  expect(await sendAll()).toEqual(originals)
+  for (const node of cluster.nodes) await cluster.stop(node)
+  await Promise.all(cluster.nodes.map((node) => cluster.restart(node)))
+  await cluster.ready()
+  expect(await sendAll()).toEqual(originals)
+  await sendUntilStored(batchOf('g', 'h'))
+  await vi.waitFor(async () => expect(await stored()).toEqual([...'abcdefgh'].map((id, at) => `${at} ${id}`)), PATIENT)
+})

@@ -1,0 +1,145 @@
+/** The messages of batch records behave like ordinary records in every operation of the store. */
+import { expect, test } from 'vitest'
+import { checkReceived } from '../../../src/broker/replication/received-entries.ts'
+import { present } from '../../../src/lib/assert.ts'
+import { asBatchRecord, batchDraft } from '../../../src/message/batch-draft.ts'
+import { encodeBatch } from '../../../src/message/batch.ts'
+import { frameCrc, frameOffset, frameRecordsStart } from '../../../src/message/entry-frame.ts'
+import { decodeRecord, decodeRecords, recordBodyStart, recordQueueOffset } from '../../../src/message/record.ts'
+import { SysFlag } from '../../../src/message/sys-flag.ts'
+import { lostFrames } from '../../../src/store/commitlog/lost-frames.ts'
+import { LostMessages } from '../../../src/store/recovery/lost-messages.ts'
+import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
+import { batchRecordDraft, draft, host } from '../../message/drafts.ts'
+import { MemoryLog } from './memory-log.ts'
+import { expectEqualToModel, expectKey, readAll } from './model-assertions.ts'
+import { type MessageSpec, SMALL, StoreHarness } from './store-harness.ts'
+
+const LONG_TOPIC = 't'.repeat(200)
+const ALL_TIME = { maxCount: 64, beginMs: 0, endMs: Number.MAX_SAFE_INTEGER }
+
+function fill(harness: StoreHarness, entries: number): void {
+  const { random } = harness
+  const batch = (): MessageSpec[] => {
+    const queue = { topic: random.next() < 0.8 ? 'a' : LONG_TOPIC, queueId: random.integer(0, 1) }
+    // Some batches span whole pages of units.
+    const length = random.next() < 0.03 ? 600 : random.integer(1, 8)
+    return Array.from({ length }, () => ({
+      ...queue,
+      tag: ['red', 'blue', undefined][random.integer(0, 2)],
+      keys: [`k${random.integer(0, 200)}`],
+      bodyBytes: random.integer(0, 40),
+    }))
+  }
+  for (let entry = 0; entry < entries; entry++)
+    harness.sendBatches(...Array.from({ length: random.integer(1, 4) }, batch))
+}
+
+test('queues equal the model after a crash, a rebuild, retention and page repair', async () => {
+  const harness = await StoreHarness.create(2, { ...SMALL, tailBytes: 0 })
+  const zeroPages = async (): Promise<void> => {
+    await harness.restart()
+    for (const path of harness.disk.paths()) if (path.endsWith('.pages')) harness.disk.inode(path).bytes.fill(0)
+  }
+  for (const step of [() => harness.crash(3), () => harness.moveStart(0.3), () => harness.rebuild(), zeroPages]) {
+    fill(harness, 15)
+    await step()
+    harness.log.coldBelow = harness.random.integer(0, harness.log.endOffset)
+    await expectEqualToModel(harness)
+    await expectKey(harness, 'a', 'k7')
+  }
+  expect((await harness.store.stats()).repairedPages).toBeGreaterThan(0)
+})
+
+test('a pull starts at any message, and respects its filter and limits', async () => {
+  const harness = await StoreHarness.create()
+  const batch = Array.from({ length: 10 }, () => ({ topic: 'a', queueId: 0 }))
+  harness.sendBatches(batch, batch.slice(0, 1), batch)
+  const records = harness.modelQueue('a', 0).messages.map(({ record }) => record)
+  const size = present(records[0], 'a record').length
+  const accept = (record: Buffer): boolean => recordQueueOffset(record, 0) % 3 !== 0
+  for (let queueOffset = 0; queueOffset < records.length; queueOffset++) {
+    const request = { topic: 'a', queueId: 0, queueOffset, maxCount: 5, maxBytes: 1e6 }
+    const pulled = async (changes = {}): Promise<Buffer> =>
+      Buffer.concat((await harness.store.pull({ ...request, ...changes })).slices)
+    const rest = records.slice(queueOffset)
+    expect(await pulled()).toEqual(Buffer.concat(rest.slice(0, 5)))
+    expect(await pulled({ maxBytes: 3 * size - 1 })).toEqual(Buffer.concat(rest.slice(0, 2)))
+    expect(await pulled({ accept })).toEqual(Buffer.concat(rest.filter(accept).slice(0, 5)))
+  }
+})
+
+test('only the offsets of messages can be looked up, and the id of a batch finds the whole batch', async () => {
+  const harness = await StoreHarness.create()
+  harness.sendBatches(Array.from({ length: 3 }, () => ({ topic: 'a', queueId: 0 })))
+  const { messages } = harness.modelQueue('a', 0)
+  for (let offset = 0; offset <= harness.log.endOffset; offset++) {
+    expect(await harness.store.recordAt(offset)).toEqual(messages.find((message) => message.offset === offset)?.record)
+  }
+  const { records } = await harness.store.byKey({ topic: 'a', key: 'batch-id', ...ALL_TIME })
+  const found = records.map((record) => decodeRecord(record, 0))
+  expect(found.map(({ sysFlag, properties }) => [sysFlag, properties.toString()])).toEqual([
+    [SysFlag.innerBatch | SysFlag.needUnwrap, 'UNIQ_KEY\u0001batch-id\u0002INNER_NUM\u00013\u0002'],
+  ])
+})
+
+test('a record of an earlier version with the batch bits of sysFlag remains one message', async () => {
+  const harness = await StoreHarness.create()
+  const body = encodeBatch([0, 1].map((flag) => ({ flag, body: Buffer.from('x'), properties: '' })))
+  const properties = Buffer.from('INNER_NUM\u00012\u0002')
+  const old = draft({ topic: 'a', queueId: 0, sysFlag: SysFlag.innerBatch | SysFlag.needUnwrap, body, properties })
+  harness.store.apply(harness.log.append([old, old], [0, 1]))
+  expect(decodeRecords(await readAll(harness, 'a', 0, 0, undefined)).map((message) => message.body)).toEqual([
+    body,
+    body,
+  ])
+})
+
+test('the marker of a lost entry lists messages that are smaller than their rows', async () => {
+  const harness = await StoreHarness.create()
+  const batch = Array.from({ length: 300 }, () => ({ topic: LONG_TOPIC, queueId: 0, bodyBytes: 0 }))
+  harness.sendBatches(batch, [{ topic: 'a', queueId: 0 }], batch)
+  const frame = present(harness.log.frame(1), 'a frame')
+  const range = { offset: 0, end: frame.length, first: 1, last: 1 }
+  const context = {
+    previousCrc: 0,
+    crc: frameCrc(frame, 0),
+    timestampMs: 1,
+    segmentCrc: () => undefined,
+    termAt: () => 1,
+  }
+  const log = new MemoryLog()
+  log.endOffset = frame.length
+  log.frames = [...present(lostFrames(range, await harness.store.messagesIn(range), context), 'a marker')]
+  const replica = await StoreHarness.replicaOf(harness, new FaultyFileSystem(), log)
+  const all = { from: 0, count: 1_000 }
+  expect(await replica.store.units(LONG_TOPIC, 0, all)).toEqual(await harness.store.units(LONG_TOPIC, 0, all))
+  expect(replica.store.nextQueueOffset(LONG_TOPIC, 0)).toBe(600)
+})
+
+test('a truncated batch is archived as separate messages, also with IPv6 hosts', async () => {
+  const bornHost = host(...Array.from({ length: 16 }, (_, at) => at))
+  const drafts = ['one', 'two'].map((body) => draft({ bornHost, body: Buffer.from(body) }))
+  const frame = new MemoryLog().append([batchRecordDraft(drafts)], [5, 6])
+  const lost = new LostMessages(new FaultyFileSystem().process(), '/lost')
+  await lost.archiveCommitted(frameOffset(frame, 0), [frame], 1)
+  await lost.resolvePending(() => true)
+  const messages = (await lost.list()).flatMap((file) => file.messages)
+  expect(messages.map(({ queueOffset, body }) => `${queueOffset} ${body.toString()}`)).toEqual(['5 one', '6 two'])
+})
+
+test('a follower rejects a malformed batch record, and a leader clears magic codes that could forge a record', () => {
+  const batch = encodeBatch([0, 1].map((flag) => ({ flag, body: Buffer.from('x'), properties: '' })))
+  batch.writeUInt32BE(0xdaa320a7, 4)
+  const packed = asBatchRecord(batchDraft(draft(), batch, { start: 0, end: batch.length }), Buffer.alloc(0))
+  const frame = new MemoryLog().append([packed], [0, 1])
+  expect(() => checkReceived([frame], [])).not.toThrow()
+  const record = frameRecordsStart(frame, 0)
+  const member = recordBodyStart(frame, record)
+  // The message count, the transaction type, and a message's size, magic code and body length.
+  for (const at of [15, record + 39, member + 3, member + 7, member + 19]) {
+    const changed = Buffer.from(frame)
+    changed[at] = (changed[at] ?? 0) ^ 4
+    expect(() => checkReceived([changed], []), `byte ${at}`).toThrow('invalid entry')
+  }
+})
