@@ -15,6 +15,7 @@ const guides = [
     Durability: '/docs/concepts/durability',
     Failover: '/docs/concepts/failover',
     'Idempotent sends': '/docs/concepts/deduplication',
+    'Batch queues': '/docs/concepts/batch-queues',
   }),
   section('Clients', {
     'Node.js client guide': '/docs/client/guide',
