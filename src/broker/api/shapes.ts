@@ -150,6 +150,8 @@ export const PopRequest = shape({
   queueId: int32,
   /** 1 to 32. */
   maxCount: int32,
+  /** 1 to 16,384. Replaces `maxCount` unless the pop is ordered. */
+  extendedMaxCount: maybe(int32),
   /** Messages that are not acknowledged within this time are delivered again. */
   invisibleMs: isInteger,
   /** How long to wait for a message. Default 0. */

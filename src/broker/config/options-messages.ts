@@ -216,7 +216,7 @@ export const messageOptions = {
     doc: 'Sends NOTIFY_CONSUMER_IDS_CHANGED to consumers when a member joins or leaves their group, and after a leader change.',
   }),
   maxTransferBytesOnMessageInMemory: integer({
-    default: 256 * KiB,
+    default: 4 * MiB,
     min: KiB,
     // Clients accept frames of up to 16 MiB, including the header.
     max: 15 * MiB,
@@ -224,7 +224,7 @@ export const messageOptions = {
     doc: 'Maximum bytes in a pull response. A single message is always returned, even if it is larger.',
   }),
   maxTransferCountOnMessageInMemory: integer({
-    default: 1024,
+    default: 8192,
     min: 1,
     max: 65_536,
     isLive: true,

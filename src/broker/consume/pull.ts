@@ -121,10 +121,14 @@ const LAGGING: Status = { outcome: 'empty', reason: 'OFFSET_OVERFLOW_ONE' }
 const OFFSET_RESET: Status = { outcome: 'offsetMoved', reason: 'OFFSET_RESET' }
 
 const MASTER_ID = 0
+/** Beyond this many pulls that wait for the disk, further ones are small, because `responses` does not count them yet. */
+const LARGE_READS_MAX = 16
+const SMALL_READ_BYTES = 256 * 1024
 
 export function pullHandlers(deps: PullDeps): Pick<Handlers, 'pull'> {
   const { topics, groups, clients, store, hold, leadership, clock, options } = deps
   const filters = new FilterCache()
+  let diskReads = 0
 
   return {
     pull(request, context, done) {
@@ -186,7 +190,8 @@ export function pullHandlers(deps: PullDeps): Pick<Handlers, 'pull'> {
       return complete(pull, emptyResult('tooSmall', resetTo, min, max), OFFSET_RESET)
     }
     // The store always returns at least one message.
-    const maxBytes = deps.responses.isBackedUp ? 1 : options.maxTransferBytesOnMessageInMemory
+    const spareBytes = deps.responses.isBackedUp ? 1 : diskReads < LARGE_READS_MAX ? Infinity : SMALL_READ_BYTES
+    const maxBytes = Math.min(spareBytes, options.maxTransferBytesOnMessageInMemory)
     const read: StorePull = {
       topic,
       queueId,
@@ -203,7 +208,9 @@ export function pullHandlers(deps: PullDeps): Pick<Handlers, 'pull'> {
       deps.stats.finished('read', startedMs)
       return finish(pull, result, mayPark)
     }
+    diskReads++
     result
+      .finally(() => diskReads--)
       .catch((error: unknown) => deps.corruptMessages.skipLost(read, error))
       .then(
         (value) => {

@@ -4,6 +4,7 @@
  * confirmed that it is still the leader.
  */
 import type { Clock } from '../../lib/clock.ts'
+import { CHECKPOINT_MESSAGES_MAX } from '../../message/pop-limits.ts'
 import type { MessageStore } from '../../store/index.ts'
 import type { Handlers } from '../api/broker-api.ts'
 import type { RequestOf } from '../api/operations.ts'
@@ -32,7 +33,7 @@ export interface AckDeps {
   readonly options: { readonly popInflightMessageThreshold: number }
 }
 
-/** Entries in one batch, and messages in one entry. Far more than a pop returns. */
+/** Entries in one batch. */
 export const ACKS_MAX = 1_000
 const INVISIBLE_MAX_MS = 365 * 86_400_000
 
@@ -52,8 +53,8 @@ export function ackHandlers(deps: AckDeps): Pick<Handlers, 'ack' | 'ackBatch' | 
 
     async ackBatch({ acks }) {
       if (acks.length === 0) throw brokerError('BROKER_NO_MESSAGE', 'the batch has no acknowledgements')
-      if (acks.length > ACKS_MAX || acks.some(({ queueOffsets }) => queueOffsets.length > ACKS_MAX)) {
-        throw brokerError('BROKER_INVALID_PARAMETER', `a batch may contain at most ${ACKS_MAX} acknowledgements`)
+      if (acks.length > ACKS_MAX || acks.some(({ queueOffsets }) => queueOffsets.length > CHECKPOINT_MESSAGES_MAX)) {
+        throw brokerError('BROKER_INVALID_PARAMETER', `a batch may contain at most ${ACKS_MAX} acknowledgements of ${CHECKPOINT_MESSAGES_MAX} messages each`)
       }
       await Promise.all(
         acks.map(({ topic, group, queueId, receipt, queueOffsets }) => {

@@ -1,5 +1,6 @@
 /** Pop, peek and long polling (RocketMQ PopMessageProcessor, PeekMessageProcessor, NotificationProcessor). */
 import type { Clock } from '../../lib/clock.ts'
+import { POP_MESSAGES_MAX, STOCK_POP_MESSAGES_MAX } from '../../message/pop-limits.ts'
 import { Perm } from '../../lib/topic-flags.ts'
 import { popRetryTopics } from '../../message/pop-retries.ts'
 import type { MessageStore } from '../../store/index.ts'
@@ -43,8 +44,6 @@ export interface PopHandlersDeps {
   readonly options: { readonly brokerPermission: number; readonly maxTransferBytesOnMessageInMemory: number }
 }
 
-/** RocketMQ's limit for one pop. */
-const MESSAGES_MAX = 32
 /** Immediate retries of a pop that reads messages but finds none to deliver. */
 const ROUNDS_MAX = 8
 
@@ -61,11 +60,14 @@ export function popHandlers(deps: PopHandlersDeps) {
 
   return {
     pop(request, context, done) {
-      const { maxCount, invisibleMs, waitMs = 0, initMode = 'min' } = request
-      if (maxCount > MESSAGES_MAX || maxCount < 1) {
+      const { invisibleMs, waitMs = 0, initMode = 'min' } = request
+      const extended = request.ordered === true ? undefined : request.extendedMaxCount
+      const maxCount = extended ?? request.maxCount
+      const limit = extended === undefined ? STOCK_POP_MESSAGES_MAX : POP_MESSAGES_MAX
+      if (maxCount > limit || maxCount < 1) {
         throw brokerError(
           'BROKER_INVALID_PARAMETER',
-          `the broker[${identity.ip}] pop message's num is greater than ${MESSAGES_MAX}`,
+          `the broker[${identity.ip}] pop message's num is greater than ${limit}`,
         )
       }
       checkInvisibleTime(invisibleMs, 1)
@@ -115,7 +117,7 @@ export function popHandlers(deps: PopHandlersDeps) {
       const { topic, group } = request
       const own = queuesOf(topic).filter(({ queueId }) => request.queueId < 0 || request.queueId === queueId)
       const slices: Buffer[] = []
-      let left = Math.min(request.maxCount, MESSAGES_MAX)
+      let left = Math.min(request.maxCount, STOCK_POP_MESSAGES_MAX)
       let maxBytes = options.maxTransferBytesOnMessageInMemory
       let remaining = 0
       for (const queue of [...own, ...popRetryTopics(topic, group).flatMap(queuesOf)]) {
@@ -244,7 +246,7 @@ function unfiltered({
     queueId,
     ordered,
     attemptId,
-    maxCount: MESSAGES_MAX,
+    maxCount: STOCK_POP_MESSAGES_MAX,
     invisibleMs: 0,
     initMode: 'min',
     tagsCodes: undefined,

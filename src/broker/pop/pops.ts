@@ -7,6 +7,7 @@ import type { Clock } from '../../lib/clock.ts'
 import { evictOldest } from '../../lib/evict-oldest.ts'
 import type { Random } from '../../lib/prng.ts'
 import { PRIORITY_FACTOR } from '../../lib/topic-flags.ts'
+import { CHECKPOINT_MESSAGES_MAX } from '../../message/pop-limits.ts'
 import { popRetryTopics } from '../../message/pop-retries.ts'
 import { recordQueueOffset, recordSize } from '../../message/record.ts'
 import type { MessageStore, PullRequest } from '../../store/index.ts'
@@ -309,7 +310,7 @@ export class Pops {
         topic,
         queueId,
         queueOffset: at,
-        maxCount: capacity.count,
+        maxCount: Math.min(capacity.count, CHECKPOINT_MESSAGES_MAX),
         // The store always returns at least one message.
         maxBytes: responses.isBackedUp ? 1 : Math.min(capacity.bytes, options.maxTransferBytesOnMessageInMemory),
         ...(isMainTopic && request.tagsCodes !== undefined ? { tagsCodes: request.tagsCodes } : {}),

@@ -39,6 +39,11 @@ export interface DispatcherOptions {
 const OVERDUE_CHECK_MS = 1_000
 /** Messages that a worker handles before yielding to other feeds. */
 const WORKER_QUANTUM = 64
+/**
+ * How long new workers are started before the event loop gets a turn. A limit in messages would starve the consumer
+ * whenever other work makes the turns long.
+ */
+const TIME_SLICE_MS = 20
 
 export class Dispatcher {
   readonly #deps: DispatcherDeps
@@ -52,6 +57,9 @@ export class Dispatcher {
   /** Resolves the iterator's pending `next()`. */
   #pendingNext: ((delivery: Delivery | undefined) => void) | undefined
   #workers = 0
+  #isPumping = false
+  /** Undefined until a worker starts in this turn of the event loop. */
+  #sliceEndMs: number | undefined
   #isStopped = false
   readonly #stopping = sharedController()
   readonly #warnings: RateLimitedLogger
@@ -168,15 +176,35 @@ export class Dispatcher {
     }
   }
 
+  /** Starts workers. Not reentrant, so that the stack does not grow with `concurrency`. */
   #pump(): void {
-    while (!this.#isStopped && this.#handler !== undefined && this.#workers < this.#deps.options.concurrency) {
-      const feed = this.#ready.shift()
-      if (feed === undefined) return
-      feed.isReady = false
-      this.#workers += 1
-      feed.workers += 1
-      this.#work(feed, this.#handler)
+    if (this.#isPumping || this.#handler === undefined) return
+    this.#isPumping = true
+    try {
+      while (!this.#isStopped && this.#workers < this.#deps.options.concurrency) {
+        const feed = this.#ready.length > 0 && this.#hasTimeLeft() ? this.#ready.shift() : undefined
+        if (feed === undefined) return
+        feed.isReady = false
+        this.#workers += 1
+        feed.workers += 1
+        this.#work(feed, this.#handler)
+      }
+    } finally {
+      this.#isPumping = false
     }
+  }
+
+  #hasTimeLeft(): boolean {
+    const { clock } = this.#deps
+    if (this.#sliceEndMs !== undefined) return clock.monotonicMs() < this.#sliceEndMs
+    this.#sliceEndMs = clock.monotonicMs() + TIME_SLICE_MS
+    clock.endOfTurn(this.#endSlice)
+    return true
+  }
+
+  readonly #endSlice = (): void => {
+    this.#sliceEndMs = undefined
+    this.#pump()
   }
 
   /**
@@ -233,11 +261,8 @@ export class Dispatcher {
     this.#workers -= 1
     feed.workers -= 1
     if (!this.#isStopped) this.#markReady(feed)
-    // Yield, so that synchronous handlers cannot starve the event loop.
-    this.#deps.clock.endOfTurn(this.#pumpLater)
+    this.#pump()
   }
-
-  readonly #pumpLater = (): void => this.#pump()
 
   /** Returns false if the handler rolled back, which stops this worker. */
   #succeeded(running: RunningDelivery): boolean {

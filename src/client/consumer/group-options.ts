@@ -40,9 +40,12 @@ export interface GroupOptions extends NamespacedOptions {
    * `fixedQueues(…)`. Must match across the group. Default `averagely`.
    */
   readonly allocate?: AllocateStrategy | AllocateQueues | undefined
-  /** Maximum messages per pull, 1 to 1,024. Brokers may return fewer. Default 256. */
+  /**
+   * Maximum messages per pull, 1 to 65,536. Pulls start at 256 messages and grow while the consumer lags and its handlers
+   * keep up, to at most 4 MiB and the per-queue limits below. Brokers may return fewer. Default 8,192.
+   */
   readonly pullBatch?: number | undefined
-  /** Pulling from a queue pauses when this many of its messages are buffered or in flight. Default 2,048. */
+  /** Pulling from a queue pauses when this many of its messages are buffered or in flight. Default 8,192. */
   readonly maxMessagesPerQueue?: number | undefined
   /** Pulling from a queue pauses when this many bytes of its messages are buffered or in flight. Default 64 MiB. */
   readonly maxBytesPerQueue?: number | undefined
@@ -78,8 +81,8 @@ export const groupFields = {
   model: withDefault(oneOf(['cluster', 'broadcast']), 'cluster'),
   from: withDefault<ConsumeFrom>(z.union([oneOf(['first', 'last']), z.date()], 'first, last or a valid Date'), 'last'),
   allocate: unchecked,
-  pullBatch: withDefault(integer(1, 1_024), 256),
-  maxMessagesPerQueue: withDefault(integer(1, 1_000_000), 2_048),
+  pullBatch: withDefault(integer(1, 65_536), 8_192),
+  maxMessagesPerQueue: withDefault(integer(1, 1_000_000), 8_192),
   maxBytesPerQueue: withDefault(integer(1, 2 ** 40), 64 * 1024 * 1024),
   maxSpanPerQueue: withDefault(integer(1, 1_000_000), 10_000),
   commitIntervalMs: withDefault(integer(1, 3_600_000), 5_000),

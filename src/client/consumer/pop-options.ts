@@ -1,6 +1,7 @@
 /** Options of `PopConsumer`. */
 import * as z from 'zod/mini'
 import { childLog } from '../../lib/log.ts'
+import { POP_MESSAGES_MAX } from '../../message/pop-limits.ts'
 import { checkGroupName } from '../core/names.ts'
 import {
   namespacedFields,
@@ -20,7 +21,10 @@ export interface PopConsumerOptions extends NamespacedOptions {
   readonly from?: 'first' | 'last' | undefined
   /** Maximum number of concurrent handler calls, which also limits the number of messages held. Default 20. */
   readonly concurrency?: number | undefined
-  /** Maximum messages per pop, 1 to 32. Default 16. */
+  /**
+   * Maximum messages per pop, 1 to 16,384. A pop never asks for more than `concurrency` leaves room for. Ordered pops and
+   * stock brokers return at most 32. Default 16,384, or 16 in ordered mode.
+   */
   readonly popBatch?: number | undefined
   /**
    * Visibility timeout, 1,000 to 86,400,000 ms. A message that is not acknowledged in time is redelivered;
@@ -51,7 +55,7 @@ const schema = z.strictObject({
   ...handlerFields,
   group: string,
   from: withDefault(oneOf(['first', 'last']), 'last'),
-  popBatch: withDefault(integer(1, 32), 16),
+  popBatch: z.optional(integer(1, POP_MESSAGES_MAX)),
   pollMs: withDefault(integer(0, 60_000), 15_000),
   trace: withDefault(boolean, false),
 } satisfies Fields<PopConsumerOptions>)
@@ -68,7 +72,8 @@ export function resolvePopOptions(options: PopConsumerOptions): ResolvedPopOptio
   const parsed = parseOptions(schema, options, 'PopConsumer')
   checkGroupName(options.group)
   const maxReconsumeTimes = parsed.maxReconsumeTimes ?? defaultMaxReconsumeTimes(parsed.ordered)
-  const resolved = { ...parsed, ...resolveClientOptions(options), maxReconsumeTimes }
+  const popBatch = parsed.popBatch ?? (parsed.ordered ? 16 : POP_MESSAGES_MAX)
+  const resolved = { ...parsed, ...resolveClientOptions(options), maxReconsumeTimes, popBatch }
   const group = resolved.namespace.wrap(resolved.group)
   checkGroupName(group)
   const log = childLog({ group: options.group }, resolved.log)

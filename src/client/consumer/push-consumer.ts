@@ -1,4 +1,5 @@
 /** Push consumer (RocketMQ DefaultMQPushConsumer). */
+import { POP_MESSAGES_MAX } from '../../message/pop-limits.ts'
 import { retryTopic } from '../../message/topic-name.ts'
 import { signalOf, type RunOptions } from '../core/call-options.ts'
 import { ClientCore } from '../core/client-core.ts'
@@ -26,8 +27,6 @@ import { offsetStoreOf } from './offset-store.ts'
 import { SubscriptionMismatch } from './subscription-mismatch.ts'
 
 const PUSH = 'CONSUME_PASSIVELY'
-/** The largest batch that a broker returns for one pop. */
-const POP_BATCH = 32
 
 /**
  * Prefetches messages, delivers them to a handler or an async iterator, and commits the group's offsets.
@@ -253,7 +252,7 @@ export class PushConsumer implements AsyncIterable<ReceivedMessage> {
     const { from, concurrency, suspendTimeoutMs: pollMs } = this.#options
     return new PoppedFeeds({
       core,
-      options: { ...this.#options, isFromFirst: from === 'first', pollMs, popBatch: POP_BATCH },
+      options: { ...this.#options, isFromFirst: from === 'first', pollMs, popBatch: POP_MESSAGES_MAX },
       capacity: new PopCapacity(concurrency),
       rates,
       isPaused: () => this.#isPaused,

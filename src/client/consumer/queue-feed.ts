@@ -13,6 +13,7 @@ import { matchesTag, type SubscriptionData } from '../core/subscription.ts'
 import type { TopicRates } from '../core/topic-rates.ts'
 import type { ResolvedGroupOptions } from './group-options.ts'
 import { ProcessQueue, type Taken } from './process-queue.ts'
+import { PullSize } from './pull-size.ts'
 
 export interface QueueFeedDeps {
   readonly core: ClientCore
@@ -39,6 +40,7 @@ const ROUTE_PAUSE_MS = 50
 export class QueueFeed implements Feed {
   readonly queue: MessageQueue
   readonly #deps: QueueFeedDeps
+  readonly #pullSize: PullSize
   #messages: ProcessQueue<ReceivedMessage>
   /** The last offset known to be committed. */
   #committed: number | undefined = undefined
@@ -69,6 +71,7 @@ export class QueueFeed implements Feed {
     const { options, at } = deps
     this.#deps = deps
     this.queue = at.queue
+    this.#pullSize = new PullSize(options)
     this.#messages = this.#newMessages(at.startOffset)
     this.rates = deps.rates
     this.#failures = new FailureReporter(deps.core.queueFailures, `failed to pull from ${at.queue.brokerName}`)
@@ -216,12 +219,13 @@ export class QueueFeed implements Feed {
     if (address === undefined) throw clientErrors.create('CLIENT_NO_LEADER', `${this.queue.brokerName} has no leader`)
     this.#address = address
     const source = this.#messages
-    const { group, pullBatch, suspendTimeoutMs } = options
+    const { group, suspendTimeoutMs } = options
     const request = {
       group,
       queue: this.queue,
       queueOffset: source.pulledTo,
-      maxMessages: pullBatch,
+      maxMessages: this.#pullSize.messages,
+      maxBytes: this.#pullSize.bytes,
       suspendTimeoutMs,
       subscription: at.subscription,
     }
@@ -254,6 +258,7 @@ export class QueueFeed implements Feed {
         message.queueOffset >= messages.pulledTo &&
         (subscription.tagsSet.length === 0 || matchesTag(subscription, message.tag)),
     )
+    this.#pullSize.adapt({ lag: response.maxOffset - nextOffset, waiting: messages.waiting })
     const last = all.at(-1)
     messages.append(matching, Math.max(nextOffset, last === undefined ? 0 : last.queueOffset + 1))
     this.rates.pulled(matching.length, { startMs: this.lastPullMs, nowMs: options.clock.monotonicMs() })

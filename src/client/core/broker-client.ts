@@ -54,6 +54,8 @@ export interface PullRequest {
   readonly queue: MessageQueue
   readonly queueOffset: number
   readonly maxMessages: number
+  /** The first message is returned whatever its size. Default: the broker's limit. */
+  readonly maxBytes?: number
   readonly suspendTimeoutMs: number
   readonly subscription: SubscriptionData
 }
@@ -241,6 +243,7 @@ export async function pull(
     queueId: queue.queueId,
     queueOffset: request.queueOffset,
     maxMsgNums: request.maxMessages,
+    maxMsgBytes: request.maxBytes,
     sysFlag: PullFlag.suspend | PullFlag.subscription,
     commitOffset: 0,
     suspendTimeoutMillis: request.suspendTimeoutMs,

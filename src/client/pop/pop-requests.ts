@@ -1,7 +1,8 @@
 /**
- * POP_MESSAGE, ACK_MESSAGE and CHANGE_MESSAGE_INVISIBLETIME requests (RocketMQ MQClientAPIImpl.popMessageAsync,
- * ExtraInfoUtil).
+ * POP_MESSAGE, ACK_MESSAGE, BATCH_ACK_MESSAGE and CHANGE_MESSAGE_INVISIBLETIME requests (RocketMQ
+ * MQClientAPIImpl.popMessageAsync, ExtraInfoUtil).
  */
+import { CHECKPOINT_MESSAGES_MAX, STOCK_POP_MESSAGES_MAX } from '../../message/pop-limits.ts'
 import { popRetryTopic, retryFlag } from '../../message/pop-retries.ts'
 import { PropertyName } from '../../message/properties.ts'
 import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
@@ -36,6 +37,15 @@ export interface Popped {
   readonly popTimeMs: number
   /** Number of earlier deliveries. */
   readonly deliveries: number
+  /** Set if the message can be acknowledged together with others that share this object. */
+  readonly checkpoint?: Checkpoint | undefined
+}
+
+/** The messages that one pop took from one queue. */
+export interface Checkpoint {
+  readonly brokerName: string
+  /** The fields of a BATCH_ACK_MESSAGE entry (RocketMQ BatchAck), without the bit set. `so` is the first queueOffset. */
+  readonly entry: Readonly<Record<'c' | 't' | 'r', string> & Record<'so' | 'q' | 'rq' | 'pt' | 'it', number>>
 }
 
 /**
@@ -53,7 +63,8 @@ export async function pop(
     consumerGroup: request.group,
     topic: request.topic,
     queueId: request.queueId ?? -1,
-    maxMsgNums: request.maxMessages,
+    maxMsgNums: Math.min(request.maxMessages, STOCK_POP_MESSAGES_MAX),
+    raftmqMaxMsgNums: request.maxMessages > STOCK_POP_MESSAGES_MAX ? request.maxMessages : undefined,
     invisibleTime: request.invisibleMs,
     pollTime: request.pollMs,
     bornTime: request.bornMs,
@@ -71,14 +82,26 @@ export async function pop(
   const counts = countsOf(field('orderCountInfo'))
   const popTime = field('popTime')
   const head = `${popTime} ${field('invisibleTime')} ${field('reviveQid')}`
-  return receivedMessages(response.body, request, true).map((message) => {
+  const messages = receivedMessages(response.body, request, true)
+  // Only RaftMQ returns so many. RocketMQ before 5.1.4 has no BATCH_ACK_MESSAGE.
+  const batchesAcks = messages.length > STOCK_POP_MESSAGES_MAX
+  const times = { rq: Number(field('reviveQid')), pt: Number(popTime), it: Number(field('invisibleTime')) }
+  let checkpoint: Checkpoint | undefined
+  return messages.map((message) => {
     const { queueId, queueOffset, storedTopic } = message
     const renamed = receiptOfRenamed(message, popTime)
     const flag = renamed?.split(' ')[4] ?? retryFlag(storedTopic)
     const key = `${flag} ${queueId} ${queueOffset}`
     const start = starts.get(key)?.shift() ?? String(queueOffset)
+    const so = Number(start)
+    const isBatched = batchesAcks && storedTopic === request.topic && queueOffset - so < CHECKPOINT_MESSAGES_MAX
+    if (isBatched && (checkpoint?.entry.q !== queueId || checkpoint.entry.so !== so)) {
+      const entry = { c: request.group, t: storedTopic, r: '0', so, q: queueId, ...times }
+      checkpoint = { brokerName: request.brokerName, entry }
+    }
     return {
       message,
+      checkpoint: isBatched ? checkpoint : undefined,
       topic: renamed === undefined ? storedTopic : topicOfFlag(flag, request),
       receipt: renamed ?? `${start} ${head} ${flag} ${request.brokerName} ${queueId} ${queueOffset}`,
       popTimeMs: integerOf(popTime) ?? 0,
@@ -96,6 +119,23 @@ export async function acknowledge(invoke: Invoke, address: string, group: string
   succeeded(await invoke(address, { code: RequestCode.ACK_MESSAGE, header: headerOf(group, popped) }))
 }
 
+/** Acknowledges messages of one checkpoint with one request. */
+export async function acknowledgeBatch(
+  invoke: Invoke,
+  address: string,
+  { brokerName, entry }: Checkpoint,
+  queueOffsets: readonly number[],
+): Promise<void> {
+  // The bytes of a Java BitSet.
+  const bits = Buffer.alloc(((Math.max(...queueOffsets) - entry.so) >> 3) + 1)
+  for (const queueOffset of queueOffsets) {
+    const bit = queueOffset - entry.so
+    bits[bit >> 3] = (bits[bit >> 3] ?? 0) | (1 << (bit & 7))
+  }
+  const body = Buffer.from(JSON.stringify({ brokerName, acks: [{ b: bits.toString('base64'), ...entry }] }))
+  succeeded(await invoke(address, { code: RequestCode.BATCH_ACK_MESSAGE, body }))
+}
+
 /** Sets the visibility timeout to `invisibleMs` from now and returns the message with its new receipt. */
 export async function changeInvisible(
   invoke: Invoke,
@@ -108,7 +148,8 @@ export async function changeInvisible(
   const isOrdered = reviveQid === ORDER_REVIVE_QID
   const at = isOrdered ? start : String(popped.message.queueOffset)
   const time = `${response.fields.get('popTime') ?? ''} ${response.fields.get('invisibleTime') ?? ''}`
-  return { ...popped, receipt: [at, time, reviveQid, flag, ...rest].join(' ') }
+  // The broker has moved the message to a checkpoint of its own.
+  return { ...popped, checkpoint: undefined, receipt: [at, time, reviveQid, flag, ...rest].join(' ') }
 }
 
 const ORDER_REVIVE_QID = '999'

@@ -2,7 +2,7 @@
  * The POP loop for one queue or for all queues of a broker. The broker redelivers messages that are not acknowledged
  * within their visibility timeout.
  */
-import { sleep, type Clock } from '../../lib/clock.ts'
+import { nextTurn, sleep, type Clock } from '../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import type { ClientCore } from '../core/client-core.ts'
@@ -14,7 +14,7 @@ import type { Namespace } from '../core/namespace.ts'
 import type { ReceivedMessage } from '../core/received-message.ts'
 import { matchesTag, type SubscriptionData } from '../core/subscription.ts'
 import type { ConsumerRates, TopicRates } from '../core/topic-rates.ts'
-import { acknowledge, changeInvisible, pop, type Popped } from './pop-requests.ts'
+import { acknowledge, acknowledgeBatch, changeInvisible, type Checkpoint, pop, type Popped } from './pop-requests.ts'
 
 export interface PoppedFeedOptions {
   readonly group: string
@@ -59,6 +59,8 @@ export class PoppedFeed implements Feed {
   readonly #deps: PoppedFeedDeps
   /** Buffered messages, in arrival order. */
   #waiting: PoppedDelivery[] = []
+  /** The queueOffsets to acknowledge at the end of this turn. */
+  readonly #acks = new Map<Checkpoint, number[]>()
   #inFlight = 0
   #isDropped = false
   /** Address of the current pop request. */
@@ -112,8 +114,10 @@ export class PoppedFeed implements Feed {
   /** Finishes an in-flight message. The broker redelivers it unless `isAcknowledged` is true. */
   settle(delivery: PoppedDelivery, isAcknowledged: boolean): void {
     this.#inFlight -= 1
-    if (isAcknowledged) this.#track(delivery.latest().then((popped) => this.#acknowledge(popped)))
-    else this.#deps.capacity.release(1)
+    const { checkpoint } = delivery
+    if (!isAcknowledged) this.#deps.capacity.release(1)
+    else if (checkpoint !== undefined) this.#acknowledgeInBatch(checkpoint, delivery.message.queueOffset)
+    else this.#track(delivery.latest().then((popped) => this.#acknowledge(popped)))
   }
 
   release(delivery: PoppedDelivery): void {
@@ -126,7 +130,7 @@ export class PoppedFeed implements Feed {
   /** Changes the visibility timeout and returns the message with its new receipt. */
   changeInvisible(popped: Popped, invisibleMs: number): Promise<Popped> {
     const { group } = this.options
-    return this.#atLeader(popped, (address) =>
+    return this.#atLeader(popped.message, (address) =>
       changeInvisible(this.#deps.core.invoke, address, { group, popped, invisibleMs }),
     )
   }
@@ -237,11 +241,24 @@ export class PoppedFeed implements Feed {
 
   #acknowledge(popped: Popped): Promise<void> {
     const { invoke } = this.#deps.core
-    return this.#atLeader(popped, (address) => acknowledge(invoke, address, this.options.group, popped))
+    return this.#atLeader(popped.message, (address) => acknowledge(invoke, address, this.options.group, popped))
   }
 
-  /** Tracks a settlement request. If it fails, the broker redelivers the message. */
-  #track(request: Promise<unknown>): void {
+  #acknowledgeInBatch(checkpoint: Checkpoint, queueOffset: number): void {
+    const pending = this.#acks.get(checkpoint)
+    if (pending !== undefined) return void pending.push(queueOffset)
+    const queueOffsets = [queueOffset]
+    this.#acks.set(checkpoint, queueOffsets)
+    const { invoke } = this.#deps.core
+    const sent = nextTurn(this.options.clock).then(() => {
+      this.#acks.delete(checkpoint)
+      return this.#atLeader(checkpoint, (address) => acknowledgeBatch(invoke, address, checkpoint, queueOffsets))
+    })
+    this.#track(sent, () => queueOffsets.length)
+  }
+
+  /** Tracks a settlement request. If it fails, the broker redelivers its messages. */
+  #track(request: Promise<unknown>, messages = (): number => 1): void {
     const settling = request
       .catch((error: unknown) => {
         this.options.log.debug(
@@ -251,13 +268,13 @@ export class PoppedFeed implements Feed {
       })
       .finally(() => {
         this.#settling.delete(settling)
-        this.#deps.capacity.release(1)
+        this.#deps.capacity.release(messages())
       })
     this.#settling.add(settling)
   }
 
-  #atLeader<T>({ message }: Popped, call: (address: string) => Promise<T>): Promise<T> {
-    const at = { topic: this.queue.topic, brokerName: message.brokerName }
+  #atLeader<T>({ brokerName }: { readonly brokerName: string }, call: (address: string) => Promise<T>): Promise<T> {
+    const at = { topic: this.queue.topic, brokerName }
     return this.#deps.core.callLeader(at, call, { timeoutMs: SETTLE_TIMEOUT_MS })
   }
 }
@@ -292,6 +309,11 @@ class PoppedDelivery implements Delivery {
 
   get deliveries(): number {
     return this.popped.deliveries + this.#timesReleased
+  }
+
+  /** Undefined if the message must be acknowledged individually. */
+  get checkpoint(): Checkpoint | undefined {
+    return this.#extending === undefined ? this.popped.checkpoint : undefined
   }
 
   handled(): void {

@@ -15,6 +15,8 @@ export const PopMessageRequestHeader = defineHeader({
   exp: string.optional(),
   order: boolean.optional(),
   attemptId: text.optional(),
+  /** RaftMQ extension: replaces `maxMsgNums` in an unordered pop, and may exceed RocketMQ's limit. */
+  raftmqMaxMsgNums: int.optional(),
 })
 export type PopMessageRequestHeader = HeaderOf<typeof PopMessageRequestHeader.fields>
 

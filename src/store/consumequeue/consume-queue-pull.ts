@@ -75,6 +75,8 @@ export interface UnitReader {
 const SCAN_UNITS = 800
 /** Maximum page repairs per pull before the queue is reported as unreadable. */
 const REPAIRS_MAX = 2
+/** A pull that has messages ends after this many disk reads, because each can keep a chunk of the log in memory. */
+const READS_MAX = 64
 
 export class QueuePull {
   readonly #queue: ConsumeQueue
@@ -90,6 +92,7 @@ export class QueuePull {
   #count = 0
   #bytes = 0
   #repairs = 0
+  #reads = 0
   #isDone = false
   /** The current frame, shared by all records of an entry. */
   #frame: Buffer = EMPTY
@@ -248,6 +251,10 @@ export class QueuePull {
   }
 
   async #readFrame(offset: number): Promise<void> {
+    if (this.#count > 0 && ++this.#reads > READS_MAX) {
+      this.#isDone = true
+      return
+    }
     const found = this.#log.frameAt(offset, this.#request.lease).then((frame) => unlessLost(frame, offset))
     const frame = await found.catch((error: unknown) => this.#handleReadError(error))
     if (this.#isDone) return

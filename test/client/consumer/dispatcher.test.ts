@@ -71,3 +71,23 @@ test('times consecutive synchronous handlers individually', async () => {
   await until('all messages', () => seconds.length === 3)
   expect(seconds).toEqual([2, 0, 0])
 })
+
+test.each([
+  { handlerMs: 0, isInOneTurn: true },
+  { handlerMs: 1, isInOneTurn: false },
+])('yields to the event loop by time, not by count ($handlerMs ms per message)', async ({ handlerMs, isInOneTurn }) => {
+  const fake = await clusterWithTopic()
+  for (let n = 0; n < 256; n++) fake.put('T', 0, `${n}`)
+  let nowMs = systemClock.monotonicMs()
+  const clock = { ...systemClock, monotonicMs: () => nowMs }
+  const consumer = opened(new PushConsumer({ namesrv: fake.namesrv, group: 'G', from: 'first', concurrency: 1, clock }))
+  let handled = 0
+  let inFirstTurn = 0
+  await consumer.subscribe('T').run(() => {
+    if (handled++ === 0) setImmediate(() => (inFirstTurn = handled))
+    nowMs += handlerMs
+    return Promise.resolve()
+  })
+  await until('all messages', () => handled === 256 && inFirstTurn > 0)
+  expect(inFirstTurn === 256).toBe(isInOneTurn)
+})

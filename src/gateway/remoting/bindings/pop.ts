@@ -11,6 +11,7 @@ import type { RequestOf } from '../../../broker/api/operations.ts'
 import type { Receipt, PopResult, PoppedQueue } from '../../../broker/api/shapes.ts'
 import { brokerError } from '../../../broker/common/errors.ts'
 import { ACKS_MAX } from '../../../broker/pop/ack.ts'
+import { CHECKPOINT_MESSAGES_MAX } from '../../../message/pop-limits.ts'
 import { popRetryTopic, retryFlag } from '../../../message/pop-retries.ts'
 import { BatchAckMessageRequestBody } from '../../../remoting/bodies/queue.ts'
 import { ResponseCode, RequestCode } from '../../../remoting/codes.ts'
@@ -28,6 +29,8 @@ import { type RequestFrame, type Binding, bind, withHeader } from './binding.ts'
 
 /** The reviveQid that marks an ordered pop (RocketMQ KeyBuilder.POP_ORDER_REVIVE_QUEUE). */
 const ORDER_REVIVE_QID = 999
+/** Bounds the memory into which the bit sets of one request expand. */
+const BATCH_MESSAGES_MAX = 1_000_000
 
 function parseReceipt(text: string): Receipt & { readonly reviveQid: number } {
   const [start, popTimeMs, invisibleMs, reviveQid] = text
@@ -52,14 +55,19 @@ function decodeAck({
 function decodeAckBatch(_header: unknown, { body }: RequestFrame): RequestOf<'ackBatch'> {
   // One entry over the limit is enough for the broker to reject the batch.
   const entries = body.length === 0 ? [] : BatchAckMessageRequestBody.decode(body).acks.slice(0, ACKS_MAX + 1)
+  let messages = 0
   const acks = entries.map(
     ({ c: group, t: topic, r: flag, so: start, q: queueId, rq, pt: popTimeMs, b: bitSet = '' }) => {
       if (bitSet === '') throw brokerError('BROKER_REJECTED', 'an acknowledgement has an empty bit set')
       // The bytes of a Java BitSet.
       const bits = Buffer.from(bitSet, 'base64')
       const queueOffsets: number[] = []
-      for (let bit = 0; bit < Math.min(bits.length * 8, ACKS_MAX); bit++) {
+      for (let bit = 0; bit < Math.min(bits.length * 8, CHECKPOINT_MESSAGES_MAX); bit++) {
         if (((bits[bit >> 3] ?? 0) & (1 << (bit & 7))) !== 0) queueOffsets.push(start + bit)
+      }
+      messages += queueOffsets.length
+      if (messages > BATCH_MESSAGES_MAX) {
+        throw brokerError('BROKER_INVALID_PARAMETER', `a batch may acknowledge at most ${BATCH_MESSAGES_MAX} messages`)
       }
       return {
         topic: topicOfFlag(flag, topic, group),
@@ -125,6 +133,7 @@ export const popBindings: readonly Binding[] = [
       topic: header.topic,
       queueId: header.queueId,
       maxCount: header.maxMsgNums,
+      extendedMaxCount: header.raftmqMaxMsgNums,
       invisibleMs: header.invisibleTime,
       waitMs: header.pollTime,
       initMode: header.initMode === 1 ? 'max' : 'min',
