@@ -5,6 +5,7 @@ import { join, resolve } from 'node:path'
 import { errorMessage } from '../src/lib/errors.ts'
 import { Children } from './children.ts'
 import { checkout } from '../testkit/paths.ts'
+import { endToEnd } from './end-to-end/scenario.ts'
 import { environmentOf } from './environment.ts'
 import { readOptions, USAGE } from './options.ts'
 import { peerScenarios } from './peers/compare.ts'
@@ -28,12 +29,12 @@ async function main(available: readonly Scenario[], args: readonly string[]): Pr
   const children = Children.untilInterrupted()
   const dir = mkdtempSync(join(resolve(options.dir ?? tmpdir()), 'raftmq-bench-'))
   children.removeOnClose(dir)
-  const { quick: isQuick, rounds, minutes: soakMinutes } = options
+  const { quick: isQuick, rounds, minutes: soakMinutes, settings } = options
   const results: Result[] = []
   let hasFailed = false
   try {
     for (const scenario of available.filter(({ name }) => options.only.includes(name))) {
-      const result = await run(scenario, { dir: join(dir, scenario.name), isQuick, rounds, soakMinutes, children, log })
+      const result = await run(scenario, { dir: join(dir, scenario.name), isQuick, rounds, soakMinutes, settings, children, log })
       results.push(result)
       console.log(`\n${resultText(result)}\n`)
       const before = baseline.find((old) => old.scenario === scenario.name)
@@ -73,7 +74,7 @@ async function run(scenario: Scenario, bench: Bench): Promise<Result> {
 try {
   const args = process.argv.slice(2)
   process.exitCode = await (args[0] === 'peers'
-    ? main([...peerScenarios, grpcProxies], args.slice(1))
+    ? main([endToEnd, ...peerScenarios, grpcProxies], args.slice(1))
     : main(scenarios, args))
 } catch (error) {
   console.error(errorMessage(error))

@@ -14,10 +14,9 @@ export interface Result extends Measured {
   /** CPU steal time during the run, where the platform reports it. */
   readonly stolenPercent?: number | undefined
   readonly skipped?: string
-  readonly failed?: string
 }
 
-export function environmentText({ environment, stolenPercent, isQuick }: Result): string {
+export function environmentText({ environment, stolenPercent, isQuick }: Pick<Result, 'environment' | 'stolenPercent' | 'isQuick'>): string {
   return [
     `commit ${environment.commit}`,
     machineText(environment),
@@ -31,9 +30,10 @@ export function environmentText({ environment, stolenPercent, isQuick }: Result)
 export function resultText(result: Result): string {
   const { scenario, metrics, notes, skipped, failed } = result
   if (skipped !== undefined) return `${scenario}: SKIPPED: ${skipped}`
-  if (failed !== undefined) return `${scenario}: FAILED: ${failed}`
+  const failure = failed === undefined ? [] : [`${scenario}: FAILED: ${failed}`]
+  if (failed !== undefined && metrics.length === 0) return failure.join('')
   const rows = metrics.map((metric) => [metric.name, `${spreadText(metric)}, n=${metric.values.length}`] as const)
-  return [`${scenario}: ${environmentText(result)}`, twoColumns(rows), ...notes].join('\n')
+  return [`${scenario}: ${environmentText(result)}`, twoColumns(rows), ...notes, ...failure].join('\n')
 }
 
 export function twoColumns(rows: readonly (readonly [string, string])[]): string {

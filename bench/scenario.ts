@@ -1,6 +1,7 @@
 /** The interface between the benchmark runner and its scenarios. */
 import type { Chart } from '../src/tools/report/chart.ts'
 import type { Children } from './children.ts'
+import type { Settings } from './options.ts'
 
 export interface Metric {
   readonly name: string
@@ -14,6 +15,8 @@ export interface Measured {
   /** Conditions and failures that the metrics do not show. */
   readonly notes: readonly string[]
   readonly plots?: readonly Chart[]
+  /** Set if a part of the scenario failed. The metrics cover the other parts. */
+  readonly failed?: string
 }
 
 export interface Skipped {
@@ -32,6 +35,7 @@ export interface Bench {
   readonly log: (line: string) => void
   readonly children: Children
   readonly soakMinutes: number
+  readonly settings: Settings
 }
 
 export interface Scenario {

@@ -4,7 +4,6 @@ import java.util.List;
 import java.util.Locale;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.atomic.AtomicLong;
-import java.util.concurrent.atomic.AtomicLongArray;
 import java.util.concurrent.locks.LockSupport;
 import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
 import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
@@ -32,11 +31,7 @@ public final class StockLoad {
     private static int stored = 0;
 
     public static void main(String[] args) throws Exception {
-        DefaultMQProducer producer = new DefaultMQProducer("stock_load");
-        producer.setNamesrvAddr(args[0]);
-        producer.setCompressMsgBodyOverHowmuch(Integer.MAX_VALUE);
-        producer.setSendMsgTimeout((int) SEND_TIMEOUT_MS);
-        producer.start();
+        DefaultMQProducer producer = startProducer(args[0]);
         try {
             makeTopic(producer, args[1]);
             for (String text : Arrays.copyOfRange(args, 2, args.length)) {
@@ -50,8 +45,17 @@ public final class StockLoad {
         System.exit(0);
     }
 
+    static DefaultMQProducer startProducer(String namesrv) throws Exception {
+        DefaultMQProducer producer = new DefaultMQProducer("stock_load");
+        producer.setNamesrvAddr(namesrv);
+        producer.setCompressMsgBodyOverHowmuch(Integer.MAX_VALUE);
+        producer.setSendMsgTimeout((int) SEND_TIMEOUT_MS);
+        producer.start();
+        return producer;
+    }
+
     /** The first send creates the topic. A broker that has just started may reject a few attempts. */
-    private static void makeTopic(DefaultMQProducer producer, String topic) throws Exception {
+    static void makeTopic(DefaultMQProducer producer, String topic) throws Exception {
         long end = System.currentTimeMillis() + READY_WITHIN_MS;
         for (;;) {
             try {
@@ -228,44 +232,6 @@ public final class StockLoad {
         private void recordResult(SendResult result, long due) {
             if (result.getSendStatus() == SendStatus.SEND_OK) meter.record(System.nanoTime() - due);
             else meter.failed.incrementAndGet();
-        }
-    }
-
-    /** A latency histogram with 1/64 precision. It stores microseconds and reports milliseconds. */
-    private static final class Meter {
-        private static final int SUB = 64;
-        final AtomicLong failed = new AtomicLong();
-        private final AtomicLongArray buckets = new AtomicLongArray(SUB * 40);
-
-        void record(long nanos) {
-            long micros = Math.max(0, nanos / 1_000);
-            int shift = Math.max(0, 64 - Long.numberOfLeadingZeros(micros) - 7);
-            buckets.incrementAndGet(Math.min(buckets.length() - 1, shift * SUB + (int) (micros >> shift)));
-        }
-
-        long count() {
-            long sum = 0;
-            for (int i = 0; i < buckets.length(); i++) sum += buckets.get(i);
-            return sum;
-        }
-
-        /** The upper bound of the bucket that contains the quantile. */
-        double at(double share) {
-            long wanted = Math.max(1, (long) Math.ceil(count() * share));
-            long sum = 0;
-            for (int i = 0; i < buckets.length(); i++) {
-                sum += buckets.get(i);
-                if (sum >= wanted) return upper(i) / 1e3;
-            }
-            return 0;
-        }
-
-        private static double upper(int index) {
-            // Values below 128 have one bucket each; every higher power of two has 64 buckets.
-            if (index < 2 * SUB) return index;
-            int shift = index / SUB - 1;
-            long mantissa = index - (long) shift * SUB;
-            return (double) ((mantissa + 1) << shift);
         }
     }
 }

@@ -1,6 +1,6 @@
 // Load generator for NATS JetStream. Arguments: SERVERS STREAM WORKLOAD…, each workload as
 // bench/load/workload.ts writes it. Creates the stream (R3, file storage), prints a JSON line when a workload's
-// measured phase begins, and one with the result when it ends.
+// measured phase begins, and one with the result when it ends. With SERVERS alone, runs end-to-end.go.
 package main
 
 import (
@@ -89,6 +89,10 @@ func upper(index int) float64 {
 }
 
 func main() {
+	if len(os.Args) == 2 {
+		endToEnd(os.Args[1])
+		return
+	}
 	servers, stream := os.Args[1], os.Args[2]
 	subject := stream + ".load"
 	makeStream(servers, stream, subject)
@@ -123,7 +127,7 @@ func makeStream(servers, stream, subject string) {
 func connect(servers string, pending int) (jetstream.JetStream, *nats.Conn) {
 	nc, err := nats.Connect(servers, nats.MaxReconnects(-1))
 	check(err)
-	js, err := jetstream.New(nc, jetstream.WithPublishAsyncMaxPending(pending))
+	js, err := jetstream.New(nc, jetstream.WithPublishAsyncMaxPending(pending), jetstream.WithPublishAsyncTimeout(10*time.Second))
 	check(err)
 	return js, nc
 }

@@ -1,14 +1,19 @@
-/** Builds the load generator for the stock Java client (`bench/java/StockLoad.java`). */
+/** Builds the load generators in `bench/java`. */
 import { join } from 'node:path'
-import { missingTool, programClassPath } from '../../testkit/java/maven.ts'
+import { missingTool, programClassPath, type Release } from '../../testkit/java/maven.ts'
 import { cacheDirectory, checkout } from '../../testkit/paths.ts'
 import type { LoadCommand } from '../load/load-process.ts'
+import { QUIET_SLF4J } from './java-server.ts'
+
+/** The send and consume generator for the stock Java client. */
+export const javaLoad = (): Promise<LoadCommand> => javaProgram('client-5.5', 'StockLoad', 'Meter')
 
 /** Rejects if a JDK or Maven is missing or the dependencies cannot be downloaded. */
-export async function javaLoad(): Promise<LoadCommand> {
+export async function javaProgram(release: Release, main: string, ...shared: string[]): Promise<LoadCommand> {
   const missing = await missingTool()
   if (missing !== undefined) throw new Error(`${missing} is not installed`)
-  const path = await programClassPath('client-5.5', join(checkout, 'bench/java/StockLoad.java'))
-  const jvm = ['-Xms256m', '-Xmx512m', `-Duser.home=${cacheDirectory('home')}`, '-Drocketmq.client.logUseSlf4j=false']
-  return { command: 'java', args: [...jvm, '-cp', path, 'StockLoad'] }
+  const source = (name: string): string => join(checkout, `bench/java/${name}.java`)
+  const path = await programClassPath(release, source(main), ...shared.map(source))
+  const jvm = ['-Xms256m', '-Xmx512m', `-Duser.home=${cacheDirectory('home')}`, '-Drocketmq.client.logUseSlf4j=false', QUIET_SLF4J]
+  return { command: 'java', args: [...jvm, '-cp', path, main] }
 }

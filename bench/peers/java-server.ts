@@ -1,9 +1,9 @@
-/** Starts stock RocketMQ servers with a fixed heap size. */
+/** Starts RocketMQ and Kafka servers with a fixed heap size. */
 import type { ChildProcess } from 'node:child_process'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { connect } from 'node:net'
 import { join } from 'node:path'
-import { classPath } from '../../testkit/java/maven.ts'
+import { classPath, type Release } from '../../testkit/java/maven.ts'
 import { eventually } from '../children.ts'
 import type { RunContext } from './contender.ts'
 
@@ -14,6 +14,7 @@ export const OPENS = [
   'java.base/java.lang',
   'java.base/java.util',
 ].flatMap((name) => ['--add-opens', `${name}=ALL-UNNAMED`])
+export const QUIET_SLF4J = '-Dorg.slf4j.simpleLogger.defaultLogLevel=error'
 const OUTPUT_TAIL_CHARS = 8_192
 const WITHIN_MS = 180_000
 const EVERY_MS = 100
@@ -23,17 +24,21 @@ export interface JavaServer {
   output(): string
 }
 
-/** Runs `main -c FILE` with these properties, using `dir/name` as its home directory. */
+/** Runs `main` with these properties in a file, using `dir/name` as its home directory. */
 export async function startJavaServer(
   { dir, children }: RunContext,
   server: {
     readonly name: string
     readonly main: string
+    /** Default: RocketMQ. */
+    readonly release?: Release
+    /** Default: `-c FILE`. */
+    readonly args?: (file: string) => readonly string[]
     readonly heapMegabytes: number
     readonly properties: Readonly<Record<string, string | number>>
   },
 ): Promise<JavaServer> {
-  const { name, main, heapMegabytes, properties } = server
+  const { name, main, heapMegabytes, properties, release = 'server-5.5' } = server
   const home = join(dir, name)
   mkdirSync(join(home, 'conf'), { recursive: true })
   const file = join(home, 'server.properties')
@@ -44,7 +49,8 @@ export async function startJavaServer(
       .join(''),
   )
   const heap = [`-Xms${heapMegabytes}m`, `-Xmx${heapMegabytes}m`, '-XX:+UseG1GC', '-XX:-UseBiasedLocking']
-  const args = [...heap, ...OPENS, `-Duser.home=${home}`, '-cp', await classPath('server-5.5'), main, '-c', file]
+  const jvm = [...heap, ...OPENS, QUIET_SLF4J, `-Duser.home=${home}`, '-cp', await classPath(release)]
+  const args = [...jvm, main, ...(server.args?.(file) ?? ['-c', file])]
   const child = children.start('java', args, {
     cwd: home,
     env: { ...process.env, ROCKETMQ_HOME: home, NAMESRV_ADDR: '' },

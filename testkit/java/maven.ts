@@ -21,6 +21,7 @@ export type Release =
   | 'tools-4.9'
   | 'server-5.5'
   | 'proxy-5.5'
+  | 'kafka-4.4'
 
 /** The first Java tool that is missing on this machine, or undefined. */
 export async function missingTool(): Promise<string | undefined> {
@@ -61,17 +62,18 @@ export function driverClassPath(release: Release, program: 'Driver' | 'Admin' = 
   return programClassPath(release, join(javaSources, `${program}.java`))
 }
 
-/** Compiles a single-file program against a release if it has changed. Returns the class path to run it with. */
-export async function programClassPath(release: Release, source: string): Promise<string> {
+/** Compiles a program and its `shared` source files against a release if it has changed. Returns the class path to run it with. */
+export async function programClassPath(release: Release, source: string, ...shared: string[]): Promise<string> {
   const jars = await classPath(release)
-  const digest = createHash('sha256').update(readFileSync(source)).update(jars).digest('hex').slice(0, 12)
+  const sources = [source, ...shared]
+  const digest = createHash('sha256').update(Buffer.concat(sources.map((file) => readFileSync(file)))).update(jars).digest('hex').slice(0, 12)
   const directory = cacheDirectory(join('driver', `${release}-${basename(source, '.java')}-${digest}`))
   // Rename the output into place, because another scenario or process may be compiling the same program.
   const classes = join(directory, 'classes')
   if (!existsSync(classes)) {
     const staging = mkdtempSync(join(directory, 'made-'))
     const jvm = SHORT_LIVED.map((option) => `-J${option}`)
-    await run('javac', [...jvm, '-nowarn', '-encoding', 'UTF-8', '-d', staging, '-cp', jars, source])
+    await run('javac', [...jvm, '-nowarn', '-encoding', 'UTF-8', '-d', staging, '-cp', jars, ...sources])
     try {
       renameSync(staging, classes)
     } catch (error) {

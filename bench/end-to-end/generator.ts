@@ -1,0 +1,77 @@
+/**
+ * Controls an end-to-end load generator: one process with a producer and a consumer. Its argument is the system's address.
+ * It reads one command per line and answers each with a `Window` as one line of JSON:
+ *
+ * | Command | Effect |
+ * | --- | --- |
+ * | `open TOPIC MODE` | Creates a topic and replaces the consumer with one for that topic |
+ * | `start BYTES RATE IN_FLIGHT` | Starts sending; a rate of 0 is a closed loop |
+ * | `report` | None |
+ * | `stop` | Stops sending and waits for the sends in flight |
+ *
+ * A body starts with the time at which the message was due, from which the handler computes its latency.
+ */
+import type { ChildProcess } from 'node:child_process'
+import { createInterface } from 'node:readline'
+import * as z from 'zod/mini'
+import type { Children } from '../children.ts'
+import type { LoadCommand } from '../load/load-process.ts'
+
+/** What happened since the previous answer. */
+export const Window = z.object({
+  seconds: z.number(),
+  acknowledged: z.number(),
+  failed: z.number(),
+  delivered: z.number(),
+  /** Acknowledged minus delivered messages since `open`. */
+  backlog: z.number(),
+  /** Publish-to-handler latency in milliseconds. */
+  p50: z.number(),
+  p99: z.number(),
+})
+export type Window = z.infer<typeof Window>
+
+const ANSWER_TIMEOUT_MS = 150_000
+const STDERR_TAIL_CHARS = 4_096
+
+export class Generator {
+  readonly #child: ChildProcess
+  readonly #lines: AsyncIterator<string>
+  #stderr = ''
+
+  constructor(children: Children, { command, args }: LoadCommand, address: string) {
+    const child = children.start(command, [...args, address], { stdio: 'pipe' })
+    if (child.stdout === null) throw new Error('the load generator has no stdout')
+    this.#child = child
+    this.#lines = createInterface({ input: child.stdout })[Symbol.asyncIterator]()
+    const record = (output: unknown): void => {
+      this.#stderr = (this.#stderr + String(output)).slice(-STDERR_TAIL_CHARS)
+    }
+    child.on('error', record)
+    child.stdin?.on('error', record)
+    child.stderr?.on('data', record)
+  }
+
+  get pid(): number {
+    return this.#child.pid ?? 0
+  }
+
+  /** Rejects with the generator's stderr if it exits or hangs. */
+  async run(...words: readonly (string | number)[]): Promise<Window> {
+    const command = words.join(' ')
+    const timer = setTimeout(() => this.kill(), ANSWER_TIMEOUT_MS)
+    try {
+      this.#child.stdin?.write(`${command}\n`)
+      for (let line = await this.#lines.next(); line.done !== true; line = await this.#lines.next()) {
+        if (line.value.startsWith('{"')) return Window.parse(JSON.parse(line.value))
+      }
+      throw new Error(`the load generator did not answer "${command}": ${this.#stderr.trim()}`)
+    } finally {
+      clearTimeout(timer)
+    }
+  }
+
+  kill(): void {
+    this.#child.kill('SIGKILL')
+  }
+}

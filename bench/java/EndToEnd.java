@@ -1,0 +1,104 @@
+import java.io.BufferedReader;
+import java.io.InputStreamReader;
+import java.nio.ByteBuffer;
+import java.util.Arrays;
+import java.util.Locale;
+import java.util.Random;
+import java.util.concurrent.Semaphore;
+import java.util.concurrent.atomic.AtomicLong;
+import java.util.concurrent.locks.LockSupport;
+
+/** An end-to-end load generator with the protocol of {@code bench/end-to-end/generator.ts}. Subclasses add the client. */
+abstract class EndToEnd {
+    private final byte[] text = new byte[8 << 20];
+    private final AtomicLong acknowledged = new AtomicLong();
+    private final AtomicLong backlog = new AtomicLong();
+    private final Semaphore free = new Semaphore(0);
+    private volatile Meter meter = new Meter();
+    private volatile boolean sending;
+    private long since = System.nanoTime();
+    private Thread sender;
+    private int inFlight;
+
+    /** Creates the topic and replaces the consumer. */
+    abstract void open(String topic, String mode) throws Exception;
+
+    /** Sends asynchronously. Unless it throws, {@link #sent} must be called once. */
+    abstract void send(byte[] body) throws Exception;
+
+    final void sent(boolean succeeded) {
+        if (succeeded) {
+            acknowledged.incrementAndGet();
+            backlog.incrementAndGet();
+        } else meter.failed.incrementAndGet();
+        free.release();
+    }
+
+    /** Ignores short bodies, which are sent to create a topic. */
+    final void received(byte[] body) {
+        if (body.length < Long.BYTES) return;
+        meter.record(System.nanoTime() - ByteBuffer.wrap(body).getLong());
+        backlog.decrementAndGet();
+    }
+
+    /** Executes commands until stdin closes. Always exits the JVM, which client threads would keep alive. */
+    final void serve() {
+        Random random = new Random();
+        for (int i = 0; i < text.length; i++) text[i] = (byte) Character.forDigit(random.nextInt(16), 16);
+        try (BufferedReader input = new BufferedReader(new InputStreamReader(System.in))) {
+            for (String line; (line = input.readLine()) != null; report()) {
+                String[] words = line.split(" ");
+                if (words[0].equals("open")) {
+                    open(words[1], words[2]);
+                    backlog.set(0);
+                }
+                if (words[0].equals("start")) start(Integer.parseInt(words[1]), Long.parseLong(words[2]), Integer.parseInt(words[3]));
+                if (words[0].equals("stop")) stop();
+            }
+        } catch (Exception e) {
+            e.printStackTrace();
+            System.exit(1);
+        }
+        System.exit(0);
+    }
+
+    private void start(int bytes, long rate, int limit) {
+        inFlight = limit;
+        free.release(limit);
+        sending = true;
+        sender = new Thread(() -> {
+            long first = System.nanoTime();
+            for (long sequence = 0; sending; sequence++) {
+                long due = rate == 0 ? 0 : first + sequence * 1_000_000_000L / rate;
+                while (rate > 0 && due - System.nanoTime() > 0) LockSupport.parkNanos(due - System.nanoTime());
+                free.acquireUninterruptibly();
+                int from = (int) (sequence * bytes % (text.length - bytes));
+                byte[] body = Arrays.copyOfRange(text, from, from + bytes);
+                ByteBuffer.wrap(body).putLong(rate == 0 ? System.nanoTime() : due);
+                try {
+                    send(body);
+                } catch (Exception e) {
+                    sent(false);
+                }
+            }
+        });
+        sender.start();
+    }
+
+    private void stop() throws InterruptedException {
+        sending = false;
+        sender.join();
+        free.acquire(inFlight);
+    }
+
+    private void report() {
+        Meter last = meter;
+        meter = new Meter();
+        long now = System.nanoTime();
+        System.out.println(String.format(Locale.ROOT,
+            "{\"seconds\":%.6f,\"acknowledged\":%d,\"failed\":%d,\"delivered\":%d,\"backlog\":%d,\"p50\":%.3f,\"p99\":%.3f}",
+            (now - since) / 1e9, acknowledged.getAndSet(0), last.failed.get(), last.count(), backlog.get(), last.at(0.5), last.at(0.99)));
+        System.out.flush();
+        since = now;
+    }
+}

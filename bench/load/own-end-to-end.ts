@@ -1,0 +1,80 @@
+/** End-to-end load generator for the RaftMQ client, with the protocol of `end-to-end/generator.ts`. Modes: pull, pop. */
+import { randomBytes } from 'node:crypto'
+import { createInterface } from 'node:readline'
+import { Admin, PopConsumer, Producer, PushConsumer, type ReceivedMessage } from '../../src/client/index.ts'
+import { systemClock as clock } from '../../src/lib/clock.ts'
+import { LatencyMeter } from '../../src/tools/load/latency.ts'
+import { closedLoop, type Loop, openLoop, type Start } from '../../src/tools/load/rate.ts'
+import type { Window } from '../end-to-end/generator.ts'
+
+/** A POP consumer holds this many messages until their acknowledgements are replicated. */
+const POP_CONCURRENCY = 16_384
+/** Hexadecimal digits, so that bodies compress to no less than half. */
+const text = Buffer.from(randomBytes(4 * 1024 * 1024).toString('hex'))
+
+const [namesrv = ''] = process.argv.slice(2)
+const admin = new Admin({ namesrv })
+const producer = new Producer({ namesrv, group: 'end_to_end', compressOverBytes: Infinity })
+const latency = new LatencyMeter()
+let consumer: PushConsumer | PopConsumer | undefined
+let loop: Loop | undefined
+let topic = ''
+let [acknowledged, failed, backlog] = [0, 0, 0]
+let sinceMs = clock.monotonicMs()
+
+await producer.start()
+for await (const line of createInterface({ input: process.stdin })) {
+  const [command, ...args] = line.split(' ')
+  if (command === 'open') await open(args)
+  if (command === 'start') start(args.map(Number))
+  if (command === 'stop') await loop?.stop()
+  process.stdout.write(`${JSON.stringify(takeWindow())}\n`)
+}
+process.exit(0)
+
+async function open([name = '', mode]: readonly string[]): Promise<void> {
+  await consumer?.close()
+  topic = name
+  backlog = 0
+  await admin.createTopic({ topic, queues: 4 })
+  const options = { namesrv, group: topic, from: 'first' } as const
+  consumer = mode === 'pop' ? new PopConsumer({ ...options, concurrency: POP_CONCURRENCY }) : new PushConsumer(options)
+  await consumer.subscribe(topic).run(({ body }: ReceivedMessage) => {
+    latency.record(clock.monotonicMs() - body.readDoubleBE(0))
+    backlog--
+  })
+}
+
+function start([bytes = 0, ratePerSecond = 0, inFlight = 0]: readonly number[]): void {
+  const send: Start = (sequence, dueMs, done) => {
+    const from = (sequence * bytes) % (text.length - bytes)
+    const body = Buffer.allocUnsafe(bytes)
+    text.copy(body, 0, from, from + bytes)
+    body.writeDoubleBE(dueMs, 0)
+    producer.sendCallback({ topic, body }, (error) => {
+      if (error === undefined) {
+        acknowledged++
+        backlog++
+        return done()
+      }
+      failed++
+      // A failure can be synchronous, and the closed loop would spin.
+      clock.after(1, done)
+    })
+  }
+  loop =
+    ratePerSecond === 0
+      ? closedLoop({ clock, inFlight, start: send })
+      : openLoop({ clock, ratePerSecond, maxInFlight: inFlight, start: send })
+}
+
+function takeWindow(): Window {
+  const nowMs = clock.monotonicMs()
+  const { p50, p99 } = latency.summary()
+  const window = { seconds: (nowMs - sinceMs) / 1_000, acknowledged, failed, delivered: latency.count, backlog, p50, p99 }
+  latency.reset()
+  sinceMs = nowMs
+  acknowledged = 0
+  failed = 0
+  return window
+}
