@@ -20,6 +20,7 @@ import {
   MessageStore,
   nodeBootId,
   nodeFileSystem,
+  corruptTimerIndex,
   openLevelDatabase,
   recoverableDatabase,
   SpaceReserve,
@@ -121,7 +122,7 @@ export async function openNodeState(directory: DataDirectory, deps: NodeStateDep
   const { fileSystem } = directory
   const derived = `${directory.path}/derived`
   const staged = `${directory.path}/reset-state`
-  const files = await openFiles(directory, parts)
+  const files = await openFiles(directory, parts, fatal)
   const { tableStore, timers, early, lost, unrecoverable, hardState, trust } = files
   const install = async (): Promise<void> => {
     await installSnapshot({ fileSystem, path: staged, directory: derived, tables: tableStore })
@@ -226,16 +227,22 @@ export interface StateFiles {
   readonly trust: TrustFile
 }
 
-async function openFiles(directory: DataDirectory, parts: BrokerParts): Promise<StateFiles> {
+/** Verifying all rows of the timer index at startup would take time in proportion to the pending timers. */
+const TIMER_ROWS_VERIFIED_AT_STARTUP = 100_000
+
+async function openFiles(
+  directory: DataDirectory,
+  parts: BrokerParts,
+  fatal: (error: Error) => void,
+): Promise<StateFiles> {
   const { fileSystem, path } = directory
-  const openDatabase = recoverableDatabase({
-    open: parts.openDatabase ?? openLevelDatabase,
-    fileSystem,
-    log: parts.log,
-  })
+  const recoverable = (open: typeof openLevelDatabase) =>
+    recoverableDatabase({ open: parts.openDatabase ?? open, fileSystem, log: parts.log })
+  const onFailed = (cause: unknown): void => fatal(corruptTimerIndex(`${path}/timers`, cause))
+  const openTimers = recoverable((at) => openLevelDatabase(at, { afterRows: TIMER_ROWS_VERIFIED_AT_STARTUP, onFailed }))
   return {
-    tableStore: await TableStore.open(`${path}/tables`, openDatabase),
-    timers: await TimerIndex.open(`${path}/timers`, openDatabase),
+    tableStore: await TableStore.open(`${path}/tables`, recoverable(openLevelDatabase)),
+    timers: await TimerIndex.open(`${path}/timers`, openTimers),
     early: await EarlyAckFile.open(fileSystem, `${path}/early`),
     lost: new LostMessages(fileSystem, `${path}/lost`),
     unrecoverable: await UnrecoverableEntries.open(fileSystem, `${path}/given-up`),

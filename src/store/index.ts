@@ -38,7 +38,7 @@ export {
 export { nodeBootId, nodeFileSystem } from './fs/node-file-system.ts'
 export { EXHAUSTION_CODES } from './fs/resource-retry.ts'
 export { SpaceReserve } from './fs/space-reserve.ts'
-export { RemovalWatch, TimerIndex } from './indexes/timer-index.ts'
+export { corruptTimerIndex, RemovalWatch, TimerIndex } from './indexes/timer-index.ts'
 export { MessageStore } from './message-store.ts'
 export type { OpenDatabase } from './metadata/database.ts'
 export { openLevelDatabase } from './metadata/level-database.ts'

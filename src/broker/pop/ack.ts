@@ -54,7 +54,10 @@ export function ackHandlers(deps: AckDeps): Pick<Handlers, 'ack' | 'ackBatch' | 
     async ackBatch({ acks }) {
       if (acks.length === 0) throw brokerError('BROKER_NO_MESSAGE', 'the batch has no acknowledgements')
       if (acks.length > ACKS_MAX || acks.some(({ queueOffsets }) => queueOffsets.length > CHECKPOINT_MESSAGES_MAX)) {
-        throw brokerError('BROKER_INVALID_PARAMETER', `a batch may contain at most ${ACKS_MAX} acknowledgements of ${CHECKPOINT_MESSAGES_MAX} messages each`)
+        throw brokerError(
+          'BROKER_INVALID_PARAMETER',
+          `a batch may contain at most ${ACKS_MAX} acknowledgements of ${CHECKPOINT_MESSAGES_MAX} messages each`,
+        )
       }
       await Promise.all(
         acks.map(({ topic, group, queueId, receipt, queueOffsets }) => {

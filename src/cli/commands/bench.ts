@@ -135,9 +135,7 @@ async function benchConsume(flags: ConsumeFlags, io: ClientIo): Promise<void> {
   if ((await findTopic(flags, io)) === undefined) throw new Error(`topic ${topic} does not exist`)
   const group = flags.group ?? `raftmq_bench_${clock.nowMs().toString(36)}`
   const consumers = Array.from({ length: connections }, () =>
-    new PushConsumer({ namesrv, group, from: 'first', clock, ...io.connectionOptions }).subscribe(
-      topic,
-    ),
+    new PushConsumer({ namesrv, group, from: 'first', clock, ...io.connectionOptions }).subscribe(topic),
   )
   const load = new ConsumeLoad({ clock, consumers })
   try {

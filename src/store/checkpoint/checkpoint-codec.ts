@@ -141,7 +141,7 @@ interface Row {
   tail: Tail | undefined
 }
 
-const EMPTY_ROW = { min: 0, next: 0, minUnitOffset: 0, firstPageIndex: 0, pages: [], pagedTo: 0, tail: undefined }
+const EMPTY_ROW = { min: 0, next: 0, minUnitOffset: 0, firstPageIndex: 0, pagedTo: 0, tail: undefined }
 
 /** Replays checkpoint records into an image. Throws a `RangeError` for a truncated payload. */
 export class CheckpointReader {
@@ -177,7 +177,7 @@ export class CheckpointReader {
     let row = this.#rows.get(number)
     if (reader.u8() === 1) {
       const topic = reader.text()
-      row = { number, topic, queueId: reader.i32(), ...EMPTY_ROW }
+      row = { number, topic, queueId: reader.i32(), pages: [], ...EMPTY_ROW }
       this.#rows.set(number, row)
     }
     if (row === undefined) return false
@@ -188,13 +188,14 @@ export class CheckpointReader {
     const firstPageIndex = reader.u32()
     const listedFrom = reader.u32()
     const count = reader.u32()
-    const kept = row.pages.slice(Math.max(0, firstPageIndex - row.firstPageIndex))
+    // Updated in place: a copy for each delta would take quadratic time for a long queue.
+    const kept = row.pages
+    if (firstPageIndex > row.firstPageIndex) kept.splice(0, firstPageIndex - row.firstPageIndex)
     if (count > 0 && firstPageIndex + kept.length !== listedFrom) {
       if (kept.length > 0) return false
       if (listedFrom !== firstPageIndex) return false
     }
     row.firstPageIndex = firstPageIndex
-    row.pages = kept
     for (let remaining = count; remaining > 0; remaining--) kept.push(reader.u32())
     return readTail(reader, row, previousNext)
   }

@@ -59,7 +59,8 @@ export class TimerIndex {
   #current = new TimerChanges()
   /** Changes being written. They override the disk and are overridden by `#current`. */
   #writing: TimerChanges | undefined
-  #earliestMs = -Infinity
+  readonly #byDue = new ScanStart(byDue)
+  readonly #byOffset = new ScanStart(byOffset)
   readonly #watches = new Set<RemovalWatch>()
 
   private constructor(directory: string, database: Database, persistedIndex: number) {
@@ -91,12 +92,13 @@ export class TimerIndex {
 
   /** A lower bound on the earliest due time. */
   get earliestMs(): number {
-    return this.#earliestMs
+    return this.#byDue.first.dueMs
   }
 
   add(timer: PendingTimer): void {
     this.#current.add(timer)
-    this.#earliestMs = Math.min(this.#earliestMs, timer.dueMs)
+    this.#byDue.add(timer)
+    this.#byOffset.add(timer)
   }
 
   remove(timer: PendingTimer): void {
@@ -113,8 +115,10 @@ export class TimerIndex {
 
   /** The earliest `limit` timers due by `untilMs`, in due order. */
   due(untilMs: number, limit: number): Promise<PendingTimer[]> {
-    const range = { gte: timeKey(this.#earliestMs), lt: timeKey(untilMs + 1) }
-    return this.#list({ range, limit, matches: ({ dueMs }) => dueMs <= untilMs, order: byDue })
+    const matches = ({ dueMs }: PendingTimer): boolean => dueMs <= untilMs
+    return this.#byDue.scan((first) =>
+      this.#list({ range: { gte: dueKey(first), lt: timeKey(untilMs + 1) }, limit, matches, order: byDue }),
+    )
   }
 
   /**
@@ -132,25 +136,20 @@ export class TimerIndex {
     })
   }
 
-  /** Recomputes `earliestMs` after nothing was found due. Calls must not overlap. */
+  /** Recomputes `earliestMs` after nothing was found due. */
   async findEarliest(): Promise<void> {
-    const beforeMs = this.#earliestMs
-    const range = { gte: timeKey(beforeMs), lt: 'u' }
-    // Timers added during the scan lower this. If the read fails, the old bound is restored.
-    this.#earliestMs = Infinity
-    let foundMs = beforeMs
-    try {
-      const [first] = await this.#list({ range, limit: 1, matches: () => true, order: byDue })
-      foundMs = first?.dueMs ?? Infinity
-    } finally {
-      this.#earliestMs = Math.min(this.#earliestMs, foundMs)
-    }
+    await this.#byDue.scan(async (first) => {
+      const range = { gte: dueKey(first), lt: 'u' }
+      return [...(await this.#list({ range, limit: 1, matches: () => true, order: byDue })), AFTER_ALL]
+    })
   }
 
   /** The first `limit` timers whose records precede `offset`, in log order. */
   before(offset: number, limit: number): Promise<PendingTimer[]> {
-    const range = { gte: offsetKey(0), lt: offsetKey(offset) }
-    return this.#list({ range, limit, matches: (timer) => timer.offset < offset, order: byOffset })
+    return this.#byOffset.scan((first) => {
+      const range = { gte: offsetKey(first.offset), lt: offsetKey(offset) }
+      return this.#list({ range, limit, matches: (timer) => timer.offset < offset, order: byOffset })
+    })
   }
 
   /** Captures the changes up to entry `index` and returns a function that writes them. Unwritten changes carry over. */
@@ -173,17 +172,12 @@ export class TimerIndex {
     this.#persistedIndex = 0
     this.#current = new TimerChanges()
     this.#writing = undefined
-    this.#earliestMs = -Infinity
+    this.#byDue.add(BEFORE_ALL)
+    this.#byOffset.add(BEFORE_ALL)
   }
 
   close(): Promise<void> {
     return this.#database.close()
-  }
-
-  /** Builds the error for corrupt rows, which persists until the directory is deleted. */
-  #corruptionError(cause: unknown): Error {
-    const message = `the timer index in ${this.#directory} is corrupt (${errorMessage(cause)}): restart this node to rebuild it from the log`
-    return storeErrors.create('STORE_UNREADABLE', message, cause)
   }
 
   async #write(changes: readonly DatabaseChange[]): Promise<void> {
@@ -195,6 +189,8 @@ export class TimerIndex {
   }
 
   async #list({ range, limit, candidates = allAdded, matches, order }: TimerQuery): Promise<PendingTimer[]> {
+    const { verifying } = this.#database
+    if (verifying !== undefined) await verifying
     // Capture the layers now; later removals are tracked by a `RemovalWatch`.
     const layers = this.#writing === undefined ? [this.#current] : [this.#current, this.#writing]
     const found: PendingTimer[] = []
@@ -212,11 +208,17 @@ export class TimerIndex {
         if (++fromDisk >= limit) break
       }
     } catch (cause) {
-      throw CORRUPTION_CODES.has(errorCode(cause) ?? '') ? this.#corruptionError(cause) : cause
+      throw CORRUPTION_CODES.has(errorCode(cause) ?? '') ? corruptTimerIndex(this.#directory, cause) : cause
     }
     found.sort(order)
     return found.slice(0, limit)
   }
+}
+
+/** Builds the error for corrupt rows, which persists until the node restarts. */
+export function corruptTimerIndex(directory: string, cause: unknown): Error {
+  const message = `the timer index in ${directory} is corrupt (${errorMessage(cause)}): restart this node to rebuild it from the log`
+  return storeErrors.create('STORE_UNREADABLE', message, cause)
 }
 
 /** LevelDB error codes for unreadable or corrupt rows. */
@@ -225,6 +227,45 @@ const CORRUPTION_CODES: ReadonlySet<string> = new Set(['LEVEL_CORRUPTION', 'LEVE
 const allAdded = (changes: TimerChanges): Iterable<PendingTimer> => changes.added
 const byDue = (a: PendingTimer, b: PendingTimer): number => a.dueMs - b.dueMs || a.offset - b.offset
 const byOffset = (a: PendingTimer, b: PendingTimer): number => a.offset - b.offset
+
+const BEFORE_ALL: PendingTimer = { dueMs: -Infinity, offset: 0, keyHash: 0 }
+const AFTER_ALL: PendingTimer = { dueMs: Infinity, offset: Infinity, keyHash: 0 }
+/** Due times before 1970 share the key of time 0, where offsets are therefore not in due order. */
+const dueKey = ({ dueMs, offset }: PendingTimer): string =>
+  dueMs === Infinity ? 'u' : timeKey(dueMs, dueMs > 0 ? offset : 0)
+
+/**
+ * A lower bound on the pending timers in one order. Scans start there, because passing all removed timers again for
+ * each batch would take quadratic time.
+ */
+class ScanStart {
+  first = BEFORE_ALL
+  readonly #order: TimerQuery['order']
+  /** This bound, and for each running scan the first timer added since it began. */
+  readonly #bounds = new Set<{ first: PendingTimer }>([this])
+
+  constructor(order: TimerQuery['order']) {
+    this.#order = order
+  }
+
+  add(timer: PendingTimer): void {
+    for (const bound of this.#bounds) if (this.#order(timer, bound.first) < 0) bound.first = timer
+  }
+
+  /** `list` must return the first pending timers, in order. Scans may overlap. */
+  async scan(list: (first: PendingTimer) => Promise<PendingTimer[]>): Promise<PendingTimer[]> {
+    const added = { first: AFTER_ALL }
+    this.#bounds.add(added)
+    try {
+      const found = await list(this.first)
+      const [first] = found
+      if (first !== undefined) this.first = this.#order(added.first, first) < 0 ? added.first : first
+      return found
+    } finally {
+      this.#bounds.delete(added)
+    }
+  }
+}
 
 /** Approximate memory per entry. */
 const ENTRY_BYTES = 200

@@ -6,12 +6,12 @@
  * are missing, stale or resurrected. A database written before checksums existed gets one with its next batch.
  */
 import { existsSync } from 'node:fs'
-import { writeFile } from 'node:fs/promises'
+import { rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { crc32 } from 'node:zlib'
 import { Level } from 'level'
-import { corruption, type Database, type DatabaseChange, type OpenDatabase } from './database.ts'
-import { errorMessage } from '../../lib/errors.ts'
+import { corruption, type Database, type DatabaseChange } from './database.ts'
+import { errorMessage, toError } from '../../lib/errors.ts'
 import { PRIVATE_FILE, restrictFilesIn } from '../../lib/private-files.ts'
 
 const KEYS_PER_BATCH = 4096
@@ -19,6 +19,18 @@ const KEYS_PER_BATCH = 4096
 const CHECKSUM_KEY = '!checksum'
 /** An empty file that distinguishes a lost checksum row from a database that never had one. */
 const MARKER = 'CHECKSUMMED'
+/** An empty file that makes the next open verify every row first, because something failed during a late verification. */
+const SUSPECT = 'SUSPECT'
+/** Small, so that verifying does not delay requests. */
+const KEYS_PER_LATE_BATCH = 512
+
+/** Lets a large database open before all of its rows are verified. */
+export interface LateVerification {
+  /** The number of rows to verify before opening. */
+  readonly afterRows: number
+  /** The remaining rows are corrupt or unreadable. The next open detects that, so the caller must restart. */
+  readonly onFailed: (error: unknown) => void
+}
 
 const rowChecksum = (key: string, value: Buffer | undefined): number =>
   value === undefined ? 0 : crc32(value, crc32(key, value.length))
@@ -32,6 +44,8 @@ class LevelDatabase implements Database {
   #isMarked: boolean
   /** Each batch builds on the checksum of the previous one. */
   #writing: Promise<unknown> = Promise.resolve()
+  #isClosed = false
+  verifying: Promise<void> | undefined = undefined
 
   constructor(level: Level<string, Buffer>) {
     this.#level = level
@@ -46,14 +60,45 @@ class LevelDatabase implements Database {
     return this.#level.iterator({ gte: from, lt: below })
   }
 
-  async verify(): Promise<void> {
+  /** Resolves when every row is verified, or earlier if `late` allows it. */
+  async open(late: LateVerification | undefined): Promise<void> {
+    const suspect = join(this.#level.location, SUSPECT)
+    // The first write to a database without a checksum needs the sum of all rows.
+    if (late === undefined || !this.#isMarked || existsSync(suspect)) {
+      await this.verify()
+      return rm(suspect, { force: true })
+    }
+    return new Promise((resolve, reject) => {
+      const all: Promise<void> = this.verify((rows) => {
+        if (rows < late.afterRows || this.verifying !== undefined) return
+        this.verifying = all
+        resolve()
+      })
+      all.then(
+        () => {
+          this.verifying = undefined
+          resolve()
+        },
+        async (error: unknown) => {
+          if (this.verifying === undefined) return reject(toError(error))
+          if (this.#isClosed) return
+          await this.#markSuspect()
+          late.onFailed(error)
+        },
+      )
+    })
+  }
+
+  async verify(onProgress?: (rows: number) => void): Promise<void> {
+    const batchSize = (): number => (this.verifying === undefined ? KEYS_PER_BATCH : KEYS_PER_LATE_BATCH)
+    let count = 0
     const isMarked = this.#isMarked
     const snapshot = this.#level.snapshot()
     const iterator = this.#level.iterator({ snapshot, highWaterMarkBytes: 1 << 18 })
     let stored: string | undefined
     let sum = 0
     try {
-      for (let rows; (rows = await iterator.nextv(KEYS_PER_BATCH)).length > 0; ) {
+      for (let rows; (rows = await iterator.nextv(batchSize())).length > 0; ) {
         // A scan does not use the indexes and filters of LevelDB's files; lookups and seeks do.
         const found = await this.#level.getMany(
           rows.map(([key]) => key),
@@ -64,6 +109,8 @@ class LevelDatabase implements Database {
           if (key === CHECKSUM_KEY) stored = value.toString()
           else sum = (sum + rowChecksum(key, value)) >>> 0
         }
+        count += rows.length
+        onProgress?.(count)
       }
     } catch (error) {
       // A corrupt block address makes LevelDB read past the end of the file; a bad sector is lost just the same.
@@ -80,7 +127,13 @@ class LevelDatabase implements Database {
   }
 
   write(changes: readonly DatabaseChange[]): Promise<void> {
-    const written = this.#writing.then(() => this.#write(changes))
+    const written = this.#writing
+      .then(() => this.#write(changes))
+      .catch(async (error: unknown) => {
+        // Corruption could otherwise stop the node at every start before the verification reaches it.
+        if (this.verifying !== undefined) await this.#markSuspect()
+        throw error
+      })
     this.#writing = written.catch(() => undefined)
     return written
   }
@@ -97,14 +150,21 @@ class LevelDatabase implements Database {
   }
 
   async close(): Promise<void> {
+    this.#isClosed = true
     await this.#writing
     await this.#level.close()
     await restrictFilesIn(this.#level.location)
   }
 
+  /** If the file cannot be written, the next late verification fails in the same way. */
+  #markSuspect(): Promise<void> {
+    return writeFile(join(this.#level.location, SUSPECT), '', { mode: PRIVATE_FILE }).catch(() => undefined)
+  }
+
   /** Every batch is synced: LevelDB syncs only its current log file, so a later sync would not cover an earlier file. */
   async #write(changes: readonly DatabaseChange[]): Promise<void> {
     if (this.#mustReopen) {
+      await this.verifying
       await this.#level.close()
       await this.#level.open()
     }
@@ -140,13 +200,13 @@ class LevelDatabase implements Database {
 }
 
 /** Reads every row once. Rejects with `LEVEL_CORRUPTION` if they do not match the checksum. */
-export const openLevelDatabase: OpenDatabase = async (directory) => {
+export async function openLevelDatabase(directory: string, late?: LateVerification): Promise<Database> {
   const level = new Level<string, Buffer>(directory, { keyEncoding: 'utf8', valueEncoding: 'buffer' })
   await level.open()
   const database = new LevelDatabase(level)
   try {
     await restrictFilesIn(directory)
-    await database.verify()
+    await database.open(late)
   } catch (error) {
     await level.close()
     throw error

@@ -114,6 +114,42 @@ describe('the timer index', () => {
     await index.close()
   })
 
+  test.each(['due', 'before'] as const)('does not scan removed timers again (%s)', async (method) => {
+    let rows = 0
+    const index = await TimerIndex.open(temporaryDirectory(), async (path) => {
+      const level = await openLevelDatabase(path)
+      const all = level.rows.bind(level)
+      return Object.assign(level, {
+        async *rows(from: string, below: string) {
+          for await (const row of all(from, below)) {
+            rows++
+            yield row
+          }
+        },
+      })
+    })
+    for (let at = 0; at < 500; at++) index.add(sameDueTimer(at))
+    await index.capture(1)()
+    let removed = 0
+    for (let batch; (batch = await index[method](1e9, 10)).length > 0; removed += batch.length) {
+      for (const timer of batch) index.remove(timer)
+    }
+    expect(removed).toBe(500)
+    expect(rows).toBeLessThan(1_100)
+    await index.close()
+  })
+
+  test('finds an earlier timer that was added during a scan', async () => {
+    const index = await TimerIndex.open(temporaryDirectory(), openLevelDatabase)
+    index.add({ dueMs: 9, offset: 100, keyHash: 1 })
+    const scan = index.due(100, 10)
+    index.add({ dueMs: 5, offset: 200, keyHash: 1 })
+    await index.capture(1)()
+    await scan
+    expect((await index.due(100, 10)).map(({ dueMs }) => dueMs)).toEqual([5, 9])
+    await index.close()
+  })
+
   test('explains how to rebuild it when it is corrupt', async () => {
     const directory = '/data/timers'
     const index = await TimerIndex.open(directory, () =>

@@ -4,12 +4,14 @@ import { Level } from 'level'
 import { expect, test } from 'vitest'
 import { present } from '../../../src/lib/assert.ts'
 import { errorCode } from '../../../src/lib/errors.ts'
+import { TimerIndex } from '../../../src/store/indexes/timer-index.ts'
 import type { DatabaseChange } from '../../../src/store/metadata/database.ts'
 import { openLevelDatabase } from '../../../src/store/metadata/level-database.ts'
 import { TableStore } from '../../../src/store/metadata/table-store.ts'
 import { rowsAdded, timerOf } from '../../../src/store/metadata/timer-rows.ts'
 import { opened } from '../../support/open.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
+import { until } from '../../support/until.ts'
 
 const put = (key: string, value: string): DatabaseChange => ({ type: 'put', key, value: Buffer.from(value) })
 
@@ -105,3 +107,29 @@ test('timer rows are verified when they are read; rows without a checksum are ac
     expect(() => timerOf(row.key, Buffer.concat([Buffer.from('1'), row.value]))).toThrow('checksum')
   }
 })
+
+test.each([false, true])(
+  'a timer index opens early, but is not read until it is verified (corrupt: %s)',
+  async (isCorrupt) => {
+    const directory = temporaryDirectory()
+    const timers = Array.from({ length: 2_000 }, (_, at) => ({ dueMs: 1 + at, offset: 100 * at, keyHash: at }))
+    await write(directory, timers.flatMap(rowsAdded))
+    if (isCorrupt) {
+      const level = new Level(directory)
+      await level.del(present(rowsAdded(present(timers[0], 'a timer'))[0], 'a row').key)
+      await level.close()
+    }
+    const failures: unknown[] = []
+    const late = { afterRows: 1, onFailed: (error: unknown) => void failures.push(error) }
+    const database = await openLevelDatabase(directory, late)
+    expect(database.verifying).toBeDefined()
+    const index = await TimerIndex.open(directory, () => Promise.resolve(database))
+    const first = index.due(1e9, 1).catch(errorCode)
+    await database.write([put('z', 'written meanwhile')])
+    expect(await first).toEqual(isCorrupt ? 'LEVEL_CORRUPTION' : [timers[0]])
+    await until('the outcome', () => failures.length === Number(isCorrupt))
+    await index.close()
+    const reopened = await openLevelDatabase(directory, late).then((again) => again.close(), errorCode)
+    expect(reopened).toBe(isCorrupt ? 'LEVEL_CORRUPTION' : undefined)
+  },
+)
