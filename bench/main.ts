@@ -34,7 +34,15 @@ async function main(available: readonly Scenario[], args: readonly string[]): Pr
   let hasFailed = false
   try {
     for (const scenario of available.filter(({ name }) => options.only.includes(name))) {
-      const result = await run(scenario, { dir: join(dir, scenario.name), isQuick, rounds, soakMinutes, settings, children, log })
+      const result = await run(scenario, {
+        dir: join(dir, scenario.name),
+        isQuick,
+        rounds,
+        soakMinutes,
+        settings,
+        children,
+        log,
+      })
       results.push(result)
       console.log(`\n${resultText(result)}\n`)
       const before = baseline.find((old) => old.scenario === scenario.name)

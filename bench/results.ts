@@ -16,7 +16,11 @@ export interface Result extends Measured {
   readonly skipped?: string
 }
 
-export function environmentText({ environment, stolenPercent, isQuick }: Pick<Result, 'environment' | 'stolenPercent' | 'isQuick'>): string {
+export function environmentText({
+  environment,
+  stolenPercent,
+  isQuick,
+}: Pick<Result, 'environment' | 'stolenPercent' | 'isQuick'>): string {
   return [
     `commit ${environment.commit}`,
     machineText(environment),

@@ -75,11 +75,20 @@ function lines(points: readonly Point[]): PlotOptions {
     marginTop: 8,
     marginBottom: 44,
     x: scale('offered messages per second', sorted.map(x)),
-    y: scale('ms', sorted.map(({ p99 }) => p99)),
+    y: scale(
+      'ms',
+      sorted.map(({ p99 }) => p99),
+    ),
     marks: [
       line(sorted, { ...position, strokeWidth: 2 }),
-      dot(sorted.filter(({ offered }) => offered > 0), { ...position, fill: 'variant', r: 2 }),
-      dot(sorted.filter(({ offered }) => offered === 0), { ...position, fill: '#fff', r: 4.5, strokeWidth: 2 }),
+      dot(
+        sorted.filter(({ offered }) => offered > 0),
+        { ...position, fill: 'variant', r: 2 },
+      ),
+      dot(
+        sorted.filter(({ offered }) => offered === 0),
+        { ...position, fill: '#fff', r: 4.5, strokeWidth: 2 },
+      ),
     ],
   }
 }

@@ -35,7 +35,12 @@ const raftmq: Contender = {
 export const REFERENCE = 'RaftMQ (fsync)'
 
 export const systems: readonly System[] = [
-  { name: 'raftmq', contender: raftmq, inFlight: 4_096, variants: [{ title: REFERENCE, mode: 'pull', warmSeconds: 10 }] },
+  {
+    name: 'raftmq',
+    contender: raftmq,
+    inFlight: 4_096,
+    variants: [{ title: REFERENCE, mode: 'pull', warmSeconds: 10 }],
+  },
   {
     name: 'raftmq-pop',
     contender: raftmq,

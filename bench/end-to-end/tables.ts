@@ -32,7 +32,15 @@ const failedText = ({ failed }: Point): string => (failed === 0 ? '' : ` (${form
 
 function saturatedTable(points: readonly Point[]): string {
   return markdownTable([
-    ['System', 'Delivered/s', 'Acknowledged/s', 'p50 / p99 (ms)', 'CPU µs per message: nodes + client', 'RSS per node (MB)', 'JIT share of CPU'],
+    [
+      'System',
+      'Delivered/s',
+      'Acknowledged/s',
+      'p50 / p99 (ms)',
+      'CPU µs per message: nodes + client',
+      'RSS per node (MB)',
+      'JIT share of CPU',
+    ],
     ...points.map((point) => [
       point.variant,
       formatNumber(point.delivered),

@@ -71,7 +71,15 @@ function start([bytes = 0, ratePerSecond = 0, inFlight = 0]: readonly number[]):
 function takeWindow(): Window {
   const nowMs = clock.monotonicMs()
   const { p50, p99 } = latency.summary()
-  const window = { seconds: (nowMs - sinceMs) / 1_000, acknowledged, failed, delivered: latency.count, backlog, p50, p99 }
+  const window = {
+    seconds: (nowMs - sinceMs) / 1_000,
+    acknowledged,
+    failed,
+    delivered: latency.count,
+    backlog,
+    p50,
+    p99,
+  }
   latency.reset()
   sinceMs = nowMs
   acknowledged = 0

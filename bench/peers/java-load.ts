@@ -14,6 +14,12 @@ export async function javaProgram(release: Release, main: string, ...shared: str
   if (missing !== undefined) throw new Error(`${missing} is not installed`)
   const source = (name: string): string => join(checkout, `bench/java/${name}.java`)
   const path = await programClassPath(release, source(main), ...shared.map(source))
-  const jvm = ['-Xms256m', '-Xmx512m', `-Duser.home=${cacheDirectory('home')}`, '-Drocketmq.client.logUseSlf4j=false', QUIET_SLF4J]
+  const jvm = [
+    '-Xms256m',
+    '-Xmx512m',
+    `-Duser.home=${cacheDirectory('home')}`,
+    '-Drocketmq.client.logUseSlf4j=false',
+    QUIET_SLF4J,
+  ]
   return { command: 'java', args: [...jvm, '-cp', path, main] }
 }

@@ -1,10 +1,12 @@
 import type { Scenario } from '../scenario.ts'
+import { backlog } from './backlog.ts'
 import { consume } from './consume.ts'
 import { failover } from './failover.ts'
 import { idempotence } from './idempotence.ts'
 import { hop } from './hop.ts'
 import { micro } from './micro.ts'
 import { modes } from './modes.ts'
+import { namesrv } from './namesrv.ts'
 import { overload } from './overload.ts'
 import { send } from './send.ts'
 import { soak } from './soak.ts'
@@ -23,6 +25,8 @@ export const scenarios: readonly Scenario[] = [
   connections,
   start,
   restart,
+  backlog,
+  namesrv,
   failover,
   hop,
   overload,

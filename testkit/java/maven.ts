@@ -66,7 +66,11 @@ export function driverClassPath(release: Release, program: 'Driver' | 'Admin' = 
 export async function programClassPath(release: Release, source: string, ...shared: string[]): Promise<string> {
   const jars = await classPath(release)
   const sources = [source, ...shared]
-  const digest = createHash('sha256').update(Buffer.concat(sources.map((file) => readFileSync(file)))).update(jars).digest('hex').slice(0, 12)
+  const digest = createHash('sha256')
+    .update(Buffer.concat(sources.map((file) => readFileSync(file))))
+    .update(jars)
+    .digest('hex')
+    .slice(0, 12)
   const directory = cacheDirectory(join('driver', `${release}-${basename(source, '.java')}-${digest}`))
   // Rename the output into place, because another scenario or process may be compiling the same program.
   const classes = join(directory, 'classes')
