@@ -58,7 +58,7 @@ export const namesrv: Scenario = {
     )
     const child = children.start(process.execPath, [raftmqProgram(), 'namesrv', '-c', config], { stdio: 'ignore' })
     const { pid = 0 } = child
-    const newClient = (): RemotingClient => new RemotingClient({ clock, log })
+    const newClient = (): RemotingClient => new RemotingClient({ clock, log, connectTimeoutMs: TIMEOUT_MS })
     const reader = newClient()
     const nodes = range(GROUPS).flatMap((group) => range(NODES).map((node) => ({ group, node, client: newClient() })))
     const samples = new Samples()
