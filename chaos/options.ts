@@ -17,7 +17,7 @@ export const USAGE = `npm run chaos -- [options]
   --flush sync|async        flush mode (sync)
   --replication sync|async  replication mode (sync)
   --workload NAME           client to use: ${Object.keys(workloads).join(', ')} (own)
-  --features                also run the scheduled, transactional, POP, retry and ordered workloads
+  --features                also run the scheduled, transactional, POP, retry, ordered and filter workloads
   --seed N                  random seed (default: generated, and shown in the report)
   --rate N                  sends per second (2000)
   --acks N                  acknowledgements before and after each fault (500)

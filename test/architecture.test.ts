@@ -61,7 +61,7 @@ const ioAdapters: readonly (readonly [RegExp, readonly string[]])[] = [
     ['src/net/', 'src/console/http/', 'src/broker/auth/', 'src/gateway/grpc/transport.ts'],
   ],
   [/^level$/, ['src/store/']],
-  [/^node:(child_process|cluster|worker_threads)/, []],
+  [/^node:(child_process|cluster|worker_threads)/, ['src/filter/script/thread-sandbox.ts']],
 ]
 
 const root = new URL('../', import.meta.url)

@@ -4,10 +4,11 @@ import { Delayed } from './delayed.ts'
 import type { Feature, FeatureDeps } from './feature.ts'
 import { Pops } from './pops.ts'
 import { Retries } from './retries.ts'
+import { FilteredMessages } from './script-filters.ts'
 import { Ordered } from './ordered.ts'
 import { Transactions } from './transactions.ts'
 
-export type FeatureName = 'delayed' | 'transactions' | 'pops' | 'retries' | 'ordered'
+export type FeatureName = 'delayed' | 'transactions' | 'pops' | 'retries' | 'ordered' | 'filters'
 
 export interface FeatureKind {
   readonly create: (deps: FeatureDeps) => Feature
@@ -29,6 +30,14 @@ export const features: Readonly<Record<FeatureName, FeatureKind>> = {
   pops: { create: (deps) => new Pops(deps) },
   retries: { create: (deps) => new Retries(deps) },
   ordered: { create: (deps) => new Ordered(deps) },
+  filters: {
+    create: (deps) => new FilteredMessages(deps),
+    // A filter that times out on an overloaded machine would deliver a rejected message.
+    properties: [
+      ['enableScriptFilter', 'true'],
+      ['scriptFilterTimeoutMs', '5000'],
+    ],
+  },
 }
 
 const isFeature = (name: string): name is FeatureName => Object.hasOwn(features, name)

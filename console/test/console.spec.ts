@@ -141,6 +141,22 @@ test('dead letters are resent', async ({ page, shared }) => {
   await expect(page.getByRole('cell', { name: 'Resent', exact: true })).toHaveCount(2)
 })
 
+test('a script filter is added, checked and removed', async ({ page, shared }) => {
+  await page.goto('/groups/billing/filter')
+  await expect(page.getByRole('alert')).toContainText('Script filters are disabled on broker-a')
+  await shared.api('updateConfig', { broker: 'broker-a', settings: { enableScriptFilter: 'true' } })
+  await button(page, 'Add filter').click()
+  await page.getByLabel('JavaScript function').fill('(message) => {')
+  await button(page, 'Save').click()
+  await expect(page.getByRole('dialog')).toContainText('SyntaxError')
+  await button(page, 'Cancel').click()
+  await expect(page.getByRole('dialog')).toBeHidden()
+  await act(page, 'Add filter', { 'JavaScript function': "(message) => message.tag !== '<b>'" })
+  await expect(page.locator('pre')).toHaveText("(message) => message.tag !== '<b>'")
+  await act(page, 'Remove filter')
+  await expect(page.getByText('No filter')).toBeVisible()
+})
+
 test('clients that subscribe differently are reported', async ({ page, shared: { namesrv } }) => {
   const consumers = ['paid', 'created'].map((tags) =>
     new client.PushConsumer({ namesrv, group: 'mixed' }).subscribe('orders', tags),

@@ -21,6 +21,7 @@ const guides = [
     'Node.js client guide': '/docs/client/guide',
     'gRPC clients': '/docs/client/grpc',
     'Priority messages': '/docs/client/priority',
+    'Script filters': '/docs/client/script-filters',
     Examples: '/examples/README',
     'RocketMQ compatibility': '/docs/compatibility',
   }),

@@ -16,6 +16,7 @@ import { Trace } from '../runtime/trace.ts'
 import { Violation } from '../../testkit/checkers/violation.ts'
 import { ReplicaCountChecker } from './replica-count-checker.ts'
 import { Disk } from './disk.ts'
+import { simulatedSandbox } from './simulated-sandbox.ts'
 import { DiskView } from './disk-view.ts'
 import { ExpiredMessages } from './expired-messages.ts'
 import { reportEntries } from './written-entries.ts'
@@ -185,6 +186,7 @@ export class Cluster {
         bootId: () => `${id}-${machine.boots}`,
         fileSystem: view,
         openDatabase: view.openDatabase,
+        createSandbox: () => simulatedSandbox(clock),
         sockets: this.network.socketsOf(running),
         onStatus: ({ role, term, leader, isReady }) => {
           this.log(`${id} is ${role}${isReady ? ' (ready)' : ''} in term ${term}, leader ${leader ?? 'unknown'}`)

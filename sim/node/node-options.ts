@@ -77,6 +77,7 @@ export function nodeConfiguration(
     raftMaxAppendBytes: 8192,
     // Off by default; enabled here so that the simulator covers it.
     raftSpareDelayMs: 20,
+    enableScriptFilter: 'true',
     transactionTimeOut: 1000,
     transactionCheckInterval: 500,
   }

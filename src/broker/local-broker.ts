@@ -8,6 +8,7 @@ import { type MessageAdminDeps, messageAdminHandlers } from './admin/messages.ts
 import { type NodeAdminDeps, nodeAdminHandlers } from './admin/node.ts'
 import { type OffsetAdminDeps, offsetAdminHandlers } from './admin/offsets.ts'
 import { type PendingMessagesDeps, pendingMessageHandlers } from './admin/pending-messages.ts'
+import { type ScriptFilterAdminDeps, scriptFilterAdminHandlers } from './admin/script-filters.ts'
 import { type TopicAdminDeps, topicAdminHandlers } from './admin/topics.ts'
 import { type Handlers, type BrokerApi, type Callback, type Handler, fail, DEFERRED } from './api/broker-api.ts'
 import type { RequestContext } from './api/context.ts'
@@ -50,6 +51,7 @@ function handlersOf(
     ClientAdminDeps &
     TopicAdminDeps &
     GroupAdminDeps &
+    ScriptFilterAdminDeps &
     OffsetAdminDeps &
     MessageAdminDeps &
     PendingMessagesDeps &
@@ -73,6 +75,7 @@ function handlersOf(
     ...clientAdminHandlers(deps),
     ...topicAdminHandlers(deps),
     ...groupAdminHandlers(deps),
+    ...scriptFilterAdminHandlers(deps),
     ...offsetAdminHandlers(deps),
     ...messageAdminHandlers(deps),
     ...pendingMessageHandlers(deps),

@@ -30,6 +30,7 @@ const entries: Readonly<Record<string, Entry>> = {
     summary: 'manage consumer groups and offsets',
     load: () => import('./commands/group.ts'),
   },
+  filter: { summary: 'manage the script filters of consumer groups', load: () => import('./commands/filter.ts') },
   message: {
     summary: 'look up messages by ID, key, tag or offset',
     load: () => import('./commands/message.ts'),

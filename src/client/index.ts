@@ -32,6 +32,8 @@ export { queueUnits } from './admin/queue-units.ts'
 export type { QueueUnit, QueueUnits, UnitRange } from './admin/queue-units.ts'
 export { setRequestMode } from './admin/request-modes.ts'
 export type { RequestModeChange } from './admin/request-modes.ts'
+export { ScriptFilters } from './admin/script-filters.ts'
+export type { FilteredMessage, ScriptFilterListing, ScriptFilterState } from './admin/script-filters.ts'
 export { groupModes, setGroupMode } from './admin/group-modes.ts'
 export type { GroupModeChange, GroupModeState } from './admin/group-modes.ts'
 export type {

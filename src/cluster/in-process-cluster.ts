@@ -67,6 +67,8 @@ export interface StartClusterOptions {
   readonly mqtt?: boolean | undefined
   /** Whether the nodes also serve AMQP 1.0 and JMS clients; see `Cluster.amqp`. Default false. */
   readonly amqp?: boolean | undefined
+  /** Whether consumer groups may register script filters (`enableScriptFilter`). Default false. */
+  readonly scriptFilters?: boolean | undefined
   /** Additional broker properties for every node (`docs/reference/options.md`). */
   readonly properties?: Readonly<Record<string, string>> | undefined
   /** A logger such as `console` or a pino instance. Default: no logging. */
@@ -146,6 +148,7 @@ const keys = knownKeys<StartClusterOptions>({
   grpc: true,
   mqtt: true,
   amqp: true,
+  scriptFilters: true,
   properties: true,
   log: true,
   readyTimeoutMs: true,
@@ -490,6 +493,7 @@ class InProcessCluster implements Cluster {
   #configure(plan: NodePlan): BrokerConfiguration {
     const properties = {
       ...Object.fromEntries(plan.properties),
+      enableScriptFilter: String(this.#options.scriptFilters ?? false),
       namesrvAddr: this.namesrv,
       ...this.#options.properties,
     }

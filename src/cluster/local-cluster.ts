@@ -54,6 +54,8 @@ export interface LocalClusterRequest {
   readonly restart: boolean
   /** Whether each group gets a balancer as its stable address. */
   readonly stableAddress: boolean
+  /** Turns `enableScriptFilter` on. Otherwise each node keeps the value in its file. */
+  readonly scriptFilters?: boolean | undefined
   readonly verbose: boolean
 }
 
@@ -125,7 +127,11 @@ export async function startLocalCluster(
     ensureLocalSecret(dir)
     namesrv = await startNamesrv(namesrvOptions, silentLog)
     writeTopology(dir, topology)
-    const writeConfig = (plan: NodePlan): string => writeNodeProperties(withUserSettings(plan), address)
+    const writeConfig = (plan: NodePlan): string => {
+      const properties = new Map(withUserSettings(plan).properties)
+      if (request.scriptFilters === true) properties.set('enableScriptFilter', 'true')
+      return writeNodeProperties({ ...plan, properties }, address)
+    }
     const { restart, verbose } = request
     const removedNodes = [...topology.removed]
     const onRemoved = (plan: NodePlan): void => {

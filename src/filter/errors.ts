@@ -5,4 +5,8 @@ export const filterErrors = defineErrors({
     doc: 'An SQL92 filter has a syntax error or exceeds a limit. The message gives the line and column.',
     retriable: false,
   },
+  FILTER_SANDBOX: {
+    doc: 'The sandbox for script filters could not start or was stopped. No message was skipped.',
+    retriable: true,
+  },
 })

@@ -189,6 +189,9 @@ export const RaftmqCode = {
   CLOSE_BACKUP: 700_053,
   LIST_PENDING_MESSAGES: 700_071,
   LIST_CONNECTIONS: 700_072,
+  SET_SCRIPT_FILTER: 700_061,
+  DELETE_SCRIPT_FILTER: 700_062,
+  GET_SCRIPT_FILTERS: 700_063,
 } as const
 
 /** A RaftMQ extension, sent by a name server to a broker over the broker's connection. */
@@ -286,7 +289,7 @@ export type SerializeType = (typeof SerializeType)[keyof typeof SerializeType]
  * Bits of a pull's `sysFlag` (RocketMQ PullSysFlag): it commits an offset, allows long polling, or includes a
  * subscription.
  */
-export const PullFlag = { commitOffset: 1, suspend: 2, subscription: 4 } as const
+export const PullFlag = { commitOffset: 1, suspend: 2, subscription: 4, classFilter: 8 } as const
 
 const requestNames = namesOf({ ...RequestCode, ...LeaderWatchCode })
 const responseNames = namesOf(ResponseCode)

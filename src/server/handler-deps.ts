@@ -23,6 +23,7 @@ export function handlerDeps({ tables, clients, schedule, pop }: HandlerServices)
     access: tables.access,
     forbidden: tables.forbidden,
     modes: tables.requestModes,
+    scriptFilters: tables.scriptFilters,
     checkpoints: tables.checkpoints,
     metadataDigest: () => ({ appliedIndex: tables.lastAppliedIndex, digest: tables.digest() }),
     hold: clients.hold,

@@ -4,6 +4,8 @@ import { Admission } from '../broker/replication/admission.ts'
 import type { AutoCreate } from '../broker/metadata/auto-create.ts'
 import { ClientServices } from '../broker/consume/client-services.ts'
 import { FollowerResets } from '../broker/consume/follower-resets.ts'
+import { GroupReader } from '../broker/consume/group-reader.ts'
+import { ThreadSandbox } from '../filter/script/thread-sandbox.ts'
 import { identityOf } from './node-identity.ts'
 import type { Leadership } from '../broker/replication/leadership.ts'
 import type { Command } from '../broker/common/ports.ts'
@@ -63,6 +65,7 @@ export class NodeServices {
   readonly #deps: NodeServicesDeps
   readonly #stats: BrokerStats
   readonly #corruptMessages: CorruptMessages
+  readonly #reader: GroupReader
   readonly #clients: ClientServices
   readonly #followerResets: FollowerResets | undefined
   readonly #schedule: ScheduleServices
@@ -90,6 +93,15 @@ export class NodeServices {
     const { store } = state
     const isAlone = (): boolean => isOnlyCopy(replica.status(), peers.ids, state.log.corruptRanges())
     this.#corruptMessages = new CorruptMessages({ isOnlyCopy: isAlone, store, stats: this.#stats, clock, log: logger })
+    this.#reader = new GroupReader({
+      scriptFilters: tables.scriptFilters,
+      store,
+      corruptMessages: this.#corruptMessages,
+      createSandbox: parts.createSandbox ?? (() => new ThreadSandbox(clock)),
+      clock,
+      log: logger,
+      options,
+    })
     const common = {
       ...parts,
       options,
@@ -100,6 +112,7 @@ export class NodeServices {
       store,
       stats: this.#stats,
       corruptMessages: this.#corruptMessages,
+      reader: this.#reader,
       responses: network.server,
     }
     const isElectedUncleanly = (): boolean => replica.status().electedUncleanly
@@ -166,7 +179,7 @@ export class NodeServices {
       deduplicator: core.deduplicator,
       backups: this.#backups,
       stats: this.#stats,
-      corruptMessages: this.#corruptMessages,
+      reader: this.#reader,
       warnings: new RateLimitedLogger(parts),
       identity,
       random,
@@ -205,7 +218,10 @@ export class NodeServices {
     }
     network.metrics?.serve({
       metrics: () =>
-        metricsText({ ...deps, authFailures: this.#deps.authThrottle.counts, options }, this.#deps.gateways.metrics()),
+        metricsText(
+          { ...deps, reader: this.#reader, authFailures: this.#deps.authThrottle.counts, options },
+          this.#deps.gateways.metrics(),
+        ),
       notReadyReason: async () => this.#rejection() ?? (await this.#group.readiness.notReadyReason()),
     })
     return new LocalBroker(deps)
@@ -283,6 +299,7 @@ export class NodeServices {
     this.#schedule.close()
     this.#pop.close()
     this.#clients.close()
+    this.#reader.close()
     this.#stats.close()
     await this.#retention.close()
   }

@@ -14,6 +14,7 @@ import { Losses } from '../broker/metadata/losses.ts'
 import { GroupForbidden } from '../broker/metadata/group-forbidden.ts'
 import { PopCheckpoints } from '../broker/pop/checkpoints.ts'
 import { RequestModes } from '../broker/metadata/request-modes.ts'
+import { ScriptFilters } from '../broker/metadata/script-filters.ts'
 import { LogStartTable } from '../broker/metadata/log-start-table.ts'
 import type { ReplicatedTable } from '../broker/common/ports.ts'
 import type { EntryId } from '../raft/protocol/types.ts'
@@ -46,6 +47,7 @@ export class NodeTables {
   readonly losses = new Losses()
   readonly forbidden = new GroupForbidden()
   readonly requestModes = new RequestModes()
+  readonly scriptFilters: ScriptFilters = new ScriptFilters((group) => this.groups.has(group))
   readonly access: { readonly users: Users; readonly acls: Acls } = {
     users: new Users((username) => this.access.acls.forget(username)),
     acls: new Acls((username) => this.access.users.has(username)),
@@ -84,6 +86,7 @@ export class NodeTables {
         }
         deps.locks.forgetGroup(group)
         this.forbidden.forgetGroup(group)
+        this.scriptFilters.forget(group)
         this.requestModes.forget((_topic, name) => name === group)
       },
     })
@@ -99,6 +102,7 @@ export class NodeTables {
       this.losses,
       this.forbidden,
       this.requestModes,
+      this.scriptFilters,
       this.checkpoints,
       this.access.users,
       this.access.acls,

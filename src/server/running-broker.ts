@@ -1,4 +1,5 @@
 /** The interface between a broker node and its host process. */
+import type { Sandbox } from '../filter/script/sandbox.ts'
 import type { Clock } from '../lib/clock.ts'
 import type { ClusterSecret } from '../lib/cluster-secret.ts'
 import type { Log } from '../lib/log.ts'
@@ -33,6 +34,8 @@ export interface BrokerParts {
   readonly fileSystem?: FileSystem
   /** Opens the databases for tables and timers. Defaults to LevelDB. */
   readonly openDatabase?: OpenDatabase
+  /** Creates a sandbox for script filters. Defaults to QuickJS in a worker thread. */
+  readonly createSandbox?: () => Sandbox
   /** Returns an id that changes when the machine reboots, or null if unavailable. */
   readonly bootId?: () => string | null
   readonly sockets?: Sockets

@@ -18,6 +18,7 @@ const names = [
   'status',
   'topic',
   'group',
+  'filter',
   'message',
   'queue',
   'dlq',

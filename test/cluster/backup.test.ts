@@ -6,6 +6,7 @@ import { readBrokerOptions } from '../../src/broker/config/options.ts'
 import { register as backupCommand } from '../../src/cli/commands/backup.ts'
 import { register as restoreCommand } from '../../src/cli/commands/restore.ts'
 import { pendingMessages } from '../../src/client/admin/pending-messages.ts'
+import { ScriptFilters } from '../../src/client/admin/script-filters.ts'
 import { Access, Admin, AdminConnection, Producer, PushConsumer, TransactionProducer } from '../../src/client/index.ts'
 import { localNamesrvOptions } from '../../src/cluster/cluster-directory.ts'
 import { unusedPorts } from '../../src/cluster/free-ports.ts'
@@ -97,13 +98,16 @@ test('a group restored at other addresses has the messages, offsets, timers, tra
 }, async () => {
   const security = { authenticationEnabled: 'true', authorizationEnabled: 'true' }
   const initAuthenticationUser = '{"username":"root","password":"root-secret"}'
-  const cluster = opened(await startCluster({ properties: { ...security, initAuthenticationUser } }))
+  const cluster = opened(
+    await startCluster({ scriptFilters: true, properties: { ...security, initAuthenticationUser } }),
+  )
   const old = { namesrv: cluster.namesrv, ...root }
   const connection = opened(new AdminConnection(old))
   await new Admin(connection).createTopic({ topic: 'T', queues: 1 })
   const access = new Access(connection)
   await access.createUser(app.accessKey, { password: app.secretKey })
   await access.setAcl(app.accessKey, [{ resource: '*', actions: ['All'], sourceIps: [], decision: 'Allow' }])
+  await new ScriptFilters(connection).set('filtered', '() => false')
   // Leaves more membership entries in the log.
   await cluster.addNode()
   const producer = opened(new Producer(old))
@@ -141,6 +145,8 @@ test('a group restored at other addresses has the messages, offsets, timers, tra
   const brokers = await Promise.all(nodes.map(startNode))
   await vi.waitFor(() => expect(brokers.every(({ status }) => status.isReady)).toBe(true), PATIENT)
   const restored = { namesrv, ...app }
+  const { filters } = await new ScriptFilters(opened(new AdminConnection(restored))).list()
+  expect(filters).toMatchObject([{ group: 'filtered', source: '() => false' }])
   const checker = opened(
     new TransactionProducer({
       ...restored,

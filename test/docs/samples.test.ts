@@ -52,7 +52,9 @@ test('the README sample compiles with an unmodified tsconfig.json', () => {
 })
 
 test('the samples in the guides compile', () => {
-  const samples = ['docs/client/guide.md', 'docs/operations/security.md'].flatMap((page) => codeBlocks(page, 'ts'))
+  const samples = ['docs/client/guide.md', 'docs/client/script-filters.md', 'docs/operations/security.md'].flatMap(
+    (page) => codeBlocks(page, 'ts'),
+  )
   expect(samples.length).toBeGreaterThan(5)
   expect(compile(samples, '--types', 'node')).toBe('')
 })

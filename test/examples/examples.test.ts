@@ -23,6 +23,7 @@ const printed: Readonly<Record<string, readonly string[]>> = {
     'no paper, after 1 deliveries',
     'printed: invoice 7',
   ],
+  'script-filter.mjs': ['large basket: {"prices":[60,70]}'],
   'shutdown.mjs': ['closed: 0 handlers interrupted', 'packed: 20 of 20'],
   'trace.mjs': [
     'consume finished: example-couriers, ok',
@@ -36,7 +37,7 @@ const printed: Readonly<Record<string, readonly string[]>> = {
 const directory = new URL('../../examples/', import.meta.url)
 let cluster: Cluster
 beforeAll(async () => {
-  cluster = await startCluster()
+  cluster = await startCluster({ scriptFilters: true })
 }, 60_000)
 afterAll(() => cluster.close())
 

@@ -17,7 +17,7 @@ function summary(results: readonly Result[]): string {
 
 /** `stock` validates the harness; `mixed` is our name server with a stock broker; `dledger` is the reverse. */
 const targets: Readonly<Record<TargetName, (fillBytes: number) => Promise<Target>>> = {
-  raftmq: (fillBytes) => startRaftmq({ fillBytes }),
+  raftmq: (fillBytes) => startRaftmq({ fillBytes, settings: ['enableScriptFilter=true'] }),
   stock: () => startStock(),
   mixed: () => startMixed(),
   dledger: () => startDledger(),

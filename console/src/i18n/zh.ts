@@ -2,6 +2,8 @@
 export const zh = {
   '1. Run a load': '1. 运行负载',
   '2. Break something': '2. 注入故障',
+  'A JavaScript function can decide on the broker which messages this group receives.':
+    '可以用 JavaScript 函数在 Broker 端决定该消费者组接收哪些消息。',
   'A learner copies the log but does not vote. Start the node after adding it, then promote it.':
     'Learner 复制日志但不参与投票。添加后请启动该节点，再将其提升。',
   'A message that fails more often becomes a dead letter.': '超过此次数仍失败的消息会成为死信。',
@@ -20,6 +22,7 @@ export const zh = {
   Active: '活跃',
   Add: '添加',
   'Add a rule to give this user access to topics and groups.': '添加规则以授予该用户访问主题和消费者组的权限。',
+  'Add filter': '添加过滤器',
   'Add learner': '添加 Learner',
   'Add rule': '添加规则',
   Address: '地址',
@@ -117,13 +120,18 @@ export const zh = {
   Enabled: '启用',
   Encoding: '编码',
   'Entries behind': '落后条目数',
+  'Every consumer of the group skips the messages for which the function returns false. If it fails, the message is delivered.':
+    '函数返回 false 的消息会被该组的所有消费者跳过。函数执行失败时，消息仍会投递。',
   'Every dead letter that is not marked as resent is delivered to {group} again, and marked.':
     '所有未标记为已重发的死信将再次投递给 {group}，并被标记。',
   Failed: '失败',
+  'Failed and delivered': '失败并已投递',
   'Failed sends': '发送失败',
   Fault: '故障',
   'Fault injected': '已注入故障',
   Faults: '故障记录',
+  'Filter of {name}': '{name} 的过滤器',
+  'Filtered out': '已过滤',
   'Find messages by key, ID or time': '按 Key、ID 或时间查找消息',
   'First offset': '起始位点',
   Flush: '刷盘',
@@ -146,6 +154,7 @@ export const zh = {
     '无法下结论：{acknowledged} 条已确认的消息中读回了 {verified} 条',
   Isolate: '隔离',
   'Isolate leader': '隔离 Leader',
+  'JavaScript function': 'JavaScript 函数',
   Key: 'Key',
   Keys: 'Key',
   'Keys and IDs must match exactly.': 'Key 和 ID 必须完全匹配。',
@@ -155,6 +164,7 @@ export const zh = {
   'Lag appears once a consumer of this group has subscribed to a topic.': '该组的消费者订阅主题后会显示堆积。',
   Language: '语言',
   'Last contact': '最近通信',
+  'Last error': '最近错误',
   'Last message': '最新消息',
   'Last {count} min': '最近 {count} 分钟',
   Leader: 'Leader',
@@ -174,6 +184,7 @@ export const zh = {
   Lost: '丢失',
   'Main navigation': '主导航',
   Master: '主节点',
+  Matched: '已匹配',
   'Maximum retries': '最大重试次数',
   'Members of {broker}': '{broker} 的成员',
   Membership: '成员',
@@ -182,6 +193,18 @@ export const zh = {
   'Message ID': '消息 ID',
   'Message type': '消息类型',
   Messages: '消息',
+  'No filter': '没有过滤器',
+  'Remove filter': '移除过滤器',
+  'Save it again to apply it to every broker group.': '请重新保存，以应用到所有 Broker 组。',
+  'Script filter': '脚本过滤器',
+  'Script filters are disabled on {brokers}': '{brokers} 未启用脚本过滤器',
+  'Set enableScriptFilter to true in the configuration of the broker group.':
+    '请在 Broker 组的配置中将 enableScriptFilter 设为 true。',
+  'The filter is missing or different on {brokers}': '{brokers} 上的过滤器缺失或不一致',
+  'The group receives all subscribed messages from now on. Skipped messages are not delivered again.':
+    '此后该组将收到所有已订阅的消息。已跳过的消息不会重新投递。',
+  'The message has topic, tag, keys, properties, body and bytes.':
+    '消息包含 topic、tag、keys、properties、body 和 bytes。',
   messages: '条消息',
   'Messages in': '写入消息',
   'Messages out': '读取消息',

@@ -10,6 +10,7 @@ import { count, NONE, visible } from '../format.ts'
 import { t } from '../i18n/index.ts'
 import { groupPath, topicPath } from '../url-state.ts'
 import { DeadLetters } from './group-dead-letters.tsx'
+import { GroupFilter } from './group-filter.tsx'
 import { isRetryTopic, ResetOffsets } from './group-reset.tsx'
 import { GroupFields, groupSettingsOf, GroupState } from './groups.tsx'
 
@@ -71,6 +72,7 @@ export function GroupPage() {
                   label: t('Dead letters'),
                   content: <DeadLetters group={group} total={data.deadLetters} />,
                 },
+                { path: 'filter', label: t('Script filter'), content: <GroupFilter group={group} /> },
                 { path: 'settings', label: t('Settings'), content: <Settings {...data} /> },
               ]}
             />

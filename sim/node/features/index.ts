@@ -9,6 +9,7 @@ import type { FeatureFactory } from './feature.ts'
 import { OrderedPopWorkload } from './ordered-pops.ts'
 import { PopWorkload } from './pops.ts'
 import { RecallWorkload } from './recalls.ts'
+import { ScriptFilterWorkload } from './script-filters.ts'
 import { TopicRecreationWorkload } from './topic-recreation.ts'
 import { OrderedWorkload } from './ordered.ts'
 import { TransactionWorkload } from './transactions.ts'
@@ -18,6 +19,7 @@ const OVERLOAD = 0
 const TRANSACTIONS = 4
 const TOPIC_RECREATION = 6211
 const BATCHES = 33_094
+const SCRIPT_FILTERS = 502_547
 
 /**
  * Keyed by step number, which `--without` accepts. Low numbers are reserved for run-long steps and are used up. A new
@@ -35,11 +37,16 @@ const features: Readonly<Record<number, FeatureFactory>> = {
   9: (deps) => new OrderedPopWorkload(deps),
   [TOPIC_RECREATION]: (deps) => new TopicRecreationWorkload(deps),
   [BATCHES]: (deps) => new BatchWorkload(deps),
+  [SCRIPT_FILTERS]: (deps) => new ScriptFilterWorkload(deps),
 }
 
 /** Fraction of runs that include a workload. Expensive workloads have a lower override. */
 const DEFAULT_PROBABILITY = 0.2
-const probabilities: Readonly<Record<number, number>> = { [TOPIC_RECREATION]: 0.15, [BATCHES]: 0.15 }
+const probabilities: Readonly<Record<number, number>> = {
+  [TOPIC_RECREATION]: 0.15,
+  [BATCHES]: 0.15,
+  [SCRIPT_FILTERS]: 0.12,
+}
 
 export function drawFeatures(seed: number, without: ReadonlySet<number>): readonly FeatureFactory[] {
   return Object.entries(features)

@@ -4,6 +4,7 @@
  *
  * Some operations that RocketMQ allows every user, such as listing all topics, require a permission here.
  */
+import { createHash } from 'node:crypto'
 import {
   type Guard,
   shape,
@@ -553,6 +554,47 @@ const table = {
     permissions: ({ group }) => onGroup(group, 'Update'),
     audit: ({ group, topic, readable }) =>
       readable === undefined ? undefined : ['group read permission changed', { group, topic, readable }],
+  }),
+  /** Sets the JavaScript predicate that applies to every consumer of the group, which is auto-created. */
+  setScriptFilter: operation({
+    request: shape({ group: isString, source: isString }),
+    result: none,
+    placement: 'leader',
+    permissions: named('Update'),
+    audit: ({ group, source }) => [
+      'script filter set',
+      { group, sha256: createHash('sha256').update(source).digest('hex') },
+    ],
+  }),
+  /** Returns whether the group had a filter. */
+  deleteScriptFilter: operation({
+    request: ofGroup,
+    result: isBoolean,
+    placement: 'leader',
+    permissions: named('Update'),
+    audit: ({ group }) => ['script filter deleted', { group }],
+  }),
+  /** The filter of `group`, or all filters, with the leader's statistics. */
+  listScriptFilters: operation({
+    request: shape({ group: maybe(isString) }),
+    result: shape({
+      isEnabled: isBoolean,
+      filters: arrayOf(
+        shape({
+          group: isString,
+          source: isString,
+          updatedAtMs: isInteger,
+          accepted: isInteger,
+          rejected: isInteger,
+          failed: isInteger,
+          lastError: maybe(isString),
+        }),
+      ),
+    }),
+    placement: 'leader',
+    staleReads: 'readOnlyLeader',
+    permissions: ({ group }, clusterName) =>
+      group === undefined ? cluster('Get')(undefined, clusterName) : onGroup(group, 'Get', 'Update'),
   }),
   /** Progress in `topics`, else in `topic`, else in every topic for which the group has offsets. */
   getGroupProgress: operation({

@@ -92,6 +92,8 @@ function requiredFor(
   if (actions.includes('Pub')) return name === SystemTopic.trace ? 'nothing' : actions.includes('Sub') ? PUB | SUB : PUB
   if (actions.includes('Sub')) return SUB
   if (isAdmin) return 'nothing'
+  // SUB is enough for other changes to a group, but must not allow running code on the broker.
+  if (operation === 'setScriptFilter' || operation === 'deleteScriptFilter') return 'admin'
   if (operation === 'viewMessage') return PUB | SUB
   if (actions.includes('Get')) return USER_QUERIES.has(operation) ? 'admin' : 'nothing'
   return type !== 'Cluster' && actions.includes('Update') ? SUB : 'admin'

@@ -132,6 +132,33 @@ export const messageOptions = {
     isLive: true,
     doc: 'Allows consumers to filter with SQL92 expressions on message properties. When disabled, such requests fail with SYSTEM_ERROR, as in RocketMQ.',
   }),
+  enableScriptFilter: boolean({
+    default: false,
+    scope: 'group',
+    isLive: true,
+    doc: 'Allows consumer groups to register a JavaScript predicate that runs in a sandbox on the broker. When disabled, groups that have one receive their messages unfiltered.',
+  }),
+  scriptFilterTimeoutMs: integer({
+    default: 100,
+    min: 10,
+    max: 5_000,
+    scope: 'group',
+    isLive: true,
+    doc: 'Time limit of a script filter for one message. A message on which the filter exceeds it is delivered.',
+  }),
+  scriptFilterMemoryBytes: integer({
+    default: 32 * MiB,
+    min: 16 * MiB,
+    max: 256 * MiB,
+    scope: 'group',
+    doc: 'Memory of one script filter, including about 6 MiB for the interpreter. Each thread keeps up to 32 filters loaded.',
+  }),
+  scriptFilterThreads: integer({
+    default: 2,
+    min: 2,
+    max: 64,
+    doc: 'Maximum number of threads that run script filters. Filters that exceed their limits share one of them.',
+  }),
   enableRetryTopicV2: boolean({
     default: false,
     scope: 'group',

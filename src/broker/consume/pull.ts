@@ -18,7 +18,6 @@ import { type RequestContext, pollDeadline } from '../api/context.ts'
 import type { PullRequest, PullResult } from '../api/shapes.ts'
 import { brokerError } from '../common/errors.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
-import type { CorruptMessages } from '../maintenance/corrupt-messages.ts'
 import type { AutoCreate } from '../metadata/auto-create.ts'
 import type { GroupForbidden } from '../metadata/group-forbidden.ts'
 import { type SubscriptionGroups, type SubscriptionGroup, subscriptionGroup } from '../metadata/subscription-groups.ts'
@@ -26,10 +25,17 @@ import { type Topics, type TopicConfig, isReadable } from '../metadata/topics.ts
 import type { Leadership } from '../replication/leadership.ts'
 import type { Clients } from '../sessions/clients.ts'
 import type { SubscriptionWaits } from '../sessions/subscription-waits.ts'
-import { type Subscription, checkExpressionType, parseSubscription, isTagExpression } from '../sessions/subscription.ts'
+import {
+  type Subscription,
+  checkExpressionType,
+  classFilterError,
+  parseSubscription,
+  isTagExpression,
+} from '../sessions/subscription.ts'
 import type { BrokerStats } from '../stats/broker-stats.ts'
 import { FilterCache } from './filter-cache.ts'
 import type { FollowerResets } from './follower-resets.ts'
+import type { GroupReader } from './group-reader.ts'
 import type { MissingTopics } from './missing-topics.ts'
 import type { OffsetCommits } from './offset-commits.ts'
 import type { PullHold } from './pull-hold.ts'
@@ -44,7 +50,7 @@ export interface PullDeps {
   readonly autoCreate: AutoCreate
   readonly forbidden: Pick<GroupForbidden, 'isReadForbidden'>
   readonly clients: Pick<Clients, 'subscription' | 'consumerGroup'>
-  readonly store: Pick<MessageStore, 'endOffset' | 'pull' | 'queueBounds'>
+  readonly store: Pick<MessageStore, 'endOffset' | 'queueBounds'>
   readonly hold: PullHold
   readonly subscriptionWaits: Pick<SubscriptionWaits, 'wait'>
   readonly pullOffsets: Pick<PullOffsets, 'record'>
@@ -54,7 +60,7 @@ export interface PullDeps {
   readonly missingTopics: MissingTopics
   readonly truncatedQueues: Pick<TruncatedQueues, 'observe'>
   readonly commits: Pick<OffsetCommits, 'isOpen' | 'offer'>
-  readonly corruptMessages: Pick<CorruptMessages, 'skipLost'>
+  readonly reader: Pick<GroupReader, 'pull' | 'hasFilter'>
   readonly members: { followerFor(brokerId: number): number }
   /** Whether too many response bytes are waiting to be written to clients. */
   readonly responses: { readonly isBackedUp: boolean }
@@ -189,8 +195,11 @@ export function pullHandlers(deps: PullDeps): Pick<Handlers, 'pull'> {
       const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
       return complete(pull, emptyResult('tooSmall', resetTo, min, max), OFFSET_RESET)
     }
+    // Reads that wait for a script filter stay small, and do not use up the large reads of other groups.
+    const isFiltered = deps.reader.hasFilter(request.group)
+    const mayBeLarge = !isFiltered && diskReads < LARGE_READS_MAX
     // The store always returns at least one message.
-    const spareBytes = deps.responses.isBackedUp ? 1 : diskReads < LARGE_READS_MAX ? Infinity : SMALL_READ_BYTES
+    const spareBytes = deps.responses.isBackedUp ? 1 : mayBeLarge ? Infinity : SMALL_READ_BYTES
     const maxBytes = Math.min(spareBytes, options.maxTransferBytesOnMessageInMemory)
     const read: StorePull = {
       topic,
@@ -203,15 +212,14 @@ export function pullHandlers(deps: PullDeps): Pick<Handlers, 'pull'> {
       lease: pull.lease,
     }
     const startedMs = deps.stats.started()
-    const result = store.pull(read)
+    const result = deps.reader.pull(request.group, read)
     if (!(result instanceof Promise)) {
       deps.stats.finished('read', startedMs)
       return finish(pull, result, mayPark)
     }
-    diskReads++
+    if (!isFiltered) diskReads++
     result
-      .finally(() => diskReads--)
-      .catch((error: unknown) => deps.corruptMessages.skipLost(read, error))
+      .finally(() => isFiltered || diskReads--)
       .then(
         (value) => {
           deps.stats.finished('read', startedMs)
@@ -360,6 +368,7 @@ export function pullHandlers(deps: PullDeps): Pick<Handlers, 'pull'> {
     }
     const known = members.subscriptions.get(topic)
     if (known === undefined) throw brokerError('BROKER_SUBSCRIPTION_NOT_EXIST', "the consumer's subscription not exist")
+    if (known.data.classFilterMode) throw classFilterError()
     if (known.data.subVersion < version) {
       if (request.clientFiltersTags === true) return { data: known.data, tagsCodes: undefined, filter: undefined }
       throw brokerError('BROKER_SUBSCRIPTION_NOT_LATEST', "the consumer's subscription not latest")

@@ -29,6 +29,7 @@ export const firstVersions: Readonly<Record<string, number>> = {
   popCheckpoints: 2,
   queueLocks: 1,
   requestModes: 2,
+  scriptFilters: 4,
   sends: 3,
   subscriptionGroups: 1,
   timers: 2,

@@ -10,6 +10,7 @@ import type { AuthRejection } from '../../net/auth-throttle.ts'
 import { exposition, histogramSamples, type Metric, type Sample } from '../../net/metrics/exposition.ts'
 import { usedRatio } from '../../store/index.ts'
 import type { BrokerOptions } from '../config/options.ts'
+import type { GroupReader } from '../consume/group-reader.ts'
 import type { SubscriptionGroups } from '../metadata/subscription-groups.ts'
 import type { Topics } from '../metadata/topics.ts'
 import type { Leadership } from '../replication/leadership.ts'
@@ -24,6 +25,7 @@ export interface BrokerMetricsDeps extends ConsumerLagDeps {
   readonly topics: Pick<Topics, 'all'>
   readonly groups: Pick<SubscriptionGroups, 'all'>
   readonly leadership: Pick<Leadership, 'isReady'>
+  readonly reader: Pick<GroupReader, 'allStats'>
   readonly authFailures: Readonly<Record<AuthRejection, number>>
   readonly nodeRuntime: () => Promise<NodeRuntime>
   readonly options: Pick<
@@ -107,6 +109,24 @@ export const families: readonly Family[] = [
   latency('commit', 'Time from proposing a log entry to its commit, on the leader'),
   latency('fsync', 'Duration of an fsync or a synchronous write of the CommitLog'),
   latency('delivery', 'Time from storing a message to delivering it to a consumer group'),
+  counter(
+    'raftmq_script_filter_messages_total',
+    'Messages that a script filter accepted or rejected (`result`) on this node',
+    ({ deps }) =>
+      deps.reader
+        .allStats()
+        .flatMap(([group, { accepted, rejected }]) => byLabel(group, 'result', { accepted, rejected })),
+  ),
+  counter(
+    'raftmq_script_filter_failures_total',
+    'Messages delivered because a script filter failed, by `reason`: exception, timeout, memory or disabled',
+    ({ deps }) => deps.reader.allStats().flatMap(([group, { failures }]) => byLabel(group, 'reason', failures)),
+  ),
+  counter('raftmq_script_filter_seconds_total', 'Time for which a script filter occupied a thread', ({ deps }) =>
+    deps.reader
+      .allStats()
+      .map(([group, stats]) => ({ labels: { consumer_group: group }, value: stats.elapsedMs / 1_000 })),
+  ),
   counter(
     'raftmq_elections_total',
     'Elections in which this node was a candidate, not counting pre-votes',
@@ -248,6 +268,10 @@ function ofGroups({ deps }: Scrape, name: StatName): readonly Sample[] {
     const [topic = '', group = ''] = key.split('@')
     return { labels: groupLabels({ topic, group }), value }
   })
+}
+
+function byLabel(group: string, label: string, counts: Readonly<Record<string, number>>): readonly Sample[] {
+  return Object.entries(counts).map(([name, value]) => ({ labels: { consumer_group: group, [label]: name }, value }))
 }
 
 function groupLabels({ topic, group }: Pick<ConsumerLag, 'topic' | 'group'>): Record<string, string> {

@@ -10,6 +10,7 @@ import type { PopResult, PopRequest } from '../api/shapes.ts'
 import { brokerError } from '../common/errors.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
 import { FilterCache } from '../consume/filter-cache.ts'
+import type { GroupReader } from '../consume/group-reader.ts'
 import type { PullOffsets } from '../consume/pull-offsets.ts'
 import type { PullResets } from '../consume/pull-resets.ts'
 import { ownRetries } from '../consume/retry-topics.ts'
@@ -36,7 +37,8 @@ export interface PopHandlersDeps {
   readonly popHold: PopHold
   readonly pullOffsets: Pick<PullOffsets, 'record'>
   readonly resets: Pick<PullResets, 'onPop'>
-  readonly store: Pick<MessageStore, 'pull' | 'queueBounds'>
+  readonly store: Pick<MessageStore, 'queueBounds'>
+  readonly reader: Pick<GroupReader, 'pull'>
   readonly leadership: Pick<Leadership, 'isReady'>
   readonly stats: Pick<BrokerStats, 'got' | 'getMissed'>
   readonly identity: BrokerIdentity
@@ -126,7 +128,7 @@ export function popHandlers(deps: PopHandlersDeps) {
         remaining += Math.max(0, max - from)
         if (left <= 0) continue
         const accept = ownRetries(deps.groups, { topic: queue.topic, group })
-        const result = await store.pull({ queueOffset: from, maxCount: left, maxBytes, accept, ...queue })
+        const result = await deps.reader.pull(group, { queueOffset: from, maxCount: left, maxBytes, accept, ...queue })
         // As with a pop, the first message is returned whatever its size.
         const fits = result.bytes <= maxBytes || slices.length === 0
         if (fits) slices.push(...result.slices)

@@ -31,6 +31,7 @@ export interface PopServicesDeps {
   }
   readonly store: Pick<MessageStore, 'pull' | 'queueBounds' | 'isRecentQueue'>
   readonly corruptMessages: Pick<CorruptMessages, 'skipLost'>
+  readonly reader: PopsDeps['reader']
   readonly responses: PopsDeps['responses']
   readonly proposals: Proposals
   readonly leadership: Pick<Leadership, 'isReady' | 'term'>

@@ -12,8 +12,8 @@ import { popRetryTopics } from '../../message/pop-retries.ts'
 import { recordQueueOffset, recordSize } from '../../message/record.ts'
 import type { MessageStore, PullRequest } from '../../store/index.ts'
 import type { PoppedQueue } from '../api/shapes.ts'
+import type { GroupReader } from '../consume/group-reader.ts'
 import { ownRetries } from '../consume/retry-topics.ts'
-import type { CorruptMessages } from '../maintenance/corrupt-messages.ts'
 import type { ConsumerOffsets } from '../metadata/consumer-offsets.ts'
 import { MESSAGE_TYPE } from '../metadata/message-types.ts'
 import type { SubscriptionGroups } from '../metadata/subscription-groups.ts'
@@ -32,8 +32,8 @@ export interface PopsDeps {
   readonly proposer: PopProposer
   /** Queues that a pop is currently reading, by `queueKey`. */
   readonly claims: Claims<string>
-  readonly store: Pick<MessageStore, 'pull' | 'queueBounds' | 'isRecentQueue'>
-  readonly corruptMessages: Pick<CorruptMessages, 'skipLost'>
+  readonly store: Pick<MessageStore, 'queueBounds' | 'isRecentQueue'>
+  readonly reader: Pick<GroupReader, 'pull' | 'hasFilter'>
   /** Backpressure from responses that are waiting to be written; see `RemotingServer`. */
   readonly responses: { readonly isBackedUp: boolean }
   readonly random: Random
@@ -93,6 +93,8 @@ const hasRoom = ({ count, bytes }: Capacity): boolean => count > 0 && bytes > 0
 /** Limit across all queues, unless the limit for a pull is higher. Clients reject frames above 16 MiB. */
 const RESPONSE_BYTES_MAX = 4 * 1024 * 1024
 const READ_RETRIES_MAX = 4
+/** A pop with a script filter reads no further queues after this time. */
+const FILTER_BUDGET_MS = 250
 const SERVED_ATTEMPTS_MAX = 20_000
 /** SDKs use UUIDs. Longer ids are not remembered. */
 const ATTEMPT_ID_LENGTH_MAX = 128
@@ -112,10 +114,12 @@ export class Pops {
     const maxBytes = Math.max(RESPONSE_BYTES_MAX, options.maxTransferBytesOnMessageInMemory)
     const taken: ClaimedBatch[] = []
     let rest = 0
+    const endMs = this.#deps.reader.hasFilter(request.group) ? clock.monotonicMs() + FILTER_BUDGET_MS : undefined
     try {
       let capacity: Capacity = { count: request.maxCount, bytes: maxBytes }
       const byPriority = this.#followsPriority(request)
       for (const queue of this.#queues(request, byPriority)) {
+        if (endMs !== undefined && clock.monotonicMs() > endMs) capacity = NO_CAPACITY
         if (byPriority && this.#isContended(queue)) capacity = NO_CAPACITY
         // A queue of low priority may not be read for a long time, so its initial offset is committed now.
         const shouldTake = hasRoom(capacity) || (byPriority && this.#isNew(queue))
@@ -299,7 +303,7 @@ export class Pops {
     capacity: Capacity,
     request: PopRequest,
   ): Promise<Omit<ClaimedBatch, 'release'> | undefined> {
-    const { offsets, store, corruptMessages, responses, options } = this.#deps
+    const { offsets, reader, responses, options } = this.#deps
     const { topic, group, queueId } = queue
     const from = offsets.get(topic, group, queueId)
     let at = from ?? (await this.#initialOffset(queue, request))
@@ -316,15 +320,19 @@ export class Pops {
         ...(isMainTopic && request.tagsCodes !== undefined ? { tagsCodes: request.tagsCodes } : {}),
         accept: ownRetries(this.#deps.groups, queue, isMainTopic ? request.accept : undefined),
       }
-      const read = store.pull(pull)
-      const result =
-        read instanceof Promise ? await read.catch((error: unknown) => corruptMessages.skipLost(pull, error)) : read
+      const read = reader.pull(group, pull)
+      const result = read instanceof Promise ? await read : read
       const { status, nextQueueOffset: next, maxQueueOffset: max, slices, bytes } = result
       if (status === 'found') {
         return { queue, from, next, offsets: offsetsOf(slices), slices, bytes }
       }
       const canContinue = status === 'noMatched' || status === 'removing' || status === 'tooSmall'
-      if (canContinue && next < max && tries < READ_RETRIES_MAX) {
+      if (
+        canContinue &&
+        next < max &&
+        tries < READ_RETRIES_MAX &&
+        (status !== 'noMatched' || !reader.hasFilter(group))
+      ) {
         at = next
         continue
       }

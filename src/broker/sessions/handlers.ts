@@ -4,7 +4,7 @@ import { brokerError } from '../common/errors.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { ClientSessions } from './client-sessions.ts'
 import type { Clients } from './clients.ts'
-import { isTagExpression, checkExpressionType, compileFilter } from './subscription.ts'
+import { isTagExpression, checkExpressionType, classFilterError, compileFilter } from './subscription.ts'
 
 export interface SessionHandlersDeps {
   readonly sessions: Pick<ClientSessions, 'heartbeat' | 'unregister'>
@@ -15,7 +15,15 @@ export interface SessionHandlersDeps {
 
 export function sessionHandlers({ sessions, clients, leadership, options }: SessionHandlersDeps) {
   return {
-    heartbeat: (heartbeat, { session }) => sessions.heartbeat(session, heartbeat),
+    heartbeat(heartbeat, { session }) {
+      const result = sessions.heartbeat(session, heartbeat)
+      const usesClassFilter = heartbeat.consumers.some(({ subscriptionDataSet }) =>
+        subscriptionDataSet.some(({ classFilterMode }) => classFilterMode),
+      )
+      // Without a filter server, this is the only request in which a Java client mentions its class filter. The client
+      // is registered first, so that its other groups keep working.
+      return usesClassFilter ? Promise.resolve(result).then(() => Promise.reject(classFilterError())) : result
+    },
 
     unregisterClient: ({ clientId, producerGroup, consumerGroup }, { session }) =>
       sessions.unregister(session, { clientId, producerGroup, consumerGroup }),

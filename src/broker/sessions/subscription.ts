@@ -19,11 +19,20 @@ export function isTagExpression(type: string | undefined): boolean {
   return type === undefined || type === '' || type === 'TAG'
 }
 
+/** The filter type of a subscription that uploads a Java class (RocketMQ ExpressionType). */
+export const CLASS_FILTER = 'CLASS_FILTER'
+export const CLASS_FILTER_REASON =
+  'Java class filters cannot run on RaftMQ; register a JavaScript script filter for the consumer group with ' +
+  '"raftmq filter set" instead (docs/client/script-filters.md)'
+
+export const classFilterError = (): Error => brokerError('BROKER_UNSUPPORTED', CLASS_FILTER_REASON)
+
 /** Throws RocketMQ's error for a filter type other than TAG while `enablePropertyFilter` is off (the default). */
 export function checkExpressionType(
   type: string | undefined,
   options: { readonly enablePropertyFilter: boolean },
 ): void {
+  if (type === CLASS_FILTER) throw classFilterError()
   if (options.enablePropertyFilter || isTagExpression(type)) return
   throw brokerError('BROKER_UNSUPPORTED', `The broker does not support consumer to filter message by ${type}`)
 }
@@ -83,6 +92,7 @@ export function parseSubscription(source: Expression, compile: typeof compileFil
 /** Compiles a filter of a type other than TAG. Throws `BROKER_SUBSCRIPTION_UNREADABLE` or `FILTER_SYNTAX`. */
 export function compileFilter(type: string, expression: string): SqlFilter {
   if (type === 'SQL92') return SqlFilter.compile(expression)
+  if (type === CLASS_FILTER) throw classFilterError()
   throw brokerError('BROKER_SUBSCRIPTION_UNREADABLE', `unsupported filter type ${type}; use TAG or SQL92`)
 }
 

@@ -28,6 +28,7 @@ interface UpFlags {
   readonly console: boolean
   readonly consolePort?: number
   readonly stableAddress: boolean
+  readonly scriptFilters?: boolean
   readonly json?: boolean
 }
 
@@ -84,6 +85,7 @@ export function register(program: Command): void {
       integerArgument(0, 65_535),
     )
     .option('--no-console', 'do not serve the web console')
+    .option('--script-filters', 'let consumer groups register JavaScript filters; stays enabled for this --dir')
     .option('--no-restart', 'do not restart nodes that exit')
     .option(
       '--no-stable-address',

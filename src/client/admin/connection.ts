@@ -8,6 +8,7 @@ import {
   rejection,
   succeeded,
   type Invoke,
+  type InvokeOptions,
   type Request,
 } from '../core/broker-client.ts'
 import { ClientCore } from '../core/client-core.ts'
@@ -177,7 +178,7 @@ export class AdminConnection {
   }
 
   /** Sends a request to the leader of a broker group and returns its successful response. */
-  async leader(group: BrokerGroup, request: Request): Promise<RemotingCommand> {
+  async leader(group: BrokerGroup, request: Request, options?: InvokeOptions): Promise<RemotingCommand> {
     const { remoting } = this.#core
     const address = leaderAddress(group)
     // The leader's own connection is also used for requests about that node, so it must not go through the balancer.
@@ -188,7 +189,7 @@ export class AdminConnection {
             () => address,
             () => group.stableAddress ?? address,
           )
-    return succeeded(await this.invoke(reachable, request))
+    return succeeded(await this.invoke(reachable, request, options))
   }
 
   /** Sends a request to each group's leader and returns the parsed JSON bodies, skipping TOPIC_NOT_EXIST responses. */

@@ -156,6 +156,24 @@ const groups = {
     { group },
     s.GroupClients,
   ),
+  getGroupFilter: route(
+    ['GET', '/groups/:group/filter'],
+    'Get the script filter of a group',
+    { group },
+    s.ScriptFilter,
+  ),
+  setGroupFilter: route(
+    ['PUT', '/groups/:group/filter', 'destructive'],
+    'Set the script filter of a group',
+    { group, source: z.string().min(1).max(16_384).describe('A JavaScript function that returns true or false.') },
+    done,
+  ),
+  deleteGroupFilter: route(
+    ['DELETE', '/groups/:group/filter', 'destructive'],
+    'Remove a script filter',
+    { group },
+    done,
+  ),
   previewReset: route(['GET', '/groups/:group/reset'], 'Preview an offset reset', reset, s.OffsetReset),
   resetOffsets: route(['POST', '/groups/:group/reset', 'destructive'], 'Reset offsets', reset, s.OffsetReset),
   listDeadLetters: route(

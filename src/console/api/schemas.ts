@@ -191,6 +191,22 @@ export type Group = z.infer<typeof Group>
 
 const client = { clientId: text, address: text, language: text }
 
+export const ScriptFilter = z.object({
+  source: text.nullable().describe('The most recently set filter; null if the group has none.'),
+  brokers: z.array(
+    z.object({
+      broker: text,
+      enabled: flag.describe('The setting enableScriptFilter.'),
+      source: text.nullable(),
+      accepted: number,
+      rejected: number,
+      failed: number.describe('Evaluations that failed. Their messages were delivered.'),
+      lastError: text.nullable(),
+    }),
+  ),
+})
+export type ScriptFilter = z.infer<typeof ScriptFilter>
+
 export const GroupClients = z.object({
   clients: z.array(
     z.object({

@@ -4,6 +4,7 @@ import { type ClientState, groupClients } from '../../client/admin/group-clients
 import { groupMembers } from '../../client/admin/group-members.ts'
 import { GroupOffsets } from '../../client/admin/group-offsets.ts'
 import { GroupSettings } from '../../client/admin/group-settings.ts'
+import { ScriptFilters } from '../../client/admin/script-filters.ts'
 import { searchOffset } from '../../client/core/broker-client.ts'
 import { queueKey } from '../../client/core/message-queue.ts'
 import { checkGroupName } from '../../client/core/names.ts'
@@ -93,6 +94,28 @@ export const groupHandlers = {
       })),
       mismatches: mismatchesOf(states.filter(({ error }) => error === undefined)),
     }
+  },
+
+  async getGroupFilter({ group }, { client }) {
+    const { filters, brokers } = await new ScriptFilters(client.connection).list(group)
+    return {
+      source: filters.toSorted((a, b) => b.updatedAtMs - a.updatedAtMs)[0]?.source ?? null,
+      brokers: brokers.map(({ broker, isEnabled }) => {
+        const filter = filters.find((one) => one.broker === broker)
+        const { source = null, accepted = 0, rejected = 0, failed = 0, lastError = null } = filter ?? {}
+        return { broker, enabled: isEnabled, source, accepted, rejected, failed, lastError }
+      }),
+    }
+  },
+
+  async setGroupFilter({ group, source }, { client }) {
+    await new ScriptFilters(client.connection).set(group, source)
+    return {}
+  },
+
+  async deleteGroupFilter({ group }, { client }) {
+    await new ScriptFilters(client.connection).delete(group)
+    return {}
   },
 
   previewReset: async (input, context) => summarize(await planReset(input, context)),

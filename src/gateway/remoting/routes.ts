@@ -6,12 +6,14 @@ import type { Binding, RouteDeps } from './bindings/binding.ts'
 import { consumeBindings } from './bindings/consume.ts'
 import { nodeBindings } from './bindings/node.ts'
 import { popBindings } from './bindings/pop.ts'
+import { scriptFilterBindings } from './bindings/script-filters.ts'
 import { produceBindings } from './bindings/produce.ts'
 
 export const bindings: readonly Binding[] = [
   ...produceBindings,
   ...consumeBindings,
   ...popBindings,
+  ...scriptFilterBindings,
   ...adminBindings,
   ...nodeBindings,
 ]

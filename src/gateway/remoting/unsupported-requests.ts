@@ -2,6 +2,7 @@
  * Requests that are deliberately unsupported. The reason is returned in the response remark and listed in the
  * compatibility documentation.
  */
+import { CLASS_FILTER_REASON } from '../../broker/sessions/subscription.ts'
 import { RequestCode } from '../../remoting/codes.ts'
 
 type Name = keyof typeof RequestCode
@@ -62,7 +63,7 @@ const reasons: readonly (readonly [reason: string, names: readonly Name[]])[] = 
       'CONTROLLER_APPLY_BROKER_ID',
     ],
   ],
-  ['class filters were removed from RocketMQ', ['REGISTER_FILTER_SERVER', 'REGISTER_MESSAGE_FILTER_CLASS']],
+  [CLASS_FILTER_REASON, ['REGISTER_FILTER_SERVER', 'REGISTER_MESSAGE_FILTER_CLASS']],
   ['RocksDB storage is not supported', ['CHECK_ROCKSDB_CQ_WRITE_PROGRESS', 'EXPORT_ROCKSDB_CONFIG_TO_JSON']],
   ['static topics are not supported', ['UPDATE_AND_CREATE_STATIC_TOPIC']],
   ['broker containers are not supported', ['ADD_BROKER', 'REMOVE_BROKER']],

@@ -81,3 +81,9 @@ export const UpdateGroupForbiddenRequestHeader = defineHeader({
   readable: boolean.optional(),
 })
 export type UpdateGroupForbiddenRequestHeader = HeaderOf<typeof UpdateGroupForbiddenRequestHeader.fields>
+
+/** SET_SCRIPT_FILTER and DELETE_SCRIPT_FILTER, RaftMQ extensions. */
+export const ScriptFilterRequestHeader = defineHeader({ group: string.required() })
+
+/** GET_SCRIPT_FILTERS. Without a group, it lists all filters. */
+export const GetScriptFiltersRequestHeader = defineHeader({ group: string.optional() })

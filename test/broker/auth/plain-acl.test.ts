@@ -92,6 +92,8 @@ test('topic, group and default permissions are enforced', async () => {
     ['shop-app', RequestCode.UPDATE_BROKER_CONFIG, {}, 'Need admin'],
     ['shop-app', RequestCode.AUTH_LIST_USER, {}, 'Need admin'],
     ['shop-app', RaftmqCode.CHANGE_MEMBERS, {}, 'Need admin'],
+    ['shop-app', RaftmqCode.SET_SCRIPT_FILTER, { group: 'g' }, 'Need admin'],
+    ['shop-app', RaftmqCode.DELETE_SCRIPT_FILTER, { group: 'g' }, 'Need admin'],
     ['operator', SEND, { b: 'a' }, 'allowed'],
     ['limited-admin', SEND, { b: 'a' }, 'topic a'],
     ['limited-admin', RequestCode.DELETE_TOPIC_IN_BROKER, { topic: 'a' }, 'allowed'],

@@ -42,6 +42,7 @@ const empty = new Histogram()
 
 /** An idle node. */
 const idle: BrokerMetricsDeps = {
+  reader: { allStats: () => [] },
   authFailures: { failed: 0, throttled: 0, denied: 0 },
   stats: {
     sums: () => [],

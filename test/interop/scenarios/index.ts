@@ -26,6 +26,7 @@ import { programs } from './programs.ts'
 import { grpcSdks } from './grpc-sdks.ts'
 import { remotingProxy } from './remoting-proxy.ts'
 import { requests } from './requests.ts'
+import { scriptFilters } from './script-filters.ts'
 import { slaves } from './slaves.ts'
 import { smokes } from './smoke.ts'
 import { spring } from './spring.ts'
@@ -42,6 +43,7 @@ export const concurrent: readonly Scenario[] = [
   ...produce,
   ...batchQueues,
   ...sql,
+  ...scriptFilters,
   ...requests,
   ...pop,
   ...orderedPop,

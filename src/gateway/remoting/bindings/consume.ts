@@ -1,7 +1,7 @@
 /** Pulls, offsets, locks, assignment and heartbeats. */
 import type { RequestOf } from '../../../broker/api/operations.ts'
 import type { PullResult, Heartbeat } from '../../../broker/api/shapes.ts'
-import { isTagExpression } from '../../../broker/sessions/subscription.ts'
+import { CLASS_FILTER, isTagExpression } from '../../../broker/sessions/subscription.ts'
 import { LanguageCode } from '../../../lib/client-versions.ts'
 import {
   HeartbeatData,
@@ -39,6 +39,11 @@ const PULL_CODES: Readonly<Record<PullResult['outcome'], number>> = {
   offsetMoved: ResponseCode.PULL_OFFSET_MOVED,
 }
 
+function filterOf({ sysFlag, expressionType, subscription }: PullMessageRequestHeader): RequestOf<'pull'>['filter'] {
+  if ((sysFlag & PullFlag.classFilter) !== 0) return { type: CLASS_FILTER, expression: subscription }
+  return (sysFlag & PullFlag.subscription) === 0 ? undefined : { type: expressionType, expression: subscription }
+}
+
 const pull = (code: number): Binding =>
   bind('pull', {
     code,
@@ -52,10 +57,7 @@ const pull = (code: number): Binding =>
       maxBytes: header.maxMsgBytes,
       waitMs: (header.sysFlag & PullFlag.suspend) === 0 ? undefined : header.suspendTimeoutMillis,
       commitOffset: (header.sysFlag & PullFlag.commitOffset) === 0 ? undefined : header.commitOffset,
-      filter:
-        (header.sysFlag & PullFlag.subscription) === 0
-          ? undefined
-          : { type: header.expressionType, expression: header.subscription },
+      filter: filterOf(header),
       subscriptionVersion: header.subVersion,
       // Java clients raise the version on every rebalance, and may not report it until the next heartbeat 30 s later.
       clientFiltersTags: language === LanguageCode.JAVA && isTagExpression(header.expressionType),

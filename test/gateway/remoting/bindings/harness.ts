@@ -10,6 +10,8 @@ import { AutoCreate } from '../../../../src/broker/metadata/auto-create.ts'
 import { Clients } from '../../../../src/broker/sessions/clients.ts'
 import { ClientServices } from '../../../../src/broker/consume/client-services.ts'
 import { CorruptMessages } from '../../../../src/broker/maintenance/corrupt-messages.ts'
+import { GroupReader } from '../../../../src/broker/consume/group-reader.ts'
+import { ThreadSandbox } from '../../../../src/filter/script/thread-sandbox.ts'
 import { PopServices } from '../../../../src/broker/pop/pop-services.ts'
 import { TopicQueues } from '../../../../src/broker/consume/topic-queues.ts'
 import type { BrokerIdentity } from '../../../../src/broker/common/identity.ts'
@@ -147,6 +149,10 @@ export function createHarness(
     maxMessageSize: 4_194_304,
     proposalTimeoutMs: 2_500,
     enablePropertyFilter: true,
+    enableScriptFilter: false,
+    scriptFilterTimeoutMs: 100,
+    scriptFilterMemoryBytes: 2 ** 25,
+    scriptFilterThreads: 2,
     longPollingEnable: true,
     shortPollingTimeMills: 1_000,
     maxTransferBytesOnMessageInMemory: 262_144,
@@ -186,7 +192,9 @@ export function createHarness(
   const corrupt = new CorruptMessages({ isOnlyCopy: () => peers.length === 0, store, stats, clock, log: silentLog })
   const shared = { clock, random, log: silentLog, tables, store, corruptMessages: corrupt, stats }
   const responses = { isBackedUp: false }
-  const common = { ...shared, proposals, leadership, autoCreate, options, responses }
+  const createSandbox = () => new ThreadSandbox(clock)
+  const reader = new GroupReader({ ...shared, scriptFilters: tables.scriptFilters, createSandbox, options })
+  const common = { ...shared, reader, proposals, leadership, autoCreate, options, responses }
   const clientServices = new ClientServices({ ...common, clients, relay, identity, isElectedUncleanly: () => true })
   const { hold, commits, truncatedQueues, sessions } = clientServices
   // Not started: tests start and stop the scheduled jobs individually.
@@ -234,7 +242,7 @@ export function createHarness(
     }),
     ...handlerDeps({ tables, clients: clientServices, schedule, pop }),
     stats,
-    corruptMessages: corrupt,
+    reader,
     warnings: new RateLimitedLogger({ clock, log: overrides.log ?? silentLog }),
     clients,
     autoCreate,
@@ -349,6 +357,7 @@ export function createHarness(
     truncatedQueues,
     proposals,
     checkpoints,
+    reader,
     requestModes,
     pop,
     dropped,

@@ -1,0 +1,33 @@
+/** Script filters, a RaftMQ extension. The source is the request body, in UTF-8. */
+import { isUtf8 } from 'node:buffer'
+import { brokerError } from '../../../broker/common/errors.ts'
+import { ScriptFilterList } from '../../../remoting/bodies/group.ts'
+import { RaftmqCode } from '../../../remoting/codes.ts'
+import { GetScriptFiltersRequestHeader, ScriptFilterRequestHeader } from '../../../remoting/headers/group.ts'
+import { type Binding, bind, withBody, withHeader } from './binding.ts'
+
+export const scriptFilterBindings: readonly Binding[] = [
+  bind('setScriptFilter', {
+    code: RaftmqCode.SET_SCRIPT_FILTER,
+    header: ScriptFilterRequestHeader,
+    decode({ group }, { body }) {
+      if (!isUtf8(body)) throw brokerError('BROKER_INVALID_PARAMETER', 'a script filter must be JavaScript in UTF-8')
+      return { group, source: body.toString() }
+    },
+  }),
+  bind('deleteScriptFilter', {
+    code: RaftmqCode.DELETE_SCRIPT_FILTER,
+    header: ScriptFilterRequestHeader,
+    decode: ({ group }) => ({ group }),
+    encode: (existed) => withHeader({ existed }),
+  }),
+  bind('listScriptFilters', {
+    code: RaftmqCode.GET_SCRIPT_FILTERS,
+    header: GetScriptFiltersRequestHeader,
+    decode: ({ group }) => ({ group }),
+    encode: ({ isEnabled, filters }) =>
+      withBody(
+        ScriptFilterList.encode({ isEnabled, filters: filters.map((one) => ({ lastError: undefined, ...one })) }),
+      ),
+  }),
+]
