@@ -20,8 +20,8 @@ import { decodeToken, encodeToken } from './tokens.ts'
 import { readableRanges, readPage, readTail } from './topic-reader.ts'
 
 const position = z.int().min(0)
-/** The stored topic, broker group, queue ID, queue offset and RocketMQ's receipt handle. */
-const Receipt = z.tuple([z.string(), z.string(), position, position, z.string()])
+/** The group, topic, stored topic, broker group, queue ID, queue offset and RocketMQ's receipt handle. */
+const Receipt = z.tuple([z.string(), z.string(), z.string(), z.string(), position, position, z.string()])
 /** With several broker groups, a receive waits this long at one before it tries the next. */
 const POLL_SLICE_MS = 250
 const TRACKED_GROUPS_MAX = 100
@@ -78,7 +78,7 @@ export const messageHandlers = {
         const items = deliverable.map(({ message, topic: stored, receipt, deliveries }) => ({
           ...view(message),
           topic,
-          receipt: encodeToken([stored, brokerName, message.queueId, message.queueOffset, receipt]),
+          receipt: encodeToken([group, topic, stored, brokerName, message.queueId, message.queueOffset, receipt]),
           deliveries,
         }))
         if (items.length > 0) return { items }
@@ -87,13 +87,24 @@ export const messageHandlers = {
     return { items: [] }
   },
 
-  async ackMessage({ group, receipt: token }, { client: { connection } }) {
+  async ackMessage({ topic, group, receipt: token }, { client: { connection } }) {
     checkGroupName(group)
-    const [topic, brokerName, queueId, queueOffset, receipt] = decodeToken('receipt', Receipt, token)
+    const [ownGroup, ownTopic, stored, brokerName, queueId, queueOffset, receipt] = decodeToken(
+      'receipt',
+      Receipt,
+      token,
+    )
+    // The broker cannot tell this from a repeated acknowledgement, which succeeds.
+    if (ownGroup !== group || ownTopic !== topic) {
+      throw consoleError(
+        'CONSOLE_BAD_REQUEST',
+        `receipt is for group ${ownGroup} and topic ${ownTopic}, not for group ${group} and topic ${topic}`,
+      )
+    }
     const address = leaderAddress(await connection.brokerOf(brokerName))
     await acknowledge(connection.invoke, address, group, {
       message: { brokerName, queueId, queueOffset },
-      topic,
+      topic: stored,
       receipt,
     })
     return {}
