@@ -64,12 +64,14 @@ export function consumeHandlers(deps: ConsumeDeps) {
       const settings = await metadata.group({ group, topic }, context, 'cached')
       if (!settings.consumeEnable) throw new StatusError('FORBIDDEN', `consumption is disabled for the group ${group}`)
       const ordered = settings.consumeMessageOrderly
+      // If this gateway fails, nobody knows whether the messages reached the client, and their queue stays blocked.
+      const isProvisional = ordered && client !== undefined && options.grpcFifoInitialInvisibleMs < invisibleMs
       const pop: PopRequest = {
         group,
         topic,
         queueId: -1,
         maxCount: Math.min(request.batchSize, BATCH_SIZE_MAX),
-        invisibleMs,
+        invisibleMs: isProvisional ? options.grpcFifoInitialInvisibleMs : invisibleMs,
         initMode: 'max',
         ordered,
         // Repeating an ordered pop with the same id returns the messages whose response was lost.
@@ -95,8 +97,10 @@ export function consumeHandlers(deps: ConsumeDeps) {
           else if (deliveries > settings.retryMaxTimes) deadLetter(background(context), message).catch(statusOf)
           else {
             if (isCompressed(stored)) await nextTurn(clock)
-            const receiptHandle = encodeReceipt(handle)
-            if (client !== undefined) renewals.add(context, client, { topic, group, handle }, receiptHandle)
+            // An ordered receipt stays valid when it is extended, so other gateways must not take it for expired.
+            const inFlight = { topic, group, handle: { ...handle, invisibleMs } }
+            const receiptHandle = encodeReceipt(inFlight.handle)
+            if (client !== undefined) renewals.add(context, client, inFlight, receiptHandle, isProvisional)
             responses.push({ message: toMessage(stored, properties, { topic, receiptHandle, deliveries }) })
           }
         }

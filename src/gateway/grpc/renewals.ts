@@ -19,6 +19,8 @@ interface Renewal {
 }
 
 const SCAN_MS = 1_000
+/** Long enough to send the response, and for a fast consumer to acknowledge without a renewal. */
+const FIRST_RENEWAL_MS = 100
 /** Beyond this, the oldest messages are no longer renewed. */
 const MESSAGES_MAX = 100_000
 /** How soon a message is redelivered when its consumer has gone. */
@@ -45,6 +47,8 @@ export class Renewals {
   /** By user, group, topic and original receipt handle. */
   readonly #renewals = new Map<string, Renewal>()
   readonly #timer: Timer
+  /** The keys of messages that are waiting for their first renewal, and its timer. */
+  readonly #provisional = new Map<string, Timer>()
 
   constructor(deps: HandlerDeps) {
     this.#deps = deps
@@ -55,13 +59,25 @@ export class Renewals {
     return this.#renewals.size
   }
 
-  /** Renews the message until it is taken, or `client` closes. */
-  add({ principal }: RequestContext, client: ClientSession, message: InFlight, receiptHandle: string): void {
+  /** Renews the message until it is taken, or `client` closes. A provisional one has a shorter duration than its handle. */
+  add(
+    { principal }: RequestContext,
+    client: ClientSession,
+    message: InFlight,
+    receiptHandle: string,
+    isProvisional: boolean,
+  ): void {
     const context = { principal, session: client }
     const sinceMs = this.#deps.clock.monotonicMs()
     const renewal = { message, context, sinceMs, dueMs: this.#nextDueMs() }
-    this.#renewals.set(keyOf(context, message, receiptHandle), renewal)
+    const key = keyOf(context, message, receiptHandle)
+    this.#renewals.set(key, renewal)
     evictOldest(this.#renewals, MESSAGES_MAX)
+    if (!isProvisional || this.#provisional.has(key)) return
+    this.#provisional.set(
+      key,
+      this.#deps.clock.after(FIRST_RENEWAL_MS, () => this.#confirm(key)),
+    )
   }
 
   /** Stops renewing a message and returns its current receipt; undefined if it is not being renewed. */
@@ -78,7 +94,18 @@ export class Renewals {
   /** Messages are not released: their consumers can acknowledge them through another gateway. */
   close(): void {
     this.#timer.cancel()
+    for (const key of this.#provisional.keys()) this.#confirm(key)
     this.#renewals.clear()
+  }
+
+  #confirm(key: string): void {
+    this.#provisional.get(key)?.cancel()
+    this.#provisional.delete(key)
+    const renewal = this.#renewals.get(key)
+    if (renewal === undefined || renewal.dueMs === Infinity) return
+    // If the renewal fails, the next scan repeats it.
+    renewal.dueMs = 0
+    renewal.pending ??= this.#renew(key, renewal)
   }
 
   /** Leaves time for an election before the message would reappear. */
