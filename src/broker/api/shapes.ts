@@ -86,6 +86,8 @@ export const SendResult = shape({
   isIdempotent: maybe(isBoolean),
   /** Nothing was stored, and the other fields describe the original. */
   isDuplicate: maybe(isBoolean),
+  /** For a batch with duplicates: the queue offset of each message or of its original, and the id of the original. */
+  messages: maybe(arrayOf(shape({ queueOffset: isInteger, uniqueKey: maybe(isString) }))),
 })
 export type SendResult = Guarded<typeof SendResult>
 

@@ -31,6 +31,11 @@ export function isSharedRetryTopic({ topics, groups }: RetryTables, name: string
   return false
 }
 
+/** The topic to which a POP retry of `group` for `topic` is written. */
+export function popRetryDestination(tables: RetryTables, topic: string, group: string, prefersV2: boolean): string {
+  return popRetryTopic(topic, group, prefersV2 || isSharedRetryTopic(tables, popRetryTopic(topic, group, false), group))
+}
+
 /**
  * `filter`, narrowed to the records of `group` where `topic` is one of its retry topics and the name is ambiguous. A POP retry names
  * its group in ORIGIN_GROUP; any other record belongs to the group whose send-back topic this is.

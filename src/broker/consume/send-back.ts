@@ -5,7 +5,13 @@
 import type { Random } from '../../lib/prng.ts'
 import { Perm, TopicFlag } from '../../lib/topic-flags.ts'
 import { encodeOffsetMessageId } from '../../message/message-id.ts'
-import { findProperty, PropertyName, removeProperty, replaceProperty } from '../../message/properties.ts'
+import {
+  findProperty,
+  PropertyName,
+  removeProperty,
+  replaceProperty,
+  setPropertyIfFits,
+} from '../../message/properties.ts'
 import { draftFrom } from '../../message/real-destination.ts'
 import { incrementReconsumeTimes } from '../../message/reconsume-times.ts'
 import { decodeRecord, type StoredMessage, type RecordDraft } from '../../message/record.ts'
@@ -27,6 +33,9 @@ import { type BrokerStats, putCountsOf } from '../stats/broker-stats.ts'
 export interface SendBackDeps {
   readonly authorizer: Authorizer
   readonly autoCreate: AutoCreate
+  readonly checkpoints: {
+    popTimeOf(queue: { topic: string; group: string; queueId: number }, queueOffset: number): number | undefined
+  }
   readonly store: Pick<MessageStore, 'recordAt'>
   readonly proposals: Pick<Proposals, 'records'>
   readonly admission: Admission
@@ -77,13 +86,15 @@ export function sendBackHandlers(deps: SendBackDeps): Pick<Handlers, 'sendBack'>
     const topic = isExhausted ? await autoCreate.dlqTopic(request.group) : retries
     // A retry topic that a send created may have more queues than the group is configured with.
     const queues = isExhausted ? topic.writeQueueNums : Math.min(topic.writeQueueNums, group.retryQueueNums)
+    const source = { topic: message.topic, group: request.group, queueId: message.queueId }
+    const popTimeMs = deps.checkpoints.popTimeOf(source, message.queueOffset)
     const draft = draftFrom(message, {
       topic: topic.topicName,
       queueId: deps.random.integer(0, Math.max(0, queues - 1)),
       storeHost: identity.storeHost,
       reconsumeTimes: incrementReconsumeTimes(message.reconsumeTimes),
       preparedTransactionOffset: 0,
-      properties: retryProperties(message, delayLevel),
+      properties: withPopTime(retryProperties(message, delayLevel), popTimeMs),
     })
     return delayLevel > 0 ? delayedDraft(draft, delayLevel) : draft
   }
@@ -99,6 +110,15 @@ export function sendBackHandlers(deps: SendBackDeps): Pick<Handlers, 'sendBack'>
       })
     })
   }
+}
+
+/** `1ST_POP_TIME` marks the dead letters of POP consumers, and only those, for a resend (`produce/send.ts`). */
+function withPopTime(properties: Buffer, popTimeMs: number | undefined): Buffer {
+  const name = PropertyName.FIRST_POP_TIME
+  if (popTimeMs === undefined) return removeProperty(properties, name)
+  return findProperty(properties, name) === undefined
+    ? setPropertyIfFits(properties, name, String(popTimeMs))
+    : properties
 }
 
 /** Records the original topic and message id on the first retry. */

@@ -47,6 +47,8 @@ export interface SendOutcome extends StoredSend {
   readonly isDuplicate: boolean
   /** The id of the original, if it may differ from that of the duplicate. */
   readonly uniqueKey: string | undefined
+  /** One per message, if any of them is a duplicate by the topic's window. */
+  readonly messages?: readonly Pick<SendOutcome, 'queueOffset' | 'uniqueKey'>[]
 }
 
 /** An unresolved proposal. Its waiters are called when it is applied or can no longer commit in this term. */
@@ -281,6 +283,7 @@ function outcomesOf(sources: readonly Source[], stored: readonly Stored[]): Send
       ...present(each[0], 'a send has at least one message'),
       isDuplicate: each.every(({ isDuplicate }) => isDuplicate),
       offsets: each.flatMap(({ offsets }) => offsets),
+      messages: each.map(({ queueOffset, uniqueKey }) => ({ queueOffset, uniqueKey })),
     }
   })
 }

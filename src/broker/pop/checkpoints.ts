@@ -80,6 +80,12 @@ export class PopCheckpoints implements ReplicatedTable {
     return undefined
   }
 
+  /** When the message was popped, in order or not, if it is unacknowledged. Scans the queue's checkpoints. */
+  popTimeOf(queue: PopQueue, offset: number): number | undefined {
+    for (const row of this.#queues.get(queueKey(queue))?.rows ?? []) if (row.pending.has(offset)) return row.popTimeMs
+    return this.ordered.popTimeOf(queue, offset)
+  }
+
   all(): Iterable<Checkpoint> {
     return this.#rows.values()
   }

@@ -25,7 +25,7 @@ import type { BrokerStats } from '../stats/broker-stats.ts'
 import { checkInvisibleTime } from './ack.ts'
 import type { PopHold } from './pop-hold.ts'
 import type { PopQueue } from './pop-queue.ts'
-import type { PopRequest as Selection, PopResult as Popped, Pops } from './pops.ts'
+import { type PopRequest as Selection, type PopResult as Popped, type Pops, retryTopicsOf } from './pops.ts'
 
 export interface PopHandlersDeps {
   readonly topics: Topics
@@ -256,6 +256,7 @@ function unfiltered({
   }
 }
 
-function awaitedQueues({ topic, group, queueId, ordered }: Selection) {
-  return { topics: [topic, ...(ordered ? [] : popRetryTopics(topic, group))], group, queueId }
+function awaitedQueues(selection: Selection) {
+  const { topic, group, queueId } = selection
+  return { topics: [topic, ...retryTopicsOf(selection)], group, queueId }
 }

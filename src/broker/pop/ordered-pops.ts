@@ -59,6 +59,12 @@ export class OrderedPops {
     return this.#rows.get(keyOf(queue))?.attemptId
   }
 
+  /** When the message was popped, if it is unacknowledged. */
+  popTimeOf(queue: PopQueue, offset: number): number | undefined {
+    const row = this.#rows.get(keyOf(queue))
+    return row?.acked[row.offsets.indexOf(offset)] === false ? row.popTimeMs : undefined
+  }
+
   /** The time at which the queue unblocks without further acknowledgements; -Infinity if it is not blocked. */
   unblocksAtMs(queue: PopQueue): number {
     const row = this.#rows.get(keyOf(queue))

@@ -185,21 +185,23 @@ export class Pops {
    * Milliseconds until a blocked queue unblocks for an ordered pop without an acknowledgement; undefined if none is
    * blocked.
    */
-  unblocksInMs({ topic, group, queueId, ordered }: PopRequest): number | undefined {
+  unblocksInMs(request: PopRequest): number | undefined {
+    const { topic, group, queueId, ordered } = request
     if (!ordered) return undefined
     const { checkpoints, clock } = this.#deps
     const nowMs = clock.nowMs()
     let first: number | undefined
-    for (const queue of this.#queuesOf(topic, group)) {
-      if (queueId >= 0 && queue.queueId !== queueId) continue
+    for (const queue of [topic, ...retryTopicsOf(request)].flatMap((name) => this.#queuesOf(name, group))) {
+      if (queueId >= 0 && queue.topic === topic && queue.queueId !== queueId) continue
       const inMs = checkpoints.ordered.unblocksAtMs(queue) - nowMs
       if (inMs > 0 && inMs < (first ?? Infinity)) first = inMs
     }
     return first
   }
 
-  /** The queues to try, in order: those of the topic and, unless the pop is ordered, those of its retry topics. */
-  #queues({ topic, group, queueId, ordered }: PopRequest, byPriority: boolean): PopQueue[] {
+  /** The queues to try, in order: those of the topic and of its retry topics. */
+  #queues(request: PopRequest, byPriority: boolean): PopQueue[] {
+    const { topic, group, queueId, ordered } = request
     const { random, options } = this.#deps
     const arrange = (queues: PopQueue[]): PopQueue[] => {
       if (byPriority) return options.priorityOrderAsc ? queues.toReversed() : queues
@@ -207,8 +209,8 @@ export class Pops {
       return [...queues.slice(first), ...queues.slice(0, first)]
     }
     const own = arrange(this.#queuesOf(topic, group).filter((queue) => queueId < 0 || queue.queueId === queueId))
-    if (ordered) return own
-    const retries = popRetryTopics(topic, group).flatMap((retry) => arrange(this.#queuesOf(retry, group)))
+    const retries = retryTopicsOf(request).flatMap((retry) => arrange(this.#queuesOf(retry, group)))
+    if (ordered) return [...retries, ...own]
     const retriesFirst = byPriority ? options.popFromRetryProbabilityForPriority : options.popFromRetryProbability
     return random.integer(0, 99) < retriesFirst ? [...retries, ...own] : [...own, ...retries]
   }
@@ -373,6 +375,14 @@ export class Pops {
     const { topic, queueId } = queue
     return { popped: { topic, queueId, start: offsets[0] ?? 0, offsets, counts }, slices, bytes }
   }
+}
+
+/**
+ * Unlike in RocketMQ, ordered pops read retry topics too, because resent dead letters are there. Of those that name a
+ * queue, only one does: they may share an attempt id, which would give each of them the same messages.
+ */
+export function retryTopicsOf({ topic, group, queueId, ordered }: PopRequest): readonly string[] {
+  return ordered && queueId > 0 ? [] : popRetryTopics(topic, group)
 }
 
 /** The queueOffsets of concatenated records. */

@@ -6,7 +6,6 @@
 import { type Clock, nextTurn, type Timer } from '../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
-import { popRetryTopic } from '../../message/pop-retries.ts'
 import { findProperty, setPropertyIfFits, PropertyName, removeProperty } from '../../message/properties.ts'
 import { draftFrom } from '../../message/real-destination.ts'
 import { incrementReconsumeTimes } from '../../message/reconsume-times.ts'
@@ -14,7 +13,7 @@ import { decodeRecord, type RecordDraft, type StoredMessage } from '../../messag
 import { isRetryTopic } from '../../message/topic-name.ts'
 import type { MessageStore, PullRequest } from '../../store/index.ts'
 import type { Proposals } from '../common/ports.ts'
-import { isSharedRetryTopic, type RetryTables } from '../consume/retry-topics.ts'
+import { popRetryDestination, type RetryTables } from '../consume/retry-topics.ts'
 import type { CorruptMessages } from '../maintenance/corrupt-messages.ts'
 import type { AutoCreate } from '../metadata/auto-create.ts'
 import type { Claims } from '../replication/claims.ts'
@@ -156,8 +155,7 @@ export class PopRevival {
     const record = read.status === 'found' ? read.slices[0] : undefined
     if (record === undefined) return undefined
     const message = decodeRecord(record, 0)
-    const isV2 = options.enableRetryTopicV2 || isSharedRetryTopic(tables, popRetryTopic(topic, group, false), group)
-    const retry = isRetryTopic(topic) ? topic : popRetryTopic(topic, group, isV2)
+    const retry = isRetryTopic(topic) ? topic : popRetryDestination(tables, topic, group, options.enableRetryTopicV2)
     const retryQueueId = options.useSeparateRetryQueue ? queueId : 0
     await autoCreate.topicWithQueues(retry, retryQueueId + 1)
     return draftFrom(message, {

@@ -18,6 +18,7 @@ import { type RecordHead, PROPERTIES_BYTES_MAX, type RecordDraft, type Host } fr
 import { parseSendId, type SendId } from '../../message/send-id.ts'
 import { COMPRESSION_MASK, withTransactionType, SysFlag, transactionType } from '../../message/sys-flag.ts'
 import {
+  isDlqTopic,
   isRetryTopic,
   topicNameError,
   RETRY_TOPIC_PREFIX,
@@ -31,12 +32,13 @@ import type { SendRequest, SendResult } from '../api/shapes.ts'
 import { brokerError } from '../common/errors.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
 import type { AckWhen } from '../common/ports.ts'
+import { popRetryDestination } from '../consume/retry-topics.ts'
 import type { SendWindow } from '../deduplication/deduplicator.ts'
 import { messageKey } from '../deduplication/message-key.ts'
 import type { AutoCreate } from '../metadata/auto-create.ts'
 import { MESSAGE_TYPE, checkMessageType } from '../metadata/message-types.ts'
 import type { QueueLocks } from '../metadata/queue-locks.ts'
-import { checkRetryTopicGroup, groupNotFound } from '../metadata/subscription-groups.ts'
+import { checkRetryTopicGroup, groupNotFound, type SubscriptionGroups } from '../metadata/subscription-groups.ts'
 import { isBatchQueue, type TopicConfig, type Topics } from '../metadata/topics.ts'
 import { encodeRecallHandle } from '../schedule/recall-handle.ts'
 import type { ScheduledMessages } from '../schedule/scheduled-messages.ts'
@@ -103,6 +105,7 @@ export function sendHandlers(deps: SendDeps): Pick<Handlers, 'send'> {
         recallHandle: recallHandleOf(name, timerMs, uniqueKey),
         isIdempotent: isIdempotent || undefined,
         isDuplicate: outcome.isDuplicate || undefined,
+        messages: isBatch === true ? outcome.messages : undefined,
       })
     })
   }
@@ -125,6 +128,7 @@ export function sendIdOf({ sendId }: Pick<SendRequest, 'sendId'>): SendId | unde
 
 export interface SendValidatorDeps {
   readonly topics: Topics
+  readonly groups: SubscriptionGroups
   readonly autoCreate: AutoCreate
   readonly locks: Pick<QueueLocks, 'isGroupLocked'>
   readonly identity: BrokerIdentity
@@ -137,6 +141,7 @@ export interface SendValidatorDeps {
     readonly brokerPermission: number
     readonly rejectTransactionMessage: boolean
     readonly enableTopicMessageTypeCheck: boolean
+    readonly enableRetryTopicV2: boolean
   }
 }
 
@@ -184,7 +189,7 @@ export class SendValidator {
     return topic
   }
 
-  /** Creates missing topics and groups. Resolves with the destination, which may be a dead-letter topic. */
+  /** Creates missing topics and groups. Resolves with the destination, which may be a dead-letter or POP retry topic. */
   async resolveTopic(request: SendRequest): Promise<TopicConfig> {
     const { topic: name, defaultTopic, defaultTopicQueueNums: queueNums } = request
     const problem = topicNameError(name)
@@ -210,7 +215,7 @@ export class SendValidator {
     part = 0,
   ): PreparedSend {
     const { random, identity } = this.#deps
-    const isDeadLetter = topic.topicName !== request.topic
+    const isRedirected = topic.topicName !== request.topic
     // The broker decides the transaction state of a record, not the client.
     let sysFlag = withTransactionType(request.sysFlag ?? 0, 0)
     if (topic.topicFilterType === 'MULTI_TAG') sysFlag |= SysFlag.multiTags
@@ -220,7 +225,7 @@ export class SendValidator {
     if (isBatchRecord) sysFlag &= ~BATCH_BODY_FLAGS
     const head: RecordHead = {
       topic: topic.topicName,
-      queueId: request.queueId >= 0 && !isDeadLetter ? request.queueId : random.integer(0, topic.writeQueueNums - 1),
+      queueId: request.queueId >= 0 && !isRedirected ? request.queueId : random.integer(0, topic.writeQueueNums - 1),
       sysFlag,
       bornTimestampMs: request.bornMs,
       bornHost: bornHost(session),
@@ -251,7 +256,17 @@ export class SendValidator {
     const isReturned = times > 0 || request.maxReconsumeTimes !== undefined
     const isExhausted =
       times > (request.maxReconsumeTimes ?? group.retryMaxTimes) || (isReturned && locks.isGroupLocked(groupName))
-    return isExhausted ? autoCreate.dlqTopic(groupName) : topic
+    if (isExhausted) return autoCreate.dlqTopic(groupName)
+    const popRetries = isReturned ? undefined : this.#popRetryTopic(request.properties ?? '', groupName)
+    return popRetries === undefined ? topic : autoCreate.topicWithQueues(popRetries, 1)
+  }
+
+  /** For a resent dead letter that its group had popped. Most POP consumers do not read `%RETRY%group`. */
+  #popRetryTopic(properties: string, group: string): string | undefined {
+    const origin = lastProperty(properties, PropertyName.RETRY_TOPIC)
+    if (origin === undefined || lastProperty(properties, PropertyName.FIRST_POP_TIME) === undefined) return undefined
+    if (isRetryTopic(origin) || !this.#deps.topics.has(origin)) return undefined
+    return popRetryDestination(this.#deps, origin, group, this.#deps.options.enableRetryTopicV2)
   }
 
   /**
@@ -288,13 +303,12 @@ export class SendValidator {
   }
 
   #prepareSingle(request: SendRequest, head: RecordHead, topic: TopicConfig): PreparedSend {
-    const isDeadLetter = topic.topicName !== request.topic
     const { options, uniqueId, scheduledMessages } = this.#deps
     if (request.body.length > options.maxMessageSize) throw this.#illegalMessage()
     let properties = request.properties ?? ''
     if (properties.length > 0 && properties.charCodeAt(properties.length - 1) !== 2) properties += '\u0002'
-    const isSpecial = isDeadLetter || isRetryTopic(head.topic) || SPECIAL.test(properties)
-    if (isSpecial) properties = this.#sanitize(properties, head.topic, isDeadLetter)
+    const isSpecial = isRetryTopic(request.topic) || SPECIAL.test(properties)
+    if (isSpecial) properties = this.#sanitize(properties, head.topic, request.topic)
     // As in RocketMQ, a priority selects the queue whatever the type of the topic.
     const priority = isSpecial ? parsePriority(lastProperty(properties, PropertyName.PRIORITY)) : undefined
     const queueId = priority === undefined ? head.queueId : Math.max(0, Math.min(priority, topic.writeQueueNums - 1))
@@ -336,13 +350,18 @@ export class SendValidator {
   }
 
   /** Removes the properties that only the broker may set or that do not apply, as RocketMQ does. */
-  #sanitize(text: string, topic: string, isDeadLetter: boolean): string {
+  #sanitize(text: string, topic: string, requestedTopic: string): string {
     const properties = parseProperties(text)
     properties.delete(PropertyName.POP_CK)
     // It would assign the record to another group (`consume/retry-topics.ts`).
     if (isRetryTopic(topic)) properties.delete(PropertyName.ORIGIN_GROUP)
     if (properties.has(PropertyName.INNER_NUM)) throw this.#illegalMessage()
-    if (isDeadLetter) properties.set(PropertyName.DELAY, '-1')
+    if (topic !== requestedTopic && isDlqTopic(topic)) {
+      properties.set(PropertyName.DELAY, '-1')
+      properties.delete(PropertyName.FIRST_POP_TIME)
+    } else if (topic !== requestedTopic) {
+      properties.set(PropertyName.ORIGIN_GROUP, requestedTopic.slice(RETRY_TOPIC_PREFIX.length))
+    }
     if (messageTypeOf(properties) !== 'PRIORITY') properties.delete(PropertyName.PRIORITY)
     return propertyText(properties)
   }

@@ -33,6 +33,8 @@ export interface ResendMessage {
   readonly flag: number
   /** The original properties, without those specific to earlier deliveries. */
   readonly properties: Readonly<Record<string, string>>
+  /** Set for a message that was popped, which must return to the broker group that has its topic. */
+  readonly queue?: MessageQueue
 }
 
 /** Options of {@link DeadLetters.resend}. */
@@ -41,7 +43,7 @@ export interface ResendOptions {
   readonly ids?: readonly string[] | undefined
   /**
    * If true, resends to the original topic, so that every subscribed group receives the message again. Default false:
-   * resends to this group's retry topic, which gRPC and HTTP consumers do not read.
+   * resends to this group only.
    */
   readonly toTopic?: boolean | undefined
 }
@@ -154,7 +156,12 @@ export class DeadLetters {
     const { flag } = message
     if (toTopic) return { topic, body, flag, properties }
     const retry = { ...properties, [PropertyName.RETRY_TOPIC]: topic }
-    return { topic: retryTopic(this.#group), body, flag, properties: retry }
+    const resent = { topic: retryTopic(this.#group), body, flag, properties: retry }
+    const popTime = message.property(PropertyName.FIRST_POP_TIME)
+    if (popTime === undefined) return resent
+    // With this property, a RaftMQ broker stores the message in the group's POP retry topic.
+    const queue = { topic: resent.topic, brokerName: message.brokerName, queueId: 0 }
+    return { ...resent, queue, properties: { ...retry, [PropertyName.FIRST_POP_TIME]: popTime } }
   }
 }
 

@@ -150,8 +150,15 @@ export function produceHandlers(deps: HandlerDeps & { readonly metadata: Metadat
     // A duplicate by idempotency key has a new id, which no consumer or query will ever see.
     const originalId = !isBatch && result.isDuplicate === true ? result.uniqueKey : undefined
     return messages.map((message, at) => {
-      const messageId = originalId ?? message.messageId
-      return { status: STATUSES[result.status], messageId, offset: queueOffset + at, transactionId, recallHandle }
+      const own = result.messages?.[at]
+      const messageId = own?.uniqueKey ?? originalId ?? message.messageId
+      return {
+        status: STATUSES[result.status],
+        messageId,
+        offset: own?.queueOffset ?? queueOffset + at,
+        transactionId,
+        recallHandle,
+      }
     })
   }
 

@@ -115,6 +115,8 @@ test('delivers a received message again unless it is acknowledged', async () => 
   const again = await receive(600_000)
   expect(again).toMatchObject({ topic, body: '0', deliveries: 1 })
   expect(await api.status('ackMessage', { topic, group, receipt: 'forged' })).toBe(400)
+  for (const wrong of [{ group: 'others' }, { topic: 'other' }])
+    expect(await api.status('ackMessage', { topic, group, receipt: again.receipt, ...wrong })).toBe(400)
   await api.call('ackMessage', { topic, group, receipt: again.receipt })
   expect((await api.call('receiveMessages', { topic, group })).items).toEqual([])
 })
@@ -140,6 +142,11 @@ test('moves a received message to the dead letters after retryMaxTimes redeliver
   })
   expect(deliveries).toEqual([0, 1])
   expect(dead).toMatchObject({ message: { messageId, body: '0' } })
+  expect(await api.call('resendDeadLetters', { group })).toEqual({ resent: 1 })
+  const resent = await until('the resent message arrives', async () => {
+    return (await api.call('receiveMessages', { topic, group, waitMs: 500 })).items[0]
+  })
+  expect(resent).toMatchObject({ messageId, topic, deliveries: 0 })
 })
 
 test('rejects system properties and keys that would be split', async () => {

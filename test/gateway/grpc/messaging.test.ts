@@ -1,7 +1,7 @@
 /** Two broker groups, each with its own gateway. `test/interop` compares the statuses with RocketMQ's proxy. */
 import { gunzipSync, gzipSync } from 'node:zlib'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { Producer } from '../../../src/client/index.ts'
+import { Admin, DeadLetters, Producer } from '../../../src/client/index.ts'
 import { consistentHash } from '../../../src/gateway/grpc/produce.ts'
 import { fromMs, toNumber } from '../../../src/gateway/grpc/protocol.ts'
 import { routeEndpoints } from '../../../src/gateway/grpc/routes.ts'
@@ -97,6 +97,23 @@ describe('SendMessage', () => {
     expect((await client.send(message(topic, 'x', { bodyEncoding: 2 }))).code).toBe('MESSAGE_CORRUPTED')
   })
 
+  test('reports the original ids and offsets for the duplicates in a batch', async () => {
+    const [client, topic] = [servers.connect(), uniqueName('topic')]
+    await new Admin(servers.connection).createTopic({
+      topic,
+      broker: 'broker-b',
+      queues: 1,
+      deduplicationWindowMs: 600_000,
+    })
+    const send = async (...ids: readonly string[]) => {
+      const batch = ids.map((messageId) => message(topic, 'x', { messageId }, { IDEMPOTENCY_KEY: messageId.charAt(0) }))
+      const { code, reply } = await client.send(...batch)
+      return code === 'OK' && reply.entries.map(({ messageId, offset }) => `${messageId}@${toNumber(offset)}`)
+    }
+    expect(await until('the topic has a route', () => send('a1', 'b1'))).toEqual(['a1@0', 'b1@1'])
+    expect(await send('b2', 'c2', 'a2', 'c3')).toEqual(['b1@1', 'c2@2', 'a1@0', 'c2@2'])
+  })
+
   test('stores a retry once if the topic has a deduplication window', async () => {
     const topic = await servers.topic()
     const queues = { readQueueNums: '4', writeQueueNums: '4', perm: '6' }
@@ -177,6 +194,27 @@ describe('ReceiveMessage', () => {
       return dead.push(...bodies((await client.receive(`%DLQ%${group}`, 'inspector', NO_WAIT)).messages)) === 2
     })
     expect(dead.sort()).toEqual(['exhausted', 'forwarded'])
+  })
+
+  test.each([false, true])('delivers a resent dead letter to its group only (FIFO: %s)', async (isFifo) => {
+    const [[topic, group], client] = [await remote(isFifo ? 'FIFO' : undefined), servers.connect()]
+    await configure(group, { consumeMessageOrderly: isFifo })
+    await client.send(message(topic, 'dead', isFifo ? { messageGroup: 'key' } : {}))
+    const other = uniqueName('other')
+    await receiveAll(client, [topic, other], 1)
+    const producer = opened(new Producer({ namesrv: servers.cluster.namesrv, group: 'p' }))
+    await producer.start()
+    const letters = new DeadLetters(servers.connection, group)
+    let [received] = await receiveAll(client, [topic, group], 1)
+    const { messageId } = received.systemProperties
+    // The second time, the message fails in the retry topic.
+    for (let round = 0; round < 2; round++) {
+      expect((await client.settle('ForwardMessageToDeadLetterQueue', group, received)).code).toBe('OK')
+      await until('it is resent', async () => (await letters.resend((letter) => producer.send(letter))) === 1)
+      ;[received] = await receiveAll(client, [topic, group], 1)
+      expect(received).toMatchObject({ topic: { name: topic }, systemProperties: { messageId, deliveryAttempt: 1 } })
+    }
+    expect((await client.receive(topic, other, NO_WAIT)).messages).toEqual([])
   })
 
   test('holds back a FIFO queue until its messages are acknowledged', async () => {
