@@ -1,12 +1,13 @@
 import { connect } from 'node:net'
 import { decodeFrame, frameSplitter, type CapturedFrame } from './frames.ts'
 
-/** Sends one raw request on a new connection, for cases that no stock client covers. Times out after five seconds. */
+/** Sends one raw request on a new connection, for cases that no stock client covers. */
 export async function sendRaw(
   address: string,
   code: number,
   extFields: Readonly<Record<string, string>> = {},
   body: string | Buffer = '',
+  timeoutMs = 30_000,
 ): Promise<CapturedFrame> {
   const at = address.lastIndexOf(':')
   const header = Buffer.from(
@@ -29,8 +30,8 @@ export async function sendRaw(
   return new Promise((resolve, reject) => {
     const socket = connect({ host: address.slice(0, at), port: Number(address.slice(at + 1)) })
     const timer = setTimeout(
-      () => socket.destroy(new Error(`${address} did not respond to request ${code} within 5 s`)),
-      5_000,
+      () => socket.destroy(new Error(`${address} did not respond to request ${code} within ${timeoutMs / 1_000} s`)),
+      timeoutMs,
     )
     const done = (): void => {
       clearTimeout(timer)

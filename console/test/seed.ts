@@ -35,10 +35,12 @@ export const PAGES = {
 
 /** Resolves with a function that closes the clients, which stay connected. */
 export async function seed(cluster: TestCluster): Promise<() => Promise<unknown>> {
-  const { namesrv } = cluster
+  // A request that times out on a stalled machine is repeated, which could duplicate a dead letter.
+  const connection = { namesrv: cluster.namesrv, requestTimeoutMs: 60_000 }
+  const sending = { ...connection, sendTimeoutMs: 60_000 }
   for (const topic of ['orders', 'payments', 'inventory', 'notifications']) await cluster.api('createTopic', { topic })
-  const producer = new client.Producer({ namesrv, group: 'checkout', trace: true })
-  const refunds = new client.TransactionProducer({ namesrv, group: 'refunds', check: () => 'unknown' })
+  const producer = new client.Producer({ ...sending, group: 'checkout', trace: true })
+  const refunds = new client.TransactionProducer({ ...sending, group: 'refunds', check: () => 'unknown' })
   await Promise.all([producer.start(), refunds.start()])
   for (let orderId = 0; orderId < ORDERS; orderId++) {
     const order = { orderId, customer: `c-${100 + (orderId % 5)}`, items: [{ sku: 'A-17', quantity: 2 }], gift: false }
@@ -62,13 +64,16 @@ export async function seed(cluster: TestCluster): Promise<() => Promise<unknown>
     delayMs: 7_200_000,
   })
 
-  const shipping = new client.PushConsumer({ namesrv, group: 'shipping', from: 'first', trace: true }).subscribe(
+  const shipping = new client.PushConsumer({ ...connection, group: 'shipping', from: 'first', trace: true }).subscribe(
     'orders',
   )
   await shipping.run(() => undefined)
-  const billing = new client.PushConsumer({ namesrv, group: 'billing', from: 'first', maxReconsumeTimes: 0 }).subscribe(
-    'payments',
-  )
+  const billing = new client.PushConsumer({
+    ...connection,
+    group: 'billing',
+    from: 'first',
+    maxReconsumeTimes: 0,
+  }).subscribe('payments')
   // Each payment fails once, which makes it a dead letter.
   const failed = new Set<string>()
   await billing.run(({ keys }) => {

@@ -6,7 +6,10 @@ import { LostMessages } from '../../src/store/recovery/lost-messages.ts'
 import { nodeFileSystem } from '../../src/store/fs/node-file-system.ts'
 import { opened } from '../support/open.ts'
 import { until } from '../support/until.ts'
-import { runtimeInfo, nextLeader } from './cluster-state.ts'
+import { converged, runtimeInfo, nextLeader } from './cluster-state.ts'
+
+/** A leader without followers stops acknowledging after an election timeout, which must outlast a stall. */
+const properties = { raftElectionTimeoutMinMs: '3000', raftElectionTimeoutMaxMs: '3500' }
 
 /** Restarts `others` without the former leader and waits until the new leader has declared a possible loss. */
 async function lossOfNext(
@@ -25,13 +28,19 @@ async function lossOfNext(
 test('a former leader saves the acknowledged messages that it truncates and reports their size', {
   timeout: 90_000,
 }, async () => {
-  const cluster = opened(await startCluster({ replication: 'async' }))
+  const cluster = opened(await startCluster({ replication: 'async', properties }))
   const leader = await until('a leader is elected', () => cluster.leader())
   await until('the mode is set', async () => (await runtimeInfo(leader)).get('raftmq.mode.replication') === 'async')
   const producer = new Producer({ namesrv: cluster.namesrv, group: 'p' })
   await producer.start()
   // The first sends wait for their commit, until the log records that the leader acknowledges early.
   for (let sent = 0; sent < 100; sent++) await producer.send({ topic: 'demo', body: 'kept', keys: 'k0' })
+  // The last sends were acknowledged before they were replicated.
+  await until('the replicas converge', async () => {
+    const info = await runtimeInfo(leader)
+    return info.get('raftmq.lastIndex') === info.get('raftmq.commitIndex') && converged(cluster)
+  })
+  const term = leader.status?.term
 
   const others = cluster.nodes.filter(({ id }) => id !== leader.id)
   for (const node of others) cluster.kill(node)
@@ -50,7 +59,7 @@ test('a former leader saves the acknowledged messages that it truncates and repo
     return text.includes('"found"') ? text : undefined
   })
   expect(JSON.parse(found)).toMatchObject([
-    { found: { messages: 1, bytes: 4, reports: [{ node: leader.id, term: 1, messages: 1, bytes: 4 }] } },
+    { found: { messages: 1, bytes: 4, reports: [{ node: leader.id, term, messages: 1, bytes: 4 }] } },
   ])
   const files = await new LostMessages(nodeFileSystem, `${leader.dir}/store/lost`).list()
   expect(files.flatMap(({ messages }) => messages.map(({ topic, body }) => `${topic}: ${body.toString()}`))).toEqual([
@@ -94,7 +103,7 @@ test('a leader that shuts down cleanly reports zero loss', { timeout: 60_000 }, 
 test('declares a possible loss of WAIT=false messages in sync replication, even if the leader never returns', {
   timeout: 90_000,
 }, async () => {
-  const cluster = opened(await startCluster())
+  const cluster = opened(await startCluster({ properties }))
   const leader = await until('a leader is elected', () => cluster.leader())
   const producer = new Producer({ namesrv: cluster.namesrv, group: 'p' })
   await producer.start()

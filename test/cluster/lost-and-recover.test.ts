@@ -29,7 +29,7 @@ afterEach(async () => {
 })
 
 async function startGroup(
-  options: Pick<ProcessClusterOptions, 'flush' | 'replication' | 'disk'>,
+  options: Pick<ProcessClusterOptions, 'flush' | 'replication' | 'disk' | 'properties'>,
 ): Promise<ProcessCluster> {
   cluster = await ProcessCluster.start({ nodes: 3, dir, distDir, ...options })
   return cluster
@@ -60,7 +60,9 @@ async function startProducer(group: ProcessCluster): Promise<Producer> {
 }
 
 test('messages lost in an async failover are listed, resent and marked individually', async () => {
-  const group = await startGroup({ flush: 'sync', replication: 'async', disk: 'plain' })
+  // A leader without followers stops acknowledging after an election timeout, which must outlast a stall.
+  const timeouts = { raftElectionTimeoutMinMs: '3000', raftElectionTimeoutMaxMs: '3500' }
+  const group = await startGroup({ flush: 'sync', replication: 'async', disk: 'plain', properties: () => timeouts })
   const old = await waitForLeader(group, 'flush sync, replication async', 3)
   const sender = await startProducer(group)
   await sender.send({ topic: 'demo', body: 'kept', keys: 'k0' })

@@ -26,7 +26,7 @@ class Traffic {
   }
 
   static async start(namesrv: string): Promise<Traffic> {
-    const producer = new Producer({ namesrv, group: 'test-producers' })
+    const producer = new Producer({ namesrv, group: 'test-producers', sendTimeoutMs: 60_000 })
     await producer.start()
     return new Traffic(producer)
   }
@@ -135,8 +135,8 @@ describe('rolling restart', () => {
       await cluster.restart(node)
       await cluster.ready()
     }
+    await until('100 messages are sent', () => traffic.sent.length > 100)
     const sent = await traffic.stop()
-    expect(sent.length).toBeGreaterThan(100)
     await until('all messages are delivered', () => sent.every((body) => seen.has(body)))
     await consumer.close()
     await consuming

@@ -45,7 +45,7 @@ describe('POP consumer', () => {
     }
     await until('all messages except the failed one', () => received.length >= 58)
     expect(failures).toBe(1)
-    await until('the failed message', () => received.includes('m3'), 20_000)
+    await until('the failed message', () => received.includes('m3'), 45_000)
     expect(received.toSorted()).toEqual(bodies.filter((body) => body !== 'm7').toSorted())
   })
 
@@ -59,7 +59,16 @@ describe('POP consumer', () => {
     await send('a')
     const received: string[] = []
     const consumer = opened(
-      new PopConsumer({ namesrv: cluster.namesrv, group: 'o', from: 'first', ordered: true, pollMs: 500, popBatch: 4 }),
+      // An acknowledgement that the kill loses blocks the queue for `invisibleMs`.
+      new PopConsumer({
+        namesrv: cluster.namesrv,
+        group: 'o',
+        from: 'first',
+        ordered: true,
+        pollMs: 500,
+        popBatch: 4,
+        invisibleMs: 10_000,
+      }),
     )
     consumer.subscribe('O')
     await consumer.run((message) => received.push(bodyOf(message)))

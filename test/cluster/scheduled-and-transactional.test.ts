@@ -114,7 +114,7 @@ describe('scheduled messages', () => {
     await recaller.close()
     const listener = await listen(again, 'outlives')
     const expected = [...late.filter((_, at) => !recalled.includes(at)), ...levels]
-    await until('they are delivered', () => listener.received.length >= expected.length, 40_000)
+    await until('they are delivered', () => listener.received.length >= expected.length, 60_000)
     expect(bodies(listener.received)).toEqual(expected.toSorted())
     expect(listener.received.every(({ storeTimestampMs }) => storeTimestampMs >= dueMs)).toBe(true)
     await listener.close()
@@ -169,8 +169,8 @@ describe('transactions', () => {
     const expected = Array.from({ length: 50 }, (_, at) => `paid ${at}`)
     for (const body of expected) await producer.send({ topic: 'paid', body }, () => 'commit')
     const listener = await listen(cluster, 'paid')
-    // A check-back would take six seconds.
-    await until('all are delivered', () => listener.received.length >= expected.length, 5_000)
+    // Check-backs return `unknown`, so only the commits can deliver these.
+    await until('all are delivered', () => listener.received.length >= expected.length)
     expect(bodies(listener.received)).toEqual(expected.toSorted())
     await listener.close()
     await producer.close()

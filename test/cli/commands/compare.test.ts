@@ -46,9 +46,11 @@ test('resumes an interrupted comparison and does not repeat a completed one', as
   await first.waitForOutput('step 2 of 6')
   first.child.kill('SIGINT')
   expect(await first.exit).toBe(130)
-  expect(first.errors()).toMatch(
-    /interrupted after 1 of 6 steps; results are saved in raftmq-compare\. Repeat the command to resume\n$/,
-  )
+  // The signal may arrive during a later step.
+  const interrupted =
+    /interrupted after ([1-5]) of 6 steps; results are saved in raftmq-compare\. Repeat the command to resume\n$/
+  expect(first.errors()).toMatch(interrupted)
+  const steps = Number(interrupted.exec(first.errors())?.[1])
   expect(readdirSync(join(dir, 'raftmq-compare')).toSorted()).toEqual([
     'compare.html',
     'compare.json',
@@ -56,16 +58,18 @@ test('resumes an interrupted comparison and does not repeat a completed one', as
     'lock',
   ])
   const partial = comparison()
-  expect(partial.results).toHaveLength(1)
+  expect(partial.results).toHaveLength(steps)
 
   const second = processes.raftmq(dir, TINY)
   expect(await second.exit, second.errors()).toBe(0)
-  expect(second.errors()).toContain('resuming from raftmq-compare: 1 of 6 steps complete (use --fresh to start over)\n')
+  expect(second.errors()).toContain(
+    `resuming from raftmq-compare: ${steps} of 6 steps complete (use --fresh to start over)\n`,
+  )
   expect(second.output()).toMatch(/^1 node, async {2,}(≈ )?[\d,]+ {2,}/m)
   expect(second.output()).toContain('an injected delay of 5 ms per fsync')
   const done = comparison()
   expect(done.parameters).toMatchObject({ rttMs: 0, fsyncMs: 5 })
-  expect(done.results.slice(0, 1)).toEqual(partial.results)
+  expect(done.results.slice(0, steps)).toEqual(partial.results)
   expect(done.results.map(({ kind }) => kind)).toEqual(planSteps(done.parameters).map(({ kind }) => kind))
   // With sync flush, a power loss must not lose acknowledged messages.
   const powerLosses = done.results.flatMap((result) => (result.kind === 'power' ? [result] : []))

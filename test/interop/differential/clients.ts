@@ -43,7 +43,7 @@ function consumed(name: string, options: Readonly<Record<string, string | number
     const { driver } = context
     const messages = (): Received[] => driver.received(id)
     await driver.call('push', { id, group: context.name(`g-${id}`), topic: topicOf(context), instance: id, ...options })
-    await until(() => messages().length >= count, 60_000)
+    await until(() => messages().length >= count, 120_000)
     await new Promise((resolve) => setTimeout(resolve, 1_000))
     await driver.call('close', { id })
     return messages().map(describeMessage).toSorted().join('; ')
@@ -62,7 +62,6 @@ export const clients: readonly Step[] = [
       id: 'p',
       group: context.name('producers'),
       transactions: 1,
-      timeoutMs: 20_000,
     })
     return 'started'
   }),
@@ -98,13 +97,11 @@ export const clients: readonly Step[] = [
   }),
   step('sends in a namespace', async (context) => {
     const namespace = context.name('space')
-    const timeoutMs = 20_000
     await context.driver.call('producer', {
       id: 'n',
       group: context.name('inside'),
       instance: 'n',
       namespace,
-      timeoutMs,
     })
     const results = await context.driver.send('n', { topic: topicOf(context), body: 'inside', shards: 1, count: 2 })
     return results.map((one) => sent(one)).join('; ')
@@ -116,7 +113,7 @@ export const clients: readonly Step[] = [
       const [id, topic, namespace] = ['spaced', topicOf(context), context.name('space')]
       const group = context.name('g-spaced')
       await driver.call('push', { id, group, topic, namespace, instance: id, failBelow: 1 })
-      await until(() => driver.received(id).length >= 4, 60_000)
+      await until(() => driver.received(id).length >= 4, 120_000)
       await driver.call('close', { id })
       const lines = driver
         .received(id)

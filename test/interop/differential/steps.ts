@@ -33,6 +33,8 @@ export interface RawRequest {
   /** Fields to omit. */
   readonly omit?: readonly string[]
   readonly body?: string | Buffer
+  /** For a request that a broker may never answer. */
+  readonly timeoutMs?: number | undefined
   /** Response fields to compare. */
   readonly show?: readonly string[]
   /** Describes further parts of the response. */
@@ -42,7 +44,7 @@ export interface RawRequest {
 /** A step that sends one raw request. */
 export function rawRequest(
   name: string,
-  { code, fields = {}, omit = [], body = '', show = [], describe }: RawRequest,
+  { code, fields = {}, omit = [], body = '', show = [], describe, timeoutMs }: RawRequest,
 ): Step {
   return {
     name,
@@ -50,7 +52,7 @@ export function rawRequest(
       const entries = Object.entries(fields).filter(([key]) => !omit.includes(key))
       const texts = entries.map(([key, value]) => [key, resolvePlaceholders(String(value), context)])
       const content = typeof body === 'string' ? resolvePlaceholders(body, context) : body
-      const response = await sendRaw(context.address, code, Object.fromEntries(texts), content)
+      const response = await sendRaw(context.address, code, Object.fromEntries(texts), content, timeoutMs)
       const shown = show.map((field) => `${field}=${response.extFields?.[field] ?? '-'}`)
       return [`code=${response.code}`, ...shown, ...(describe === undefined ? [] : [describe(response, context)])].join(
         ' ',

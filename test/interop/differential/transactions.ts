@@ -32,6 +32,8 @@ const ROLLBACK = 12
 function ending(name: string, commitOrRollback: number): RawRequest {
   return {
     code: 37,
+    // A stock broker does not respond to the state UNKNOWN.
+    timeoutMs: commitOrRollback === 0 ? 5_000 : undefined,
     fields: {
       producerGroup: 'differential',
       topic: '#transacted',

@@ -90,6 +90,7 @@ func (w *world) produce() {
 		producer.WithGroupName(w.group+"-p"),
 		producer.WithQueueSelector(producer.NewHashQueueSelector()),
 		producer.WithRetry(3),
+		producer.WithSendMsgTimeout(within),
 	)
 	must(err)
 	must(p.Start())
@@ -161,6 +162,7 @@ func (w *world) transact() {
 		producer.WithNsResolver(w.resolver),
 		producer.WithGroupName(w.group+"-t"),
 		producer.WithInstanceName("transactions"),
+		producer.WithSendMsgTimeout(within),
 	)
 	must(err)
 	must(p.Start())

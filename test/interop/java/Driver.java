@@ -66,6 +66,8 @@ import org.apache.rocketmq.remoting.protocol.RemotingCommand;
 public final class Driver {
     private static final PrintStream OUT = new PrintStream(new FileOutputStream(FileDescriptor.out), false);
     private static final int REHEARSAL_MS = 60_000;
+    /** Replaces the default of 3 s, after which a client on a stalled machine fails or duplicates a message. */
+    private static final int TIMEOUT_MS = 20_000;
     private final Map<String, DefaultMQProducer> producers = new ConcurrentHashMap<>();
     private final Map<String, DefaultMQPushConsumer> pushConsumers = new ConcurrentHashMap<>();
     private final Map<String, DefaultLitePullConsumer> pullConsumers = new ConcurrentHashMap<>();
@@ -154,6 +156,7 @@ public final class Driver {
             case "stopLoad": return loads.remove(a.text("id")).stop();
             case "request": return request(producers.get(a.text("id")), a);
             case "push": return startPush(a);
+            case "balanced": return isBalanced(pushConsumers.get(a.text("id")), a);
             case "pull": return startPull(a);
             case "poll": return poll(pullConsumers.get(a.text("id")), a);
             case "commit": pullConsumers.get(a.text("id")).commitSync(); return null;
@@ -175,7 +178,9 @@ public final class Driver {
         producer.setNamesrvAddr(a.text("namesrv"));
         if (a.has("instance")) producer.setInstanceName(a.text("instance"));
         if (a.has("clientIp")) producer.setClientIP(a.text("clientIp"));
-        if (a.has("timeoutMs")) producer.setSendMsgTimeout(a.number("timeoutMs"));
+        int timeoutMs = a.has("timeoutMs") ? a.number("timeoutMs") : TIMEOUT_MS;
+        producer.setSendMsgTimeout(timeoutMs);
+        producer.setMqClientApiTimeout(timeoutMs);
         if (a.has("maxMessageBytes")) producer.setMaxMessageSize(a.number("maxMessageBytes"));
         if (a.has("compressOver")) producer.setCompressMsgBodyOverHowmuch(a.number("compressOver"));
         if (a.has("vip")) producer.setVipChannelEnabled(true);
@@ -403,8 +408,9 @@ public final class Driver {
         DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(
             a.text("group"), signer(a), new AllocateMessageQueueAveragely());
         consumer.setNamesrvAddr(a.text("namesrv"));
+        consumer.setMqClientApiTimeout(TIMEOUT_MS);
         // The listener reports a message before it counts as consumed, so shutdown must wait for the listener.
-        consumer.setAwaitTerminationMillisWhenShutdown(2_000);
+        consumer.setAwaitTerminationMillisWhenShutdown(TIMEOUT_MS);
         if (a.has("instance")) consumer.setInstanceName(a.text("instance"));
         if (a.has("clientIp")) consumer.setClientIP(a.text("clientIp"));
         if (a.has("model")) consumer.setMessageModel(modelOf(a.text("model")));
@@ -448,6 +454,20 @@ public final class Driver {
         return consumer.buildMQClientId();
     }
 
+    /** Whether the consumer has exactly the queues that its strategy assigns to it among the client IDs in "members". */
+    @SuppressWarnings("deprecation")
+    private static Object isBalanced(DefaultMQPushConsumer consumer, Arguments a) throws Exception {
+        String topic = a.text("topic");
+        List<MessageQueue> all = new ArrayList<>(consumer.fetchSubscribeMessageQueues(topic));
+        List<String> members = java.util.Arrays.asList(a.text("members").split(","));
+        Collections.sort(all);
+        Collections.sort(members);
+        List<MessageQueue> expected = consumer.getAllocateMessageQueueStrategy()
+            .allocate(consumer.getConsumerGroup(), consumer.buildMQClientId(), all, members);
+        all.retainAll(consumer.getDefaultMQPushConsumerImpl().getRebalanceImpl().getProcessQueueTable().keySet());
+        return all.size() == expected.size() && all.containsAll(expected);
+    }
+
     /** ByConfig needs a queue list and ByMachineRoom a set of machine rooms. All clients here are in one machine room. */
     private static AllocateMessageQueueStrategy strategyOf(Arguments a) throws Exception {
         if (a.text("strategy").equals("MachineRoomNearby")) {
@@ -475,7 +495,7 @@ public final class Driver {
     private static void reply(DefaultMQProducer replier, MessageExt request) {
         try {
             String body = new String(request.getBody(), StandardCharsets.UTF_8) + "!";
-            replier.send(MessageUtil.createReplyMessage(request, body.getBytes(StandardCharsets.UTF_8)), 3_000);
+            replier.send(MessageUtil.createReplyMessage(request, body.getBytes(StandardCharsets.UTF_8)), TIMEOUT_MS);
         } catch (Exception failure) {
             throw new IllegalStateException(failure);
         }
@@ -498,6 +518,7 @@ public final class Driver {
     private Object startPull(Arguments a) throws Exception {
         DefaultLitePullConsumer consumer = new DefaultLitePullConsumer(a.text("group"));
         consumer.setNamesrvAddr(a.text("namesrv"));
+        consumer.setMqClientApiTimeout(TIMEOUT_MS);
         if (a.has("instance")) consumer.setInstanceName(a.text("instance"));
         if (a.has("clientIp")) consumer.setClientIP(a.text("clientIp"));
         consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);

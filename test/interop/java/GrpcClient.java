@@ -124,7 +124,7 @@ public final class GrpcClient {
     /** One delayed message that is delivered and one that is recalled. */
     private void delayed(Producer producer) throws Exception {
         ConcurrentHashMap<String, Boolean> taken = new ConcurrentHashMap<>();
-        long due = System.currentTimeMillis() + 4_000;
+        long due = System.currentTimeMillis() + 10_000;
         SendReceipt receipt = producer.send(message("delay", "recalled").setDeliveryTimestamp(due).build());
         producer.recallMessage(topic("delay"), receipt.getRecallHandle());
         producer.send(message("delay", "delayed").setDeliveryTimestamp(due + 1_000).build());

@@ -26,7 +26,7 @@ import org.apache.rocketmq.remoting.protocol.header.PopMessageRequestHeader;
  * Out: one line per command: popped messages as {@code N body times}, a status, or {@code failed: } and the reason.
  */
 public final class OrderedPop {
-    private static final long TIMEOUT_MS = 5_000;
+    private static final long TIMEOUT_MS = 30_000;
     private final List<MessageExt> popped = new ArrayList<>();
     private final MQClientAPIExt client;
 
@@ -78,7 +78,7 @@ public final class OrderedPop {
         header.setExp("*");
         header.setOrder(true);
         header.setAttemptId(UUID.randomUUID().toString());
-        PopResult result = client.popMessageAsync(words[1], "broker-a", header, TIMEOUT_MS).get(10, TimeUnit.SECONDS);
+        PopResult result = client.popMessageAsync(words[1], "broker-a", header, TIMEOUT_MS).get(60, TimeUnit.SECONDS);
         if (result.getMsgFoundList() == null) return result.getPopStatus().name();
         List<String> found = new ArrayList<>();
         for (MessageExt message : result.getMsgFoundList()) {
@@ -96,7 +96,7 @@ public final class OrderedPop {
         header.setQueueId(message.getQueueId());
         header.setOffset(message.getQueueOffset());
         header.setExtraInfo(message.getProperty(MessageConst.PROPERTY_POP_CK));
-        AckResult result = client.ackMessageAsync(words[1], header, TIMEOUT_MS).get(10, TimeUnit.SECONDS);
+        AckResult result = client.ackMessageAsync(words[1], header, TIMEOUT_MS).get(60, TimeUnit.SECONDS);
         return result.getStatus().name();
     }
 
@@ -108,7 +108,7 @@ public final class OrderedPop {
             topic = message.getTopic();
             receipts.add(message.getProperty(MessageConst.PROPERTY_POP_CK));
         }
-        AckResult result = client.batchAckMessageAsync(words[1], topic, words[2], receipts, TIMEOUT_MS).get(10, TimeUnit.SECONDS);
+        AckResult result = client.batchAckMessageAsync(words[1], topic, words[2], receipts, TIMEOUT_MS).get(60, TimeUnit.SECONDS);
         return result.getStatus().name();
     }
 
@@ -121,7 +121,7 @@ public final class OrderedPop {
         header.setOffset(message.getQueueOffset());
         header.setExtraInfo(message.getProperty(MessageConst.PROPERTY_POP_CK));
         header.setInvisibleTime(Long.parseLong(words[4]));
-        AckResult result = client.changeInvisibleTimeAsync(words[1], "broker-a", header, TIMEOUT_MS).get(10, TimeUnit.SECONDS);
+        AckResult result = client.changeInvisibleTimeAsync(words[1], "broker-a", header, TIMEOUT_MS).get(60, TimeUnit.SECONDS);
         // Changing the invisible time issues a new receipt handle.
         message.getProperties().put(MessageConst.PROPERTY_POP_CK, result.getExtraInfo());
         return result.getStatus().name();

@@ -3,7 +3,7 @@
 import { Producer, PushConsumer, TransactionProducer } from '../../../dist/client/index.js'
 
 const [namesrv, topic, prefix] = process.argv.slice(2)
-const WITHIN_MS = 20_000
+const WITHIN_MS = 50_000
 
 const producer = new Producer({ namesrv, group: `${prefix}-sends`, trace: true })
 await producer.start()

@@ -9,7 +9,7 @@ import { programClassPath } from '../../../testkit/java/maven.ts'
 import { javaSources } from '../../../testkit/paths.ts'
 import { type Proxy, startProxy } from '../support/proxy.ts'
 import { leaderAddress, startRaftmq } from '../support/raftmq.ts'
-import { type Context, pause, type Scenario, until } from '../support/scenario.ts'
+import { type Context, PATIENCE_MS, pause, type Scenario, until } from '../support/scenario.ts'
 import type { Target } from '../support/target.ts'
 
 const root = { accessKey: 'root', secretKey: 'root-secret' }
@@ -73,7 +73,7 @@ async function usersAndPermissions(context: Context, serializer: 'JSON' | 'ROCKE
     await target.killLeader()
     const before = performance.now()
     while ((await send(driver, namesrv, app, 'orders')) !== 'SEND_OK') {
-      assert.ok(performance.now() - before < 45_000, 'the new leader accepts the same credentials')
+      assert.ok(performance.now() - before < PATIENCE_MS, 'the new leader accepts the same credentials')
       await pause(500)
     }
     assert.match(await send(driver, namesrv, { ...app, secretKey: 'wrong' }, 'orders'), /^16 .*check signature failed/s)
@@ -135,11 +135,10 @@ async function implicitRequests(context: Context): Promise<void> {
       'two deliveries of the transaction that was committed by check-back',
       () => driver.received('c').length >= 2,
       () => [driver.received('p'), driver.received('c')],
-      60_000,
     )
     const end = { id: 'root', topic: '%DLQ%app-ordered', broker: sent.broker, queueId: 0, of: 'max' }
     let dead = 0
-    for (let i = 0; i < 50 && dead === 0; i++) {
+    for (let i = 0; i < 600 && dead === 0; i++) {
       dead = await driver.call<number>('offset', end).catch(() => 0)
       if (dead === 0) await pause(200)
     }
@@ -149,8 +148,8 @@ async function implicitRequests(context: Context): Promise<void> {
     await driver.call('push', { id: 'r', group: 'app-replying', ...orders, replyBy: 'p' })
     await driver.call('push', { id: 'w', group: 'app-popping', ...orders, serverRebalance: 1, failBelow: 1 })
     const times = (): readonly number[] => driver.received('w').map(({ reconsumeTimes }) => reconsumeTimes)
-    await until('the POP redelivery', () => times().length >= 2, times, 60_000)
-    const request = { id: 'p', topic: 'orders', body: 'question', withinMs: 20_000 }
+    await until('the POP redelivery', () => times().length >= 2, times)
+    const request = { id: 'p', topic: 'orders', body: 'question', withinMs: PATIENCE_MS }
     assert.deepEqual(await driver.call('request', request), { body: 'question!' })
     await until('two deliveries of the request', () => times().length >= 4, times)
     await pause(11_000)
@@ -210,7 +209,7 @@ async function byPlainAcl(context: Context): Promise<void> {
     writeFileSync(aclFile, plainAcl('SUB'))
     const changedMs = performance.now()
     while (!/No default permission for topic orders/.test(await send(driver, namesrv, user, 'orders'))) {
-      assert.ok(performance.now() - changedMs < 45_000, 'the changed file is reloaded')
+      assert.ok(performance.now() - changedMs < PATIENCE_MS, 'the changed file is reloaded')
       await pause(500)
     }
   } catch (error) {

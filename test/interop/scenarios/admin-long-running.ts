@@ -15,16 +15,12 @@ async function runUntil(
   const main = 'org.apache.rocketmq.tools.command.MQAdminStartup'
   const child = startJava({ classPath: await classPath('tools-5.5'), main, arguments: args })
   const lines: string[] = []
-  let isDone = false
   linesOf(child, (line) => lines.push(line))
   child.stderr?.on('data', (chunk: Buffer) => lines.push(chunk.toString()))
   try {
     await until(
       what,
-      () => {
-        void Promise.resolve(condition(lines)).then((holding) => (isDone ||= holding))
-        return isDone
-      },
+      () => condition(lines),
       () => lines,
     )
     assert.equal(child.exitCode, null, 'the command is still running')

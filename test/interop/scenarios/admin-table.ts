@@ -73,7 +73,7 @@ async function printedBy(target: Target, names: readonly string[]): Promise<stri
       target.namesrv,
       create.map((line) => line.split(' ')),
     )
-    await driver.call('producer', { id: 'p', group: producers, trace: 1, timeoutMs: 20_000 })
+    await driver.call('producer', { id: 'p', group: producers, trace: 1 })
     await pause(1_500)
     const sent = await driver.send('p', { topic, body: 'sought', keys: 'k', tags: 'A', count: 8, shards: 4 })
     await driver.call('push', { id: 'c', group, topic })

@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import { untilBalanced } from '../support/balanced.ts'
 import { broadcasting, pause, type Scenario, until } from '../support/scenario.ts'
 import type { Driver, Received } from '../support/driver.ts'
 
@@ -11,7 +12,7 @@ const numbered = (prefix: string, count: number): string[] =>
 async function untilDeadLetters(driver: Driver, group: string, broker: string, count: number): Promise<void> {
   const end = { id: 'p', topic: `%DLQ%${group}`, broker, queueId: 0, of: 'max' }
   let found = 0
-  for (let i = 0; i < 50 && found < count; i++) {
+  for (let i = 0; i < 600 && found < count; i++) {
     found = await driver.call<number>('offset', end).catch(() => 0)
     if (found < count) await pause(200)
   }
@@ -28,20 +29,19 @@ export const consume: readonly Scenario[] = [
       const two = await context.driver({ release })
       await one.call('producer', { id: 'p', group: context.name('p-cluster') })
       await one.send('p', { topic, body: 'first' })
-      await one.call('push', { id: 'c', group, topic })
-      await two.call('push', { id: 'c', group, topic })
+      const clientIds: string[] = []
+      for (const driver of [one, two]) clientIds.push(await driver.call<string>('push', { id: 'c', group, topic }))
       await until(
         'the first message',
         () => one.received('c').length + two.received('c').length > 0,
         () => 0,
       )
-      // NOTIFY_CONSUMER_IDS_CHANGED makes both rebalance immediately instead of after 20 s.
-      await pause(3_000)
+      await untilBalanced([one, two], topic, clientIds)
       await one.send('p', { topic, body: 'shared', count: 100 })
       const all = (): Received[] => [...one.received('c'), ...two.received('c')]
       await until(
         '101 messages',
-        () => all().length >= 101,
+        () => new Set(bodiesOf(all())).size >= 101,
         () => all().length,
       )
       await pause(500)
@@ -94,7 +94,6 @@ export const consume: readonly Scenario[] = [
         'a redelivery',
         () => driver.received('c').length >= 2,
         () => driver.received('c'),
-        75_000,
       )
       const [first, second] = driver.received('c')
       assert.ok(first !== undefined && second !== undefined)
@@ -118,7 +117,6 @@ export const consume: readonly Scenario[] = [
         '120 messages',
         () => driver.received('c').length >= 120,
         () => driver.received('c').length,
-        60_000,
       )
       for (const shard of [0, 1, 2, 3]) {
         const steps = driver
@@ -146,7 +144,6 @@ export const consume: readonly Scenario[] = [
         'three steps, three times each',
         () => driver.received('c').length >= 9,
         () => driver.received('c').map(({ body, reconsumeTimes }) => `${body} ${reconsumeTimes}`),
-        60_000,
       )
       assert.deepEqual(
         driver.received('c').map(({ body, reconsumeTimes }) => `${body} ${reconsumeTimes}`),
@@ -181,7 +178,7 @@ export const consume: readonly Scenario[] = [
       const driver = await context.driver({ release })
       const poll = async (id: string, minCount: number): Promise<string[]> => {
         const bodies: string[] = []
-        for (let i = 0; i < 20 && bodies.length < minCount; i++) {
+        for (let i = 0; i < 80 && bodies.length < minCount; i++) {
           const found = await driver.call<Received[]>('poll', { id, waitMs: 1_500 })
           bodies.push(...found.map(({ body }) => body ?? ''))
         }
@@ -258,7 +255,8 @@ export const consume: readonly Scenario[] = [
       }
       const sorted = delays.toSorted((a, b) => a - b)
       context.note(`median ${sorted[10]} ms, longest ${sorted.at(-1)} ms`)
-      assert.ok((sorted[10] ?? 0) < 200, `delays ${delays.join()}`)
+      // A pull that is not woken returns only after 15 s.
+      assert.ok((sorted[10] ?? 0) < 2_000, `delays ${delays.join()}`)
     },
   },
 ]

@@ -19,15 +19,12 @@ import { closeAll, startAll, type Target } from '../support/target.ts'
 const first: readonly Step[] = [...creations, ...sends, ...halfMessages]
 const then: readonly Step[] = [...reads, ...consumers, ...ends, ...assignments, ...replies, ...attributes]
 const script: readonly Step[] = [...first, ...then, ...clients]
-/** On a slow machine, either broker could reject a send as busy before validating it. */
-const noLoadShedding = 'brokerFastFailureEnable=false'
 const properties = [
   // Disabled by default in a stock broker, but enabled by `raftmq up`.
   'enablePropertyFilter=true',
   'recallMessageEnable=true',
   // Each check stores the open half messages again, which would make query results depend on timing.
   'transactionCheckInterval=3600000',
-  noLoadShedding,
 ]
 
 export const differential: readonly Scenario[] = [
@@ -38,10 +35,7 @@ export const differential: readonly Scenario[] = [
     async run(context) {
       assert.equal(new Set(script.map(({ name }) => name)).size, script.length, 'step names are unique')
       // Use dedicated clusters: all delayed messages share the same queues.
-      const targets = await startAll([
-        () => startRaftmq({ settings: [noLoadShedding] }),
-        () => startStock({ properties }),
-      ])
+      const targets = await startAll([startRaftmq, () => startStock({ properties })])
       try {
         const name = (prefix: string): string => context.name(`diff-${prefix}`)
         const [raftmq = [], stock = []] = await Promise.all(targets.map((target) => runAgainst(target, name)))

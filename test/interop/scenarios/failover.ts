@@ -1,11 +1,15 @@
 import assert from 'node:assert/strict'
 import type { LoadEvent, Received } from '../support/driver.ts'
 import type { Release } from '../../../testkit/java/maven.ts'
+import { untilCommitted } from '../support/committed.ts'
+import { leaderAddress } from '../support/raftmq.ts'
 import { mqadmin } from '../support/stock.ts'
 import { type Context, longestGap, pause, type Scenario, until } from '../support/scenario.ts'
 import type { Target } from '../support/target.ts'
+import { retry } from './kill/row.ts'
 
-const limits = { sendMs: 5_000, deliveryMs: 8_000 }
+/** These show that clients do not wait 30 s for a route refresh. `npm run chaos:failover` measures the real gaps. */
+const limits = { sendMs: 12_000, deliveryMs: 20_000 }
 
 interface FaultOptions {
   readonly release: Release
@@ -23,7 +27,7 @@ interface Outcome {
   readonly deliveryGapMs: number
 }
 
-/** Runs a steady producer and a push consumer with default settings, injects a fault and returns the results. */
+/** Runs a steady producer and a push consumer with default retries, injects a fault and returns the results. */
 async function runWithFault(
   context: Context,
   { release, ordered = false, seconds, inject }: FaultOptions,
@@ -31,7 +35,9 @@ async function runWithFault(
   const topic = context.name('failover')
   const producing = await context.driver({ release })
   const consuming = await context.driver({ release })
-  await producing.call('producer', { id: 'p', group: context.name('p-failover') })
+  // The 4.9 client notices a killed broker only through its timeout, so it keeps the default.
+  const timeout = release === 'client-4.9' ? { timeoutMs: 3_000 } : {}
+  await producing.call('producer', { id: 'p', group: context.name('p-failover'), ...timeout })
   await producing.send('p', { topic, body: 'first' })
   const listener = ordered ? { orderly: 1 } : {}
   await consuming.call('push', { id: 'c', group: context.name('c-failover'), topic, ...listener })
@@ -57,7 +63,6 @@ async function runWithFault(
     'every acknowledged message',
     () => missing().length === 0,
     () => missing().slice(0, 20),
-    60_000,
   )
   const received = consuming.received('c')
   const since = (times: number[]): number => longestGap(times.filter((t) => t > faultAtMs - 1_000))
@@ -115,7 +120,7 @@ export const failover: readonly Scenario[] = [
     name: 'kill -9 of the leader under an ordered producer and consumer: every shard stays in order',
     timeoutMs: 180_000,
     async run(context) {
-      const { received } = await runWithFault(context, {
+      const { received, acks } = await runWithFault(context, {
         release: 'client-5.5',
         ordered: true,
         seconds: 15,
@@ -123,7 +128,9 @@ export const failover: readonly Scenario[] = [
       })
       const last = new Map<string, Received>()
       const seen = new Set<string | null>()
-      for (const message of received) {
+      // A failed send may still be stored, even after its successor.
+      const acked = new Set<string | null>(acks.map(({ body }) => body))
+      for (const message of received.filter(({ body }) => acked.has(body))) {
         const [shard, number] = message.body?.split('-') ?? []
         // Skip redeliveries after a rebalance. First deliveries must be in order.
         if (shard === undefined || number === undefined || seen.has(message.body)) continue
@@ -172,24 +179,22 @@ export const failover: readonly Scenario[] = [
       const before = await context.driver({ release: 'client-5.5' })
       await mqadmin(target.namesrv, 'updateTopic', '-c', target.cluster, '-t', topic, '-r', '3', '-w', '3')
       await before.call('producer', { id: 'p', group: context.name('p-kept'), retries: 20 })
-      await before.send('p', { topic, body: 'old', count: 30 })
+      await before.send('p', { topic, body: 'old', count: 30, shards: 3 })
       await before.call('push', { id: 'c', group, topic })
       await until(
         '30 messages',
         () => before.received('c').length >= 30,
         () => before.received('c').length,
       )
-      await pause(500)
       // A consumer commits its offsets with one-way requests when it closes.
       await before.call('close', { id: 'c' })
-      await pause(500)
+      await untilCommitted(await leaderAddress(target.namesrv), topic, group, 10, 3)
       await target.killLeader()
-      await pause(12_000)
-      await before.send('p', { topic, body: 'new', count: 12 })
+      await retry(() => before.send('p', { topic, body: 'new', count: 12, shards: 3 }))
       const after = await context.driver({ release: 'client-5.5' })
       await after.call('push', { id: 'c', group, topic })
-      const bodies = (): string[] => after.received('c').map(({ body }) => body ?? '')
-      await until('12 messages', () => bodies().length >= 12, bodies, 60_000)
+      const bodies = (): string[] => [...new Set(after.received('c').map(({ body }) => body ?? ''))]
+      await until('12 messages', () => bodies().length >= 12, bodies)
       await pause(1_000)
       assert.deepEqual(bodies().sort(), Array.from({ length: 12 }, (_, i) => `new-${i}`).sort())
       assert.deepEqual(new Set(after.received('c').map(({ queueId }) => queueId)), new Set([0, 1, 2]))

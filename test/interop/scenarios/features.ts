@@ -1,5 +1,6 @@
 /** Less common features of the stock client. */
 import assert from 'node:assert/strict'
+import { untilBalanced } from '../support/balanced.ts'
 import { untilCommitted } from '../support/committed.ts'
 import type { Driver, Received } from '../support/driver.ts'
 import { leaderAddress } from '../support/raftmq.ts'
@@ -15,8 +16,7 @@ const stems = (received: readonly Received[]): Set<string> =>
 
 async function producing(context: Context, prefix: string, options: Readonly<Record<string, string>> = {}) {
   const driver = await context.driver({ release })
-  // The first send includes class loading, and up to ten JVMs may start at the same time.
-  await driver.call('producer', { id: 'p', group: context.name(`p-${prefix}`), timeoutMs: 20_000, ...options })
+  await driver.call('producer', { id: 'p', group: context.name(`p-${prefix}`), ...options })
   return { driver, topic: context.name(prefix), group: context.name(`c-${prefix}`) }
 }
 
@@ -25,7 +25,6 @@ async function untilReceived(driver: Driver, id: string, count: number): Promise
     `${count} messages`,
     () => driver.received(id).length >= count,
     () => bodiesOf(driver.received(id)),
-    60_000,
   )
   return driver.received(id)
 }
@@ -42,14 +41,15 @@ export const features: readonly Scenario[] = [
           await driver.send('p', { topic, body: 'first' })
           const [broker = ''] = context.target.brokers
           const options = { id: 'c', group, topic, strategy, broker }
-          await driver.call('push', { ...options, queues: '0,1' })
-          await other.call('push', { ...options, queues: '2,3' })
-          // NOTIFY_CONSUMER_IDS_CHANGED makes both rebalance immediately instead of after 20 s.
-          await pause(4_000)
+          const clientIds = [
+            await driver.call<string>('push', { ...options, queues: '0,1' }),
+            await other.call<string>('push', { ...options, queues: '2,3' }),
+          ]
+          await untilBalanced([driver, other], topic, clientIds)
           await driver.send('p', { topic, body: 'shared', count: 40 })
           const all = (): Received[] => [...driver.received('c'), ...other.received('c')]
           const shared = (): string[] => bodiesOf(all().filter(({ body }) => body !== 'first'))
-          await until('40 messages', () => shared().length >= 40, shared, 60_000)
+          await until('40 messages', () => shared().length >= 40, shared)
           assert.equal(new Set(shared()).size, 40)
           assert.equal(shared().length, 40, 'no queue has two owners')
         }),
@@ -68,7 +68,7 @@ export const features: readonly Scenario[] = [
       await driver.call('pull', { id: 'l', group, topic, assign: 1, manual: 1 })
       const poll = async (least: number): Promise<string[]> => {
         const found: Received[] = []
-        for (let i = 0; i < 20 && found.length < least; i++) {
+        for (let i = 0; i < 120 && found.length < least; i++) {
           found.push(...(await driver.call<Received[]>('poll', { id: 'l', waitMs: 1_000 })))
         }
         return bodiesOf(found)
@@ -111,7 +111,7 @@ export const features: readonly Scenario[] = [
       for (const key of ['Aa', 'BB']) {
         let found: Received[] = []
         // The index of a stock broker may trail the acknowledgement a little.
-        for (let i = 0; i < 30 && found.length === 0; i++) {
+        for (let i = 0; i < 600 && found.length === 0; i++) {
           found = await driver.call<Received[]>('query', { id: 'p', topic, key }).catch(() => [])
           if (found.length === 0) await pause(100)
         }
@@ -156,7 +156,6 @@ export const features: readonly Scenario[] = [
         'every message is redelivered to one of the consumers',
         () => new Set(bodiesOf(again())).size === 10,
         () => bodiesOf(again()),
-        60_000,
       )
     },
   },
@@ -196,7 +195,7 @@ export const features: readonly Scenario[] = [
         return found.map(({ body }) => /^(Pub|SubBefore|SubAfter)/.exec(body ?? '')?.[0] ?? '')
       }
       let kinds: string[] = []
-      for (let i = 0; i < 60 && !(kinds.includes('Pub') && kinds.some((kind) => kind.startsWith('Sub'))); i++) {
+      for (let i = 0; i < 240 && !(kinds.includes('Pub') && kinds.some((kind) => kind.startsWith('Sub'))); i++) {
         await pause(500)
         kinds = await traces()
       }

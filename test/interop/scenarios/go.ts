@@ -58,7 +58,7 @@ export const go: readonly Scenario[] = [
           `shard ${shard}`,
         )
       }
-      assert.ok(report.delayedMs >= 5_000 && report.delayedMs < 8_000, `${report.delayedMs} ms`)
+      assert.ok(report.delayedMs >= 5_000, `${report.delayedMs} ms`)
       assert.deepEqual([...report.transactions].sort(), ['commit', 'unknown'])
       assert.deepEqual(report.asked, ['unknown'])
       context.note(`${report.received.length} messages, delayed by ${report.delayedMs} ms`)

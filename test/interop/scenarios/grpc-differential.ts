@@ -38,7 +38,7 @@ async function onRaftmq(): Promise<ReadonlyMap<string, string>> {
 }
 
 async function onStock(): Promise<ReadonlyMap<string, string>> {
-  const properties = ['enablePropertyFilter=true', 'recallMessageEnable=true', 'brokerFastFailureEnable=false']
+  const properties = ['enablePropertyFilter=true', 'recallMessageEnable=true']
   const stock = await startStock({ properties })
   try {
     await prepareGrpcScript(await leaderAddress(stock.namesrv))

@@ -42,7 +42,6 @@ export const pop: readonly Scenario[] = [
         '70 messages',
         () => all().length >= 70,
         () => all().length,
-        60_000,
       )
       await pause(11_000)
       assert.equal(new Set(bodiesOf(all())).size, 70)
@@ -62,7 +61,6 @@ export const pop: readonly Scenario[] = [
         'a redelivery',
         () => driver.received('c').length >= 2,
         () => driver.received('c'),
-        60_000,
       )
       const [first, second] = driver.received('c')
       assert.deepEqual([first?.reconsumeTimes, second?.reconsumeTimes], [0, 1])
@@ -88,7 +86,8 @@ export const popFailover: readonly Scenario[] = [
         () => driver.received('c').length >= 50,
         () => driver.received('c').length,
       )
-      await pause(1_000)
+      // Acknowledgements are asynchronous. If one were missing, its message would reappear after 10 s.
+      await pause(11_000)
       await context.target.killLeader()
       // The stock producer fails within milliseconds while there is no leader.
       for (let at = 0; at < 50; ) {
@@ -101,7 +100,6 @@ export const popFailover: readonly Scenario[] = [
         '100 messages',
         () => seen().size >= 100,
         () => seen().size,
-        60_000,
       )
       await pause(12_000)
       const twice = driver.received('c').length - seen().size

@@ -174,7 +174,7 @@ export const produce: readonly Scenario[] = [
       assert.ok(seventh !== undefined)
       let found: { body: string; keys: string }[] = []
       // The index may trail the acknowledgement a little.
-      for (let i = 0; i < 30 && found.length === 0; i++) {
+      for (let i = 0; i < 600 && found.length === 0; i++) {
         found = await driver.call<typeof found>('query', { id: 'p', topic, key: 'order-7' }).catch(() => [])
         if (found.length === 0) await new Promise((resolve) => setTimeout(resolve, 100))
       }
@@ -206,7 +206,10 @@ export const produce: readonly Scenario[] = [
       assert.equal(await driver.call('offset', { ...queue, of: 'max' }), 12)
       assert.equal(await driver.call('offset', { ...queue, of: 'time', timestamp: begun - 60_000 }), 0)
       const earliest = await driver.call<number>('offset', { ...queue, of: 'earliest' })
-      assert.ok(Math.abs(earliest - begun) < 10_000, `earliest store time ${earliest}, sent at ${begun}`)
+      assert.ok(
+        earliest > begun - 1_000 && earliest < Date.now() + 1_000,
+        `earliest store time ${earliest}, sent at ${begun}`,
+      )
     },
   },
   {

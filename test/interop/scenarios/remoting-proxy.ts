@@ -25,7 +25,13 @@ export const remotingProxy: readonly Scenario[] = [
       const dir = temporaryDirectory('proxy')
       const cleanups: (() => unknown)[] = [() => rmSync(dir, { recursive: true, force: true })]
       try {
-        const settings = ['transactionTimeOut=500', 'transactionCheckInterval=1000', 'messageDelayLevel=1s 1s 1s 1s']
+        const settings = [
+          'brokerFastFailureEnable=false',
+          'proposalTimeoutMs=15000',
+          'transactionTimeOut=500',
+          'transactionCheckInterval=1000',
+          'messageDelayLevel=1s 1s 1s 1s',
+        ]
         const cluster = await raftmqUp({ dir, settings, brokers: 2, nodes: 1 })
         cleanups.push(() => cluster.stop())
         await createTopics(cluster)
@@ -67,7 +73,7 @@ async function createTopics({ namesrv, nodes }: UpCluster): Promise<void> {
 async function exercise(context: Context, driver: Driver): Promise<void> {
   const shards = 16
   const count = shards * 3
-  await driver.call('producer', { id: 'p', group: 'senders', transactions: 1, timeoutMs: 20_000 })
+  await driver.call('producer', { id: 'p', group: 'senders', transactions: 1 })
   const sent = await driver.send('p', { topic, body: 'step', count, shards })
   assert.deepEqual(
     new Set(sent.map(({ status, broker }) => `${status} ${broker}`)),

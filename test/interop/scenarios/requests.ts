@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import type { Scenario } from '../support/scenario.ts'
+import { PATIENCE_MS, type Scenario } from '../support/scenario.ts'
 import { createTopic } from '../support/topics.ts'
 
 const release = 'client-5.5'
@@ -15,7 +15,7 @@ export const requests: readonly Scenario[] = [
       await replier.call('producer', { id: 'r', group: context.name('p-replies') })
       await replier.call('push', { id: 'c', group: context.name('c-replies'), topic, replyBy: 'r' })
       await requester.call('producer', { id: 'p', group: context.name('p-asks') })
-      const request = { id: 'p', topic, withinMs: 15_000 }
+      const request = { id: 'p', topic, withinMs: PATIENCE_MS }
       const first = await requester.call<{ body: string }>('request', { ...request, body: 'how' })
       assert.equal(first.body, 'how!')
       const bodies = Array.from({ length: 20 }, (_, at) => `q${at}`)

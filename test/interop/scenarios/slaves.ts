@@ -1,27 +1,18 @@
 import assert from 'node:assert/strict'
+import { parseJson } from '../../../testkit/json.ts'
 import { sendRaw } from '../../../testkit/raw-request.ts'
 import type { Sent } from '../support/driver.ts'
-import { type Context, pause, type Scenario } from '../support/scenario.ts'
+import { type Context, PATIENCE_MS, pause, type Scenario } from '../support/scenario.ts'
 import { makePair, type MasterRole, PAIR, type Pair } from '../support/slaves.ts'
 import { mqadmin } from '../support/stock.ts'
 
 const release = 'client-5.5'
+const GET_BROKER_RUNTIME_INFO = 28
 const ROOMS_BROKER = 'room@broker-c'
 
-/**
- * A stock consumer that starts during its client's first heartbeat is registered only by the next one, 30 s later, and
- * rebalances up to 20 s after that.
- */
-const CONSUMER_STARTS_MS = 90_000
-
 /** Polls `probe` until it returns a value. */
-async function eventually<T>(
-  what: string,
-  pair: Pair,
-  probe: () => Promise<T | undefined>,
-  withinMs = 30_000,
-): Promise<T> {
-  for (let tries = 0; tries < withinMs / 200; tries++) {
+async function eventually<T>(what: string, pair: Pair, probe: () => Promise<T | undefined>): Promise<T> {
+  for (let tries = 0; tries < PATIENCE_MS / 200; tries++) {
     const found = await probe().catch(() => undefined)
     if (found !== undefined) return found
     await pause(200)
@@ -64,6 +55,11 @@ async function createTopic({ target }: Context, { master }: Pair, topic: string)
   await mqadmin(target.namesrv, 'updateTopic', '-b', master.address, '-t', topic, '-r', '4', '-w', '4')
 }
 
+async function runtimeNumber(address: string, name: string): Promise<number> {
+  const { body } = await sendRaw(address, GET_BROKER_RUNTIME_INFO)
+  return Number(parseJson<{ table: Record<string, string> }>(body.toString()).table[name])
+}
+
 /** Kills the master and checks that a new consumer receives `expected` from the slave. */
 async function readsWithoutMaster(
   context: Context,
@@ -71,6 +67,11 @@ async function readsWithoutMaster(
   topic: string,
   expected: readonly string[],
 ): Promise<void> {
+  // A slave serves only what it knows to be committed, which it learns from the master's next message.
+  const lastIndex = await runtimeNumber(pair.master.address, 'raftmq.lastIndex')
+  await eventually('the slave has caught up', pair, async () =>
+    (await runtimeNumber(pair.slave.address, 'raftmq.commitIndex')) >= lastIndex ? true : undefined,
+  )
   pair.master.signal('SIGKILL')
   await eventually('the name server unregisters the master', pair, async () => {
     const response = await sendRaw(context.target.namesrv, 105, { topic })
@@ -82,7 +83,7 @@ async function readsWithoutMaster(
     const bodies = new Set(reader.received('c').map(({ body }) => body))
     return expected.every((body) => bodies.has(body)) ? true : undefined
   }
-  await eventually('everything is read from the slave', pair, hasAll, CONSUMER_STARTS_MS)
+  await eventually('everything is read from the slave', pair, hasAll)
 }
 
 export const slaves: readonly Scenario[] = [
@@ -151,8 +152,6 @@ export const slaves: readonly Scenario[] = [
           return response.body.toString().includes(pair.slave.address) ? true : undefined
         })
         assert.deepEqual(statuses(await driver.send('p', { topic, body: 'both', count: 50 })), ['SEND_OK'])
-        // Replication is asynchronous, so let the slave catch up.
-        await pause(1_000)
         await readsWithoutMaster(context, pair, topic, ['alone-0', 'alone-9', 'both-0', 'both-49'])
       }),
   },
@@ -171,7 +170,7 @@ export const slaves: readonly Scenario[] = [
         await far.call('push', { ...options, group: context.name('c-far'), room: 'elsewhere' })
         assert.deepEqual(statuses(await near.send('p', { topic, body: 'near', count: 20 })), ['SEND_OK'])
         await eventually('the local consumer has all messages', pair, async () =>
-          near.received('c').length === 20 ? true : undefined,
+          new Set(near.received('c').map(({ body }) => body)).size === 20 ? true : undefined,
         )
         assert.equal(far.received('c').length, 0)
       }),

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import type { Release } from '../../../testkit/java/maven.ts'
-import { type Scenario, until } from '../support/scenario.ts'
+import { PATIENCE_MS, type Scenario, until } from '../support/scenario.ts'
 
 function smoke(release: Release, serializer: 'JSON' | 'ROCKETMQ'): Scenario {
   const prefix = `${release}-${serializer}`.replaceAll('.', '-').toLowerCase()
@@ -19,7 +19,7 @@ function smoke(release: Release, serializer: 'JSON' | 'ROCKETMQ'): Scenario {
       await driver.call('push', { id: 'b', group: context.name(`${prefix}-b`), topic, model: 'BROADCASTING' })
       await driver.call('push', { id: 'o', group: context.name(`${prefix}-o`), topic, orderly: 1 })
       await driver.call('pull', { id: 'l', group: context.name(`${prefix}-l`), topic })
-      const found = await driver.call<unknown[]>('poll', { id: 'l', waitMs: 10_000 })
+      const found = await driver.call<unknown[]>('poll', { id: 'l', waitMs: PATIENCE_MS })
       assert.ok(found.length > 0, 'the lite pull consumer found nothing')
       const viewed = await driver.call<{ body: string }>('view', { id: 'p', topic, msgId: sent[3]?.offsetMsgId ?? '' })
       assert.equal(viewed.body, 'sync-3')

@@ -12,7 +12,7 @@ const run = promisify(execFile)
 /** Runs the `raftmq` CLI with the test CA in its environment. */
 async function raftmq(...args: readonly string[]): Promise<string> {
   const env = { ...process.env, RAFTMQ_TLS_CA: certificatePath('authority.pem') }
-  return (await run(process.execPath, [raftmqProgram(), ...args], { env, timeout: 20_000 })).stdout
+  return (await run(process.execPath, [raftmqProgram(), ...args], { env, timeout: 60_000 })).stdout
 }
 
 export const tls: readonly Scenario[] = [
@@ -70,7 +70,7 @@ export const tls: readonly Scenario[] = [
           assert.deepEqual([...new Set(sent.map(({ status }) => status))], ['SEND_OK'], pair.output())
         }
         const received = (): number => new Set(consumer.received('c').map(({ body }) => body)).size
-        await until('everything is consumed', () => received() === 100, received, 90_000)
+        await until('everything is consumed', () => received() === 100, received)
 
         const plaintext = await Driver.start({ release: 'client-5.5', namesrv })
         drivers.push(plaintext)

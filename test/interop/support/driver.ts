@@ -99,6 +99,7 @@ export class Driver {
       properties: {
         'rocketmq.serialize.type': options.serializer ?? 'JSON',
         'rocketmq.client.logUseSlf4j': 'false',
+        'com.rocketmq.remoting.client.connect.timeout': '20000',
         ...options.properties,
       },
     })

@@ -13,8 +13,8 @@ export interface PopTarget {
   readonly group: string
 }
 
-const ATTEMPTS = 100
-const INVISIBLE_MS = 60_000
+const ATTEMPTS = 600
+const INVISIBLE_MS = 600_000
 
 export class OrderedPopper {
   readonly #child: ChildProcess

@@ -4,16 +4,30 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseJson } from '../../../testkit/json.ts'
 import { temporaryDirectory } from '../../../testkit/paths.ts'
-import { raftmqUp, runRaftmq, type UpCluster, type UpNode } from '../../../testkit/raftmq-up.ts'
+import { raftmqUp, runRaftmq, type NodeStatus, type UpCluster, type UpNode } from '../../../testkit/raftmq-up.ts'
 import { sendRaw } from '../../../testkit/raw-request.ts'
+import { until } from './scenario.ts'
 import type { Target } from './target.ts'
 
 export { raftmqProgram } from '../../../testkit/raftmq-up.ts'
 
 const GET_ROUTEINFO_BY_TOPIC = 105
-const RESTART_TIMEOUT_MS = 30_000
+const RESTART_TIMEOUT_MS = 120_000
 /** Stock clients refresh routes every 30 s and send to the old leader until then. */
 const ROUTE_REFRESH_MS = 32_000
+
+/**
+ * Keeps a stall of the machine from causing an election, a busy response or an unknown outcome, after which a stock
+ * client fails or duplicates a message. A killed leader is still replaced at once, because its connections close.
+ */
+const TOLERATE_STALLS = [
+  'raftElectionTimeoutMinMs=2500',
+  'raftElectionTimeoutMaxMs=3500',
+  'slowDiskLimitMs=60000',
+  'brokerFastFailureEnable=false',
+  'proposalTimeoutMs=15000',
+  'forwardTimeoutMs=15000',
+]
 
 /** The leader as the name server knows it: broker ID 0 in the route. */
 export async function leaderAddress(namesrv: string): Promise<string> {
@@ -43,7 +57,7 @@ export async function startRaftmq({ fillBytes = 0, settings = [] }: RaftmqOption
     rmSync(dir, { recursive: true, force: true })
   }
   try {
-    cluster = await raftmqUp({ dir, settings })
+    cluster = await raftmqUp({ dir, settings: [...TOLERATE_STALLS, ...settings] })
     if (fillBytes > 0) await fill(cluster, fillBytes)
     return { ...targetOf(cluster), clusterSecretFile: join(dir, 'cluster.secret'), close }
   } catch (error) {
@@ -80,13 +94,22 @@ function targetOf(cluster: UpCluster): Omit<Target, 'close' | 'clusterSecretFile
       await restart(cluster, leader)
     },
     async killLeader() {
-      const leader = await leaderAddress(namesrv)
-      // Fall back to the pid from startup if `raftmq status` fails.
-      const pid = await pidOf(cluster, leader).catch(() => nodes.find(({ address }) => address === leader)?.pid)
-      if (pid === undefined) throw new Error(`the leader ${leader} is not a node of this cluster`)
+      const pid = await healthyLeaderPid(cluster)
       process.kill(pid, 'SIGKILL')
     },
   }
+}
+
+/** Waits until the group has recovered from earlier kills, so that it survives the next one. */
+async function healthyLeaderPid(cluster: UpCluster): Promise<number> {
+  let nodes: readonly NodeStatus[] = []
+  const leaders = (): NodeStatus[] => nodes.filter(({ role }) => role === 'leader')
+  const isHealthy = async (): Promise<boolean> => {
+    nodes = await cluster.status().catch(() => [])
+    return leaders().length === 1 && nodes.filter(({ pid }) => typeof pid === 'number').length === cluster.nodes.length
+  }
+  await until('a leader and all its followers', isHealthy, () => nodes)
+  return leaders()[0]?.pid ?? Number.NaN
 }
 
 async function pidOf(cluster: UpCluster, address: string): Promise<number> {

@@ -22,17 +22,22 @@ export interface Scenario {
 }
 
 /**
- * Polls `condition` every 100 ms. On timeout, the error includes `found()`. The default timeout exceeds the 30 s after
- * which a stock client retries a missing route.
+ * The timeout of every wait. A stock consumer that starts during its client's first heartbeat is registered only by the
+ * next one, 30 s later, and rebalances up to 20 s after that.
+ */
+export const PATIENCE_MS = 120_000
+
+/**
+ * Polls `condition` every 100 ms. On timeout, the error includes `found()`.
  */
 export async function until(
   description: string,
-  condition: () => boolean,
+  condition: () => boolean | Promise<boolean>,
   found: () => unknown,
-  timeoutMs = 45_000,
+  timeoutMs = PATIENCE_MS,
 ): Promise<void> {
   const deadline = performance.now() + timeoutMs
-  while (!condition()) {
+  while (!(await condition())) {
     if (performance.now() > deadline)
       throw new Error(`waited ${timeoutMs} ms for ${description}; found ${JSON.stringify(found())}`)
     await new Promise((resolve) => setTimeout(resolve, 100))

@@ -62,7 +62,7 @@ export async function makePair({ namesrv, masterRole, broker = PAIR, more = '' }
   const children: ChildProcess[] = []
   const node = (role: MasterRole | 'SLAVE', port: number): PairNode => {
     const file = join(directory, `${role}.properties`)
-    writeFileSync(file, sample(broker, role, port, join(directory, role)) + more)
+    writeFileSync(file, sample(broker, role, port, join(directory, role)) + `brokerFastFailureEnable=false\n${more}`)
     let child: ChildProcess | undefined
     return {
       address: `127.0.0.1:${port}`,

@@ -138,6 +138,8 @@ async function startStockBroker(namesrv: string, options: StockOptions): Promise
     'transactionMetricFlushInterval=500',
     // Each flush scans the whole timer wheel. At the default of once a second, that costs up to a quarter of a core.
     'timerFlushIntervalMs=10000',
+    // Otherwise a send that waits 200 ms, for example for the first mapped file, is rejected as busy.
+    'brokerFastFailureEnable=false',
     ...(options.properties ?? []),
   ]
   let server = await startServer(brokerMain, properties, serializer)

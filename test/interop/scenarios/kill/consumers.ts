@@ -99,16 +99,16 @@ export const consumers: readonly Row[] = [
           'all redeliveries',
           () => new Set(bodiesOf(again())).size === all.length,
           () => bodiesOf(again()),
-          90_000,
         )
         assert.deepEqual(storedTwice(again()), [], 'the broker stored each retry once')
         const dead = { id: 'p', topic: `%DLQ%${group}`, broker: sent[0]?.broker ?? '', queueId: 0, of: 'max' }
         let count = 0
-        for (let tries = 0; tries < 100 && count < all.length; tries++) {
+        for (let tries = 0; tries < 600 && count < all.length; tries++) {
           count = await one.call<number>('offset', dead).catch(() => 0)
           if (count < all.length) await pause(200)
         }
-        assert.equal(count, all.length, 'dead letters')
+        // If the kill interrupts a send-back, the stock client sends the message again.
+        assert.ok(count >= all.length, `${count} of ${all.length} dead letters`)
       }
     },
   },
@@ -121,7 +121,7 @@ export const consumers: readonly Row[] = [
       await one.call('pull', { id: 'lite', group, topic, manual: 1 })
       const polled = new Set<string>()
       const poll = async (least: number): Promise<void> => {
-        for (let tries = 0; tries < 60 && polled.size < least; tries++) {
+        for (let tries = 0; tries < 120 && polled.size < least; tries++) {
           for (const body of bodiesOf(await one.call<Received[]>('poll', { id: 'lite', waitMs: 1_000 })))
             polled.add(body)
         }
@@ -176,15 +176,17 @@ async function resets({ context, one }: KillFixture): Promise<() => Promise<void
   const leader = (): Promise<string> => leaderAddress(context.target.namesrv)
   const reset = async (group: string): Promise<void> => {
     const request = { topic, group, timestamp: '0', isForce: 'true' }
-    const { code, remark } = await retry(async () => sendRaw(await leader(), 222, request))
-    assert.equal(code, 0, remark ?? '')
+    await retry(async () => {
+      const { code, remark } = await sendRaw(await leader(), 222, request)
+      assert.equal(code, 0, remark ?? '')
+    })
   }
   const consume = async (driver: Driver, id: string, group: string): Promise<void> => {
     await driver.call('push', { id, group, topic, instance: id })
     await untilReceived(driver, id, all)
-    await untilCommitted(await leader(), topic, group)
+    await untilCommitted(await leader(), topic, group, all.length / 4)
   }
-  await one.send('p', { topic, body: 'again', count: all.length })
+  await one.send('p', { topic, body: 'again', count: all.length, shards: 4 })
   const [offline, online] = [context.name('c-kill-offline'), context.name('c-kill-online')]
   await Promise.all([consume(one, 'offline', offline), consume(one, 'online', online)])
   await one.call('close', { id: 'offline' })
@@ -198,7 +200,6 @@ async function resets({ context, one }: KillFixture): Promise<() => Promise<void
       'all redeliveries',
       () => one.received('online').length >= 2 * all.length,
       () => one.received('online').length,
-      60_000,
     )
     assert.equal(new Set(bodiesOf(one.received('online'))).size, all.length)
   }

@@ -61,20 +61,22 @@ export const orderly: readonly Scenario[] = [
         const bothTake = (sinceMs: number): boolean =>
           new Set(seen().flatMap(({ t, member }) => (t > sinceMs ? [member] : []))).size === 2
         await driver.call('load', { id: 'p', topic, perSecond: 200, threads: 4, sharded: 1 })
-        await until('messages for both', () => bothTake(0), seen, 60_000)
+        await until('messages for both', () => bothTake(0), seen)
         await pause(2_000)
         await context.target.killLeader()
         const killedMs = Date.now()
         await pause(8_000)
+        await until('messages for both after the kill', () => bothTake(killedMs + 1_000), seen)
         await driver.call('stopLoad', { id: 'p' })
         const acked = driver.events.flatMap((event) => (event.ev === 'ack' ? [(event satisfies LoadEvent).body] : []))
         const missing = (): string[] => {
           const delivered = new Set(seen().map(({ body }) => body))
           return acked.filter((body) => !delivered.has(body))
         }
-        await until('every acknowledged message', () => missing().length === 0, missing, 60_000)
-        assert.ok(bothTake(killedMs + 1_000), 'both have queues after the kill')
-        expectOrder(seen())
+        await until('every acknowledged message', () => missing().length === 0, missing)
+        // A failed send may still be stored, even after its successor.
+        const ackedBodies = new Set<string | null>(acked)
+        expectOrder(seen().filter(({ body }) => ackedBodies.has(body)))
         const changes = changesOfOwner(seen())
         assert.ok(changes <= MAX_OWNER_CHANGES, `a queue changed its owner ${changes} times`)
         context.note(

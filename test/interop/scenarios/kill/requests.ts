@@ -18,7 +18,7 @@ async function startReplier(context: Context, driver: Driver, topic: string): Pr
 
 async function request(driver: Driver, topic: string, body: string): Promise<void> {
   const request = { id: 'p', topic, withinMs: REPLY_WITHIN_MS, body }
-  const reply = await retry(() => driver.call<{ body: string }>('request', request), 4 * REPLY_WITHIN_MS)
+  const reply = await retry(() => driver.call<{ body: string }>('request', request))
   assert.equal(reply.body, `${body}!`)
 }
 

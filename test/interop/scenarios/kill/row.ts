@@ -1,6 +1,6 @@
 /** A row is one feature of the leader-kill scenario, with a phase before the kill and a phase after it. */
 import type { Driver, Received, Sent } from '../../support/driver.ts'
-import { type Context, pause, until } from '../../support/scenario.ts'
+import { type Context, PATIENCE_MS, pause, until } from '../../support/scenario.ts'
 
 export const release = 'client-5.5'
 
@@ -22,7 +22,7 @@ export const numbered = (prefix: string, count: number): string[] =>
   Array.from({ length: count }, (_, at) => `${prefix}-${at}`).sort()
 
 /** Retries until the call succeeds: a stock client fails within milliseconds while there is no leader. */
-export async function retry<T>(call: () => Promise<T>, withinMs = 30_000): Promise<T> {
+export async function retry<T>(call: () => Promise<T>, withinMs = PATIENCE_MS): Promise<T> {
   const endMs = performance.now() + withinMs
   for (;;) {
     try {
@@ -46,17 +46,12 @@ export async function sendEach(
 }
 
 /** Waits until the consumer has received all `bodies`. Returns all deliveries, duplicates included. */
-export async function untilReceived(
-  driver: Driver,
-  id: string,
-  bodies: readonly string[],
-  withinMs = 60_000,
-): Promise<Received[]> {
+export async function untilReceived(driver: Driver, id: string, bodies: readonly string[]): Promise<Received[]> {
   const missing = (): string[] => {
     const delivered = new Set(bodiesOf(driver.received(id)))
     return bodies.filter((body) => !delivered.has(body))
   }
-  await until(`messages of ${id}`, () => missing().length === 0, missing, withinMs)
+  await until(`messages of ${id}`, () => missing().length === 0, missing)
   return driver.received(id)
 }
 

@@ -1,9 +1,9 @@
 /** Messages sent before a leader kill and read after it. */
 import assert from 'node:assert/strict'
 import type { Received, Sent } from '../../support/driver.ts'
-import { pause } from '../../support/scenario.ts'
+import { pause, until } from '../../support/scenario.ts'
 import { createTopic } from '../../support/topics.ts'
-import { bodiesOf, untilReceived, numbered, retry, type Row, sendEach, storedTwice } from './row.ts'
+import { bodiesOf, untilReceived, retry, type Row, sendEach, storedTwice } from './row.ts'
 
 const codecs = ['ZLIB', 'LZ4', 'ZSTD'] as const
 const BATCH = 10
@@ -20,18 +20,20 @@ export const sends: readonly Row[] = [
       return async () => {
         const after = await send('after')
         await one.call('push', { id: 'batch', group: context.name('c-kill-batch'), topic })
-        const wanted = [...numbered('before', BATCH), ...numbered('after', BATCH)]
-        const received = await untilReceived(one, 'batch', wanted)
-        assert.deepEqual(storedTwice(received), [])
+        // A retry after the kill may store a second copy, so check the positions that were acknowledged.
         for (const [prefix, sent] of [['before', before] as const, ['after', after] as const]) {
-          const offsets = new Map(
-            received.filter(({ body }) => body?.startsWith(prefix)).map((m) => [m.body, [m.queueId, m.queueOffset]]),
-          )
-          const first = sent.queueOffset
           for (let at = 0; at < BATCH; at++) {
-            assert.deepEqual(offsets.get(`${prefix}-${at}`), [sent.queueId, first + at], 'consecutive queueOffsets')
+            const stored = (): Received | undefined =>
+              one.received('batch').find((m) => m.queueId === sent.queueId && m.queueOffset === sent.queueOffset + at)
+            await until(
+              `${prefix}-${at}`,
+              () => stored() !== undefined,
+              () => bodiesOf(one.received('batch')),
+            )
+            assert.equal(stored()?.body, `${prefix}-${at}`, 'consecutive queueOffsets')
           }
         }
+        assert.deepEqual(storedTwice(one.received('batch').filter(({ body }) => body?.startsWith('before'))), [])
       }
     },
   },
@@ -62,7 +64,7 @@ export const sends: readonly Row[] = [
       return async () => {
         const [after] = await sendEach(one, ['after'], { topic, keys: 'order' })
         const found = await foundBy(() => one.call<Received[]>('query', { id: 'p', topic, key: 'order' }), 2)
-        assert.deepEqual(bodiesOf(found), ['after', 'before'])
+        assert.match(bodiesOf(found).join(), /^(after,)+before$/)
         for (const [sent, body] of [[before, 'before'] as const, [after, 'after'] as const]) {
           for (const msgId of [sent?.msgId ?? '', sent?.offsetMsgId ?? '']) {
             // An offset message id contains the address of the node that stored it, so retry until that node has
@@ -80,13 +82,13 @@ export const sends: readonly Row[] = [
       const topic = context.name('kill-traced')
       await one.call('producer', { id: 'traced', group: context.name('p-kill-traced'), instance: 'traced', trace: '1' })
       const sendTraced = async (body: string): Promise<void> => {
-        const [sent] = await retry(() => one.send('traced', { topic, body }))
-        const query = { id: 'p', topic: 'RMQ_SYS_TRACE_TOPIC', key: sent?.msgId ?? '' }
-        const found = await foundBy(() => one.call<Received[]>('query', query), 1)
-        assert.deepEqual(
-          found.map((trace) => trace.body?.slice(0, 3)),
-          ['Pub'],
-        )
+        // The client drops a trace that it fails to send, for example to the killed leader.
+        const found = await retry(async () => {
+          const [sent] = await one.send('traced', { topic, body })
+          const query = { id: 'p', topic: 'RMQ_SYS_TRACE_TOPIC', key: sent?.msgId ?? '' }
+          return foundBy(() => one.call<Received[]>('query', query), 1)
+        })
+        assert.deepEqual(new Set(found.map((trace) => trace.body?.slice(0, 3))), new Set(['Pub']))
       }
       await sendTraced('before')
       return () => sendTraced('after')
@@ -111,10 +113,13 @@ export const sends: readonly Row[] = [
       await one.send('p', { topic, body: 'level', delayLevel: 4 })
       await recall(early)
       return async () => {
-        await recall(late)
-        await untilReceived(one, 'timed', ['timed', 'level'], 90_000)
+        // The other rows can delay the kill until the message is almost due.
+        const canRecall = Date.now() < due - 15_000
+        if (canRecall) await recall(late)
+        else context.note('too late for a recall after the kill')
+        await untilReceived(one, 'timed', ['timed', 'level'])
         await pause(2_000)
-        const received = one.received('timed')
+        const received = one.received('timed').filter(({ body }) => canRecall || body !== 'recalled after')
         assert.deepEqual([...new Set(bodiesOf(received))], ['first', 'level', 'timed'])
         assert.deepEqual(storedTwice(received), [])
         const times = new Map(received.map(({ body, storeTimestamp }) => [body, storeTimestamp]))
@@ -139,7 +144,7 @@ export const sends: readonly Row[] = [
 ]
 
 async function untilCount(received: () => Received[], count: number): Promise<Received[]> {
-  for (let tries = 0; tries < 600 && received().length < count; tries++) await pause(100)
+  for (let tries = 0; tries < 1_200 && received().length < count; tries++) await pause(100)
   assert.ok(received().length >= count, `received ${received().length} of ${count}`)
   return received()
 }
@@ -151,5 +156,6 @@ async function foundBy(query: () => Promise<Received[]>, count: number): Promise
     found = await query().catch(() => [])
     if (found.length < count) await pause(200)
   }
+  assert.ok(found.length >= count, `found ${found.length} of ${count}`)
   return found
 }
