@@ -3,7 +3,7 @@ import { defineConfig } from 'vitest/config'
 
 /** Tests that start clusters or child processes, or run simulations and crash campaigns: `npm run test:integration`. */
 const integration = [
-  'test/{bench,chaos,cli,cluster,docs,examples,sim,tools}/**/*.test.ts',
+  'test/{bench,chaos,cli,cluster,docs,examples,nestjs,sim,tools}/**/*.test.ts',
   'test/**/*crash*.test.ts',
   'test/gateway/{contract,grpc}/**/*.test.ts',
   'test/scripts.test.ts',
@@ -12,7 +12,12 @@ const interop = 'test/interop/**'
 
 export default defineConfig({
   // The examples import the package by name; resolve it to the sources.
-  resolve: { alias: { 'raftmq/client': new URL('src/client/index.ts', import.meta.url).pathname } },
+  resolve: {
+    alias: {
+      'raftmq/client': new URL('src/client/index.ts', import.meta.url).pathname,
+      'raftmq/nestjs': new URL('src/nestjs/index.ts', import.meta.url).pathname,
+    },
+  },
   test: {
     projects: [
       { extends: true, test: { name: 'unit', include: ['test/**/*.test.ts'], exclude: [...integration, interop] } },

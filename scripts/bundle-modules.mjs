@@ -8,7 +8,15 @@ import { fileURLToPath } from 'node:url'
 const ZOD = fileURLToPath(new URL('../node_modules/zod/', import.meta.url))
 
 /** Modules that are imported or started by path. */
-const ENTRIES = ['index', 'client/index', 'raft/index', 'cli/main', 'cluster/faults/fault-agent']
+const ENTRIES = ['index', 'client/index', 'nestjs/index', 'raft/index', 'cli/main', 'cluster/faults/fault-agent']
+
+/** Also built as CommonJS, the format of most NestJS applications. Jest cannot `require` an ES module. */
+const COMMONJS_ENTRY = 'nestjs/index'
+
+/** Shares the declarations, because copies of classes with private fields would be incompatible types. */
+const COMMONJS_TYPES = `// @ts-ignore -- "module": "node16" objects to the format of these declarations, but resolves them.
+export * from './index.js'
+`
 
 /**
  * Replaces the compiled modules in `directory` with bundles and source maps. The code is not minified or reordered,
@@ -18,8 +26,8 @@ export async function bundleModules(directory) {
   // Imported lazily because the scripts load before dependencies are installed.
   const { rollup } = await import('rollup')
   const pathOf = (id) => relative(directory, id).replaceAll(sep, '/')
-  const bundle = await rollup({
-    input: Object.fromEntries(ENTRIES.map((entry) => [entry, join(directory, `${entry}.js`)])),
+  const inputOf = (entries) => Object.fromEntries(entries.map((entry) => [entry, join(directory, `${entry}.js`)]))
+  const options = {
     external: (id) => !id.startsWith('.') && !isAbsolute(id) && id !== 'zod/mini',
     treeshake: { moduleSideEffects: (_id, isExternal) => isExternal },
     // Compiler helpers read the top-level `this`; do not rewrite it.
@@ -29,7 +37,9 @@ export async function bundleModules(directory) {
       if (level === 'warn') throw new Error(log.message)
     },
     plugins: [moduleLocations(pathOf)],
-  })
+  }
+  const bundle = await rollup({ ...options, input: inputOf(ENTRIES), cache: true })
+  const commonJs = await rollup({ ...options, input: inputOf([COMMONJS_ENTRY]), cache: bundle.cache })
   for (const file of readdirSync(directory, { recursive: true })) {
     if (/\.js(\.map)?$/.test(file)) rmSync(join(directory, file))
     if (file.endsWith('.d.ts')) removeBufferTypeArguments(join(directory, file))
@@ -43,6 +53,9 @@ export async function bundleModules(directory) {
     minifyInternalExports: false,
   })
   await bundle.close()
+  await commonJs.write({ dir: directory, format: 'cjs', entryFileNames: '[name].cjs', inlineDynamicImports: true })
+  await commonJs.close()
+  writeFileSync(join(directory, `${COMMONJS_ENTRY}.d.cts`), COMMONJS_TYPES)
   copyFileSync(join(ZOD, 'LICENSE'), join(directory, 'chunks/zod.LICENSE'))
 }
 
@@ -62,9 +75,10 @@ function moduleLocations(pathOf) {
       return { code, map, moduleSideEffects: 'no-treeshake' }
     },
     // An application's bundler would try to resolve `new URL(path, import.meta.url)` as an asset.
-    resolveImportMeta(property, { chunkId, moduleId }) {
+    resolveImportMeta(property, { chunkId, format, moduleId }) {
       if (property !== 'url') return undefined
-      return `\`\${import.meta.url}/../${posix.relative(posix.dirname(chunkId), pathOf(moduleId))}\``
+      const url = format === 'cjs' ? "require('node:url').pathToFileURL(__filename).href" : 'import.meta.url'
+      return `\`\${${url}}/../${posix.relative(posix.dirname(chunkId), pathOf(moduleId))}\``
     },
   }
 }

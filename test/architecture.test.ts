@@ -28,6 +28,7 @@ const layers: Readonly<Record<string, readonly string[]>> = {
   server: [...engine, 'remoting', 'broker', 'gateway'],
   namesrv: ['lib', 'net', 'remoting'],
   client: [...base, 'remoting'],
+  nestjs: ['lib', 'message', 'client'],
   console: [...base, 'remoting', 'client', 'broker'],
   host: application,
   cluster: [...application, 'host'],

@@ -19,6 +19,7 @@ const guides = [
   }),
   section('Clients', {
     'Node.js client guide': '/docs/client/guide',
+    NestJS: '/docs/client/nestjs',
     'gRPC clients': '/docs/client/grpc',
     'Priority messages': '/docs/client/priority',
     'Script filters': '/docs/client/script-filters',

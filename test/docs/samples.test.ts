@@ -36,7 +36,7 @@ beforeAll(() => {
   )
   writeFileSync(join(installed, 'package.json'), readPage('package.json'))
   symlinkSync(inRepository('node_modules'), join(installed, 'node_modules'), 'junction')
-  for (const name of ['@types', 'pino']) {
+  for (const name of ['@nestjs', '@types', 'pino', 'rxjs']) {
     symlinkSync(inRepository(`node_modules/${name}`), join(project, 'node_modules', name), 'junction')
   }
   tsc('--init')
@@ -57,6 +57,11 @@ test('the samples in the guides compile', () => {
   )
   expect(samples.length).toBeGreaterThan(5)
   expect(compile(samples, '--types', 'node')).toBe('')
+})
+
+test('the NestJS samples compile', () => {
+  const samples = codeBlocks('docs/client/nestjs.md', 'ts')
+  expect(compile(samples, '--types', 'node', '--experimentalDecorators', '--emitDecoratorMetadata')).toBe('')
 })
 
 test('a sample with a type error does not compile', () => {

@@ -66,6 +66,12 @@ test('ordered.mjs prints each account’s steps in order on repeated runs', { ti
   }
 })
 
+test('the NestJS example prints the expected output on repeated runs', async () => {
+  for (const run of ['first', 'second']) {
+    expect(await linesOf(`nestjs/main.ts?${run}&lang.ts`)).toEqual(['total: 42', 'invoice: alice, paid'])
+  }
+})
+
 async function linesOf(example: string): Promise<readonly string[]> {
   const lines: string[] = []
   const log = vi.spyOn(console, 'log').mockImplementation((line: string) => void lines.push(line))

@@ -4,6 +4,7 @@
  */
 import * as z from 'zod/mini'
 import type { Clock } from '../../lib/clock.ts'
+import { toError } from '../../lib/errors.ts'
 import { decompressBody } from '../../message/compression.ts'
 import { parseProperties, PropertyName } from '../../message/properties.ts'
 import { replyTopic } from '../../message/topic-name.ts'
@@ -16,30 +17,37 @@ import type { ClientCore } from '../core/client-core.ts'
 import { abortedError, clientErrors } from '../core/errors.ts'
 import type { ReceivedMessage } from '../core/received-message.ts'
 import { withoutListenerLimit } from '../core/signals.ts'
-import { abortSignal, integer, parseOptions, withDefault, type Fields } from '../core/validation.ts'
+import { abortSignal, callable, integer, parseOptions, withDefault, type Fields } from '../core/validation.ts'
 import { sendCommand, type SendRequest } from './send-request.ts'
 
 /** Options of {@link Producer.request}. */
 export interface RequestOptions extends SendOptions {
   /** Timeout for sending the request and receiving the reply, in milliseconds. Default 3,000. */
   readonly timeoutMs?: number | undefined
+  /**
+   * For a consumer that replies several times: called with each reply until it returns true. The request resolves with
+   * that reply, or rejects if the function throws. Default: the first reply ends the request.
+   */
+  readonly until?: ((reply: ReplyMessage) => boolean) | undefined
 }
 
 /** Limits on the wait for a reply. */
 export interface ReplyLimits {
   readonly timeoutMs: number
   readonly signal: AbortSignal | undefined
+  readonly until?: RequestOptions['until']
 }
 
 const schema = z.strictObject({
   timeoutMs: withDefault(integer(1, 3_600_000), 3_000),
   signal: z.optional(abortSignal),
+  until: z.optional(callable),
 } satisfies Fields<RequestOptions>)
 
 /** @throws `CLIENT_OPTION` */
 export function replyLimitsOf(options: RequestOptions): ReplyLimits {
   const { timeoutMs, signal } = parseOptions(schema, options, 'request')
-  return { timeoutMs, signal: signal && withoutListenerLimit(signal) }
+  return { timeoutMs, signal: signal && withoutListenerLimit(signal), until: options.until }
 }
 
 /** The reply to `Producer.request`. */
@@ -55,6 +63,7 @@ export interface ReplyMessage {
 }
 
 interface Pending {
+  readonly until: ReplyLimits['until']
   readonly resolve: (reply: ReplyMessage) => void
   readonly reject: (error: Error) => void
   /** Cancels the timer and removes the abort listener. */
@@ -78,7 +87,7 @@ export class PendingRequests {
    * Resolves with the reply to `correlationId`; rejects with `CLIENT_NO_REPLY` or `CLIENT_ABORTED`. Throws
    * `CLIENT_ABORTED` or `CLIENT_OVERLOADED` synchronously if the request must not be sent.
    */
-  wait(correlationId: string, { timeoutMs, signal }: ReplyLimits): Promise<ReplyMessage> {
+  wait(correlationId: string, { timeoutMs, signal, until }: ReplyLimits): Promise<ReplyMessage> {
     if (signal?.aborted === true) throw abortedError(signal)
     if (this.#pending.size >= this.#max) {
       throw clientErrors.create('CLIENT_OVERLOADED', `too many requests are awaiting a reply (${this.#pending.size})`)
@@ -97,7 +106,7 @@ export class PendingRequests {
         timer.cancel()
         signal?.removeEventListener('abort', onAbort)
       }
-      this.#pending.set(correlationId, { resolve, reject, cleanUp })
+      this.#pending.set(correlationId, { until, resolve, reject, cleanUp })
     })
   }
 
@@ -127,13 +136,20 @@ export class PendingRequests {
 
   #arrived(header: ReplyMessageRequestHeader, call: Call): void {
     const properties = parseProperties(header.properties ?? '')
-    const pending = this.#take(properties.get(PropertyName.CORRELATION_ID) ?? '')
+    const correlationId = properties.get(PropertyName.CORRELATION_ID) ?? ''
+    const pending = this.#pending.get(correlationId)
     if (pending === undefined) return
+    let body: Buffer
     try {
-      const body = decompressBody(Buffer.from(call.body), header.sysFlag, DECOMPRESSED_BYTES_MAX)
-      pending.resolve({ body, properties, flag: header.flag, bornTimestampMs: header.bornTimestamp })
+      body = decompressBody(Buffer.from(call.body), header.sysFlag, DECOMPRESSED_BYTES_MAX)
     } catch (error) {
-      pending.reject(clientErrors.create('CLIENT_PROTOCOL', 'failed to decompress the reply', error))
+      return this.fail(correlationId, clientErrors.create('CLIENT_PROTOCOL', 'failed to decompress the reply', error))
+    }
+    const reply = { body, properties, flag: header.flag, bornTimestampMs: header.bornTimestamp }
+    try {
+      if (pending.until?.(reply) ?? true) this.#take(correlationId)?.resolve(reply)
+    } catch (error) {
+      this.fail(correlationId, toError(error))
     }
   }
 

@@ -1,0 +1,12 @@
+/** The NestJS integration: `import { RaftmqModule, RaftmqServer } from 'raftmq/nestjs'`. */
+export { RaftmqClient, RaftmqRecord } from './client.ts'
+export type { RaftmqClientOptions, RaftmqRecordOptions } from './client.ts'
+export type { RaftmqEvents, RaftmqStatus } from './connection.ts'
+export { RaftmqContext } from './context.ts'
+export { RaftmqModule } from './module.ts'
+export type { RaftmqModuleExtras, RaftmqOptionsFactory } from './module.ts'
+export { RAFTMQ_TRANSPORT, RaftmqServer } from './server.ts'
+export type { RaftmqServerOptions } from './server.ts'
+export type { RaftmqHandlerOptions } from './subscriptions.ts'
+export { topicOf } from './topics.ts'
+export type { Codec, MessageContext, ReceivedMessage, SendResult } from '../client/index.ts'
