@@ -7,7 +7,7 @@ import { resolveProducerOptions } from '../client/producer/producer-options.ts'
 import { errorMessage } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
 import { connectProducer, nestLog, type RaftmqEvents, type RaftmqStatus } from './connection.ts'
-import { decodeReply, encodePayload, sequenceOf } from './payload.ts'
+import { codecSchema, decodeReply, encodePayload, sequenceOf } from './payload.ts'
 import { topicOf } from './topics.ts'
 
 /** Options of {@link RaftmqClient}: those of `Producer`, and the following. `log` defaults to Nest's logger. */
@@ -56,6 +56,7 @@ export class RaftmqClient extends ClientProxy<RaftmqEvents, RaftmqStatus> {
     this.#options = { log, ...producer }
     resolveProducerOptions(this.#options)
     checkArgument('replyTimeoutMs', integer(1, 3_600_000), replyTimeoutMs)
+    checkArgument('codec', codecSchema, codec)
     this.#replyTimeoutMs = replyTimeoutMs
     this.#codec = codec
   }

@@ -11,10 +11,11 @@ export type RaftmqStatus = 'connected' | 'disconnected'
 /** The events of `on()`, one for each status. */
 export type RaftmqEvents = Record<RaftmqStatus, () => void>
 
+const line = (fields: object, message: string): string => `${message} ${JSON.stringify(fields)}`
+
 /** Adapts Nest's logger. */
 export function nestLog(context: string): Log {
   const logger = new Logger(context)
-  const line = (fields: object, message: string): string => `${message} ${JSON.stringify(fields)}`
   return {
     debug() {},
     info: (fields, message) => logger.debug(line(fields, message)),

@@ -2,6 +2,7 @@
 import { isUtf8 } from 'node:buffer'
 import { isNativeError, isUint8Array } from 'node:util/types'
 import type { WritePacket } from '@nestjs/microservices'
+import * as z from 'zod/mini'
 import { json, payloadError, text, type Codec } from '../client/codec.ts'
 
 const CONTENT_TYPE = 'content-type'
@@ -14,6 +15,14 @@ const REPLY_KIND = 'nest-reply'
 const REPLY_SEQUENCE = 'nest-sequence'
 
 const anyJson = json()
+
+/** Checked up front: a broken codec would otherwise dead-letter every event. */
+export const codecSchema = z.optional(
+  z.custom((codec) => {
+    const { contentType, encode, decode }: Partial<Record<keyof Codec<unknown>, unknown>> = Object(codec)
+    return typeof contentType === 'string' && typeof encode === 'function' && typeof decode === 'function'
+  }, 'an object with contentType, encode and decode'),
+)
 
 export interface Encoded {
   readonly body: Uint8Array | string

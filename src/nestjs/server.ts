@@ -2,6 +2,7 @@ import { Server, type CustomTransportStrategy, type MessageHandler, type WritePa
 import { isObservable, lastValueFrom, of, ReplaySubject, takeUntil, throwError, type Observable } from 'rxjs'
 import { resolveConsumerOptions } from '../client/consumer/consumer-options.ts'
 import { namespacedFields } from '../client/core/options.ts'
+import { checkArgument } from '../client/core/validation.ts'
 import { clientErrors, PushConsumer } from '../client/index.ts'
 import type { Codec, MessageContext, Producer, PushConsumerOptions, ReceivedMessage } from '../client/index.ts'
 import type { Clock } from '../lib/clock.ts'
@@ -10,7 +11,7 @@ import type { Log } from '../lib/log.ts'
 import { PropertyName } from '../message/properties.ts'
 import { connectProducer, nestLog, type RaftmqEvents, type RaftmqStatus } from './connection.ts'
 import { RaftmqContext } from './context.ts'
-import { decodePayload, encodeReply, errorReply } from './payload.ts'
+import { codecSchema, decodePayload, encodeReply, errorReply } from './payload.ts'
 import { filterOf, groupsOf, type Declaration, type Group, type Handler } from './subscriptions.ts'
 
 /** Binds a handler to this transport in an application with several: `@EventPattern('Orders', RAFTMQ_TRANSPORT)`. */
@@ -55,6 +56,7 @@ export class RaftmqServer extends Server<RaftmqEvents, RaftmqStatus> implements 
     const { codec, log = nestLog('RaftmqServer'), ...consumer } = { ...options }
     this.#options = { log, ...consumer }
     this.#clock = resolveConsumerOptions(this.#options).clock
+    checkArgument('codec', codecSchema, codec)
     this.#codec = codec
     this.#log = log
   }

@@ -5,6 +5,7 @@ import * as z from 'zod/mini'
 import { optionError, parseOptions, string, unchecked, unknownName, type Fields } from '../client/core/validation.ts'
 import { tag, type Codec, type Filter, type PushConsumerOptions } from '../client/index.ts'
 import type { Log } from '../lib/log.ts'
+import { codecSchema } from './payload.ts'
 import { topicOf } from './topics.ts'
 
 /** The consumer options that a handler can override. They apply to its whole group. */
@@ -44,7 +45,7 @@ const schema = z.object({
     z.union([string, z.array(string).check(z.minLength(1, 'non-empty'))], 'a string or an array of strings'),
   ),
   sql: z.optional(string),
-  codec: unchecked,
+  codec: codecSchema,
 } satisfies Fields<RaftmqHandlerOptions>)
 
 /** A whole segment that other transports treat as a wildcard. Here it would silently match nothing. */

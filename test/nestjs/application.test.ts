@@ -86,6 +86,9 @@ async function createTopics(...patterns: unknown[]): Promise<void> {
 const replies = (pattern: unknown, data: unknown): Promise<unknown[]> =>
   lastValueFrom(client.send(pattern, data).pipe(toArray()))
 const emit = (pattern: unknown, data: unknown): Promise<unknown> => lastValueFrom(client.emit(pattern, data))
+const result = (kind: unknown): Promise<unknown[]> => replies('results/by kind', kind)
+const withToken = (data: string): RaftmqRecord => new RaftmqRecord(data, { properties: { token: 'valid' } })
+const askSlow = (data: string): Promise<unknown> => replies('slow', new RaftmqRecord(data, { shardingKey: 'key' }))
 
 function warningsTo(lines: string[]): Log {
   return { ...silentLog, warn: (_fields, message) => void lines.push(message) }
@@ -174,7 +177,6 @@ describe('@MessagePattern', () => {
   })
   afterAll(() => app.close())
 
-  const result = (kind: unknown): Promise<unknown[]> => replies('results/by kind', kind)
   const internalError = { status: 'error', message: 'Internal server error' }
 
   test('answers an object pattern in any key order, on a topic that does not exist yet', async () => {
@@ -222,7 +224,6 @@ describe('@MessagePattern', () => {
   })
 
   test('applies guards, pipes, interceptors and filters', async () => {
-    const withToken = (data: string): RaftmqRecord => new RaftmqRecord(data, { properties: { token: 'valid' } })
     expect(await replies('enhanced', withToken('20'))).toEqual([42])
     await expect(replies('enhanced', '20')).rejects.toEqual({ code: 'FILTERED' })
     await expect(replies('enhanced', withToken('twenty'))).rejects.toEqual({ code: 'FILTERED' })
@@ -376,8 +377,7 @@ test('close() lets a running handler use its client and reply, and commits its m
   const statuses: string[] = []
   app.status.subscribe((status) => statuses.push(`server ${status}`))
   app.get(RaftmqClient).on('disconnected', () => statuses.push('client disconnected'))
-  const ask = (data: string): Promise<unknown> => replies('slow', new RaftmqRecord(data, { shardingKey: 'key' }))
-  const first = ask('first')
+  const first = askSlow('first')
   await until('the handler runs', () => calls.length > 0)
   const [consumer = expect.unreachable()] = app.unwrap<Map<string, PushConsumer>>().values()
   const closeConsumer = vi.spyOn(consumer, 'close')
@@ -389,7 +389,7 @@ test('close() lets a running handler use its client and reply, and commits its m
   expect(statuses).toEqual(['server connected', 'server disconnected', 'client disconnected'])
 
   await serve(metadata, options)
-  expect(await ask('second')).toEqual(['second'])
+  expect(await askSlow('second')).toEqual(['second'])
   expect(calls).toEqual(['first', 'second'])
 })
 
@@ -429,6 +429,7 @@ test.each([
   ['b', { ordered: true }, 'differ in "ordered"; give one of them its own "group"'],
   ['a', { sql: 'x > 1' }, 'differ in "sql"'],
   ['b', { tags: 'x', sql: 'x > 1' }, 'has both tags and sql'],
+  ['b', { codec: JSON }, 'codec must be an object with contentType, encode and decode'],
   ['b', { tags: [] }, 'tags must be'],
   ['a', { tags: 'x|y' }, 'invalid tag'],
   ['b', { group: 'own', concurrency: 0 }, 'concurrency must be'],
@@ -461,7 +462,8 @@ test('reports an unreachable name server and misspelled options', async () => {
   await unreachable.close()
   expect(warnings).toContain('unknown handler option "tag"; did you mean "tags"?')
   expect(warnings).toContain('failed to emit an event')
-  expect(() => new RaftmqClient({ namesrv, ...{ secretkey: 'x' } })).toThrow('did you mean "secretKey"')
+  const misspelled = { namesrv, secretkey: 'x' }
+  expect(() => new RaftmqClient(misspelled)).toThrow('did you mean "secretKey"')
 })
 
 test('uses credentials and TLS for events, requests and replies, and survives the loss of the leader', async () => {
