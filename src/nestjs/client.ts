@@ -39,7 +39,7 @@ export class RaftmqRecord<Data = unknown> {
  * A Nest client. Register it with `RaftmqModule`, or as the `customClass` of `ClientsModule`. It connects on first use.
  * `emit()` yields a `SendResult` once the message is stored, and `send()` yields the handler's replies.
  */
-export class RaftmqClient extends ClientProxy<RaftmqEvents, RaftmqStatus> {
+export class RaftmqClient extends ClientProxy<RaftmqEvents> {
   readonly #options: ProducerOptions & { readonly log: Log }
   readonly #replyTimeoutMs: number
   readonly #codec: Codec<unknown> | undefined

@@ -406,7 +406,7 @@ test('registers clients synchronously and asynchronously, also through ClientsMo
     RaftmqModule.register({ name: 'sync', isGlobal: true, ...options }),
     RaftmqModule.registerAsync({ name: 'factory', useFactory: async () => options }),
     RaftmqModule.registerAsync({ name: 'class', useClass: Settings }),
-    ClientsModule.register([{ name: 'clients', ...custom }]),
+    ClientsModule.register([{ name: 'clients', customClass: RaftmqClient, options }]),
     ClientsModule.registerAsync([{ name: 'async clients', useFactory: () => custom }]),
     moduleOf({ providers: [{ provide: 'global', useExisting: 'sync' }], exports: ['global'] }),
   ]
