@@ -61,7 +61,7 @@ async function startProducer(group: ProcessCluster): Promise<Producer> {
 
 test('messages lost in an async failover are listed, resent and marked individually', async () => {
   // A leader without followers stops acknowledging after an election timeout, which must outlast a stall.
-  const timeouts = { raftElectionTimeoutMinMs: '3000', raftElectionTimeoutMaxMs: '3500' }
+  const timeouts = Object.entries({ raftElectionTimeoutMinMs: '3000', raftElectionTimeoutMaxMs: '3500' })
   const group = await startGroup({ flush: 'sync', replication: 'async', disk: 'plain', properties: () => timeouts })
   const old = await waitForLeader(group, 'flush sync, replication async', 3)
   const sender = await startProducer(group)
