@@ -19,6 +19,7 @@ import { type QueueLockDeps, queueLockHandlers } from './consume/locks.ts'
 import { type OffsetHandlersDeps, offsetHandlers } from './consume/offsets.ts'
 import { type PullDeps, pullHandlers } from './consume/pull.ts'
 import { type SendBackDeps, sendBackHandlers } from './consume/send-back.ts'
+import type { MqttHandlers } from './mqtt/mqtt-services.ts'
 import { type AckDeps, ackHandlers } from './pop/ack.ts'
 import { type PopHandlersDeps, popHandlers } from './pop/handlers.ts'
 import { type RecallDeps, recallHandlers } from './produce/recall.ts'
@@ -56,7 +57,7 @@ function handlersOf(
     MessageAdminDeps &
     PendingMessagesDeps &
     AccessAdminDeps &
-    NodeAdminDeps & { readonly backups: Pick<Backups, 'handlers'> },
+    NodeAdminDeps & { readonly backups: Pick<Backups, 'handlers'>; readonly mqtt: { readonly handlers: MqttHandlers } },
 ): Handlers {
   return {
     ...sendHandlers(deps),
@@ -82,6 +83,7 @@ function handlersOf(
     ...accessAdminHandlers(deps),
     ...nodeAdminHandlers(deps),
     ...deps.backups.handlers,
+    ...deps.mqtt.handlers,
   }
 }
 

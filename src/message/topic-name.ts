@@ -8,6 +8,8 @@ const GROUP_LENGTH_MAX = 120
 
 export const RETRY_TOPIC_PREFIX = '%RETRY%'
 export const DLQ_TOPIC_PREFIX = '%DLQ%'
+/** Stores the messages of all MQTT topics, in one queue. */
+export const MQTT_TOPIC = 'MQTT'
 const SYSTEM_TOPIC_PREFIX = 'rmq_sys_'
 const SYSTEM_GROUP_PREFIX = 'CID_RMQ_SYS_'
 

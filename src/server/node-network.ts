@@ -3,6 +3,7 @@
  * a recovering node can forward requests.
  */
 import type { BrokerOptions } from '../broker/config/options.ts'
+import { unreservedFiles } from './protocol-gateways.ts'
 import type { BrokerParts } from './running-broker.ts'
 import { either, isCount, isString, literal, struct } from '../lib/guards.ts'
 import { RemotingClient } from '../remoting/client.ts'
@@ -131,7 +132,7 @@ export class NodeNetwork {
       log,
     })
     const { openFilesMax } = deps.parts
-    const connectionsMax = maxConnectionsFor(openFilesMax)
+    const connectionsMax = maxConnectionsFor(unreservedFiles(options, openFilesMax))
     if (connectionsMax < CONNECTIONS_MAX)
       log.warn(
         { openFilesMax, clients: connectionsMax },

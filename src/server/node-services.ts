@@ -14,6 +14,8 @@ import type { NodeNetwork } from './node-network.ts'
 import type { NodeState } from './node-state.ts'
 import type { LiveConfiguration } from '../broker/config/live-configuration.ts'
 import type { BrokerOptions } from '../broker/config/options.ts'
+import { MqttServices } from '../broker/mqtt/mqtt-services.ts'
+import { MQTT_TOPIC } from '../message/topic-name.ts'
 import { PopServices } from '../broker/pop/pop-services.ts'
 import { TopicQueues } from '../broker/consume/topic-queues.ts'
 import { formatAddress } from '../broker/config/options-values.ts'
@@ -74,7 +76,11 @@ export class NodeServices {
   readonly #retention: RetentionService
   readonly #repair: CorruptionRepair
   readonly #backups: Backups
+  readonly #mqtt: MqttServices
+  readonly #admission: Admission
   readonly #bootMs: number
+  /** Set by `openBroker`, before any request. */
+  #uniqueId = (): string => ''
 
   constructor(deps: NodeServicesDeps) {
     this.#deps = deps
@@ -155,6 +161,24 @@ export class NodeServices {
       clock,
       options,
     })
+    this.#admission = new Admission({
+      max: options.maxWaitingSends,
+      label: 'sends',
+      isClosed: () => this.#retention.rejectsSends,
+    })
+    this.#mqtt = new MqttServices({
+      ...common,
+      table: tables.mqtt,
+      topics: tables.topics,
+      users: tables.access.users,
+      authorizer: deps.authorizer,
+      admission: this.#admission,
+      slaveAcks: core.slaveAcks,
+      appliedIndex: () => tables.lastAppliedIndex,
+      identity,
+      uniqueId: () => this.#uniqueId(),
+      fatal: deps.fatal,
+    })
     const lost = new LostEntries({ log: state.log, store, replica, clock, logger })
     this.#repair = new CorruptionRepair({ log: state.log, lost, peers, replica, clock, logger })
   }
@@ -169,11 +193,8 @@ export class NodeServices {
       followerResets: this.#followerResets,
       autoCreate,
       proposals: core.proposals,
-      admission: new Admission({
-        max: options.maxWaitingSends,
-        label: 'sends',
-        isClosed: () => this.#retention.rejectsSends,
-      }),
+      admission: this.#admission,
+      mqtt: this.#mqtt,
       authorizer: this.#deps.authorizer,
       slaveAcks: core.slaveAcks,
       deduplicator: core.deduplicator,
@@ -183,7 +204,7 @@ export class NodeServices {
       warnings: new RateLimitedLogger(parts),
       identity,
       random,
-      uniqueId: uniqueIdGenerator({ clock, random, ip: identity.storeHost.ip, pid: parts.pid }),
+      uniqueId: (this.#uniqueId = uniqueIdGenerator({ clock, random, ip: identity.storeHost.ip, pid: parts.pid })),
       clients: network.clients,
       relay: network.relay,
       gateways: this.#deps.gateways,
@@ -238,6 +259,7 @@ export class NodeServices {
     for (const { topic, queueId, next } of touched) {
       this.#clients.hold.arrived(topic, queueId, next)
       this.#pop.popHold.arrived(topic, queueId)
+      if (topic === MQTT_TOPIC) this.#mqtt.arrived()
     }
   }
 
@@ -274,6 +296,7 @@ export class NodeServices {
     this.#stats.roleChanged(this.#deps.leadership.view)
     this.#clients.roleChanged()
     this.#pop.popHold.wakeAll()
+    this.#mqtt.roleChanged()
     this.#group.roleChanged()
   }
 
@@ -298,6 +321,7 @@ export class NodeServices {
     this.#backups.close()
     this.#schedule.close()
     this.#pop.close()
+    this.#mqtt.close()
     this.#clients.close()
     this.#reader.close()
     this.#stats.close()

@@ -13,6 +13,7 @@ import { Users } from '../broker/metadata/users.ts'
 import { Losses } from '../broker/metadata/losses.ts'
 import { GroupForbidden } from '../broker/metadata/group-forbidden.ts'
 import { PopCheckpoints } from '../broker/pop/checkpoints.ts'
+import { MqttTable } from '../broker/mqtt/table.ts'
 import { RequestModes } from '../broker/metadata/request-modes.ts'
 import { ScriptFilters } from '../broker/metadata/script-filters.ts'
 import { LogStartTable } from '../broker/metadata/log-start-table.ts'
@@ -46,6 +47,7 @@ export class NodeTables {
   readonly mode = new GroupMode(() => this.losses.account(this.#applying.term))
   readonly losses = new Losses()
   readonly forbidden = new GroupForbidden()
+  readonly mqtt = new MqttTable()
   readonly requestModes = new RequestModes()
   readonly scriptFilters: ScriptFilters = new ScriptFilters((group) => this.groups.has(group))
   readonly access: { readonly users: Users; readonly acls: Acls } = {
@@ -104,6 +106,7 @@ export class NodeTables {
       this.requestModes,
       this.scriptFilters,
       this.checkpoints,
+      this.mqtt,
       this.access.users,
       this.access.acls,
       deps.locks,

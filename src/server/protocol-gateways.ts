@@ -11,10 +11,18 @@ import type { BrokerParts } from './running-broker.ts'
 
 interface Protocol {
   readonly isEnabled: (options: BrokerOptions) => boolean
+  /** Its own share of the file descriptors. Other protocols divide what the remoting port leaves. */
+  readonly connectionsMax?: (options: BrokerOptions, openFilesMax: number) => number
   readonly load: (deps: ProtocolGatewayDeps) => Promise<ProtocolGateway>
 }
 
 const protocols: readonly Protocol[] = [
+  {
+    isEnabled: ({ enableMqtt }) => enableMqtt,
+    connectionsMax: ({ mqttMaxConnections }, openFilesMax) =>
+      Math.min(mqttMaxConnections, Math.floor((descriptorShare(openFilesMax) * 5) / 8)),
+    load: async (deps) => new (await import('../gateway/mqtt/gateway.ts')).MqttGateway(deps),
+  },
   {
     isEnabled: ({ enableProxy }) => enableProxy,
     async load(deps) {
@@ -32,6 +40,12 @@ const protocols: readonly Protocol[] = [
   },
 ]
 
+/** The open file limit less the descriptors of protocols that have their own share. */
+export function unreservedFiles(options: BrokerOptions, openFilesMax = Infinity): number {
+  const enabled = protocols.filter(({ isEnabled }) => isEnabled(options))
+  return enabled.reduce((left, { connectionsMax }) => left - (connectionsMax?.(options, openFilesMax) ?? 0), openFilesMax)
+}
+
 export class ProtocolGateways {
   readonly #gateways: ProtocolGateway[] = []
 
@@ -40,10 +54,14 @@ export class ProtocolGateways {
     const { clock, log, sockets = nodeSockets, openFilesMax = Infinity } = parts
     const enabled = protocols.filter(({ isEnabled }) => isEnabled(options))
     // All ports draw on the same file descriptors.
-    const connectionsMax = Math.floor(descriptorShare(openFilesMax - maxConnectionsFor(openFilesMax)) / enabled.length)
+    const files = unreservedFiles(options, openFilesMax)
+    const sharing = enabled.filter(({ connectionsMax }) => connectionsMax === undefined).length
+    const share = Math.floor(descriptorShare(files - maxConnectionsFor(files)) / sharing)
     const host = options.bindAddress
-    for (const { load } of enabled)
-      this.#gateways.push(await load({ cluster: cluster(), host, sockets, connectionsMax, options, clock, log }))
+    for (const protocol of enabled) {
+      const connectionsMax = protocol.connectionsMax?.(options, openFilesMax) ?? share
+      this.#gateways.push(await protocol.load({ cluster: cluster(), host, sockets, connectionsMax, options, clock, log }))
+    }
   }
 
   async listen(): Promise<void> {

@@ -1,5 +1,5 @@
 /** Topic administration (RocketMQ AdminBrokerProcessor). */
-import { SystemTopic, topicNameError, isSystemTopic, replyTopic } from '../../message/topic-name.ts'
+import { MQTT_TOPIC, SystemTopic, topicNameError, isSystemTopic, replyTopic } from '../../message/topic-name.ts'
 import type { MessageStore } from '../../store/index.ts'
 import type { Handlers } from '../api/broker-api.ts'
 import { brokerError } from '../common/errors.ts'
@@ -27,15 +27,22 @@ export interface TopicAdminDeps extends DeletionDeps {
   readonly store: Pick<MessageStore, 'queueBounds' | 'timeOfQueueOffset'>
   readonly stats: Pick<BrokerStats, 'tps'>
   readonly identity: BrokerIdentity
+  readonly mqttTable: { readonly isInUse: boolean }
   readonly options: DeletionDeps['options'] & { readonly enableMixedMessageType: boolean }
 }
 
 export function topicAdminHandlers(deps: TopicAdminDeps) {
   const { topics, offsets, clients, proposals, leadership, store, stats, identity, options } = deps
+  const protectMqttTopic = (topic: string, rule: string): void => {
+    if (topic !== MQTT_TOPIC || !deps.mqttTable.isInUse) return
+    throw brokerError('BROKER_ILLEGAL_OPERATION', `topic ${topic} ${rule} while MQTT sessions or retained messages exist`)
+  }
 
   return {
     async updateTopics({ topics: updates }) {
       for (const update of updates) validate(update)
+      for (const { topicName, readQueueNums, writeQueueNums } of updates)
+        if (readQueueNums !== 1 || writeQueueNums !== 1) protectMqttTopic(topicName, 'must keep its single queue')
       if (updates.length === 0) return
       const rows = updates.map((update) => ({ ...update, attributes: {} }))
       await proposals.command(
@@ -49,6 +56,7 @@ export function topicAdminHandlers(deps: TopicAdminDeps) {
     async deleteTopic({ topic }) {
       if (topic.trim() === '') throw brokerError('BROKER_INVALID_PARAMETER', 'The specified topic is blank.')
       rejectSystemTopic(topic)
+      protectMqttTopic(topic, 'cannot be deleted')
       // Pending offset commits must not follow the deletion.
       deps.commits.forget((name) => name === topic)
       await proposals.command(topicDeletionCommand(deps, topic))

@@ -18,11 +18,13 @@ import {
   literal,
   recordOf,
   either,
+  isCount,
 } from '../../lib/guards.ts'
 import { decodeSendParts } from '../../message/send-parts.ts'
 import { replyTopic, SystemTopic } from '../../message/topic-name.ts'
 import { ClientReply } from './context.ts'
-import { type Permission, type Action, onTopic, onGroup, toSend, toConsume } from './permissions.ts'
+import { MqttAction, mqttConnection, MqttEvents, MqttMessage, MqttRejection, MqttSessionState, seconds } from './mqtt-shapes.ts'
+import { type Permission, type Action, onMqttTopic, onTopic, onGroup, toSend, toConsume } from './permissions.ts'
 import {
   int32,
   QueueRef,
@@ -60,6 +62,8 @@ export interface OperationPolicy {
   readonly placement: 'leader' | 'replica' | 'node' | 'session'
   /** Executing it twice has a second effect, so it is never retried once it may have reached a leader. */
   readonly isUnsafeToRetry?: true
+  /** A gateway calls it for itself, so it has no user. Only nodes can reach it, and no client request may map to it. */
+  readonly isInternal?: true
   /**
    * The nodes that may serve it from stale state. `readOnlyLeader`: a leader that cannot become ready because disks are
    * full. `isolatedSlave`: such a leader, and also a slave whose master is unreachable.
@@ -326,6 +330,78 @@ const table = {
     result: arrayOf(requestMode),
     placement: 'leader',
     permissions: cluster('Get'),
+  }),
+
+  // MQTT (`broker/mqtt`)
+
+  /** Creates, resumes or takes over the session of `clientId`. `BROKER_REJECTED`: a quota is exceeded. */
+  mqttConnect: operation({
+    request: shape({
+      ...mqttConnection,
+      clientId: isString,
+      isClean: isBoolean,
+      expirySeconds: seconds,
+      will: maybe(shape({ message: MqttMessage, delaySeconds: seconds })),
+    }),
+    result: MqttSessionState,
+    placement: 'leader',
+    permissions: ({ will }) => (will === undefined ? [] : onMqttTopic(will.message.topic, 'Pub')),
+  }),
+  /**
+   * Applies a connection's actions atomically, once for each `sequence`. Each is authorized on its own: `rejections` are by
+   * position in `actions`. `starts` has the `from` of each subscription. `BROKER_NOT_FOUND`: the session was taken over.
+   */
+  mqttUpdate: operation({
+    request: shape({ ...mqttConnection, sequence: isCount, actions: arrayOf(MqttAction, 4_096) }),
+    result: shape({ rejections: pairs(isCount, MqttRejection), starts: arrayOf(isCount), end: isCount }),
+    placement: 'leader',
+    permissions: anyone,
+  }),
+  /** Whether the user may still subscribe to all `filters`. */
+  mqttAuthorize: operation({ request: shape({ filters: strings }), result: isBoolean, placement: 'node', permissions: anyone }),
+  mqttDisconnect: operation({
+    request: shape({ ...mqttConnection, discardsWill: maybe(isBoolean), expirySeconds: maybe(seconds), cursor: maybe(isCount) }),
+    result: none,
+    placement: 'leader',
+    isInternal: true,
+    permissions: anyone,
+  }),
+  /** Renews a gateway's lease and waits for its events. The sessions in `idle` have nothing to receive before `cursor`. */
+  mqttPoll: operation({
+    request: shape({
+      gateway: isString,
+      receipt: maybe(isString),
+      waitMs: isInteger,
+      idle: maybe(shape({ tokens: arrayOf(isCount), cursor: isCount })),
+    }),
+    result: MqttEvents,
+    placement: 'leader',
+    isInternal: true,
+    permissions: anyone,
+  }),
+  /** Reads the MQTT queue. At its end, waits up to `waitMs`. */
+  mqttRead: operation({
+    request: shape({ queueOffset: isCount, waitMs: maybe(isInteger) }),
+    result: shape({ slices: arrayOf(bytes), nextQueueOffset: isCount, end: isCount }),
+    placement: 'replica',
+    isInternal: true,
+    permissions: anyone,
+  }),
+  /** The records at the first few `queueOffsets`; undefined for one that no longer exists. */
+  mqttFetch: operation({
+    request: shape({ queueOffsets: arrayOf(isCount, 1_024) }),
+    result: shape({ records: arrayOf(maybe(bytes)) }),
+    placement: 'leader',
+    isInternal: true,
+    permissions: anyone,
+  }),
+  /** The first queue offsets in `[from, to)` of the retained messages that match `filter`. */
+  mqttListRetained: operation({
+    request: shape({ filter: isString, from: isCount, to: isCount }),
+    result: shape({ queueOffsets: arrayOf(isCount), hasMore: isBoolean }),
+    placement: 'leader',
+    isInternal: true,
+    permissions: anyone,
   }),
 
   // Sessions

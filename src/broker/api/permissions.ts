@@ -1,5 +1,5 @@
 /** The permissions that operations require (RocketMQ DefaultAuthorizationContextBuilder). */
-import { isRetryTopic, RETRY_TOPIC_PREFIX } from '../../message/topic-name.ts'
+import { isRetryTopic, MQTT_TOPIC, RETRY_TOPIC_PREFIX } from '../../message/topic-name.ts'
 
 export const actions = ['All', 'Pub', 'Sub', 'Create', 'Update', 'Delete', 'Get', 'List'] as const
 export type Action = (typeof actions)[number]
@@ -32,4 +32,9 @@ export function toConsume({ topic, group }: { readonly topic: string; readonly g
   const prefix = RETRY_TOPIC_PREFIX + group
   const isOwn = topic.startsWith(`${prefix}_`) || topic.startsWith(`${prefix}+`)
   return [...onGroup(group, 'Sub'), ...(isOwn ? [] : onTopic(topic, 'Sub'))]
+}
+
+/** The MQTT topic or filter `a/b` is the resource `Topic:MQTT/a/b`. */
+export function onMqttTopic(topic: string, action: Action): Permission[] {
+  return onTopic(`${MQTT_TOPIC}/${topic}`, action)
 }

@@ -15,6 +15,7 @@ import type { Acls, Policy } from '../metadata/acls.ts'
 import type { Users } from '../metadata/users.ts'
 import { AclPolicy } from './acl-policy.ts'
 import type { PlainAcl } from './plain-acl.ts'
+import { parseResource, type Resource } from './resource.ts'
 
 export interface AuthorizerDeps {
   readonly users: Pick<Users, 'get'>
@@ -43,7 +44,7 @@ export class Authorizer {
 
   /** Throws `BROKER_NO_PERMISSION`, and counts the denial, unless the operation is allowed. */
   check<Name extends OperationName>(operation: Name, requester: Requester, request: RequestOf<Name>): void {
-    if (this.isEnforced)
+    if (this.isEnforced && operations[operation].isInternal !== true)
       this.#enforce(
         operation,
         requester,
@@ -77,6 +78,22 @@ export class Authorizer {
       requester,
       this.#denial(operation, requester, () => required(decodeRecord(record, 0))),
     )
+  }
+
+  /** Like `check`, for a part of a request that is authorized on its own. */
+  require(operation: OperationName, requester: Requester, permissions: readonly Permission[]): void {
+    this.#enforce(operation, requester, this.#denial(operation, requester, () => permissions))
+  }
+
+  /** The topics with a rule that may deny `username` what a broader rule allows. */
+  restrictedTopics(username: string): Resource[] {
+    const { acls, plainAcl } = this.#deps
+    const denied = (acls.get(username) ?? []).flatMap(({ entries }) => entries.filter(({ decision }) => decision === 'Deny'))
+    const listed = [...(plainAcl?.current.account(username)?.permissions.keys() ?? [])]
+    return [
+      ...denied.flatMap(({ resource }) => parseResource(resource) ?? []).filter(({ type }) => type === 'Topic'),
+      ...listed.map((name) => ({ type: 'Topic', name, pattern: 'literal' }) as const),
+    ]
   }
 
   #enforce(

@@ -7,6 +7,7 @@ import { accessOptions } from './options-access.ts'
 import { durability } from './options-durability.ts'
 import { defaultRaftConfig } from '../../raft/protocol/config.ts'
 import { grpcOptions } from './options-grpc.ts'
+import { mqttOptions } from './options-mqtt.ts'
 import { messageOptions } from './options-messages.ts'
 import { metricsOptions } from '../../net/metrics/options.ts'
 import { slaveOptions } from './options-slaves.ts'
@@ -276,5 +277,6 @@ export const brokerOptionTable = {
     doc: 'Serves RocketMQ 5 gRPC clients on grpcServerPort, for every topic of the cluster. Also set by `--enable-proxy`.',
   }),
   ...grpcOptions,
+  ...mqttOptions,
   ...accessOptions,
 } as const

@@ -26,6 +26,7 @@ export const firstVersions: Readonly<Record<string, number>> = {
   logStart: 1,
   losses: 2,
   mode: 2,
+  mqtt: 4,
   popCheckpoints: 2,
   queueLocks: 1,
   requestModes: 2,

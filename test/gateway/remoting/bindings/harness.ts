@@ -34,6 +34,7 @@ import { AuthThrottle } from '../../../../src/net/auth-throttle.ts'
 import { Deduplicator } from '../../../../src/broker/deduplication/deduplicator.ts'
 import { Backups } from '../../../../src/broker/admin/backups.ts'
 import { brokerError } from '../../../../src/broker/common/errors.ts'
+import type { MqttHandlers } from '../../../../src/broker/mqtt/mqtt-services.ts'
 import { LocalBroker } from '../../../../src/broker/local-broker.ts'
 import { Authorizer } from '../../../../src/broker/auth/authorizer.ts'
 import { handlerDeps } from '../../../../src/server/handler-deps.ts'
@@ -233,13 +234,11 @@ export function createHarness(
     more: { 'raftmq.nodeId': 'n0' },
   }
   const authThrottle = new AuthThrottle({ clock, log: silentLog })
+  const authorizer = new Authorizer({ ...access, authThrottle, options: { ...options, brokerClusterName: identity.clusterName } })
   const broker = new LocalBroker({
     timerIndex,
-    authorizer: new Authorizer({
-      ...access,
-      authThrottle,
-      options: { ...options, brokerClusterName: identity.clusterName },
-    }),
+    authorizer,
+    mqtt: { handlers: noMqtt },
     ...handlerDeps({ tables, clients: clientServices, schedule, pop }),
     stats,
     reader,
@@ -409,4 +408,19 @@ function checkingShapes(broker: BrokerApi): BrokerApi {
       })
     },
   }
+}
+
+function unsupported(): never {
+  throw brokerError('BROKER_UNSUPPORTED', 'no remoting request maps to an MQTT operation')
+}
+
+const noMqtt: MqttHandlers = {
+  mqttConnect: unsupported,
+  mqttUpdate: unsupported,
+  mqttAuthorize: unsupported,
+  mqttDisconnect: unsupported,
+  mqttPoll: unsupported,
+  mqttRead: unsupported,
+  mqttFetch: unsupported,
+  mqttListRetained: unsupported,
 }

@@ -1,0 +1,223 @@
+/** The MQTT operations of a node, and the leader's timers for wills, expiry and failed gateways. */
+import { oncePerTurn, type Timer } from '../../lib/clock.ts'
+import { DEFERRED, type Handlers } from '../api/broker-api.ts'
+import { pollDeadline } from '../api/context.ts'
+import type { MqttAction } from '../api/mqtt-shapes.ts'
+import type { OperationName } from '../api/operations.ts'
+import { brokerError } from '../common/errors.ts'
+import type { Admission } from '../replication/admission.ts'
+import type { Leadership } from '../replication/leadership.ts'
+import type { SlaveAcks } from '../replication/slave-acks.ts'
+import { GatewayRegistry, type GatewayRegistryDeps } from './gateways.ts'
+import { MqttQueue, type MqttQueueDeps } from './queue.ts'
+import { type Entry, Sequencer, type SequencerDeps } from './sequencer.ts'
+import { checkAction, SessionRules, type SessionRulesDeps, takenOver } from './sessions.ts'
+import { ShareDispatcher } from './shares.ts'
+import { sessionBytes } from './table.ts'
+
+export type MqttHandlers = Pick<Handlers, Extract<OperationName, `mqtt${string}`>>
+
+export type MqttServicesDeps = MqttQueueDeps &
+  SequencerDeps &
+  GatewayRegistryDeps &
+  Omit<SessionRulesDeps, 'queue'> & {
+    readonly leadership: Pick<Leadership, 'isReady'>
+    readonly admission: Pick<Admission, 'enter' | 'leave'>
+    /** Present on a SYNC_MASTER. */
+    readonly slaveAcks: Pick<SlaveAcks, 'confirm'> | undefined
+    readonly appliedIndex: () => number
+  }
+
+const SWEEP_MS = 250
+/** Leaves the log to clients when a node with many connections fails. */
+const JOBS_PER_SWEEP = 4_000
+/** A record without its body and its MQTT properties. */
+const ACTION_BYTES = 192
+
+function bytesOf(action: MqttAction): number {
+  if (action.kind === 'subscribe') return ACTION_BYTES + action.subscription.filter.length
+  if (action.kind === 'unsubscribe') return ACTION_BYTES + action.filter.length
+  if (action.kind !== 'publish') return ACTION_BYTES
+  const { topic, payload, contentType = '', responseTopic = '', correlationData, userProperties = [] } = action.message
+  let bytes = ACTION_BYTES + topic.length + payload.length + contentType.length + responseTopic.length
+  for (const [name, value] of userProperties) bytes += 8 + name.length + value.length
+  return bytes + (correlationData?.length ?? 0)
+}
+
+export class MqttServices {
+  readonly handlers: MqttHandlers
+  readonly #deps: MqttServicesDeps
+  readonly #queue: MqttQueue
+  readonly #sequencer: Sequencer
+  readonly #gateways: GatewayRegistry
+  readonly #rules: SessionRules
+  readonly #shares: ShareDispatcher
+  readonly #dispatchShares: () => void
+  /** Runs only on a leader with MQTT state. */
+  #sweeper: Timer | undefined
+  #sweepJobs = 0
+  #isClosed = false
+
+  constructor(deps: MqttServicesDeps) {
+    this.#deps = deps
+    const queue = (this.#queue = new MqttQueue(deps))
+    const sequencer = (this.#sequencer = new Sequencer(deps))
+    this.#gateways = new GatewayRegistry(deps)
+    this.#rules = new SessionRules({ ...deps, queue })
+    this.#shares = new ShareDispatcher({ ...deps, queue, sequencer })
+    this.#dispatchShares = oncePerTurn(deps.clock, () => this.#shares.dispatch())
+    this.handlers = { ...queue.handlers, ...this.#sessionHandlers() }
+  }
+
+  /** Messages were appended to the queue. */
+  arrived(): void {
+    this.#queue.wake()
+    this.#shares.dispatch()
+  }
+
+  roleChanged(): void {
+    this.#gateways.reset()
+    this.#shares.reset()
+    this.#updateSweeper()
+  }
+
+  close(): void {
+    this.#isClosed = true
+    this.roleChanged()
+    this.#queue.wake()
+  }
+
+  #sessionHandlers(): Omit<MqttHandlers, keyof MqttQueue['handlers']> {
+    const { table, admission, slaveAcks, leadership, clock } = this.#deps
+    const [queue, rules] = [this.#queue, this.#rules]
+    return {
+      mqttConnect: async (request, context) => {
+        const { clientId, will } = request
+        const willAction = will && ({ kind: 'publish', packetId: 0, message: will.message } as const)
+        if (willAction !== undefined) checkAction(willAction)
+        await queue.create()
+        const previous = table.sessions.get(clientId)
+        rules.checkTakeover(previous, context)
+        if (previous?.owner !== undefined && table.sessionOf(request) === undefined) await this.#gateways.evict(previous.owner)
+        await this.#submit(clientId, clientId.length + (willAction === undefined ? 0 : bytesOf(willAction)), (entry) => {
+          // The client may have connected elsewhere since, and this request must not take its session.
+          if (clock.monotonicMs() > (context.deadlineMs ?? Infinity)) throw brokerError('BROKER_BUSY', 'the connect timed out')
+          rules.connect(entry, request, context)
+        })
+        this.#updateSweeper()
+        const session = table.sessionOf(request)
+        if (session === undefined) throw takenOver()
+        const { isResumed, expirySeconds, cursor } = session
+        const [subscriptions, inflight] = [[...session.subscriptions.values()], [...session.inflight.values()]]
+        return { isResumed, expirySeconds, cursor, subscriptions, inflight, end: queue.end }
+      },
+
+      mqttUpdate: (request, context, done) => {
+        const { actions } = request
+        const clientId = table.sessionOf(request)?.clientId
+        let [bytes, publishes] = [0, 0]
+        for (const action of actions) {
+          checkAction(action)
+          bytes += bytesOf(action)
+          if (action.kind === 'publish') publishes++
+        }
+        if (publishes > 0) admission.enter()
+        this.#sequencer.submit({
+          clientId,
+          bytes: bytes + (1 + publishes) * (clientId?.length ?? 0),
+          plan(entry) {
+            if (clientId === undefined) throw takenOver()
+            rules.update(entry, request, context)
+          },
+          done: (error) => {
+            if (publishes > 0) admission.leave()
+            const session = table.sessionOf(request)
+            if (error !== undefined || session === undefined) return done(error ?? takenOver())
+            const { end } = queue
+            const starts = actions.flatMap((action) =>
+              action.kind === 'subscribe' ? (session.subscriptions.get(action.subscription.filter)?.from ?? end) : [],
+            )
+            const result = { rejections: session.rejections, starts, end }
+            if (publishes < actions.length) this.#dispatchShares()
+            if (publishes === 0 || slaveAcks === undefined) return done(undefined, result)
+            slaveAcks.confirm(this.#deps.appliedIndex(), (outcome) => {
+              if (outcome === 'replicated') done(undefined, result)
+              else done(brokerError('BROKER_OUTCOME_UNKNOWN', `no slave has confirmed the messages: ${outcome}`))
+            })
+          },
+        })
+        return DEFERRED
+      },
+
+      mqttDisconnect: async (request) => {
+        const session = table.sessionOf(request)
+        if (session === undefined) return leadership.readBarrier().then(() => undefined)
+        await this.#submit(session.clientId, 0, (entry) => rules.disconnect(entry, request))
+        return undefined
+      },
+
+      mqttAuthorize: ({ filters }, context) => filters.every((filter) => rules.maySubscribe(context, filter)),
+
+      mqttPoll: async ({ gateway, receipt, waitMs, idle }, context) => {
+        if (receipt === undefined) await queue.create()
+        if (idle !== undefined) {
+          const { tokens, cursor } = idle
+          const plan = ({ changes }: Entry): unknown => changes.push(['advance', gateway, tokens, cursor])
+          this.#sequencer.submit({ clientId: undefined, bytes: 4 * tokens.length, plan, done: () => {} })
+        }
+        const nowMs = clock.monotonicMs()
+        const events = await this.#gateways.poll(gateway, receipt, pollDeadline(context, waitMs, nowMs) - nowMs)
+        this.#updateSweeper()
+        return { end: queue.end, ...events }
+      },
+    }
+  }
+
+  #submit(clientId: string | undefined, bytes: number, plan: (entry: Entry) => unknown): Promise<void> {
+    // Any of these jobs may publish the session's will.
+    const session = clientId === undefined ? undefined : this.#deps.table.sessions.get(clientId)
+    const willBytes = session === undefined ? 0 : sessionBytes(session.clientId, session)
+    return new Promise((resolve, reject) => {
+      const done = (error: Error | undefined): void => {
+        if (error !== undefined) return reject(error)
+        this.#dispatchShares()
+        resolve()
+      }
+      this.#sequencer.submit({ clientId, bytes: bytes + willBytes, plan, done })
+    })
+  }
+
+  #updateSweeper(): void {
+    const { table, leadership, clock } = this.#deps
+    if (!this.#isClosed && leadership.isReady && (table.isInUse || this.#gateways.size > 0)) {
+      this.#sweeper ??= clock.every(SWEEP_MS, () => this.#sweep())
+    } else {
+      this.#sweeper?.cancel()
+      this.#sweeper = undefined
+    }
+  }
+
+  #sweep(): void {
+    const { table, clock } = this.#deps
+    const dead = this.#gateways.sweep(SWEEP_MS)
+    this.#shares.dispatch()
+    if (this.#sweepJobs > 0) return
+    // A job that fails is repeated by a later sweep.
+    const submit = (clientId: string | undefined, plan: (entry: Entry) => unknown): void => {
+      if (this.#sweepJobs >= JOBS_PER_SWEEP) return
+      this.#sweepJobs++
+      const ended = (): void => void this.#sweepJobs--
+      this.#submit(clientId, 0, plan).then(ended, ended)
+    }
+    for (const gateway of dead) {
+      for (const [token, { clientId }] of table.gateways.get(gateway) ?? [])
+        submit(clientId, (entry) => this.#rules.disconnect(entry, { gateway, token }))
+    }
+    for (const session of table.timed)
+      if (this.#rules.isDue(session)) submit(session.clientId, (entry) => this.#rules.expire(entry, session.clientId))
+    const nowMs = clock.nowMs()
+    const expired: number[] = []
+    for (const { expiresAtMs, queueOffset } of table.retained.expiring) if (expiresAtMs <= nowMs) expired.push(queueOffset)
+    if (expired.length > 0) submit(undefined, ({ changes }) => changes.push(['expire', expired.slice(0, JOBS_PER_SWEEP)]))
+  }
+}

@@ -1,0 +1,100 @@
+/** The queue that holds all MQTT messages, and the operations that read it. */
+import type { Clock } from '../../lib/clock.ts'
+import { MQTT_TOPIC } from '../../message/topic-name.ts'
+import type { MessageStore, PullResult } from '../../store/index.ts'
+import type { Handlers } from '../api/broker-api.ts'
+import { pollDeadline } from '../api/context.ts'
+import { brokerError } from '../common/errors.ts'
+import type { CorruptMessages } from '../maintenance/corrupt-messages.ts'
+import type { AutoCreate } from '../metadata/auto-create.ts'
+import { topicConfig } from '../metadata/topics.ts'
+import type { MqttTable } from './table.ts'
+
+export interface MqttQueueDeps {
+  readonly table: MqttTable
+  readonly store: Pick<MessageStore, 'pull' | 'nextQueueOffset'>
+  readonly corruptMessages: Pick<CorruptMessages, 'skipLost'>
+  readonly autoCreate: Pick<AutoCreate, 'topic'>
+  readonly clock: Clock
+}
+
+const READ_COUNT = 512
+const READ_BYTES = 262_144
+const RETAINED_COUNT = 1_000
+
+export class MqttQueue {
+  readonly #deps: MqttQueueDeps
+  readonly #waiters = new Set<() => void>()
+
+  readonly handlers: Pick<Handlers, 'mqttRead' | 'mqttFetch' | 'mqttListRetained'> = {
+    mqttRead: async ({ queueOffset, waitMs = 0 }, context) => {
+      const nowMs = this.#deps.clock.monotonicMs()
+      if (queueOffset >= this.end) await this.#wait(pollDeadline(context, waitMs, nowMs) - nowMs)
+      const { slices, nextQueueOffset } = await this.read(queueOffset)
+      return { slices, nextQueueOffset, end: this.end }
+    },
+
+    mqttFetch: async ({ queueOffsets }) => {
+      const records: (Buffer | undefined)[] = []
+      let bytes = 0
+      for (const queueOffset of queueOffsets) {
+        if (bytes >= READ_BYTES) break
+        if (queueOffset >= this.end) throw brokerError('BROKER_NOT_LEADER', `message ${queueOffset} is not applied yet`)
+        const record = this.#deps.table.retained.recordAt(queueOffset) ?? (await this.read(queueOffset, 1)).slices[0]
+        records.push(record)
+        bytes += record?.length ?? 0
+      }
+      return { records }
+    },
+
+    mqttListRetained: ({ filter, from, to }) => {
+      const queueOffsets = this.#deps.table.retained.find(filter, from, to, RETAINED_COUNT)
+      return { queueOffsets, hasMore: queueOffsets.length === RETAINED_COUNT }
+    },
+  }
+
+  constructor(deps: MqttQueueDeps) {
+    this.#deps = deps
+  }
+
+  /** The queue offset after the last applied message. */
+  get end(): number {
+    return this.#deps.store.nextQueueOffset(MQTT_TOPIC, 0)
+  }
+
+  /** Creates the topic if it is missing. Rejects with `BROKER_ILLEGAL_OPERATION` if it has another number of queues. */
+  async create(): Promise<void> {
+    const topic = await this.#deps.autoCreate.topic(topicConfig(MQTT_TOPIC, { readQueueNums: 1, writeQueueNums: 1 }))
+    if (topic.writeQueueNums === 1 && topic.readQueueNums === 1) return
+    const message = `topic ${MQTT_TOPIC} has ${topic.writeQueueNums} queues, but MQTT needs exactly one; update or delete the topic`
+    throw brokerError('BROKER_ILLEGAL_OPERATION', message)
+  }
+
+  /** Skips messages that retention has deleted or that are corrupt on every replica. */
+  async read(queueOffset: number, maxCount = READ_COUNT): Promise<Pick<PullResult, 'slices' | 'nextQueueOffset'>> {
+    const { store, corruptMessages } = this.#deps
+    if (queueOffset >= this.end) return { slices: [], nextQueueOffset: queueOffset }
+    const pull = { topic: MQTT_TOPIC, queueId: 0, queueOffset, maxCount, maxBytes: READ_BYTES }
+    const { slices, nextQueueOffset } = await Promise.resolve(store.pull(pull)).catch((error: unknown) =>
+      corruptMessages.skipLost(pull, error),
+    )
+    return { slices, nextQueueOffset: Math.max(queueOffset, nextQueueOffset) }
+  }
+
+  /** Completes the reads that are waiting. */
+  wake(): void {
+    for (const wake of this.#waiters) wake()
+  }
+
+  #wait(waitMs: number): Promise<void> {
+    return new Promise((resolve) => {
+      const wake = (): void => {
+        this.#waiters.delete(wake)
+        timer.cancel()
+        resolve()
+      }
+      const timer = this.#deps.clock.after(waitMs, wake)
+      this.#waiters.add(wake)
+    })
+  }
+}

@@ -1,0 +1,256 @@
+/** The rules of MQTT sessions (MQTT 5 §3.1, §4.1, §4.3): what each request adds to a log entry. */
+import type { Clock } from '../../lib/clock.ts'
+import { errorCode } from '../../lib/errors.ts'
+import { draftLength } from '../../message/batch-draft.ts'
+import type { Host, RecordDraft } from '../../message/record.ts'
+import { MQTT_TOPIC } from '../../message/topic-name.ts'
+import type { RequestContext } from '../api/context.ts'
+import type { MqttAction, MqttMessage, MqttRejection } from '../api/mqtt-shapes.ts'
+import type { RequestOf } from '../api/operations.ts'
+import { onMqttTopic, type Permission } from '../api/permissions.ts'
+import type { Authorizer } from '../auth/authorizer.ts'
+import { brokerError } from '../common/errors.ts'
+import type { BrokerIdentity } from '../common/identity.ts'
+import { isWritable, type Topics } from '../metadata/topics.ts'
+import type { Users } from '../metadata/users.ts'
+import { bornHost } from '../produce/send.ts'
+import type { MqttQueue } from './queue.ts'
+import { type EncodedMessage, encodeMessage } from './records.ts'
+import type { Entry } from './sequencer.ts'
+import { type MqttTable, NEVER, type Session, type SessionChange, sessionBytes, subscriptionBytes, type Will } from './table.ts'
+import { isShared, isTopicFilter, isTopicName, matches, plainFilter } from './topics.ts'
+
+export interface SessionRulesDeps {
+  readonly table: MqttTable
+  readonly queue: Pick<MqttQueue, 'end'>
+  readonly topics: Pick<Topics, 'get'>
+  readonly users: Pick<Users, 'has'>
+  readonly authorizer: Pick<Authorizer, 'isEnforced' | 'require' | 'restrictedTopics'>
+  readonly identity: Pick<BrokerIdentity, 'storeHost'>
+  readonly uniqueId: () => string
+  readonly clock: Clock
+  readonly options: {
+    readonly maxMessageSize: number
+    readonly mqttMaxSessionBytes: number
+    readonly mqttMaxRetainedBytes: number
+    readonly mqttMaxSessionExpirySeconds: number
+  }
+}
+
+const SUBSCRIPTIONS_MAX = 10_000
+/** The leader matches every message against each of them. */
+const SHARES_MAX = 1_000
+const ACL_PREFIX = `${MQTT_TOPIC}/`
+
+export const takenOver = (): Error => brokerError('BROKER_NOT_FOUND', 'the connection no longer holds its MQTT session')
+
+/** Throws `BROKER_INVALID_PARAMETER`. A gateway reports these errors in its protocol before it calls the broker. */
+export function checkAction(action: MqttAction): void {
+  if (action.kind === 'publish' && !isTopicName(action.message.topic))
+    throw brokerError('BROKER_INVALID_PARAMETER', 'the MQTT topic name is invalid')
+  if (action.kind === 'subscribe' && !isTopicFilter(action.subscription.filter))
+    throw brokerError('BROKER_INVALID_PARAMETER', 'the MQTT topic filter is invalid')
+}
+
+export class SessionRules {
+  readonly #deps: SessionRulesDeps
+
+  constructor(deps: SessionRulesDeps) {
+    this.#deps = deps
+  }
+
+  /** A session can hold messages that only its user may read. Throws `BROKER_NO_PERMISSION`. */
+  checkTakeover(session: Session | undefined, { principal }: RequestContext): void {
+    const { authorizer, users } = this.#deps
+    if (session === undefined || session.username === principal.username) return
+    if (authorizer.isEnforced && users.has(session.username))
+      throw brokerError('BROKER_NO_PERMISSION', 'the session of this client id belongs to another user')
+  }
+
+  maySubscribe(context: RequestContext, filter: string): boolean {
+    const { authorizer } = this.#deps
+    if (!authorizer.isEnforced) return true
+    const plain = plainFilter(filter)
+    const levels = plain.split('/')
+    // A wildcard must not reach around a rule for a more specific topic.
+    const overlapping = authorizer
+      .restrictedTopics(context.principal.username)
+      .filter(({ name }) => name.startsWith(ACL_PREFIX))
+      .map(({ name, pattern }) => ({ topic: name.slice(ACL_PREFIX.length), isPrefix: pattern !== 'literal' }))
+      .filter(({ topic, isPrefix }) => /[+#]/.test(plain) && matches(levels, topic, isPrefix))
+      .map(({ topic, isPrefix }) => (isPrefix ? `${topic}*` : topic))
+    return this.#isAllowed(context, [plain, ...overlapping].flatMap((topic) => onMqttTopic(topic, 'Sub')))
+  }
+
+  /** Throws `BROKER_NO_PERMISSION`, or `BROKER_REJECTED` if a quota is exceeded. */
+  connect(entry: Entry, request: RequestOf<'mqttConnect'>, context: RequestContext): void {
+    const { table, authorizer, options } = this.#deps
+    const { clientId, gateway, token } = request
+    if (table.sessionOf(request) !== undefined) return
+    const { username } = context.principal
+    const previous = table.sessions.get(clientId)
+    this.checkTakeover(previous, context)
+    const will = request.will && this.#willOf(request.will.message, clientId, request.will.delaySeconds)
+    const growth = sessionBytes(clientId, { username, will }) - (previous === undefined ? 0 : sessionBytes(clientId, previous))
+    if (!this.#reserve(entry, growth))
+      throw brokerError('BROKER_REJECTED', `MQTT sessions exceed mqttMaxSessionBytes (${options.mqttMaxSessionBytes})`)
+    const isSameUser = !authorizer.isEnforced || previous?.username === username
+    const isResumed = previous !== undefined && isSameUser && !request.isClean && previous.expirySeconds > 0 && !this.#hasExpired(previous)
+    if (previous !== undefined) {
+      // Resuming the session within the Will Delay Interval cancels the will (§3.1.3.2.2).
+      const isWillDue = previous.owner === undefined ? this.#isWillDue(previous) : previous.will?.delaySeconds === 0
+      if (!isResumed || isWillDue) this.#publishWill(entry, previous)
+      if (!isResumed) entry.changes.push(['end', clientId])
+    }
+    const revoked = isResumed ? [...previous.subscriptions.keys()].filter((filter) => !this.maySubscribe(context, filter)) : []
+    const expirySeconds = Math.min(request.expirySeconds, options.mqttMaxSessionExpirySeconds)
+    entry.changes.push(['attach', clientId, { owner: { gateway, token }, username, expirySeconds, will, isResumed }, revoked])
+  }
+
+  /** A request that was already applied changes nothing, so a gateway may repeat it. */
+  update(entry: Entry, request: RequestOf<'mqttUpdate'>, context: RequestContext): void {
+    const { table, queue } = this.#deps
+    const session = table.sessionOf(request)
+    if (session === undefined) throw takenOver()
+    if (request.sequence <= session.sequence) return
+    const changes: SessionChange[] = []
+    const rejections: [number, MqttRejection][] = []
+    /** Whether a packet id is unreleased, where this request has changed that. */
+    const unreleased = new Map<number, boolean>()
+    const added = new Set<string>()
+    for (const [at, action] of request.actions.entries()) {
+      let rejection: MqttRejection | undefined
+      if (action.kind === 'publish') {
+        const { packetId, message } = action
+        if (message.qos === 2 && (unreleased.get(packetId) ?? session.unreleased.has(packetId))) continue
+        rejection = this.#publish(entry, message, session.clientId, context)
+        if (message.qos === 2 && rejection === undefined) {
+          unreleased.set(packetId, true)
+          changes.push({ kind: 'stored', packetId })
+        }
+      } else if (action.kind === 'subscribe') {
+        const { subscription } = action
+        rejection = this.#admitSubscription(entry, session, subscription.filter, added, context)
+        const from = queue.end + entry.records.length
+        if (rejection === undefined) changes.push({ kind: 'subscribe', subscription: { ...subscription, from } })
+      } else {
+        if (action.kind === 'release') unreleased.set(action.packetId, false)
+        changes.push(action)
+      }
+      if (rejection !== undefined) rejections.push([at, rejection])
+    }
+    entry.changes.push(['update', session.clientId, request.sequence, changes, rejections])
+  }
+
+  disconnect(entry: Entry, request: RequestOf<'mqttDisconnect'>): void {
+    const { table, options } = this.#deps
+    const session = table.sessionOf(request)
+    if (session === undefined) return
+    const { clientId, will } = session
+    const requested = Math.min(request.expirySeconds ?? session.expirySeconds, options.mqttMaxSessionExpirySeconds)
+    const expirySeconds = session.expirySeconds === 0 ? 0 : requested
+    if (request.discardsWill === true) entry.changes.push(['dropWill', clientId])
+    else if (expirySeconds === 0 || will?.delaySeconds === 0) this.#publishWill(entry, session)
+    entry.changes.push(expirySeconds === 0 ? ['end', clientId] : ['detach', clientId, expirySeconds, request.cursor ?? 0])
+  }
+
+  /** Whether `expire` has anything to do. */
+  isDue(session: Session): boolean {
+    return session.owner === undefined && (this.#hasExpired(session) || this.#isWillDue(session))
+  }
+
+  expire(entry: Entry, clientId: string): void {
+    const session = this.#deps.table.sessions.get(clientId)
+    if (session === undefined || !this.isDue(session)) return
+    this.#publishWill(entry, session)
+    if (this.#hasExpired(session)) entry.changes.push(['end', clientId])
+  }
+
+  #hasExpired({ owner, expirySeconds, detachedAtMs }: Session): boolean {
+    return owner === undefined && expirySeconds !== NEVER && this.#deps.clock.nowMs() >= detachedAtMs + 1_000 * expirySeconds
+  }
+
+  #isWillDue({ will, detachedAtMs }: Session): boolean {
+    return will !== undefined && this.#deps.clock.nowMs() >= detachedAtMs + 1_000 * will.delaySeconds
+  }
+
+  #admitSubscription(entry: Entry, { subscriptions }: Session, filter: string, added: Set<string>, context: RequestContext): MqttRejection | undefined {
+    const { shares } = this.#deps.table
+    if (!this.maySubscribe(context, filter)) return 'notAuthorized'
+    if (subscriptions.has(filter) || added.has(filter)) return undefined
+    const isShareRefused = isShared(filter) && !shares.has(filter) && shares.size + added.size >= SHARES_MAX
+    if (isShareRefused || subscriptions.size + added.size >= SUBSCRIPTIONS_MAX) return 'quotaExceeded'
+    if (!this.#reserve(entry, subscriptionBytes(filter))) return 'quotaExceeded'
+    added.add(filter)
+    return undefined
+  }
+
+  #reserve(entry: Entry, bytes: number): boolean {
+    const { table, options } = this.#deps
+    if (bytes > 0 && table.sessionBytes + entry.sessionBytes + bytes > options.mqttMaxSessionBytes) return false
+    entry.sessionBytes += bytes
+    return true
+  }
+
+  #publish(entry: Entry, message: MqttMessage, clientId: string, context: RequestContext): MqttRejection | undefined {
+    const { authorizer, topics, uniqueId, options } = this.#deps
+    const topic = topics.get(MQTT_TOPIC)
+    if (topic === undefined || !isWritable(topic)) return 'notAuthorized'
+    if (authorizer.isEnforced && !this.#isAllowed(context, onMqttTopic(message.topic, 'Pub'))) return 'notAuthorized'
+    const draft = this.#draft(encodeMessage(message, clientId, uniqueId()), bornHost(context.session))
+    if (draft.body.length > options.maxMessageSize) return 'quotaExceeded'
+    if (message.retain && !this.#retain(entry, message.topic, draft, message.payload.length === 0)) return 'quotaExceeded'
+    entry.records.push(draft)
+    return undefined
+  }
+
+  /** Retains the record that is added next, unless that exceeds the quota. */
+  #retain(entry: Entry, topic: string, draft: RecordDraft, isEmpty: boolean): boolean {
+    const { table, options } = this.#deps
+    const growth = isEmpty ? 0 : Math.max(0, table.retained.growth(topic, draftLength(draft)))
+    if (growth > 0 && table.retained.bytes + entry.retainedBytes + growth > options.mqttMaxRetainedBytes) return false
+    entry.retainedBytes += growth
+    entry.changes.push(['retain', entry.records.length])
+    return true
+  }
+
+  #willOf(message: MqttMessage, clientId: string, delaySeconds: number): Will {
+    const { properties, body } = encodeMessage(message, clientId, this.#deps.uniqueId())
+    return { topic: message.topic, properties, body: body.toString('base64'), retain: message.retain, delaySeconds }
+  }
+
+  #publishWill(entry: Entry, { clientId, will }: Session): void {
+    if (will === undefined) return
+    const draft = this.#draft({ properties: will.properties, body: Buffer.from(will.body, 'base64') }, this.#deps.identity.storeHost)
+    // Nobody can be told of a refusal, so a will above the quota is still published.
+    if (will.retain) this.#retain(entry, will.topic, draft, will.body === '')
+    entry.records.push(draft)
+    entry.changes.push(['dropWill', clientId])
+  }
+
+  #draft({ properties, body }: EncodedMessage, from: Host): RecordDraft {
+    return {
+      topic: MQTT_TOPIC,
+      queueId: 0,
+      flag: 0,
+      sysFlag: 0,
+      bornTimestampMs: this.#deps.clock.nowMs(),
+      bornHost: from,
+      storeHost: this.#deps.identity.storeHost,
+      reconsumeTimes: 0,
+      preparedTransactionOffset: 0,
+      body,
+      properties: Buffer.from(properties),
+    }
+  }
+
+  #isAllowed(context: RequestContext, permissions: readonly Permission[]): boolean {
+    try {
+      this.#deps.authorizer.require('mqttUpdate', context, permissions)
+      return true
+    } catch (error) {
+      if (errorCode(error) === 'BROKER_NO_PERMISSION') return false
+      throw error
+    }
+  }
+}

@@ -1,0 +1,138 @@
+/** On the leader: assigns the messages of each shared subscription to its connected members in turn (MQTT 5 §4.8.2). */
+import { type Clock, nextTurn } from '../../lib/clock.ts'
+import { errorCode, toError } from '../../lib/errors.ts'
+import { evictOldest } from '../../lib/evict-oldest.ts'
+import type { MqttQueue } from './queue.ts'
+import { MqttRecord, recordsIn } from './records.ts'
+import type { Sequencer } from './sequencer.ts'
+import type { Change, MqttTable, Session, Share } from './table.ts'
+import { matches, plainFilter } from './topics.ts'
+
+export interface ShareDispatcherDeps {
+  readonly table: MqttTable
+  readonly queue: MqttQueue
+  readonly sequencer: Sequencer
+  readonly leadership: { readonly isReady: boolean }
+  readonly clock: Clock
+  readonly fatal: (error: Error) => void
+}
+
+interface Progress {
+  /** No message from the share's cursor up to this queue offset matches. */
+  scanned: number
+  turn: number
+  isRunning: boolean
+}
+
+/** Assignments that a member has not taken yet. A slow member holds back no more than these. */
+const ASSIGNMENTS_MAX = 64
+const MESSAGES_PER_CHANGE = 1_024
+/** The cursor of a share without matching messages is stored at this interval, which bounds a new leader's scan. */
+const CURSOR_LAG_MAX = 10_000
+const CACHED_TOPICS = 4_096
+const CACHED_TOPIC_LENGTH_MAX = 1_024
+
+export class ShareDispatcher {
+  readonly #deps: ShareDispatcherDeps
+  /** Keyed by the member set, which lives as long as its share. */
+  #progress = new WeakMap<ReadonlySet<Session>, Progress>()
+  /** Recent topics by queue offset, so that a message is decoded once for all shares. */
+  readonly #topics = new Map<number, string>()
+
+  constructor(deps: ShareDispatcherDeps) {
+    this.#deps = deps
+  }
+
+  reset(): void {
+    this.#progress = new WeakMap()
+    this.#topics.clear()
+  }
+
+  /** Starts the shares that have messages and a member with capacity. */
+  dispatch(): void {
+    const { table, leadership, fatal } = this.#deps
+    if (table.members.size === 0) return this.#topics.clear()
+    if (!leadership.isReady) return
+    for (const [filter, members] of table.members) {
+      const progress = this.#progress.get(members) ?? { scanned: 0, turn: 0, isRunning: false }
+      if (progress.isRunning) continue
+      this.#progress.set(members, progress)
+      // A failed read or proposal is retried by the next periodic call.
+      this.#run(filter, members, progress).catch((error: unknown) => {
+        if (errorCode(error) === 'RMQ_ASSERTION') fatal(toError(error))
+      })
+    }
+  }
+
+  async #run(filter: string, members: ReadonlySet<Session>, progress: Progress): Promise<void> {
+    const { table, queue, sequencer, leadership, clock } = this.#deps
+    progress.isRunning = true
+    try {
+      while (leadership.isReady && table.members.get(filter) === members) {
+        const share = table.shares.get(filter)
+        progress.scanned = Math.max(progress.scanned, share?.cursor ?? 0)
+        if (share === undefined || (share.returned.length === 0 && progress.scanned >= queue.end)) return
+        const slots = slotsOf(members, progress.turn)
+        if (slots.length === 0) return
+        const { scanned } = progress
+        const change = await this.#plan(filter, share, slots, progress)
+        if (change === undefined && progress.scanned === scanned) return
+        if (change === undefined) await nextTurn(clock)
+        else {
+          await new Promise<void>((resolve, reject) => {
+            const done = (error: Error | undefined): void => (error === undefined ? resolve() : reject(error))
+            sequencer.submit({ clientId: undefined, bytes: 32 * slots.length, plan: ({ changes }) => changes.push(change), done })
+          })
+        }
+      }
+    } finally {
+      progress.isRunning = false
+    }
+  }
+
+  async #plan(filter: string, share: Share, slots: readonly Session[], progress: Progress): Promise<Change | undefined> {
+    const queueOffsets = share.returned.slice(0, slots.length)
+    const levels = plainFilter(filter).split('/')
+    let { topics, next } = await this.#topicsFrom(progress.scanned)
+    for (const [queueOffset, topic] of topics) {
+      if (topic === '' || !matches(levels, topic)) continue
+      if (queueOffsets.length === slots.length) {
+        next = queueOffset
+        break
+      }
+      queueOffsets.push(queueOffset)
+    }
+    if (queueOffsets.length === 0) {
+      progress.scanned = next
+      if (next - share.cursor < CURSOR_LAG_MAX) return undefined
+    }
+    progress.turn += queueOffsets.length
+    const messages = queueOffsets.map((queueOffset, at) => [slots[at]?.clientId ?? '', queueOffset] as const)
+    return ['assign', filter, share.cursor, next, messages]
+  }
+
+  async #topicsFrom(from: number): Promise<{ topics: (readonly [number, string])[]; next: number }> {
+    const topics: (readonly [number, string])[] = []
+    for (let topic; (topic = this.#topics.get(from + topics.length)) !== undefined; ) topics.push([from + topics.length, topic])
+    if (topics.length > 0) return { topics, next: from + topics.length }
+    const { slices, nextQueueOffset } = await this.#deps.queue.read(from)
+    for (const record of recordsIn(slices)) {
+      const { queueOffset, topic = '' } = new MqttRecord(record)
+      topics.push([queueOffset, topic])
+      if (topic.length <= CACHED_TOPIC_LENGTH_MAX) this.#topics.set(queueOffset, topic)
+    }
+    evictOldest(this.#topics, CACHED_TOPICS)
+    return { topics, next: nextQueueOffset }
+  }
+}
+
+/** The member for each of the next messages: round robin among those with capacity. */
+function slotsOf(members: ReadonlySet<Session>, turn: number): Session[] {
+  const connected = [...members].filter(({ owner }) => owner !== undefined)
+  const first = turn % Math.max(1, connected.length)
+  const rotated = [...connected.slice(first), ...connected.slice(0, first)]
+  const slots: Session[] = []
+  for (let round = 0; round < ASSIGNMENTS_MAX && slots.length < MESSAGES_PER_CHANGE; round++)
+    for (const member of rotated) if (member.assignments.length + round < ASSIGNMENTS_MAX) slots.push(member)
+  return slots
+}

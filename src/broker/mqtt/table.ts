@@ -1,0 +1,364 @@
+/**
+ * The replicated table of MQTT state: sessions, shared subscriptions and retained messages. Messages are stored once, in
+ * one queue, and a session only holds a cursor into it and the deliveries that its client has not acknowledged.
+ *
+ * The only command, `change`, is part of the entry that holds the published records. A QoS 2 message and its packet id, or a
+ * will and its removal, therefore commit or are lost together.
+ */
+import { assert, present } from '../../lib/assert.ts'
+import { frameRecordsStart } from '../../message/entry-frame.ts'
+import type { MqttAction, MqttAssignment, MqttDelivery, MqttRejection, MqttSubscription } from '../api/mqtt-shapes.ts'
+import type { AppliedAt, Command, ReplicatedTable } from '../common/ports.ts'
+import { TableRows, unknownOperation } from '../metadata/table-rows.ts'
+import { recordsIn } from './records.ts'
+import { RetainedMessages } from './retained.ts'
+import { isShared } from './topics.ts'
+
+export const MQTT_TABLE = 'mqtt'
+/** The Session Expiry Interval of a session that never expires. */
+export const NEVER = 2 ** 32 - 1
+
+export interface Owner {
+  readonly gateway: string
+  readonly token: number
+}
+
+/** An encoded message; `body` is in base64. */
+export interface Will {
+  readonly topic: string
+  readonly properties: string
+  readonly body: string
+  readonly retain: boolean
+  readonly delaySeconds: number
+}
+
+interface Attachment {
+  owner: Owner | undefined
+  username: string
+  expirySeconds: number
+  will: Will | undefined
+  /** Whether the session existed before its current connection. */
+  isResumed: boolean
+}
+
+export type Rejections = readonly (readonly [action: number, reason: MqttRejection])[]
+
+interface SessionFields extends Attachment {
+  readonly clientId: string
+  /** The last request of the current connection, and its outcome. */
+  sequence: number
+  rejections: Rejections
+  detachedAtMs: number
+  cursor: number
+  lastSerial: number
+}
+
+export interface Session extends SessionFields {
+  readonly subscriptions: Map<string, MqttSubscription>
+  /** Packet ids of stored QoS 2 publishes that the client has not released. */
+  readonly unreleased: Set<number>
+  /** By packet id, in the order of sending. */
+  readonly inflight: Map<number, MqttDelivery>
+  assignments: readonly MqttAssignment[]
+}
+
+type SessionRow = Omit<Session, 'subscriptions' | 'unreleased' | 'inflight'> & {
+  readonly subscriptions: readonly MqttSubscription[]
+  readonly unreleased: readonly number[]
+  readonly inflight: readonly MqttDelivery[]
+}
+
+/** A shared subscription. Its messages before `cursor` were assigned to members, which gave back those in `returned`. */
+export interface Share {
+  readonly cursor: number
+  readonly returned: readonly number[]
+}
+
+export type SessionChange =
+  | Exclude<MqttAction, { kind: 'publish' | 'subscribe' }>
+  | { readonly kind: 'stored'; readonly packetId: number }
+  | { readonly kind: 'subscribe'; readonly subscription: MqttSubscription }
+
+export type Change =
+  | readonly [op: 'attach', clientId: string, attachment: Attachment, revokedFilters: readonly string[]]
+  | readonly [op: 'update', clientId: string, sequence: number, changes: readonly SessionChange[], rejections: Rejections]
+  | readonly [op: 'detach', clientId: string, expirySeconds: number, cursor: number]
+  | readonly [op: 'dropWill' | 'end', clientId: string]
+  | readonly [op: 'advance', gateway: string, tokens: readonly number[], cursor: number]
+  | readonly [op: 'assign', filter: string, from: number, to: number, messages: readonly (readonly [string, number])[]]
+  /** `record` counts from the first record of the entry. */
+  | readonly [op: 'retain', record: number]
+  | readonly [op: 'expire', queueOffsets: readonly number[]]
+
+export const mqttCommand = (changes: readonly Change[]): Command => ({ table: MQTT_TABLE, op: 'change', args: changes })
+
+/** Estimates of memory use. Each level of a filter is a node in the gateway's `FilterTree`. */
+export const sessionBytes = (clientId: string, { username, will }: Pick<Attachment, 'username' | 'will'>): number =>
+  768 + clientId.length + username.length + willBytes(will)
+export const subscriptionBytes = (filter: string): number => filter.length + 128 * filter.split('/').length
+const willBytes = (will: Will | undefined): number =>
+  will === undefined ? 0 : will.topic.length + will.properties.length + will.body.length
+
+const [SESSION, SHARE, RETAINED] = ['s', 'g', 'r']
+
+export class MqttTable implements ReplicatedTable {
+  readonly name = MQTT_TABLE
+  readonly sessions = new TableRows<Session>()
+  /** By filter. */
+  readonly shares = new TableRows<Share>()
+  readonly retained = new RetainedMessages()
+  /** Connected sessions by gateway, then by token. */
+  readonly gateways = new Map<string, Map<number, Session>>()
+  /** The sessions of each shared subscription. */
+  readonly members = new Map<string, Set<Session>>()
+  /** Disconnected sessions that have a will or expire. */
+  readonly timed = new Set<Session>()
+  /** Called during apply when a connection loses its session or gets assignments. */
+  onOwnerEvent: (owner: Owner, event: 'detached' | 'assigned') => void = () => {}
+  #sessionBytes = 0
+
+  get sessionBytes(): number {
+    return this.#sessionBytes
+  }
+
+  /** Whether any state refers to queue offsets of the MQTT topic. */
+  get isInUse(): boolean {
+    return this.sessions.size > 0 || this.retained.rows.size > 0
+  }
+
+  sessionOf({ gateway, token }: Owner): Session | undefined {
+    return this.gateways.get(gateway)?.get(token)
+  }
+
+  apply(op: string, args: readonly unknown[], at: AppliedAt): undefined {
+    if (op !== 'change') return unknownOperation(this.name, op)
+    let records: readonly Buffer[] | undefined
+    for (const change of args) {
+      assert(isChange(change), 'the arguments of change must be changes')
+      if (change[0] === 'retain') {
+        const frame = present(at.frame, 'retained messages are applied with their entry')
+        records ??= [...recordsIn([frame.subarray(frameRecordsStart(frame, 0))])]
+        this.retained.set(present(records[change[1]], 'a retained message is a record of its entry'))
+      } else this.#apply(change, at.timestampMs)
+    }
+    return undefined
+  }
+
+  takeChanges(): ReadonlyMap<string, unknown> {
+    return new Map([
+      ...prefixed(SHARE, this.shares.takeChanges((share) => share)),
+      ...prefixed(RETAINED, this.retained.rows.takeChanges(({ record }) => record)),
+      ...prefixed(SESSION, this.sessions.takeChanges(rowOf)),
+    ])
+  }
+
+  *rows(): Iterable<readonly [key: string, value: unknown]> {
+    yield* prefixed(SHARE, this.shares.sorted((share) => share))
+    yield* prefixed(RETAINED, this.retained.rows.sorted(({ record }) => record))
+    yield* prefixed(SESSION, this.sessions.sorted(rowOf))
+  }
+
+  load(rows: Iterable<readonly [key: string, value: unknown]>): void {
+    const all = [...rows]
+    const withPrefix = (prefix: string): (readonly [string, unknown])[] =>
+      all.filter(([key]) => key.startsWith(prefix)).map(([key, value]) => [key.slice(1), value])
+    this.retained.load(withPrefix(RETAINED))
+    this.shares.load(withPrefix(SHARE), (row) => {
+      assert(isShare(row), 'a shared subscription row must have a cursor')
+      return row
+    })
+    this.sessions.load(withPrefix(SESSION), sessionOfRow)
+    for (const index of [this.gateways, this.members, this.timed]) index.clear()
+    this.#sessionBytes = 0
+    for (const session of this.sessions.values()) {
+      this.#index(session)
+      for (const filter of session.subscriptions.keys()) this.#indexSubscription(session, filter)
+    }
+  }
+
+  #apply(change: Exclude<Change, readonly ['retain', number]>, timestampMs: number): void {
+    if (change[0] === 'expire') return change[1].forEach((queueOffset) => this.retained.delete(queueOffset))
+    if (change[0] === 'assign') return this.#assign(change[1], change[2], change[3], change[4])
+    if (change[0] === 'attach') return this.#attach(change[1], change[2], change[3])
+    if (change[0] === 'advance') {
+      const [, gateway, tokens, cursor] = change
+      for (const session of tokens.flatMap((token) => this.sessionOf({ gateway, token }) ?? [])) {
+        session.cursor = Math.max(session.cursor, cursor)
+        this.sessions.touch(session.clientId)
+      }
+      return
+    }
+    const session = this.sessions.get(change[1])
+    if (session === undefined) return
+    this.sessions.touch(session.clientId)
+    if (change[0] === 'update') {
+      session.sequence = change[2]
+      session.rejections = change[4]
+      for (const each of change[3]) this.#update(session, each)
+    } else if (change[0] === 'detach') {
+      this.#detach(session)
+      const cursor = Math.max(session.cursor, change[3])
+      this.#set(session, { expirySeconds: change[2], detachedAtMs: timestampMs, cursor })
+    } else if (change[0] === 'dropWill') this.#set(session, { will: undefined })
+    else this.#end(session)
+  }
+
+  #attach(clientId: string, attachment: Attachment, revokedFilters: readonly string[]): void {
+    let session = this.sessions.get(clientId)
+    if (session === undefined) {
+      const progress = { sequence: 0, rejections: [], detachedAtMs: 0, cursor: 0, lastSerial: 0 }
+      const lists = { subscriptions: [], unreleased: [], inflight: [], assignments: [] }
+      session = sessionOfRow({ clientId, ...attachment, ...progress, ...lists } satisfies SessionRow)
+      this.#index(session)
+    } else {
+      this.#detach(session)
+      this.#set(session, { ...attachment, sequence: 0, rejections: [] })
+    }
+    this.sessions.set(clientId, session)
+    for (const filter of revokedFilters) this.#unsubscribe(session, filter)
+  }
+
+  #update(session: Session, change: SessionChange): void {
+    const { unreleased, inflight, subscriptions } = session
+    switch (change.kind) {
+      case 'stored':
+        return void unreleased.add(change.packetId)
+      case 'release':
+        return void unreleased.delete(change.packetId)
+      case 'deliver': {
+        const { delivery, cursor = 0, serial } = change
+        if (delivery.packetId > 0) inflight.set(delivery.packetId, delivery)
+        if (serial !== undefined) session.assignments = session.assignments.filter((each) => each.serial !== serial)
+        session.cursor = Math.max(session.cursor, cursor)
+        return
+      }
+      case 'received': {
+        const delivery = inflight.get(change.packetId)
+        if (delivery !== undefined) inflight.set(change.packetId, { ...delivery, isReceived: true })
+        return
+      }
+      case 'complete':
+        return void inflight.delete(change.packetId)
+      case 'subscribe': {
+        const { filter, from } = change.subscription
+        const previous = subscriptions.get(filter)
+        // Replacing a subscription must not interrupt its flow of messages (MQTT 5 §3.8.4).
+        subscriptions.set(filter, { ...change.subscription, from: previous?.from ?? from })
+        if (previous === undefined) this.#indexSubscription(session, filter)
+        if (isShared(filter) && !this.shares.has(filter)) this.shares.set(filter, { cursor: from, returned: [] })
+        return
+      }
+      case 'unsubscribe':
+        return this.#unsubscribe(session, change.filter)
+    }
+  }
+
+  #unsubscribe(session: Session, filter: string): void {
+    if (!session.subscriptions.delete(filter)) return
+    this.#sessionBytes -= subscriptionBytes(filter)
+    const members = this.members.get(filter)
+    members?.delete(session)
+    if (members?.size !== 0) return
+    this.members.delete(filter)
+    this.shares.delete(filter)
+  }
+
+  /** The leader chose the members before earlier changes were applied, so everything is checked again. */
+  #assign(filter: string, from: number, to: number, messages: readonly (readonly [string, number])[]): void {
+    const share = this.shares.get(filter)
+    if (share?.cursor !== from) return
+    const returned = new Set(share.returned)
+    for (const [clientId, queueOffset] of messages) {
+      if (queueOffset < from && !returned.delete(queueOffset)) continue
+      const session = this.sessions.get(clientId)
+      const subscription = session?.subscriptions.get(filter)
+      if (session?.owner === undefined || subscription === undefined) returned.add(queueOffset)
+      else {
+        session.assignments = [...session.assignments, { serial: ++session.lastSerial, queueOffset, subscription }]
+        this.sessions.touch(clientId)
+        this.onOwnerEvent(session.owner, 'assigned')
+      }
+    }
+    this.shares.set(filter, { cursor: to, returned: [...returned] })
+  }
+
+  #giveBack(filter: string, queueOffset: number): void {
+    const share = this.shares.get(filter)
+    if (share !== undefined && queueOffset < share.cursor)
+      this.shares.set(filter, { cursor: share.cursor, returned: [...share.returned, queueOffset] })
+  }
+
+  #detach(session: Session): void {
+    const { owner, assignments } = session
+    if (owner === undefined) return
+    for (const { subscription, queueOffset } of assignments) this.#giveBack(subscription.filter, queueOffset)
+    session.assignments = []
+    this.#set(session, { owner: undefined })
+    this.onOwnerEvent(owner, 'detached')
+  }
+
+  #end(session: Session): void {
+    // A QoS 2 message must not go to another member (MQTT 5 §4.8.2).
+    for (const { share, qos, queueOffset } of session.inflight.values())
+      if (share !== undefined && qos === 1) this.#giveBack(share, queueOffset)
+    this.#detach(session)
+    for (const filter of session.subscriptions.keys()) this.#unsubscribe(session, filter)
+    this.#unindex(session)
+    this.sessions.delete(session.clientId)
+  }
+
+  #set(session: Session, fields: Partial<SessionFields>): void {
+    this.#unindex(session)
+    this.#index(Object.assign(session, fields))
+  }
+
+  #index(session: Session): void {
+    const { owner, will, expirySeconds } = session
+    this.#sessionBytes += sessionBytes(session.clientId, session)
+    if (owner !== undefined)
+      this.gateways.set(owner.gateway, (this.gateways.get(owner.gateway) ?? new Map<number, Session>()).set(owner.token, session))
+    else if (will !== undefined || expirySeconds !== NEVER) this.timed.add(session)
+  }
+
+  #unindex(session: Session): void {
+    const { owner } = session
+    this.#sessionBytes -= sessionBytes(session.clientId, session)
+    this.timed.delete(session)
+    if (owner === undefined) return
+    const owned = this.gateways.get(owner.gateway)
+    owned?.delete(owner.token)
+    if (owned?.size === 0) this.gateways.delete(owner.gateway)
+  }
+
+  #indexSubscription(session: Session, filter: string): void {
+    this.#sessionBytes += subscriptionBytes(filter)
+    if (isShared(filter)) this.members.set(filter, (this.members.get(filter) ?? new Set<Session>()).add(session))
+  }
+}
+
+/* Shallow checks: the leader encoded these values, and they passed a checksum. */
+const isChange = (value: unknown): value is Change => Array.isArray(value) && typeof value[0] === 'string'
+const hasCursor = (value: unknown): boolean => typeof value === 'object' && value !== null && 'cursor' in value
+const isShare = (value: unknown): value is Share => hasCursor(value)
+const isSessionRow = (value: unknown): value is SessionRow => hasCursor(value)
+
+const rowOf = (session: Session): SessionRow => ({
+  ...session,
+  subscriptions: [...session.subscriptions.values()],
+  unreleased: [...session.unreleased],
+  inflight: [...session.inflight.values()],
+})
+
+function sessionOfRow(row: unknown): Session {
+  assert(isSessionRow(row), 'a session row must have a cursor')
+  return {
+    ...row,
+    subscriptions: new Map(row.subscriptions.map((subscription) => [subscription.filter, subscription])),
+    unreleased: new Set(row.unreleased),
+    inflight: new Map(row.inflight.map((delivery) => [delivery.packetId, delivery])),
+  }
+}
+
+function* prefixed(prefix: string, rows: Iterable<readonly [string, unknown]>): Generator<readonly [string, unknown]> {
+  for (const [key, value] of rows) yield [prefix + key, value]
+}

@@ -1,0 +1,138 @@
+/** Calls to the broker group that holds the MQTT state. Every MQTT operation is safe to repeat. */
+import { type BrokerApi, callAsync } from '../../broker/api/broker-api.ts'
+import type { RequestContext } from '../../broker/api/context.ts'
+import type { MqttAction, MqttRejection } from '../../broker/api/mqtt-shapes.ts'
+import type { OperationName, RequestOf, ResultOf } from '../../broker/api/operations.ts'
+import { type Clock, sleep } from '../../lib/clock.ts'
+import { errorCode, toError } from '../../lib/errors.ts'
+
+const RETRIABLE: ReadonlySet<string | undefined> = new Set(['BROKER_NOT_LEADER', 'BROKER_BUSY', 'BROKER_OUTCOME_UNKNOWN'])
+const RETRY_MS = 100
+
+export interface BrokerLinkDeps {
+  readonly broker: () => BrokerApi
+  /** For the operations that the gateway calls for itself. */
+  readonly context: RequestContext
+  readonly clock: Clock
+  readonly patienceMs: number
+}
+
+export class BrokerLink {
+  readonly #deps: BrokerLinkDeps
+
+  constructor(deps: BrokerLinkDeps) {
+    this.#deps = deps
+  }
+
+  /** Retries through elections and overload, for `patienceMs`, while `isWanted` and until the gateway closes. */
+  async call<Name extends OperationName>(
+    operation: Name,
+    request: RequestOf<Name>,
+    context = this.#deps.context,
+    isWanted?: () => boolean,
+  ): Promise<ResultOf<Name>> {
+    const { broker, clock, patienceMs } = this.#deps
+    const deadlineMs = clock.monotonicMs() + patienceMs
+    for (;;) {
+      try {
+        return await callAsync(broker(), operation, context, request)
+      } catch (error) {
+        if (!RETRIABLE.has(errorCode(error)) || clock.monotonicMs() > deadlineMs) throw error
+        await sleep(clock, RETRY_MS)
+        if (this.#deps.context.session.closed || isWanted?.() === false) throw error
+      }
+    }
+  }
+}
+
+/** `from` is that of a subscription, and `end` the end of the queue after the action. */
+export type OnStored = (rejection: MqttRejection | undefined, from: number, end: number) => void
+
+interface Step {
+  /** Undefined: `done` only waits for the earlier steps. */
+  readonly action: MqttAction | undefined
+  readonly bytes: number
+  readonly done: OnStored | undefined
+}
+
+export interface UpdatesListener {
+  send(sequence: number, actions: readonly MqttAction[]): Promise<ResultOf<'mqttUpdate'>>
+  /** `bytes` has decreased. */
+  onProgress(): void
+  onError(error: Error): void
+}
+
+const REQUEST_ACTIONS_MAX = 1_024
+const REQUEST_BYTES = 262_144
+const STEP_BYTES = 256
+
+/** The changes of one connection to its session, in order. One request is in flight, and later steps form the next. */
+export class Updates {
+  /** The memory held by steps that are not complete. */
+  bytes = 0
+  readonly #listener: UpdatesListener
+  #steps: Step[] = []
+  #sequence = 0
+  #isRunning = false
+  #hasFailed = false
+
+  constructor(listener: UpdatesListener) {
+    this.#listener = listener
+  }
+
+  get isIdle(): boolean {
+    return !this.#isRunning
+  }
+
+  /** After a failure, steps are dropped, because the client must not see later ones succeed. */
+  get hasFailed(): boolean {
+    return this.#hasFailed
+  }
+
+  add(action: MqttAction | undefined, bytes: number, done?: OnStored): void {
+    if (this.#hasFailed) return
+    this.#steps.push({ action, bytes: STEP_BYTES + bytes, done })
+    this.bytes += STEP_BYTES + bytes
+    if (!this.#isRunning) void this.#run()
+  }
+
+  async #run(): Promise<void> {
+    this.#isRunning = true
+    try {
+      // The other packets of the same read join the first request.
+      await Promise.resolve()
+      while (this.#steps.length > 0) {
+        await this.#send()
+        this.#listener.onProgress()
+      }
+    } catch (error) {
+      this.#hasFailed = true
+      this.#steps = []
+      this.bytes = 0
+      this.#listener.onError(toError(error))
+    }
+    this.#isRunning = false
+    this.#listener.onProgress()
+  }
+
+  async #send(): Promise<void> {
+    const actions: MqttAction[] = []
+    let [count, bytes] = [0, 0]
+    for (const step of this.#steps) {
+      if (actions.length === REQUEST_ACTIONS_MAX || bytes >= REQUEST_BYTES) break
+      if (step.action !== undefined) actions.push(step.action)
+      bytes += step.bytes
+      count++
+    }
+    const steps = this.#steps.splice(0, count)
+    const result = actions.length === 0 ? undefined : await this.#listener.send(++this.#sequence, actions)
+    const rejections = new Map(result?.rejections)
+    this.bytes -= bytes
+    let [at, subscription] = [0, 0]
+    for (const { action, done } of steps) {
+      const rejection = action === undefined ? undefined : rejections.get(at++)
+      const from = action?.kind === 'subscribe' ? result?.starts[subscription++] : undefined
+      done?.(rejection, from ?? 0, result?.end ?? 0)
+    }
+  }
+}

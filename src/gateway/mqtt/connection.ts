@@ -1,0 +1,501 @@
+/** One MQTT connection: translates its packets into broker operations (MQTT 5 §3). */
+import { createHmac, randomUUID } from 'node:crypto'
+import type { IConnectPacket, IPublishPacket, ISubscribePacket } from 'mqtt-packet'
+import type { Principal, RequestContext } from '../../broker/api/context.ts'
+import type { MqttAction, MqttAssignment, MqttMessage, MqttSessionState } from '../../broker/api/mqtt-shapes.ts'
+import type { RequestOf, ResultOf } from '../../broker/api/operations.ts'
+import type { GatewayConnection } from '../../broker/api/shapes.ts'
+import { NEVER } from '../../broker/mqtt/table.ts'
+import { isShared, isTopicFilter, isTopicName } from '../../broker/mqtt/topics.ts'
+import type { Clock } from '../../lib/clock.ts'
+import { errorCode, errorMessage, formatErrorForLog, isOperationalError } from '../../lib/errors.ts'
+import type { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
+import { plainHost, type StreamSocket } from '../../net/sockets.ts'
+import { Session } from '../grpc/session.ts'
+import { type BrokerLink, Updates, type UpdatesListener } from './broker-link.ts'
+import { Channel, type ChannelDeps, type ChannelListener } from './channel.ts'
+import { decode, type Decoded, encode, encodeAcknowledgement, FrameReader } from './codec.ts'
+import type { Feed } from './feed.ts'
+import { count, type MqttStats } from './metrics.ts'
+import { Outbox } from './outbox.ts'
+import { malformed, ProtocolError, Reason, type ReasonName, violation } from './protocol-error.ts'
+import { PacketType, type UserProperties, versionOf } from './validation.ts'
+
+export interface ConnectionDeps extends ChannelDeps {
+  readonly gateway: string
+  readonly link: BrokerLink
+  readonly feed: Feed
+  readonly stats: MqttStats
+  readonly clock: Clock
+  readonly warnings: RateLimitedLogger
+  readonly options: { readonly maxMessageSize: number; readonly mqttMaxInflight: number; readonly mqttMaxBufferBytes: number }
+  /** `stats.inputBytes` exceeds the budget. */
+  readonly onOverload: () => void
+  /** The socket is closed and the session is released. */
+  readonly onEnded: (connection: Connection) => void
+}
+
+const CONNECT_TIMEOUT_MS = 10_000
+/** Five fields of the maximum length, and properties. */
+const CONNECT_BYTES_MAX = 524_288
+/** How long a client has to read its last packets. */
+const LINGER_MS = 2_000
+/** Reading pauses while this much is waiting to be stored. */
+const PENDING_BYTES_MAX = 524_288
+/** Responses to a client that does not read. More than the number of packet ids. */
+const UNREAD_RESPONSES_MAX = 200_000
+const TOPIC_ALIAS_MAX = 32
+/** The permissions of a client that receives messages are checked again at this interval. */
+const AUTHORIZATION_MS = 5_000
+const SIGNED_CONTENT = Buffer.from('MQTT')
+const PROTOCOL_REQUEST = { name: 'MQTT', code: -1 }
+const VERSION_NAMES: Readonly<Record<number, string>> = { 3: '3.1', 4: '3.1.1', 5: '5' }
+
+const REASON_BY_ERROR: Readonly<Record<string, ReasonName>> = {
+  BROKER_UNAUTHENTICATED: 'badUserNameOrPassword',
+  BROKER_NO_PERMISSION: 'notAuthorized',
+  BROKER_NOT_FOUND: 'sessionTakenOver',
+  BROKER_REJECTED: 'quotaExceeded',
+  BROKER_DISK_FULL: 'quotaExceeded',
+}
+/** MQTT 3.1.1 §3.2.2.3. Other failures close the connection without a response. */
+const RETURN_CODES: Partial<Record<ReasonName, number>> = {
+  unsupportedProtocolVersion: 1,
+  clientIdNotValid: 2,
+  serverUnavailable: 3,
+  serverBusy: 3,
+  quotaExceeded: 3,
+  badUserNameOrPassword: 4,
+  notAuthorized: 5,
+}
+
+export class Connection extends Session implements ChannelListener, UpdatesListener {
+  readonly token: number
+  /** Set while it holds a session and is open. */
+  outbox: Outbox | undefined
+  /** Monotonic time at which it got its session. */
+  establishedAtMs = Infinity
+  readonly #deps: ConnectionDeps
+  readonly #channel: Channel
+  readonly #reader = new FrameReader()
+  readonly #updates = new Updates(this)
+  readonly #openedAtMs: number
+  #context: RequestContext
+  /** `releasing`: closed for the client, while its last updates are stored. */
+  #state: 'new' | 'connecting' | 'connected' | 'releasing' | 'released' = 'new'
+  #version = 0
+  #clientId = ''
+  #keepAliveMs = 0
+  #isPersistent = false
+  #packetBytesMax = Infinity
+  #aliases: Map<number, string> | undefined
+  /** What arrived while the state was `connecting`. */
+  #early: (() => void)[] = []
+  #release: Omit<RequestOf<'mqttDisconnect'>, 'gateway' | 'token'> | undefined
+  #chargedBytes = 0
+  #unreadResponses = 0
+  #isPaused = false
+  #isSocketClosed = false
+  /** Monotonic: the last complete packet, or the close. */
+  #activeAtMs: number
+  #authorizedAtMs = 0
+  #sentAtAuthorization = 0
+  #sentAtSweep = 0
+
+  constructor(socket: StreamSocket, token: number, deps: ConnectionDeps) {
+    super({ remoteHost: plainHost(socket.remoteAddress), remotePort: socket.remotePort ?? 0 })
+    this.token = token
+    this.#deps = deps
+    this.#context = { principal: { username: '' }, session: this }
+    this.#openedAtMs = deps.clock.nowMs()
+    this.#activeAtMs = deps.clock.monotonicMs()
+    this.#channel = new Channel(socket, this, deps)
+  }
+
+  /** The memory held by an incomplete packet. */
+  get partialBytes(): number {
+    return this.#isEnding ? 0 : this.#reader.bytes + this.#channel.inputBytes
+  }
+
+  /** Whether its session has nothing to receive before the position of the feed. */
+  get isCaughtUp(): boolean {
+    return this.outbox?.isCaughtUp === true && this.#updates.isIdle
+  }
+
+  describe(): GatewayConnection | undefined {
+    if (this.outbox === undefined) return undefined
+    const { filters, inflightCount } = this.outbox
+    const subscriptions = filters.length === 0 ? 'no subscriptions' : filters.slice(0, 10).join(', ').slice(0, 500)
+    return {
+      protocol: `MQTT ${VERSION_NAMES[this.#version]}${this.#channel.isWebSocket ? ' (WebSocket)' : ''}`,
+      clientId: this.#clientId.slice(0, 255),
+      username: this.#context.principal.username.slice(0, 255),
+      address: this.remoteAddress,
+      connectedAtMs: this.#openedAtMs,
+      detail: `${this.#isPersistent ? 'persistent' : 'clean'} session; ${inflightCount} in flight; ${subscriptions}`,
+    }
+  }
+
+  assign(assignments: readonly MqttAssignment[]): void {
+    this.#inOrder(() => this.outbox?.assign(assignments))
+  }
+
+  /** Applies the timeouts. Returns the output that is held for a client that has taken nothing since the last call. */
+  sweep(nowMs: number): number {
+    const { outbox } = this
+    if (this.#isPaused) this.#activeAtMs = nowMs
+    const idleMs = nowMs - this.#activeAtMs
+    if (this.#isEnding ? idleMs > LINGER_MS : this.#state === 'new' && idleMs > CONNECT_TIMEOUT_MS) this.#channel.destroy()
+    if (outbox === undefined) return 0
+    if (this.#keepAliveMs > 0 && idleMs > 1.5 * this.#keepAliveMs)
+      this.fail(new ProtocolError('keepAliveTimeout', `no packet arrived for ${Math.round(idleMs)} ms`))
+    else if (outbox.sent > this.#sentAtAuthorization && nowMs - this.#authorizedAtMs > AUTHORIZATION_MS)
+      this.#reauthorize(outbox, nowMs)
+    const isStalled = outbox.sent === this.#sentAtSweep
+    this.#sentAtSweep = outbox.sent
+    return isStalled ? outbox.queuedBytes + this.#channel.backlogBytes : 0
+  }
+
+  /** Closes the connection. An MQTT 5 client is told why. */
+  fail(error: unknown): void {
+    if (this.#isEnding) return
+    const { warnings } = this.#deps
+    let reason = error instanceof ProtocolError ? error.reason : (REASON_BY_ERROR[errorCode(error) ?? ''] ?? 'serverUnavailable')
+    if (!(error instanceof ProtocolError) && !isOperationalError(error)) {
+      reason = 'unspecifiedError'
+      warnings.warn({ error: formatErrorForLog(error) }, 'an MQTT connection failed unexpectedly')
+    } else if (reason === 'malformedPacket' || reason === 'protocolError' || reason === 'quotaExceeded') {
+      warnings.warn({ peer: this.remoteAddress, reason: errorMessage(error) }, 'closed an MQTT connection')
+    }
+    this.#sendFailure(reason, errorMessage(error).slice(0, 500))
+    this.#end(reason)
+  }
+
+  destroy(): void {
+    this.#end('serverShuttingDown')
+    this.#channel.destroy()
+  }
+
+  onData(chunk: Buffer): void {
+    if (this.#isEnding) return
+    try {
+      for (const frame of this.#reader.read(chunk, (first, size) => this.#checkFrame(first, size))) {
+        this.#activeAtMs = this.#deps.clock.monotonicMs()
+        if (this.#state === 'new') this.#version = versionOf(frame)
+        if (this.#state === 'connecting') this.#early.push(() => this.#handle(decode(frame, this.#version)))
+        else this.#handle(decode(frame, this.#version))
+        if (this.#isEnding) break
+      }
+    } catch (error) {
+      this.#inOrder(() => this.fail(error))
+    }
+    this.onProgress()
+    if (this.partialBytes > 0 && this.#deps.stats.inputBytes > this.#deps.options.mqttMaxBufferBytes) this.#deps.onOverload()
+  }
+
+  onWritable(): void {
+    this.#unreadResponses = 0
+    this.outbox?.pump()
+  }
+
+  onClosed(): void {
+    this.#isSocketClosed = true
+    this.#inOrder(() => this.#end('connectionLost'))
+    if (this.closed) this.#deps.onEnded(this)
+  }
+
+  send(sequence: number, actions: readonly MqttAction[]): Promise<ResultOf<'mqttUpdate'>> {
+    const { link, gateway } = this.#deps
+    return link.call('mqttUpdate', { gateway, token: this.token, sequence, actions }, this.#context)
+  }
+
+  onError(error: Error): void {
+    this.fail(error)
+  }
+
+  /** Continues whatever waits for input or for updates. */
+  onProgress(): void {
+    const { stats, options } = this.#deps
+    this.outbox?.pump()
+    if (this.#isEnding) this.#reader.clear()
+    const { partialBytes } = this
+    const pendingBytes = this.#updates.bytes
+    stats.inputBytes += partialBytes + pendingBytes - this.#chargedBytes
+    this.#chargedBytes = partialBytes + pendingBytes
+    if (this.#state === 'releasing' && this.#updates.isIdle) void this.#releaseSession()
+    const limitBytes = stats.inputBytes > options.mqttMaxBufferBytes / 2 ? 0 : PENDING_BYTES_MAX
+    const isPaused = !this.#isEnding && (this.#early.length > 0 || pendingBytes > limitBytes)
+    if (isPaused !== this.#isPaused) this.#channel.setPaused((this.#isPaused = isPaused))
+  }
+
+  get #isEnding(): boolean {
+    return this.#state === 'releasing' || this.#state === 'released'
+  }
+
+  /** A client may send packets, and even disconnect, without waiting for CONNACK. */
+  #inOrder(run: () => void): void {
+    if (this.#state === 'connecting') this.#early.push(run)
+    else run()
+  }
+
+  #checkFrame(first: number, size: number): void {
+    const { maxMessageSize } = this.#deps.options
+    const isNew = this.#state === 'new'
+    if (isNew && first !== PacketType.connect << 4) throw violation('the first packet must be CONNECT')
+    const bytesMax = isNew ? CONNECT_BYTES_MAX : maxMessageSize
+    if (size > bytesMax) throw new ProtocolError('packetTooLarge', `a packet of ${size} bytes exceeds the limit of ${bytesMax}`)
+  }
+
+  #handle({ packet, userProperties, bytes }: Decoded): void {
+    const { outbox } = this
+    if (packet.cmd === 'connect' && this.#state === 'new') return this.#connect(packet, userProperties)
+    if (outbox === undefined) return
+    const packetId = packet.messageId ?? 0
+    switch (packet.cmd) {
+      case 'publish':
+        return this.#publish(packet, userProperties, bytes)
+      case 'puback':
+      case 'pubrec':
+      case 'pubcomp':
+        this.#countResponse()
+        return outbox.acknowledge(packet.cmd, packetId, (packet.reasonCode ?? 0) >= 0x80)
+      case 'pubrel':
+        return this.#updates.add({ kind: 'release', packetId }, 0, () => this.#respond(encodeAcknowledgement('pubcomp', packetId)))
+      case 'subscribe':
+        return this.#subscribe(packet, outbox)
+      case 'unsubscribe':
+        return this.#unsubscribe(packetId, packet.unsubscriptions, outbox)
+      case 'pingreq':
+        return this.#respond(PINGRESP)
+      case 'disconnect': {
+        const expirySeconds = packet.properties?.sessionExpiryInterval
+        if (!this.#isPersistent && (expirySeconds ?? 0) > 0) throw violation('the Session Expiry Interval of CONNECT was 0')
+        this.#release = { discardsWill: (packet.reasonCode ?? 0) === 0, expirySeconds }
+        return this.#end('clientDisconnected')
+      }
+      default:
+        throw violation(`unexpected ${packet.cmd.toUpperCase()} packet`)
+    }
+  }
+
+  #connect(packet: IConnectPacket, userProperties: UserProperties | undefined): void {
+    const { gateway, link } = this.#deps
+    const { properties = {}, clean: isClean = false, will } = packet
+    this.#packetBytesMax = properties.maximumPacketSize ?? Infinity
+    if (properties.authenticationMethod !== undefined)
+      throw new ProtocolError('badAuthenticationMethod', 'enhanced authentication is not supported; use a user name and password')
+    if (properties.authenticationData !== undefined) throw violation('Authentication Data requires an Authentication Method')
+    if (packet.clientId === '' && this.#version < 5 && (!isClean || this.#version === 3))
+      throw new ProtocolError('clientIdNotValid', 'an empty client identifier requires a clean session')
+    const request: RequestOf<'mqttConnect'> = {
+      gateway,
+      token: this.token,
+      clientId: packet.clientId || `raftmq-${randomUUID()}`,
+      isClean,
+      expirySeconds: this.#version === 5 ? (properties.sessionExpiryInterval ?? 0) : isClean ? 0 : NEVER,
+      will: will && { message: messageOf(will.topic, will, userProperties), delaySeconds: will.properties?.willDelayInterval ?? 0 },
+    }
+    this.#clientId = request.clientId
+    this.#keepAliveMs = 1_000 * (packet.keepalive ?? 0)
+    this.#context = { principal: principalOf(packet), session: this, protocolRequest: PROTOCOL_REQUEST }
+    this.#state = 'connecting'
+    void this.#open(link.call('mqttConnect', request, this.#context, () => !this.#isSocketClosed), packet, request.expirySeconds)
+  }
+
+  async #open(connecting: Promise<MqttSessionState>, packet: IConnectPacket, requestedSeconds: number): Promise<void> {
+    const { options, clock } = this.#deps
+    // Unless it is refused, the connect may have taken effect.
+    this.#release = { discardsWill: true }
+    try {
+      const state = await connecting
+      if (this.#state === 'connecting') {
+        this.#state = 'connected'
+        this.#release = {}
+        this.#isPersistent = state.expirySeconds > 0
+        this.establishedAtMs = this.#activeAtMs = this.#authorizedAtMs = clock.monotonicMs()
+        const properties = {
+          receiveMaximum: 65_535,
+          maximumPacketSize: options.maxMessageSize,
+          topicAliasMaximum: TOPIC_ALIAS_MAX,
+          ...(packet.clientId === '' && { assignedClientIdentifier: this.#clientId }),
+          ...(state.expirySeconds !== requestedSeconds && { sessionExpiryInterval: state.expirySeconds }),
+        }
+        const sessionPresent = state.isResumed && this.#version > 3
+        this.#channel.write(encode({ cmd: 'connack', sessionPresent, returnCode: 0, reasonCode: 0, properties }, this.#version))
+        this.outbox = this.#newOutbox(state, packet.properties?.receiveMaximum)
+        for (const run of this.#early.splice(0)) run()
+      }
+    } catch (error) {
+      if (this.#state === 'connecting' && (errorCode(error) ?? '') in REASON_BY_ERROR) this.#release = undefined
+      this.fail(error)
+    }
+    this.onProgress()
+  }
+
+  #newOutbox(state: MqttSessionState, receiveMaximum = Infinity): Outbox {
+    const { feed, link, stats, clock, options } = this.#deps
+    const deps = {
+      clientId: this.#clientId,
+      version: this.#version,
+      receiveMax: Math.min(receiveMaximum, options.mqttMaxInflight),
+      packetBytesMax: this.#packetBytesMax,
+      channel: this.#channel,
+      updates: this.#updates,
+      feed,
+      link,
+      stats,
+      clock,
+      fail: this.fail.bind(this),
+    }
+    return new Outbox(deps, state)
+  }
+
+  #publish(packet: IPublishPacket, userProperties: UserProperties | undefined, bytes: number): void {
+    const { stats } = this.#deps
+    const { messageId: packetId = 0, qos } = packet
+    const message = messageOf(this.#resolveAlias(packet), packet, userProperties)
+    // The stored record repeats the client id, and the topic of an alias.
+    this.#updates.add({ kind: 'publish', packetId, message }, bytes + message.topic.length + this.#clientId.length, (rejection) => {
+      if (rejection === undefined) stats.received[qos]++
+      else count(stats.rejected, rejection)
+      if (qos === 0) return
+      // MQTT 3.1.1 has no negative acknowledgement, and a positive one would promise that the message is stored.
+      if (rejection !== undefined && this.#version < 5) return this.fail(new ProtocolError(rejection, 'a publish was refused'))
+      this.#respond(encodeAcknowledgement(qos === 1 ? 'puback' : 'pubrec', packetId, Reason[rejection ?? 'success']))
+    })
+  }
+
+  #resolveAlias({ topic, properties }: IPublishPacket): string {
+    const alias = properties?.topicAlias
+    if (alias === 0 || (alias ?? 0) > TOPIC_ALIAS_MAX)
+      throw new ProtocolError('topicAliasInvalid', `the topic alias must be 1 to ${TOPIC_ALIAS_MAX}, got ${alias}`)
+    if (alias !== undefined && topic !== '') (this.#aliases ??= new Map()).set(alias, topic)
+    const resolved = alias === undefined ? topic : this.#aliases?.get(alias)
+    if (resolved === undefined || resolved === '') throw violation('the message has no topic name and no known topic alias')
+    return resolved
+  }
+
+  #subscribe({ messageId = 0, subscriptions, properties }: ISubscribePacket, outbox: Outbox): void {
+    for (const { topic, nl } of subscriptions) {
+      if (!isTopicFilter(topic)) throw malformed('a topic filter is invalid')
+      if (nl === true && isShared(topic)) throw violation('a shared subscription must not set No Local')
+    }
+    const granted: number[] = []
+    outbox.hold()
+    for (const { topic: filter, qos, nl: noLocal = false, rap: retainAsPublished = false, rh = 0 } of subscriptions) {
+      const subscription = { filter, qos, noLocal, retainAsPublished, id: properties?.subscriptionIdentifier ?? 0 }
+      this.#updates.add({ kind: 'subscribe', subscription }, filter.length, (rejection, from, end) => {
+        if (rejection === undefined) outbox.subscribe({ from, ...subscription }, rh, end)
+        else count(this.#deps.stats.rejected, rejection)
+        granted.push(rejection === undefined ? qos : Reason[this.#version === 5 ? rejection : 'unspecifiedError'])
+        if (granted.length < subscriptions.length) return
+        this.#respond(encode({ cmd: 'suback', messageId, granted }, this.#version))
+        outbox.resume()
+      })
+    }
+  }
+
+  #unsubscribe(messageId: number, filters: readonly string[], outbox: Outbox): void {
+    if (!filters.every(isTopicFilter)) throw malformed('a topic filter is invalid')
+    const granted: number[] = []
+    for (const filter of filters) {
+      this.#updates.add({ kind: 'unsubscribe', filter }, filter.length, () => {
+        granted.push(outbox.unsubscribe(filter) ? Reason.success : Reason.noSubscriptionExisted)
+        if (granted.length === filters.length) this.#respond(encode({ cmd: 'unsuback', messageId, granted }, this.#version))
+      })
+    }
+  }
+
+  #respond(packet: Buffer): void {
+    this.#channel.write(packet)
+    this.#countResponse()
+  }
+
+  #countResponse(): void {
+    if (this.#channel.isBackedUp && ++this.#unreadResponses > UNREAD_RESPONSES_MAX)
+      this.fail(new ProtocolError('quotaExceeded', 'the client does not read its responses'))
+  }
+
+  #reauthorize({ filters, sent }: Outbox, nowMs: number): void {
+    this.#authorizedAtMs = nowMs
+    this.#sentAtAuthorization = sent
+    if (this.#context.principal.credentials === undefined) return
+    this.#deps.link.call('mqttAuthorize', { filters }, this.#context).then(
+      (isAllowed) => isAllowed || this.fail(new ProtocolError('notAuthorized', 'a subscription is no longer permitted')),
+      (error: unknown) => this.fail(error),
+    )
+  }
+
+  #sendFailure(reason: ReasonName, reasonString: string): void {
+    const isConnected = this.#state === 'connected'
+    if (this.#version !== 5) {
+      const returnCode = RETURN_CODES[reason]
+      if (!isConnected && returnCode !== undefined) this.#channel.write(encode({ cmd: 'connack', sessionPresent: false, returnCode }, 4))
+      return
+    }
+    // Each of the two packets allows only some of the reason codes.
+    const substitutes: Partial<Record<ReasonName, ReasonName>> = isConnected
+      ? { badUserNameOrPassword: 'notAuthorized', serverUnavailable: 'serverBusy' }
+      : { sessionTakenOver: 'serverBusy', serverShuttingDown: 'serverUnavailable' }
+    const reasonCode = Reason[substitutes[reason] ?? reason]
+    const packet = isConnected ? ({ cmd: 'disconnect', reasonCode } as const) : ({ cmd: 'connack', sessionPresent: false, reasonCode } as const)
+    const explained = encode({ ...packet, properties: { reasonString } }, 5)
+    this.#channel.write(explained.length <= this.#packetBytesMax ? explained : encode(packet, 5))
+  }
+
+  #end(reason: ReasonName | 'clientDisconnected' | 'connectionLost'): void {
+    if (this.#isEnding) return
+    count(this.#deps.stats.closed, reason)
+    const cursor = this.outbox?.close()
+    if (this.#release !== undefined) this.#release = { ...this.#release, cursor }
+    this.outbox = undefined
+    this.#state = 'releasing'
+    this.#early = []
+    this.#activeAtMs = this.#deps.clock.monotonicMs()
+    this.#channel.end()
+    this.onProgress()
+  }
+
+  async #releaseSession(): Promise<void> {
+    const { link, gateway, onEnded } = this.#deps
+    const release = this.#release
+    this.#state = 'released'
+    // The cursor may be past deliveries that were not stored. If this call fails, a later poll finds the session.
+    const cursor = this.#updates.hasFailed ? undefined : release?.cursor
+    const released = release && link.call('mqttDisconnect', { ...release, cursor, gateway, token: this.token })
+    await released?.catch(() => undefined)
+    this.close()
+    if (this.#isSocketClosed) onEnded(this)
+  }
+}
+
+const PINGRESP = Buffer.of(0xd0, 0)
+
+function messageOf(
+  topic: string,
+  { payload, qos = 0, retain = false, properties = {} }: IPublishPacket | NonNullable<IConnectPacket['will']>,
+  userProperties: UserProperties | undefined,
+): MqttMessage {
+  const { responseTopic } = properties
+  if (!isTopicName(topic)) throw new ProtocolError('topicNameInvalid', 'a topic name must not be empty or contain + or #')
+  if (responseTopic !== undefined && !isTopicName(responseTopic)) throw violation('the Response Topic is not a valid topic name')
+  return {
+    topic,
+    payload: typeof payload === 'string' ? Buffer.from(payload) : payload,
+    qos,
+    retain,
+    expirySeconds: properties.messageExpiryInterval,
+    isUtf8: properties.payloadFormatIndicator,
+    contentType: properties.contentType,
+    responseTopic,
+    correlationData: properties.correlationData,
+    userProperties,
+  }
+}
+
+/** The broker verifies signatures, so the gateway signs with the password. */
+function principalOf({ username, password = Buffer.alloc(0) }: IConnectPacket): Principal {
+  if (username === undefined) return { username: '' }
+  const signature = createHmac('sha1', password).update(SIGNED_CONTENT).digest('base64')
+  return { username, credentials: { username, content: SIGNED_CONTENT, signature } }
+}

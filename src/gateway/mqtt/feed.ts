@@ -1,0 +1,190 @@
+/**
+ * Reads the MQTT queue for the subscribers of this node. One reader follows the end of the queue for all of them. A subscriber
+ * that is behind, because it was offline or is slow, reads on its own until it has caught up, so its backlog stays on disk.
+ */
+import type { MqttSubscription } from '../../broker/api/mqtt-shapes.ts'
+import { MqttRecord, recordsIn } from '../../broker/mqtt/records.ts'
+import { FilterTree } from '../../broker/mqtt/topics.ts'
+import { type Clock, nextTurn, sleep } from '../../lib/clock.ts'
+import { toError } from '../../lib/errors.ts'
+import type { BrokerLink } from './broker-link.ts'
+import { OutgoingMessage } from './codec.ts'
+
+export interface Subscriber {
+  /** Whether the shared reader serves it. */
+  isLive: boolean
+  /** The next queue offset that it needs. While it is live, the position of the feed may be higher. */
+  position: number
+  /** Whether it takes more messages now. When it does again, it calls `Feed.follow`. */
+  readonly hasCapacity: boolean
+  readonly routes: Iterable<Route>
+  offer(record: MqttRecord, message: OutgoingMessage, subscriptions: readonly MqttSubscription[]): void
+  /** Sends what was offered. */
+  pump(): void
+  fail(error: Error): void
+}
+
+export interface Route {
+  readonly subscriber: Subscriber
+  readonly subscription: MqttSubscription
+}
+
+export interface FeedDeps {
+  readonly link: BrokerLink
+  readonly clock: Clock
+  readonly onError: (error: Error) => void
+  readonly options: { readonly maxMessageSize: number }
+}
+
+const POLL_MS = 1_000
+const RETRY_MS = 200
+const READERS_MAX = 8
+/** Work between two yields to the event loop, in deliveries. A KiB of payload counts as one. */
+const WORK_PER_TURN = 8_192
+
+export class Feed {
+  readonly #deps: FeedDeps
+  readonly #routes = new FilterTree<Route>()
+  /** Subscribers that wait for a reader, and those that have one. */
+  readonly #waiting = new Set<Subscriber>()
+  readonly #reading = new Set<Subscriber>()
+  #position = 0
+  #isTailing = false
+
+  constructor(deps: FeedDeps) {
+    this.#deps = deps
+  }
+
+  /** Live subscribers were offered everything before this queue offset. */
+  get position(): number {
+    return this.#position
+  }
+
+  get isIdle(): boolean {
+    return this.#routes.isEmpty
+  }
+
+  /** `end` is a recent end of the queue. */
+  add(route: Route, end: number): void {
+    if (this.#routes.isEmpty) this.#position = end
+    this.#routes.add(route.subscription.filter, route)
+    if (!this.#isTailing) void this.#tail()
+  }
+
+  delete(route: Route): void {
+    this.#routes.delete(route.subscription.filter, route)
+  }
+
+  /** Serves the subscriber from its position on. */
+  follow(subscriber: Subscriber): void {
+    if (subscriber.isLive || !subscriber.hasCapacity || this.#reading.has(subscriber)) return
+    if (subscriber.position >= this.#position) return void (subscriber.isLive = true)
+    this.#waiting.add(subscriber)
+    this.#startReaders()
+  }
+
+  /** Stops serving the subscriber, and updates its position. */
+  leave(subscriber: Subscriber): void {
+    if (subscriber.isLive) subscriber.position = Math.max(subscriber.position, this.#position)
+    subscriber.isLive = false
+    this.#waiting.delete(subscriber)
+  }
+
+  /** Undefined if the record is not a valid MQTT message. */
+  messageOf(record: MqttRecord): OutgoingMessage | undefined {
+    const message = record.message(this.#deps.options.maxMessageSize)
+    return message && new OutgoingMessage(message, record.expiresAtMs)
+  }
+
+  async #tail(): Promise<void> {
+    const { link, clock, onError } = this.#deps
+    this.#isTailing = true
+    while (!this.#routes.isEmpty) {
+      const queueOffset = this.#position
+      try {
+        const { slices, nextQueueOffset } = await link.call('mqttRead', { queueOffset, waitMs: POLL_MS })
+        if (queueOffset === this.#position) this.#position = this.#dispatch(slices) ?? nextQueueOffset
+        await nextTurn(clock)
+      } catch (error) {
+        onError(toError(error))
+        await sleep(clock, RETRY_MS)
+      }
+    }
+    this.#isTailing = false
+  }
+
+  /** Returns the queue offset at which it stopped early, if it did. */
+  #dispatch(slices: readonly Buffer[]): number | undefined {
+    const touched = new Set<Subscriber>()
+    let work = 0
+    let stoppedAt: number | undefined
+    for (const bytes of recordsIn(slices)) {
+      const record = new MqttRecord(bytes)
+      const { queueOffset, topic } = record
+      this.#position = queueOffset
+      if (work >= WORK_PER_TURN) {
+        stoppedAt = queueOffset
+        break
+      }
+      const routes = topic === undefined ? [] : this.#routes.match(topic)
+      const matched = new Map<Subscriber, MqttSubscription[]>()
+      for (const { subscriber, subscription } of routes) {
+        if (!subscriber.isLive || queueOffset < subscriber.position) continue
+        if (!subscriber.hasCapacity) this.leave(subscriber)
+        else if (matched.get(subscriber)?.push(subscription) === undefined) matched.set(subscriber, [subscription])
+      }
+      const message = matched.size === 0 ? undefined : this.messageOf(record)
+      work += routes.length + ((message?.bytes ?? 0) >> 10)
+      this.#position = queueOffset + 1
+      if (message === undefined) continue
+      for (const [subscriber, subscriptions] of matched) {
+        subscriber.offer(record, message, subscriptions)
+        touched.add(subscriber)
+      }
+    }
+    for (const subscriber of touched) subscriber.pump()
+    return stoppedAt
+  }
+
+  #startReaders(): void {
+    for (const subscriber of this.#waiting) {
+      if (this.#reading.size >= READERS_MAX) return
+      this.#waiting.delete(subscriber)
+      this.#reading.add(subscriber)
+      void this.#catchUp(subscriber)
+    }
+  }
+
+  /** Makes one read, so that subscribers take turns. */
+  async #catchUp(subscriber: Subscriber): Promise<void> {
+    const { link, clock } = this.#deps
+    const queueOffset = subscriber.position
+    try {
+      // A follower may not have applied the message yet.
+      const { slices, nextQueueOffset } = await link.call('mqttRead', { queueOffset, waitMs: POLL_MS })
+      if (subscriber.position === queueOffset) subscriber.position = this.#replay(subscriber, slices) ?? nextQueueOffset
+      subscriber.pump()
+      await nextTurn(clock)
+    } catch (error) {
+      subscriber.fail(toError(error))
+    }
+    this.#reading.delete(subscriber)
+    this.follow(subscriber)
+    this.#startReaders()
+  }
+
+  /** Returns the queue offset at which it stopped early, if it did. */
+  #replay(subscriber: Subscriber, slices: readonly Buffer[]): number | undefined {
+    if (!subscriber.hasCapacity) return subscriber.position
+    const own = new FilterTree<MqttSubscription>()
+    for (const { subscription } of subscriber.routes) own.add(subscription.filter, subscription)
+    for (const bytes of recordsIn(slices)) {
+      const record = new MqttRecord(bytes)
+      if (!subscriber.hasCapacity) return record.queueOffset
+      const subscriptions = record.topic === undefined ? [] : own.match(record.topic)
+      const message = subscriptions.length === 0 ? undefined : this.messageOf(record)
+      if (message !== undefined) subscriber.offer(record, message, subscriptions)
+    }
+    return undefined
+  }
+}

@@ -1,0 +1,241 @@
+/**
+ * The MQTT gateway: a listener for TCP, TLS and WebSocket clients, over the MQTT operations of one broker group
+ * (`broker/mqtt`). Importing this module loads mqtt-packet, so import it dynamically.
+ */
+import { randomBytes } from 'node:crypto'
+import type { MqttEvents } from '../../broker/api/mqtt-shapes.ts'
+import type { RequestOf } from '../../broker/api/operations.ts'
+import type { GatewayConnection } from '../../broker/api/shapes.ts'
+import { oncePerTurn, sleep, type Timer, withKeepAlive } from '../../lib/clock.ts'
+import { errorMessage } from '../../lib/errors.ts'
+import { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
+import { ConnectionLimiter } from '../../net/connection-limiter.ts'
+import { remotingErrors } from '../../net/errors.ts'
+import type { Metric } from '../../net/metrics/exposition.ts'
+import { type Listener, plainHost, type StreamSocket } from '../../net/sockets.ts'
+import type { ProtocolGateway, ProtocolGatewayDeps } from '../cluster/protocol-gateway.ts'
+import { Session } from '../grpc/session.ts'
+import { BrokerLink } from './broker-link.ts'
+import type { Channel } from './channel.ts'
+import { Connection, type ConnectionDeps } from './connection.ts'
+import { Feed } from './feed.ts'
+import { count, mqttFamilies, MqttStats } from './metrics.ts'
+import { ProtocolError } from './protocol-error.ts'
+import type { Upgrade } from './websocket.ts'
+
+const SWEEP_MS = 500
+const POLL_MS = 1_000
+const RETRY_MS = 200
+const DRAIN_POLL_MS = 10
+/** Each write is a system call, and Raft heartbeats share the event loop. */
+const FLUSHES_PER_TURN = 256
+/** At this interval, the connections are compared with the leader's sessions. */
+const RESYNC_MS = 30_000
+/** The cursors of idle sessions are stored when they are this far behind, which bounds their reads after a crash. */
+const CURSOR_LAG_MAX = 5_000
+const CURSOR_INTERVAL_MS = 5_000
+
+export class MqttGateway implements ProtocolGateway {
+  readonly #deps: ProtocolGatewayDeps
+  readonly #shared: ConnectionDeps
+  /** Open until the gateway closes. */
+  readonly #session = new Session({ remoteHost: '127.0.0.1', remotePort: 0 })
+  /** By token. */
+  readonly #connections = new Map<number, Connection>()
+  readonly #limiter = new ConnectionLimiter<StreamSocket>()
+  readonly #unflushed: Channel[] = []
+  #upgrade: Promise<Upgrade> | undefined
+  #listener: Listener | undefined
+  #sweeper: Timer | undefined
+  #lastToken = 0
+  #cursorsStoredAtMs = 0
+  #isClosing = false
+
+  constructor(deps: ProtocolGatewayDeps) {
+    this.#deps = deps
+    const { cluster, options, clock } = deps
+    const warnings = new RateLimitedLogger(deps)
+    const brokerName = options.mqttBrokerName || options.brokerName
+    const context = { principal: { username: '' }, session: this.#session }
+    const link = new BrokerLink({ broker: () => cluster.broker(brokerName), context, clock, patienceMs: 2 * options.mqttNodeTimeoutMs })
+    const onError = (error: Error): void => warnings.warn({ reason: error.message }, 'cannot read MQTT messages')
+    const flush = oncePerTurn(clock, () => {
+      for (const channel of this.#unflushed.splice(0, FLUSHES_PER_TURN)) channel.flush()
+      if (this.#unflushed.length > 0) flush()
+    })
+    this.#shared = {
+      gateway: randomBytes(9).toString('base64url'),
+      link,
+      feed: new Feed({ link, clock, options, onError }),
+      stats: new MqttStats(),
+      clock,
+      warnings,
+      options,
+      upgrade: () =>
+        (this.#upgrade ??= import('./websocket.ts').then(({ webSocketUpgrade }) => webSocketUpgrade(2 * options.maxMessageSize))),
+      schedule: (channel) => {
+        this.#unflushed.push(channel)
+        flush()
+      },
+      onOverload: () => this.#shed((connection) => connection.partialBytes),
+      onEnded: ({ token }) => void this.#connections.delete(token),
+    }
+  }
+
+  async listen(): Promise<void> {
+    const { host, sockets, options, clock, log } = this.#deps
+    const port = options.mqttPort
+    try {
+      this.#listener = await sockets.listen({
+        host,
+        port,
+        accept: (socket) => this.#accept(socket),
+        admits: (socket, pending) => this.#admits(socket, pending),
+        failed: (error) => log.error({ port, error: errorMessage(error) }, 'the MQTT listener failed'),
+      })
+    } catch (error) {
+      const message = `cannot listen on ${host}:${port} (mqttPort): ${errorMessage(error)}`
+      throw remotingErrors.create('REMOTING_LISTEN_FAILED', message, error)
+    }
+    if (this.#isClosing) return this.#listener.close()
+    let sweptAtMs = clock.monotonicMs()
+    this.#sweeper = clock.every(SWEEP_MS, () => {
+      const nowMs = clock.monotonicMs()
+      // After a pause of this process, the packets that arrived meanwhile are read first.
+      if (nowMs - sweptAtMs < 3 * SWEEP_MS) this.#shed((connection) => connection.sweep(nowMs))
+      sweptAtMs = nowMs
+    })
+    void this.#poll()
+  }
+
+  async close(graceMs: number): Promise<void> {
+    const { clock } = this.#deps
+    this.#isClosing = true
+    this.#sweeper?.cancel()
+    const stopped = this.#listener?.close()
+    if (graceMs > 0) {
+      this.#failAll(new ProtocolError('serverShuttingDown', 'this node is shutting down'))
+      const deadlineMs = clock.monotonicMs() + graceMs
+      await withKeepAlive(clock, async () => {
+        while (this.#connections.size > 0 && clock.monotonicMs() < deadlineMs) await sleep(clock, DRAIN_POLL_MS)
+      })
+    }
+    this.#session.close()
+    for (const connection of this.#connections.values()) connection.destroy()
+    await stopped
+  }
+
+  metrics(): readonly Metric[] {
+    const { stats } = this.#shared
+    stats.connections = this.#limiter.size
+    return mqttFamilies.map((family) => ({ ...family, samples: family.samples(stats) }))
+  }
+
+  *connections(): Iterable<GatewayConnection> {
+    for (const connection of this.#connections.values()) {
+      const description = connection.describe()
+      if (description !== undefined) yield description
+    }
+  }
+
+  #admits(socket: StreamSocket, pending?: ConnectionLimiter<StreamSocket>): boolean {
+    const peer = plainHost(socket.remoteAddress)
+    const { connectionsMax } = this.#deps
+    // Closed connections that wait for the broker use memory too.
+    const hasCapacity = this.#limiter.hasCapacity(peer, connectionsMax, pending) && this.#connections.size < 2 * connectionsMax
+    if (!this.#isClosing && hasCapacity) return true
+    if (!this.#isClosing) this.#shared.warnings.warn({ peer, connectionsMax }, 'MQTT connection rejected: too many connections')
+    count(this.#shared.stats.closed, 'tooManyConnections')
+    socket.on('error', () => undefined).destroy()
+    return false
+  }
+
+  #accept(socket: StreamSocket): void {
+    if (socket.destroyed || !this.#admits(socket)) return
+    this.#limiter.add(socket, plainHost(socket.remoteAddress))
+    socket.on('close', () => this.#limiter.delete(socket))
+    const token = ++this.#lastToken
+    this.#connections.set(token, new Connection(socket, token, this.#shared))
+  }
+
+  #failAll(error: unknown): void {
+    for (const connection of this.#connections.values()) connection.fail(error)
+  }
+
+  /** Closes the connections that hold the most, until the rest fit the budget. */
+  #shed(bytesOf: (connection: Connection) => number): void {
+    const holders: (readonly [Connection, number])[] = []
+    let excess = -this.#deps.options.mqttMaxBufferBytes
+    for (const connection of this.#connections.values()) {
+      const bytes = bytesOf(connection)
+      if (bytes > 0) holders.push([connection, bytes])
+      excess += bytes
+    }
+    if (excess <= 0) return
+    for (const [connection, bytes] of holders.sort((a, b) => b[1] - a[1])) {
+      connection.fail(new ProtocolError('quotaExceeded', 'the buffers of this node exceed mqttMaxBufferBytes'))
+      if ((excess -= bytes) <= 0) return
+    }
+  }
+
+  /** Keeps the lease on this node's sessions, and receives their events. */
+  async #poll(): Promise<void> {
+    const { link, gateway, feed, clock, warnings } = this.#shared
+    let receipt: string | undefined
+    let resyncAtMs = 0
+    while (!this.#session.closed) {
+      if (clock.monotonicMs() > resyncAtMs) {
+        receipt = undefined
+        resyncAtMs = clock.monotonicMs() + RESYNC_MS
+      }
+      const position = feed.isIdle ? 0 : feed.position
+      const startedAtMs = clock.monotonicMs()
+      try {
+        const events = await link.call('mqttPoll', { gateway, receipt, waitMs: POLL_MS, idle: this.#idleSessions() })
+        receipt = events.receipt
+        this.#dispatch(events)
+        if (events.owned === undefined) continue
+        this.#reconcile(new Set(events.owned), startedAtMs)
+        // Only an async durability mode loses committed messages. Later ones reuse their queue offsets.
+        if (position > events.end) this.#failAll(new ProtocolError('serverUnavailable', 'the log was truncated'))
+      } catch (error) {
+        if (this.#session.closed) return
+        warnings.warn({ reason: errorMessage(error) }, 'MQTT is unavailable on this node')
+        this.#failAll(new ProtocolError('serverUnavailable', errorMessage(error)))
+        receipt = undefined
+        await sleep(clock, RETRY_MS)
+      }
+    }
+  }
+
+  #dispatch({ evicted, assignments }: MqttEvents): void {
+    for (const token of evicted)
+      this.#connections.get(token)?.fail(new ProtocolError('sessionTakenOver', 'the session is no longer held by this connection'))
+    for (const [token, list] of assignments) this.#connections.get(token)?.assign(list)
+  }
+
+  /** `owned` includes every session that was established before `polledAtMs`. */
+  #reconcile(owned: ReadonlySet<number>, polledAtMs: number): void {
+    const { link, gateway } = this.#shared
+    for (const connection of this.#connections.values()) {
+      if (connection.establishedAtMs < polledAtMs && !owned.has(connection.token))
+        connection.fail(new ProtocolError('sessionTakenOver', 'the session is no longer held by this connection'))
+    }
+    for (const token of owned)
+      if (!this.#connections.has(token)) link.call('mqttDisconnect', { gateway, token }).catch(() => undefined)
+  }
+
+  #idleSessions(): RequestOf<'mqttPoll'>['idle'] {
+    const { feed, clock } = this.#shared
+    if (clock.monotonicMs() - this.#cursorsStoredAtMs < CURSOR_INTERVAL_MS) return undefined
+    this.#cursorsStoredAtMs = clock.monotonicMs()
+    const cursor = feed.position
+    const tokens: number[] = []
+    for (const { outbox, isCaughtUp, token } of this.#connections.values()) {
+      if (outbox === undefined || !isCaughtUp || cursor - outbox.storedCursor < CURSOR_LAG_MAX) continue
+      outbox.storedCursor = cursor
+      tokens.push(token)
+    }
+    return tokens.length === 0 ? undefined : { tokens, cursor }
+  }
+}
