@@ -10,6 +10,7 @@ import { environmentOf } from './environment.ts'
 import { readOptions, USAGE } from './options.ts'
 import { peerScenarios } from './peers/compare.ts'
 import { grpcProxies } from './peers/grpc-proxies.ts'
+import { mqttPeers } from './peers/mqtt.ts'
 import { reportPage } from './report.ts'
 import { compareResults, parseResults, type Result, resultText, twoColumns } from './results.ts'
 import type { Bench, Scenario } from './scenario.ts'
@@ -82,7 +83,7 @@ async function run(scenario: Scenario, bench: Bench): Promise<Result> {
 try {
   const args = process.argv.slice(2)
   process.exitCode = await (args[0] === 'peers'
-    ? main([endToEnd, ...peerScenarios, grpcProxies], args.slice(1))
+    ? main([endToEnd, ...peerScenarios, grpcProxies, mqttPeers], args.slice(1))
     : main(scenarios, args))
 } catch (error) {
   console.error(errorMessage(error))

@@ -15,6 +15,7 @@ export interface FeatureLoadRequest {
   readonly names: readonly FeatureName[]
   readonly namesrv: string
   readonly brokerName: string
+  readonly mqttPorts: readonly number[]
   readonly seed: number
   /** The history file, with one event per line. */
   readonly historyPath: string
@@ -40,7 +41,7 @@ export class FeatureLoad {
   #closed: Promise<void> | undefined
 
   constructor(request: FeatureLoadRequest) {
-    const { names, namesrv, brokerName, seed, historyPath } = request
+    const { names, namesrv, brokerName, mqttPorts, seed, historyPath } = request
     this.#request = request
     this.#history = historyWriter(historyPath)
     const note = (text: string): void => this.#history.append({ type: 'note', atMs: systemClock.monotonicMs(), text })
@@ -60,7 +61,7 @@ export class FeatureLoad {
         name,
         guard,
         violations,
-        feature: features[name].create({ namesrv, brokerName, random, note, guard }),
+        feature: features[name].create({ namesrv, brokerName, mqttPorts, random, note, guard }),
       }
     })
   }
@@ -74,7 +75,7 @@ export class FeatureLoad {
     const admin = new Admin({ namesrv: this.#request.namesrv })
     try {
       const started = this.#running.map(async ({ feature }) => {
-        await retryUntilSuccess(systemClock, () => admin.createTopic({ topic: feature.topic, queues: QUEUES }))
+        await retryUntilSuccess(systemClock, () => admin.createTopic({ topic: feature.topic, queues: feature.queues ?? QUEUES }))
         await feature.start()
         feature.sends.start()
       })
@@ -139,7 +140,8 @@ export class FeatureLoad {
       onMessage: ({ body }) => void stored.push(body.toString()),
     })
     const isExpected = (id: string): boolean => feature.isExpected?.(id) ?? true
-    guard(() => checkStoredOnce({ where: topic, stored, sent: sends.all, isExpected }))
+    const copies = feature.allowsDuplicates === true ? [...new Set(stored)] : stored
+    guard(() => checkStoredOnce({ where: topic, stored: copies, sent: sends.all, isExpected }))
     guard(() => feature.check?.())
   }
 }

@@ -6,7 +6,8 @@ import { durability } from '../src/broker/config/options-durability.ts'
 import type { LossStatus } from '../src/client/admin/loss-status.ts'
 import { sleep, systemClock } from '../src/lib/clock.ts'
 import { errorMessage } from '../src/lib/errors.ts'
-import { seededRandom } from '../src/lib/prng.ts'
+import { unusedPorts } from '../src/cluster/free-ports.ts'
+import { seededRandom, systemRandom } from '../src/lib/prng.ts'
 import { ProcessCluster } from '../src/tools/launcher/process-cluster.ts'
 import { distDir } from '../testkit/paths.ts'
 import { cpuUtilization } from './cpu-load.ts'
@@ -115,14 +116,16 @@ async function runIn(dir: string, request: RunRequest, proxies: Proxies | undefi
   const beganMs = systemClock.monotonicMs()
   const run = `${seed.toString(36)}${systemClock.nowMs().toString(36)}`
   const historyPath = join(dir, 'history.ndjson')
-  const cluster = await startCluster(join(dir, 'cluster'), request, proxies)
+  const { features: names = [], nodes = 3 } = scenario
+  const mqttPorts = await unusedPorts(names.some((name) => features[name].usesMqtt) ? nodes : 0, systemRandom)
+  const cluster = await startCluster(join(dir, 'cluster'), request, proxies, mqttPorts)
   const { namesrv } = cluster
-  const { features: names = [] } = scenario
   const load = new RunLoad({ namesrv, run, ratePerSecond, workload, historyPath })
   const featureLoad = new FeatureLoad({
     names,
     namesrv,
     brokerName: BROKER,
+    mqttPorts,
     seed,
     historyPath: `${historyPath}.features`,
   })
@@ -163,6 +166,7 @@ function startCluster(
   dir: string,
   { scenario, workload, mode }: RunRequest,
   proxies: Proxies | undefined,
+  mqttPorts: readonly number[],
 ): Promise<ProcessCluster> {
   const { nodes = 3, discardUnsynced, environment, features: names = [] } = scenario
   return ProcessCluster.start({
@@ -176,6 +180,7 @@ function startCluster(
       ...(scenario.properties?.(id, plans) ?? []),
       ...(workloads[workload].properties ?? []),
       ...names.flatMap((name) => features[name].properties ?? []),
+      ...mqttPorts.filter((_, at) => plans[at]?.id === id).flatMap((port) => [['enableMqtt', 'true'], ['mqttPort', String(port)]] as const),
     ],
     ...(environment === undefined ? {} : { environment }),
     beforeStart: (plans) => proxies?.open(plans) ?? Promise.resolve(),

@@ -21,6 +21,7 @@ const install = {
 const inRealTime = [
   { name: 'Toxiproxy', minutes: 10, command: () => script('toxiproxy') },
   { name: 'HAProxy', minutes: 10, command: () => script('haproxy') },
+  { name: 'Mosquitto', minutes: 10, command: () => script('mosquitto') },
   { name: 'test', minutes: 20, command: () => script('test') },
   { name: 'check', minutes: 10, command: () => script('check') },
   { name: 'docs', minutes: 15, command: () => script('docs') },

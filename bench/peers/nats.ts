@@ -18,37 +18,43 @@ const WITHIN_MS = 30_000
 const EVERY_MS = 50
 const OUTPUT_TAIL_CHARS = 8_192
 const bin = join(checkout, 'node_modules/.cache/raftmq/bench/nats')
-let built: Promise<{ readonly server: string; readonly load: string }> | undefined
+let installed: Promise<string> | undefined
+let built: Promise<string> | undefined
 
 /** `syncInterval` sets JetStream's `sync_interval`. The default is two minutes. */
 export function natsJetStream(syncInterval: 'always' | undefined): Contender {
   const mode = syncInterval === undefined ? 'default sync' : `sync_interval: ${syncInterval}`
   return {
     title: `NATS JetStream R3, file storage, ${mode}`,
-    load: async (): Promise<LoadCommand> => ({ command: (await programs()).load, args: [] }),
-    start: (turn) => start(turn, syncInterval),
+    load: async (): Promise<LoadCommand> => ({ command: await (built ??= buildLoad()), args: [] }),
+    start: (turn) => startNats(turn, syncInterval),
   }
 }
 
-/** Builds the server and the load generator. Rejects if Go is missing or the download fails. */
-function programs(): Promise<{ readonly server: string; readonly load: string }> {
-  built ??= build()
-  return built
+/** Builds the server. Rejects if Go is missing or the download fails. */
+export function natsServer(): Promise<string> {
+  return (installed ??= install())
 }
 
-async function build(): Promise<{ readonly server: string; readonly load: string }> {
+async function install(): Promise<string> {
   await run('go', ['version']).catch(() => {
     throw new Error('go is not installed')
   })
   mkdirSync(bin, { recursive: true })
   await run('go', ['install', SERVER], { env: { ...process.env, GOBIN: bin } })
-  const load = join(bin, 'load')
-  await run('go', ['build', '-o', load, '.'], { cwd: join(checkout, 'bench/nats') })
-  return { server: join(bin, 'nats-server'), load }
+  return join(bin, 'nats-server')
 }
 
-async function start({ dir, children }: RunContext, syncInterval: string | undefined): ReturnType<Contender['start']> {
-  const { server } = await programs()
+async function buildLoad(): Promise<string> {
+  await natsServer()
+  const load = join(bin, 'load')
+  await run('go', ['build', '-o', load, '.'], { cwd: join(checkout, 'bench/nats') })
+  return load
+}
+
+/** `settings` returns more configuration for a node. */
+export async function startNats({ dir, children }: RunContext, syncInterval: string | undefined, settings: (node: number) => string = () => ''): ReturnType<Contender['start']> {
+  const server = await natsServer()
   const first = await freePorts(2 * NODES)
   const client = (n: number): number => first + n
   const route = (n: number): string => `127.0.0.1:${first + NODES + n}`
@@ -63,6 +69,7 @@ async function start({ dir, children }: RunContext, syncInterval: string | undef
       `listen: 127.0.0.1:${client(n)}`,
       `jetstream { store_dir: ${JSON.stringify(join(dir, `n${n}`))}${sync} }`,
       `cluster { name: bench, listen: ${JSON.stringify(route(n))}, routes: [${routes}] }`,
+      settings(n),
     ]
     writeFileSync(file, `${lines.join('\n')}\n`)
     const child = children.start(server, ['-c', file], { stdio: ['ignore', 'ignore', 'pipe'] })

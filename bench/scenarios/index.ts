@@ -7,6 +7,7 @@ import { hop } from './hop.ts'
 import { micro } from './micro.ts'
 import { modes } from './modes.ts'
 import { namesrv } from './namesrv.ts'
+import { mqttSessions } from './mqtt-sessions.ts'
 import { overload } from './overload.ts'
 import { send } from './send.ts'
 import { soak } from './soak.ts'
@@ -23,6 +24,7 @@ export const scenarios: readonly Scenario[] = [
   sizes,
   topics,
   connections,
+  mqttSessions,
   start,
   restart,
   backlog,

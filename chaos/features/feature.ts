@@ -6,6 +6,8 @@ export interface FeatureDeps {
   readonly namesrv: string
   /** The broker group under test. */
   readonly brokerName: string
+  /** By node; empty unless a feature sets `usesMqtt`. */
+  readonly mqttPorts: readonly number[]
   readonly random: Random
   /** Appends a note to the history. */
   readonly note: (text: string) => void
@@ -16,6 +18,10 @@ export interface FeatureDeps {
 export interface Feature {
   /** The topic, which is created before the feature starts. */
   readonly topic: string
+  /** Default: 2. */
+  readonly queues?: number
+  /** Whether a message may be stored more than once. */
+  readonly allowsDuplicates?: boolean
   /** The send loop. The runner starts and stops it. */
   readonly sends: Sends
   /** Resolves when the producer and consumers are running. */

@@ -2,18 +2,21 @@
 import type { Mode, Scenario } from '../scenario.ts'
 import { Delayed } from './delayed.ts'
 import type { Feature, FeatureDeps } from './feature.ts'
+import { Mqtt } from './mqtt.ts'
 import { Pops } from './pops.ts'
 import { Retries } from './retries.ts'
 import { FilteredMessages } from './script-filters.ts'
 import { Ordered } from './ordered.ts'
 import { Transactions } from './transactions.ts'
 
-export type FeatureName = 'delayed' | 'transactions' | 'pops' | 'retries' | 'ordered' | 'filters'
+export type FeatureName = 'delayed' | 'transactions' | 'pops' | 'retries' | 'ordered' | 'filters' | 'mqttQos1' | 'mqttQos2'
 
 export interface FeatureKind {
   readonly create: (deps: FeatureDeps) => Feature
   /** Broker settings that shorten the feature's timers. */
   readonly properties?: readonly (readonly [key: string, value: string])[]
+  /** Needs a fixed set of nodes with MQTT ports, so only scenarios that name it run it. */
+  readonly usesMqtt?: true
 }
 
 export const features: Readonly<Record<FeatureName, FeatureKind>> = {
@@ -38,11 +41,13 @@ export const features: Readonly<Record<FeatureName, FeatureKind>> = {
       ['scriptFilterTimeoutMs', '5000'],
     ],
   },
+  mqttQos1: { create: (deps) => new Mqtt(deps, 1), usesMqtt: true },
+  mqttQos2: { create: (deps) => new Mqtt(deps, 2), usesMqtt: true },
 }
 
 const isFeature = (name: string): name is FeatureName => Object.hasOwn(features, name)
 
-export const everyFeature: readonly FeatureName[] = Object.keys(features).filter(isFeature)
+export const everyFeature: readonly FeatureName[] = Object.keys(features).filter(isFeature).filter((name) => features[name].usesMqtt !== true)
 
 /**
  * Enables all features if the scenario and mode allow it. Their invariants do not hold in modes that may lose messages.

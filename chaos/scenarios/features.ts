@@ -45,6 +45,18 @@ export const featureScenarios: readonly Scenario[] = [
     recoverWithinMs: 20_000,
   },
   {
+    name: 'kill-leader-of-mqtt',
+    family: 'features',
+    number: '1',
+    hypothesis: 'MQTT clients that reconnect to another node lose nothing at QoS 1, and get QoS 2 messages exactly once.',
+    features: ['mqttQos1', 'mqttQos2'],
+    skipsFeatures: true,
+    mode,
+    fault: killLeader,
+    holdMs: 1_000,
+    recoverWithinMs: 30_000,
+  },
+  {
     name: 'kill-two-leaders-of-everything',
     family: 'features',
     number: '36, 37, 38',

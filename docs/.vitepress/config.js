@@ -21,6 +21,7 @@ const guides = [
     'Node.js client guide': '/docs/client/guide',
     NestJS: '/docs/client/nestjs',
     'gRPC clients': '/docs/client/grpc',
+    MQTT: '/docs/client/mqtt',
     'Priority messages': '/docs/client/priority',
     'Script filters': '/docs/client/script-filters',
     Examples: '/examples/README',

@@ -296,6 +296,14 @@ export const nodeMutants: readonly Mutant[] = [
     reference: 'NATS JetStream duplicate window',
   },
   {
+    name: 'a repeated QoS 2 publish is stored again',
+    file: 'broker/mqtt/sessions',
+    find: 'session.unreleased.has(packetId)',
+    replace: 'false',
+    scope: 'node',
+    reference: 'MQTT 5 §4.3.3',
+  },
+  {
     name: 'reads skip checksum verification',
     file: 'message/entry-frame',
     find: 'crc32(buffer.subarray(at + CHECKED_FROM, at + length)) !== frameCrc(buffer, at)',

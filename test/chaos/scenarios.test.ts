@@ -34,11 +34,12 @@ test('all features run in every scenario that can satisfy their invariants', () 
   const without = scenarios.filter(
     (scenario) => withFeatures(scenario, scenario.mode ?? sync).features !== everyFeature,
   )
-  expect(without.map(({ name }) => name)).toEqual([
-    'power-in-flush-window',
-    'kill-with-lag',
-    'clock-jumps',
+  expect(without.map(({ name }) => name).sort()).toEqual([
     'behind-retention',
+    'clock-jumps',
+    'kill-leader-of-mqtt',
+    'kill-with-lag',
+    'power-in-flush-window',
   ])
 })
 

@@ -8,6 +8,7 @@ import type { ErrorSpec } from '../../src/lib/errors.ts'
 import { documentOptions } from '../../src/lib/options.ts'
 import type { KeyClassification, ServerKeys } from '../../src/lib/server-keys.ts'
 import { grpcFamilies } from '../../src/gateway/grpc/metrics.ts'
+import { mqttFamilies } from '../../src/gateway/mqtt/metrics.ts'
 import { namesrvFamilies } from '../../src/namesrv/metrics.ts'
 import { eventLoopFamily, exposition } from '../../src/net/metrics/exposition.ts'
 import { namesrvKeys, namesrvOptionTable } from '../../src/namesrv/options.ts'
@@ -139,6 +140,12 @@ test('the metrics page matches the metric definitions', async () => {
     'Proxies export these, and so do broker nodes that serve [gRPC clients](../client/grpc.md).',
     '',
     ...metricsTable(grpcFamilies),
+    '',
+    '## MQTT metrics',
+    '',
+    'Broker nodes that serve [MQTT clients](../client/mqtt.md) export these.',
+    '',
+    ...metricsTable(mqttFamilies),
     '',
     '## Process metrics',
     '',

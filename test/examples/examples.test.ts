@@ -11,6 +11,7 @@ const printed: Readonly<Record<string, readonly string[]>> = {
   'delay.mjs': ['delivered: at a fixed time', 'delivered: in two seconds'],
   'filter.mjs': ['example-between: card 120', 'example-cash: cash 900'],
   'find.mjs': ['by id: dear reader', 'by key: dear reader', 'by offset: dear reader'],
+  'mqtt.mjs': ['consumed: sensors/boiler 98 °C', 'received: valves/boiler close'],
   'ordered.mjs': ['alice: emptied', 'alice: filled', 'alice: opened', 'bob: emptied', 'bob: filled', 'bob: opened'],
   'pause.mjs': ['no database: paused', 'saved: 1', 'saved: 2', 'saved: 3'],
   'pop.mjs': ['done: dust', 'done: mop', 'done: sweep'],
@@ -37,7 +38,7 @@ const printed: Readonly<Record<string, readonly string[]>> = {
 const directory = new URL('../../examples/', import.meta.url)
 let cluster: Cluster
 beforeAll(async () => {
-  cluster = await startCluster({ scriptFilters: true })
+  cluster = await startCluster({ scriptFilters: true, mqtt: true })
 }, 60_000)
 afterAll(() => cluster.close())
 
@@ -75,12 +76,13 @@ test('the NestJS example prints the expected output on repeated runs', async () 
 async function linesOf(example: string): Promise<readonly string[]> {
   const lines: string[] = []
   const log = vi.spyOn(console, 'log').mockImplementation((line: string) => void lines.push(line))
-  const argument = process.argv[2]
-  process.argv[2] = cluster.namesrv
+  const { argv } = process
+  const [mqtt = ''] = example.startsWith('mqtt') ? (cluster.mqtt ?? '').split(';') : []
+  process.argv = [...argv.slice(0, 2), cluster.namesrv, ...(mqtt === '' ? [] : [mqtt])]
   try {
     await import(new URL(example, directory).href)
   } finally {
-    process.argv[2] = argument ?? ''
+    process.argv = argv
     log.mockRestore()
   }
   return lines

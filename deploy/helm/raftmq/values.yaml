@@ -28,6 +28,10 @@ broker:
   nodeSelector: {}
   tolerations: []
 
+# Serves MQTT on port 1883 of every broker. The first group stores its state (docs/client/mqtt.md).
+mqtt:
+  enabled: false
+
 namesrv:
   replicas: 3
   config: {}

@@ -6,6 +6,7 @@ import { OverloadWorkload } from './overload.ts'
 import { BatchWorkload } from './batches.ts'
 import { DelayedWorkload } from './delayed.ts'
 import type { FeatureFactory } from './feature.ts'
+import { MqttWorkload } from './mqtt.ts'
 import { OrderedPopWorkload } from './ordered-pops.ts'
 import { PopWorkload } from './pops.ts'
 import { RecallWorkload } from './recalls.ts'
@@ -20,6 +21,7 @@ const TRANSACTIONS = 4
 const TOPIC_RECREATION = 6211
 const BATCHES = 33_094
 const SCRIPT_FILTERS = 502_547
+const MQTT = 7140
 
 /**
  * Keyed by step number, which `--without` accepts. Low numbers are reserved for run-long steps and are used up. A new
@@ -38,6 +40,7 @@ const features: Readonly<Record<number, FeatureFactory>> = {
   [TOPIC_RECREATION]: (deps) => new TopicRecreationWorkload(deps),
   [BATCHES]: (deps) => new BatchWorkload(deps),
   [SCRIPT_FILTERS]: (deps) => new ScriptFilterWorkload(deps),
+  [MQTT]: (deps) => new MqttWorkload(deps),
 }
 
 /** Fraction of runs that include a workload. Expensive workloads have a lower override. */
@@ -46,6 +49,7 @@ const probabilities: Readonly<Record<number, number>> = {
   [TOPIC_RECREATION]: 0.15,
   [BATCHES]: 0.15,
   [SCRIPT_FILTERS]: 0.12,
+  [MQTT]: 0.04,
 }
 
 export function drawFeatures(seed: number, without: ReadonlySet<number>): readonly FeatureFactory[] {

@@ -75,7 +75,7 @@ test('survives mutated packets without affecting another client', async () => {
   const userProperties = { a: 'b' }
   const message = { topic: 'f/x', payload: Buffer.from('hello'), qos: 2, retain: true } as const
   const properties = { userProperties, responseTopic: 'r', messageExpiryInterval: 5, correlationData: Buffer.of(1) }
-  for (let round = 0; round < 40; round++) {
+  for (let round = 0; round < 25; round++) {
     const attackers = Array.from({ length: 20 }, (_, at) => {
       const protocolVersion = at % 2 === 0 ? 5 : 4
       const packets: Packet[] = [

@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterEach, expect, test } from 'vitest'
-import { Admin, Producer, PushConsumer } from '../../../src/client/index.ts'
+import { AdminConnection } from '../../../src/client/admin/connection.ts'
+import { Access, Admin, Producer, PushConsumer } from '../../../src/client/index.ts'
 import type { Cluster, StartClusterOptions } from '../../../src/index.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
@@ -97,10 +98,10 @@ test('exchanges messages with RocketMQ clients, from the nodes of any group', as
   const [admin, producer] = [new Admin(options), new Producer({ ...options, group: 'p' })]
   const consumer = new PushConsumer({ ...options, group: 'c', from: 'first' })
   cleanups.push(() => admin.close(), () => producer.close(), () => consumer.close())
-  await expect.poll(() => admin.listTopics(), eventually).toContain('MQTT')
+  await expect.poll(() => admin.topics(), eventually).toContain('MQTT')
   const consumed: unknown[] = []
   await consumer.subscribe('MQTT', 'plant').run(({ body, properties }) => {
-    consumed.push([String(body), properties['MQTT_TOPIC'], properties['MQTT_CLIENT_ID'], properties['unit']])
+    consumed.push([String(body), ...['MQTT_TOPIC', 'MQTT_CLIENT_ID', 'unit'].map((name) => properties.get(name))])
   })
   await expect.poll(() => consumed, eventually).toEqual([['21', 'plant/1/temperature', 'sensor', 'C']])
 
@@ -135,10 +136,11 @@ test('authenticates users and applies their ACL', async () => {
   const root = { accessKey: 'root', secretKey: 'root-secret' }
   const initAuthenticationUser = JSON.stringify({ username: root.accessKey, password: root.secretKey })
   const { cluster, clients } = await start({ properties: { authenticationEnabled: 'true', authorizationEnabled: 'true', initAuthenticationUser } })
-  const admin = new Admin({ namesrv: cluster.namesrv, ...root })
-  cleanups.push(() => admin.close())
-  await admin.createUser({ username: 'ann', password: 'ann-secret' })
-  const grant = (resource: string, decision: 'Allow' | 'Deny') => admin.grant('ann', { resources: [resource], actions: ['Pub', 'Sub'], decision })
+  const connection = new AdminConnection({ namesrv: cluster.namesrv, ...root })
+  cleanups.push(() => connection.close())
+  const access = new Access(connection)
+  await access.createUser('ann', { password: 'ann-secret' })
+  const grant = (resource: string, decision: 'Allow' | 'Deny') => access.setAcl('ann', [{ resource, actions: ['Pub', 'Sub'], sourceIps: [], decision }])
   await grant('Topic:MQTT/home/*', 'Allow')
   await grant('Topic:MQTT/home/safe/*', 'Deny')
   const ann = { username: 'ann', password: Buffer.from('ann-secret') }

@@ -3,7 +3,7 @@ import { once } from 'node:events'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { expect } from 'vitest'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { type Cluster, type ClusterNode, startCluster, type StartClusterOptions } from '../../../src/index.ts'
 import { type ConnectOptions, RawMqttClient } from '../../../testkit/mqtt-client.ts'
 import { freePorts } from '../../../testkit/ports.ts'
@@ -60,12 +60,12 @@ export async function startMosquitto(): Promise<{ readonly address: string; clos
   const child = spawn(MOSQUITTO ?? '', ['-c', join(dir, 'conf')], { stdio: 'ignore' })
   const exited = once(child, 'exit')
   const address = `127.0.0.1:${port}`
-  await expect
-    .poll(async () => {
-      const client = new RawMqttClient(address)
-      return (await client.connect().finally(() => client.socket.destroy())).reasonCode
-    }, eventually)
-    .toBe(0)
+  for (let isUp = false; !isUp; await sleep(20)) {
+    if (child.exitCode !== null) throw new Error(`mosquitto exited with code ${child.exitCode}`)
+    const client = new RawMqttClient(address)
+    isUp = await client.connect().then(() => true, () => false)
+    client.socket.destroy()
+  }
   return {
     address,
     async close() {

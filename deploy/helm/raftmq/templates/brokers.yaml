@@ -19,9 +19,15 @@
 {{- $_ := set $config "authorizationEnabled" true }}
 {{- $_ := set $config "initAuthenticationUser" (dict "username" "admin" "password" "$(ADMIN_PASSWORD)") }}
 {{- end }}
+{{- $ports := dict "remoting" 10911 }}
+{{- if $.Values.mqtt.enabled }}
+{{- $_ := set $config "enableMqtt" true }}
+{{- $_ := set $config "mqttBrokerName" (first $.Values.groups).name }}
+{{- $_ := set $ports "mqtt" 1883 }}
+{{- end }}
 ---
-{{ include "raftmq.workload" (dict "root" $ "name" $group.name "values" $values "args" (list "broker") "config" $config "ports" (dict "remoting" 10911 "peer" 40911)) }}
+{{ include "raftmq.workload" (dict "root" $ "name" $group.name "values" $values "args" (list "broker") "config" $config "ports" (merge (dict "peer" 40911) $ports)) }}
 ---
 # The stable address of the group. Followers forward to the leader.
-{{ include "raftmq.service" (dict "root" $ "name" $group.name "ports" (dict "remoting" 10911)) }}
+{{ include "raftmq.service" (dict "root" $ "name" $group.name "ports" $ports) }}
 {{- end }}
