@@ -26,8 +26,17 @@ export async function withMqttGroup<T>(
   use: (addresses: readonly string[], cluster: ProcessCluster) => Promise<T>,
 ): Promise<T> {
   const first = await freePorts(3)
-  const properties = (id: string) => [['enableMqtt', 'true'], ['mqttPort', String(first + Number(id.slice(1)))]] as const
-  return withGroup(bench, { ...options, properties }, (cluster) => use([0, 1, 2].map((at) => `127.0.0.1:${first + at}`), cluster))
+  const properties = (id: string) =>
+    [
+      ['enableMqtt', 'true'],
+      ['mqttPort', String(first + Number(id.slice(1)))],
+    ] as const
+  return withGroup(bench, { ...options, properties }, (cluster) =>
+    use(
+      [0, 1, 2].map((at) => `127.0.0.1:${first + at}`),
+      cluster,
+    ),
+  )
 }
 
 /** Connects with MQTT 3.1.1 and a persistent session. Retries while the server is starting. */
@@ -66,11 +75,25 @@ export async function runMqttLoad(
     const starts: (() => void)[] = []
     for (let at = 0; at < publishers; at++) {
       const topic = `bench/${publishers}/${at}`
-      const [publisher, subscriber] = [await open(at, `p${publishers}-${at}`), await open(at + 1, `s${publishers}-${at}`)]
+      const [publisher, subscriber] = [
+        await open(at, `p${publishers}-${at}`),
+        await open(at + 1, `s${publishers}-${at}`),
+      ]
       await subscriber.subscribe(topic, { qos: 1 })
       const publish = (): void => {
         const messageId = publisher.packetId()
-        send(publisher, mqttPacket.generate({ cmd: 'publish', topic, payload: PAYLOAD, qos: 1, messageId, retain: false, dup: false }))
+        send(
+          publisher,
+          mqttPacket.generate({
+            cmd: 'publish',
+            topic,
+            payload: PAYLOAD,
+            qos: 1,
+            messageId,
+            retain: false,
+            dup: false,
+          }),
+        )
       }
       publisher.onPacket = () => {
         counts.acknowledged++
@@ -87,7 +110,8 @@ export async function runMqttLoad(
     const [before, startedMs] = [{ ...counts }, performance.now()]
     await sleep(runMs)
     if (clients.some(({ socket }) => socket.destroyed)) throw new Error('the server closed a connection')
-    const rate = (key: keyof typeof counts): number => (1_000 * (counts[key] - before[key])) / (performance.now() - startedMs)
+    const rate = (key: keyof typeof counts): number =>
+      (1_000 * (counts[key] - before[key])) / (performance.now() - startedMs)
     return { acknowledged: rate('acknowledged'), delivered: rate('delivered') }
   } finally {
     for (const { socket } of clients) socket.destroy()

@@ -75,7 +75,9 @@ export class FeatureLoad {
     const admin = new Admin({ namesrv: this.#request.namesrv })
     try {
       const started = this.#running.map(async ({ feature }) => {
-        await retryUntilSuccess(systemClock, () => admin.createTopic({ topic: feature.topic, queues: feature.queues ?? QUEUES }))
+        await retryUntilSuccess(systemClock, () =>
+          admin.createTopic({ topic: feature.topic, queues: feature.queues ?? QUEUES }),
+        )
         await feature.start()
         feature.sends.start()
       })

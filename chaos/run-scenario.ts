@@ -180,7 +180,15 @@ function startCluster(
       ...(scenario.properties?.(id, plans) ?? []),
       ...(workloads[workload].properties ?? []),
       ...names.flatMap((name) => features[name].properties ?? []),
-      ...mqttPorts.filter((_, at) => plans[at]?.id === id).flatMap((port) => [['enableMqtt', 'true'], ['mqttPort', String(port)]] as const),
+      ...mqttPorts
+        .filter((_, at) => plans[at]?.id === id)
+        .flatMap(
+          (port) =>
+            [
+              ['enableMqtt', 'true'],
+              ['mqttPort', String(port)],
+            ] as const,
+        ),
     ],
     ...(environment === undefined ? {} : { environment }),
     beforeStart: (plans) => proxies?.open(plans) ?? Promise.resolve(),

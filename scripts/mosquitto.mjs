@@ -1,7 +1,8 @@
 import { spawnSync } from 'node:child_process'
 import { main, summary } from './steps.mjs'
 
-const USAGE = 'node scripts/mosquitto.mjs: installs Mosquitto, its clients and Eclipse Paho for the MQTT tests (needs root and apt-get)'
+const USAGE =
+  'node scripts/mosquitto.mjs: installs Mosquitto, its clients and Eclipse Paho for the MQTT tests (needs root and apt-get)'
 const PACKAGES = ['mosquitto', 'mosquitto-clients', 'python3-paho-mqtt']
 
 const succeeds = (command, ...args) =>

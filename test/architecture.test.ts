@@ -59,7 +59,13 @@ const ioAdapters: readonly (readonly [RegExp, readonly string[]])[] = [
   ],
   [
     /^node:(net|tls|dns|dgram|http)/,
-    ['src/net/', 'src/console/http/', 'src/broker/auth/', 'src/gateway/grpc/transport.ts', 'src/gateway/mqtt/websocket.ts'],
+    [
+      'src/net/',
+      'src/console/http/',
+      'src/broker/auth/',
+      'src/gateway/grpc/transport.ts',
+      'src/gateway/mqtt/websocket.ts',
+    ],
   ],
   [/^level$/, ['src/store/']],
   [/^node:(child_process|cluster|worker_threads)/, ['src/filter/script/thread-sandbox.ts']],

@@ -1,6 +1,14 @@
 /** A packet-level MQTT client for tests and benchmarks. It sends only what it is told to, and acknowledges nothing by itself. */
 import { connect, type Socket } from 'node:net'
-import mqttPacket, { type IConnackPacket, type IConnectPacket, type IPublishPacket, type ISubscribePacket, type ISubscription, type Packet, type QoS } from 'mqtt-packet'
+import mqttPacket, {
+  type IConnackPacket,
+  type IConnectPacket,
+  type IPublishPacket,
+  type ISubscribePacket,
+  type ISubscription,
+  type Packet,
+  type QoS,
+} from 'mqtt-packet'
 
 export type ConnectOptions = Partial<Omit<IConnectPacket, 'cmd'>>
 type PacketOf<Cmd> = Extract<Packet, { cmd: Cmd }>
@@ -45,7 +53,8 @@ export class RawMqttClient {
         this.#packets.splice(this.#packets.indexOf(found), 1)
         return found
       }
-      if (this.socket.closed) throw new Error(`closed while waiting for ${cmd}; unread: ${JSON.stringify(this.#packets).slice(0, 500)}`)
+      if (this.socket.closed)
+        throw new Error(`closed while waiting for ${cmd}; unread: ${JSON.stringify(this.#packets).slice(0, 500)}`)
       await new Promise<void>((resolve) => (this.#wake = resolve))
     }
   }
@@ -58,11 +67,23 @@ export class RawMqttClient {
   connect(options: ConnectOptions = {}): Promise<IConnackPacket> {
     const { version: protocolVersion } = this
     const protocolId = protocolVersion === 3 ? 'MQIsdp' : 'MQTT'
-    return this.send({ cmd: 'connect', protocolId, protocolVersion, clientId: '', clean: true, keepalive: 0, ...options }).next('connack')
+    return this.send({
+      cmd: 'connect',
+      protocolId,
+      protocolVersion,
+      clientId: '',
+      clean: true,
+      keepalive: 0,
+      ...options,
+    }).next('connack')
   }
 
   /** Resolves with the granted QoS or the reason code. */
-  async subscribe(topic: string, options: Partial<ISubscription> = {}, properties?: ISubscribePacket['properties']): Promise<unknown> {
+  async subscribe(
+    topic: string,
+    options: Partial<ISubscription> = {},
+    properties?: ISubscribePacket['properties'],
+  ): Promise<unknown> {
     const subscriptions = [{ topic, qos: 2 as const, ...options }]
     this.send({ cmd: 'subscribe', messageId: this.packetId(), subscriptions, ...(properties && { properties }) })
     return (await this.next('suback')).granted[0]
@@ -70,11 +91,18 @@ export class RawMqttClient {
 
   /** Also shows that the server has processed all earlier packets. */
   async unsubscribe(topic: string): Promise<unknown> {
-    return (await this.send({ cmd: 'unsubscribe', messageId: this.packetId(), unsubscriptions: [topic] }).next('unsuback')).granted?.[0]
+    return (
+      await this.send({ cmd: 'unsubscribe', messageId: this.packetId(), unsubscriptions: [topic] }).next('unsuback')
+    ).granted?.[0]
   }
 
   /** Completes the whole exchange, and resolves with the reason code of PUBACK or PUBREC. */
-  async publish(topic: string, payload: string | Buffer, qos: QoS = 1, rest: Partial<IPublishPacket> = {}): Promise<number> {
+  async publish(
+    topic: string,
+    payload: string | Buffer,
+    qos: QoS = 1,
+    rest: Partial<IPublishPacket> = {},
+  ): Promise<number> {
     const messageId = this.packetId()
     this.send({ cmd: 'publish', topic, payload, qos, messageId, retain: false, dup: false, ...rest })
     if (qos === 0) return 0

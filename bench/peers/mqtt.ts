@@ -14,7 +14,8 @@ const nats =
   async ({ dir, children }, use) => {
     const first = await freePorts(3)
     const addresses = [0, 1, 2].map((at) => `127.0.0.1:${first + at}`)
-    const mqtt = (node: number): string => `mqtt { listen: "${addresses[node]}", stream_replicas: 3, consumer_replicas: 3 }`
+    const mqtt = (node: number): string =>
+      `mqtt { listen: "${addresses[node]}", stream_replicas: 3, consumer_replicas: 3 }`
     const running = await startNats({ dir: mkdtempSync(join(dir, 'nats-')), children }, syncInterval, mqtt)
     await use(addresses).finally(() => running.close())
   }

@@ -53,7 +53,11 @@ async function buildLoad(): Promise<string> {
 }
 
 /** `settings` returns more configuration for a node. */
-export async function startNats({ dir, children }: RunContext, syncInterval: string | undefined, settings: (node: number) => string = () => ''): ReturnType<Contender['start']> {
+export async function startNats(
+  { dir, children }: RunContext,
+  syncInterval: string | undefined,
+  settings: (node: number) => string = () => '',
+): ReturnType<Contender['start']> {
   const server = await natsServer()
   const first = await freePorts(2 * NODES)
   const client = (n: number): number => first + n

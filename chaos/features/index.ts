@@ -47,7 +47,9 @@ export const features: Readonly<Record<FeatureName, FeatureKind>> = {
 
 const isFeature = (name: string): name is FeatureName => Object.hasOwn(features, name)
 
-export const everyFeature: readonly FeatureName[] = Object.keys(features).filter(isFeature).filter((name) => features[name].usesMqtt !== true)
+export const everyFeature: readonly FeatureName[] = Object.keys(features)
+  .filter(isFeature)
+  .filter((name) => features[name].usesMqtt !== true)
 
 /**
  * Enables all features if the scenario and mode allow it. Their invariants do not hold in modes that may lose messages.

@@ -54,8 +54,19 @@ export class Mqtt implements Feature {
     const servers = [...mqttPorts.slice(at), ...mqttPorts.slice(0, at)].map((port) => ({ host: '127.0.0.1', port }))
     const clientId = `${role}-${at}`
     const properties = { sessionExpiryInterval: 3_600 }
-    const client = connect({ servers, clientId, protocolVersion: at % 2 === 0 ? 5 : 4, clean: false, properties, resubscribe: false, reconnectPeriod: 100, reconnectOnConnackError: true })
-    client.on('connect', ({ sessionPresent }) => note(`${clientId} connected to port ${client.options.port}, session present: ${sessionPresent}`))
+    const client = connect({
+      servers,
+      clientId,
+      protocolVersion: at % 2 === 0 ? 5 : 4,
+      clean: false,
+      properties,
+      resubscribe: false,
+      reconnectPeriod: 100,
+      reconnectOnConnackError: true,
+    })
+    client.on('connect', ({ sessionPresent }) =>
+      note(`${clientId} connected to port ${client.options.port}, session present: ${sessionPresent}`),
+    )
     client.on('error', ({ message }) => note(`${clientId}: ${message}`))
     clients.push(client)
     return client

@@ -48,7 +48,8 @@ export const featureScenarios: readonly Scenario[] = [
     name: 'kill-leader-of-mqtt',
     family: 'features',
     number: '1',
-    hypothesis: 'MQTT clients that reconnect to another node lose nothing at QoS 1, and get QoS 2 messages exactly once.',
+    hypothesis:
+      'MQTT clients that reconnect to another node lose nothing at QoS 1, and get QoS 2 messages exactly once.',
     features: ['mqttQos1', 'mqttQos2'],
     skipsFeatures: true,
     mode,

@@ -43,7 +43,10 @@ const protocols: readonly Protocol[] = [
 /** The open file limit less the descriptors of protocols that have their own share. */
 export function unreservedFiles(options: BrokerOptions, openFilesMax = Infinity): number {
   const enabled = protocols.filter(({ isEnabled }) => isEnabled(options))
-  return enabled.reduce((left, { connectionsMax }) => left - (connectionsMax?.(options, openFilesMax) ?? 0), openFilesMax)
+  return enabled.reduce(
+    (left, { connectionsMax }) => left - (connectionsMax?.(options, openFilesMax) ?? 0),
+    openFilesMax,
+  )
 }
 
 export class ProtocolGateways {
@@ -60,7 +63,9 @@ export class ProtocolGateways {
     const host = options.bindAddress
     for (const protocol of enabled) {
       const connectionsMax = protocol.connectionsMax?.(options, openFilesMax) ?? share
-      this.#gateways.push(await protocol.load({ cluster: cluster(), host, sockets, connectionsMax, options, clock, log }))
+      this.#gateways.push(
+        await protocol.load({ cluster: cluster(), host, sockets, connectionsMax, options, clock, log }),
+      )
     }
   }
 

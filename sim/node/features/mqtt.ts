@@ -82,7 +82,12 @@ export class MqttWorkload implements Feature {
       try {
         const connection = (this.#connection ??= await this.#connect())
         const { machine, token } = connection
-        await this.#call(machine, 'mqttUpdate', { gateway: 'sim', token, sequence: ++connection.sequence, actions: [action] })
+        await this.#call(machine, 'mqttUpdate', {
+          gateway: 'sim',
+          token,
+          sequence: ++connection.sequence,
+          actions: [action],
+        })
         return true
       } catch {
         this.#connection = undefined
@@ -98,15 +103,32 @@ export class MqttWorkload implements Feature {
     const connection = { gateway: 'sim', token: ++this.#lastToken }
     const willId = idFor('w', connection.token, BODY_BYTES)
     this.#sent.set(willId, { isDurable: false })
-    const will = { message: { topic: 'sim/will', payload: bodyOf(willId), qos: 1, retain: true }, delaySeconds: 0 } as const
-    await this.#call(machine, 'mqttConnect', { ...connection, clientId: 'sensor', isClean: false, expirySeconds: NEVER, will })
+    const will = {
+      message: { topic: 'sim/will', payload: bodyOf(willId), qos: 1, retain: true },
+      delaySeconds: 0,
+    } as const
+    await this.#call(machine, 'mqttConnect', {
+      ...connection,
+      clientId: 'sensor',
+      isClean: false,
+      expirySeconds: NEVER,
+      will,
+    })
     const subscription = { filter: '$share/g/sim/1', qos: 1, noLocal: false, retainAsPublished: false, id: 0 } as const
-    await this.#call(machine, 'mqttUpdate', { ...connection, sequence: 1, actions: [{ kind: 'subscribe', subscription }] })
+    await this.#call(machine, 'mqttUpdate', {
+      ...connection,
+      sequence: 1,
+      actions: [{ kind: 'subscribe', subscription }],
+    })
     return { machine, token: connection.token, sequence: 1 }
   }
 
   /** Runs on the node's clock, so that a paused node does nothing. */
-  #call<Name extends OperationName>(machine: Machine | undefined, operation: Name, request: RequestOf<Name>): Promise<unknown> {
+  #call<Name extends OperationName>(
+    machine: Machine | undefined,
+    operation: Name,
+    request: RequestOf<Name>,
+  ): Promise<unknown> {
     return new Promise((resolve, reject) => {
       const { broker, clock } = machine?.process ?? {}
       if (broker === undefined) return reject(new Error('the node is down'))

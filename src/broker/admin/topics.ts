@@ -35,7 +35,10 @@ export function topicAdminHandlers(deps: TopicAdminDeps) {
   const { topics, offsets, clients, proposals, leadership, store, stats, identity, options } = deps
   const protectMqttTopic = (topic: string, rule: string): void => {
     if (topic !== MQTT_TOPIC || !deps.mqttTable.isInUse) return
-    throw brokerError('BROKER_ILLEGAL_OPERATION', `topic ${topic} ${rule} while MQTT sessions or retained messages exist`)
+    throw brokerError(
+      'BROKER_ILLEGAL_OPERATION',
+      `topic ${topic} ${rule} while MQTT sessions or retained messages exist`,
+    )
   }
 
   return {

@@ -1,5 +1,17 @@
 /** Requests and results of the MQTT operations (`broker/mqtt`). */
-import { arrayOf, between, type Guarded, isBoolean, isCount, isString, literal, either, maybe, shape, tupleOf } from '../../lib/guards.ts'
+import {
+  arrayOf,
+  between,
+  type Guarded,
+  isBoolean,
+  isCount,
+  isString,
+  literal,
+  either,
+  maybe,
+  shape,
+  tupleOf,
+} from '../../lib/guards.ts'
 import { bytes } from './shapes.ts'
 
 const qos = literal(0, 1, 2)
@@ -53,7 +65,12 @@ const Publish = shape({ kind: literal('publish'), packetId, message: MqttMessage
 const Subscribe = shape({ kind: literal('subscribe'), subscription: shape(subscriptionOptions) })
 const Unsubscribe = shape({ kind: literal('unsubscribe'), filter: isString })
 /** Recorded before the message is sent. It advances the session's cursor, or uses up an assignment. */
-const Deliver = shape({ kind: literal('deliver'), delivery: MqttDelivery, cursor: maybe(isCount), serial: maybe(isCount) })
+const Deliver = shape({
+  kind: literal('deliver'),
+  delivery: MqttDelivery,
+  cursor: maybe(isCount),
+  serial: maybe(isCount),
+})
 /** From the client: `release` is PUBREL, `received` is PUBREC, and `complete` is PUBACK or PUBCOMP. */
 const Acknowledge = shape({ kind: literal('release', 'received', 'complete'), packetId })
 

@@ -23,7 +23,15 @@ import {
 import { decodeSendParts } from '../../message/send-parts.ts'
 import { replyTopic, SystemTopic } from '../../message/topic-name.ts'
 import { ClientReply } from './context.ts'
-import { MqttAction, mqttConnection, MqttEvents, MqttMessage, MqttRejection, MqttSessionState, seconds } from './mqtt-shapes.ts'
+import {
+  MqttAction,
+  mqttConnection,
+  MqttEvents,
+  MqttMessage,
+  MqttRejection,
+  MqttSessionState,
+  seconds,
+} from './mqtt-shapes.ts'
 import { type Permission, type Action, onMqttTopic, onTopic, onGroup, toSend, toConsume } from './permissions.ts'
 import {
   int32,
@@ -358,9 +366,19 @@ const table = {
     permissions: anyone,
   }),
   /** Whether the user may still subscribe to all `filters`. */
-  mqttAuthorize: operation({ request: shape({ filters: strings }), result: isBoolean, placement: 'node', permissions: anyone }),
+  mqttAuthorize: operation({
+    request: shape({ filters: strings }),
+    result: isBoolean,
+    placement: 'node',
+    permissions: anyone,
+  }),
   mqttDisconnect: operation({
-    request: shape({ ...mqttConnection, discardsWill: maybe(isBoolean), expirySeconds: maybe(seconds), cursor: maybe(isCount) }),
+    request: shape({
+      ...mqttConnection,
+      discardsWill: maybe(isBoolean),
+      expirySeconds: maybe(seconds),
+      cursor: maybe(isCount),
+    }),
     result: none,
     placement: 'leader',
     isInternal: true,

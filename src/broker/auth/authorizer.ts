@@ -82,13 +82,19 @@ export class Authorizer {
 
   /** Like `check`, for a part of a request that is authorized on its own. */
   require(operation: OperationName, requester: Requester, permissions: readonly Permission[]): void {
-    this.#enforce(operation, requester, this.#denial(operation, requester, () => permissions))
+    this.#enforce(
+      operation,
+      requester,
+      this.#denial(operation, requester, () => permissions),
+    )
   }
 
   /** The topics with a rule that may deny `username` what a broader rule allows. */
   restrictedTopics(username: string): Resource[] {
     const { acls, plainAcl } = this.#deps
-    const denied = (acls.get(username) ?? []).flatMap(({ entries }) => entries.filter(({ decision }) => decision === 'Deny'))
+    const denied = (acls.get(username) ?? []).flatMap(({ entries }) =>
+      entries.filter(({ decision }) => decision === 'Deny'),
+    )
     const listed = [...(plainAcl?.current.account(username)?.permissions.keys() ?? [])]
     return [
       ...denied.flatMap(({ resource }) => parseResource(resource) ?? []).filter(({ type }) => type === 'Topic'),

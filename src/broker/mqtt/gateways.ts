@@ -118,7 +118,13 @@ export class GatewayRegistry {
   }
 
   #gatewayOf(id: string): Gateway {
-    const gateway = this.#gateways.get(id) ?? { silentMs: 0, receipt: undefined, evicted: new Set(), assigned: new Set(), wake: undefined }
+    const gateway = this.#gateways.get(id) ?? {
+      silentMs: 0,
+      receipt: undefined,
+      evicted: new Set(),
+      assigned: new Set(),
+      wake: undefined,
+    }
     this.#gateways.set(id, gateway)
     return gateway
   }

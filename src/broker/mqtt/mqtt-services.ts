@@ -98,12 +98,18 @@ export class MqttServices {
         await queue.create()
         const previous = table.sessions.get(clientId)
         rules.checkTakeover(previous, context)
-        if (previous?.owner !== undefined && table.sessionOf(request) === undefined) await this.#gateways.evict(previous.owner)
-        await this.#submit(clientId, clientId.length + (willAction === undefined ? 0 : bytesOf(willAction)), (entry) => {
-          // The client may have connected elsewhere since, and this request must not take its session.
-          if (clock.monotonicMs() > (context.deadlineMs ?? Infinity)) throw brokerError('BROKER_BUSY', 'the connect timed out')
-          rules.connect(entry, request, context)
-        })
+        if (previous?.owner !== undefined && table.sessionOf(request) === undefined)
+          await this.#gateways.evict(previous.owner)
+        await this.#submit(
+          clientId,
+          clientId.length + (willAction === undefined ? 0 : bytesOf(willAction)),
+          (entry) => {
+            // The client may have connected elsewhere since, and this request must not take its session.
+            if (clock.monotonicMs() > (context.deadlineMs ?? Infinity))
+              throw brokerError('BROKER_BUSY', 'the connect timed out')
+            rules.connect(entry, request, context)
+          },
+        )
         this.#updateSweeper()
         const session = table.sessionOf(request)
         if (session === undefined) throw takenOver()
@@ -217,7 +223,9 @@ export class MqttServices {
       if (this.#rules.isDue(session)) submit(session.clientId, (entry) => this.#rules.expire(entry, session.clientId))
     const nowMs = clock.nowMs()
     const expired: number[] = []
-    for (const { expiresAtMs, queueOffset } of table.retained.expiring) if (expiresAtMs <= nowMs) expired.push(queueOffset)
-    if (expired.length > 0) submit(undefined, ({ changes }) => changes.push(['expire', expired.slice(0, JOBS_PER_SWEEP)]))
+    for (const { expiresAtMs, queueOffset } of table.retained.expiring)
+      if (expiresAtMs <= nowMs) expired.push(queueOffset)
+    if (expired.length > 0)
+      submit(undefined, ({ changes }) => changes.push(['expire', expired.slice(0, JOBS_PER_SWEEP)]))
   }
 }

@@ -2,7 +2,15 @@
 import { arrayOf, isString, recordOf, tupleOf } from '../../lib/guards.ts'
 import { decompressBody } from '../../message/compression.ts'
 import { parseProperties, PropertyName } from '../../message/properties.ts'
-import { PROPERTIES_BYTES_MAX, recordBody, recordProperties, recordQueueOffset, recordSize, recordStoreTimestampMs, recordSysFlag } from '../../message/record.ts'
+import {
+  PROPERTIES_BYTES_MAX,
+  recordBody,
+  recordProperties,
+  recordQueueOffset,
+  recordSize,
+  recordStoreTimestampMs,
+  recordSysFlag,
+} from '../../message/record.ts'
 import type { MqttMessage, Qos } from '../api/mqtt-shapes.ts'
 import { isTopicName } from './topics.ts'
 
@@ -27,7 +35,8 @@ const SYSTEM_NAMES: ReadonlySet<string> = new Set(Object.values(PropertyName))
 const PROPERTIES_BUDGET_BYTES = PROPERTIES_BYTES_MAX - 2_048
 const TAG_LENGTH_MAX = 255
 
-const isUserName = (name: string): boolean => !SYSTEM_NAMES.has(name) && !name.startsWith('MQTT_') && !name.startsWith('_')
+const isUserName = (name: string): boolean =>
+  !SYSTEM_NAMES.has(name) && !name.startsWith('MQTT_') && !name.startsWith('_')
 const isStorable = (text: string): boolean => text !== '' && !text.includes('\u0001') && !text.includes('\u0002')
 const pair = (name: string, value: string): string => `${name}\u0001${value}\u0002`
 const isPairs = arrayOf(tupleOf(isString, isString))
@@ -75,7 +84,8 @@ export function encodeMessage(message: MqttMessage, clientId: string, uniqueKey:
 /** The records in the result of a read. */
 export function* recordsIn(slices: readonly Buffer[]): Generator<Buffer, void, void> {
   for (const slice of slices)
-    for (let at = 0; at < slice.length; at += recordSize(slice, at)) yield slice.subarray(at, at + recordSize(slice, at))
+    for (let at = 0; at < slice.length; at += recordSize(slice, at))
+      yield slice.subarray(at, at + recordSize(slice, at))
 }
 
 /** A stored record as an MQTT message. A RocketMQ producer may have written it, so nothing in it is trusted. */
@@ -127,7 +137,9 @@ export class MqttRecord {
     } catch {
       return undefined
     }
-    const [isUtf8, responseTopic, correlationData] = [Name.isUtf8, Name.responseTopic, Name.correlationData].map((name) => fields.get(name))
+    const [isUtf8, responseTopic, correlationData] = [Name.isUtf8, Name.responseTopic, Name.correlationData].map(
+      (name) => fields.get(name),
+    )
     const contentType = fields.get(Name.contentType)
     const json = fields.get(Name.userProperties)
     const pairs = json === undefined ? [...fields].filter(([name]) => isUserName(name)) : parseJson(json)
@@ -139,7 +151,8 @@ export class MqttRecord {
       isUtf8: isUtf8 === undefined ? undefined : isUtf8 === 'true',
       contentType: contentType !== undefined && isMqttString(contentType) ? contentType : undefined,
       responseTopic: responseTopic !== undefined && isTopicName(responseTopic) ? responseTopic : undefined,
-      correlationData: correlationData === undefined ? undefined : Buffer.from(correlationData, 'base64').subarray(0, 65_535),
+      correlationData:
+        correlationData === undefined ? undefined : Buffer.from(correlationData, 'base64').subarray(0, 65_535),
       userProperties: isPairs(pairs) ? pairs.filter((texts) => texts.every(isMqttString)) : undefined,
     }
   }

@@ -17,7 +17,15 @@ import { bornHost } from '../produce/send.ts'
 import type { MqttQueue } from './queue.ts'
 import { type EncodedMessage, encodeMessage } from './records.ts'
 import type { Entry } from './sequencer.ts'
-import { type MqttTable, NEVER, type Session, type SessionChange, sessionBytes, subscriptionBytes, type Will } from './table.ts'
+import {
+  type MqttTable,
+  NEVER,
+  type Session,
+  type SessionChange,
+  sessionBytes,
+  subscriptionBytes,
+  type Will,
+} from './table.ts'
 import { isShared, isTopicFilter, isTopicName, matches, plainFilter } from './topics.ts'
 
 export interface SessionRulesDeps {
@@ -79,7 +87,10 @@ export class SessionRules {
       .map(({ name, pattern }) => ({ topic: name.slice(ACL_PREFIX.length), isPrefix: pattern !== 'literal' }))
       .filter(({ topic, isPrefix }) => /[+#]/.test(plain) && matches(levels, topic, isPrefix))
       .map(({ topic, isPrefix }) => (isPrefix ? `${topic}*` : topic))
-    return this.#isAllowed(context, [plain, ...overlapping].flatMap((topic) => onMqttTopic(topic, 'Sub')))
+    return this.#isAllowed(
+      context,
+      [plain, ...overlapping].flatMap((topic) => onMqttTopic(topic, 'Sub')),
+    )
   }
 
   /** Throws `BROKER_NO_PERMISSION`, or `BROKER_REJECTED` if a quota is exceeded. */
@@ -91,20 +102,33 @@ export class SessionRules {
     const previous = table.sessions.get(clientId)
     this.checkTakeover(previous, context)
     const will = request.will && this.#willOf(request.will.message, clientId, request.will.delaySeconds)
-    const growth = sessionBytes(clientId, { username, will }) - (previous === undefined ? 0 : sessionBytes(clientId, previous))
+    const growth =
+      sessionBytes(clientId, { username, will }) - (previous === undefined ? 0 : sessionBytes(clientId, previous))
     if (!this.#reserve(entry, growth))
       throw brokerError('BROKER_REJECTED', `MQTT sessions exceed mqttMaxSessionBytes (${options.mqttMaxSessionBytes})`)
     const isSameUser = !authorizer.isEnforced || previous?.username === username
-    const isResumed = previous !== undefined && isSameUser && !request.isClean && previous.expirySeconds > 0 && !this.#hasExpired(previous)
+    const isResumed =
+      previous !== undefined &&
+      isSameUser &&
+      !request.isClean &&
+      previous.expirySeconds > 0 &&
+      !this.#hasExpired(previous)
     if (previous !== undefined) {
       // Resuming the session within the Will Delay Interval cancels the will (§3.1.3.2.2).
       const isWillDue = previous.owner === undefined ? this.#isWillDue(previous) : previous.will?.delaySeconds === 0
       if (!isResumed || isWillDue) this.#publishWill(entry, previous)
       if (!isResumed) entry.changes.push(['end', clientId])
     }
-    const revoked = isResumed ? [...previous.subscriptions.keys()].filter((filter) => !this.maySubscribe(context, filter)) : []
+    const revoked = isResumed
+      ? [...previous.subscriptions.keys()].filter((filter) => !this.maySubscribe(context, filter))
+      : []
     const expirySeconds = Math.min(request.expirySeconds, options.mqttMaxSessionExpirySeconds)
-    entry.changes.push(['attach', clientId, { owner: { gateway, token }, username, expirySeconds, will, isResumed }, revoked])
+    entry.changes.push([
+      'attach',
+      clientId,
+      { owner: { gateway, token }, username, expirySeconds, will, isResumed },
+      revoked,
+    ])
   }
 
   /** A request that was already applied changes nothing, so a gateway may repeat it. */
@@ -151,7 +175,9 @@ export class SessionRules {
     const expirySeconds = session.expirySeconds === 0 ? 0 : requested
     if (request.discardsWill === true) entry.changes.push(['dropWill', clientId])
     else if (expirySeconds === 0 || will?.delaySeconds === 0) this.#publishWill(entry, session)
-    entry.changes.push(expirySeconds === 0 ? ['end', clientId] : ['detach', clientId, expirySeconds, request.cursor ?? 0])
+    entry.changes.push(
+      expirySeconds === 0 ? ['end', clientId] : ['detach', clientId, expirySeconds, request.cursor ?? 0],
+    )
   }
 
   /** Whether `expire` has anything to do. */
@@ -167,14 +193,22 @@ export class SessionRules {
   }
 
   #hasExpired({ owner, expirySeconds, detachedAtMs }: Session): boolean {
-    return owner === undefined && expirySeconds !== NEVER && this.#deps.clock.nowMs() >= detachedAtMs + 1_000 * expirySeconds
+    return (
+      owner === undefined && expirySeconds !== NEVER && this.#deps.clock.nowMs() >= detachedAtMs + 1_000 * expirySeconds
+    )
   }
 
   #isWillDue({ will, detachedAtMs }: Session): boolean {
     return will !== undefined && this.#deps.clock.nowMs() >= detachedAtMs + 1_000 * will.delaySeconds
   }
 
-  #admitSubscription(entry: Entry, { subscriptions }: Session, filter: string, added: Set<string>, context: RequestContext): MqttRejection | undefined {
+  #admitSubscription(
+    entry: Entry,
+    { subscriptions }: Session,
+    filter: string,
+    added: Set<string>,
+    context: RequestContext,
+  ): MqttRejection | undefined {
     const { shares } = this.#deps.table
     if (!this.maySubscribe(context, filter)) return 'notAuthorized'
     if (subscriptions.has(filter) || added.has(filter)) return undefined
@@ -199,7 +233,8 @@ export class SessionRules {
     if (authorizer.isEnforced && !this.#isAllowed(context, onMqttTopic(message.topic, 'Pub'))) return 'notAuthorized'
     const draft = this.#draft(encodeMessage(message, clientId, uniqueId()), bornHost(context.session))
     if (draft.body.length > options.maxMessageSize) return 'quotaExceeded'
-    if (message.retain && !this.#retain(entry, message.topic, draft, message.payload.length === 0)) return 'quotaExceeded'
+    if (message.retain && !this.#retain(entry, message.topic, draft, message.payload.length === 0))
+      return 'quotaExceeded'
     entry.records.push(draft)
     return undefined
   }
@@ -221,7 +256,10 @@ export class SessionRules {
 
   #publishWill(entry: Entry, { clientId, will }: Session): void {
     if (will === undefined) return
-    const draft = this.#draft({ properties: will.properties, body: Buffer.from(will.body, 'base64') }, this.#deps.identity.storeHost)
+    const draft = this.#draft(
+      { properties: will.properties, body: Buffer.from(will.body, 'base64') },
+      this.#deps.identity.storeHost,
+    )
     // Nobody can be told of a refusal, so a will above the quota is still published.
     if (will.retain) this.#retain(entry, will.topic, draft, will.body === '')
     entry.records.push(draft)

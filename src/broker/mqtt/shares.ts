@@ -81,7 +81,12 @@ export class ShareDispatcher {
         else {
           await new Promise<void>((resolve, reject) => {
             const done = (error: Error | undefined): void => (error === undefined ? resolve() : reject(error))
-            sequencer.submit({ clientId: undefined, bytes: 32 * slots.length, plan: ({ changes }) => changes.push(change), done })
+            sequencer.submit({
+              clientId: undefined,
+              bytes: 32 * slots.length,
+              plan: ({ changes }) => changes.push(change),
+              done,
+            })
           })
         }
       }
@@ -90,7 +95,12 @@ export class ShareDispatcher {
     }
   }
 
-  async #plan(filter: string, share: Share, slots: readonly Session[], progress: Progress): Promise<Change | undefined> {
+  async #plan(
+    filter: string,
+    share: Share,
+    slots: readonly Session[],
+    progress: Progress,
+  ): Promise<Change | undefined> {
     const queueOffsets = share.returned.slice(0, slots.length)
     const levels = plainFilter(filter).split('/')
     let { topics, next } = await this.#topicsFrom(progress.scanned)
@@ -113,7 +123,8 @@ export class ShareDispatcher {
 
   async #topicsFrom(from: number): Promise<{ topics: (readonly [number, string])[]; next: number }> {
     const topics: (readonly [number, string])[] = []
-    for (let topic; (topic = this.#topics.get(from + topics.length)) !== undefined; ) topics.push([from + topics.length, topic])
+    for (let topic; (topic = this.#topics.get(from + topics.length)) !== undefined; )
+      topics.push([from + topics.length, topic])
     if (topics.length > 0) return { topics, next: from + topics.length }
     const { slices, nextQueueOffset } = await this.#deps.queue.read(from)
     for (const record of recordsIn(slices)) {

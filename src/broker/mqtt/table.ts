@@ -81,7 +81,13 @@ export type SessionChange =
 
 export type Change =
   | readonly [op: 'attach', clientId: string, attachment: Attachment, revokedFilters: readonly string[]]
-  | readonly [op: 'update', clientId: string, sequence: number, changes: readonly SessionChange[], rejections: Rejections]
+  | readonly [
+      op: 'update',
+      clientId: string,
+      sequence: number,
+      changes: readonly SessionChange[],
+      rejections: Rejections,
+    ]
   | readonly [op: 'detach', clientId: string, expirySeconds: number, cursor: number]
   | readonly [op: 'dropWill' | 'end', clientId: string]
   | readonly [op: 'advance', gateway: string, tokens: readonly number[], cursor: number]
@@ -146,15 +152,27 @@ export class MqttTable implements ReplicatedTable {
 
   takeChanges(): ReadonlyMap<string, unknown> {
     return new Map([
-      ...prefixed(SHARE, this.shares.takeChanges((share) => share)),
-      ...prefixed(RETAINED, this.retained.rows.takeChanges(({ record }) => record)),
+      ...prefixed(
+        SHARE,
+        this.shares.takeChanges((share) => share),
+      ),
+      ...prefixed(
+        RETAINED,
+        this.retained.rows.takeChanges(({ record }) => record),
+      ),
       ...prefixed(SESSION, this.sessions.takeChanges(rowOf)),
     ])
   }
 
   *rows(): Iterable<readonly [key: string, value: unknown]> {
-    yield* prefixed(SHARE, this.shares.sorted((share) => share))
-    yield* prefixed(RETAINED, this.retained.rows.sorted(({ record }) => record))
+    yield* prefixed(
+      SHARE,
+      this.shares.sorted((share) => share),
+    )
+    yield* prefixed(
+      RETAINED,
+      this.retained.rows.sorted(({ record }) => record),
+    )
     yield* prefixed(SESSION, this.sessions.sorted(rowOf))
   }
 
@@ -316,7 +334,10 @@ export class MqttTable implements ReplicatedTable {
     const { owner, will, expirySeconds } = session
     this.#sessionBytes += sessionBytes(session.clientId, session)
     if (owner !== undefined)
-      this.gateways.set(owner.gateway, (this.gateways.get(owner.gateway) ?? new Map<number, Session>()).set(owner.token, session))
+      this.gateways.set(
+        owner.gateway,
+        (this.gateways.get(owner.gateway) ?? new Map<number, Session>()).set(owner.token, session),
+      )
     else if (will !== undefined || expirySeconds !== NEVER) this.timed.add(session)
   }
 

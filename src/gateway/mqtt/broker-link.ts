@@ -6,7 +6,11 @@ import type { OperationName, RequestOf, ResultOf } from '../../broker/api/operat
 import { type Clock, sleep } from '../../lib/clock.ts'
 import { errorCode, toError } from '../../lib/errors.ts'
 
-const RETRIABLE: ReadonlySet<string | undefined> = new Set(['BROKER_NOT_LEADER', 'BROKER_BUSY', 'BROKER_OUTCOME_UNKNOWN'])
+const RETRIABLE: ReadonlySet<string | undefined> = new Set([
+  'BROKER_NOT_LEADER',
+  'BROKER_BUSY',
+  'BROKER_OUTCOME_UNKNOWN',
+])
 const RETRY_MS = 100
 
 export interface BrokerLinkDeps {

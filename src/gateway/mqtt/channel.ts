@@ -36,7 +36,10 @@ export class Channel {
     this.#socket = socket
     this.#deps = deps
     this.#listener = listener
-    socket.on('error', ignore).on('drain', () => listener.onWritable()).on('close', () => listener.onClosed())
+    socket
+      .on('error', ignore)
+      .on('drain', () => listener.onWritable())
+      .on('close', () => listener.onClosed())
     socket.once('data', (chunk: Buffer) => {
       if (chunk[0] === HTTP_GET) return this.#upgrade(Buffer.from(chunk))
       socket.on('data', (next: Buffer) => listener.onData(next))
@@ -71,7 +74,8 @@ export class Channel {
     this.#output = []
     this.#outputBytes = 0
     if (!this.#socket.writable) return
-    const target = (bytes: Buffer): unknown => (this.#webSocket === undefined ? this.#socket.write(bytes) : this.#webSocket.send(bytes))
+    const target = (bytes: Buffer): unknown =>
+      this.#webSocket === undefined ? this.#socket.write(bytes) : this.#webSocket.send(bytes)
     this.#socket.cork()
     let from = 0
     for (const [at, bytes] of output.entries()) {

@@ -99,7 +99,8 @@ export function decode(frame: Buffer, version: number): Decoded {
   }
 }
 
-export const encode = (packet: Packet, protocolVersion: number): Buffer => mqttPacket.generate(packet, { protocolVersion })
+export const encode = (packet: Packet, protocolVersion: number): Buffer =>
+  mqttPacket.generate(packet, { protocolVersion })
 
 const ACKNOWLEDGEMENTS = { puback: 0x40, pubrec: 0x50, pubrel: 0x62, pubcomp: 0x70 } as const
 
@@ -138,7 +139,8 @@ export class OutgoingMessage {
     if (contentType !== undefined) parts.push(Buffer.of(0x03), ...prefixed(contentType))
     if (responseTopic !== undefined) parts.push(Buffer.of(0x08), ...prefixed(responseTopic))
     if (correlationData !== undefined) parts.push(Buffer.of(0x09), ...prefixed(correlationData))
-    for (const [name, value] of userProperties) parts.push(Buffer.of(USER_PROPERTY), ...prefixed(name), ...prefixed(value))
+    for (const [name, value] of userProperties)
+      parts.push(Buffer.of(USER_PROPERTY), ...prefixed(name), ...prefixed(value))
     this.message = message
     this.expiresAtMs = expiresAtMs
     this.#topic = Buffer.from(message.topic)

@@ -28,7 +28,11 @@ export interface ConnectionDeps extends ChannelDeps {
   readonly stats: MqttStats
   readonly clock: Clock
   readonly warnings: RateLimitedLogger
-  readonly options: { readonly maxMessageSize: number; readonly mqttMaxInflight: number; readonly mqttMaxBufferBytes: number }
+  readonly options: {
+    readonly maxMessageSize: number
+    readonly mqttMaxInflight: number
+    readonly mqttMaxBufferBytes: number
+  }
   /** `stats.inputBytes` exceeds the budget. */
   readonly onOverload: () => void
   /** The socket is closed and the session is released. */
@@ -145,7 +149,8 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
     const { outbox } = this
     if (this.#isPaused) this.#activeAtMs = nowMs
     const idleMs = nowMs - this.#activeAtMs
-    if (this.#isEnding ? idleMs > LINGER_MS : this.#state === 'new' && idleMs > CONNECT_TIMEOUT_MS) this.#channel.destroy()
+    if (this.#isEnding ? idleMs > LINGER_MS : this.#state === 'new' && idleMs > CONNECT_TIMEOUT_MS)
+      this.#channel.destroy()
     if (outbox === undefined) return 0
     if (this.#keepAliveMs > 0 && idleMs > 1.5 * this.#keepAliveMs)
       this.fail(new ProtocolError('keepAliveTimeout', `no packet arrived for ${Math.round(idleMs)} ms`))
@@ -160,7 +165,8 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
   fail(error: unknown): void {
     if (this.#isEnding) return
     const { warnings } = this.#deps
-    let reason = error instanceof ProtocolError ? error.reason : (REASON_BY_ERROR[errorCode(error) ?? ''] ?? 'serverUnavailable')
+    let reason =
+      error instanceof ProtocolError ? error.reason : (REASON_BY_ERROR[errorCode(error) ?? ''] ?? 'serverUnavailable')
     if (!(error instanceof ProtocolError) && !isOperationalError(error)) {
       reason = 'unspecifiedError'
       warnings.warn({ error: formatErrorForLog(error) }, 'an MQTT connection failed unexpectedly')
@@ -190,7 +196,8 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
       this.#inOrder(() => this.fail(error))
     }
     this.onProgress()
-    if (this.partialBytes > 0 && this.#deps.stats.inputBytes > this.#deps.options.mqttMaxBufferBytes) this.#deps.onOverload()
+    if (this.partialBytes > 0 && this.#deps.stats.inputBytes > this.#deps.options.mqttMaxBufferBytes)
+      this.#deps.onOverload()
   }
 
   onWritable(): void {
@@ -243,7 +250,8 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
     const isNew = this.#state === 'new'
     if (isNew && first !== PacketType.connect << 4) throw violation('the first packet must be CONNECT')
     const bytesMax = isNew ? CONNECT_BYTES_MAX : maxMessageSize
-    if (size > bytesMax) throw new ProtocolError('packetTooLarge', `a packet of ${size} bytes exceeds the limit of ${bytesMax}`)
+    if (size > bytesMax)
+      throw new ProtocolError('packetTooLarge', `a packet of ${size} bytes exceeds the limit of ${bytesMax}`)
   }
 
   #handle({ packet, userProperties, bytes }: Decoded): void {
@@ -260,7 +268,9 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
         this.#countResponse()
         return outbox.acknowledge(packet.cmd, packetId, (packet.reasonCode ?? 0) >= 0x80)
       case 'pubrel':
-        return this.#updates.add({ kind: 'release', packetId }, 0, () => this.#respond(encodeAcknowledgement('pubcomp', packetId)))
+        return this.#updates.add({ kind: 'release', packetId }, 0, () =>
+          this.#respond(encodeAcknowledgement('pubcomp', packetId)),
+        )
       case 'subscribe':
         return this.#subscribe(packet, outbox)
       case 'unsubscribe':
@@ -269,7 +279,8 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
         return this.#respond(PINGRESP)
       case 'disconnect': {
         const expirySeconds = packet.properties?.sessionExpiryInterval
-        if (!this.#isPersistent && (expirySeconds ?? 0) > 0) throw violation('the Session Expiry Interval of CONNECT was 0')
+        if (!this.#isPersistent && (expirySeconds ?? 0) > 0)
+          throw violation('the Session Expiry Interval of CONNECT was 0')
         this.#release = { discardsWill: (packet.reasonCode ?? 0) === 0, expirySeconds }
         return this.#end('clientDisconnected')
       }
@@ -283,8 +294,12 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
     const { properties = {}, clean: isClean = false, will } = packet
     this.#packetBytesMax = properties.maximumPacketSize ?? Infinity
     if (properties.authenticationMethod !== undefined)
-      throw new ProtocolError('badAuthenticationMethod', 'enhanced authentication is not supported; use a user name and password')
-    if (properties.authenticationData !== undefined) throw violation('Authentication Data requires an Authentication Method')
+      throw new ProtocolError(
+        'badAuthenticationMethod',
+        'enhanced authentication is not supported; use a user name and password',
+      )
+    if (properties.authenticationData !== undefined)
+      throw violation('Authentication Data requires an Authentication Method')
     if (packet.clientId === '' && this.#version < 5 && (!isClean || this.#version === 3))
       throw new ProtocolError('clientIdNotValid', 'an empty client identifier requires a clean session')
     const request: RequestOf<'mqttConnect'> = {
@@ -293,13 +308,20 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
       clientId: packet.clientId || `raftmq-${randomUUID()}`,
       isClean,
       expirySeconds: this.#version === 5 ? (properties.sessionExpiryInterval ?? 0) : isClean ? 0 : NEVER,
-      will: will && { message: messageOf(will.topic, will, userProperties), delaySeconds: will.properties?.willDelayInterval ?? 0 },
+      will: will && {
+        message: messageOf(will.topic, will, userProperties),
+        delaySeconds: will.properties?.willDelayInterval ?? 0,
+      },
     }
     this.#clientId = request.clientId
     this.#keepAliveMs = 1_000 * (packet.keepalive ?? 0)
     this.#context = { principal: principalOf(packet), session: this, protocolRequest: PROTOCOL_REQUEST }
     this.#state = 'connecting'
-    void this.#open(link.call('mqttConnect', request, this.#context, () => !this.#isSocketClosed), packet, request.expirySeconds)
+    void this.#open(
+      link.call('mqttConnect', request, this.#context, () => !this.#isSocketClosed),
+      packet,
+      request.expirySeconds,
+    )
   }
 
   async #open(connecting: Promise<MqttSessionState>, packet: IConnectPacket, requestedSeconds: number): Promise<void> {
@@ -321,7 +343,9 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
           ...(state.expirySeconds !== requestedSeconds && { sessionExpiryInterval: state.expirySeconds }),
         }
         const sessionPresent = state.isResumed && this.#version > 3
-        this.#channel.write(encode({ cmd: 'connack', sessionPresent, returnCode: 0, reasonCode: 0, properties }, this.#version))
+        this.#channel.write(
+          encode({ cmd: 'connack', sessionPresent, returnCode: 0, reasonCode: 0, properties }, this.#version),
+        )
         this.outbox = this.#newOutbox(state, packet.properties?.receiveMaximum)
         for (const run of this.#early.splice(0)) run()
       }
@@ -355,14 +379,19 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
     const { messageId: packetId = 0, qos } = packet
     const message = messageOf(this.#resolveAlias(packet), packet, userProperties)
     // The stored record repeats the client id, and the topic of an alias.
-    this.#updates.add({ kind: 'publish', packetId, message }, bytes + message.topic.length + this.#clientId.length, (rejection) => {
-      if (rejection === undefined) stats.received[qos]++
-      else count(stats.rejected, rejection)
-      if (qos === 0) return
-      // MQTT 3.1.1 has no negative acknowledgement, and a positive one would promise that the message is stored.
-      if (rejection !== undefined && this.#version < 5) return this.fail(new ProtocolError(rejection, 'a publish was refused'))
-      this.#respond(encodeAcknowledgement(qos === 1 ? 'puback' : 'pubrec', packetId, Reason[rejection ?? 'success']))
-    })
+    this.#updates.add(
+      { kind: 'publish', packetId, message },
+      bytes + message.topic.length + this.#clientId.length,
+      (rejection) => {
+        if (rejection === undefined) stats.received[qos]++
+        else count(stats.rejected, rejection)
+        if (qos === 0) return
+        // MQTT 3.1.1 has no negative acknowledgement, and a positive one would promise that the message is stored.
+        if (rejection !== undefined && this.#version < 5)
+          return this.fail(new ProtocolError(rejection, 'a publish was refused'))
+        this.#respond(encodeAcknowledgement(qos === 1 ? 'puback' : 'pubrec', packetId, Reason[rejection ?? 'success']))
+      },
+    )
   }
 
   #resolveAlias({ topic, properties }: IPublishPacket): string {
@@ -371,7 +400,8 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
       throw new ProtocolError('topicAliasInvalid', `the topic alias must be 1 to ${TOPIC_ALIAS_MAX}, got ${alias}`)
     if (alias !== undefined && topic !== '') (this.#aliases ??= new Map()).set(alias, topic)
     const resolved = alias === undefined ? topic : this.#aliases?.get(alias)
-    if (resolved === undefined || resolved === '') throw violation('the message has no topic name and no known topic alias')
+    if (resolved === undefined || resolved === '')
+      throw violation('the message has no topic name and no known topic alias')
     return resolved
   }
 
@@ -401,7 +431,8 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
     for (const filter of filters) {
       this.#updates.add({ kind: 'unsubscribe', filter }, filter.length, () => {
         granted.push(outbox.unsubscribe(filter) ? Reason.success : Reason.noSubscriptionExisted)
-        if (granted.length === filters.length) this.#respond(encode({ cmd: 'unsuback', messageId, granted }, this.#version))
+        if (granted.length === filters.length)
+          this.#respond(encode({ cmd: 'unsuback', messageId, granted }, this.#version))
       })
     }
   }
@@ -421,7 +452,8 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
     this.#sentAtAuthorization = sent
     if (this.#context.principal.credentials === undefined) return
     this.#deps.link.call('mqttAuthorize', { filters }, this.#context).then(
-      (isAllowed) => isAllowed || this.fail(new ProtocolError('notAuthorized', 'a subscription is no longer permitted')),
+      (isAllowed) =>
+        isAllowed || this.fail(new ProtocolError('notAuthorized', 'a subscription is no longer permitted')),
       (error: unknown) => this.fail(error),
     )
   }
@@ -430,7 +462,8 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
     const isConnected = this.#state === 'connected'
     if (this.#version !== 5) {
       const returnCode = RETURN_CODES[reason]
-      if (!isConnected && returnCode !== undefined) this.#channel.write(encode({ cmd: 'connack', sessionPresent: false, returnCode }, 4))
+      if (!isConnected && returnCode !== undefined)
+        this.#channel.write(encode({ cmd: 'connack', sessionPresent: false, returnCode }, 4))
       return
     }
     // Each of the two packets allows only some of the reason codes.
@@ -438,7 +471,9 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
       ? { badUserNameOrPassword: 'notAuthorized', serverUnavailable: 'serverBusy' }
       : { sessionTakenOver: 'serverBusy', serverShuttingDown: 'serverUnavailable' }
     const reasonCode = Reason[substitutes[reason] ?? reason]
-    const packet = isConnected ? ({ cmd: 'disconnect', reasonCode } as const) : ({ cmd: 'connack', sessionPresent: false, reasonCode } as const)
+    const packet = isConnected
+      ? ({ cmd: 'disconnect', reasonCode } as const)
+      : ({ cmd: 'connack', sessionPresent: false, reasonCode } as const)
     const explained = encode({ ...packet, properties: { reasonString } }, 5)
     this.#channel.write(explained.length <= this.#packetBytesMax ? explained : encode(packet, 5))
   }
@@ -477,8 +512,10 @@ function messageOf(
   userProperties: UserProperties | undefined,
 ): MqttMessage {
   const { responseTopic } = properties
-  if (!isTopicName(topic)) throw new ProtocolError('topicNameInvalid', 'a topic name must not be empty or contain + or #')
-  if (responseTopic !== undefined && !isTopicName(responseTopic)) throw violation('the Response Topic is not a valid topic name')
+  if (!isTopicName(topic))
+    throw new ProtocolError('topicNameInvalid', 'a topic name must not be empty or contain + or #')
+  if (responseTopic !== undefined && !isTopicName(responseTopic))
+    throw violation('the Response Topic is not a valid topic name')
   return {
     topic,
     payload: typeof payload === 'string' ? Buffer.from(payload) : payload,

@@ -57,7 +57,12 @@ export class MqttGateway implements ProtocolGateway {
     const warnings = new RateLimitedLogger(deps)
     const brokerName = options.mqttBrokerName || options.brokerName
     const context = { principal: { username: '' }, session: this.#session }
-    const link = new BrokerLink({ broker: () => cluster.broker(brokerName), context, clock, patienceMs: 2 * options.mqttNodeTimeoutMs })
+    const link = new BrokerLink({
+      broker: () => cluster.broker(brokerName),
+      context,
+      clock,
+      patienceMs: 2 * options.mqttNodeTimeoutMs,
+    })
     const onError = (error: Error): void => warnings.warn({ reason: error.message }, 'cannot read MQTT messages')
     const flush = oncePerTurn(clock, () => {
       for (const channel of this.#unflushed.splice(0, FLUSHES_PER_TURN)) channel.flush()
@@ -72,7 +77,9 @@ export class MqttGateway implements ProtocolGateway {
       warnings,
       options,
       upgrade: () =>
-        (this.#upgrade ??= import('./websocket.ts').then(({ webSocketUpgrade }) => webSocketUpgrade(2 * options.maxMessageSize))),
+        (this.#upgrade ??= import('./websocket.ts').then(({ webSocketUpgrade }) =>
+          webSocketUpgrade(2 * options.maxMessageSize),
+        )),
       schedule: (channel) => {
         this.#unflushed.push(channel)
         flush()
@@ -142,9 +149,11 @@ export class MqttGateway implements ProtocolGateway {
     const peer = plainHost(socket.remoteAddress)
     const { connectionsMax } = this.#deps
     // Closed connections that wait for the broker use memory too.
-    const hasCapacity = this.#limiter.hasCapacity(peer, connectionsMax, pending) && this.#connections.size < 2 * connectionsMax
+    const hasCapacity =
+      this.#limiter.hasCapacity(peer, connectionsMax, pending) && this.#connections.size < 2 * connectionsMax
     if (!this.#isClosing && hasCapacity) return true
-    if (!this.#isClosing) this.#shared.warnings.warn({ peer, connectionsMax }, 'MQTT connection rejected: too many connections')
+    if (!this.#isClosing)
+      this.#shared.warnings.warn({ peer, connectionsMax }, 'MQTT connection rejected: too many connections')
     count(this.#shared.stats.closed, 'tooManyConnections')
     socket.on('error', () => undefined).destroy()
     return false
@@ -210,7 +219,9 @@ export class MqttGateway implements ProtocolGateway {
 
   #dispatch({ evicted, assignments }: MqttEvents): void {
     for (const token of evicted)
-      this.#connections.get(token)?.fail(new ProtocolError('sessionTakenOver', 'the session is no longer held by this connection'))
+      this.#connections
+        .get(token)
+        ?.fail(new ProtocolError('sessionTakenOver', 'the session is no longer held by this connection'))
     for (const [token, list] of assignments) this.#connections.get(token)?.assign(list)
   }
 

@@ -13,10 +13,12 @@ export class MqttStats {
   readonly closed = new Map<string, number>()
 }
 
-export const count = (counts: Map<string, number>, reason: string): void => void counts.set(reason, (counts.get(reason) ?? 0) + 1)
+export const count = (counts: Map<string, number>, reason: string): void =>
+  void counts.set(reason, (counts.get(reason) ?? 0) + 1)
 
 const byQos = (counts: readonly number[]) => counts.map((value, qos) => ({ labels: { qos: String(qos) }, value }))
-const byReason = (counts: ReadonlyMap<string, number>) => Array.from(counts, ([reason, value]) => ({ labels: { reason }, value }))
+const byReason = (counts: ReadonlyMap<string, number>) =>
+  Array.from(counts, ([reason, value]) => ({ labels: { reason }, value }))
 
 const family = <Samples>(name: string, help: string, samples: (stats: MqttStats) => Samples) =>
   ({ name: `raftmq_mqtt_${name}`, type: name.endsWith('_total') ? 'counter' : 'gauge', help, samples }) as const
@@ -26,7 +28,13 @@ export const mqttFamilies = [
   family('buffer_bytes', 'Memory in use of mqttMaxBufferBytes', ({ inputBytes }) => [{ value: inputBytes }]),
   family('messages_received_total', 'Accepted PUBLISH packets from clients', ({ received }) => byQos(received)),
   family('messages_sent_total', 'PUBLISH packets sent to clients', ({ sent }) => byQos(sent)),
-  family('messages_discarded_total', 'Messages not sent because they expired, were deleted or exceed the limit of the client', ({ discarded }) => [{ value: discarded }]),
+  family(
+    'messages_discarded_total',
+    'Messages not sent because they expired, were deleted or exceed the limit of the client',
+    ({ discarded }) => [{ value: discarded }],
+  ),
   family('rejections_total', 'Publishes and subscriptions that were refused', ({ rejected }) => byReason(rejected)),
-  family('disconnects_total', 'Connections that were refused or have ended, by reason', ({ closed }) => byReason(closed)),
+  family('disconnects_total', 'Connections that were refused or have ended, by reason', ({ closed }) =>
+    byReason(closed),
+  ),
 ] as const

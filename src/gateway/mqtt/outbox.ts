@@ -2,7 +2,13 @@
  * The messages to one client (MQTT 5 §4.3, §4.4, §4.9). If its session outlives the connection, each step of a QoS 1 or 2
  * delivery is stored before the packet is sent, so that any node can resume it with the same packet id.
  */
-import type { MqttAssignment, MqttDelivery, MqttSessionState, MqttSubscription, Qos } from '../../broker/api/mqtt-shapes.ts'
+import type {
+  MqttAssignment,
+  MqttDelivery,
+  MqttSessionState,
+  MqttSubscription,
+  Qos,
+} from '../../broker/api/mqtt-shapes.ts'
 import { MqttRecord } from '../../broker/mqtt/records.ts'
 import { isShared } from '../../broker/mqtt/topics.ts'
 import { type Clock, nextTurn } from '../../lib/clock.ts'
@@ -141,7 +147,8 @@ export class Outbox implements Subscriber {
     const existed = this.unsubscribe(filter)
     this.#route(subscription, end)
     if (isShared(filter) || retainHandling === 2 || (retainHandling === 1 && existed)) return
-    if (++this.#queries > QUERIES_MAX) throw new ProtocolError('quotaExceeded', 'too many subscriptions wait for retained messages')
+    if (++this.#queries > QUERIES_MAX)
+      throw new ProtocolError('quotaExceeded', 'too many subscriptions wait for retained messages')
     this.#queue.push({ source: 'query', subscription, from: 0, to: existed ? end : from })
   }
 
@@ -154,7 +161,11 @@ export class Outbox implements Subscriber {
   }
 
   /** Overlapping subscriptions yield one message, with the highest QoS and all identifiers (§3.3.4). */
-  offer({ queueOffset, clientId }: MqttRecord, message: OutgoingMessage, subscriptions: readonly MqttSubscription[]): void {
+  offer(
+    { queueOffset, clientId }: MqttRecord,
+    message: OutgoingMessage,
+    subscriptions: readonly MqttSubscription[],
+  ): void {
     let qos: Qos | undefined
     let retain = false
     const ids: number[] = []
@@ -186,7 +197,8 @@ export class Outbox implements Subscriber {
     const delivery = this.#inflight.get(packetId)
     const release = (): void => channel.write(encodeAcknowledgement('pubrel', packetId))
     if (delivery === undefined) return cmd === 'pubrec' && !isRefused ? release() : undefined
-    if ((cmd === 'puback') !== (delivery.qos === 1)) throw violation(`${cmd.toUpperCase()} for a QoS ${delivery.qos} message`)
+    if ((cmd === 'puback') !== (delivery.qos === 1))
+      throw violation(`${cmd.toUpperCase()} for a QoS ${delivery.qos} message`)
     if (cmd === 'pubrec' && !isRefused) {
       this.#inflight.set(packetId, { isReceived: true, ...delivery })
       // After PUBREL the client forgets the packet id, and would take a repeated PUBLISH for a new message.
@@ -211,7 +223,8 @@ export class Outbox implements Subscriber {
     }
     if (count > 0) this.#queue.splice(0, count)
     const [head] = this.#queue
-    if (head !== undefined && !this.#isLoading && (head.source === 'query' || head.message === undefined)) void this.#load(head)
+    if (head !== undefined && !this.#isLoading && (head.source === 'query' || head.message === undefined))
+      void this.#load(head)
     // Waiting for half of the queue to drain makes the reads of a slow subscriber larger.
     if (this.#queueBytes <= QUEUE_BYTES_MAX / 2) feed.follow(this)
   }
@@ -318,7 +331,11 @@ export class Outbox implements Subscriber {
     const { queueOffsets, hasMore } = await this.#deps.link.call('mqttListRetained', { filter, from, to })
     const ids = idsOf(subscription)
     const items = queueOffsets.map(
-      (queueOffset): Item => ({ source: 'retained', delivery: { packetId: 0, queueOffset, qos, retain: true, ids }, message: undefined }),
+      (queueOffset): Item => ({
+        source: 'retained',
+        delivery: { packetId: 0, queueOffset, qos, retain: true, ids },
+        message: undefined,
+      }),
     )
     if (!hasMore) this.#queries--
     this.#queue.splice(0, 1, ...items, ...(hasMore ? [{ ...query, from: (queueOffsets.at(-1) ?? to) + 1 }] : []))
@@ -329,7 +346,9 @@ export class Outbox implements Subscriber {
     const items = this.#queue
       .slice(0, FETCH_COUNT)
       .filter((item): item is Item => item.source !== 'query' && item.message === undefined)
-    const { records } = await link.call('mqttFetch', { queueOffsets: items.map(({ delivery }) => delivery.queueOffset) })
+    const { records } = await link.call('mqttFetch', {
+      queueOffsets: items.map(({ delivery }) => delivery.queueOffset),
+    })
     let bytes = 0
     for (const [at, item] of items.slice(0, records.length).entries()) {
       // Compressed records may be much larger now.

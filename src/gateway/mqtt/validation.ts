@@ -7,21 +7,49 @@ import { malformed, ProtocolError, violation } from './protocol-error.ts'
 
 export type UserProperties = (readonly [name: string, value: string])[]
 
-type PropertyType = 'flag' | 'positive16' | 'uint16' | 'positive32' | 'uint32' | 'positiveVariable' | 'string' | 'binary'
+type PropertyType =
+  | 'flag'
+  | 'positive16'
+  | 'uint16'
+  | 'positive32'
+  | 'uint32'
+  | 'positiveVariable'
+  | 'string'
+  | 'binary'
 type Allowed = Readonly<Record<number, PropertyType>>
 
 export const USER_PROPERTY = 0x26
 const MESSAGE: Allowed = { 0x01: 'flag', 0x02: 'uint32', 0x03: 'string', 0x08: 'string', 0x09: 'binary' }
 const PUBLISH: Allowed = { ...MESSAGE, 0x23: 'uint16' }
 const WILL: Allowed = { ...MESSAGE, 0x18: 'uint32' }
-const CONNECT: Allowed = { 0x11: 'uint32', 0x15: 'string', 0x16: 'binary', 0x17: 'flag', 0x19: 'flag', 0x21: 'positive16', 0x22: 'uint16', 0x27: 'positive32' }
+const CONNECT: Allowed = {
+  0x11: 'uint32',
+  0x15: 'string',
+  0x16: 'binary',
+  0x17: 'flag',
+  0x19: 'flag',
+  0x21: 'positive16',
+  0x22: 'uint16',
+  0x27: 'positive32',
+}
 const ACKNOWLEDGEMENT: Allowed = { 0x1f: 'string' }
 const SUBSCRIBE: Allowed = { 0x0b: 'positiveVariable' }
 const DISCONNECT: Allowed = { 0x11: 'uint32', 0x1c: 'string', 0x1f: 'string' }
 /** Bounds the time that one packet takes to process. */
 const LIST_LENGTH_MAX = 4_096
 
-export const PacketType = { connect: 1, publish: 3, puback: 4, pubrec: 5, pubrel: 6, pubcomp: 7, subscribe: 8, unsubscribe: 10, pingreq: 12, disconnect: 14 } as const
+export const PacketType = {
+  connect: 1,
+  publish: 3,
+  puback: 4,
+  pubrec: 5,
+  pubrel: 6,
+  pubcomp: 7,
+  subscribe: 8,
+  unsubscribe: 10,
+  pingreq: 12,
+  disconnect: 14,
+} as const
 
 class Scanner {
   readonly #frame: Buffer
@@ -115,7 +143,8 @@ export function versionOf(frame: Buffer): number {
 export function validate(frame: Buffer, version: number): UserProperties | undefined {
   const scanner = new Scanner(frame)
   const first = frame[0] ?? 0
-  const properties = (allowed: Allowed): UserProperties | undefined => (version === 5 ? scanner.properties(allowed) : undefined)
+  const properties = (allowed: Allowed): UserProperties | undefined =>
+    version === 5 ? scanner.properties(allowed) : undefined
   const optionalReason = (allowed: Allowed): void => {
     if (version === 5 && !scanner.isAtEnd) scanner.uint(1)
     if (!scanner.isAtEnd) properties(allowed)

@@ -15,7 +15,9 @@ export async function webSocketUpgrade(messageBytesMax: number): Promise<Upgrade
     handleProtocols: (offered) => ['mqtt', 'mqttv3.1'].find((name) => offered.has(name)) ?? false,
   })
   const server = createServer((_request, response) => {
-    response.writeHead(426, { upgrade: 'websocket', connection: 'close' }).end('This port serves MQTT over WebSocket.\n')
+    response
+      .writeHead(426, { upgrade: 'websocket', connection: 'close' })
+      .end('This port serves MQTT over WebSocket.\n')
   }).on('upgrade', (request, socket, head) => {
     webSockets.handleUpgrade(request, socket, head, (webSocket) => waiting.get(socket)?.(webSocket))
   })

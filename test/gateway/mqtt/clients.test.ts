@@ -21,7 +21,8 @@ let address: string
 let port: string
 
 beforeAll(async () => {
-  const warn = (fields: object, message: string): void => void (message.includes('unexpectedly') && unexpected.push(fields))
+  const warn = (fields: object, message: string): void =>
+    void (message.includes('unexpectedly') && unexpected.push(fields))
   cluster = await startMqttCluster({ nodes: 1, log: { ...silentLog, warn } })
   clients = new Clients(addressesOf(cluster))
   address = cluster.mqtt ?? ''
@@ -32,8 +33,17 @@ afterAll(async () => {
   await cluster.close()
 })
 
-test.each([['mqtt', 4], ['mqtts', 5], ['ws', 5], ['wss', 4]] as const)('serves MQTT.js over %s', async (scheme, protocolVersion) => {
-  const client = await connectAsync(`${scheme}://${address}/mqtt`, { protocolVersion, rejectUnauthorized: false, connectTimeout: 60_000 })
+test.each([
+  ['mqtt', 4],
+  ['mqtts', 5],
+  ['ws', 5],
+  ['wss', 4],
+] as const)('serves MQTT.js over %s', async (scheme, protocolVersion) => {
+  const client = await connectAsync(`${scheme}://${address}/mqtt`, {
+    protocolVersion,
+    rejectUnauthorized: false,
+    connectTimeout: 60_000,
+  })
   try {
     await client.subscribeAsync(scheme, { qos: 2 })
     for (const payload of ['small', 'large'.repeat(100_000)]) {
@@ -46,17 +56,22 @@ test.each([['mqtt', 4], ['mqtts', 5], ['ws', 5], ['wss', 4]] as const)('serves M
   }
 })
 
-test.skipIf(!hasMosquittoClients).each(['mqttv311', 'mqttv5'])('serves mosquitto_pub and mosquitto_sub with %s', async (version) => {
-  const common = ['-h', '127.0.0.1', '-p', port, '-V', version, '-t', `cli/${version}`, '-q', '2']
-  const session = [...common, '-c', '-i', `cli-${version}`]
-  await run('mosquitto_sub', [...session, '-E'])
-  for (const payload of ['one', 'two']) await run('mosquitto_pub', [...common, '-m', payload])
-  expect((await run('mosquitto_sub', [...session, '-C', '2'])).stdout).toBe('one\ntwo\n')
-})
+test.skipIf(!hasMosquittoClients).each(['mqttv311', 'mqttv5'])(
+  'serves mosquitto_pub and mosquitto_sub with %s',
+  async (version) => {
+    const common = ['-h', '127.0.0.1', '-p', port, '-V', version, '-t', `cli/${version}`, '-q', '2']
+    const session = [...common, '-c', '-i', `cli-${version}`]
+    await run('mosquitto_sub', [...session, '-E'])
+    for (const payload of ['one', 'two']) await run('mosquitto_pub', [...common, '-m', payload])
+    expect((await run('mosquitto_sub', [...session, '-C', '2'])).stdout).toBe('one\ntwo\n')
+  },
+)
 
 test.skipIf(PYTHON === undefined)('serves Eclipse Paho', async () => {
   const { stdout } = await run(PYTHON ?? '', [fileURLToPath(new URL('paho-client.py', import.meta.url)), port])
-  const expected = ['tcp 4', 'tcp 5', 'websockets 5'].flatMap((setup) => [0, 1, 2].map((qos) => `${setup} q${qos} hello`))
+  const expected = ['tcp 4', 'tcp 5', 'websockets 5'].flatMap((setup) =>
+    [0, 1, 2].map((qos) => `${setup} q${qos} hello`),
+  )
   expect(stdout.trim().split('\n')).toEqual(expected)
 })
 
@@ -64,8 +79,13 @@ test('lists its connections', async () => {
   await (await clients.connect({ clientId: 'listed' })).subscribe('a/+')
   const remoting = new RemotingClient({ clock: systemClock, log: silentLog })
   const request = { code: RaftmqCode.LIST_CONNECTIONS, header: { search: 'listed' } }
-  const { body } = await remoting.invoke(cluster.nodes[0]?.address ?? '', request, 60_000).finally(() => remoting.close())
-  expect(JSON.parse(String(body))).toMatchObject({ total: 1, connections: [{ protocol: 'MQTT 5', detail: 'clean session; 0 in flight; a/+' }] })
+  const { body } = await remoting
+    .invoke(cluster.nodes[0]?.address ?? '', request, 60_000)
+    .finally(() => remoting.close())
+  expect(JSON.parse(String(body))).toMatchObject({
+    total: 1,
+    connections: [{ protocol: 'MQTT 5', detail: 'clean session; 0 in flight; a/+' }],
+  })
 })
 
 test('survives mutated packets without affecting another client', async () => {
@@ -79,16 +99,40 @@ test('survives mutated packets without affecting another client', async () => {
     const attackers = Array.from({ length: 20 }, (_, at) => {
       const protocolVersion = at % 2 === 0 ? 5 : 4
       const packets: Packet[] = [
-        { cmd: 'connect', protocolVersion, clientId: `f${at % 15}`, clean: at % 3 === 0, will: { ...message, properties }, username: 'u', properties: { sessionExpiryInterval: 1, receiveMaximum: 3 } },
-        { cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: 'f/#', qos: 2 }, { topic: '$share/g/f/+', qos: 1 }], properties: { subscriptionIdentifier: 3 } },
+        {
+          cmd: 'connect',
+          protocolVersion,
+          clientId: `f${at % 15}`,
+          clean: at % 3 === 0,
+          will: { ...message, properties },
+          username: 'u',
+          properties: { sessionExpiryInterval: 1, receiveMaximum: 3 },
+        },
+        {
+          cmd: 'subscribe',
+          messageId: 1,
+          subscriptions: [
+            { topic: 'f/#', qos: 2 },
+            { topic: '$share/g/f/+', qos: 1 },
+          ],
+          properties: { subscriptionIdentifier: 3 },
+        },
         { cmd: 'publish', ...message, messageId: 2, dup: false, properties: { ...properties, topicAlias: 1 } },
-        ...(['pubrel', 'pubrec', 'pubcomp', 'puback'] as const).map((cmd) => ({ cmd, messageId: random.integer(1, 3) })),
+        ...(['pubrel', 'pubrec', 'pubcomp', 'puback'] as const).map((cmd) => ({
+          cmd,
+          messageId: random.integer(1, 3),
+        })),
         { cmd: 'unsubscribe', messageId: 3, unsubscriptions: ['f/#'] },
         { cmd: 'disconnect', reasonCode: 4, properties: { sessionExpiryInterval: 1 } },
       ]
-      const upgrade = 'GET / HTTP/1.1\r\nHost: a\r\nUpgrade: websocket\r\nConnection: Upgrade\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n'
-      const bytes = Buffer.concat([Buffer.from(at === 0 ? upgrade : ''), ...packets.map((packet) => mqttPacket.generate(packet, { protocolVersion }))])
-      for (let edits = random.integer(0, 3); edits > 0; edits--) bytes[random.integer(0, bytes.length - 1)] = random.integer(0, 255)
+      const upgrade =
+        'GET / HTTP/1.1\r\nHost: a\r\nUpgrade: websocket\r\nConnection: Upgrade\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n'
+      const bytes = Buffer.concat([
+        Buffer.from(at === 0 ? upgrade : ''),
+        ...packets.map((packet) => mqttPacket.generate(packet, { protocolVersion })),
+      ])
+      for (let edits = random.integer(0, 3); edits > 0; edits--)
+        bytes[random.integer(0, bytes.length - 1)] = random.integer(0, 255)
       const { socket, closed } = clients.open()
       socket.removeAllListeners('data').resume()
       const cut = random.integer(0, bytes.length)

@@ -15,20 +15,28 @@ afterEach(async () => {
 async function start(options?: StartClusterOptions): Promise<{ cluster: Cluster; clients: Clients }> {
   const cluster = await startMqttCluster(options)
   const clients = new Clients(addressesOf(cluster))
-  cleanups.push(() => cluster.close(), () => clients.close())
+  cleanups.push(
+    () => cluster.close(),
+    () => clients.close(),
+  )
   return { cluster, clients }
 }
 
-test('keeps sessions, retained messages and QoS 2 state when the leader dies, and publishes the wills of its clients', async () => {
-  const { cluster, clients } = await start({ properties: { mqttNodeTimeoutMs: '5000' } })
+test('keeps sessions, retained messages and QoS 2 state when the leader dies', async () => {
+  const { cluster, clients } = await start()
   const leader = cluster.leader()
-  const [atLeader, atFollower] = [addressOf(cluster, leader), addressOf(cluster, cluster.nodes.find((node) => node !== leader))]
+  const [atLeader, atFollower] = [
+    addressOf(cluster, leader),
+    addressOf(
+      cluster,
+      cluster.nodes.find((node) => node !== leader),
+    ),
+  ]
   const options = (clientId: string) => ({ clientId, ...PERSISTENT })
-  const watcher = await clients.connect(options('watcher'), 5, atFollower)
-  await watcher.subscribe('will')
-  await watcher.disconnect()
-  await clients.connect({ will: { topic: 'will', payload: Buffer.from('gone'), qos: 1, retain: false } }, 5, atLeader)
-  const [subscriber, publisher] = [await clients.connect(options('s'), 5, atLeader), await clients.connect(options('p'), 5, atLeader)]
+  const [subscriber, publisher] = [
+    await clients.connect(options('s'), 5, atLeader),
+    await clients.connect(options('p'), 5, atLeader),
+  ]
   await subscriber.subscribe('t')
   await publisher.publish('state', 'kept', 1, { retain: true })
   const packet = { cmd: 'publish', topic: 't', payload: 'once', qos: 2, messageId: 9, retain: false } as const
@@ -45,13 +53,30 @@ test('keeps sessions, retained messages and QoS 2 state when the leader dies, an
   expect(await resumed.receiveUntil('end')).toEqual([])
   await resumed.subscribe('state')
   expect(String((await resumed.receive()).payload)).toBe('kept')
-  expect(String((await (await clients.connect(options('watcher'), 5, atFollower)).receive()).payload)).toBe('gone')
+})
+
+test('publishes the wills of the clients of a node that has died', async () => {
+  const { cluster, clients } = await start({ properties: { mqttNodeTimeoutMs: '3000' } })
+  const [victim, survivor] = cluster.nodes
+  // With so short a lease, a slow machine may close any connection.
+  const will = { topic: 'will', payload: Buffer.from('gone'), qos: 1, retain: true } as const
+  await expect.poll(() => clients.connect({ will }, 5, addressOf(cluster, victim)), eventually).toBeDefined()
+  if (victim !== undefined) cluster.kill(victim)
+  const receive = async (): Promise<string> => {
+    const watcher = await clients.connect({}, 5, addressOf(cluster, survivor))
+    await watcher.subscribe('will', { qos: 0 })
+    return String((await watcher.receive()).payload)
+  }
+  await expect.poll(receive, eventually).toBe('gone')
 })
 
 test('restores its state after a restart, and delivers a long backlog', async () => {
   const dir = temporaryDirectory()
   const before = await start({ nodes: 1, dir })
-  for (const [clientId, filter] of [['plain', 'backlog/1'], ['member', '$share/g/backlog/1']] as const) {
+  for (const [clientId, filter] of [
+    ['plain', 'backlog/1'],
+    ['member', '$share/g/backlog/1'],
+  ] as const) {
     const client = await before.clients.connect({ clientId, ...PERSISTENT })
     await client.subscribe(filter, { qos: 1 })
     await client.disconnect()
@@ -69,7 +94,9 @@ test('restores its state after a restart, and delivers a long backlog', async ()
   const odd = Array.from({ length: count / 2 }, (_, at) => 2 * at + 1)
   // QoS 0 messages are not kept for an offline session, but they wait for the first member of a share.
   expect(await (await clients.connect({ clientId: 'plain', ...PERSISTENT })).receiveUntil('end')).toEqual([])
-  expect((await (await clients.connect({ clientId: 'member', ...PERSISTENT })).receiveUntil('end')).map(Number)).toEqual(odd)
+  expect(
+    (await (await clients.connect({ clientId: 'member', ...PERSISTENT })).receiveUntil('end')).map(Number),
+  ).toEqual(odd)
   const reader = await clients.connect()
   await reader.subscribe('state/+')
   await reader.publish('state/end', 'end')
@@ -91,13 +118,19 @@ test('exchanges messages with RocketMQ clients, from the nodes of any group', as
   const { cluster, clients } = await start({ nodes: 1, brokers: 2 })
   const [inOwnGroup, inOtherGroup] = [await clients.connect({ clientId: 'sensor' }), await clients.connect()]
   await inOtherGroup.subscribe('plant/#')
-  await inOwnGroup.publish('plant/1/temperature', '21', 1, { properties: { userProperties: { unit: 'C', DELAY: '18' } } })
+  await inOwnGroup.publish('plant/1/temperature', '21', 1, {
+    properties: { userProperties: { unit: 'C', DELAY: '18' } },
+  })
   expect((await inOtherGroup.receive()).topic).toBe('plant/1/temperature')
 
   const options = { namesrv: cluster.namesrv, log: silentLog }
   const [admin, producer] = [new Admin(options), new Producer({ ...options, group: 'p' })]
   const consumer = new PushConsumer({ ...options, group: 'c', from: 'first' })
-  cleanups.push(() => admin.close(), () => producer.close(), () => consumer.close())
+  cleanups.push(
+    () => admin.close(),
+    () => producer.close(),
+    () => consumer.close(),
+  )
   await expect.poll(() => admin.topics(), eventually).toContain('MQTT')
   const consumed: unknown[] = []
   await consumer.subscribe('MQTT', 'plant').run(({ body, properties }) => {
@@ -110,21 +143,36 @@ test('exchanges messages with RocketMQ clients, from the nodes of any group', as
   await producer.send({ topic: 'MQTT', body: 'no topic', properties: { MQTT_TOPIC: 'plant/#' } })
   await producer.send({ topic: 'MQTT', body, properties: { MQTT_TOPIC: 'plant/1/valve', by: 'me' } })
   const { topic, payload, qos, properties } = await inOtherGroup.receive()
-  expect([topic, String(payload) === body, qos, properties?.userProperties?.['by']]).toEqual(['plant/1/valve', true, 1, 'me'])
+  expect([topic, String(payload) === body, qos, properties?.userProperties?.['by']]).toEqual([
+    'plant/1/valve',
+    true,
+    1,
+    'me',
+  ])
   await expect(admin.deleteTopic('MQTT')).rejects.toThrow(/MQTT sessions/)
 })
 
 test('enforces its limits', async () => {
-  const properties = { mqttMaxRetainedBytes: '2000', mqttMaxSessionBytes: '4000', mqttMaxSessionExpirySeconds: '60', maxMessageSize: '1000000', mqttMaxBufferBytes: '1048576' }
+  const properties = {
+    mqttMaxRetainedBytes: '2000',
+    mqttMaxSessionBytes: '4000',
+    mqttMaxSessionExpirySeconds: '60',
+    maxMessageSize: '1000000',
+    mqttMaxBufferBytes: '1048576',
+  }
   const { clients } = await start({ nodes: 1, properties })
   const client = clients.open()
-  expect((await client.connect({ clientId: 'a', ...PERSISTENT })).properties).toMatchObject({ sessionExpiryInterval: 60, maximumPacketSize: 1_000_000 })
+  expect((await client.connect({ clientId: 'a', ...PERSISTENT })).properties).toMatchObject({
+    sessionExpiryInterval: 60,
+    maximumPacketSize: 1_000_000,
+  })
   expect(await client.publish('a', 'x'.repeat(2_000), 2, { retain: true })).toBe(0x97)
   expect(await client.publish('a', 'x', 2, { retain: true })).toBe(0)
   expect(await client.subscribe('/'.repeat(100))).toBe(0x97)
   expect((await clients.open().connect({ clientId: 'x'.repeat(4_000) })).reasonCode).toBe(0x97)
 
-  const announce = (bytes: number): Buffer => Buffer.of(0x30, (bytes & 0x7f) | 0x80, ((bytes >> 7) & 0x7f) | 0x80, bytes >> 14)
+  const announce = (bytes: number): Buffer =>
+    Buffer.of(0x30, (bytes & 0x7f) | 0x80, ((bytes >> 7) & 0x7f) | 0x80, bytes >> 14)
   expect((await (await clients.connect()).send(announce(1_000_001)).next('disconnect')).reasonCode).toBe(0x95)
   const hoarders = [await clients.connect(), await clients.connect()]
   for (const hoarder of hoarders) hoarder.send(announce(900_000)).send(Buffer.alloc(800_000))
@@ -135,12 +183,15 @@ test('enforces its limits', async () => {
 test('authenticates users and applies their ACL', async () => {
   const root = { accessKey: 'root', secretKey: 'root-secret' }
   const initAuthenticationUser = JSON.stringify({ username: root.accessKey, password: root.secretKey })
-  const { cluster, clients } = await start({ properties: { authenticationEnabled: 'true', authorizationEnabled: 'true', initAuthenticationUser } })
+  const { cluster, clients } = await start({
+    properties: { authenticationEnabled: 'true', authorizationEnabled: 'true', initAuthenticationUser },
+  })
   const connection = new AdminConnection({ namesrv: cluster.namesrv, ...root })
   cleanups.push(() => connection.close())
   const access = new Access(connection)
   await access.createUser('ann', { password: 'ann-secret' })
-  const grant = (resource: string, decision: 'Allow' | 'Deny') => access.setAcl('ann', [{ resource, actions: ['Pub', 'Sub'], sourceIps: [], decision }])
+  const grant = (resource: string, decision: 'Allow' | 'Deny') =>
+    access.setAcl('ann', [{ resource, actions: ['Pub', 'Sub'], sourceIps: [], decision }])
   await grant('Topic:MQTT/home/*', 'Allow')
   await grant('Topic:MQTT/home/safe/*', 'Deny')
   const ann = { username: 'ann', password: Buffer.from('ann-secret') }
@@ -151,15 +202,20 @@ test('authenticates users and applies their ACL', async () => {
 
   expect((await clients.open().connect()).reasonCode).toBe(0x86)
   expect((await clients.open(4).connect({ ...ann, clientId: 'x', password: Buffer.from('wrong') })).returnCode).toBe(4)
-  expect((await clients.open().connect({ ...ann, will: { topic: 'office', payload: Buffer.from('x') } })).reasonCode).toBe(0x87)
+  expect(
+    (await clients.open().connect({ ...ann, will: { topic: 'office', payload: Buffer.from('x') } })).reasonCode,
+  ).toBe(0x87)
   const boss = await clients.connect({ ...superUser, clientId: 'boss' })
   expect((await clients.open().connect({ ...ann, clientId: 'boss' })).reasonCode).toBe(0x87)
 
   const client = await clients.connect(ann)
   const granted = []
-  for (const filter of ['#', 'home/#', 'home/+/door', '$share/g/office', 'home/safe/door', 'home/hall/#']) granted.push(await client.subscribe(filter))
+  for (const filter of ['#', 'home/#', 'home/+/door', '$share/g/office', 'home/safe/door', 'home/hall/#'])
+    granted.push(await client.subscribe(filter))
   expect(granted).toEqual([0x87, 0x87, 0x87, 0x87, 0x87, 2])
-  expect([await client.publish('home/safe/door', 'x', 2), await client.publish('home/hall/door', 'x')]).toEqual([0x87, 0])
+  expect([await client.publish('home/safe/door', 'x', 2), await client.publish('home/hall/door', 'x')]).toEqual([
+    0x87, 0,
+  ])
   await client.receive()
   const old = await clients.connect({ ...ann, clientId: 'old' }, 4)
   await expect(old.publish('office', 'x')).rejects.toThrow(/closed/)

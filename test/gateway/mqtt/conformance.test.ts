@@ -9,8 +9,15 @@ import type { ConnectOptions, RawMqttClient } from '../../../testkit/mqtt-client
 import { addressesOf, Clients, MOSQUITTO, PERSISTENT, startMosquitto, startMqttCluster } from './harness.ts'
 
 const hex = (text: string): Buffer => Buffer.from(text.replaceAll(' ', ''), 'hex')
-const summary = ({ topic, payload, qos, retain }: IPublishPacket): string => `${topic} ${String(payload)} q${qos}${retain ? ' retained' : ''}`
-const willOf = (topic: string, rest: Partial<ConnectOptions['will']> = {}) => ({ topic, payload: Buffer.from('gone'), qos: 1 as const, retain: false, ...rest })
+const summary = ({ topic, payload, qos, retain }: IPublishPacket): string =>
+  `${topic} ${String(payload)} q${qos}${retain ? ' retained' : ''}`
+const willOf = (topic: string, rest: Partial<ConnectOptions['will']> = {}) => ({
+  topic,
+  payload: Buffer.from('gone'),
+  qos: 1 as const,
+  retain: false,
+  ...rest,
+})
 
 for (const server of ['RaftMQ', 'Mosquitto']) {
   const isOurs = server === 'RaftMQ'
@@ -32,18 +39,21 @@ for (const server of ['RaftMQ', 'Mosquitto']) {
       return client
     }
 
-    test.for([3, 4, 5] as const)('delivers at the lower QoS of publish and subscription (level %i)', async (version, { expect }) => {
-      const publisher = await clients.connect({ clientId: `qos-p${version}` }, version)
-      for (const granted of [0, 1, 2] as const) {
-        const topic = `qos/${version}/${granted}`
-        const client = await clients.connect({ clientId: `qos-${version}-${granted}` }, version)
-        expect(await client.subscribe(topic, { qos: granted })).toBe(granted)
-        for (const qos of [0, 1, 2] as const) {
-          await publisher.publish(topic, `m${qos}`, qos)
-          expect(summary(await client.receive())).toBe(`${topic} m${qos} q${Math.min(qos, granted)}`)
+    test.for([3, 4, 5] as const)(
+      'delivers at the lower QoS of publish and subscription (level %i)',
+      async (version, { expect }) => {
+        const publisher = await clients.connect({ clientId: `qos-p${version}` }, version)
+        for (const granted of [0, 1, 2] as const) {
+          const topic = `qos/${version}/${granted}`
+          const client = await clients.connect({ clientId: `qos-${version}-${granted}` }, version)
+          expect(await client.subscribe(topic, { qos: granted })).toBe(granted)
+          for (const qos of [0, 1, 2] as const) {
+            await publisher.publish(topic, `m${qos}`, qos)
+            expect(summary(await client.receive())).toBe(`${topic} m${qos} q${Math.min(qos, granted)}`)
+          }
         }
-      }
-    })
+      },
+    )
 
     test.for([
       ['w1/#', ['w1', 'w1/', 'w1/a/b'], ['w11', '/w1']],
@@ -72,18 +82,34 @@ for (const server of ['RaftMQ', 'Mosquitto']) {
       const [client, publisher] = [await subscriber('order', { qos: 1 }), await clients.connect()]
       const payloads = Array.from({ length: 900 }, (_, at) => String(at).padEnd(600))
       for (const payload of [...payloads, 'end'])
-        publisher.send({ cmd: 'publish', topic: 'order', payload, qos: 1, messageId: publisher.packetId(), retain: false, dup: false })
+        publisher.send({
+          cmd: 'publish',
+          topic: 'order',
+          payload,
+          qos: 1,
+          messageId: publisher.packetId(),
+          retain: false,
+          dup: false,
+        })
       for (let id = 1; id <= 901; id++) expect((await publisher.next('puback')).messageId).toBe(id)
       expect(await client.receiveUntil('end')).toEqual(payloads)
     })
 
     test('stores, replaces and deletes retained messages', async ({ expect }) => {
       const publisher = await clients.connect()
-      for (const [topic, payload] of [['r/a', '1'], ['r/a', '2'], ['r/b', '3'], ['r/b', '']] as const)
+      for (const [topic, payload] of [
+        ['r/a', '1'],
+        ['r/a', '2'],
+        ['r/b', '3'],
+        ['r/b', ''],
+      ] as const)
         await publisher.publish(topic, payload, 1, { retain: true })
       const client = await subscriber('r/#')
       await publisher.publish('r/c', '4', 1, { retain: true })
-      expect([summary(await client.receive()), summary(await client.receive())]).toEqual(['r/a 2 q1 retained', 'r/c 4 q1'])
+      expect([summary(await client.receive()), summary(await client.receive())]).toEqual([
+        'r/a 2 q1 retained',
+        'r/c 4 q1',
+      ])
     })
 
     test('honors Retain Handling and Retain As Published', async ({ expect }) => {
@@ -115,7 +141,13 @@ for (const server of ['RaftMQ', 'Mosquitto']) {
 
     test('forwards message properties, and user properties in order', async ({ expect }) => {
       const [client, publisher] = [await subscriber('pr'), await clients.connect()]
-      const properties = { payloadFormatIndicator: true, contentType: 'text/plain', responseTopic: 'a/b', correlationData: Buffer.of(0, 1, 2), userProperties: { DELAY: '3', k: ['1', '2'] } }
+      const properties = {
+        payloadFormatIndicator: true,
+        contentType: 'text/plain',
+        responseTopic: 'a/b',
+        correlationData: Buffer.of(0, 1, 2),
+        userProperties: { DELAY: '3', k: ['1', '2'] },
+      }
       await publisher.publish('pr', 'x', 1, { properties })
       expect((await client.receive()).properties).toEqual(properties)
       // b=1, a=, b=2
@@ -131,24 +163,36 @@ for (const server of ['RaftMQ', 'Mosquitto']) {
       expect([(await client.receive()).topic, (await client.receive()).topic]).toEqual(['alias', 'alias'])
     })
 
-    test.for([4, 5] as const)('resumes a session with its backlog and its packet ids (level %i)', async (version, { expect }) => {
-      const [topic, options] = [`session/${version}`, { clientId: `session-${version}`, ...PERSISTENT }]
-      const [first, publisher] = [await clients.connect(options, version), await clients.connect()]
-      await first.subscribe(topic)
-      for (const [payload, qos] of [['done', 1], ['open', 1], ['received', 2]] as const) await publisher.publish(topic, payload, qos)
-      await first.receive()
-      const [open, received] = [await first.next('publish'), await first.next('publish')]
-      await first.send({ cmd: 'pubrec', messageId: received.messageId ?? 0 }).next('pubrel')
-      await first.disconnect()
-      await publisher.publish(topic, 'at most once', 0)
-      await publisher.publish(topic, 'offline', 1)
-      const second = clients.open(version)
-      expect((await second.connect(options)).sessionPresent).toBe(true)
-      expect(await second.next('publish')).toMatchObject({ messageId: open.messageId, dup: true, payload: open.payload })
-      expect((await second.next('pubrel')).messageId).toBe(received.messageId)
-      expect(summary(await second.receive())).toBe(`${topic} offline q1`)
-      expect((await clients.open(version).connect({ clientId: options.clientId })).sessionPresent).toBe(false)
-    })
+    test.for([4, 5] as const)(
+      'resumes a session with its backlog and its packet ids (level %i)',
+      async (version, { expect }) => {
+        const [topic, options] = [`session/${version}`, { clientId: `session-${version}`, ...PERSISTENT }]
+        const [first, publisher] = [await clients.connect(options, version), await clients.connect()]
+        await first.subscribe(topic)
+        for (const [payload, qos] of [
+          ['done', 1],
+          ['open', 1],
+          ['received', 2],
+        ] as const)
+          await publisher.publish(topic, payload, qos)
+        await first.receive()
+        const [open, received] = [await first.next('publish'), await first.next('publish')]
+        await first.send({ cmd: 'pubrec', messageId: received.messageId ?? 0 }).next('pubrel')
+        await first.disconnect()
+        await publisher.publish(topic, 'at most once', 0)
+        await publisher.publish(topic, 'offline', 1)
+        const second = clients.open(version)
+        expect((await second.connect(options)).sessionPresent).toBe(true)
+        expect(await second.next('publish')).toMatchObject({
+          messageId: open.messageId,
+          dup: true,
+          payload: open.payload,
+        })
+        expect((await second.next('pubrel')).messageId).toBe(received.messageId)
+        expect(summary(await second.receive())).toBe(`${topic} offline q1`)
+        expect((await clients.open(version).connect({ clientId: options.clientId })).sessionPresent).toBe(false)
+      },
+    )
 
     test('stores a QoS 2 publish once if it is repeated after a reconnect', async ({ expect }) => {
       const client = await subscriber('once')
@@ -199,7 +243,11 @@ for (const server of ['RaftMQ', 'Mosquitto']) {
 
     test('delays a will, and cancels it if the session resumes', async ({ expect }) => {
       const watcher = await subscriber('delay/#')
-      const options = (clientId: string, willDelayInterval: number) => ({ clientId, ...PERSISTENT, will: willOf(`delay/${clientId}`, { properties: { willDelayInterval } }) })
+      const options = (clientId: string, willDelayInterval: number) => ({
+        clientId,
+        ...PERSISTENT,
+        will: willOf(`delay/${clientId}`, { properties: { willDelayInterval } }),
+      })
       ;(await clients.connect(options('back', 600))).socket.destroy()
       await clients.connect({ clientId: 'back', ...PERSISTENT })
       ;(await clients.connect(options('away', 1))).socket.destroy()
@@ -240,11 +288,19 @@ for (const server of ['RaftMQ', 'Mosquitto']) {
 
     test('gives each message of a shared subscription to one member', async ({ expect }) => {
       const publisher = await clients.connect()
-      await publisher.publish('jobs/old', 'retained', 1, { retain: true })
-      const members = [await subscriber('$share/a/jobs/#'), await subscriber('$share/a/jobs/#'), await subscriber('$share/b/jobs/#')]
+      // Mosquitto 2.0 sends retained messages to a shared subscription, contrary to §4.8.2.
+      if (isOurs) await publisher.publish('jobs/old', 'retained', 1, { retain: true })
+      const members = [
+        await subscriber('$share/a/jobs/#'),
+        await subscriber('$share/a/jobs/#'),
+        await subscriber('$share/b/jobs/#'),
+      ]
       const payloads = Array.from({ length: 20 }, (_, at) => `job${at + 10}`)
       for (const payload of payloads) await publisher.publish('jobs/new', payload)
-      const received = (): string[][] => members.map(({ unread }) => unread.flatMap((packet) => (packet.cmd === 'publish' ? String(packet.payload) : [])))
+      const received = (): string[][] =>
+        members.map(({ unread }) =>
+          unread.flatMap((packet) => (packet.cmd === 'publish' ? String(packet.payload) : [])),
+        )
       await expect.poll(() => received().flat().length, { timeout: 60_000 }).toBe(40)
       const [first = [], second = [], other] = received()
       expect([first.length, [...first, ...second].sort(), other]).toEqual([10, payloads, payloads])
@@ -252,7 +308,11 @@ for (const server of ['RaftMQ', 'Mosquitto']) {
 
     test('accepts packets that follow CONNECT at once, and assigns a client id', async ({ expect }) => {
       const watcher = await subscriber('eager')
-      const packets = [{ cmd: 'connect', clientId: 'eager' }, { cmd: 'publish', topic: 'eager', payload: 'x', qos: 0, retain: false, dup: false }, { cmd: 'disconnect' }] as const
+      const packets = [
+        { cmd: 'connect', clientId: 'eager' },
+        { cmd: 'publish', topic: 'eager', payload: 'x', qos: 0, retain: false, dup: false },
+        { cmd: 'disconnect' },
+      ] as const
       clients.open(4).send(Buffer.concat(packets.map((packet) => mqttPacket.generate(packet))))
       await watcher.receive()
       expect((await clients.open().connect()).properties?.assignedClientIdentifier).toMatch(/./)
@@ -268,7 +328,9 @@ for (const server of ['RaftMQ', 'Mosquitto']) {
     })
 
     test('refuses enhanced authentication', async ({ expect }) => {
-      expect((await clients.open().connect({ properties: { authenticationMethod: 'SCRAM-SHA-1' } })).reasonCode).toBe(0x8c)
+      expect((await clients.open().connect({ properties: { authenticationMethod: 'SCRAM-SHA-1' } })).reasonCode).toBe(
+        0x8c,
+      )
     })
 
     test.for([

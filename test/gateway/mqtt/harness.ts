@@ -30,7 +30,10 @@ export class Clients {
     this.#addresses = addresses
   }
 
-  open(version: 3 | 4 | 5 = 5, address = this.#addresses[this.#all.length % this.#addresses.length] ?? ''): RawMqttClient {
+  open(
+    version: 3 | 4 | 5 = 5,
+    address = this.#addresses[this.#all.length % this.#addresses.length] ?? '',
+  ): RawMqttClient {
     const client = new RawMqttClient(address, version)
     this.#all.push(client)
     return client
@@ -49,9 +52,13 @@ export class Clients {
 }
 
 /** `node scripts/mosquitto.mjs` installs these tools. */
-export const MOSQUITTO = ['mosquitto', '/usr/sbin/mosquitto'].find((path) => spawnSync(path, ['-h']).error === undefined)
+export const MOSQUITTO = ['mosquitto', '/usr/sbin/mosquitto'].find(
+  (path) => spawnSync(path, ['-h']).error === undefined,
+)
 export const hasMosquittoClients = spawnSync('mosquitto_pub', ['--help']).error === undefined
-export const PYTHON = ['/usr/bin/python3', 'python3'].find((path) => spawnSync(path, ['-c', 'import paho.mqtt']).status === 0)
+export const PYTHON = ['/usr/bin/python3', 'python3'].find(
+  (path) => spawnSync(path, ['-c', 'import paho.mqtt']).status === 0,
+)
 
 export async function startMosquitto(): Promise<{ readonly address: string; close(): Promise<void> }> {
   const dir = mkdtempSync(join(tmpdir(), 'mosquitto-'))
@@ -63,7 +70,10 @@ export async function startMosquitto(): Promise<{ readonly address: string; clos
   for (let isUp = false; !isUp; await sleep(20)) {
     if (child.exitCode !== null) throw new Error(`mosquitto exited with code ${child.exitCode}`)
     const client = new RawMqttClient(address)
-    isUp = await client.connect().then(() => true, () => false)
+    isUp = await client.connect().then(
+      () => true,
+      () => false,
+    )
     client.socket.destroy()
   }
   return {

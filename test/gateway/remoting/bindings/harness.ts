@@ -234,7 +234,11 @@ export function createHarness(
     more: { 'raftmq.nodeId': 'n0' },
   }
   const authThrottle = new AuthThrottle({ clock, log: silentLog })
-  const authorizer = new Authorizer({ ...access, authThrottle, options: { ...options, brokerClusterName: identity.clusterName } })
+  const authorizer = new Authorizer({
+    ...access,
+    authThrottle,
+    options: { ...options, brokerClusterName: identity.clusterName },
+  })
   const broker = new LocalBroker({
     timerIndex,
     authorizer,
