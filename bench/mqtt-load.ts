@@ -53,6 +53,13 @@ export async function connectSession(address: string, clientId: string): Promise
   throw new Error(`${clientId} could not connect to ${address}`)
 }
 
+/** The packets of one read are answered in one write. */
+const send = ({ socket }: RawMqttClient, packet: Buffer): void => {
+  if (socket.writableCorked === 0) process.nextTick(() => socket.uncork())
+  if (socket.writableCorked === 0) socket.cork()
+  socket.write(packet)
+}
+
 /** Messages per second. */
 export async function runMqttLoad(
   addresses: readonly string[],
@@ -64,12 +71,6 @@ export async function runMqttLoad(
     const client = await connectSession(addresses[at % addresses.length] ?? '', clientId)
     clients.push(client)
     return client
-  }
-  /** The packets of one read are answered in one write. */
-  const send = ({ socket }: RawMqttClient, packet: Buffer): void => {
-    if (socket.writableCorked === 0) process.nextTick(() => socket.uncork())
-    if (socket.writableCorked === 0) socket.cork()
-    socket.write(packet)
   }
   try {
     const starts: (() => void)[] = []

@@ -17,7 +17,11 @@ const nats =
     const mqtt = (node: number): string =>
       `mqtt { listen: "${addresses[node]}", stream_replicas: 3, consumer_replicas: 3 }`
     const running = await startNats({ dir: mkdtempSync(join(dir, 'nats-')), children }, syncInterval, mqtt)
-    await use(addresses).finally(() => running.close())
+    try {
+      await use(addresses)
+    } finally {
+      await running.close()
+    }
   }
 
 const servers: Readonly<Record<string, Server>> = {

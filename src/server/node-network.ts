@@ -3,11 +3,11 @@
  * a recovering node can forward requests.
  */
 import type { BrokerOptions } from '../broker/config/options.ts'
-import { unreservedFiles } from './protocol-gateways.ts'
+import { remotingConnectionsMax } from './protocol-gateways.ts'
 import type { BrokerParts } from './running-broker.ts'
 import { either, isCount, isString, literal, struct } from '../lib/guards.ts'
 import { RemotingClient } from '../remoting/client.ts'
-import { maxConnectionsFor, CONNECTIONS_MAX, RemotingServer } from '../remoting/server.ts'
+import { CONNECTIONS_MAX, RemotingServer } from '../remoting/server.ts'
 import { listenForHealthChecks } from '../net/health-server.ts'
 import { type Listener, nodeSockets } from '../net/sockets.ts'
 import { ServingHealth } from '../broker/cluster/serving-health.ts'
@@ -132,7 +132,7 @@ export class NodeNetwork {
       log,
     })
     const { openFilesMax } = deps.parts
-    const connectionsMax = maxConnectionsFor(unreservedFiles(options, openFilesMax))
+    const connectionsMax = remotingConnectionsMax(options, openFilesMax)
     if (connectionsMax < CONNECTIONS_MAX)
       log.warn(
         { openFilesMax, clients: connectionsMax },

@@ -41,12 +41,18 @@ const protocols: readonly Protocol[] = [
 ]
 
 /** The open file limit less the descriptors of protocols that have their own share. */
-export function unreservedFiles(options: BrokerOptions, openFilesMax = Infinity): number {
+function unreservedFiles(options: BrokerOptions, openFilesMax = Infinity): number {
   const enabled = protocols.filter(({ isEnabled }) => isEnabled(options))
   return enabled.reduce(
     (left, { connectionsMax }) => left - (connectionsMax?.(options, openFilesMax) ?? 0),
     openFilesMax,
   )
+}
+
+/** The connection limit of the remoting port. If descriptors are reserved, it leaves half of the rest to other protocols. */
+export function remotingConnectionsMax(options: BrokerOptions, openFilesMax = Infinity): number {
+  const files = unreservedFiles(options, openFilesMax)
+  return Math.min(maxConnectionsFor(files), files < openFilesMax ? Math.floor(descriptorShare(files) / 2) : Infinity)
 }
 
 export class ProtocolGateways {
@@ -59,7 +65,7 @@ export class ProtocolGateways {
     // All ports draw on the same file descriptors.
     const files = unreservedFiles(options, openFilesMax)
     const sharing = enabled.filter(({ connectionsMax }) => connectionsMax === undefined).length
-    const share = Math.floor(descriptorShare(files - maxConnectionsFor(files)) / sharing)
+    const share = Math.floor(descriptorShare(files - remotingConnectionsMax(options, openFilesMax)) / sharing)
     const host = options.bindAddress
     for (const protocol of enabled) {
       const connectionsMax = protocol.connectionsMax?.(options, openFilesMax) ?? share

@@ -4,6 +4,7 @@
  * poll with the full state.
  */
 import type { Clock } from '../../lib/clock.ts'
+import { deferred } from '../../lib/deferred.ts'
 import type { MqttEvents } from '../api/mqtt-shapes.ts'
 import type { MqttTable, Owner } from './table.ts'
 
@@ -90,8 +91,7 @@ export class GatewayRegistry {
     if (gateway?.receipt === undefined || gateway.silentMs > RESPONSIVE_MS) return Promise.resolve()
     const running = this.#evictions.get(owner)
     if (running !== undefined) return running.done
-    let resolve = (): void => {}
-    const done = new Promise<void>((resolved) => (resolve = resolved))
+    const { promise: done, resolve } = deferred<void>()
     const end = (): void => {
       timer.cancel()
       this.#evictions.delete(owner)

@@ -3,6 +3,7 @@ import { type BrokerApi, callAsync } from '../../broker/api/broker-api.ts'
 import type { RequestContext } from '../../broker/api/context.ts'
 import type { MqttAction, MqttRejection } from '../../broker/api/mqtt-shapes.ts'
 import type { OperationName, RequestOf, ResultOf } from '../../broker/api/operations.ts'
+import { brokerError } from '../../broker/common/errors.ts'
 import { type Clock, sleep } from '../../lib/clock.ts'
 import { errorCode, toError } from '../../lib/errors.ts'
 
@@ -38,12 +39,13 @@ export class BrokerLink {
     const { broker, clock, patienceMs } = this.#deps
     const deadlineMs = clock.monotonicMs() + patienceMs
     for (;;) {
+      if (this.#deps.context.session.closed) throw brokerError('BROKER_NOT_LEADER', 'this node is stopping')
       try {
         return await callAsync(broker(), operation, context, request)
       } catch (error) {
         if (!RETRIABLE.has(errorCode(error)) || clock.monotonicMs() > deadlineMs) throw error
         await sleep(clock, RETRY_MS)
-        if (this.#deps.context.session.closed || isWanted?.() === false) throw error
+        if (isWanted?.() === false) throw error
       }
     }
   }

@@ -284,7 +284,12 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
         this.#release = { discardsWill: (packet.reasonCode ?? 0) === 0, expirySeconds }
         return this.#end('clientDisconnected')
       }
-      default:
+      case 'auth':
+      case 'connack':
+      case 'connect':
+      case 'pingresp':
+      case 'suback':
+      case 'unsuback':
         throw violation(`unexpected ${packet.cmd.toUpperCase()} packet`)
     }
   }

@@ -20,9 +20,10 @@ let clients: Clients
 let address: string
 let port: string
 
+const warn = (fields: object, message: string): void =>
+  void (message.includes('unexpectedly') && unexpected.push(fields))
+
 beforeAll(async () => {
-  const warn = (fields: object, message: string): void =>
-    void (message.includes('unexpectedly') && unexpected.push(fields))
   cluster = await startMqttCluster({ nodes: 1, log: { ...silentLog, warn } })
   clients = new Clients(addressesOf(cluster))
   address = cluster.mqtt ?? ''

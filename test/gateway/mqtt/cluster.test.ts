@@ -9,7 +9,7 @@ import { addressesOf, addressOf, Clients, eventually, PERSISTENT, startMqttClust
 
 const cleanups: (() => unknown)[] = []
 afterEach(async () => {
-  for (const cleanup of cleanups.splice(0).reverse()) await cleanup()
+  for (const cleanup of cleanups.splice(0).toReversed()) await cleanup()
 })
 
 async function start(options?: StartClusterOptions): Promise<{ cluster: Cluster; clients: Clients }> {
@@ -22,6 +22,8 @@ async function start(options?: StartClusterOptions): Promise<{ cluster: Cluster;
   return { cluster, clients }
 }
 
+const persistent = (clientId: string) => ({ clientId, ...PERSISTENT })
+
 test('keeps sessions, retained messages and QoS 2 state when the leader dies', async () => {
   const { cluster, clients } = await start()
   const leader = cluster.leader()
@@ -32,10 +34,9 @@ test('keeps sessions, retained messages and QoS 2 state when the leader dies', a
       cluster.nodes.find((node) => node !== leader),
     ),
   ]
-  const options = (clientId: string) => ({ clientId, ...PERSISTENT })
   const [subscriber, publisher] = [
-    await clients.connect(options('s'), 5, atLeader),
-    await clients.connect(options('p'), 5, atLeader),
+    await clients.connect(persistent('s'), 5, atLeader),
+    await clients.connect(persistent('p'), 5, atLeader),
   ]
   await subscriber.subscribe('t')
   await publisher.publish('state', 'kept', 1, { retain: true })
@@ -45,10 +46,10 @@ test('keeps sessions, retained messages and QoS 2 state when the leader dies', a
   if (leader !== undefined) cluster.kill(leader)
   await cluster.ready()
 
-  const again = await clients.connect(options('p'), 5, atFollower)
+  const again = await clients.connect(persistent('p'), 5, atFollower)
   await again.send({ ...packet, dup: true }).next('pubrec')
   await again.publish('t', 'end')
-  const resumed = await clients.connect(options('s'), 5, atFollower)
+  const resumed = await clients.connect(persistent('s'), 5, atFollower)
   expect(await resumed.receive()).toMatchObject({ messageId, dup: true })
   expect(await resumed.receiveUntil('end')).toEqual([])
   await resumed.subscribe('state')
@@ -152,6 +153,9 @@ test('exchanges messages with RocketMQ clients, from the nodes of any group', as
   await expect(admin.deleteTopic('MQTT')).rejects.toThrow(/MQTT sessions/)
 })
 
+const announce = (bytes: number): Buffer =>
+  Buffer.of(0x30, (bytes & 0x7f) | 0x80, ((bytes >> 7) & 0x7f) | 0x80, bytes >> 14)
+
 test('enforces its limits', async () => {
   const properties = {
     mqttMaxRetainedBytes: '2000',
@@ -171,8 +175,6 @@ test('enforces its limits', async () => {
   expect(await client.subscribe('/'.repeat(100))).toBe(0x97)
   expect((await clients.open().connect({ clientId: 'x'.repeat(4_000) })).reasonCode).toBe(0x97)
 
-  const announce = (bytes: number): Buffer =>
-    Buffer.of(0x30, (bytes & 0x7f) | 0x80, ((bytes >> 7) & 0x7f) | 0x80, bytes >> 14)
   expect((await (await clients.connect()).send(announce(1_000_001)).next('disconnect')).reasonCode).toBe(0x95)
   const hoarders = [await clients.connect(), await clients.connect()]
   for (const hoarder of hoarders) hoarder.send(announce(900_000)).send(Buffer.alloc(800_000))

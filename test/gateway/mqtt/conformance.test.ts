@@ -19,6 +19,12 @@ const willOf = (topic: string, rest: Partial<ConnectOptions['will']> = {}) => ({
   ...rest,
 })
 
+const withDelayedWill = (clientId: string, willDelayInterval: number) => ({
+  clientId,
+  ...PERSISTENT,
+  will: willOf(`delay/${clientId}`, { properties: { willDelayInterval } }),
+})
+
 for (const server of ['RaftMQ', 'Mosquitto']) {
   const isOurs = server === 'RaftMQ'
   describe.skipIf(!isOurs && MOSQUITTO === undefined)(server, { concurrent: true }, () => {
@@ -243,14 +249,9 @@ for (const server of ['RaftMQ', 'Mosquitto']) {
 
     test('delays a will, and cancels it if the session resumes', async ({ expect }) => {
       const watcher = await subscriber('delay/#')
-      const options = (clientId: string, willDelayInterval: number) => ({
-        clientId,
-        ...PERSISTENT,
-        will: willOf(`delay/${clientId}`, { properties: { willDelayInterval } }),
-      })
-      ;(await clients.connect(options('back', 600))).socket.destroy()
+      ;(await clients.connect(withDelayedWill('back', 600))).socket.destroy()
       await clients.connect({ clientId: 'back', ...PERSISTENT })
-      ;(await clients.connect(options('away', 1))).socket.destroy()
+      ;(await clients.connect(withDelayedWill('away', 1))).socket.destroy()
       expect((await watcher.receive()).topic).toBe('delay/away')
     })
 
