@@ -9,7 +9,15 @@ import { FilteredMessages } from './script-filters.ts'
 import { Ordered } from './ordered.ts'
 import { Transactions } from './transactions.ts'
 
-export type FeatureName = 'delayed' | 'transactions' | 'pops' | 'retries' | 'ordered' | 'filters' | 'mqttQos1' | 'mqttQos2'
+export type FeatureName =
+  | 'delayed'
+  | 'transactions'
+  | 'pops'
+  | 'retries'
+  | 'ordered'
+  | 'filters'
+  | 'mqttQos1'
+  | 'mqttQos2'
 
 export interface FeatureKind {
   readonly create: (deps: FeatureDeps) => Feature

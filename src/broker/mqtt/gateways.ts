@@ -91,16 +91,16 @@ export class GatewayRegistry {
     if (gateway?.receipt === undefined || gateway.silentMs > RESPONSIVE_MS) return Promise.resolve()
     const running = this.#evictions.get(owner)
     if (running !== undefined) return running.done
-    const { promise: done, resolve } = deferred<void>()
+    const eviction = deferred<void>()
     const end = (): void => {
       timer.cancel()
       this.#evictions.delete(owner)
-      resolve()
+      eviction.resolve()
     }
     const timer = this.#deps.clock.after(EVICTION_WAIT_MS, end)
-    this.#evictions.set(owner, { done, end })
+    this.#evictions.set(owner, { done: eviction.promise, end })
     this.#notify(owner, 'evicted')
-    return done
+    return eviction.promise
   }
 
   /** Returns the gateways that hold sessions and have timed out. */
