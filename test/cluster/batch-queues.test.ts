@@ -60,6 +60,11 @@ async function setUp(options: Parameters<typeof startCluster>[0], deduplicationW
 
 const batchOf = (...ids: readonly string[]): Buffer =>
   encodeBatch(ids.map((id) => ({ flag: 0, body: Buffer.from(id), properties: `UNIQ_KEY\u0001${id}\u0002` })))
+const single = (sysFlag: number, count = 2) => ({
+  m: 'false',
+  f: String(sysFlag),
+  i: `INNER_NUM\u0001${count}\u0002`,
+})
 
 test('filters, retries, POP, gRPC and queries work on single messages of a batch', async () => {
   const { cluster, connection, admin, messages } = await setUp({ nodes: 1, grpc: true })
@@ -108,11 +113,6 @@ test('filters, retries, POP, gRPC and queries work on single messages of a batch
 
 test('accepts compressed and client-built inner batches, and rejects malformed ones', async () => {
   const { admin, stored, send } = await setUp({ nodes: 1 })
-  const single = (sysFlag: number, count = 2) => ({
-    m: 'false',
-    f: String(sysFlag),
-    i: `INNER_NUM\u0001${count}\u0002`,
-  })
   const zlib = compressionSysFlag('zlib')
   expect(await send(batchOf('a', 'b'))).toMatchObject({ code: 0, batchUniqId: 'BATCH', offsets: { length: 1 } })
   expect(await send(compressBody(batchOf('c', 'd'), 'zlib'), { f: String(zlib) })).toMatchObject({ queueOffset: '2' })
@@ -161,5 +161,8 @@ test('batches and their deduplication survive a failover and a restart of the gr
   await cluster.ready()
   expect(await sendAll()).toEqual(originals)
   await sendUntilStored(batchOf('g', 'h'))
-  await vi.waitFor(async () => expect(await stored()).toEqual([...'abcdefgh'].map((id, at) => `${at} ${id}`)), PATIENT)
+  await vi.waitFor(
+    async () => expect(await stored()).toEqual('abcdefgh'.split('').map((id, at) => `${at} ${id}`)),
+    PATIENT,
+  )
 })

@@ -164,13 +164,13 @@ export class ConsumeQueueReader implements UnitReader {
     const until = Math.min(await this.#offsetFrom(queue, end), this.#derivedEnd())
     const units = Buffer.alloc(Math.max(0, end - first) * UNIT_BYTES)
     let firstTimestampMs = 0
+    const restore = (position: number, { offset, size, tagsCode }: QueueUnit, timestampMs: number): void => {
+      if (position < first || position >= end) return
+      if (position === first) firstTimestampMs = timestampMs
+      writeUnit(units, (position - first) * UNIT_BYTES, offset, size, tagsCode, unitSalt(queue.number, position))
+    }
     await scanFramesFrom(this.#log, from, (frame) => {
       if (frameOffset(frame, 0) >= until) return false
-      const restore = (position: number, { offset, size, tagsCode }: QueueUnit, timestampMs: number): void => {
-        if (position < first || position >= end) return
-        if (position === first) firstTimestampMs = timestampMs
-        writeUnit(units, (position - first) * UNIT_BYTES, offset, size, tagsCode, unitSalt(queue.number, position))
-      }
       for (const lost of lostMessages(frame)) {
         if (lost.queueId === queue.queueId && lost.topic === queue.topic)
           restore(lost.queueOffset, lost, frameTimestampMs(frame, 0))

@@ -5,6 +5,7 @@ import { type Scenario, until } from '../support/scenario.ts'
 import { createTopic } from '../support/topics.ts'
 
 const COUNT = 6
+const distinct = (lines: readonly string[]): string[] => [...new Set(lines)].sort()
 
 export const batchQueues: readonly Scenario[] = [
   {
@@ -19,7 +20,6 @@ export const batchQueues: readonly Scenario[] = [
       assert.deepEqual([msgId.includes(','), offsetMsgId.includes(','), queueOffset], [false, false, 0])
 
       const expected = Array.from({ length: COUNT }, (_, n) => `${n} b-${n} ${n % 2 === 0 ? 'even' : 'odd'}`)
-      const distinct = (lines: readonly string[]): string[] => [...new Set(lines)].sort()
       const received = (id: string): string[] =>
         distinct(driver.received(id).map((message) => `${message.queueOffset} ${message.body} ${message.tags}`))
       await driver.call('push', { id: 'all', group: context.name('c-batched'), topic })

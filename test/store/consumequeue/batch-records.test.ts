@@ -17,6 +17,7 @@ import { type MessageSpec, SMALL, StoreHarness } from './store-harness.ts'
 
 const LONG_TOPIC = 't'.repeat(200)
 const ALL_TIME = { maxCount: 64, beginMs: 0, endMs: Number.MAX_SAFE_INTEGER }
+const accept = (record: Buffer): boolean => recordQueueOffset(record, 0) % 3 !== 0
 
 function fill(harness: StoreHarness, entries: number): void {
   const { random } = harness
@@ -57,7 +58,6 @@ test('a pull starts at any message, and respects its filter and limits', async (
   harness.sendBatches(batch, batch.slice(0, 1), batch)
   const records = harness.modelQueue('a', 0).messages.map(({ record }) => record)
   const size = present(records[0], 'a record').length
-  const accept = (record: Buffer): boolean => recordQueueOffset(record, 0) % 3 !== 0
   for (let queueOffset = 0; queueOffset < records.length; queueOffset++) {
     const request = { topic: 'a', queueId: 0, queueOffset, maxCount: 5, maxBytes: 1e6 }
     const pulled = async (changes = {}): Promise<Buffer> =>

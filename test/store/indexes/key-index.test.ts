@@ -1,7 +1,7 @@
 import { fc, test } from '@fast-check/vitest'
 import { describe, expect } from 'vitest'
 import { BufferPool } from '../../../src/lib/buffer-pool.ts'
-import { recordLength, writeRecord } from '../../../src/message/record-writer.ts'
+import { FRAME_HEADER_BYTES } from '../../../src/message/entry-frame.ts'
 import { javaHashCode } from '../../../src/message/tags-code.ts'
 import { KeyIndex } from '../../../src/store/indexes/key-index.ts'
 import { BLOCK_ENTRIES, spreadHash } from '../../../src/store/indexes/key-index-block.ts'
@@ -11,6 +11,7 @@ import { EMPTY_CLOCK_HISTORY, Timeline } from '../../../src/store/common/clock-s
 import { PageFiles } from '../../../src/store/pages/page-files.ts'
 import { draft } from '../../message/drafts.ts'
 import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
+import { MemoryLog } from '../consumequeue/memory-log.ts'
 import { StoreHarness } from '../consumequeue/store-harness.ts'
 
 async function open(disk: FaultyFileSystem, parts?: Buffer[]): Promise<KeyIndex> {
@@ -100,12 +101,15 @@ describe('the key index', () => {
     const index = await open(new FaultyFileSystem())
     const properties = Buffer.from('KEYS\u0001k\u0002')
     const sent = draft({ topic: 'a', queueId: 0, body: Buffer.alloc(6 * 2 ** 20), properties })
-    const record = Buffer.alloc(recordLength(sent))
-    writeRecord(sent, record, 0, { queueOffset: 0, offset: 0, storeTimestampMs: 5 })
-    for (const offset of [0, 1, 2]) index.add(javaHashCode('a#k'), offset, 5)
+    const log = new MemoryLog()
+    log.timestampMs = 5
+    for (const queueOffset of [0, 1, 2]) {
+      index.add(javaHashCode('a#k'), log.endOffset + FRAME_HEADER_BYTES, 5)
+      log.append([sent], [queueOffset])
+    }
     const query = { topic: 'a', key: 'k', maxCount: 64, beginMs: 0, endMs: Infinity }
     const timeline = new Timeline(EMPTY_CLOCK_HISTORY, { nowMs: 5, appliedMs: 5, queryMs: 0 })
-    expect((await findByKey(query, index, timeline, () => Promise.resolve(record))).records).toHaveLength(2)
+    expect((await findByKey(query, index, timeline, (offset) => log.frameAt(offset))).records).toHaveLength(2)
   })
 
   test.prop([fc.integer(), fc.integer()])('the hash mixer is injective', (a, b) => {
