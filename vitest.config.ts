@@ -5,7 +5,7 @@ import { defineConfig } from 'vitest/config'
 const integration = [
   'test/{bench,chaos,cli,cluster,docs,examples,nestjs,sim,tools}/**/*.test.ts',
   'test/**/*crash*.test.ts',
-  'test/gateway/{contract,grpc,mqtt}/**/*.test.ts',
+  'test/gateway/{amqp,contract,grpc,mqtt}/**/*.test.ts',
   'test/scripts.test.ts',
 ]
 const interop = 'test/interop/**'

@@ -22,6 +22,7 @@ const guides = [
     NestJS: '/docs/client/nestjs',
     'gRPC clients': '/docs/client/grpc',
     MQTT: '/docs/client/mqtt',
+    'JMS and AMQP': '/docs/client/jms',
     'Priority messages': '/docs/client/priority',
     'Script filters': '/docs/client/script-filters',
     Examples: '/examples/README',

@@ -20,6 +20,7 @@ import { type OffsetHandlersDeps, offsetHandlers } from './consume/offsets.ts'
 import { type PullDeps, pullHandlers } from './consume/pull.ts'
 import { type SendBackDeps, sendBackHandlers } from './consume/send-back.ts'
 import type { MqttHandlers } from './mqtt/mqtt-services.ts'
+import { type DestinationHandlersDeps, destinationHandlers } from './destinations/handlers.ts'
 import { type AckDeps, ackHandlers } from './pop/ack.ts'
 import { type PopHandlersDeps, popHandlers } from './pop/handlers.ts'
 import { type RecallDeps, recallHandlers } from './produce/recall.ts'
@@ -48,6 +49,7 @@ function handlersOf(
     AssignmentDeps &
     PopHandlersDeps &
     AckDeps &
+    DestinationHandlersDeps &
     SessionHandlersDeps &
     ClientAdminDeps &
     TopicAdminDeps &
@@ -72,6 +74,7 @@ function handlersOf(
     ...assignmentHandlers(deps),
     ...popHandlers(deps),
     ...ackHandlers(deps),
+    ...destinationHandlers(deps),
     ...sessionHandlers(deps),
     ...clientAdminHandlers(deps),
     ...topicAdminHandlers(deps),

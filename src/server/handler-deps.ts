@@ -43,5 +43,6 @@ export function handlerDeps({ tables, clients, schedule, pop }: HandlerServices)
     popHold: pop.popHold,
     proposer: pop.proposer,
     acks: pop.acks,
+    destinations: pop.destinations,
   } satisfies Partial<LocalBrokerDeps>
 }

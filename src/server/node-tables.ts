@@ -7,6 +7,7 @@ import { createSubscriptionGroups, type SubscriptionGroups } from '../broker/met
 import { ConsumerOffsets } from '../broker/metadata/consumer-offsets.ts'
 import { DelayOffsets } from '../broker/schedule/delay-offsets.ts'
 import { SendsTable } from '../broker/deduplication/sends-table.ts'
+import { DestinationsTable } from '../broker/destinations/destinations-table.ts'
 import { GroupMode } from '../broker/metadata/group-mode.ts'
 import { Acls } from '../broker/metadata/acls.ts'
 import { Users } from '../broker/metadata/users.ts'
@@ -36,8 +37,13 @@ export interface NodeTablesDeps {
 export class NodeTables {
   readonly topics: Topics
   readonly groups: SubscriptionGroups
-  readonly offsets = new ConsumerOffsets({
-    onReset: (queue) => this.checkpoints.ordered.onOffsetReset(queue),
+  readonly offsets: ConsumerOffsets = new ConsumerOffsets({
+    onReset: (queue) => {
+      this.checkpoints.ordered.onOffsetReset(queue)
+      const { backlogs } = this.destinations
+      const reset = backlogs.get(queue)
+      if (reset !== undefined) backlogs.forget((other) => other === reset)
+    },
     isKnown: (topic, group) => this.topics.has(topic) && this.groups.has(group),
   })
   readonly delayOffsets = new DelayOffsets()
@@ -58,6 +64,7 @@ export class NodeTables {
     offsetOf: ({ topic, group, queueId }) => this.offsets.get(topic, group, queueId),
     commit: (queue, queueOffset) => this.offsets.move(queue, queueOffset),
   })
+  readonly destinations: DestinationsTable
   readonly locks: QueueLocks
   readonly timers: TimerRemovals
   readonly byName: ReadonlyMap<string, ReplicatedTable>
@@ -75,6 +82,7 @@ export class NodeTables {
         this.sends.windows.forgetTopic(topic)
         this.checkpoints.forget((queue) => queue.topic === topic)
         this.requestModes.forget((name) => name === topic)
+        this.destinations.forgetTopic(topic)
         deps.topicDeleted(topic, this.#applying.index)
       },
     })
@@ -89,9 +97,11 @@ export class NodeTables {
         deps.locks.forgetGroup(group)
         this.forbidden.forgetGroup(group)
         this.scriptFilters.forget(group)
+        this.destinations.forgetGroup(group)
         this.requestModes.forget((_topic, name) => name === group)
       },
     })
+    this.destinations = new DestinationsTable(this)
     const all: readonly ReplicatedTable[] = [
       this.topics,
       this.groups,
@@ -107,6 +117,7 @@ export class NodeTables {
       this.scriptFilters,
       this.checkpoints,
       this.mqtt,
+      this.destinations,
       this.access.users,
       this.access.acls,
       deps.locks,

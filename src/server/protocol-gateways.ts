@@ -38,6 +38,10 @@ const protocols: readonly Protocol[] = [
       }
     },
   },
+  {
+    isEnabled: ({ enableAmqp }) => enableAmqp,
+    load: async (deps) => new (await import('../gateway/amqp/gateway.ts')).AmqpGateway(deps),
+  },
 ]
 
 /** The open file limit less the descriptors of protocols that have their own share. */

@@ -7,6 +7,7 @@ import { families } from '../../src/broker/metrics/broker-metrics.ts'
 import type { ErrorSpec } from '../../src/lib/errors.ts'
 import { documentOptions } from '../../src/lib/options.ts'
 import type { KeyClassification, ServerKeys } from '../../src/lib/server-keys.ts'
+import { amqpFamilies } from '../../src/gateway/amqp/metrics.ts'
 import { grpcFamilies } from '../../src/gateway/grpc/metrics.ts'
 import { mqttFamilies } from '../../src/gateway/mqtt/metrics.ts'
 import { namesrvFamilies } from '../../src/namesrv/metrics.ts'
@@ -146,6 +147,12 @@ test('the metrics page matches the metric definitions', async () => {
     'Broker nodes that serve [MQTT clients](../client/mqtt.md) export these.',
     '',
     ...metricsTable(mqttFamilies),
+    '',
+    '## AMQP metrics',
+    '',
+    'Broker nodes that serve [JMS and AMQP clients](../client/jms.md) export these.',
+    '',
+    ...metricsTable(amqpFamilies),
     '',
     '## Process metrics',
     '',

@@ -17,6 +17,7 @@ export type Release =
   | 'client-4.9'
   | 'grpc-5.2'
   | 'spring-2.3'
+  | 'qpid-jms'
   | 'tools-5.5'
   | 'tools-4.9'
   | 'server-5.5'

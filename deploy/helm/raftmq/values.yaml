@@ -17,6 +17,8 @@ groups:
 broker:
   # The initial members. Changing this later does not change the membership (docs/operations/membership.md).
   replicas: 3
+  # Serves JMS and AMQP 1.0 clients on port 5672 of the group's Service.
+  amqp: false
   config: {}
   storage:
     size: 20Gi

@@ -24,6 +24,17 @@ import { decodeSendParts } from '../../message/send-parts.ts'
 import { replyTopic, SystemTopic } from '../../message/topic-name.ts'
 import { ClientReply } from './context.ts'
 import {
+  Deliveries,
+  LeaseRequest,
+  QueuePosition,
+  secretId,
+  Settlement,
+  SubscriptionDefinition,
+  TakeRequest,
+  TRANSACTION_MESSAGES_MAX,
+  TransactionRequest,
+} from './destination-shapes.ts'
+import {
   MqttAction,
   mqttConnection,
   MqttEvents,
@@ -109,6 +120,8 @@ const tableOrRow =
 const empty = shape({})
 const ofTopic = shape({ topic: isString })
 const ofGroup = shape({ group: isString })
+const ofLease = shape({ lease: secretId })
+const ofTemporary = shape({ lease: secretId, topic: isString })
 const queue = { topic: isString, queueId: int32 }
 const groupQueue = { group: isString, topic: isString, queueId: int32 }
 const page = shape({ name: maybe(isString), from: maybe(int32), count: maybe(int32) })
@@ -420,6 +433,99 @@ const table = {
     placement: 'leader',
     isInternal: true,
     permissions: anyone,
+  }),
+
+  // JMS destinations. The broker names their consumer groups, so only the topic needs a permission.
+
+  /** Creates the topic of a destination if it is missing and auto-creation allows it. */
+  openDestination: operation({
+    request: shape({ topic: isString, toSend: isBoolean }),
+    result: shape({ writeQueueNums: isInteger, hasPriorities: isBoolean }),
+    placement: 'leader',
+    permissions: ({ topic, ...request }) => onTopic(topic, request.toSend ? 'Pub' : 'Sub'),
+  }),
+  /**
+   * Opens the lease that owns a connection's consumers and temporary topics. A client id that is in use fails with
+   * `BROKER_BUSY` until its holder proves to be alive, then with `BROKER_ILLEGAL_OPERATION`.
+   */
+  openLease: operation({ request: LeaseRequest, result: none, placement: 'leader', permissions: anyone }),
+  /** Every operation on a lease that has ended fails with `BROKER_CONSUMER_OFFLINE`. */
+  renewLease: operation({ request: ofLease, result: none, placement: 'leader', permissions: anyone }),
+  closeLease: operation({ request: ofLease, result: none, placement: 'leader', permissions: anyone }),
+  createTemporary: operation({ request: ofTemporary, result: none, placement: 'leader', permissions: named('Sub') }),
+  deleteTemporary: operation({ request: ofTemporary, result: none, placement: 'leader', permissions: anyone }),
+  /** Adds a consumer to a subscription, which is created or replaced if necessary. Conflicts fail as in `openLease`. */
+  openConsumer: operation({
+    request: shape({ lease: secretId, consumer: secretId, definition: SubscriptionDefinition, waitedMs: isInteger }),
+    result: none,
+    placement: 'leader',
+    permissions: ({ definition }) => onTopic(definition.topic, 'Sub'),
+  }),
+  /** `outcome` applies to the messages that the consumer still holds. */
+  closeConsumer: operation({
+    request: shape({ consumer: secretId, outcome: literal('release', 'fail') }),
+    result: none,
+    placement: 'leader',
+    permissions: anyone,
+  }),
+  /** The durable subscription of this name. It requires the permissions of `deleteSubscription`. */
+  findSubscription: operation({
+    request: shape({ name: isString }),
+    result: maybe(SubscriptionDefinition),
+    placement: 'leader',
+    permissions: anyone,
+  }),
+  deleteSubscription: operation({
+    request: shape({ name: isString, topic: isString }),
+    result: none,
+    placement: 'leader',
+    permissions: named('Sub'),
+    audit: (request) => ['durable subscription deleted', request],
+  }),
+  /** Waits up to `waitMs` until a take is worthwhile, and returns whether it is. */
+  awaitDeliveries: operation({
+    request: shape({ consumer: secretId, topic: isString, received: isInteger, waitMs: isInteger }),
+    result: isBoolean,
+    placement: 'leader',
+    permissions: named('Sub'),
+  }),
+  /** Gives messages to a consumer until it settles them or closes. */
+  takeDeliveries: operation({
+    request: TakeRequest,
+    result: Deliveries,
+    placement: 'leader',
+    isUnsafeToRetry: true,
+    permissions: named('Sub'),
+  }),
+  /** Messages that their consumer no longer holds are ignored. */
+  settleDeliveries: operation({
+    request: shape({ settlements: arrayOf(Settlement, TRANSACTION_MESSAGES_MAX) }),
+    result: none,
+    placement: 'leader',
+    permissions: anyone,
+  }),
+  /** Reads a queue without consuming. Pass the returned `positions` to continue. */
+  browseQueue: operation({
+    request: shape({
+      topic: isString,
+      selector: isString,
+      positions: arrayOf(QueuePosition),
+      maxCount: TakeRequest.fields.maxCount,
+    }),
+    result: shape({ ...Deliveries.fields, positions: arrayOf(QueuePosition) }),
+    placement: 'leader',
+    permissions: named('Sub'),
+  }),
+  /**
+   * Stores sends and settles deliveries in one log entry. Repeating it is harmless, but is left to the caller, who must
+   * know that an attempt had an unknown outcome before it reports a later failure as a rollback.
+   */
+  commitTransaction: operation({
+    request: TransactionRequest,
+    result: none,
+    placement: 'leader',
+    isUnsafeToRetry: true,
+    permissions: ({ sends }) => [...new Set(sends.map(({ topic }) => topic))].flatMap(toSend),
   }),
 
   // Sessions

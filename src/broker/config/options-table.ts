@@ -6,6 +6,7 @@ import { boolean, integer, oneOf, optional, string } from '../../lib/options.ts'
 import { accessOptions } from './options-access.ts'
 import { durability } from './options-durability.ts'
 import { defaultRaftConfig } from '../../raft/protocol/config.ts'
+import { amqpOptions } from './options-amqp.ts'
 import { grpcOptions } from './options-grpc.ts'
 import { mqttOptions } from './options-mqtt.ts'
 import { messageOptions } from './options-messages.ts'
@@ -278,5 +279,6 @@ export const brokerOptionTable = {
   }),
   ...grpcOptions,
   ...mqttOptions,
+  ...amqpOptions,
   ...accessOptions,
 } as const

@@ -20,6 +20,7 @@ export const firstVersions: Readonly<Record<string, number>> = {
   acls: 2,
   consumerOffsets: 1,
   delayOffsets: 1,
+  destinations: 4,
   groupForbidden: 2,
   // Pending half messages.
   halves: 2,

@@ -5,6 +5,8 @@ import type { Random } from '../../lib/prng.ts'
 import type { MessageStore } from '../../store/index.ts'
 import type { Proposals } from '../common/ports.ts'
 import type { BrokerOptions } from '../config/options.ts'
+import { DestinationServices } from '../destinations/destination-services.ts'
+import type { DestinationsTable } from '../destinations/destinations-table.ts'
 import type { CorruptMessages } from '../maintenance/corrupt-messages.ts'
 import type { AutoCreate } from '../metadata/auto-create.ts'
 import type { ConsumerOffsets } from '../metadata/consumer-offsets.ts'
@@ -25,6 +27,7 @@ import { PopRevival } from './revival.ts'
 export interface PopServicesDeps {
   readonly tables: {
     readonly checkpoints: PopCheckpoints
+    readonly destinations: DestinationsTable
     readonly offsets: ConsumerOffsets
     readonly topics: Topics
     readonly groups: SubscriptionGroups
@@ -61,6 +64,7 @@ export class PopServices {
   readonly pops: Pops
   readonly proposer: PopProposer
   readonly retention: PopRetention
+  readonly destinations: DestinationServices
   readonly acks = new AcksInFlight()
   readonly #revival: PopRevival
   readonly #blockedQueues: BlockedQueues
@@ -76,10 +80,13 @@ export class PopServices {
     this.retention = new PopRetention({ ...deps, checkpoints })
     const { popHold, proposer } = this
     this.#blockedQueues = new BlockedQueues({ ...deps, ordered: checkpoints.ordered, proposer, popHold })
+    const wake = (topic: string, group: string): void => popHold.wake(topic, group)
+    this.destinations = new DestinationServices({ ...deps, table: deps.tables.destinations, topics, wake })
   }
 
   close(): void {
     this.#revival.close()
+    this.destinations.close()
     this.#blockedQueues.close()
     this.popHold.close()
   }

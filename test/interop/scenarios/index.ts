@@ -13,6 +13,7 @@ import { features } from './features.ts'
 import { go } from './go.ts'
 import { grpcDifferential } from './grpc-differential.ts'
 import { hostLoss } from './host-loss.ts'
+import { jms } from './jms.ts'
 import { kill } from './kill/kill.ts'
 import { orderly } from './kill/orderly.ts'
 import { requestsOverTwoNodes } from './kill/requests.ts'
@@ -74,6 +75,7 @@ export const exclusive: readonly Scenario[] = [
   ...orderedPopFailover,
   ...timedFailover,
   ...slaves,
+  ...jms,
   ...access,
   ...kill,
   ...orderly,

@@ -14,6 +14,11 @@
   "enableDLegerCommitLog" true
   "dLegerPeers" (join ";" $peers)
 }}
+{{- $ports := dict "remoting" 10911 }}
+{{- if $values.amqp }}
+{{- $_ := set $config "enableAmqp" true }}
+{{- $_ := set $ports "amqp" 5672 }}
+{{- end }}
 {{- if $.Values.auth.enabled }}
 {{- $_ := set $config "authenticationEnabled" true }}
 {{- $_ := set $config "authorizationEnabled" true }}

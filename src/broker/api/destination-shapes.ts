@@ -1,0 +1,99 @@
+/** Data shapes of the operations on JMS destinations (`broker/destinations`). */
+import {
+  arrayOf,
+  between,
+  type Guard,
+  type Guarded,
+  isBoolean,
+  isCount,
+  isString,
+  literal,
+  shape,
+} from '../../lib/guards.ts'
+import { bytes, int32, SendRequest } from './shapes.ts'
+
+/** Limits the sends of a transaction, and separately its acknowledgements. */
+export const TRANSACTION_MESSAGES_MAX = 50_000
+/** A transaction is one log entry. */
+export const TRANSACTION_BYTES_MAX = 16 * 1024 * 1024
+
+const text =
+  (maxLength: number): Guard<string> =>
+  (value): value is string =>
+    isString(value) && value.length <= maxLength
+
+/** Names a lease or a consumer. The gateway chooses it at random and never reveals it. */
+export const secretId: Guard<string> = (value): value is string => isString(value) && /^[\w-]{16,64}$/.test(value)
+
+export const LeaseRequest = shape({
+  lease: secretId,
+  /** Only one lease may have it at a time. Empty for none. */
+  clientId: text(1_024),
+  /** Ends the same user's lease with this `clientId`, instead of failing because of it. */
+  replaces: isBoolean,
+  durationMs: between(1_000, 600_000),
+  /** Time since the first attempt. A conflicting lease that was not renewed since then may be about to expire. */
+  waitedMs: isCount,
+})
+export type LeaseRequest = Guarded<typeof LeaseRequest>
+
+export const SubscriptionDefinition = shape({
+  topic: isString,
+  /** The destination as the client named it. */
+  address: text(1_024),
+  /** A `volatile` subscription ends with its last consumer. */
+  kind: literal('queue', 'durable', 'volatile'),
+  /** Unique among the subscriptions of its kind. Ignored for a queue. */
+  name: text(4_096),
+  isShared: isBoolean,
+  /** A JMS selector. On a queue it belongs to the consumer, and other messages remain available. */
+  selector: isString,
+  /** Messages with this `JMS_ORIGIN` are skipped. Empty for none. */
+  excludedOrigin: text(64),
+})
+export type SubscriptionDefinition = Guarded<typeof SubscriptionDefinition>
+
+export const QueuePosition = shape({ topic: isString, queueId: int32, queueOffset: isCount })
+export type QueuePosition = Guarded<typeof QueuePosition>
+
+/** `release` makes the message available again. `fail` also counts a failed delivery, and `reject` dead-letters it. */
+const Outcome = literal('accept', 'release', 'fail', 'reject')
+export type Outcome = Guarded<typeof Outcome>
+
+export const Settlement = shape({
+  ...QueuePosition.fields,
+  consumer: secretId,
+  /** Of the take that returned the message. */
+  attempt: isCount,
+  outcome: Outcome,
+})
+export type Settlement = Guarded<typeof Settlement>
+
+export const TakeRequest = shape({
+  consumer: secretId,
+  topic: isString,
+  /** Increases with every request of the consumer. */
+  attempt: isCount,
+  /** The last attempt whose messages the consumer received, or 0. Those of a later one were lost, and are released. */
+  received: isCount,
+  maxCount: between(1, 256),
+})
+export type TakeRequest = Guarded<typeof TakeRequest>
+
+export const Deliveries = shape({
+  /** Stored records, each with the number of its failed deliveries. */
+  messages: arrayOf(shape({ record: bytes, failures: isCount })),
+  /** Another request may find messages without waiting. */
+  hasMore: isBoolean,
+})
+export type Deliveries = Guarded<typeof Deliveries>
+
+export const TransactionRequest = shape({
+  lease: secretId,
+  /** The transactions of a lane commit one at a time, with increasing sequences. That makes a retry recognizable. */
+  lane: between(0, 65_535),
+  sequence: between(1, Number.MAX_SAFE_INTEGER),
+  sends: arrayOf(SendRequest, TRANSACTION_MESSAGES_MAX),
+  settlements: arrayOf(Settlement, TRANSACTION_MESSAGES_MAX),
+})
+export type TransactionRequest = Guarded<typeof TransactionRequest>

@@ -1,0 +1,152 @@
+/**
+ * The leader's services for JMS destinations, and their periodic work: it closes expired leases, deletes the temporary
+ * topics that they leave, and moves dead messages to their group's dead-letter topic.
+ */
+import { oncePerTurn, type Timer } from '../../lib/clock.ts'
+import { errorCode, errorMessage } from '../../lib/errors.ts'
+import type { Log } from '../../lib/log.ts'
+import { isExpired, JmsProperty } from '../../message/jms-properties.ts'
+import { decodeProperties, PropertyName, removeProperty, setPropertyIfFits } from '../../message/properties.ts'
+import { draftFrom } from '../../message/real-destination.ts'
+import { decodeRecord, type RecordDraft } from '../../message/record.ts'
+import { dlqTopic } from '../../message/topic-name.ts'
+import type { QueuePosition } from '../api/destination-shapes.ts'
+import type { Proposals } from '../common/ports.ts'
+import type { AutoCreate } from '../metadata/auto-create.ts'
+import type { Topics } from '../metadata/topics.ts'
+import { Claims } from '../replication/claims.ts'
+import type { Leadership } from '../replication/leadership.ts'
+import type { BrokerStats } from '../stats/broker-stats.ts'
+import { type Backlog, DEAD } from './backlogs.ts'
+import { Deliveries, type DeliveriesDeps } from './deliveries.ts'
+import { destinationCommand, type DestinationsTable } from './destinations-table.ts'
+import { Leases, whileClaimed } from './leases.ts'
+import { isTemporaryTopic } from './names.ts'
+
+export interface DestinationServicesDeps extends DeliveriesDeps {
+  readonly topics: Topics
+  readonly proposals: Proposals
+  readonly leadership: Pick<Leadership, 'isReady' | 'term'>
+  readonly autoCreate: AutoCreate
+  /** Resumes the group's long polls. */
+  readonly wake: (topic: string, group: string) => void
+  readonly stats: Pick<BrokerStats, 'delivered'>
+  readonly log: Log
+}
+
+const PERIOD_MS = 250
+const MESSAGES_PER_ENTRY = 256
+const BYTES_PER_ENTRY = 1 << 20
+
+export class DestinationServices {
+  readonly table: DestinationsTable
+  readonly leases: Leases
+  readonly deliveries: Deliveries
+  /** Transactions and dead letters that this leader has proposed. */
+  readonly claims: Claims<string>
+  readonly #deps: DestinationServicesDeps
+  #timer: Timer | undefined
+  #isCleaning = false
+
+  constructor(deps: DestinationServicesDeps) {
+    const { table, clock, leadership } = deps
+    this.#deps = deps
+    this.table = table
+    this.leases = new Leases(deps)
+    this.deliveries = new Deliveries(deps)
+    this.claims = new Claims(leadership)
+    const changed = new Set<string>()
+    const wakeSoon = oncePerTurn(clock, () => {
+      const groups = [...changed]
+      changed.clear()
+      for (const group of groups) deps.wake(table.subscriptions.get(group)?.topic ?? '', group)
+    })
+    table.onChange = (group) => {
+      changed.add(group)
+      wakeSoon()
+    }
+    // A group that serves no JMS client needs no timer.
+    table.onUse = () => {
+      if (!table.isEmpty) this.#timer ??= clock.every(PERIOD_MS, () => this.#tick())
+    }
+    table.onUse()
+  }
+
+  async deleteTemporary(topic: string): Promise<void> {
+    await this.#deps.proposals.command(this.#deps.topics.commands.delete(topic, []))
+  }
+
+  close(): void {
+    this.table.onUse = () => {}
+    this.#timer?.cancel()
+  }
+
+  #tick(): void {
+    if (!this.#deps.leadership.isReady) return
+    // Counting ticks keeps a pause of this process from expiring every lease.
+    for (const { id } of this.leases.age(PERIOD_MS)) void this.#attempt(() => this.leases.closeLease(id))
+    if (!this.#isCleaning) void this.#clean()
+  }
+
+  async #clean(): Promise<void> {
+    const { temporaries, backlogs } = this.table
+    const orphans = [...temporaries.entries()].filter(([, lease]) => lease === '')
+    const withDead = [...backlogs.rows.values()].filter(({ deadCount }) => deadCount > 0)
+    if (orphans.length + withDead.length === 0) return
+    this.#isCleaning = true
+    await Promise.all(orphans.map(([topic]) => this.#attempt(() => this.deleteTemporary(topic))))
+    for (const backlog of withDead) await this.#attempt(() => this.#deadLetter(backlog))
+    this.#isCleaning = false
+  }
+
+  async #attempt(work: () => Promise<void>): Promise<void> {
+    try {
+      await work()
+    } catch (error) {
+      if (errorCode(error) === 'RMQ_ASSERTION') throw error
+      this.#deps.log.debug({ reason: errorMessage(error) }, 'failed to clean up JMS destinations; will retry')
+    }
+  }
+
+  async #deadLetter({ topic, group, queueId, pending }: Backlog): Promise<void> {
+    const { proposals, stats } = this.#deps
+    const keyOf = (queueOffset: number): string => `${topic}@${group}@${queueId}@${queueOffset}`
+    const isDue = (position: QueuePosition): boolean =>
+      this.table.backlogs.pending(group, position)?.holder === DEAD && !this.claims.has(keyOf(position.queueOffset))
+    const positions: QueuePosition[] = []
+    const drafts: RecordDraft[] = []
+    let bytes = 0
+    for (const [queueOffset, { holder, failures }] of pending) {
+      const position = { topic, queueId, queueOffset }
+      if (holder !== DEAD || !isDue(position)) continue
+      const draft = await this.#deadLetterDraft(group, position, failures)
+      if (draft !== undefined) drafts.push(draft)
+      bytes += draft?.body.length ?? 0
+      if (positions.push(position) >= MESSAGES_PER_ENTRY || bytes >= BYTES_PER_ENTRY) break
+    }
+    if (positions.length === 0 || !positions.every(isDue)) return
+    await whileClaimed(
+      this.claims,
+      positions.map(({ queueOffset }) => keyOf(queueOffset)),
+      () => proposals.commandWithRecords(destinationCommand('deadLetter', { group, positions }), drafts),
+    )
+    stats.delivered(drafts)
+  }
+
+  /** Undefined if the message is discarded: it has expired, or its subscription would not outlive the client. */
+  async #deadLetterDraft(group: string, position: QueuePosition, failures: number): Promise<RecordDraft | undefined> {
+    const subscription = this.table.subscriptions.get(group)
+    if (subscription === undefined || subscription.kind === 'volatile' || isTemporaryTopic(subscription.topic))
+      return undefined
+    const record = await this.deliveries.record(position)
+    if (record === undefined) return undefined
+    const message = decodeRecord(record, 0)
+    if (isExpired(decodeProperties(message.properties), this.#deps.clock.nowMs())) return undefined
+    await this.#deps.autoCreate.dlqTopic(group)
+    // A first pop time would make a resend go to the POP retry topic, which JMS consumers do not read.
+    const own = [JmsProperty.domain, PropertyName.FIRST_POP_TIME].reduce(removeProperty, message.properties)
+    const properties = setPropertyIfFits(own, PropertyName.RETRY_TOPIC, subscription.topic)
+    const overrides = { topic: dlqTopic(group), queueId: 0, reconsumeTimes: failures, preparedTransactionOffset: 0 }
+    return draftFrom(message, { properties, ...overrides })
+  }
+}

@@ -1,0 +1,324 @@
+/**
+ * The replicated state of JMS destinations: leases, temporary topics, subscriptions, consumers and their backlogs.
+ * A lease stands for one client connection. When it ends, so do its consumers and temporary topics.
+ *
+ * `Changes` lists the operations. Each takes one argument and checks its preconditions when it is applied.
+ */
+import { assert } from '../../lib/assert.ts'
+import type { QueuePosition, Settlement, SubscriptionDefinition } from '../api/destination-shapes.ts'
+import type { Command, ReplicatedTable } from '../common/ports.ts'
+import type { ConsumerOffsets } from '../metadata/consumer-offsets.ts'
+import { subscriptionGroup, type SubscriptionGroups } from '../metadata/subscription-groups.ts'
+import { TableRows, unknownOperation } from '../metadata/table-rows.ts'
+import type { Topics } from '../metadata/topics.ts'
+import { Backlogs, DEAD, encodeBacklog, type QueueTake } from './backlogs.ts'
+import { groupOf, isTemporaryTopic } from './names.ts'
+
+export interface Lease {
+  readonly id: string
+  readonly username: string
+  readonly clientId: string
+  readonly durationMs: number
+  /** By lane, the sequence of the last committed transaction. */
+  readonly commits: Record<string, number>
+}
+
+export interface Consumer {
+  readonly id: string
+  readonly lease: string
+  readonly group: string
+  readonly selector: string
+  /** The highest attempt that has been applied. */
+  attempt: number
+  /** The last attempt that took messages. */
+  delivered: number
+}
+
+export interface NewConsumer {
+  readonly id: string
+  readonly lease: string
+  readonly definition: SubscriptionDefinition
+  /** By queue id, where a new subscription starts. */
+  readonly starts: readonly number[]
+}
+
+/** Why a consumer cannot be opened. `holder` is the lease of a consumer that is in the way. */
+export type Conflict =
+  | { readonly reason: 'noLease' | 'noTopic' | 'foreignTemporary' | 'otherSharing' }
+  | { readonly reason: 'inUse'; readonly holder: string }
+
+interface Attempt {
+  readonly consumer: string
+  readonly attempt: number
+  readonly received: number
+}
+
+interface Changes {
+  /** Returns false if another lease has the client id. */
+  openLease: Lease
+  /** The messages of its consumers count as failed. */
+  closeLease: { readonly id: string }
+  /** With an empty `lease`, marks the topic for deletion. */
+  setTemporary: { readonly topic: string; readonly lease: string }
+  /** Returns a `Conflict` on failure. */
+  openConsumer: NewConsumer
+  closeConsumer: { readonly id: string; readonly outcome: 'release' | 'fail' }
+  /** Returns false if it has consumers. */
+  deleteSubscription: { readonly group: string }
+  /** Returns the failures of each taken message, or false if the state has changed since the take was planned. */
+  take: Attempt & { readonly queues: readonly QueueTake[] }
+  /** Releases the messages of a take whose response was lost. */
+  undoTake: Attempt
+  settle: { readonly settlements: readonly Settlement[] }
+  /** The entry carries the sends. The leader has checked that it applies in full. */
+  commit: {
+    readonly lease: string
+    readonly lane: number
+    readonly sequence: number
+    readonly settlements: readonly Settlement[]
+  }
+  /** Removes dead messages. The entry carries their copies for the dead-letter topic. */
+  deadLetter: { readonly group: string; readonly positions: readonly QueuePosition[] }
+}
+
+export interface DestinationsTableDeps {
+  readonly topics: Pick<Topics, 'has'>
+  readonly groups: Pick<SubscriptionGroups, 'get' | 'apply' | 'version'>
+  readonly offsets: Pick<ConsumerOffsets, 'get' | 'move'>
+}
+
+const TABLE = 'destinations'
+
+export const destinationCommand = <Op extends keyof Changes>(op: Op, change: Changes[Op]): Command => ({
+  table: TABLE,
+  op,
+  args: [change],
+})
+
+/** Rows are mutated in place, and a snapshot is written later. */
+const copy = (row: unknown): unknown => structuredClone(row)
+// oxlint-disable-next-line typescript/no-unsafe-type-assertion -- bytes that this table wrote, under a checksum
+const trusted = (value: unknown): never => value as never
+
+export class DestinationsTable implements ReplicatedTable {
+  readonly name = TABLE
+  readonly leases = new TableRows<Lease>()
+  readonly consumers = new TableRows<Consumer>()
+  /** By consumer group. */
+  readonly subscriptions = new TableRows<SubscriptionDefinition>()
+  /** By topic, the lease that owns it. Empty while the topic awaits deletion. */
+  readonly temporaries = new TableRows<string>()
+  readonly backlogs: Backlogs
+  /** Called during apply when consumers of the group may be able to take more. */
+  onChange: (group: string) => void = () => {}
+  /** Called when the table may have gained its first row. */
+  onUse: () => void = () => {}
+  readonly #deps: DestinationsTableDeps
+
+  constructor(deps: DestinationsTableDeps) {
+    this.#deps = deps
+    this.backlogs = new Backlogs({
+      offsets: deps.offsets,
+      maxRedeliveries: (group) => deps.groups.get(group)?.retryMaxTimes ?? 0,
+      changed: (group) => this.onChange(group),
+    })
+  }
+
+  get isEmpty(): boolean {
+    return this.leases.size + this.subscriptions.size + this.temporaries.size === 0
+  }
+
+  leaseOfClient(clientId: string): Lease | undefined {
+    if (clientId === '') return undefined
+    for (const lease of this.leases.values()) if (lease.clientId === clientId) return lease
+    return undefined
+  }
+
+  consumerOfGroup(group: string): Consumer | undefined {
+    for (const consumer of this.consumers.values()) if (consumer.group === group) return consumer
+    return undefined
+  }
+
+  conflictOf({ lease, definition }: Pick<NewConsumer, 'lease' | 'definition'>): Conflict | undefined {
+    const { topic, kind, isShared } = definition
+    if (!this.leases.has(lease)) return { reason: 'noLease' }
+    if (!this.#deps.topics.has(topic)) return { reason: 'noTopic' }
+    if (isTemporaryTopic(topic) && this.temporaries.get(topic) !== lease) return { reason: 'foreignTemporary' }
+    const group = groupOf(definition)
+    const existing = this.subscriptions.get(group)
+    if (existing === undefined || kind === 'queue') return undefined
+    if (existing.isShared !== isShared) return { reason: 'otherSharing' }
+    const active = isShared && isSame(existing, definition) ? undefined : this.consumerOfGroup(group)
+    return active && { reason: 'inUse', holder: active.lease }
+  }
+
+  apply(op: string, [change]: readonly unknown[]): unknown {
+    const handlers: Readonly<Record<string, (change: never) => unknown>> = this.#changes
+    return (handlers[op] ?? unknownOperation(TABLE, op))(trusted(change))
+  }
+
+  /** Called while applying the entry that deletes the topic. */
+  forgetTopic(topic: string): void {
+    this.temporaries.delete(topic)
+    this.backlogs.forget((queue) => queue.topic === topic)
+    for (const [group, subscription] of Array.from(this.subscriptions.entries()))
+      if (subscription.topic === topic) this.#deleteGroup(group)
+  }
+
+  /** Called while applying the entry that deletes the group. */
+  forgetGroup(group: string): void {
+    if (!this.subscriptions.delete(group)) return
+    this.backlogs.forget((queue) => queue.group === group)
+    for (const consumer of Array.from(this.consumers.values()))
+      if (consumer.group === group) this.consumers.delete(consumer.id)
+  }
+
+  takeChanges(): ReadonlyMap<string, unknown> {
+    return new Map(this.#prefixed((rows, encode) => rows.takeChanges(encode)))
+  }
+
+  rows(): Iterable<readonly [key: string, value: unknown]> {
+    return this.#prefixed((rows, encode) => rows.sorted(encode))
+  }
+
+  load(rows: Iterable<readonly [key: string, value: unknown]>): void {
+    const all = [...rows]
+    const under = (prefix: string) =>
+      all.flatMap(([key, value]) => (key.startsWith(prefix) ? [[key.slice(1), copy(value)] as const] : []))
+    this.backlogs.load(under('b'))
+    this.consumers.load(under('c'), trusted)
+    this.leases.load(under('l'), trusted)
+    this.subscriptions.load(under('s'), trusted)
+    this.temporaries.load(under('t'), trusted)
+    this.onUse()
+  }
+
+  /** In key order. */
+  *#prefixed(
+    read: <Row>(rows: TableRows<Row>, encode: (row: Row) => unknown) => Iterable<readonly [string, unknown]>,
+  ): Generator<readonly [string, unknown]> {
+    const parts = {
+      b: read(this.backlogs.rows, encodeBacklog),
+      c: read(this.consumers, copy),
+      l: read(this.leases, copy),
+      s: read(this.subscriptions, copy),
+      t: read(this.temporaries, copy),
+    }
+    for (const [prefix, rows] of Object.entries(parts)) for (const [key, value] of rows) yield [prefix + key, value]
+  }
+
+  readonly #changes: { readonly [Op in keyof Changes]: (change: Changes[Op]) => unknown } = {
+    openLease: (lease) => {
+      if (this.leases.has(lease.id)) return true
+      if (this.leaseOfClient(lease.clientId) !== undefined) return false
+      this.leases.set(lease.id, lease)
+      this.onUse()
+      return true
+    },
+
+    closeLease: ({ id }) => {
+      this.leases.delete(id)
+      for (const consumer of Array.from(this.consumers.values()))
+        if (consumer.lease === id) this.#changes.closeConsumer({ id: consumer.id, outcome: 'fail' })
+      for (const [topic, lease] of this.temporaries.entries()) if (lease === id) this.temporaries.set(topic, '')
+    },
+
+    setTemporary: ({ topic, lease }) => {
+      if (lease === '' ? this.temporaries.has(topic) : this.leases.has(lease) && !this.temporaries.has(topic))
+        this.temporaries.set(topic, lease)
+    },
+
+    openConsumer: (consumer) => {
+      const { id, lease, definition, starts } = consumer
+      if (this.consumers.has(id)) return undefined
+      const conflict = this.conflictOf(consumer)
+      if (conflict !== undefined) return conflict
+      const { topic, kind, selector } = definition
+      const group = groupOf(definition)
+      const existing = this.subscriptions.get(group)
+      // JMS replaces an inactive subscription whose topic or selector changes.
+      if (existing !== undefined && kind !== 'queue' && !isSame(existing, definition)) this.#deleteGroup(group)
+      if (!this.subscriptions.has(group)) {
+        this.#deps.groups.apply('create', [subscriptionGroup(group)], this.#deps.groups.version)
+        this.subscriptions.set(group, kind === 'queue' ? { ...definition, selector: '' } : definition)
+        starts.forEach((start, queueId) => {
+          if (kind !== 'queue') this.#deps.offsets.move({ topic, group, queueId }, start)
+        })
+      }
+      this.consumers.set(id, { id, lease, group, selector, attempt: 0, delivered: 0 })
+      return undefined
+    },
+
+    closeConsumer: ({ id, outcome }) => {
+      const group = this.consumers.get(id)?.group
+      if (group === undefined) return
+      this.consumers.delete(id)
+      // Ends its long poll.
+      this.onChange(group)
+      const isVolatile = this.subscriptions.get(group)?.kind === 'volatile'
+      if (isVolatile && this.consumerOfGroup(group) === undefined) this.#deleteGroup(group)
+      else this.backlogs.settleAll(group, id, outcome)
+    },
+
+    deleteSubscription: ({ group }) => {
+      if (this.consumerOfGroup(group) !== undefined) return false
+      if (this.subscriptions.has(group)) this.#deleteGroup(group)
+      return true
+    },
+
+    take: ({ consumer: id, attempt, received, queues }) => {
+      const consumer = this.consumers.get(id)
+      if (consumer === undefined || attempt < consumer.attempt || consumer.delivered !== received) return false
+      if (!queues.every((queue) => this.#deps.topics.has(queue.topic) && this.backlogs.allows(consumer.group, queue)))
+        return false
+      const failures = queues.flatMap((queue) => this.backlogs.take(consumer.group, queue, id, attempt))
+      this.consumers.touch(id)
+      consumer.attempt = attempt
+      if (failures.length > 0) consumer.delivered = attempt
+      return failures
+    },
+
+    undoTake: ({ consumer: id, attempt, received }) => {
+      const consumer = this.consumers.get(id)
+      if (consumer === undefined || attempt <= consumer.attempt || consumer.delivered === received) return
+      this.backlogs.settleAll(consumer.group, id, 'release', consumer.delivered)
+      this.consumers.touch(id)
+      consumer.attempt = attempt
+      consumer.delivered = received
+    },
+
+    settle: ({ settlements }) => {
+      const byConsumer = new Map<string, Settlement[]>()
+      for (const settlement of settlements) {
+        const list = byConsumer.get(settlement.consumer) ?? []
+        byConsumer.set(settlement.consumer, list)
+        list.push(settlement)
+      }
+      for (const [id, list] of byConsumer) {
+        const consumer = this.consumers.get(id)
+        if (consumer !== undefined) this.backlogs.settle(consumer.group, id, list)
+      }
+    },
+
+    commit: ({ lease: id, lane, sequence, settlements }) => {
+      const lease = this.leases.get(id)
+      assert(lease !== undefined && sequence > (lease.commits[lane] ?? 0), 'a transaction commits once, in its lease')
+      lease.commits[lane] = sequence
+      this.leases.touch(id)
+      this.#changes.settle({ settlements })
+    },
+
+    deadLetter: ({ group, positions }) => {
+      const settlements = positions.map((position) => ({ ...position, outcome: 'accept' as const }))
+      this.backlogs.settle(group, DEAD, settlements)
+    },
+  }
+
+  /** Its cascade calls `forgetGroup`. The table's timestamp is kept, because a cascade does not know that of its entry. */
+  #deleteGroup(group: string): void {
+    this.#deps.groups.apply('delete', [group, true], this.#deps.groups.version)
+  }
+}
+
+const isSame = (a: SubscriptionDefinition, b: SubscriptionDefinition): boolean =>
+  a.topic === b.topic && a.selector === b.selector && a.excludedOrigin === b.excludedOrigin

@@ -1,0 +1,305 @@
+/** The operations on JMS destinations, their subscriptions and their transactions. */
+import { compileSelector } from '../../filter/jms-selector.ts'
+import { assert } from '../../lib/assert.ts'
+import type { Clock } from '../../lib/clock.ts'
+import { Perm } from '../../lib/topic-flags.ts'
+import { recordLength } from '../../message/record-writer.ts'
+import { isRetryTopic, isSystemTopic, retryTopic, SystemTopic, topicNameError } from '../../message/topic-name.ts'
+import type { MessageStore } from '../../store/index.ts'
+import { DEFERRED, type Handlers } from '../api/broker-api.ts'
+import { pollDeadline, type RequestContext } from '../api/context.ts'
+import { TRANSACTION_BYTES_MAX, type TransactionRequest } from '../api/destination-shapes.ts'
+import type { Authorizer } from '../auth/authorizer.ts'
+import { brokerError } from '../common/errors.ts'
+import type { Proposals } from '../common/ports.ts'
+import type { GroupForbidden } from '../metadata/group-forbidden.ts'
+import { MESSAGE_TYPE } from '../metadata/message-types.ts'
+import { isReadable, type TopicConfig, topicConfig } from '../metadata/topics.ts'
+import { SendValidator, type SendValidatorDeps } from '../produce/send.ts'
+import type { Admission } from '../replication/admission.ts'
+import type { Leadership } from '../replication/leadership.ts'
+import type { BrokerStats } from '../stats/broker-stats.ts'
+import type { DestinationServices } from './destination-services.ts'
+import { type Conflict, destinationCommand, type Lease } from './destinations-table.ts'
+import { whileClaimed } from './leases.ts'
+import { groupOf, isTemporaryTopic } from './names.ts'
+
+export interface DestinationHandlersDeps extends SendValidatorDeps {
+  readonly destinations: DestinationServices
+  readonly forbidden: Pick<GroupForbidden, 'isReadForbidden'>
+  readonly authorizer: Authorizer
+  readonly admission: Admission
+  readonly proposals: Pick<Proposals, 'command' | 'commandWithRecords'>
+  readonly leadership: Pick<Leadership, 'isReady' | 'readBarrier'>
+  /** `PopHold`. */
+  readonly popHold: {
+    wait(waiter: {
+      topics: string[]
+      group: string
+      queueId: number
+      deadlineMs: number
+      isNotification: boolean
+      resume(mayWait: boolean): void
+    }): boolean
+  }
+  readonly store: Pick<MessageStore, 'queueBounds'>
+  readonly stats: Pick<BrokerStats, 'got' | 'delivered'>
+  readonly clock: Clock
+}
+
+/** For leases, consumers and subscriptions, each. */
+const ROWS_MAX = 100_000
+const TEMPORARIES_MAX = 10_000
+
+const leaseEnded = (): Error => brokerError('BROKER_CONSUMER_OFFLINE', 'the lease of the connection has expired')
+const noTopic = (topic: string): Error => brokerError('BROKER_TOPIC_NOT_EXIST', `topic ${topic} does not exist`)
+
+function checkRoom(what: string, { size }: { readonly size: number }, max: number): void {
+  if (size >= max) throw brokerError('BROKER_REJECTED', `the broker group has reached its limit of ${max} ${what}`)
+}
+
+export function destinationHandlers(deps: DestinationHandlersDeps) {
+  const { destinations, topics, proposals, leadership, clock } = deps
+  const { table, leases, deliveries, claims } = destinations
+  const validator = new SendValidator(deps)
+
+  return {
+    async openDestination({ topic }) {
+      const { writeQueueNums, attributes } = await existingOrCreated(topic)
+      return { writeQueueNums, hasPriorities: attributes[MESSAGE_TYPE] === 'PRIORITY' }
+    },
+
+    async openLease({ lease: id, clientId, replaces, durationMs, waitedMs }, { principal: { username } }) {
+      await leadership.readBarrier()
+      if (table.leases.has(id)) return
+      checkRoom('AMQP connections', table.leases, ROWS_MAX)
+      const other = table.leaseOfClient(clientId)
+      if (other !== undefined) {
+        if (replaces && other.username === username) await leases.closeLease(other.id)
+        else throw inUse(`the client id ${JSON.stringify(clientId)}`, other.id, waitedMs)
+      }
+      const lease = { id, username, clientId, durationMs, commits: {} }
+      if ((await proposals.command(destinationCommand('openLease', lease))) !== true)
+        throw brokerError('BROKER_BUSY', 'another connection has just taken the client id')
+    },
+
+    async renewLease({ lease }, context) {
+      leases.renew(await leaseOf(lease, context))
+    },
+
+    async closeLease({ lease }) {
+      if (!table.leases.has(lease)) await leadership.readBarrier()
+      if (!table.leases.has(lease)) return
+      const owned = [...table.temporaries.entries()].filter(([, owner]) => owner === lease)
+      await leases.closeLease(lease)
+      // The periodic clean-up deletes those that fail here.
+      await Promise.allSettled(owned.map(([topic]) => destinations.deleteTemporary(topic)))
+    },
+
+    async createTemporary({ lease, topic }, context) {
+      if (!isTemporaryTopic(topic) || topicNameError(topic) !== undefined)
+        throw brokerError('BROKER_INVALID_PARAMETER', `${topic} is not the name of a temporary topic`)
+      await leaseOf(lease, context)
+      checkRoom('temporary destinations', table.temporaries, TEMPORARIES_MAX)
+      if (topics.has(topic) && !table.temporaries.has(topic))
+        throw brokerError('BROKER_ILLEGAL_OPERATION', `topic ${topic} already exists`)
+      await proposals.command(destinationCommand('setTemporary', { topic, lease }))
+      if (table.temporaries.get(topic) !== lease) throw leaseEnded()
+      await deps.autoCreate.topic(topicConfig(topic, { readQueueNums: 1, writeQueueNums: 1 }))
+    },
+
+    async deleteTemporary({ lease, topic }, context) {
+      await leaseOf(lease, context)
+      if (table.temporaries.get(topic) === lease) await destinations.deleteTemporary(topic)
+    },
+
+    async openConsumer({ lease, consumer: id, definition, waitedMs }, context) {
+      const { topic, kind, selector } = definition
+      compileSelector(selector)
+      const { readQueueNums } = await existingOrCreated(topic)
+      // The subscription must start after every message that was acknowledged before.
+      await leadership.readBarrier()
+      await leaseOf(lease, context)
+      if (table.consumers.has(id)) return
+      const group = groupOf(definition)
+      checkReadable(topic, group)
+      checkRoom('JMS consumers', table.consumers, ROWS_MAX)
+      const existing = table.subscriptions.get(group)
+      if (existing === undefined) checkRoom('JMS subscriptions', table.subscriptions, ROWS_MAX)
+      else deps.authorizer.check('deleteSubscription', context, { name: definition.name, topic: existing.topic })
+      const conflict = table.conflictOf({ lease, definition })
+      if (conflict !== undefined) throw conflictError(conflict, topic, waitedMs)
+      const starts = Array.from(
+        { length: kind === 'queue' ? 0 : readQueueNums },
+        (_, queueId) => deps.store.queueBounds(topic, queueId)?.max ?? 0,
+      )
+      if (
+        (await proposals.command(destinationCommand('openConsumer', { id, lease, definition, starts }))) !== undefined
+      )
+        throw brokerError('BROKER_BUSY', 'the subscription changed in the meantime')
+    },
+
+    async closeConsumer({ consumer, outcome }) {
+      if (!table.consumers.has(consumer)) await leadership.readBarrier()
+      if (table.consumers.has(consumer)) await leases.closeConsumer(consumer, outcome)
+    },
+
+    async findSubscription({ name }, context) {
+      await leadership.readBarrier()
+      const found = table.subscriptions.get(groupOf({ kind: 'durable', topic: '', name }))
+      if (found !== undefined) deps.authorizer.check('deleteSubscription', context, { name, topic: found.topic })
+      return found
+    },
+
+    async deleteSubscription({ name, topic }) {
+      await leadership.readBarrier()
+      const group = groupOf({ kind: 'durable', topic, name })
+      if (table.subscriptions.get(group)?.topic !== topic) return
+      if ((await proposals.command(destinationCommand('deleteSubscription', { group }))) !== true)
+        throw brokerError('BROKER_ILLEGAL_OPERATION', 'the subscription cannot be deleted while it has consumers')
+    },
+
+    awaitDeliveries({ consumer: id, topic, received, waitMs }, context, done) {
+      const deadlineMs = pollDeadline(context, waitMs, clock.monotonicMs())
+      const resume = (mayWait: boolean): void => {
+        if (!leadership.isReady) return done(brokerError('BROKER_NOT_LEADER', 'this node stepped down'))
+        const consumer = table.consumers.get(id)
+        // The take that follows reports what is wrong.
+        if (consumer?.delivered !== received || table.subscriptions.get(consumer.group)?.topic !== topic)
+          return done(undefined, true)
+        if (deliveries.hasWork(consumer, topic)) return done(undefined, true)
+        const { group } = consumer
+        const waiter = { topics: [topic, retryTopic(group)], group, queueId: -1, isNotification: true }
+        if (!mayWait || context.session.closed || !deps.popHold.wait({ deadlineMs, resume, ...waiter }))
+          done(undefined, false)
+      }
+      resume(true)
+      return DEFERRED
+    },
+
+    async takeDeliveries(request) {
+      const { topic } = request
+      if (!table.consumers.has(request.consumer)) await leadership.readBarrier()
+      const consumer = table.consumers.get(request.consumer)
+      const subscription = consumer && table.subscriptions.get(consumer.group)
+      if (consumer === undefined || subscription?.topic !== topic)
+        throw brokerError('BROKER_NOT_FOUND', `the subscription to ${topic} has been deleted`)
+      checkReadable(topic, consumer.group)
+      const result = await deliveries.take(consumer, subscription, request)
+      const slices = result.messages.map(({ record }) => record)
+      const bytes = slices.reduce((sum, { length }) => sum + length, 0)
+      if (bytes > 0) deps.stats.got(topic, consumer.group, { count: slices.length, bytes, slices })
+      return result
+    },
+
+    async settleDeliveries({ settlements }) {
+      await proposals.command(destinationCommand('settle', { settlements }))
+    },
+
+    async browseQueue({ topic, selector, positions, maxCount }) {
+      await leadership.readBarrier()
+      checkReadable(topic, groupOf({ kind: 'queue', topic, name: '' }))
+      return deliveries.browse(topic, selector, positions, maxCount)
+    },
+
+    async commitTransaction(request, context) {
+      const { lease, lane, sequence, sends, settlements } = request
+      await leaseOf(lease, context)
+      if (isCommitted(request)) return
+      for (const send of sends) if (validator.existingTopic(send) === undefined) await validator.resolveTopic(send)
+      if (!claims.has(claimOf(request)) && !holdsAll(request)) await leadership.readBarrier()
+      // Nothing is awaited from here to the proposal: its records are stored whatever the state is when it applies.
+      if (isCommitted(request)) return
+      if (claims.has(claimOf(request)))
+        throw brokerError('BROKER_OUTCOME_UNKNOWN', 'an earlier attempt to commit is still in flight')
+      if (!table.leases.has(lease) || leases.isClosing(lease)) throw leaseEnded()
+      if (!holdsAll(request))
+        throw brokerError('BROKER_ILLEGAL_OPERATION', 'a message of the transaction no longer belongs to its consumer')
+      const drafts = draftsOf(request, context)
+      const command = destinationCommand('commit', { lease, lane, sequence, settlements })
+      deps.admission.enter()
+      try {
+        await whileClaimed(claims, [claimOf(request)], () => proposals.commandWithRecords(command, drafts))
+      } finally {
+        deps.admission.leave()
+      }
+      deps.stats.delivered(drafts)
+    },
+  } satisfies Partial<Handlers>
+
+  function isCommitted({ lease, lane, sequence }: TransactionRequest): boolean {
+    return sequence <= (table.leases.get(lease)?.commits[lane] ?? 0)
+  }
+
+  /** A later transaction of the lane waits too, unless the claimed one has been applied. */
+  function claimOf({ lease, lane }: TransactionRequest): string {
+    return `${lease}/${lane}/${table.leases.get(lease)?.commits[lane] ?? 0}`
+  }
+
+  function holdsAll({ lease, settlements }: TransactionRequest): boolean {
+    return settlements.every((settlement) => {
+      const consumer = table.consumers.get(settlement.consumer)
+      if (consumer?.lease !== lease || leases.isClosing(consumer.id)) return false
+      const pending = table.backlogs.pending(consumer.group, settlement)
+      return pending?.holder === consumer.id && pending.attempt === settlement.attempt
+    })
+  }
+
+  function draftsOf({ sends }: TransactionRequest, { session }: RequestContext) {
+    const drafts = sends.map((send) => {
+      const topic = validator.existingTopic(send)
+      if (topic === undefined) throw noTopic(send.topic)
+      const { draft } = validator.prepare({ ...send, isBatch: false, sysFlag: 0 }, session, topic)
+      assert(!('batch' in draft), 'a single message has a record draft')
+      return draft
+    })
+    // The margin is for the record headers and the properties that the broker adds.
+    if (drafts.reduce((sum, draft) => sum + recordLength(draft), 0) <= 2 * TRANSACTION_BYTES_MAX) return drafts
+    throw brokerError('BROKER_MESSAGE_ILLEGAL', `a transaction may send at most ${TRANSACTION_BYTES_MAX} bytes`)
+  }
+
+  async function leaseOf(id: string, { principal }: RequestContext): Promise<Lease> {
+    // A deposed leader does not know the leases that its successor opened.
+    if (!table.leases.has(id)) await leadership.readBarrier()
+    const lease = table.leases.get(id)
+    if (lease?.username !== principal.username) throw leaseEnded()
+    return lease
+  }
+
+  async function existingOrCreated(topic: string): Promise<TopicConfig> {
+    const problem = topicNameError(topic)
+    if (problem !== undefined) throw brokerError('BROKER_INVALID_PARAMETER', problem)
+    if (isSystemTopic(topic) || isRetryTopic(topic))
+      throw brokerError('BROKER_NO_PERMISSION', `${topic} is a system topic and cannot be a destination`)
+    if (!topics.has(topic)) await leadership.readBarrier()
+    if (isTemporaryTopic(topic) && (table.temporaries.get(topic) ?? '') === '') throw noTopic(topic)
+    // One queue keeps the messages in order.
+    const template = { defaultTopic: SystemTopic.autoCreate, queueNums: 1, sysFlag: 0 }
+    const config = await deps.autoCreate.topicOfSend({ topic, ...template })
+    if (config !== undefined) return config
+    throw brokerError('BROKER_TOPIC_NOT_EXIST', `topic ${topic} does not exist, and autoCreateTopicEnable is false`)
+  }
+
+  function checkReadable(topic: string, group: string): void {
+    const config = topics.get(topic)
+    if (config === undefined) throw noTopic(topic)
+    const isDisabled = deps.groups.get(group)?.consumeEnable === false || deps.forbidden.isReadForbidden(group, topic)
+    if (isDisabled || !isReadable(config) || (deps.options.brokerPermission & Perm.read) === 0)
+      throw brokerError('BROKER_NO_PERMISSION', `reading topic ${topic} is disabled for the group ${group}`)
+  }
+
+  /** The holder may be the same client, before it lost its node. Its next renewal or its expiry decides. */
+  function inUse(what: string, holder: string, waitedMs: number): Error {
+    const code = leases.wasRenewedWithin(holder, waitedMs) ? 'BROKER_ILLEGAL_OPERATION' : 'BROKER_BUSY'
+    return brokerError(code, `${what} is in use`)
+  }
+
+  function conflictError(conflict: Conflict, topic: string, waitedMs: number): Error {
+    if (conflict.reason === 'inUse') return inUse('the subscription', conflict.holder, waitedMs)
+    if (conflict.reason === 'noLease') return leaseEnded()
+    if (conflict.reason === 'noTopic') return noTopic(topic)
+    return conflict.reason === 'otherSharing'
+      ? brokerError('BROKER_ILLEGAL_OPERATION', 'a shared and an unshared subscription cannot have the same name')
+      : brokerError('BROKER_NO_PERMISSION', `only the connection that created ${topic} may consume from it`)
+  }
+}

@@ -1,0 +1,463 @@
+/**
+ * One AMQP connection: framing, SASL, opening and closing (AMQP 1.0 §2.2 to §2.4, §5.3).
+ *
+ * Frames are processed in order, and a frame that needs a broker, such as an attach, holds back those after it. rhea's
+ * own endpoints are not used: they answer an attach before a broker could refuse it, loop over a disposition's whole
+ * range, and merge a rejection into the acceptance before it.
+ */
+import { hash } from 'node:crypto'
+import type { Principal, SignedCredentials } from '../../broker/api/context.ts'
+import type { GatewayConnection } from '../../broker/api/shapes.ts'
+import { present } from '../../lib/assert.ts'
+import { type Clock, oncePerTurn, type Timer } from '../../lib/clock.ts'
+import { errorCode, formatErrorForLog } from '../../lib/errors.ts'
+import type { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
+import { SigningKey } from '../../net/signing-key.ts'
+import { plainHost, type StreamSocket } from '../../net/sockets.ts'
+import type { ClusterApi } from '../cluster/cluster-api.ts'
+import { Session as GatewaySession } from '../grpc/session.ts'
+import { AMQP_REQUEST, BrokerClient } from './broker-client.ts'
+import {
+  Composite,
+  composite,
+  decode,
+  encode,
+  entriesOf,
+  errorValue,
+  symbolMap,
+  symbols,
+  types,
+  type Value,
+} from './codec.ts'
+import { AmqpError, quoted, toAmqpError } from './errors.ts'
+import type { Ending, Peer } from './link.ts'
+import type { AmqpCounters } from './metrics.ts'
+import { Session } from './session.ts'
+import { Transactions } from './transactions.ts'
+
+export interface ConnectionDeps {
+  readonly cluster: ClusterApi
+  readonly clock: Clock
+  readonly warnings: RateLimitedLogger
+  readonly counters: AmqpCounters
+  readonly options: {
+    readonly maxMessageSize: number
+    readonly amqpIdleTimeoutMs: number
+    readonly amqpLeaseMs: number
+  }
+  /** Of all connections together. */
+  readonly memory: { workBytes: number; hold(bytes: number): void }
+  /** The connection has released everything. */
+  readonly onFinished: (connection: Connection) => void
+}
+
+type Phase = 'header' | 'sasl' | 'saslResponse' | 'amqpHeader' | 'opening' | 'open' | 'closing'
+
+const AMQP_HEADER = Buffer.from('AMQP\0\x01\0\0', 'latin1')
+const SASL_HEADER = Buffer.from('AMQP\x03\x01\0\0', 'latin1')
+const EMPTY = Buffer.alloc(0)
+const [AMQP_FRAME, SASL_FRAME] = [0, 1]
+const SaslCode = { ok: 0, auth: 1, temporary: 4 } as const
+const SOLE_CONNECTION = 'sole-connection-for-container'
+const CAPABILITIES = [SOLE_CONNECTION, 'ANONYMOUS-RELAY', 'DELAYED_DELIVERY', 'SHARED-SUBS']
+/** Qpid JMS generates such an id for a connection without a client id, and keeps it when it fails over. */
+const GENERATED_ID = /^ID:[\da-f-]{36}:\d+$/
+
+const FRAME_BYTES_MAX = 65_536
+const HANDSHAKE_FRAME_BYTES_MAX = 8_192
+const CHANNEL_MAX = 1_023
+const HANDSHAKE_MS = 10_000
+const HEARTBEAT_MIN_MS = 50
+/** How long the client has to read the last frames. */
+const LINGER_MS = 2_000
+/** Unsent output at which transfers stop, and at which reading stops. */
+const [CONGESTED_BYTES, OUTPUT_BYTES_MAX] = [256 * 1024, 1024 * 1024]
+/** Messages on their way to a broker at which reading stops, for one connection and for all. */
+const [WORK_BYTES_MAX, ALL_WORK_BYTES_MAX] = [8 * 1024 * 1024, 64 * 1024 * 1024]
+const WORK_OVERHEAD = 2_048
+const READS_MAX = 16
+/** Headers and properties, on top of `maxMessageSize`. */
+const MESSAGE_OVERHEAD = 65_536
+
+export class Connection implements Peer {
+  readonly cluster: ClusterApi
+  readonly clock: Clock
+  readonly counters: AmqpCounters
+  readonly maxMessageBytes: number
+  readonly session: GatewaySession
+  readonly transactions = new Transactions(() => this)
+  containerId = ''
+  origin = ''
+  maxFrameBytes = 512
+  reportsFailures = false
+  linkCount = 0
+  readonly #deps: ConnectionDeps
+  readonly #socket: StreamSocket
+  readonly #sessions = new Map<number, Session>()
+  readonly #work = new Set<Promise<unknown>>()
+  readonly #waitingReads: (() => void)[] = []
+  readonly #connectedAtMs: number
+  readonly #uncorkSoon: () => void
+  #phase: Phase = 'header'
+  #principal: Principal | undefined
+  #client: BrokerClient | undefined
+  #input: Buffer = EMPTY
+  /** The frame that holds back the others. Never rejects. */
+  #blocker: Promise<void> | undefined
+  #isProcessing = false
+  #isInputEnded = false
+  #hasSentOpen = false
+  #lastInputMs: number
+  #heartbeats: Timer | undefined
+  #heldBytes = 0
+  #workBytes = 0
+  #reads = 0
+
+  constructor(socket: StreamSocket, deps: ConnectionDeps) {
+    const { clock } = deps
+    this.#deps = deps
+    this.#socket = socket
+    this.cluster = deps.cluster
+    this.clock = clock
+    this.counters = deps.counters
+    this.maxMessageBytes = deps.options.maxMessageSize + MESSAGE_OVERHEAD
+    this.session = new GatewaySession({
+      remoteHost: plainHost(socket.remoteAddress),
+      remotePort: socket.remotePort ?? 0,
+    })
+    this.#connectedAtMs = clock.nowMs()
+    this.#lastInputMs = clock.monotonicMs()
+    this.#uncorkSoon = oncePerTurn(clock, () => socket.uncork())
+    socket.on('error', () => undefined)
+    socket.on('data', (chunk: Buffer) => {
+      if (this.#phase === 'closing') return
+      if (this.#phase === 'open') this.#lastInputMs = clock.monotonicMs()
+      this.#input = Buffer.concat([this.#input, chunk])
+      this.#process()
+    })
+    socket.on('drain', () => {
+      for (const session of this.#sessions.values()) session.resume()
+      this.#process()
+    })
+    socket.once('close', () => {
+      this.#isInputEnded = true
+      this.#process()
+    })
+  }
+
+  get client(): BrokerClient {
+    return present(this.#client, 'only an open connection has sessions')
+  }
+
+  get username(): string {
+    return this.#principal?.username ?? ''
+  }
+
+  get isAuthenticated(): boolean {
+    return this.#principal !== undefined
+  }
+
+  get isCongested(): boolean {
+    return this.#phase !== 'open' || !this.#socket.writable || this.#socket.writableLength > CONGESTED_BYTES
+  }
+
+  /** The memory that closing the connection would free. */
+  get bufferedBytes(): number {
+    return this.#phase === 'closing' ? 0 : this.#heldBytes + this.#input.length + this.#socket.writableLength
+  }
+
+  describe(): GatewayConnection | undefined {
+    if (this.#phase !== 'open') return undefined
+    const links = [...this.#sessions.values()].flatMap((session) => Array.from(session.links()))
+    const detail = [...new Set(links.map(({ description }) => description))].join(', ').slice(0, 500)
+    const { containerId: clientId, username, session } = this
+    const connectedAtMs = this.#connectedAtMs
+    return { protocol: 'AMQP 1.0', clientId, username, address: session.remoteAddress, connectedAtMs, detail }
+  }
+
+  /** Called every second. */
+  tick(): void {
+    const nowMs = this.clock.monotonicMs()
+    const limitMs = this.#phase === 'open' ? this.#deps.options.amqpIdleTimeoutMs : HANDSHAKE_MS
+    // The client is not at fault while this side waits for a broker.
+    if (this.#blocker !== undefined || this.#isOverworked) this.#lastInputMs = nowMs
+    if (nowMs - this.#lastInputMs > limitMs)
+      this.abort(new AmqpError('resource-limit-exceeded', `the connection was idle for ${limitMs} ms`))
+    if (this.#phase !== 'open') return
+    for (const session of this.#sessions.values()) for (const link of session.links()) link.tick?.()
+  }
+
+  write(channel: number, performative: Value | undefined, payload: Buffer = EMPTY): void {
+    const body = performative === undefined ? EMPTY : encode(performative)
+    const header = Buffer.allocUnsafe(8)
+    header.writeUInt32BE(8 + body.length + payload.length)
+    header.writeUInt8(2, 4)
+    header.writeUInt8(this.#phase === 'sasl' || this.#phase === 'saslResponse' ? SASL_FRAME : AMQP_FRAME, 5)
+    header.writeUInt16BE(channel, 6)
+    this.#output(Buffer.concat([header, body, payload]))
+  }
+
+  hold(bytes: number): void {
+    if (this.#phase === 'closing') return
+    this.#heldBytes += bytes
+    this.#deps.memory.hold(bytes)
+  }
+
+  track(work: Promise<unknown>, bytes = 0): void {
+    const account = (change: number): void => {
+      this.#workBytes += change
+      this.#deps.memory.workBytes += change
+    }
+    const tracked = work
+      .catch((error: unknown) => this.abort(error))
+      .then(() => {
+        this.#work.delete(tracked)
+        account(-bytes - WORK_OVERHEAD)
+        return this.#process()
+      })
+    this.#work.add(tracked)
+    account(bytes + WORK_OVERHEAD)
+  }
+
+  async inTurn<T>(read: () => Promise<T>): Promise<T> {
+    if (this.#reads < READS_MAX) this.#reads++
+    else await new Promise<void>((resolve) => this.#waitingReads.push(resolve))
+    try {
+      return await read()
+    } finally {
+      const next = this.#waitingReads.shift()
+      if (next === undefined) this.#reads--
+      else next()
+    }
+  }
+
+  report(cause: unknown): AmqpError | undefined {
+    const error = this.#counted(cause)
+    if (error.condition !== 'connection:forced') return error
+    this.#close('lost', error)
+    return undefined
+  }
+
+  readonly abort = (cause: unknown): void => {
+    if (this.#phase !== 'closing') this.#close('lost', this.#counted(cause))
+  }
+
+  /** Closes without another call to a broker. The leases expire. */
+  destroy(): void {
+    this.session.close()
+    this.#socket.destroy()
+    this.#close('lost', undefined)
+  }
+
+  get #isOverworked(): boolean {
+    return this.#workBytes > (this.#deps.memory.workBytes > ALL_WORK_BYTES_MAX ? 0 : WORK_BYTES_MAX)
+  }
+
+  #counted(cause: unknown): AmqpError {
+    const error = toAmqpError(cause)
+    const { counters, warnings } = this.#deps
+    counters.errors.set(error.condition, (counters.errors.get(error.condition) ?? 0) + 1)
+    if (error.condition === 'internal-error')
+      warnings.warn({ client: this.session.remoteAddress, error: formatErrorForLog(cause) }, 'an AMQP request failed')
+    return error
+  }
+
+  #output(bytes: Buffer): void {
+    const socket = this.#socket
+    if (!socket.writable) return
+    if (socket.writableCorked === 0) socket.cork()
+    socket.write(bytes)
+    this.#uncorkSoon()
+  }
+
+  /** Frames that arrived before the socket closed are still processed, so that their acknowledgements count. */
+  #process(): void {
+    if (this.#isProcessing) return
+    this.#isProcessing = true
+    const isHeldBack = (): boolean =>
+      this.#blocker !== undefined ||
+      this.#isOverworked ||
+      (!this.#isInputEnded && this.#socket.writableLength > OUTPUT_BYTES_MAX)
+    try {
+      while (this.#phase !== 'closing' && !isHeldBack()) {
+        if (this.#processNext()) continue
+        if (this.#isInputEnded) this.#close('lost', undefined)
+        break
+      }
+    } catch (error) {
+      this.abort(error)
+    }
+    this.#isProcessing = false
+    if (this.#phase !== 'closing' && isHeldBack() && this.#input.length > 0) this.#socket.pause()
+    else this.#socket.resume()
+  }
+
+  /** Returns false if more input is needed. */
+  #processNext(): boolean {
+    const input = this.#input
+    if (input.length < 8) return false
+    const isHeader = this.#phase === 'header' || this.#phase === 'amqpHeader'
+    const size = isHeader ? 8 : input.readUInt32BE(0)
+    const maxBytes = this.#phase === 'open' ? FRAME_BYTES_MAX : HANDSHAKE_FRAME_BYTES_MAX
+    if (size < 8 || size > maxBytes)
+      throw new AmqpError('connection:framing-error', `a frame must have 8 to ${maxBytes} bytes, got ${size}`)
+    if (input.length < size) return false
+    this.#input = size === input.length ? EMPTY : input.subarray(size)
+    const blocker = isHeader ? this.#onHeader(input.subarray(0, 8)) : this.#onFrame(input.subarray(0, size))
+    if (!(blocker instanceof Promise)) return true
+    this.#blocker = blocker.catch(this.abort).then(() => {
+      this.#blocker = undefined
+      return this.#process()
+    })
+    return true
+  }
+
+  #onHeader(header: Buffer): void {
+    const isFirst = this.#phase === 'header'
+    if (header.equals(AMQP_HEADER)) {
+      this.#output(AMQP_HEADER)
+      this.#phase = 'opening'
+      return
+    }
+    // An unsupported header is answered with a supported one (§2.2).
+    this.#output(isFirst ? SASL_HEADER : AMQP_HEADER)
+    if (!isFirst || !header.equals(SASL_HEADER)) throw new AmqpError('connection:framing-error', 'not AMQP 1.0')
+    this.#phase = 'sasl'
+    this.write(0, composite('sasl-mechanisms', symbols('PLAIN', 'ANONYMOUS')))
+  }
+
+  #onFrame(bytes: Buffer): Promise<void> | void {
+    const [bodyStart, channel] = [4 * bytes.readUInt8(4), bytes.readUInt16BE(6)]
+    const isSasl = this.#phase === 'sasl' || this.#phase === 'saslResponse'
+    if (bodyStart < 8 || bodyStart > bytes.length || bytes[5] !== (isSasl ? SASL_FRAME : AMQP_FRAME))
+      throw new AmqpError('connection:framing-error', 'the frame has an invalid data offset or type')
+    const body = bytes.subarray(bodyStart)
+    const [performative] = decode(body, 1)
+    if (performative === undefined) return undefined
+    const frame = new Composite(performative)
+    if (isSasl) return this.#onSasl(frame)
+    if (this.#phase === 'opening') return this.#onOpen(frame)
+    if (frame.name === 'close') return this.#close(frame.value(0) === undefined ? 'ended' : 'lost', undefined)
+    const session = this.#sessions.get(channel)
+    if (frame.name === 'begin') {
+      if (channel > CHANNEL_MAX || session !== undefined || frame.value(0) !== undefined)
+        throw new AmqpError('connection:framing-error', `a session needs a free channel up to ${CHANNEL_MAX}`)
+      return void this.#sessions.set(channel, new Session(this, channel, frame))
+    }
+    if (session === undefined) throw new AmqpError('illegal-state', `channel ${channel} has no session`)
+    if (frame.name !== 'end') return session.onFrame(frame, body.subarray(performative.end))
+    this.#sessions.delete(channel)
+    return session.close('ended').then(() => this.write(channel, composite('end')))
+  }
+
+  async #onSasl(frame: Composite): Promise<void> {
+    const isInit = this.#phase === 'sasl'
+    if (frame.name !== (isInit ? 'sasl-init' : 'sasl-response'))
+      throw new AmqpError('illegal-state', `unexpected ${frame.name} frame`)
+    const [mechanism, response] = isInit ? [frame.text(0), frame.bytes(1)] : ['PLAIN', frame.bytes(0) ?? EMPTY]
+    if (mechanism === 'PLAIN' && response === undefined) {
+      this.#phase = 'saslResponse'
+      return this.write(0, composite('sasl-challenge', EMPTY))
+    }
+    try {
+      const credentials = mechanism === 'ANONYMOUS' ? undefined : plainCredentials(mechanism, response)
+      this.#principal = await this.cluster.authenticate(credentials, this.session, AMQP_REQUEST)
+    } catch (error) {
+      const isRefused = toAmqpError(error).condition === 'unauthorized-access'
+      this.write(0, composite('sasl-outcome', types.wrap_ubyte(isRefused ? SaslCode.auth : SaslCode.temporary)))
+      throw error
+    }
+    if (this.#phase === 'closing') return
+    this.write(0, composite('sasl-outcome', types.wrap_ubyte(SaslCode.ok)))
+    this.#phase = 'amqpHeader'
+  }
+
+  async #onOpen(open: Composite): Promise<void> {
+    const { cluster, clock, session, abort } = this
+    if (open.name !== 'open') throw new AmqpError('illegal-state', `expected an open frame, got ${open.name}`)
+    const [containerId, maxFrameBytes = 2 ** 32 - 1, idleMs = 0] = [open.text(0), open.uint(2), open.uint(4)]
+    if (containerId === undefined || containerId.length > 1_024 || maxFrameBytes < 512)
+      throw new AmqpError('invalid-field', 'the container id or the maximum frame size is invalid')
+    this.containerId = containerId
+    this.origin = hash('sha256', containerId, 'base64url').slice(0, 16)
+    this.maxFrameBytes = maxFrameBytes
+    this.reportsFailures = entriesOf(open.value(9)).get('product')?.value === 'QpidJMS'
+    const isSole = open.symbols(8).includes(SOLE_CONNECTION)
+    const identity = { clientId: isSole ? containerId : '', replaces: GENERATED_ID.test(containerId) }
+    const principal = (this.#principal ??= await cluster.authenticate(undefined, session, AMQP_REQUEST))
+    const leaseMs = this.#deps.options.amqpLeaseMs
+    const client = (this.#client = new BrokerClient({ cluster, clock, principal, session, leaseMs, identity, abort }))
+    if (isSole && !identity.replaces) {
+      await client.openLease(await client.home()).catch((error: unknown) => {
+        if (errorCode(error) !== 'BROKER_ILLEGAL_OPERATION') throw error
+        throw new AmqpError('invalid-field', `the client id ${quoted(containerId)} is in use`, 'container-id')
+      })
+    }
+    if (this.#phase === 'closing') return
+    this.#writeOpen(false)
+    this.#phase = 'open'
+    this.#lastInputMs = clock.monotonicMs()
+    if (idleMs > 0) this.#heartbeats = clock.every(Math.max(HEARTBEAT_MIN_MS, idleMs / 3), () => this.#heartbeat())
+  }
+
+  #heartbeat(): void {
+    if (this.#socket.writableLength === 0) this.write(0, undefined)
+  }
+
+  #writeOpen(isRefused: boolean): void {
+    this.#hasSentOpen = true
+    const refusal = isRefused ? ([['amqp:connection-establishment-failed', true]] as const) : []
+    // Half the actual timeout, as §2.4.5 recommends.
+    const idleMs = Math.floor(this.#deps.options.amqpIdleTimeoutMs / 2)
+    const limits = [FRAME_BYTES_MAX, types.wrap_ushort(CHANNEL_MAX), idleMs]
+    const offers = [symbols(...CAPABILITIES), undefined, symbolMap([['product', 'RaftMQ'], ...refusal])]
+    this.write(0, composite('open', 'raftmq', undefined, ...limits, undefined, undefined, ...offers))
+  }
+
+  /** A clean close is confirmed only after the client's messages and acknowledgements are stored. */
+  #close(ending: Ending, error: AmqpError | undefined): void {
+    if (this.#phase === 'closing') return
+    const isAmqp = this.#phase === 'opening' || this.#phase === 'open'
+    this.hold(-this.#heldBytes)
+    this.#phase = 'closing'
+    this.#input = EMPTY
+    const hangUp = (): void => {
+      this.#heartbeats?.cancel()
+      if (isAmqp && !this.#hasSentOpen) this.#writeOpen(true)
+      if (isAmqp) this.write(0, composite('close', errorValue(error)))
+      this.#socket.end()
+      this.#socket.resume()
+      const linger = this.clock.after(LINGER_MS, () => this.#socket.destroy())
+      this.#socket.once('close', () => linger.cancel())
+    }
+    if (ending === 'lost') {
+      // The client may reconnect at once, and a renewal would show its client id to be in use.
+      this.#client?.stopRenewing()
+      hangUp()
+    }
+    void this.#release(ending).then(() => {
+      if (ending !== 'lost') hangUp()
+      this.session.close()
+      const finish = (): void => this.#deps.onFinished(this)
+      return this.#isInputEnded ? finish() : void this.#socket.once('close', finish)
+    })
+  }
+
+  async #release(ending: Ending): Promise<void> {
+    await Promise.resolve()
+    await this.#blocker
+    await Promise.all(this.#work)
+    await Promise.all(Array.from(this.#sessions.values(), (session) => session.close(ending)))
+    await Promise.all(this.#work)
+    await this.#client?.close()
+  }
+}
+
+/** RFC 4616. Brokers verify signatures, so the gateway signs with the password. */
+function plainCredentials(mechanism: string | undefined, response: Buffer | undefined): SignedCredentials {
+  const [actAs, username = '', password, ...rest] = response?.toString().split('\0') ?? []
+  if (mechanism !== 'PLAIN' || password === undefined || rest.length > 0 || (actAs !== '' && actAs !== username))
+    throw new AmqpError('unauthorized-access', 'the SASL mechanism must be PLAIN or ANONYMOUS, with a valid response')
+  const content = Buffer.from(AMQP_REQUEST.name)
+  return { username, content, signature: new SigningKey(password).sign('', [content]) }
+}

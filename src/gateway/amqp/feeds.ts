@@ -1,0 +1,145 @@
+/** The supply of one consumer link from one broker group. */
+import type { Outcome, QueuePosition, SubscriptionDefinition } from '../../broker/api/destination-shapes.ts'
+import { sleep } from '../../lib/clock.ts'
+import { type Deferred, deferred } from '../../lib/deferred.ts'
+import { decodeRecord, type StoredMessage } from '../../message/record.ts'
+import { randomId } from './addresses.ts'
+import { isTransient } from './errors.ts'
+import type { Delivery, Peer } from './link.ts'
+
+export interface Fetched {
+  readonly stored: StoredMessage
+  readonly failures: number
+  /** Undefined for a browsed message. */
+  readonly delivery: Delivery | undefined
+}
+
+export interface Feed {
+  open(): Promise<void>
+  /** Does not wait for messages. `hasMore`: it should be called again without `wait`. */
+  fetch(maxCount: number): Promise<{ readonly messages: Fetched[]; readonly hasMore: boolean }>
+  /** Resolves with true when a fetch is worthwhile, or with false after some time. */
+  wait(): Promise<boolean>
+  /** `outcome` applies to the messages that are not settled. */
+  close(outcome: 'release' | 'fail'): Promise<void>
+}
+
+const WAIT_MS = 10_000
+const BROWSE_POLL_MS = 500
+
+export class ConsumerFeed implements Feed {
+  readonly #peer: Peer
+  readonly #broker: string
+  readonly #definition: SubscriptionDefinition
+  readonly #id = randomId()
+  #attempt = 0
+  #received = 0
+  /** The last message that was returned. A fetch waits for it, so that it is not overtaken. */
+  #returning: Promise<void> | undefined
+  #enlisted = 0
+  #unenlisted: Deferred<void> | undefined
+
+  constructor(peer: Peer, broker: string, definition: SubscriptionDefinition) {
+    this.#peer = peer
+    this.#broker = broker
+    this.#definition = definition
+  }
+
+  async open(): Promise<void> {
+    const { client } = this.#peer
+    await client.openLease(this.#broker)
+    const request = { lease: client.lease, consumer: this.#id, definition: this.#definition }
+    await client.persist((waitedMs) => client.call(this.#broker, 'openConsumer', { waitedMs, ...request }))
+  }
+
+  async fetch(maxCount: number) {
+    await this.#returning
+    const attempt = ++this.#attempt
+    const request = { consumer: this.#id, topic: this.#definition.topic, attempt, received: this.#received, maxCount }
+    const { messages, hasMore } = await this.#peer.client.call(this.#broker, 'takeDeliveries', request)
+    const fetched = messages.map(({ record, failures }) => {
+      const stored = decodeRecord(record, 0)
+      return { stored, failures, delivery: this.#delivery(stored, attempt) }
+    })
+    if (fetched.length > 0) this.#received = attempt
+    return { messages: fetched, hasMore }
+  }
+
+  wait(): Promise<boolean> {
+    const request = { consumer: this.#id, topic: this.#definition.topic, received: this.#received, waitMs: WAIT_MS }
+    return this.#peer.client.call(this.#broker, 'awaitDeliveries', request)
+  }
+
+  async close(outcome: 'release' | 'fail'): Promise<void> {
+    const { client } = this.#peer
+    const close = async (): Promise<void> => {
+      await client.settled(this.#broker)
+      await client.request(this.#broker, 'closeConsumer', { consumer: this.#id, outcome }).catch((error: unknown) => {
+        // Closing the lease frees the messages.
+        if (isTransient(error)) this.#peer.abort(error)
+      })
+    }
+    if (this.#enlisted === 0) return close()
+    // The client may discharge the transaction later, so the detach cannot wait for it.
+    this.#unenlisted = deferred()
+    void this.#unenlisted.promise.then(() => this.#peer.track(close()))
+  }
+
+  #delivery({ topic, queueId, queueOffset }: QueuePosition, attempt: number): Delivery {
+    const broker = this.#broker
+    const settlement = (outcome: Outcome) => ({ consumer: this.#id, topic, queueId, queueOffset, attempt, outcome })
+    const settle = (outcome: Outcome): Promise<void> => {
+      const stored = this.#peer.client.settle(broker, settlement(outcome))
+      if (outcome !== 'accept') this.#returning = stored
+      return stored
+    }
+    const end = async (isCommitted: boolean): Promise<void> => {
+      const returned = isCommitted ? undefined : settle('fail')
+      if (--this.#enlisted === 0) this.#unenlisted?.resolve()
+      await returned
+    }
+    const enlist = (outcome: Outcome) => {
+      this.#enlisted++
+      return { broker, settlement: settlement(outcome), end }
+    }
+    return { broker, settle, enlist }
+  }
+}
+
+export class BrowserFeed implements Feed {
+  readonly #peer: Peer
+  readonly #broker: string
+  readonly #definition: SubscriptionDefinition
+  #positions: readonly QueuePosition[] = []
+
+  constructor(peer: Peer, broker: string, definition: SubscriptionDefinition) {
+    this.#peer = peer
+    this.#broker = broker
+    this.#definition = definition
+  }
+
+  async open(): Promise<void> {
+    await this.#peer.client.request(this.#broker, 'openDestination', { topic: this.#definition.topic, toSend: false })
+  }
+
+  async fetch(maxCount: number) {
+    const { topic, selector } = this.#definition
+    const request = { topic, selector, positions: this.#positions, maxCount }
+    // Retried, because a client takes an empty result for the end of the queue.
+    const { messages, hasMore, positions } = await this.#peer.client.request(this.#broker, 'browseQueue', request)
+    this.#positions = positions
+    const fetched = messages.map(({ record, failures }) => ({
+      stored: decodeRecord(record, 0),
+      failures,
+      delivery: undefined,
+    }))
+    return { messages: fetched, hasMore }
+  }
+
+  async wait(): Promise<boolean> {
+    await sleep(this.#peer.clock, BROWSE_POLL_MS)
+    return true
+  }
+
+  async close(): Promise<void> {}
+}

@@ -1,0 +1,225 @@
+/** A link on which the client receives: a consumer or a browser. It fetches only as much as it has credit for. */
+import { compileSelector } from '../../filter/jms-selector.ts'
+import { nextTurn, sleep } from '../../lib/clock.ts'
+import { Perm } from '../../lib/topic-flags.ts'
+import type { Reader } from './addresses.ts'
+import { type Composite, entriesOf } from './codec.ts'
+import { AmqpError, isTransient } from './errors.ts'
+import { BrowserFeed, ConsumerFeed, type Feed, type Fetched } from './feeds.ts'
+import type { Ending, Link, Port } from './link.ts'
+import { isCompressed, toAmqp } from './messages.ts'
+
+interface Supply {
+  readonly feed: Feed
+  isReady: boolean
+  isWaiting: boolean
+  /** Consecutive fetches without a message. */
+  misses: number
+}
+
+const FETCH_MAX = 256
+const RETRY_MS = 50
+
+export class OutgoingLink implements Link {
+  readonly #port: Port
+  readonly #reader: Reader
+  readonly #isPresettled: boolean
+  /** The client's limit; 0 for none. */
+  readonly #maxMessageBytes: number
+  /** By broker group, in the order of their turns. */
+  readonly #supplies = new Map<string, Supply>()
+  /** Fetched and not sent yet, last first. */
+  #fetched: Fetched[] = []
+  #deliveryCount = 0
+  #credit = 0
+  #isDraining = false
+  #isPumping = false
+  #pumped: Promise<void> | undefined
+  #extending: Promise<void> | undefined
+  #isClosed = false
+
+  constructor(port: Port, reader: Reader, isPresettled: boolean, maxMessageBytes: number) {
+    this.#port = port
+    this.#reader = reader
+    this.#isPresettled = isPresettled
+    this.#maxMessageBytes = maxMessageBytes
+  }
+
+  get description(): string {
+    const { definition, isBrowser } = this.#reader
+    const verb = isBrowser ? 'browses' : definition.kind === 'queue' ? 'consumes' : 'subscribes to'
+    return `${verb} ${definition.address}${definition.kind === 'durable' ? ' (durable)' : ''}`
+  }
+
+  /** Call `close` if it fails. */
+  async open(): Promise<void> {
+    const { definition } = this.#reader
+    compileSelector(definition.selector)
+    const brokers = await this.#port.peer.client.brokersOf(definition.topic, Perm.read)
+    for (const broker of brokers) await this.#add(broker)
+    if (definition.kind === 'durable') this.#deleteReplaced(brokers).catch(() => undefined)
+  }
+
+  start(): void {}
+
+  onFlow(flow: Composite): void {
+    if (entriesOf(flow.value(10)).has('txn-id'))
+      return this.#port.fail(new AmqpError('not-implemented', 'transactional acquisition is not supported'))
+    const credit = flow.uint(6)
+    const unseen = (this.#deliveryCount - (flow.uint(5) ?? 0)) | 0
+    if (credit !== undefined) this.#credit = Math.min(Math.max(0, credit - unseen), 2 ** 32 - 1)
+    this.#isDraining = flow.flag(8)
+    // A drain asks whether there are messages now, which a wait in progress cannot tell.
+    if (this.#isDraining) for (const supply of this.#supplies.values()) supply.isReady = true
+    else if (flow.flag(9)) this.#port.flow(this.#deliveryCount, this.#credit, false)
+    this.resume()
+  }
+
+  onTransfer(): never {
+    throw new AmqpError('illegal-state', 'a receiver sent a transfer')
+  }
+
+  resume(): void {
+    if (this.#isPumping) return
+    this.#isPumping = true
+    this.#pumped = this.#pump()
+  }
+
+  /** Follows the topic to further broker groups. */
+  tick(): void {
+    const route = this.#port.peer.cluster.cachedRoute(this.#reader.definition.topic)
+    const added = route?.queueDatas.find(({ brokerName, perm }) => perm & Perm.read && !this.#supplies.has(brokerName))
+    if (route === undefined) this.#port.peer.cluster.route(this.#reader.definition.topic).catch(() => undefined)
+    if (added === undefined || this.#extending !== undefined) return
+    this.#extending = this.#add(added.brokerName)
+      .then(
+        () => this.resume(),
+        (error: unknown) => this.#port.fail(error),
+      )
+      .finally(() => (this.#extending = undefined))
+  }
+
+  async close(ending: Ending): Promise<void> {
+    const { client, reportsFailures } = this.#port.peer
+    const { kind, name, topic } = this.#reader.definition
+    this.#isClosed = true
+    await Promise.all([this.#pumped, this.#extending])
+    this.#releaseFetched()
+    const outcome = ending !== 'lost' && reportsFailures ? 'release' : 'fail'
+    await Promise.all(Array.from(this.#supplies.values(), ({ feed }) => feed.close(outcome)))
+    if (kind !== 'durable' || ending !== 'closed') return
+    for (const broker of this.#supplies.keys()) await client.request(broker, 'deleteSubscription', { name, topic })
+  }
+
+  async #add(broker: string): Promise<void> {
+    const { definition, isBrowser } = this.#reader
+    const feed = new (isBrowser ? BrowserFeed : ConsumerFeed)(this.#port.peer, broker, definition)
+    const supply = { feed, isReady: false, isWaiting: false, misses: 0 }
+    this.#supplies.set(broker, supply)
+    await feed.open()
+    supply.isReady = true
+  }
+
+  /** An earlier subscription of this name may be to a topic in other groups. */
+  async #deleteReplaced(brokers: readonly string[]): Promise<void> {
+    const { client, cluster } = this.#port.peer
+    const { name, topic } = this.#reader.definition
+    for (const broker of await cluster.brokerNames()) {
+      const found = brokers.includes(broker) ? undefined : await client.call(broker, 'findSubscription', { name })
+      if (found !== undefined && found.topic !== topic)
+        await client.call(broker, 'deleteSubscription', { name, topic: found.topic })
+    }
+  }
+
+  async #pump(): Promise<void> {
+    const port = this.#port
+    try {
+      while (!this.#isClosed) {
+        if (this.#credit === 0) this.#releaseFetched()
+        if (!port.canTransfer) break
+        const next = this.#credit === 0 ? undefined : this.#fetched.pop()
+        if (next !== undefined) {
+          this.#send(next)
+          if (isCompressed(next.stored)) await nextTurn(port.peer.clock)
+          continue
+        }
+        const ready = this.#credit === 0 ? undefined : [...this.#supplies].find(([, { isReady }]) => isReady)
+        if (ready !== undefined) await port.peer.inTurn(() => this.#fetch(...ready))
+        else {
+          if (this.#isDraining) this.#drain()
+          break
+        }
+      }
+    } catch (error) {
+      port.fail(error)
+    }
+    this.#isPumping = false
+  }
+
+  #drain(): void {
+    this.#deliveryCount = (this.#deliveryCount + this.#credit) >>> 0
+    this.#credit = 0
+    this.#isDraining = false
+    this.#port.flow(this.#deliveryCount, 0, true)
+  }
+
+  async #fetch(broker: string, supply: Supply): Promise<void> {
+    if (this.#isClosed || this.#credit === 0 || !this.#port.canTransfer) return
+    this.#supplies.delete(broker)
+    this.#supplies.set(broker, supply)
+    supply.isReady = false
+    let hasMore = false
+    try {
+      const fetched = await supply.feed.fetch(Math.min(this.#credit, FETCH_MAX))
+      this.#fetched = fetched.messages.toReversed()
+      this.#port.peer.hold(this.#fetched.reduce((sum, { stored }) => sum + stored.size, 0))
+      hasMore = fetched.hasMore
+    } catch (error) {
+      if (!isTransient(error)) throw error
+    }
+    supply.misses = this.#fetched.length > 0 ? 0 : supply.misses + 1
+    if (hasMore) supply.isReady = true
+    else if (!supply.isWaiting) void this.#wait(supply)
+    // An empty fetch may not have waited for anything.
+    if (hasMore && supply.misses > 0) await nextTurn(this.#port.peer.clock)
+  }
+
+  async #wait(supply: Supply): Promise<void> {
+    const { clock } = this.#port.peer
+    supply.isWaiting = true
+    // Other consumers keep winning, or the queue cannot be read now.
+    if (supply.misses > 8) await sleep(clock, RETRY_MS)
+    while (!this.#isClosed && !supply.isReady) {
+      // A fetch reports any error that lasts.
+      const isWorthwhile = await supply.feed.wait().catch((error: unknown) => !isTransient(error))
+      if (isWorthwhile) supply.isReady = true
+      else await sleep(clock, RETRY_MS)
+    }
+    supply.isWaiting = false
+    this.resume()
+  }
+
+  #send({ stored, failures, delivery }: Fetched): void {
+    const { peer } = this.#port
+    peer.hold(-stored.size)
+    const payload = toAmqp(stored, failures, peer.clock.nowMs())
+    if (this.#maxMessageBytes > 0 && payload.length > this.#maxMessageBytes) {
+      void delivery?.settle('release')
+      throw new AmqpError('link:message-size-exceeded', `the next message has ${payload.length} bytes`)
+    }
+    this.#deliveryCount = (this.#deliveryCount + 1) >>> 0
+    this.#credit--
+    peer.counters[failures > 0 ? 'redelivered' : 'delivered']++
+    this.#port.transfer(payload, this.#isPresettled ? undefined : delivery)
+    if (this.#isPresettled) void delivery?.settle('accept')
+  }
+
+  /** Browsed messages are kept for the next credit, because their position has moved on. */
+  #releaseFetched(): void {
+    if (this.#reader.isBrowser && !this.#isClosed) return
+    for (const { stored, delivery } of this.#fetched.splice(0)) {
+      this.#port.peer.hold(-stored.size)
+      void delivery?.settle('release')
+    }
+  }
+}

@@ -1,0 +1,169 @@
+/**
+ * Local transactions (AMQP 1.0 part 4). Their sends and acknowledgements are collected here, and committed as one log
+ * entry of one broker group.
+ */
+import { TRANSACTION_BYTES_MAX, TRANSACTION_MESSAGES_MAX } from '../../broker/api/destination-shapes.ts'
+import type { SendRequest } from '../../broker/api/shapes.ts'
+import { errorCode } from '../../lib/errors.ts'
+import { Composite, composite, innerOf } from './codec.ts'
+import { AmqpError, toAmqpError } from './errors.ts'
+import type { Sink } from './incoming-link.ts'
+import type { Enlistment, Peer } from './link.ts'
+
+interface Send {
+  readonly request: SendRequest
+  /** The groups that accept it. Its queue id is valid in the first. */
+  readonly brokers: readonly string[]
+}
+
+interface Transaction {
+  readonly sends: Send[]
+  readonly enlistments: Enlistment[]
+  readonly coordinator: Sink
+  bytes: number
+  /** Why it can only roll back. */
+  failure?: AmqpError
+}
+
+const OPEN_MAX = 4_096
+/** Added to the size of each message, for its record. */
+const SEND_OVERHEAD = 256
+
+export const XA_REFUSED = 'XA and distributed transactions are not supported; use a locally transacted session'
+
+const rolledBack = (reason: string) => new AmqpError('transaction:rollback', `rolled back: ${reason}`)
+
+export class Transactions {
+  readonly #peer: () => Peer
+  /** By id, in hex. */
+  readonly #open = new Map<string, Transaction>()
+  /** By channel, the end of the last discharge. */
+  readonly #lanes = new Map<number, Promise<unknown>>()
+  #lastId = 0
+  #sequence = 0
+
+  constructor(peer: () => Peer) {
+    this.#peer = peer
+  }
+
+  /** Handles the `declare` and `discharge` messages of a link. Its open transactions roll back when it closes. */
+  coordinator(channel: number): Sink {
+    const coordinator: Sink = {
+      description: 'transacted',
+      receive: (message) => {
+        const [body] = message.sections.body
+        const inner = body && innerOf(body)
+        const command = inner && new Composite(inner)
+        if (command?.name === 'declare') {
+          if (command.value(0) !== undefined) throw new AmqpError('not-implemented', XA_REFUSED)
+          message.complete(Promise.resolve(composite('declared', this.#declare(coordinator))))
+        } else if (command?.name === 'discharge') {
+          const [id = Buffer.alloc(0), isRollback] = [command.bytes(0), command.flag(1)]
+          message.complete(this.#discharge(id.toString('hex'), channel, !isRollback))
+        } else throw new AmqpError('decode-error', 'a coordinator accepts only declare and discharge messages')
+        return undefined
+      },
+      close: async () => {
+        const own = [...this.#open].filter(([, transaction]) => transaction.coordinator === coordinator)
+        await Promise.all([this.#lanes.get(channel), ...own.map(([id]) => this.#discharge(id, channel, false))])
+      },
+    }
+    return coordinator
+  }
+
+  send(id: Buffer, send: Send, bytes: number): void {
+    const transaction = this.#get(id.toString('hex'))
+    const size = Math.max(bytes, send.request.body.length + (send.request.properties?.length ?? 0)) + SEND_OVERHEAD
+    if (transaction.sends.length >= TRANSACTION_MESSAGES_MAX || transaction.bytes + size > TRANSACTION_BYTES_MAX) {
+      const limit = `${TRANSACTION_MESSAGES_MAX} messages and ${TRANSACTION_BYTES_MAX} bytes`
+      throw new AmqpError('resource-limit-exceeded', `a transaction may send at most ${limit}`)
+    }
+    transaction.sends.push(send)
+    transaction.bytes += size
+    this.#peer().hold(size)
+  }
+
+  /** Without such a transaction, the message is returned as after a rollback. */
+  acknowledge(id: Buffer, enlistment: Enlistment): void {
+    const transaction = this.#open.get(id.toString('hex'))
+    if (transaction === undefined) this.#peer().track(enlistment.end(false))
+    else transaction.enlistments.push(enlistment)
+  }
+
+  /** Clients do not wait for the outcome of a transactional send, so a failed one must fail the commit. */
+  spoil(id: Buffer, failure: AmqpError): void {
+    const transaction = this.#open.get(id.toString('hex'))
+    if (transaction !== undefined) transaction.failure ??= failure
+  }
+
+  #get(id: string): Transaction {
+    const transaction = this.#open.get(id)
+    if (transaction !== undefined) return transaction
+    throw new AmqpError('transaction:unknown-id', `no transaction with the id 0x${id.slice(0, 64)} is open`)
+  }
+
+  #declare(coordinator: Sink): Buffer {
+    if (this.#open.size >= OPEN_MAX)
+      throw new AmqpError('resource-limit-exceeded', `a connection may have at most ${OPEN_MAX} open transactions`)
+    const id = Buffer.from(String(++this.#lastId))
+    this.#open.set(id.toString('hex'), { sends: [], enlistments: [], coordinator, bytes: 0 })
+    return id
+  }
+
+  #discharge(id: string, lane: number, isCommit: boolean): Promise<void> {
+    const peer = this.#peer()
+    const transaction = this.#get(id)
+    this.#open.delete(id)
+    const discharged = (this.#lanes.get(lane) ?? Promise.resolve()).then(async () => {
+      const failure = isCommit ? await this.#commit(transaction, lane) : undefined
+      const isCommitted = isCommit && failure === undefined
+      peer.hold(-transaction.bytes)
+      if (failure?.condition !== 'connection:forced') peer.counters[isCommitted ? 'commits' : 'rollbacks']++
+      else peer.abort(failure)
+      await Promise.all(transaction.enlistments.map((enlistment) => enlistment.end(isCommitted)))
+      if (failure !== undefined) throw failure
+    })
+    this.#lanes.set(
+      lane,
+      discharged.catch(() => undefined),
+    )
+    return discharged
+  }
+
+  /** Returns the reason for a rollback, or an error that closes the connection if the outcome is unknown. */
+  async #commit({ sends, enlistments, failure }: Transaction, lane: number): Promise<AmqpError | undefined> {
+    const { client } = this.#peer()
+    if (failure !== undefined) return rolledBack(failure.message)
+    if (enlistments.length > TRANSACTION_MESSAGES_MAX)
+      return rolledBack(`a transaction may acknowledge at most ${TRANSACTION_MESSAGES_MAX} messages`)
+    const choices = [...enlistments.map(({ broker }) => [broker]), ...sends.map(({ brokers }) => brokers)]
+    if (choices.length === 0) return undefined
+    const broker = choices[0]?.find((name) => choices.every((names) => names.includes(name)))
+    if (broker === undefined)
+      return rolledBack(
+        `a transaction must stay within one broker group, not ${[...new Set(choices.flat())].join(', ')}`,
+      )
+    const transaction = {
+      lease: client.lease,
+      lane,
+      sequence: ++this.#sequence,
+      sends: sends.map(({ request, brokers }) => (brokers[0] === broker ? request : { ...request, queueId: 0 })),
+      settlements: enlistments.map(({ settlement }) => settlement),
+    }
+    const attempts = { isInDoubt: false }
+    try {
+      await client.openLease(broker)
+      await client.persist(() =>
+        client.call(broker, 'commitTransaction', transaction).catch((error: unknown) => {
+          attempts.isInDoubt ||= errorCode(error) === 'BROKER_OUTCOME_UNKNOWN'
+          throw error
+        }),
+      )
+      return undefined
+    } catch (error) {
+      const { message } = toAmqpError(error)
+      if (!attempts.isInDoubt) return rolledBack(message)
+      return new AmqpError('connection:forced', `the outcome of a commit is unknown: ${message}`)
+    }
+  }
+}

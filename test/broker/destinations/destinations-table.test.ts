@@ -1,0 +1,78 @@
+import { pack, unpack } from 'msgpackr'
+import { expect, test } from 'vitest'
+import type { Command } from '../../../src/broker/common/ports.ts'
+import {
+  destinationCommand as command,
+  DestinationsTable,
+} from '../../../src/broker/destinations/destinations-table.ts'
+import { ConsumerOffsets } from '../../../src/broker/metadata/consumer-offsets.ts'
+import { createSubscriptionGroups } from '../../../src/broker/metadata/subscription-groups.ts'
+
+const [topic, group] = ['orders', 'JMS_Q_orders']
+const definition = {
+  topic,
+  address: topic,
+  kind: 'queue',
+  name: '',
+  isShared: true,
+  selector: '',
+  excludedOrigin: '',
+} as const
+
+/** After every command, the table is replaced by one loaded from its incremental snapshots. */
+function restartingTable() {
+  const offsets = new ConsumerOffsets()
+  const groups = createSubscriptionGroups({ deleted: (name) => table.forgetGroup(name) })
+  const create = () => new DestinationsTable({ topics: { has: () => true }, groups, offsets })
+  const stored = new Map<string, unknown>()
+  let table = create()
+  const apply = ({ op, args }: Command): unknown => {
+    const result = table.apply(op, [unpack(pack(args[0]))])
+    for (const [key, row] of table.takeChanges()) {
+      if (row === undefined) stored.delete(key)
+      else stored.set(key, JSON.parse(JSON.stringify(row)))
+    }
+    const rows = [...table.rows()]
+    table = create()
+    table.load(stored)
+    expect([...table.rows()]).toEqual(rows)
+    return result
+  }
+  apply(command('openLease', { id: 'lease', username: '', clientId: 'id', durationMs: 1, commits: {} }))
+  apply(command('openConsumer', { id: 'consumer', lease: 'lease', definition, starts: [] }))
+  const take = (attempt: number, received: number, from: number, taken: number[]): unknown => {
+    const queues = [{ topic, queueId: 0, from, next: 2, taken, passed: [], dropped: [] }]
+    return apply(command('take', { consumer: 'consumer', attempt, received, queues }))
+  }
+  const pending = (queueOffset: number) => table.backlogs.pending(group, { topic, queueId: 0, queueOffset })
+  return { apply, take, pending, committed: () => offsets.get(topic, group, 0), keys: () => [...stored.keys()] }
+}
+
+const accept = (queueOffset: number, attempt: number) =>
+  ({ consumer: 'consumer', topic, queueId: 0, queueOffset, attempt, outcome: 'accept' }) as const
+
+test('releases the messages of a take whose response was lost, and ignores late requests', () => {
+  const { apply, take, pending } = restartingTable()
+  expect(take(1, 0, -1, [0, 1])).toEqual([0, 0])
+  expect(take(2, 0, 2, [])).toBe(false)
+  apply(command('undoTake', { consumer: 'consumer', attempt: 2, received: 0 }))
+  expect(take(1, 0, 2, [0])).toBe(false)
+  expect(take(2, 0, 2, [0])).toEqual([0])
+  apply(command('undoTake', { consumer: 'consumer', attempt: 1, received: 0 }))
+  apply(command('settle', { settlements: [accept(0, 1)] }))
+  expect([pending(0)?.holder, pending(1)?.holder]).toEqual(['consumer', ''])
+})
+
+test('commits the first unacknowledged offset, and returns messages when the lease ends', () => {
+  const { apply, take, pending, committed, keys } = restartingTable()
+  take(1, 0, -1, [0, 1])
+  expect(committed()).toBe(0)
+  apply(command('commit', { lease: 'lease', lane: 0, sequence: 1, settlements: [accept(0, 1)] }))
+  expect(committed()).toBe(1)
+  expect(apply(command('openLease', { id: 'other', username: '', clientId: 'id', durationMs: 1, commits: {} }))).toBe(
+    false,
+  )
+  apply(command('closeLease', { id: 'lease' }))
+  expect(pending(1)).toMatchObject({ holder: '', failures: 1 })
+  expect(keys().sort()).toEqual([`b${topic}@${group}@0`, `s${group}`])
+})

@@ -1,0 +1,200 @@
+import { once } from 'node:events'
+import rhea from 'rhea'
+import { afterAll, beforeAll, expect, test } from 'vitest'
+import { Admin } from '../../../src/client/admin/admin.ts'
+import { AdminConnection } from '../../../src/client/admin/connection.ts'
+import { Producer } from '../../../src/client/index.ts'
+import type { Cluster } from '../../../src/cluster/in-process-cluster.ts'
+import { composite, symbols } from '../../../src/gateway/amqp/codec.ts'
+import { RequestCode } from '../../../src/remoting/codes.ts'
+import { sendRaw } from '../../../testkit/raw-request.ts'
+import { opened } from '../../support/open.ts'
+import { until } from '../../support/until.ts'
+import { amqpCluster, bodies, Client, portOf, selector, uniqueName } from './harness.ts'
+import { attach, body, control, outcomeOf, RawClient } from './raw-client.ts'
+
+let cluster: Cluster
+beforeAll(async () => {
+  cluster = await amqpCluster({ nodes: 1, brokers: 2, properties: { brokerFastFailureEnable: 'false' } })
+})
+afterAll(() => cluster.close())
+
+const admin = (): Admin => new Admin(opened(new AdminConnection({ namesrv: cluster.namesrv })))
+const routed = (topic: string): Promise<boolean> =>
+  until('the topic has a route', async () => {
+    return (await sendRaw(cluster.namesrv, RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic })).code === 0
+  })
+const numbers = (count: number): number[] => Array.from({ length: count }, (_, at) => at)
+
+test('delivers a backlog in order through another group, with more unsettled messages than a fetch returns', async () => {
+  const [queue, client] = [uniqueName(), new Client(cluster, 1)]
+  await client.send(queue, ...numbers(600))
+  expect(await (await client.receiver(queue)).drain()).toEqual(numbers(600))
+})
+
+test('redelivers in order, counts only failed deliveries, and dead-letters rejected messages', async () => {
+  const [queue, client] = [uniqueName(), new Client(cluster)]
+  await client.send(queue, 'released', 'failed', 'rejected', 'accepted', 'abandoned', 'new')
+  const [released, failed, rejected, accepted] = await (await client.receiver(queue)).take(5)
+  // rhea merges outcomes that it sends in one turn.
+  for (const settle of [
+    () => released?.delivery.release(),
+    () => failed?.delivery.modified({ delivery_failed: true }),
+    () => rejected?.delivery.reject(),
+    () => accepted?.delivery.accept(),
+  ]) {
+    settle()
+    await client.sender(queue)
+  }
+  await client.close()
+  const other = new Client(cluster, 1)
+  const again = await (await other.receiver(queue)).take(4)
+  expect(again.map(({ message }) => `${message.body} ${message.delivery_count}`)).toEqual([
+    'released 0',
+    'failed 1',
+    'abandoned 1',
+    'new 0',
+  ])
+  expect(bodies(await (await other.receiver(`%DLQ%JMS_Q_${queue}`)).take(1))).toEqual(['rejected'])
+})
+
+test('a selector leaves other messages for other consumers, and sees those that they return', async () => {
+  const [queue, client] = [uniqueName(), new Client(cluster)]
+  const sender = await client.sender(queue)
+  await Promise.all(numbers(700).map((n) => client.transfer(sender, { body: n, application_properties: { n } })))
+  const first = await (await client.receiver(queue)).one()
+  const selective = await client.receiver({ address: queue, filter: selector('n = 0 OR n > 697') })
+  expect(await selective.drain()).toEqual([698, 699])
+  first.delivery.release()
+  expect(bodies(await selective.take(1))).toEqual([0])
+  expect(await (await client.receiver(queue)).drain()).toEqual(numbers(698).slice(1))
+})
+
+test('serves request/reply over a dynamic node, which only its connection may read and which ends with it', async () => {
+  const [owner, other] = [new Client(cluster), new Client(cluster, 1)]
+  const replies = await owner.receiver({ address: '', dynamic: true })
+  const { address } = replies.receiver.source
+  const relay = await other.sender({})
+  expect(await other.transfer(relay, { to: address, body: 'reply' })).toBe('accepted')
+  expect(bodies(await replies.take(1))).toEqual(['reply'])
+  await expect(other.receiver(address)).rejects.toThrow('unauthorized-access')
+  await owner.close()
+  expect(await other.transfer(relay, { to: address, body: 'late' })).toBe('amqp:not-found')
+})
+
+const connect = () => new Client(cluster, 0, { container_id: 'subscriber' })
+
+test('a durable subscription survives a detach, has one consumer and is deleted by a close', async () => {
+  const topic = `topic://${uniqueName()}`
+  const subscribe = (client: Client) => client.receiver({ address: topic, durable: 2 }, { name: 'name' })
+  const first = connect()
+  await subscribe(first)
+  await expect(subscribe(connect())).rejects.toThrow('resource-locked')
+  await first.close()
+  const second = connect()
+  await second.send(topic, 'kept', 'deleted')
+  const inbox = await subscribe(second)
+  expect(bodies(await inbox.take(1))).toEqual(['kept'])
+  inbox.receiver.close()
+  await once(inbox.receiver, 'receiver_close')
+  expect(await (await subscribe(connect())).drain()).toEqual([])
+})
+
+test('reads what RocketMQ producers send to every group and queue, whatever their properties', async () => {
+  const topic = 'AmqpEverywhere'
+  await admin().createTopic({ topic })
+  const producer = opened(new Producer({ namesrv: cluster.namesrv, group: 'amqp' }))
+  await producer.start()
+  const forged = { JMS_TYPES: '[["a","opaque","AA=="],["b","int","x"]]', AMQP_SECTIONS: 'AAAA', AMQP_BODY: 'sections' }
+  const large = 'x'.repeat(100_000)
+  await Promise.all(numbers(16).map((n) => producer.send({ topic, body: large, properties: { n: String(n) } })))
+  await producer.send({ topic, body: 'forged', properties: forged })
+  const client = new Client(cluster)
+  const selected = await (await client.receiver({ address: topic, filter: selector('n >= 0') })).take(16)
+  expect(new Set(bodies(selected))).toEqual(new Set([large]))
+  expect((await (await client.receiver(topic)).one()).message.body).toMatchObject({ content: Buffer.from('forged') })
+})
+
+test('keeps AMQP types that JMS lacks, and delivers by priority on a priority topic', async () => {
+  const client = new Client(cluster)
+  const queue = uniqueName()
+  const sent = {
+    body: { list: [1, 'two'] },
+    message_id: 7,
+    ttl: 600_000,
+    application_properties: { when: new Date(5), raw: Buffer.of(1), TAGS: 'a' },
+    subject: 'b',
+    footer: { f: 1 },
+  }
+  expect(await client.transfer(await client.sender(queue), sent)).toBe('accepted')
+  expect((await (await client.receiver(queue)).one()).message).toMatchObject({
+    ...sent,
+    ttl: expect.any(Number) as unknown,
+  })
+
+  await admin().createTopic({ topic: 'AmqpUrgent', messageType: 'PRIORITY', broker: 'broker-a' })
+  const sender = await client.sender('AmqpUrgent')
+  for (const priority of [0, 9, 1]) await client.transfer(sender, { body: priority, priority })
+  expect(await (await client.receiver('AmqpUrgent')).drain()).toEqual([9, 1, 0])
+})
+
+test('detaches a consumer whose topic is deleted', async () => {
+  const inbox = await new Client(cluster).receiver('AmqpDeleted')
+  inbox.receiver.add_credit(1)
+  await routed('AmqpDeleted')
+  await admin().deleteTopic('AmqpDeleted')
+  expect(await until('the link is detached', () => inbox.receiver.error)).toMatchObject({
+    condition: 'amqp:resource-deleted',
+  })
+})
+
+test('refuses what it does not support, and keeps the connection', async () => {
+  const client = new Client(cluster)
+  const queue = uniqueName()
+  const xpath = { xpath: rhea.types.wrap_described('/a', 'apache.org:xquery-filter:string') }
+  await expect(client.receiver({ address: queue, filter: xpath })).rejects.toThrow('not-implemented')
+  await expect(client.receiver({ address: queue, filter: selector('a =') })).rejects.toThrow('invalid-field')
+  await expect(client.receiver('prices.>')).rejects.toThrow('not-implemented')
+  await expect(client.receiver('SCHEDULE_TOPIC_XXXX')).rejects.toThrow('unauthorized-access')
+  await expect(client.sender('JMS_TEMP_Q_1')).rejects.toThrow('not-found')
+  const sender = await client.sender(`${'long.'.repeat(100)}name`)
+  const outcomes = [
+    { body: Buffer.alloc(5 << 20) },
+    { body: 1, application_properties: { a: 'x'.repeat(40_000) } },
+    Buffer.of(0xff),
+    { body: 1 },
+  ]
+  expect(await Promise.all(outcomes.map((message) => client.transfer(sender, message)))).toEqual([
+    'amqp:link:message-size-exceeded',
+    'amqp:not-allowed',
+    'amqp:decode-error',
+    'accepted',
+  ])
+
+  const raw = new RawClient(portOf(cluster))
+  raw.write(attach(9, false, composite('coordinator', symbols('amqp:distributed-transactions'))))
+  await raw.next('attach')
+  expect((await raw.next('detach')).fields.composite(2)?.text(0)).toBe('amqp:not-implemented')
+  const coordinator = await raw.attach(false, composite('coordinator'))
+  expect(outcomeOf(await raw.transfer(coordinator, control('declare', 'xid')))).toBe('amqp:not-implemented')
+})
+
+test('rolls back a transaction that spans broker groups or has a failed send', async () => {
+  await admin().createTopic({ topic: 'AmqpElsewhere', broker: 'broker-b' })
+  await routed('AmqpElsewhere')
+  const [queue, raw] = [uniqueName(), new RawClient(portOf(cluster))]
+  const coordinator = await raw.attach(false, composite('coordinator'))
+  const here = await raw.attach(false, composite('target', queue))
+  const there = await raw.attach(false, composite('target', 'AmqpElsewhere'))
+  const run = async (...sends: (readonly [number, Buffer])[]) => {
+    const transaction = await raw.declare(coordinator)
+    for (const [handle, payload] of sends) await raw.transfer(handle, payload, transaction)
+    return raw.commit(coordinator, transaction)
+  }
+  expect(await run([here, body('spans')], [there, body('spans')])).toBe('amqp:transaction:rollback')
+  expect(await run([here, body('spoiled')], [here, Buffer.of(0xff)])).toBe('amqp:transaction:rollback')
+  expect(await run([there, body('alone')])).toBe('accepted')
+  const client = new Client(cluster)
+  expect(await (await client.receiver(queue)).drain()).toEqual([])
+  expect(await (await client.receiver('AmqpElsewhere')).drain()).toEqual(['alone'])
+})
