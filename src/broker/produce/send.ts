@@ -105,7 +105,7 @@ export function sendHandlers(deps: SendDeps): Pick<Handlers, 'send'> {
         recallHandle: recallHandleOf(name, timerMs, uniqueKey),
         isIdempotent: isIdempotent || undefined,
         isDuplicate: outcome.isDuplicate || undefined,
-        messages: isBatch === true ? outcome.messages : undefined,
+        messages: isBatch ? outcome.messages : undefined,
       })
     })
   }

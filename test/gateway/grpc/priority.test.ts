@@ -35,7 +35,7 @@ async function priorityTopic(on = servers) {
     topic,
     group,
     producer,
-    async send(priorities: readonly number[], fields: Partial<OutgoingMessage> = {}): Promise<number[]> {
+    send: async (priorities: readonly number[], fields: Partial<OutgoingMessage> = {}): Promise<number[]> => {
       const results = priorities.map((priority) => producer.send({ topic, body: 'x', priority, ...fields }))
       const queueIds = (await Promise.all(results)).map(({ queue }) => queue.queueId)
       // Its response shows that the sends have been applied.

@@ -63,7 +63,7 @@ async function received({ ordered = true, autoRenew = true, failedRenewals = 0 }
     renewals,
     receiptHandle,
     ack: () => handlers.AckMessage(fake({ ...subscription, entries: [{ receiptHandle }] }), context),
-    async advance(ms: number) {
+    advance: async (ms: number) => {
       clock.advance(ms)
       await new Promise(setImmediate)
     },
