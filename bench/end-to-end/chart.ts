@@ -5,7 +5,7 @@ import { seriesColor } from '../../src/tools/report/chart.ts'
 import type { Point } from './measure.ts'
 import { distinct, sizeText } from './tables.ts'
 
-const [BARS_WIDTH, LINES_WIDTH, ROW_HEIGHT, HEADER_HEIGHT, TITLE_HEIGHT] = [450, 400, 230, 64, 22]
+const [BARS_WIDTH, LINES_WIDTH, ROW_HEIGHT, HEADER_HEIGHT, TITLE_HEIGHT] = [450, 400, 244, 64, 22]
 const compactFormat = new Intl.NumberFormat('en-US', { notation: 'compact', maximumSignificantDigits: 3 })
 const compact = (value: number): string => compactFormat.format(value)
 
@@ -36,7 +36,7 @@ ${rows.join('\n')}
 
 function panel(left: number, top: number, title: string, options: PlotOptions): string {
   const { document } = parseHTML('<html></html>')
-  const svg: unknown = plot({ document, height: ROW_HEIGHT, style: 'font-size:12px', ...options })
+  const svg: unknown = plot({ document, height: ROW_HEIGHT - 14, style: { fontSize: '12px' }, ...options })
   const heading = `<text x="16" y="14" font-weight="600">${title}</text>`
   return `<g transform="translate(${left} ${top})">${heading}<g transform="translate(0 ${TITLE_HEIGHT})">${String(svg)}</g></g>`
 }
@@ -58,16 +58,18 @@ function bars(points: readonly Point[]): PlotOptions {
   }
 }
 
+const x = ({ offered, acknowledged }: Point): number => (offered === 0 ? acknowledged : offered)
+
+const scale = (label: string, values: readonly number[]): NonNullable<PlotOptions['x']> => {
+  const [min, max] = [Math.min(...values) / 1.3, Math.max(...values) * 1.3]
+  const ticks = [-1, 0, 1, 2, 3, 4, 5, 6].flatMap((power) => [10 ** power, 3 * 10 ** power])
+  const visible = ticks.filter((tick) => tick >= min && tick <= max)
+  const style = { labelAnchor: 'center', labelArrow: 'none', grid: true, tickFormat: compact } as const
+  return { type: 'log', label, domain: [min, max], ticks: visible, ...style }
+}
+
 function lines(points: readonly Point[]): PlotOptions {
-  const x = ({ offered, acknowledged }: Point): number => (offered === 0 ? acknowledged : offered)
   const sorted = points.toSorted((a, b) => x(a) - x(b))
-  const scale = (label: string, values: readonly number[]): NonNullable<PlotOptions['x']> => {
-    const [min, max] = [Math.min(...values) / 1.3, Math.max(...values) * 1.3]
-    const ticks = [-1, 0, 1, 2, 3, 4, 5, 6].flatMap((power) => [10 ** power, 3 * 10 ** power])
-    const visible = ticks.filter((tick) => tick >= min && tick <= max)
-    const style = { labelAnchor: 'center', labelArrow: 'none', grid: true, tickFormat: compact } as const
-    return { type: 'log', label, domain: [min, max], ticks: visible, ...style }
-  }
   const position = { x, y: 'p99', stroke: 'variant' }
   return {
     width: LINES_WIDTH,
@@ -80,7 +82,7 @@ function lines(points: readonly Point[]): PlotOptions {
       sorted.map(({ p99 }) => p99),
     ),
     marks: [
-      line(sorted, { ...position, strokeWidth: 2 }),
+      line(sorted, { ...position, z: 'variant', strokeWidth: 2 }),
       dot(
         sorted.filter(({ offered }) => offered > 0),
         { ...position, fill: 'variant', r: 2 },

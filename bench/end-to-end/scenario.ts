@@ -30,12 +30,11 @@ export const endToEnd: Scenario = {
     const failures: string[] = []
     for (const system of available) {
       try {
-        await runSystem(bench, system, runs)
+        await runSystem(bench, system, runs).finally(() => publishes && publish(runs))
       } catch (error) {
         failures.push(`${system.name}: ${errorMessage(error)}`)
         bench.log(`${system.name} failed; continuing with the next system: ${errorMessage(error)}`)
       }
-      if (publishes) publish(runs)
     }
     const samples = new Samples()
     for (const point of pointsOf(runs)) {

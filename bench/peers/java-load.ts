@@ -5,6 +5,8 @@ import { cacheDirectory, checkout } from '../../testkit/paths.ts'
 import type { LoadCommand } from '../load/load-process.ts'
 import { QUIET_SLF4J } from './java-server.ts'
 
+const source = (name: string): string => join(checkout, `bench/java/${name}.java`)
+
 /** The send and consume generator for the stock Java client. */
 export const javaLoad = (): Promise<LoadCommand> => javaProgram('client-5.5', 'StockLoad', 'Meter')
 
@@ -12,7 +14,6 @@ export const javaLoad = (): Promise<LoadCommand> => javaProgram('client-5.5', 'S
 export async function javaProgram(release: Release, main: string, ...shared: string[]): Promise<LoadCommand> {
   const missing = await missingTool()
   if (missing !== undefined) throw new Error(`${missing} is not installed`)
-  const source = (name: string): string => join(checkout, `bench/java/${name}.java`)
   const path = await programClassPath(release, source(main), ...shared.map(source))
   const jvm = [
     '-Xms256m',

@@ -174,6 +174,9 @@ function addMemory({ cluster, samples }: Run, when: string): void {
 /** Sends until `count` messages are acknowledged. Failed sends are repeated, because a saturated node answers "busy". */
 async function send({ bench, cluster }: Run, count: number, message: () => OutgoingMessage): Promise<void> {
   const producer = new Producer({ namesrv: cluster.namesrv, group: 'backlog' })
+  // Timer messages are not batched, and thousands of waiting requests could time out.
+  const { delayMs, deliverAt } = message()
+  const inFlight = (delayMs ?? deliverAt) === undefined ? 2 * IN_FLIGHT : 512
   let [started, acknowledged] = [0, 0]
   let lastError: unknown = 'none'
   let isStopped = false
@@ -191,7 +194,7 @@ async function send({ bench, cluster }: Run, count: number, message: () => Outgo
   }
   await producer.start()
   try {
-    for (; started < Math.min(count, 2 * IN_FLIGHT); started++) sendOne()
+    for (; started < Math.min(count, inFlight); started++) sendOne()
     for (let before = 0, progressMs = clock.monotonicMs(); ; before = acknowledged) {
       if (await eventually(() => acknowledged >= count, { withinMs: 20_000, everyMs: 10 })) return
       bench.log(`sent ${acknowledged} of ${count} messages`)

@@ -25,6 +25,8 @@ const TIMEOUT_MS = 120_000
 const range = (length: number): number[] => Array.from({ length }, (_, at) => at)
 const addressOf = (group: number, node: number): string => `127.1.${group}.${node + 1}:10911`
 
+const newClient = (): RemotingClient => new RemotingClient({ clock, log, connectTimeoutMs: TIMEOUT_MS })
+
 /** In term `n`, node `n` leads every group. */
 function registration(group: number, node: number, term: number): Request {
   const names = [...range(SHARED_TOPICS).map((n) => `Shared${n}`), ...range(OWN_TOPICS).map((n) => `Own${group}_${n}`)]
@@ -58,7 +60,6 @@ export const namesrv: Scenario = {
     )
     const child = children.start(process.execPath, [raftmqProgram(), 'namesrv', '-c', config], { stdio: 'ignore' })
     const { pid = 0 } = child
-    const newClient = (): RemotingClient => new RemotingClient({ clock, log, connectTimeoutMs: TIMEOUT_MS })
     const reader = newClient()
     const nodes = range(GROUPS).flatMap((group) => range(NODES).map((node) => ({ group, node, client: newClient() })))
     const samples = new Samples()

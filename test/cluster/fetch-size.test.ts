@@ -21,7 +21,8 @@ beforeAll(async () => {
   for (let sent = 0; sent < MESSAGES; sent += 500) {
     await Promise.all(Array.from({ length: 500 }, () => producer.send({ topic: 'T', body: Buffer.alloc(128) })))
   }
-  await Promise.all([producer.close(), admin.close()])
+  await producer.close()
+  admin.close()
   return () => cluster.close()
 }, TIMEOUT_MS)
 
