@@ -17,8 +17,6 @@ groups:
 broker:
   # The initial members. Changing this later does not change the membership (docs/operations/membership.md).
   replicas: 3
-  # Serves JMS and AMQP 1.0 clients on port 5672 of the group's Service.
-  amqp: false
   config: {}
   storage:
     size: 20Gi
@@ -59,6 +57,10 @@ proxy:
   extraEnv: []
   nodeSelector: {}
   tolerations: []
+
+# Serves JMS and AMQP 1.0 clients on port 5672 of each group's Service.
+amqp:
+  enabled: false
 
 console:
   enabled: true

@@ -14,6 +14,7 @@ import type {
   TakeRequest,
 } from '../api/destination-shapes.ts'
 import type { Proposals } from '../common/ports.ts'
+import type { GroupReader } from '../consume/group-reader.ts'
 import type { CorruptMessages } from '../maintenance/corrupt-messages.ts'
 import type { GroupQueue } from '../metadata/consumer-offsets.ts'
 import { MESSAGE_TYPE } from '../metadata/message-types.ts'
@@ -27,6 +28,7 @@ export interface DeliveriesDeps {
   readonly topics: Pick<Topics, 'get'>
   readonly proposals: Pick<Proposals, 'command'>
   readonly store: Pick<MessageStore, 'pull' | 'queueBounds'>
+  readonly reader: Pick<GroupReader, 'pull'>
   readonly corruptMessages: Pick<CorruptMessages, 'skipLost'>
   readonly random: Random
   readonly clock: Clock
@@ -146,7 +148,10 @@ export class Deliveries {
 
   /** The record at a position. Undefined if retention has deleted it or it is lost. */
   async record({ topic, queueId, queueOffset }: QueuePosition): Promise<Buffer | undefined> {
-    return (await this.#pull({ topic, queueId, queueOffset, maxCount: 1, maxBytes: 1 })).slices[0]
+    const { store, corruptMessages } = this.#deps
+    const pull: PullRequest = { topic, queueId, queueOffset, maxCount: 1, maxBytes: 1 }
+    const read = Promise.resolve(store.pull(pull)).catch((error: unknown) => corruptMessages.skipLost(pull, error))
+    return (await read).slices[0]
   }
 
   async #take(consumer: Consumer, subscription: SubscriptionDefinition, request: TakeRequest): Promise<Result> {
@@ -225,12 +230,18 @@ export class Deliveries {
 
   /** Offers up to `count` records to `takes` while the budget lasts. Returns the queueOffset at which to continue. */
   async #scan(
-    { topic, queueId }: GroupQueue,
+    { topic, group, queueId }: GroupQueue,
     [from, count]: readonly [number, number],
     budget: Budget,
     takes: (queueOffset: number, record: Buffer) => boolean,
   ): Promise<number> {
-    const read = await this.#pull({ topic, queueId, queueOffset: from, maxCount: count, maxBytes: RESPONSE_BYTES })
+    const read = await this.#deps.reader.pull(group, {
+      topic,
+      queueId,
+      queueOffset: from,
+      maxCount: count,
+      maxBytes: RESPONSE_BYTES,
+    })
     for (const slice of read.slices) {
       for (let at = 0; at < slice.length; ) {
         const record = slice.subarray(at, (at += recordSize(slice, at)))
@@ -242,11 +253,6 @@ export class Deliveries {
     }
     if (read.count === 0) await budget.examined(undefined)
     return Math.max(from, read.nextQueueOffset)
-  }
-
-  #pull(request: PullRequest) {
-    const { store, corruptMessages } = this.#deps
-    return Promise.resolve(store.pull(request)).catch((error: unknown) => corruptMessages.skipLost(request, error))
   }
 
   /** The first consecutive available messages from `from` on. */

@@ -8,6 +8,7 @@ import { linesOf, runJava, startJava, stop } from '../../../testkit/java/jvm.ts'
 import { programClassPath } from '../../../testkit/java/maven.ts'
 import { javaSources, temporaryDirectory } from '../../../testkit/paths.ts'
 import { raftmqUp, type UpCluster } from '../../../testkit/raftmq-up.ts'
+import { TOLERATE_STALLS } from '../support/raftmq.ts'
 import type { Scenario } from '../support/scenario.ts'
 
 const CHECKS = 13
@@ -22,7 +23,8 @@ export const jms: readonly Scenario[] = [
     async run() {
       const classPath = await programClassPath('qpid-jms', join(javaSources, 'JmsApp.java'))
       const dir = temporaryDirectory('jms')
-      const cluster = await raftmqUp({ dir, args: ['--amqp', '--no-console', '--no-grpc'] })
+      const settings = [...TOLERATE_STALLS, 'amqpLeaseMs=20000']
+      const cluster = await raftmqUp({ dir, settings, args: ['--amqp', '--no-console', '--no-grpc'] })
       try {
         const example = await programClassPath('qpid-jms', join(javaSources, '../../../examples/jms/JmsExample.java'))
         const shown = await runJava(

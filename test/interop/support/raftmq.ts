@@ -20,7 +20,7 @@ const ROUTE_REFRESH_MS = 32_000
  * Keeps a stall of the machine from causing an election, a busy response or an unknown outcome, after which a stock
  * client fails or duplicates a message. A killed leader is still replaced at once, because its connections close.
  */
-const TOLERATE_STALLS = [
+export const TOLERATE_STALLS = [
   'raftElectionTimeoutMinMs=2500',
   'raftElectionTimeoutMaxMs=3500',
   'slowDiskLimitMs=60000',

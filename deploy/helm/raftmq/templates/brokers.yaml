@@ -14,17 +14,16 @@
   "enableDLegerCommitLog" true
   "dLegerPeers" (join ";" $peers)
 }}
-{{- $ports := dict "remoting" 10911 }}
-{{- if $values.amqp }}
-{{- $_ := set $config "enableAmqp" true }}
-{{- $_ := set $ports "amqp" 5672 }}
-{{- end }}
 {{- if $.Values.auth.enabled }}
 {{- $_ := set $config "authenticationEnabled" true }}
 {{- $_ := set $config "authorizationEnabled" true }}
 {{- $_ := set $config "initAuthenticationUser" (dict "username" "admin" "password" "$(ADMIN_PASSWORD)") }}
 {{- end }}
 {{- $ports := dict "remoting" 10911 }}
+{{- if $.Values.amqp.enabled }}
+{{- $_ := set $config "enableAmqp" true }}
+{{- $_ := set $ports "amqp" 5672 }}
+{{- end }}
 {{- if $.Values.mqtt.enabled }}
 {{- $_ := set $config "enableMqtt" true }}
 {{- $_ := set $config "mqttBrokerName" (first $.Values.groups).name }}

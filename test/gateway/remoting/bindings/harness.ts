@@ -354,6 +354,7 @@ export function createHarness(
   }
 
   return {
+    broker,
     clock,
     log,
     access,
