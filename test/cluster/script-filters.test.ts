@@ -31,6 +31,28 @@ const LARGE = "(m) => m.topic === 'orders' && JSON.parse(m.body).amount >= 100"
 const large = [100, 101, 102, 103]
 const amountOf = ({ body }: { readonly body: Buffer | string }): number => JSON.parse(body.toString()).amount
 
+/** The `amount` properties of everything that `group` can pull from one node. */
+async function pulled(address: string, group: string, maxMsgNums = 32): Promise<number[]> {
+  const amounts: number[] = []
+  await withRemoting((client) => {
+    let queueOffset = 0
+    return until(
+      `${group} has pulled everything`,
+      async () => {
+        const header = pullHeader('orders', { consumerGroup: group, queueOffset, maxMsgNums, sysFlag: 4 })
+        const { body, fields } = await client.invoke(address, { code: RequestCode.PULL_MESSAGE, header }, 60_000)
+        const records = decodeRecords(body)
+        expect(records.length).toBeLessThanOrEqual(maxMsgNums)
+        amounts.push(...records.map(({ properties }) => Number(/amount.(\d+)/s.exec(properties.toString())?.[1])))
+        queueOffset = Number(fields.get('nextBeginOffset') ?? queueOffset)
+        return queueOffset === 12
+      },
+      PATIENT.timeout,
+    )
+  })
+  return amounts
+}
+
 describe('with three nodes', () => {
   let cluster: Cluster
   let connection: AdminConnection
@@ -61,28 +83,6 @@ describe('with three nodes', () => {
     await cluster.close()
   })
 
-  /** The `amount` properties of everything that `group` can pull from one node. */
-  async function pulled(address: string, group: string, maxMsgNums = 32): Promise<number[]> {
-    const amounts: number[] = []
-    await withRemoting((client) => {
-      let queueOffset = 0
-      return until(
-        `${group} has pulled everything`,
-        async () => {
-          const header = pullHeader('orders', { consumerGroup: group, queueOffset, maxMsgNums, sysFlag: 4 })
-          const { body, fields } = await client.invoke(address, { code: RequestCode.PULL_MESSAGE, header }, 60_000)
-          const records = decodeRecords(body)
-          expect(records.length).toBeLessThanOrEqual(maxMsgNums)
-          amounts.push(...records.map(({ properties }) => Number(/amount.(\d+)/s.exec(properties.toString())?.[1])))
-          queueOffset = Number(fields.get('nextBeginOffset') ?? queueOffset)
-          return queueOffset === 12
-        },
-        PATIENT.timeout,
-      )
-    })
-    return amounts
-  }
-
   test('filters pulls on every node, including compressed bodies, and only for its group', async () => {
     expect(await filters.set('pullers', LARGE)).toEqual(['broker-a'])
     await until('the filter is replicated', () => converged(cluster))
@@ -100,8 +100,9 @@ describe('with three nodes', () => {
       context.delayLevel = 1
       throw new Error('retry')
     })
-    await expect.poll(() => [...retried].sort(), PATIENT).toEqual(large)
-    const lags = async () => (await new Admin(connection).groupStats('pushers')).map(({ lag }) => lag)
+    await expect.poll(() => [...retried].sort((a, b) => a - b), PATIENT).toEqual(large)
+    const admin = new Admin(connection)
+    const lags = async () => (await admin.groupStats('pushers')).map(({ lag }) => lag)
     await expect.poll(async () => new Set(await lags()), PATIENT).toEqual(new Set([0]))
   })
 
@@ -131,7 +132,7 @@ describe('with three nodes', () => {
       PATIENT.timeout,
     )
     await until('the POP consumer has four messages', () => seen.pop.size >= 4, PATIENT.timeout)
-    for (const amounts of Object.values(seen)) expect([...amounts].sort()).toEqual(large)
+    for (const amounts of Object.values(seen)) expect([...amounts].sort((a, b) => a - b)).toEqual(large)
 
     expect(await api.call('getGroupFilter', { group: 'http' })).toMatchObject({
       source: LARGE,

@@ -105,38 +105,38 @@ describe('ThreadSandbox', () => {
   })
 })
 
-describe('SandboxPool', () => {
-  function setUp() {
-    const clock = new ManualClock()
-    const running = new Map<string, (verdict: number) => void>()
-    const sandbox = (): Sandbox => ({
-      run: ({ owner }) =>
-        new Promise((resolve) =>
-          running.set(owner, (verdict) => resolve({ verdicts: Uint8Array.of(verdict), error: undefined })),
-        ),
-      close() {},
-    })
-    const pool = new SandboxPool({ sandboxes: [sandbox(), sandbox()], clock })
-    const submit = (owner: string, bytes = 0) => pool.run(owner, bytes, () => job('', [], { owner }))
-    async function finish(owner: string, verdict: number = Verdict.accepted): Promise<string[]> {
-      const end = running.get(owner)
-      running.delete(owner)
-      end?.(verdict)
-      await new Promise(setImmediate)
-      return [...running.keys()].sort()
-    }
-    return { clock, pool, submit, finish }
+function poolOfTwo() {
+  const clock = new ManualClock()
+  const running = new Map<string, (verdict: number) => void>()
+  const sandbox = (): Sandbox => ({
+    run: ({ owner }) =>
+      new Promise((resolve) =>
+        running.set(owner, (verdict) => resolve({ verdicts: Uint8Array.of(verdict), error: undefined })),
+      ),
+    close() {},
+  })
+  const pool = new SandboxPool({ sandboxes: [sandbox(), sandbox()], clock })
+  const submit = (owner: string, bytes = 0) => pool.run(owner, bytes, () => job('', [], { owner }))
+  async function finish(owner: string, verdict: number = Verdict.accepted): Promise<string[]> {
+    const end = running.get(owner)
+    running.delete(owner)
+    end?.(verdict)
+    await new Promise(setImmediate)
+    return [...running.keys()].sort()
   }
+  return { clock, pool, submit, finish }
+}
 
+describe('SandboxPool', () => {
   test('runs one job per owner, in turns', async () => {
-    const { submit, finish } = setUp()
+    const { submit, finish } = poolOfTwo()
     for (const owner of ['a', 'a', 'a', 'b', 'b', 'c']) void submit(owner)
     expect(await finish('a')).toEqual(['b', 'c'])
     expect(await finish('b')).toEqual(['a', 'c'])
   })
 
   test('keeps a sandbox free however many owners exceed their limits', async () => {
-    const { submit, finish } = setUp()
+    const { submit, finish } = poolOfTwo()
     for (const owner of ['a', 'b', 'c']) for (let i = 0; i < 5; i++) void submit(owner)
     await finish('a', Verdict.timeout)
     await finish('b', Verdict.memory)
@@ -146,7 +146,7 @@ describe('SandboxPool', () => {
   })
 
   test('refuses jobs beyond the limit of an owner, after a long wait, and when closed', async () => {
-    const { clock, pool, submit, finish } = setUp()
+    const { clock, pool, submit, finish } = poolOfTwo()
     void submit('a')
     const waiting = submit('a', 2 ** 24)
     expect(await submit('a')).toBeUndefined()

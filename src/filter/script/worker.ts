@@ -5,6 +5,7 @@
  * `workerMain` is started from its source text, so that no worker file has to be located in sources, bundles or packages.
  * It must not refer to any value outside itself.
  */
+/* oxlint-disable no-restricted-globals -- the thread cannot import modules, and the simulator replaces it */
 import type * as QuickJS from 'quickjs-emscripten-core'
 import type { SandboxJob, SandboxMessage, Verdict as Verdicts } from './sandbox.ts'
 
@@ -198,6 +199,6 @@ export function workerMain(): void {
   // A rejection is unhandled and ends the thread, which reports it to the parent.
   parentPort?.on(
     'message',
-    (request: WorkerRequest) => void run(request).then((error) => parentPort.postMessage(error)),
+    (request: WorkerRequest) => void run(request).then((error) => parentPort.postMessage(error, [])),
   )
 }

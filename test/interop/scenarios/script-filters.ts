@@ -26,11 +26,12 @@ export const scriptFilters: readonly Scenario[] = [
         { body: `keep-compressed${padding}`, 'prop.amount': 500 },
         { body: 'endless', tags: 'loop' },
       ]
-      for (const message of messages) await driver.send('p', { topic, ...message })
+      for (const message of messages)
+        await driver.send('p', { topic, keys: message.body.replace(padding, ''), ...message })
       await driver.call('push', { id: 'c', group, topic })
-      const bodies = (): string[] => [...new Set(driver.received('c').map(({ body }) => body?.split('.')[0] ?? ''))]
-      await until('three messages', () => bodies().length >= 3, bodies)
-      assert.deepEqual(bodies().sort(), ['endless', 'keep-compressed', 'keep-large'])
+      const keys = (): string[] => [...new Set(driver.received('c').map((message) => message.keys ?? ''))]
+      await until('three messages', () => keys().length >= 3, keys)
+      assert.deepEqual(keys().sort(), ['endless', 'keep-compressed', 'keep-large'])
     },
   },
 ]
