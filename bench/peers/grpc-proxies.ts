@@ -8,7 +8,7 @@ import { Admin } from '../../src/client/index.ts'
 import { classPath, missingTool, programClassPath } from '../../testkit/java/maven.ts'
 import { checkout } from '../../testkit/paths.ts'
 import { freePorts } from '../../testkit/ports.ts'
-import { raftmqProgram } from '../../testkit/raftmq-up.ts'
+import { raftmqProgram, runRaftmq } from '../../testkit/raftmq-up.ts'
 import { eventually } from '../children.ts'
 import { TOPIC, withGroup } from '../group.ts'
 import { rssMegabytesOf } from '../process-usage.ts'
@@ -51,7 +51,12 @@ export const grpcProxies: Scenario = {
 
 async function measure(bench: Bench, name: string, namesrv: string, samples: Samples): Promise<void> {
   const admin = new Admin({ namesrv })
-  await admin.createTopic({ topic: TOPIC, queues: 4 }).finally(() => admin.close())
+  const group = `${TOPIC}-group`
+  await Promise.all([admin.createTopic({ topic: TOPIC, queues: 4 }), admin.createGroup(group)]).finally(() =>
+    admin.close(),
+  )
+  // Otherwise the group would start at the end of each queue.
+  await runRaftmq(['group', 'reset', '-n', namesrv, group, '-t', TOPIC, '--to', 'first'])
   const home = mkdtempSync(join(bench.dir, 'proxy-'))
   const port = await freePorts(2)
   const proxy = await startProxy(bench, name, home, { namesrvAddr: namesrv, grpcServerPort: port })
@@ -59,7 +64,7 @@ async function measure(bench: Bench, name: string, namesrv: string, samples: Sam
     if (!(await eventually(() => acceptsConnections(port), { withinMs: 120_000, everyMs: 200 })))
       throw new Error(`${name} did not start`)
     const path = await programClassPath('grpc-5.2', join(checkout, 'bench/java/GrpcLoad.java'))
-    const seconds = bench.isQuick ? ['2', '2'] : ['40', '15']
+    const seconds = bench.isQuick ? ['2', '2'] : ['30', '10']
     const args = ['-Xmx512m', `-Duser.home=${home}`, '-cp', path, 'GrpcLoad', `127.0.0.1:${port}`, TOPIC, ...seconds]
     const load = bench.children.start('java', args, { stdio: ['ignore', 'pipe', 'inherit'] })
     const [output, [code]] = await Promise.all([load.stdout === null ? '' : text(load.stdout), once(load, 'exit')])
