@@ -123,7 +123,7 @@ export class FeatureLoad {
     this.#history.close()
   }
 
-  async #verify({ feature, guard }: Running): Promise<void> {
+  async #verify({ name, feature, guard }: Running): Promise<void> {
     const { topic, sends } = feature
     const { waiting } = sends
     guard(() => {
@@ -138,7 +138,7 @@ export class FeatureLoad {
       clock: systemClock,
       namesrv: this.#request.namesrv,
       topic,
-      group: `${topic}_readers`,
+      group: `${name}_readers`,
       onMessage: ({ body }) => void stored.push(body.toString()),
     })
     const isExpected = (id: string): boolean => feature.isExpected?.(id) ?? true

@@ -103,7 +103,7 @@ function Connections() {
               pageSize={50}
               empty={<Empty icon={Plug} title={t('No MQTT or AMQP clients are connected')} />}
               columns={[
-                { header: t('Client ID'), cell: ({ clientId }) => <code>{visible(clientId)}</code> },
+                { header: t('Client ID'), kind: 'nowrap', cell: ({ clientId }) => <code>{visible(clientId)}</code> },
                 { header: t('Protocol'), kind: 'nowrap', cell: ({ protocol }) => protocol },
                 { header: t('User'), kind: 'nowrap', cell: ({ username }) => visible(username || NONE) },
                 { header: t('Address'), kind: 'nowrap', cell: ({ address }) => address },
