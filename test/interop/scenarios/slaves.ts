@@ -51,8 +51,16 @@ async function startMaster({ target }: Context, pair: Pair, broker: string): Pro
 
 const statuses = (sent: readonly Sent[]): readonly string[] => [...new Set(sent.map(({ status }) => status))]
 
-async function createTopic({ target }: Context, { master }: Pair, topic: string): Promise<void> {
-  await mqadmin(target.namesrv, 'updateTopic', '-b', master.address, '-t', topic, '-r', '4', '-w', '4')
+/** Waits for the route: without one, a stock producer would also send to the other brokers of the cluster. */
+async function createTopic({ target }: Context, pair: Pair, topic: string): Promise<void> {
+  const queues = { readQueueNums: '4', writeQueueNums: '4', perm: '6', topicFilterType: 'SINGLE_TAG' }
+  const fields = { topic, defaultTopic: 'TBW102', topicSysFlag: '0', order: 'false', ...queues }
+  await eventually('the topic is created', pair, async () =>
+    (await sendRaw(pair.master.address, 17, fields)).code === 0 ? true : undefined,
+  )
+  await eventually('the topic has a route', pair, async () =>
+    (await sendRaw(target.namesrv, 105, { topic })).code === 0 ? true : undefined,
+  )
 }
 
 async function runtimeNumber(address: string, name: string): Promise<number> {
