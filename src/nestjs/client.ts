@@ -131,11 +131,11 @@ export class RaftmqClient extends ClientProxy<RaftmqEvents> {
     await this.#openProducer().request(message, { timeoutMs, signal, until })
   }
 
-  #messageOf({ pattern, data }: ReadPacket<unknown>): { message: OutgoingMessage; timeoutMs: number } {
+  #messageOf({ pattern, data, metadata }: ReadPacket<unknown>): { message: OutgoingMessage; timeoutMs: number } {
     const record = data instanceof RaftmqRecord ? data : new RaftmqRecord(data)
     const { replyTimeoutMs: timeoutMs = this.#replyTimeoutMs, ...fields } = record.options
     const encoded = encodePayload(record.data, this.#codec)
-    const properties = { ...encoded.properties, ...fields.properties }
+    const properties = { ...metadata, ...encoded.properties, ...fields.properties }
     return { message: { ...fields, topic: topicOf(pattern), body: encoded.body, properties }, timeoutMs }
   }
 

@@ -13,6 +13,11 @@ export class RaftmqContext extends BaseRpcContext<[ReceivedMessage, MessageConte
     return this.args[1]
   }
 
+  /** The message's user properties, including the metadata that a client's `setOnDispatchHook` attached. */
+  getMetadata(): Readonly<Record<string, string>> {
+    return this.getMessage().userProperties
+  }
+
   /** The handler's pattern. An object pattern is returned as JSON. */
   getPattern(): string {
     return this.args[2]

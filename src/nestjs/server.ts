@@ -131,10 +131,11 @@ export class RaftmqServer extends Server<RaftmqEvents, RaftmqStatus> implements 
   }
 
   async #dispatch(group: Group, replier: Producer, message: ReceivedMessage, delivery: MessageContext): Promise<void> {
-    const handlers = group.handlersByTopic.get(message.topic)
+    const { topic, tag = '' } = message
+    const matching = group.handlersByTopic.get(topic)?.filter(({ tags }) => tags?.includes(tag) ?? true) ?? []
     // A retry for a handler that only other members have, or that was removed, must not be dropped.
-    if (handlers === undefined) throw clientErrors.create('CLIENT_STATE', `no handler for topic ${message.topic}`)
-    const matching = handlers.filter(({ tags }) => tags?.includes(message.tag ?? '') ?? true)
+    if (matching.length === 0)
+      throw clientErrors.create('CLIENT_STATE', `no handler for topic ${topic} and tag "${tag}"`)
     const responder = matching.findLast(({ isEvent }) => !isEvent)
     const listeners = matching.filter(({ isEvent }) => isEvent)
     const contextOf = ({ pattern }: Handler): RaftmqContext => new RaftmqContext([message, delivery, pattern])

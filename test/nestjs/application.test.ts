@@ -155,6 +155,11 @@ describe('@MessagePattern', () => {
       return value + 1
     }
 
+    @MessagePattern('metadata')
+    metadata(@Ctx() context: RaftmqContext): unknown {
+      return context.getMetadata()
+    }
+
     @MessagePattern('other.*', Transport.NATS)
     otherTransport(): void {}
   }
@@ -227,6 +232,15 @@ describe('@MessagePattern', () => {
     expect(await replies('enhanced', withToken('20'))).toEqual([42])
     await expect(replies('enhanced', '20')).rejects.toEqual({ code: 'FILTERED' })
     await expect(replies('enhanced', withToken('twenty'))).rejects.toEqual({ code: 'FILTERED' })
+  })
+
+  test("carries the metadata of a dispatch hook, unless the record's properties override it", async () => {
+    const hooked = new RaftmqClient({ namesrv: cluster.namesrv, replyTimeoutMs: 60_000, ...patientSends })
+    onTestFinished(() => hooked.close())
+    hooked.setOnDispatchHook((packet) => {
+      packet.metadata = { tenant: 'a', token: 'default' }
+    })
+    expect(await lastValueFrom(hooked.send('metadata', withToken('x')))).toMatchObject({ tenant: 'a', token: 'valid' })
   })
 
   test('creates a request-scoped controller for each message', async () => {
@@ -326,6 +340,29 @@ describe('@EventPattern', () => {
     await serve({ controllers: [Failing] }, { group: 'failing' })
     expect(await Promise.all(['failing', 'malformed'].map(firstDeadLetter))).toEqual(['{"id":1}', '{'])
     expect([[...deliveries], malformedCalls]).toEqual([[0, 1], 0])
+  })
+
+  test('dead-letters a retry whose tag no longer has a handler', async () => {
+    @Controller()
+    class Retagged {
+      @EventPattern<string>('retagged', { tags: 'new', maxReconsumeTimes: 0 })
+      handle(): void {}
+    }
+    let isRetried = false
+    @Controller()
+    class Original {
+      @EventPattern<string>('retagged', { tags: 'old', maxReconsumeTimes: 1_000 })
+      handle(@Ctx() context: RaftmqContext): void {
+        isRetried ||= context.getDelivery().deliveries > 0
+        throw new Error('try again')
+      }
+    }
+    await emit('retagged', new RaftmqRecord('retry', { tag: 'old' }))
+    const original = await serve({ controllers: [Original] }, { group: 'retagged' })
+    await until('the event is retried', () => isRetried, 60_000)
+    await original.close()
+    await serve({ controllers: [Retagged] }, { group: 'retagged' })
+    expect(await firstDeadLetter('retagged')).toBe('retry')
   })
 
   test('keeps the order of a sharding key across a failure, with a custom codec', async () => {
