@@ -11,7 +11,7 @@ export function simulatedSandbox(clock: Clock): Sandbox {
         const delivered = verdicts.filter((verdict) => verdict !== Verdict.rejected).length
         if (delivered >= maxDelivered || verdicts.at(-1) === Verdict.timeout) break
       }
-      const result = { verdicts: Uint8Array.from(verdicts), error: undefined }
+      const result = { verdicts: Uint8Array.from(verdicts), error: undefined, scriptMs: 0 }
       return new Promise((resolve) => clock.after(verdicts.at(-1) === Verdict.timeout ? 100 : 1, () => resolve(result)))
     },
     close() {},

@@ -1,8 +1,11 @@
 import { afterAll, describe, expect, test } from 'vitest'
 import { SandboxPool } from '../../src/filter/script/sandbox-pool.ts'
 import { type Sandbox, type SandboxJob, type SandboxMessage, Verdict } from '../../src/filter/script/sandbox.ts'
+import { sandboxMessages } from '../../src/filter/script/script-input.ts'
 import { ThreadSandbox } from '../../src/filter/script/thread-sandbox.ts'
 import { systemClock } from '../../src/lib/clock.ts'
+import { recordLength, writeRecord } from '../../src/message/record-writer.ts'
+import { draft } from '../message/drafts.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 
 const message = (tag: string, body: Uint8Array | string = Buffer.from('{}')): SandboxMessage => ({
@@ -44,6 +47,7 @@ describe('ThreadSandbox', () => {
     ['function (m) { m. }', /SyntaxError: expecting field name/],
     ['', /must be a function/],
     ['42', /must be a function/],
+    ['class Filter { match() {} }', /must be a function/],
     ['async () => true', /must not be async/],
     ['throw new Error("at load")', /at load/],
     ['for (;;);', /longer than 10 ms/],
@@ -80,6 +84,15 @@ describe('ThreadSandbox', () => {
     expect(await judge('(m) => m.body === ""', message('a', 'corrupt'))).toEqual([Verdict.exception, 'Error: corrupt'])
   })
 
+  test('does not reject a retry by its topic if the original topic is unknown', async () => {
+    const stored = draft({ topic: '%RETRY%g_orders' })
+    const record = Buffer.alloc(recordLength(stored))
+    writeRecord(stored, record, 0, { queueOffset: 0, offset: 0, storeTimestampMs: 0 })
+    const [retry] = sandboxMessages([record])
+    expect(await judge('(m) => m.topic === "orders"', retry)).toEqual([Verdict.exception, expect.any(String)])
+    expect(await judge('(m) => m.tag === "b"', retry)).toEqual([Verdict.rejected, undefined])
+  })
+
   test('fails on a body that does not fit into memory', async () => {
     const large = message('a', Buffer.alloc(12 * 2 ** 20, 'x'))
     expect((await judge('(m) => m.body === ""', large, { memoryBytes: 2 ** 24, owner: 'small' }))[0]).toBe(
@@ -107,24 +120,28 @@ describe('ThreadSandbox', () => {
 
 function poolOfTwo() {
   const clock = new ManualClock()
-  const running = new Map<string, (verdict: number) => void>()
-  const sandbox = (): Sandbox => ({
+  const running = new Map<string, (verdict: number, scriptMs: number) => void>()
+  const sandboxOf = new Map<string, number>()
+  const sandbox = (id: number): Sandbox => ({
     run: ({ owner }) =>
-      new Promise((resolve) =>
-        running.set(owner, (verdict) => resolve({ verdicts: Uint8Array.of(verdict), error: undefined })),
-      ),
+      new Promise((resolve) => {
+        sandboxOf.set(owner, id)
+        running.set(owner, (verdict, scriptMs) =>
+          resolve({ verdicts: Uint8Array.of(verdict), error: undefined, scriptMs }),
+        )
+      }),
     close() {},
   })
-  const pool = new SandboxPool({ sandboxes: [sandbox(), sandbox()], clock })
+  const pool = new SandboxPool({ sandboxes: [sandbox(0), sandbox(1)], clock })
   const submit = (owner: string, bytes = 0) => pool.run(owner, bytes, () => job('', [], { owner }))
-  async function finish(owner: string, verdict: number = Verdict.accepted): Promise<string[]> {
+  async function finish(owner: string, verdict: number = Verdict.accepted, scriptMs = 0): Promise<string[]> {
     const end = running.get(owner)
     running.delete(owner)
-    end?.(verdict)
+    end?.(verdict, scriptMs)
     await new Promise(setImmediate)
     return [...running.keys()].sort()
   }
-  return { clock, pool, submit, finish }
+  return { clock, pool, submit, finish, sandboxOf }
 }
 
 describe('SandboxPool', () => {
@@ -143,6 +160,28 @@ describe('SandboxPool', () => {
     expect(await finish('c', Verdict.timeout)).toHaveLength(1)
     void submit('good')
     expect(await finish('')).toContain('good')
+  })
+
+  test.each([
+    ['does not restrict an owner whose sandbox was slow to start', 0, ['bad', 'other']],
+    ['restricts an owner whose script was slow', 900, ['bad']],
+  ])('%s', async (_name, scriptMs, running) => {
+    const { clock, submit, finish } = poolOfTwo()
+    for (const owner of ['bad', 'bad', 'other', 'other']) void submit(owner)
+    await finish('bad', Verdict.timeout)
+    clock.advance(1_000)
+    expect(await finish('other', Verdict.accepted, scriptMs)).toEqual(running)
+  })
+
+  test('keeps runaway scripts away from the sandbox that has the other scripts loaded', async () => {
+    const { submit, finish, sandboxOf } = poolOfTwo()
+    for (let round = 0; round < 3; round++) {
+      void submit('bad')
+      await finish('bad', Verdict.timeout)
+      void submit('good')
+      await finish('good')
+      expect(sandboxOf.get('good')).not.toBe(sandboxOf.get('bad'))
+    }
   })
 
   test('refuses jobs beyond the limit of an owner, after a long wait, and when closed', async () => {

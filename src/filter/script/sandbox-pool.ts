@@ -41,7 +41,10 @@ const SLOW_JOB_MS = 500
 
 export class SandboxPool {
   readonly #deps: SandboxPoolDeps
-  /** The most recently used last, because it has the scripts loaded. */
+  /**
+   * The most recently used last, because it has the scripts loaded. Quarantined owners use the other end, because their
+   * scripts may end the sandbox.
+   */
   readonly #free: Sandbox[]
   /** By owner, in the order of their turns. */
   readonly #lanes = new Map<string, Lane>()
@@ -91,7 +94,7 @@ export class SandboxPool {
       if (lane.isRunning) continue
       if (lane.waiters.length === 0) this.#lanes.delete(owner)
       else if (this.#free.length > 0 && !(this.#isQuarantineBusy && this.#isQuarantined(owner)))
-        this.#startNext(lane, this.#free.pop())
+        this.#startNext(lane, this.#isQuarantined(owner) ? this.#free.shift() : this.#free.pop())
     }
   }
 
@@ -114,18 +117,19 @@ export class SandboxPool {
     if (isQuarantined) this.#isQuarantineBusy = true
     try {
       // Always asynchronous, so that the `finally` block does not run inside `#dispatch`.
-      const { verdicts, error } = await (async () => sandbox.run(prepare()))()
+      const { verdicts, error, scriptMs } = await (async () => sandbox.run(prepare()))()
       const elapsedMs = clock.monotonicMs() - startedMs
-      if (elapsedMs > SLOW_JOB_MS || verdicts.includes(Verdict.timeout) || verdicts.includes(Verdict.memory)) {
+      if (scriptMs > SLOW_JOB_MS || verdicts.includes(Verdict.timeout) || verdicts.includes(Verdict.memory)) {
         this.#quarantinedUntilMs.delete(owner)
         this.#quarantinedUntilMs.set(owner, clock.monotonicMs() + QUARANTINE_MS)
         evictOldest(this.#quarantinedUntilMs, QUARANTINED_MAX)
       }
-      return { verdicts, error, elapsedMs }
+      return { verdicts, error, scriptMs, elapsedMs }
     } finally {
       lane.isRunning = false
       if (isQuarantined) this.#isQuarantineBusy = false
-      this.#free.push(sandbox)
+      if (this.#isQuarantined(owner)) this.#free.unshift(sandbox)
+      else this.#free.push(sandbox)
       this.#lanes.delete(owner)
       this.#lanes.set(owner, lane)
       this.#dispatch()

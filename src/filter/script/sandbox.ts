@@ -4,7 +4,7 @@
 export const Verdict = { rejected: 0, accepted: 1, exception: 2, timeout: 3, memory: 4 } as const
 
 export interface SandboxMessage {
-  /** JSON of `{ topic, tag, keys, properties }`. */
+  /** JSON of `{ topic, tag, keys, properties }`. `topic` is absent if it is unknown. */
   readonly head: string
   /** The uncompressed body, or the reason why it is unavailable. */
   readonly body: Uint8Array | string
@@ -28,6 +28,8 @@ export interface SandboxResult {
   readonly verdicts: Uint8Array
   /** Describes the last failure. */
   readonly error: string | undefined
+  /** How long the script ran, without the time to start the sandbox. Infinity if it ended the sandbox. */
+  readonly scriptMs: number
 }
 
 /** Runs one job at a time. */

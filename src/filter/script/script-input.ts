@@ -27,8 +27,8 @@ function headOf(record: Buffer): string {
   const properties = decodeProperties(recordProperties(record, 0))
   const topic = recordTopic(record, 0)
   return JSON.stringify({
-    // A retry gets the same verdict as its first delivery.
-    topic: (isRetryTopic(topic) ? properties.get(PropertyName.RETRY_TOPIC) : undefined) ?? topic,
+    // A retry gets the same verdict as its first delivery. The property is missing if the others left no room for it.
+    topic: isRetryTopic(topic) ? properties.get(PropertyName.RETRY_TOPIC) : topic,
     tag: properties.get(PropertyName.TAGS) ?? '',
     keys: (properties.get(PropertyName.KEYS) ?? '').split(KEY_SEPARATOR).filter((key) => key !== ''),
     properties: Object.fromEntries(properties),

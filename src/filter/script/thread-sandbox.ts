@@ -7,7 +7,7 @@ import type { Clock, Timer } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { filterErrors } from '../errors.ts'
 import { type Sandbox, type SandboxJob, type SandboxResult, Verdict } from './sandbox.ts'
-import { type WorkerData, type WorkerRequest, workerMain } from './worker.ts'
+import { type WorkerData, type WorkerRequest, type WorkerResponse, workerMain } from './worker.ts'
 
 /** The watchdog counts ticks instead of elapsed time, so that a pause of the process is not blamed on the script. */
 const TICK_MS = 100
@@ -52,11 +52,11 @@ export class ThreadSandbox implements Sandbox {
         watchdog.cancel()
         worker.off('message', onMessage).off('error', onError).off('exit', onExit)
       }
-      const onMessage = (error: string | undefined): void => {
+      const onMessage = (response: WorkerResponse): void => {
         end()
         worker.unref()
         if (this.#worker === worker) this.#idle = this.#clock.after(IDLE_TIMEOUT_MS, () => this.close())
-        resolve({ verdicts: verdicts.slice(0, Atomics.load(progress, 0)), error })
+        resolve({ verdicts: verdicts.slice(0, Atomics.load(progress, 0)), ...response })
       }
       const onError = (error: unknown): void => void (failure = errorMessage(error))
       const onExit = (): void => {
@@ -66,7 +66,7 @@ export class ThreadSandbox implements Sandbox {
         const at = Math.min(Atomics.load(progress, 0), verdicts.length - 1)
         verdicts[at] = isStuck ? Verdict.timeout : Verdict.exception
         const error = isStuck ? `the filter ran longer than ${job.timeoutMs} ms` : `the sandbox ended: ${failure}`
-        resolve({ verdicts: verdicts.slice(0, at + 1), error })
+        resolve({ verdicts: verdicts.slice(0, at + 1), error, scriptMs: Infinity })
       }
       worker.on('message', onMessage).on('error', onError).on('exit', onExit)
       worker.postMessage({ job, progress, verdicts } satisfies WorkerRequest, [])

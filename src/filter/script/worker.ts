@@ -7,7 +7,7 @@
  */
 /* oxlint-disable no-restricted-globals -- the thread cannot import modules, and the simulator replaces it */
 import type * as QuickJS from 'quickjs-emscripten-core'
-import type { SandboxJob, SandboxMessage, Verdict as Verdicts } from './sandbox.ts'
+import type { SandboxJob, SandboxMessage, SandboxResult, Verdict as Verdicts } from './sandbox.ts'
 
 export interface WorkerData {
   /** Packages are resolved from this URL. */
@@ -22,6 +22,8 @@ export interface WorkerRequest {
   readonly progress: Int32Array
   readonly verdicts: Uint8Array
 }
+
+export type WorkerResponse = Omit<SandboxResult, 'verdicts'>
 
 /** Node's type declarations leave this global to the DOM library. */
 declare const WebAssembly: {
@@ -54,11 +56,13 @@ export function workerMain(): void {
   const PRELUDE = `(readBody) => {
     class Message {
       #body; #bytes
+      get topic() { throw new Error('the original topic of this retry is unknown') }
+      set topic(value) { Object.defineProperty(this, 'topic', { value, writable: true, enumerable: true }) }
       get body() { return this.#body ??= ((text) => typeof text === 'string' ? text : JSON.parse(text.json))(readBody(true)) }
       get bytes() { return this.#bytes ??= new Uint8Array(readBody(false)) }
     }
     return (predicate) => {
-      if (typeof predicate !== 'function')
+      if (typeof predicate !== 'function' || Object.getOwnPropertyDescriptor(predicate, 'prototype')?.writable === false)
         throw new TypeError('the filter must be a function, such as (message) => message.tag === "paid"')
       if (predicate[Symbol.toStringTag] !== undefined)
         throw new TypeError('the filter must not be async or a generator')
@@ -88,6 +92,8 @@ export function workerMain(): void {
   let remainingMs = 0
   let polledMs = 0
   let exceeded: number | undefined
+  /** The total of the current job. */
+  let scriptMs = 0
 
   function shouldInterrupt(): boolean {
     const nowMs = performance.now()
@@ -154,7 +160,8 @@ export function workerMain(): void {
     const instance = cached?.source === job.source ? cached : await instantiate(job)
     body = message?.body ?? 'there is no message'
     remainingMs = job.timeoutMs
-    polledMs = performance.now()
+    const startedMs = performance.now()
+    polledMs = startedMs
     exceeded = undefined
     let outcome: Outcome
     let isReusable = true
@@ -167,6 +174,7 @@ export function workerMain(): void {
       outcome = [Verdict.exception, error instanceof Error ? `${error.name}: ${error.message}` : String(error)]
     }
     Atomics.store(progress, 1, 0)
+    scriptMs += performance.now() - startedMs
     if (message !== undefined) {
       instances.delete(job.owner)
       if (isReusable && exceeded === undefined) instances.set(job.owner, instance)
@@ -179,10 +187,10 @@ export function workerMain(): void {
     return [exceeded, `the filter needs more than ${job.memoryBytes} bytes of memory`]
   }
 
-  /** Resolves with the description of the last failure. */
-  async function run(request: WorkerRequest): Promise<string | undefined> {
+  async function run(request: WorkerRequest): Promise<WorkerResponse> {
     const { job, progress, verdicts } = request
     const endMs = performance.now() + SLICE_MS
+    scriptMs = 0
     let delivered = 0
     let lastError: string | undefined
     for (const [at, message] of (job.messages ?? [undefined]).entries()) {
@@ -193,12 +201,12 @@ export function workerMain(): void {
       if (verdict !== Verdict.rejected) delivered++
       if (delivered >= job.maxDelivered || performance.now() >= endMs) break
     }
-    return lastError
+    return { error: lastError, scriptMs }
   }
 
   // A rejection is unhandled and ends the thread, which reports it to the parent.
   parentPort?.on(
     'message',
-    (request: WorkerRequest) => void run(request).then((error) => parentPort.postMessage(error, [])),
+    (request: WorkerRequest) => void run(request).then((response) => parentPort.postMessage(response, [])),
   )
 }
