@@ -13,7 +13,7 @@ import { MqttQueue, type MqttQueueDeps } from './queue.ts'
 import { type Entry, Sequencer, type SequencerDeps } from './sequencer.ts'
 import { checkAction, SessionRules, type SessionRulesDeps, takenOver } from './sessions.ts'
 import { ShareDispatcher } from './shares.ts'
-import { sessionBytes } from './table.ts'
+import { deliveryBytes, sessionBytes } from './table.ts'
 
 export type MqttHandlers = Pick<Handlers, Extract<OperationName, `mqtt${string}`>>
 
@@ -37,6 +37,7 @@ const ACTION_BYTES = 192
 function bytesOf(action: MqttAction): number {
   if (action.kind === 'subscribe') return ACTION_BYTES + action.subscription.filter.length
   if (action.kind === 'unsubscribe') return ACTION_BYTES + action.filter.length
+  if (action.kind === 'deliver') return ACTION_BYTES + deliveryBytes(action.delivery)
   if (action.kind !== 'publish') return ACTION_BYTES
   const { topic, payload, contentType = '', responseTopic = '', correlationData, userProperties = [] } = action.message
   let bytes = ACTION_BYTES + topic.length + payload.length + contentType.length + responseTopic.length

@@ -20,6 +20,7 @@ import type { Entry } from './sequencer.ts'
 import {
   type MqttTable,
   NEVER,
+  PACKET_ID_BYTES,
   type Session,
   type SessionChange,
   sessionBytes,
@@ -46,6 +47,12 @@ export interface SessionRulesDeps {
 }
 
 const SUBSCRIPTIONS_MAX = 10_000
+/** Per session, so that one client cannot use up `mqttMaxSessionBytes`. */
+const SUBSCRIPTION_BYTES_MAX = 16 << 20
+/** Every assignment and delivery of a shared subscription repeats its filter. */
+const SHARED_FILTER_BYTES_MAX = 1_024
+/** A session may hold this many unreleased packet ids even if `mqttMaxSessionBytes` is reached. */
+const UNRELEASED_RESERVE = 1_024
 /** The leader matches every message against each of them. */
 const SHARES_MAX = 1_000
 const ACL_PREFIX = `${MQTT_TOPIC}/`
@@ -141,13 +148,15 @@ export class SessionRules {
     const rejections: [number, MqttRejection][] = []
     /** Whether a packet id is unreleased, where this request has changed that. */
     const unreleased = new Map<number, boolean>()
-    const added = new Set<string>()
+    const added = { filters: new Set<string>(), bytes: 0 }
     for (const [at, action] of request.actions.entries()) {
       let rejection: MqttRejection | undefined
       if (action.kind === 'publish') {
         const { packetId, message } = action
         if (message.qos === 2 && (unreleased.get(packetId) ?? session.unreleased.has(packetId))) continue
-        rejection = this.#publish(entry, message, session.clientId, context)
+        const isCharged = message.qos === 2 && session.unreleased.size >= UNRELEASED_RESERVE
+        if (isCharged && !this.#reserve(entry, PACKET_ID_BYTES)) rejection = 'quotaExceeded'
+        else rejection = this.#publish(entry, message, session.clientId, context)
         if (message.qos === 2 && rejection === undefined) {
           unreleased.set(packetId, true)
           changes.push({ kind: 'stored', packetId })
@@ -204,18 +213,25 @@ export class SessionRules {
 
   #admitSubscription(
     entry: Entry,
-    { subscriptions }: Session,
+    session: Session,
     filter: string,
-    added: Set<string>,
+    added: { readonly filters: Set<string>; bytes: number },
     context: RequestContext,
   ): MqttRejection | undefined {
-    const { shares } = this.#deps.table
+    const { table } = this.#deps
+    const { subscriptions } = session
     if (!this.maySubscribe(context, filter)) return 'notAuthorized'
-    if (subscriptions.has(filter) || added.has(filter)) return undefined
-    const isShareRefused = isShared(filter) && !shares.has(filter) && shares.size + added.size >= SHARES_MAX
-    if (isShareRefused || subscriptions.size + added.size >= SUBSCRIPTIONS_MAX) return 'quotaExceeded'
-    if (!this.#reserve(entry, subscriptionBytes(filter))) return 'quotaExceeded'
-    added.add(filter)
+    if (subscriptions.has(filter) || added.filters.has(filter)) return undefined
+    const isShareRefused =
+      isShared(filter) &&
+      !table.shares.has(filter) &&
+      (table.shares.size + added.filters.size >= SHARES_MAX || Buffer.byteLength(filter) > SHARED_FILTER_BYTES_MAX)
+    if (isShareRefused || subscriptions.size + added.filters.size >= SUBSCRIPTIONS_MAX) return 'quotaExceeded'
+    const bytes = subscriptionBytes(filter)
+    if (table.subscriptionBytesOf(session) + added.bytes + bytes > SUBSCRIPTION_BYTES_MAX) return 'quotaExceeded'
+    if (!this.#reserve(entry, bytes)) return 'quotaExceeded'
+    added.filters.add(filter)
+    added.bytes += bytes
     return undefined
   }
 

@@ -1,7 +1,6 @@
 /** On the leader: assigns the messages of each shared subscription to its connected members in turn (MQTT 5 §4.8.2). */
 import { type Clock, nextTurn } from '../../lib/clock.ts'
 import { errorCode, toError } from '../../lib/errors.ts'
-import { evictOldest } from '../../lib/evict-oldest.ts'
 import type { MqttQueue } from './queue.ts'
 import { MqttRecord, recordsIn } from './records.ts'
 import type { Sequencer } from './sequencer.ts'
@@ -24,13 +23,22 @@ interface Progress {
   isRunning: boolean
 }
 
+interface Topics {
+  readonly topics: readonly (readonly [queueOffset: number, topic: string])[]
+  readonly next: number
+}
+
 /** Assignments that a member has not taken yet. A slow member holds back no more than these. */
 const ASSIGNMENTS_MAX = 64
-const MESSAGES_PER_CHANGE = 1_024
+/** A change repeats the client id for each message, and a client id may have 65,535 bytes. */
+const CHANGE_BYTES = 65_536
+const assignmentBytes = ({ clientId }: Session): number => 32 + clientId.length
 /** The cursor of a share without matching messages is stored at this interval, which bounds a new leader's scan. */
 const CURSOR_LAG_MAX = 10_000
-const CACHED_TOPICS = 4_096
-const CACHED_TOPIC_LENGTH_MAX = 1_024
+const SCAN_COUNT = 512
+const CACHE_BYTES = 1 << 20
+/** The cost of a cache entry in addition to its topic. */
+const TOPIC_BYTES = 256
 
 export class ShareDispatcher {
   readonly #deps: ShareDispatcherDeps
@@ -38,6 +46,8 @@ export class ShareDispatcher {
   #progress = new WeakMap<ReadonlySet<Session>, Progress>()
   /** Recent topics by queue offset, so that a message is decoded once for all shares. */
   readonly #topics = new Map<number, string>()
+  #cacheBytes = 0
+  #lastRead: Promise<unknown> = Promise.resolve()
 
   constructor(deps: ShareDispatcherDeps) {
     this.#deps = deps
@@ -45,13 +55,13 @@ export class ShareDispatcher {
 
   reset(): void {
     this.#progress = new WeakMap()
-    this.#topics.clear()
+    this.#clearCache()
   }
 
   /** Starts the shares that have messages and a member with capacity. */
   dispatch(): void {
     const { table, leadership, fatal } = this.#deps
-    if (table.members.size === 0) return this.#topics.clear()
+    if (table.members.size === 0) return this.#clearCache()
     if (!leadership.isReady) return
     for (const [filter, members] of table.members) {
       const progress = this.#progress.get(members) ?? { scanned: 0, turn: 0, isRunning: false }
@@ -83,7 +93,7 @@ export class ShareDispatcher {
             const done = (error: Error | undefined): void => (error === undefined ? resolve() : reject(error))
             sequencer.submit({
               clientId: undefined,
-              bytes: 32 * slots.length,
+              bytes: slots.reduce((sum, member) => sum + assignmentBytes(member), filter.length),
               plan: ({ changes }) => changes.push(change),
               done,
             })
@@ -121,19 +131,36 @@ export class ShareDispatcher {
     return ['assign', filter, share.cursor, next, messages]
   }
 
-  async #topicsFrom(from: number): Promise<{ topics: (readonly [number, string])[]; next: number }> {
+  /** One read at a time: the shares that wait for the same messages then find them in the cache. */
+  #topicsFrom(from: number): Promise<Topics> {
+    const topics = this.#lastRead.then(() => this.#readTopics(from))
+    this.#lastRead = topics.catch(() => undefined)
+    return topics
+  }
+
+  async #readTopics(from: number): Promise<Topics> {
     const topics: (readonly [number, string])[] = []
-    for (let topic; (topic = this.#topics.get(from + topics.length)) !== undefined; )
+    for (let topic; topics.length < SCAN_COUNT && (topic = this.#topics.get(from + topics.length)) !== undefined; )
       topics.push([from + topics.length, topic])
     if (topics.length > 0) return { topics, next: from + topics.length }
-    const { slices, nextQueueOffset } = await this.#deps.queue.read(from)
+    const { slices, nextQueueOffset } = await this.#deps.queue.read(from, SCAN_COUNT)
+    for (const [queueOffset, topic] of this.#topics) {
+      if (this.#cacheBytes <= CACHE_BYTES) break
+      this.#topics.delete(queueOffset)
+      this.#cacheBytes -= TOPIC_BYTES + topic.length
+    }
     for (const record of recordsIn(slices)) {
       const { queueOffset, topic = '' } = new MqttRecord(record)
       topics.push([queueOffset, topic])
-      if (topic.length <= CACHED_TOPIC_LENGTH_MAX) this.#topics.set(queueOffset, topic)
+      if (!this.#topics.has(queueOffset)) this.#cacheBytes += TOPIC_BYTES + topic.length
+      this.#topics.set(queueOffset, topic)
     }
-    evictOldest(this.#topics, CACHED_TOPICS)
     return { topics, next: nextQueueOffset }
+  }
+
+  #clearCache(): void {
+    this.#topics.clear()
+    this.#cacheBytes = 0
   }
 }
 
@@ -143,7 +170,14 @@ function slotsOf(members: ReadonlySet<Session>, turn: number): Session[] {
   const first = turn % Math.max(1, connected.length)
   const rotated = [...connected.slice(first), ...connected.slice(0, first)]
   const slots: Session[] = []
-  for (let round = 0; round < ASSIGNMENTS_MAX && slots.length < MESSAGES_PER_CHANGE; round++)
-    for (const member of rotated) if (member.assignments.length + round < ASSIGNMENTS_MAX) slots.push(member)
+  let bytes = 0
+  for (let round = 0; round < ASSIGNMENTS_MAX; round++) {
+    for (const member of rotated) {
+      if (member.assignments.length + round >= ASSIGNMENTS_MAX) continue
+      slots.push(member)
+      bytes += assignmentBytes(member)
+      if (bytes >= CHANGE_BYTES) return slots
+    }
+  }
   return slots
 }

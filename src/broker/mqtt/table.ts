@@ -98,10 +98,13 @@ export type Change =
 
 export const mqttCommand = (changes: readonly Change[]): Command => ({ table: MQTT_TABLE, op: 'change', args: changes })
 
-/** Estimates of memory use. Each level of a filter is a node in the gateway's `FilterTree`. */
+/** Estimates of memory use. A filter has several copies, and each of its levels is a node in the gateway's `FilterTree`. */
 export const sessionBytes = (clientId: string, { username, will }: Pick<Attachment, 'username' | 'will'>): number =>
   768 + clientId.length + username.length + willBytes(will)
-export const subscriptionBytes = (filter: string): number => filter.length + 128 * filter.split('/').length
+export const subscriptionBytes = (filter: string): number => 8 * filter.length + 128 * filter.split('/').length
+export const PACKET_ID_BYTES = 32
+/** The part of a delivery's encoded size that its client controls. */
+export const deliveryBytes = ({ share = '', ids }: MqttDelivery): number => share.length + 10 * ids.length
 const willBytes = (will: Will | undefined): number =>
   will === undefined ? 0 : will.topic.length + will.properties.length + will.body.length
 
@@ -121,6 +124,7 @@ export class MqttTable implements ReplicatedTable {
   readonly timed = new Set<Session>()
   /** Called during apply when a connection loses its session or gets assignments. */
   onOwnerEvent: (owner: Owner, event: 'detached' | 'assigned') => void = () => {}
+  readonly #subscriptionBytes = new WeakMap<Session, number>()
   #sessionBytes = 0
 
   get sessionBytes(): number {
@@ -130,6 +134,10 @@ export class MqttTable implements ReplicatedTable {
   /** Whether any state refers to queue offsets of the MQTT topic. */
   get isInUse(): boolean {
     return this.sessions.size > 0 || this.retained.rows.size > 0
+  }
+
+  subscriptionBytesOf(session: Session): number {
+    return this.#subscriptionBytes.get(session) ?? 0
   }
 
   sessionOf({ gateway, token }: Owner): Session | undefined {
@@ -212,7 +220,9 @@ export class MqttTable implements ReplicatedTable {
     if (change[0] === 'update') {
       session.sequence = change[2]
       session.rejections = change[4]
+      const { size } = session.unreleased
       for (const each of change[3]) this.#update(session, each)
+      this.#sessionBytes += PACKET_ID_BYTES * (session.unreleased.size - size)
     } else if (change[0] === 'detach') {
       this.#detach(session)
       const cursor = Math.max(session.cursor, change[3])
@@ -273,7 +283,7 @@ export class MqttTable implements ReplicatedTable {
 
   #unsubscribe(session: Session, filter: string): void {
     if (!session.subscriptions.delete(filter)) return
-    this.#sessionBytes -= subscriptionBytes(filter)
+    this.#countSubscription(session, -subscriptionBytes(filter))
     const members = this.members.get(filter)
     members?.delete(session)
     if (members?.size !== 0) return
@@ -332,7 +342,7 @@ export class MqttTable implements ReplicatedTable {
 
   #index(session: Session): void {
     const { owner, will, expirySeconds } = session
-    this.#sessionBytes += sessionBytes(session.clientId, session)
+    this.#sessionBytes += sessionBytes(session.clientId, session) + PACKET_ID_BYTES * session.unreleased.size
     if (owner !== undefined)
       this.gateways.set(
         owner.gateway,
@@ -343,7 +353,7 @@ export class MqttTable implements ReplicatedTable {
 
   #unindex(session: Session): void {
     const { owner } = session
-    this.#sessionBytes -= sessionBytes(session.clientId, session)
+    this.#sessionBytes -= sessionBytes(session.clientId, session) + PACKET_ID_BYTES * session.unreleased.size
     this.timed.delete(session)
     if (owner === undefined) return
     const owned = this.gateways.get(owner.gateway)
@@ -351,8 +361,13 @@ export class MqttTable implements ReplicatedTable {
     if (owned?.size === 0) this.gateways.delete(owner.gateway)
   }
 
+  #countSubscription(session: Session, bytes: number): void {
+    this.#sessionBytes += bytes
+    this.#subscriptionBytes.set(session, this.subscriptionBytesOf(session) + bytes)
+  }
+
   #indexSubscription(session: Session, filter: string): void {
-    this.#sessionBytes += subscriptionBytes(filter)
+    this.#countSubscription(session, subscriptionBytes(filter))
     if (isShared(filter)) this.members.set(filter, (this.members.get(filter) ?? new Set<Session>()).add(session))
   }
 }

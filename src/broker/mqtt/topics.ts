@@ -24,7 +24,7 @@ export function isTopicFilter(filter: string): boolean {
 /** Whether a filter, split into levels, matches `topic` or, with `isPrefix`, any topic that starts with it. */
 export function matches(filter: readonly string[], topic: string, isPrefix = false): boolean {
   if (topic.startsWith('$') && (filter[0] === '+' || filter[0] === '#')) return false
-  const levels = topic.split('/')
+  const levels = topic.split('/', filter.length + 1)
   for (const [at, level] of levels.entries()) {
     const wanted = filter[at]
     if (wanted === '#') return true

@@ -7,7 +7,6 @@ import type { RequestOf, ResultOf } from '../../broker/api/operations.ts'
 import type { GatewayConnection } from '../../broker/api/shapes.ts'
 import { NEVER } from '../../broker/mqtt/table.ts'
 import { isShared, isTopicFilter, isTopicName } from '../../broker/mqtt/topics.ts'
-import type { Clock } from '../../lib/clock.ts'
 import { errorCode, errorMessage, formatErrorForLog, isOperationalError } from '../../lib/errors.ts'
 import type { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
 import { plainHost, type StreamSocket } from '../../net/sockets.ts'
@@ -26,7 +25,6 @@ export interface ConnectionDeps extends ChannelDeps {
   readonly link: BrokerLink
   readonly feed: Feed
   readonly stats: MqttStats
-  readonly clock: Clock
   readonly warnings: RateLimitedLogger
   readonly options: {
     readonly maxMessageSize: number
@@ -49,7 +47,7 @@ const PENDING_BYTES_MAX = 524_288
 /** Responses to a client that does not read. More than the number of packet ids. */
 const UNREAD_RESPONSES_MAX = 200_000
 const TOPIC_ALIAS_MAX = 32
-/** The permissions of a client that receives messages are checked again at this interval. */
+/** A message is delivered only if the permissions of the client were checked within this time. */
 const AUTHORIZATION_MS = 5_000
 const SIGNED_CONTENT = Buffer.from('MQTT')
 const PROTOCOL_REQUEST = { name: 'MQTT', code: -1 }
@@ -103,7 +101,7 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
   /** Monotonic: the last complete packet, or the close. */
   #activeAtMs: number
   #authorizedAtMs = 0
-  #sentAtAuthorization = 0
+  #isAuthorizing = false
   #sentAtSweep = 0
 
   constructor(socket: StreamSocket, token: number, deps: ConnectionDeps) {
@@ -144,7 +142,7 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
     this.#inOrder(() => this.outbox?.assign(assignments))
   }
 
-  /** Applies the timeouts. Returns the output that is held for a client that has taken nothing since the last call. */
+  /** Applies the timeouts. Returns the memory held by topic aliases, and by output if none was taken since the last call. */
   sweep(nowMs: number): number {
     const { outbox } = this
     if (this.#isPaused) this.#activeAtMs = nowMs
@@ -154,11 +152,11 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
     if (outbox === undefined) return 0
     if (this.#keepAliveMs > 0 && idleMs > 1.5 * this.#keepAliveMs)
       this.fail(new ProtocolError('keepAliveTimeout', `no packet arrived for ${Math.round(idleMs)} ms`))
-    else if (outbox.sent > this.#sentAtAuthorization && nowMs - this.#authorizedAtMs > AUTHORIZATION_MS)
-      this.#reauthorize(outbox, nowMs)
     const isStalled = outbox.sent === this.#sentAtSweep
     this.#sentAtSweep = outbox.sent
-    return isStalled ? outbox.queuedBytes + this.#channel.backlogBytes : 0
+    let bytes = isStalled ? outbox.queuedBytes + this.#channel.backlogBytes : 0
+    for (const topic of this.#aliases?.values() ?? []) bytes += topic.length
+    return bytes
   }
 
   /** Closes the connection. An MQTT 5 client is told why. */
@@ -374,6 +372,7 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
       link,
       stats,
       clock,
+      isAuthorized: this.#isAuthorized.bind(this),
       fail: this.fail.bind(this),
     }
     return new Outbox(deps, state)
@@ -452,15 +451,23 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
       this.fail(new ProtocolError('quotaExceeded', 'the client does not read its responses'))
   }
 
-  #reauthorize({ filters, sent }: Outbox, nowMs: number): void {
-    this.#authorizedAtMs = nowMs
-    this.#sentAtAuthorization = sent
-    if (this.#context.principal.credentials === undefined) return
-    this.#deps.link.call('mqttAuthorize', { filters }, this.#context).then(
-      (isAllowed) =>
-        isAllowed || this.fail(new ProtocolError('notAuthorized', 'a subscription is no longer permitted')),
-      (error: unknown) => this.fail(error),
-    )
+  /** Whether the permissions were checked recently. If not, it checks them, and then continues the deliveries. */
+  #isAuthorized(): boolean {
+    const { link, clock } = this.#deps
+    if (this.#context.principal.credentials === undefined) return true
+    if (clock.monotonicMs() - this.#authorizedAtMs <= AUTHORIZATION_MS) return true
+    if (this.#isAuthorizing) return false
+    this.#isAuthorizing = true
+    link
+      .call('mqttAuthorize', { filters: this.outbox?.filters ?? [] }, this.#context)
+      .then((isAllowed) => {
+        if (!isAllowed) throw new ProtocolError('notAuthorized', 'a subscription is no longer permitted')
+        this.#isAuthorizing = false
+        this.#authorizedAtMs = clock.monotonicMs()
+        return this.outbox?.pump()
+      })
+      .catch((error: unknown) => this.fail(error))
+    return false
   }
 
   #sendFailure(reason: ReasonName, reasonString: string): void {

@@ -39,6 +39,7 @@ export interface FeedDeps {
 const POLL_MS = 1_000
 const RETRY_MS = 200
 const READERS_MAX = 8
+const LOADS_MAX = 16
 /** Work between two yields to the event loop, in deliveries. A KiB of payload counts as one. */
 const WORK_PER_TURN = 8_192
 
@@ -48,6 +49,8 @@ export class Feed {
   /** Subscribers that wait for a reader, and those that have one. */
   readonly #waiting = new Set<Subscriber>()
   readonly #reading = new Set<Subscriber>()
+  readonly #waitingLoads: (() => void)[] = []
+  #loads = 0
   #position = 0
   #isTailing = false
 
@@ -94,6 +97,18 @@ export class Feed {
   messageOf(record: MqttRecord): OutgoingMessage | undefined {
     const message = record.message(this.#deps.options.maxMessageSize)
     return message && new OutgoingMessage(message, record.expiresAtMs)
+  }
+
+  /** Runs a subscriber's read of retained, shared or resent messages. Only a few run at once, and in one turn. */
+  async throttle(load: () => Promise<void>): Promise<void> {
+    if (++this.#loads > LOADS_MAX) await new Promise<void>((resolve) => this.#waitingLoads.push(resolve))
+    try {
+      await load()
+      await nextTurn(this.#deps.clock)
+    } finally {
+      this.#loads--
+      this.#waitingLoads.shift()?.()
+    }
   }
 
   async #tail(): Promise<void> {

@@ -10,8 +10,9 @@ import type {
   Qos,
 } from '../../broker/api/mqtt-shapes.ts'
 import { MqttRecord } from '../../broker/mqtt/records.ts'
+import { deliveryBytes } from '../../broker/mqtt/table.ts'
 import { isShared } from '../../broker/mqtt/topics.ts'
-import { type Clock, nextTurn } from '../../lib/clock.ts'
+import type { Clock } from '../../lib/clock.ts'
 import { toError } from '../../lib/errors.ts'
 import type { BrokerLink, Updates } from './broker-link.ts'
 import type { Channel } from './channel.ts'
@@ -31,6 +32,8 @@ export interface OutboxDeps {
   readonly link: BrokerLink
   readonly stats: MqttStats
   readonly clock: Clock
+  /** After it has returned false, `pump` is called or the connection is closed. */
+  readonly isAuthorized: () => boolean
   readonly fail: (error: Error) => void
 }
 
@@ -79,6 +82,8 @@ export class Outbox implements Subscriber {
   #queue: (Item | RetainedQuery)[] = []
   /** Of messages from the feed. */
   #queueBytes = 0
+  /** Of the other messages in the queue, once they are loaded. */
+  #loadedBytes = 0
   /** Of messages whose delivery is being stored. */
   #stagedBytes = 0
   #sharedCount = 0
@@ -116,7 +121,7 @@ export class Outbox implements Subscriber {
   }
 
   get queuedBytes(): number {
-    return this.#queueBytes
+    return this.#queueBytes + this.#loadedBytes
   }
 
   get inflightCount(): number {
@@ -213,12 +218,13 @@ export class Outbox implements Subscriber {
 
   pump(): void {
     const { channel, feed } = this.#deps
-    if (this.#isClosed) return
+    if (this.#isClosed || (this.#queue.length > 0 && !this.#deps.isAuthorized())) return
     let count = 0
     for (const item of this.#queue) {
       if (item.source === 'query' || item.message === undefined) break
       if (channel.isBackedUp || this.#stagedBytes >= QUEUE_BYTES_MAX || !this.#send(item, item.message)) break
       if (item.source === 'feed') this.#queueBytes -= ITEM_BYTES + (item.message?.bytes ?? 0)
+      else this.#loadedBytes -= item.message?.bytes ?? 0
       count++
     }
     if (count > 0) this.#queue.splice(0, count)
@@ -281,7 +287,7 @@ export class Outbox implements Subscriber {
     }
     const cursor = source === 'feed' && isStored ? (this.storedCursor = queueOffset + 1) : undefined
     this.#stagedBytes += ITEM_BYTES + bytes
-    updates.add(isStored ? { kind: 'deliver', delivery, cursor, serial } : undefined, 0, () => {
+    updates.add(isStored ? { kind: 'deliver', delivery, cursor, serial } : undefined, deliveryBytes(delivery), () => {
       this.#stagedBytes -= ITEM_BYTES + bytes
       if (!this.#isClosed) this.#write(header, message.payload, qos)
     })
@@ -300,7 +306,7 @@ export class Outbox implements Subscriber {
   #discard({ source, delivery, serial }: Item): true {
     const { updates, stats } = this.#deps
     stats.discarded++
-    if (source === 'share') updates.add({ kind: 'deliver', delivery, serial }, 0)
+    if (source === 'share') updates.add({ kind: 'deliver', delivery, serial }, deliveryBytes(delivery))
     // PUBREL frees the packet id, in case the client has the message.
     if (source === 'resend') this.acknowledge(delivery.qos === 1 ? 'puback' : 'pubrec', delivery.packetId, false)
     return true
@@ -315,9 +321,9 @@ export class Outbox implements Subscriber {
   async #load(head: Item | RetainedQuery): Promise<void> {
     this.#isLoading = true
     try {
-      await (head.source === 'query' ? this.#listRetained(head) : this.#fetch())
-      // Many subscriptions in one packet must not keep the event loop busy.
-      await nextTurn(this.#deps.clock)
+      await this.#deps.feed.throttle(async () => {
+        if (!this.#isClosed) await (head.source === 'query' ? this.#listRetained(head) : this.#fetch())
+      })
     } catch (error) {
       return this.fail(toError(error))
     }
@@ -356,6 +362,7 @@ export class Outbox implements Subscriber {
       const record = records[at]
       item.message = (record && feed.messageOf(new MqttRecord(record))) ?? null
       bytes += item.message?.bytes ?? 0
+      this.#loadedBytes += item.message?.bytes ?? 0
     }
   }
 }

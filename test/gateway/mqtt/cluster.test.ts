@@ -223,6 +223,9 @@ test('authenticates users and applies their ACL', async () => {
   await expect(old.publish('office', 'x')).rejects.toThrow(/closed/)
 
   await grant('Topic:MQTT/home/hall/*', 'Deny')
-  while (!client.socket.closed) await Promise.all([boss.publish('home/hall/door', 'x', 0), sleep(200)])
-  expect(client.unread.at(-1)).toMatchObject({ cmd: 'disconnect', reasonCode: 0x87 })
+  // A subscriber that was idle must not get even the first message.
+  await sleep(5_500)
+  await boss.publish('home/hall/door', 'x')
+  await client.closed
+  expect(client.unread).toMatchObject([{ cmd: 'disconnect', reasonCode: 0x87 }])
 })
