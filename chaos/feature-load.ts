@@ -15,7 +15,7 @@ export interface FeatureLoadRequest {
   readonly names: readonly FeatureName[]
   readonly namesrv: string
   readonly brokerName: string
-  readonly mqttPorts: readonly number[]
+  readonly gatewayPorts: readonly number[]
   readonly seed: number
   /** The history file, with one event per line. */
   readonly historyPath: string
@@ -41,7 +41,7 @@ export class FeatureLoad {
   #closed: Promise<void> | undefined
 
   constructor(request: FeatureLoadRequest) {
-    const { names, namesrv, brokerName, mqttPorts, seed, historyPath } = request
+    const { names, namesrv, brokerName, gatewayPorts, seed, historyPath } = request
     this.#request = request
     this.#history = historyWriter(historyPath)
     const note = (text: string): void => this.#history.append({ type: 'note', atMs: systemClock.monotonicMs(), text })
@@ -61,7 +61,7 @@ export class FeatureLoad {
         name,
         guard,
         violations,
-        feature: features[name].create({ namesrv, brokerName, mqttPorts, random, note, guard }),
+        feature: features[name].create({ namesrv, brokerName, gatewayPorts, random, note, guard }),
       }
     })
   }

@@ -117,15 +117,15 @@ async function runIn(dir: string, request: RunRequest, proxies: Proxies | undefi
   const run = `${seed.toString(36)}${systemClock.nowMs().toString(36)}`
   const historyPath = join(dir, 'history.ndjson')
   const { features: names = [], nodes = 3 } = scenario
-  const mqttPorts = await unusedPorts(names.some((name) => features[name].usesMqtt) ? nodes : 0, systemRandom)
-  const cluster = await startCluster(join(dir, 'cluster'), request, proxies, mqttPorts)
+  const gatewayPorts = await unusedPorts(names.some((name) => features[name].gateway) ? nodes : 0, systemRandom)
+  const cluster = await startCluster(join(dir, 'cluster'), request, proxies, gatewayPorts)
   const { namesrv } = cluster
   const load = new RunLoad({ namesrv, run, ratePerSecond, workload, historyPath })
   const featureLoad = new FeatureLoad({
     names,
     namesrv,
     brokerName: BROKER,
-    mqttPorts,
+    gatewayPorts,
     seed,
     historyPath: `${historyPath}.features`,
   })
@@ -166,9 +166,10 @@ function startCluster(
   dir: string,
   { scenario, workload, mode }: RunRequest,
   proxies: Proxies | undefined,
-  mqttPorts: readonly number[],
+  gatewayPorts: readonly number[],
 ): Promise<ProcessCluster> {
   const { nodes = 3, discardUnsynced, environment, features: names = [] } = scenario
+  const [gateway] = names.flatMap((name) => features[name].gateway ?? [])
   return ProcessCluster.start({
     nodes,
     dir,
@@ -180,14 +181,15 @@ function startCluster(
       ...(scenario.properties?.(id, plans) ?? []),
       ...(workloads[workload].properties ?? []),
       ...names.flatMap((name) => features[name].properties ?? []),
-      ...mqttPorts
+      ...gatewayPorts
         .filter((_, at) => plans[at]?.id === id)
-        .flatMap(
-          (port) =>
-            [
-              ['enableMqtt', 'true'],
-              ['mqttPort', String(port)],
-            ] as const,
+        .flatMap((port) =>
+          gateway === undefined
+            ? []
+            : ([
+                [gateway.enableOption, 'true'],
+                [gateway.portOption, String(port)],
+              ] as const),
         ),
     ],
     ...(environment === undefined ? {} : { environment }),

@@ -6,8 +6,8 @@ export interface FeatureDeps {
   readonly namesrv: string
   /** The broker group under test. */
   readonly brokerName: string
-  /** By node; empty unless a feature sets `usesMqtt`. */
-  readonly mqttPorts: readonly number[]
+  /** By node; empty unless a feature sets `gateway`. */
+  readonly gatewayPorts: readonly number[]
   readonly random: Random
   /** Appends a note to the history. */
   readonly note: (text: string) => void

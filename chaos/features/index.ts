@@ -1,5 +1,6 @@
 /** The feature workloads that a scenario can enable. */
 import type { Mode, Scenario } from '../scenario.ts'
+import { Amqp } from './amqp.ts'
 import { Delayed } from './delayed.ts'
 import type { Feature, FeatureDeps } from './feature.ts'
 import { Mqtt } from './mqtt.ts'
@@ -18,14 +19,17 @@ export type FeatureName =
   | 'filters'
   | 'mqttQos1'
   | 'mqttQos2'
+  | 'amqp'
 
 export interface FeatureKind {
   readonly create: (deps: FeatureDeps) => Feature
   /** Broker settings that shorten the feature's timers. */
   readonly properties?: readonly (readonly [key: string, value: string])[]
-  /** Needs a fixed set of nodes with MQTT ports, so only scenarios that name it run it. */
-  readonly usesMqtt?: true
+  /** Needs a fixed set of nodes with this gateway, so only scenarios that name it run it. One per scenario. */
+  readonly gateway?: { readonly enableOption: string; readonly portOption: string }
 }
+
+const MQTT = { enableOption: 'enableMqtt', portOption: 'mqttPort' }
 
 export const features: Readonly<Record<FeatureName, FeatureKind>> = {
   delayed: { create: (deps) => new Delayed(deps) },
@@ -49,15 +53,16 @@ export const features: Readonly<Record<FeatureName, FeatureKind>> = {
       ['scriptFilterTimeoutMs', '5000'],
     ],
   },
-  mqttQos1: { create: (deps) => new Mqtt(deps, 1), usesMqtt: true },
-  mqttQos2: { create: (deps) => new Mqtt(deps, 2), usesMqtt: true },
+  mqttQos1: { create: (deps) => new Mqtt(deps, 1), gateway: MQTT },
+  mqttQos2: { create: (deps) => new Mqtt(deps, 2), gateway: MQTT },
+  amqp: { create: (deps) => new Amqp(deps), gateway: { enableOption: 'enableAmqp', portOption: 'amqpPort' } },
 }
 
 const isFeature = (name: string): name is FeatureName => Object.hasOwn(features, name)
 
 export const everyFeature: readonly FeatureName[] = Object.keys(features)
   .filter(isFeature)
-  .filter((name) => features[name].usesMqtt !== true)
+  .filter((name) => features[name].gateway === undefined)
 
 /**
  * Enables all features if the scenario and mode allow it. Their invariants do not hold in modes that may lose messages.

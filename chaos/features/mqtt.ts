@@ -36,7 +36,7 @@ export class Mqtt implements Feature {
   /** Every node starts with a publisher and a subscriber, so any kill moves clients. */
   async start(): Promise<void> {
     const qos = this.#qos
-    for (const at of this.#deps.mqttPorts.keys()) {
+    for (const at of this.#deps.gatewayPorts.keys()) {
       const subscriber = this.#connect(this.#subscribers, `subscriber-${qos}`, at)
       subscriber.on('message', (_topic, payload) => this.#onDelivery(at, payload.toString()))
       await connected(subscriber)
@@ -50,8 +50,11 @@ export class Mqtt implements Feature {
   }
 
   #connect(clients: MqttClient[], role: string, at: number): MqttClient {
-    const { mqttPorts, note } = this.#deps
-    const servers = [...mqttPorts.slice(at), ...mqttPorts.slice(0, at)].map((port) => ({ host: '127.0.0.1', port }))
+    const { gatewayPorts, note } = this.#deps
+    const servers = [...gatewayPorts.slice(at), ...gatewayPorts.slice(0, at)].map((port) => ({
+      host: '127.0.0.1',
+      port,
+    }))
     const clientId = `${role}-${at}`
     const properties = { sessionExpiryInterval: 3_600 }
     const client = connect({
@@ -73,7 +76,7 @@ export class Mqtt implements Feature {
   }
 
   #onDelivery(subscriber: number, id: string): void {
-    const { note, guard, mqttPorts } = this.#deps
+    const { note, guard, gatewayPorts } = this.#deps
     note(`${id} was delivered to subscriber ${subscriber}`)
     const subscribers = this.#deliveries.get(id) ?? new Set<number>()
     guard(() => {
@@ -81,6 +84,6 @@ export class Mqtt implements Feature {
         throw new Violation('duplicate', `${id} was delivered to subscriber ${subscriber} twice`)
     })
     this.#deliveries.set(id, subscribers.add(subscriber))
-    if (subscribers.size === mqttPorts.length) this.sends.markFinished(id)
+    if (subscribers.size === gatewayPorts.length) this.sends.markFinished(id)
   }
 }

@@ -58,6 +58,19 @@ export const featureScenarios: readonly Scenario[] = [
     recoverWithinMs: 30_000,
   },
   {
+    name: 'kill-leader-of-amqp',
+    family: 'features',
+    number: '1',
+    hypothesis:
+      'AMQP clients lose no accepted message, and those that a client of the killed node held are redelivered.',
+    features: ['amqp'],
+    skipsFeatures: true,
+    mode,
+    fault: killLeader,
+    holdMs: 1_000,
+    recoverWithinMs: 30_000,
+  },
+  {
     name: 'kill-two-leaders-of-everything',
     family: 'features',
     number: '36, 37, 38',

@@ -304,6 +304,14 @@ export const nodeMutants: readonly Mutant[] = [
     reference: 'MQTT 5 §4.3.3',
   },
   {
+    name: 'a JMS transaction commits its sends without its acknowledgements',
+    file: 'broker/destinations/destinations-table',
+    find: 'this.#changes.settle({ settlements })',
+    replace: 'void settlements',
+    scope: 'node',
+    reference: 'JMS 2.0 §6.2.7',
+  },
+  {
     name: 'reads skip checksum verification',
     file: 'message/entry-frame',
     find: 'crc32(buffer.subarray(at + CHECKED_FROM, at + length)) !== frameCrc(buffer, at)',

@@ -37,6 +37,7 @@ test('all features run in every scenario that can satisfy their invariants', () 
   expect(without.map(({ name }) => name).sort()).toEqual([
     'behind-retention',
     'clock-jumps',
+    'kill-leader-of-amqp',
     'kill-leader-of-mqtt',
     'kill-with-lag',
     'power-in-flush-window',

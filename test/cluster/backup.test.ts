@@ -22,6 +22,7 @@ import { systemRandom } from '../../src/lib/prng.ts'
 import { propertiesOf } from '../../src/lib/properties.ts'
 import { RequestCode } from '../../src/remoting/codes.ts'
 import { startBroker } from '../../src/server/main.ts'
+import { bodies as amqpBodies, Client } from '../gateway/amqp/harness.ts'
 import { opened } from '../support/open.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { runWith } from '../support/terminal.ts'
@@ -219,6 +220,38 @@ test('restores a log that retention has shortened, with its queue offsets', { ti
   const another = opened(new Producer({ namesrv, sendTimeoutMs: 60_000 }))
   await another.start()
   expect(await another.send(keyed)).toMatchObject({ messageId, wasDeduplicated: true })
+})
+
+test('restores JMS queues and durable subscriptions, and redelivers what was unacknowledged', {
+  timeout: 240_000,
+}, async () => {
+  const cluster = opened(await startCluster({ nodes: 1, amqp: true }))
+  const identity = { container_id: 'billing' }
+  const durable = [{ address: 'topic://news', durable: 2 }, { name: 'all' }] as const
+  const before = new Client(cluster, 0, identity)
+  await before.receiver(...durable)
+  await before.send('topic://news', 'kept')
+  await before.send('jobs', 'held', 'done', 'new')
+  await (await before.receiver('jobs')).one()
+  const worker = new Client(cluster)
+  const { delivery } = await (await worker.receiver('jobs')).one()
+  delivery.accept()
+  // A round trip sends the outcome, and the close waits until it is stored.
+  await worker.sender('jobs')
+  await worker.close()
+  const path = join(temporaryDirectory(), 'backup')
+  expect(await raftmq(['backup', path, '-n', cluster.namesrv])).toMatchObject({ error: undefined })
+
+  const { nodes } = await newGroup({})
+  for (const node of nodes) await restore(path, node)
+  const [port = 0] = await unusedPorts(1, systemRandom)
+  const amqp = { enableAmqp: 'true', amqpPort: String(port) }
+  const brokers = await Promise.all(nodes.map((node, at) => startNode(at === 0 ? { ...node, ...amqp } : node)))
+  await vi.waitFor(() => expect(brokers.every(({ status }) => status.isReady)).toBe(true), PATIENT)
+  const after = new Client(cluster, 0, { ...identity, port })
+  // The subscription is in use until the restored lease of the old connection expires.
+  expect(amqpBodies(await (await after.receiver(...durable)).take(1))).toEqual(['kept'])
+  expect(await (await after.receiver('jobs')).drain()).toEqual(['held', 'new'])
 })
 
 test('refuses a damaged backup and overwrites nothing', async () => {

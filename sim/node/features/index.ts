@@ -6,6 +6,7 @@ import { OverloadWorkload } from './overload.ts'
 import { BatchWorkload } from './batches.ts'
 import { DelayedWorkload } from './delayed.ts'
 import type { FeatureFactory } from './feature.ts'
+import { JmsWorkload } from './jms.ts'
 import { MqttWorkload } from './mqtt.ts'
 import { OrderedPopWorkload } from './ordered-pops.ts'
 import { PopWorkload } from './pops.ts'
@@ -22,6 +23,7 @@ const TOPIC_RECREATION = 6211
 const BATCHES = 33_094
 const SCRIPT_FILTERS = 502_547
 const MQTT = 7140
+const JMS = 8034
 
 /**
  * Keyed by step number, which `--without` accepts. Low numbers are reserved for run-long steps and are used up. A new
@@ -41,6 +43,7 @@ const features: Readonly<Record<number, FeatureFactory>> = {
   [BATCHES]: (deps) => new BatchWorkload(deps),
   [SCRIPT_FILTERS]: (deps) => new ScriptFilterWorkload(deps),
   [MQTT]: (deps) => new MqttWorkload(deps),
+  [JMS]: (deps) => new JmsWorkload(deps),
 }
 
 /** Fraction of runs that include a workload. Expensive workloads have a lower override. */
@@ -50,6 +53,7 @@ const probabilities: Readonly<Record<number, number>> = {
   [BATCHES]: 0.15,
   [SCRIPT_FILTERS]: 0.12,
   [MQTT]: 0.04,
+  [JMS]: 0.04,
 }
 
 export function drawFeatures(seed: number, without: ReadonlySet<number>): readonly FeatureFactory[] {

@@ -3,22 +3,18 @@
  * acknowledgement it has not seen. Checks that each message is stored exactly once. Retained messages, wills and a shared
  * subscription fill the rest of the table, which the audit compares between replicas.
  */
-import { callAsync } from '../../../src/broker/api/broker-api.ts'
-import { ForwardedSession } from '../../../src/broker/api/context.ts'
 import type { MqttAction } from '../../../src/broker/api/mqtt-shapes.ts'
-import type { OperationName, RequestOf } from '../../../src/broker/api/operations.ts'
 import { NEVER } from '../../../src/broker/mqtt/table.ts'
 import { MQTT_TOPIC } from '../../../src/message/topic-name.ts'
 import { checkStoredOnce, type SentMessage } from '../../../testkit/checkers/stored-once.ts'
 import { bodyOf, idFor, idOf } from '../bodies.ts'
-import { CLIENT_HOST, type Machine } from '../machine.ts'
+import type { Machine } from '../machine.ts'
 import { readQueue } from '../read-queue.ts'
 import type { AuditContext, Feature, FeatureDeps } from './feature.ts'
+import { callAsGateway } from './gateway-call.ts'
 import { WorkloadFixture } from './workload-fixture.ts'
 
 const BODY_BYTES = 100
-const TIMEOUT_MS = 3_000
-const context = { principal: { username: '' }, session: new ForwardedSession(CLIENT_HOST, 1) }
 
 export class MqttWorkload implements Feature {
   readonly fixture: WorkloadFixture
@@ -82,7 +78,7 @@ export class MqttWorkload implements Feature {
       try {
         const connection = (this.#connection ??= await this.#connect())
         const { machine, token } = connection
-        await this.#call(machine, 'mqttUpdate', {
+        await callAsGateway(this.#deps.host, machine, 'mqttUpdate', {
           gateway: 'sim',
           token,
           sequence: ++connection.sequence,
@@ -107,7 +103,7 @@ export class MqttWorkload implements Feature {
       message: { topic: 'sim/will', payload: bodyOf(willId), qos: 1, retain: true },
       delaySeconds: 0,
     } as const
-    await this.#call(machine, 'mqttConnect', {
+    await callAsGateway(this.#deps.host, machine, 'mqttConnect', {
       ...connection,
       clientId: 'sensor',
       isClean: false,
@@ -115,25 +111,11 @@ export class MqttWorkload implements Feature {
       will,
     })
     const subscription = { filter: '$share/g/sim/1', qos: 1, noLocal: false, retainAsPublished: false, id: 0 } as const
-    await this.#call(machine, 'mqttUpdate', {
+    await callAsGateway(this.#deps.host, machine, 'mqttUpdate', {
       ...connection,
       sequence: 1,
       actions: [{ kind: 'subscribe', subscription }],
     })
     return { machine, token: connection.token, sequence: 1 }
-  }
-
-  /** Runs on the node's clock, so that a paused node does nothing. */
-  #call<Name extends OperationName>(
-    machine: Machine | undefined,
-    operation: Name,
-    request: RequestOf<Name>,
-  ): Promise<unknown> {
-    return new Promise((resolve, reject) => {
-      const { broker, clock } = machine?.process ?? {}
-      if (broker === undefined) return reject(new Error('the node is down'))
-      clock?.after(0, () => void callAsync(broker.api, operation, context, request).then(resolve, reject))
-      void this.#deps.host.sleep(TIMEOUT_MS).then(() => reject(new Error('timeout')))
-    })
   }
 }
