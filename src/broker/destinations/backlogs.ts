@@ -161,6 +161,18 @@ export class Backlogs {
     }
   }
 
+  /**
+   * Makes the consumers of full queues examine the messages again that their selectors passed over. Those that have
+   * expired or been deleted since then are dropped, which makes room.
+   */
+  rescanFull(): void {
+    for (const backlog of this.rows.values()) {
+      if (backlog.availableCount === 0 || this.room(backlog) > 0) continue
+      backlog.scanned.clear()
+      this.#deps.changed(backlog.group)
+    }
+  }
+
   /** Called while applying an entry that deletes a topic or a group, or resets an offset. */
   forget(matches: (queue: GroupQueue) => boolean): void {
     for (const [key, backlog] of Array.from(this.rows.entries())) {

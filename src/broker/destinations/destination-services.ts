@@ -35,6 +35,7 @@ export interface DestinationServicesDeps extends DeliveriesDeps {
 }
 
 const PERIOD_MS = 250
+const TICKS_PER_RESCAN = 60_000 / PERIOD_MS
 const MESSAGES_PER_ENTRY = 256
 const BYTES_PER_ENTRY = 1 << 20
 
@@ -46,6 +47,7 @@ export class DestinationServices {
   readonly claims: Claims<string>
   readonly #deps: DestinationServicesDeps
   #timer: Timer | undefined
+  #ticks = 0
   #isCleaning = false
 
   constructor(deps: DestinationServicesDeps) {
@@ -85,6 +87,7 @@ export class DestinationServices {
     if (!this.#deps.leadership.isReady) return
     // Counting ticks keeps a pause of this process from expiring every lease.
     for (const { id } of this.leases.age(PERIOD_MS)) void this.#attempt(() => this.leases.closeLease(id))
+    if (++this.#ticks % TICKS_PER_RESCAN === 0) this.table.backlogs.rescanFull()
     if (!this.#isCleaning) void this.#clean()
   }
 

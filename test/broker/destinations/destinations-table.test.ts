@@ -2,11 +2,17 @@ import { pack, unpack } from 'msgpackr'
 import { expect, test } from 'vitest'
 import type { Command } from '../../../src/broker/common/ports.ts'
 import {
+  DestinationServices,
+  type DestinationServicesDeps,
+} from '../../../src/broker/destinations/destination-services.ts'
+import {
   destinationCommand as command,
   DestinationsTable,
 } from '../../../src/broker/destinations/destinations-table.ts'
 import { ConsumerOffsets } from '../../../src/broker/metadata/consumer-offsets.ts'
 import { createSubscriptionGroups } from '../../../src/broker/metadata/subscription-groups.ts'
+import { present } from '../../../src/lib/assert.ts'
+import { ManualClock } from '../../support/manual-clock.ts'
 
 const [topic, group] = ['orders', 'JMS_Q_orders']
 const definition = {
@@ -75,4 +81,36 @@ test('commits the first unacknowledged offset, and returns messages when the lea
   apply(command('closeLease', { id: 'lease' }))
   expect(pending(1)).toMatchObject({ holder: '', failures: 1 })
   expect(keys().sort()).toEqual([`b${topic}@${group}@0`, `s${group}`])
+})
+
+test.each([
+  [100_000, true],
+  [99_999, false],
+])('a consumer that has passed over %i messages examines them again: %s', (count, isRescanned) => {
+  const groups = createSubscriptionGroups({ deleted: () => {} })
+  const table = new DestinationsTable({ topics: { has: () => true }, groups, offsets: new ConsumerOffsets() })
+  const passed = Array.from({ length: count }, (_, at) => at)
+  const queues = [{ topic, queueId: 0, from: -1, next: count, taken: [], passed, dropped: [] }]
+  for (const { op, args } of [
+    command('openLease', { id: 'lease', username: '', clientId: '', durationMs: 600_000, commits: {} }),
+    command('openConsumer', { id: 'consumer', lease: 'lease', definition, starts: [] }),
+    command('take', { consumer: 'consumer', attempt: 1, received: 0, queues }),
+  ])
+    table.apply(op, args)
+  table.backlogs.get({ topic, group, queueId: 0 })?.scanned.set('consumer', count)
+  const [clock, woken] = [new ManualClock(), new Set<string>()]
+  const deps: unknown = {
+    table,
+    clock,
+    leadership: { isReady: true, term: 1 },
+    topics: { get: (name: string) => (name === topic ? { readQueueNums: 1, attributes: {} } : undefined) },
+    store: { queueBounds: () => ({ min: count, max: count }) },
+    wake: (name: string) => woken.add(name),
+  }
+  // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- only these dependencies are used
+  const { deliveries } = new DestinationServices(deps as DestinationServicesDeps)
+  const consumer = present(table.consumers.get('consumer'), 'the consumer is open')
+  expect(deliveries.hasWork(consumer, topic)).toBe(false)
+  clock.advance(60_000)
+  expect([deliveries.hasWork(consumer, topic), woken.has(topic)]).toEqual([isRescanned, isRescanned])
 })
