@@ -1,4 +1,5 @@
 /** User and ACL administration (RocketMQ AuthenticationMetadataManagerImpl, AclConverter). The error texts are RocketMQ's. */
+import { MQTT_TOPIC } from '../../message/topic-name.ts'
 import { isAddressRange } from '../../net/address-ranges.ts'
 import type { Handlers } from '../api/broker-api.ts'
 import type { Principal } from '../api/context.ts'
@@ -181,5 +182,8 @@ function parseEntry(entry: AclDetails['policies'][number]['entries'][number]): P
   }
   const decision = findIgnoringCase(['Allow', 'Deny'], entry.decision)
   if (decision === undefined) throw denied('The decision is null or illegal.')
+  // Such a rule would look like a filter but protect no topic.
+  if (decision === 'Deny' && resource.name.startsWith(`${MQTT_TOPIC}/`) && /[#+]/.test(resource.name))
+    throw denied(`The resource ${entry.resource} contains an MQTT wildcard; use a trailing * instead.`)
   return { resource: resourceText(resource), actions: known, sourceIps: entry.sourceIps, decision }
 }

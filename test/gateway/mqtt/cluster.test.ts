@@ -195,6 +195,7 @@ test('authenticates users and applies their ACL', async () => {
   const grant = (resource: string, decision: 'Allow' | 'Deny') =>
     access.setAcl('ann', [{ resource, actions: ['Pub', 'Sub'], sourceIps: [], decision }])
   await grant('Topic:MQTT/home/*', 'Allow')
+  await expect(grant('Topic:MQTT/home/safe/#', 'Deny')).rejects.toThrow('contains an MQTT wildcard')
   await grant('Topic:MQTT/home/safe/*', 'Deny')
   const ann = { username: 'ann', password: Buffer.from('ann-secret') }
   const superUser = { username: 'root', password: Buffer.from('root-secret') }
