@@ -1,4 +1,5 @@
 /** Priority topics through the Node.js client, raw pops and gRPC. `test/interop` runs the stock client. */
+import { randomBytes } from 'node:crypto'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { leaderAddress } from '../../../src/client/admin/connection.ts'
 import { GroupOffsets } from '../../../src/client/admin/group-offsets.ts'
@@ -104,7 +105,7 @@ describe('a pop', () => {
   test('does not take a lower priority when a size limit ends the read of a higher one', async () => {
     const { send, pop } = await priorityTopic()
     await send([0])
-    await send(times(16, [3]), { properties: { padding: 'x'.repeat(30_000) } })
+    await send(times(16, [3]), { body: randomBytes(400_000) })
     const popped = await pop(32)
     expect(popped.length).toBeLessThan(16)
     expect(new Set(prioritiesOf(popped))).toEqual(new Set([3]))
