@@ -209,7 +209,7 @@ const litePulls: readonly Step[] = variants(
   { ...pulling, code: 361 },
   {
     'a lite pull from the start': {},
-    'a lite pull with the flags of a lite consumer': { fields: { sysFlag: 12, expressionType: '' } },
+    'a lite pull with the flags of a lite consumer': { fields: { sysFlag: 20, expressionType: '' } },
     'a lite pull of one message': { fields: { maxMsgNums: 1 } },
     'a lite pull from the end': { fields: { queueOffset: 3 } },
     'a lite pull from far beyond the end': { fields: { queueOffset: 4_000 } },

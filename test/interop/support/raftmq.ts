@@ -106,6 +106,15 @@ async function healthyLeaderPid(cluster: UpCluster): Promise<number> {
   const leaders = (): NodeStatus[] => nodes.filter(({ role }) => role === 'leader')
   const isHealthy = async (): Promise<boolean> => {
     nodes = await cluster.status().catch(() => [])
+    // A secured cluster rejects `status` without credentials. Its scenarios kill only one leader.
+    if (nodes.some(({ role }) => role === 'rejected')) {
+      const leader = await leaderAddress(cluster.namesrv)
+      nodes = cluster.nodes.map((node) => ({
+        ...node,
+        role: node.address === leader ? 'leader' : 'follower',
+        bytesOnDisk: null,
+      }))
+    }
     return leaders().length === 1 && nodes.filter(({ pid }) => typeof pid === 'number').length === cluster.nodes.length
   }
   await until('a leader and all its followers', isHealthy, () => nodes)
