@@ -30,6 +30,7 @@ const guides = [
   }),
   section('Operations', {
     Deployment: '/docs/operations/deployment',
+    Sizing: '/docs/operations/sizing',
     'Failover for stock clients': '/docs/operations/failover',
     Proxy: '/docs/operations/proxy',
     'Containers and Kubernetes': '/docs/operations/containers',
