@@ -177,6 +177,18 @@ describe('the message store', () => {
     await expectNothingRepaired(harness)
   })
 
+  test('does not use the checkpoint from before a rebuild after a crash', async () => {
+    for (let seed = 0; seed < 20; seed++) {
+      const harness = await StoreHarness.create(seed)
+      for (let count = 0; count < 312; count++) harness.send({ topic: 'a', queueId: 0, keys: [`k${count}`] })
+      await harness.rebuild()
+      await harness.crash(0)
+      await expectKey(harness, 'a', 'k7')
+      await expectEqualToModel(harness)
+      await expectNothingRepaired(harness)
+    }
+  })
+
   test('considers a queue recent by its distance from the log end, cached or not', async () => {
     const harness = await StoreHarness.create(1)
     harness.send({ topic: 'a', queueId: 0 })

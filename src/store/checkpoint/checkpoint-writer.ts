@@ -128,8 +128,11 @@ export class CheckpointWriter {
     const hasTimers = deps.timers === undefined || (loaded !== undefined && deps.timers.persistedIndex >= loaded.index)
     const isUsable = keyState !== undefined && loaded !== undefined && hasTimers && matchesLog(loaded, log)
     const image = isUsable ? loaded : undefined
-    if (image === undefined) await deps.timers?.clear()
     const starts = image === undefined ? await queueStartsOf(deps) : undefined
+    if (image === undefined) {
+      await Checkpoint.discard(fileSystem, directory)
+      await deps.timers?.clear()
+    }
     if (image === undefined && log.endOffset > log.startOffset) {
       logger.info({ startOffset: log.startOffset }, 'rebuilding consume queues and indexes from the log')
     }

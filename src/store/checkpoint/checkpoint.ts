@@ -62,6 +62,15 @@ export class Checkpoint {
     return { checkpoint, image: reader.image() }
   }
 
+  /**
+   * Deletes the file durably. Must precede the deletion of the pages and key files it refers to: after a crash it could
+   * otherwise reappear, or pass the checks that rejected it, and be used with the files of the rebuild.
+   */
+  static async discard(fileSystem: FileSystem, directory: string): Promise<void> {
+    await fileSystem.unlink(`${directory}/checkpoint`)
+    await fileSystem.fsyncDirectory(directory)
+  }
+
   /** Whether the next record must be a full one. */
   get needsFullRecord(): boolean {
     return this.#mustBeFull || this.#length > Math.max(REWRITE_BYTES_MIN, MAX_GROWTH_FACTOR * this.#fullRecordBytes)
