@@ -22,6 +22,7 @@ import {
   nodeFileSystem,
   corruptTimerIndex,
   openLevelDatabase,
+  timerPartitionOf,
   recoverableDatabase,
   SpaceReserve,
   TableStore,
@@ -228,7 +229,7 @@ export interface StateFiles {
 }
 
 /** Verifying all rows of the timer index at startup would take time in proportion to the pending timers. */
-const TIMER_ROWS_VERIFIED_AT_STARTUP = 100_000
+const TIMER_ROWS_VERIFIED_AT_STARTUP = 30_000
 
 async function openFiles(
   directory: DataDirectory,
@@ -239,7 +240,8 @@ async function openFiles(
   const recoverable = (open: typeof openLevelDatabase) =>
     recoverableDatabase({ open: parts.openDatabase ?? open, fileSystem, log: parts.log })
   const onFailed = (cause: unknown): void => fatal(corruptTimerIndex(`${path}/timers`, cause))
-  const openTimers = recoverable((at) => openLevelDatabase(at, { afterRows: TIMER_ROWS_VERIFIED_AT_STARTUP, onFailed }))
+  const lazy = { aboveRows: TIMER_ROWS_VERIFIED_AT_STARTUP, partitionOf: timerPartitionOf, onFailed }
+  const openTimers = recoverable((at) => openLevelDatabase(at, lazy))
   return {
     tableStore: await TableStore.open(`${path}/tables`, recoverable(openLevelDatabase)),
     timers: await TimerIndex.open(`${path}/timers`, openTimers),

@@ -189,8 +189,6 @@ export class TimerIndex {
   }
 
   async #list({ range, limit, candidates = allAdded, matches, order }: TimerQuery): Promise<PendingTimer[]> {
-    const { verifying } = this.#database
-    if (verifying !== undefined) await verifying
     // Capture the layers now; later removals are tracked by a `RemovalWatch`.
     const layers = this.#writing === undefined ? [this.#current] : [this.#current, this.#writing]
     const found: PendingTimer[] = []

@@ -22,8 +22,6 @@ export interface Database {
   clear(): Promise<void>
   /** Reads every row; rejects with `LEVEL_CORRUPTION` on a checksum mismatch. A database in memory needs none. */
   verify?(): Promise<void>
-  /** Set until a verification that outlasted opening has succeeded. No row may be acted on before it resolves. */
-  readonly verifying?: Promise<void> | undefined
   close(): Promise<void>
 }
 

@@ -4,6 +4,9 @@
  * The binding never verifies LevelDB's block checksums, and LevelDB skips corrupt records of its own log. So every batch also
  * updates the row `!checksum`: the sum of the CRC-32s of all other rows. Unlike a checksum per row, it also detects rows that
  * are missing, stale or resurrected. A database written before checksums existed gets one with its next batch.
+ *
+ * With `LazyVerification`, the rows `!partition/<first key>` split that sum by key range. Opening then checks only that they
+ * add up to the total, and each range is verified before its first read.
  */
 import { existsSync } from 'node:fs'
 import { rm, writeFile } from 'node:fs/promises'
@@ -11,32 +14,57 @@ import { join } from 'node:path'
 import { crc32 } from 'node:zlib'
 import { Level } from 'level'
 import { corruption, type Database, type DatabaseChange } from './database.ts'
-import { errorMessage, toError } from '../../lib/errors.ts'
+import { errorCode, errorMessage } from '../../lib/errors.ts'
+import { partitionPoint } from '../../lib/partition-point.ts'
 import { PRIVATE_FILE, restrictFilesIn } from '../../lib/private-files.ts'
+import { exhaustionCodeOf } from '../fs/resource-retry.ts'
 
 const KEYS_PER_BATCH = 4096
-/** Sorts before the keys of tables and timers, which start with a letter. */
+/** Checksum rows start with `!`. The keys of tables and timers start with a letter. */
 const CHECKSUM_KEY = '!checksum'
+const PARTITION_PREFIX = '!partition/'
+const CHECKSUM_ROWS: KeyRange = { gte: '!', lt: '"' }
+const DATA_ROWS: KeyRange = { gte: '"', lt: '\x7f' }
 /** An empty file that distinguishes a lost checksum row from a database that never had one. */
 const MARKER = 'CHECKSUMMED'
-/** An empty file that makes the next open verify every row first, because something failed during a late verification. */
+/** An empty file that makes the next open verify every row first, because corruption was found or is suspected. */
 const SUSPECT = 'SUSPECT'
 /** Small, so that verifying does not delay requests. */
-const KEYS_PER_LATE_BATCH = 512
+const KEYS_PER_VERIFICATION_BATCH = 1024
 
-/** Lets a large database open before all of its rows are verified. */
-export interface LateVerification {
-  /** The number of rows to verify before opening. */
-  readonly afterRows: number
-  /** The remaining rows are corrupt or unreadable. The next open detects that, so the caller must restart. */
+/** Lets a large database verify each part of its key space on the first read, instead of all rows when it opens. */
+export interface LazyVerification {
+  /** A database with up to this many rows is verified in full. */
+  readonly aboveRows: number
+  /** The first key of the partition that contains `key`. It is stored, so it must not change between versions. */
+  readonly partitionOf: (key: string) => string
+  /** Corruption was found after opening. The next open detects it too, so the caller must restart. */
   readonly onFailed: (error: unknown) => void
 }
 
+interface KeyRange {
+  readonly gte: string
+  readonly lt: string
+}
+
+/** The keys from one partition that existed at open to the next. Together the ranges cover every key. */
+interface UnverifiedRange extends KeyRange {
+  verifying?: Promise<void> | undefined
+}
+
+type Row = readonly [key: string, value: Buffer]
+type Snapshot = ReturnType<Level['snapshot']>
+
 const rowChecksum = (key: string, value: Buffer | undefined): number =>
   value === undefined ? 0 : crc32(value, crc32(key, value.length))
+const sumIn = (value: Buffer | undefined): number => Number(value?.toString() ?? 0)
+/** Adds modulo 2^32. */
+const addTo = (sums: Map<string, number>, key: string, checksum: number): void =>
+  void sums.set(key, ((sums.get(key) ?? 0) + checksum) >>> 0)
 
 class LevelDatabase implements Database {
   readonly #level: Level<string, Buffer>
+  readonly #lazy: LazyVerification | undefined
   /** A failed write may have left half a record in LevelDB's log, and nothing may be appended to that. */
   #mustReopen = false
   /** Stands in for the checksum row until there is one. */
@@ -44,73 +72,149 @@ class LevelDatabase implements Database {
   #isMarked: boolean
   /** Each batch builds on the checksum of the previous one. */
   #writing: Promise<unknown> = Promise.resolve()
-  #isClosed = false
-  verifying: Promise<void> | undefined = undefined
+  /** In key order. */
+  #unverified: UnverifiedRange[] = []
 
-  constructor(level: Level<string, Buffer>) {
+  constructor(level: Level<string, Buffer>, lazy: LazyVerification | undefined) {
     this.#level = level
+    this.#lazy = lazy
     this.#isMarked = existsSync(join(level.location, MARKER))
   }
 
-  get(key: string): Promise<Buffer | undefined> {
-    return this.#level.get(key)
+  async get(key: string): Promise<Buffer | undefined> {
+    const value = await this.#level.get(key)
+    await this.#verifyRanges({ gte: key, lt: `${key}\0` })
+    return value
   }
 
-  rows(from: string, below: string): AsyncIterable<readonly [key: string, value: Buffer]> {
-    return this.#level.iterator({ gte: from, lt: below })
+  rows(gte: string, lt: string): AsyncIterable<Row> {
+    const rows = this.#level.iterator({ gte, lt })
+    return this.#unverified.length === 0 ? rows : this.#verifiedRows(rows, { gte, lt })
   }
 
-  /** Resolves when every row is verified, or earlier if `late` allows it. */
-  async open(late: LateVerification | undefined): Promise<void> {
-    const suspect = join(this.#level.location, SUSPECT)
-    // The first write to a database without a checksum needs the sum of all rows.
-    if (late === undefined || !this.#isMarked || existsSync(suspect)) {
-      await this.verify()
-      return rm(suspect, { force: true })
+  /** Verifies the keys up to each row before yielding it, because rows that precede it could be missing. */
+  async *#verifiedRows(rows: AsyncIterable<Row>, { gte, lt }: KeyRange): AsyncGenerator<Row> {
+    let next = this.#firstUnverified({ gte, lt })
+    for await (const row of rows) {
+      if (next !== undefined && row[0] >= next.gte) {
+        await this.#verifyRanges({ gte, lt: `${row[0]}\0` })
+        next = this.#firstUnverified({ gte, lt })
+      }
+      yield row
     }
-    return new Promise((resolve, reject) => {
-      const all: Promise<void> = this.verify((rows) => {
-        if (rows < late.afterRows || this.verifying !== undefined) return
-        this.verifying = all
-        resolve()
-      })
-      all.then(
-        () => {
-          this.verifying = undefined
-          resolve()
-        },
-        async (error: unknown) => {
-          if (this.verifying === undefined) return reject(toError(error))
-          if (this.#isClosed) return
-          await this.#markSuspect()
-          late.onFailed(error)
-        },
-      )
-    })
+    await this.#verifyRanges({ gte, lt })
   }
 
-  async verify(onProgress?: (rows: number) => void): Promise<void> {
-    const batchSize = (): number => (this.verifying === undefined ? KEYS_PER_BATCH : KEYS_PER_LATE_BATCH)
-    let count = 0
+  async open(): Promise<void> {
+    const suspect = join(this.#level.location, SUSPECT)
+    if (this.#isMarked && !existsSync(suspect) && (await this.#openLazily())) return
+    const staleSums = await this.#verifyAll()
+    if (staleSums.size > 0) await this.#commit(staleSums)
+    await rm(suspect, { force: true })
+  }
+
+  /** Returns false if the database is small, or if the partition checksums do not add up to the total. */
+  async #openLazily(): Promise<boolean> {
+    if (this.#lazy === undefined) return false
+    const { aboveRows } = this.#lazy
+    const firstKeys = this.#level.keys({ ...DATA_ROWS, limit: aboveRows + 1 }).all()
+    if ((await firstKeys.catch(() => [])).length <= aboveRows) return false
+    const starts = [DATA_ROWS.gte]
+    let difference = 0
+    await this.#withSnapshot((snapshot) =>
+      this.#scan({ ...CHECKSUM_ROWS, snapshot }, (key, value) => {
+        difference += key === CHECKSUM_KEY ? -sumIn(value) : sumIn(value)
+        if (key !== CHECKSUM_KEY) starts.push(key.slice(PARTITION_PREFIX.length))
+      }),
+    )
+    if (starts.length === 1 || difference % 2 ** 32 !== 0) return false
+    this.#unverified = starts.map((gte, at) => ({ gte, lt: starts[at + 1] ?? DATA_ROWS.lt }))
+    return true
+  }
+
+  async verify(): Promise<void> {
+    await this.#verifyAll()
+  }
+
+  /** Checks all rows against the total. Returns corrections for the partition checksums, which older versions lack. */
+  async #verifyAll(): Promise<Map<string, Buffer | undefined>> {
     const isMarked = this.#isMarked
-    const snapshot = this.#level.snapshot()
-    const iterator = this.#level.iterator({ snapshot, highWaterMarkBytes: 1 << 18 })
-    let stored: string | undefined
-    let sum = 0
+    const stored = new Map<string, number>()
+    const actual = new Map([[CHECKSUM_KEY, 0]])
+    await this.#withSnapshot((snapshot) =>
+      this.#scan({ snapshot }, (key, value) => {
+        if (key === CHECKSUM_KEY || key.startsWith(PARTITION_PREFIX)) stored.set(key, sumIn(value))
+        else this.#addToSums(actual, key, rowChecksum(key, value))
+      }),
+    )
+    const [expected, total = 0] = [stored.get(CHECKSUM_KEY), actual.get(CHECKSUM_KEY)]
+    if (expected === undefined ? isMarked : expected !== total) {
+      throw corruption(`the rows have checksum ${total}, but ${expected ?? 'none'} is stored`)
+    }
+    this.#verifiedChecksum = total
+    const stale = [...stored.keys(), ...actual.keys()].filter(
+      (key) => key !== CHECKSUM_KEY && stored.get(key) !== actual.get(key),
+    )
+    return new Map(stale.map((key) => [key, checksumValue(key, actual.get(key) ?? 0)]))
+  }
+
+  #firstUnverified({ gte, lt }: KeyRange): UnverifiedRange | undefined {
+    const range = this.#unverified[partitionPoint(this.#unverified, (before) => before.lt <= gte)]
+    return range !== undefined && range.gte < lt ? range : undefined
+  }
+
+  async #verifyRanges(keys: KeyRange): Promise<void> {
+    for (let range; (range = this.#firstUnverified(keys)) !== undefined; ) {
+      await (range.verifying ??= this.#verifyRange(range))
+    }
+  }
+
+  async #verifyRange(range: UnverifiedRange): Promise<void> {
+    const { gte, lt } = range
+    let difference = 0
     try {
-      for (let rows; (rows = await iterator.nextv(batchSize())).length > 0; ) {
+      await this.#withSnapshot(async (snapshot) => {
+        const sums = { gte: PARTITION_PREFIX + gte, lt: PARTITION_PREFIX + lt, snapshot }
+        await this.#scan(sums, (_, value) => (difference = (difference - sumIn(value)) % 2 ** 32))
+        await this.#scan({ gte, lt, snapshot }, (key, value) => {
+          difference = (difference + rowChecksum(key, value)) % 2 ** 32
+        })
+      })
+      if (difference !== 0) throw corruption(`the rows from ${gte} to ${lt} do not match their checksum`)
+      this.#unverified.splice(this.#unverified.indexOf(range), 1)
+    } catch (error) {
+      if (errorCode(error) === 'LEVEL_CORRUPTION') {
+        await this.#markSuspect()
+        this.#lazy?.onFailed(error)
+      } else {
+        // For example, no file descriptor was available. The next read retries.
+        range.verifying = undefined
+      }
+      throw error
+    }
+  }
+
+  async #withSnapshot(use: (snapshot: Snapshot) => Promise<void>): Promise<void> {
+    const snapshot = this.#level.snapshot()
+    await use(snapshot).finally(() => snapshot.close())
+  }
+
+  async #scan(
+    range: Partial<KeyRange> & { readonly snapshot: Snapshot },
+    onRow: (key: string, value: Buffer) => void,
+  ): Promise<void> {
+    const iterator = this.#level.iterator({ ...range, highWaterMarkBytes: 1 << 18 })
+    try {
+      for (let rows; (rows = await iterator.nextv(KEYS_PER_VERIFICATION_BATCH)).length > 0; ) {
         // A scan does not use the indexes and filters of LevelDB's files; lookups and seeks do.
         const found = await this.#level.getMany(
           rows.map(([key]) => key),
-          { snapshot },
+          { snapshot: range.snapshot },
         )
         for (const [at, [key, value]] of rows.entries()) {
           if (found[at]?.equals(value) !== true) throw corruption(`a lookup does not find row ${JSON.stringify(key)}`)
-          if (key === CHECKSUM_KEY) stored = value.toString()
-          else sum = (sum + rowChecksum(key, value)) >>> 0
+          onRow(key, value)
         }
-        count += rows.length
-        onProgress?.(count)
       }
     } catch (error) {
       // A corrupt block address makes LevelDB read past the end of the file; a bad sector is lost just the same.
@@ -118,20 +222,15 @@ class LevelDatabase implements Database {
       throw /: (?:Invalid argument|Input\/output error)$/.test(message) ? corruption(message) : error
     } finally {
       await iterator.close()
-      await snapshot.close()
     }
-    if (stored === undefined ? isMarked : stored !== String(sum)) {
-      throw corruption(`the rows have checksum ${sum}, but ${stored ?? 'none'} is stored`)
-    }
-    this.#verifiedChecksum = sum
   }
 
   write(changes: readonly DatabaseChange[]): Promise<void> {
     const written = this.#writing
       .then(() => this.#write(changes))
       .catch(async (error: unknown) => {
-        // Corruption could otherwise stop the node at every start before the verification reaches it.
-        if (this.verifying !== undefined) await this.#markSuspect()
+        // Corruption that no read reaches could otherwise stop the node after every start.
+        if (this.#unverified.length > 0 && exhaustionCodeOf(error) === undefined) await this.#markSuspect()
         throw error
       })
     this.#writing = written.catch(() => undefined)
@@ -140,7 +239,7 @@ class LevelDatabase implements Database {
 
   /** LevelDB's own `clear` does not sync. */
   async clear(): Promise<void> {
-    let last = CHECKSUM_KEY
+    let last = DATA_ROWS.gte
     for (;;) {
       const keys = await this.#level.keys({ gt: last, limit: KEYS_PER_BATCH }).all()
       if (keys.length > 0) await this.write(keys.map((key) => ({ type: 'del', key })))
@@ -150,63 +249,83 @@ class LevelDatabase implements Database {
   }
 
   async close(): Promise<void> {
-    this.#isClosed = true
     await this.#writing
     await this.#level.close()
     await restrictFilesIn(this.#level.location)
   }
 
-  /** If the file cannot be written, the next late verification fails in the same way. */
+  /** If the file cannot be written, the next lazy verification fails in the same way. */
   #markSuspect(): Promise<void> {
     return writeFile(join(this.#level.location, SUSPECT), '', { mode: PRIVATE_FILE }).catch(() => undefined)
   }
 
-  /** Every batch is synced: LevelDB syncs only its current log file, so a later sync would not cover an earlier file. */
   async #write(changes: readonly DatabaseChange[]): Promise<void> {
     if (this.#mustReopen) {
-      await this.verifying
       await this.#level.close()
       await this.#level.open()
     }
     this.#mustReopen = true
     const rows = new Map<string, Buffer | undefined>()
     for (const change of changes) rows.set(change.key, change.type === 'put' ? change.value : undefined)
-    const checksum = await this.#checksumWith(rows)
-    // A chained batch: the array form copies the options into every change, which dominates a large batch.
-    const batch = this.#level.batch()
-    for (const [key, value] of rows) {
-      if (value === undefined) batch.del(key)
-      else batch.put(key, value)
-    }
-    await batch.put(CHECKSUM_KEY, Buffer.from(String(checksum))).write({ sync: true })
+    for (const [key, sum] of await this.#checksumsWith(rows)) rows.set(key, checksumValue(key, sum))
+    await this.#commit(rows)
     this.#mustReopen = false
     if (this.#isMarked) return
     await writeFile(join(this.#level.location, MARKER), '', { mode: PRIVATE_FILE })
     this.#isMarked = true
   }
 
-  /** The checksum once `rows` are written. It starts from the stored one, because a failed batch may have been applied. */
-  async #checksumWith(rows: ReadonlyMap<string, Buffer | undefined>): Promise<number> {
-    const stored = await this.get(CHECKSUM_KEY)
-    let sum = stored === undefined ? this.#verifiedChecksum : Number(stored.toString())
-    const all = [...rows.keys()]
+  /** Every batch is synced: LevelDB syncs only its current log file, so a later sync would not cover an earlier file. */
+  #commit(rows: ReadonlyMap<string, Buffer | undefined>): Promise<void> {
+    // A chained batch: the array form copies the options into every change, which dominates a large batch.
+    const batch = this.#level.batch()
+    for (const [key, value] of rows) {
+      if (value === undefined) batch.del(key)
+      else batch.put(key, value)
+    }
+    return batch.write({ sync: true })
+  }
+
+  /** The checksums that `rows` change. They start from the stored ones, because a failed batch may have been applied. */
+  async #checksumsWith(rows: ReadonlyMap<string, Buffer | undefined>): Promise<Map<string, number>> {
+    const sums = new Map([[CHECKSUM_KEY, 0]])
+    await this.#forEachStored([...rows.keys()], (key, old) =>
+      this.#addToSums(sums, key, rowChecksum(key, rows.get(key)) - rowChecksum(key, old)),
+    )
+    await this.#forEachStored([...sums.keys()], (key, old) =>
+      addTo(sums, key, key === CHECKSUM_KEY && old === undefined ? this.#verifiedChecksum : sumIn(old)),
+    )
+    return sums
+  }
+
+  async #forEachStored(all: string[], use: (key: string, value: Buffer | undefined) => void): Promise<void> {
     for (let from = 0; from < all.length; from += KEYS_PER_BATCH) {
       const keys = all.slice(from, from + KEYS_PER_BATCH)
-      const old = await this.#level.getMany(keys)
-      keys.forEach((key, at) => (sum = (sum - rowChecksum(key, old[at]) + rowChecksum(key, rows.get(key))) >>> 0))
+      const values = await this.#level.getMany(keys)
+      keys.forEach((key, at) => use(key, values[at]))
     }
-    return sum
+  }
+
+  /** Adds `checksum` to the total and to the partition of `key`. */
+  #addToSums(sums: Map<string, number>, key: string, checksum: number): void {
+    addTo(sums, CHECKSUM_KEY, checksum)
+    if (this.#lazy !== undefined) addTo(sums, PARTITION_PREFIX + this.#lazy.partitionOf(key), checksum)
   }
 }
 
-/** Reads every row once. Rejects with `LEVEL_CORRUPTION` if they do not match the checksum. */
-export async function openLevelDatabase(directory: string, late?: LateVerification): Promise<Database> {
+/** The value of a checksum row. An empty partition has no row. */
+function checksumValue(key: string, sum: number): Buffer | undefined {
+  return sum === 0 && key !== CHECKSUM_KEY ? undefined : Buffer.from(String(sum))
+}
+
+/** Reads every row once, unless `lazy` defers that. Rejects with `LEVEL_CORRUPTION` on a checksum mismatch. */
+export async function openLevelDatabase(directory: string, lazy?: LazyVerification): Promise<Database> {
   const level = new Level<string, Buffer>(directory, { keyEncoding: 'utf8', valueEncoding: 'buffer' })
   await level.open()
-  const database = new LevelDatabase(level)
+  const database = new LevelDatabase(level, lazy)
   try {
     await restrictFilesIn(directory)
-    await database.open(late)
+    await database.open()
   } catch (error) {
     await level.close()
     throw error

@@ -68,6 +68,17 @@ export function timerOf(key: string, value: Buffer): PendingTimer {
   return { dueMs, offset: numberIn(key, 0), keyHash }
 }
 
+/** A checksum partition spans 262 s of due times or 16 MiB of log. */
+const [PARTITION_MS, PARTITION_BYTES] = [2 ** 18, 2 ** 24]
+
+/** The first key of a row's checksum partition (`LazyVerification`). */
+export function timerPartitionOf(key: string): string {
+  const order = key.charAt(0)
+  if (!'tok'.includes(order)) return key
+  const size = order === 'o' ? PARTITION_BYTES : PARTITION_MS
+  return order + hex(Math.floor(numberIn(key, 0) / size) * size)
+}
+
 const checksumOf = (key: string, text: string): string => crc32(key + text).toString(36)
 
 function put(key: string, text: string): DatabaseChange {

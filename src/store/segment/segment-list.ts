@@ -1,5 +1,6 @@
 /** The retained segments in order, searchable by offset or index. Never empty; the last segment is active. */
 import { assert, present } from '../../lib/assert.ts'
+import { partitionPoint } from '../../lib/partition-point.ts'
 import type { LogPosition } from '../common/log-position.ts'
 import { Segment } from './segment.ts'
 
@@ -62,13 +63,6 @@ export class SegmentList {
   }
 
   #lastWhere(predicate: (segment: Segment) => boolean): Segment | undefined {
-    let low = -1
-    let high = this.#segments.length - 1
-    while (low < high) {
-      const middle = (low + high + 1) >> 1
-      if (predicate(present(this.#segments[middle], 'segment'))) low = middle
-      else high = middle - 1
-    }
-    return this.#segments[low]
+    return this.#segments[partitionPoint(this.#segments, predicate) - 1]
   }
 }

@@ -1,17 +1,24 @@
 import { cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Level } from 'level'
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { present } from '../../../src/lib/assert.ts'
 import { errorCode } from '../../../src/lib/errors.ts'
 import { TimerIndex } from '../../../src/store/indexes/timer-index.ts'
 import type { DatabaseChange } from '../../../src/store/metadata/database.ts'
 import { openLevelDatabase } from '../../../src/store/metadata/level-database.ts'
 import { TableStore } from '../../../src/store/metadata/table-store.ts'
-import { rowsAdded, timerOf } from '../../../src/store/metadata/timer-rows.ts'
+import {
+  hashKey,
+  offsetKey,
+  type PendingTimer,
+  rowsAdded,
+  timeKey,
+  timerOf,
+  timerPartitionOf,
+} from '../../../src/store/metadata/timer-rows.ts'
 import { opened } from '../../support/open.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
-import { until } from '../../support/until.ts'
 
 const put = (key: string, value: string): DatabaseChange => ({ type: 'put', key, value: Buffer.from(value) })
 
@@ -108,28 +115,110 @@ test('timer rows are verified when they are read; rows without a checksum are ac
   }
 })
 
-test.each([false, true])(
-  'a timer index opens early, but is not read until it is verified (corrupt: %s)',
-  async (isCorrupt) => {
+describe('lazy verification of a large timer index', () => {
+  const HOUR_MS = 3_600_000
+  /** Four timers in each of five partitions. */
+  const timers = Array.from({ length: 20 }, (_, at) => ({
+    dueMs: HOUR_MS * (1 + (at >> 2)) + at,
+    offset: 2 ** 22 * at,
+    keyHash: at,
+  }))
+  const timerAt = (at: number): PendingTimer => present(timers[at], 'a timer')
+
+  async function create(tamper: (level: Level) => Promise<void> = () => Promise.resolve()) {
     const directory = temporaryDirectory()
-    const timers = Array.from({ length: 2_000 }, (_, at) => ({ dueMs: 1 + at, offset: 100 * at, keyHash: at }))
-    await write(directory, timers.flatMap(rowsAdded))
-    if (isCorrupt) {
-      const level = new Level(directory)
-      await level.del(present(rowsAdded(present(timers[0], 'a timer'))[0], 'a row').key)
-      await level.close()
-    }
     const failures: unknown[] = []
-    const late = { afterRows: 1, onFailed: (error: unknown) => void failures.push(error) }
-    const database = await openLevelDatabase(directory, late)
-    expect(database.verifying).toBeDefined()
-    const index = await TimerIndex.open(directory, () => Promise.resolve(database))
-    const first = index.due(1e9, 1).catch(errorCode)
-    await database.write([put('z', 'written meanwhile')])
-    expect(await first).toEqual(isCorrupt ? 'LEVEL_CORRUPTION' : [timers[0]])
-    await until('the outcome', () => failures.length === Number(isCorrupt))
+    const lazy = {
+      aboveRows: 1,
+      partitionOf: timerPartitionOf,
+      onFailed: (error: unknown) => void failures.push(errorCode(error)),
+    }
+    const open = (): Promise<TimerIndex> => TimerIndex.open(directory, (at) => openLevelDatabase(at, lazy))
+    const database = await openLevelDatabase(directory, lazy)
+    await database.write([...timers.flatMap(rowsAdded), put('index', '7')])
+    await database.close()
+    const level = new Level(directory)
+    await tamper(level)
+    await level.close()
+    return { directory, open, failures }
+  }
+
+  const dueKey = ({ dueMs, offset }: PendingTimer): string => timeKey(dueMs, offset)
+  const resurrect = (dueMs: number) => async (level: Level) => {
+    const [row] = rowsAdded({ dueMs, offset: 1, keyHash: 1 })
+    if (row?.type === 'put') await level.put(row.key, row.value.toString())
+  }
+
+  test.each([
+    ['a missing row', (level: Level) => level.del(dueKey(timerAt(8)))],
+    ['a missing partition', (level: Level) => level.clear({ gte: dueKey(timerAt(8)), lt: dueKey(timerAt(12)) })],
+    ['a resurrected row', resurrect(3 * HOUR_MS + 100)],
+    ['a resurrected row in an empty partition', resurrect(3.5 * HOUR_MS)],
+  ])('detects %s on the first read of its range, and again at the next open', async (_, tamper) => {
+    const { open, failures } = await create(tamper)
+    const index = await open()
+    expect(await index.due(2 * HOUR_MS + 100, 100)).toEqual(timers.slice(0, 8))
+    expect(await index.before(2 ** 40, 100)).toEqual(timers)
+    expect(failures).toEqual([])
+    for (const timer of timers.slice(0, 8)) index.remove(timer)
+    await index.capture(8)()
+    await expect(index.due(3.6 * HOUR_MS, 1)).rejects.toMatchObject({ code: 'STORE_UNREADABLE' })
+    await expect(index.findEarliest()).rejects.toMatchObject({ code: 'STORE_UNREADABLE' })
+    expect(failures).toEqual(['LEVEL_CORRUPTION'])
     await index.close()
-    const reopened = await openLevelDatabase(directory, late).then((again) => again.close(), errorCode)
-    expect(reopened).toBe(isCorrupt ? 'LEVEL_CORRUPTION' : undefined)
-  },
-)
+    await expect(open()).rejects.toMatchObject({ cause: { code: 'LEVEL_CORRUPTION' } })
+  })
+
+  test('detects missing rows in the orders that retention and recall use', async () => {
+    const timer = timerAt(19)
+    const { open } = await create((level) =>
+      level.batch([offsetKey(timer.offset), hashKey(timer)].map((key) => ({ type: 'del', key }))),
+    )
+    const index = opened(await open())
+    await expect(index.before(2 ** 40, 100)).rejects.toMatchObject({ code: 'STORE_UNREADABLE' })
+    await expect(index.withHash(timer, 1)).rejects.toMatchObject({ code: 'STORE_UNREADABLE' })
+  })
+
+  test.each([
+    ['a changed applied index', (level: Level) => level.put('index', '8')],
+    [
+      'a partition that is missing with its checksum',
+      async (level: Level) => {
+        await level.clear({ gte: dueKey(timerAt(8)), lt: dueKey(timerAt(12)) })
+        await level.del(`!partition/${timerPartitionOf(dueKey(timerAt(8)))}`)
+      },
+    ],
+  ])('detects %s at open', async (_, tamper) => {
+    const { open } = await create(tamper)
+    await expect(open()).rejects.toMatchObject({ cause: { code: 'LEVEL_CORRUPTION' } })
+  })
+
+  test('accepts changes to ranges that are not verified yet', async () => {
+    const { open, failures } = await create()
+    let expected = timers
+    for (let round = 0; round < 3; round++) {
+      const index = await open()
+      const added = { dueMs: (2.5 + round) * HOUR_MS, offset: 2 ** 30 + round, keyHash: 1 }
+      const removed = timers.slice(4 * round, 4 * round + 4)
+      index.add(added)
+      for (const timer of removed) index.remove(timer)
+      expected = [...expected.filter((timer) => !removed.includes(timer)), added].sort((a, b) => a.dueMs - b.dueMs)
+      const [due] = await Promise.all([index.due(1e12, 100), index.capture(8 + round)()])
+      expect(due).toEqual(expected)
+      await index.close()
+    }
+    expect(failures).toEqual([])
+  })
+
+  test('adds partition checksums to the index of an earlier version', async () => {
+    const { directory, open } = await create((level) => level.clear({ gte: '!partition/', lt: '!partition0' }))
+    const migrated = await open()
+    expect(await migrated.due(1e12, 100)).toEqual(timers)
+    await migrated.close()
+    const level = new Level(directory)
+    await level.del(dueKey(timerAt(19)))
+    await level.close()
+    // Opening succeeds only if the verification is lazy.
+    await expect(opened(await open()).due(1e12, 100)).rejects.toMatchObject({ code: 'STORE_UNREADABLE' })
+  })
+})
