@@ -8,7 +8,7 @@ import { closedLoop, type Loop, openLoop, type Start } from '../../src/tools/loa
 import type { Window } from '../end-to-end/generator.ts'
 
 /** A POP consumer holds this many messages until their acknowledgements are replicated. */
-const POP_CONCURRENCY = 16_384
+const POP_CONCURRENCY = 32_768
 /** Hexadecimal digits, so that bodies compress to no less than half. */
 const text = Buffer.from(randomBytes(4 * 1024 * 1024).toString('hex'))
 

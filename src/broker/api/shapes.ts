@@ -122,6 +122,8 @@ export const PullRequest = shape({
 })
 export type PullRequest = Guarded<typeof PullRequest>
 
+const isLease = (value: unknown): value is Lease => value instanceof Lease
+
 export const PullResult = shape({
   /** `retry`: nothing matched, pull again immediately. `offsetMoved`: the offset is outside the queue, or was reset. */
   outcome: literal('found', 'empty', 'retry', 'offsetMoved'),
@@ -133,7 +135,7 @@ export const PullResult = shape({
    * Release it when `slices` are no longer needed, so that their memory is reused. Otherwise they are
    * garbage-collected.
    */
-  lease: maybe((value): value is Lease => value instanceof Lease),
+  lease: maybe(isLease),
   /** Where the next pull starts, whatever the outcome. */
   nextQueueOffset: isInteger,
   minQueueOffset: isInteger,
@@ -187,6 +189,8 @@ export const PopResult = shape({
   queues: arrayOf(PoppedQueue),
   /** Stored records, in the order of `queues`. */
   slices: arrayOf(bytes),
+  /** As in `PullResult`. */
+  lease: maybe(isLease),
   /** Messages left in the queues. */
   remaining: isInteger,
 })

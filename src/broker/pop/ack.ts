@@ -13,7 +13,7 @@ import { brokerError } from '../common/errors.ts'
 import type { TruncatedQueues } from '../consume/truncated-queues.ts'
 import type { Topics } from '../metadata/topics.ts'
 import type { Leadership } from '../replication/leadership.ts'
-import { type AcksInFlight, messageKey } from './acks-in-flight.ts'
+import type { AcksInFlight } from './acks-in-flight.ts'
 import type { PopProposer } from './checkpoint-proposer.ts'
 import { type PopCheckpoints, checkpointKey, popChanges, type PopChange } from './checkpoints.ts'
 import { orderChanges } from './ordered-pops.ts'
@@ -126,10 +126,7 @@ export function ackHandlers(deps: AckDeps): Pick<Handlers, 'ack' | 'ackBatch' | 
   }
 
   function change(key: string, offsets: readonly number[], popChange: PopChange): Promise<unknown> {
-    return deps.acks.during(
-      offsets.map((offset) => messageKey(key, offset)),
-      () => proposer.propose(popChange),
-    )
+    return deps.acks.during(key, offsets, () => proposer.propose(popChange))
   }
 
   function boundsOf({ topic, queueId }: PopQueue) {

@@ -1,28 +1,24 @@
 /** Messages with an acknowledgement that is proposed but not yet applied. They must not be redelivered. */
 
 export class AcksInFlight {
-  readonly #counts = new Map<string, number>()
+  /** The queueOffsets of each proposed change, by checkpoint key. */
+  readonly #changes = new Map<string, Set<ReadonlySet<number>>>()
 
-  has(key: string): boolean {
-    return this.#counts.has(key)
+  has(checkpointKey: string, queueOffset: number): boolean {
+    for (const offsets of this.#changes.get(checkpointKey) ?? []) if (offsets.has(queueOffset)) return true
+    return false
   }
 
   /** Marks the messages as being acknowledged while `change` runs. Calls for the same message may overlap. */
-  async during<T>(keys: readonly string[], change: () => Promise<T>): Promise<T> {
-    for (const key of keys) this.#counts.set(key, (this.#counts.get(key) ?? 0) + 1)
+  async during<T>(checkpointKey: string, queueOffsets: readonly number[], change: () => Promise<T>): Promise<T> {
+    const offsets = new Set(queueOffsets)
+    const changes = this.#changes.get(checkpointKey) ?? new Set()
+    this.#changes.set(checkpointKey, changes.add(offsets))
     try {
       return await change()
     } finally {
-      for (const key of keys) {
-        const left = (this.#counts.get(key) ?? 1) - 1
-        if (left === 0) this.#counts.delete(key)
-        else this.#counts.set(key, left)
-      }
+      changes.delete(offsets)
+      if (changes.size === 0) this.#changes.delete(checkpointKey)
     }
   }
-}
-
-/** Identifies one message of a checkpoint. */
-export function messageKey(checkpointKey: string, offset: number): string {
-  return `${checkpointKey}/${offset}`
 }

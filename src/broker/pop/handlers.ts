@@ -144,6 +144,7 @@ export function popHandlers(deps: PopHandlersDeps) {
     pops.pop(pop.selection).then(
       (result) => {
         if (result.count > 0) return deliver(pop, result)
+        result.lease.end()
         // There is no await between this check and parking, so a new message cannot be missed.
         const hasMore = pops.hasAvailable(pop.selection)
         if (hasMore && round < ROUNDS_MAX) return attempt(pop, mayWait, round + 1)
@@ -157,7 +158,7 @@ export function popHandlers(deps: PopHandlersDeps) {
   }
 
   function deliver({ selection: { topic, group }, done }: PendingPop, result: Popped): void {
-    const { popTimeMs, queues, slices, rest: remaining } = result
+    const { popTimeMs, queues, slices, lease, rest: remaining } = result
     deps.stats.got(topic, group, result)
     for (const { topic: source, queueId, start, offsets: popped } of queues) {
       deps.resets.onPop(source, group, queueId)
@@ -165,7 +166,7 @@ export function popHandlers(deps: PopHandlersDeps) {
     }
     // Other pops could not read these queues in the meantime.
     if (remaining > 0 || pops.hasPriorities(topic)) popHold.wake(topic, group)
-    done(undefined, { outcome: 'found', popTimeMs, queues, slices, remaining })
+    done(undefined, { outcome: 'found', popTimeMs, queues, slices, lease, remaining })
   }
 
   function parkOrComplete(pop: PendingPop, mayWait: boolean, hasMore: boolean): void {

@@ -3,6 +3,7 @@
  * before responding. Only one pop at a time reads a queue for a group. If the group's offset changes meanwhile (by a
  * reset or an earlier leader), the checkpoint is rejected and its messages are not delivered.
  */
+import { Lease } from '../../lib/buffer-pool.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { evictOldest } from '../../lib/evict-oldest.ts'
 import type { Random } from '../../lib/prng.ts'
@@ -66,6 +67,8 @@ export interface PopResult {
   readonly popTimeMs: number
   readonly queues: readonly PoppedQueue[]
   readonly slices: readonly Buffer[]
+  /** Keeps `slices` valid. */
+  readonly lease: Lease
   readonly count: number
   readonly bytes: number
   /** Number of messages remaining in the queues. */
@@ -113,6 +116,7 @@ export class Pops {
     const { clock, options } = this.#deps
     const maxBytes = Math.max(RESPONSE_BYTES_MAX, options.maxTransferBytesOnMessageInMemory)
     const taken: ClaimedBatch[] = []
+    const lease = new Lease()
     let rest = 0
     const endMs = this.#deps.reader.hasFilter(request.group) ? clock.monotonicMs() + FILTER_BUDGET_MS : undefined
     try {
@@ -123,7 +127,7 @@ export class Pops {
         if (byPriority && this.#isContended(queue)) capacity = NO_CAPACITY
         // A queue of low priority may not be read for a long time, so its initial offset is committed now.
         const shouldTake = hasRoom(capacity) || (byPriority && this.#isNew(queue))
-        const batch = shouldTake ? await this.#take(queue, capacity, request) : 'later'
+        const batch = shouldTake ? await this.#take(queue, capacity, request, lease) : 'later'
         if (batch === undefined) continue
         // The first message is returned regardless of its size.
         const fits = batch !== 'later' && (batch.bytes <= Math.max(0, capacity.bytes) || capacity.bytes === maxBytes)
@@ -151,6 +155,7 @@ export class Pops {
         popTimeMs,
         queues: delivered.map(({ popped }) => popped),
         slices: delivered.flatMap(({ slices }) => slices),
+        lease,
         count: delivered.reduce((sum, { popped }) => sum + popped.offsets.length, 0),
         bytes: delivered.reduce((sum, { bytes }) => sum + bytes, 0),
         rest,
@@ -284,13 +289,13 @@ export class Pops {
   }
 
   /** Claims the queue and reads from it. Releases the claim and returns undefined if there is nothing to record. */
-  async #take(queue: PopQueue, capacity: Capacity, request: PopRequest): Promise<ClaimedBatch | undefined> {
+  async #take(queue: PopQueue, capacity: Capacity, request: PopRequest, lease: Lease): Promise<ClaimedBatch | undefined> {
     const { claims } = this.#deps
     if (claims.has(queueKey(queue)) || this.#isFull(queue) || this.#isAtEnd(queue)) return undefined
     if (this.#isBlocked(queue, request)) return undefined
     const release = claims.take([queueKey(queue)])
     try {
-      const taken = await this.#read(queue, capacity, request)
+      const taken = await this.#read(queue, capacity, request, lease)
       if (taken !== undefined) return { release, ...taken }
     } catch (error) {
       release()
@@ -304,6 +309,7 @@ export class Pops {
     queue: PopQueue,
     capacity: Capacity,
     request: PopRequest,
+    lease: Lease,
   ): Promise<Omit<ClaimedBatch, 'release'> | undefined> {
     const { offsets, reader, responses, options } = this.#deps
     const { topic, group, queueId } = queue
@@ -321,6 +327,7 @@ export class Pops {
         maxBytes: responses.isBackedUp ? 1 : Math.min(capacity.bytes, options.maxTransferBytesOnMessageInMemory),
         ...(isMainTopic && request.tagsCodes !== undefined ? { tagsCodes: request.tagsCodes } : {}),
         accept: ownRetries(this.#deps.groups, queue, isMainTopic ? request.accept : undefined),
+        lease,
       }
       const read = reader.pull(group, pull)
       const result = read instanceof Promise ? await read : read

@@ -19,7 +19,7 @@ import type { AutoCreate } from '../metadata/auto-create.ts'
 import type { Claims } from '../replication/claims.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { BrokerStats } from '../stats/broker-stats.ts'
-import { type AcksInFlight, messageKey } from './acks-in-flight.ts'
+import type { AcksInFlight } from './acks-in-flight.ts'
 import { type Checkpoint, type PopCheckpoints, popCommands } from './checkpoints.ts'
 import { PopExpiryTracker } from './pop-expiry-tracker.ts'
 
@@ -105,8 +105,7 @@ export class PopRevival {
     // Checked again, because acknowledgements may have been proposed or applied during the disk read.
     const left = due.filter(({ checkpoint, offset }) => {
       const isPending = checkpoints.get(checkpoint.key)?.pending.has(offset) === true
-      const key = messageKey(checkpoint.key, offset)
-      return isPending && !claims.has(key) && !acks.has(key)
+      return isPending && !claims.has(messageKey(checkpoint.key, offset)) && !acks.has(checkpoint.key, offset)
     })
     if (left.length === 0 || !leadership.isReady) return
     const release = claims.take(left.map(({ checkpoint, offset }) => messageKey(checkpoint.key, offset)))
@@ -185,3 +184,6 @@ function propertiesOf(
   }
   return properties
 }
+
+/** Identifies one message of a checkpoint. */
+const messageKey = (checkpointKey: string, offset: number): string => `${checkpointKey}/${offset}`

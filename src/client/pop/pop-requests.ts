@@ -86,26 +86,27 @@ export async function pop(
   // Only RaftMQ returns so many. RocketMQ before 5.1.4 has no BATCH_ACK_MESSAGE.
   const batchesAcks = messages.length > STOCK_POP_MESSAGES_MAX
   const times = { rq: Number(field('reviveQid')), pt: Number(popTime), it: Number(field('invisibleTime')) }
+  const popTimeMs = integerOf(popTime) ?? 0
   let checkpoint: Checkpoint | undefined
   return messages.map((message) => {
     const { queueId, queueOffset, storedTopic } = message
-    const renamed = receiptOfRenamed(message, popTime)
+    // Only stock brokers rewrite topics.
+    const renamed = batchesAcks ? undefined : receiptOfRenamed(message, popTime)
     const flag = renamed?.split(' ')[4] ?? retryFlag(storedTopic)
-    const key = `${flag} ${queueId} ${queueOffset}`
-    const start = starts.get(key)?.shift() ?? String(queueOffset)
-    const so = Number(start)
+    const so = takeStart(starts.get(`${flag} ${queueId}`), queueOffset)
     const isBatched = batchesAcks && storedTopic === request.topic && queueOffset - so < CHECKPOINT_MESSAGES_MAX
     if (isBatched && (checkpoint?.entry.q !== queueId || checkpoint.entry.so !== so)) {
       const entry = { c: request.group, t: storedTopic, r: '0', so, q: queueId, ...times }
       checkpoint = { brokerName: request.brokerName, entry }
     }
+    const earlier = counts.size === 0 ? undefined : counts.get(`${flag} ${queueId} ${queueOffset}`)
     return {
       message,
       checkpoint: isBatched ? checkpoint : undefined,
       topic: renamed === undefined ? storedTopic : topicOfFlag(flag, request),
-      receipt: renamed ?? `${start} ${head} ${flag} ${request.brokerName} ${queueId} ${queueOffset}`,
-      popTimeMs: integerOf(popTime) ?? 0,
-      deliveries: message.reconsumeTimes + (counts.get(key) ?? 0),
+      receipt: renamed ?? `${so} ${head} ${flag} ${request.brokerName} ${queueId} ${queueOffset}`,
+      popTimeMs,
+      deliveries: message.reconsumeTimes + (earlier ?? 0),
     }
   })
 }
@@ -179,22 +180,32 @@ function receiptOfRenamed(message: ReceivedMessage, popTime: string): string | u
   return isCurrent ? receipt : undefined
 }
 
+/** The messages that a response lists for one queue, and the queueOffset that their receipts start with. */
+interface Listed {
+  readonly start: number
+  readonly offsets: Set<number>
+}
+
 /**
- * Combines the parallel lists `flag queueId start;…` and `flag queueId offset,offset,…;…` into a map from `flag queueId
- * offset` to start offsets. A group's retry topic and its POP retry topic share a flag, so a key can have several
- * values, in message order.
+ * Combines the parallel lists `flag queueId start;…` and `flag queueId offset,offset,…;…`, by `flag queueId`. A group's
+ * retry topic and its POP retry topic share a flag, so a key can have several values, in message order.
  */
-function startsOf(startOffsetInfo: string, msgOffsetInfo: string): ReadonlyMap<string, string[]> {
-  const offsets = msgOffsetInfo.split(';')
-  const starts = new Map<string, string[]>()
+function startsOf(startOffsetInfo: string, msgOffsetInfo: string): ReadonlyMap<string, readonly Listed[]> {
+  const lists = msgOffsetInfo.split(';')
+  const starts = new Map<string, Listed[]>()
   for (const [at, part] of startOffsetInfo.split(';').entries()) {
     const [flag = '', queueId = '', start = ''] = part.split(' ')
-    for (const offset of offsets[at]?.split(' ')[2]?.split(',') ?? []) {
-      const key = `${flag} ${queueId} ${offset}`
-      starts.set(key, [...(starts.get(key) ?? []), start])
-    }
+    const offsets = new Set(lists[at]?.split(' ')[2]?.split(',').map(Number))
+    const key = `${flag} ${queueId}`
+    starts.set(key, [...(starts.get(key) ?? []), { start: Number(start), offsets }])
   }
   return starts
+}
+
+/** Removes a message from the first list that has it, and returns that list's start. */
+function takeStart(lists: readonly Listed[] | undefined, queueOffset: number): number {
+  for (const { start, offsets } of lists ?? []) if (offsets.delete(queueOffset)) return start
+  return queueOffset
 }
 
 const COUNT = /(\d) qo(\d+)%(\d+) (\d+)/g

@@ -3,6 +3,7 @@
  * within their visibility timeout.
  */
 import { nextTurn, sleep, type Clock } from '../../lib/clock.ts'
+import { deferred } from '../../lib/deferred.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import type { ClientCore } from '../core/client-core.ts'
@@ -51,6 +52,12 @@ const SETTLE_TIMEOUT_MS = 10_000
 const EMPTY_PAUSE_MS = 100
 /** Visibility timeout used to return unhandled messages to the broker promptly. */
 const RELEASE_INVISIBLE_MS = 100
+/**
+ * A pop takes a round of replication and returns at most 4 MiB. A consumer with capacity for several large pops sends
+ * them concurrently, and the broker serves each from other queues.
+ */
+const LARGE_POP_MESSAGES = 1_024
+const CONCURRENT_POPS_MAX = 4
 
 export class PoppedFeed implements Feed {
   readonly queue: MessageQueue
@@ -63,10 +70,10 @@ export class PoppedFeed implements Feed {
   readonly #acks = new Map<Checkpoint, number[]>()
   #inFlight = 0
   #isDropped = false
-  /** Address of the current pop request. */
-  #address = ''
-  /** Stops waiting for the current pop. */
-  #abandonPop: ((empty: readonly Popped[]) => void) | undefined
+  /** Number of messages that the pops in progress have asked for. */
+  #requested = 0
+  /** For each pop in progress, a function that stops waiting for it, and the address that it was sent to. */
+  readonly #pops = new Map<() => void, string>()
   /** Acknowledgements and visibility changes in flight. */
   readonly #settling = new Set<Promise<unknown>>()
   readonly #failures: FailureReporter
@@ -137,19 +144,27 @@ export class PoppedFeed implements Feed {
 
   /** Pops until dropped. Never rejects. */
   async run(): Promise<void> {
+    const { capacity, options } = this.#deps
+    const largePops = Math.floor(capacity.max / LARGE_POP_MESSAGES)
+    const count = options.ordered ? 1 : Math.max(1, Math.min(largePops, CONCURRENT_POPS_MAX))
+    const popBatch = Math.min(options.popBatch, Math.ceil(capacity.max / count))
+    await Promise.all(Array.from({ length: count }, () => this.#loop(popBatch)))
+  }
+
+  async #loop(popBatch: number): Promise<void> {
     const { capacity, options, core, isPaused } = this.#deps
     let pauseMs = BACK_OFF_MS.first
     while (!this.#isDropped) {
-      if (capacity.free === 0 || isPaused() || (options.ordered && this.unacknowledged + this.#settling.size > 0)) {
+      const maxMessages = Math.min(popBatch, capacity.free - this.#requested)
+      if (maxMessages <= 0 || isPaused() || (options.ordered && this.unacknowledged + this.#settling.size > 0)) {
         await capacity.whenFree()
         continue
       }
       try {
-        const popped = await this.#popFromLeader(Math.min(options.popBatch, capacity.free))
-        this.#arrived(popped)
+        const count = await this.#popFromLeader(maxMessages)
         pauseMs = BACK_OFF_MS.first
         this.#failures.reset()
-        if (popped.length === 0 && options.pollMs < EMPTY_PAUSE_MS) {
+        if (count === 0 && options.pollMs < EMPTY_PAUSE_MS) {
           await sleep(options.clock, EMPTY_PAUSE_MS, core.closing)
         }
       } catch (error) {
@@ -163,9 +178,10 @@ export class PoppedFeed implements Feed {
     }
   }
 
-  /** Stops waiting for the current pop if its broker is no longer the leader. */
+  /** Stops waiting for pops whose broker is no longer the leader. */
   leaderChanged(): void {
-    if (this.#deps.core.routes.leader(this.queue.brokerName) !== this.#address) this.#abandonPop?.([])
+    const leader = this.#deps.core.routes.leader(this.queue.brokerName)
+    for (const [abandon, address] of this.#pops) if (address !== leader) abandon()
   }
 
   /** Stops popping and returns buffered messages to the broker. In-flight messages can still be settled. */
@@ -180,40 +196,46 @@ export class PoppedFeed implements Feed {
     while (this.#settling.size > 0) await Promise.allSettled(this.#settling)
   }
 
-  /** Resolves with no messages if the leader changes. A late response from the old leader is still buffered. */
-  #popFromLeader(maxMessages: number): Promise<readonly Popped[]> {
-    return new Promise((resolve, reject) => {
-      let isAbandoned = false
-      this.#abandonPop = (empty) => {
-        isAbandoned = true
-        resolve(empty)
-      }
-      this.#pop(maxMessages).then((popped) => (isAbandoned ? this.#arrived(popped) : resolve(popped)), reject)
-    })
+  /** Buffers and counts the messages of one pop. Resolves with 0 if the leader changes; a late response is still buffered. */
+  async #popFromLeader(maxMessages: number): Promise<number> {
+    const { core, capacity } = this.#deps
+    const address = core.routes.leader(this.queue.brokerName)
+    if (address === undefined) throw clientErrors.create('CLIENT_NO_LEADER', `${this.queue.brokerName} has no leader`)
+    const { promise, resolve, reject } = deferred<number>()
+    const abandon = (): void => resolve(0)
+    this.#pops.set(abandon, address)
+    this.#requested += maxMessages
+    this.#pop(address, maxMessages).then(resolve, reject)
+    try {
+      return await promise
+    } finally {
+      this.#pops.delete(abandon)
+      this.#requested -= maxMessages
+      if (capacity.free > this.#requested) capacity.wake()
+    }
   }
 
-  async #pop(maxMessages: number): Promise<Popped[]> {
+  async #pop(address: string, maxMessages: number): Promise<number> {
     const { core, options } = this.#deps
     const { subscription } = this
     const { topic, brokerName, queueId } = this.queue
-    const address = core.routes.leader(brokerName)
-    if (address === undefined) throw clientErrors.create('CLIENT_NO_LEADER', `${brokerName} has no leader`)
-    this.#address = address
     // Brokers reject pops from unregistered groups.
     await core.heartbeatOnce(address)
     const { group, namespace, invisibleMs, pollMs, isFromFirst, ordered, clock, requestTimeoutMs } = options
-    this.lastPopMs = clock.monotonicMs()
+    const startMs = (this.lastPopMs = clock.monotonicMs())
     const target = { group, namespace, topic, brokerName, queueId, subscription }
     const request = { maxMessages, invisibleMs, pollMs, ordered, isFromFirst, bornMs: clock.nowMs(), ...target }
     const limits = { timeoutMs: pollMs + requestTimeoutMs, signal: core.closing }
-    return pop(core.invoke, address, request, limits)
+    const popped = await pop(core.invoke, address, request, limits)
+    this.#arrived(popped, startMs)
+    return popped.length
   }
 
-  #arrived(all: readonly Popped[]): void {
+  #arrived(all: readonly Popped[], startMs: number): void {
     const { capacity } = this.#deps
     capacity.take(all.length)
     const nowMs = this.options.clock.monotonicMs()
-    if (all.length > 0) this.rates.pulled(all.length, { startMs: this.lastPopMs, nowMs })
+    if (all.length > 0) this.rates.pulled(all.length, { startMs, nowMs })
     const untilMs = nowMs + this.options.invisibleMs
     for (const popped of all) {
       const { message } = popped
@@ -371,20 +393,20 @@ function abortMarginMs(invisibleMs: number): number {
 
 /**
  * Limits held messages to the handler concurrency, because the visibility timeout also runs while a message is
- * buffered. Concurrent pops can exceed the limit.
+ * buffered. Pops from different brokers can exceed the limit.
  */
 export class PopCapacity {
-  readonly #max: number
+  readonly max: number
   #held = 0
   readonly #waiting: (() => void)[] = []
 
   constructor(max: number) {
-    this.#max = max
+    this.max = max
   }
 
   /** Number of messages that the next pop may request. */
   get free(): number {
-    return Math.max(0, this.#max - this.#held)
+    return Math.max(0, this.max - this.#held)
   }
 
   take(messages: number): void {

@@ -77,6 +77,12 @@ const SCAN_UNITS = 800
 const REPAIRS_MAX = 2
 /** A pull that has messages ends after this many disk reads, because each can keep a chunk of the log in memory. */
 const READS_MAX = 64
+/**
+ * Disk reads that a pull runs at a time, and the distance at which records count as separate reads. Each read waits for
+ * a turn of the event loop, so one at a time cannot catch up with producers that keep the node busy.
+ */
+const CONCURRENT_READS = 4
+const READ_DISTANCE_BYTES = 256 * 1024
 
 export class QueuePull {
   readonly #queue: ConsumeQueue
@@ -175,7 +181,7 @@ export class QueuePull {
         continue
       }
       const offset = unitOffset(bytes, at, minUnitOffset)
-      if (!this.#hasFrame(offset)) return this.#readFrame(offset)
+      if (!this.#hasFrame(offset)) return this.#readFrames(offset, at)
       const start = offset - this.#frameOffset
       if (this.#matchesUnit(start, size)) {
         this.#next++
@@ -250,12 +256,34 @@ export class QueuePull {
     return true
   }
 
-  async #readFrame(offset: number): Promise<void> {
+  /** The offsets of further reads that the units from `from` to the end of the run will need. */
+  #readsAhead(offset: number, from: number): number[] {
+    const { bytes, end } = this.#run
+    const { tagsCodes, maxBytes, maxCount } = this.#request
+    const offsets: number[] = []
+    let [count, total] = [this.#count, this.#bytes]
+    for (let at = from; at < end && offsets.length < CONCURRENT_READS - 1; at += UNIT_BYTES) {
+      if (tagsCodes !== undefined && !tagsCodes.has(unitTagsCode(bytes, at))) continue
+      total += unitSize(bytes, at)
+      if (++count > maxCount || total > maxBytes) break
+      const next = unitOffset(bytes, at, this.#queue.minUnitOffset)
+      if (next - (offsets.at(-1) ?? offset) >= READ_DISTANCE_BYTES) offsets.push(next)
+    }
+    return offsets
+  }
+
+  /** Makes the frame containing `offset` current, and loads later ones into the log's cache. Its unit is at `unitAt`. */
+  async #readFrames(offset: number, unitAt: number): Promise<void> {
     if (this.#count > 0 && ++this.#reads > READS_MAX) {
       this.#isDone = true
       return
     }
-    const found = this.#log.frameAt(offset, this.#request.lease).then((frame) => unlessLost(frame, offset))
+    const { lease } = this.#request
+    const found = this.#log.frameAt(offset, lease).then((frame) => unlessLost(frame, offset))
+    const ahead = this.#readsAhead(offset, unitAt)
+    this.#reads += ahead.length
+    // A failed read is repeated, and reported, when the pull reaches its message.
+    if (ahead.length > 0) await Promise.allSettled([found, ...ahead.map((next) => this.#log.frameAt(next, lease))])
     const frame = await found.catch((error: unknown) => this.#handleReadError(error))
     if (this.#isDone) return
     if (frame !== undefined) return this.#useFrame(frame)

@@ -88,7 +88,7 @@ function topicOfFlag(flag: string, topic: string, group: string): string {
 }
 
 function encodePop(
-  { outcome, popTimeMs, queues, slices, remaining }: PopResult,
+  { outcome, popTimeMs, queues, slices, lease, remaining }: PopResult,
   { invisibleTime, order }: PopMessageRequestHeader,
 ): Reply {
   const header = { popTime: popTimeMs, invisibleTime, reviveQid: 0, restNum: remaining }
@@ -112,6 +112,7 @@ function encodePop(
       orderCountInfo: order === true ? orderCountInfo(queues) : undefined,
     },
     body: slices,
+    lease,
   }
 }
 
