@@ -26,7 +26,7 @@ export default defineConfig({
     pool: 'forks',
     // Test files share a process: reloading the sources for each file doubles the run time.
     isolate: false,
-    setupFiles: ['test/idle-check.setup.ts'],
+    setupFiles: ['test/idle-check.setup.ts', 'test/property-seed.setup.ts'],
     silent: 'passed-only',
     execArgv: ['--disable-warning=RaftmqWarning'],
     // Vitest would use a single worker on two cores, but many tests mostly wait.

@@ -7,7 +7,7 @@ const killsAndPower = ['--family', 'kill', '--family', 'power']
 
 const tests = [
   { name: 'check', args: [] },
-  { name: 'test', args: ['--coverage'] },
+  { name: 'test', args: ['--coverage'], env: { PROPERTY_SEED: 'random' } },
   { name: 'test', args: ['test/sim/ten-minutes'], env: { TEN_MINUTES_SEEDS: '1000' } },
   { name: 'test-interop', args: [] },
 ]

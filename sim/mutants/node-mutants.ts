@@ -312,6 +312,14 @@ export const nodeMutants: readonly Mutant[] = [
     reference: 'JMS 2.0 §6.2.7',
   },
   {
+    name: 'a pull skips the message after a batch record',
+    file: 'store/consumequeue/consume-queue-pull',
+    find: 'this.#next += messages',
+    replace: 'this.#next += messages + 1',
+    scope: 'node',
+    reference: 'RaftMQ code review',
+  },
+  {
     name: 'reads skip checksum verification',
     file: 'message/entry-frame',
     find: 'crc32(buffer.subarray(at + CHECKED_FROM, at + length)) !== frameCrc(buffer, at)',

@@ -7,7 +7,8 @@
  *     |------ 0 -----|--- 1 ---|------------ 2 -----------|     the range of the log that each message occupies
  *
  * Like ordinary records, the messages therefore have distinct offsets and account for every byte of their entry. Batch
- * records exist only in the log: the store unpacks their messages into ordinary records when it reads them.
+ * records exist only in the log and in pull responses to our own client. For every other reader, the store unpacks their
+ * messages into ordinary records.
  *
  * The magic code marks them, because clients control `sysFlag` and earlier versions stored its batch bits unchecked.
  */
@@ -64,9 +65,9 @@ export function withZeroMagicCodes(batch: Buffer, { start, end }: BatchRange): B
 }
 
 /** Like `recordError`, for a record in the log, which may be a batch record. */
-export function logRecordError(bytes: Buffer, at: number, end: number): string | undefined {
-  if (!isBatchRecord(bytes, at)) return recordError(bytes, at, end)
-  const problem = recordError(bytes, at, end, false, BATCH_MAGIC_BIT)
+export function logRecordError(bytes: Buffer, at: number, end: number, checkCrc = false): string | undefined {
+  if (!isBatchRecord(bytes, at)) return recordError(bytes, at, end, checkCrc)
+  const problem = recordError(bytes, at, end, checkCrc, BATCH_MAGIC_BIT)
   if (problem !== undefined) return problem
   if (transactionType(recordSysFlag(bytes, at)) !== 0) return 'a batch record is part of a transaction'
   try {
@@ -112,6 +113,10 @@ export class BatchCursor {
     this.#growth = recordPropertiesStart(bytes, recordAt) - recordAt - (body.end - body.start) - BATCH_FIXED_BYTES
   }
 
+  /** The position in `bytes` of the message in batch format (`batch.ts`). */
+  get member(): number {
+    return this.#member
+  }
   /** The CommitLog offset of the message. */
   get offset(): number {
     return this.#base + this.start

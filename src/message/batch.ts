@@ -5,7 +5,7 @@
  *     4  magic, 0    4  body CRC, 0    4  flag
  *     4 + n  body    2 + n  properties
  *
- * The broker stores each message as a separate record, except in batch queues (`batch-record.ts`).
+ * The broker stores each message as a separate record, or the whole batch as one (`batch-record.ts`).
  */
 import { Buffer } from 'node:buffer'
 import { messageErrors } from './errors.ts'
@@ -82,9 +82,11 @@ export function decodeBatch(bytes: Buffer, range?: BatchRange, maxMessages = MES
   countBatch(bytes, { start, end }, maxMessages)
   const messages: BatchMessage[] = []
   for (let at = start; at < end; at = nextInBatch(bytes, at)) {
-    const bodyEnd = at + BODY_AT + bodyLengthInBatch(bytes, at)
-    const properties = bytes.subarray(bodyEnd + 2, nextInBatch(bytes, at))
-    messages.push({ flag: readInt32(bytes, at + 12), body: bytes.subarray(at + BODY_AT, bodyEnd), properties })
+    messages.push({
+      flag: flagInBatch(bytes, at),
+      body: bodyInBatch(bytes, at),
+      properties: propertiesInBatch(bytes, at),
+    })
   }
   return messages
 }
@@ -127,12 +129,23 @@ export function nextInBatch(bytes: Buffer, at: number): number {
 export function bodyLengthInBatch(bytes: Buffer, at: number): number {
   return readInt32(bytes, at + 16)
 }
+export function flagInBatch(bytes: Buffer, at: number): number {
+  return readInt32(bytes, at + 12)
+}
+/** The body, as a view. */
+export function bodyInBatch(bytes: Buffer, at: number): Buffer {
+  return bytes.subarray(at + BODY_AT, at + BODY_AT + bodyLengthInBatch(bytes, at))
+}
+/** The encoded properties, as a view. */
+export function propertiesInBatch(bytes: Buffer, at: number): Buffer {
+  return bytes.subarray(at + BATCH_FIXED_BYTES + bodyLengthInBatch(bytes, at), nextInBatch(bytes, at))
+}
 /** Returns views. The caller passes `bytes.buffer`, because reading that property costs as much as creating a view. */
 export function contentInBatch(bytes: Buffer, at: number, memory: ArrayBufferLike): RecordContent {
   const bodyLength = bodyLengthInBatch(bytes, at)
   const bodyAt = bytes.byteOffset + at + BODY_AT
   return {
-    flag: readInt32(bytes, at + 12),
+    flag: flagInBatch(bytes, at),
     body: new Uint8Array(memory, bodyAt, bodyLength),
     properties: new Uint8Array(memory, bodyAt + bodyLength + 2, readUInt16(bytes, at + BODY_AT + bodyLength)),
   }

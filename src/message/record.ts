@@ -132,7 +132,7 @@ export function decodeRecord(buffer: Buffer, at: number): StoredMessage {
     bornTimestampMs: recordBornTimestampMs(buffer, at),
     bornHost: readHost(buffer, at + 48, storeHostAt - 8),
     storeTimestampMs: recordStoreTimestampMs(buffer, at),
-    storeHost: readHost(buffer, storeHostAt, storeHostEnd),
+    storeHost: recordStoreHost(buffer, at),
     reconsumeTimes: readInt32(buffer, storeHostEnd),
     preparedTransactionOffset: readInt64(buffer, storeHostEnd + 4),
     body: recordBody(buffer, at),
@@ -185,6 +185,10 @@ export function recordBornTimestampMs(buffer: Buffer, at: number): number {
 }
 export function recordStoreTimestampMs(buffer: Buffer, at: number): number {
   return readInt64(buffer, storeTimestampAt(buffer, at))
+}
+export function recordStoreHost(buffer: Buffer, at: number): Host {
+  const start = storeTimestampAt(buffer, at) + 8
+  return readHost(buffer, start, start + storeHostLength(buffer, at))
 }
 export function recordReconsumeTimes(buffer: Buffer, at: number): number {
   return readInt32(buffer, recordBodyStart(buffer, at) - 16)

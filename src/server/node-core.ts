@@ -36,7 +36,7 @@ import { forwardCommands } from '../broker/cluster/forwarded-commands.ts'
 import { brokerError } from '../broker/common/errors.ts'
 import { requiresSyncFlush } from '../broker/replication/flush-changes.ts'
 import { Deduplicator } from '../broker/deduplication/deduplicator.ts'
-import { deduplicatesSends } from '../broker/metadata/command-codec.ts'
+import { BATCH_RECORDS_VERSION, deduplicatesSends } from '../broker/metadata/command-codec.ts'
 import { lossCommands } from '../broker/metadata/losses.ts'
 import { isTimerRemoval } from '../broker/schedule/timer-removals.ts'
 import type { NodeTables } from './node-tables.ts'
@@ -71,6 +71,7 @@ export class NodeCore {
   readonly proposals: Proposals
   readonly counters: QueueCounters
   readonly deduplicator: Deduplicator
+  #supportsBatchRecords = false
   readonly members: Members
   /** Defined only on a SYNC_MASTER. */
   readonly slaveAcks: SlaveAcks | undefined
@@ -256,6 +257,11 @@ export class NodeCore {
       clock: parts.clock,
       options: proposalOptionsOf(options),
     })
+  }
+
+  /** Stays true, because an older member cannot follow a log that has batch records anyway. */
+  supportsBatchRecords(): boolean {
+    return (this.#supportsBatchRecords ||= this.#commandVersion() >= BATCH_RECORDS_VERSION)
   }
 
   #commandVersion(): number {

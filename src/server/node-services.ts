@@ -198,6 +198,7 @@ export class NodeServices {
       authorizer: this.#deps.authorizer,
       slaveAcks: core.slaveAcks,
       deduplicator: core.deduplicator,
+      supportsBatchRecords: () => core.supportsBatchRecords(),
       backups: this.#backups,
       stats: this.#stats,
       reader: this.#reader,

@@ -1,4 +1,4 @@
-/** Topics with `queue.type=BatchCQ` store a batch as one record, and consumers see ordinary messages. */
+/** Batch queues, and ordinary topics for our producer's small messages, store a batch as one record. Consumers see no difference. */
 import { expect, test, vi } from 'vitest'
 import {
   Admin,
@@ -25,8 +25,14 @@ import { opened } from '../support/open.ts'
 const PATIENT = { timeout: 60_000, interval: 20 }
 const topic = 'batched'
 const INNER = SysFlag.innerBatch | SysFlag.needUnwrap
+const QUEUE_TYPES = ['BatchCQ', 'SimpleCQ'] as const
+type QueueType = (typeof QUEUE_TYPES)[number]
 
-async function setUp(options: Parameters<typeof startCluster>[0], deduplicationWindowMs?: number) {
+async function setUp(
+  options: Parameters<typeof startCluster>[0],
+  deduplicationWindowMs?: number,
+  queueType: QueueType = 'BatchCQ',
+) {
   const properties = {
     brokerFastFailureEnable: 'false',
     enablePropertyFilter: 'true',
@@ -35,7 +41,7 @@ async function setUp(options: Parameters<typeof startCluster>[0], deduplicationW
   const cluster = opened(await startCluster({ ...options, properties }))
   const connection = opened(new AdminConnection({ namesrv: cluster.namesrv }))
   const admin = new Admin(connection)
-  await admin.createTopic({ topic, queues: 1, queueType: 'BatchCQ', deduplicationWindowMs })
+  await admin.createTopic({ topic, queues: 1, queueType, deduplicationWindowMs })
   await vi.waitFor(() => admin.topicStats(topic), PATIENT)
   const messages = new Messages(connection)
   const stored = async (): Promise<string[]> => {
@@ -66,11 +72,12 @@ const single = (sysFlag: number, count = 2) => ({
   i: `INNER_NUM\u0001${count}\u0002`,
 })
 
-test('filters, retries, POP, gRPC and queries work on single messages of a batch', async () => {
-  const { cluster, connection, admin, messages } = await setUp({ nodes: 1, grpc: true })
+test.each(QUEUE_TYPES)('filters, retries, POP, gRPC and queries see single messages in a %s', async (queueType) => {
+  const { cluster, connection, admin, messages } = await setUp({ nodes: 1, grpc: true }, undefined, queueType)
   const { namesrv } = cluster
-  await admin.createTopic({ topic, queues: 1, queueType: 'BatchCQ' })
-  await expect(admin.createTopic({ topic, queues: 1, queueType: 'SimpleCQ' })).rejects.toThrow('unchangeable')
+  await admin.createTopic({ topic, queues: 1, queueType })
+  const otherType = QUEUE_TYPES.find((type) => type !== queueType)
+  await expect(admin.createTopic({ topic, queues: 1, queueType: otherType })).rejects.toThrow('unchangeable')
   const producer = opened(new Producer({ namesrv, sendTimeoutMs: 60_000 }))
   await producer.start()
   const all = ['m0', 'm1', 'm2', 'm3']
@@ -111,6 +118,25 @@ test('filters, retries, POP, gRPC and queries work on single messages of a batch
   expect(bodies(await receiveAll(grpc, [topic, 'grpc'], 4)).sort()).toEqual(all)
 })
 
+test('an ordinary topic packs only batches of small messages from our producer, and only if enabled', async () => {
+  const { admin, messages, send } = await setUp({ nodes: 1 }, undefined, 'SimpleCQ')
+  const isPacked = async (bytes: number, fields: Readonly<Record<string, string>>): Promise<boolean> => {
+    const batch = encodeBatch([0, 1, 2].map((flag) => ({ flag, body: Buffer.alloc(bytes), properties: '' })))
+    const { offsets, queueOffset } = await send(batch, fields)
+    const received = []
+    for await (const message of messages.range({ topic })) received.push(message)
+    const own = received.slice(Number(queueOffset))
+    expect(own.map(({ flag, body, offset }) => [flag, body.length, offset])).toEqual(
+      offsets.map((offset, flag) => [flag, bytes, Number.parseInt(offset, 16)]),
+    )
+    return (own[2]?.offset ?? 0) - (own[1]?.offset ?? 0) < (own[1]?.bytes ?? 0)
+  }
+  const ours = { raftmqPack: 'true' }
+  expect([await isPacked(490, ours), await isPacked(491, ours), await isPacked(10, {})]).toEqual([true, false, false])
+  await admin.updateConfig('broker-a', { packBatchMessageBytesMax: '0' })
+  expect(await isPacked(10, ours)).toBe(false)
+})
+
 test('accepts compressed and client-built inner batches, and rejects malformed ones', async () => {
   const { admin, stored, send } = await setUp({ nodes: 1 })
   const zlib = compressionSysFlag('zlib')
@@ -137,32 +163,35 @@ test('accepts compressed and client-built inner batches, and rejects malformed o
   expect(await stored()).toEqual(['0 a', '1 b', '2 c', '3 d', '4 e', '5 f'])
 })
 
-test('batches and their deduplication survive a failover and a restart of the group', async () => {
-  const { cluster, stored, send } = await setUp({}, 3_600_000)
-  // Every send is idempotent, so it can be repeated until a leader accepts it.
-  const sendUntilStored = (body: Buffer, fields = {}) =>
-    vi.waitFor(async () => {
-      const result = await send(body, fields)
-      expect(result.code).toBe(0)
-      return result
-    }, PATIENT)
-  const sendAll = async () => [
-    await sendUntilStored(batchOf('a', 'b', 'c')),
-    await sendUntilStored(batchOf('d', 'e'), { i: '', sendId: 'p:0:0' }),
-    await sendUntilStored(batchOf('b', 'f', 'e'), { i: '' }),
-  ]
-  const originals = await sendAll()
-  expect(originals.map(({ queueOffset }) => queueOffset)).toEqual(['0', '3', '1'])
-  cluster.kill(present(cluster.leader(), 'a leader'))
-  await cluster.ready()
-  expect(await sendAll()).toEqual(originals)
-  for (const node of cluster.nodes) await cluster.stop(node)
-  await Promise.all(cluster.nodes.map((node) => cluster.restart(node)))
-  await cluster.ready()
-  expect(await sendAll()).toEqual(originals)
-  await sendUntilStored(batchOf('g', 'h'))
-  await vi.waitFor(
-    async () => expect(await stored()).toEqual('abcdefgh'.split('').map((id, at) => `${at} ${id}`)),
-    PATIENT,
-  )
-})
+test.each(QUEUE_TYPES)(
+  'batches and their deduplication survive a failover and a restart in a %s',
+  async (queueType) => {
+    const { cluster, stored, send } = await setUp({}, 3_600_000, queueType)
+    // Every send is idempotent, so it can be repeated until a leader accepts it.
+    const sendUntilStored = (body: Buffer, fields = {}) =>
+      vi.waitFor(async () => {
+        const result = await send(body, { raftmqPack: 'true', ...fields })
+        expect(result.code).toBe(0)
+        return result
+      }, PATIENT)
+    const sendAll = async () => [
+      await sendUntilStored(batchOf('a', 'b', 'c')),
+      await sendUntilStored(batchOf('d', 'e'), { i: '', sendId: 'p:0:0' }),
+      await sendUntilStored(batchOf('b', 'f', 'e'), { i: '' }),
+    ]
+    const originals = await sendAll()
+    expect(originals.map(({ queueOffset }) => queueOffset)).toEqual(['0', '3', '1'])
+    cluster.kill(present(cluster.leader(), 'a leader'))
+    await cluster.ready()
+    expect(await sendAll()).toEqual(originals)
+    for (const node of cluster.nodes) await cluster.stop(node)
+    await Promise.all(cluster.nodes.map((node) => cluster.restart(node)))
+    await cluster.ready()
+    expect(await sendAll()).toEqual(originals)
+    await sendUntilStored(batchOf('g', 'h'))
+    await vi.waitFor(
+      async () => expect(await stored()).toEqual('abcdefgh'.split('').map((id, at) => `${at} ${id}`)),
+      PATIENT,
+    )
+  },
+)

@@ -106,7 +106,8 @@ describe('header codec', () => {
       'l maxReconsumeTimes',
       'm batch',
       'n brokerName',
-      // A RaftMQ extension.
+      // RaftMQ extensions.
+      'raftmqPack raftmqPack',
       'sendId sendId',
     ])
   })

@@ -1,5 +1,5 @@
 /**
- * Batch queue workload: batches are stored as one record each and consumed message by message. The guarantees are those
+ * Batch workload, on a batch queue or an ordinary topic: batches are stored as one record each and consumed message by message. The guarantees are those
  * of the base workload, and the audit compares each message's offset with the raw log.
  */
 import type { PushConsumer } from '../../../src/client/consumer/push-consumer.ts'
@@ -37,7 +37,7 @@ export class BatchWorkload implements Feature {
       host,
       topic: TOPIC,
       queues: QUEUES,
-      queueType: 'BatchCQ',
+      queueType: host.random.next() < 0.5 ? 'BatchCQ' : 'SimpleCQ',
       producer: this.#producer,
       consumers: [this.#consumer],
     })

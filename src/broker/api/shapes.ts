@@ -46,6 +46,8 @@ export const SendRequest = shape({
   /** The message body, or an encoded batch (`message/batch.ts`). Must not change until the operation completes. */
   body: bytes,
   isBatch: maybe(isBoolean),
+  /** Allows storing a batch as one record (`message/batch-record.ts`) on any topic. */
+  mayPack: maybe(isBoolean),
   /** Encoded properties: `name 0x01 value 0x02`, repeated. They carry tags, keys, delays and the transaction marker. */
   properties: maybe(isString),
   /** When the client created the message, by its own clock. */
@@ -119,6 +121,8 @@ export const PullRequest = shape({
   subscriptionVersion: maybe(isInteger),
   /** The client filters by tag itself, so it may be sent every message while its subscription here is outdated. */
   clientFiltersTags: maybe(isBoolean),
+  /** The client can read batch records (`message/batch-record.ts`), so they need not be unpacked. */
+  acceptsBatches: maybe(isBoolean),
 })
 export type PullRequest = Guarded<typeof PullRequest>
 

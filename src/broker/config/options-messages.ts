@@ -34,6 +34,11 @@ export const messageOptions = {
     min: 1,
     doc: 'Maximum number of sends queued for the log. Further sends are rejected with SYSTEM_BUSY.',
   }),
+  packBatchMessageBytesMax: integer({
+    default: 512,
+    isLive: true,
+    doc: 'A batch from the Node.js producer is stored as one record if its messages, with their properties, average at most this size. 0 stores every message separately, except in batch queues.',
+  }),
   deduplicationMaxKeys: integer({
     default: 500_000,
     min: 1_000,

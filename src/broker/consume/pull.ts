@@ -209,6 +209,7 @@ export function pullHandlers(deps: PullDeps): Pick<Handlers, 'pull'> {
       maxBytes: Math.min(request.maxBytes ?? maxBytes, maxBytes),
       tagsCodes,
       accept,
+      keepsBatches: request.acceptsBatches === true && !isFiltered,
       lease: pull.lease,
     }
     const startedMs = deps.stats.started()

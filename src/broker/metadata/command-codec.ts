@@ -39,8 +39,8 @@ export const firstVersions: Readonly<Record<string, number>> = {
   users: 2,
 }
 
-/** The version that introduced batch records. They are only written to topics that such a command has created. */
-const BATCH_QUEUES_VERSION = 4
+/** The version that introduced batch records. */
+export const BATCH_RECORDS_VERSION = 4
 
 function createsBatchQueue({ table, op, args: [, changes] }: Command): boolean {
   if (table !== 'topics' || op !== 'update' || !Array.isArray(changes)) return false
@@ -49,7 +49,7 @@ function createsBatchQueue({ table, op, args: [, changes] }: Command): boolean {
 
 /** The version that a node must support to apply `command`. */
 export function versionOf(command: Command): number {
-  if (createsBatchQueue(command)) return BATCH_QUEUES_VERSION
+  if (createsBatchQueue(command)) return BATCH_RECORDS_VERSION
   return firstVersions[command.table] ?? COMMAND_VERSION
 }
 

@@ -289,7 +289,12 @@ export class Pops {
   }
 
   /** Claims the queue and reads from it. Releases the claim and returns undefined if there is nothing to record. */
-  async #take(queue: PopQueue, capacity: Capacity, request: PopRequest, lease: Lease): Promise<ClaimedBatch | undefined> {
+  async #take(
+    queue: PopQueue,
+    capacity: Capacity,
+    request: PopRequest,
+    lease: Lease,
+  ): Promise<ClaimedBatch | undefined> {
     const { claims } = this.#deps
     if (claims.has(queueKey(queue)) || this.#isFull(queue) || this.#isAtEnd(queue)) return undefined
     if (this.#isBlocked(queue, request)) return undefined

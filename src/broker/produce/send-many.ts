@@ -122,7 +122,16 @@ export function sendManyHandlers(deps: SendDeps): Pick<Handlers, 'sendMany'> {
 type MutableSend = { -readonly [Name in keyof SendRequest]: SendRequest[Name] }
 
 function batchRequest({ parts, defaultTopic, defaultTopicQueueNums }: RequestOf<'sendMany'>): MutableSend {
-  return { topic: '', queueId: 0, bornMs: 0, body: parts, isBatch: true, defaultTopic, defaultTopicQueueNums }
+  return {
+    topic: '',
+    queueId: 0,
+    bornMs: 0,
+    body: parts,
+    isBatch: true,
+    mayPack: true,
+    defaultTopic,
+    defaultTopicQueueNums,
+  }
 }
 
 /** Makes `batch` describe `part`. */

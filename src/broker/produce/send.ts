@@ -136,8 +136,11 @@ export interface SendValidatorDeps {
   readonly random: Random
   /** Generates the UNIQ_KEY of a message that has none. */
   readonly uniqueId: () => string
+  /** False during a rolling upgrade, until every member can read batch records. */
+  readonly supportsBatchRecords: () => boolean
   readonly options: {
     readonly maxMessageSize: number
+    readonly packBatchMessageBytesMax: number
     readonly brokerPermission: number
     readonly rejectTransactionMessage: boolean
     readonly enableTopicMessageTypeCheck: boolean
@@ -234,9 +237,17 @@ export class SendValidator {
       preparedTransactionOffset: 0,
     }
     if (isBatchRecord) return this.#prepareBatchRecord(request, head, topic, range, part)
-    return request.isBatch === true
-      ? this.#prepareBatch(request, head, topic, range, part)
-      : this.#prepareSingle(request, head, topic)
+    if (request.isBatch !== true) return this.#prepareSingle(request, head, topic)
+    const prepared = this.#prepareBatch(request, head, topic, range, part)
+    const shouldPack = request.mayPack === true && this.#isWorthPacking(prepared.draft)
+    return shouldPack ? { ...prepared, draft: asBatchRecord(prepared.draft, NO_PROPERTIES) } : prepared
+  }
+
+  /** Packing saves a fixed cost per message, but most consumers then need a copy of each one (decision 28). */
+  #isWorthPacking({ messages, range }: BatchDraft): boolean {
+    const { options, supportsBatchRecords } = this.#deps
+    const isSmall = range.end - range.start <= messages * options.packBatchMessageBytesMax
+    return messages > 1 && isSmall && supportsBatchRecords()
   }
 
   async #createRetryTopic(name: string, sysFlag: number): Promise<TopicConfig | undefined> {

@@ -7,6 +7,7 @@ import type { Clock, Timer } from '../../lib/clock.ts'
 import { errorCode } from '../../lib/errors.ts'
 import { countsSince, Histogram } from '../../lib/histogram.ts'
 import { type MessagesDraft, draftMessages, draftLength } from '../../message/batch-draft.ts'
+import { messagesInRecord } from '../../message/batch-record.ts'
 import { type RecordDraft, recordSize, recordStoreTimestampMs } from '../../message/record.ts'
 import { isSystemGroup } from '../../message/topic-name.ts'
 import type { Command } from '../common/ports.ts'
@@ -203,7 +204,10 @@ export class BrokerStats {
       const nowMs = this.#deps.clock.nowMs()
       for (const slice of slices) {
         for (let at = 0; at < slice.length; at += recordSize(slice, at))
-          this.latencies.delivery.record(Math.max(0, nowMs - recordStoreTimestampMs(slice, at)))
+          this.latencies.delivery.record(
+            Math.max(0, nowMs - recordStoreTimestampMs(slice, at)),
+            messagesInRecord(slice, at),
+          )
       }
     }
     this.#counters.getFound++

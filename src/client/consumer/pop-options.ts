@@ -19,7 +19,10 @@ export interface PopConsumerOptions extends NamespacedOptions {
   readonly group: string
   /** Where to start in a queue that has no committed offset. Default `last`. */
   readonly from?: 'first' | 'last' | undefined
-  /** Maximum number of concurrent handler calls, which also limits the number of messages held. Default 20. */
+  /**
+   * Maximum number of concurrent handler calls, which also limits the number of messages held. A message is held until
+   * its acknowledgement is replicated, so tens of thousands of messages per second need a value in the thousands. Default 20.
+   */
   readonly concurrency?: number | undefined
   /**
    * Maximum messages per pop, 1 to 16,384. A pop never asks for more than `concurrency` leaves room for. Ordered pops and

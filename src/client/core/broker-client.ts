@@ -251,6 +251,7 @@ export async function pull(
     subVersion: subscription.subVersion,
     expressionType: subscription.expressionType,
     bname: queue.brokerName,
+    raftmqBatches: true,
   }
   const response = await invoke(address, { code: RequestCode.PULL_MESSAGE, header }, options)
   const status = pullStatuses.get(response.code)

@@ -1,7 +1,8 @@
 /** Messages received by consumers. */
 import { inspect } from 'node:util'
 import { errorCode, errorMessage, toError } from '../../lib/errors.ts'
-import { decodeBatch } from '../../message/batch.ts'
+import { BatchCursor, isBatchRecord, logRecordError } from '../../message/batch-record.ts'
+import { bodyInBatch, bodyLengthInBatch, decodeBatch, flagInBatch, propertiesInBatch } from '../../message/batch.ts'
 import { decompressBody } from '../../message/compression.ts'
 import { encodeOffsetMessageId } from '../../message/message-id.ts'
 import { parsePriority } from '../../message/message-type.ts'
@@ -11,7 +12,6 @@ import {
   recordBody,
   recordBodyLength,
   recordBornTimestampMs,
-  recordError,
   recordFlag,
   recordOffset,
   recordProperties,
@@ -19,6 +19,7 @@ import {
   recordQueueOffset,
   recordReconsumeTimes,
   recordSize,
+  recordStoreHost,
   recordStoreTimestampMs,
   recordSysFlag,
   recordTopic,
@@ -48,6 +49,9 @@ export class ReceivedMessage {
   readonly #namespace: Namespace | undefined
   readonly #record: Buffer
   readonly #at: number
+  /** If the record is a batch record: the position of this message in it, and of the range that gives it its offset. */
+  readonly #member: number | undefined
+  readonly #start: number
   /** The name of the broker group. */
   readonly brokerName: string
   /** Position in the queue. Together with the stored topic, broker name and queue ID, it identifies the record. */
@@ -59,14 +63,16 @@ export class ReceivedMessage {
   #properties: ReadonlyMap<string, string> | undefined
   #topic: string | undefined
 
-  /** Internal. `record` must contain a complete, validated record at byte `at`. */
-  constructor(record: Buffer, at: number, { brokerName, namespace }: MessageOrigin) {
+  /** Internal. `record` must contain a complete, validated record at byte `at`. `batch` selects a message of a batch record. */
+  constructor(record: Buffer, at: number, { brokerName, namespace }: MessageOrigin, batch?: BatchCursor) {
     this.#namespace = namespace
     this.#record = record
     this.#at = at
     this.brokerName = brokerName
-    this.queueOffset = recordQueueOffset(record, at)
-    this.bytes = recordSize(record, at)
+    this.#member = batch?.member
+    this.#start = batch?.start ?? at
+    this.queueOffset = batch?.queueOffset ?? recordQueueOffset(record, at)
+    this.bytes = batch?.unpackedSize ?? recordSize(record, at)
   }
 
   /** The topic that the message was originally sent to, even if it is redelivered through a retry topic. */
@@ -93,7 +99,8 @@ export class ReceivedMessage {
     const cached = this.#body instanceof WeakRef ? this.#body.deref() : this.#body
     if (cached !== undefined) return cached
     if (this.#corruption !== undefined) throw this.#corruption
-    const stored = recordBody(this.#record, this.#at)
+    const stored =
+      this.#member === undefined ? recordBody(this.#record, this.#at) : bodyInBatch(this.#record, this.#member)
     try {
       const body = decompressBody(stored, this.sysFlag, DECOMPRESSED_BYTES_MAX)
       this.#body = body === stored || body.length <= PINNED_BYTES_MAX ? body : new WeakRef(body)
@@ -111,12 +118,14 @@ export class ReceivedMessage {
 
   /** Size of the stored (possibly compressed) body, in bytes. */
   get storedBodyBytes(): number {
-    return recordBodyLength(this.#record, this.#at)
+    return this.#member === undefined
+      ? recordBodyLength(this.#record, this.#at)
+      : bodyLengthInBatch(this.#record, this.#member)
   }
 
   /** All properties, including RocketMQ's system properties. */
   get properties(): ReadonlyMap<string, string> {
-    this.#properties ??= decodeProperties(recordProperties(this.#record, this.#at))
+    this.#properties ??= decodeProperties(this.#encodedProperties())
     return this.#properties
   }
 
@@ -130,9 +139,7 @@ export class ReceivedMessage {
 
   /** Returns one property without decoding the others. */
   property(name: string): string | undefined {
-    return this.#properties === undefined
-      ? findProperty(recordProperties(this.#record, this.#at), name)
-      : this.#properties.get(name)
+    return this.#properties === undefined ? findProperty(this.#encodedProperties(), name) : this.#properties.get(name)
   }
 
   /** The tag, if the producer set one. */
@@ -166,8 +173,7 @@ export class ReceivedMessage {
 
   /** The broker-assigned ID: store host and CommitLog offset, in hex. */
   get offsetMessageId(): string {
-    const { storeHost, offset } = decodeRecord(this.#record.subarray(this.#at, this.#at + this.bytes), 0)
-    return encodeOffsetMessageId(storeHost, offset)
+    return encodeOffsetMessageId(recordStoreHost(this.#record, this.#at), this.offset)
   }
 
   /** When the producer created the message, in Unix milliseconds by the producer's clock. */
@@ -187,7 +193,7 @@ export class ReceivedMessage {
 
   /** The application-defined 32-bit integer flag. */
   get flag(): number {
-    return recordFlag(this.#record, this.#at)
+    return this.#member === undefined ? recordFlag(this.#record, this.#at) : flagInBatch(this.#record, this.#member)
   }
 
   /** RocketMQ's MessageSysFlag bits, which include the compression and transaction types. */
@@ -197,7 +203,7 @@ export class ReceivedMessage {
 
   /** Byte offset of the record in the CommitLog. */
   get offset(): number {
-    return recordOffset(this.#record, this.#at)
+    return recordOffset(this.#record, this.#at) + this.#start - this.#at
   }
 
   /** Returns the message's metadata for logging, without its body or user properties. */
@@ -209,6 +215,12 @@ export class ReceivedMessage {
   /** Makes `console.log` print the same fields as {@link toJSON}. */
   [inspect.custom](): object {
     return this.toJSON()
+  }
+
+  #encodedProperties(): Buffer {
+    return this.#member === undefined
+      ? recordProperties(this.#record, this.#at)
+      : propertiesInBatch(this.#record, this.#member)
   }
 
   #originalTopic(): string {
@@ -262,9 +274,11 @@ function isInnerBatch(record: ReceivedMessage): boolean {
 export function receivedMessages(body: Buffer, from: MessageOrigin, checkCrc: boolean): ReceivedMessage[] {
   const messages: ReceivedMessage[] = []
   for (let at = 0; at < body.length; ) {
-    const problem = recordError(body, at, body.length, checkCrc)
+    const problem = logRecordError(body, at, body.length, checkCrc)
     if (problem !== undefined) throw clientErrors.create('CLIENT_PROTOCOL', `received a corrupt message: ${problem}`)
-    messages.push(new ReceivedMessage(body, at, from))
+    const batch = isBatchRecord(body, at) ? new BatchCursor(body, at) : undefined
+    do messages.push(new ReceivedMessage(body, at, from, batch))
+    while (batch?.next() === true)
     at += recordSize(body, at)
   }
   return messages

@@ -201,13 +201,12 @@ export class PoppedFeed implements Feed {
     const { core, capacity } = this.#deps
     const address = core.routes.leader(this.queue.brokerName)
     if (address === undefined) throw clientErrors.create('CLIENT_NO_LEADER', `${this.queue.brokerName} has no leader`)
-    const { promise, resolve, reject } = deferred<number>()
-    const abandon = (): void => resolve(0)
+    const abandoned = deferred<number>()
+    const abandon = (): void => abandoned.resolve(0)
     this.#pops.set(abandon, address)
     this.#requested += maxMessages
-    this.#pop(address, maxMessages).then(resolve, reject)
     try {
-      return await promise
+      return await Promise.race([this.#pop(address, maxMessages), abandoned.promise])
     } finally {
       this.#pops.delete(abandon)
       this.#requested -= maxMessages

@@ -116,6 +116,7 @@ export function sendCommand(
       m: request.isBatch,
       n: queue.brokerName,
       sendId,
+      raftmqPack: request.isBatch || undefined,
     },
     body: request.body,
   }

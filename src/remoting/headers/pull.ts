@@ -1,5 +1,5 @@
 /** Headers for pulls. */
-import { defineHeader, type HeaderOf, int, long, string } from '../header.ts'
+import { boolean, defineHeader, type HeaderOf, int, long, string } from '../header.ts'
 
 /** PULL_MESSAGE and LITE_PULL_MESSAGE. */
 export const PullMessageRequestHeader = defineHeader({
@@ -17,6 +17,8 @@ export const PullMessageRequestHeader = defineHeader({
   maxMsgBytes: int.optional(),
   requestSource: int.optional(),
   proxyFrowardClientId: string.optional(),
+  /** A RaftMQ extension: the response may contain batch records. */
+  raftmqBatches: boolean.optional(),
 })
 export type PullMessageRequestHeader = HeaderOf<typeof PullMessageRequestHeader.fields>
 

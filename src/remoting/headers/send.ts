@@ -19,6 +19,8 @@ export const SendMessageRequestHeader = defineHeader({
   brokerName: string.optional('n'),
   /** A RaftMQ extension (`message/send-id.ts`), which stock brokers ignore. */
   sendId: text.optional('sendId'),
+  /** A RaftMQ extension: the batch may be stored as one record. */
+  raftmqPack: boolean.optional('raftmqPack'),
 })
 export type SendMessageRequestHeader = HeaderOf<typeof SendMessageRequestHeader.fields>
 

@@ -130,7 +130,7 @@ export class CheckpointWriter {
     const image = isUsable ? loaded : undefined
     const starts = image === undefined ? await queueStartsOf(deps) : undefined
     if (image === undefined) {
-      await Checkpoint.discard(fileSystem, directory)
+      await file.discard()
       await deps.timers?.clear()
     }
     if (image === undefined && log.endOffset > log.startOffset) {

@@ -66,9 +66,9 @@ export class Checkpoint {
    * Deletes the file durably. Must precede the deletion of the pages and key files it refers to: after a crash it could
    * otherwise reappear, or pass the checks that rejected it, and be used with the files of the rebuild.
    */
-  static async discard(fileSystem: FileSystem, directory: string): Promise<void> {
-    await fileSystem.unlink(`${directory}/checkpoint`)
-    await fileSystem.fsyncDirectory(directory)
+  async discard(): Promise<void> {
+    await this.#fileSystem.unlink(this.#path)
+    await this.#fileSystem.fsyncDirectory(this.#directory)
   }
 
   /** Whether the next record must be a full one. */

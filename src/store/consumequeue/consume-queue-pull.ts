@@ -3,7 +3,7 @@
  * records. Synchronous while the data is in memory; the queue is revalidated after each disk read.
  */
 import type { Lease } from '../../lib/buffer-pool.ts'
-import { BatchCursor, isBatchRecord } from '../../message/batch-record.ts'
+import { BatchCursor, isBatchRecord, messagesInRecord } from '../../message/batch-record.ts'
 import { frameOffset, recordContaining } from '../../message/entry-frame.ts'
 import { readInt32 } from '../../message/int64.ts'
 import { isLost } from '../../message/lost-entry.ts'
@@ -32,6 +32,8 @@ export interface PullRequest {
   readonly tagsCodes?: ReadonlySet<number> | undefined
   /** Filters by record content. */
   readonly accept?: ((record: Buffer) => boolean) | undefined
+  /** Without a filter, returns each batch record that fits as it is, instead of unpacking it. */
+  readonly keepsBatches?: boolean
   /** The slices stay valid until this is released, or indefinitely without one. */
   readonly lease?: Lease
 }
@@ -50,7 +52,7 @@ export type PullStatus =
 
 export interface PullResult {
   readonly status: PullStatus
-  /** One record per message in queue order, read-only. Records that are adjacent in the log share a slice. */
+  /** One record per message (see `keepsBatches`) in queue order, read-only. Records that are adjacent in the log share a slice. */
   readonly slices: readonly Buffer[]
   readonly count: number
   readonly bytes: number
@@ -167,6 +169,7 @@ export class QueuePull {
   #consumeRun(): Promise<unknown> | undefined {
     const { bytes, at: from, end } = this.#run
     const { tagsCodes, accept, maxBytes, maxCount } = this.#request
+    const keepsBatches = this.#request.keepsBatches === true && tagsCodes === undefined && accept === undefined
     const { number: queueNumber, minUnitOffset } = this.#queue
     for (let at = from; at < end; at += UNIT_BYTES) {
       if (this.#next >= this.#scanEnd || this.#next >= this.#queue.next) return undefined
@@ -190,6 +193,7 @@ export class QueuePull {
       }
       const batch = this.#findInBatch(start, size)
       if (batch === undefined) return this.#repair()
+      if (keepsBatches && batch.start === batch.recordAt && this.#takeWhole(batch)) return undefined
       this.#isDone = this.#count > 0 && this.#bytes + batch.unpackedSize > maxBytes
       if (this.#isDone) return undefined
       this.#next++
@@ -208,6 +212,22 @@ export class QueuePull {
       batch = this.#batch = new BatchCursor(this.#frame, at)
     }
     return batch.seek(start) && batch.size === size && batch.queueOffset === this.#next ? batch : undefined
+  }
+
+  /**
+   * Adds a batch record to the result if it fits, or ends the pull before it so that the next one can take it. Returns
+   * false if it is too large for any pull of this size.
+   */
+  #takeWhole({ recordAt, recordEnd }: BatchCursor): boolean {
+    const { maxBytes, maxCount } = this.#request
+    const [messages, size] = [messagesInRecord(this.#frame, recordAt), recordEnd - recordAt]
+    if (messages > maxCount || size > maxBytes) return false
+    this.#isDone = this.#count + messages > maxCount || this.#bytes + size > maxBytes
+    if (this.#isDone) return true
+    this.#addRecord(recordAt, size)
+    this.#count += messages - 1
+    this.#next += messages
+    return true
   }
 
   /** Adds the current message of `batch` to the result. */

@@ -196,7 +196,11 @@ class LevelDatabase implements Database {
 
   async #withSnapshot(use: (snapshot: Snapshot) => Promise<void>): Promise<void> {
     const snapshot = this.#level.snapshot()
-    await use(snapshot).finally(() => snapshot.close())
+    try {
+      await use(snapshot)
+    } finally {
+      await snapshot.close()
+    }
   }
 
   async #scan(

@@ -1,4 +1,3 @@
-import { Checkpoint } from '../checkpoint/checkpoint.ts'
 import type { FileSystem } from '../fs/file-system.ts'
 import { saveQueueStarts } from './queue-starts.ts'
 import { readSnapshot, type QueueStart, type SnapshotHeader } from './snapshot-format.ts'
@@ -28,7 +27,8 @@ export async function installSnapshot(deps: {
   if (start === undefined) throw new RangeError('the snapshot has no header')
   await tables.replace(start.tablesIndex, rowsOf(fileSystem, path))
   await fileSystem.mkdir(directory)
-  await Checkpoint.discard(fileSystem, directory)
+  await fileSystem.unlink(`${directory}/checkpoint`)
+  await fileSystem.fsyncDirectory(directory)
   await fileSystem.removeDirectory(`${directory}/pages`)
   await fileSystem.removeDirectory(`${directory}/keys`)
   await saveQueueStarts(fileSystem, directory, start.logStart, queues)

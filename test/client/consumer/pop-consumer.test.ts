@@ -105,3 +105,25 @@ test('acknowledges with the new receipt after a pending extend()', async () => {
   await until('the acknowledgement', () => receipts.length > 0)
   expect(receipts).toEqual(['0 2000 60000 0 0 broker-a 0 0'])
 })
+
+test.each([
+  [{ concurrency: 20 }, [20]],
+  [{ concurrency: 2_501 }, [1_251, 1_250]],
+  [{ concurrency: 32_768 }, [8_192, 8_192, 8_192, 8_192]],
+  // One for each queue.
+  [{ concurrency: 32_768, ordered: true }, [16, 16, 16, 16]],
+])('with %o, sends concurrent pops for %o messages', async (options, expected) => {
+  const fake = opened(await FakeCluster.start())
+  fake.createTopic('T')
+  const sizes: number[] = []
+  fake.fault = ({ code, fields }) => {
+    if (code !== RequestCode.POP_MESSAGE) return undefined
+    if (fields.get('topic') === 'T') sizes.push(Number(fields.get('raftmqMaxMsgNums') ?? fields.get('maxMsgNums')))
+    return 'silence'
+  }
+  const consumer = opened(new PopConsumer({ namesrv: fake.namesrv, group: 'G', closeTimeoutMs: 100, ...options }))
+  await consumer.subscribe('T').run(() => undefined)
+  await until('the pops', () => sizes.length >= expected.length)
+  await consumer.close()
+  expect(sizes).toEqual(expected)
+})

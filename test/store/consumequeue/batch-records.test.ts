@@ -1,12 +1,15 @@
 /** The messages of batch records behave like ordinary records in every operation of the store. */
 import { expect, test } from 'vitest'
 import { checkReceived } from '../../../src/broker/replication/received-entries.ts'
+import { ReceivedMessage, receivedMessages } from '../../../src/client/core/received-message.ts'
 import { present } from '../../../src/lib/assert.ts'
 import { asBatchRecord, batchDraft } from '../../../src/message/batch-draft.ts'
+import { unpackedRecords } from '../../../src/message/batch-record.ts'
 import { encodeBatch } from '../../../src/message/batch.ts'
 import { frameCrc, frameOffset, frameRecordsStart } from '../../../src/message/entry-frame.ts'
 import { decodeRecord, decodeRecords, recordBodyStart, recordQueueOffset } from '../../../src/message/record.ts'
 import { SysFlag } from '../../../src/message/sys-flag.ts'
+import { tagsCode } from '../../../src/message/tags-code.ts'
 import { lostFrames } from '../../../src/store/commitlog/lost-frames.ts'
 import { LostMessages } from '../../../src/store/recovery/lost-messages.ts'
 import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
@@ -143,3 +146,65 @@ test('a follower rejects a malformed batch record, and a leader clears magic cod
     expect(() => checkReceived([changed], []), `byte ${at}`).toThrow('invalid entry')
   }
 })
+
+test('a reader of batch records gets the same messages as one that has them unpacked', async () => {
+  const harness = await StoreHarness.create(4)
+  fill(harness, 40)
+  harness.log.coldBelow = harness.log.endOffset / 2
+  const { random } = harness
+  const records = harness.modelQueue('a', 0).messages.map(({ record }) => record)
+  let batchRecords = 0
+  for (let round = 0; round < 300; round++) {
+    const queueOffset = random.integer(0, records.length - 1)
+    const limits = { maxCount: random.integer(1, round % 10 === 0 ? 1_000 : 30), maxBytes: random.integer(1, 80_000) }
+    const result = await harness.store.pull({ topic: 'a', queueId: 0, queueOffset, keepsBatches: true, ...limits })
+    const body = Buffer.concat(result.slices)
+    const expected = Buffer.concat(records.slice(queueOffset, result.nextQueueOffset))
+    expect(result).toMatchObject({ count: result.nextQueueOffset - queueOffset, bytes: body.length })
+    expect(result.count).toBeGreaterThan(0)
+    expect(result.count).toBeLessThanOrEqual(limits.maxCount)
+    expect(result.count === 1 || result.bytes <= limits.maxBytes).toBe(true)
+    expect(Buffer.concat([...unpackedRecords(body)]).equals(expected)).toBe(true)
+    if (round % 5 === 0) expect(asReceived(body)).toEqual(asReceived(expected))
+    if (body.length < expected.length) batchRecords++
+  }
+  expect(batchRecords).toBeGreaterThan(50)
+})
+
+test('batch records are unpacked for a reader with a filter', async () => {
+  const harness = await StoreHarness.create()
+  harness.sendBatches(['red', 'blue', 'red'].map((tag) => ({ topic: 'a', queueId: 0, tag })))
+  const request = { topic: 'a', queueId: 0, queueOffset: 0, maxCount: 9, maxBytes: 1e6, keepsBatches: true }
+  const offsets = async (filter: object): Promise<number[]> => {
+    const { slices } = await harness.store.pull({ ...request, ...filter })
+    return decodeRecords(Buffer.concat(slices)).map(({ queueOffset }) => queueOffset)
+  }
+  expect(await offsets({ tagsCodes: new Set([tagsCode('red')]) })).toEqual([0, 2])
+  expect(await offsets({ accept })).toEqual([1, 2])
+})
+
+test('the client rejects a corrupt batch record', () => {
+  const drafts = ['one', 'two'].map((body) => draft({ body: Buffer.from(body) }))
+  const frame = new MemoryLog().append([batchRecordDraft(drafts)], [0, 1])
+  const record = frame.subarray(frameRecordsStart(frame, 0))
+  const member = recordBodyStart(record, 0)
+  // A message's size and body length are checked even without the checksum.
+  for (const [at, checkCrc] of [
+    [member + 21, true],
+    [member + 3, false],
+    [member + 19, false],
+  ] as const) {
+    const changed = Buffer.from(record)
+    changed[at] = (changed[at] ?? 0) ^ 4
+    expect(() => receivedMessages(changed, { brokerName: 'b' }, checkCrc)).toThrow('corrupt message')
+  }
+})
+
+/** Every field and accessor of each message that the client decodes from a pull response. */
+function asReceived(body: Buffer): unknown[] {
+  const accessors = Object.entries(Object.getOwnPropertyDescriptors(ReceivedMessage.prototype))
+  return receivedMessages(body, { brokerName: 'b' }, true).map((message) => [
+    Object.entries(message),
+    accessors.map(([name, descriptor]): unknown => [name, descriptor.get?.call(message)]),
+  ])
+}

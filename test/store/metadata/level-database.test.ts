@@ -115,6 +115,12 @@ test('timer rows are verified when they are read; rows without a checksum are ac
   }
 })
 
+const dueKey = ({ dueMs, offset }: PendingTimer): string => timeKey(dueMs, offset)
+const resurrect = (dueMs: number) => async (level: Level) => {
+  const [row] = rowsAdded({ dueMs, offset: 1, keyHash: 1 })
+  if (row?.type === 'put') await level.put(row.key, row.value.toString())
+}
+
 describe('lazy verification of a large timer index', () => {
   const HOUR_MS = 3_600_000
   /** Four timers in each of five partitions. */
@@ -141,12 +147,6 @@ describe('lazy verification of a large timer index', () => {
     await tamper(level)
     await level.close()
     return { directory, open, failures }
-  }
-
-  const dueKey = ({ dueMs, offset }: PendingTimer): string => timeKey(dueMs, offset)
-  const resurrect = (dueMs: number) => async (level: Level) => {
-    const [row] = rowsAdded({ dueMs, offset: 1, keyHash: 1 })
-    if (row?.type === 'put') await level.put(row.key, row.value.toString())
   }
 
   test.each([

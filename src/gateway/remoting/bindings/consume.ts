@@ -59,6 +59,7 @@ const pull = (code: number): Binding =>
       commitOffset: (header.sysFlag & PullFlag.commitOffset) === 0 ? undefined : header.commitOffset,
       filter: filterOf(header),
       subscriptionVersion: header.subVersion,
+      acceptsBatches: header.raftmqBatches,
       // Java clients raise the version on every rebalance, and may not report it until the next heartbeat 30 s later.
       clientFiltersTags: language === LanguageCode.JAVA && isTagExpression(header.expressionType),
     }),

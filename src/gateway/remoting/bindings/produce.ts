@@ -38,6 +38,7 @@ function decodeSend(header: SendMessageRequestHeader, { body, sendId }: RequestF
     queueId: header.queueId,
     body,
     isBatch: header.batch,
+    mayPack: header.raftmqPack,
     properties: header.properties,
     bornMs: header.bornTimestamp,
     flag: header.flag,

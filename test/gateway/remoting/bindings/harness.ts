@@ -147,6 +147,7 @@ export function createHarness(
     exposeUserPasswords: false,
     authorizationWhitelist: [],
     brokerPermission: 6,
+    packBatchMessageBytesMax: 512,
     maxMessageSize: 4_194_304,
     proposalTimeoutMs: 2_500,
     enablePropertyFilter: true,
@@ -287,6 +288,7 @@ export function createHarness(
       clock,
       options,
     }),
+    supportsBatchRecords: () => true,
     deduplicator: new Deduplicator({
       table: tables.sends,
       halfMessages: tables.halfMessages,
