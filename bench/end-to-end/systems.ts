@@ -25,11 +25,9 @@ export interface System {
 }
 
 const generator = fileURLToPath(new URL('../load/own-end-to-end.js', import.meta.url))
-const raftmq: Contender = {
-  ...raftmqUnderOwnClient('sync'),
-  // Messages in flight would survive the default 16 MB young generation. The JVM clients have 512 MB heaps.
-  load: () => Promise.resolve({ command: process.execPath, args: ['--max-semi-space-size=64', generator] }),
-}
+/** Messages in flight would survive the default 16 MB young generation. The JVM clients have 512 MB heaps. */
+export const ownGenerator = { command: process.execPath, args: ['--max-semi-space-size=64', generator] }
+const raftmq: Contender = { ...raftmqUnderOwnClient('sync'), load: () => Promise.resolve(ownGenerator) }
 
 /** The variant whose peak rate is halved to give a rate that every system is offered. */
 export const REFERENCE = 'RaftMQ (fsync)'

@@ -115,7 +115,6 @@ async function withTimers(run: Run): Promise<void> {
   const { bench, cluster, samples, count } = run
   if (count > 0) await fill(run, () => ({ topic: TOPIC, body, delayMs: DAY_MS + Math.floor(Math.random() * DAY_MS) }))
   await measureRestarts(run)
-  // This includes the verification of the timer index, and ends before the send latency is measured.
   const startMs = clock.monotonicMs()
   await send(run, 1, () => ({ topic: BURST_TOPIC, body, delayMs: 1_000 }))
   await consumeAll(cluster, BURST_TOPIC, 1)

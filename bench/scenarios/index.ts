@@ -9,6 +9,7 @@ import { modes } from './modes.ts'
 import { namesrv } from './namesrv.ts'
 import { mqttSessions } from './mqtt-sessions.ts'
 import { overload } from './overload.ts'
+import { packing } from './packing.ts'
 import { send } from './send.ts'
 import { soak } from './soak.ts'
 import { restart, start } from './start.ts'
@@ -20,6 +21,7 @@ export const scenarios: readonly Scenario[] = [
   consume,
   modes,
   idempotence,
+  packing,
   curve,
   sizes,
   topics,
