@@ -20,6 +20,8 @@ export interface AssignedQueuesDeps {
   readonly locks: QueueLocks | undefined
   /** Creates a feed at the queue's start offset, or returns undefined if the topic is no longer subscribed. */
   newFeed(queue: MessageQueue): Promise<QueueFeed | undefined>
+  /** Called in the same step in which `feedOf` begins to return the feed, before its first pull. */
+  onStart(feed: QueueFeed): void
   /** Schedules another rebalance because a queue could not be started. */
   rebalanceLater(): void
 }
@@ -149,6 +151,7 @@ export class AssignedQueues {
     }
     this.#failures.delete(queueKey(queue))
     this.#feeds.set(queueKey(queue), feed)
+    this.#deps.onStart(feed)
     void feed.run()
     return true
   }

@@ -80,6 +80,7 @@ export class Membership {
         options.commitsAutomatically ? this.#commits.commitRevoked(feed, core.closing) : undefined,
       locks: this.#locks,
       newFeed: (queue) => this.#newFeed(queue),
+      onStart: (feed) => this.#applyPendingSeek(feed),
       rebalanceLater: () => this.#rebalancer.later(),
     })
     this.#versions = new MembershipVersions(clock, options.heartbeatIntervalMs)
@@ -296,10 +297,7 @@ export class Membership {
   async #newFeed(queue: MessageQueue): Promise<QueueFeed | undefined> {
     const { core, options, offsets, hooks } = this.#deps
     const stored = await offsets.read(queue, core.closing)
-    const key = queueKey(queue)
-    const initial = this.#seeks.get(key)?.queueOffset ?? stored ?? (await this.#initialOffset(queue))
-    const startOffset = this.#seeks.get(key)?.queueOffset ?? initial
-    this.#seeks.delete(key)
+    const startOffset = this.#seeks.get(queueKey(queue))?.queueOffset ?? stored ?? (await this.#initialOffset(queue))
     const subscription = this.#subscriptions.get(queue.topic)
     if (subscription === undefined) return undefined
     const feed = new QueueFeed({
@@ -313,6 +311,14 @@ export class Membership {
     })
     this.#commits.track(feed, stored)
     return feed
+  }
+
+  /** A seek stays pending until its feed starts, because another can arrive between the feed's creation and then. */
+  #applyPendingSeek(feed: QueueFeed): void {
+    const key = queueKey(feed.queue)
+    const seek = this.#seeks.get(key)
+    this.#seeks.delete(key)
+    if (seek !== undefined) feed.reset(seek.queueOffset)
   }
 
   /**

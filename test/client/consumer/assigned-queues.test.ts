@@ -49,6 +49,7 @@ test('restarts a queue that is reassigned while its lock is being released', asy
   const position = deferred<undefined>()
   let started = 0
   const held = new AssignedQueues({
+    onStart: () => undefined,
     group: 'G',
     runtime: { clock, log: silentLog, closing },
     commitRevoked: () => Promise.resolve(),
@@ -78,6 +79,7 @@ test('warns once when a queue persistently fails to start', async () => {
   const log = { ...silentLog, warn: (_: object, message: string): unknown => warnings.push(message) }
   let failed = 0
   const held = new AssignedQueues({
+    onStart: () => undefined,
     group: 'G',
     runtime: { clock, log, closing },
     commitRevoked: () => Promise.resolve(),
@@ -128,6 +130,7 @@ test('revoking an ordered queue leaves no abort listener', async () => {
     onRegained: () => undefined,
   })
   const held = new AssignedQueues({
+    onStart: () => undefined,
     group: 'G',
     runtime: { clock, log: silentLog, closing: signal },
     commitRevoked: () => Promise.resolve(handedOver.resolve()),

@@ -1,4 +1,6 @@
-import { describe, expect, test } from 'vitest'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { Membership } from '../../../src/client/consumer/membership.ts'
+import { OffsetCommits } from '../../../src/client/consumer/offset-commits.ts'
 import { PullConsumer } from '../../../src/client/consumer/pull-consumer.ts'
 import type { PullConsumerOptions } from '../../../src/client/consumer/pull-options.ts'
 import type { MessageQueue } from '../../../src/client/core/message-queue.ts'
@@ -173,6 +175,21 @@ describe('seek and pause', () => {
     const consumer = pullConsumer(fake).assign([queue])
     await consumer.seek(queue, 4)
     expect(bodies(await consumer.poll())).toEqual(['4'])
+  })
+
+  test('a seek between the creation and the start of a feed is applied', async () => {
+    const consumer = pullConsumer(await clusterWith(5)).assign([queue])
+    const join = vi.spyOn(Membership.prototype, 'join')
+    // The responses that complete the seek and the feed can arrive in the same turn.
+    const track = vi.spyOn(OffsetCommits.prototype, 'track').mockImplementationOnce(() => {
+      const [membership] = join.mock.contexts
+      if (membership instanceof Membership) membership.seek(queue, 4)
+    })
+    onTestFinished(() => {
+      join.mockRestore()
+      track.mockRestore()
+    })
+    expect(bodies(await consumer.poll({ timeoutMs: 20_000 }))).toEqual(['4'])
   })
 
   test('rejects an out-of-range offset and an invalid date', async () => {
