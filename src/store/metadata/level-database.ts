@@ -74,6 +74,8 @@ class LevelDatabase implements Database {
   #writing: Promise<unknown> = Promise.resolve()
   /** In key order. */
   #unverified: UnverifiedRange[] = []
+  /** Set once a read has found corruption. */
+  #reported: Promise<void> | undefined
 
   constructor(level: Level<string, Buffer>, lazy: LazyVerification | undefined) {
     this.#level = level
@@ -89,18 +91,23 @@ class LevelDatabase implements Database {
 
   rows(gte: string, lt: string): AsyncIterable<Row> {
     const rows = this.#level.iterator({ gte, lt })
-    return this.#unverified.length === 0 ? rows : this.#verifiedRows(rows, { gte, lt })
+    return this.#lazy === undefined ? rows : this.#verifiedRows(rows, { gte, lt })
   }
 
   /** Verifies the keys up to each row before yielding it, because rows that precede it could be missing. */
   async *#verifiedRows(rows: AsyncIterable<Row>, { gte, lt }: KeyRange): AsyncGenerator<Row> {
     let next = this.#firstUnverified({ gte, lt })
-    for await (const row of rows) {
-      if (next !== undefined && row[0] >= next.gte) {
-        await this.#verifyRanges({ gte, lt: `${row[0]}\0` })
-        next = this.#firstUnverified({ gte, lt })
+    try {
+      for await (const row of rows) {
+        if (next !== undefined && row[0] >= next.gte) {
+          await this.#verifyRanges({ gte, lt: `${row[0]}\0` })
+          next = this.#firstUnverified({ gte, lt })
+        }
+        yield row
       }
-      yield row
+    } catch (error) {
+      // The iterator reads ahead, so it can reach a corrupt block before the verification of its range does.
+      throw await this.#onReadError(error)
     }
     await this.#verifyRanges({ gte, lt })
   }
@@ -183,15 +190,19 @@ class LevelDatabase implements Database {
       if (difference !== 0) throw corruption(`the rows from ${gte} to ${lt} do not match their checksum`)
       this.#unverified.splice(this.#unverified.indexOf(range), 1)
     } catch (error) {
-      if (errorCode(error) === 'LEVEL_CORRUPTION') {
-        await this.#markSuspect()
-        this.#lazy?.onFailed(error)
-      } else {
-        // For example, no file descriptor was available. The next read retries.
-        range.verifying = undefined
-      }
-      throw error
+      // The next read retries after other errors, for example if no file descriptor was available.
+      if (errorCode(error) !== 'LEVEL_CORRUPTION') range.verifying = undefined
+      throw await this.#onReadError(error)
     }
+  }
+
+  /** Reports corruption once, and makes the next open verify every row. Returns the error to throw. */
+  async #onReadError(cause: unknown): Promise<unknown> {
+    const error = readError(cause)
+    if (errorCode(error) === 'LEVEL_CORRUPTION') {
+      await (this.#reported ??= this.#markSuspect().then(() => this.#lazy?.onFailed(error)))
+    }
+    return error
   }
 
   async #withSnapshot(use: (snapshot: Snapshot) => Promise<void>): Promise<void> {
@@ -221,9 +232,7 @@ class LevelDatabase implements Database {
         }
       }
     } catch (error) {
-      // A corrupt block address makes LevelDB read past the end of the file; a bad sector is lost just the same.
-      const message = errorMessage(error)
-      throw /: (?:Invalid argument|Input\/output error)$/.test(message) ? corruption(message) : error
+      throw readError(error)
     } finally {
       await iterator.close()
     }
@@ -315,6 +324,12 @@ class LevelDatabase implements Database {
     addTo(sums, CHECKSUM_KEY, checksum)
     if (this.#lazy !== undefined) addTo(sums, PARTITION_PREFIX + this.#lazy.partitionOf(key), checksum)
   }
+}
+
+/** A corrupt block address makes LevelDB read past the end of the file; a bad sector is lost just the same. */
+function readError(error: unknown): unknown {
+  const message = errorMessage(error)
+  return /: (?:Invalid argument|Input\/output error)$/.test(message) ? corruption(message) : error
 }
 
 /** The value of a checksum row. An empty partition has no row. */

@@ -193,6 +193,40 @@ describe('lazy verification of a large timer index', () => {
     await expect(open()).rejects.toMatchObject({ cause: { code: 'LEVEL_CORRUPTION' } })
   })
 
+  test('a read that LevelDB itself fails makes the next open detect the corruption', { timeout: 120_000 }, async () => {
+    const { directory, open, failures } = await create()
+    const many = Array.from({ length: 600 }, (_, at) => ({ dueMs: (6 + at) * 60_000, offset: 1 + at, keyHash: at }))
+    const index = await open()
+    for (const timer of many) index.add(timer)
+    await index.capture(8)()
+    await index.close()
+    // Reopening turns LevelDB's log into a table file.
+    await (await open()).close()
+    const original = temporaryDirectory()
+    cpSync(directory, original, { recursive: true })
+    const tables = readdirSync(original).filter((name) => name.endsWith('.ldb'))
+    const newest = present(tables.sort().at(-1), 'a table file')
+    const outcomes = new Set<string>()
+    // The rows in due order are at the end of the file.
+    for (const percent of [75, 80, 85, 90]) {
+      rmSync(directory, { recursive: true })
+      cpSync(original, directory, { recursive: true })
+      const bytes = readFileSync(join(directory, newest))
+      const position = Math.floor((bytes.length * percent) / 100)
+      writeFileSync(join(directory, newest), bytes.fill(0xff, position, position + 64))
+      failures.length = 0
+      const corrupt = await open()
+      await expect(corrupt.due(1e12, 1_000)).rejects.toMatchObject({ code: 'STORE_UNREADABLE' })
+      await corrupt.close()
+      const reopened = await open().then(
+        (again) => again.close().then(() => 'opened'),
+        () => 'rejected',
+      )
+      outcomes.add(`${failures.join()} ${reopened}`)
+    }
+    expect([...outcomes]).toEqual(['LEVEL_CORRUPTION rejected'])
+  })
+
   test('accepts changes to ranges that are not verified yet', async () => {
     const { open, failures } = await create()
     let expected = timers
