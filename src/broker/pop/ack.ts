@@ -18,7 +18,7 @@ import type { PopProposer } from './checkpoint-proposer.ts'
 import { type PopCheckpoints, checkpointKey, popChanges, type PopChange } from './checkpoints.ts'
 import { orderChanges } from './ordered-pops.ts'
 import type { PopHold } from './pop-hold.ts'
-import type { PopQueue } from './pop-queue.ts'
+import { type PopQueue, queueKey } from './pop-queue.ts'
 
 export interface AckDeps {
   readonly topics: Topics
@@ -47,6 +47,8 @@ export function checkInvisibleTime(invisibleMs: number, minMs: number): void {
 
 export function ackHandlers(deps: AckDeps): Pick<Handlers, 'ack' | 'ackBatch' | 'changeInvisibility'> {
   const { topics, checkpoints, proposer, leadership, store, clock } = deps
+  /** The number of messages in unfinished acknowledgements, by queue key. */
+  const acknowledging = new Map<string, number>()
 
   return {
     ack: (request) => acknowledge(checkedQueue(request), request.receipt, [request.queueOffset]),
@@ -115,14 +117,30 @@ export function ackHandlers(deps: AckDeps): Pick<Handlers, 'ack' | 'ackBatch' | 
     if (inFlight().length < offsets.length) await leadership.readBarrier()
     const left = inFlight()
     if (left.length === 0) return
-    const wasFull = isFull(queue)
-    await change(key, left, popChanges.ack(key, left))
-    // Waiting pops were blocked by the in-flight limit, so no new message would wake them.
-    if (wasFull && !isFull(queue)) deps.popHold.wake(queue.topic, queue.group)
+    countAcknowledging(queue, left.length)
+    try {
+      await change(key, left, popChanges.ack(key, left))
+      // Waiting pops were blocked by the in-flight limit, so no new message would wake them.
+      if (hasLeftLimit(queue)) deps.popHold.wake(queue.topic, queue.group)
+    } finally {
+      countAcknowledging(queue, -left.length)
+    }
   }
 
-  function isFull(queue: PopQueue): boolean {
-    return checkpoints.inFlight(queue) >= deps.options.popInflightMessageThreshold
+  function countAcknowledging(queue: PopQueue, messages: number): void {
+    const key = queueKey(queue)
+    const count = (acknowledging.get(key) ?? 0) + messages
+    if (count === 0) acknowledging.delete(key)
+    else acknowledging.set(key, count)
+  }
+
+  /**
+   * Whether the unfinished acknowledgements may have taken the queue below its in-flight limit. The count at the time of
+   * a proposal cannot tell, because a pop that precedes it in the log can still fill the queue.
+   */
+  function hasLeftLimit(queue: PopQueue): boolean {
+    const room = deps.options.popInflightMessageThreshold - checkpoints.inFlight(queue)
+    return room > 0 && room <= (acknowledging.get(queueKey(queue)) ?? 0)
   }
 
   function change(key: string, offsets: readonly number[], popChange: PopChange): Promise<unknown> {
