@@ -46,7 +46,7 @@ export const packing: Scenario = {
         }
       } finally {
         generator.kill()
-        await admin.close()
+        admin.close()
       }
       return { metrics: samples.metrics, notes: [] }
     }),
