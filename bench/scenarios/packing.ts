@@ -7,7 +7,7 @@ import { Generator } from '../end-to-end/generator.ts'
 import { ownGenerator } from '../end-to-end/systems.ts'
 import { withGroup } from '../group.ts'
 import { IN_FLIGHT } from '../load/loads.ts'
-import { type Bench, Samples, type Scenario } from '../scenario.ts'
+import { Samples, type Scenario } from '../scenario.ts'
 
 const BODY_BYTES = 128
 const BATCH_MESSAGES = 256
@@ -21,29 +21,33 @@ export const packing: Scenario = {
       const samples = new Samples()
       const admin = new Admin({ namesrv })
       const generator = new Generator(bench.children, ownGenerator, namesrv)
-      const loads: Readonly<Record<string, (topic: string) => Promise<number>>> = {
-        'End to end, push consumer': (topic) => endToEnd(bench, generator, topic, 'pull'),
-        'End to end, POP consumer': (topic) => endToEnd(bench, generator, topic, 'pop'),
-        'Reading a backlog with a tag filter': async (topic) => {
+      /** Machine speed drifts within seconds, so the pairs are short. The first one is the warm-up. */
+      const compare = async (name: string, pairs: number, measure: () => Promise<number>): Promise<void> => {
+        for (let pair = 0; pair <= pairs; pair++) {
+          const rates = { separate: 0, packed: 0 }
+          for (const isPacked of [pair % 2 === 0, pair % 2 !== 0]) {
+            await admin.updateConfig('broker-a', { packBatchMessageBytesMax: isPacked ? '512' : '0' })
+            rates[isPacked ? 'packed' : 'separate'] = await measure()
+          }
+          if (pair === 0) continue
+          for (const [variant, rate] of Object.entries(rates)) samples.add(`${name}: ${variant}`, '/s', rate)
+          samples.add(`${name}: ratio`, '×', rates.packed / rates.separate)
+        }
+      }
+      try {
+        for (const mode of ['pull', 'pop']) {
+          await generator.run('open', `Packing_${mode}`, mode)
+          await generator.run('start', BODY_BYTES, 0, IN_FLIGHT)
+          await eventually(async () => (await generator.run('report')).delivered > 0, WAIT)
+          await compare(`End to end, ${mode}`, bench.isQuick ? 1 : 5 * bench.rounds, () => deliveredRate(generator))
+          await generator.run('stop')
+        }
+        let topics = 0
+        await compare('Reading a backlog with a tag filter', 2 * bench.rounds, async () => {
+          const topic = `Backlog_${topics++}`
           await admin.createTopic({ topic, queues: 4 })
           return readBacklog(namesrv, topic, bench.isQuick ? 20 : 2_000)
-        },
-      }
-      let topics = 0
-      try {
-        for (const [name, load] of Object.entries(loads)) {
-          // Round 0 is the warm-up.
-          for (let round = 0; round <= bench.rounds; round++) {
-            const rates = { separate: 0, packed: 0 }
-            for (const isPacked of [round % 2 === 0, round % 2 !== 0]) {
-              await admin.updateConfig('broker-a', { packBatchMessageBytesMax: isPacked ? '512' : '0' })
-              rates[isPacked ? 'packed' : 'separate'] = await load(`Packing_${topics++}`)
-            }
-            if (round === 0) continue
-            for (const [variant, rate] of Object.entries(rates)) samples.add(`${name}: ${variant}`, '/s', rate)
-            samples.add(`${name}: ratio`, '×', rates.packed / rates.separate)
-          }
-        }
+        })
       } finally {
         generator.kill()
         admin.close()
@@ -52,16 +56,12 @@ export const packing: Scenario = {
     }),
 }
 
-/** Messages delivered per second beside a saturating producer. */
-async function endToEnd(bench: Bench, generator: Generator, topic: string, mode: string): Promise<number> {
-  await generator.run('open', topic, mode)
-  await generator.run('start', BODY_BYTES, 0, IN_FLIGHT)
-  await eventually(async () => (await generator.run('report')).delivered > 0, WAIT)
-  await sleep(bench.settings.seconds * 200)
+/** Messages delivered per second, once those that were sent under the previous setting have passed. */
+async function deliveredRate(generator: Generator): Promise<number> {
+  await sleep(300)
   await generator.run('report')
-  await sleep(bench.settings.seconds * 1_000)
-  const { delivered, seconds } = await generator.run('stop')
-  await eventually(async () => (await generator.run('report')).backlog <= 0, WAIT)
+  await sleep(1_700)
+  const { delivered, seconds } = await generator.run('report')
   return delivered / seconds
 }
 

@@ -232,7 +232,7 @@ export class CheckpointWriter {
     const { checkpointBytes, checkpointPeriodMs, dirtyBytes } = this.options
     const isDue = byTime
       ? this.#isDirty && this.#deps.clock.monotonicMs() - this.#savedAtMs >= checkpointPeriodMs
-      : this.#position.endOffset - this.#saved.endOffset >= checkpointBytes || this.#waitingBytes >= dirtyBytes
+      : this.#position.endOffset - this.#saved.endOffset >= checkpointBytes || this.#waitingBytes >= dirtyBytes / 4
     // A failure has already been logged or passed to `fatal`.
     if (isDue) this.checkpoint().catch(() => undefined)
   }

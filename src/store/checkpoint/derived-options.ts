@@ -11,7 +11,10 @@ export interface DerivedOptions {
   readonly checkpointBytes: number
   /** Checkpoint at this interval if anything was applied. */
   readonly checkpointPeriodMs: number
-  /** Checkpoint when this many bytes of units and keys exist only in memory. */
+  /**
+   * Memory for units and keys that await a checkpoint. One starts at a quarter of this, because sends wait behind its
+   * writes; applying entries pauses at four times this.
+   */
   readonly dirtyBytes: number
   /** Memory budget for the newest units. Above it, a checkpoint writes all units to pages. */
   readonly tailBytes: number
