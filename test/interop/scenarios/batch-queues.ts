@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { PushConsumer } from '../../../src/client/index.ts'
+import { Producer, PushConsumer } from '../../../src/client/index.ts'
 import type { Received, Sent } from '../support/driver.ts'
 import { type Scenario, until } from '../support/scenario.ts'
 import { createTopic } from '../support/topics.ts'
@@ -71,6 +71,38 @@ export const batchQueues: readonly Scenario[] = [
         received('odd'),
         expected.filter((line) => line.endsWith('odd')),
       )
+    },
+  },
+  {
+    name: 'stock clients consume, filter and look up single messages of a batch from the Node.js producer',
+    async run(context) {
+      const topic = context.name('packed')
+      await createTopic(context, topic)
+      const producer = new Producer({ namesrv: context.target.namesrv, sendTimeoutMs: 60_000 })
+      await producer.start()
+      const batch = Array.from({ length: COUNT }, (_, n) => ({
+        topic,
+        body: `b-${n}`,
+        tag: n % 2 === 0 ? 'even' : 'odd',
+        keys: [`k-${n}`],
+      }))
+      const sent = await producer.sendBatch(batch).finally(() => producer.close())
+      const expected = sent.map(({ queueOffset, messageId }, n) => `${queueOffset} b-${n} ${messageId}`)
+      const lineOf = ({ queueOffset, body, msgId }: Received): string => `${queueOffset} ${body} ${msgId}`
+      const driver = await context.driver({ release: 'client-5.5' })
+      for (const [id, tags, lines] of [
+        ['all', '*', expected],
+        ['odd', 'odd', expected.filter((_, n) => n % 2 === 1)],
+      ] as const) {
+        await driver.call('push', { id, group: context.name(`${id}-packed`), topic, tags })
+        const received = (): string[] => distinct(driver.received(id).map(lineOf))
+        await until(`${id} messages`, () => received().length >= lines.length, received)
+        assert.deepEqual(received(), lines)
+      }
+      await driver.call('producer', { id: 'p', group: context.name('p-packed'), timeoutMs: 30_000 })
+      const byId = await driver.call<Received>('view', { id: 'p', topic, msgId: sent[4]?.offsetMessageId ?? '' })
+      const byKey = await driver.call<Received[]>('query', { id: 'p', topic, key: 'k-3' })
+      assert.deepEqual([byId, ...byKey].map(lineOf), [expected[4], expected[3]])
     },
   },
 ]
