@@ -6,6 +6,7 @@ import { createTopic } from '../support/topics.ts'
 
 const COUNT = 6
 const distinct = (lines: readonly string[]): string[] => [...new Set(lines)].sort()
+const lineOf = ({ queueOffset, body, msgId }: Received): string => `${queueOffset} ${body} ${msgId}`
 
 export const batchQueues: readonly Scenario[] = [
   {
@@ -86,9 +87,11 @@ export const batchQueues: readonly Scenario[] = [
         tag: n % 2 === 0 ? 'even' : 'odd',
         keys: [`k-${n}`],
       }))
-      const sent = await producer.sendBatch(batch).finally(() => producer.close())
+      const sending = producer.sendBatch(batch)
+      await Promise.allSettled([sending])
+      await producer.close()
+      const sent = await sending
       const expected = sent.map(({ queueOffset, messageId }, n) => `${queueOffset} b-${n} ${messageId}`)
-      const lineOf = ({ queueOffset, body, msgId }: Received): string => `${queueOffset} ${body} ${msgId}`
       const driver = await context.driver({ release: 'client-5.5' })
       for (const [id, tags, lines] of [
         ['all', '*', expected],
