@@ -87,7 +87,7 @@ interface Pull {
   readonly done: Callback<PullResult>
   readonly topic: TopicConfig
   readonly group: SubscriptionGroup
-  /** Undefined: any tag. */
+  /** Hash codes of the subscribed tags, or undefined if every tag matches. */
   readonly tagsCodes: ReadonlySet<number> | undefined
   /** A filter that needs the record: SQL92, or the owner of a retry. */
   readonly accept: ((record: Buffer) => boolean) | undefined
