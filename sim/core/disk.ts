@@ -44,6 +44,8 @@ export class Disk {
   /** On-disk marker that the node has acknowledged unsynced entries. */
   isUnsynced = false
   #pendingHard: HardState | undefined
+  /** For the checker: the node committed entries that the group later lost in a way that its flush mode permits. */
+  hasLostEntries = false
   failNextSync = false
   /** Overrides the duration of the next log sync. */
   nextSyncMs: number | undefined

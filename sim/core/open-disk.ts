@@ -26,6 +26,8 @@ export interface DiskDeps {
   readonly rejected: (error: Error) => void
   /** Reports every entry that this process writes to the checkers. */
   readonly onWrite: (index: Index, entry: Entry, prevTerm: number) => void
+  /** Called when the leader's log conflicts with the entries that this process committed after `index`. */
+  readonly diverged: (index: Index) => void
 }
 
 const FRAME_BYTES = 32
@@ -141,6 +143,10 @@ export class OpenDisk implements LogStore<number>, StableStore {
     const error = raftErrors.create('RAFT_BAD_ENTRIES', reason)
     this.#deps.rejected(error)
     return error
+  }
+
+  conflictsWithCommitted(index: Index): void {
+    this.#deps.diverged(index)
   }
 
   truncateAfter(index: Index): boolean {
@@ -270,14 +276,17 @@ export class OpenDisk implements LogStore<number>, StableStore {
         throw new Error(`the snapshot at index ${meta.start.index} does not match the committed state`)
       }
       await this.#sync('sync', () => {
-        if (this.entryAt(meta.start.index)?.term === meta.start.term)
-          this.#truncatePrefix(this.#image, meta.start.index)
+        const { index, term } = meta.start
+        // Compaction may have reached or passed the snapshot since the transfer began.
+        if (index <= this.startIndex || this.entryAt(index)?.term === term) this.#truncatePrefix(this.#image, index)
         else Object.assign(this.#image, { start: meta.start, base: meta.membership, entries: [] })
         this.#disk.replace(this.#image)
         this.#synced = this.#changes
         this.#written = this.#changes
         this.#pendingTruncations = []
       })
+      if (meta.start.index < this.startIndex)
+        throw raftErrors.create('RAFT_BAD_ENTRIES', 'the snapshot is older than the log start')
       return this.state()
     } finally {
       this.#isInstallingSnapshot = false

@@ -129,6 +129,7 @@ export class Simulation {
         memberships: this.#memberships,
         rejected: (error) => this.fail(new Violation('payload', error.message)),
         onWrite: (index, entry, prevTerm) => this.matching.recordWrite(index, entry, prevTerm),
+        diverged: (index) => this.#onDiverged(machine, index),
       },
       () => machine.faults,
     )
@@ -309,6 +310,18 @@ export class Simulation {
     this.counts.add('committed entries lost in power loss')
     this.committed.discardAfter(first - 1)
     this.highestCommit = Math.min(this.highestCommit, first - 1)
+    for (const { disk, process: running } of this.machines.values())
+      if (Math.max(disk.startIndex, running?.committed ?? 0) >= first) disk.hasLostEntries = true
+  }
+
+  /** Mirrors the broker: a node that committed entries which the group then lost stops, and restarts with no data. */
+  #onDiverged(machine: Machine, index: Index): never {
+    if (!machine.disk.hasLostEntries)
+      throw new Violation('committed', `the leader conflicts with entries that ${machine.id} committed after ${index}`)
+    this.counts.add('resync of a diverged node')
+    this.wipe(machine.id)
+    this.scheduler.after(0, () => this.boot(machine.id))
+    throw new Error(`injected: the log diverged after ${index}`)
   }
 
   /** Periodically checks replica status, which exposes state changes that emit no event. */

@@ -40,7 +40,8 @@ export async function saveUncommitted(deps: SaveUncommittedDeps, appliedIndex: n
  */
 export async function saveDiverged(deps: SaveDivergedDeps, index: number): Promise<void> {
   const { log, early, lost } = deps
-  const end = log.state().runs.at(-1)
+  const { start, runs } = log.state()
+  const end = runs.at(-1)
   if (end === undefined) return
   const { last, term } = end
   let frames: Buffer[] = []
@@ -49,7 +50,7 @@ export async function saveDiverged(deps: SaveDivergedDeps, index: number): Promi
     if (first !== undefined) await lost.archiveCommitted(frameOffset(first, 0), frames, term)
     frames = []
   }
-  for await (const read of framesBetween(deps, index + 1, last)) {
+  for await (const read of framesBetween(deps, Math.max(index, start.index) + 1, last)) {
     frames.push(...read)
     if (frames.reduce((sum, frame) => sum + frame.length, 0) >= FILE_BYTES) await saveBatch()
   }

@@ -120,6 +120,8 @@ export class ScriptedGroup {
       this.#crash(id)
       this.#node(id).disk.losePower(Number(count))
     },
+    // declare-loss INDEX: the checker accepts that the committed entries after INDEX are lost
+    'declare-loss': ([index = '0']) => this.#committed.discardAfter(Number(index)),
     // accept-untrusted NODES: forced recovery among these nodes
     'accept-untrusted': (ids) => ids.forEach((id) => this.#process(id).replica.acceptUntrustedVotes(ids)),
     // tick NODE MS
@@ -216,6 +218,7 @@ export class ScriptedGroup {
     full: ([id = '', state = 'on']) => this.#process(id).replica.setHealth({ diskFull: state === 'on' }),
     // stuck NODE INDEX: this committed, unapplied entry is corrupt and no peer can repair it
     stuck: ([id = '', index = '0']) => this.#process(id).replica.setHealth({ stuckAt: Number(index) }),
+    repaired: ([id = '']) => this.#process(id).replica.setHealth({ stuckAt: undefined }),
     // report-loss NODE: this leader has committed the loss report of its unclean election
     'report-loss': ([id = '']) => this.#process(id).replica.lossReported(),
     lost: ([id = '', peer = '']) => this.#process(id).replica.peerLost(peer),
@@ -266,6 +269,7 @@ export class ScriptedGroup {
         memberships: this.#memberships,
         rejected: (error) => this.#record(`VIOLATION ${error.message}`),
         onWrite: (index, entry, prevTerm) => this.#matching.recordWrite(index, entry, prevTerm),
+        diverged: (index) => this.#record(`${id} has committed entries after ${index} that the leader lacks`),
       },
       () => (node.slowReads ? slowReads : healthyDisk),
     )

@@ -117,11 +117,12 @@ export class Follower {
     const node = this.#node
     const { log } = node
     node.requireFsync(message.durable)
-    // Compacted entries are committed and match every leader's log, so acknowledge up to the log start.
-    if (message.prevIndex < log.start.index) return this.#ack(message, log.start.index)
+    const last = message.runs.at(-1)?.last ?? message.prevIndex
+    // Compacted entries are committed, so they are acknowledged without being appended. Those after `last` are not: a
+    // leader from an unclean election may have other entries there, which the driver detects when they are sent.
+    if (message.prevIndex < log.start.index) return this.#ack(message, Math.min(last, log.start.index))
     if (log.termAt(message.prevIndex) !== message.prevTerm) return this.#reject(message)
 
-    const last = message.runs.at(-1)?.last ?? message.prevIndex
     const divergence = message.runs.length === 0 ? last + 1 : log.findConflict(message.runs)
     let match = Math.min(divergence - 1, last)
     if (divergence <= last) {

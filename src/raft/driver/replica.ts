@@ -152,6 +152,7 @@ export class Replica<Draft> {
     if (message.type === 'append' && this.#snapshotReceiver.isActive)
       return this.#snapshotReceiver.abortIfSuperseded(message)
     this.#guard(() => {
+      if (!this.#mayAssumeMatch(message)) return
       if (message.type === 'append' && !this.#mayOverwrite(message, envelope.payload)) return
       this.#core.advanceClock(this.#deps.clock.monotonicMs())
       this.#core.durableTo(this.#deps.store.durableIndex())
@@ -321,6 +322,24 @@ export class Replica<Draft> {
   }
 
   /**
+   * The core acknowledges compacted entries, and a snapshot of committed entries, without comparing them. Returns false
+   * if that would be wrong, because an unclean election has replaced entries that this node committed.
+   */
+  #mayAssumeMatch(message: Message): boolean {
+    const { log, commit, term } = this.#core.node
+    let id: EntryId | undefined
+    if (message.type === 'resetChunk') id = message.meta.start
+    else if (message.type === 'append' && message.prevIndex <= log.start.index)
+      id = lastEntryUpTo(message, log.start.index)
+    if (id === undefined || id.index === 0 || id.index > commit || message.term < term || !log.conflictsWith(id))
+      return true
+    if (this.#core.node.isRemoved(message.from)) return false
+    this.#deps.store.conflictsWithCommitted?.(id.index - 1)
+    this.#drop(message, `conflicts with committed entry ${id.index}`)
+    return false
+  }
+
+  /**
    * Returns false if a conflicting append must be dropped. Truncation is irreversible, so the entries are verified
    * first.
    */
@@ -397,6 +416,12 @@ export class Replica<Draft> {
     void this.stop()
     this.#deps.events.fatal(error)
   }
+}
+
+/** The last entry of the leader's log, at or before `index`, that `append` describes. Requires `prevIndex <= index`. */
+function lastEntryUpTo({ prevIndex, prevTerm, runs }: Append, index: Index): EntryId {
+  const run = runs.findLast(({ first }) => first <= index)
+  return run === undefined ? { index: prevIndex, term: prevTerm } : { index: Math.min(run.last, index), term: run.term }
 }
 
 const stoppedError = (): Error => raftErrors.create('RAFT_STOPPED', 'the replica is stopped')

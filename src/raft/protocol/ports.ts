@@ -53,7 +53,8 @@ export interface LogStore<Draft> {
   ): string | undefined
   /**
    * Called when the leader's log conflicts with entries committed locally after `index`, which can follow an unclean
-   * election. The store may throw to stop the node; otherwise the append is dropped.
+   * election. `index` precedes the log start if the conflicting entries are compacted. The store may throw to stop the
+   * node; otherwise the leader's message is dropped.
    */
   conflictsWithCommitted?(index: Index): void
   /**
@@ -86,10 +87,12 @@ export interface LogStore<Draft> {
   /** Opens a snapshot for a follower that needs compacted entries. */
   openSnapshot(): Promise<SnapshotSource>
   /**
-   * Follower: installs a snapshot atomically and resolves with the new log state once it is durable.
+   * Follower: installs a snapshot atomically and resolves with the new log state once it is durable. If `meta.start` is
+   * an entry of the log or its start, the later entries must be kept, because they may be acknowledged (Raft §7).
    *
    * These rejections leave the old state unchanged: `RAFT_SNAPSHOT_ABORTED` (thrown by `chunks`), `RAFT_BAD_ENTRIES`
-   * (invalid snapshot) and `RAFT_LOG_FULL` (disk full). Any other rejection stops the node.
+   * (an invalid snapshot, or one that compaction overtook during the transfer) and `RAFT_LOG_FULL` (disk full). Any
+   * other rejection stops the node.
    */
   installSnapshot(meta: SnapshotMeta, chunks: AsyncIterable<Uint8Array>): Promise<LogState>
 }

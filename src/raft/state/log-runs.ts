@@ -52,6 +52,15 @@ export class LogRuns {
     return this.termAt(id.index) === id.term
   }
 
+  /**
+   * Whether a log that contains `id` must differ from this one at or before that index. Terms never decrease along a
+   * log, so a compacted entry cannot have a higher term than the log start.
+   */
+  conflictsWith(id: EntryId): boolean {
+    if (id.index < this.#start.index) return id.term > this.#start.term
+    return id.index <= this.lastIndex && !this.has(id)
+  }
+
   /** Whether a log ending in `last` is at least as up to date as this log up to `end` (Raft §5.4.1). */
   isUpToDate(last: EntryId, end: Index = this.lastIndex): boolean {
     const term = this.termAt(end) ?? this.lastTerm

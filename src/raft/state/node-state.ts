@@ -292,6 +292,8 @@ export class NodeState {
   /** Replaces the log with `state` after a snapshot was installed. */
   replaceLog(state: LogState): void {
     this.log = new LogRuns(state.start, state.runs)
+    const { lastIndex } = this.log
+    assert(lastIndex >= this.#commit, 'the snapshot cut the log to %, below commit index %', lastIndex, this.#commit)
     this.memberships = new Memberships(this.membership, state.memberships, state.start.index)
     const { corruptFrom = Infinity } = this.health
     const isCorrupt = corruptFrom <= this.log.lastIndex

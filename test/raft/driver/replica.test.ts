@@ -41,6 +41,7 @@ function createReplica(
       memberships,
       rejected() {},
       onWrite() {},
+      diverged() {},
     },
     () => healthyDisk,
   )
