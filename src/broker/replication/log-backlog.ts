@@ -11,6 +11,9 @@
  * state lasts until the backlog has stayed short for a while, since a queue that empties between two flushes does not
  * mean that the overload is over.
  *
+ * One *large* request can occupy the log for longer than these limits without any overload. The requests behind it are
+ * therefore *exempt* from them, up to a fixed size, so that the sender who causes a backlog is the one who is rejected.
+ *
  * Callers pass in byte counts and monotonic times in milliseconds.
  */
 import { assert } from '../../lib/assert.ts'
@@ -21,6 +24,8 @@ const LOG_MS = 300
 const INITIAL_WINDOW_BYTES = 2 * 1024 * 1024
 /** Admitted however slow the log is, because an empty log cannot be measured. */
 const FLOOR_BYTES = 64 * 1024
+/** Larger requests do not share an entry, and the log cannot interleave others with them. */
+const LARGE_BYTES = 512 * 1024
 /** The rate at which a backlogged log is fed, relative to its drain rate. */
 const PACE = 1.25
 /**
@@ -36,12 +41,20 @@ const PROCESS_PAUSE_MS = 1_000
 /** Interval between timeout checks of pending proposals. */
 export const SWEEP_PERIOD_MS = 20
 
+/** The part of a request's `bytes` that counts as large: all or nothing. */
+export const largeBytesOf = (bytes: number): number => (bytes > LARGE_BYTES ? bytes : 0)
+
 export class LogBacklog {
   readonly #waitMs: number
   readonly #rate = new DrainRate()
   #queuedBytes = 0
   #loggedBytes = 0
+  /** The part of the queued and logged bytes that belongs to large requests. */
+  #largeBytes = 0
+  #largeDrainedMs = -Infinity
   #isBacklogged = false
+  /** Whether the latest sign of a backlog was a wait that a large request took part in. */
+  #isCausedByLarge = false
   #shortSinceMs: number | undefined
   /** When bytes last left the backlog. If the backlog is empty, the start of the idle period. */
   #emptySinceMs = 0
@@ -77,9 +90,19 @@ export class LogBacklog {
     return this.#isBacklogged ? this.#waitMs * BACKLOGGED_FRACTION : this.#waitMs
   }
 
+  /**
+   * Whether a request that arrives now is admitted and appended regardless of `capacity` and `queueTimeoutMs`. That
+   * holds for one large request at a time, and for a window of the small ones that it delays.
+   */
+  isExempt(bytes: number): boolean {
+    if (bytes > LARGE_BYTES) return this.#largeBytes === 0 && (!this.#isBacklogged || this.#isCausedByLarge)
+    const isDelayed = this.#largeBytes > 0 || (this.#isBacklogged && this.#isCausedByLarge)
+    return isDelayed && this.bytes - this.#largeBytes + bytes <= INITIAL_WINDOW_BYTES
+  }
+
   /** Whether `bytes` arriving now are expected to be stored in time. */
   admits(bytes: number, nowMs: number): boolean {
-    if (!this.#isBacklogged || this.bytes === 0 || this.#waitMs === Infinity) return true
+    if (!this.#isBacklogged || this.bytes === 0 || this.#waitMs === Infinity || this.isExempt(bytes)) return true
     return this.bytes + bytes <= this.#drainableIn(LOG_MS + this.queueTimeoutMs, nowMs)
   }
 
@@ -96,29 +119,32 @@ export class LogBacklog {
     return this.#paceBytes
   }
 
+  /** Records one request. */
   queued(bytes: number, nowMs: number): void {
     if (this.bytes === 0) this.#resume(nowMs)
     if (this.#queuedBytes === 0) this.#progressAtMs = nowMs
     this.#queuedBytes += bytes
+    this.#largeBytes += largeBytesOf(bytes)
   }
 
-  /** Records bytes that left the queue without being appended. */
+  /** Records one request that left the queue without being appended. */
   withdrawn(bytes: number, nowMs: number): void {
-    this.#queuedBytes -= bytes
-    assert(this.#queuedBytes >= 0, 'withdrew more bytes than were queued')
-    this.#emptySinceMs = nowMs
+    this.#dequeued(bytes, nowMs)
+    this.#largeBytes -= largeBytesOf(bytes)
   }
 
   /** Records bytes that moved from the queue to the log. */
   logged(bytes: number, nowMs: number): void {
-    this.withdrawn(bytes, nowMs)
+    this.#dequeued(bytes, nowMs)
     this.#progressAtMs = nowMs
     this.#loggedBytes += bytes
     this.#paceBytes = Math.max(0, this.#paceBytes - bytes)
   }
 
-  /** Records bytes that were resolved after being in the log since `sinceMs`. */
-  drained(bytes: number, sinceMs: number, nowMs: number): void {
+  /** Records bytes that were resolved after being in the log since `sinceMs`, `largeBytes` of them in large requests. */
+  drained(bytes: number, sinceMs: number, nowMs: number, largeBytes = 0): void {
+    this.#largeBytes -= largeBytes
+    if (largeBytes > 0) this.#largeDrainedMs = nowMs
     this.#loggedBytes -= bytes
     assert(this.#loggedBytes >= 0, 'drained more bytes than were appended')
     this.#emptySinceMs = nowMs
@@ -129,14 +155,15 @@ export class LogBacklog {
 
   /** Records that an entry has been unresolved since `sinceMs`. */
   waited(sinceMs: number, nowMs: number): void {
-    if (nowMs - Math.max(sinceMs, this.#restartMs) > LOG_MS) this.#markBacklogged()
+    if (nowMs - Math.max(sinceMs, this.#restartMs) > LOG_MS) this.#markBacklogged(sinceMs)
   }
 
   /** Periodic check of whether the log is accepting queued bytes. */
   check(nowMs: number): void {
     if (nowMs - this.#checkedAtMs > PROCESS_PAUSE_MS) this.restart(nowMs)
     this.#checkedAtMs = nowMs
-    if (this.#queuedBytes > 0 && nowMs - this.#progressAtMs >= this.#waitMs * STALL_FRACTION) this.#markBacklogged()
+    if (this.#queuedBytes > 0 && nowMs - this.#progressAtMs >= this.#waitMs * STALL_FRACTION)
+      this.#markBacklogged(this.#progressAtMs)
   }
 
   /** Discards the measurements after a pause or leadership change, because they no longer predict throughput. */
@@ -149,7 +176,15 @@ export class LogBacklog {
     this.#rate.begin(nowMs)
   }
 
-  #markBacklogged(): void {
+  #dequeued(bytes: number, nowMs: number): void {
+    this.#queuedBytes -= bytes
+    assert(this.#queuedBytes >= 0, 'withdrew more bytes than were queued')
+    this.#emptySinceMs = nowMs
+  }
+
+  /** `sinceMs` is the start of the wait that shows the backlog. */
+  #markBacklogged(sinceMs: number): void {
+    this.#isCausedByLarge = this.#largeBytes > 0 || sinceMs <= this.#largeDrainedMs
     this.#isBacklogged = true
     this.#shortSinceMs = undefined
   }

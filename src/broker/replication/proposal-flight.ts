@@ -24,6 +24,8 @@ export interface ProposalItem {
   readonly receipt: SendReceipt | undefined
   readonly bytes: number
   readonly queuedMs: number
+  /** See `LogBacklog.isExempt`. */
+  readonly isExempt: boolean
   /** At this time a queued item is rejected, and a proposed one fails with `BROKER_OUTCOME_UNKNOWN`. */
   readonly deadlineMs: number
   readonly when: AckWhen

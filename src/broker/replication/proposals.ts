@@ -26,7 +26,7 @@ import { deletedTopic } from './deleted-topic.ts'
 import { EarlyAcks, type EarlyAcksDeps } from './early-acks.ts'
 import { changesFlush } from './flush-changes.ts'
 import type { Leadership } from './leadership.ts'
-import { LogBacklog, SWEEP_PERIOD_MS } from './log-backlog.ts'
+import { largeBytesOf, LogBacklog, SWEEP_PERIOD_MS } from './log-backlog.ts'
 import {
   type InFlightEntry,
   type ProposalItem,
@@ -214,7 +214,19 @@ export class LocalProposals implements Proposals {
     this.#exclusive.began(command)
     const nowMs = clock.monotonicMs()
     const deadlineMs = nowMs + options.proposalTimeoutMs
-    const item: ProposalItem = { drafts, records, command, receipt, bytes, queuedMs: nowMs, deadlineMs, when, done }
+    const isExempt = this.#backlog.isExempt(bytes)
+    const item: ProposalItem = {
+      drafts,
+      records,
+      command,
+      receipt,
+      bytes,
+      queuedMs: nowMs,
+      isExempt,
+      deadlineMs,
+      when,
+      done,
+    }
     this.#queue.push(item)
     this.#backlog.queued(bytes, nowMs)
     this.#sweep ??= everyUnlessStalled(clock, SWEEP_PERIOD_MS, () => this.#expire())
@@ -353,7 +365,9 @@ export class LocalProposals implements Proposals {
   #drain(flight: InFlightEntry): void {
     if (flight.isDrained) return
     flight.isDrained = true
-    this.#backlog.drained(flight.bytes, flight.proposedMs, this.#deps.clock.monotonicMs())
+    let largeBytes = 0
+    for (const { bytes } of flight.items) largeBytes += largeBytesOf(bytes)
+    this.#backlog.drained(flight.bytes, flight.proposedMs, this.#deps.clock.monotonicMs(), largeBytes)
     // The log has capacity again.
     this.#schedule()
   }
@@ -439,19 +453,20 @@ export class ProposalQueue {
   }
 
   /**
-   * Dequeues the items of the next entry, up to `capacity` bytes in total. With `atLeastOne`, the first item is taken
-   * regardless of its size. A command and its records always form an entry by themselves.
+   * Dequeues the items of the next entry, up to `room` bytes in total unless they are exempt. With `atLeastOne`, the
+   * first item is taken regardless of its size. A command and its records always form an entry by themselves.
    */
   take(room: number, atLeastOne: boolean): readonly ProposalItem[] {
     const first = this.#items[this.#head]
-    if (first === undefined || (first.bytes > room && !atLeastOne)) return []
-    const maxBytes = Math.min(this.#options.maxEntryBytes, room)
+    if (first === undefined || (first.bytes > room && !atLeastOne && !first.isExempt)) return []
+    const { maxEntryBytes } = this.#options
     let bytes = first.bytes
     let { records } = first
     let end = this.#head + 1
     for (; first.command === undefined && end < this.#items.length; end++) {
       const item = this.#items[end]
       if (item === undefined || item.command !== undefined) break
+      const maxBytes = item.isExempt ? maxEntryBytes : Math.min(maxEntryBytes, room)
       if (bytes + item.bytes > maxBytes || records + item.records > MAX_ENTRY_RECORDS) break
       bytes += item.bytes
       records += item.records
@@ -472,13 +487,14 @@ export class ProposalQueue {
   }
 
   /**
-   * Dequeues expired items: records after `queueTimeoutMs`, and commands at their deadline. During a leadership
-   * transfer (`isHeld`), records also wait until their deadline.
+   * Dequeues expired items: records after `queueTimeoutMs`, and commands and exempt records at their deadline. During
+   * a leadership transfer (`isHeld`), records also wait until their deadline.
    */
   takeExpired(nowMs: number, queueTimeoutMs: number, isHeld: boolean): readonly ProposalItem[] {
     if (isHeld) this.#heldUntilMs = nowMs
-    const isExpired = ({ command, deadlineMs, queuedMs }: ProposalItem): boolean =>
-      nowMs >= deadlineMs || (command === undefined && nowMs - Math.max(queuedMs, this.#heldUntilMs) >= queueTimeoutMs)
+    const isExpired = ({ command, isExempt, deadlineMs, queuedMs }: ProposalItem): boolean =>
+      nowMs >= deadlineMs ||
+      (command === undefined && !isExempt && nowMs - Math.max(queuedMs, this.#heldUntilMs) >= queueTimeoutMs)
     this.#compact()
     if (!this.#items.some(isExpired)) return []
     const expired = this.#items.filter(isExpired)

@@ -3,7 +3,8 @@ import { modeCommands } from '../../../src/broker/metadata/group-mode.ts'
 import { lossCommands } from '../../../src/broker/metadata/losses.ts'
 import type { RecordDraft } from '../../../src/message/record.ts'
 import { encodeBatch } from '../../../src/message/batch.ts'
-import { batchDraft } from '../../../src/message/batch-draft.ts'
+import { errorCode } from '../../../src/lib/errors.ts'
+import { batchDraft, draftLength } from '../../../src/message/batch-draft.ts'
 import { collectGarbage } from '../../support/collect-garbage.ts'
 import { record, setup } from './proposals-fixture.ts'
 import { recordDrafts } from '../../message/drafts.ts'
@@ -281,9 +282,66 @@ describe('LocalProposals', () => {
     expect(outcomes.filter((code) => code.startsWith('stored'))).toHaveLength(5)
   })
 
+  describe('beside large messages', () => {
+    const LARGE = 4 << 20
+
+    /** Runs `tick` every 10 ms on a log that stores `bytesPerMs`, one entry at a time. Returns the count of each outcome. */
+    function run(bytesPerMs: number, tick: (ms: number, send: (bytes: number) => void) => void) {
+      const { clock, log, proposals } = setup({ maxInFlightBytes: 64 << 20, maxEntryBytes: 512 << 10 })
+      const counts: Record<string, number> = {}
+      const send = (bytes: number): void =>
+        proposals.records([{ ...record('a'), body: body.subarray(0, bytes) }], (error) => {
+          const key = `${bytes} ${errorCode(error) ?? 'stored'}`
+          counts[key] = (counts[key] ?? 0) + 1
+        })
+      const body = Buffer.alloc(LARGE)
+      let [applied, budget] = [0, 0]
+      for (let ms = 0; ms < 13_000; ms += 10) {
+        if (ms < 10_000) tick(ms, send)
+        clock.advance(10)
+        budget += 10 * bytesPerMs
+        for (let next = log.entries[applied]; next !== undefined; next = log.entries[applied]) {
+          const bytes = next.entry.records.reduce((sum, draft) => sum + draftLength(draft), 0)
+          if (bytes > budget) break
+          budget -= bytes
+          proposals.applied({ index: ++applied, term: 3 }, undefined)
+        }
+        if (applied === log.entries.length) budget = 0
+      }
+      return counts
+    }
+
+    test.each([100, 400, 1_500])('small sends wait for a 4 MiB message that takes %i ms', (largeMs) => {
+      const counts = run(LARGE / largeMs, (ms, send) => {
+        if (ms % 2_000 === 500) send(LARGE)
+        for (let at = 0; at < 10; at++) send(100)
+      })
+      expect(counts).toEqual({ '100 stored': 10_000, [`${LARGE} stored`]: 5 })
+    })
+
+    test('an overload of large messages is shed, and small sends still succeed', () => {
+      const counts = run(LARGE / 400, (ms, send) => {
+        if (ms % 50 === 0) send(LARGE)
+        send(100)
+      })
+      expect(Object.keys(counts).sort()).toEqual(['100 stored', `${LARGE} BROKER_BUSY`, `${LARGE} stored`])
+      expect(counts[`${LARGE} stored`]).toBeGreaterThan(15)
+    })
+
+    test('an overload of small messages is shed before any has an unknown outcome', () => {
+      const counts = run(LARGE / 400, (ms, send) => {
+        if (ms % 2_000 === 0) send(LARGE)
+        for (let at = 0; at < 30; at++) send(10_000)
+      })
+      expect(counts['10000 BROKER_BUSY']).toBeGreaterThan(15_000)
+      expect(counts['10000 stored']).toBeGreaterThan(7_000)
+      expect(Object.keys(counts).join()).not.toContain('UNKNOWN')
+    })
+  })
+
   test('a stalled log rejects queued sends within 100 ms and new sends immediately', () => {
     const { send, outcomes, clock, log } = setup({ maxInFlightBytes: 100_000_000, maxEntryBytes: 4_000_000 })
-    for (let at = 0; at < 3; at++) send('a', 1, 1_100_000)
+    for (let at = 0; at < 6; at++) send('a', 1, 500_000)
     clock.advance(70)
     expect(log.entries).toHaveLength(1)
     expect(outcomes).toEqual([])
