@@ -134,8 +134,10 @@ export class JmsWorkload implements Feature {
     const settlements = (outcome: Settlement['outcome']): Settlement[] =>
       stored.map(({ topic, queueId, queueOffset }) => ({ consumer, topic, queueId, queueOffset, attempt, outcome }))
     const sends = stored.map(({ body }) => sendOf(TARGET, body))
-    if (fate < 0.3) await this.#call('settleDeliveries', { settlements: settlements('release') })
-    else await this.#commit(connection, sends, settlements('accept'))
+    if (fate < 0.3) {
+      const outcome = fate < 0.2 ? 'release' : fate < 0.27 || this.#isStopped ? 'interrupt' : 'refuse'
+      await this.#call('settleDeliveries', { settlements: settlements(outcome) })
+    } else await this.#commit(connection, sends, settlements('accept'))
     return true
   }
 

@@ -56,8 +56,18 @@ export type SubscriptionDefinition = Guarded<typeof SubscriptionDefinition>
 export const QueuePosition = shape({ topic: isString, queueId: int32, queueOffset: isCount })
 export type QueuePosition = Guarded<typeof QueuePosition>
 
-/** `release` makes the message available again. `fail` also counts a failed delivery, and `reject` dead-letters it. */
-const Outcome = literal('accept', 'release', 'fail', 'reject')
+/**
+ * `accept` removes the message and `reject` dead-letters it. The other outcomes make it available again:
+ *
+ * | Outcome | Meaning | Counts as a failure |
+ * | --- | --- | --- |
+ * | `release` | The application has not processed it | No |
+ * | `fail` | The application failed to process it | Yes |
+ * | `refuse`, `failAndRefuse` | The same, and this consumer must not get it again | No, yes |
+ * | `interrupt` | The consumer went away, and may only have prefetched it | No |
+ * | `abandon` | The consumer went away, and was probably handling it | Yes, but only a suspect is dead-lettered |
+ */
+const Outcome = literal('accept', 'reject', 'release', 'fail', 'refuse', 'failAndRefuse', 'interrupt', 'abandon')
 export type Outcome = Guarded<typeof Outcome>
 
 export const Settlement = shape({
@@ -80,9 +90,17 @@ export const TakeRequest = shape({
 })
 export type TakeRequest = Guarded<typeof TakeRequest>
 
+export const History = shape({
+  /** Failed deliveries. At least 1 if an application may have seen the message. */
+  failures: isCount,
+  /** Consumers have repeatedly gone away while they held it. It should be delivered without other suspects. */
+  isSuspect: isBoolean,
+})
+export type History = Guarded<typeof History>
+
 export const Deliveries = shape({
-  /** Stored records, each with the number of its failed deliveries. */
-  messages: arrayOf(shape({ record: bytes, failures: isCount })),
+  /** Stored records. */
+  messages: arrayOf(shape({ record: bytes, ...History.fields })),
   /** Another request may find messages without waiting. */
   hasMore: isBoolean,
 })

@@ -461,9 +461,9 @@ const table = {
     placement: 'leader',
     permissions: ({ definition }) => onTopic(definition.topic, 'Sub'),
   }),
-  /** `outcome` applies to the messages that the consumer still holds. */
+  /** Releases the messages that the consumer still holds. */
   closeConsumer: operation({
-    request: shape({ consumer: secretId, outcome: literal('release', 'fail') }),
+    request: shape({ consumer: secretId }),
     result: none,
     placement: 'leader',
     permissions: anyone,

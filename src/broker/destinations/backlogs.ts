@@ -8,7 +8,7 @@
  */
 import { assert } from '../../lib/assert.ts'
 import { arrayOf, isCount, isString, tupleOf } from '../../lib/guards.ts'
-import type { Outcome, QueuePosition } from '../api/destination-shapes.ts'
+import type { History, Outcome, QueuePosition } from '../api/destination-shapes.ts'
 import type { ConsumerOffsets, GroupQueue } from '../metadata/consumer-offsets.ts'
 import { TableRows } from '../metadata/table-rows.ts'
 
@@ -21,6 +21,10 @@ export interface Pending {
   holder: string
   attempt: number
   failures: number
+  /** How often a consumer went away while it held the message. */
+  interruptions: number
+  /** The open consumers that must not get it again. */
+  refusers?: Set<string> | undefined
 }
 
 export interface Backlog extends GroupQueue {
@@ -30,6 +34,8 @@ export interface Backlog extends GroupQueue {
   readonly pending: Map<number, Pending>
   availableCount: number
   deadCount: number
+  /** The size of all sets of refusers. */
+  refusalCount: number
   /** Not replicated. By consumer: its selector matches no available message before this queueOffset. */
   readonly scanned: Map<string, number>
 }
@@ -55,17 +61,21 @@ export interface BacklogsDeps {
   readonly changed: (group: string) => void
 }
 
-/** Unacknowledged messages of one group in one queue, and of all together. */
+/** Unacknowledged messages of one group in one queue, and of all together. Refusals have the same limits. */
 const QUEUE_PENDING_MAX = 100_000
 const PENDING_MAX = 2_000_000
+/** A single interruption, such as a node failure, should not cost consumers their prefetch. */
+const SUSPECT_INTERRUPTIONS = 2
+const FAILURES: ReadonlySet<Outcome> = new Set(['fail', 'failAndRefuse', 'abandon'])
 
-const isEncoded = tupleOf(isCount, arrayOf(tupleOf(isCount, isString, isCount, isCount)))
+const isEncoded = tupleOf(isCount, arrayOf(tupleOf(isCount, isString, isCount, isCount, isCount, arrayOf(isString))))
 const keyOf = ({ topic, group, queueId }: GroupQueue): string => `${topic}@${group}@${queueId}`
 
 export class Backlogs {
   readonly rows = new TableRows<Backlog>()
   readonly #deps: BacklogsDeps
   #size = 0
+  #refusalCount = 0
 
   constructor(deps: BacklogsDeps) {
     this.#deps = deps
@@ -101,24 +111,24 @@ export class Backlogs {
     )
   }
 
-  /** Returns the failures of each taken message. */
-  take(group: string, take: QueueTake, holder: string, attempt: number): number[] {
+  /** Returns the history of each taken message. */
+  take(group: string, take: QueueTake, holder: string, attempt: number): History[] {
     const { topic, queueId, from, next, taken, passed, dropped } = take
     const backlog = this.get({ topic, group, queueId }) ?? emptyBacklog({ topic, group, queueId }, next)
     this.rows.set(keyOf(backlog), backlog)
     backlog.next = next
     for (const offset of dropped) this.#remove(backlog, offset)
     for (const offset of [...taken.filter((one) => one >= from), ...passed].sort((a, b) => a - b))
-      this.#add(backlog, offset, { holder: AVAILABLE, attempt: 0, failures: 0 })
-    const failures = taken.map((offset) => {
+      this.#add(backlog, offset, { holder: AVAILABLE, attempt: 0, failures: 0, interruptions: 0 })
+    const histories = taken.map((offset) => {
       const pending = backlog.pending.get(offset)
       assert(pending !== undefined, 'a taken message is pending')
       this.#hand(backlog, pending, holder)
       pending.attempt = attempt
-      return pending.failures
+      return { failures: reportedFailures(pending), isSuspect: this.#isSuspect(group, pending) }
     })
     this.#save(backlog)
-    return failures
+    return histories
   }
 
   /** Applies outcomes to the messages that `holder` has. Those of another `attempt` are ignored. */
@@ -139,23 +149,25 @@ export class Backlogs {
         this.#remove(backlog, queueOffset)
         continue
       }
-      if (outcome === 'fail') pending.failures++
-      const isDead = outcome === 'reject' || pending.failures > Math.max(0, this.#deps.maxRedeliveries(group))
-      this.#hand(backlog, pending, isDead ? DEAD : AVAILABLE)
+      this.#return(backlog, pending, outcome)
       for (const [consumer, upTo] of backlog.scanned) if (upTo > queueOffset) backlog.scanned.set(consumer, queueOffset)
     }
     for (const backlog of touched) this.#save(backlog)
   }
 
-  /** Settles all messages that `holder` has, or those of one attempt. */
+  /** Settles the messages of one attempt, or all messages of a `holder` that has closed. */
   settleAll(group: string, holder: string, outcome: Outcome, attempt?: number): void {
-    for (const { group: other, topic, queueId, pending, scanned } of Array.from(this.rows.values())) {
+    for (const backlog of Array.from(this.rows.values())) {
+      const { group: other, topic, queueId, pending, scanned } = backlog
       if (other !== group) continue
       scanned.delete(holder)
       const held: (QueuePosition & { outcome: Outcome })[] = []
       for (const [queueOffset, message] of pending) {
         if (message.holder === holder && (attempt ?? message.attempt) === message.attempt)
           held.push({ topic, queueId, queueOffset, outcome })
+        if (attempt !== undefined || message.refusers?.delete(holder) !== true) continue
+        this.#countRefusals(backlog, -1)
+        this.rows.touch(keyOf(backlog))
       }
       this.settle(group, holder, held)
     }
@@ -178,23 +190,54 @@ export class Backlogs {
     for (const [key, backlog] of Array.from(this.rows.entries())) {
       if (!matches(backlog)) continue
       this.#size -= backlog.pending.size
+      this.#refusalCount -= backlog.refusalCount
       this.rows.delete(key)
     }
   }
 
   load(rows: Iterable<readonly [key: string, value: unknown]>): void {
     this.#size = 0
+    this.#refusalCount = 0
     this.rows.load(rows, (value, key) => {
       assert(isEncoded(value), 'invalid backlog of %', key)
       const [topic = '', group = '', queueId] = key.split('@')
       const backlog = emptyBacklog({ topic, group, queueId: Number(queueId) }, value[0])
-      for (const [offset, holder, attempt, failures] of value[1])
-        this.#add(backlog, offset, { holder, attempt, failures })
+      for (const [offset, holder, attempt, failures, interruptions, refusing] of value[1]) {
+        const refusers = refusing.length === 0 ? undefined : new Set(refusing)
+        this.#add(backlog, offset, { holder, attempt, failures, interruptions, refusers })
+      }
       return backlog
     })
   }
 
+  /** A suspect must have been delivered alone by the time of its last permitted failure. */
+  #isSuspect(group: string, { interruptions }: Pending): boolean {
+    return interruptions > 0 && interruptions >= Math.min(SUSPECT_INTERRUPTIONS, this.#deps.maxRedeliveries(group))
+  }
+
+  #return(backlog: Backlog, pending: Pending, outcome: Outcome): void {
+    const { group, refusalCount } = backlog
+    let isDead = outcome === 'reject'
+    if (FAILURES.has(outcome) && ++pending.failures > this.#deps.maxRedeliveries(group))
+      isDead = outcome !== 'abandon' || this.#isSuspect(group, pending)
+    if (outcome === 'interrupt' || outcome === 'abandon') pending.interruptions++
+    if (outcome === 'refuse' || outcome === 'failAndRefuse') {
+      // A refusal that cannot be remembered would be followed by the same delivery for ever.
+      isDead ||= refusalCount >= QUEUE_PENDING_MAX || this.#refusalCount >= PENDING_MAX
+      const refusers = (pending.refusers ??= new Set())
+      if (!refusers.has(pending.holder)) this.#countRefusals(backlog, 1)
+      refusers.add(pending.holder)
+    }
+    this.#hand(backlog, pending, isDead ? DEAD : AVAILABLE)
+  }
+
+  #countRefusals(backlog: Backlog, change: number): void {
+    backlog.refusalCount += change
+    this.#refusalCount += change
+  }
+
   #add(backlog: Backlog, offset: number, pending: Pending): void {
+    this.#countRefusals(backlog, pending.refusers?.size ?? 0)
     backlog.pending.set(offset, pending)
     count(backlog, pending, 1)
     this.#size++
@@ -204,6 +247,7 @@ export class Backlogs {
     const pending = backlog.pending.get(offset)
     if (pending === undefined) return
     backlog.pending.delete(offset)
+    this.#countRefusals(backlog, -(pending.refusers?.size ?? 0))
     count(backlog, pending, -1)
     this.#size--
   }
@@ -223,11 +267,19 @@ export class Backlogs {
 }
 
 export function encodeBacklog({ next, pending }: Backlog): unknown {
-  return [next, Array.from(pending, ([offset, { holder, attempt, failures }]) => [offset, holder, attempt, failures])]
+  const messages = Array.from(pending, ([offset, { holder, attempt, failures, interruptions, refusers = [] }]) => {
+    return [offset, holder, attempt, failures, interruptions, [...refusers]]
+  })
+  return [next, messages]
 }
 
+/** JMS requires `JMSRedelivered` on every message that an application may have seen. */
+export const reportedFailures = ({ failures, interruptions }: Pending): number =>
+  Math.max(failures, Math.min(interruptions, 1))
+
 function emptyBacklog({ topic, group, queueId }: GroupQueue, next: number): Backlog {
-  return { topic, group, queueId, next, pending: new Map(), availableCount: 0, deadCount: 0, scanned: new Map() }
+  const counts = { availableCount: 0, deadCount: 0, refusalCount: 0 }
+  return { topic, group, queueId, next, pending: new Map(), scanned: new Map(), ...counts }
 }
 
 function count(backlog: Backlog, { holder }: Pending, change: number): void {

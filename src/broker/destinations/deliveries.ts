@@ -1,5 +1,6 @@
 /** Selects messages for JMS consumers and browsers on the leader. One take at a time runs for a group. */
 import { compileSelector, type Selector } from '../../filter/jms-selector.ts'
+import { assert } from '../../lib/assert.ts'
 import { type Clock, nextTurn } from '../../lib/clock.ts'
 import type { Random } from '../../lib/prng.ts'
 import { isExpired, JmsProperty } from '../../message/jms-properties.ts'
@@ -7,11 +8,12 @@ import { decodeProperties } from '../../message/properties.ts'
 import { recordBornTimestampMs, recordProperties, recordQueueOffset, recordSize } from '../../message/record.ts'
 import { retryTopic } from '../../message/topic-name.ts'
 import type { MessageStore, PullRequest } from '../../store/index.ts'
-import type {
-  Deliveries as Result,
-  QueuePosition,
-  SubscriptionDefinition,
-  TakeRequest,
+import {
+  type Deliveries as Result,
+  History,
+  type QueuePosition,
+  type SubscriptionDefinition,
+  type TakeRequest,
 } from '../api/destination-shapes.ts'
 import type { Proposals } from '../common/ports.ts'
 import type { GroupReader } from '../consume/group-reader.ts'
@@ -19,7 +21,7 @@ import type { CorruptMessages } from '../maintenance/corrupt-messages.ts'
 import type { GroupQueue } from '../metadata/consumer-offsets.ts'
 import { MESSAGE_TYPE } from '../metadata/message-types.ts'
 import type { Topics } from '../metadata/topics.ts'
-import { AVAILABLE, type QueueTake } from './backlogs.ts'
+import { AVAILABLE, type QueueTake, reportedFailures } from './backlogs.ts'
 import { type Consumer, destinationCommand, type DestinationsTable } from './destinations-table.ts'
 import { groupOf } from './names.ts'
 
@@ -136,8 +138,8 @@ export class Deliveries {
         if (from >= this.#bounds(queue).max) break
         at = await this.#scan(queue, [from, count], budget, (queueOffset, record) => {
           if (judge(record) !== 'take') return false
-          const failures = table.backlogs.pending(group, { topic: queue.topic, queueId, queueOffset })?.failures ?? 0
-          return messages.push({ record, failures }) > 0
+          const pending = table.backlogs.pending(group, { topic: queue.topic, queueId, queueOffset })
+          return messages.push({ record, failures: pending ? reportedFailures(pending) : 0, isSuspect: false }) > 0
         })
         if (at <= from) break
       }
@@ -163,21 +165,25 @@ export class Deliveries {
     const judge = this.#judge(subscription, this.#selectors.get(consumer))
     const budget = new Budget(clock, request.maxCount, selector)
     const all = this.#queues(subscription.topic, group)
-    let failures: unknown
+    let taken: unknown
     try {
       const queues: QueueTake[] = []
       for (const queue of all) {
         const take = budget.isSpent ? undefined : await this.#plan(queue, id, judge, budget)
         if (take !== undefined) queues.push(take)
       }
-      failures = queues.length === 0 ? [] : await proposals.command(destinationCommand('take', { queues, ...attempt }))
+      taken = queues.length === 0 ? [] : await proposals.command(destinationCommand('take', { queues, ...attempt }))
     } finally {
       // The matches that were not taken must be found again.
-      if (!Array.isArray(failures)) for (const queue of all) table.backlogs.get(queue)?.scanned.delete(id)
+      if (!Array.isArray(taken)) for (const queue of all) table.backlogs.get(queue)?.scanned.delete(id)
     }
-    if (!Array.isArray(failures)) return { messages: [], hasMore: true }
-    const counts: readonly unknown[] = failures
-    const messages = budget.records.map((record, at) => ({ record, failures: Number(counts[at]) }))
+    if (!Array.isArray(taken)) return { messages: [], hasMore: true }
+    const histories: readonly unknown[] = taken
+    const messages = budget.records.map((record, at) => {
+      const history = histories[at]
+      assert(History(history), 'a take returns the history of each message')
+      return { record, ...history }
+    })
     return { messages, hasMore: budget.isSpent }
   }
 
@@ -200,6 +206,7 @@ export class Deliveries {
           : await this.#scan(queue, run, budget, (queueOffset, record) => {
               const verdict = judge(record)
               if (verdict !== 'drop') kept.add(queueOffset)
+              if (backlogs.pending(queue.group, { topic, queueId, queueOffset })?.refusers?.has(consumer)) return false
               return verdict === 'take' && take.taken.push(queueOffset) > 0
             })
       at = Math.min(reached, first + count)

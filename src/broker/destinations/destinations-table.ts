@@ -56,16 +56,16 @@ interface Attempt {
 interface Changes {
   /** Returns false if another lease has the client id. */
   openLease: Lease
-  /** The messages of its consumers count as failed. */
+  /** The messages of its consumers are interrupted. Only their gateway could have told which one was being handled. */
   closeLease: { readonly id: string }
   /** With an empty `lease`, marks the topic for deletion. */
   setTemporary: { readonly topic: string; readonly lease: string }
   /** Returns a `Conflict` on failure. */
   openConsumer: NewConsumer
-  closeConsumer: { readonly id: string; readonly outcome: 'release' | 'fail' }
+  closeConsumer: { readonly id: string; readonly outcome: 'release' | 'interrupt' }
   /** Returns false if it has consumers. */
   deleteSubscription: { readonly group: string }
-  /** Returns the failures of each taken message, or false if the state has changed since the take was planned. */
+  /** Returns the `History` of each taken message, or false if the state has changed since the take was planned. */
   take: Attempt & { readonly queues: readonly QueueTake[] }
   /** Releases the messages of a take whose response was lost. */
   undoTake: Attempt
@@ -219,7 +219,7 @@ export class DestinationsTable implements ReplicatedTable {
     closeLease: ({ id }) => {
       this.leases.delete(id)
       for (const consumer of Array.from(this.consumers.values()))
-        if (consumer.lease === id) this.#changes.closeConsumer({ id: consumer.id, outcome: 'fail' })
+        if (consumer.lease === id) this.#changes.closeConsumer({ id: consumer.id, outcome: 'interrupt' })
       for (const [topic, lease] of this.temporaries.entries()) if (lease === id) this.temporaries.set(topic, '')
     },
 
@@ -271,11 +271,11 @@ export class DestinationsTable implements ReplicatedTable {
       if (consumer === undefined || attempt < consumer.attempt || consumer.delivered !== received) return false
       if (!queues.every((queue) => this.#deps.topics.has(queue.topic) && this.backlogs.allows(consumer.group, queue)))
         return false
-      const failures = queues.flatMap((queue) => this.backlogs.take(consumer.group, queue, id, attempt))
+      const histories = queues.flatMap((queue) => this.backlogs.take(consumer.group, queue, id, attempt))
       this.consumers.touch(id)
       consumer.attempt = attempt
-      if (failures.length > 0) consumer.delivered = attempt
-      return failures
+      if (histories.length > 0) consumer.delivered = attempt
+      return histories
     },
 
     undoTake: ({ consumer: id, attempt, received }) => {

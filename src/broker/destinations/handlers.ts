@@ -139,9 +139,9 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
         throw brokerError('BROKER_BUSY', 'the subscription changed in the meantime')
     },
 
-    async closeConsumer({ consumer, outcome }) {
+    async closeConsumer({ consumer }) {
       if (!table.consumers.has(consumer)) await leadership.readBarrier()
-      if (table.consumers.has(consumer)) await leases.closeConsumer(consumer, outcome)
+      if (table.consumers.has(consumer)) await leases.closeConsumer(consumer)
     },
 
     async findSubscription({ name }, context) {

@@ -53,8 +53,8 @@ export class Leases {
     return this.#close(id, destinationCommand('closeLease', { id }))
   }
 
-  closeConsumer(id: string, outcome: 'release' | 'fail'): Promise<void> {
-    return this.#close(id, destinationCommand('closeConsumer', { id, outcome }))
+  closeConsumer(id: string): Promise<void> {
+    return this.#close(id, destinationCommand('closeConsumer', { id, outcome: 'release' }))
   }
 
   /** Adds `elapsedMs` to the silence of every lease, and returns those that have now expired. */

@@ -21,7 +21,8 @@ export interface Attached {
   readonly link: Link
   /** This side's terminus. */
   readonly terminus: Value
-  readonly isPresettled?: boolean
+  /** Replaces the sender settle mode that the client asked for. */
+  readonly settleMode?: number | undefined
   /** The temporary topic to delete with the link. */
   readonly temporary?: Temporary | undefined
 }
@@ -33,7 +34,7 @@ interface Temporary {
 
 const LOCAL_TRANSACTIONS = ['amqp:local-transactions', 'amqp:multi-txns-per-ssn', 'amqp:multi-ssns-per-txn']
 const DISTRIBUTED_TRANSACTIONS = ['amqp:distributed-transactions', 'amqp:promotable-transactions']
-const SETTLED = 1
+const [UNSETTLED, SETTLED] = [0, 1]
 
 /** For a client that sends. */
 export async function attachIncoming(port: Port, attach: Composite): Promise<Attached> {
@@ -78,7 +79,8 @@ export async function attachOutgoing(port: Port, attach: Composite): Promise<Att
     await temporary?.delete()
     throw error
   }
-  return { link, terminus: sourceOf(reader, isDynamic), isPresettled, temporary }
+  const settleMode = isPresettled && attach.uint(3) === UNSETTLED ? SETTLED : undefined
+  return { link, terminus: sourceOf(reader, isDynamic), settleMode, temporary }
 }
 
 async function findDurable(peer: Peer, linkName: string, capabilities: readonly string[]): Promise<Reader> {

@@ -30,6 +30,7 @@ import {
   type Value,
 } from './codec.ts'
 import { AmqpError, quoted, toAmqpError } from './errors.ts'
+import { Isolation } from './isolation.ts'
 import type { Ending, Peer } from './link.ts'
 import type { AmqpCounters } from './metrics.ts'
 import { Session } from './session.ts'
@@ -86,6 +87,7 @@ export class Connection implements Peer {
   readonly maxMessageBytes: number
   readonly session: GatewaySession
   readonly transactions = new Transactions(() => this)
+  readonly isolation: Isolation
   containerId = ''
   origin = ''
   maxFrameBytes = 512
@@ -120,6 +122,7 @@ export class Connection implements Peer {
     this.cluster = deps.cluster
     this.clock = clock
     this.counters = deps.counters
+    this.isolation = new Isolation(clock)
     this.maxMessageBytes = deps.options.maxMessageSize + MESSAGE_OVERHEAD
     this.session = new GatewaySession({
       remoteHost: plainHost(socket.remoteAddress),

@@ -1,5 +1,5 @@
 /** The supply of one consumer link from one broker group. */
-import type { Outcome, QueuePosition, SubscriptionDefinition } from '../../broker/api/destination-shapes.ts'
+import type { History, Outcome, QueuePosition, SubscriptionDefinition } from '../../broker/api/destination-shapes.ts'
 import { sleep } from '../../lib/clock.ts'
 import { type Deferred, deferred } from '../../lib/deferred.ts'
 import { decodeRecord, type StoredMessage } from '../../message/record.ts'
@@ -7,9 +7,8 @@ import { randomId } from './addresses.ts'
 import { isTransient } from './errors.ts'
 import type { Delivery, Peer } from './link.ts'
 
-export interface Fetched {
+export interface Fetched extends History {
   readonly stored: StoredMessage
-  readonly failures: number
   /** Undefined for a browsed message. */
   readonly delivery: Delivery | undefined
 }
@@ -20,8 +19,8 @@ export interface Feed {
   fetch(maxCount: number): Promise<{ readonly messages: Fetched[]; readonly hasMore: boolean }>
   /** Resolves with true when a fetch is worthwhile, or with false after some time. */
   wait(): Promise<boolean>
-  /** `outcome` applies to the messages that are not settled. */
-  close(outcome: 'release' | 'fail'): Promise<void>
+  /** Releases the messages that are not settled. */
+  close(): Promise<void>
 }
 
 const WAIT_MS = 10_000
@@ -57,9 +56,9 @@ export class ConsumerFeed implements Feed {
     const attempt = ++this.#attempt
     const request = { consumer: this.#id, topic: this.#definition.topic, attempt, received: this.#received, maxCount }
     const { messages, hasMore } = await this.#peer.client.call(this.#broker, 'takeDeliveries', request)
-    const fetched = messages.map(({ record, failures }) => {
+    const fetched = messages.map(({ record, failures, isSuspect }) => {
       const stored = decodeRecord(record, 0)
-      return { stored, failures, delivery: this.#delivery(stored, attempt) }
+      return { stored, failures, isSuspect, delivery: this.#delivery(stored, attempt) }
     })
     if (fetched.length > 0) this.#received = attempt
     return { messages: fetched, hasMore }
@@ -70,11 +69,11 @@ export class ConsumerFeed implements Feed {
     return this.#peer.client.call(this.#broker, 'awaitDeliveries', request)
   }
 
-  async close(outcome: 'release' | 'fail'): Promise<void> {
+  async close(): Promise<void> {
     const { client } = this.#peer
     const close = async (): Promise<void> => {
       await client.settled(this.#broker)
-      await client.request(this.#broker, 'closeConsumer', { consumer: this.#id, outcome }).catch((error: unknown) => {
+      await client.request(this.#broker, 'closeConsumer', { consumer: this.#id }).catch((error: unknown) => {
         // Closing the lease frees the messages.
         if (isTransient(error)) this.#peer.abort(error)
       })
@@ -87,7 +86,19 @@ export class ConsumerFeed implements Feed {
 
   #delivery({ topic, queueId, queueOffset }: QueuePosition, attempt: number): Delivery {
     const broker = this.#broker
-    const settlement = (outcome: Outcome) => ({ consumer: this.#id, topic, queueId, queueOffset, attempt, outcome })
+    const { kind, isShared } = this.#definition
+    const settlement = (requested: Outcome) => {
+      // Such a subscription will never have another consumer, so the message would only fill its backlog.
+      const isUnwanted = kind === 'volatile' && !isShared && (requested === 'refuse' || requested === 'failAndRefuse')
+      return {
+        consumer: this.#id,
+        topic,
+        queueId,
+        queueOffset,
+        attempt,
+        outcome: isUnwanted ? 'reject' : requested,
+      } as const
+    }
     const settle = (outcome: Outcome): Promise<void> => {
       const stored = this.#peer.client.settle(broker, settlement(outcome))
       if (outcome !== 'accept') this.#returning = stored
@@ -128,9 +139,10 @@ export class BrowserFeed implements Feed {
     // Retried, because a client takes an empty result for the end of the queue.
     const { messages, hasMore, positions } = await this.#peer.client.request(this.#broker, 'browseQueue', request)
     this.#positions = positions
-    const fetched = messages.map(({ record, failures }) => ({
+    const fetched = messages.map(({ record, failures, isSuspect }) => ({
       stored: decodeRecord(record, 0),
       failures,
+      isSuspect,
       delivery: undefined,
     }))
     return { messages: fetched, hasMore }

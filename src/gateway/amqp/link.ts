@@ -5,6 +5,7 @@ import type { ClusterApi } from '../cluster/cluster-api.ts'
 import type { BrokerClient } from './broker-client.ts'
 import type { Composite, Value } from './codec.ts'
 import type { AmqpError } from './errors.ts'
+import type { Isolation } from './isolation.ts'
 import type { AmqpCounters } from './metrics.ts'
 import type { Transactions } from './transactions.ts'
 
@@ -16,6 +17,7 @@ export interface Peer {
   readonly maxMessageBytes: number
   readonly client: BrokerClient
   readonly transactions: Transactions
+  readonly isolation: Isolation
   readonly username: string
   readonly containerId: string
   /** The `JMS_ORIGIN` of its messages. */

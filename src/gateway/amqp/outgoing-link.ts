@@ -100,13 +100,13 @@ export class OutgoingLink implements Link {
   }
 
   async close(ending: Ending): Promise<void> {
-    const { client, reportsFailures } = this.#port.peer
+    const { client, isolation } = this.#port.peer
     const { kind, name, topic } = this.#reader.definition
     this.#isClosed = true
+    isolation.forget(this)
     await Promise.all([this.#pumped, this.#extending])
     this.#releaseFetched()
-    const outcome = ending !== 'lost' && reportsFailures ? 'release' : 'fail'
-    await Promise.all(Array.from(this.#supplies.values(), ({ feed }) => feed.close(outcome)))
+    await Promise.all(Array.from(this.#supplies.values(), ({ feed }) => feed.close()))
     if (kind !== 'durable' || ending !== 'closed') return
     for (const broker of this.#supplies.keys()) await client.request(broker, 'deleteSubscription', { name, topic })
   }
@@ -137,6 +137,9 @@ export class OutgoingLink implements Link {
       while (!this.#isClosed) {
         if (this.#credit === 0) this.#releaseFetched()
         if (!port.canTransfer) break
+        // A client that drains is waiting for more, and would take a withheld message for the end of the queue.
+        const isIsolated = this.#fetched.at(-1)?.isSuspect === true && !this.#isDraining && !this.#isPresettled
+        if (isIsolated && !port.peer.isolation.admits(this)) break
         const next = this.#credit === 0 ? undefined : this.#fetched.pop()
         if (next !== undefined) {
           this.#send(next)
@@ -199,7 +202,7 @@ export class OutgoingLink implements Link {
     this.resume()
   }
 
-  #send({ stored, failures, delivery }: Fetched): void {
+  #send({ stored, failures, isSuspect, delivery }: Fetched): void {
     const { peer } = this.#port
     peer.hold(-stored.size)
     const payload = toAmqp(stored, failures, peer.clock.nowMs())
@@ -212,6 +215,7 @@ export class OutgoingLink implements Link {
     peer.counters[failures > 0 ? 'redelivered' : 'delivered']++
     this.#port.transfer(payload, this.#isPresettled ? undefined : delivery)
     if (this.#isPresettled) void delivery?.settle('accept')
+    else if (isSuspect && delivery !== undefined) peer.isolation.begin(delivery)
   }
 
   /** Browsed messages are kept for the next credit, because their position has moved on. */

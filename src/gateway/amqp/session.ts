@@ -13,6 +13,8 @@ interface Slot {
   attached: Attached | undefined
   /** The client's detach has arrived. */
   isFree: boolean
+  /** The client has acknowledged a message of this link in a transaction. */
+  isTransacted: boolean
 }
 
 /** The message that is being transferred. */
@@ -105,7 +107,7 @@ export class Session {
     if (this.#slots.has(handle)) throw new AmqpError('session:handle-in-use', `the handle ${handle} is in use`)
     if (peer.linkCount >= LINKS_MAX)
       throw new AmqpError('resource-limit-exceeded', `a connection may have at most ${LINKS_MAX} links`)
-    const slot: Slot = { attached: undefined, isFree: false }
+    const slot: Slot = { attached: undefined, isFree: false, isTransacted: false }
     this.#slots.set(handle, slot)
     peer.linkCount++
     let failure: AmqpError | undefined
@@ -115,7 +117,7 @@ export class Session {
       failure = peer.report(error)
       if (failure === undefined) return
     }
-    const { terminus, isPresettled, link } = slot.attached ?? {}
+    const { terminus, link } = slot.attached ?? {}
     const theirs = composite(isReceiver ? 'target' : 'source', clientAddress)
     // A refused link has no terminus on this side, and is detached at once (§2.6.3).
     this.#write(
@@ -123,7 +125,8 @@ export class Session {
       name,
       handle,
       !isReceiver,
-      types.wrap_ubyte(isReceiver ? Number(isPresettled === true) : settleMode),
+      // Some clients give up unless their mode is confirmed, although `mixed` leaves the choice to the sender.
+      types.wrap_ubyte(slot.attached?.settleMode ?? settleMode),
       types.wrap_ubyte(isReceiver ? Math.min(attach.uint(4) ?? 0, 1) : 0),
       ...(isReceiver ? [terminus, theirs] : [theirs, terminus]),
       undefined,
@@ -153,14 +156,34 @@ export class Session {
     const { attached } = slot
     if (attached === undefined) return
     slot.attached = undefined
-    for (const [id, unsettled] of this.#unsettled) if (unsettled.handle === handle) this.#unsettled.delete(id)
+    const returned = this.#returnUnsettled(handle, slot, ending)
     if (this.#transfer?.handle === handle) {
       this.#peer.hold(-this.#transfer.rest.length)
       this.#transfer = undefined
       this.#peer.clock.endOfTurn(() => this.resume())
     }
-    await attached.link.close(ending)
+    const closed = attached.link.close(ending)
+    for (const delivery of returned) this.#peer.isolation.end(delivery)
+    await closed
     await attached.temporary?.delete()
+  }
+
+  /**
+   * An application handles its messages in order, so only the oldest counts as failed; the others may only have been
+   * prefetched. A transacted session enlists what it handles, and its rollback counts those instead.
+   */
+  #returnUnsettled(handle: number, { isTransacted }: Slot, ending: Ending): Delivery[] {
+    const isReported = ending !== 'lost' && this.#peer.reportsFailures
+    const returned: Delivery[] = []
+    for (const [id, { handle: owner, delivery }] of this.#unsettled) {
+      if (owner !== handle) continue
+      this.#unsettled.delete(id)
+      const isOldest = returned.push(delivery) === 1
+      // Closing the consumer releases these.
+      if (isReported || id === this.#transfer?.id) continue
+      void delivery.settle(isOldest && !isTransacted ? 'abandon' : 'interrupt')
+    }
+    return returned
   }
 
   #onFlow(flow: Composite): void {
@@ -188,8 +211,9 @@ export class Session {
         ? Array.from({ length: span + 1 }, (_, at) => (first + at) >>> 0)
         : [...this.#unsettled.keys()].filter((id) => (id - first) >>> 0 <= span)
     for (const id of ids) {
-      const delivery = this.#unsettled.get(id)?.delivery
-      if (delivery === undefined) continue
+      const unsettled = this.#unsettled.get(id)
+      if (unsettled === undefined) continue
+      const { handle, delivery } = unsettled
       this.#unsettled.delete(id)
       const confirm = (name: Name): void => {
         if (!isSettled && !this.#isEnded) this.#write('disposition', false, id, id, true, composite(name))
@@ -197,14 +221,16 @@ export class Session {
       if (transactionId === undefined) {
         const stored = delivery.settle(outcome)
         if (!isSettled) void stored.then(() => confirm(OUTCOME_NAMES[outcome]))
-        continue
+      } else {
+        this.#slot(handle).isTransacted = true
+        const enlistment = delivery.enlist(outcome)
+        const end = async (isCommitted: boolean): Promise<void> => {
+          await enlistment.end(isCommitted)
+          confirm(OUTCOME_NAMES[isCommitted ? outcome : 'fail'])
+        }
+        this.#peer.transactions.acknowledge(transactionId, isSettled ? enlistment : { ...enlistment, end })
       }
-      const enlistment = delivery.enlist(outcome)
-      const end = async (isCommitted: boolean): Promise<void> => {
-        await enlistment.end(isCommitted)
-        confirm(OUTCOME_NAMES[isCommitted ? outcome : 'fail'])
-      }
-      this.#peer.transactions.acknowledge(transactionId, isSettled ? enlistment : { ...enlistment, end })
+      this.#peer.isolation.end(delivery)
     }
   }
 
@@ -272,15 +298,20 @@ const OUTCOME_NAMES: Readonly<Record<Outcome, Name>> = {
   accept: 'accepted',
   release: 'released',
   fail: 'modified',
+  refuse: 'modified',
+  failAndRefuse: 'modified',
+  interrupt: 'modified',
+  abandon: 'modified',
   reject: 'rejected',
 }
 
-/** Undefined for a state that is not final. Qpid JMS marks a message undeliverable when its redelivery policy gives up. */
+/** Undefined for a state that is not final (§3.4). */
 function outcomeOf(state: Composite | undefined): Outcome | undefined {
   if (state?.name === 'accepted') return 'accept'
   if (state?.name === 'released') return 'release'
   if (state?.name === 'rejected') return 'reject'
   if (state?.name !== 'modified') return undefined
-  if (state.flag(1)) return 'reject'
-  return state.flag(0) ? 'fail' : 'release'
+  const [isFailed, isUndeliverableHere] = [state.flag(0), state.flag(1)]
+  if (isUndeliverableHere) return isFailed ? 'failAndRefuse' : 'refuse'
+  return isFailed ? 'fail' : 'release'
 }

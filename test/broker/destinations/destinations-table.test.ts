@@ -59,11 +59,11 @@ const accept = (queueOffset: number, attempt: number) =>
 
 test('releases the messages of a take whose response was lost, and ignores late requests', () => {
   const { apply, take, pending } = restartingTable()
-  expect(take(1, 0, -1, [0, 1])).toEqual([0, 0])
+  expect(take(1, 0, -1, [0, 1])).toMatchObject([{ failures: 0 }, { failures: 0 }])
   expect(take(2, 0, 2, [])).toBe(false)
   apply(command('undoTake', { consumer: 'consumer', attempt: 2, received: 0 }))
   expect(take(1, 0, 2, [0])).toBe(false)
-  expect(take(2, 0, 2, [0])).toEqual([0])
+  expect(take(2, 0, 2, [0])).toMatchObject([{ failures: 0 }])
   apply(command('undoTake', { consumer: 'consumer', attempt: 1, received: 0 }))
   apply(command('settle', { settlements: [accept(0, 1)] }))
   expect([pending(0)?.holder, pending(1)?.holder]).toEqual(['consumer', ''])
@@ -79,8 +79,35 @@ test('commits the first unacknowledged offset, and returns messages when the lea
     false,
   )
   apply(command('closeLease', { id: 'lease' }))
-  expect(pending(1)).toMatchObject({ holder: '', failures: 1 })
+  expect(pending(1)).toMatchObject({ holder: '', failures: 0, interruptions: 1 })
   expect(keys().sort()).toEqual([`b${topic}@${group}@0`, `s${group}`])
+})
+
+test('leases that keep ending make suspects, but never dead letters', () => {
+  const { apply, take, pending } = restartingTable()
+  const histories = Array.from({ length: 20 }, (_, at) => {
+    const taken = take(1, 0, at === 0 ? -1 : 2, [0])
+    apply(command('closeLease', { id: 'lease' }))
+    apply(command('openLease', { id: 'lease', username: '', clientId: 'id', durationMs: 1, commits: {} }))
+    apply(command('openConsumer', { id: 'consumer', lease: 'lease', definition, starts: [] }))
+    return taken
+  })
+  expect([0, 1, 2, 19].flatMap((at) => histories[at])).toEqual([
+    { failures: 0, isSuspect: false },
+    { failures: 1, isSuspect: false },
+    { failures: 1, isSuspect: true },
+    { failures: 1, isSuspect: true },
+  ])
+  expect(pending(0)?.holder).toBe('')
+})
+
+test('remembers a refusal until its consumer closes', () => {
+  const { apply, take, pending } = restartingTable()
+  take(1, 0, -1, [0, 1])
+  apply(command('settle', { settlements: [{ ...accept(0, 1), outcome: 'refuse' }, accept(1, 1)] }))
+  expect(pending(0)).toMatchObject({ holder: '', failures: 0, refusers: new Set(['consumer']) })
+  apply(command('closeConsumer', { id: 'consumer', outcome: 'release' }))
+  expect(pending(0)?.refusers).toBeUndefined()
 })
 
 test.each([

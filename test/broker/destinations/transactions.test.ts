@@ -44,7 +44,7 @@ test('a repeated commit takes effect once, whether or not the first has been app
 test.each(['closeLease', 'closeConsumer'] as const)('nothing commits behind a %s that is in the log', async (name) => {
   const { call, commit, effects, log } = await setUp()
   log.isHolding = true
-  const closing = name === 'closeLease' ? call(name, { lease }) : call(name, { consumer, outcome: 'fail' })
+  const closing = name === 'closeLease' ? call(name, { lease }) : call(name, { consumer })
   await until('the close is proposed', () => log.held.length > 0)
   log.isHolding = false
   await expect(commit(1)).rejects.toThrow(/expired|no longer belongs/)

@@ -198,3 +198,30 @@ test('rolls back a transaction that spans broker groups or has a failed send', a
   expect(await (await client.receiver(queue)).drain()).toEqual([])
   expect(await (await client.receiver('AmqpElsewhere')).drain()).toEqual(['alone'])
 })
+
+/** Resolves when the gateway has processed everything that the client has sent, and has answered. */
+const roundTrip = (client: Client): Promise<unknown> => client.sender('roundTrip')
+
+test('a message that is undeliverable on one link goes to another, and never to the first again', async () => {
+  const [queue, client] = [uniqueName(), new Client(cluster)]
+  await client.send(queue, 'refused', 'failed', 'next')
+  const picky = await client.receiver(queue)
+  const [refused, failed] = await picky.take(2)
+  refused?.delivery.modified({ undeliverable_here: true })
+  await roundTrip(client)
+  failed?.delivery.modified({ undeliverable_here: true, delivery_failed: true })
+  await roundTrip(client)
+  expect(await picky.drain()).toEqual(['next'])
+  const again = await (await client.receiver(queue)).take(2)
+  expect(again.map(({ message }) => `${message.body} ${message.delivery_count}`)).toEqual(['refused 0', 'failed 1'])
+  again[0]?.delivery.release()
+  await roundTrip(client)
+  expect(await picky.drain()).toEqual([])
+})
+
+test.each([0, 1, 2] as const)('confirms the sender settle mode %i that a receiver asks for', async (mode) => {
+  const [queue, client] = [uniqueName(), new Client(cluster)]
+  await client.send(queue, 'one')
+  const inbox = await client.receiver(queue, { snd_settle_mode: mode })
+  expect([inbox.receiver.snd_settle_mode, (await inbox.one()).delivery.remote_settled]).toEqual([mode, mode === 1])
+})

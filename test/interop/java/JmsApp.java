@@ -2,10 +2,12 @@ package interop;
 
 import jakarta.jms.*;
 import jakarta.jms.Queue;
+import java.net.*;
 import java.util.*;
 import java.util.concurrent.*;
 import java.util.concurrent.atomic.AtomicInteger;
 import org.apache.qpid.jms.JmsConnectionFactory;
+import org.apache.qpid.jms.message.JmsMessageSupport;
 import org.springframework.context.annotation.*;
 import org.springframework.jms.annotation.*;
 import org.springframework.jms.config.DefaultJmsListenerContainerFactory;
@@ -33,6 +35,8 @@ public class JmsApp {
     checks.put("shared subscriptions", JmsApp::shared);
     checks.put("acknowledgement", JmsApp::acknowledgement);
     checks.put("transactions and dead letters", JmsApp::transactions);
+    checks.put("lost connections", JmsApp::lostConnections);
+    checks.put("undeliverable here", JmsApp::undeliverableHere);
     checks.put("delay and expiry", JmsApp::delayAndExpiry);
     checks.put("temporary destinations", JmsApp::temporary);
     checks.put("RocketMQ interchange", JmsApp::interchange);
@@ -284,6 +288,74 @@ public class JmsApp {
     }
     expect(session.createConsumer(session.createQueue("%DLQ%JMS_Q_jms.tx.in")), "poison");
     expect(consumer);
+  }
+
+  /** Relays one connection to a node, until it is cut. */
+  static class Relay {
+    final ServerSocket server = new ServerSocket(0, 1, InetAddress.getLoopbackAddress());
+    final Socket node;
+
+    Relay(String address) throws Exception {
+      node = new Socket(address.split(":")[0], Integer.parseInt(address.split(":")[1]));
+      new Thread(() -> quietly(() -> {
+        try (server; Socket client = server.accept()) {
+          new Thread(() -> quietly(() -> client.getInputStream().transferTo(node.getOutputStream()))).start();
+          node.getInputStream().transferTo(client.getOutputStream());
+        }
+      })).start();
+    }
+  }
+
+  static void quietly(Action action) {
+    try {
+      action.run();
+    } catch (Exception expected) {
+      // The connection has been cut.
+    }
+  }
+
+  /** With the default prefetch, the connection is cut 17 times while a listener handles the first of 25 messages. */
+  static void lostConnections(Connection connection, Session session) throws Exception {
+    String[] texts = new String[25];
+    Arrays.setAll(texts, String::valueOf);
+    for (int mode : List.of(Session.AUTO_ACKNOWLEDGE, Session.CLIENT_ACKNOWLEDGE, Session.SESSION_TRANSACTED)) {
+      Queue queue = session.createQueue("jms.cut." + mode);
+      send(session, queue, texts);
+      for (int count = 1; count <= 17; count++) {
+        Relay relay = new Relay(nodes[count % nodes.length]);
+        Connection doomed = start("amqp://127.0.0.1:" + relay.server.getLocalPort());
+        CompletableFuture<Message> handled = new CompletableFuture<>();
+        CountDownLatch cut = new CountDownLatch(1);
+        doomed.createSession(mode).createConsumer(queue).setMessageListener(message -> {
+          handled.complete(message);
+          quietly(cut::await);
+        });
+        Message message = handled.get(WAIT, TimeUnit.MILLISECONDS);
+        relay.node.close();
+        cut.countDown();
+        quietly(doomed::close);
+        equal(List.of("0", count), List.of(text(message), message.getIntProperty("JMSXDeliveryCount")));
+      }
+      expect(session.createConsumer(session.createQueue("%DLQ%JMS_Q_jms.cut." + mode)), "0");
+      // A session that acknowledges only at the end gets all of the rest, too.
+      try (Session batch = connection.createSession(mode)) {
+        BlockingQueue<Message> received = new LinkedBlockingQueue<>();
+        batch.createConsumer(queue).setMessageListener(received::add);
+        for (int n = 1; n < texts.length; n++) equal(texts[n], text(received.poll(WAIT, TimeUnit.MILLISECONDS)));
+      }
+    }
+  }
+
+  static void undeliverableHere(Connection connection, Session session) throws Exception {
+    Queue queue = session.createQueue("jms.picky");
+    send(session, queue, "a");
+    MessageConsumer picky = connection.createSession(Session.CLIENT_ACKNOWLEDGE).createConsumer(queue);
+    Message message = picky.receive(WAIT);
+    message.setIntProperty(JmsMessageSupport.JMS_AMQP_ACK_TYPE, JmsMessageSupport.MODIFIED_FAILED_UNDELIVERABLE);
+    message.acknowledge();
+    send(session, queue, "b");
+    expect(picky, "b");
+    expect(session.createConsumer(queue), "a");
   }
 
   static void delayAndExpiry(Connection connection, Session session) throws Exception {

@@ -11,7 +11,7 @@ import { raftmqUp, type UpCluster } from '../../../testkit/raftmq-up.ts'
 import { TOLERATE_STALLS } from '../support/raftmq.ts'
 import type { Scenario } from '../support/scenario.ts'
 
-const CHECKS = 13
+const CHECKS = 15
 const BODIES = [Buffer.from('héllo'), Buffer.of(0, 255)] as const
 const TIMEOUT_MS = 300_000
 
