@@ -110,7 +110,8 @@ export class NodeCore {
       timeoutMs: options.forwardTimeoutMs,
     })
     leadership.onChange(() => {
-      if (leadership.isReady) this.counters.clear()
+      // A ready leader is also notified when it becomes read-only or writable, and may then have proposals in flight.
+      if (!leadership.isReady) this.counters.clear()
       this.#local.roleChanged()
     })
   }

@@ -1,7 +1,9 @@
 import { expect, test } from 'vitest'
+import { noDiskFaults } from '../../sim/node/disk.ts'
+import { addressOf } from '../../sim/node/machine.ts'
 import { present } from '../../src/lib/assert.ts'
 import { RequestCode } from '../../src/remoting/codes.ts'
-import { bodiesOf, idleGroup } from './scripted-requests.ts'
+import { bodiesOf, idleGroup, sendHeader } from './scripted-requests.ts'
 
 const queue = { consumerGroup: 'readers', topic: 'Stored', queueId: 0 }
 const pull = { ...queue, queueOffset: 0, maxMsgNums: 1, commitOffset: 0, suspendTimeoutMillis: 0, subVersion: 0 }
@@ -52,3 +54,27 @@ test.each([
     expect((await send('Stored', large)).code).toBe(0)
   },
 )
+
+test('a leader that is writable again assigns queueOffsets after those of its uncommitted messages', async () => {
+  const { cluster, host, sendRequest, send, wait } = await idleGroup({ nodes: 3 })
+  expect((await send('Stored', 'first')).code).toBe(0)
+  await wait(3_000)
+  const leader = present(cluster.leader, 'a leader')
+  const followers = cluster.machines.filter((machine) => machine !== leader)
+  for (const { disk } of followers) disk.faults.capacityBytes = disk.usedBytes
+  const large = { code: RequestCode.SEND_MESSAGE, header: sendHeader('Stored'), body: Buffer.alloc(20_000) }
+  for (let sent = 0; sent < 40; sent++) {
+    host.invoke(addressOf(leader), large).catch(() => {})
+    await wait(1)
+  }
+  await wait(500)
+  expect((await send('Stored', 'refused', leader)).remark).toMatch(/disk full/)
+
+  // Slow syncs keep the large messages uncommitted until after the next send is accepted.
+  for (const { disk } of cluster.machines) disk.faults = { ...noDiskFaults(), slowSyncRate: 1, slowSyncMs: 60 }
+  let response = await send('Stored', 'last', leader)
+  while (response.code !== 0) response = await send('Stored', 'last', leader)
+  const queueOffset = Number(response.fields.get('queueOffset'))
+  const header = { ...pull, queueOffset, sysFlag: 4, subscription: '*' }
+  expect(bodiesOf(await sendRequest(RequestCode.PULL_MESSAGE, header))).toEqual(['last'])
+})

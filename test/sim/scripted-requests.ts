@@ -28,14 +28,16 @@ export async function idleGroup(deps: Pick<ClusterDeps, 'nodes'> & Partial<Clust
       host.invoke(address, { code, header, ...(body && { body }) }),
     )
   }
-  const send = (topic: string, body: string, to?: Machine): Promise<RemotingCommand> => {
-    const queue = { topic, queueId: 0, defaultTopic: 'TBW102', defaultTopicQueueNums: 1 }
-    const header = { ...queue, producerGroup: 'p', sysFlag: 0, bornTimestamp: 0, flag: 0 }
-    return sendRequest(RequestCode.SEND_MESSAGE, header, Buffer.from(body), to)
-  }
+  const send = (topic: string, body: string, to?: Machine): Promise<RemotingCommand> =>
+    sendRequest(RequestCode.SEND_MESSAGE, sendHeader(topic), Buffer.from(body), to)
   const wait = (ms: number): Promise<unknown> => cluster.run(cluster.scheduler.nowMs + ms)
   return { ...harness, sendRequest, send, wait }
 }
 
 export const bodiesOf = ({ code, body }: RemotingCommand): string[] =>
   code === 0 ? decodeRecords(body).map((message) => message.body.toString()) : []
+
+export function sendHeader(topic: string): Header {
+  const queue = { topic, queueId: 0, defaultTopic: 'TBW102', defaultTopicQueueNums: 1 }
+  return { ...queue, producerGroup: 'p', sysFlag: 0, bornTimestamp: 0, flag: 0 }
+}
