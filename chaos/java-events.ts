@@ -11,8 +11,8 @@
  *     T stopped                                 no sends are in flight
  */
 import { queueKey } from '../src/client/core/message-queue.ts'
-import type { HistoryEvent } from '../src/tools/load/history.ts'
-import { LIVE_READER } from './traffic.ts'
+import type { HistoryEvent } from '../src/tools/history/events.ts'
+import { LIVE_GROUP } from './traffic.ts'
 
 export type JavaEvent =
   | HistoryEvent
@@ -31,7 +31,7 @@ export function parseJavaEvent(line: string, topic: string): JavaEvent | undefin
   if (type !== 'acknowledged' && type !== 'received') return undefined
   const queue = queueKey({ topic, brokerName: fifth, queueId: Number(sixth) })
   const placed = { queue, queueOffset: Number(seventh), ...named }
-  if (type === 'received') return { type, reader: LIVE_READER, ...placed }
+  if (type === 'received') return { type: 'delivered', group: LIVE_GROUP, ...placed }
   // The client does not report the outcome of earlier attempts.
   return { type, mayBeTwice: Number(eighth) > 1, ...placed }
 }

@@ -82,7 +82,7 @@ export class JavaTraffic implements Traffic {
     const { history, record, deliveries } = this.#request
     history.append({ ...event, atMs })
     if (event.type === 'acknowledged') record.recordAck(atMs)
-    if (event.type === 'received') deliveries.record(event.queue, event.queueOffset, atMs)
+    if (event.type === 'delivered') deliveries.record(event.queue ?? '', event.queueOffset ?? 0, atMs)
   }
 
   /** Resolves when the program reports the state. Rejects if it exits or times out. */

@@ -5,7 +5,7 @@ import { systemClock } from '../src/lib/clock.ts'
 import { silentLog } from '../src/lib/log.ts'
 import { BODY_BYTES, RecordedLoad } from '../src/tools/load/recorded-load.ts'
 import { Workload } from '../src/tools/load/workload.ts'
-import { LIVE_READER, type Traffic, type TrafficRequest } from './traffic.ts'
+import { type Traffic, type TrafficRequest } from './traffic.ts'
 
 export class OwnTraffic implements Traffic {
   readonly #request: TrafficRequest
@@ -22,10 +22,10 @@ export class OwnTraffic implements Traffic {
   }
 
   async start(): Promise<void> {
-    const { run, topic, history, deliveries } = this.#request
+    const { run, topic, group, history, deliveries } = this.#request
     const workload = new Workload({ clock: systemClock, run, topic, bodyBytes: BODY_BYTES, history })
     await this.#consumer.run((message) => {
-      if (!workload.received(LIVE_READER, message)) return
+      if (!workload.delivered(group, message)) return
       const { storedTopic, brokerName, queueId, queueOffset } = message
       const queue = queueKey({ topic: storedTopic, brokerName, queueId })
       deliveries.record(queue, queueOffset, systemClock.monotonicMs())

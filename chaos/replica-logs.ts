@@ -2,7 +2,7 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { queueKey } from '../src/client/core/message-queue.ts'
-import type { HistoryEvent } from '../src/tools/load/history.ts'
+import type { HistoryEvent } from '../src/tools/history/events.ts'
 import { parseWorkloadBody } from '../src/tools/load/workload.ts'
 import {
   frameCrc,

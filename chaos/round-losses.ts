@@ -5,9 +5,8 @@
  */
 import { durability } from '../src/broker/config/options-durability.ts'
 import type { LossStatus } from '../src/client/admin/loss-status.ts'
-import type { HistoryEvent } from '../src/tools/load/history.ts'
+import type { HistoryEvent, MessageId } from '../src/tools/history/events.ts'
 import { BODY_BYTES } from '../src/tools/load/recorded-load.ts'
-import type { WorkloadMessageId } from '../src/tools/load/workload.ts'
 import type { Mode } from './scenario.ts'
 
 /** The maximum size of one tail. Zero if the mode allows no loss. */
@@ -57,7 +56,7 @@ export function lossBound({ flush, replication }: Mode, isPowerLoss: boolean): L
 /** Reads the history once. A tail belongs to the round in which its last message was acknowledged. */
 export async function roundLosses(deps: {
   readonly events: AsyncIterable<HistoryEvent> | Iterable<HistoryEvent>
-  readonly lost: readonly WorkloadMessageId[]
+  readonly lost: readonly MessageId[]
   readonly rounds: readonly RoundBoundary[]
   readonly declared: readonly LossStatus[]
 }): Promise<readonly RoundLoss[]> {
@@ -99,7 +98,7 @@ export function beyondBound(bound: LossBound, losses: readonly RoundLoss[]): rea
  */
 async function tailsOf(
   events: AsyncIterable<HistoryEvent> | Iterable<HistoryEvent>,
-  lost: readonly WorkloadMessageId[],
+  lost: readonly MessageId[],
 ): Promise<readonly Tail[]> {
   const missing = new Set(lost.map(nameOf))
   const tails: Tail[] = []
@@ -139,4 +138,4 @@ function maxMessages({ inDoubt, maxBytes, found }: LossStatus): number {
   return found.messages + Math.ceil(found.unrecoverableBytes / BODY_BYTES)
 }
 
-const nameOf = ({ producer, sequence }: WorkloadMessageId): string => `${producer}/${sequence}`
+const nameOf = ({ producer, sequence }: MessageId): string => `${producer}/${sequence}`

@@ -9,7 +9,7 @@ import { retryUntilSuccess } from '../src/tools/load/retry-until.ts'
 import { readTopic } from '../src/tools/load/read-topic.ts'
 import { BODY_BYTES } from '../src/tools/load/recorded-load.ts'
 import { Workload } from '../src/tools/load/workload.ts'
-import { Deliveries, type Traffic, type WorkloadName } from './traffic.ts'
+import { Deliveries, LIVE_GROUP, type Traffic, type WorkloadName } from './traffic.ts'
 import { workloads } from './workloads.ts'
 
 export interface RunLoadRequest {
@@ -28,7 +28,6 @@ const POLL_INTERVAL_MS = 50
 /** Per round. */
 const MAX_TOPICS = 20
 const TOPIC_EVERY_MS = 200
-const LIVE_GROUP = 'chaos_live'
 /** The leader batches one-way offset commits and logs them every 200 ms. */
 const OFFSETS_LOGGED_WITHIN_MS = 500
 
@@ -39,8 +38,8 @@ export class RunLoad {
   readonly #record: LoadRecord
   readonly #deliveries = new Deliveries()
   readonly #admin: Admin
-  /** The highest committed offsets seen so far. */
-  readonly #offsets = new Map<string, number>()
+  /** The queues in which the group has had an offset. */
+  readonly #committedQueues = new Set<string>()
   readonly #topics: string[] = []
   /** Keyed by election term. */
   readonly #losses = new Map<number, LossStatus>()
@@ -86,11 +85,29 @@ export class RunLoad {
 
   async start(): Promise<void> {
     await this.#callAdmin((admin) => admin.createTopic({ topic: TOPIC, queues: QUEUES }))
+    // The stock consumer runs the handlers of a queue in parallel; ours starts them in queue order.
+    const order = this.#request.workload === 'own' ? 'queue' : 'none'
+    this.#history.append({
+      type: 'subscribed',
+      atMs: systemClock.monotonicMs(),
+      group: LIVE_GROUP,
+      from: 'first',
+      order,
+    })
     await this.#traffic.start()
   }
 
   note(text: string): void {
     this.#record.note(text)
+  }
+
+  faultBegins(): void {
+    this.#history.append({ type: 'fault', atMs: systemClock.monotonicMs() })
+  }
+
+  healed(resumeWithinMs: number): void {
+    this.note('healed')
+    this.#history.append({ type: 'healed', atMs: systemClock.monotonicMs(), resumeWithinMs })
   }
 
   /** Restarts the gap measurements. */
@@ -120,7 +137,7 @@ export class RunLoad {
     })
   }
 
-  /** Creates a topic and records the current offsets, for `rolledBack` to check later. */
+  /** Creates a topic and records the current offsets, which must both survive the next fault. */
   async recordBaseline(): Promise<void> {
     const topic = `chaos_${this.#topics.length}`
     await this.#callAdmin((admin) => admin.createTopic({ topic, queues: 1 }))
@@ -128,7 +145,7 @@ export class RunLoad {
     const shown = await this.#shownOffsets()
     // The leader may report offsets that are not in the log yet.
     await sleep(systemClock, OFFSETS_LOGGED_WITHIN_MS)
-    for (const [key, offset] of shown) this.#offsets.set(key, Math.max(this.#offsets.get(key) ?? 0, offset))
+    this.#recordOffsets(shown, false)
   }
 
   /** Creates topics during a fault. Each acknowledged one must exist at the end. */
@@ -144,15 +161,19 @@ export class RunLoad {
     }
   }
 
-  /** Reports offsets that have decreased and topics that have disappeared. */
+  /** Reports topics that have disappeared, and records the current offsets for the history checker. */
   async rolledBack(): Promise<readonly string[]> {
-    const shown = await this.#shownOffsets()
-    const found = [...this.#offsets].flatMap(([key, before]) => {
-      const offset = shown.get(key) ?? 0
-      return offset < before ? [`the offset of ${key} went back from ${before} to ${offset}`] : []
-    })
+    this.#recordOffsets(await this.#shownOffsets(), true)
     const topics = new Set(await this.#callAdmin((admin) => admin.topics()))
-    return [...found, ...this.#topics.filter((topic) => !topics.has(topic)).map((topic) => `${topic} is gone`)]
+    return this.#topics.filter((topic) => !topics.has(topic)).map((topic) => `${topic} is gone`)
+  }
+
+  #recordOffsets(shown: ReadonlyMap<string, number>, isProvisional: boolean): void {
+    for (const queue of shown.keys()) this.#committedQueues.add(queue)
+    for (const queue of this.#committedQueues) {
+      const [atMs, queueOffset] = [systemClock.monotonicMs(), shown.get(queue) ?? 0]
+      this.#history.append({ type: 'committed', atMs, group: LIVE_GROUP, queue, queueOffset, isProvisional })
+    }
   }
 
   #callAdmin<T>(call: (admin: Admin) => Promise<T>): Promise<T> {
@@ -196,27 +217,26 @@ export class RunLoad {
     return [...this.#losses.values()]
   }
 
-  /** Stops sending, waits for in-flight sends, then waits for the consumer to catch up. */
-  async stop(deliveredWithinMs: number): Promise<void> {
-    if (this.#isStopped) return
+  /** Stops sending and waits for in-flight sends and then for the consumer. Reports a consumer that does not catch up. */
+  async stop(deliveredWithinMs: number): Promise<readonly string[]> {
+    if (this.#isStopped) return []
     this.#isStopped = true
     try {
       await this.#traffic.stopSends()
-      await this.#drained(deliveredWithinMs)
+      return await this.#drained(deliveredWithinMs)
     } finally {
       await this.#traffic.close()
-      this.#history.close()
     }
   }
 
-  async #drained(withinMs: number): Promise<void> {
+  async #drained(withinMs: number): Promise<readonly string[]> {
     const endMs = systemClock.monotonicMs() + withinMs
     for (;;) {
       const ends = await this.#callAdmin((admin) => admin.topicStats(TOPIC))
       const missing = ends.reduce((sum, { minOffset, maxOffset }) => sum + maxOffset - minOffset, 0) - this.delivered
-      if (missing <= 0) return
+      if (missing <= 0) return []
       if (systemClock.monotonicMs() > endMs) {
-        throw new Error(`${missing} messages were not delivered within ${withinMs} ms of the last send`)
+        return [`${missing} messages were not delivered within ${withinMs} ms of the last send`]
       }
       await sleep(systemClock, POLL_INTERVAL_MS)
     }
@@ -233,7 +253,7 @@ export class RunLoad {
         namesrv,
         topic: TOPIC,
         group: `chaos_${run}`,
-        onMessage: (message) => workload.received('the consumer', message),
+        onMessage: (message) => workload.received('the final reader', message),
       })
     } finally {
       history.close()
@@ -242,5 +262,6 @@ export class RunLoad {
 
   close(): void {
     this.#admin.close()
+    this.#history.close()
   }
 }

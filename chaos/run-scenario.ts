@@ -80,6 +80,9 @@ const FIRST_ACKS = 100
 /** Messages that each feature must finish before and after each fault. */
 const FEATURE_MESSAGES = 20
 
+/** A stock consumer waits this long for a pull on an unresponsive broker, and pulls each queue separately. */
+const RESUME_MARGIN_MS = 30_000
+
 type RoundTiming = Omit<Round, 'lost' | 'lostMs'>
 
 export async function runScenario(request: RunRequest): Promise<Result> {
@@ -240,7 +243,7 @@ async function runRounds(
       seen.push({ startMs, lastTerm: await termOf(cluster) })
     } while (reasons.length === 0 && rounds.length < maxRounds && systemClock.monotonicMs() < untilMs)
     await featureLoad.stop(scenario.recoverWithinMs)
-    await load.stop(scenario.recoverWithinMs)
+    reasons.push(...(await load.stop(scenario.recoverWithinMs)))
     reasons.push(...(await load.rolledBack()))
     await load.readAll(`${historyPath}.consumer`)
     await load.converged(cluster.nodes.filter(({ isRemoved }) => !isRemoved).length, scenario.recoverWithinMs)
@@ -273,6 +276,7 @@ async function round(
   // A power failure may lose commits within the flush window, so let the recorded state age beyond it.
   if (context.mode.flush === 'async') await context.sleep(2 * durability.maxUnflushedMs.default)
   load.resetGaps()
+  load.faultBegins()
   // It may also lose topics created within the flush window, so create none.
   let isExpired = isPowerLoss(scenario) && context.mode.flush === 'async'
   const topicsMade = load.createTopics(() => isExpired)
@@ -283,7 +287,7 @@ async function round(
   } finally {
     isExpired = true
   }
-  load.note('healed')
+  load.healed(scenario.recoverWithinMs + RESUME_MARGIN_MS)
   const healedMs = systemClock.monotonicMs()
   await load.waitForAcknowledged(Math.min(acks, FIRST_ACKS), scenario.recoverWithinMs)
   const recoveryMs = Math.round(systemClock.monotonicMs() - healedMs)

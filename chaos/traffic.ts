@@ -29,8 +29,7 @@ export interface Traffic {
   close(): Promise<void>
 }
 
-/** The live consumer's name in the history. */
-export const LIVE_READER = 'the live consumer'
+export const LIVE_GROUP = 'chaos_live'
 
 /** Tracks the distinct queue positions delivered to the live consumer, and the longest gap between deliveries. */
 export class Deliveries {

@@ -1,13 +1,14 @@
 /** Verifies a run from its history, the final read and the nodes' logs. */
 import type { LossStatus } from '../src/client/admin/loss-status.ts'
 import type { ProcessCluster } from '../src/tools/launcher/process-cluster.ts'
-import { checkHistory, type FindingKind, type Report } from '../src/tools/load/checkers.ts'
-import { readHistory, type HistoryEvent } from '../src/tools/load/history.ts'
-import { wasOrdered } from '../src/tools/load/recorded-load.ts'
+import { checkHistory, type Report } from '../src/tools/history/checker.ts'
+import type { HistoryEvent } from '../src/tools/history/events.ts'
+import { readHistory } from '../src/tools/load/history.ts'
+import { BODY_BYTES } from '../src/tools/load/recorded-load.ts'
 import { differences, receivedBy, type ReplicaLog } from './replica-logs.ts'
 import { beyondBound, lossBound, roundLosses, type RoundLoss, type RoundBoundary } from './round-losses.ts'
 import type { Mode, Scenario } from './scenario.ts'
-import { LIVE_READER, type WorkloadName } from './traffic.ts'
+import type { WorkloadName } from './traffic.ts'
 
 /** Whether a kill also discards unsynced writes. */
 export const isPowerLoss = ({ discardUnsynced = false }: Pick<Scenario, 'discardUnsynced'>): boolean => discardUnsynced
@@ -38,42 +39,42 @@ export async function verify(deps: {
     .filter(({ isRemoved }) => !isRemoved)
     .map((node): ReplicaLog => ({ id: node.id, broker: node.plan.broker, dir: node.plan.dir }))
   const compared = scenario.skipsLogs === true ? [] : logs
+  const bound = lossBound(mode, isPowerLoss(scenario))
   // A power failure may then lose committed messages, and their positions are reused.
-  const skipsLive = isPowerLoss(scenario) && mode.flush === 'async'
-  const report = await checkHistory(everything({ historyPath, logs: compared, run, skipsLive }), {
-    isOrdered: wasOrdered,
+  const includesCommitted = isPowerLoss(scenario) && mode.flush === 'async'
+  const report = await checkHistory(everything({ historyPath, logs: compared, run }), {
     isComplete: true,
+    isIdempotent: workload === 'own',
     hasRetention: scenario.deletesOldMessages === true,
+    // `beyondBound` checks the size of the loss for each round.
+    allowedLoss: bound.ms === 0 ? undefined : { maxBytes: Infinity, bodyBytes: BODY_BYTES, includesCommitted },
   })
   const losses = await roundLosses({ events: readHistory(historyPath), lost: report.lost, rounds, declared })
-  const bound = lossBound(mode, isPowerLoss(scenario))
-  const isBroken = (kind: FindingKind): boolean => report.counts[kind] > 0 && (kind !== 'lost' || bound.ms === 0)
-  const broken = report.findings.filter(({ kind }) => isBroken(kind))
   const unanswered = report.failed + report.undecided
   const reasons = [
     ...(scenario.acknowledgesAll === true && workload === 'own' && unanswered > 0
       ? [`${unanswered} sends failed or had an unknown outcome`]
       : []),
-    ...(workload === 'own' && report.allowedDuplicates > 0
-      ? [`${report.allowedDuplicates} messages of an idempotent producer were stored twice`]
-      : []),
     ...(bound.ms === 0 ? [] : beyondBound(bound, losses)),
-    ...[...new Set(broken.map(({ kind }) => kind))].map((kind) => `${report.counts[kind]} ${kind}`),
-    ...broken.slice(0, 3).map(({ text }) => text),
+    ...describeFindings(report),
     ...differences(compared),
   ]
   return { reasons, report, losses }
+}
+
+/** The number of findings of each kind, followed by the first ones. */
+export function describeFindings({ findings, counts }: Report): readonly string[] {
+  const kinds = [...new Set(findings.map(({ kind }) => kind))]
+  const examples = kinds.flatMap((kind) => findings.filter((finding) => finding.kind === kind).slice(0, 3))
+  return [...kinds.map((kind) => `${counts[kind]} ${kind}`), ...examples.map(({ text }) => text)]
 }
 
 async function* everything(deps: {
   readonly historyPath: string
   readonly logs: readonly ReplicaLog[]
   readonly run: string
-  readonly skipsLive: boolean
 }): AsyncGenerator<HistoryEvent> {
-  for await (const event of readHistory(deps.historyPath)) {
-    if (!deps.skipsLive || event.type !== 'received' || event.reader !== LIVE_READER) yield event
-  }
+  yield* readHistory(deps.historyPath)
   yield* readHistory(`${deps.historyPath}.consumer`)
   for (const log of deps.logs) yield* receivedBy(log, deps.run)
 }

@@ -1,4 +1,4 @@
-/** The workload of `ledger.ts` for each client, with default settings: one producer and one ordered consumer. */
+/** The workload of `periods.ts` for each client, with default settings: one producer and one ordered consumer. */
 import { appendFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Producer, PushConsumer } from '../../src/client/index.ts'
@@ -7,7 +7,7 @@ import { silentLog } from '../../src/lib/log.ts'
 import { linesOf, startJava } from '../../testkit/java/jvm.ts'
 import { programClassPath } from '../../testkit/java/maven.ts'
 import { checkout } from '../../testkit/paths.ts'
-import { type ClientEvent, KEYS } from './ledger.ts'
+import { type ClientEvent, KEYS } from './periods.ts'
 import type { ClientName } from './plan.ts'
 
 /** After every attempt. It limits the resolution of the gaps. */

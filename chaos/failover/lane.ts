@@ -7,7 +7,7 @@ import { parseJson } from '../../testkit/json.ts'
 import { runRaftmq } from '../../testkit/raftmq-up.ts'
 import { startClient } from './clients.ts'
 import { deploy, type Deployment, NAMESRV, type Server } from './deployment.ts'
-import { Ledger } from './ledger.ts'
+import { Periods } from './periods.ts'
 import type { Case, ClientName, Lane, Sample } from './plan.ts'
 
 /** A fault lasts until the clients have recovered, but at most this long. */
@@ -65,23 +65,24 @@ async function createTopic(topic: ClientName): Promise<void> {
   admin.close()
 }
 
-const faultsOf = (ledger: Ledger): number =>
-  ledger.periods.reduce((sum, period) => sum + ledger.missing(period) + period.reordered, 0)
+const faultsOf = ({ counts }: Periods): number => counts.reduce((sum, { lost, reordered }) => sum + lost + reordered, 0)
 
 async function run(dir: string, { clients, cases, rounds }: Lane): Promise<readonly Sample[]> {
   const deployment = await deploy(dir, clients)
   await untilHealthy(deployment)
-  const ledgers = new Map(clients.map((name) => [name, new Ledger()]))
+  const recorded = new Map(clients.map((name) => [name, new Periods()]))
   const stops: (() => void)[] = []
-  for (const [name, ledger] of ledgers) {
+  for (const [name, periods] of recorded) {
     await createTopic(name)
     const address = deployment.addressFor(name)
-    stops.push(await startClient({ name, address, dir, onEvent: (event) => ledger.record(event, clock.monotonicMs()) }))
+    stops.push(
+      await startClient({ name, address, dir, onEvent: (event) => periods.record(event, clock.monotonicMs()) }),
+    )
     // One at a time: several JVMs that start together starve the servers of CPU.
-    await until(`${name} has started`, ledger.awaitProgress())
+    await until(`${name} has started`, periods.awaitProgress())
   }
   const untilAllProgress = async (): Promise<void> => {
-    for (const [name, ledger] of ledgers) await until(`${name} sends and receives`, ledger.awaitProgress())
+    for (const [name, periods] of recorded) await until(`${name} sends and receives`, periods.awaitProgress())
   }
   await untilAllProgress()
 
@@ -90,20 +91,22 @@ async function run(dir: string, { clients, cases, rounds }: Lane): Promise<reado
     for (const one of cases) {
       if (clients.includes('java-direct')) await sleep(clock, (REFRESH_SPREAD_MS * round) / rounds)
       const server = await findTarget(deployment, one)
-      for (const ledger of ledgers.values()) ledger.beginPeriod(clock.monotonicMs())
+      for (const periods of recorded.values()) periods.begin(clock.monotonicMs())
       await server.inject(one.fault)
-      const watched = [...ledgers].filter(([name]) => one.target === 'leader' || one.target === name)
+      const watched = [...recorded].filter(([name]) => one.target === 'leader' || one.target === name)
       // Events from before the fault may still be on their way from a client's process.
       await sleep(clock, SETTLE_MS)
-      const recovered = await Promise.all(watched.map(([, ledger]) => isReached(ledger.awaitProgress(), FAULT_MS_MAX)))
+      const recovered = await Promise.all(
+        watched.map(([, periods]) => isReached(periods.awaitProgress(), FAULT_MS_MAX)),
+      )
       await server.restore(one.fault)
       await untilHealthy(deployment)
       await sleep(clock, SETTLE_MS)
       await untilAllProgress()
-      const gaps = watched.map(([client, ledger], at) => {
-        const result = { ...one, ...ledger.gaps(clock.monotonicMs()), client, isStalled: recovered[at] !== true }
-        const period = ledger.periods.length - 1
-        measured.push(() => ({ ...result, ...countsOf(ledger, period) }))
+      const gaps = watched.map(([client, periods], at) => {
+        const result = { ...one, ...periods.gaps(clock.monotonicMs()), client, isStalled: recovered[at] !== true }
+        const period = periods.counts.length - 1
+        measured.push(() => ({ ...result, ...present(periods.counts[period], 'a recorded period') }))
         return `${client} ${Math.round(result.sendGapMs)}/${Math.round(result.deliveryGapMs)}`
       })
       console.error(`round ${round + 1}, ${one.fault} ${one.target} (${server.host.address}): ${gaps.join(', ')} ms`)
@@ -112,23 +115,15 @@ async function run(dir: string, { clients, cases, rounds }: Lane): Promise<reado
 
   for (const stop of stops) stop()
   // Every period is checked, including the start-up and those that measure another client.
-  await isReached(
-    () => [...ledgers.values()].every((ledger) => ledger.periods.every((one) => ledger.missing(one) === 0)),
-    TIMEOUT_MS,
-  )
+  await isReached(() => [...recorded.values()].every(({ isDrained }) => isDrained), TIMEOUT_MS)
   const samples = measured.map((sample) => sample())
-  for (const [name, ledger] of ledgers) {
+  for (const [name, periods] of recorded) {
     const reported = samples
       .filter(({ client }) => client === name)
       .reduce((sum, one) => sum + one.lost + one.reordered, 0)
-    if (faultsOf(ledger) > reported) throw new Error(`${name} lost or reordered messages outside its measured rounds`)
+    if (faultsOf(periods) > reported) throw new Error(`${name} lost or reordered messages outside its measured rounds`)
   }
   return samples
-}
-
-function countsOf(ledger: Ledger, index: number) {
-  const period = present(ledger.periods[index], 'a recorded period')
-  return { ...period, acknowledged: period.acknowledged.length, lost: ledger.missing(period) }
 }
 
 // The parent holds standard input open, so this process does not outlive it.

@@ -9,7 +9,7 @@ import org.apache.rocketmq.common.message.Message;
 import org.apache.rocketmq.common.message.MessageExt;
 
 /**
- * The workload of {@code chaos/failover/ledger.ts} for the stock Java client with default settings. Arguments: NAMESRV
+ * The workload of {@code chaos/failover/periods.ts} for the stock Java client with default settings. Arguments: NAMESRV
  * TOPIC KEYS PAUSE_MS. Prints {@code acknowledged|failed|received KEY SEQUENCE}. Any input stops the sends.
  */
 public final class FailoverLoad {

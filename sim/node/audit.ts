@@ -5,7 +5,7 @@
 import { RaftmqCode } from '../../src/remoting/codes.ts'
 import { Violation } from '../../testkit/checkers/violation.ts'
 import type { ClientHost } from './client-host.ts'
-import { ReplicaContents } from './replica-contents.ts'
+import type { History } from './history.ts'
 import { LongestLog } from './longest-log.ts'
 import { addressOf, type Machine } from './machine.ts'
 import { QUEUES, TOPIC } from './base-workload.ts'
@@ -42,14 +42,15 @@ export async function convergedIndex(machines: readonly Machine[], host: ClientH
 
 /**
  * Reads from `machine` every queue that has a record up to `index` in the longest log of `members`, and checks it
- * against that log. Returns the messages of the base workload by position.
+ * against that log. Adds the queues of the base workload to `history`, and returns their minimum queueOffsets.
  */
 export async function readAll(
   host: ClientHost,
   machine: Machine,
   { members, index }: { readonly members: readonly Machine[]; readonly index: number },
-): Promise<ReplicaContents> {
-  const contents = new ReplicaContents()
+  history: History,
+): Promise<ReadonlyMap<string, number>> {
+  const minimums = new Map<string, number>()
   const baseQueues = Array.from({ length: QUEUES }, (_, queueId) => emptyQueue(TOPIC, queueId))
   const queues = new Map(baseQueues.map((queue) => [queueKey(queue), queue]))
   const log = new LongestLog(members)
@@ -58,9 +59,11 @@ export async function readAll(
     const stored = await readQueue(host, machine, queue)
     // Messages may become due during the read, so the queue and the log can both grow.
     expectSame(`${key} on ${machine.id}`, stored, { atLeast: queue, current: log.queues.get(key) ?? queue })
-    if (queue.topic === TOPIC) contents.add(key, stored)
+    if (queue.topic !== TOPIC) continue
+    history.read(machine.id, queue, stored)
+    minimums.set(key, stored.minimum)
   }
-  return contents
+  return minimums
 }
 
 /** The log does not determine the end of a queue whose records were all deleted by retention. */

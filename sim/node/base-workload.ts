@@ -3,10 +3,10 @@ import { Producer } from '../../src/client/producer/producer.ts'
 import type { PushConsumer } from '../../src/client/consumer/push-consumer.ts'
 import { errorCode } from '../../src/lib/errors.ts'
 import { DEDUPLICATION_WINDOW_MAX_MS } from '../../src/lib/topic-flags.ts'
-import { bodyOf, idFor, idOf } from './bodies.ts'
+import { bodyOf, idFor } from './bodies.ts'
 import type { ClientHost } from './client-host.ts'
 import type { Cluster } from './cluster.ts'
-import { HistoryChecker } from './history-checker.ts'
+import { History } from './history.ts'
 
 export const TOPIC = 'orders'
 export const QUEUES = 2
@@ -26,7 +26,7 @@ const NOT_STORED_CODES = new Set([
 ])
 
 export class BaseWorkload {
-  readonly ledger: HistoryChecker
+  readonly history: History
   readonly #cluster: Cluster
   readonly #host: ClientHost
   readonly #producer: Producer
@@ -39,8 +39,9 @@ export class BaseWorkload {
   constructor(cluster: Cluster, host: ClientHost) {
     this.#cluster = cluster
     this.#host = host
-    this.ledger = new HistoryChecker(cluster.modes)
     this.#bodyBytes = host.random.next() < 0.2 ? LARGE_BYTES : SMALL_BYTES
+    const { modes, scheduler } = cluster
+    this.history = new History({ modes, scheduler, topic: TOPIC, group: GROUP, bodyBytes: this.#bodyBytes })
     const retries = host.random.next()
     this.#hasWindow = retries > 0.6 && retries < 0.9
     this.#producer = new Producer({
@@ -76,10 +77,9 @@ export class BaseWorkload {
 
   /** Sends one message. Returns whether it was acknowledged. */
   async send(): Promise<boolean> {
-    const { ledger: history } = this
-    const nowMs = (): number => this.#cluster.scheduler.nowMs
+    const { history } = this
     const id = idFor('m', ++this.#sends, this.#bodyBytes)
-    const sent = history.begin(id, nowMs(), this.#bodyBytes)
+    const sent = history.begin(id)
     const { copies } = this.#cluster
     const pending = copies.begin(id)
     // The application repeats a failed send that has an idempotency key, and sometimes a successful one.
@@ -94,15 +94,16 @@ export class BaseWorkload {
       const { queue, queueOffset } = result
       this.#cluster.log(`${id} is acknowledged at ${queue.queueId}/${queueOffset}`)
       this.#cluster.guard(() => {
-        history.acked(sent, `${queue.topic}/${queue.queueId}`, queueOffset, nowMs())
+        history.acknowledged(sent, queue, queueOffset, isRepeated)
         copies.acknowledged(pending, result)
       })
       if (isRepeated) await this.#producer.send(message).catch(() => undefined)
       return true
     } catch (error) {
       const code = errorCode(error) ?? 'thrown'
-      sent.outcome = NOT_STORED_CODES.has(code) && !isKeyed ? 'failed' : 'unknown'
-      this.#cluster.log(`send of ${id} ended as ${sent.outcome}: ${code}`)
+      const outcome = NOT_STORED_CODES.has(code) && !isKeyed ? 'failed' : 'undecided'
+      history.ended(sent, outcome)
+      this.#cluster.log(`send of ${id} ended as ${outcome === 'failed' ? outcome : 'unknown'}: ${code}`)
       return false
     }
   }
@@ -117,8 +118,8 @@ export class BaseWorkload {
   async #consume(): Promise<void> {
     const consumer = this.#host.consumer(GROUP, TOPIC)
     this.#consumers.push(consumer)
-    await consumer.run(({ topic, queueId, queueOffset, body }) => {
-      this.#cluster.guard(() => this.ledger.recordRead(`${topic}/${queueId}`, queueOffset, idOf(body)))
+    await consumer.run((message) => {
+      this.#cluster.guard(() => this.history.delivered(message))
       return Promise.resolve()
     })
   }

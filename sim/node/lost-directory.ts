@@ -1,7 +1,6 @@
 import { Violation } from '../../testkit/checkers/violation.ts'
 import type { Cluster } from './cluster.ts'
 import type { DeclaredLoss } from './declared-loss.ts'
-import type { SentMessage } from './history-checker.ts'
 
 /**
  * Checks that messages lost in a failover are saved in the `lost` directory of the node that acknowledged them, unless
@@ -9,17 +8,14 @@ import type { SentMessage } from './history-checker.ts'
  */
 export function expectLostMessagesSaved(
   { machines, modes }: Pick<Cluster, 'machines' | 'modes'>,
-  lost: readonly SentMessage[],
+  lost: readonly string[],
 ): void {
   const isExempt = machines.some(({ disk, isRemoved }) => disk.isReplacement || disk.isCorrupted || isRemoved)
   if (modes.wasAsync.flush || isExempt) return
   const files = machines.flatMap(({ disk }) => [...disk.names].filter(([path]) => path.includes('/lost/')))
-  const unsaved = lost.find(({ id }) => !files.some(([, { bytes }]) => bytes.includes(`${id} `)))
+  const unsaved = lost.find((id) => !files.some(([, { bytes }]) => bytes.includes(`${id} `)))
   if (unsaved === undefined) return
-  throw new Violation(
-    'lost-not-saved',
-    `${unsaved.id}, acknowledged at ${unsaved.position}, was lost and is not in any lost directory`,
-  )
+  throw new Violation('lost-not-saved', `${unsaved} was acknowledged and lost, and is not in any lost directory`)
 }
 
 /** Extracts the term from a file name in the `lost` directory. */

@@ -9,6 +9,7 @@ import { flushBounds } from './node-options.ts'
 import { MinOffsetChecker } from './min-offset-checker.ts'
 import { restoreMachine } from './missing-machine.ts'
 import type { Harness } from './harness.ts'
+import type { History } from './history.ts'
 import { expectLostMessagesSaved, areAllLossesReported } from './lost-directory.ts'
 
 /** A healthy group must accept writes again within this time. */
@@ -31,6 +32,9 @@ interface ConvergedState {
 export async function expectRecovery(harness: Harness): Promise<void> {
   const { cluster, messages, tables, features, operator, victim } = harness
   const startMs = cluster.scheduler.nowMs
+  const histories = [messages, ...features].flatMap(({ history }) => history ?? [])
+  // A group whose offsets are past the end of a truncated queue may never resume.
+  if (!mayHaveLostCommitted(cluster)) for (const history of histories) history.healed(WRITES_MS + SETTLE_MS)
   const written = waitForWrites(harness)
   scheduleUnsafeRecovery(harness, written)
   await runWithTimeout(cluster, WRITES_MS, 'a send and an offset commit succeed', written)
@@ -48,8 +52,23 @@ export async function expectRecovery(harness: Harness): Promise<void> {
   cluster.log(`recovered after ${Math.round(cluster.scheduler.nowMs - startMs)} ms`)
   compareLogs(converged.members)
   await expectFlushed(cluster, converged.members)
-  messages.ledger.close()
+  for (const history of histories) history.beginAudit()
   await runWithTimeout(cluster, CONVERGE_MS, 'the audit completes', audit(harness, { ...converged, isSettled }))
+  if (!mayHaveLostCommitted(cluster)) for (const history of histories) await expectDrained(harness, history)
+}
+
+/** Follows the audit, which determines the messages that were legitimately lost and need not be delivered. */
+async function expectDrained({ cluster, host }: Harness, history: History): Promise<void> {
+  const endMs = cluster.scheduler.nowMs + SETTLE_MS
+  const drain = async (): Promise<void> => {
+    while (!history.isDrained && cluster.scheduler.nowMs < endMs) {
+      await host.sleep(RETRY_MS * 10)
+      const queues = await host.retryForever(() => host.admin.topicStats(history.topic))
+      for (const { queue, minOffset } of queues) history.expired(queue, minOffset)
+    }
+  }
+  if (!history.isDrained) await runWithTimeout(cluster, 2 * SETTLE_MS, `${history.topic} is consumed`, drain())
+  history.checkDeliveries()
 }
 
 /**
@@ -129,9 +148,8 @@ async function audit(
       declared = await operator.declaredLoss(machine)
     }
     expectUntrustedElectionJustified(cluster, declared)
-    const contents = await readAll(host, machine, { members, index })
-    minimums.check(machine.id, contents.minimums)
-    expectLostMessagesSaved(cluster, messages.ledger.checkReplica(machine.id, contents, declared))
+    minimums.check(machine.id, await readAll(host, machine, { members, index }, messages.history))
+    expectLostMessagesSaved(cluster, messages.history.checkReplicas(declared))
     // An election with untrusted logs may lose committed entries.
     if (!declared.isUntrusted) await tables.check(addressOf(machine))
     for (const feature of features) await feature.check(machine, { isSettled, declared })

@@ -63,7 +63,7 @@ export async function runNodeSeed(request: SeedRequest): Promise<SeedReport> {
     simulatedMs: cluster.scheduler.nowMs,
     steps: steps?.last ?? 0,
     leaders: cluster.elections.terms,
-    commits: messages.ledger.acknowledged,
+    commits: messages.history.totals.acknowledged,
     faults: cluster.counts.byName,
     hash: cluster.trace.hash,
     violation: violation === undefined ? undefined : violationOf(violation),

@@ -14,8 +14,8 @@ test("parses the Java load's lines into history events", () => {
   })
   const placed = { queue: 'T@broker-a@3', queueOffset: 42, ...named }
   expect(parse('12345 received 101 7 broker-a 3 42')).toEqual({
-    type: 'received',
-    reader: 'the live consumer',
+    type: 'delivered',
+    group: 'chaos_live',
     ...placed,
   })
   expect(parse('12345 acknowledged 101 7 broker-a 3 42 1')).toEqual({

@@ -2,8 +2,8 @@ import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { beforeEach, expect, test } from 'vitest'
 import { differences, receivedBy, type ReplicaLog } from '../../chaos/replica-logs.ts'
-import { checkHistory } from '../../src/tools/load/checkers.ts'
-import type { HistoryEvent } from '../../src/tools/load/history.ts'
+import { checkHistory } from '../../src/tools/history/checker.ts'
+import type { HistoryEvent } from '../../src/tools/history/events.ts'
 import { workloadBody } from '../../src/tools/load/workload.ts'
 import { draft } from '../message/drafts.ts'
 import { entryLength, frameCrc, writeEntry, type EntryDraft } from '../../src/message/entry-frame.ts'
@@ -52,7 +52,7 @@ const acknowledged = (sequence: number, queueOffset: number): readonly HistoryEv
 ]
 
 const history = [7, 8, 9].flatMap((sequence, at) => acknowledged(sequence, at))
-const complete = { isOrdered: () => false, isComplete: true }
+const complete = { isComplete: true }
 
 test('reads all segments of a log as received events', async () => {
   const events = receivedBy(writeLog('n0', [7, 8, 9]), RUN)

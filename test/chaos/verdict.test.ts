@@ -1,7 +1,8 @@
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { verify } from '../../chaos/verdict.ts'
-import { type HistoryEvent, historyWriter } from '../../src/tools/load/history.ts'
+import type { HistoryEvent } from '../../src/tools/history/events.ts'
+import { historyWriter } from '../../src/tools/load/history.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 const ORDERED = 100
@@ -59,7 +60,10 @@ describe('with async replication', () => {
   test('reordering is reported alongside an allowed loss', async () => {
     const swapped = [acknowledged(6, 4), acknowledged(7, 3)]
     const found = await reasons([...withLoss, ...swapped], [...kept, received(7, 3), received(6, 4)])
-    expect(found).toEqual(['1 disordered', expect.stringContaining('sequence 7 of producer 100 at 3')])
+    expect(found).toEqual([
+      '1 disordered',
+      expect.stringContaining('message 100/6 is at T@b@0:4, behind message 100/7'),
+    ])
   })
 })
 

@@ -14,5 +14,5 @@ test('closing the clients stops their retries when the group is unavailable', as
   void waitForWrites(harness)
   await harness.cluster.run(100)
   await tearDown(harness)
-  expect(harness.messages.ledger.sent.size).toBeLessThan(1000)
+  expect(harness.messages.history.totals.sent).toBeLessThan(1000)
 })

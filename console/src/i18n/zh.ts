@@ -150,6 +150,7 @@ export const zh = {
   Hex: '十六进制',
   In: '写入',
   'In each broker group.': '每个 Broker 组中的数量。',
+  'A delivery or consistency check failed': '投递或一致性检查未通过',
   'Inconclusive: {verified} of {acknowledged} acknowledged messages were read back':
     '无法下结论：{acknowledged} 条已确认的消息中读回了 {verified} 条',
   Isolate: '隔离',

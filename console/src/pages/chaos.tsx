@@ -194,16 +194,26 @@ function Experiment({ state, broker, nowMs }: { state: ChaosState; broker: Broke
   )
 }
 
-/** Claims success only if every acknowledged message was read back. */
-function Verdict({ phase, counts: { acknowledged, verified, lost } }: ChaosState) {
+/** Claims success only if every acknowledged message was read back and no other check failed. */
+function Verdict({ phase, violations, counts: { acknowledged, verified, lost } }: ChaosState) {
   if (phase !== 'done') return null
+  const details = violations.length === 0 ? undefined : violations.map((text) => <div key={text}>{text}</div>)
   if (lost > 0) {
     return (
       <Alert
         color="red"
         icon={<TriangleAlert size={18} />}
         title={t('{lost} of {acknowledged} acknowledged messages were lost', { lost, acknowledged })}
-      />
+      >
+        {details}
+      </Alert>
+    )
+  }
+  if (violations.length > 0) {
+    return (
+      <Alert color="red" icon={<TriangleAlert size={18} />} title={t('A delivery or consistency check failed')}>
+        {details}
+      </Alert>
     )
   }
   if (verified < acknowledged || acknowledged === 0) {

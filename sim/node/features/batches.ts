@@ -5,15 +5,15 @@
 import type { PushConsumer } from '../../../src/client/consumer/push-consumer.ts'
 import { Producer } from '../../../src/client/producer/producer.ts'
 import { present } from '../../../src/lib/assert.ts'
-import { bodyOf, idFor, idOf } from '../bodies.ts'
-import { HistoryChecker } from '../history-checker.ts'
+import { bodyOf, idFor } from '../bodies.ts'
+import { History } from '../history.ts'
 import type { Machine } from '../machine.ts'
 import { readQueue } from '../read-queue.ts'
-import { ReplicaContents } from '../replica-contents.ts'
 import type { AuditContext, Feature, FeatureDeps } from './feature.ts'
 import { WorkloadFixture } from './workload-fixture.ts'
 
 const TOPIC = 'batched'
+const GROUP = 'unpackers'
 const QUEUES = 2
 const BODY_BYTES = 60
 const MESSAGES_MAX = 9
@@ -23,16 +23,17 @@ export class BatchWorkload implements Feature {
   readonly #deps: FeatureDeps
   readonly #producer: Producer
   readonly #consumer: PushConsumer
-  readonly #history: HistoryChecker
+  readonly history: History
   #count = 0
   #isStopped = false
 
   constructor(deps: FeatureDeps) {
     this.#deps = deps
     const { cluster, host } = deps
-    this.#history = new HistoryChecker(cluster.modes)
+    const { modes, scheduler } = cluster
+    this.history = new History({ modes, scheduler, topic: TOPIC, group: GROUP, bodyBytes: BODY_BYTES })
     this.#producer = new Producer(host.producerOptions('packers'))
-    this.#consumer = host.consumer('unpackers', TOPIC)
+    this.#consumer = host.consumer(GROUP, TOPIC)
     this.fixture = new WorkloadFixture({
       host,
       topic: TOPIC,
@@ -45,8 +46,8 @@ export class BatchWorkload implements Feature {
 
   start(): void {
     void this.#produce()
-    void this.#consumer.run(({ topic, queueId, queueOffset, body }) => {
-      this.#deps.cluster.guard(() => this.#history.recordRead(`${topic}/${queueId}`, queueOffset, idOf(body)))
+    void this.#consumer.run((message) => {
+      this.#deps.cluster.guard(() => this.history.delivered(message))
     })
   }
 
@@ -59,12 +60,11 @@ export class BatchWorkload implements Feature {
   }
 
   async check(machine: Machine, { declared }: AuditContext): Promise<void> {
-    this.#history.close()
-    const contents = new ReplicaContents()
     for (let queueId = 0; queueId < QUEUES; queueId++) {
-      contents.add(`${TOPIC}/${queueId}`, await readQueue(this.#deps.host, machine, { topic: TOPIC, queueId }))
+      const queue = { topic: TOPIC, queueId }
+      this.history.read(machine.id, queue, await readQueue(this.#deps.host, machine, queue))
     }
-    this.#history.checkReplica(machine.id, contents, declared)
+    this.history.checkReplicas(declared)
   }
 
   async #produce(): Promise<void> {
@@ -79,9 +79,9 @@ export class BatchWorkload implements Feature {
   /** A failed send has an unknown outcome. */
   async #send(ids: readonly string[]): Promise<void> {
     const { cluster } = this.#deps
-    const { scheduler, copies } = cluster
+    const { copies } = cluster
     const sends = ids.map((id) => ({
-      sent: this.#history.begin(id, scheduler.nowMs, BODY_BYTES),
+      sent: this.history.begin(id),
       pending: copies.begin(id),
     }))
     try {
@@ -90,12 +90,12 @@ export class BatchWorkload implements Feature {
       cluster.guard(() => {
         for (const [n, { sent, pending }] of sends.entries()) {
           const result = present(results[n], 'every message of a batch has a result')
-          this.#history.acked(sent, `${TOPIC}/${result.queue.queueId}`, result.queueOffset, scheduler.nowMs)
+          this.history.acknowledged(sent, result.queue, result.queueOffset)
           copies.acknowledged(pending, result)
         }
       })
     } catch {
-      for (const { sent } of sends) sent.outcome = 'unknown'
+      for (const { sent } of sends) this.history.ended(sent, 'undecided')
     }
   }
 }

@@ -2,6 +2,7 @@
 import type { ClientHost } from '../client-host.ts'
 import type { Cluster } from '../cluster.ts'
 import type { DeclaredLoss } from '../declared-loss.ts'
+import type { History } from '../history.ts'
 import type { Machine } from '../machine.ts'
 import type { WorkloadFixture } from './workload-fixture.ts'
 
@@ -14,6 +15,8 @@ export interface AuditContext {
 
 export interface Feature {
   readonly fixture: WorkloadFixture
+  /** If present, the recovery phase also checks that its consumer group receives everything. */
+  readonly history?: History
   start(): void
   /** Stops sending. */
   stop(): void

@@ -8,9 +8,8 @@
  */
 import { Producer } from '../../../src/client/producer/producer.ts'
 import type { PushConsumer } from '../../../src/client/consumer/push-consumer.ts'
-import { bodyOf, idFor, idOf } from '../bodies.ts'
-import { ReplicaContents } from '../replica-contents.ts'
-import { HistoryChecker } from '../history-checker.ts'
+import { bodyOf, idFor } from '../bodies.ts'
+import { History } from '../history.ts'
 import type { Machine } from '../machine.ts'
 import { readQueue } from '../read-queue.ts'
 import { expectLostMessagesSaved } from '../lost-directory.ts'
@@ -18,6 +17,7 @@ import type { Feature, FeatureDeps, AuditContext } from './feature.ts'
 import { WorkloadFixture } from './workload-fixture.ts'
 
 const TOPIC = 'hurried'
+const GROUP = 'watchers'
 const QUEUES = 2
 const BODY_BYTES = 300
 
@@ -26,21 +26,23 @@ export class NoWaitWorkload implements Feature {
   readonly #deps: FeatureDeps
   readonly #producer: Producer
   readonly #consumer: PushConsumer
-  readonly #history: HistoryChecker
+  readonly history: History
   #count = 0
   #isStopped = false
 
   constructor(deps: FeatureDeps) {
     this.#deps = deps
     const { cluster, host } = deps
-    this.#history = new HistoryChecker({
+    const modes = {
       strictEpoch: undefined,
       get wasAsync() {
         return { ...cluster.modes.wasAsync, replication: true }
       },
-    })
+    }
+    const { scheduler } = cluster
+    this.history = new History({ modes, scheduler, topic: TOPIC, group: GROUP, bodyBytes: BODY_BYTES })
     this.#producer = new Producer(host.producerOptions('runners'))
-    this.#consumer = host.consumer('watchers', TOPIC)
+    this.#consumer = host.consumer(GROUP, TOPIC)
     this.fixture = new WorkloadFixture({
       host,
       topic: TOPIC,
@@ -52,8 +54,8 @@ export class NoWaitWorkload implements Feature {
 
   start(): void {
     void this.#produce()
-    void this.#consumer.run(({ topic, queueId, queueOffset, body }) => {
-      this.#deps.cluster.guard(() => this.#history.recordRead(`${topic}/${queueId}`, queueOffset, idOf(body)))
+    void this.#consumer.run((message) => {
+      this.#deps.cluster.guard(() => this.history.delivered(message))
     })
   }
 
@@ -67,12 +69,11 @@ export class NoWaitWorkload implements Feature {
 
   async check(machine: Machine, { declared }: AuditContext): Promise<void> {
     const { cluster, host } = this.#deps
-    this.#history.close()
-    const contents = new ReplicaContents()
     for (let queueId = 0; queueId < QUEUES; queueId++) {
-      contents.add(`${TOPIC}/${queueId}`, await readQueue(host, machine, { topic: TOPIC, queueId }))
+      const queue = { topic: TOPIC, queueId }
+      this.history.read(machine.id, queue, await readQueue(host, machine, queue))
     }
-    const lost = this.#history.checkReplica(machine.id, contents, declared)
+    const lost = this.history.checkReplicas(declared)
     if (!this.#mayHaveLostDisk) expectLostMessagesSaved(cluster, lost)
   }
 
@@ -93,8 +94,7 @@ export class NoWaitWorkload implements Feature {
   /** A failed send has an unknown outcome. */
   async #send(id: string): Promise<void> {
     const { cluster } = this.#deps
-    const { scheduler } = cluster
-    const sent = this.#history.begin(id, scheduler.nowMs, BODY_BYTES)
+    const sent = this.history.begin(id)
     const pending = cluster.copies.begin(id, { waitsForReplication: false })
     try {
       const message = { topic: TOPIC, body: bodyOf(id), properties: { WAIT: 'false' } }
@@ -102,11 +102,11 @@ export class NoWaitWorkload implements Feature {
       const { queue, queueOffset } = result
       cluster.log(`${id} is acknowledged without replication at ${queue.queueId}/${queueOffset}`)
       cluster.guard(() => {
-        this.#history.acked(sent, `${queue.topic}/${queue.queueId}`, queueOffset, scheduler.nowMs)
+        this.history.acknowledged(sent, queue, queueOffset)
         cluster.copies.acknowledged(pending, result)
       })
     } catch {
-      sent.outcome = 'unknown'
+      this.history.ended(sent, 'undecided')
     }
   }
 }

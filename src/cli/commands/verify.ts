@@ -25,14 +25,18 @@ export function register(program: Command, io: ClientIo = processIo()): void {
   program
     .command('verify')
     .description(
-      'Send a recorded load to your own RaftMQ or RocketMQ cluster while you inject faults, then read it back and check it for ' +
-        'lost, duplicated and reordered messages and for gaps. Ctrl-C ends the load early and still verifies it; so does reaching ' +
+      'Send and consume a recorded load on your own RaftMQ or RocketMQ cluster while you inject faults, then read it back from every replica and check it for ' +
+        'lost, skipped, duplicated and reordered messages and for gaps. Ctrl-C ends the load early and still verifies it; so does reaching ' +
         `${MAX_MESSAGES.toLocaleString('en-US')} messages. Prints a table and writes verify.html, verify.json and history.ndjson to --out. ` +
         'Exits with code 1 on a violation, or if the messages cannot be read back.',
     )
     .addOption(namesrvOption())
     .option('-t, --topic <topic>', 'existing topic to use (default: a new topic, which is deleted if the run passes)')
-    .option('-g, --group <group>', 'consumer group without committed offsets, for reading back', 'raftmq-verify')
+    .option(
+      '-g, --group <group>',
+      'consumer group without committed offsets, for reading back; with --topic, the live consumers use <group>-live',
+      'raftmq-verify',
+    )
     .option('--seconds <s>', 'duration of the load', integerArgument(1, 86_400), 60)
     .option('--rate <n>', 'messages per second, plus 100 that test ordering', integerArgument(1, 100_000), 500)
     .option(

@@ -44,6 +44,7 @@ export const ChaosState = z.object({
     lost: count.describe('Acknowledged messages that are known to be missing.'),
     duplicated: count,
   }),
+  violations: z.array(z.string()).describe('What the final check found apart from loss, such as skipped messages.'),
   series: z.array(z.object({ atMs: z.number(), acknowledgedPerSecond: count, p99Ms: z.number().nullable() })),
   events: z.array(ChaosEvent),
   error: z.string().nullable(),

@@ -1,13 +1,14 @@
-/** One run of the chaos panel: a steady load on a new topic, with a reader that verifies it. */
+/** One run of the chaos panel: a steady load on a new topic, with live consumers and a final audit. */
 import { Admin, type MessageQueue, Producer } from '../../client/index.ts'
 import type { ChaosLoad, ChaosState } from '../../console/api/chaos.ts'
 import type { Clock, Timer } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { silentLog } from '../../lib/log.ts'
+import { HistoryChecker, type Report } from '../history/checker.ts'
+import { Audit } from '../load/audit.ts'
 import { SendLoad } from '../load/send-load.ts'
-import { type ClusterAccess, createQueues, TopicFollower } from '../load/topic-follower.ts'
+import { type ClusterAccess, createQueues } from '../load/topic-follower.ts'
 import { Workload } from '../load/workload.ts'
-import { LiveChecker } from './live-checker.ts'
 
 export interface VerifiedLoadDeps {
   readonly clock: Clock
@@ -22,25 +23,29 @@ const IN_FLIGHT = 1_024
 const SAMPLE_MS = 250
 /** Five minutes. */
 const MAX_SAMPLES = 1_200
-const READ_TIMEOUT_MS = 60_000
-/** A forgotten load must not fill the disk. This also bounds the checker's bit set to a few megabytes. */
+/** Longer than the lease of a queue lock that a consumer could not release. */
+const READ_TIMEOUT_MS = 90_000
+/** A forgotten load must not fill the disk. */
 const MAX_LOG_GIB = 2
+/** The checker needs about 40 bytes of memory per message. */
+const MAX_MESSAGES = 4_000_000
 /** The approximate size of a record apart from its body. */
 const RECORD_OVERHEAD_BYTES = 256
-const MAX_UNDECIDED = 500_000
+const MAX_UNVERIFIED = 500_000
 
 export class VerifiedLoad {
   readonly #deps: VerifiedLoadDeps
   readonly #topic: string
   readonly #startedAtMs: number
-  readonly #checker = new LiveChecker()
+  readonly #checker = new HistoryChecker({ maxFindings: 1 })
   readonly #series: ChaosState['series'] = []
   readonly #producer: Producer
   readonly #sends: SendLoad
-  readonly #follower: TopicFollower
+  readonly #audit: Audit
   readonly #sampler: Timer
   #phase: ChaosState['phase'] = 'running'
   #error: string | null = null
+  #report: Report | undefined
 
   /** Deletes the topics of earlier runs and starts sending. */
   static async start(deps: VerifiedLoadDeps): Promise<VerifiedLoad> {
@@ -70,8 +75,19 @@ export class VerifiedLoad {
     this.#topic = topic
     this.#producer = producer
     this.#startedAtMs = clock.nowMs()
-    const onMessage = workload.received.bind(workload, NAME)
-    this.#follower = new TopicFollower({ clock, access, queues, group: NAME, run: topic, onMessage })
+    const [checker, liveGroup] = [this.#checker, `${NAME}-live`]
+    this.#audit = new Audit({
+      clock,
+      access,
+      topic,
+      queues,
+      run: topic,
+      group: NAME,
+      liveGroup,
+      workload,
+      checker,
+      history: checker,
+    })
     this.#sends = new SendLoad({
       clock,
       producers: [producer],
@@ -96,10 +112,25 @@ export class VerifiedLoad {
       load: this.#deps.load,
       topic: this.#topic,
       startedAtMs: this.#startedAtMs,
-      counts: this.#checker.counts,
+      counts: this.#counts,
+      violations: this.#violations,
       series: [...this.#series],
       error: this.#error,
     }
+  }
+
+  /** Until the audit, a message is verified when it is delivered, and lost when another one has its position. */
+  get #counts(): ChaosState['counts'] {
+    const { sent, acknowledged, failed, undecided } = this.#checker.totals
+    const { verified, replaced, storedTwice } = this.#checker.progress
+    const lost = this.#report?.lost.length ?? replaced
+    const found = this.#report === undefined ? verified : acknowledged - lost
+    return { sent, acknowledged, failed: failed + undecided, verified: found, lost, duplicated: storedTwice }
+  }
+
+  get #violations(): string[] {
+    const { findings = [], counts } = this.#report ?? {}
+    return findings.filter(({ kind }) => kind !== 'lost').map(({ kind, text }) => `${counts?.[kind]} ${kind}: ${text}`)
   }
 
   /** Stops sending and verifies the remaining messages. A failure is reported in `state.error`. */
@@ -108,10 +139,12 @@ export class VerifiedLoad {
     this.#phase = 'verifying'
     try {
       await this.#sends.stop()
-      await this.#follower.readToEnd(READ_TIMEOUT_MS)
-      this.#checker.settle({ isAtEnd: true })
+      const unread = (await this.#audit.finish(READ_TIMEOUT_MS)).find(({ error }) => error !== null)
+      this.#report = this.#checker.report({ isComplete: true })
+      if (unread !== undefined) this.#error = `${unread.replica} was not compared: ${unread.error}`
     } catch (error) {
-      this.#error = `${this.#checker.undecided} messages could not be verified: ${errorMessage(error)}`
+      const { acknowledged, verified, lost } = this.#counts
+      this.#error = `${acknowledged - verified - lost} messages could not be verified: ${errorMessage(error)}`
     }
     await this.close()
   }
@@ -120,12 +153,11 @@ export class VerifiedLoad {
   async close(): Promise<void> {
     this.#sampler.cancel()
     void this.#sends.stop()
-    await Promise.allSettled([this.#follower.close(), this.#producer.close()])
+    await Promise.allSettled([this.#audit.close(), this.#producer.close()])
     this.#phase = 'done'
   }
 
   #sample(): void {
-    this.#checker.settle({ isAtEnd: false })
     if (this.#phase !== 'running') return
     const { seconds, acknowledged, acksPerSecond, latencyMs } = this.#sends.report()
     // A shorter interval, such as the first one, would give a misleading rate.
@@ -134,9 +166,13 @@ export class VerifiedLoad {
     const p99Ms = acknowledged === 0 ? null : latencyMs.p99
     this.#series.push({ atMs: this.#deps.clock.nowMs(), acknowledgedPerSecond: Math.round(acksPerSecond), p99Ms })
     if (this.#series.length > MAX_SAMPLES) this.#series.shift()
-    const logBytes = this.#checker.counts.sent * (this.#deps.load.bodyBytes + RECORD_OVERHEAD_BYTES)
+    const counts = this.#counts
+    const logBytes = counts.sent * (this.#deps.load.bodyBytes + RECORD_OVERHEAD_BYTES)
     if (logBytes > MAX_LOG_GIB * 2 ** 30) this.#error = `the load stopped at its limit of ${MAX_LOG_GIB} GiB`
-    else if (this.#checker.undecided > MAX_UNDECIDED) this.#error = 'the load stopped because the reader fell behind'
+    else if (counts.sent > MAX_MESSAGES) this.#error = `the load stopped at its limit of ${MAX_MESSAGES} messages`
+    else if (counts.acknowledged - counts.verified - counts.lost > MAX_UNVERIFIED) {
+      this.#error = 'the load stopped because the consumers fell behind'
+    }
     if (this.#error !== null) void this.finish()
   }
 }

@@ -1,8 +1,8 @@
 /** Repeatedly injects faults into a group under load and measures downtime and data loss. */
 import { Admin } from '../../client/index.ts'
 import { type Clock, sleep } from '../../lib/clock.ts'
-import { checkHistory } from '../load/checkers.ts'
-import type { HistoryEvent } from '../load/history.ts'
+import { checkHistory } from '../history/checker.ts'
+import type { HistoryEvent } from '../history/events.ts'
 import { readTopic } from '../load/read-topic.ts'
 import { LoadRecord } from '../load/load-record.ts'
 import { BODY_BYTES, RecordedLoad } from '../load/recorded-load.ts'
@@ -71,7 +71,7 @@ export async function injectFaults(
     onMessage: (message) => verification.received('verifier', message),
     signal,
   })
-  const { lost, counts, findings, undecided } = await checkHistory(events, { isOrdered: () => false, isComplete: true })
+  const { lost, counts, findings, undecided } = await checkHistory(events, { isComplete: true })
   const violations = Object.entries(counts).flatMap(([kind, count]) => {
     if (count === 0 || kind === 'lost') return []
     return [`${count} ${kind}: ${findings.find((finding) => finding.kind === kind)?.text ?? ''}`]

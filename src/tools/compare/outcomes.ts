@@ -1,7 +1,6 @@
 /** Derives the downtime and data loss of each fault from the recorded history. */
 import type { Gap } from '../load/gap.ts'
-import type { HistoryEvent } from '../load/history.ts'
-import type { WorkloadMessageId } from '../load/workload.ts'
+import type { HistoryEvent, MessageId } from '../history/events.ts'
 import { type ReportedLoss, type FaultOutcome, TIMELINE } from './results.ts'
 
 export interface ObservedFault {
@@ -15,7 +14,7 @@ export interface ObservedFault {
 export interface OutcomesDeps {
   readonly events: readonly HistoryEvent[]
   /** Messages that were acknowledged but not found by the final read. */
-  readonly lost: readonly WorkloadMessageId[]
+  readonly lost: readonly MessageId[]
   /** In chronological order. */
   readonly faults: readonly ObservedFault[]
 }
@@ -72,4 +71,4 @@ function buildTimeline(times: readonly number[], nextMs: number): readonly numbe
   return counts
 }
 
-const messageKey = ({ producer, sequence }: WorkloadMessageId): string => `${producer}/${sequence}`
+const messageKey = ({ producer, sequence }: MessageId): string => `${producer}/${sequence}`

@@ -3,49 +3,7 @@
  */
 import { closeSync, fdatasyncSync, openSync, writeSync } from 'node:fs'
 import { open } from 'node:fs/promises'
-
-/**
- * `producer` and `sequence` identify a message; `queue` is `topic@broker@queueId`. Times are monotonic milliseconds.
- */
-export type HistoryEvent =
-  | { readonly type: 'sent'; readonly atMs: number; readonly producer: number; readonly sequence: number }
-  | {
-      readonly type: 'acknowledged'
-      readonly atMs: number
-      readonly producer: number
-      readonly sequence: number
-      readonly queue: string
-      readonly queueOffset: number
-      /** An earlier attempt had an unknown outcome, so the message may be stored twice. */
-      readonly mayBeTwice: boolean
-    }
-  | {
-      readonly type: 'failed'
-      readonly atMs: number
-      readonly producer: number
-      readonly sequence: number
-      readonly code: string
-    }
-  | {
-      /** The outcome is unknown: the send failed, but may have been stored. */
-      readonly type: 'undecided'
-      readonly atMs: number
-      readonly producer: number
-      readonly sequence: number
-      readonly code: string
-    }
-  | {
-      readonly type: 'received'
-      readonly atMs: number
-      /** Each reader is checked independently. */
-      readonly reader: string
-      readonly producer: number
-      readonly sequence: number
-      readonly queue: string
-      readonly queueOffset: number
-    }
-  /** An annotation, such as a fault being injected or healed. */
-  | { readonly type: 'note'; readonly atMs: number; readonly text: string }
+import type { HistoryEvent } from '../history/events.ts'
 
 export interface HistoryWriter {
   append(event: HistoryEvent): void

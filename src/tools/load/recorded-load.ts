@@ -32,9 +32,6 @@ const IN_FLIGHT = 1024
 const FIRST_ORDERED = 100
 const ORDERED_PER_SECOND = 100
 
-/** Whether a producer sends sequentially; the `isOrdered` option of `checkHistory`. */
-export const wasOrdered = (producer: number): boolean => producer >= FIRST_ORDERED
-
 export class RecordedLoad {
   readonly #deps: RecordedLoadDeps
   readonly #producers: readonly Producer[]

@@ -1,5 +1,5 @@
 /**
- * Generates uniquely identifiable messages and records their outcomes for `checkHistory`. The body format is
+ * Generates uniquely identifiable messages and records their outcomes for the history checker. The body format is
  *
  *     <run>/<producer>/<sequence>/ followed by padding up to the requested size
  */
@@ -11,7 +11,7 @@ import { mayBeStored } from '../../client/core/errors.ts'
 import type { ReceivedMessage } from '../../client/core/received-message.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { errorCode } from '../../lib/errors.ts'
-import type { HistoryEvent } from './history.ts'
+import { FOREIGN, type HistoryEvent, type MessageId, type Position } from '../history/events.ts'
 
 export interface WorkloadDeps {
   readonly clock: Clock
@@ -22,11 +22,6 @@ export interface WorkloadDeps {
   readonly history: { append(event: HistoryEvent): void }
   /** Pins a sequential producer to one queue, so that its order can be checked. */
   queueOf?(producer: number): MessageQueue | undefined
-}
-
-export interface WorkloadMessageId {
-  readonly producer: number
-  readonly sequence: number
 }
 
 export class Workload {
@@ -67,19 +62,32 @@ export class Workload {
     })
   }
 
-  /** Records a delivery to `reader`. Returns false for a message from another run. */
-  received(reader: string, message: ReceivedMessage): boolean {
+  isOwn({ body }: ReceivedMessage): boolean {
+    return parseWorkloadBody(this.#deps.run, body) !== undefined
+  }
+
+  /** Records that `reader` found a message in the store. A partial reader need not find every message. */
+  received(reader: string, message: ReceivedMessage, options?: { readonly isPartial: true }): void {
     const { run, clock, history } = this.#deps
-    const name = parseWorkloadBody(run, message.body)
-    if (name === undefined) return false
-    const { brokerName, queueId, queueOffset } = message
-    const queue = queueKey({ topic: message.storedTopic, brokerName, queueId })
-    history.append({ type: 'received', atMs: clock.monotonicMs(), reader, queue, queueOffset, ...name })
+    const id = parseWorkloadBody(run, message.body) ?? FOREIGN
+    history.append({ type: 'received', atMs: clock.monotonicMs(), reader, ...positionOf(message), ...id, ...options })
+  }
+
+  /** Records a delivery to a live consumer of `group`. Returns false for a message from another run. */
+  delivered(group: string, message: ReceivedMessage): boolean {
+    const { run, clock, history } = this.#deps
+    const id = parseWorkloadBody(run, message.body)
+    if (id === undefined) return false
+    history.append({ type: 'delivered', atMs: clock.monotonicMs(), group, ...positionOf(message), ...id })
     return true
   }
 }
 
-export function workloadBody(run: string, { producer, sequence }: WorkloadMessageId, bytes: number): Buffer {
+function positionOf({ storedTopic, brokerName, queueId, queueOffset }: ReceivedMessage): Position {
+  return { queue: queueKey({ topic: storedTopic, brokerName, queueId }), queueOffset }
+}
+
+export function workloadBody(run: string, { producer, sequence }: MessageId, bytes: number): Buffer {
   const name = `${run}/${producer}/${sequence}/`
   const body = Buffer.alloc(Math.max(bytes, name.length), 0x2e)
   body.write(name)
@@ -87,7 +95,7 @@ export function workloadBody(run: string, { producer, sequence }: WorkloadMessag
 }
 
 /** Returns undefined for a body from another run or in another format. */
-export function parseWorkloadBody(run: string, body: Buffer): WorkloadMessageId | undefined {
+export function parseWorkloadBody(run: string, body: Buffer): MessageId | undefined {
   const text = body.toString('latin1', 0, run.length + 40)
   if (!text.startsWith(`${run}/`)) return undefined
   const match = /^(\d+)\/(\d+)\//.exec(text.slice(run.length + 1))

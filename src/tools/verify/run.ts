@@ -1,13 +1,15 @@
-/** Runs a recorded load against any RocketMQ-compatible cluster, reads it back and checks the history. */
-import { queueKey } from '../../client/core/message-queue.ts'
-import { Admin, type MessageQueue, type ReceivedMessage } from '../../client/index.ts'
+/** Runs a recorded load and live consumers against any RocketMQ-compatible cluster, reads it back and checks the history. */
+import { Admin, type MessageQueue } from '../../client/index.ts'
 import { type Clock, sleep } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
-import { checkHistory } from '../load/checkers.ts'
+import { retryTopic } from '../../message/topic-name.ts'
+import { HistoryChecker } from '../history/checker.ts'
+import { Audit } from '../load/audit.ts'
 import { type HistoryWriter, historyWriter, readHistory } from '../load/history.ts'
 import { LoadRecord } from '../load/load-record.ts'
-import { BODY_BYTES, RecordedLoad, wasOrdered } from '../load/recorded-load.ts'
-import { type ClusterAccess, createQueues, TopicFollower } from '../load/topic-follower.ts'
+import type { ReplicaRead } from '../load/read-replicas.ts'
+import { BODY_BYTES, RecordedLoad } from '../load/recorded-load.ts'
+import { type ClusterAccess, createQueues } from '../load/topic-follower.ts'
 import { Workload } from '../load/workload.ts'
 import { sendStatistics } from './send-statistics.ts'
 import { type Verification, violationsOf } from './verification.ts'
@@ -19,6 +21,7 @@ export interface VerifyDeps {
   readonly run: string
   /** An existing topic. If undefined, a topic is created, and deleted again if the run passes. */
   readonly topic: string | undefined
+  /** Reads the topic back. Its name is also the prefix of the live consumers' group. */
   readonly group: string
   readonly seconds: number
   readonly ratePerSecond: number
@@ -32,14 +35,11 @@ export interface VerifyDeps {
   readonly print: (line: string) => void
 }
 
-/** The checker needs a few hundred bytes of memory per message. */
+/** Bounds the history file, which grows by about a kilobyte per message. */
 export const MAX_MESSAGES = 2_000_000
 const PROGRESS_INTERVAL_MS = 5_000
 const POLL_INTERVAL_MS = 50
 const MAX_FINDINGS = 20
-const READER = 'verify'
-/** Stands for other producers in the history, so that their messages do not look like skipped offsets. */
-const OTHER_PRODUCER = 99
 
 /** @throws if the cluster is unreachable or the topic cannot be used. */
 export async function verifyCluster(deps: VerifyDeps): Promise<Verification> {
@@ -53,18 +53,39 @@ export async function verifyCluster(deps: VerifyDeps): Promise<Verification> {
     if (queues === undefined || queues.length === 0) {
       throw new Error(`topic ${topic} does not exist or is not writable; create it, or omit --topic`)
     }
-    const history = historyWriter(historyPath)
+    const checker = new HistoryChecker({ maxFindings: MAX_FINDINGS })
+    const file = historyWriter(historyPath)
+    const history: HistoryWriter = {
+      ...file,
+      append(event) {
+        file.append(event)
+        checker.append(event)
+      },
+    }
+    // Concurrent runs on their own topics must not share a group. An existing topic may need a group that has access.
+    const liveGroup = `${deps.group}-${deps.topic === undefined ? run : 'live'}`
+    const workload = new Workload({ clock, run, topic, bodyBytes: BODY_BYTES, history })
     const session = { ...deps, topic, queues, history }
+    const audit = new Audit({ ...session, liveGroup, workload, checker })
     let window: { readonly startMs: number; readonly endMs: number }
+    let replicas: readonly ReplicaRead[] = []
     let readError: string | undefined
     try {
       window = await send(session)
-      readError = await readBack(session).then(() => undefined, errorMessage)
+      try {
+        replicas = await audit.finish(deps.readTimeoutMs)
+      } catch (error) {
+        readError = errorMessage(error)
+      }
     } finally {
+      await audit.close()
       history.close()
     }
-    const checks = { isOrdered: wasOrdered, isComplete: readError === undefined, maxFindings: MAX_FINDINGS }
-    const { lost, ...report } = await checkHistory(readHistory(historyPath), checks)
+    const { lost, ...report } = checker.report({ isComplete: readError === undefined })
+    for (const { replica, error } of replicas) if (error !== null) print(`${replica} was not compared: ${error}`)
+    if (report.counts.undelivered > 0 && audit.consumerError !== undefined) {
+      print(`the last error of consumer group ${liveGroup}: ${audit.consumerError}`)
+    }
     const measured = {
       namesrv: access.namesrv,
       topic,
@@ -73,12 +94,18 @@ export async function verifyCluster(deps: VerifyDeps): Promise<Verification> {
       seconds: Math.round(window.endMs - window.startMs) / 1_000,
       maxGapMs: maxGapMs ?? null,
       readError: readError ?? null,
+      replicas,
       ...report,
       ...(await sendStatistics(readHistory(historyPath), { ...window, lost })),
     }
     const violations = violationsOf(measured)
     if (deps.topic === undefined && violations.length === 0) {
-      await admin.deleteTopic(topic).catch((error) => print(`failed to delete ${topic}: ${errorMessage(error)}`))
+      const remove = async (): Promise<void> => {
+        await admin.deleteTopic(topic)
+        await admin.deleteGroup(liveGroup)
+        if ((await admin.route(retryTopic(liveGroup))) !== undefined) await admin.deleteTopic(retryTopic(liveGroup))
+      }
+      await remove().catch((error) => print(`failed to delete ${topic} or ${liveGroup}: ${errorMessage(error)}`))
     }
     return { ...measured, violations }
   } finally {
@@ -114,26 +141,4 @@ async function send(session: Session): Promise<{ readonly startMs: number; reado
   print('reading the messages back; end your faults now (Ctrl-C aborts)')
   await load.stop()
   return { startMs, endMs }
-}
-
-async function readBack({ clock, access, topic, run, queues, history, group, readTimeoutMs }: Session): Promise<void> {
-  const workload = new Workload({ clock, run, topic, bodyBytes: BODY_BYTES, history })
-  /** Messages before this run's first one in a queue are irrelevant. */
-  const reached = new Set<string>()
-  let others = 0
-  const onMessage = (message: ReceivedMessage): void => {
-    const queue = queueKey(message)
-    if (workload.received(READER, message)) reached.add(queue)
-    else if (reached.has(queue)) {
-      const id = { producer: OTHER_PRODUCER, sequence: others++ }
-      const { queueOffset } = message
-      history.append({ type: 'received', atMs: clock.monotonicMs(), reader: READER, queue, queueOffset, ...id })
-    }
-  }
-  const follower = new TopicFollower({ clock, access, queues, group, run, onMessage })
-  try {
-    await follower.readToEnd(readTimeoutMs)
-  } finally {
-    await follower.close()
-  }
 }

@@ -1,6 +1,5 @@
 /** Derives availability over time from a recorded history. */
-import type { HistoryEvent } from '../load/history.ts'
-import type { WorkloadMessageId } from '../load/workload.ts'
+import type { HistoryEvent, MessageId } from '../history/events.ts'
 
 /** A period in which a broker group acknowledged no send. Times are relative to the start of the load. */
 export interface Outage {
@@ -30,7 +29,7 @@ const STEP_UNIT_MS = 250
 
 export async function sendStatistics(
   events: AsyncIterable<HistoryEvent> | Iterable<HistoryEvent>,
-  run: { readonly startMs: number; readonly endMs: number; readonly lost: readonly WorkloadMessageId[] },
+  run: { readonly startMs: number; readonly endMs: number; readonly lost: readonly MessageId[] },
 ): Promise<SendStatistics> {
   const { startMs, endMs } = run
   const lostKeys = new Set(run.lost.map(keyOf))
@@ -69,4 +68,4 @@ export async function sendStatistics(
   return { gaps, timeline, errors: Object.fromEntries(errors) }
 }
 
-const keyOf = ({ producer, sequence }: WorkloadMessageId): string => `${producer}/${sequence}`
+const keyOf = ({ producer, sequence }: MessageId): string => `${producer}/${sequence}`

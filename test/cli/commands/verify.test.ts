@@ -72,7 +72,9 @@ test('passes across a leader kill, with TLS and credentials, and deletes its top
   const admin = opened(new Admin({ namesrv: cluster.namesrv, ...access }))
   const topics = async (): Promise<string[]> => (await admin.topics()).filter((name) => name.includes('verify-'))
   const stored = async (): Promise<number> => {
-    const queues = await admin.topicStats((await topics())[0] ?? '').catch(() => [])
+    const queues = await admin
+      .topicStats((await topics()).find((name) => name.startsWith('raftmq-')) ?? '')
+      .catch(() => [])
     return queues.reduce((sum, { maxOffset }) => sum + maxOffset, 0)
   }
   const killLeader = async (): Promise<void> => {
@@ -86,6 +88,8 @@ test('passes across a leader kill, with TLS and credentials, and deletes its top
   expect(error).toBeUndefined()
   expect(out).toMatch(/^lost +0 +ok /m)
   expect(notes).toContain('PASSED')
+  expect(result.delivered).toBeGreaterThanOrEqual(result.acknowledged)
+  expect(result.replicas.filter((replica) => replica.error === null).length).toBeGreaterThanOrEqual(2)
   expect(result.acknowledged).toBeGreaterThan(0)
   await until('the topic is deleted', async () => (await topics()).length === 0)
 }, 300_000)

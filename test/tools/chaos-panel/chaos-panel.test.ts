@@ -7,7 +7,7 @@ import { temporaryDirectory } from '../../support/temporary-directory.ts'
 
 beforeAll(buildPackage, 120_000)
 
-const WAIT = { timeout: 60_000, interval: 100 }
+const WAIT = { timeout: 120_000, interval: 100 }
 
 async function panel() {
   const cluster = await raftmqUp({ dir: temporaryDirectory() })
@@ -54,7 +54,7 @@ test('the default mode survives every fault, and async replication loses message
   await moreVerified()
   for (const fault of faults) await failOver(fault)
   const safe = await finish()
-  expect(safe).toMatchObject({ error: null, counts: { lost: 0, verified: safe.counts.acknowledged } })
+  expect(safe).toMatchObject({ error: null, violations: [], counts: { lost: 0, verified: safe.counts.acknowledged } })
   expect(safe.counts.sent).toBe(safe.counts.acknowledged + safe.counts.failed)
   expect(safe.events.map(({ fault }) => fault)).toEqual(faults)
   for (const { node, newLeader, gapMs, electionMs, healedAtMs } of safe.events) {
@@ -71,6 +71,7 @@ test('the default mode survives every fault, and async replication loses message
     await failOver('isolate')
     risky = await finish()
   }
+  expect(risky.violations).toEqual([])
   expect(risky.counts.lost).toBeGreaterThan(0)
   expect(risky.counts.verified + risky.counts.lost).toBe(risky.counts.acknowledged)
   expect(risky.events).toMatchObject([{ fault: 'isolate', mode: { replication: 'async' } }])

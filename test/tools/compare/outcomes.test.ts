@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { type ObservedFault, faultOutcomes, unattributedLosses } from '../../../src/tools/compare/outcomes.ts'
 import { TIMELINE } from '../../../src/tools/compare/results.ts'
-import type { HistoryEvent } from '../../../src/tools/load/history.ts'
+import type { HistoryEvent } from '../../../src/tools/history/events.ts'
 
 const acknowledged = (sequence: number, atMs: number): HistoryEvent => ({
   type: 'acknowledged',

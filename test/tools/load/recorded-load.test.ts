@@ -1,10 +1,10 @@
 import { afterEach, expect, test } from 'vitest'
 import { systemClock } from '../../../src/lib/clock.ts'
-import { checkHistory } from '../../../src/tools/load/checkers.ts'
-import type { HistoryEvent } from '../../../src/tools/load/history.ts'
+import { checkHistory } from '../../../src/tools/history/checker.ts'
+import type { HistoryEvent } from '../../../src/tools/history/events.ts'
 import { LoadRecord } from '../../../src/tools/load/load-record.ts'
 import { readTopic } from '../../../src/tools/load/read-topic.ts'
-import { RecordedLoad, wasOrdered } from '../../../src/tools/load/recorded-load.ts'
+import { RecordedLoad } from '../../../src/tools/load/recorded-load.ts'
 import { Workload } from '../../../src/tools/load/workload.ts'
 import { FakeCluster } from '../../support/fake-broker.ts'
 
@@ -31,9 +31,9 @@ test('a recorded load and a reader to the end of the topic account for every mes
   expect(record.gap.lengthMs).toBeGreaterThan(0)
   const sent = await load.stop()
   const reading = new Workload({ clock, run: 'run', topic: 'T', bodyBytes: 64, history })
-  const onMessage = (message: Parameters<Workload['received']>[1]): boolean => reading.received('reader', message)
+  const onMessage = (message: Parameters<Workload['received']>[1]): void => reading.received('reader', message)
   const count = await readTopic({ clock, namesrv, topic: 'T', group: 'G', onMessage })
-  const report = await checkHistory(events, { isOrdered: wasOrdered, isComplete: true })
+  const report = await checkHistory(events, { isComplete: true })
   expect(report.findings).toEqual([])
   expect(report.acknowledged).toBe(sent?.acknowledged)
   expect(count).toBe(report.received)

@@ -3,10 +3,10 @@ import { Producer } from '../../../src/client/producer/producer.ts'
 import { PushConsumer } from '../../../src/client/consumer/push-consumer.ts'
 import { seededRandom } from '../../../src/lib/prng.ts'
 import { systemClock } from '../../../src/lib/clock.ts'
-import { checkHistory } from '../../../src/tools/load/checkers.ts'
-import type { Report } from '../../../src/tools/load/checkers.ts'
+import { checkHistory } from '../../../src/tools/history/checker.ts'
+import type { Report } from '../../../src/tools/history/checker.ts'
 import { ConsumeLoad } from '../../../src/tools/load/consume-load.ts'
-import type { HistoryEvent } from '../../../src/tools/load/history.ts'
+import type { HistoryEvent } from '../../../src/tools/history/events.ts'
 import { SendLoad } from '../../../src/tools/load/send-load.ts'
 import { Workload, parseWorkloadBody, workloadBody } from '../../../src/tools/load/workload.ts'
 import { RequestCode } from '../../../src/remoting/codes.ts'
@@ -52,7 +52,7 @@ async function runAndCheck(fault: Fault | undefined): Promise<Report> {
   })
   await reading.start()
   while (reading.messages < stored) await new Promise((resolve) => setTimeout(resolve, 5))
-  return checkHistory(events, { isOrdered: () => true, isComplete: true })
+  return checkHistory(events, { isComplete: true })
 }
 
 const isSend = (code: number): boolean => code === RequestCode.SEND_MESSAGE_V2

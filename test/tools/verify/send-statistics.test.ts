@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { HistoryEvent } from '../../../src/tools/load/history.ts'
+import type { HistoryEvent } from '../../../src/tools/history/events.ts'
 import { sendStatistics } from '../../../src/tools/verify/send-statistics.ts'
 
 const acks = (broker: string, times: readonly number[]): HistoryEvent[] =>

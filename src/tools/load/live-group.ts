@@ -1,0 +1,153 @@
+/**
+ * An ordered consumer group that runs beside a load and records its deliveries and committed offsets. A second member
+ * joins and leaves repeatedly, so that faults meet rebalances.
+ */
+import { AdminConnection } from '../../client/admin/connection.ts'
+import { queryOffset } from '../../client/core/broker-client.ts'
+import { queueKey } from '../../client/core/message-queue.ts'
+import { leaderOf } from '../../client/core/topic-route.ts'
+import { PushConsumer } from '../../client/index.ts'
+import { type Clock, sleep, type Timer } from '../../lib/clock.ts'
+import { errorMessage } from '../../lib/errors.ts'
+import { silentLog } from '../../lib/log.ts'
+import type { HistoryChecker } from '../history/checker.ts'
+import type { HistoryEvent, MessageId } from '../history/events.ts'
+import type { ClusterAccess } from './topic-follower.ts'
+import type { Workload } from './workload.ts'
+
+export interface LiveGroupDeps {
+  readonly clock: Clock
+  readonly access: ClusterAccess
+  readonly topic: string
+  readonly group: string
+  readonly workload: Pick<Workload, 'delivered'>
+  readonly history: { append(event: HistoryEvent): void }
+}
+
+interface Member {
+  readonly consumer: PushConsumer
+  /** queue → the queueOffset that was handled last. */
+  readonly handled: Map<string, number>
+}
+
+const REBALANCE_INTERVAL_MS = 3_000
+const OFFSETS_INTERVAL_MS = 1_000
+const POLL_INTERVAL_MS = 50
+
+export class LiveGroup {
+  readonly #deps: LiveGroupDeps
+  readonly #connection: AdminConnection
+  readonly #first: Member
+  readonly #timers: readonly Timer[]
+  #second: Member | undefined
+  #leaving: Promise<void> | undefined
+  #checking: Promise<void> | undefined
+  #lastError: string | undefined
+
+  /** Must be created before the first send. */
+  constructor(deps: LiveGroupDeps) {
+    const { clock, access, group, history } = deps
+    this.#deps = deps
+    this.#connection = new AdminConnection({ ...access, clock, log: silentLog })
+    history.append({ type: 'subscribed', atMs: clock.monotonicMs(), group, from: 'first', order: 'queue' })
+    this.#first = this.#join()
+    this.#timers = [
+      clock.every(REBALANCE_INTERVAL_MS, () => this.#rebalance()),
+      clock.every(OFFSETS_INTERVAL_MS, () => {
+        this.#checking ??= this.#checkOffsets()
+          .catch(this.#noteError)
+          .finally(() => (this.#checking = undefined))
+      }),
+    ]
+  }
+
+  /** Explains a group that receives nothing, because consumers retry failures without reporting them. */
+  get lastError(): string | undefined {
+    return this.#lastError
+  }
+
+  /** Appends nothing to the history after it resolves. */
+  async close(): Promise<void> {
+    for (const timer of this.#timers) timer.cancel()
+    this.#connection.close()
+    const members = [this.#first, this.#second].map(async (member) => member?.consumer.close())
+    await Promise.allSettled([...members, this.#leaving, this.#checking])
+  }
+
+  readonly #noteError = (error: unknown): void => {
+    this.#lastError = errorMessage(error)
+  }
+
+  #join(): Member {
+    const { clock, access, topic, group, workload } = this.#deps
+    const warn = (fields: object, message: string): void => this.#noteError(`${message} ${JSON.stringify(fields)}`)
+    const log = { ...silentLog, warn, error: warn }
+    const consumer = new PushConsumer({ ...access, clock, log, group, from: 'first', ordered: true }).subscribe(topic)
+    const handled = new Map<string, number>()
+    consumer
+      .run((message) => {
+        workload.delivered(group, message)
+        handled.set(queueKey(message), message.queueOffset)
+      })
+      .catch(this.#noteError)
+    return { consumer, handled }
+  }
+
+  #rebalance(): void {
+    if (this.#leaving !== undefined) return
+    const leaving = this.#second
+    this.#second = leaving === undefined ? this.#join() : undefined
+    this.#leaving = leaving?.consumer
+      .close()
+      .catch(this.#noteError)
+      .finally(() => (this.#leaving = undefined))
+  }
+
+  /** A leader also reports offsets that it has not replicated yet, so only an acknowledged commit must survive. */
+  async #checkOffsets(): Promise<void> {
+    const { clock, topic, group, history } = this.#deps
+    const record = (queue: string, queueOffset: number, isProvisional: boolean): void =>
+      history.append({ type: 'committed', atMs: clock.monotonicMs(), group, queue, queueOffset, isProvisional })
+    const route = await this.#connection.requireRoute(topic)
+    for (const queue of route.readQueues) {
+      const address = leaderOf(route.brokers.get(queue.brokerName))
+      if (address === undefined) continue
+      record(queueKey(queue), (await queryOffset(this.#connection.invoke, address, { group, queue })) ?? 0, true)
+    }
+    const { consumer, handled } = this.#first
+    const before = new Map(handled)
+    handled.clear()
+    await consumer.commit()
+    for (const queue of consumer.assigned.map(queueKey)) {
+      const queueOffset = before.get(queue)
+      // A queue that was lost and assigned again in the meantime restarts at its stored offset.
+      if (queueOffset !== undefined && (handled.get(queue) ?? -1) >= queueOffset) record(queue, queueOffset, false)
+    }
+  }
+}
+
+/**
+ * Resolves when each of `groups` has received every acknowledged message except the `lost` ones, or when no group has
+ * received a new message for `idleTimeoutMs`.
+ */
+export async function waitUntilDrained(deps: {
+  readonly clock: Clock
+  readonly checker: Pick<HistoryChecker, 'backlog' | 'totals'>
+  readonly groups: readonly string[]
+  readonly lost: readonly MessageId[]
+  readonly idleTimeoutMs: number
+  readonly signal?: AbortSignal
+}): Promise<void> {
+  const { clock, checker, groups, idleTimeoutMs, signal } = deps
+  const keyOf = ({ producer, sequence }: MessageId): string => `${producer}/${sequence}`
+  const lost = new Set(deps.lost.map(keyOf))
+  const isBehind = (group: string): boolean => {
+    for (const message of checker.backlog(group)) if (!lost.has(keyOf(message))) return true
+    return false
+  }
+  let [delivered, progressMs] = [checker.totals.delivered, clock.monotonicMs()]
+  while (groups.some(isBehind) && clock.monotonicMs() - progressMs <= idleTimeoutMs) {
+    await sleep(clock, POLL_INTERVAL_MS, signal)
+    if (checker.totals.delivered > delivered) [delivered, progressMs] = [checker.totals.delivered, clock.monotonicMs()]
+  }
+}

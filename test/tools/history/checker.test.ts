@@ -1,0 +1,237 @@
+import { describe, expect, test } from 'vitest'
+import { checkHistory, HistoryChecker, type ReportOptions } from '../../../src/tools/history/checker.ts'
+import { type DeliveryOrder, FOREIGN, type HistoryEvent } from '../../../src/tools/history/events.ts'
+import type { FindingKind } from '../../../src/tools/history/findings.ts'
+
+const queue = 'T@broker-a@0'
+const group = 'G'
+const id = (sequence: number) => ({ atMs: 0, producer: 1, sequence })
+const sent = (sequence: number): HistoryEvent => ({ type: 'sent', ...id(sequence) })
+const ack = (sequence: number, queueOffset = sequence, other = {}): HistoryEvent => {
+  return { type: 'acknowledged', queue, queueOffset, mayBeTwice: false, ...id(sequence), ...other }
+}
+const read = (sequence: number, queueOffset = sequence, other = {}): HistoryEvent => {
+  return { type: 'received', reader: 'r', queue, queueOffset, ...id(sequence), ...other }
+}
+const deliver = (sequence: number, queueOffset = sequence, other = {}): HistoryEvent => {
+  return { type: 'delivered', group, queue, queueOffset, ...id(sequence), ...other }
+}
+const ended = (type: 'failed' | 'undecided', sequence: number): HistoryEvent => ({ type, code: 'X', ...id(sequence) })
+const subscribe = (order: DeliveryOrder = 'none', from: 'first' | 'last' = 'first', name = group): HistoryEvent => {
+  return { type: 'subscribed', atMs: 0, group: name, from, order }
+}
+const commit = (queueOffset: number, isProvisional = false): HistoryEvent => {
+  return { type: 'committed', atMs: 0, group, queue, queueOffset, isProvisional }
+}
+const healed: HistoryEvent = { type: 'healed', atMs: 0, resumeWithinMs: 100 }
+const audit: HistoryEvent = { type: 'audit', atMs: 0 }
+const expired = (queueOffset: number): HistoryEvent => ({ type: 'expired', atMs: 0, queue, queueOffset })
+/** Messages that were sent one after the other, and are all in the store. */
+const stored = (count: number): HistoryEvent[] => Array.from({ length: count }, (_, n) => [ack(n), read(n)]).flat()
+const loss = (maxBytes: number, includesCommitted = false) => ({
+  allowedLoss: { maxBytes, bodyBytes: 100, includesCommitted },
+})
+
+const check = (events: readonly HistoryEvent[], options: Partial<ReportOptions> = {}) =>
+  checkHistory(events, { isComplete: true, ...options })
+
+type Case = [title: string, expected: FindingKind[], events: HistoryEvent[], options?: Partial<ReportOptions>]
+
+const run = (cases: readonly Case[]): void => {
+  for (const [title, expected, events, options] of cases) {
+    test(`${expected.length === 0 ? 'allows' : 'detects'} ${title}`, async () => {
+      expect((await check(events, options)).findings.map(({ kind }) => kind)).toEqual(expected)
+    })
+  }
+}
+
+describe('the store', () => {
+  const twice = { mayBeTwice: true }
+  const [other, replica] = [{ reader: 's' }, { reader: 's', isPartial: true }]
+  run([
+    ['a clean history', [], [sent(0), sent(1), ...stored(2)]],
+    ['a lost message', ['lost'], [...stored(1), ack(1)]],
+    ['the loss of every message', ['lost'], [ack(0)]],
+    ['an unread message if reading did not finish', [], [...stored(1), ack(1)], { isComplete: false }],
+    ['a message that one replica lacks', ['lost'], [...stored(2), read(0, 0, other)]],
+    ['a second copy', ['duplicated'], [...stored(1), read(0, 1)]],
+    ['a second copy after a retry', [], [ack(0, 1, twice), read(0, 0), read(0, 1)]],
+    [
+      'a second copy from an idempotent producer',
+      ['duplicated'],
+      [ack(0, 1, twice), read(0, 0), read(0, 1)],
+      { isIdempotent: true },
+    ],
+    ['the presence and absence of unknown outcomes', [], [ended('undecided', 0), ended('undecided', 1), read(0)]],
+    ['a stored message whose send failed', ['resurrected'], [ended('failed', 0), read(0)]],
+    ['a message that was never sent', ['unsent'], [read(0)]],
+    ['foreign messages', [], [...stored(1), read(0, 1, FOREIGN), read(0, 2, FOREIGN), ack(1, 3), read(1, 3)]],
+    ['a message at another position', ['moved'], [ack(0, 7), read(0, 6)]],
+    ['a position that changes', ['changed'], [...stored(1), sent(1), read(1, 0)]],
+    ['replicas that differ', ['changed'], [...stored(1), sent(1), read(1, 0, replica)]],
+    ['a partial reader that stops early', [], [...stored(2), read(0, 0, replica)]],
+    [
+      'two durable acknowledgements of a position',
+      ['lost', 'changed'],
+      [ack(0, 0, { isDurable: true }), ack(1, 0, { isDurable: true }), read(0)],
+    ],
+    ['a consumed message that disappears', ['changed'], [subscribe(), ...stored(1), sent(1), deliver(0), deliver(1)]],
+    [
+      'a message that is first consumed during the audit',
+      [],
+      [subscribe(), ...stored(1), sent(1), audit, deliver(0), deliver(1)],
+    ],
+    [
+      'a later send at an earlier position',
+      ['disordered'],
+      [ack(0, 5), ack(1, 4, { producer: 2 }), read(1, 4, { producer: 2 }), read(0, 5)],
+    ],
+    ['concurrent sends in either order', [], [sent(0), sent(1), ack(0, 5), ack(1, 4), read(1, 4), read(0, 5)]],
+    ['a gap in the offsets', ['hole'], [sent(0), sent(1), read(0, 0), read(1, 2)]],
+  ])
+})
+
+describe('retention', () => {
+  const sends = [ack(0), ack(1), ack(2)]
+  run([
+    ["what precedes a reader's first message", [], [...sends, read(1), read(2)], { hasRetention: true }],
+    ['a later loss', ['lost'], [...sends, read(1)], { hasRetention: true }],
+    ['expired messages that nobody received', [], [subscribe(), ...sends, expired(2), read(2), deliver(2)]],
+    ['a loss at the minimum offset', ['lost'], [...sends, expired(1), read(2)]],
+  ])
+})
+
+describe('a declared loss', () => {
+  /** Messages 1 and 2 are lost, and message 3 reuses the position of the first. */
+  const failover = [subscribe('queue'), ack(0), ack(1), ack(2), ack(3, 1)]
+  const after = [deliver(0), deliver(3, 1), read(0), read(3, 1)]
+  const consumed = [...failover, deliver(0), deliver(1), read(0), read(3, 1)]
+  run([
+    ['an undeclared loss once, not also as a missed delivery', ['lost', 'lost'], [...failover, ...after]],
+    ['a loss within the bound', [], [...failover, ...after], loss(200)],
+    ['a loss beyond the bound', ['overBound'], [...failover, ...after], loss(199)],
+    ['the loss of a durable send', ['lost'], [ack(0, 0, { isDurable: true })], loss(200, true)],
+    ['the loss of a consumed message', ['changed', 'skipped'], consumed, loss(200)],
+    ['the loss of a consumed message if it includes committed entries', [], consumed, loss(200, true)],
+    [
+      'a surviving message that was not delivered',
+      ['undelivered'],
+      [...failover, deliver(0), read(0), read(3, 1)],
+      loss(200, true),
+    ],
+  ])
+})
+
+describe('live consumers', () => {
+  const elsewhere = { queue: 'T@broker-b@0' }
+  const second = { producer: 2 }
+  const twoKeys = [ack(0), ack(1, 1, second), read(0), read(1, 1, second), deliver(1, 1, second), deliver(0)]
+  const nowhere = { queue: undefined, queueOffset: undefined }
+  run([
+    ['redelivery after a rebalance', [], [subscribe('queue'), ...stored(3), ...[0, 1, 0, 1, 2].map((n) => deliver(n))]],
+    ['a delivery before its acknowledgement', [], [subscribe('queue'), sent(0), deliver(0), ack(0), read(0)]],
+    ['a group that stops', ['undelivered'], [subscribe(), ...stored(2), deliver(0)]],
+    ['a backlog while the group is still running', [], [subscribe(), ...stored(2), deliver(0)], { isDrained: false }],
+    [
+      'one of two groups that stops',
+      ['undelivered'],
+      [subscribe(), subscribe('none', 'first', 'H'), ...stored(1), deliver(0)],
+    ],
+    [
+      'a queue that is never consumed',
+      ['undelivered'],
+      [subscribe(), ...stored(1), deliver(0), ack(1, 0, elsewhere), read(1, 0, elsewhere)],
+    ],
+    ['a skipped message', ['skipped'], [subscribe(), ...stored(3), deliver(0), deliver(2)]],
+    [
+      'a skipped message with an unknown outcome',
+      ['skipped'],
+      [subscribe(), ended('undecided', 0), ack(1), read(0), read(1), deliver(1)],
+    ],
+    ['a commit past a message that was not delivered', ['skipped'], [subscribe(), ...stored(2), deliver(0), commit(2)]],
+    [
+      'a group that starts at the end to miss earlier messages',
+      [],
+      [...stored(1), subscribe('queue', 'last'), ack(1), read(1), deliver(1)],
+    ],
+    [
+      'a group that starts at the end and misses later messages',
+      ['undelivered'],
+      [...stored(1), subscribe('none', 'last'), ack(1), read(1)],
+    ],
+    ['a late group that misses earlier messages', ['undelivered'], [...stored(1), subscribe()]],
+    [
+      'deliveries without positions',
+      [],
+      [subscribe('key'), sent(0), deliver(0, 0, nowhere), ...stored(2), deliver(1, 1, nowhere)],
+    ],
+    ['any order for a concurrent group', [], [subscribe(), ...stored(2), deliver(1), deliver(0)]],
+    ['a key out of order', ['reordered'], [subscribe('key'), ...stored(2), deliver(1), deliver(0)]],
+    ['different keys in any order', [], [subscribe('key'), ...twoKeys]],
+    ['a position that an ordered group skips at first', ['skipped'], [subscribe('queue'), ...twoKeys]],
+    ['an offset that goes back, once', ['regressed'], [subscribe(), commit(5), commit(3, true), commit(4, true)]],
+    ['the loss of a provisional offset', [], [subscribe(), commit(3), commit(5, true), commit(3, true)]],
+    ['a queue that resumes in time', [], [subscribe(), ...stored(1), healed, deliver(0, 0, { atMs: 100 })]],
+    ['a queue that resumes late', ['stalled'], [subscribe(), ...stored(1), healed, deliver(0, 0, { atMs: 101 })]],
+    [
+      'a stall that only redeliveries interrupt',
+      ['stalled'],
+      [subscribe(), ...stored(2), deliver(0), healed, deliver(0), deliver(1, 1, { atMs: 101 })],
+    ],
+    [
+      'a delay that the next fault causes',
+      [],
+      [subscribe(), ...stored(1), healed, { type: 'fault', atMs: 50 }, deliver(0, 0, { atMs: 500 })],
+    ],
+  ])
+})
+
+test('lists a lost message once even if several readers miss it', async () => {
+  const report = await check([...stored(1), ack(1), read(0, 0, { reader: 's' })])
+  expect(report).toMatchObject({ lost: [{ producer: 1, sequence: 1 }], counts: { lost: 2 } })
+})
+
+test('counts redeliveries and allowed duplicates', async () => {
+  const report = await check([
+    subscribe(),
+    ack(0, 1, { mayBeTwice: true }),
+    read(0, 0),
+    read(0, 1),
+    deliver(0, 0),
+    deliver(0, 1),
+  ])
+  expect(report).toMatchObject({ received: 2, delivered: 1, redelivered: 1, allowedDuplicates: 1, findings: [] })
+})
+
+test('limits the findings of each kind but not their counts', async () => {
+  const lost = Array.from({ length: 50 }, (_, n) => ack(n + 10))
+  const commits = Array.from({ length: 9 }, (_, n) => commit(9 - n))
+  const { findings, counts } = await checkHistory([subscribe(), ...lost, ...commits], {
+    isComplete: true,
+    maxFindings: 2,
+  })
+  expect(findings.map(({ kind }) => kind)).toEqual(['lost', 'lost', 'regressed', 'regressed'])
+  expect(counts).toMatchObject({ lost: 50, regressed: 8 })
+})
+
+test('tracks verified, replaced and duplicated messages while the load runs', () => {
+  const checker = new HistoryChecker()
+  const append = (...events: HistoryEvent[]): void => events.forEach((event) => checker.append(event))
+  append(subscribe(), ack(0), ack(1), ack(2), deliver(0), deliver(0))
+  expect(checker.progress).toEqual({ verified: 1, replaced: 0, storedTwice: 0 })
+  append(deliver(3, 1), ack(3, 1), deliver(0, 3))
+  expect(checker.progress).toEqual({ verified: 2, replaced: 1, storedTwice: 1 })
+  expect([...checker.backlog(group)]).toEqual([{ producer: 1, sequence: 2 }])
+})
+
+test('finds one skipped message among 200,000, at offsets beyond 32 bits', async () => {
+  function* events(): Generator<HistoryEvent> {
+    yield subscribe('queue')
+    for (let n = 0; n < 200_000; n++) {
+      yield* [ack(n, 2 ** 40 + n), read(n, 2 ** 40 + n)]
+      if (n !== 123_456) yield deliver(n, 2 ** 40 + n)
+    }
+  }
+  const { findings } = await checkHistory(events(), { isComplete: true })
+  expect(findings).toEqual([{ kind: 'skipped', text: expect.stringContaining('message 1/123456') }])
+})
