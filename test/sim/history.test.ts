@@ -16,7 +16,7 @@ function historyOf(modes: ModeTracker) {
     history,
     acknowledge: (id: string, queueOffset: number) => history.acknowledged(history.begin(id), queue, queueOffset),
     deliver: (id: string, queueOffset: number) => history.delivered({ ...queue, queueOffset, body: bodyOf(id) }),
-    read(ids: readonly string[], minimum = 0) {
+    read: (ids: readonly string[], minimum = 0) => {
       const messages = ids.map((id, at) => ({ queueOffset: minimum + at, body: bodyOf(id) }))
       history.read('n0', queue, { minimum, messages })
     },

@@ -30,18 +30,18 @@ interface Member {
   readonly handled: Map<string, number>
 }
 
-const REBALANCE_INTERVAL_MS = 3_000
-const OFFSETS_INTERVAL_MS = 1_000
+const TICK_MS = 1_000
+const TICKS_PER_REBALANCE = 3
 const POLL_INTERVAL_MS = 50
 
 export class LiveGroup {
   readonly #deps: LiveGroupDeps
   readonly #connection: AdminConnection
   readonly #first: Member
-  readonly #timers: readonly Timer[]
+  readonly #timer: Timer
   #second: Member | undefined
-  #leaving: Promise<void> | undefined
-  #checking: Promise<void> | undefined
+  #ticking: Promise<void> | undefined
+  #ticks = 0
   #lastError: string | undefined
 
   /** Must be created before the first send. */
@@ -51,14 +51,11 @@ export class LiveGroup {
     this.#connection = new AdminConnection({ ...access, clock, log: silentLog })
     history.append({ type: 'subscribed', atMs: clock.monotonicMs(), group, from: 'first', order: 'queue' })
     this.#first = this.#join()
-    this.#timers = [
-      clock.every(REBALANCE_INTERVAL_MS, () => this.#rebalance()),
-      clock.every(OFFSETS_INTERVAL_MS, () => {
-        this.#checking ??= this.#checkOffsets()
-          .catch(this.#noteError)
-          .finally(() => (this.#checking = undefined))
-      }),
-    ]
+    this.#timer = clock.every(TICK_MS, () => {
+      this.#ticking ??= this.#tick()
+        .catch(this.#noteError)
+        .finally(() => (this.#ticking = undefined))
+    })
   }
 
   /** Explains a group that receives nothing, because consumers retry failures without reporting them. */
@@ -68,10 +65,10 @@ export class LiveGroup {
 
   /** Appends nothing to the history after it resolves. */
   async close(): Promise<void> {
-    for (const timer of this.#timers) timer.cancel()
+    this.#timer.cancel()
     this.#connection.close()
     const members = [this.#first, this.#second].map(async (member) => member?.consumer.close())
-    await Promise.allSettled([...members, this.#leaving, this.#checking])
+    await Promise.allSettled([...members, this.#ticking])
   }
 
   readonly #noteError = (error: unknown): void => {
@@ -93,14 +90,15 @@ export class LiveGroup {
     return { consumer, handled }
   }
 
-  #rebalance(): void {
-    if (this.#leaving !== undefined) return
-    const leaving = this.#second
-    this.#second = leaving === undefined ? this.#join() : undefined
-    this.#leaving = leaving?.consumer
-      .close()
-      .catch(this.#noteError)
-      .finally(() => (this.#leaving = undefined))
+  async #tick(): Promise<void> {
+    const isDue = ++this.#ticks % TICKS_PER_REBALANCE === 0
+    const leaving = isDue ? this.#second : undefined
+    if (isDue) this.#second ??= this.#join()
+    await this.#checkOffsets()
+    // The brokers have just responded. A member that left during an outage would keep its queue locks for a minute.
+    if (leaving === undefined) return
+    this.#second = undefined
+    await leaving.consumer.close()
   }
 
   /** A leader also reports offsets that it has not replicated yet, so only an acknowledged commit must survive. */
@@ -111,7 +109,7 @@ export class LiveGroup {
     const route = await this.#connection.requireRoute(topic)
     for (const queue of route.readQueues) {
       const address = leaderOf(route.brokers.get(queue.brokerName))
-      if (address === undefined) continue
+      if (address === undefined) throw new Error(`${queue.brokerName} has no leader`)
       record(queueKey(queue), (await queryOffset(this.#connection.invoke, address, { group, queue })) ?? 0, true)
     }
     const { consumer, handled } = this.#first
@@ -126,6 +124,8 @@ export class LiveGroup {
   }
 }
 
+const keyOf = ({ producer, sequence }: MessageId): string => `${producer}/${sequence}`
+
 /**
  * Resolves when each of `groups` has received every acknowledged message except the `lost` ones, or when no group has
  * received a new message for `idleTimeoutMs`.
@@ -139,7 +139,6 @@ export async function waitUntilDrained(deps: {
   readonly signal?: AbortSignal
 }): Promise<void> {
   const { clock, checker, groups, idleTimeoutMs, signal } = deps
-  const keyOf = ({ producer, sequence }: MessageId): string => `${producer}/${sequence}`
   const lost = new Set(deps.lost.map(keyOf))
   const isBehind = (group: string): boolean => {
     for (const message of checker.backlog(group)) if (!lost.has(keyOf(message))) return true

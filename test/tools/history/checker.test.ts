@@ -225,11 +225,12 @@ test('tracks verified, replaced and duplicated messages while the load runs', ()
 })
 
 test('finds one skipped message among 200,000, at offsets beyond 32 bits', async () => {
+  const [count, skipped] = [200_000, 123_456]
   function* events(): Generator<HistoryEvent> {
     yield subscribe('queue')
-    for (let n = 0; n < 200_000; n++) {
+    for (let n = 0; n < count; n++) {
       yield* [ack(n, 2 ** 40 + n), read(n, 2 ** 40 + n)]
-      if (n !== 123_456) yield deliver(n, 2 ** 40 + n)
+      if (n !== skipped) yield deliver(n, 2 ** 40 + n)
     }
   }
   const { findings } = await checkHistory(events(), { isComplete: true })
