@@ -138,7 +138,8 @@ async function expectRecovery(sim: Simulation): Promise<void> {
   }
   for (const id of sim.ids) {
     const machine = sim.machine(id)
-    sim.committed.checkHasCommitted(viewOf(machine), machine.process?.committed ?? 0)
+    // Recovery does not wait for a machine that is no longer a member, so it may just have stopped.
+    if (machine.process !== undefined) sim.committed.checkHasCommitted(viewOf(machine), machine.process.committed)
   }
 }
 
