@@ -94,7 +94,7 @@ export class BaseWorkload {
       const { queue, queueOffset } = result
       this.#cluster.log(`${id} is acknowledged at ${queue.queueId}/${queueOffset}`)
       this.#cluster.guard(() => {
-        history.acknowledged(sent, queue, queueOffset, isRepeated)
+        history.acknowledged(sent, queue, queueOffset)
         copies.acknowledged(pending, result)
       })
       if (isRepeated) await this.#producer.send(message).catch(() => undefined)

@@ -88,11 +88,12 @@ export class History {
     return sent
   }
 
-  /** `isRepeated`: the application sends the message again. Throws if the position holds another message. */
-  acknowledged(sent: SentMessage, queue: Queue, queueOffset: number, isRepeated = false): void {
+  /** Throws if the position holds another message. */
+  acknowledged(sent: SentMessage, queue: Queue, queueOffset: number): void {
     const isDurable = sent.epoch !== undefined && sent.epoch === this.#deps.modes.strictEpoch
     const position = { queue: queueName(queue), queueOffset }
-    this.#append({ type: 'acknowledged', atMs: this.#atMs, isDurable, mayBeTwice: isRepeated, ...position, ...sent })
+    // If this copy is lost, an earlier attempt that was delayed in the network may still be stored elsewhere.
+    this.#append({ type: 'acknowledged', atMs: this.#atMs, isDurable, mayBeTwice: true, ...position, ...sent })
   }
 
   ended(sent: SentMessage, outcome: 'failed' | 'undecided'): void {

@@ -41,6 +41,15 @@ test('requires a loss under async replication to be declared and within the decl
   expect(history.isDrained).toBe(true)
 })
 
+test('counts a message as lost if only a delayed attempt of its send was stored', () => {
+  const { history, acknowledge, read } = historyOf(new ModeTracker(asyncReplication))
+  acknowledge(m1, 0)
+  acknowledge(m2, 0)
+  read([m2, m1])
+  expect(() => history.checkReplicas(noLoss)).toThrow(`loss: ${m1}`)
+  expect(history.checkReplicas(declared(100))).toEqual([m1])
+})
+
 test('allows missing messages only below the minimum queueOffset', () => {
   const { history, acknowledge, read } = historyOf(new ModeTracker(sync))
   acknowledge(m1, 0)

@@ -350,6 +350,8 @@ export class HistoryChecker {
         }
         // The positions of lost messages are reused, and a copy from another attempt may be stored at any time.
         if ((flags & MessageFlag.acknowledged) === 0 || !isFinal || lost.has(message)) return
+        const mayBeReplacement = (flags & (MessageFlag.mayBeTwice | MessageFlag.durable)) === MessageFlag.mayBeTwice
+        if (mayBeReplacement && allowedLoss !== undefined) return
         const ack = messages.ackOf(message)
         if (ack.queue !== queue || ack.queueOffset !== queueOffset) return
         if (messages.precedes(message, latest)) {
