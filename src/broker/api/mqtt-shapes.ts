@@ -70,6 +70,8 @@ const Deliver = shape({
   delivery: MqttDelivery,
   cursor: maybe(isCount),
   serial: maybe(isCount),
+  /** The assigned message was not sent, because a packet of this size exceeds the client's limit. */
+  oversizeBytes: maybe(isCount),
 })
 /** From the client: `release` is PUBREL, `received` is PUBREC, and `complete` is PUBACK or PUBCOMP. */
 const Acknowledge = shape({ kind: literal('release', 'received', 'complete'), packetId })

@@ -361,6 +361,8 @@ const table = {
       ...mqttConnection,
       clientId: isString,
       isClean: isBoolean,
+      /** The client's Maximum Packet Size. */
+      packetBytesMax: maybe(isCount),
       expirySeconds: seconds,
       will: maybe(shape({ message: MqttMessage, delaySeconds: seconds })),
     }),

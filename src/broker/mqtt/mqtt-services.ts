@@ -14,6 +14,7 @@ import { type Entry, Sequencer, type SequencerDeps } from './sequencer.ts'
 import { checkAction, SessionRules, type SessionRulesDeps, takenOver } from './sessions.ts'
 import { ShareDispatcher } from './shares.ts'
 import { deliveryBytes, sessionBytes } from './table.ts'
+import { isReserved } from './topics.ts'
 
 export type MqttHandlers = Pick<Handlers, Extract<OperationName, `mqtt${string}`>>
 
@@ -96,6 +97,8 @@ export class MqttServices {
         const { clientId, will } = request
         const willAction = will && ({ kind: 'publish', packetId: 0, message: will.message } as const)
         if (willAction !== undefined) checkAction(willAction)
+        if (will !== undefined && isReserved(will.message.topic, clientId))
+          throw brokerError('BROKER_NO_PERMISSION', 'the topic of a will must not be under $SYS')
         await queue.create()
         const previous = table.sessions.get(clientId)
         rules.checkTakeover(previous, context)

@@ -27,7 +27,7 @@ import {
   subscriptionBytes,
   type Will,
 } from './table.ts'
-import { isShared, isTopicFilter, isTopicName, matches, plainFilter } from './topics.ts'
+import { isReserved, isShared, isTopicFilter, isTopicName, matches, plainFilter } from './topics.ts'
 
 export interface SessionRulesDeps {
   readonly table: MqttTable
@@ -103,7 +103,7 @@ export class SessionRules {
   /** Throws `BROKER_NO_PERMISSION`, or `BROKER_REJECTED` if a quota is exceeded. */
   connect(entry: Entry, request: RequestOf<'mqttConnect'>, context: RequestContext): void {
     const { table, authorizer, options } = this.#deps
-    const { clientId, gateway, token } = request
+    const { clientId, gateway, token, packetBytesMax = 2 ** 32 } = request
     if (table.sessionOf(request) !== undefined) return
     const { username } = context.principal
     const previous = table.sessions.get(clientId)
@@ -133,7 +133,7 @@ export class SessionRules {
     entry.changes.push([
       'attach',
       clientId,
-      { owner: { gateway, token }, username, expirySeconds, will, isResumed },
+      { owner: { gateway, token }, username, expirySeconds, will, isResumed, packetBytesMax },
       revoked,
     ])
   }
@@ -246,6 +246,7 @@ export class SessionRules {
     const { authorizer, topics, uniqueId, options } = this.#deps
     const topic = topics.get(MQTT_TOPIC)
     if (topic === undefined || !isWritable(topic)) return 'notAuthorized'
+    if (isReserved(message.topic, clientId)) return 'notAuthorized'
     if (authorizer.isEnforced && !this.#isAllowed(context, onMqttTopic(message.topic, 'Pub'))) return 'notAuthorized'
     const draft = this.#draft(encodeMessage(message, clientId, uniqueId()), bornHost(context.session))
     if (draft.body.length > options.maxMessageSize) return 'quotaExceeded'

@@ -111,23 +111,29 @@ export class ShareDispatcher {
     slots: readonly Session[],
     progress: Progress,
   ): Promise<Change | undefined> {
-    const queueOffsets = share.returned.slice(0, slots.length)
+    const free = [...slots]
+    const messages: (readonly [clientId: string, queueOffset: number])[] = []
+    const assign = (queueOffset: number, bytes: number): boolean => {
+      const at = free.findIndex(({ packetBytesMax }) => packetBytesMax >= bytes)
+      return at >= 0 && messages.push([free.splice(at, 1)[0]?.clientId ?? '', queueOffset]) > 0
+    }
+    // A message waits for a member that can take it. If the last such member has left, any other discards it.
+    const bytesMax = share.returned.length === 0 ? 0 : this.#deps.table.packetBytesMaxOf(filter)
+    const isBlocked = !share.returned.every(([queueOffset, bytes]) => assign(queueOffset, Math.min(bytes, bytesMax)))
     const levels = plainFilter(filter).split('/')
     let { topics, next } = await this.#topicsFrom(progress.scanned)
     for (const [queueOffset, topic] of topics) {
       if (topic === '' || !matches(levels, topic)) continue
-      if (queueOffsets.length === slots.length) {
+      if (isBlocked || !assign(queueOffset, 0)) {
         next = queueOffset
         break
       }
-      queueOffsets.push(queueOffset)
     }
-    if (queueOffsets.length === 0) {
+    if (messages.length === 0) {
       progress.scanned = next
       if (next - share.cursor < CURSOR_LAG_MAX) return undefined
     }
-    progress.turn += queueOffsets.length
-    const messages = queueOffsets.map((queueOffset, at) => [slots[at]?.clientId ?? '', queueOffset] as const)
+    progress.turn += messages.length
     return ['assign', filter, share.cursor, next, messages]
   }
 

@@ -39,6 +39,8 @@ interface Attachment {
   will: Will | undefined
   /** Whether the session existed before its current connection. */
   isResumed: boolean
+  /** The Maximum Packet Size of its current connection. */
+  packetBytesMax: number
 }
 
 export type Rejections = readonly (readonly [action: number, reason: MqttRejection])[]
@@ -71,7 +73,8 @@ type SessionRow = Omit<Session, 'subscriptions' | 'unreleased' | 'inflight'> & {
 /** A shared subscription. Its messages before `cursor` were assigned to members, which gave back those in `returned`. */
 export interface Share {
   readonly cursor: number
-  readonly returned: readonly number[]
+  /** `bytes` is the size of the packet if that was too large for the member, and otherwise 0. */
+  readonly returned: readonly (readonly [queueOffset: number, bytes: number])[]
 }
 
 export type SessionChange =
@@ -138,6 +141,14 @@ export class MqttTable implements ReplicatedTable {
 
   subscriptionBytesOf(session: Session): number {
     return this.#subscriptionBytes.get(session) ?? 0
+  }
+
+  /** The largest packet that a connected member of a shared subscription accepts. */
+  packetBytesMaxOf(filter: string): number {
+    let bytes = 0
+    for (const { owner, packetBytesMax } of this.members.get(filter) ?? [])
+      if (owner !== undefined) bytes = Math.max(bytes, packetBytesMax)
+    return bytes
   }
 
   sessionOf({ gateway, token }: Owner): Session | undefined {
@@ -254,7 +265,11 @@ export class MqttTable implements ReplicatedTable {
       case 'release':
         return void unreleased.delete(change.packetId)
       case 'deliver': {
-        const { delivery, cursor = 0, serial } = change
+        const { delivery, cursor = 0, serial, oversizeBytes } = change
+        const assigned =
+          oversizeBytes === undefined ? undefined : session.assignments.find((each) => each.serial === serial)
+        if (assigned !== undefined && (oversizeBytes ?? 0) <= this.packetBytesMaxOf(assigned.subscription.filter))
+          this.#giveBack(assigned.subscription.filter, assigned.queueOffset, oversizeBytes)
         if (delivery.packetId > 0) inflight.set(delivery.packetId, delivery)
         if (serial !== undefined) session.assignments = session.assignments.filter((each) => each.serial !== serial)
         session.cursor = Math.max(session.cursor, cursor)
@@ -295,12 +310,12 @@ export class MqttTable implements ReplicatedTable {
   #assign(filter: string, from: number, to: number, messages: readonly (readonly [string, number])[]): void {
     const share = this.shares.get(filter)
     if (share?.cursor !== from) return
-    const returned = new Set(share.returned)
+    const returned = new Map(share.returned)
     for (const [clientId, queueOffset] of messages) {
       if (queueOffset < from && !returned.delete(queueOffset)) continue
       const session = this.sessions.get(clientId)
       const subscription = session?.subscriptions.get(filter)
-      if (session?.owner === undefined || subscription === undefined) returned.add(queueOffset)
+      if (session?.owner === undefined || subscription === undefined) returned.set(queueOffset, 0)
       else {
         session.assignments = [...session.assignments, { serial: ++session.lastSerial, queueOffset, subscription }]
         this.sessions.touch(clientId)
@@ -310,10 +325,10 @@ export class MqttTable implements ReplicatedTable {
     this.shares.set(filter, { cursor: to, returned: [...returned] })
   }
 
-  #giveBack(filter: string, queueOffset: number): void {
+  #giveBack(filter: string, queueOffset: number, bytes = 0): void {
     const share = this.shares.get(filter)
     if (share !== undefined && queueOffset < share.cursor)
-      this.shares.set(filter, { cursor: share.cursor, returned: [...share.returned, queueOffset] })
+      this.shares.set(filter, { cursor: share.cursor, returned: [...share.returned, [queueOffset, bytes]] })
   }
 
   #detach(session: Session): void {

@@ -8,6 +8,10 @@ export function isTopicName(topic: string): boolean {
   return topic.length * 3 <= TOPIC_BYTES_MAX || Buffer.byteLength(topic) <= TOPIC_BYTES_MAX
 }
 
+/** `$SYS` belongs to the server. A client may only report its own state there, as a Mosquitto bridge does by default. */
+export const isReserved = (topic: string, clientId: string): boolean =>
+  (topic === '$SYS' || topic.startsWith('$SYS/')) && topic !== `$SYS/broker/connection/${clientId}/state`
+
 export const isShared = (filter: string): boolean => filter.startsWith(SHARE_PREFIX)
 
 /** The filter without its `$share/name/` prefix. */

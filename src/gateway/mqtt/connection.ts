@@ -1,6 +1,6 @@
 /** One MQTT connection: translates its packets into broker operations (MQTT 5 §3). */
 import { createHmac, randomUUID } from 'node:crypto'
-import type { IConnectPacket, IPublishPacket, ISubscribePacket } from 'mqtt-packet'
+import type { IConnectPacket, IPublishPacket, ISubscribePacket, Packet } from 'mqtt-packet'
 import type { Principal, RequestContext } from '../../broker/api/context.ts'
 import type { MqttAction, MqttAssignment, MqttMessage, MqttSessionState } from '../../broker/api/mqtt-shapes.ts'
 import type { RequestOf, ResultOf } from '../../broker/api/operations.ts'
@@ -18,7 +18,7 @@ import type { Feed } from './feed.ts'
 import { count, type MqttStats } from './metrics.ts'
 import { Outbox } from './outbox.ts'
 import { malformed, ProtocolError, Reason, type ReasonName, violation } from './protocol-error.ts'
-import { PacketType, type UserProperties, versionOf } from './validation.ts'
+import { PacketType, protocolOf, type UserProperties } from './validation.ts'
 
 export interface ConnectionDeps extends ChannelDeps {
   readonly gateway: string
@@ -47,6 +47,8 @@ const PENDING_BYTES_MAX = 524_288
 /** Responses to a client that does not read. More than the number of packet ids. */
 const UNREAD_RESPONSES_MAX = 200_000
 const TOPIC_ALIAS_MAX = 32
+/** A CONNACK without properties. A client that accepts it accepts every PUBACK, PUBREL and bare DISCONNECT too. */
+const CONNACK_BYTES_MIN = 5
 /** A message is delivered only if the permissions of the client were checked within this time. */
 const AUTHORIZATION_MS = 5_000
 const SIGNED_CONTENT = Buffer.from('MQTT')
@@ -89,7 +91,9 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
   #clientId = ''
   #keepAliveMs = 0
   #isPersistent = false
-  #packetBytesMax = Infinity
+  #isBridge = false
+  /** The client's Maximum Packet Size. Until its CONNECT is decoded, the least that it can work with. */
+  #packetBytesMax = CONNACK_BYTES_MIN
   #aliases: Map<number, string> | undefined
   /** What arrived while the state was `connecting`. */
   #early: (() => void)[] = []
@@ -185,7 +189,7 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
     try {
       for (const frame of this.#reader.read(chunk, (first, size) => this.#checkFrame(first, size))) {
         this.#activeAtMs = this.#deps.clock.monotonicMs()
-        if (this.#state === 'new') this.#version = versionOf(frame)
+        if (this.#state === 'new') [this.#version, this.#isBridge] = protocolOf(frame)
         if (this.#state === 'connecting') this.#early.push(() => this.#handle(decode(frame, this.#version)))
         else this.#handle(decode(frame, this.#version))
         if (this.#isEnding) break
@@ -296,6 +300,7 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
     const { gateway, link } = this.#deps
     const { properties = {}, clean: isClean = false, will } = packet
     this.#packetBytesMax = properties.maximumPacketSize ?? Infinity
+    if (this.#packetBytesMax < CONNACK_BYTES_MIN) throw this.#tooLarge('CONNACK')
     if (properties.authenticationMethod !== undefined)
       throw new ProtocolError(
         'badAuthenticationMethod',
@@ -310,6 +315,7 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
       token: this.token,
       clientId: packet.clientId || `raftmq-${randomUUID()}`,
       isClean,
+      packetBytesMax: properties.maximumPacketSize,
       expirySeconds: this.#version === 5 ? (properties.sessionExpiryInterval ?? 0) : isClean ? 0 : NEVER,
       will: will && {
         message: messageOf(will.topic, will, userProperties),
@@ -328,27 +334,21 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
   }
 
   async #open(connecting: Promise<MqttSessionState>, packet: IConnectPacket, requestedSeconds: number): Promise<void> {
-    const { options, clock } = this.#deps
+    const { clock } = this.#deps
     // Unless it is refused, the connect may have taken effect.
     this.#release = { discardsWill: true }
     try {
       const state = await connecting
       if (this.#state === 'connecting') {
+        const connack = this.#connack(state, packet.clientId === '', requestedSeconds)
+        // A session that was created for a refused client must not linger.
+        if (connack === undefined && !state.isResumed) this.#release = { discardsWill: true, expirySeconds: 0 }
+        if (connack === undefined) throw this.#tooLarge('CONNACK')
         this.#state = 'connected'
         this.#release = {}
         this.#isPersistent = state.expirySeconds > 0
         this.establishedAtMs = this.#activeAtMs = this.#authorizedAtMs = clock.monotonicMs()
-        const properties = {
-          receiveMaximum: 65_535,
-          maximumPacketSize: options.maxMessageSize,
-          topicAliasMaximum: TOPIC_ALIAS_MAX,
-          ...(packet.clientId === '' && { assignedClientIdentifier: this.#clientId }),
-          ...(state.expirySeconds !== requestedSeconds && { sessionExpiryInterval: state.expirySeconds }),
-        }
-        const sessionPresent = state.isResumed && this.#version > 3
-        this.#channel.write(
-          encode({ cmd: 'connack', sessionPresent, returnCode: 0, reasonCode: 0, properties }, this.#version),
-        )
+        this.#channel.write(connack)
         this.outbox = this.#newOutbox(state, packet.properties?.receiveMaximum)
         for (const run of this.#early.splice(0)) run()
       }
@@ -357,6 +357,38 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
       this.fail(error)
     }
     this.onProgress()
+  }
+
+  /** Omits the limits that do not fit. Undefined if the mandatory properties do not fit either. */
+  #connack({ isResumed, expirySeconds }: MqttSessionState, isAssigned: boolean, requestedSeconds: number) {
+    const mandatory = {
+      ...(isAssigned && { assignedClientIdentifier: this.#clientId }),
+      ...(expirySeconds !== requestedSeconds && { sessionExpiryInterval: expirySeconds }),
+    }
+    const sized = { maximumPacketSize: this.#deps.options.maxMessageSize, ...mandatory }
+    const complete = { receiveMaximum: 65_535, topicAliasMaximum: TOPIC_ALIAS_MAX, ...sized }
+    const sessionPresent = isResumed && this.#version > 3
+    const connack = { cmd: 'connack', sessionPresent, returnCode: 0, reasonCode: 0 } as const
+    return this.#firstFitting(...[complete, sized, mandatory].map((properties) => ({ properties, ...connack })))
+  }
+
+  /** Encodes the first packet that is within the client's Maximum Packet Size. */
+  #firstFitting(...packets: readonly Packet[]): Buffer | undefined {
+    for (const packet of packets) {
+      const bytes = encode(packet, this.#version)
+      if (bytes.length <= this.#packetBytesMax) return bytes
+    }
+    return undefined
+  }
+
+  /** A request must not take effect if its response cannot be sent. */
+  #checkResponseSize(cmd: 'suback' | 'unsuback', filters: readonly unknown[]): void {
+    if (this.#firstFitting({ cmd, messageId: 1, granted: filters.map(() => 0) }) === undefined)
+      throw this.#tooLarge(cmd.toUpperCase())
+  }
+
+  #tooLarge(name: string): ProtocolError {
+    return new ProtocolError('packetTooLarge', `${name} exceeds the Maximum Packet Size of ${this.#packetBytesMax}`)
   }
 
   #newOutbox(state: MqttSessionState, receiveMaximum = Infinity): Outbox {
@@ -414,9 +446,12 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
       if (!isTopicFilter(topic)) throw malformed('a topic filter is invalid')
       if (nl === true && isShared(topic)) throw violation('a shared subscription must not set No Local')
     }
+    this.#checkResponseSize('suback', subscriptions)
     const granted: number[] = []
     outbox.hold()
-    for (const { topic: filter, qos, nl: noLocal = false, rap: retainAsPublished = false, rh = 0 } of subscriptions) {
+    for (const { topic: filter, qos, nl = false, rap = false, rh = 0 } of subscriptions) {
+      // As in Mosquitto, a bridge gets the options that MQTT 3 cannot express. They prevent loops and keep messages retained.
+      const [noLocal, retainAsPublished] = this.#isBridge ? [!isShared(filter), true] : [nl, rap]
       const subscription = { filter, qos, noLocal, retainAsPublished, id: properties?.subscriptionIdentifier ?? 0 }
       this.#updates.add({ kind: 'subscribe', subscription }, filter.length, (rejection, from, end) => {
         if (rejection === undefined) outbox.subscribe({ from, ...subscription }, rh, end)
@@ -431,6 +466,7 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
 
   #unsubscribe(messageId: number, filters: readonly string[], outbox: Outbox): void {
     if (!filters.every(isTopicFilter)) throw malformed('a topic filter is invalid')
+    this.#checkResponseSize('unsuback', filters)
     const granted: number[] = []
     for (const filter of filters) {
       this.#updates.add({ kind: 'unsubscribe', filter }, filter.length, () => {
@@ -486,8 +522,8 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
     const packet = isConnected
       ? ({ cmd: 'disconnect', reasonCode } as const)
       : ({ cmd: 'connack', sessionPresent: false, reasonCode } as const)
-    const explained = encode({ ...packet, properties: { reasonString } }, 5)
-    this.#channel.write(explained.length <= this.#packetBytesMax ? explained : encode(packet, 5))
+    const fitting = this.#firstFitting({ ...packet, properties: { reasonString } }, packet)
+    if (fitting !== undefined) this.#channel.write(fitting)
   }
 
   #end(reason: ReasonName | 'clientDisconnected' | 'connectionLost'): void {

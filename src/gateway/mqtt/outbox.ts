@@ -43,7 +43,9 @@ interface Item {
   /** Until it is sent, `qos` and `retain` are upper limits. */
   readonly delivery: MqttDelivery
   readonly serial?: number
-  /** Null if it no longer exists. */
+  /** For a retained message: it is skipped if this client has published it. */
+  readonly noLocal?: boolean
+  /** Null if it no longer exists, or is skipped. */
   message: OutgoingMessage | null | undefined
 }
 
@@ -275,7 +277,7 @@ export class Outbox implements Subscriber {
     const delivery = { packetId, queueOffset, qos, retain: limits.retain && message.retain, ids, share }
     const header = outgoing.header(delivery, isResend, version, nowMs)
     const bytes = header.length + message.payload.length
-    if (bytes > packetBytesMax) return this.#discard(item)
+    if (bytes > packetBytesMax) return this.#discard(item, bytes)
     if (qos > 0) {
       this.#inflight.set(packetId, delivery)
       this.#window.add(packetId)
@@ -303,10 +305,10 @@ export class Outbox implements Subscriber {
   }
 
   /** For a message that has expired, was deleted by retention, or exceeds the client's Maximum Packet Size. */
-  #discard({ source, delivery, serial }: Item): true {
+  #discard({ source, delivery, serial }: Item, oversizeBytes?: number): true {
     const { updates, stats } = this.#deps
     stats.discarded++
-    if (source === 'share') updates.add({ kind: 'deliver', delivery, serial }, deliveryBytes(delivery))
+    if (source === 'share') updates.add({ kind: 'deliver', delivery, serial, oversizeBytes }, deliveryBytes(delivery))
     // PUBREL frees the packet id, in case the client has the message.
     if (source === 'resend') this.acknowledge(delivery.qos === 1 ? 'puback' : 'pubrec', delivery.packetId, false)
     return true
@@ -333,12 +335,13 @@ export class Outbox implements Subscriber {
 
   async #listRetained(query: RetainedQuery): Promise<void> {
     const { subscription, from, to } = query
-    const { filter, qos } = subscription
+    const { filter, qos, noLocal } = subscription
     const { queueOffsets, hasMore } = await this.#deps.link.call('mqttListRetained', { filter, from, to })
     const ids = idsOf(subscription)
     const items = queueOffsets.map(
       (queueOffset): Item => ({
         source: 'retained',
+        noLocal,
         delivery: { packetId: 0, queueOffset, qos, retain: true, ids },
         message: undefined,
       }),
@@ -348,7 +351,7 @@ export class Outbox implements Subscriber {
   }
 
   async #fetch(): Promise<void> {
-    const { link, feed } = this.#deps
+    const { link, feed, clientId } = this.#deps
     const items = this.#queue
       .slice(0, FETCH_COUNT)
       .filter((item): item is Item => item.source !== 'query' && item.message === undefined)
@@ -359,8 +362,9 @@ export class Outbox implements Subscriber {
     for (const [at, item] of items.slice(0, records.length).entries()) {
       // Compressed records may be much larger now.
       if (bytes >= QUEUE_BYTES_MAX) return
-      const record = records[at]
-      item.message = (record && feed.messageOf(new MqttRecord(record))) ?? null
+      const record = records[at] ? new MqttRecord(records[at]) : undefined
+      const isEcho = item.noLocal === true && record?.clientId === clientId
+      item.message = record === undefined || isEcho ? null : (feed.messageOf(record) ?? null)
       bytes += item.message?.bytes ?? 0
       this.#loadedBytes += item.message?.bytes ?? 0
     }

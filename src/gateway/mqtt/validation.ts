@@ -129,13 +129,16 @@ function checkCount(count: number, what: string): void {
   if (count > LIST_LENGTH_MAX) throw new ProtocolError('quotaExceeded', `a packet may have ${LIST_LENGTH_MAX} ${what}`)
 }
 
-/** The protocol level of a CONNECT packet: 3, 4 or 5. Throws `ProtocolError`. */
-export function versionOf(frame: Buffer): number {
+/**
+ * The protocol level of a CONNECT packet: 3, 4 or 5. A Mosquitto bridge also sets the top bit (`try_private`). Throws
+ * `ProtocolError`.
+ */
+export function protocolOf(frame: Buffer): [version: number, isBridge: boolean] {
   const scanner = new Scanner(frame)
   const [name, level] = [scanner.string().toString(), scanner.uint(1)]
   if (name !== 'MQTT' && name !== 'MQIsdp') throw malformed('the protocol name is not MQTT')
-  // A Mosquitto bridge sets the top bit, and retries without it.
-  if (name === 'MQTT' ? level === 4 || level === 5 : level === 3) return level
+  const version = level & 0x7f
+  if (name === 'MQTT' ? version === 4 || version === 5 : version === 3) return [version, level !== version]
   throw new ProtocolError('unsupportedProtocolVersion', `protocol level ${level} is not supported`)
 }
 

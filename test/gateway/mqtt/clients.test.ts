@@ -11,7 +11,15 @@ import { seededRandom } from '../../../src/lib/prng.ts'
 import { RemotingClient } from '../../../src/remoting/client.ts'
 import { RaftmqCode } from '../../../src/remoting/codes.ts'
 import { systemClock } from '../../../src/lib/clock.ts'
-import { addressesOf, Clients, hasMosquittoClients, PYTHON, startMqttCluster } from './harness.ts'
+import {
+  addressesOf,
+  Clients,
+  hasMosquittoClients,
+  MOSQUITTO,
+  PYTHON,
+  startMosquitto,
+  startMqttCluster,
+} from './harness.ts'
 
 const run = promisify(execFile)
 const unexpected: unknown[] = []
@@ -74,6 +82,59 @@ test.skipIf(PYTHON === undefined)('serves Eclipse Paho', async () => {
     [0, 1, 2].map((qos) => `${setup} q${qos} hello`),
   )
   expect(stdout.trim().split('\n')).toEqual(expected)
+})
+
+test.skipIf(MOSQUITTO === undefined).for(['', 'mqttv31', 'mqttv50'])(
+  'serves a Mosquitto bridge without echoes (protocol "%s")',
+  async (protocol, { onTestFinished }) => {
+    const root = `bridge-${protocol}`
+    const here = await clients.connect()
+    await here.subscribe(`$SYS/broker/connection/+/state`, { rh: 2 })
+    const version = protocol && `bridge_protocol_version ${protocol}\n`
+    const mosquitto = await startMosquitto(`connection ${root}\naddress ${address}\ntopic ${root}/# both 1\n${version}`)
+    onTestFinished(() => mosquitto.close())
+    const state = await here.receive()
+    expect(String(state.payload)).toBe('1')
+    await here.subscribe(`${root}/#`)
+    const there = await clients.connect({}, 5, mosquitto.address)
+    await there.subscribe(`${root}/#`, { rap: true })
+    await here.publish(`${root}/a`, 'inbound', 1, { retain: true })
+    expect(await there.receive()).toMatchObject({ payload: Buffer.from('inbound'), retain: true })
+    await there.publish(`${root}/b`, 'outbound')
+    expect(await here.receiveUntil('outbound')).toEqual(['inbound'])
+    await here.publish(`${root}/a`, 'end')
+    expect(await there.receiveUntil('end')).toEqual(['outbound'])
+    await mosquitto.close()
+    expect(await here.receiveUntil('0')).toEqual(['end'])
+  },
+)
+
+test('does not return its own retained messages to a bridge', async () => {
+  const connect = mqttPacket.generate({ cmd: 'connect', protocolVersion: 4, clientId: 'bridge' })
+  connect[8] = 0x84
+  const bridge = clients.open(4)
+  expect((await bridge.send(connect).next('connack')).returnCode).toBe(0)
+  await bridge.publish('kept/own', 'own', 1, { retain: true })
+  await (await clients.connect()).publish('kept/other', 'end', 1, { retain: true })
+  await bridge.subscribe('kept/#')
+  expect(await bridge.receiveUntil('end')).toEqual([])
+})
+
+test('refuses publishes and wills to $SYS, except for the state of the connection itself', async () => {
+  const [client, watcher] = [await clients.connect({ clientId: 'me' }), await clients.connect()]
+  await watcher.subscribe('$SYS/#', { rh: 2 })
+  for (const topic of ['$SYS', '$SYS/broker/uptime', '$SYS/broker/connection/other/state']) {
+    const codes = []
+    for (const qos of [0, 1, 2] as const) codes.push(await client.publish(topic, 'forged', qos, { retain: true }))
+    expect(codes).toEqual([0, 0x87, 0x87])
+    const will = { topic, payload: Buffer.from('forged') }
+    expect((await clients.open().connect({ clientId: 'me', will })).reasonCode).toBe(0x87)
+    expect((await clients.open(4).connect({ will })).returnCode).toBe(5)
+    await expect((await clients.connect({}, 4)).publish(topic, 'forged')).rejects.toThrow('closed')
+  }
+  expect(await client.publish('$SYSTEM', 'x')).toBe(0)
+  await client.publish('$SYS/broker/connection/me/state', 'end')
+  expect(await watcher.receiveUntil('end')).toEqual([])
 })
 
 test('lists its connections', async () => {

@@ -60,10 +60,14 @@ export const PYTHON = ['/usr/bin/python3', 'python3'].find(
   (path) => spawnSync(path, ['-c', 'import paho.mqtt']).status === 0,
 )
 
-export async function startMosquitto(): Promise<{ readonly address: string; close(): Promise<void> }> {
+/** `settings` are further lines of its configuration. */
+export async function startMosquitto(settings = ''): Promise<{ readonly address: string; close(): Promise<void> }> {
   const dir = mkdtempSync(join(tmpdir(), 'mosquitto-'))
   const port = await freePorts(1)
-  writeFileSync(join(dir, 'conf'), `listener ${port} 127.0.0.1\nallow_anonymous true\nset_tcp_nodelay true\n`)
+  writeFileSync(
+    join(dir, 'conf'),
+    `listener ${port} 127.0.0.1\nallow_anonymous true\nset_tcp_nodelay true\n${settings}`,
+  )
   const child = spawn(MOSQUITTO ?? '', ['-c', join(dir, 'conf')], { stdio: 'ignore' })
   const exited = once(child, 'exit')
   const address = `127.0.0.1:${port}`
@@ -81,7 +85,7 @@ export async function startMosquitto(): Promise<{ readonly address: string; clos
     async close() {
       child.kill('SIGKILL')
       await exited
-      rmSync(dir, { recursive: true })
+      rmSync(dir, { recursive: true, force: true })
     },
   }
 }
