@@ -1,10 +1,10 @@
 /** Validation and derivation of topic and group names (RocketMQ TopicValidator, MixAll). */
 
-const TOPIC_LENGTH_MAX = 127
+export const TOPIC_LENGTH_MAX = 127
 /** Applies to retry and dead-letter topics. */
 const DERIVED_TOPIC_LENGTH_MAX = 255
 /** Lower than the topic limit, because retry and dead-letter topic names contain the group name. */
-const GROUP_LENGTH_MAX = 120
+export const GROUP_LENGTH_MAX = 120
 
 export const RETRY_TOPIC_PREFIX = '%RETRY%'
 export const DLQ_TOPIC_PREFIX = '%DLQ%'

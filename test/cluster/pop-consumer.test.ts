@@ -11,6 +11,7 @@ import {
   TypedTopic,
 } from '../../src/client/index.ts'
 import { systemClock } from '../../src/lib/clock.ts'
+import { deferred } from '../../src/lib/deferred.ts'
 import { until } from '../support/until.ts'
 import { opened } from '../support/open.ts'
 
@@ -47,6 +48,20 @@ describe('POP consumer', () => {
     expect(failures).toBe(1)
     await until('the failed message', () => received.includes('m3'), 45_000)
     expect(received.toSorted()).toEqual(bodies.filter((body) => body !== 'm7').toSorted())
+  })
+
+  test('returns the messages that it has not started without using up a retry', async () => {
+    const { cluster, producer } = await withProducer(1)
+    for (const body of ['a', 'b', 'c']) await producer.send({ topic: 'T', body, shardingKey: 'one' })
+    const options = { namesrv: cluster.namesrv, group: 'g', from: 'first', ordered: true, pollMs: 500 } as const
+    const [first, second] = [opened(new PopConsumer(options)), opened(new PopConsumer(options))]
+    const closed = deferred<void>()
+    await first.subscribe('T').run(() => void first.close().then(() => closed.resolve()))
+    await closed.promise
+    const received: string[] = []
+    await second.subscribe('T').run((message, { deliveries }) => received.push(`${bodyOf(message)} ${deliveries}`))
+    await until('the rest is redelivered', () => received.some((text) => text.startsWith('c')))
+    expect(received.slice(-2)).toEqual(['b 0', 'c 0'])
   })
 
   test('preserves order in ordered mode across a leader kill', {

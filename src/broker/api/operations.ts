@@ -319,7 +319,14 @@ const table = {
   }),
   /** Hides a popped message for `invisibleMs` from now, and returns the receipt that replaces the given one. */
   changeInvisibility: operation({
-    request: shape({ ...groupQueue, queueOffset: isInteger, receipt: Receipt, invisibleMs: isInteger }),
+    request: shape({
+      ...groupQueue,
+      queueOffset: isInteger,
+      receipt: Receipt,
+      invisibleMs: isInteger,
+      /** The application has not processed the message, so its redelivery is not a retry (RocketMQ's `suspend`). */
+      isUncounted: maybe(isBoolean),
+    }),
     result: shape({ receipt: Receipt, /** Counted from the receipt's `popTimeMs`. */ invisibleMs: isInteger }),
     placement: 'leader',
     permissions: toConsume,

@@ -72,7 +72,7 @@ export function ackHandlers(deps: AckDeps): Pick<Handlers, 'ack' | 'ackBatch' | 
 
     async changeInvisibility(request) {
       const queue = checkedQueue(request)
-      const { queueOffset: offset, invisibleMs, receipt } = request
+      const { queueOffset: offset, invisibleMs, receipt, isUncounted = false } = request
       // `checkedQueue` accepts the end of the queue, as RocketMQ does for an acknowledgement.
       if (offset === boundsOf(queue).max) throw brokerError('BROKER_NO_MESSAGE', `there is no message at ${offset}`)
       checkInvisibleTime(invisibleMs, 0)
@@ -80,7 +80,7 @@ export function ackHandlers(deps: AckDeps): Pick<Handlers, 'ack' | 'ackBatch' | 
       const nowMs = clock.nowMs()
       if (receipt.ordered) {
         const visibleMs = nowMs + invisibleMs
-        await proposer.propose(orderChanges.move(queue, popTimeMs, { offset, visibleMs }))
+        await proposer.propose(orderChanges.move(queue, popTimeMs, { offset, visibleMs, isUncounted }))
         // The queue may be unblocked sooner than its waiters expect.
         deps.popHold.wake(queue.topic, queue.group)
         return { receipt, invisibleMs: visibleMs - popTimeMs }
@@ -91,7 +91,8 @@ export function ackHandlers(deps: AckDeps): Pick<Handlers, 'ack' | 'ackBatch' | 
       // The new checkpoint needs a key that differs from the old one.
       const movedMs = Math.max(nowMs, popTimeMs + 1)
       const isMoved =
-        isInFlight() && (await change(key, [offset], popChanges.move(key, offset, movedMs, invisibleMs))) === true
+        isInFlight() &&
+        (await change(key, [offset], popChanges.move(key, offset, movedMs, invisibleMs, isUncounted))) === true
       // A repeated request must return the receipt that the first one produced.
       const moved = (isMoved ? undefined : checkpoints.movedTo(queue, offset, popTimeMs)) ?? {
         popTimeMs: movedMs,

@@ -60,7 +60,9 @@ export class BlockedQueues {
     const { proposer, popHold } = this.#deps
     const { popTimeMs, offsets } = pop
     await Promise.all(
-      offsets.map((offset) => proposer.propose(orderChanges.move(pop, popTimeMs, { offset, visibleMs }))),
+      offsets.map((offset) =>
+        proposer.propose(orderChanges.move(pop, popTimeMs, { offset, visibleMs, isUncounted: false })),
+      ),
     )
     popHold.wake(pop.topic, pop.group)
   }

@@ -7,10 +7,10 @@
  * | --- | --- | --- |
  * | `pop` | queue, popTime, invisible, from, next, offsets | if the offset is `from`, sets it to `next` and adds a checkpoint; success |
  * | `ack` | checkpoint, offsets | removes the messages |
- * | `move` | checkpoint, offset, popTime, invisible | moves the message to a new checkpoint; whether it was pending |
+ * | `move` | checkpoint, offset, popTime, invisible, uncounted | moves the message to a new checkpoint; whether it was pending |
  * | `orderPop` | queue, popTime, invisible, from, offsets, attempt | sets the ordered checkpoint; earlier delivery counts |
  * | `orderAck` | queue, popTime, offset | acknowledges, and commits the first unacknowledged offset |
- * | `orderMove` | queue, popTime, offset, visible at | changes when the message becomes visible |
+ * | `orderMove` | queue, popTime, offset, visible at, uncounted | changes when the message becomes visible |
  *
  * The `apply` operation takes a list of changes and returns their results. `revive` takes a list of
  * `[checkpoint, offsets]`; the same entry carries the redelivered records.
@@ -27,6 +27,8 @@ export interface Checkpoint extends PopQueue {
   readonly key: string
   readonly popTimeMs: number
   readonly invisibleMs: number
+  /** Its redelivery does not increment `reconsumeTimes`. */
+  readonly isUncounted: boolean
   readonly pending: ReadonlySet<number>
 }
 
@@ -171,21 +173,21 @@ export class PopCheckpoints implements ReplicatedTable {
       const key = checkpointKey(queue, start, popTimeMs ?? 0)
       if (this.#rows.has(key)) return false
       const times = { popTimeMs: popTimeMs ?? 0, invisibleMs: invisibleMs ?? 0 }
-      this.#add({ ...queue, ...times, key, start, pending: new Set(offsets) })
+      this.#add({ ...queue, ...times, key, start, isUncounted: false, pending: new Set(offsets) })
     }
     this.#deps.commit(queue, next ?? 0)
     return true
   }
 
   #move([key, ...rest]: readonly unknown[]): boolean {
-    const [offset = 0, popTimeMs = 0, invisibleMs = 0] = numbersOf(rest)
+    const [offset = 0, popTimeMs = 0, invisibleMs = 0, uncounted] = numbersOf(rest)
     const row = this.#rows.get(String(key))
     if (row?.pending.has(offset) !== true) return false
     this.#acknowledge(row.key, [offset])
     const { topic, group, queueId } = row
     const moved = checkpointKey(row, offset, popTimeMs)
-    const pending = new Set([offset])
-    this.#add({ topic, group, queueId, key: moved, start: offset, popTimeMs, invisibleMs, pending })
+    const [pending, isUncounted] = [new Set([offset]), uncounted === 1]
+    this.#add({ topic, group, queueId, key: moved, start: offset, popTimeMs, invisibleMs, isUncounted, pending })
     return true
   }
 
@@ -249,12 +251,13 @@ export const popChanges = {
     return ['pop', topic, group, queueId, popTimeMs, invisibleMs, from ?? -1, next, offsets]
   },
   ack: (key: string, offsets: readonly number[]): PopChange => ['ack', key, offsets],
-  move: (key: string, offset: number, popTimeMs: number, invisibleMs: number): PopChange => [
+  move: (key: string, offset: number, popTimeMs: number, invisibleMs: number, isUncounted: boolean): PopChange => [
     'move',
     key,
     offset,
     popTimeMs,
     invisibleMs,
+    Number(isUncounted),
   ],
 }
 
@@ -263,14 +266,14 @@ export function checkpointKey(queue: PopQueue, start: number, popTimeMs: number)
 }
 
 /** Offsets are delta-encoded to keep the numbers small. */
-function encode({ invisibleMs, pending }: Row): unknown {
+function encode({ invisibleMs, isUncounted, pending }: Row): unknown {
   const sorted = [...pending].sort((a, b) => a - b)
-  return [invisibleMs, ...sorted.map((offset, at) => offset - (sorted[at - 1] ?? 0))]
+  return [invisibleMs, Number(isUncounted), ...sorted.map((offset, at) => offset - (sorted[at - 1] ?? 0))]
 }
 
 function decode(key: string, value: unknown): Row {
   const [topic = '', group = '', queueId, start, popTimeMs] = key.split('@')
-  const [invisibleMs = 0, ...deltas] = numbersOf(value)
+  const [invisibleMs = 0, uncounted, ...deltas] = numbersOf(value)
   const pending = new Set<number>()
   let last = 0
   for (const delta of deltas) {
@@ -278,5 +281,5 @@ function decode(key: string, value: unknown): Row {
     pending.add(last)
   }
   const position = { topic, group, queueId: Number(queueId), start: Number(start) }
-  return { key, ...position, popTimeMs: Number(popTimeMs), invisibleMs, pending }
+  return { key, ...position, popTimeMs: Number(popTimeMs), invisibleMs, isUncounted: uncounted === 1, pending }
 }

@@ -18,6 +18,8 @@ interface Row extends PopQueue {
   /** The time at which each message becomes visible, if it was changed; otherwise 0. */
   readonly visibleMs: number[]
   readonly acked: boolean[]
+  /** Whether the next delivery of each message leaves its count unchanged. */
+  readonly uncounted: boolean[]
 }
 
 /** An ordered pop with unacknowledged messages. */
@@ -87,13 +89,15 @@ export class OrderedPops {
   change(kind: string, [topic, group, queueId, ...rest]: readonly unknown[]): unknown {
     const queue = { topic: String(topic), group: String(group), queueId: Number(queueId) }
     if (kind === 'orderPop') return this.#pop(queue, rest)
-    const [popTimeMs, offset = -1, visibleMs = 0] = numbersOf(rest)
+    const [popTimeMs, offset = -1, visibleMs = 0, uncounted] = numbersOf(rest)
     const row = this.#rows.get(keyOf(queue))
     const at = row?.offsets.indexOf(offset) ?? -1
     if (row === undefined || row.popTimeMs !== popTimeMs || at < 0) return false
     this.#rows.touch(keyOf(queue))
-    if (kind === 'orderMove') row.visibleMs[at] = visibleMs
-    else if (kind === 'orderAck') this.#ack(row, at)
+    if (kind === 'orderMove') {
+      row.visibleMs[at] = visibleMs
+      row.uncounted[at] = uncounted === 1
+    } else if (kind === 'orderAck') this.#ack(row, at)
     else return unknownOperation('popCheckpoints', kind)
     return true
   }
@@ -130,9 +134,13 @@ export class OrderedPops {
     const increment = attempt !== '' && before?.attemptId === attempt ? 0 : 1
     const counts = offsets.map((offset) => {
       const at = before?.offsets.indexOf(offset) ?? -1
-      return at < 0 ? 0 : (before?.counts[at] ?? 0) + increment
+      return at < 0 ? 0 : (before?.counts[at] ?? 0) + (before?.uncounted[at] === true ? 0 : increment)
     })
-    const fresh = { visibleMs: offsets.map(() => 0), acked: offsets.map(() => false) }
+    const fresh = {
+      visibleMs: offsets.map(() => 0),
+      acked: offsets.map(() => false),
+      uncounted: offsets.map(() => false),
+    }
     this.#rows.set(keyOf(queue), {
       ...queue,
       popTimeMs,
@@ -181,8 +189,12 @@ export const orderChanges = {
   move: (
     { topic, group, queueId }: PopQueue,
     popTimeMs: number,
-    { offset, visibleMs }: { readonly offset: number; readonly visibleMs: number },
-  ): PopChange => ['orderMove', topic, group, queueId, popTimeMs, offset, visibleMs],
+    {
+      offset,
+      visibleMs,
+      isUncounted,
+    }: { readonly offset: number; readonly visibleMs: number; readonly isUncounted: boolean },
+  ): PopChange => ['orderMove', topic, group, queueId, popTimeMs, offset, visibleMs, Number(isUncounted)],
 }
 
 function visibleAt(row: Row, at: number): number {
@@ -194,13 +206,13 @@ function keyOf(queue: PopQueue): string {
   return PREFIX + queueKey(queue)
 }
 
-function encode({ popTimeMs, invisibleMs, attemptId, offsets, counts, visibleMs, acked }: Row): unknown {
-  return [popTimeMs, invisibleMs, attemptId, offsets, counts, [...visibleMs], [...acked]]
+function encode({ popTimeMs, invisibleMs, attemptId, offsets, counts, visibleMs, acked, uncounted }: Row): unknown {
+  return [popTimeMs, invisibleMs, attemptId, offsets, counts, [...visibleMs], [...acked], [...uncounted]]
 }
 
 function decode(key: string, value: unknown): Row {
   const [topic = '', group = '', queueId] = key.slice(PREFIX.length).split('@')
-  const [popTime, invisible, attemptId, offsets, counts, visible, acked] = listOf(value)
+  const [popTime, invisible, attemptId, offsets, counts, visible, acked, uncounted] = listOf(value)
   const [popTimeMs = 0, invisibleMs = 0] = numbersOf([popTime, invisible])
   return {
     topic,
@@ -213,5 +225,6 @@ function decode(key: string, value: unknown): Row {
     counts: numbersOf(counts),
     visibleMs: [...numbersOf(visible)],
     acked: listOf(acked).map((one) => one === true),
+    uncounted: listOf(uncounted).map((one) => one === true),
   }
 }

@@ -145,7 +145,8 @@ export class PopRevival {
    * The record to redeliver. Undefined if the message has expired or is lost; it is then only removed from its
    * checkpoint.
    */
-  async #draft({ topic, group, queueId, popTimeMs }: Checkpoint, offset: number): Promise<RecordDraft | undefined> {
+  async #draft(checkpoint: Checkpoint, offset: number): Promise<RecordDraft | undefined> {
+    const { topic, group, queueId, popTimeMs, isUncounted } = checkpoint
     const { store, corruptMessages, options, autoCreate, tables } = this.#deps
     const pull: PullRequest = { topic, queueId, queueOffset: offset, maxCount: 1, maxBytes: 1 }
     const read = await Promise.resolve(store.pull(pull)).catch((error: unknown) =>
@@ -160,7 +161,7 @@ export class PopRevival {
     return draftFrom(message, {
       topic: retry,
       queueId: retryQueueId,
-      reconsumeTimes: incrementReconsumeTimes(message.reconsumeTimes),
+      reconsumeTimes: isUncounted ? message.reconsumeTimes : incrementReconsumeTimes(message.reconsumeTimes),
       preparedTransactionOffset: 0,
       properties: propertiesOf(message, { topic, group, popTimeMs }),
     })

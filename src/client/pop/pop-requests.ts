@@ -141,9 +141,18 @@ export async function acknowledgeBatch(
 export async function changeInvisible(
   invoke: Invoke,
   address: string,
-  { group, popped, invisibleMs }: { readonly group: string; readonly popped: Popped; readonly invisibleMs: number },
+  {
+    group,
+    popped,
+    invisibleMs,
+    isUncounted,
+  }: { readonly group: string; readonly popped: Popped; readonly invisibleMs: number; readonly isUncounted?: boolean },
 ): Promise<Popped> {
-  const header = { invisibleTime: invisibleMs, ...headerOf(group, popped) }
+  const header = {
+    invisibleTime: invisibleMs,
+    ...(isUncounted === true && { suspend: true }),
+    ...headerOf(group, popped),
+  }
   const response = succeeded(await invoke(address, { code: RequestCode.CHANGE_MESSAGE_INVISIBLETIME, header }))
   const [start, , , reviveQid, flag, ...rest] = popped.receipt.split(' ')
   const isOrdered = reviveQid === ORDER_REVIVE_QID

@@ -135,10 +135,10 @@ export class PoppedFeed implements Feed {
   }
 
   /** Changes the visibility timeout and returns the message with its new receipt. */
-  changeInvisible(popped: Popped, invisibleMs: number): Promise<Popped> {
+  changeInvisible(popped: Popped, invisibleMs: number, isUncounted = false): Promise<Popped> {
     const { group } = this.options
     return this.#atLeader(popped.message, (address) =>
-      changeInvisible(this.#deps.core.invoke, address, { group, popped, invisibleMs }),
+      changeInvisible(this.#deps.core.invoke, address, { group, popped, invisibleMs, isUncounted }),
     )
   }
 
@@ -256,8 +256,10 @@ export class PoppedFeed implements Feed {
     }
   }
 
+  /** A message that no handler has failed keeps all of its retries. */
   #releaseAll(): void {
-    for (const { popped } of this.#waiting.splice(0)) this.#track(this.changeInvisible(popped, RELEASE_INVISIBLE_MS))
+    for (const { popped, deliveries } of this.#waiting.splice(0))
+      this.#track(this.changeInvisible(popped, RELEASE_INVISIBLE_MS, deliveries === popped.deliveries))
   }
 
   #acknowledge(popped: Popped): Promise<void> {

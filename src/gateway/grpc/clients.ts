@@ -23,6 +23,7 @@ import type { Call } from './transport.ts'
 export interface Registration {
   readonly producerTopics: readonly string[]
   readonly consumer?: ConsumerInfo
+  readonly requestTimeoutMs?: number
 }
 
 /** SDKs reopen a failed telemetry stream after a second. */

@@ -40,7 +40,7 @@ interface Popped extends InFlight {
 
 export const BATCH_SIZE_MAX = 32
 const INVISIBLE_MAX_MS = 12 * 3_600_000
-/** Assumed for a client that sends neither a polling time nor its request timeout. */
+/** Assumed for a client that has sent its settings to another gateway. */
 const REQUEST_TIMEOUT_MS = 3_000
 const RETRY_MS = 50
 const NO_MESSAGES = { code: Code.MESSAGE_NOT_FOUND, message: 'no new message' }
@@ -79,7 +79,7 @@ export function consumeHandlers(deps: ConsumeDeps) {
         filter,
       }
       const releaseAll = (popped: readonly Popped[]): void => {
-        for (const message of popped) release(deps, background(context), message)
+        for (const message of popped) release(deps, background(context), message, true)
       }
       const responses: object[] = []
       while (responses.length === 0) {
@@ -126,7 +126,7 @@ export function consumeHandlers(deps: ConsumeDeps) {
       const subscription = { topic: topicOf(request.topic), group: groupOf(request.group) }
       const invisibleMs = invisibleMsOf(request.invisibleDuration, 0)
       const handle = await settle(subscription, request, context, (message) =>
-        changeInvisibility(deps, context, message, invisibleMs),
+        changeInvisibility(deps, context, message, invisibleMs, request.suspend === true),
       )
       return { status: OK, receiptHandle: encodeReceipt(handle) }
     },
@@ -144,9 +144,14 @@ export function consumeHandlers(deps: ConsumeDeps) {
     const minMs = options.grpcClientConsumerMinLongPollingTimeoutMillis
     if (remainingMs < minMs) {
       const code = header(context.call, 'x-mq-client-version') < '5.0.3' ? 'BAD_REQUEST' : 'ILLEGAL_POLLING_TIME'
-      throw new StatusError(code, `The deadline time remaining is not enough for polling, the minimum is ${minMs} ms`)
+      throw new StatusError(
+        code,
+        'The deadline time remaining is not enough for polling, please check network condition',
+      )
     }
-    const requestedMs = longPollingTimeout ? toMs(longPollingTimeout) : remainingMs - REQUEST_TIMEOUT_MS / 2
+    const requestedMs = longPollingTimeout
+      ? toMs(longPollingTimeout)
+      : remainingMs - (deps.clients.find(context)?.registration?.requestTimeoutMs ?? REQUEST_TIMEOUT_MS) / 2
     const allowedMs = Math.min(Math.max(requestedMs, minMs), options.grpcClientConsumerMaxLongPollingTimeoutMillis)
     return Math.min(allowedMs, context.deadlineMs - clock.monotonicMs() - 2 * RETRY_MS)
   }
@@ -215,10 +220,8 @@ const background = ({ principal, session }: CallContext): RequestContext => ({ p
 function invisibleMsOf(duration: Time | null, minMs: number): number {
   const ms = toMs(duration)
   if (ms >= minMs && ms <= INVISIBLE_MAX_MS) return ms
-  throw new StatusError(
-    'ILLEGAL_INVISIBLE_TIME',
-    `the invisible time must be ${minMs} to ${INVISIBLE_MAX_MS} ms, got ${ms}`,
-  )
+  const problem = ms < minMs ? `small. min is ${minMs}` : `large. max is ${INVISIBLE_MAX_MS}`
+  throw new StatusError('ILLEGAL_INVISIBLE_TIME', `the invisibleTime is too ${problem}`)
 }
 
 function poppedOf(brokerName: string, pop: PopRequest, { popTimeMs, queues, slices }: PopResult): Popped[] {

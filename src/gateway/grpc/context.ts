@@ -5,7 +5,13 @@ import type { OperationName, RequestOf, ResultOf } from '../../broker/api/operat
 import type { grpcOptions } from '../../broker/config/options-grpc.ts'
 import type { Clock } from '../../lib/clock.ts'
 import type { OptionValues } from '../../lib/options.ts'
-import { groupNameError, isSystemTopic, topicNameError } from '../../message/topic-name.ts'
+import {
+  GROUP_LENGTH_MAX,
+  groupNameError,
+  isSystemTopic,
+  TOPIC_LENGTH_MAX,
+  topicNameError,
+} from '../../message/topic-name.ts'
 import type { ClusterApi } from '../cluster/cluster-api.ts'
 import { type FilterExpression, FilterType, type MethodName, type Requests, type Resource } from './protocol.ts'
 import { StatusError } from './status.ts'
@@ -50,6 +56,7 @@ export function callBroker<Name extends OperationName>(
 
 const NAMESPACE_LENGTH_MAX = 255
 const ITEMS_MAX = 1_024
+const ILLEGAL_CHARACTERS = 'contains illegal characters, allowing only ^[%|a-zA-Z0-9_-]+$'
 
 /** Bounds the work that one request can cause. */
 export function limited<Item>(items: readonly Item[], what: string): readonly Item[] {
@@ -57,10 +64,25 @@ export function limited<Item>(items: readonly Item[], what: string): readonly It
   throw new StatusError('BAD_REQUEST', `a request can have at most ${ITEMS_MAX} ${what}, got ${items.length}`)
 }
 
+/** The proxy reports invalid names in the words of RocketMQ's client (Validators), which differ from the broker's. */
+function topicProblem(name: string): string | undefined {
+  if (topicNameError(name) === undefined) return undefined
+  if (name.trim() === '') return 'The specified topic is blank'
+  if (name.length > TOPIC_LENGTH_MAX) return `The specified topic is longer than topic max length ${TOPIC_LENGTH_MAX}.`
+  return `The specified topic[${name}] ${ILLEGAL_CHARACTERS}`
+}
+
+function groupProblem(name: string): string | undefined {
+  if (groupNameError(name) === undefined) return undefined
+  if (name.trim() === '') return 'the specified group is blank'
+  const isLong = name.length > GROUP_LENGTH_MAX
+  return `the specified group[${name}] ${isLong ? `is longer than group max length: ${GROUP_LENGTH_MAX}.` : ILLEGAL_CHARACTERS}`
+}
+
 /** RocketMQ GrpcValidator.validateTopic. */
 export function topicOf(resource: Resource | null | undefined): string {
   const name = resource?.name ?? ''
-  const problem = topicNameError(name) ?? (isSystemTopic(name) ? 'cannot access system topic' : undefined)
+  const problem = topicProblem(name) ?? (isSystemTopic(name) ? 'cannot access system topic' : undefined)
   if (problem !== undefined) throw new StatusError('ILLEGAL_TOPIC', problem)
   // A route repeats it for every queue.
   if ((resource?.resourceNamespace?.length ?? 0) > NAMESPACE_LENGTH_MAX) {
@@ -72,7 +94,7 @@ export function topicOf(resource: Resource | null | undefined): string {
 /** RocketMQ GrpcValidator.validateConsumerGroup. */
 export function groupOf(resource: Resource | null | undefined): string {
   const name = resource?.name ?? ''
-  const problem = name.startsWith('CID_RMQ_SYS_') ? 'cannot use system consumer group' : groupNameError(name)
+  const problem = name.startsWith('CID_RMQ_SYS_') ? 'cannot use system consumer group' : groupProblem(name)
   if (problem !== undefined) throw new StatusError('ILLEGAL_CONSUMER_GROUP', problem)
   return name
 }

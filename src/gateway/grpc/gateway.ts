@@ -128,7 +128,8 @@ export class GrpcGateway {
     const protocolRequest = { name: method.name, code: -1 }
     const principal = await cluster.authenticate(credentialsOf(call), session, protocolRequest)
     const clientId = header(call, 'x-mq-client-id')
-    if (clientId.trim() === '' || clientId.length > CLIENT_ID_LENGTH_MAX) {
+    if (clientId.trim() === '') throw new StatusError('CLIENT_ID_REQUIRED', 'client id cannot be empty')
+    if (clientId.length > CLIENT_ID_LENGTH_MAX) {
       throw new StatusError('CLIENT_ID_REQUIRED', `x-mq-client-id must have 1 to ${CLIENT_ID_LENGTH_MAX} characters`)
     }
     return { principal, session, deadlineMs, protocolRequest, call, clientId }

@@ -73,5 +73,6 @@ export const encodeTransactionId = ({ brokerName, offset, queueOffset }: Transac
 export function decodeTransactionId(text: string): TransactionId {
   const [, offset, queueOffset, brokerName] = /^(\d{1,15})-(\d{1,15})-(\S{1,255})$/.exec(text) ?? []
   if (brokerName !== undefined) return { brokerName, offset: Number(offset), queueOffset: Number(queueOffset) }
+  if (text.trim() === '') throw new StatusError('INVALID_TRANSACTION_ID', 'transaction id cannot be empty')
   throw new StatusError('INVALID_TRANSACTION_ID', `invalid transaction id ${JSON.stringify(text.slice(0, 100))}`)
 }

@@ -88,7 +88,7 @@ export function toOutgoing(message: Message, context: SendContext): Outgoing {
   }
   const messageGroup = checkText(system.messageGroup ?? '', 'message group', 'ILLEGAL_MESSAGE_GROUP')
   if (Buffer.byteLength(messageGroup) > MESSAGE_GROUP_BYTES_MAX) {
-    throw new StatusError('ILLEGAL_MESSAGE_GROUP', `message group exceeds ${MESSAGE_GROUP_BYTES_MAX} bytes`)
+    throw new StatusError('ILLEGAL_MESSAGE_GROUP', `message group exceed the max size ${MESSAGE_GROUP_BYTES_MAX + 1}`)
   }
   const priority = priorityText(system)
   properties +=
@@ -147,13 +147,14 @@ function userProperties(user: Message['userProperties'], { tag, keys = [] }: Par
       throw new StatusError('ILLEGAL_MESSAGE_PROPERTY_KEY', `property is used by system: ${name}`)
     }
     if (CONTROL.test(name) || CONTROL.test(value)) {
-      throw new StatusError('ILLEGAL_MESSAGE_PROPERTY_KEY', 'a property cannot contain control character')
+      const part = CONTROL.test(name) ? 'key' : 'value'
+      throw new StatusError('ILLEGAL_MESSAGE_PROPERTY_KEY', `the ${part} of property cannot contain control character`)
     }
     bytes += Buffer.byteLength(name) + Buffer.byteLength(value)
     if (name !== '') text += pair(name, value)
   }
+  if (tag?.includes('|') === true) throw new StatusError('ILLEGAL_MESSAGE_TAG', "tag cannot contain '|'")
   const tags = checkText(tag ?? '', 'tag', 'ILLEGAL_MESSAGE_TAG')
-  if (tags.includes('|')) throw new StatusError('ILLEGAL_MESSAGE_TAG', "tag cannot contain '|'")
   bytes += Buffer.byteLength(tags)
   for (const key of keys) bytes += Buffer.byteLength(checkText(key, 'key', 'ILLEGAL_MESSAGE_KEY'))
   if (bytes > USER_PROPERTY_BYTES_MAX) {

@@ -23,10 +23,14 @@ interface Queue {
   readonly queueId: number
 }
 
+/** The texts are RocketMQ's. The master has stored the message in each case. */
 const STATUSES: Readonly<Record<SendResult['status'], Status>> = {
   stored: OK,
-  slaveUnavailable: { code: Code.HA_NOT_AVAILABLE, message: 'the message is stored, but no slave is available' },
-  slaveTimeout: { code: Code.SLAVE_PERSISTENCE_TIMEOUT, message: 'the message is stored, but no slave confirmed it' },
+  slaveUnavailable: { code: Code.HA_NOT_AVAILABLE, message: 'send message failed, sendStatus=SLAVE_NOT_AVAILABLE' },
+  slaveTimeout: {
+    code: Code.SLAVE_PERSISTENCE_TIMEOUT,
+    message: 'send message failed, sendStatus=FLUSH_SLAVE_TIMEOUT',
+  },
 }
 
 /** How long unordered messages avoid a group that could not take one. */

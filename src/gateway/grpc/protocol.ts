@@ -192,7 +192,9 @@ export interface Requests {
     readonly attemptId: string | null
   }
   AckMessage: OfTopic & OfGroup & { readonly entries: readonly OfMessage[] }
-  ChangeInvisibleDuration: OfTopic & OfGroup & OfMessage & { readonly invisibleDuration: Time | null }
+  ChangeInvisibleDuration: OfTopic &
+    OfGroup &
+    OfMessage & { readonly invisibleDuration: Time | null; readonly suspend?: boolean }
   ForwardMessageToDeadLetterQueue: OfTopic & OfGroup & OfMessage
   PullMessage: Poll & { readonly offset: Int64 }
   UpdateOffset: OfGroup & OfQueue & { readonly offset: Int64 }

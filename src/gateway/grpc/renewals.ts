@@ -31,15 +31,16 @@ export async function changeInvisibility(
   context: RequestContext,
   message: InFlight,
   invisibleMs: number,
+  isUncounted = false,
 ): Promise<ReceiptHandle> {
   const { handle } = message
-  const request = { invisibleMs, ...ackRequest(message) }
+  const request = { invisibleMs, isUncounted, ...ackRequest(message) }
   return { ...handle, ...(await callBroker(deps, [handle.brokerName, 'changeInvisibility'], context, request)) }
 }
 
 /** Returns a message that no consumer is processing. If that fails, its invisibility expires as usual. */
-export function release(deps: HandlerDeps, context: RequestContext, message: InFlight): void {
-  changeInvisibility(deps, context, message, RELEASE_MS).catch(() => undefined)
+export function release(deps: HandlerDeps, context: RequestContext, message: InFlight, isUncounted: boolean): void {
+  changeInvisibility(deps, context, message, RELEASE_MS, isUncounted).catch(() => undefined)
 }
 
 export class Renewals {
@@ -118,12 +119,16 @@ export class Renewals {
   #scan(): void {
     const { clock, options } = this.#deps
     const nowMs = clock.monotonicMs()
+    const sequences = new Map<ClientSession, Set<string>>()
     for (const [key, renewal] of this.#renewals) {
-      if (renewal.pending !== undefined) continue
       const { context, message, sinceMs, dueMs } = renewal
+      const isLost = context.session.closed && dueMs !== Infinity
+      // A push consumer caches up to 1,024 messages, and only the oldest is sure to have reached its application.
+      const isPrefetched = isLost && !isFirst(sequences, renewal)
+      if (renewal.pending !== undefined) continue
       if (context.session.closed || nowMs - sinceMs >= options.renewMaxTimeMillis) {
         this.#renewals.delete(key)
-        if (dueMs !== Infinity && context.session.closed) release(this.#deps, context, message)
+        if (isLost) release(this.#deps, context, message, isPrefetched)
       } else if (nowMs >= dueMs) renewal.pending = this.#renew(key, renewal)
     }
   }
@@ -144,6 +149,15 @@ export class Renewals {
     }
     renewal.pending = undefined
   }
+}
+
+/** Whether a message is the first in `seen` of those that its consumer processes in turn: of a FIFO queue, or else of a topic. */
+function isFirst(seen: Map<ClientSession, Set<string>>, { context, message: { topic, handle } }: Renewal): boolean {
+  const queue = handle.receipt.ordered ? `${handle.brokerName} ${handle.queueId} ${handle.retry}` : ''
+  const sequences = seen.get(context.session) ?? new Set()
+  const { size } = sequences
+  seen.set(context.session, sequences.add(`${topic} ${queue}`))
+  return sequences.size > size
 }
 
 type Subscription = Pick<InFlight, 'topic' | 'group'>

@@ -15,7 +15,7 @@ import {
   topicOf,
 } from './context.ts'
 import type { Metadata } from './metadata.ts'
-import { ClientType, fromMs, type Settings } from './protocol.ts'
+import { ClientType, fromMs, type Settings, toMs } from './protocol.ts'
 import { OK, StatusError } from './status.ts'
 
 const PRODUCER_BACKOFF = {
@@ -39,10 +39,8 @@ export function telemetryHandlers(deps: HandlerDeps & { readonly metadata: Metad
       if (trace) clients.find(context)?.onReply(trace.nonce, status, trace.threadStackTrace ?? '')
       if (result) clients.find(context)?.onReply(result.nonce, status)
       if (!settings) return []
-      const { clientType, accessPoint, requestTimeout, userAgent, publishing, subscription } = settings
-      const own = publishing
-        ? await registerProducer(publishing, context)
-        : await registerConsumer(subscription, clientType, context)
+      const { clientType, accessPoint, requestTimeout, userAgent, publishing } = settings
+      const own = publishing ? await registerProducer(publishing, context) : await registerConsumer(settings, context)
       return {
         status: OK,
         settings: { clientType, accessPoint, requestTimeout, userAgent, metric: { on: false }, ...own },
@@ -83,11 +81,7 @@ export function telemetryHandlers(deps: HandlerDeps & { readonly metadata: Metad
     }
   }
 
-  async function registerConsumer(
-    subscription: Settings['subscription'],
-    type: Settings['clientType'],
-    context: CallContext,
-  ) {
+  async function registerConsumer({ subscription, clientType: type, requestTimeout }: Settings, context: CallContext) {
     if (!subscription) throw new StatusError('BAD_REQUEST', 'there is no publishing or subscription data in settings')
     const { PUSH_CONSUMER, SIMPLE_CONSUMER, PULL_CONSUMER } = ClientType
     if (type !== PUSH_CONSUMER && type !== SIMPLE_CONSUMER && type !== PULL_CONSUMER) {
@@ -107,7 +101,8 @@ export function telemetryHandlers(deps: HandlerDeps & { readonly metadata: Metad
       subscriptionDataSet,
       unitMode: false,
     }
-    await announce(context, clients.register(context, { producerTopics: [], consumer }))
+    const requestTimeoutMs = toMs(requestTimeout)
+    await announce(context, clients.register(context, { producerTopics: [], consumer, requestTimeoutMs }))
     return {
       backoffPolicy: backoffPolicyOf(config),
       subscription: {

@@ -58,6 +58,8 @@ export const ChangeInvisibleTimeRequestHeader = defineHeader({
   extraInfo: text.required(),
   offset: long.required(),
   invisibleTime: long.required(),
+  /** The redelivery does not count as a retry. */
+  suspend: boolean.optional(),
 })
 export type ChangeInvisibleTimeRequestHeader = HeaderOf<typeof ChangeInvisibleTimeRequestHeader.fields>
 

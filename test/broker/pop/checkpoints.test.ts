@@ -11,7 +11,7 @@ test('finds a moved message without scanning the checkpoints of other queues', (
       { popTimeMs: 1_000, invisibleMs: 10, from: undefined, next: start + 2, offsets: [start, start + 1] },
     )
   for (let at = 0; at < 200; at++) table.apply('apply', [[pop(3, 2 * at), pop(4, 2 * at)]])
-  table.apply('apply', [[popChanges.move('T@CG@3@6@1000', 6, 2_000, 50)]])
+  table.apply('apply', [[popChanges.move('T@CG@3@6@1000', 6, 2_000, 50, true)]])
   const has = vi.spyOn(Set.prototype, 'has')
   onTestFinished(() => has.mockRestore())
   const moved = table.movedTo(queue, 6, 1_000)

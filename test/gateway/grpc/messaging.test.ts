@@ -240,6 +240,30 @@ describe('ReceiveMessage', () => {
     await push.call('NotifyClientTermination', { group: { name: group } })
     expect(bodies(await receiveAll(other, [topic, group], 1))).toEqual(['abandoned'])
   })
+
+  test.each([false, true])(
+    'a lost push consumer costs only its oldest message an attempt (FIFO: %s)',
+    async (isFifo) => {
+      const [topic, group] = await remote(isFifo ? 'FIFO' : undefined)
+      await configure(group, { consumeMessageOrderly: isFifo })
+      const [push, other] = [servers.connect(), servers.connect()]
+      await push.asConsumer(topic, group, 2).first
+      await push.send(...['a', 'b', 'c'].map((body) => message(topic, body, isFifo ? { messageGroup: 'key' } : {})))
+      await receiveAll(push, [topic, group], 3, { autoRenew: true })
+      await push.call('NotifyClientTermination', { group: { name: group } })
+      const again = await receiveAll(other, [topic, group], 3)
+      const attempts = again.map(({ body, systemProperties }) => `${String(body)} ${systemProperties.deliveryAttempt}`)
+      expect(attempts).toEqual(['a 2', 'b 1', 'c 1'])
+    },
+  )
+
+  test('does not count a delivery that the consumer suspends', async () => {
+    const [[topic, group], client] = [await remote(), servers.connect()]
+    await client.send(message(topic, 'x'))
+    const [first] = await receiveAll(client, [topic, group], 1)
+    await client.settle('ChangeInvisibleDuration', group, first, { suspend: true })
+    expect(await receiveAll(client, [topic, group], 1)).toMatchObject([{ systemProperties: { deliveryAttempt: 1 } }])
+  })
 })
 
 describe('Telemetry', () => {

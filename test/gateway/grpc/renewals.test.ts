@@ -22,16 +22,18 @@ function record(): Buffer {
 }
 
 /** Receives one message. `calls` lists the broker operations and their invisible durations. */
-async function received({ ordered = true, autoRenew = true, failedRenewals = 0 } = {}) {
+async function received({ ordered = true, autoRenew = true, failedRenewals = 0, registration = {} } = {}) {
   const clock = new ManualClock()
   const calls: string[] = []
+  let waitMs: number | undefined
   const call = (
     name: string,
     _context: unknown,
-    request: { invisibleMs?: number },
+    request: { invisibleMs?: number; waitMs?: number },
     done: (...outcome: unknown[]) => void,
   ) => {
     calls.push(`${name} ${request.invisibleMs ?? ''}`.trim())
+    waitMs ??= request.waitMs
     if (name === 'changeInvisibility' && failedRenewals-- > 0)
       return done(brokerError('BROKER_NOT_LEADER', 'no leader'))
     const queues = [{ topic: 'T', queueId: 0, start: 0, offsets: [0] }]
@@ -45,7 +47,8 @@ async function received({ ordered = true, autoRenew = true, failedRenewals = 0 }
     group: () => ({ consumeEnable: true, consumeMessageOrderly: ordered, retryMaxTimes: 16 }),
     checkBroker: () => {},
   }
-  const handlers = consumeHandlers(fake({ ...deps, renewals, metadata, clients: { touch: () => ({ closed: false }) } }))
+  const clients = { touch: () => ({ closed: false }), find: () => ({ registration }) }
+  const handlers = consumeHandlers(fake({ ...deps, renewals, metadata, clients }))
   const rpc = { remainingMs: 30_000, headers: {}, onClose: () => {} }
   const context = fake({ call: rpc, principal: { username: '' }, deadlineMs: Infinity })
   const subscription = { topic: { name: 'T' }, group: { name: 'G' } }
@@ -60,6 +63,7 @@ async function received({ ordered = true, autoRenew = true, failedRenewals = 0 }
     /"receiptHandle":"(.*?)"/.exec(JSON.stringify(await handlers.ReceiveMessage(fake(request), context))) ?? []
   return {
     calls,
+    waitMs,
     renewals,
     receiptHandle,
     ack: () => handlers.AckMessage(fake({ ...subscription, entries: [{ receiptHandle }] }), context),
@@ -107,3 +111,14 @@ test.each([
   await advance(2_000)
   expect(calls).toEqual([expected])
 })
+
+test.each([
+  [24_000, 18_000],
+  [58_000, 5_000],
+  [3_000, 20_000],
+])(
+  'without a polling time, a request timeout of %i ms leaves %i of 30,000 ms to poll',
+  async (requestTimeoutMs, ms) => {
+    expect((await received({ registration: { requestTimeoutMs } })).waitMs).toBe(ms)
+  },
+)

@@ -179,7 +179,7 @@ export const popBindings: readonly Binding[] = [
   bind('changeInvisibility', {
     code: RequestCode.CHANGE_MESSAGE_INVISIBLETIME,
     header: ChangeInvisibleTimeRequestHeader,
-    decode: (header) => ({ ...decodeAck(header), invisibleMs: header.invisibleTime }),
+    decode: (header) => ({ ...decodeAck(header), invisibleMs: header.invisibleTime, isUncounted: header.suspend }),
     encode: ({ receipt, invisibleMs }, { extraInfo }) =>
       withHeader({
         popTime: receipt.popTimeMs,
