@@ -151,6 +151,23 @@ export function contentInBatch(bytes: Buffer, at: number, memory: ArrayBufferLik
   }
 }
 
+/** Whether any message has a property with one of these names. Allocates nothing, because it runs for every batch. */
+export function hasPropertyInBatch(bytes: Buffer, { start, end }: BatchRange, names: readonly Uint8Array[]): boolean {
+  for (let member = start; member < end; ) {
+    let at = member + BATCH_FIXED_BYTES + bodyLengthInBatch(bytes, member)
+    member = nextInBatch(bytes, member)
+    while (at < member) {
+      for (const name of names) {
+        let matched = 0
+        while (matched < name.length && bytes[at + matched] === name[matched]) matched++
+        if (matched === name.length && at + matched < member && bytes[at + matched] === 1) return true
+      }
+      while (at < member && bytes[at++] !== 2);
+    }
+  }
+  return false
+}
+
 function badBatch(reason: string): Error {
   return messageErrors.create('MESSAGE_BAD_BATCH', `the batch cannot be decoded: ${reason}`)
 }

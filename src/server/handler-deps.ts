@@ -8,7 +8,7 @@ import type { LocalBrokerDeps } from '../broker/local-broker.ts'
 export interface HandlerServices {
   readonly tables: NodeTables
   readonly clients: ClientServices
-  readonly schedule: Pick<ScheduleServices, 'levels' | 'scheduled' | 'transactions' | 'timers'>
+  readonly schedule: Pick<ScheduleServices, 'levels' | 'transactions' | 'timers'>
   readonly pop: PopServices
 }
 
@@ -36,7 +36,6 @@ export function handlerDeps({ tables, clients, schedule, pop }: HandlerServices)
     truncatedQueues: clients.truncatedQueues,
     sessions: clients.sessions,
     delayLevels: schedule.levels,
-    scheduledMessages: schedule.scheduled,
     transactions: schedule.transactions,
     timers: schedule.timers,
     pops: pop.pops,

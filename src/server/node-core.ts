@@ -277,7 +277,7 @@ export class NodeCore {
       table: tables.sends,
       halfMessages: tables.halfMessages,
       isSupported: () => (isSupported ||= deduplicatesSends(this.#commandVersion())),
-      appliedIndex: () => this.machine.appliedIndex,
+      leadership: this.#deps.leadership,
       clock: parts.clock,
       options,
     })

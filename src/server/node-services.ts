@@ -16,6 +16,7 @@ import type { LiveConfiguration } from '../broker/config/live-configuration.ts'
 import type { BrokerOptions } from '../broker/config/options.ts'
 import { MqttServices } from '../broker/mqtt/mqtt-services.ts'
 import { MQTT_TOPIC } from '../message/topic-name.ts'
+import { WritePath } from '../broker/produce/write-path.ts'
 import { PopServices } from '../broker/pop/pop-services.ts'
 import { TopicQueues } from '../broker/consume/topic-queues.ts'
 import { formatAddress } from '../broker/config/options-values.ts'
@@ -78,6 +79,7 @@ export class NodeServices {
   readonly #backups: Backups
   readonly #mqtt: MqttServices
   readonly #admission: Admission
+  readonly #writePath: WritePath
   readonly #bootMs: number
   /** Set by `openBroker`, before any request. */
   #uniqueId = (): string => ''
@@ -166,15 +168,30 @@ export class NodeServices {
       label: 'sends',
       isClosed: () => this.#retention.rejectsSends,
     })
+    const warnings = new RateLimitedLogger(parts)
+    this.#writePath = new WritePath({
+      ...common,
+      topics: tables.topics,
+      groups: tables.groups,
+      locks: tables.locks,
+      scheduledMessages: this.#schedule.scheduled,
+      admission: this.#admission,
+      deduplicator: core.deduplicator,
+      slaveAcks: core.slaveAcks,
+      appliedIndex: () => core.machine.appliedIndex,
+      supportsBatchRecords: () => core.supportsBatchRecords(),
+      uniqueId: () => this.#uniqueId(),
+      identity,
+      warnings,
+    })
     this.#mqtt = new MqttServices({
       ...common,
       table: tables.mqtt,
       topics: tables.topics,
       users: tables.access.users,
       authorizer: deps.authorizer,
-      admission: this.#admission,
-      slaveAcks: core.slaveAcks,
-      appliedIndex: () => tables.lastAppliedIndex,
+      writePath: this.#writePath,
+      warnings,
       identity,
       uniqueId: () => this.#uniqueId(),
       fatal: deps.fatal,
@@ -188,6 +205,7 @@ export class NodeServices {
     const { options, parts, state, tables, core, network, leadership, autoCreate, configuration } = this.#deps
     const { clock, random } = parts
     const identity = identityOf(options)
+    this.#uniqueId = uniqueIdGenerator({ clock, random, ip: identity.storeHost.ip, pid: parts.pid })
     const deps: LocalBrokerDeps = {
       ...handlerDeps({ tables, clients: this.#clients, schedule: this.#schedule, pop: this.#pop }),
       followerResets: this.#followerResets,
@@ -196,16 +214,13 @@ export class NodeServices {
       admission: this.#admission,
       mqtt: this.#mqtt,
       authorizer: this.#deps.authorizer,
-      slaveAcks: core.slaveAcks,
+      writePath: this.#writePath,
       deduplicator: core.deduplicator,
-      supportsBatchRecords: () => core.supportsBatchRecords(),
       backups: this.#backups,
       stats: this.#stats,
       reader: this.#reader,
-      warnings: new RateLimitedLogger(parts),
       identity,
       random,
-      uniqueId: (this.#uniqueId = uniqueIdGenerator({ clock, random, ip: identity.storeHost.ip, pid: parts.pid })),
       clients: network.clients,
       relay: network.relay,
       gateways: this.#deps.gateways,

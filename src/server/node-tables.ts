@@ -48,7 +48,7 @@ export class NodeTables {
   })
   readonly delayOffsets = new DelayOffsets()
   readonly halfMessages = new PendingHalfMessages()
-  readonly sends = new SendsTable()
+  readonly sends = new SendsTable((topic) => this.topics.has(topic))
   readonly logStart = new LogStartTable()
   readonly mode = new GroupMode(() => this.losses.account(this.#applying.term))
   readonly losses = new Losses()

@@ -49,6 +49,7 @@ import {
   QueueRef,
   SendRequest,
   SendResult,
+  SendStatus,
   bytes,
   PartResult,
   none,
@@ -531,7 +532,7 @@ const table = {
    */
   commitTransaction: operation({
     request: TransactionRequest,
-    result: none,
+    result: shape({ status: SendStatus }),
     placement: 'leader',
     isUnsafeToRetry: true,
     permissions: ({ sends }) => [...new Set(sends.map(({ topic }) => topic))].flatMap(toSend),

@@ -30,7 +30,7 @@ export function forwardCommands(deps: ForwardedCommandsDeps): Proposals {
   return {
     admissionError: (bytes) => local.admissionError(bytes),
     records: (drafts, done, when, receipt) => local.records(drafts, done, when, receipt),
-    commandWithRecords: (command, drafts) => local.commandWithRecords(command, drafts),
+    commandWithRecords: (command, drafts, receipt) => local.commandWithRecords(command, drafts, receipt),
     async command(command) {
       const leader = locator.current()
       const isLocal = leadership.isReady || leader === undefined || leader.id === ownId

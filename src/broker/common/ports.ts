@@ -1,6 +1,5 @@
 /** Interfaces for proposing Raft entries and applying them to replicated tables. */
 import type { MessagesDraft } from '../../message/batch-draft.ts'
-import type { RecordDraft } from '../../message/record.ts'
 
 /** The result of a successful send. */
 export interface Stored {
@@ -50,7 +49,11 @@ export interface Proposals {
   /** Appends a table command and resolves with its result after it is committed and applied, in every mode. */
   command(command: Command): Promise<unknown>
   /** Like `command`, but atomically appends records in the same entry (send-back, delayed delivery and so on). */
-  commandWithRecords(command: Command, drafts: readonly RecordDraft[]): Promise<readonly Stored[]>
+  commandWithRecords(
+    command: Command,
+    drafts: readonly MessagesDraft[],
+    receipt?: SendReceipt,
+  ): Promise<readonly Stored[]>
 }
 
 /**
@@ -61,6 +64,8 @@ export interface Command {
   readonly table: string
   readonly op: string
   readonly args: readonly unknown[]
+  /** In the log only: the arguments of the `stored` operation of the `sends` table, which is applied next. */
+  readonly receipts?: readonly unknown[] | undefined
 }
 
 /** The entry whose command is being applied. */

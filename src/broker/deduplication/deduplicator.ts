@@ -10,9 +10,11 @@ import type { SendId } from '../../message/send-id.ts'
 import { SystemTopic } from '../../message/topic-name.ts'
 import { brokerError } from '../common/errors.ts'
 import type { SendReceipt, Stored } from '../common/ports.ts'
-import type { MessageKey } from './message-key.ts'
+import { Claims, whileClaimed } from '../replication/claims.ts'
+import type { Leadership } from '../replication/leadership.ts'
+import { type MessageKey, recallDigest } from './message-key.ts'
 import type { StoredSend } from './producer-sessions.ts'
-import type { Receipt, ReceiptKey, ReceiptRun, SendsTable } from './sends-table.ts'
+import { NO_RECORD, type Receipt, type ReceiptKey, type ReceiptRun, type SendsTable } from './sends-table.ts'
 import type { WindowEntry } from './topic-windows.ts'
 
 export interface DeduplicatorDeps {
@@ -20,8 +22,7 @@ export interface DeduplicatorDeps {
   readonly halfMessages: { isPending(queueOffset: number): boolean }
   /** False during a rolling upgrade, until every member knows the table. */
   readonly isSupported: () => boolean
-  /** The index of the last applied entry. */
-  readonly appliedIndex: () => number
+  readonly leadership: Pick<Leadership, 'term'>
   readonly clock: { nowMs(): number }
   readonly options: { readonly deduplicationMaxKeys: number }
 }
@@ -77,14 +78,28 @@ type Original = { readonly entry: WindowEntry } | { readonly key: ReceiptKey }
 export interface SendPlan {
   /** The records to propose, if any. */
   readonly drafts: readonly MessagesDraft[]
-  /** Must be passed to `Proposals.records` with the drafts, in the same turn. */
+  /** Must be proposed with the drafts, in the same turn. */
   readonly receipt: SendReceipt | undefined
   /** Whether a retry with the same send id will be recognized. */
   readonly isIdempotent: boolean
-  /** Every original is in this entry or an earlier one. */
-  readonly appliedIndex: number
+  /** Whether it depends on a topic's window, which a recall or a deletion can change. */
+  readonly usesWindow: boolean
   /** The outcome of each send, given the results of the drafts. Does not retain the drafts. */
   readonly outcomes: (stored: readonly Stored[]) => SendOutcome[]
+}
+
+export interface Planner {
+  /** The number of records so far. */
+  readonly records: () => number
+  /** Returns a claim, and adds nothing, if the send must wait for it. Throws `BROKER_OUTCOME_UNKNOWN` if a send id is too old. */
+  readonly add: (send: CandidateSend) => Claim | undefined
+  readonly finish: () => SendPlan
+}
+
+interface RecalledMessage {
+  readonly topic: string
+  readonly dueMs: number
+  readonly uniqueKey: string
 }
 
 interface ProducerClaims {
@@ -102,33 +117,63 @@ export class Deduplicator {
   readonly #deps: DeduplicatorDeps
   readonly #byProducer = new Map<string, ProducerClaims>()
   readonly #byKey = new Map<string, Claim>()
+  /** The queue offsets of half messages. */
+  readonly #ending: Claims<number>
 
   constructor(deps: DeduplicatorDeps) {
     this.#deps = deps
+    this.#ending = new Claims(deps.leadership)
   }
 
-  /** Returns a claim if the request must wait for it. Throws `BROKER_OUTCOME_UNKNOWN` if a send id is too old. */
-  plan(sends: readonly CandidateSend[], sendId: SendId | undefined): SendPlan | Claim {
-    const isNeeded = sendId !== undefined || sends.some(({ window }) => window !== undefined)
-    const isActive = isNeeded && this.#deps.isSupported()
-    const id = isActive ? sendId : undefined
+  /** Plans one log entry. The planner must be finished in the same turn, or dropped. */
+  begin(sendId: SendId | undefined): Planner {
+    const id = sendId !== undefined && this.#deps.isSupported() ? sendId : undefined
     const builder = new PlanBuilder(id)
-    for (const send of sends) {
-      const original = id && this.#findSend(id.producerId, id.sequence + send.part)
-      if (original instanceof Claim) return original
-      if (original !== undefined) builder.sources.push({ isDuplicate: true, uniqueKey: undefined, ...original })
-      else if (send.window === undefined || !isActive) builder.addNew(send)
-      else {
-        const matches = this.#findMessages(send.draft, send.window)
-        if (matches instanceof Claim) return matches
-        builder.addChecked(send, send.window, matches)
-      }
+    return {
+      records: () => builder.records,
+      add: (send) => this.#add(builder, send),
+      finish: () => this.#finish(builder),
     }
+  }
+
+  /**
+   * The receipt for the entry that recalls a timer message, after which the same message is new again. Undefined if its
+   * topic has no window. Must be proposed in the same turn.
+   */
+  recallReceipt({ topic, dueMs, uniqueKey }: RecalledMessage): SendReceipt | undefined {
+    if (!this.#deps.table.windows.has(topic)) return undefined
+    const keys: ReceiptKey[] = [[NO_RECORD, topic, 0, recallDigest(dueMs, uniqueKey), 0, 0, '']]
+    return this.#claim({ runs: [], keys, bytes: KEY_BYTES + topic.length })
+  }
+
+  /**
+   * Runs the request that ends the transaction of this half message. Producers do not wait for its response, so the same
+   * message may arrive again meanwhile, and must not be matched with a half message that is about to be rolled back.
+   */
+  whileEnding<T>(queueOffset: number, end: () => Promise<T>): Promise<T> {
+    return whileClaimed(this.#ending, [queueOffset], end)
+  }
+
+  #add(builder: PlanBuilder, send: CandidateSend): Claim | undefined {
+    const { id } = builder
+    const original = id && this.#findSend(id.producerId, id.sequence + send.part)
+    if (original instanceof Claim) return original
+    if (original !== undefined) builder.sources.push({ isDuplicate: true, uniqueKey: undefined, ...original })
+    else if (send.window === undefined || !this.#deps.isSupported()) builder.addNew(send)
+    else {
+      const matches = this.#findMessages(send.draft, send.window)
+      if (matches instanceof Claim) return matches
+      builder.addChecked(send, send.window, matches)
+    }
+    return undefined
+  }
+
+  #finish(builder: PlanBuilder): SendPlan {
     return {
       drafts: builder.drafts,
       receipt: this.#claim(builder),
-      isIdempotent: id !== undefined,
-      appliedIndex: this.#deps.appliedIndex(),
+      isIdempotent: builder.id !== undefined,
+      usesWindow: builder.usesWindow,
       outcomes: outcomesOf.bind(undefined, builder.sources),
     }
   }
@@ -154,17 +199,25 @@ export class Deduplicator {
       const claim = key && this.#byKey.get(topic + key.digest)
       if (claim !== undefined) return claim
       const entry = key && table.windows.find(topic, key.digest)
-      // After its transaction has ended, perhaps by a rollback, the same half message starts a new one.
-      const isCurrent =
-        entry !== undefined &&
-        nowMs - entry[1] < windowMs &&
-        (draft.topic !== SystemTopic.transactionHalf || halfMessages.isPending(entry[3]))
+      let isCurrent = entry !== undefined && nowMs - entry[1] < windowMs
+      if (entry !== undefined && isCurrent) {
+        const [, , offset, queueOffset, , timerMs, uniqueKey] = entry
+        // After its transaction has ended, perhaps by a rollback, the same half message starts a new one.
+        if (draft.topic === SystemTopic.transactionHalf)
+          isCurrent = halfMessages.isPending(queueOffset) && !this.#ending.has(queueOffset)
+        else if (timerMs > 0) {
+          const digest = recallDigest(timerMs, uniqueKey)
+          const recalling = this.#byKey.get(topic + digest)
+          if (recalling !== undefined) return recalling
+          isCurrent = (table.windows.find(topic, digest)?.[2] ?? -1) < offset
+        }
+      }
       matches.push(isCurrent ? entry : undefined)
     }
     return matches
   }
 
-  #claim({ runs, keys, bytes }: PlanBuilder): SendReceipt | undefined {
+  #claim({ runs, keys, bytes }: Pick<PlanBuilder, 'runs' | 'keys' | 'bytes'>): SendReceipt | undefined {
     if (runs.length === 0 && keys.length === 0) return undefined
     const claim = new Claim(runs, keys)
     for (const run of runs) {
@@ -197,22 +250,23 @@ class PlanBuilder {
   readonly runs: ReceiptRun[] = []
   readonly keys: ReceiptKey[] = []
   bytes = 0
-  readonly #id: SendId | undefined
-  #records = 0
+  usesWindow = false
+  readonly id: SendId | undefined
+  records = 0
   #ownKeys: Map<string, ReceiptKey> | undefined
 
   constructor(id: SendId | undefined) {
-    this.#id = id
+    this.id = id
   }
 
   addNew(send: CandidateSend): void {
     const { draft, queueId, timerMs, part } = send
     const messages = draftMessages(draft)
-    if (this.#id !== undefined) {
-      const { producerId, sequence, firstPending } = this.#id
+    if (this.id !== undefined) {
+      const { producerId, sequence, firstPending } = this.id
       let run = this.runs.at(-1)
       if (run === undefined || endOf(run) !== sequence + part) {
-        this.runs.push((run = [this.#records, producerId, sequence + part, firstPending, []]))
+        this.runs.push((run = [this.records, producerId, sequence + part, firstPending, []]))
         this.bytes += RUN_BYTES
       }
       run[4].push(messages, queueId, timerMs)
@@ -220,15 +274,16 @@ class PlanBuilder {
     }
     this.drafts.push(draft)
     this.sources.push({ queueId, timerMs, messages })
-    this.#records += messages
+    this.records += messages
   }
 
   /** `matches` has the original of each message that is in the window. */
   addChecked(send: CandidateSend, window: SendWindow, matches: readonly (WindowEntry | undefined)[]): void {
     const { draft, queueId, timerMs } = send
     const { topic, windowMs, keys } = window
+    this.usesWindow = true
     const ownKeys = (this.#ownKeys ??= new Map<string, ReceiptKey>())
-    let record = this.#records
+    let record = this.records
     const messages = keys.map((key, at): Original | undefined => {
       const entry = matches[at]
       if (entry !== undefined) return { entry }
@@ -243,10 +298,10 @@ class PlanBuilder {
       record++
       return undefined
     })
-    if (record - this.#records === messages.length) return this.addNew(send)
+    if (record - this.records === messages.length) return this.addNew(send)
     // A retry of this send is recognized by the window alone: a session lists only records of one entry.
     this.sources.push({ queueId, timerMs, messages })
-    this.#records = record
+    this.records = record
     if (!('batch' in draft)) return
     let { start } = draft.range
     for (const match of messages) {

@@ -3,12 +3,13 @@
  * always by its content too, because stock clients occasionally give different messages the same id.
  */
 import { createHash } from 'node:crypto'
+import { JmsProperty } from '../../message/jms-properties.ts'
 import { parseProperties, PropertyName } from '../../message/properties.ts'
 
 export interface MessageKey {
   /** 120 bits of SHA-256. */
   readonly digest: string
-  /** The message id, if a duplicate may have another one; otherwise empty. */
+  /** The message id, if a duplicate may have another one or a recall can name it; otherwise empty. */
   readonly uniqueKey: string
 }
 
@@ -24,29 +25,43 @@ const NOT_CONTENT: ReadonlySet<string> = new Set([
   'traceparent',
   'tracestate',
   'baggage',
+  JmsProperty.origin,
+  'MQTT_CLIENT_ID',
 ])
+/** The encoded sections of an AMQP message, which repeat its message id and its creation time. */
+const AMQP_SECTIONS = 'AMQP_SECTIONS'
 
 /** Bounds the memory of an entry. Real ids have up to 56 characters. */
 const UNIQUE_KEY_LENGTH_MAX = 64
 
 /**
- * Undefined for a message with neither a key nor an id. The key of a half message is ignored: two transactions would
- * share one half message, and the rollback of one would discard the message of the other.
+ * Undefined for a message with neither a key nor an id, and for one that has been retried or dead-lettered, because it is
+ * sent again on purpose. The key of a half message is ignored: two transactions would share one half message, and the
+ * rollback of one would discard the message of the other. `stored` has the id that the record gets.
  */
 export function messageKey(
   message: { readonly flag: number; readonly body: Uint8Array; readonly properties: string },
-  isHalf = false,
+  stored?: { readonly uniqueKey: string; readonly isHalf: boolean; readonly isTimer: boolean },
 ): MessageKey | undefined {
   const properties = parseProperties(message.properties)
-  const uniqueKey = properties.get(PropertyName.UNIQ_KEY) ?? ''
+  const ownId = properties.get(PropertyName.UNIQ_KEY) ?? ''
+  const { uniqueKey = ownId, isHalf = false, isTimer = false } = stored ?? {}
   const hasKey = !isHalf && properties.has(PropertyName.IDEMPOTENCY_KEY)
-  if (!hasKey && uniqueKey === '') return undefined
-  let head = `${message.body.length} ${message.flag} ${hasKey ? '' : uniqueKey}\u0002`
+  if (!hasKey && ownId === '') return undefined
+  if (properties.has(PropertyName.ORIGIN_MESSAGE_ID) || properties.has(PropertyName.RETRY_TOPIC)) return undefined
+  const isKept = uniqueKey.length <= UNIQUE_KEY_LENGTH_MAX
+  // The window could not tell that it has been recalled.
+  if (isTimer && !isKept) return undefined
+  if (hasKey) properties.delete(AMQP_SECTIONS)
+  let head = `${message.body.length} ${message.flag} ${hasKey ? '' : ownId}\u0002`
   for (const name of [...properties.keys()].sort()) {
     if (!NOT_CONTENT.has(name)) head += `${name}\u0001${properties.get(name)}\u0002`
   }
-  return {
-    digest: createHash('sha256').update(head).update(message.body).digest().toString('base64', 0, 15),
-    uniqueKey: hasKey && uniqueKey.length <= UNIQUE_KEY_LENGTH_MAX ? uniqueKey : '',
-  }
+  return { digest: digestOf(head, message.body), uniqueKey: (hasKey || isTimer) && isKept ? uniqueKey : '' }
 }
+
+/** Marks in a window that the timer message with this due time and id has been recalled. No message has this digest. */
+export const recallDigest = (dueMs: number, uniqueKey: string): string => digestOf(`recall ${dueMs} `, uniqueKey)
+
+const digestOf = (head: string, rest: Uint8Array | string): string =>
+  createHash('sha256').update(head).update(rest).digest().toString('base64', 0, 15)

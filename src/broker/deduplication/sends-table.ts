@@ -1,6 +1,6 @@
 /**
- * Replicated table of recently stored sends. Its only command, `stored`, is part of the entry that holds the sends, so a
- * message and the knowledge that it is stored commit, or are lost, together. Each argument is
+ * Replicated table of recently stored sends. Its only command, `stored`, is part of the entry that holds the sends (see
+ * also `Command.receipts`), so a message and the knowledge that it is stored commit, or are lost, together. Each argument is
  * `[position of a request's first message in the entry, Receipt]`.
  */
 import { assert, present } from '../../lib/assert.ts'
@@ -21,6 +21,12 @@ export type ReceiptRun = readonly [
   firstPending: number,
   sends: number[],
 ]
+
+/**
+ * The `record` of a key that marks a recall (`recallDigest`). The mark has the offset of its entry, and outlives the key
+ * of the recalled message because a window forgets in order.
+ */
+export const NO_RECORD = -1
 
 /** A message for its topic's window. */
 export type ReceiptKey = readonly [
@@ -43,8 +49,10 @@ export class SendsTable implements ReplicatedTable {
   readonly name = SENDS_TABLE
   readonly sessions: ProducerSessions
   readonly windows = new TopicWindows()
+  readonly #hasTopic: (topic: string) => boolean
 
-  constructor(limits?: SessionLimits) {
+  constructor(hasTopic: (topic: string) => boolean, limits?: SessionLimits) {
+    this.#hasTopic = hasTopic
     this.sessions = new ProducerSessions(limits)
   }
 
@@ -77,8 +85,10 @@ export class SendsTable implements ReplicatedTable {
         this.sessions.add({ producerId, sequence, firstPending }, sends.length / 3, results)
       }
       for (const [record, topic, windowMs, digest, queueId, timerMs, uniqueKey] of keys) {
-        const start = startOf(first + record)
-        const queueOffset = queueOffsets[first + record] ?? 0
+        // The record of a delayed message is not in its topic, so it can follow the topic's deletion.
+        if (!this.#hasTopic(topic)) continue
+        const start = record === NO_RECORD ? 0 : startOf(first + record)
+        const queueOffset = record === NO_RECORD ? 0 : (queueOffsets[first + record] ?? 0)
         this.windows.add(topic, windowMs, [
           digest,
           at.timestampMs,

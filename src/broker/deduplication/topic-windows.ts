@@ -6,7 +6,7 @@ import { assert } from '../../lib/assert.ts'
 import { arrayOf, type Guarded, isNumber, isString, shape, tupleOf } from '../../lib/guards.ts'
 import { TableRows } from '../metadata/table-rows.ts'
 
-/** `uniqueKey` is empty if a duplicate has the same one. See `StoredSend` for the other fields. */
+/** `uniqueKey` is empty if a duplicate has the same one and it has no timer. See `StoredSend` for the other fields. */
 export type WindowEntry = readonly [
   digest: string,
   storedMs: number,
@@ -45,6 +45,10 @@ export class TopicWindows {
   readonly rows = new TableRows<Chunk>()
   readonly #windows = new Map<string, TopicWindow>()
   #size = 0
+
+  has(topic: string): boolean {
+    return this.#windows.has(topic)
+  }
 
   /** The latest message with this digest, which may have expired. */
   find(topic: string, digest: string): WindowEntry | undefined {

@@ -1,9 +1,8 @@
 /** The operations on JMS destinations, their subscriptions and their transactions. */
 import { compileSelector } from '../../filter/jms-selector.ts'
-import { assert } from '../../lib/assert.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { Perm } from '../../lib/topic-flags.ts'
-import { recordLength } from '../../message/record-writer.ts'
+import { draftLength } from '../../message/batch-draft.ts'
 import { isRetryTopic, isSystemTopic, retryTopic, SystemTopic, topicNameError } from '../../message/topic-name.ts'
 import type { MessageStore } from '../../store/index.ts'
 import { DEFERRED, type Handlers } from '../api/broker-api.ts'
@@ -12,24 +11,29 @@ import { TRANSACTION_BYTES_MAX, type TransactionRequest } from '../api/destinati
 import type { Authorizer } from '../auth/authorizer.ts'
 import { brokerError } from '../common/errors.ts'
 import type { Proposals } from '../common/ports.ts'
+import type { AutoCreate } from '../metadata/auto-create.ts'
 import type { GroupForbidden } from '../metadata/group-forbidden.ts'
 import { MESSAGE_TYPE } from '../metadata/message-types.ts'
-import { isReadable, type TopicConfig, topicConfig } from '../metadata/topics.ts'
-import { SendValidator, type SendValidatorDeps } from '../produce/send.ts'
-import type { Admission } from '../replication/admission.ts'
+import type { SubscriptionGroups } from '../metadata/subscription-groups.ts'
+import { isReadable, type TopicConfig, topicConfig, type Topics } from '../metadata/topics.ts'
+import { bornHost, type PreparedSend } from '../produce/send-validator.ts'
+import type { WritePath } from '../produce/write-path.ts'
+import { whileClaimed } from '../replication/claims.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { BrokerStats } from '../stats/broker-stats.ts'
 import type { DestinationServices } from './destination-services.ts'
 import { type Conflict, destinationCommand, type Lease } from './destinations-table.ts'
-import { whileClaimed } from './leases.ts'
 import { groupOf, isTemporaryTopic } from './names.ts'
 
-export interface DestinationHandlersDeps extends SendValidatorDeps {
+export interface DestinationHandlersDeps {
+  readonly topics: Topics
+  readonly groups: SubscriptionGroups
+  readonly autoCreate: AutoCreate
   readonly destinations: DestinationServices
   readonly forbidden: Pick<GroupForbidden, 'isReadForbidden'>
   readonly authorizer: Authorizer
-  readonly admission: Admission
-  readonly proposals: Pick<Proposals, 'command' | 'commandWithRecords'>
+  readonly writePath: WritePath
+  readonly proposals: Pick<Proposals, 'command'>
   readonly leadership: Pick<Leadership, 'isReady' | 'readBarrier'>
   /** `PopHold`. */
   readonly popHold: {
@@ -43,8 +47,9 @@ export interface DestinationHandlersDeps extends SendValidatorDeps {
     }): boolean
   }
   readonly store: Pick<MessageStore, 'queueBounds'>
-  readonly stats: Pick<BrokerStats, 'got' | 'delivered'>
+  readonly stats: Pick<BrokerStats, 'got'>
   readonly clock: Clock
+  readonly options: { readonly brokerPermission: number }
 }
 
 /** For leases, consumers and subscriptions, each. */
@@ -59,9 +64,9 @@ function checkRoom(what: string, { size }: { readonly size: number }, max: numbe
 }
 
 export function destinationHandlers(deps: DestinationHandlersDeps) {
-  const { destinations, topics, proposals, leadership, clock } = deps
+  const { destinations, topics, proposals, writePath, leadership, clock } = deps
   const { table, leases, deliveries, claims } = destinations
-  const validator = new SendValidator(deps)
+  const { validator } = writePath
 
   return {
     async openDestination({ topic }) {
@@ -205,27 +210,31 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
     async commitTransaction(request, context) {
       const { lease, lane, sequence, sends, settlements } = request
       await leaseOf(lease, context)
-      if (isCommitted(request)) return
+      if (isCommitted(request)) return repeatedCommit(request)
       for (const send of sends) if (validator.existingTopic(send) === undefined) await validator.resolveTopic(send)
       if (!claims.has(claimOf(request)) && !holdsAll(request)) await leadership.readBarrier()
       // Nothing is awaited from here to the proposal: its records are stored whatever the state is when it applies.
-      if (isCommitted(request)) return
+      if (isCommitted(request)) return repeatedCommit(request)
       if (claims.has(claimOf(request)))
         throw brokerError('BROKER_OUTCOME_UNKNOWN', 'an earlier attempt to commit is still in flight')
       if (!table.leases.has(lease) || leases.isClosing(lease)) throw leaseEnded()
       if (!holdsAll(request))
         throw brokerError('BROKER_ILLEGAL_OPERATION', 'a message of the transaction no longer belongs to its consumer')
-      const drafts = draftsOf(request, context)
-      const command = destinationCommand('commit', { lease, lane, sequence, settlements })
-      deps.admission.enter()
-      try {
-        await whileClaimed(claims, [claimOf(request)], () => proposals.commandWithRecords(command, drafts))
-      } finally {
-        deps.admission.leave()
+      const write = {
+        requester: context,
+        sends: prepareSends(request, context),
+        command: destinationCommand('commit', { lease, lane, sequence, settlements }),
+        // Like other acknowledgements, those of a transaction do not wait for a slave.
+        skipsSlaves: sends.length === 0,
       }
-      deps.stats.delivered(drafts)
+      const { status } = await whileClaimed(claims, [claimOf(request)], () => writePath.writeAsync(write))
+      return { status }
     },
   } satisfies Partial<Handlers>
+
+  async function repeatedCommit({ sends }: TransactionRequest) {
+    return { status: sends.length === 0 ? 'stored' : await writePath.confirmApplied() } as const
+  }
 
   function isCommitted({ lease, lane, sequence }: TransactionRequest): boolean {
     return sequence <= (table.leases.get(lease)?.commits[lane] ?? 0)
@@ -245,16 +254,14 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
     })
   }
 
-  function draftsOf({ sends }: TransactionRequest, { session }: RequestContext) {
-    const drafts = sends.map((send) => {
+  function prepareSends({ sends }: TransactionRequest, { session }: RequestContext): PreparedSend[] {
+    const prepared = sends.map((send) => {
       const topic = validator.existingTopic(send)
       if (topic === undefined) throw noTopic(send.topic)
-      const { draft } = validator.prepare({ ...send, isBatch: false, sysFlag: 0 }, session, topic)
-      assert(!('batch' in draft), 'a single message has a record draft')
-      return draft
+      return validator.prepare({ ...send, isBatch: false, sysFlag: 0 }, bornHost(session), topic)
     })
     // The margin is for the record headers and the properties that the broker adds.
-    if (drafts.reduce((sum, draft) => sum + recordLength(draft), 0) <= 2 * TRANSACTION_BYTES_MAX) return drafts
+    if (prepared.reduce((sum, { draft }) => sum + draftLength(draft), 0) <= 2 * TRANSACTION_BYTES_MAX) return prepared
     throw brokerError('BROKER_MESSAGE_ILLEGAL', `a transaction may send at most ${TRANSACTION_BYTES_MAX} bytes`)
   }
 

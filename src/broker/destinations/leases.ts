@@ -3,10 +3,9 @@
  * every lease afresh, as for queue locks.
  */
 import type { Clock } from '../../lib/clock.ts'
-import { errorCode } from '../../lib/errors.ts'
 import { brokerError } from '../common/errors.ts'
 import type { Command, Proposals } from '../common/ports.ts'
-import { Claims } from '../replication/claims.ts'
+import { Claims, whileClaimed } from '../replication/claims.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import { destinationCommand, type DestinationsTable, type Lease } from './destinations-table.ts'
 
@@ -74,18 +73,5 @@ export class Leases {
     let liveness = this.#liveness.get(lease)
     if (liveness?.term !== term) this.#liveness.set(lease, (liveness = { term, renewedMs: -Infinity, silentMs: 0 }))
     return liveness
-  }
-}
-
-/** Holds `keys` during a proposal, and for the rest of the term if it may still be in the log. */
-export async function whileClaimed<T>(claims: Claims<string>, keys: string[], propose: () => Promise<T>): Promise<T> {
-  const release = claims.take(keys)
-  try {
-    const result = await propose()
-    release()
-    return result
-  } catch (error) {
-    if (errorCode(error) !== 'BROKER_OUTCOME_UNKNOWN') release()
-    throw error
   }
 }

@@ -1,11 +1,11 @@
 /**
- * Encodes table commands for an entry's command block as the MessagePack array `[version, table, op, args]`. A leader
- * does not propose a command unless every voter supports it (`COMMAND_VERSION` in the handshake).
+ * Encodes table commands for an entry's command block as the MessagePack array `[version, table, op, args, receipts?]`.
+ * A leader does not propose a command unless every voter supports it (`COMMAND_VERSION` in the handshake).
  */
 import { pack, unpack } from 'msgpackr'
 import { assert } from '../../lib/assert.ts'
 import { unpackBounded } from '../../lib/bounded-msgpack.ts'
-import { arrayOf, between, isString, tupleOf } from '../../lib/guards.ts'
+import { arrayOf, between, either, isString, tupleOf } from '../../lib/guards.ts'
 import { QUEUE_TYPE } from '../../lib/topic-flags.ts'
 import { SENDS_TABLE } from '../../message/send-id.ts'
 import type { Command } from '../common/ports.ts'
@@ -58,14 +58,16 @@ export const deduplicatesSends = (version: number): boolean => version >= (first
 
 /** Encodes `command` in the format of `version`, the highest version that every voter supports. */
 export function encodeCommand(command: Command, version: number): Buffer {
-  return pack([version, command.table, command.op, command.args])
+  const { table, op, args, receipts } = command
+  return pack(receipts === undefined ? [version, table, op, args] : [version, table, op, args, receipts])
 }
 
-const isEncoded = tupleOf(
-  between(1, COMMAND_VERSION),
-  (table): table is string => isString(table) && Object.hasOwn(firstVersions, table),
-  isString,
-  arrayOf((_arg): _arg is unknown => true),
+const isVersion = between(1, COMMAND_VERSION)
+const isTable = (table: unknown): table is string => isString(table) && Object.hasOwn(firstVersions, table)
+const isList = arrayOf((_arg): _arg is unknown => true)
+const isEncoded = either(
+  tupleOf(isVersion, isTable, isString, isList),
+  tupleOf(isVersion, isTable, isString, isList, isList),
 )
 
 /** Decodes a command from a peer. Throws if it is malformed, or if this build does not support its version or table. */
@@ -78,7 +80,7 @@ export function readCommand(bytes: Uint8Array, maxValues?: number): Command {
 export function decodeCommand(bytes: Uint8Array): Command {
   const decoded: unknown = unpack(bytes)
   assert(Array.isArray(decoded), 'command must be an array')
-  const [version, table, op, args] = decoded as unknown[]
+  const [version, table, op, args, receipts] = decoded as unknown[]
   assert(
     typeof version === 'number' && version <= COMMAND_VERSION,
     'command version % is newer than this build supports',
@@ -88,5 +90,5 @@ export function decodeCommand(bytes: Uint8Array): Command {
     typeof table === 'string' && typeof op === 'string' && Array.isArray(args),
     'command must have a table, op and args',
   )
-  return { table, op, args }
+  return Array.isArray(receipts) ? { table, op, args, receipts } : { table, op, args }
 }

@@ -5,9 +5,8 @@ import { pollDeadline } from '../api/context.ts'
 import type { MqttAction } from '../api/mqtt-shapes.ts'
 import type { OperationName } from '../api/operations.ts'
 import { brokerError } from '../common/errors.ts'
-import type { Admission } from '../replication/admission.ts'
+import type { WritePath } from '../produce/write-path.ts'
 import type { Leadership } from '../replication/leadership.ts'
-import type { SlaveAcks } from '../replication/slave-acks.ts'
 import { GatewayRegistry, type GatewayRegistryDeps } from './gateways.ts'
 import { MqttQueue, type MqttQueueDeps } from './queue.ts'
 import { type Entry, Sequencer, type SequencerDeps } from './sequencer.ts'
@@ -23,10 +22,7 @@ export type MqttServicesDeps = MqttQueueDeps &
   GatewayRegistryDeps &
   Omit<SessionRulesDeps, 'queue'> & {
     readonly leadership: Pick<Leadership, 'isReady'>
-    readonly admission: Pick<Admission, 'enter' | 'leave'>
-    /** Present on a SYNC_MASTER. */
-    readonly slaveAcks: Pick<SlaveAcks, 'confirm'> | undefined
-    readonly appliedIndex: () => number
+    readonly writePath: WritePath
   }
 
 const SWEEP_MS = 250
@@ -90,7 +86,7 @@ export class MqttServices {
   }
 
   #sessionHandlers(): Omit<MqttHandlers, keyof MqttQueue['handlers']> {
-    const { table, admission, slaveAcks, leadership, clock } = this.#deps
+    const { table, writePath, leadership, clock } = this.#deps
     const [queue, rules] = [this.#queue, this.#rules]
     return {
       mqttConnect: async (request, context) => {
@@ -131,7 +127,8 @@ export class MqttServices {
           bytes += bytesOf(action)
           if (action.kind === 'publish') publishes++
         }
-        if (publishes > 0) admission.enter()
+        const admitted = publishes > 0 ? writePath.admit(context, bytes) : undefined
+        if (admitted instanceof Error) throw admitted
         this.#sequencer.submit({
           clientId,
           bytes: bytes + (1 + publishes) * (clientId?.length ?? 0),
@@ -140,19 +137,22 @@ export class MqttServices {
             rules.update(entry, request, context)
           },
           done: (error) => {
-            if (publishes > 0) admission.leave()
             const session = table.sessionOf(request)
-            if (error !== undefined || session === undefined) return done(error ?? takenOver())
+            if (error !== undefined || session === undefined) {
+              const failure = error ?? takenOver()
+              return done(admitted === undefined ? failure : writePath.abandon(admitted, failure))
+            }
             const { end } = queue
             const starts = actions.flatMap((action) =>
               action.kind === 'subscribe' ? (session.subscriptions.get(action.subscription.filter)?.from ?? end) : [],
             )
             const result = { rejections: session.rejections, starts, end }
             if (publishes < actions.length) this.#dispatchShares()
-            if (publishes === 0 || slaveAcks === undefined) return done(undefined, result)
-            slaveAcks.confirm(this.#deps.appliedIndex(), (outcome) => {
-              if (outcome === 'replicated') done(undefined, result)
-              else done(brokerError('BROKER_OUTCOME_UNKNOWN', `no slave has confirmed the messages: ${outcome}`))
+            if (admitted === undefined) return done(undefined, result)
+            writePath.confirm(admitted, (status) => {
+              // MQTT has no such acknowledgement, so the gateway repeats the request until a slave has the messages.
+              if (status === 'stored') done(undefined, result)
+              else done(brokerError('BROKER_OUTCOME_UNKNOWN', 'the messages are stored, but no slave confirmed them'))
             })
           },
         })

@@ -30,7 +30,9 @@ const Name = {
   headerBytes: 'MQTT_HEADER_BYTES',
 } as const
 
-const SYSTEM_NAMES: ReadonlySet<string> = new Set(Object.values(PropertyName))
+const SYSTEM_NAMES: ReadonlySet<string> = new Set(
+  Object.values(PropertyName).filter((name) => name !== PropertyName.IDEMPOTENCY_KEY),
+)
 /** Leaves space for the properties that retries and dead letters add. */
 const PROPERTIES_BUDGET_BYTES = PROPERTIES_BYTES_MAX - 2_048
 const TAG_LENGTH_MAX = 255

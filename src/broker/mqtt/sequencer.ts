@@ -5,15 +5,13 @@
  */
 import { type Clock, oncePerTurn } from '../../lib/clock.ts'
 import { errorCode, toError } from '../../lib/errors.ts'
-import type { RecordDraft } from '../../message/record.ts'
 import { brokerError } from '../common/errors.ts'
-import type { Proposals } from '../common/ports.ts'
-import { type BrokerStats, putCountsOf } from '../stats/broker-stats.ts'
+import type { SharedEntry, WritePath } from '../produce/write-path.ts'
 import { type Change, mqttCommand } from './table.ts'
 
 export interface Entry {
   readonly changes: Change[]
-  readonly records: RecordDraft[]
+  readonly records: SharedEntry
   /** How much the changes so far increase the table's `sessionBytes` and its retained bytes. */
   sessionBytes: number
   retainedBytes: number
@@ -30,8 +28,7 @@ export interface Job {
 }
 
 export interface SequencerDeps {
-  readonly proposals: Pick<Proposals, 'commandWithRecords'>
-  readonly stats: Pick<BrokerStats, 'put'>
+  readonly writePath: Pick<WritePath, 'openEntry'>
   readonly clock: Clock
   readonly fatal: (error: Error) => void
   readonly options: { readonly maxInFlightBytes: number }
@@ -68,7 +65,7 @@ export class Sequencer {
   async #run(): Promise<void> {
     this.#isBusy = true
     // Once an empty entry is applied, every earlier one is either applied or lost.
-    const failure = this.#isUncertain ? await this.#propose([], []) : undefined
+    const failure = this.#isUncertain ? await this.#propose([], this.#deps.writePath.openEntry()) : undefined
     if (failure === undefined) {
       this.#isUncertain = false
       await this.#commit(this.#take())
@@ -81,7 +78,7 @@ export class Sequencer {
   }
 
   async #commit(jobs: readonly Job[]): Promise<void> {
-    const entry: Entry = { changes: [], records: [], sessionBytes: 0, retainedBytes: 0 }
+    const entry: Entry = { changes: [], records: this.#deps.writePath.openEntry(), sessionBytes: 0, retainedBytes: 0 }
     const rejections = new Map<Job, Error>()
     for (const job of jobs) {
       try {
@@ -93,13 +90,12 @@ export class Sequencer {
     }
     // Even an empty entry is proposed: it confirms that the jobs saw the state of the current leader.
     const failure = await this.#propose(entry.changes, entry.records)
-    if (failure === undefined) for (const record of entry.records) this.#deps.stats.put(putCountsOf(record))
     for (const job of jobs) job.done(failure ?? rejections.get(job))
   }
 
-  async #propose(changes: readonly Change[], records: readonly RecordDraft[]): Promise<Error | undefined> {
+  async #propose(changes: readonly Change[], records: SharedEntry): Promise<Error | undefined> {
     try {
-      await this.#deps.proposals.commandWithRecords(mqttCommand(changes), records)
+      await records.store(mqttCommand(changes))
       return undefined
     } catch (error) {
       if (errorCode(error) === 'RMQ_ASSERTION') throw error

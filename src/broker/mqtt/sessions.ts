@@ -1,8 +1,10 @@
 /** The rules of MQTT sessions (MQTT 5 §3.1, §4.1, §4.3): what each request adds to a log entry. */
 import type { Clock } from '../../lib/clock.ts'
-import { errorCode } from '../../lib/errors.ts'
+import { errorCode, toError } from '../../lib/errors.ts'
+import type { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
 import { draftLength } from '../../message/batch-draft.ts'
-import type { Host, RecordDraft } from '../../message/record.ts'
+import { PropertyName } from '../../message/properties.ts'
+import type { Host } from '../../message/record.ts'
 import { MQTT_TOPIC } from '../../message/topic-name.ts'
 import type { RequestContext } from '../api/context.ts'
 import type { MqttAction, MqttMessage, MqttRejection } from '../api/mqtt-shapes.ts'
@@ -13,7 +15,8 @@ import { brokerError } from '../common/errors.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
 import { isWritable, type Topics } from '../metadata/topics.ts'
 import type { Users } from '../metadata/users.ts'
-import { bornHost } from '../produce/send.ts'
+import { bornHost, lastProperty, type PreparedSend } from '../produce/send-validator.ts'
+import type { WritePath } from '../produce/write-path.ts'
 import type { MqttQueue } from './queue.ts'
 import { type EncodedMessage, encodeMessage } from './records.ts'
 import type { Entry } from './sequencer.ts'
@@ -36,10 +39,11 @@ export interface SessionRulesDeps {
   readonly users: Pick<Users, 'has'>
   readonly authorizer: Pick<Authorizer, 'isEnforced' | 'require' | 'restrictedTopics'>
   readonly identity: Pick<BrokerIdentity, 'storeHost'>
+  readonly writePath: Pick<WritePath, 'validator'>
+  readonly warnings: Pick<RateLimitedLogger, 'warn'>
   readonly uniqueId: () => string
   readonly clock: Clock
   readonly options: {
-    readonly maxMessageSize: number
     readonly mqttMaxSessionBytes: number
     readonly mqttMaxRetainedBytes: number
     readonly mqttMaxSessionExpirySeconds: number
@@ -164,7 +168,7 @@ export class SessionRules {
       } else if (action.kind === 'subscribe') {
         const { subscription } = action
         rejection = this.#admitSubscription(entry, session, subscription.filter, added, context)
-        const from = queue.end + entry.records.length
+        const from = queue.end + entry.records.size()
         if (rejection === undefined) changes.push({ kind: 'subscribe', subscription: { ...subscription, from } })
       } else {
         if (action.kind === 'release') unreleased.set(action.packetId, false)
@@ -243,59 +247,75 @@ export class SessionRules {
   }
 
   #publish(entry: Entry, message: MqttMessage, clientId: string, context: RequestContext): MqttRejection | undefined {
-    const { authorizer, topics, uniqueId, options } = this.#deps
+    const { authorizer, topics, uniqueId } = this.#deps
     const topic = topics.get(MQTT_TOPIC)
+    // MQTT clients have no routes, through which the permission takes effect for other producers.
     if (topic === undefined || !isWritable(topic)) return 'notAuthorized'
     if (isReserved(message.topic, clientId)) return 'notAuthorized'
     if (authorizer.isEnforced && !this.#isAllowed(context, onMqttTopic(message.topic, 'Pub'))) return 'notAuthorized'
-    const draft = this.#draft(encodeMessage(message, clientId, uniqueId()), bornHost(context.session))
-    if (draft.body.length > options.maxMessageSize) return 'quotaExceeded'
-    if (message.retain && !this.#retain(entry, message.topic, draft, message.payload.length === 0))
-      return 'quotaExceeded'
-    entry.records.push(draft)
+    const send = this.#prepare(encodeMessage(message, clientId, uniqueId()), bornHost(context.session))
+    if (send instanceof Error) return errorCode(send) === 'BROKER_MESSAGE_ILLEGAL' ? 'quotaExceeded' : 'notAuthorized'
+    const growth = message.retain ? this.#retainedGrowth(entry, message.topic, send, message.payload.length === 0) : 0
+    if (growth === undefined) return 'quotaExceeded'
+    this.#add(entry, send, message.retain ? growth : undefined)
     return undefined
   }
 
-  /** Retains the record that is added next, unless that exceeds the quota. */
-  #retain(entry: Entry, topic: string, draft: RecordDraft, isEmpty: boolean): boolean {
+  /** What retaining the message adds to the retained bytes. Undefined if that exceeds the quota. */
+  #retainedGrowth(entry: Entry, topic: string, { draft }: PreparedSend, isEmpty: boolean): number | undefined {
     const { table, options } = this.#deps
     const growth = isEmpty ? 0 : Math.max(0, table.retained.growth(topic, draftLength(draft)))
-    if (growth > 0 && table.retained.bytes + entry.retainedBytes + growth > options.mqttMaxRetainedBytes) return false
-    entry.retainedBytes += growth
-    entry.changes.push(['retain', entry.records.length])
-    return true
+    const isOver = growth > 0 && table.retained.bytes + entry.retainedBytes + growth > options.mqttMaxRetainedBytes
+    return isOver ? undefined : growth
   }
 
+  /** Retains the message if `retainedGrowth` is given. A duplicate must not replace a later retained message. */
+  #add(entry: Entry, send: PreparedSend, retainedGrowth: number | undefined): void {
+    if (!entry.records.add(send) || retainedGrowth === undefined) return
+    entry.retainedBytes += retainedGrowth
+    entry.changes.push(['retain', entry.records.size() - 1])
+  }
+
+  /** Throws if the will could not be published now, because nobody can be told of that later. */
   #willOf(message: MqttMessage, clientId: string, delaySeconds: number): Will {
-    const { properties, body } = encodeMessage(message, clientId, this.#deps.uniqueId())
+    const encoded = encodeMessage(message, clientId, this.#deps.uniqueId())
+    const send = this.#prepare(encoded, this.#deps.identity.storeHost)
+    if (send instanceof Error) throw brokerError('BROKER_REJECTED', `the will is invalid: ${send.message}`)
+    const { properties, body } = encoded
     return { topic: message.topic, properties, body: body.toString('base64'), retain: message.retain, delaySeconds }
   }
 
   #publishWill(entry: Entry, { clientId, will }: Session): void {
     if (will === undefined) return
-    const draft = this.#draft(
+    const { identity, warnings } = this.#deps
+    const send = this.#prepare(
       { properties: will.properties, body: Buffer.from(will.body, 'base64') },
-      this.#deps.identity.storeHost,
+      identity.storeHost,
     )
-    // Nobody can be told of a refusal, so a will above the quota is still published.
-    if (will.retain) this.#retain(entry, will.topic, draft, will.body === '')
-    entry.records.push(draft)
     entry.changes.push(['dropWill', clientId])
+    if (send instanceof Error)
+      return warnings.warn({ clientId, reason: send.message }, 'discarded an MQTT will that is no longer valid')
+    // Nobody can be told of a refusal, so a will above the quota is still published.
+    const growth = will.retain ? this.#retainedGrowth(entry, will.topic, send, will.body === '') : undefined
+    // A client sets the same will on every connection, and each one reports another event.
+    this.#add(entry, { ...send, window: undefined }, growth)
   }
 
-  #draft({ properties, body }: EncodedMessage, from: Host): RecordDraft {
-    return {
-      topic: MQTT_TOPIC,
-      queueId: 0,
-      flag: 0,
-      sysFlag: 0,
-      bornTimestampMs: this.#deps.clock.nowMs(),
-      bornHost: from,
-      storeHost: this.#deps.identity.storeHost,
-      reconsumeTimes: 0,
-      preparedTransactionOffset: 0,
-      body,
-      properties: Buffer.from(properties),
+  /** Returns the error of an invalid message. */
+  #prepare({ properties, body }: EncodedMessage, from: Host): PreparedSend | Error {
+    const { writePath, clock } = this.#deps
+    const request = { topic: MQTT_TOPIC, queueId: 0, bornMs: clock.nowMs(), body, properties }
+    try {
+      const topic = writePath.validator.existingTopic(request)
+      if (topic === undefined) return brokerError('BROKER_TOPIC_NOT_EXIST', `topic ${MQTT_TOPIC} does not exist`)
+      const send = writePath.validator.prepare(request, from, topic)
+      // The message id is new in every attempt, so only an idempotency key can identify a duplicate.
+      return send.window === undefined || lastProperty(properties, PropertyName.IDEMPOTENCY_KEY) !== undefined
+        ? send
+        : { ...send, window: undefined }
+    } catch (error) {
+      if (errorCode(error) === 'RMQ_ASSERTION') throw error
+      return toError(error)
     }
   }
 

@@ -3,6 +3,7 @@ import type { Clock } from '../../lib/clock.ts'
 import type { Handlers } from '../api/broker-api.ts'
 import { brokerError } from '../common/errors.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
+import type { Deduplicator } from '../deduplication/deduplicator.ts'
 import type { Topics } from '../metadata/topics.ts'
 import { decodeRecallHandle } from '../schedule/recall-handle.ts'
 import type { TimerSchedule } from '../schedule/timer-schedule.ts'
@@ -10,12 +11,14 @@ import type { TimerSchedule } from '../schedule/timer-schedule.ts'
 export interface RecallDeps {
   readonly topics: Topics
   readonly timers: Pick<TimerSchedule, 'recall'>
+  readonly deduplicator: Pick<Deduplicator, 'recallReceipt'>
   readonly identity: BrokerIdentity
   readonly clock: Clock
   readonly options: { readonly recallMessageEnable: boolean; readonly timerMaxDelaySec: number }
 }
 
-export function recallHandlers({ topics, timers, identity, clock, options }: RecallDeps): Pick<Handlers, 'recall'> {
+export function recallHandlers(deps: RecallDeps): Pick<Handlers, 'recall'> {
+  const { topics, timers, deduplicator, identity, clock, options } = deps
   return {
     async recall(request) {
       if (!options.recallMessageEnable)
@@ -28,7 +31,8 @@ export function recallHandlers({ topics, timers, identity, clock, options }: Rec
       const leftMs = timestampMs - clock.nowMs()
       if (leftMs <= 0) throw recallFailed('timestamp invalid')
       const dueMs = timestampMs - 1
-      const isRecalled = await timers.recall({ topic, uniqueKey, dueMs })
+      const target = { topic, uniqueKey, dueMs }
+      const isRecalled = await timers.recall(target, () => deduplicator.recallReceipt(target))
       // A message that is not found but could still be pending counts as recalled earlier; RocketMQ does not check at all.
       const couldBePending = dueMs > clock.nowMs() && leftMs <= options.timerMaxDelaySec * 1_000 + 1
       if (!isRecalled && !couldBePending) throw recallFailed('timestamp invalid')

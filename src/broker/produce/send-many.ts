@@ -9,31 +9,30 @@ import { encodeOffsetMessageId } from '../../message/message-id.ts'
 import type { SendId } from '../../message/send-id.ts'
 import { decodeSendParts, type SendPart } from '../../message/send-parts.ts'
 import { type Handlers, DEFERRED } from '../api/broker-api.ts'
-import type { ClientSession } from '../api/context.ts'
+import type { RequestContext } from '../api/context.ts'
 import type { RequestOf } from '../api/operations.ts'
 import type { SendRequest, PartResult } from '../api/shapes.ts'
 import { brokerError } from '../common/errors.ts'
-import { type PreparedSend, SendWriter } from './send-writer.ts'
-import { type SendDeps, sendIdOf, SendValidator } from './send.ts'
+import { bornHost, type PreparedSend } from './send-validator.ts'
+import { type SendDeps, sendIdOf } from './send.ts'
 
 /** The client's largest `batch.maxBytes`, which is accepted even where `maxMessageSize` is smaller. */
 const PARTS_BYTES_MAX = 4 * 1024 * 1024
 const OFFSET_HEX_DIGITS = 16
 
 export function sendManyHandlers(deps: SendDeps): Pick<Handlers, 'sendMany'> {
-  const { clock, options } = deps
-  const validator = new SendValidator(deps)
-  const writer = new SendWriter(deps)
+  const { writePath, clock, options } = deps
+  const { validator } = writePath
   const messageIdPrefix = encodeOffsetMessageId(deps.identity.storeHost, 0).slice(0, -OFFSET_HEX_DIGITS)
 
   return {
-    sendMany(request, { session }, done) {
+    sendMany(request, requester, done) {
       const bytesMax = Math.max(options.maxMessageSize, PARTS_BYTES_MAX)
       if (request.parts.length > bytesMax)
         throw brokerError('BROKER_MESSAGE_ILLEGAL', `the total size of the parts exceeds ${bytesMax} bytes`)
       // Clients probe for support with an empty request.
       if (request.parts.length === 0) return { parts: [], messageIdPrefix, retainsRequest: false }
-      const rejection = writer.rejection(request.parts.length)
+      const rejection = writePath.rejection(requester, request.parts.length)
       if (rejection !== undefined) throw rejection
       const parts = decodeSendParts(request.parts)
       const id = sendIdOf(request)
@@ -51,31 +50,33 @@ export function sendManyHandlers(deps: SendDeps): Pick<Handlers, 'sendMany'> {
       })
       // One object is reused for thousands of parts; the validator does not keep it.
       const batch = batchRequest(request)
+      const from = bornHost(requester.session)
       for (let at = 0; at < parts.length; at++) {
         const part = present(parts[at], 'the index is within the parts')
         try {
           const topic = validator.existingTopic(select(batch, part))
           if (topic === undefined) unresolved.push({ at, part })
-          else prepared.push(validator.prepare(batch, session, topic, part, at))
+          else prepared.push(validator.prepare(batch, from, topic, part, at))
         } catch (error) {
           results.settle(at, failedPart(error))
         }
       }
       // If all parts fail together, the whole request fails and can be retried elsewhere like any send.
-      store(prepared, id, results, prepared.length === parts.length ? done : undefined)
+      store(requester, prepared, id, results, prepared.length === parts.length ? done : undefined)
       if (unresolved.length > 0) {
         timeout = clock.after(options.proposalTimeoutMs, () =>
           results.settleRest(
             failedPart(brokerError('BROKER_OUTCOME_UNKNOWN', 'timed out waiting for the outcome of this part')),
           ),
         )
-        void resolveAndStore(request, session, unresolved, results)
+        void resolveAndStore(request, requester, unresolved, results)
       }
       return DEFERRED
     },
   }
 
   function store(
+    requester: RequestContext,
     sends: readonly PreparedSend[],
     id: SendId | undefined,
     results: PartResults,
@@ -87,7 +88,7 @@ export function sendManyHandlers(deps: SendDeps): Pick<Handlers, 'sendMany'> {
     const failParts = (error: Error): void => {
       for (const at of positions) results.settle(at, failedPart(error))
     }
-    writer.write(sends, id, failRequest ?? failParts, (outcomes, status, isIdempotent) => {
+    writePath.write({ requester, sends, id }, failRequest ?? failParts, (outcomes, status, isIdempotent) => {
       results.isIdempotent &&= isIdempotent
       outcomes.forEach(({ queueId, queueOffset, offsets }, n) =>
         results.settle(positions[n] ?? 0, { status, queueId, queueOffset, offsets }),
@@ -98,7 +99,7 @@ export function sendManyHandlers(deps: SendDeps): Pick<Handlers, 'sendMany'> {
   /** Stores the parts whose topics must be created first. They keep their order, because they may share a queue. */
   async function resolveAndStore(
     request: RequestOf<'sendMany'>,
-    session: ClientSession,
+    requester: RequestContext,
     unresolved: readonly { readonly at: number; readonly part: SendPart }[],
     results: PartResults,
   ): Promise<void> {
@@ -110,12 +111,14 @@ export function sendManyHandlers(deps: SendDeps): Pick<Handlers, 'sendMany'> {
       const topic = topics[n]
       try {
         if (topic?.status !== 'fulfilled') throw topic?.reason
-        prepared.push(validator.prepare(select(batchRequest(request), part), session, topic.value, part, at))
+        prepared.push(
+          validator.prepare(select(batchRequest(request), part), bornHost(requester.session), topic.value, part, at),
+        )
       } catch (error) {
         results.settle(at, failedPart(error))
       }
     }
-    store(prepared, sendIdOf(request), results)
+    store(requester, prepared, sendIdOf(request), results)
   }
 }
 

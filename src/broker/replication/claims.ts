@@ -3,6 +3,7 @@
  * outcome is known. If the outcome stays unknown, the claim lasts until the end of the term: for the next leader, all
  * earlier entries are either committed or discarded.
  */
+import { errorCode } from '../../lib/errors.ts'
 import type { Leadership } from './leadership.ts'
 
 export class Claims<Key> {
@@ -34,5 +35,18 @@ export class Claims<Key> {
       this.#keys = new Set()
     }
     return this.#keys
+  }
+}
+
+/** Holds `keys` during a proposal, and for the rest of the term if it may still be in the log. */
+export async function whileClaimed<Key, T>(claims: Claims<Key>, keys: Key[], propose: () => Promise<T>): Promise<T> {
+  const release = claims.take(keys)
+  try {
+    const result = await propose()
+    release()
+    return result
+  } catch (error) {
+    if (errorCode(error) !== 'BROKER_OUTCOME_UNKNOWN') release()
+    throw error
   }
 }

@@ -17,7 +17,6 @@ import { type Clock, type Timer, oncePerTurn } from '../../lib/clock.ts'
 import { Histogram } from '../../lib/histogram.ts'
 import { TransitMap } from '../../lib/transit-map.ts'
 import { draftLength, draftMessages, type MessagesDraft } from '../../message/batch-draft.ts'
-import type { RecordDraft } from '../../message/record.ts'
 import type { ProposalRejection } from '../../raft/core/core.ts'
 import type { EntryId } from '../../raft/protocol/types.ts'
 import type { Command, AckWhen, Proposals, SendReceipt, Stored } from '../common/ports.ts'
@@ -78,6 +77,7 @@ export interface ProposalsDeps {
 
 /** The estimated size of a command, excluding its records. */
 const COMMAND_BYTES = 256
+const DISK_FULL = 'disk full after the request entered the log; it may take effect when space is freed'
 
 export class LocalProposals implements Proposals {
   /** From proposing an entry to its commit. */
@@ -133,9 +133,14 @@ export class LocalProposals implements Proposals {
     })
   }
 
-  commandWithRecords(command: Command, drafts: readonly RecordDraft[]): Promise<readonly Stored[]> {
+  commandWithRecords(
+    command: Command,
+    drafts: readonly MessagesDraft[],
+    receipt?: SendReceipt,
+  ): Promise<readonly Stored[]> {
     return new Promise((resolve, reject) => {
-      this.#admit(drafts, command, (error, stored) => (error === undefined ? resolve(stored ?? []) : reject(error)))
+      const done: Done = (error, stored) => (error === undefined ? resolve(stored ?? []) : reject(error))
+      this.#admit(drafts, command, done, 'applied', receipt)
     })
   }
 
@@ -199,7 +204,7 @@ export class LocalProposals implements Proposals {
     const { options, clock, commandVersion } = this.#deps
     const bytes = drafts.reduce(
       (sum, draft) => sum + draftLength(draft),
-      command === undefined ? (receipt?.bytes ?? 0) : COMMAND_BYTES,
+      (receipt?.bytes ?? 0) + (command === undefined ? 0 : COMMAND_BYTES),
     )
     const records = drafts.reduce((sum, draft) => sum + draftMessages(draft), 0)
     const rejection =
@@ -288,7 +293,7 @@ export class LocalProposals implements Proposals {
     const command =
       first.command === undefined
         ? receipts && encodeCommand(receipts, versionOf(receipts))
-        : encodeCommand(first.command, this.#deps.commandVersion())
+        : encodeCommand({ receipts: receipts?.args, ...first.command }, this.#deps.commandVersion())
     if (first.command !== undefined) this.#deps.proposing(first.command)
     const draft: Draft = { entry: { records, queueOffsets, command }, placed: undefined }
     const id = log.propose(draft)
@@ -322,7 +327,7 @@ export class LocalProposals implements Proposals {
    */
   #failSendsInFlight(): void {
     for (const [, { items }] of this.#flights) {
-      for (const item of items) if (item.command === undefined) this.#fail(item, outcomeUnknown('disk full'))
+      for (const item of items) if (item.command === undefined) this.#fail(item, outcomeUnknown(DISK_FULL))
     }
   }
 
@@ -383,7 +388,7 @@ export class LocalProposals implements Proposals {
     for (const item of this.#queue.takeExpired(nowMs, this.#backlog.queueTimeoutMs, isTransferring)) {
       this.#drop(item, busy('timed out waiting for the log'))
     }
-    const reason = this.#deps.leadership.isReadOnly ? 'disk full' : 'timed out waiting for a quorum'
+    const reason = this.#deps.leadership.isReadOnly ? DISK_FULL : 'timed out waiting for a quorum'
     const oldest = this.#flights.first()?.[1]
     if (oldest?.isDrained === false && !isTransferring) this.#backlog.waited(oldest.proposedMs, nowMs)
     for (const [, flight] of this.#flights) {

@@ -16,6 +16,7 @@ import {
   frameTerm,
   frameTimestampMs,
 } from '../../message/entry-frame.ts'
+import { SENDS_TABLE } from '../../message/send-id.ts'
 import type { EntryId } from '../../raft/protocol/types.ts'
 import type { EntryBytes, UnrecoverableEntries } from '../../store/index.ts'
 import { brokerError } from '../common/errors.ts'
@@ -195,6 +196,7 @@ export class StateMachine {
       const table = this.#deps.tables.get(command.table)
       assert(table !== undefined, 'unknown table %', command.table)
       result = table.apply(command.op, command.args, entry)
+      if (command.receipts !== undefined) this.#deps.tables.get(SENDS_TABLE)?.apply('stored', command.receipts, entry)
     }
     this.#deps.dispatch(entry)
     this.#appliedIndex = entry.id.index

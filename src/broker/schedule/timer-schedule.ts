@@ -20,7 +20,7 @@ import {
   timerKeyHash,
 } from '../../store/index.ts'
 import { brokerError } from '../common/errors.ts'
-import type { Proposals } from '../common/ports.ts'
+import type { Proposals, SendReceipt } from '../common/ports.ts'
 import type { CorruptMessages } from '../maintenance/corrupt-messages.ts'
 import { type Topics, toReadableQueue } from '../metadata/topics.ts'
 import { Claims } from '../replication/claims.ts'
@@ -104,8 +104,10 @@ export class TimerSchedule {
    * 2. Once it is applied, so is everything acknowledged before the recall began. With async replication, that may
    *    include the message itself.
    * 3. Repeat until no copy is found after such an entry.
+   *
+   * `receipt` is called for each entry that removes a copy, and its result is proposed with it.
    */
-  async recall(target: RecallTarget): Promise<boolean> {
+  async recall(target: RecallTarget, receipt?: () => SendReceipt | undefined): Promise<boolean> {
     const { timers, clock } = this.#deps
     let isAfterBarrier = false
     let isRecalled = false
@@ -117,7 +119,7 @@ export class TimerSchedule {
         // A timer that is not free was removed in the meantime, and may have been rewritten.
         if (copies.every(({ timer, message }) => message !== undefined && this.#isFree(timer, watch))) {
           const found = copies.map(({ timer }) => timer)
-          await this.#propose(found, [])
+          await this.#propose(found, [], found.length > 0 ? receipt?.() : undefined)
           isAfterBarrier = true
           isRecalled ||= found.length > 0
           continue
@@ -266,10 +268,14 @@ export class TimerSchedule {
   }
 
   /** There must be no await between `#isFree` and this call. */
-  async #propose(timers: readonly PendingTimer[], drafts: readonly RecordDraft[]): Promise<void> {
+  async #propose(
+    timers: readonly PendingTimer[],
+    drafts: readonly RecordDraft[],
+    receipt?: SendReceipt,
+  ): Promise<void> {
     const release = this.#claims.take(timers.map(({ offset }) => offset))
     try {
-      await this.#deps.proposals.commandWithRecords(removeTimers(timers), drafts)
+      await this.#deps.proposals.commandWithRecords(removeTimers(timers), drafts, receipt)
     } catch (error) {
       // Keep the claim while the outcome is unknown, so that the removal is not proposed twice.
       if (errorCode(error) !== 'BROKER_OUTCOME_UNKNOWN') release()

@@ -6,10 +6,12 @@ import { decodeRecord, type RecordDraft } from '../../message/record.ts'
 import { SystemTopic } from '../../message/topic-name.ts'
 import type { MessageStore } from '../../store/index.ts'
 import type { Handlers } from '../api/broker-api.ts'
+import type { RequestContext } from '../api/context.ts'
+import type { RequestOf, ResultOf } from '../api/operations.ts'
 import { onTopic } from '../api/permissions.ts'
 import { type Authorizer, originalTopic } from '../auth/authorizer.ts'
 import { brokerError } from '../common/errors.ts'
-import type { Proposals } from '../common/ports.ts'
+import type { Deduplicator } from '../deduplication/deduplicator.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { Transactions } from './transactions.ts'
 
@@ -18,7 +20,8 @@ export interface TransactionHandlersDeps {
   readonly transactions: Pick<Transactions, 'end'>
   readonly leadership: Pick<Leadership, 'isReady' | 'readBarrier'>
   readonly store: Pick<MessageStore, 'recordAt' | 'endOffset'>
-  readonly proposals: Pick<Proposals, 'records'>
+  readonly deduplicator: Pick<Deduplicator, 'whileEnding'>
+  readonly writePath: { writeCopy(requester: RequestContext, draft: RecordDraft): Promise<void> }
 }
 
 export function transactionHandlers(
@@ -26,30 +29,12 @@ export function transactionHandlers(
 ): Pick<Handlers, 'endTransaction' | 'resumeTransactionCheck'> {
   const { authorizer, store } = deps
   return {
-    async endTransaction({ producerGroup: group, queueOffset, offset, outcome, isFromCheck = false }, context) {
-      if (outcome === 'unknown') return { wasAlreadyEnded: false }
-      // A send is acknowledged when it commits, which can be before it is applied.
-      if (offset >= store.endOffset) await deps.leadership.readBarrier()
-      const half = authorizer.isEnforced ? await store.recordAt(offset) : undefined
-      if (half !== undefined)
-        authorizer.checkMessage('endTransaction', context, half, (message) => onTopic(originalTopic(message), 'Pub'))
-      try {
-        const isEnded = await deps.transactions.end({
-          group,
-          queueOffset,
-          offset,
-          isCommit: outcome === 'commit',
-          isFromCheck,
-        })
-        return { wasAlreadyEnded: !isEnded }
-      } catch (error) {
-        // Ending is idempotent, so an attempt that lost its leader is retried at the next one.
-        if (errorCode(error) !== 'BROKER_OUTCOME_UNKNOWN' || deps.leadership.isReady) throw error
-        throw brokerError('BROKER_NOT_LEADER', errorMessage(error))
-      }
+    endTransaction(request, context) {
+      if (request.outcome === 'unknown') return { wasAlreadyEnded: false }
+      return deps.deduplicator.whileEnding(request.queueOffset, () => end(request, context))
     },
 
-    async resumeTransactionCheck({ messageId }) {
+    async resumeTransactionCheck({ messageId }, context) {
       let record: Buffer | undefined
       try {
         record = await store.recordAt(decodeOffsetMessageId(messageId).offset)
@@ -71,9 +56,32 @@ export function transactionHandlers(
         queueId: 0,
         properties: replaceProperty(properties, PropertyName.TRANSACTION_CHECK_TIMES, '0'),
       }
-      await new Promise<void>((resolve, reject) => {
-        deps.proposals.records([draft], (error) => (error === undefined ? resolve() : reject(error)))
-      })
+      await deps.writePath.writeCopy(context, draft)
     },
+  }
+
+  async function end(
+    { producerGroup: group, queueOffset, offset, outcome, isFromCheck = false }: RequestOf<'endTransaction'>,
+    context: RequestContext,
+  ): Promise<ResultOf<'endTransaction'>> {
+    // A send is acknowledged when it commits, which can be before it is applied.
+    if (offset >= store.endOffset) await deps.leadership.readBarrier()
+    const half = authorizer.isEnforced ? await store.recordAt(offset) : undefined
+    if (half !== undefined)
+      authorizer.checkMessage('endTransaction', context, half, (message) => onTopic(originalTopic(message), 'Pub'))
+    try {
+      const isEnded = await deps.transactions.end({
+        group,
+        queueOffset,
+        offset,
+        isCommit: outcome === 'commit',
+        isFromCheck,
+      })
+      return { wasAlreadyEnded: !isEnded }
+    } catch (error) {
+      // Ending is idempotent, so an attempt that lost its leader is retried at the next one.
+      if (errorCode(error) !== 'BROKER_OUTCOME_UNKNOWN' || deps.leadership.isReady) throw error
+      throw brokerError('BROKER_NOT_LEADER', errorMessage(error))
+    }
   }
 }

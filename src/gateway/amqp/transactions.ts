@@ -116,7 +116,7 @@ export class Transactions {
     this.#open.delete(id)
     const discharged = (this.#lanes.get(lane) ?? Promise.resolve()).then(async () => {
       const failure = isCommit ? await this.#commit(transaction, lane) : undefined
-      const isCommitted = isCommit && failure === undefined
+      const isCommitted = isCommit && (failure === undefined || failure.condition === 'internal-error')
       peer.hold(-transaction.bytes)
       if (failure?.condition !== 'connection:forced') peer.counters[isCommitted ? 'commits' : 'rollbacks']++
       else peer.abort(failure)
@@ -130,7 +130,10 @@ export class Transactions {
     return discharged
   }
 
-  /** Returns the reason for a rollback, or an error that closes the connection if the outcome is unknown. */
+  /**
+   * Returns `transaction:rollback`, `connection:forced` if the outcome is unknown, or `internal-error` if the transaction is
+   * committed on a SYNC_MASTER alone.
+   */
   async #commit({ sends, enlistments, failure }: Transaction, lane: number): Promise<AmqpError | undefined> {
     const { client } = this.#peer()
     if (failure !== undefined) return rolledBack(failure.message)
@@ -153,13 +156,14 @@ export class Transactions {
     const attempts = { isInDoubt: false }
     try {
       await client.openLease(broker)
-      await client.persist(() =>
+      const { status } = await client.persist(() =>
         client.call(broker, 'commitTransaction', transaction).catch((error: unknown) => {
           attempts.isInDoubt ||= errorCode(error) === 'BROKER_OUTCOME_UNKNOWN'
           throw error
         }),
       )
-      return undefined
+      if (status === 'stored') return undefined
+      return new AmqpError('internal-error', 'the transaction is committed, but no slave confirmed it')
     } catch (error) {
       const { message } = toAmqpError(error)
       if (!attempts.isInDoubt) return rolledBack(message)

@@ -78,7 +78,7 @@ describe('topic windows', () => {
 
 test('a table that is reloaded from its incremental snapshots evicts like one that never restarted', () => {
   const limits = { maxProducers: 5, maxSize: 300 }
-  const [running, restarted] = [new SendsTable(limits), new SendsTable(limits)]
+  const [running, restarted] = [new SendsTable(() => true, limits), new SendsTable(() => true, limits)]
   const saved = new Map<string, Buffer>()
   const random = seededRandom(1)
   for (let step = 0; step < 3_000; step++) {

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { propertyBytes, lastProperty } from '../../../src/broker/produce/send.ts'
+import { propertyBytes, lastProperty } from '../../../src/broker/produce/send-validator.ts'
 
 const encoded = (text: string): string => text.replaceAll('=', '\u0001').replaceAll(';', '\u0002')
 

@@ -31,6 +31,7 @@ import { BrokerStats } from '../../../../src/broker/stats/broker-stats.ts'
 import { NodeTables } from '../../../../src/server/node-tables.ts'
 import { brokerRoutes } from '../../../../src/gateway/remoting/routes.ts'
 import { AuthThrottle } from '../../../../src/net/auth-throttle.ts'
+import { WritePath } from '../../../../src/broker/produce/write-path.ts'
 import { Deduplicator } from '../../../../src/broker/deduplication/deduplicator.ts'
 import { Backups } from '../../../../src/broker/admin/backups.ts'
 import { brokerError } from '../../../../src/broker/common/errors.ts'
@@ -240,6 +241,30 @@ export function createHarness(
     authThrottle,
     options: { ...options, brokerClusterName: identity.clusterName },
   })
+  const warnings = new RateLimitedLogger({ clock, log: overrides.log ?? silentLog })
+  const deduplicator = new Deduplicator({
+    table: tables.sends,
+    halfMessages,
+    isSupported: () => false,
+    leadership,
+    clock,
+    options: { deduplicationMaxKeys: 1_000 },
+  })
+  const writePath = new WritePath({
+    ...common,
+    topics,
+    groups,
+    locks,
+    scheduledMessages: schedule.scheduled,
+    admission,
+    deduplicator,
+    slaveAcks: overrides.slaveAcks,
+    appliedIndex: () => 0,
+    supportsBatchRecords: () => true,
+    uniqueId: () => `GENERATED_${unique++}`,
+    identity,
+    warnings,
+  })
   const broker = new LocalBroker({
     timerIndex,
     authorizer,
@@ -247,7 +272,6 @@ export function createHarness(
     ...handlerDeps({ tables, clients: clientServices, schedule, pop }),
     stats,
     reader,
-    warnings: new RateLimitedLogger({ clock, log: overrides.log ?? silentLog }),
     clients,
     autoCreate,
     admission,
@@ -264,7 +288,6 @@ export function createHarness(
     store,
     identity,
     random,
-    uniqueId: () => `GENERATED_${unique++}`,
     clock,
     log: overrides.log ?? silentLog,
     relay,
@@ -279,7 +302,6 @@ export function createHarness(
       followerFor: (brokerId) => brokerId,
     },
     slaves: { join: () => Promise.reject(new Error('slaves are not supported in this harness')) },
-    slaveAcks: overrides.slaveAcks,
     backups: new Backups({
       openBackup: () => Promise.reject(brokerError('BROKER_UNSUPPORTED', 'this harness has no log files')),
       access,
@@ -288,15 +310,8 @@ export function createHarness(
       clock,
       options,
     }),
-    supportsBatchRecords: () => true,
-    deduplicator: new Deduplicator({
-      table: tables.sends,
-      halfMessages: tables.halfMessages,
-      isSupported: () => false,
-      appliedIndex: () => 0,
-      clock,
-      options: { deduplicationMaxKeys: 1_000 },
-    }),
+    writePath,
+    deduplicator,
     options,
   })
   const routes = brokerRoutes({

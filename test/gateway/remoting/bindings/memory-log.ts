@@ -61,8 +61,8 @@ export class MemoryLog implements Proposals {
     return this.#propose(() => this.#applyNow(command, []).result)
   }
 
-  commandWithRecords(command: Command, drafts: readonly RecordDraft[]): Promise<readonly Stored[]> {
-    return this.#propose(() => this.#applyNow(command, drafts).stored)
+  commandWithRecords(command: Command, drafts: readonly MessagesDraft[]): Promise<readonly Stored[]> {
+    return this.#propose(() => this.#applyNow(command, recordDrafts(drafts)).stored)
   }
 
   /** Applies the command before the records, as a replica does. */

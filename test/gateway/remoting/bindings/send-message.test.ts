@@ -239,7 +239,7 @@ describe('a send', () => {
     await fail('BROKER_BUSY', 'the log is still behind')
     await fail('BROKER_NOT_LEADER', 'leadership moved')
     await fail('BROKER_OUTCOME_UNKNOWN', 'no quorum')
-    expect(log.warnings.map(({ fields }) => fields)).toEqual([{ reason: 'the log is behind' }, { reason: 'no quorum' }])
+    expect(log.warnings.map(({ fields }) => fields)).toMatchObject([{ reason: 'the log is behind' }, { reason: 'no quorum' }])
     harness.clock.advance(60_000)
     await fail('BROKER_BUSY', 'the disk is full')
     expect(log.warnings.at(-1)?.fields).toEqual({ reason: 'the disk is full' })

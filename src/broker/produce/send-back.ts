@@ -22,13 +22,12 @@ import { toConsume } from '../api/permissions.ts'
 import { type Authorizer, consumedTopic } from '../auth/authorizer.ts'
 import { brokerError } from '../common/errors.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
-import type { Proposals } from '../common/ports.ts'
 import type { AutoCreate } from '../metadata/auto-create.ts'
 import { groupNotFound, type SubscriptionGroup } from '../metadata/subscription-groups.ts'
 import { isWritable, type TopicConfig } from '../metadata/topics.ts'
-import type { Admission } from '../replication/admission.ts'
 import { type DelayLevels, delayedDraft } from '../schedule/delay-levels.ts'
-import { type BrokerStats, putCountsOf } from '../stats/broker-stats.ts'
+import type { BrokerStats } from '../stats/broker-stats.ts'
+import type { WritePath } from './write-path.ts'
 
 export interface SendBackDeps {
   readonly authorizer: Authorizer
@@ -37,10 +36,9 @@ export interface SendBackDeps {
     popTimeOf(queue: { topic: string; group: string; queueId: number }, queueOffset: number): number | undefined
   }
   readonly store: Pick<MessageStore, 'recordAt'>
-  readonly proposals: Pick<Proposals, 'records'>
-  readonly admission: Admission
+  readonly writePath: Pick<WritePath, 'writeCopy'>
   readonly delayLevels: DelayLevels
-  readonly stats: Pick<BrokerStats, 'put' | 'sentBack'>
+  readonly stats: Pick<BrokerStats, 'sentBack'>
   readonly identity: BrokerIdentity
   readonly random: Random
   readonly options: { readonly brokerPermission: number }
@@ -68,7 +66,7 @@ export function sendBackHandlers(deps: SendBackDeps): Pick<Handlers, 'sendBack'>
         toConsume({ topic: consumedTopic(stored), group: request.group }),
       )
       const message = decodeRecord(record, 0)
-      await store(await retryDraft(request, message, group, retries))
+      await deps.writePath.writeCopy(context, await retryDraft(request, message, group, retries))
       deps.stats.sentBack(findProperty(message.properties, PropertyName.RETRY_TOPIC) ?? message.topic, request.group)
     },
   }
@@ -98,21 +96,9 @@ export function sendBackHandlers(deps: SendBackDeps): Pick<Handlers, 'sendBack'>
     })
     return delayLevel > 0 ? delayedDraft(draft, delayLevel) : draft
   }
-
-  function store(draft: RecordDraft): Promise<void> {
-    deps.admission.enter()
-    return new Promise((resolve, reject) => {
-      deps.proposals.records([draft], (error) => {
-        deps.admission.leave()
-        if (error !== undefined) return reject(error)
-        deps.stats.put(putCountsOf(draft))
-        resolve()
-      })
-    })
-  }
 }
 
-/** `1ST_POP_TIME` marks the dead letters of POP consumers, and only those, for a resend (`produce/send.ts`). */
+/** `1ST_POP_TIME` marks the dead letters of POP consumers, and only those, for a resend (`send-validator.ts`). */
 function withPopTime(properties: Buffer, popTimeMs: number | undefined): Buffer {
   const name = PropertyName.FIRST_POP_TIME
   if (popTimeMs === undefined) return removeProperty(properties, name)

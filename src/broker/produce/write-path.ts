@@ -1,0 +1,300 @@
+/**
+ * The only way in which a client's message reaches the log, whatever its protocol:
+ *
+ * 1. `validator` checks it against its topic and turns it into a draft.
+ * 2. `admit` decides whether the requester may write now.
+ * 3. The deduplicator drops the messages that are already stored.
+ * 4. The rest is proposed in one entry, together with a table command if the protocol has one.
+ * 5. On a SYNC_MASTER, the result waits for a slave. Only the status `stored` is success.
+ *
+ * `write` runs steps 2 to 5. Writes that share an entry with a command run them through `admit` and `openEntry`.
+ */
+import { present } from '../../lib/assert.ts'
+import type { Clock } from '../../lib/clock.ts'
+import { errorCode, toError } from '../../lib/errors.ts'
+import type { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
+import { draftLength, draftMessages } from '../../message/batch-draft.ts'
+import { FRAME_RECORDS_MAX } from '../../message/entry-frame.ts'
+import type { RecordDraft } from '../../message/record.ts'
+import type { SendId } from '../../message/send-id.ts'
+import { fail } from '../api/broker-api.ts'
+import type { Requester } from '../api/context.ts'
+import type { SendStatus } from '../api/shapes.ts'
+import { brokerError } from '../common/errors.ts'
+import type { AckWhen, Command, Proposals, Stored } from '../common/ports.ts'
+import type { Claim, Deduplicator, SendOutcome, SendPlan } from '../deduplication/deduplicator.ts'
+import type { Admission } from '../replication/admission.ts'
+import type { Leadership } from '../replication/leadership.ts'
+import { busy, outcomeUnknown } from '../replication/proposal-outcomes.ts'
+import type { SlaveAckResult, SlaveAcks } from '../replication/slave-acks.ts'
+import { type BrokerStats, putCountsOf } from '../stats/broker-stats.ts'
+import { type PreparedSend, SendValidator, type SendValidatorDeps } from './send-validator.ts'
+
+export type WritePathDeps = SendValidatorDeps & {
+  readonly proposals: Pick<Proposals, 'records' | 'commandWithRecords' | 'admissionError'>
+  readonly admission: Admission
+  readonly deduplicator: Pick<Deduplicator, 'begin'>
+  readonly leadership: Pick<Leadership, 'readBarrier'>
+  /** Present on a SYNC_MASTER. */
+  readonly slaveAcks: Pick<SlaveAcks, 'confirm'> | undefined
+  readonly appliedIndex: () => number
+  readonly stats: Pick<BrokerStats, 'put' | 'putFailed' | 'started' | 'finished'>
+  readonly warnings: Pick<RateLimitedLogger, 'warn'>
+  readonly clock: Clock
+  /** After `proposalTimeoutMs`, writes that are still pending fail with `BROKER_OUTCOME_UNKNOWN`. */
+  readonly options: { readonly proposalTimeoutMs: number }
+}
+
+export interface Write {
+  readonly requester: Requester
+  readonly sends: readonly PreparedSend[]
+  readonly id?: SendId | undefined
+  /** Applied atomically with the sends. It is proposed before `write` returns, or not at all. */
+  readonly command?: Command
+  /** Skips step 5. */
+  readonly skipsSlaves?: boolean
+}
+
+export interface Written {
+  readonly outcomes: readonly SendOutcome[]
+  readonly status: SendStatus
+}
+
+/** `isIdempotent`: a retry with the same send id will be recognized. */
+type OnStored = (outcomes: readonly SendOutcome[], status: SendStatus, isIdempotent: boolean) => void
+
+/** A write that counts against the admission limit until it is passed to `confirm` or `abandon`. */
+export interface Admitted {
+  readonly requester: Requester
+  readonly startedMs: number
+}
+
+/** A log entry that collects the sends of several writes. It must be stored in the turn in which it was opened. */
+export interface SharedEntry {
+  /** The number of records so far. */
+  readonly size: () => number
+  /** Returns false for a duplicate, which adds no record. */
+  readonly add: (send: PreparedSend) => boolean
+  /** Resolves when the entry is applied. */
+  readonly store: (command: Command) => Promise<void>
+}
+
+interface Pending {
+  readonly admitted: Admitted
+  readonly onFailure: (error: Error) => void
+  readonly onStored: OnStored
+  /** Set when it first waits for an earlier copy. */
+  deadlineMs: number | undefined
+}
+
+const STATUS_BY_SLAVE_OUTCOME: Readonly<Record<SlaveAckResult, SendStatus>> = {
+  replicated: 'stored',
+  unavailable: 'slaveUnavailable',
+  timeout: 'slaveTimeout',
+}
+
+/** Failures caused by the state of the broker rather than by the request, which operators need to know about. */
+const WARNINGS: ReadonlyMap<string | undefined, string> = new Map([
+  ['BROKER_BUSY', 'rejecting sends: the broker is busy'],
+  ['BROKER_DISK_FULL', 'rejecting sends: disk full'],
+  ['BROKER_OUTCOME_UNKNOWN', 'sends timed out with an unknown outcome'],
+])
+
+export class WritePath {
+  readonly validator: SendValidator
+  readonly #deps: WritePathDeps
+
+  constructor(deps: WritePathDeps) {
+    this.#deps = deps
+    this.validator = new SendValidator(deps)
+  }
+
+  /** The error that the log has for `bytes` now, counted as a failure. Lets overload skip the validation. */
+  rejection(requester: Requester, bytes: number): Error | undefined {
+    const error = this.#deps.proposals.admissionError(bytes)
+    return error && this.#countFailure(requester, error)
+  }
+
+  /** Every write passes here exactly once. Returns `BROKER_BUSY`, `BROKER_DISK_FULL` or `BROKER_NOT_LEADER` if it may not. */
+  admit(requester: Requester, bytes: number): Admitted | Error {
+    const rejection = this.rejection(requester, bytes)
+    if (rejection !== undefined) return rejection
+    try {
+      this.#deps.admission.enter()
+    } catch (error) {
+      return this.#countFailure(requester, toError(error))
+    }
+    return { requester, startedMs: this.#deps.stats.started() }
+  }
+
+  /** Stores the new messages of the sends in one log entry. Calls exactly one of the callbacks, possibly before it returns. */
+  write(write: Write, onError: (error: Error) => void, onStored: OnStored): void {
+    let [messages, bytes] = [0, 0]
+    for (const { draft } of write.sends) {
+      messages += draftMessages(draft)
+      bytes += draftLength(draft)
+    }
+    if (messages > FRAME_RECORDS_MAX) {
+      const reason = `the request has ${messages} messages; the maximum is ${FRAME_RECORDS_MAX}`
+      return onError(brokerError('BROKER_MESSAGE_ILLEGAL', reason))
+    }
+    const admitted = this.admit(write.requester, bytes)
+    if (admitted instanceof Error) return onError(admitted)
+    const onFailure = (error: Error): void => onError(this.abandon(admitted, error))
+    this.#submit(write, { admitted, onFailure, onStored, deadlineMs: undefined })
+  }
+
+  /** `write` as a promise, for code that is not on a hot path. */
+  writeAsync(write: Write): Promise<Written> {
+    return new Promise((resolve, reject) =>
+      this.write(write, reject, (outcomes, status) => resolve({ outcomes, status })),
+    )
+  }
+
+  /**
+   * Stores a copy of a message that is already in the log, such as one that a consumer returns. It is never a duplicate.
+   * It does not wait for a slave: one that lacks the copy also lacks every later entry that retires the original.
+   */
+  async writeCopy(requester: Requester, draft: RecordDraft): Promise<void> {
+    const unchecked = { topic: undefined, window: undefined, uniqueKey: undefined }
+    const send: PreparedSend = { draft, queueId: draft.queueId, timerMs: 0, part: 0, ackWhen: 'byMode', ...unchecked }
+    await this.writeAsync({ requester, sends: [send], skipsSlaves: true })
+  }
+
+  openEntry(): SharedEntry {
+    const planner = this.#deps.deduplicator.begin(undefined)
+    return {
+      size: planner.records,
+      add(send) {
+        const before = planner.records()
+        // The entry cannot wait for the outcome of an earlier copy, and a second copy is better than none.
+        if (planner.add(send) !== undefined) planner.add({ ...send, window: undefined })
+        return planner.records() > before
+      },
+      store: (command) =>
+        new Promise((resolve, reject) => this.#store(planner.finish(), command, 'applied', reject, () => resolve())),
+    }
+  }
+
+  /** Ends a write whose messages are in entry `index` or before it; by default, in any applied entry. */
+  confirm(admitted: Admitted, done: (status: SendStatus) => void, index = this.#deps.appliedIndex()): void {
+    const { slaveAcks } = this.#deps
+    const end = (outcome: SlaveAckResult): void => {
+      this.#leave(admitted)
+      done(STATUS_BY_SLAVE_OUTCOME[outcome])
+    }
+    if (slaveAcks === undefined) end('replicated')
+    else slaveAcks.confirm(index, end)
+  }
+
+  /** The status for the repetition of a write that is already applied. */
+  confirmApplied(): Promise<SendStatus> {
+    const { slaveAcks, appliedIndex } = this.#deps
+    if (slaveAcks === undefined) return Promise.resolve('stored')
+    return new Promise((resolve) =>
+      slaveAcks.confirm(appliedIndex(), (outcome) => resolve(STATUS_BY_SLAVE_OUTCOME[outcome])),
+    )
+  }
+
+  /** Ends a write that failed, and returns `error`. */
+  abandon(admitted: Admitted, error: Error): Error {
+    this.#leave(admitted)
+    return this.#countFailure(admitted.requester, error)
+  }
+
+  #submit(write: Write, pending: Pending): void {
+    const { sends, command, skipsSlaves } = write
+    const planner = this.#deps.deduplicator.begin(write.id)
+    let claim: Claim | undefined
+    try {
+      for (const send of sends) if ((claim = planner.add(send)) !== undefined) break
+    } catch (error) {
+      return fail(pending.onFailure, error)
+    }
+    if (claim === undefined) {
+      const when = strictest(sends)
+      this.#complete(planner.finish(), command, when, when !== 'written' && skipsSlaves !== true, pending)
+    } else if (command === undefined) this.#submitAfter(claim, write, pending)
+    else pending.onFailure(busy('an earlier copy of a message is waiting for the log'))
+  }
+
+  /** The callbacks must not capture the drafts, which would stay in memory until the entry commits. */
+  #complete(
+    plan: SendPlan,
+    command: Command | undefined,
+    when: AckWhen,
+    awaitsSlaves: boolean,
+    pending: Pending,
+  ): void {
+    const { outcomes, isIdempotent } = plan
+    this.#store(plan, command, when, pending.onFailure, (stored) => {
+      const done = (status: SendStatus): void => pending.onStored(outcomes(stored), status, isIdempotent)
+      if (awaitsSlaves) return this.confirm(pending.admitted, done, stored[0]?.index)
+      this.#leave(pending.admitted)
+      done('stored')
+    })
+  }
+
+  #store(
+    { drafts, receipt, usesWindow }: SendPlan,
+    command: Command | undefined,
+    when: AckWhen,
+    onFailure: (error: Error) => void,
+    onStored: (stored: readonly Stored[]) => void,
+  ): void {
+    const { proposals, leadership, stats } = this.#deps
+    const puts = drafts.map((draft) => putCountsOf(draft))
+    const onOutcome = (error: Error | undefined, stored: readonly Stored[] | undefined): void => {
+      if (stored === undefined) return onFailure(present(error, 'a proposal either stores records or fails'))
+      for (const put of puts) stats.put(put)
+      onStored(stored)
+    }
+    const onError = (error: unknown): void => fail(onFailure, error)
+    if (command !== undefined)
+      proposals.commandWithRecords(command, drafts, receipt).then((stored) => onOutcome(undefined, stored), onError)
+    else if (drafts.length > 0) proposals.records(drafts, onOutcome, when, receipt)
+    // A deposed leader does not know that its successor has recalled the original or deleted its topic.
+    else if (usesWindow) leadership.readBarrier().then(() => onStored([]), onError)
+    else onStored([])
+  }
+
+  /** Waits for the proposal of an earlier copy. */
+  #submitAfter(claim: Claim, write: Write, pending: Pending): void {
+    const { clock, options, topics } = this.#deps
+    const nowMs = clock.monotonicMs()
+    pending.deadlineMs ??= nowMs + options.proposalTimeoutMs
+    const waiters = (claim.waiters ??= new Set())
+    const timeout = clock.after(Math.max(0, pending.deadlineMs - nowMs), () => {
+      waiters.delete(wake)
+      pending.onFailure(outcomeUnknown('timed out waiting for the outcome of an earlier copy of the message'))
+    })
+    const wake = (): void => {
+      timeout.cancel()
+      // The claim is released from within the proposal pipeline, which is not reentrant.
+      clock.endOfTurn(() => {
+        const changed = write.sends.find(({ topic }) => topic !== undefined && topics.get(topic.topicName) !== topic)
+        if (changed?.topic === undefined) this.#submit(write, pending)
+        else pending.onFailure(outcomeUnknown(`topic ${changed.topic.topicName} changed during the send`))
+      })
+    }
+    waiters.add(wake)
+  }
+
+  #leave({ startedMs }: Admitted): void {
+    this.#deps.admission.leave()
+    this.#deps.stats.finished('send', startedMs)
+  }
+
+  #countFailure({ session }: Requester, error: Error): Error {
+    this.#deps.stats.putFailed()
+    const warning = WARNINGS.get(errorCode(error))
+    if (warning !== undefined) this.#deps.warnings.warn({ reason: error.message, client: session.remoteHost }, warning)
+    return error
+  }
+}
+
+/** Sends that share an entry are acknowledged together. */
+function strictest(sends: readonly PreparedSend[]): AckWhen {
+  if (sends.some(({ ackWhen }) => ackWhen === 'applied')) return 'applied'
+  return sends.every(({ ackWhen }) => ackWhen === 'written') ? 'written' : 'byMode'
+}
