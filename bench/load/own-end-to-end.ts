@@ -1,6 +1,7 @@
 /** End-to-end load generator for the RaftMQ client, with the protocol of `end-to-end/generator.ts`. Modes: pull, pop. */
 import { randomBytes } from 'node:crypto'
 import { createInterface } from 'node:readline'
+import { unconfirmedError } from '../../src/client/core/errors.ts'
 import { Admin, PopConsumer, Producer, PushConsumer, type ReceivedMessage } from '../../src/client/index.ts'
 import { systemClock as clock } from '../../src/lib/clock.ts'
 import { LatencyMeter } from '../../src/tools/load/latency.ts'
@@ -51,7 +52,8 @@ function start([bytes = 0, ratePerSecond = 0, inFlight = 0]: readonly number[]):
     const body = Buffer.allocUnsafe(bytes)
     text.copy(body, 0, from, from + bytes)
     body.writeDoubleBE(dueMs, 0)
-    producer.sendCallback({ topic, body }, (error) => {
+    producer.sendCallback({ topic, body }, (failure, result) => {
+      const error = result === undefined ? failure : unconfirmedError(result)
       if (error === undefined) {
         acknowledged++
         backlog++

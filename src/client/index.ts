@@ -52,7 +52,7 @@ export type { MessageContext, MessageHandler } from './consumer/message-context.
 export type { GroupChange, GroupMemberNode, GroupMembers } from './admin/member-admin.ts'
 export type { Log } from '../lib/log.ts'
 export type { Credentials } from '../net/signing-key.ts'
-export { clientErrors, isClientError, mayBeStored, responseCodeOf } from './core/errors.ts'
+export { clientErrors, confirmed, isClientError, mayBeStored, responseCodeOf } from './core/errors.ts'
 export type { BrokerResponse, ClientError, ClientErrorCode } from './core/errors.ts'
 export type { MessageQueue } from './core/message-queue.ts'
 export type { ClientOptions } from './core/options.ts'

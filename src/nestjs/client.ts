@@ -1,7 +1,7 @@
 import { ClientProxy, type ReadPacket, type WritePacket } from '@nestjs/microservices'
 import { lastValueFrom, type Observable } from 'rxjs'
 import { checkArgument, integer } from '../client/core/validation.ts'
-import { clientErrors } from '../client/index.ts'
+import { clientErrors, confirmed } from '../client/index.ts'
 import type { Codec, OutgoingMessage, Producer, ProducerOptions, ReplyMessage, SendResult } from '../client/index.ts'
 import { resolveProducerOptions } from '../client/producer/producer-options.ts'
 import { errorMessage } from '../lib/errors.ts'
@@ -108,7 +108,7 @@ export class RaftmqClient extends ClientProxy<RaftmqEvents> {
 
   protected async dispatchEvent<T>(packet: ReadPacket): Promise<T> {
     // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- Nest's signature
-    return (await this.#openProducer().send(this.#messageOf(packet).message)) as T
+    return confirmed(await this.#openProducer().send(this.#messageOf(packet).message)) as T
   }
 
   protected publish(packet: ReadPacket, callback: (packet: WritePacket) => void): () => void {

@@ -15,7 +15,7 @@ import { FakeCluster } from '../support/fake-broker.ts'
 import { runWith, terminal } from '../support/terminal.ts'
 import { until } from '../support/until.ts'
 import { opened } from '../support/open.ts'
-import { clusterWithTopic, isSend } from '../support/sending.ts'
+import { clusterWithTopic, isSend, unconfirmedSend } from '../support/sending.ts'
 
 const run = runWith([message, produce, consume, status, topic, group, transferLeader, bench])
 
@@ -29,6 +29,14 @@ describe('produce', () => {
     expect(notes).toMatch(/^3 messages acknowledged in \d+\.\d s, \d+\/s\n$/)
     expect(fake.bodies('T').sort()).toEqual(['one', 'three', 'two'])
     expect(fake.drafts('T')[0]?.properties.toString()).toContain('KEYS\u0001k\u0002TAGS\u0001A\u0002')
+  })
+
+  test('does not acknowledge a message that no slave confirmed', async () => {
+    const fake = await clusterWithTopic()
+    fake.fault = ({ code }) => (isSend(code) ? unconfirmedSend : undefined)
+    const { notes, error } = await run(['produce', '-n', fake.namesrv, '-t', 'T', 'one'])
+    expect(notes).toContain('0 messages acknowledged')
+    expect(error).toMatch(/^failed to send 1 message, of which 1 may be stored; .*SLAVE_NOT_AVAILABLE/)
   })
 
   test('preserves the bytes of each line regardless of encoding', async () => {

@@ -1,6 +1,14 @@
 /** Retries are stored once: by send id, and within a topic's deduplication window. */
 import { describe, expect, test, vi } from 'vitest'
-import { Admin, Producer, type ProducerOptions, TransactionProducer } from '../../src/client/index.ts'
+import {
+  Admin,
+  AdminConnection,
+  DeadLetters,
+  Producer,
+  type ProducerOptions,
+  type SendResult,
+  TransactionProducer,
+} from '../../src/client/index.ts'
 import { type Cluster, type ClusterNode, startCluster } from '../../src/index.ts'
 import { present } from '../../src/lib/assert.ts'
 import { encodeBatch } from '../../src/message/batch.ts'
@@ -216,6 +224,51 @@ describe('a deduplication window', () => {
     expect((await sendBy(one)).wasDeduplicated).toBeUndefined()
     await admin.createTopic({ topic: 'windowed', deduplicationWindowMs: 1 })
     await vi.waitFor(async () => expect((await sendBy(one)).wasDeduplicated).toBeUndefined(), PATIENT)
+  })
+
+  test('delivers a message once that was recalled and sent again, also after a failover', async () => {
+    const { cluster, count } = await setUp()
+    const producer = opened(new Producer({ namesrv: cluster.namesrv, sendTimeoutMs: 60_000 }))
+    await producer.start()
+    const later = { deliverAt: new Date(Date.now() + 3_600_000) }
+    const recall = ({ recallHandle = '' }: SendResult) => producer.recall({ topic: 'windowed', recallHandle })
+    const [first, other] = [await sendBy(producer, later), await sendBy(producer, { body: 'other', ...later })]
+    await recall(first)
+    cluster.kill(leaderOf(cluster))
+    await cluster.ready()
+    const second = await sendBy(producer, later)
+    expect(second.wasDeduplicated).toBeUndefined()
+    await recall(first)
+    expect(await sendBy(producer, later)).toMatchObject({ messageId: second.messageId, wasDeduplicated: true })
+    expect(await sendBy(producer, { body: 'other', ...later })).toMatchObject({ messageId: other.messageId })
+
+    // A stock client repeats the id of a message object, and has no key.
+    const properties = { UNIQ_KEY: 'ID', TIMER_DELAY_MS: '3000' }
+    const stock = () => send(leaderOf(cluster), { topic: 'windowed', body: 'b', properties })
+    const original = await stock()
+    await producer.recall({ topic: 'windowed', recallHandle: original.recallHandle ?? '' })
+    const again = await stock()
+    expect(again.offsets).not.toEqual(original.offsets)
+    await vi.waitFor(async () => expect(await count('windowed')).toBe(1), PATIENT)
+    expect(await stock()).toEqual(again)
+  })
+
+  test('stores a message every time that it is sent again on purpose', async () => {
+    const { cluster, count } = await setUp({ nodes: 1 })
+    const leader = leaderOf(cluster)
+    const message = { topic: 'windowed', body: 'a', properties: { UNIQ_KEY: 'ID', IDEMPOTENCY_KEY: 'k' } }
+    const { offsets } = await send(leader, message)
+    const offset = String(Number.parseInt(offsets[0] ?? '', 16))
+    const sendBack = { group: 'G', offset, delayLevel: '-1' }
+    expect((await sendRaw(leader.address, RequestCode.CONSUMER_SEND_MSG_BACK, sendBack)).code).toBe(0)
+    const producer = opened(new Producer({ namesrv: cluster.namesrv }))
+    await producer.start()
+    const letters = new DeadLetters(opened(new AdminConnection({ namesrv: cluster.namesrv })), 'G')
+    const resend = () => letters.resend((letter) => producer.send(letter), { ids: ['ID'], toTopic: true })
+    await vi.waitFor(resend, PATIENT)
+    await resend()
+    for (const _ of [1, 2]) await send(leader, { ...message, fields: { a: 'ReSendMsgById' } })
+    expect(await count('windowed')).toBe(5)
   })
 
   test('stores a half message again once its transaction has ended', async () => {

@@ -25,7 +25,7 @@ export function SendMessage({ topic }: { readonly topic: string }) {
       button={{ ...PRIMARY, disabled: topic === '' }}
       submit={t('Send')}
       run={async (fields) => {
-        const { messageId, status } = await call('sendMessage', {
+        const { messageId } = await call('sendMessage', {
           topic,
           body: fields.raw('body'),
           bodyEncoding: fields.oneOf('encoding', ['utf8', 'base64']),
@@ -36,7 +36,7 @@ export function SendMessage({ topic }: { readonly topic: string }) {
           priority: fields.optional('priority') === undefined ? undefined : fields.number('priority'),
           delayMs: Math.round(fields.number('delay') * 1_000) || undefined,
         })
-        return t('Sent {id}', { id: messageId }) + (status === 'SEND_OK' ? '' : ` (${status})`)
+        return t('Sent {id}', { id: messageId })
       }}
     >
       <Textarea

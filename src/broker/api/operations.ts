@@ -82,6 +82,8 @@ export interface OperationPolicy {
   readonly placement: 'leader' | 'replica' | 'node' | 'session'
   /** Executing it twice has a second effect, so it is never retried once it may have reached a leader. */
   readonly isUnsafeToRetry?: true
+  /** It decides the fate of a message, so a failure after an attempt that may have taken effect is an unknown outcome. */
+  readonly settlesMessage?: true
   /** A gateway calls it for itself, so it has no user. Only nodes can reach it, and no client request may map to it. */
   readonly isInternal?: true
   /**
@@ -179,6 +181,7 @@ const table = {
     request: shape({ topic: isString, recallHandle: isString }),
     result: shape({ uniqueKey: isString }),
     placement: 'leader',
+    settlesMessage: true,
     permissions: named('Pub'),
   }),
   /** Commits or rolls back the half message at `offset`. The outcome `unknown` leaves it pending. */
@@ -193,6 +196,7 @@ const table = {
     }),
     result: shape({ wasAlreadyEnded: isBoolean }),
     placement: 'leader',
+    settlesMessage: true,
     // The reply to a transaction check names the half topic instead of the real one.
     permissions: ({ topic = '' }) =>
       topic === '' || topic === SystemTopic.transactionHalf ? [] : onTopic(topic, 'Pub'),

@@ -68,6 +68,8 @@ export interface Forwardable<Response> {
 interface Pending {
   readonly request: Forwardable<unknown>
   readonly deadlineMs: number
+  /** A leader has received it, and may have proposed it before it lost its leadership. */
+  wasDelivered: boolean
 }
 
 /** A request that a leader has not answered yet. */
@@ -116,7 +118,10 @@ export class Forwarder {
     this.#bytes += request.bytes
     const deadlineMs = Math.min(clock.monotonicMs() + options.withinMs, request.deadlineMs ?? Infinity)
     const leader = locator.current()
-    this.#locate({ request, deadlineMs }, hasFailedHere && leader?.id === ownId ? leader : undefined)
+    this.#locate(
+      { request, deadlineMs, wasDelivered: hasFailedHere },
+      hasFailedHere && leader?.id === ownId ? leader : undefined,
+    )
   }
 
   /** For a request that a peer forwarded: reports whether this node is the leader, waiting if it is about to be ready. */
@@ -147,10 +152,10 @@ export class Forwarder {
     const onOutcome = (error: Error | undefined, reply: ServiceResponse | undefined): void => {
       if (!this.#attempts.delete(attempt)) return
       const response = reply === undefined ? undefined : request.decode(reply)
-      if (response === 'notLeader') return this.#retry(pending, leader)
-      if (response !== undefined) return this.#release(pending).succeed(response)
+      if (response !== undefined && response !== 'notLeader') return this.#release(pending).succeed(response)
       const wasNotSent = ['PEER_UNREACHABLE', 'PEER_BUSY'].includes(errorCode(error) ?? '')
-      if (wasNotSent || !isUnsafe) return this.#retry(pending, leader)
+      pending.wasDelivered ||= !wasNotSent
+      if (response === 'notLeader' || wasNotSent || !isUnsafe) return this.#retry(pending, leader)
       if (request.send === undefined)
         return this.#fail(this.#release(pending), brokerError('BROKER_OUTCOME_UNKNOWN', 'the leader did not respond'))
       request.send.hadUnknownOutcome = true
@@ -191,10 +196,9 @@ export class Forwarder {
 
   #failWithoutLeader(pending: Pending, reason: string): void {
     const { isDiskFull, ownId } = this.#deps
-    this.#fail(
-      this.#release(pending),
-      brokerError('BROKER_NOT_LEADER', isDiskFull() ? `${reason}; disk full on ${ownId}` : reason),
-    )
+    const isUnknown = pending.wasDelivered && pending.request.policy.settlesMessage === true
+    const message = isDiskFull() ? `${reason}; disk full on ${ownId}` : reason
+    this.#fail(this.#release(pending), brokerError(isUnknown ? 'BROKER_OUTCOME_UNKNOWN' : 'BROKER_NOT_LEADER', message))
   }
 
   #fail(request: Pick<Forwardable<unknown>, 'fail'>, error: Error): void {

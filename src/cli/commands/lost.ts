@@ -3,6 +3,7 @@ import { directoryArgument } from '../support/arguments.ts'
 import { groupOfDirectory, lostMessagesIn } from '../../broker/cluster/lost-directory.ts'
 import { decodeProperties, PropertyName } from '../../message/properties.ts'
 import type { StoredMessage } from '../../message/record.ts'
+import { confirmed } from '../../client/core/errors.ts'
 import { Producer } from '../../client/producer/producer.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import {
@@ -181,7 +182,7 @@ class LostMessageSender {
       const queue = queues.find(
         (candidate) => candidate.brokerName === this.#deps.group && candidate.queueId === queueId,
       )
-      await this.#producer.send({ ...messageToResend(message), ...(queue && { queue }) })
+      confirmed(await this.#producer.send({ ...messageToResend(message), ...(queue && { queue }) }))
       return undefined
     } catch (error) {
       if (permanentErrors.has(errorCode(error))) return errorMessage(error)

@@ -2,6 +2,7 @@ import type { Command } from 'commander'
 import { AdminConnection } from '../../client/admin/connection.ts'
 import { compareQueues } from '../../client/core/message-queue.ts'
 import type { MessageQueue } from '../../client/core/message-queue.ts'
+import { confirmed } from '../../client/core/errors.ts'
 import { Producer } from '../../client/producer/producer.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { integerArgument } from '../support/arguments.ts'
@@ -112,7 +113,7 @@ async function attempt(producer: Producer, queue: MessageQueue, size: number, { 
   const startMs = clock.monotonicMs()
   const elapsedMs = (): number => Math.round((clock.monotonicMs() - startMs) * 1_000) / 1_000
   try {
-    await producer.send({ topic, body: Buffer.alloc(size, 'a'), queue })
+    confirmed(await producer.send({ topic, body: Buffer.alloc(size, 'a'), queue }))
     return { broker, topic, queueId, isStored: true, milliseconds: elapsedMs(), error: null }
   } catch (error) {
     return { broker, topic, queueId, isStored: false, milliseconds: elapsedMs(), error: errorMessage(error) }

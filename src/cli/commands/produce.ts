@@ -1,6 +1,7 @@
 import { createInterface } from 'node:readline'
 import type { Command } from 'commander'
-import { Producer } from '../../client/producer/producer.ts'
+import { mayBeStored, unconfirmedError } from '../../client/core/errors.ts'
+import { Producer, type SendCallback } from '../../client/producer/producer.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { PRIORITY_MAX } from '../../message/message-type.ts'
 import { integerArgument } from '../support/arguments.ts'
@@ -48,9 +49,11 @@ async function produce(messages: readonly string[], flags: ProduceFlags, io: Cli
   const startMs = io.clock.monotonicMs()
   let acknowledged = 0
   let failed = 0
+  let possiblyStored = 0
   let firstFailure: unknown
 
-  const onResult = (error: Error | undefined): void => {
+  const onResult: SendCallback = (failure, result) => {
+    const error = result === undefined ? failure : unconfirmedError(result)
     if (error === undefined) {
       acknowledged += 1
       return
@@ -58,6 +61,7 @@ async function produce(messages: readonly string[], flags: ProduceFlags, io: Cli
     // Report the first failure immediately, because the input may never end (`tail -f`).
     if (failed === 0) printStatus(io, `send failed, continuing: ${error.message}`)
     failed += 1
+    if (mayBeStored(error)) possiblyStored += 1
     firstFailure ??= error
   }
   const bodies = messages.length > 0 ? messages.map((text) => Buffer.from(text)) : inputLines(io, interrupted)
@@ -71,7 +75,9 @@ async function produce(messages: readonly string[], flags: ProduceFlags, io: Cli
   const rate = seconds > 0 ? `, ${Math.round(acknowledged / seconds)}/s` : ''
   printStatus(io, `${pluralize(acknowledged, 'message')} acknowledged in ${seconds.toFixed(1)} s${rate}`)
   if (failed > 0)
-    throw new Error(`failed to send ${pluralize(failed, 'message')}; first error: ${errorMessage(firstFailure)}`)
+    throw new Error(
+      `failed to send ${pluralize(failed, 'message')}${possiblyStored > 0 ? `, of which ${possiblyStored} may be stored` : ''}; first error: ${errorMessage(firstFailure)}`,
+    )
 }
 
 /** The non-empty lines of standard input, byte for byte. */

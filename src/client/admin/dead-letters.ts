@@ -1,9 +1,10 @@
 /** Lists and resends the messages in a consumer group's dead-letter topic, `%DLQ%group`. */
 import * as z from 'zod/mini'
+import { isString, shape } from '../../lib/guards.ts'
 import { popRetryTopics } from '../../message/pop-retries.ts'
 import { PropertyName } from '../../message/properties.ts'
 import { dlqTopic, retryTopic } from '../../message/topic-name.ts'
-import { clientErrors } from '../core/errors.ts'
+import { clientErrors, confirmed } from '../core/errors.ts'
 import { queueKey, type MessageQueue } from '../core/message-queue.ts'
 import { checkGroupName } from '../core/names.ts'
 import type { ReceivedMessage } from '../core/received-message.ts'
@@ -52,6 +53,8 @@ const resendSchema = z.strictObject({
   ids: z.optional(z.array(string, 'an array of strings')),
   toTopic: withDefault(boolean, false),
 } satisfies Fields<ResendOptions>)
+
+const isSendResult = shape({ status: isString })
 
 /** Consumer group whose offsets record resend progress. */
 export const RESEND_GROUP = 'raftmq_dlq'
@@ -115,7 +118,7 @@ export class DeadLetters {
    * Resends dead letters one at a time through `send`, records the progress and returns the number resent. If `send`
    * rejects, the error is rethrown and earlier messages remain resent.
    * @throws `CLIENT_OPTION` if a requested ID is not found; `CLIENT_PAYLOAD`, after resending the rest, if some bodies
-   * are corrupt.
+   * are corrupt; `CLIENT_NOT_CONFIRMED` if `send` resolves with another status than `SEND_OK`.
    */
   async resend(send: (message: ResendMessage) => Promise<unknown>, options: ResendOptions = {}): Promise<number> {
     checkFunction('send', send)
@@ -133,7 +136,8 @@ export class DeadLetters {
         corrupt += 1
         firstCorruptId ||= message.messageId
       } else {
-        await send(this.#toResendMessage(letter, body, toTopic))
+        const result = await send(this.#toResendMessage(letter, body, toTopic))
+        if (isSendResult(result)) confirmed(result)
         count += 1
       }
       // Commit after every message: an interruption can duplicate one message but never skips any.
@@ -152,7 +156,8 @@ export class DeadLetters {
   /** Keeps the message ID so that consumers can deduplicate. */
   #toResendMessage({ message, topic }: DeadLetter, body: Buffer, toTopic: boolean): ResendMessage {
     const kept = [...message.properties].filter(([name]) => !deliveryProperties.has(name))
-    const properties = Object.fromEntries(kept)
+    // With an origin, a deduplication window does not take it for a retry of the first send.
+    const properties = { [PropertyName.ORIGIN_MESSAGE_ID]: message.offsetMessageId, ...Object.fromEntries(kept) }
     const { flag } = message
     if (toTopic) return { topic, body, flag, properties }
     const retry = { ...properties, [PropertyName.RETRY_TOPIC]: topic }

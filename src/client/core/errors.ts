@@ -40,7 +40,11 @@ export const clientErrors = defineErrors({
   },
   CLIENT_OUTCOME_UNKNOWN: {
     retriable: true,
-    doc: 'The response was lost, so the message may or may not be stored. Resending it may create a duplicate.',
+    doc: 'The response was lost, or the broker did not learn the outcome in time, so the message may or may not be stored. Resending it may create a duplicate.',
+  },
+  CLIENT_NOT_CONFIRMED: {
+    retriable: true,
+    doc: 'The master stored the message, but did not confirm its replication or flush: the status is not `SEND_OK`. It is lost if the master’s disk is. Resending it may create a duplicate.',
   },
   CLIENT_MESSAGE_ILLEGAL: {
     retriable: false,
@@ -111,10 +115,34 @@ export function shouldReroute(thrown: unknown): boolean {
   return responseCode !== undefined && rerouteResponses.has(responseCode)
 }
 
+const possiblyStoredCodes: ReadonlySet<string> = new Set([
+  'CLIENT_OUTCOME_UNKNOWN',
+  'CLIENT_NOT_CONFIRMED',
+  'CLIENT_CLOSED',
+  'CLIENT_ABORTED',
+])
+
 /** Whether a send that failed with `thrown` may nevertheless have stored its message. */
 export function mayBeStored(thrown: unknown): boolean {
   const code = errorCode(thrown)
-  return code === 'CLIENT_OUTCOME_UNKNOWN' || code === 'CLIENT_CLOSED' || code === 'CLIENT_ABORTED'
+  return code !== undefined && possiblyStoredCodes.has(code)
+}
+
+/** `CLIENT_NOT_CONFIRMED`, unless the status of a send is `SEND_OK`. */
+export function unconfirmedError({ status }: { readonly status: string }): ClientError | undefined {
+  if (status === 'SEND_OK') return undefined
+  const missing = status === 'FLUSH_DISK_TIMEOUT' ? 'it was not flushed in time' : 'no slave confirmed it'
+  return clientErrors.create('CLIENT_NOT_CONFIRMED', `the message is stored on the master, but ${missing} (${status})`)
+}
+
+/**
+ * Returns the result of a send if its status is `SEND_OK`, which is the only one that promises durability.
+ * @throws `CLIENT_NOT_CONFIRMED`
+ */
+export function confirmed<Result extends { readonly status: string }>(result: Result): Result {
+  const error = unconfirmedError(result)
+  if (error !== undefined) throw error
+  return result
 }
 
 /** Descriptions of common connection errors. */

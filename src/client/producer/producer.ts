@@ -134,7 +134,8 @@ export class Producer {
   }
 
   /**
-   * Sends a message and resolves once it is stored.
+   * Sends a message and resolves once it is stored. A SYNC_MASTER can return another status than `SEND_OK`, which
+   * {@link confirmed} turns into an error.
    * @throws A {@link ClientError}. After `CLIENT_OUTCOME_UNKNOWN`, `CLIENT_ABORTED` or `CLIENT_CLOSED` the message may
    * have been stored (see {@link mayBeStored}); after any other error it was not.
    */

@@ -41,7 +41,7 @@ export function checkedRecall(request: RecallRequest): RecallRequest {
 
 /**
  * Recalls a message. `onResponse` receives the broker's decision before the promise settles.
- * @throws `CLIENT_MESSAGE_ILLEGAL` for a malformed handle; `CLIENT_REJECTED`
+ * @throws `CLIENT_MESSAGE_ILLEGAL` for a malformed handle; `CLIENT_REJECTED`; `CLIENT_OUTCOME_UNKNOWN`
  */
 export async function recallMessage(
   core: ClientCore,
@@ -52,13 +52,24 @@ export async function recallMessage(
   const topic = namespace.wrap(recall.topic)
   const command = { code: RequestCode.RECALL_MESSAGE, header: { producerGroup: group, topic, recallHandle } }
   const { brokerName, messageId } = parseHandle(recallHandle)
+  const attempts = { wasResponseLost: false }
+  const onFailure = (error: unknown): never => {
+    attempts.wasResponseLost ||= ['CLIENT_CONNECTION_LOST', 'CLIENT_TIMEOUT'].includes(errorCode(error) ?? '')
+    throw error
+  }
   try {
     await core.callLeader(
       { topic, brokerName },
-      async (address, options) => succeeded(await core.invoke(address, command, options)),
+      async (address, options) => succeeded(await core.invoke(address, command, options).catch(onFailure)),
       { timeoutMs: sendTimeoutMs },
     )
   } catch (error) {
+    if (attempts.wasResponseLost)
+      throw clientErrors.create(
+        'CLIENT_OUTCOME_UNKNOWN',
+        'a response was lost, so the message may or may not be recalled',
+        error,
+      )
     if (errorCode(error) === 'CLIENT_REJECTED') onResponse?.(messageId, false)
     throw error
   }

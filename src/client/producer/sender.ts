@@ -165,8 +165,8 @@ export class Sender {
     this.#detector.close()
     const waiting = [...this.#retries.take(matchAll), ...this.#backpressure.take(matchAll)]
     for (const send of [...waiting, ...this.#transport.takeAll()]) {
-      const reason = 'the producer was closed before the message was sent'
-      this.#end(send, clientErrors.create('CLIENT_CLOSED', reason), undefined)
+      const when = send.hadUnknownOutcome ? 'while the outcome of the send was unknown' : 'before the message was sent'
+      this.#end(send, clientErrors.create('CLIENT_CLOSED', `the producer was closed ${when}`), undefined)
     }
   }
 
@@ -248,7 +248,8 @@ export class Sender {
 
   #retryOrFail(send: Send, verdict: Verdict, error: Error | undefined, { nowMs, jitter } = this.#backOffStart()): void {
     if (send.done === undefined) return releaseId(send)
-    send.lastError = error
+    // The text of a later rejection would claim that the message was not stored.
+    if (!send.hadUnknownOutcome || verdict.outcome === 'unknown') send.lastError = error
     send.lastVerdict = verdict
     if (verdict.counts) send.counted += 1
     if (this.#core.closing.aborted) return this.#end(send, this.#closedError(send, verdict), undefined)
@@ -322,10 +323,12 @@ export class Sender {
       name === undefined || this.#core.routes.leader(name) !== undefined ? [] : [`${name} has no leader`]
     const reason = [...(send.lastError === undefined ? [] : [send.lastError.message]), ...leaderNote].join('; ')
     const attempts = send.attempts === 1 ? '1 attempt' : `${send.attempts} attempts`
+    const unknownNote =
+      code === 'CLIENT_OUTCOME_UNKNOWN' && !reason.includes('may or may not') ? '; it may or may not be stored' : ''
     const cause = send.lastError?.cause ?? send.lastError
     return clientErrors.create(
       code,
-      `send to ${target} ${send.attempts === 0 ? 'could not be attempted within' : `failed after ${attempts} in`} ${spentMs} ms: ${reason || 'no leader is available'}`,
+      `send to ${target} ${send.attempts === 0 ? 'could not be attempted within' : `failed after ${attempts} in`} ${spentMs} ms: ${reason || 'no leader is available'}${unknownNote}`,
       cause,
     )
   }

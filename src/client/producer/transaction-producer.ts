@@ -10,7 +10,7 @@ import { route, type Call, type Route } from '../../remoting/route.ts'
 import { succeeded } from '../core/broker-client.ts'
 import { signalOf, type SendOptions } from '../core/call-options.ts'
 import type { ClientCore } from '../core/client-core.ts'
-import { clientErrors } from '../core/errors.ts'
+import { clientErrors, unconfirmedError } from '../core/errors.ts'
 import { checkGroupName } from '../core/names.ts'
 import { Namespace } from '../core/namespace.ts'
 import { receivedMessages, type ReceivedMessage } from '../core/received-message.ts'
@@ -189,7 +189,9 @@ export class TransactionProducer {
     // discovering it triggers a heartbeat.
     await this.#producer.register(message.topic).catch(() => undefined)
     const stored = await this.#producer.send({ ...message, properties })
-    const state = await local(stored)
+    // As in RocketMQ, the local transaction does not run for a half message that can be lost with its master.
+    const unconfirmed = unconfirmedError(stored)
+    const state = unconfirmed === undefined ? await local(stored) : 'rollback'
     checkArgument('the result of the local transaction', stateSchema, state)
     const { offset } = decodeOffsetMessageId(stored.offsetMessageId)
     const half = {
@@ -203,6 +205,7 @@ export class TransactionProducer {
     }
     if (state !== 'unknown')
       await this.#end(half, state, false).catch((error: unknown) => this.#logUnresolved(half, error))
+    if (unconfirmed !== undefined) throw unconfirmed
     return { ...stored, state }
   }
 

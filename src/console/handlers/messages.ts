@@ -7,7 +7,7 @@ import { Messages } from '../../client/admin/messages.ts'
 import { pendingMessages } from '../../client/admin/pending-messages.ts'
 import { topicConsumers } from '../../client/admin/topic-consumers.ts'
 import { searchOffset, sendBack } from '../../client/core/broker-client.ts'
-import { clientErrors } from '../../client/core/errors.ts'
+import { clientErrors, confirmed } from '../../client/core/errors.ts'
 import { checkGroupName } from '../../client/core/names.ts'
 import { subscriptionOf } from '../../client/core/subscription.ts'
 import { leaderOf } from '../../client/core/topic-route.ts'
@@ -42,11 +42,12 @@ export const messageHandlers = {
       throw consoleError('CONSOLE_BAD_REQUEST', `${reserved} is a system property; choose another name`)
     if (message.keys?.some((key) => key.includes(KEY_SEPARATOR)) === true)
       throw consoleError('CONSOLE_BAD_REQUEST', 'a key must not contain a space, which separates keys')
-    const { messageId, status, queue, queueOffset } = await (await client.producer()).send({
+    const result = await (await client.producer()).send({
       ...message,
       body: Buffer.from(body, bodyEncoding),
       deliverAt: deliverAtMs === undefined ? undefined : new Date(deliverAtMs),
     })
+    const { messageId, status, queue, queueOffset } = confirmed(result)
     return { messageId, status, broker: queue.brokerName, queueId: queue.queueId, queueOffset }
   },
 

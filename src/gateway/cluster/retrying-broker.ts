@@ -45,6 +45,8 @@ export function isPoll<T>(request: T): request is T & { readonly waitMs: number 
 
 const isUnknown = (error: Error): boolean => errorCode(error) === 'BROKER_OUTCOME_UNKNOWN'
 
+const isNotStored = (error: Error): boolean => ['BROKER_BUSY', 'BROKER_DISK_FULL'].includes(errorCode(error) ?? '')
+
 export class RetryingBroker implements BrokerApi {
   readonly #deps: RetryingBrokerDeps
   readonly #sequence = new SendSequence(randomUUID())
@@ -94,7 +96,7 @@ export class RetryingBroker implements BrokerApi {
       // No later failure shows that the earlier attempt had no effect.
       if (!isUnknown(pending.failure) || isPoll(request)) pending.failure = error
       if (errorCode(error) === 'BROKER_NOT_LEADER' || (isRepeatable && isUnknown(error))) this.#hold(pending)
-      else done(isSend ? pending.failure : error)
+      else done(isSend || isNotStored(error) ? pending.failure : error)
     }
     const pending: PendingCall = {
       order: this.#nextOrder++,

@@ -38,12 +38,18 @@ export class BrokerLink {
   ): Promise<ResultOf<Name>> {
     const { broker, clock, patienceMs } = this.#deps
     const deadlineMs = clock.monotonicMs() + patienceMs
+    /** A later "not stored" does not show that the earlier attempt had no effect. */
+    let unknown: unknown
     for (;;) {
       if (this.#deps.context.session.closed) throw brokerError('BROKER_NOT_LEADER', 'this node is stopping')
       try {
         return await callAsync(broker(), operation, context, request)
       } catch (error) {
-        if (!RETRIABLE.has(errorCode(error)) || clock.monotonicMs() > deadlineMs) throw error
+        const code = errorCode(error)
+        if (code === 'BROKER_OUTCOME_UNKNOWN') unknown = error
+        if (code === 'BROKER_DISK_FULL') throw unknown ?? error
+        if (!RETRIABLE.has(code)) throw error
+        if (clock.monotonicMs() > deadlineMs) throw unknown ?? error
         await sleep(clock, RETRY_MS)
         if (isWanted?.() === false) throw error
       }

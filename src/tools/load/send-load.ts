@@ -1,7 +1,7 @@
 /** Sends through several producers, at a fixed or maximum rate, and measures throughput and latency. */
 import type { Clock } from '../../lib/clock.ts'
 import { errorCode } from '../../lib/errors.ts'
-import { mayBeStored } from '../../client/core/errors.ts'
+import { mayBeStored, unconfirmedError } from '../../client/core/errors.ts'
 import type { OutgoingMessage } from '../../client/producer/outgoing-message.ts'
 import type { Producer } from '../../client/producer/producer.ts'
 import type { SendResult } from '../../client/producer/send-request.ts'
@@ -98,14 +98,15 @@ export class SendLoad {
 
   #send(producer: Sender, n: number, sequence: number, dueMs: number, done: () => void): void {
     const { clock } = this.#deps
-    producer.sendCallback(this.#deps.message(n, sequence), (error, result) => {
+    producer.sendCallback(this.#deps.message(n, sequence), (failure, result) => {
+      const error = result === undefined ? failure : unconfirmedError(result)
       if (error === undefined) {
         const nowMs = clock.monotonicMs()
         this.#acknowledged += 1
         this.#latency.record(nowMs - dueMs)
         this.#gap.mark(nowMs)
       } else this.#countError(error)
-      this.#deps.onOutcome?.(n, sequence, error, result)
+      this.#deps.onOutcome?.(n, sequence, failure, result)
       // Overload is reported synchronously. Without a pause the loop would spin and starve response handling.
       if (errorCode(error) === 'CLIENT_OVERLOADED') clock.after(OVERLOAD_BACKOFF_MS, done)
       else done()

@@ -70,6 +70,14 @@ test.each([
   expect(state.attempts).toBeGreaterThan(10)
 })
 
+test('a recall that reached a leader has an unknown outcome when no other leader is found', async () => {
+  const recall = { topic: 'T', recallHandle: '' }
+  const lost = follower((attempt) => peerError(attempt === 1 ? 'PEER_TIMEOUT' : 'PEER_UNREACHABLE'))
+  await expect(lost.call('recall', recall)).rejects.toMatchObject({ code: 'BROKER_OUTCOME_UNKNOWN' })
+  const unsent = follower(() => peerError('PEER_UNREACHABLE'))
+  await expect(unsent.call('recall', recall)).rejects.toMatchObject({ code: 'BROKER_NOT_LEADER' })
+})
+
 test('the session of a forwarded request closes with the connection from the forwarding node', () => {
   const link = { isClosed: false }
   const session = new ForwardedSession('10.0.0.1', 1, link)

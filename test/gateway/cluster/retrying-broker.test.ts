@@ -57,6 +57,15 @@ test('repeats sends in their original order, with their original ids, before new
   expect(new Set(ids).size).toBe(3)
 })
 
+test('keeps the unknown outcome of a recall when the retry meets a full disk', () => {
+  const { broker, attempts, outcomes, call } = fixture()
+  call('recall', { topic: 'T', recallHandle: '' })
+  attempts[0]?.end('BROKER_OUTCOME_UNKNOWN')
+  broker.retry()
+  attempts[1]?.end('BROKER_DISK_FULL')
+  expect(outcomes).toEqual(['recall: BROKER_OUTCOME_UNKNOWN'])
+})
+
 test('gives up a send that a later one has overtaken', () => {
   const { broker, attempts, outcomes, send } = fixture()
   send('a')

@@ -86,7 +86,10 @@ function responseWithoutLeader({
 describe('a request without a leader', () => {
   test('is rejected as not stored after the timeout', () => {
     const reply = responseWithoutLeader()
-    expect(reply).toMatchObject({ code: 14, remark: 'service not available now, not stored: no leader is known' })
+    expect(reply).toMatchObject({
+      code: 14,
+      remark: 'service not available now, this attempt was not stored: no leader is known',
+    })
   })
 
   test('reports a full disk', () => {

@@ -1,7 +1,7 @@
 /**
  * Maps broker errors to RocketMQ response codes and remarks. Clients use the code to decide whether to retry elsewhere,
  * so each code is a guarantee: SYSTEM_BUSY and SERVICE_NOT_AVAILABLE mean "not stored", and SYSTEM_ERROR with an
- * `UNKNOWN` remark means "possibly stored".
+ * `UNKNOWN` remark means "possibly stored". A remark speaks only of its attempt, because stock clients report the last one.
  */
 import type { BrokerErrorCode } from '../../../broker/common/errors.ts'
 import { errorCode, errorMessage } from '../../../lib/errors.ts'
@@ -11,13 +11,17 @@ import type { ErrorReplies, ErrorReply, Reply } from '../../../remoting/route.ts
 const brokerReplies: Readonly<Record<BrokerErrorCode, ErrorReply>> = {
   BROKER_NOT_LEADER: {
     code: ResponseCode.SERVICE_NOT_AVAILABLE,
-    remark: (message) => `service not available now, not stored: ${message}`,
+    remark: (message) => `service not available now, this attempt was not stored: ${message}`,
   },
   BROKER_BUSY: {
     code: ResponseCode.SYSTEM_BUSY,
-    remark: (message) => `[PC_SYNCHRONIZED]broker busy, start flow control for a while, not stored: ${message}`,
+    remark: (message) =>
+      `[PC_SYNCHRONIZED]broker busy, start flow control for a while, this attempt was not stored: ${message}`,
   },
-  BROKER_DISK_FULL: { code: ResponseCode.SYSTEM_BUSY, remark: (message) => `disk full, not stored: ${message}` },
+  BROKER_DISK_FULL: {
+    code: ResponseCode.SYSTEM_BUSY,
+    remark: (message) => `disk full, this attempt was not stored: ${message}`,
+  },
   BROKER_OUTCOME_UNKNOWN: {
     code: ResponseCode.SYSTEM_ERROR,
     remark: (message) => `UNKNOWN, may or may not be stored: ${message}`,

@@ -216,6 +216,40 @@ describe('a send', () => {
     if (code === 1) expect(reply.remark?.startsWith('UNKNOWN')).toBe(true)
   })
 
+  test('is not reported as not stored when an earlier attempt of the message had an unknown outcome', async () => {
+    const harness = withTopic()
+    const attempt = (id: string) =>
+      harness.sendRequest(10, { ...sendHeader('T'), properties: `UNIQ_KEY\u0001${id}` }, 'x')
+    harness.log.failure = brokerError('BROKER_OUTCOME_UNKNOWN', 'disk full')
+    await attempt('A')
+    harness.log.full = brokerError('BROKER_DISK_FULL', 'read-only')
+    const retry = await attempt('A')
+    expect(retry).toMatchObject({ code: 1, remark: expect.stringMatching(/^UNKNOWN.*read-only/) })
+    expect(retry.remark).not.toContain('not stored')
+    expect((await attempt('B')).code).toBe(2)
+    harness.clock.advance(60_000)
+    expect((await attempt('A')).code).toBe(2)
+  })
+
+  test('applies the rules of a single message to each message of a batch', async () => {
+    const harness = withTopic()
+    const send = async (text: string) => {
+      const members = ['KEYS=DELAY;', text].map((properties) => ({
+        flag: 0,
+        body: Buffer.from('x'),
+        properties: properties.replaceAll('=', '\u0001').replaceAll(';', '\u0002'),
+      }))
+      const header = { a: 'PG', b: 'T', c: 'TBW102', d: 4, e: 0, f: 0, g: 5, h: 0, m: true }
+      return (await harness.sendRequest(320, header, encodeBatch(members))).code
+    }
+    for (const text of ['DELAY=3', 'TAGS=t;TIMER_DELAY_MS=9000;', 'TRAN_MSG=true;', 'INNER_NUM=2;'])
+      expect([text, await send(text)]).toEqual([text, 13])
+    expect(harness.log.messages('T', 0)).toEqual([])
+    for (const text of ['POP_CK=forged;TAGS=t;', 'DELAY=0;', 'TRAN_MSG=true;__transactionId__=ended;'])
+      expect([text, await send(text)]).toEqual([text, 0])
+    expect(harness.log.messages('T', 0)[1]?.properties.toString()).toBe('TAGS\u0001t\u0002')
+  })
+
   test('is rejected before parsing while the log is full', async () => {
     const harness = withTopic()
     harness.log.full = brokerError('BROKER_BUSY', 'full')
@@ -239,10 +273,13 @@ describe('a send', () => {
     await fail('BROKER_BUSY', 'the log is still behind')
     await fail('BROKER_NOT_LEADER', 'leadership moved')
     await fail('BROKER_OUTCOME_UNKNOWN', 'no quorum')
-    expect(log.warnings.map(({ fields }) => fields)).toMatchObject([{ reason: 'the log is behind' }, { reason: 'no quorum' }])
+    expect(log.warnings.map(({ fields }) => fields)).toMatchObject([
+      { reason: 'the log is behind' },
+      { reason: 'no quorum' },
+    ])
     harness.clock.advance(60_000)
     await fail('BROKER_BUSY', 'the disk is full')
-    expect(log.warnings.at(-1)?.fields).toEqual({ reason: 'the disk is full' })
+    expect(log.warnings.at(-1)?.fields).toEqual({ reason: 'the disk is full', client: '10.0.0.7' })
   })
 
   test('over the admission limit returns SYSTEM_BUSY, and completed sends free their slots', async () => {
