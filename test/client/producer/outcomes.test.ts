@@ -23,10 +23,10 @@ async function withoutSlave() {
 test('an unconfirmed dead letter does not count as resent', async () => {
   const fake = await withoutSlave()
   fake.createTopic('%DLQ%G', 1)
-  fake.put('%DLQ%G', 0, 'x', 'RETRY_TOPIC\u0001T')
+  fake.put('%DLQ%G', 0, 'x', 'UNIQ_KEY\u0001A\u0002RETRY_TOPIC\u0001T')
   const producer = await producerOf(fake)
   const letters = new DeadLetters(opened(new AdminConnection({ namesrv: fake.namesrv })), 'G')
-  const resend = () => letters.resend((message) => producer.send(message), { toTopic: true })
+  const resend = () => letters.resend((message) => producer.send(message), { ids: ['A'], toTopic: true })
   await expect(resend()).rejects.toMatchObject(NOT_CONFIRMED)
   fake.fault = undefined
   expect(await resend()).toBe(1)

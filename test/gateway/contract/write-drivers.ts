@@ -76,7 +76,8 @@ export const writeDrivers = {
     const request = { topic: TOPIC, bornMs: Date.now(), isBatch: false, ...memberOf(body, key) }
     const part = { queue: { queueId: 0 }, request }
     const parts = encodeSendParts([part], sendPartLength(part))
-    const response = await sendRaw(remoting, RaftmqCode.SEND_TO_MANY_QUEUES, {}, parts)
+    const fields = { producerGroup: 'P', defaultTopic: 'TBW102', defaultTopicQueueNums: '1' }
+    const response = await sendRaw(remoting, RaftmqCode.SEND_TO_MANY_QUEUES, fields, parts)
     return response.code === 0 && decodePartResults(response.body, 1)[0]?.code === 0
   }),
   gRPC: driver(async ({ grpc }, body, key) => {

@@ -26,7 +26,8 @@ import { until } from '../../support/until.ts'
 import { apiDriver, BROKER_NAME } from './drivers.ts'
 import { type Endpoints, mqttClient, TOPIC, writeDrivers } from './write-drivers.ts'
 
-const MAX_MESSAGE_BYTES = 4_096
+/** Below the size at which clients compress. */
+const MAX_MESSAGE_BYTES = 2_048
 const nodes: RunningBroker[] = []
 let directory: string
 let port: number
