@@ -14,13 +14,16 @@ LABEL org.opencontainers.image.title="RaftMQ" org.opencontainers.image.licenses=
 COPY --from=build /opt/raftmq/package.json /opt/raftmq/LICENSE /opt/raftmq/
 COPY --from=build /opt/raftmq/node_modules /opt/raftmq/node_modules
 COPY --from=build /opt/raftmq/dist /opt/raftmq/dist
+COPY --from=build /opt/raftmq/bin /opt/raftmq/bin
+COPY --from=build /opt/raftmq/conf /opt/raftmq/conf
+RUN ln -s /opt/raftmq/bin/mq* /usr/local/bin/
 RUN ln -s /opt/raftmq/dist/cli/main.js /usr/local/bin/raftmq && install -d -o 1000 -g 1000 -m 700 /var/lib/raftmq
 # Brokers and name servers keep their data under $HOME. Mount a volume there.
 ENV HOME=/var/lib/raftmq NODE_ENV=production
 WORKDIR /var/lib/raftmq
 # Numeric, so that Kubernetes can verify runAsNonRoot.
 USER 1000:1000
-# Name server, broker, peers, gRPC, proxy remoting, console and metrics.
-EXPOSE 9876 10911 40911 8081 8080 8090 5557
+# Name server, broker, its VIP channel, peers, gRPC, proxy remoting, console and metrics.
+EXPOSE 9876 10911 10909 40911 8081 8080 8090 5557
 ENTRYPOINT ["raftmq"]
 CMD ["--help"]

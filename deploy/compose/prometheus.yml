@@ -7,4 +7,4 @@ scrape_configs:
     static_configs:
       - targets: ["127.0.0.1:5560", "127.0.0.1:5561", "127.0.0.1:5562"] # broker nodes
       - targets: ["127.0.0.1:5570", "127.0.0.1:5571", "127.0.0.1:5572"] # name servers
-      - targets: ["127.0.0.1:5559"] # proxy
+      - targets: ["127.0.0.1:5557"] # proxy

@@ -33,6 +33,7 @@ const guides = [
     Sizing: '/docs/operations/sizing',
     'Failover for stock clients': '/docs/operations/failover',
     Proxy: '/docs/operations/proxy',
+    'RocketMQ scripts': '/docs/operations/rocketmq-scripts',
     'Containers and Kubernetes': '/docs/operations/containers',
     'Web console': '/docs/operations/console',
     'HTTP API': '/docs/operations/http-api',

@@ -156,14 +156,35 @@ export function verboseFirst(argv: readonly string[]): readonly string[] {
   return others.length === argv.length ? argv : ['--verbose', ...others]
 }
 
-const MQPROXY_FLAGS: ReadonlyMap<string, string> = new Map([
-  ['-pc', '--proxyConfigPath'],
-  ['-pm', '--proxyMode'],
-])
+const PROXY_FLAGS = { pc: 'proxyConfigPath', pm: 'proxyMode', bc: 'brokerConfigPath' }
+const COMMON_FLAGS = { h: 'help', n: 'namesrvAddr' }
+/** The short and long flags of RocketMQ's mqnamesrv, mqbroker and mqproxy. */
+const STOCK_FLAGS: ReadonlyMap<string, Readonly<Record<string, string>>> = new Map(
+  Object.entries({
+    namesrv: { ...COMMON_FLAGS, c: 'configFile', p: 'printConfigItem' },
+    broker: { ...COMMON_FLAGS, ...PROXY_FLAGS, c: 'configFile', p: 'printConfigItem', m: 'printImportantConfig' },
+    proxy: { ...COMMON_FLAGS, ...PROXY_FLAGS, c: 'proxyConfigPath' },
+  }),
+)
 
-/** Replaces the two-letter flags of RocketMQ's mqproxy, which commander cannot declare. */
+/**
+ * Rewrites the forms that RocketMQ's parser (Commons CLI) accepts and commander would misread: `-pc`, `-n=value`,
+ * `-namesrvAddr` and abbreviations such as `--namesrv`.
+ */
 export function withLongFlags(argv: readonly string[]): readonly string[] {
-  return requestedCommand(argv) === 'proxy' ? argv.map((arg) => MQPROXY_FLAGS.get(arg) ?? arg) : argv
+  const flags = STOCK_FLAGS.get(requestedCommand(argv) ?? '')
+  if (flags === undefined) return argv
+  return argv.map((arg) => {
+    const [, name, value = ''] = /^--?([a-z]+)(=.*)?$/is.exec(arg) ?? []
+    if (name !== undefined && (name.length > 1 || value !== '')) {
+      const matches = Object.hasOwn(flags, name)
+        ? [flags[name]]
+        : [...new Set(Object.values(flags))].filter((long) => long.startsWith(name))
+      if (matches.length === 1) return `--${matches[0]}${value}`
+    }
+    // Read as combined flags, `-pcfile` would print the configuration and exit successfully. This makes it an error.
+    return /^-[pmh]./.test(arg) ? `-${arg}` : arg
+  })
 }
 
 /** Makes usage errors point to the help of the subcommand that failed. */

@@ -2,8 +2,9 @@
 import { storedGroup } from '../server/stored-group.ts'
 import { type BrokerConfiguration, brokerKeys, readBrokerOptions } from '../broker/config/options.ts'
 import { brokerOptionTable } from '../broker/config/options-table.ts'
-import { override, type Properties } from '../lib/properties.ts'
+import { override, type Properties, type PropertyEntry } from '../lib/properties.ts'
 import { withEnvironment } from './environment-settings.ts'
+import { withAddressServer } from './java-properties.ts'
 import { thisMachine } from './machine.ts'
 import { readPropertiesFile } from './properties-file.ts'
 import { findSelfId } from './self-id.ts'
@@ -11,14 +12,17 @@ import { findSelfId } from './self-id.ts'
 export interface BrokerSources {
   /** If undefined, all defaults apply. */
   readonly configFile?: string | undefined
+  /** Nobody chose `configFile`, so its brokerName yields to the one that the data directory was created with. */
+  readonly isDefaultFile?: boolean
   /** Overrides the configuration file. */
   readonly namesrvAddr?: string | undefined
-  readonly enableProxy?: boolean | undefined
+  /** Changes the settings from the file and the environment. */
+  readonly amend?: (properties: Properties) => Promise<Properties>
 }
 
 /** @throws `OPTIONS_INVALID`, or the file system error if the file cannot be read. */
 export async function loadBrokerConfiguration(
-  { configFile, namesrvAddr, enableProxy = false }: BrokerSources,
+  { configFile, isDefaultFile = false, namesrvAddr, amend }: BrokerSources,
   machine = thisMachine(),
 ): Promise<BrokerConfiguration & { readonly properties: Properties }> {
   const file =
@@ -26,20 +30,25 @@ export async function loadBrokerConfiguration(
       ? { source: 'defaults', entries: [] }
       : readPropertiesFile(configFile, (key) => brokerKeys.of(key).class !== 'unknown')
   const configured = await withSelfId(withEnvironment(file, 'BROKER', brokerKeys.names), machine.hostName)
-  const located = namesrvAddr === undefined ? configured : override(configured, 'namesrvAddr', namesrvAddr)
-  const properties = enableProxy ? override(located, 'enableProxy', 'true') : located
+  const amended = withAddressServer((await amend?.(configured)) ?? configured)
+  const properties = namesrvAddr === undefined ? amended : override(amended, 'namesrvAddr', namesrvAddr)
   const configuration = readBrokerOptions(properties, machine)
   const { options, explicit: explicitKeys } = configuration
-  if (explicitKeys.has('brokerName') || explicitKeys.has('dLegerGroup')) return { ...configuration, properties }
+  const isFromDefaultFile = ({ key, source }: PropertyEntry): boolean =>
+    isDefaultFile && key === 'brokerName' && source === configFile
+  const isNamed = explicitKeys.has('brokerName') && !properties.entries.some(isFromDefaultFile)
+  if (isNamed || explicitKeys.has('dLegerGroup')) return { ...configuration, properties }
 
   // brokerName defaults to the host name, which changes whenever a container is recreated. An unreadable directory is
   // reported when the node opens it.
   const stored = await storedGroup(options.storePathRootDir).catch(() => undefined)
   if (stored === undefined || stored === options.brokerName) return { ...configuration, properties }
-  const warning =
-    `brokerName is not set and the host is named ${machine.hostName}; using ${stored}, ` +
-    `the name that ${options.storePathRootDir} was created with`
-  const renamed = readBrokerOptions(properties, { ...machine, hostName: stored })
+  const reason = explicitKeys.has('brokerName')
+    ? `brokerName is ${options.brokerName} in the default file ${configFile}`
+    : `brokerName is not set and the host is named ${machine.hostName}`
+  const warning = `${reason}; using ${stored}, the name that ${options.storePathRootDir} was created with`
+  const entries = properties.entries.filter((entry) => !isFromDefaultFile(entry))
+  const renamed = readBrokerOptions({ ...properties, entries }, { ...machine, hostName: stored })
   return { ...renamed, warnings: [...renamed.warnings, warning], properties }
 }
 

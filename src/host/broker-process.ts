@@ -7,11 +7,13 @@ import { systemClock } from '../lib/clock.ts'
 import { errorCode } from '../lib/errors.ts'
 import { childLog, type Log } from '../lib/log.ts'
 import { systemRandom } from '../lib/prng.ts'
-import { checkAddresses } from './broker-addresses.ts'
+import { announce, brokerBootLine, proxyBootLine, whenBooted } from './boot-lines.ts'
+import { checkAddresses, systemAddresses } from './broker-addresses.ts'
 import { supervisorChannel, type SupervisorChannel } from './child-channel.ts'
 import { loadClusterSecret } from './cluster-secret-file.ts'
 import { tuneGarbageCollector } from './garbage-collection.ts'
 import { machineOverrides } from './machine-overrides.ts'
+import { discoverNamesrvs } from './namesrv-discovery.ts'
 import { openFilesMax } from './open-files.ts'
 import { pinoLog } from './pino-log.ts'
 import { changePropertiesFile } from './properties-file.ts'
@@ -24,6 +26,8 @@ const SHUTDOWN_TIMEOUT_MS = 15_000
 
 /** The maximum delay that Node.js timers support. */
 const MAX_TIMER_MS = 2 ** 31 - 1
+
+const resolveHost = (name: string): Promise<readonly string[]> => systemAddresses.resolve(name)
 
 export interface BrokerProcessOptions {
   readonly verbose: boolean
@@ -55,7 +59,8 @@ async function run(
 ): Promise<void> {
   const { options, warnings } = configuration
   const node = options.nodeId === '' ? `slave ${options.brokerId}` : options.nodeId
-  const rootLog = await pinoLog({ verbose, isTerminal: process.stderr.isTTY })
+  const files = options.enableProxy ? (['broker', 'proxy'] as const) : (['broker'] as const)
+  const rootLog = await pinoLog({ verbose, isTerminal: process.stderr.isTTY, files })
   const log = childLog({ broker: options.brokerName, node }, rootLog)
   const signal = stopSignal({ ignoreInterrupt: process.send !== undefined })
   let broker: RunningBroker | undefined
@@ -64,7 +69,9 @@ async function run(
     () => broker?.isHealthy === true,
   )
   for (const warning of warnings) log.warn({}, warning)
-  if (options.namesrvAddr.length === 0) log.warn({}, 'namesrvAddr is not set, so clients cannot discover this broker')
+  const namesrvs = await discoverNamesrvs(options, { resolve: resolveHost, clock: systemClock, log })
+  if (namesrvs === undefined && options.namesrvAddr.length === 0)
+    log.warn({}, 'namesrvAddr is not set, so clients cannot discover this broker')
   try {
     const clusterSecret = loadClusterSecret(options)
     for (const warning of brokerSecurityWarnings(options, clusterSecret !== undefined)) log.warn({}, warning)
@@ -73,6 +80,8 @@ async function run(
       clock: systemClock,
       random: systemRandom,
       clusterSecret,
+      namesrvs,
+      resolveHost,
       pid: process.pid,
       version,
       openFilesMax: openFilesMax(),
@@ -90,7 +99,14 @@ async function run(
   }
   supervisor?.send({ type: 'status', status: broker.status })
   log.info({ version, address: formatAddress(options.advertised), dir: options.storePathRootDir }, 'started')
+  const lines = (): string[] => [brokerBootLine(options), ...(options.enableProxy ? [proxyBootLine()] : [])]
+  const booting = whenBooted(
+    () => broker.status.isReady,
+    // A supervisor collects both output streams in one file of JSON lines.
+    () => lines().forEach((line) => (supervisor === undefined ? announce(line, log) : log.info({}, line))),
+  )
   const end = await Promise.race([signal.requested, broker.ended])
+  booting.cancel()
   if (errorCode(end) === 'BROKER_REMOVED') return exitAfterRemoval(supervisor)
   if (end instanceof Error) return fail(end, log, supervisor)
   // Bound the shutdown, because the supervisor may no longer be there to kill a hung node.

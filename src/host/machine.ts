@@ -1,14 +1,16 @@
 /** Host information from which default option values are derived. */
 import { homedir, hostname, networkInterfaces, totalmem } from 'node:os'
 import type { Machine } from '../broker/config/options.ts'
+import { javaProperties } from './java-properties.ts'
 
 export function thisMachine(): Machine {
+  const java = javaProperties()
   return {
     hostName: hostname(),
-    homeDirectory: homeDirectory(),
+    homeDirectory: java.get('user.home') ?? homeDirectory(),
     localAddress: firstAddress(),
-    namesrvAddr: process.env['NAMESRV_ADDR'],
-    rocketmqHome: process.env['ROCKETMQ_HOME'],
+    namesrvAddr: java.get('rocketmq.namesrv.addr') ?? process.env['NAMESRV_ADDR'],
+    rocketmqHome: java.get('rocketmq.home.dir') ?? process.env['ROCKETMQ_HOME'],
     memoryBytes: totalmem(),
   }
 }

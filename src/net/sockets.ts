@@ -36,6 +36,8 @@ export interface ListenDeps extends HostPort {
   readonly admits?: (socket: StreamSocket, pending: ConnectionLimiter<StreamSocket>) => boolean
   /** The protocols to offer in a TLS handshake, such as `h2` for gRPC. */
   readonly alpnProtocols?: string[]
+  /** Receives the connections that speak HTTP/2, in place of `accept`. Supported by the sockets of `serverSockets`. */
+  readonly acceptHttp2?: (socket: StreamSocket) => void
   /** The listener failed after it was opened. */
   readonly failed: (error: Error) => void
 }
@@ -73,21 +75,29 @@ export const nodeSockets: Sockets = {
     })
     return socket.once('connect', connected)
   },
-  listen({ host, port, accept, failed }) {
-    const server = createServer({ noDelay: true, keepAlive: true }, accept)
-    return new Promise((resolve, reject) => {
-      server.once('error', reject)
-      server.listen({ host, port }, () => {
-        server.off('error', reject)
-        server.on('error', failed)
-        const address = server.address()
-        resolve({
-          port: typeof address === 'object' && address !== null ? address.port : 0,
-          close: () => new Promise((closed) => server.close(() => closed())),
-        })
+  async listen(deps) {
+    const listener = await listenOn(deps, false)
+    if (deps.host !== '0.0.0.0') return listener
+    // As in Java, the wildcard includes IPv6 if the host has it: clients often resolve `localhost` to ::1.
+    const ipv6 = await listenOn({ ...deps, host: '::', port: listener.port }, true).catch(() => undefined)
+    return { port: listener.port, close: async () => void (await Promise.all([listener.close(), ipv6?.close()])) }
+  },
+}
+
+function listenOn({ host, port, accept, failed }: ListenDeps, ipv6Only: boolean): Promise<Listener> {
+  const server = createServer({ noDelay: true, keepAlive: true }, accept)
+  return new Promise((resolve, reject) => {
+    server.once('error', reject)
+    server.listen({ host, port, ipv6Only }, () => {
+      server.off('error', reject)
+      server.on('error', failed)
+      const address = server.address()
+      resolve({
+        port: typeof address === 'object' && address !== null ? address.port : 0,
+        close: () => new Promise((closed) => server.close(() => closed())),
       })
     })
-  },
+  })
 }
 
 /** Writes `pieces` with one system call, and ends their leases once the write has completed. */

@@ -26,9 +26,9 @@ import { selfOf } from './register-request.ts'
 import type { LiveConfiguration } from '../broker/config/live-configuration.ts'
 import { MASTER_NODE_ID, type BrokerOptions } from '../broker/config/options.ts'
 import { controlsAccess } from '../broker/config/options-access.ts'
-import { formatAddress, type Address } from '../broker/config/options-values.ts'
+import { type Address } from '../broker/config/options-values.ts'
 import { QueueLocks } from '../broker/metadata/queue-locks.ts'
-import type { BrokerParts, BrokerStatus, RunningBroker } from './running-broker.ts'
+import { type BrokerParts, type BrokerStatus, type RunningBroker, namesrvsOf } from './running-broker.ts'
 import { TimerRemovals } from '../broker/schedule/timer-removals.ts'
 import type { AppliedEntry } from '../broker/replication/state-machine.ts'
 import type { DataDirectory } from '../store/index.ts'
@@ -294,7 +294,7 @@ export class BrokerNode implements RunningBroker {
       log,
       self: selfOf(options),
       controlsAccess: this.#accessCheck !== undefined,
-      namesrvs: () => options.namesrvAddr.map(formatAddress),
+      namesrvs: namesrvsOf(options, this.#parts),
       leadership: advertisedRole(leadership, {
         isInitialized: () => metadataInit.isDone,
         isSlave: options.role === 'slave',

@@ -2,7 +2,6 @@
 import type { BrokerApi } from '../broker/api/broker-api.ts'
 import { brokerError } from '../broker/common/errors.ts'
 import { controlsAccess } from '../broker/config/options-access.ts'
-import { formatAddress } from '../broker/config/options-values.ts'
 import type { BrokerOptions } from '../broker/config/options.ts'
 import type { Leadership } from '../broker/replication/leadership.ts'
 import type { ClusterApi } from '../gateway/cluster/cluster-api.ts'
@@ -13,7 +12,7 @@ import type { AccessCheck } from '../gateway/remoting/access-check.ts'
 import type { AuthThrottle } from '../net/auth-throttle.ts'
 import { nodeSockets } from '../net/sockets.ts'
 import type { Route } from '../remoting/route.ts'
-import type { BrokerParts } from './running-broker.ts'
+import { type BrokerParts, namesrvsOf } from './running-broker.ts'
 
 export interface ClusterAccessDeps {
   readonly options: BrokerOptions
@@ -48,7 +47,7 @@ export class ClusterAccess {
     const { clock, log, clusterSecret, sockets = nodeSockets } = parts
     return (this.#cluster ??= new ClusterClient({
       own: { brokerName: options.brokerName, broker: this.#verifying(api) },
-      namesrvs: () => options.namesrvAddr.map(formatAddress),
+      namesrvs: namesrvsOf(options, parts),
       clusterSecret,
       sockets,
       clock,

@@ -7,7 +7,7 @@ import type { NodeNetwork } from './node-network.ts'
 import type { NodeState } from './node-state.ts'
 import type { LiveConfiguration } from '../broker/config/live-configuration.ts'
 import type { BrokerOptions } from '../broker/config/options.ts'
-import type { BrokerParts } from './running-broker.ts'
+import { type BrokerParts, namesrvsOf } from './running-broker.ts'
 import { changesFlush } from '../broker/replication/flush-changes.ts'
 import {
   transferWithRetry,
@@ -22,7 +22,6 @@ import { exposureOf, LossReport } from '../broker/cluster/loss-report.ts'
 import { ModeSwitch } from '../broker/cluster/mode-switch.ts'
 import { PreferredLeader } from '../broker/cluster/preferred-leader.ts'
 import { LeaderBalancer } from '../broker/cluster/leader-balancer.ts'
-import { formatAddress } from '../broker/config/options-values.ts'
 import { groupHostsLookup } from '../gateway/remoting/route-lookup.ts'
 import { Readiness } from '../broker/cluster/readiness.ts'
 import { ConfigDrift } from '../broker/cluster/config-drift.ts'
@@ -33,7 +32,7 @@ import { flushDiskTypeOf, type Mode, modeOf } from '../broker/config/mode.ts'
 
 export interface GroupServicesDeps {
   readonly options: BrokerOptions
-  readonly parts: Pick<BrokerParts, 'clock' | 'log'>
+  readonly parts: Pick<BrokerParts, 'clock' | 'log' | 'namesrvs'>
   readonly state: Pick<NodeState, 'log' | 'slowDisk' | 'reserve' | 'early' | 'lost' | 'stableStore'>
   readonly tables: Pick<NodeTables, 'mode' | 'losses'>
   readonly core: NodeCore
@@ -70,7 +69,7 @@ export class GroupServices {
     const preferredLeader = new PreferredLeader({ ...common, preferred, replica: this.#replica })
     const groupHosts = groupHostsLookup({
       client: network.client,
-      namesrvs: () => options.namesrvAddr.map(formatAddress),
+      namesrvs: namesrvsOf(options, deps.parts),
     })
     this.#monitors = [
       preferredLeader,

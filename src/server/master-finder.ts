@@ -17,7 +17,7 @@ export interface MasterFinderDeps {
   /** Authenticates to name servers as a node, whereas `client` signs as a user. */
   readonly namesrvClient: MasterFinderDeps['client']
   readonly self: RegisteredSelf
-  readonly namesrvs: readonly string[]
+  readonly namesrvs: () => readonly string[]
   /** Timeout per request. */
   readonly timeoutMs: number
 }
@@ -56,7 +56,7 @@ export class MasterFinder {
     const { namesrvClient, self, namesrvs, timeoutMs } = this.#deps
     const request = registerRequest(self, { brokerId: self.followerId, ...emptyRegistration })
     const responses = await Promise.allSettled(
-      namesrvs.map((namesrv) => namesrvClient.invoke(namesrv, request, timeoutMs)),
+      namesrvs().map((namesrv) => namesrvClient.invoke(namesrv, request, timeoutMs)),
     )
     for (const response of responses) {
       const master = response.status === 'fulfilled' ? masterOf(response.value) : undefined

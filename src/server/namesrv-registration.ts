@@ -175,7 +175,9 @@ export class NamesrvRegistration {
   #run(): void {
     if (this.#closed || !this.#deps.isComplete()) return
     const nowMs = this.#deps.clock.monotonicMs()
-    for (const address of this.#deps.namesrvs()) {
+    const namesrvs = this.#deps.namesrvs()
+    for (const address of this.#targets.keys()) if (!namesrvs.includes(address)) this.#targets.delete(address)
+    for (const address of namesrvs) {
       let target = this.#targets.get(address)
       if (target === undefined) {
         target = {

@@ -6,7 +6,7 @@ import { ClientServices } from '../broker/consume/client-services.ts'
 import { FollowerResets } from '../broker/consume/follower-resets.ts'
 import { GroupReader } from '../broker/consume/group-reader.ts'
 import { ThreadSandbox } from '../filter/script/thread-sandbox.ts'
-import { identityOf } from './node-identity.ts'
+import { identityOf, masterHostLookup } from './node-identity.ts'
 import type { Leadership } from '../broker/replication/leadership.ts'
 import type { Command } from '../broker/common/ports.ts'
 import type { NodeCore } from './node-core.ts'
@@ -19,7 +19,6 @@ import { MQTT_TOPIC } from '../message/topic-name.ts'
 import { WritePath } from '../broker/produce/write-path.ts'
 import { PopServices } from '../broker/pop/pop-services.ts'
 import { TopicQueues } from '../broker/consume/topic-queues.ts'
-import { formatAddress } from '../broker/config/options-values.ts'
 import { metricsText } from '../broker/metrics/broker-metrics.ts'
 import { deletedTopic } from '../broker/replication/deleted-topic.ts'
 import { isOnlyCopy } from '../broker/maintenance/sole-replica.ts'
@@ -28,7 +27,7 @@ import { RetentionService } from '../broker/maintenance/retention-service.ts'
 import { CorruptionRepair } from '../broker/maintenance/corruption-repair.ts'
 import { CorruptMessages } from '../broker/maintenance/corrupt-messages.ts'
 import { ScheduleServices } from '../broker/schedule/schedule-services.ts'
-import type { BrokerParts } from './running-broker.ts'
+import { type BrokerParts, namesrvsOf } from './running-broker.ts'
 import { RateLimitedLogger } from '../lib/rate-limited-logger.ts'
 import { uniqueIdGenerator } from '../message/message-id.ts'
 import type { AuthThrottle } from '../net/auth-throttle.ts'
@@ -43,7 +42,7 @@ import { nodeRuntime } from './node-runtime.ts'
 import type { Authorizer } from '../broker/auth/authorizer.ts'
 import { LocalBroker, type LocalBrokerDeps } from '../broker/local-broker.ts'
 import { handlerDeps } from './handler-deps.ts'
-import { routeLookup } from '../gateway/remoting/route-lookup.ts'
+import { listedMaster, routeLookup } from '../gateway/remoting/route-lookup.ts'
 
 export interface NodeServicesDeps {
   readonly options: BrokerOptions
@@ -206,6 +205,7 @@ export class NodeServices {
     const { clock, random } = parts
     const identity = identityOf(options)
     this.#uniqueId = uniqueIdGenerator({ clock, random, ip: identity.storeHost.ip, pid: parts.pid })
+    const namesrvLookup = { client: network.client, namesrvs: namesrvsOf(options, parts) }
     const deps: LocalBrokerDeps = {
       ...handlerDeps({ tables, clients: this.#clients, schedule: this.#schedule, pop: this.#pop }),
       followerResets: this.#followerResets,
@@ -220,6 +220,12 @@ export class NodeServices {
       stats: this.#stats,
       reader: this.#reader,
       identity,
+      masterHost: masterHostLookup({
+        ...parts,
+        options,
+        leadership,
+        listedMaster: () => listedMaster(namesrvLookup, options.brokerName),
+      }),
       random,
       clients: network.clients,
       relay: network.relay,
@@ -228,7 +234,7 @@ export class NodeServices {
       store: state.store,
       timerIndex: state.timers,
       topicQueues: new TopicQueues({
-        lookUpRoute: routeLookup({ client: network.client, namesrvs: () => options.namesrvAddr.map(formatAddress) }),
+        lookUpRoute: routeLookup(namesrvLookup),
         topics: tables.topics,
         brokerName: options.brokerName,
         clock,

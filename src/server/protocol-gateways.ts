@@ -26,13 +26,14 @@ const protocols: readonly Protocol[] = [
   {
     isEnabled: ({ enableProxy }) => enableProxy,
     async load(deps) {
-      const { GrpcGateway } = await import('../gateway/grpc/gateway.ts')
-      const connectionsMax = Math.min(deps.connectionsMax, maxConnectionsFor())
-      const gateway = new GrpcGateway({ ...deps, port: deps.options.grpcServerPort, connectionsMax })
+      const { ProxyPorts } = await import('./proxy-ports.ts')
+      const portCount = deps.options.remotingListenPort === undefined ? 1 : 2
+      const connectionsMax = Math.min(Math.floor(deps.connectionsMax / portCount), maxConnectionsFor())
+      const ports = new ProxyPorts({ ...deps, connectionsMax })
       return {
-        listen: () => gateway.listen(),
-        close: (graceMs) => gateway.close(graceMs),
-        metrics: () => grpcMetrics(gateway.stats),
+        listen: () => ports.listen(),
+        close: (graceMs) => ports.close(graceMs),
+        metrics: () => grpcMetrics(ports.grpc.stats),
         // Its clients are listed as producers and consumers.
         connections: () => [],
       }

@@ -1,8 +1,9 @@
 /** Proxy options, with the keys of RocketMQ's `rmq-proxy.json` (ProxyConfig, AuthConfig) and the broker's for TLS. */
-import { grpcOptions } from '../broker/config/options-grpc.ts'
+import { discoveryOptions } from '../broker/config/options-discovery.ts'
+import { grpcOptions, remotingProxyOptions } from '../broker/config/options-grpc.ts'
 import { messageOptions } from '../broker/config/options-messages.ts'
 import { metricsOptions } from '../net/metrics/options.ts'
-import { address, addresses, host, port } from '../broker/config/options-values.ts'
+import { addresses, host, port } from '../broker/config/options-values.ts'
 import { HOLD_MS } from '../gateway/cluster/cluster-client.ts'
 import { clusterSecretOptions } from '../lib/cluster-secret.ts'
 import { type FilePolicy, isRequested, reviewFile } from '../lib/file-policy.ts'
@@ -12,13 +13,13 @@ import {
   integer,
   invalidOptions,
   must,
-  oneOf,
-  optional,
+  option,
   type OptionValues,
   readOptions,
+  string,
   throwIfProblems,
 } from '../lib/options.ts'
-import type { Properties } from '../lib/properties.ts'
+import type { Properties, PropertyEntry } from '../lib/properties.ts'
 import { ServerKeys } from '../lib/server-keys.ts'
 import { clientPortOptions, tlsConfigFileRule, tlsRules } from '../net/tls/options.ts'
 
@@ -28,9 +29,18 @@ export const proxyOptionTable = {
     defaultDoc: 'the `NAMESRV_ADDR` environment variable',
     doc: 'Name servers, such as `a:9876;b:9876`.',
   }),
-  proxyMode: oneOf(['CLUSTER', 'cluster'], {
+  ...discoveryOptions,
+  proxyMode: option<'CLUSTER' | 'LOCAL'>({
     default: 'CLUSTER',
-    doc: 'For local mode, run `raftmq broker --enable-proxy`.',
+    allowed: 'CLUSTER or LOCAL',
+    parse: (text) => (['CLUSTER', 'LOCAL'] as const).find((mode) => mode === text.toUpperCase()),
+    format: String,
+    doc: 'LOCAL starts a broker node with the proxy inside it, like `raftmq broker --enable-proxy`.',
+  }),
+  brokerConfigPath: string({
+    default: '',
+    defaultDoc: '`conf/broker.conf` under ROCKETMQ_HOME, if it exists',
+    doc: "The broker's configuration file in local mode.",
   }),
   bindAddress: host({ default: '0.0.0.0', doc: 'The address to listen on.' }),
   ...grpcOptions,
@@ -45,13 +55,7 @@ export const proxyOptionTable = {
     max: 65_535,
     doc: 'The port for remoting clients; 0 selects a free port.',
   }),
-  remotingAccessAddr: optional(
-    address({
-      default: { host: '', port: 0 },
-      doc: 'The address in the routes of remoting clients, such as a load balancer.',
-    }),
-    'the address that the client connected to',
-  ),
+  ...remotingProxyOptions,
   requestHoldMs: integer({
     default: HOLD_MS,
     min: 100,
@@ -88,7 +92,7 @@ export const proxyOptionTable = {
     doc: 'Whether a generated certificate may be used if none is configured.',
   }),
   ...metricsOptions,
-  metricsPromExporterPort: port({ default: 5_559, doc: 'Port of the metrics and health endpoints.' }),
+  metricsPromExporterPort: port({ default: 5_557, doc: 'Port of the metrics and health endpoints.' }),
   metricsPromExporterHost: { ...metricsOptions.metricsPromExporterHost, defaultDoc: 'bindAddress' },
 } as const
 
@@ -97,6 +101,8 @@ export type ProxyOptions = OptionValues<typeof proxyOptionTable>
 /** RocketMQ's proxy has its own names for these. */
 const ALIASES: ReadonlyMap<string, string> = new Map([
   ['enableTopicMessageTypeCheck', 'grpcMessageTypeCheck'],
+  ['namesrvDomain', 'rmqAddressServerDomain'],
+  ['namesrvDomainSubgroup', 'rmqAddressServerSubGroup'],
   ['tlsCertPath', 'tls.server.certPath'],
   ['tlsKeyPath', 'tls.server.keyPath'],
   ['tlsKeyPassword', 'tls.server.keyPassword'],
@@ -152,14 +158,13 @@ const inapplicable: readonly (readonly [reason: string, keys: string])[] = [
     'a proxy serves all groups of its name servers, and does not register itself',
     'rocketMQClusterName proxyClusterName proxyName localServeAddr clusterName configName',
   ],
+  ['the remoting port hands gRPC connections over without connecting again', 'localProxyConnectTimeoutMs'],
   ['certificate files are reloaded when they change', 'tlsCertWatchIntervalMs'],
 ]
 
 /** Keys of unimplemented features, as `key=default`. */
 const unsupported: readonly (readonly [reason: string, defaults: string])[] = [
-  ['set namesrvAddr', 'namesrvDomain= namesrvDomainSubgroup='],
-  ['for local mode, run `raftmq broker --enable-proxy`', 'brokerConfigPath='],
-  ['gRPC is served on its own port only', 'enableRemotingLocalProxyGrpc=false localProxyConnectTimeoutMs=3000'],
+  ['gRPC routes always keep the port that the client used; see grpcStableAddress', 'useEndpointPortFromRequest=true'],
   [
     'the brokers hold users and permissions, and a proxy identifies itself with the cluster secret or a node certificate',
     `
@@ -191,7 +196,7 @@ const unsupported: readonly (readonly [reason: string, defaults: string])[] = [
       maxTransactionRecoverySecond=3600 grpcClientProducerMaxAttempts=3 grpcClientProducerBackoffInitialMillis=10
       grpcClientProducerBackoffMaxMillis=1000 grpcClientProducerBackoffMultiplier=2
       grpcClientConsumerLongPollingBatchSize=32 grpcClientIdleTimeMills=120000
-      grpcProxyRelayRequestTimeoutInSeconds=5 useEndpointPortFromRequest=false longPollingReserveTimeInMillis=100
+      grpcProxyRelayRequestTimeoutInSeconds=5 longPollingReserveTimeInMillis=100
       invisibleTimeMillisWhenClear=1000 enableProxyAutoRenew=true maxRenewRetryTimes=3
       lockTimeoutMsInHandleGroup=3000 renewAheadTimeMillis=10000 renewSchedulePeriodMillis=5000 useDelayLevel=false
       messageDelayLevel=
@@ -201,7 +206,7 @@ const unsupported: readonly (readonly [reason: string, defaults: string])[] = [
 
 export const proxyKeys = new ServerKeys({ server: 'proxy', honoured: proxyOptionTable, inapplicable, unsupported })
 
-const filePolicy: FilePolicy = {
+export const proxyFilePolicy: FilePolicy = {
   table: proxyOptionTable,
   keys: proxyKeys,
   lenient: new Set(),
@@ -217,11 +222,39 @@ const filePolicy: FilePolicy = {
   ],
 }
 
+/** A JSON string, or else a comment or a trailing comma, which RocketMQ's parser (fastjson) skips. */
+const COMMENTS = /("(?:[^"\\]|\\.)*")|\/\/[^\n]*|\/\*.*?\*\//gs
+const TRAILING_COMMAS = /("(?:[^"\\]|\\.)*")|,(?=\s*[}\]])/gs
+
+/** fastjson ignores case, `_` and `-` in keys, and RocketMQ's documentation relies on that (`nameSrvAddr`). */
+const folded = (key: string): string => key.toLowerCase().replaceAll(/[_-]/g, '')
+
+/** The keys that may be set: those of `proxyKeys` and RocketMQ's own names. */
+export const proxyKeyNames: readonly string[] = [...proxyKeys.names, ...ALIASES.keys()]
+
+/** Replaces RocketMQ's key names with ours. Of several entries for one key, the last one remains. */
+export function withProxyKeys({ source, entries }: Properties): Properties {
+  const known = new Map(proxyKeyNames.map((name) => [folded(name), ALIASES.get(name) ?? name]))
+  const renamed = entries.map((entry) => ({ ...entry, key: known.get(folded(entry.key)) ?? entry.key }))
+  return { source, entries: [...new Map(renamed.map((entry) => [entry.key, entry])).values()] }
+}
+
+/** In RocketMQ, a maxMessageSize of 0 or less means no limit apart from the broker's. */
+function withSizeLimit(entry: PropertyEntry): PropertyEntry {
+  if (entry.key !== 'maxMessageSize' || !/^(?:0|-\d+)$/.test(entry.value)) return entry
+  return { ...entry, value: String(proxyOptionTable.maxMessageSize.range?.max) }
+}
+
 /** Reads the text of a `rmq-proxy.json`. @throws `OPTIONS_INVALID` */
 export function parseProxyConfig(text: string, source: string): Properties {
   let json: unknown
   try {
-    json = JSON.parse(text.replace(/^\uFEFF/, ''))
+    json = JSON.parse(
+      text
+        .replace(/^\uFEFF/, '')
+        .replaceAll(COMMENTS, '$1')
+        .replaceAll(TRAILING_COMMAS, '$1'),
+    )
   } catch {
     // The parser's message quotes the file, which may contain passwords.
   }
@@ -233,7 +266,7 @@ export function parseProxyConfig(text: string, source: string): Properties {
     source,
     line: 0,
   }))
-  return { source, entries }
+  return { source, entries: entries.map(withSizeLimit) }
 }
 
 /** @throws `OPTIONS_INVALID`, with one line per invalid value. */
@@ -241,14 +274,20 @@ export function readProxyOptions(file: Properties): {
   readonly options: ProxyOptions
   readonly warnings: readonly string[]
 } {
-  const entries = file.entries.map((entry) => ({ ...entry, key: ALIASES.get(entry.key) ?? entry.key }))
-  const { properties, warnings } = reviewFile(filePolicy, { ...file, entries })
-  const options = readOptions(proxyOptionTable, properties)
+  const { properties, warnings } = reviewFile(proxyFilePolicy, withProxyKeys(file))
+  const values = readOptions(proxyOptionTable, properties)
+  // RocketMQ's proxy prefers an address server to namesrvAddr.
+  const hasAddressServer = properties.entries.some(({ key, value }) => key === 'rmqAddressServerDomain' && value !== '')
+  const options = hasAddressServer ? { ...values, namesrvAddr: [], fetchNamesrvAddrByAddressServer: true } : values
   const hasCertificate = options['tls.server.certPath'] !== '' && options['tls.server.mode'] !== 'disabled'
   const withCertificate = 'unless tls.server.certPath is set and tls.server.mode is not disabled'
   throwIfProblems(proxyOptionTable, properties, options, [
     ...tlsRules.map((rule) => rule(options)),
-    must(options.namesrvAddr.length > 0, 'namesrvAddr', 'set: pass -n host:port'),
+    must(
+      options.namesrvAddr.length > 0 || options.fetchNamesrvAddrByAddressServer || options.proxyMode === 'LOCAL',
+      'namesrvAddr',
+      'set: pass -n host:port',
+    ),
     must(options.tlsTestModeEnable || hasCertificate, 'tlsTestModeEnable', `true ${withCertificate}`),
     must(!options['tls.enable'] || hasCertificate, 'tls.enable', `false ${withCertificate}`),
     must(

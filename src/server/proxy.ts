@@ -1,21 +1,20 @@
 /** A stateless proxy (RocketMQ's cluster mode): client gateways on top of a `ClusterClient`. */
-import { formatAddress } from '../broker/config/options-values.ts'
 import { exposition, type Metric } from '../net/metrics/exposition.ts'
 import { MetricsServer } from '../net/metrics/metrics-server.ts'
 import { ClusterClient, type GroupStatus } from '../gateway/cluster/cluster-client.ts'
-import { GrpcGateway } from '../gateway/grpc/gateway.ts'
 import { grpcMetrics } from '../gateway/grpc/metrics.ts'
-import { ProxyGateway } from '../gateway/remoting/proxy-gateway.ts'
 import type { Clock } from '../lib/clock.ts'
 import type { ClusterSecret } from '../lib/cluster-secret.ts'
 import { errorMessage } from '../lib/errors.ts'
 import { childLog, type Log } from '../lib/log.ts'
 import { nodeSockets, type Sockets } from '../net/sockets.ts'
 import { serverSockets } from '../net/tls/server-sockets.ts'
-import { maxConnectionsFor, RemotingServer } from '../remoting/server.ts'
+import { maxConnectionsFor } from '../remoting/server.ts'
 import type { ProxyOptions } from './proxy-options.ts'
+import { ProxyPorts } from './proxy-ports.ts'
+import { type BrokerParts, namesrvsOf } from './running-broker.ts'
 
-export interface ProxyParts {
+export interface ProxyParts extends Pick<BrokerParts, 'namesrvs'> {
   readonly clock: Clock
   readonly log: Log
   readonly clusterSecret?: ClusterSecret | undefined
@@ -28,16 +27,14 @@ export class ProxyServer {
   readonly #options: ProxyOptions
   readonly #log: Log
   readonly #cluster: ClusterClient
-  readonly #gateway: ProxyGateway
-  readonly #remoting: RemotingServer
-  readonly #grpc: GrpcGateway
+  readonly #ports: ProxyPorts
   readonly #metrics: MetricsServer | undefined
   #closing: Promise<void> | undefined
 
   /** @throws `REMOTING_TLS_FILE` */
   constructor(options: ProxyOptions, parts: ProxyParts) {
     const { clock, log, clusterSecret } = parts
-    const { bindAddress: host, remotingAccessAddr } = options
+    const { bindAddress: host } = options
     this.#options = options
     this.#log = log
     const { clients: sockets, inMode } = serverSockets({
@@ -47,9 +44,8 @@ export class ProxyServer {
       clock,
       log,
     })
-    const namesrvs = options.namesrvAddr.map(formatAddress)
     const cluster = new ClusterClient({
-      namesrvs: () => namesrvs,
+      namesrvs: namesrvsOf(options, parts),
       holdMs: options.requestHoldMs,
       requires: { authentication: options.authenticationEnabled, authorization: options.authorizationEnabled },
       clusterSecret,
@@ -58,24 +54,9 @@ export class ProxyServer {
       log,
     })
     this.#cluster = cluster
-    const advertised = remotingAccessAddr === undefined ? undefined : formatAddress(remotingAccessAddr)
-    this.#gateway = new ProxyGateway({ cluster, advertised, clock, log })
     // Both ports draw on the same file descriptors.
     const connectionsMax = maxConnectionsFor((parts.openFilesMax ?? Infinity) / 2)
-    const port = options.grpcServerPort
-    this.#grpc = new GrpcGateway({ cluster, host, port, connectionsMax, options, sockets, clock, log })
-    this.#remoting = new RemotingServer({
-      host,
-      port: options.remotingListenPort,
-      router: this.#gateway.router,
-      limits: { idleMs: options.serverChannelMaxIdleTimeSeconds * 1_000 },
-      connectionsMax,
-      bufferBytesMax: options.maxConnectionBufferBytes,
-      unauthenticatedBufferBytesMax: options.maxUnauthenticatedBufferBytes,
-      sockets,
-      clock,
-      log,
-    })
+    this.#ports = new ProxyPorts({ cluster, host, connectionsMax, options, sockets, clock, log })
     if (options.metricsExporterType === 'PROM') {
       this.#metrics = new MetricsServer({
         host: options.metricsPromExporterHost ?? host,
@@ -91,11 +72,11 @@ export class ProxyServer {
   }
 
   get grpcPort(): number {
-    return this.#grpc.port
+    return this.#ports.grpc.port
   }
 
   get remotingPort(): number {
-    return this.#remoting.port
+    return this.#ports.remoting?.port ?? 0
   }
 
   /** Undefined once some broker group has accepted this proxy. An election does not count: requests are held through it. */
@@ -111,8 +92,7 @@ export class ProxyServer {
   /** Opens the ports. The cluster need not be up. Rejects with `REMOTING_LISTEN_FAILED`. */
   async start(): Promise<void> {
     try {
-      await this.#remoting.listen()
-      await this.#grpc.listen()
+      await this.#ports.listen()
       await this.#metrics?.listen()
     } catch (error) {
       await this.close(0)
@@ -131,9 +111,7 @@ export class ProxyServer {
   }
 
   async #close(graceMs: number): Promise<void> {
-    this.#gateway.drain()
-    await Promise.all([this.#remoting.close(graceMs), this.#grpc.close(graceMs)])
-    this.#gateway.close()
+    await this.#ports.close(graceMs)
     this.#cluster.close()
     await this.#metrics?.close()
   }
@@ -143,8 +121,8 @@ export class ProxyServer {
       this.#cluster.groups.map((group) => ({ labels: { broker: group.brokerName }, value: value(group) }))
     const samples = {
       raftmq_proxy_connections: [
-        { labels: { protocol: 'remoting' }, value: this.#remoting.connections.size },
-        { labels: { protocol: 'grpc' }, value: this.#grpc.stats.connections },
+        { labels: { protocol: 'remoting' }, value: this.#ports.remoting?.connections.size ?? 0 },
+        { labels: { protocol: 'grpc' }, value: this.#ports.grpc.stats.connections },
       ],
       raftmq_proxy_leader_connected: byGroup(({ hasLeader }) => Number(hasLeader)),
       raftmq_proxy_held_requests: byGroup(({ heldCount }) => heldCount),
@@ -152,7 +130,7 @@ export class ProxyServer {
     const metrics = proxyFamilies.map((family) => ({ ...family, samples: samples[family.name] }))
     let text = ''
     const labels = { ...Object.fromEntries(this.#options.metricsLabel), node_type: 'proxy' }
-    for await (const chunk of exposition([...metrics, ...grpcMetrics(this.#grpc.stats)], labels)) text += chunk
+    for await (const chunk of exposition([...metrics, ...grpcMetrics(this.#ports.grpc.stats)], labels)) text += chunk
     return text
   }
 }

@@ -7,7 +7,7 @@ import type { Random } from '../lib/prng.ts'
 import type { Sockets } from '../net/sockets.ts'
 import type { FileSystem, OpenDatabase } from '../store/index.ts'
 import type { PlainAcl } from '../broker/auth/plain-acl.ts'
-import type { Address } from '../broker/config/options-values.ts'
+import { type Address, formatAddress } from '../broker/config/options-values.ts'
 import type { Mode } from '../broker/config/mode.ts'
 import type { BrokerApi } from '../broker/api/broker-api.ts'
 
@@ -30,6 +30,10 @@ export interface BrokerParts {
   readonly version?: string | undefined
   /** The file descriptor limit of the process. Undefined means unlimited. */
   readonly openFilesMax?: number | undefined
+  /** The current name servers as `host:port`, if they are discovered at run time. Defaults to `namesrvAddr`. */
+  readonly namesrvs?: (() => readonly string[]) | undefined
+  /** The IP addresses of a host name, IPv4 first; empty if it does not resolve. Without it, names are not resolved. */
+  readonly resolveHost?: (name: string) => Promise<readonly string[]>
   /** Defaults to the real file system. */
   readonly fileSystem?: FileSystem
   /** Opens the databases for tables and timers. Defaults to LevelDB. */
@@ -52,6 +56,11 @@ export interface BrokerParts {
   /** Called asynchronously whenever the status changes. */
   readonly onStatus?: (status: BrokerStatus) => void
 }
+
+export const namesrvsOf = (
+  options: { readonly namesrvAddr: readonly Address[] },
+  { namesrvs }: Pick<BrokerParts, 'namesrvs'>,
+): (() => readonly string[]) => namesrvs ?? (() => options.namesrvAddr.map(formatAddress))
 
 export interface BrokerStatus {
   readonly role: 'leader' | 'follower' | 'candidate'

@@ -15,8 +15,7 @@ import { nodeSockets } from '../net/sockets.ts'
 import { DataDirectory, nodeFileSystem } from '../store/index.ts'
 import { LiveConfiguration } from '../broker/config/live-configuration.ts'
 import type { BrokerConfiguration, BrokerOptions } from '../broker/config/options.ts'
-import { formatAddress } from '../broker/config/options-values.ts'
-import type { BrokerParts, BrokerStatus, RunningBroker } from './running-broker.ts'
+import { type BrokerParts, type BrokerStatus, type RunningBroker, namesrvsOf } from './running-broker.ts'
 import { BrokerNode } from './broker-node.ts'
 import { MasterFinder } from './master-finder.ts'
 import { selfOf } from './register-request.ts'
@@ -65,7 +64,7 @@ export class SlaveNode implements RunningBroker {
       client: this.#client,
       namesrvClient: new ProvingClient(this.#namesrvClient, parts.clusterSecret),
       self: selfOf(options),
-      namesrvs: options.namesrvAddr.map(formatAddress),
+      namesrvs: namesrvsOf(options, parts),
       timeoutMs: REQUEST_TIMEOUT_MS,
     })
   }

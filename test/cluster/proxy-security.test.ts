@@ -194,3 +194,20 @@ test('fuzzing: the proxy and the relay respond to arbitrary requests and survive
   const probe = { code: RequestCode.GET_MAX_OFFSET, header: { topic: 'TBW102', queueId: 0, bname: 'broker-a' } }
   expect(await client.invoke(address, probe, PATIENT_MS)).toMatchObject({ code: 0 })
 })
+
+test("a node's own proxy port applies its users and ACLs", async () => {
+  const [port = 0] = await unusedPorts(1, systemRandom)
+  const properties = { ...accessControl, remotingListenPort: String(port) }
+  const cluster = await securedCluster({ nodes: 1, grpc: true, properties })
+  const asRoot = { namesrv: cluster.namesrv, credentials: () => root }
+  await opened(new Admin(asRoot)).createTopic({ topic: 'orders', queues: 1 })
+  const header = { a: 'senders', b: 'orders', c: 'TBW102', d: '1', e: '0', f: '0', g: '0', h: '0' }
+  const send = async (credentials?: Credentials): Promise<number> => {
+    const client = opened(new RemotingClient({ ...local, credentials }))
+    const request = { code: RequestCode.SEND_MESSAGE_V2, header, body: Buffer.from('a') }
+    return (await client.invoke(`127.0.0.1:${port}`, request, PATIENT_MS)).code
+  }
+  expect(await send(root)).toBe(ResponseCode.SUCCESS)
+  for (const stranger of [undefined, app, { ...root, secretKey: 'wrong' }])
+    expect(await send(stranger)).toBe(ResponseCode.NO_PERMISSION)
+})

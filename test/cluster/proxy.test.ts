@@ -1,3 +1,4 @@
+import { ChannelCredentials } from '@grpc/grpc-js'
 import { describe, expect, test } from 'vitest'
 import { callAsync } from '../../src/broker/api/broker-api.ts'
 import type { Heartbeat } from '../../src/broker/api/shapes.ts'
@@ -215,3 +216,20 @@ describe('a remote group', () => {
     },
   )
 })
+
+test.each([{}, { 'tls.server.mode': 'disabled' }])(
+  'serves gRPC on the remoting port too, with %j',
+  async (settings) => {
+    const cluster = await securedCluster({ nodes: 1 })
+    const { address } = await startProxy(cluster.namesrv, settings)
+    const clients = [opened(new GrpcClient(address))]
+    if (!('tls.server.mode' in settings)) {
+      const credentials = ChannelCredentials.createSsl(null, null, null, { rejectUnauthorized: false })
+      clients.push(opened(new GrpcClient(address, { credentials })))
+    }
+    for (const client of clients) {
+      const request = { topic: { name: 'missing' }, endpoints: client.endpoints }
+      expect((await client.call('QueryRoute', request)).code).toBe('TOPIC_NOT_FOUND')
+    }
+  },
+)

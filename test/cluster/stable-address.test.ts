@@ -5,6 +5,7 @@ import { Admin, Producer, PushConsumer } from '../../src/client/index.ts'
 import { unusedPorts } from '../../src/cluster/free-ports.ts'
 import { silentLog } from '../../src/lib/log.ts'
 import { systemRandom } from '../../src/lib/prng.ts'
+import { decodeRecord } from '../../src/message/record.ts'
 import { ipBytes } from '../../src/net/ip-bytes.ts'
 import { nodeSockets, type Sockets } from '../../src/net/sockets.ts'
 import { TopicRouteData } from '../../src/remoting/bodies/route.ts'
@@ -127,6 +128,29 @@ describe.runIf(hasLoopbackRange)('a group with a stable address', () => {
     },
   )
 })
+
+test.runIf(hasLoopbackRange).each([true, false])(
+  'every node reports the master of the routes as the store host, which mqadmin needs (stable address: %s)',
+  async (isStable) => {
+    const namesrv = await openNamesrv()
+    const nodes = await openGroup({ namesrvAddr: namesrv, stableAddress: isStable ? '127.0.0.8:10911' : '' })
+    const producer = opened(new Producer({ namesrv, log: silentLog, sendTimeoutMs: 60_000 }))
+    await producer.start()
+    const { offsetMessageId } = await producer.send({ topic, body: 'a' })
+    const [first, offset] = [await leaderAmong(nodes), String(Number.parseInt(offsetMessageId.slice(16), 16))]
+    await first.broker.close()
+    const others = nodes.filter((node) => node !== first)
+    await leaderAmong(others)
+    for (const { address } of others) {
+      await until(`${address} reports the master`, async () => {
+        const { code, body } = await sendRaw(address, RequestCode.VIEW_MESSAGE_BY_ID, { topic, offset })
+        if (code !== ResponseCode.SUCCESS) return false
+        const { ip, port } = decodeRecord(body, 0).storeHost
+        return `${ip.join('.')}:${port}` === (await stockAddresses(namesrv)).get(0)
+      })
+    }
+  },
+)
 
 test.skipIf(process.platform === 'win32')(
   'up closes the connections to a paused node and routes new ones to another',

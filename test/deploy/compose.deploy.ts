@@ -113,7 +113,7 @@ describe.skipIf(plan.canRun !== true || !has('docker-compose', ...THIRD_PARTY))(
     } finally {
       connection.close()
     }
-    await eventually(() => load.sendThrough('127.0.0.1:10911'))
+    for (const port of [10_911, 10_909]) await eventually(() => load.sendThrough(`127.0.0.1:${port}`))
     containers.set(leader, site.start(container(leader).spec))
     await waitUntilHealthy()
   })

@@ -204,7 +204,7 @@ describe.skipIf(plan.isFull !== true || plan.canRun !== true || !has('helm', 'ku
     })
     load = client
     await client.start()
-    await eventually(() => client.sendThrough(`raftmq-broker-a.${DOMAIN}:10911`))
+    for (const port of [10_911, 10_909]) await eventually(() => client.sendThrough(`raftmq-broker-a.${DOMAIN}:${port}`))
     await eventually(() => client.sendThrough(`raftmq-proxy.${DOMAIN}:8080`))
     const ca = file('ca.crt', await secret('raftmq-tls', 'ca.crt'))
     await run('curl', ['-fsS', '--noproxy', '*', '--cacert', ca, `https://raftmq-console.${DOMAIN}:8090/`])

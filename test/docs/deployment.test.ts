@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { readBrokerOptions, type BrokerConfiguration } from '../../src/broker/config/options.ts'
 import { parseProperties } from '../../src/lib/properties.ts'
-import { codeBlocks } from './pages.ts'
+import { codeBlocks, readPage } from './pages.ts'
 
 const page = 'docs/operations/deployment.md'
 const [properties = ''] = codeBlocks(page, 'properties')
@@ -27,4 +27,18 @@ test('the security guide enables authentication, authorization and TLS', () => {
     clusterSecretFile: '/etc/raftmq/cluster.secret',
     'tls.server.mode': 'enforcing',
   })
+})
+
+test.each([
+  'Dockerfile',
+  'haproxy/haproxy.cfg',
+  'compose/haproxy.cfg',
+  'compose/compose.yaml',
+  'helm/raftmq/templates/brokers.yaml',
+])('deploy/%s opens the VIP channel of each client port', (file) => {
+  // A balancer's backends are not opened to clients.
+  const text = readPage(`deploy/${file}`).replaceAll(/^ *server .*/gm, '')
+  const ports: readonly string[] = text.match(/\b109\d\d\b/g) ?? []
+  const vipPorts = ports.filter((port) => port.endsWith('1')).map((port) => String(Number(port) - 2))
+  expect(ports).toEqual(expect.arrayContaining(['10909', ...vipPorts]))
 })

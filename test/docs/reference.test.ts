@@ -100,7 +100,7 @@ test('the metrics page matches the metric definitions', async () => {
     'With `metricsExporterType=PROM`, a node serves Prometheus metrics at `http://brokerIP1:5557/metrics`. Change the address',
     'with `metricsPromExporterHost` and `metricsPromExporterPort`. If the port is in use, the node logs a warning and runs',
     'without metrics. The port [uses TLS](../operations/tls.md#prometheus) if the client port does. Name servers (port 5558)',
-    'and proxies (port 5559) have the same options.',
+    'and proxies (port 5557) have the same options.',
     '',
     '`raftmq up` enables metrics: a node serves them on its client port + 3 (10914, 10924, …), and the name server on',
     '`--port` + 7 (10918).',

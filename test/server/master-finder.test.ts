@@ -49,7 +49,7 @@ function createFixture(responses: Readonly<Record<string, FakeResponse>>): Fixtu
       isSlave: true,
       permission: 6,
     },
-    namesrvs: ['ns1:9876', 'ns2:9876'],
+    namesrvs: () => ['ns1:9876', 'ns2:9876'],
     timeoutMs: 1_000,
   })
   return { finder, requests }

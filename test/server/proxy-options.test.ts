@@ -24,7 +24,7 @@ test.each([
   [{ authenticationEnable: true }, 'resembles the safety setting'],
   [{ tlsTestModeEnable: false }, 'tls.server.certPath'],
   [{ 'tls.enable': true }, 'tls.server.trustCertPath'],
-  [{ proxyMode: 'LOCAL' }, 'proxyMode'],
+  [{ proxyMode: 'remote' }, 'proxyMode'],
   [{ namesrvAddr: null }, 'pass -n'],
 ])('rejects %j', (config, message) => {
   expect(() => read(config)).toThrow(message)
@@ -34,4 +34,33 @@ test('does not quote a malformed file', () => {
   expect(() => parseProxyConfig('{"tlsKeyPassword": hunter2}', 'f.json')).toThrow(
     /^f.json must contain one JSON object/,
   )
+})
+
+test.each([
+  ['10.0.0.1', { host: '10.0.0.1' }],
+  ['mq.example.com', { host: 'mq.example.com' }],
+  ['fd00::1', { host: 'fd00::1' }],
+  ['[fd00::1]:80', { host: 'fd00::1', port: 80 }],
+])('reads remotingAccessAddr %s', (remotingAccessAddr, expected) => {
+  expect(read({ remotingAccessAddr }).options.remotingAccessAddr).toEqual(expected)
+})
+
+test('reads comments, trailing commas and any spelling of a key, like fastjson', () => {
+  const text = '{ // a comment\n "nameSrvAddr": "a:1", /* , */ "proxy_mode": "Local", "brokerConfigPath": "//b,}", }'
+  const { options, warnings } = readProxyOptions(parseProxyConfig(text, 'f.json'))
+  expect(options).toMatchObject({ namesrvAddr: [{ host: 'a' }], proxyMode: 'LOCAL', brokerConfigPath: '//b,}' })
+  expect(warnings).toEqual([])
+})
+
+test('prefers an address server to namesrvAddr, like RocketMQ', () => {
+  expect(read({ namesrvDomain: 'ws', namesrvDomainSubgroup: 'eu' }).options).toMatchObject({
+    namesrvAddr: [],
+    fetchNamesrvAddrByAddressServer: true,
+    rmqAddressServerDomain: { host: 'ws' },
+    rmqAddressServerSubGroup: 'eu',
+  })
+})
+
+test("leaves the message size to the broker if the proxy's limit is 0", () => {
+  expect(read({ maxMessageSize: 0 }).options.maxMessageSize).toBeGreaterThan(read({}).options.maxMessageSize)
 })

@@ -1,11 +1,11 @@
 /** Looks up stored messages and queue entries (RocketMQ QueryMessageProcessor, AdminBrokerProcessor.queryConsumeQueue). */
 import { withStoreHost } from '../../message/record-writer.ts'
+import type { Host } from '../../message/record.ts'
 import type { MessageStore } from '../../store/index.ts'
 import type { Handlers } from '../api/broker-api.ts'
 import { onTopic } from '../api/permissions.ts'
 import { type Authorizer, originalTopic } from '../auth/authorizer.ts'
 import { brokerError } from '../common/errors.ts'
-import type { BrokerIdentity } from '../common/identity.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { Clients } from '../sessions/clients.ts'
 
@@ -13,18 +13,25 @@ export interface MessageAdminDeps {
   readonly authorizer: Authorizer
   readonly clients: Pick<Clients, 'subscription'>
   readonly store: Pick<MessageStore, 'byKey' | 'recordAt' | 'queueBounds' | 'units'>
-  readonly leadership: Pick<Leadership, 'isReady' | 'readBarrier'>
-  readonly identity: Pick<BrokerIdentity, 'storeHost'>
+  readonly leadership: Pick<Leadership, 'readBarrier'>
+  /** The address that routes list as the master of this group, if it is known. */
+  readonly masterHost: () => Promise<Host | undefined>
   readonly options: { readonly defaultQueryMaxNum: number }
 }
 
 const QUEUE_ENTRIES_MAX = 10_000
 
-export function messageAdminHandlers({ authorizer, clients, store, leadership, identity, options }: MessageAdminDeps) {
-  // The leader reports itself as the store host: mqadmin and the RocketMQ Dashboard compare that with the leader's address
-  // to find out whether a message was consumed.
-  const asServed = (record: Buffer): Buffer => (leadership.isReady ? withStoreHost(record, identity.storeHost) : record)
+/** mqadmin and the RocketMQ Dashboard report a message as consumed only if its store host is the master in the routes. */
+const asServed = (record: Buffer, master: Host | undefined): Buffer => (master ? withStoreHost(record, master) : record)
 
+export function messageAdminHandlers({
+  authorizer,
+  clients,
+  store,
+  leadership,
+  masterHost,
+  options,
+}: MessageAdminDeps) {
   return {
     async queryMessages({ topic, by, key, maxCount, beginMs, endMs }) {
       if (maxCount < 0) throw brokerError('BROKER_REJECTED', `maxNum must be non-negative, got ${maxCount}`)
@@ -39,8 +46,9 @@ export function messageAdminHandlers({ authorizer, clients, store, leadership, i
       })
       if (found.records.length === 0)
         throw brokerError('BROKER_NOT_FOUND', 'can not find message, maybe time range not correct')
+      const host = await masterHost()
       return {
-        records: found.records.map(asServed),
+        records: found.records.map((record) => asServed(record, host)),
         lastIndexedMs: found.lastUpdateTimestampMs,
         lastIndexedOffset: found.lastUpdateOffset,
       }
@@ -50,7 +58,7 @@ export function messageAdminHandlers({ authorizer, clients, store, leadership, i
       const record = await store.recordAt(offset)
       if (record === undefined) throw brokerError('BROKER_REJECTED', `can not find message by the offset, ${offset}`)
       authorizer.checkMessage('viewMessage', context, record, (message) => onTopic(originalTopic(message), 'Get'))
-      return asServed(record)
+      return asServed(record, await masterHost())
     },
 
     async readConsumeQueue({ topic, queueId, queueOffset, count, group }) {

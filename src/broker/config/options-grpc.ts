@@ -1,6 +1,6 @@
 /** Options of the gRPC gateway, in a broker node or a proxy. The names are those of RocketMQ's ProxyConfig where it has one. */
 import { boolean, integer, optional } from '../../lib/options.ts'
-import { address, addresses, port } from './options-values.ts'
+import { accessAddress, address, addresses, port } from './options-values.ts'
 
 const MiB = 1024 * 1024
 
@@ -66,4 +66,16 @@ export const grpcOptions = {
     min: 1,
     doc: 'Longest delay of a message sent through gRPC. timerMaxDelaySec also applies.',
   }),
+} as const
+
+/** Options of the proxy's port for remoting clients, apart from its number. */
+export const remotingProxyOptions = {
+  remotingAccessAddr: optional(
+    accessAddress({
+      default: { host: '' },
+      doc: "The address in the routes of the proxy's remoting clients, such as a load balancer. Its port defaults to remotingListenPort.",
+    }),
+    'the address that the client connected to',
+  ),
+  enableRemotingLocalProxyGrpc: boolean({ default: true, doc: 'Also serves gRPC clients on remotingListenPort.' }),
 } as const

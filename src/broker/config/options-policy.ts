@@ -18,6 +18,7 @@ const lenient = `
   timerWheelEnable timerMaxDelaySec recallMessageEnable enableMixedMessageType rejectTransactionMessage
   transactionTimeOut transactionCheckInterval transactionCheckMax metricsExporterType metricsPromExporterPort
   metricsLabel priorityOrderAsc popFromRetryProbabilityForPriority useSeparateRetryQueue
+  fetchNameSrvAddrByDnsLookup fetchNamesrvAddrByAddressServer fetchNamesrvAddrInterval
 `
 
 // flushDiskType is not listed, because its default is already the safest value.

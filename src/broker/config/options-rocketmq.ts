@@ -188,7 +188,7 @@ export const inapplicable: readonly (readonly [reason: string, keys: string])[] 
     `
       compressedRegister forceRegister enableSingleTopicRegister enableSplitRegistration
       splitRegistrationSize enableSplitMetadata splitMetadataSize updateNameServerAddrPeriod
-      fetchNamesrvAddrInterval loadBalancePollNameServerInterval cleanOfflineBrokerInterval
+      loadBalancePollNameServerInterval cleanOfflineBrokerInterval
     `,
   ],
   ['use forwardTimeoutMs', 'forwardTimeout'],
@@ -254,7 +254,6 @@ export const unsupported: readonly (readonly [reason: string, defaults: string])
     'only the built-in store is available',
     'storeType=default messageStorePlugIn= readOnlyCommitLogStorePaths= highSpeedMode=false',
   ],
-  ['list the name servers in namesrvAddr', 'fetchNameSrvAddrByDnsLookup=false fetchNamesrvAddrByAddressServer=false'],
   [
     'POP state is a replicated table (docs/internals/decisions/0009), with no separate buffer, polling or revive service',
     `

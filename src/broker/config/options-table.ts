@@ -7,7 +7,8 @@ import { accessOptions } from './options-access.ts'
 import { durability } from './options-durability.ts'
 import { defaultRaftConfig } from '../../raft/protocol/config.ts'
 import { amqpOptions } from './options-amqp.ts'
-import { grpcOptions } from './options-grpc.ts'
+import { discoveryOptions } from './options-discovery.ts'
+import { grpcOptions, remotingProxyOptions } from './options-grpc.ts'
 import { mqttOptions } from './options-mqtt.ts'
 import { messageOptions } from './options-messages.ts'
 import { metricsOptions } from '../../net/metrics/options.ts'
@@ -88,6 +89,7 @@ const network = {
     addresses({ default: [], doc: 'Name servers to register with, such as `a:9876;b:9876`.' }),
     'the `NAMESRV_ADDR` environment variable',
   ),
+  ...discoveryOptions,
   serverChannelMaxIdleTimeSeconds: integer({
     default: 120,
     min: 1,
@@ -278,6 +280,11 @@ export const brokerOptionTable = {
     doc: 'Serves RocketMQ 5 gRPC clients on grpcServerPort, for every topic of the cluster. Also set by `--enable-proxy`.',
   }),
   ...grpcOptions,
+  remotingListenPort: optional(
+    port({ default: 1, doc: 'With enableProxy, a port for remoting clients that use this node as their proxy.' }),
+    'not set; 8080 with `--enable-proxy`, if that port is free',
+  ),
+  ...remotingProxyOptions,
   ...mqttOptions,
   ...amqpOptions,
   ...accessOptions,

@@ -53,12 +53,29 @@ export const port = (row: OptionSpec<number>): Option<number> => integer({ ...ro
 export const address = (row: OptionSpec<Address>): Option<Address> =>
   option({ ...row, allowed: 'a host:port address', parse: parseAddress, format: formatAddress })
 
+export interface AccessAddress {
+  readonly host: string
+  readonly port?: number
+}
+
+/** A host that is advertised to clients, with or without a port. */
+export const accessAddress = (row: OptionSpec<AccessAddress>): Option<AccessAddress> =>
+  option<AccessAddress>({
+    ...row,
+    allowed: 'a host name or IP address, with an optional port',
+    parse: (text) => parseAddress(text) ?? [{ host: withoutBrackets(text) }].find(({ host }) => isHost(host)),
+    format: ({ host, port }) => (port === undefined ? host : formatAddress({ host, port })),
+  })
+
+/** Parses `a:9876;b:9876`. Returns undefined if the text is invalid or empty. */
+export const parseAddresses = (text: string): readonly Address[] | undefined => parseList(text, ';', parseAddress)
+
 /** `a:9876;b:9876`. */
 export const addresses = (row: OptionSpec<readonly Address[]>): Option<readonly Address[]> =>
   option({
     ...row,
     allowed: 'semicolon-separated host:port addresses',
-    parse: (text) => parseList(text, ';', parseAddress),
+    parse: parseAddresses,
     format: (value) => value.map(formatAddress).join(';'),
   })
 

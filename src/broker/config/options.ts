@@ -71,7 +71,7 @@ export interface Machine {
   readonly homeDirectory: string
   /** The first externally reachable address of this machine, or 127.0.0.1. */
   readonly localAddress: string
-  /** The `NAMESRV_ADDR` environment variable. */
+  /** The Java property `rocketmq.namesrv.addr`, or the `NAMESRV_ADDR` environment variable. */
   readonly namesrvAddr: string | undefined
   /** The `ROCKETMQ_HOME` environment variable. */
   readonly rocketmqHome?: string | undefined
@@ -170,7 +170,7 @@ function resolve(values: TableValues, machine: Machine): BrokerOptions {
   const nodeId = role === undefined ? (values.dLegerSelfId ?? '') : role === 'master' ? MASTER_NODE_ID : ''
   const peers = role === undefined ? (values.dLegerPeers ?? []) : [{ id: nodeId, host: brokerIP2, port: haListenPort }]
   const self = peers.find(({ id }) => id === nodeId)
-  // 0.0.0.0 accepts only IPv4; `::` accepts both.
+  // 0.0.0.0 accepts IPv6 only if it can; `::` insists on it.
   const bindAddress = values.bindAddress ?? (`${brokerIP1}${self?.host}`.includes(':') ? '::' : '0.0.0.0')
   const overrides = new Map(values.raftPeerAddresses.map((parsed) => [parsed.id, parsed]))
   return {
@@ -356,9 +356,9 @@ const rules: readonly Rule[] = [
 ]
 
 /** Checked on the resolved options, because the value may come from the environment. */
-function checkNamesrv({ role, namesrvAddr }: BrokerOptions): Problem | undefined {
+function checkNamesrv({ role, namesrvAddr, fetchNamesrvAddrByAddressServer }: BrokerOptions): Problem | undefined {
   return must(
-    role !== 'slave' || namesrvAddr.length > 0,
+    role !== 'slave' || namesrvAddr.length > 0 || fetchNamesrvAddrByAddressServer,
     'namesrvAddr',
     'set on a slave, which finds its master through the name servers',
   )

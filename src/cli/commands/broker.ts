@@ -1,14 +1,13 @@
-import { type Command, Option } from 'commander'
-import { brokerFilePolicy, brokerKeys } from '../../broker/config/options.ts'
-import { reviewArguments } from '../../lib/file-policy.ts'
-import { javaTlsArguments } from '../support/arguments.ts'
-import { type BrokerSources, loadBrokerConfiguration } from '../../host/broker-configuration.ts'
-import type { BrokerProcessOptions } from '../../host/broker-process.ts'
-import { environmentKeys } from '../../host/environment-settings.ts'
-import { applyMemorySettings } from '../../host/node-environment.ts'
-import { describeOptions } from '../support/option-report.ts'
+import { type Command, InvalidArgumentError, Option } from 'commander'
+import { loadProxyProperties } from '../../host/proxy-configuration.ts'
+import { runBroker } from '../support/run-broker.ts'
 
-interface BrokerFlags extends BrokerSources {
+interface BrokerFlags {
+  readonly configFile?: string
+  readonly namesrvAddr?: string
+  readonly enableProxy?: boolean
+  readonly proxyConfigPath?: string
+  readonly brokerConfigPath?: string
   readonly printConfig?: boolean
 }
 
@@ -21,37 +20,31 @@ export function register(program: Command): void {
     )
     .option('-c, --configFile <file>', 'configuration file (default: a single master with default settings)')
     .option('-n, --namesrvAddr <addresses>', 'name servers (host:port;host:port); overrides the configuration file')
-    .option('--enable-proxy', 'also serve RocketMQ 5 gRPC clients, on grpcServerPort (default 8081)')
+    .option('--enable-proxy', "also run RocketMQ's proxy: gRPC clients on port 8081, remoting clients on port 8080")
+    .addOption(
+      new Option('--proxyConfigPath <file>', "the proxy's rmq-proxy.json; also -pc").implies({ enableProxy: true }),
+    )
     .option('-p, --printConfig', 'print the effective configuration and exit')
     // Hidden options for compatibility with mqbroker.
     .addOption(new Option('--printConfigItem').implies({ printConfig: true }).hideHelp())
     .addOption(new Option('-m, --printImportantConfig').implies({ printConfig: true }).hideHelp())
+    .addOption(new Option('--brokerConfigPath <file>').conflicts('configFile').hideHelp())
+    .addOption(new Option('--proxyMode <mode>').argParser(localMode).implies({ enableProxy: true }).hideHelp())
     .allowExcessArguments()
     .action(async (flags: BrokerFlags, { args }: Command) => {
-      await run(flags, args, { verbose: program.opts()['verbose'] === true, version: program.version() })
+      await runBroker({
+        configFile: flags.configFile ?? flags.brokerConfigPath,
+        namesrvAddr: flags.namesrvAddr,
+        proxy: flags.enableProxy === true ? loadProxyProperties(flags.proxyConfigPath, []) : undefined,
+        printConfig: flags.printConfig === true,
+        args,
+        verbose: program.opts()['verbose'] === true,
+        version: program.version(),
+      })
     })
 }
 
-async function run(
-  flags: BrokerFlags,
-  args: readonly string[],
-  processOptions: Pick<BrokerProcessOptions, 'verbose' | 'version'>,
-): Promise<void> {
-  if (flags.printConfig !== true) applyMemorySettings()
-  const { properties, ...configuration } = await loadBrokerConfiguration(flags)
-  const { effective } = configuration
-  const warnings = [
-    ...configuration.warnings,
-    ...reviewArguments(brokerFilePolicy, [...args, ...javaTlsArguments(process.env)], new Map(effective)),
-  ]
-  if (flags.printConfig === true) {
-    for (const warning of warnings) process.stderr.write(`warning: ${warning}\n`)
-    process.stdout.write(describeOptions({ effective, keys: brokerKeys, configured: properties }))
-    return
-  }
-  const { runBrokerProcess } = await import('../../host/broker-process.ts')
-  await runBrokerProcess(
-    { ...configuration, warnings },
-    { ...processOptions, configFile: flags.configFile, environmentKeys: environmentKeys(properties) },
-  )
+function localMode(mode: string): string {
+  if (mode.toLowerCase() === 'local') return mode
+  throw new InvalidArgumentError("A broker's proxy runs in local mode. For cluster mode, run raftmq proxy.")
 }

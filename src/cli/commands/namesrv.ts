@@ -3,7 +3,8 @@ import { type Command, Option } from 'commander'
 import { reviewArguments } from '../../lib/file-policy.ts'
 import type { Properties } from '../../lib/properties.ts'
 import { namesrvFilePolicy, namesrvKeys, readNamesrvOptions, maskedNamesrvOptions } from '../../namesrv/options.ts'
-import { javaTlsArguments } from '../support/arguments.ts'
+import { announce, namesrvBootLine } from '../../host/boot-lines.ts'
+import { javaTlsArguments } from '../../host/java-properties.ts'
 import { describeOptions } from '../support/option-report.ts'
 import { environmentKeys, withEnvironment } from '../../host/environment-settings.ts'
 import { readPropertiesFile } from '../../host/properties-file.ts'
@@ -44,7 +45,7 @@ async function run(flags: NamesrvFlags, args: readonly string[], verbose: boolea
     localAddress,
     configFile,
   })
-  const ignored = [...args, ...javaTlsArguments(process.env)]
+  const ignored = [...args, ...javaTlsArguments()]
   const warnings = [
     ...fileWarnings,
     ...reviewArguments(namesrvFilePolicy, ignored, new Map(maskedNamesrvOptions(options))),
@@ -63,12 +64,13 @@ async function run(flags: NamesrvFlags, args: readonly string[], verbose: boolea
     )
     return
   }
-  const log = await pinoLog({ verbose, isTerminal: process.stderr.isTTY })
+  const log = await pinoLog({ verbose, isTerminal: process.stderr.isTTY, files: ['namesrv'] })
   const signal = stopSignal()
   for (const warning of warnings) log.warn({}, warning)
   // A remote change to a key that the environment overrides would be lost on restart.
   const configBlackList = [options.configBlackList, ...environmentKeys(properties)].join(';')
   const namesrv = await startNamesrv({ ...options, configBlackList }, log)
+  announce(namesrvBootLine(options.bindAddress, namesrv.port), log)
   await signal.requested
   await namesrv.close()
   log.info({}, 'stopped')

@@ -1,26 +1,28 @@
-import { readFileSync } from 'node:fs'
 import { type Command, InvalidArgumentError, Option } from 'commander'
+import { announce, proxyBootLine, whenBooted } from '../../host/boot-lines.ts'
+import { systemAddresses } from '../../host/broker-addresses.ts'
 import { loadClusterSecret } from '../../host/cluster-secret-file.ts'
-import { withEnvironment } from '../../host/environment-settings.ts'
 import { tuneGarbageCollector } from '../../host/garbage-collection.ts'
+import { withAddressServer } from '../../host/java-properties.ts'
+import { thisMachine } from '../../host/machine.ts'
+import { discoverNamesrvs } from '../../host/namesrv-discovery.ts'
 import { openFilesMax } from '../../host/open-files.ts'
 import { pinoLog } from '../../host/pino-log.ts'
+import { loadProxyProperties, type Setting, valueOf, withDefaults } from '../../host/proxy-configuration.ts'
 import { stopSignal } from '../../host/stop-signal.ts'
 import { systemClock } from '../../lib/clock.ts'
-import { errorMessage } from '../../lib/errors.ts'
+import { reviewArguments } from '../../lib/file-policy.ts'
 import { invalidOptions, maskedOptions } from '../../lib/options.ts'
-import { override, type Properties } from '../../lib/properties.ts'
-import { parseProxyConfig, proxyKeys, proxyOptionTable, readProxyOptions } from '../../server/proxy-options.ts'
-import { ProxyServer } from '../../server/proxy.ts'
-import { javaTlsArguments } from '../support/arguments.ts'
+import type { Properties } from '../../lib/properties.ts'
+import { proxyFilePolicy, proxyKeys, proxyOptionTable, readProxyOptions } from '../../server/proxy-options.ts'
 import { describeOptions } from '../support/option-report.ts'
-
-type Setting = readonly [key: string, value: string]
+import type { BrokerRun } from '../support/run-broker.ts'
 
 interface ProxyFlags {
   readonly namesrvAddr?: string
   readonly proxyConfigPath?: string
   readonly proxyMode?: string
+  readonly brokerConfigPath?: string
   readonly grpcPort?: string
   readonly remotingPort?: string
   readonly metricsPort?: string
@@ -45,12 +47,20 @@ export function register(program: Command): void {
     .option('--remoting-port <port>', 'port for remoting clients, which use it as their name server (default: 8080)')
     .option('--metrics-port <port>', 'serve /metrics, /health and /ready on this port')
     .option('--bind-address <host>', 'address to listen on (default: 0.0.0.0)')
-    .option('--advertise <host:port>', 'address in the routes of remoting clients, such as a load balancer')
+    .option('--advertise <host[:port]>', 'address in the routes of remoting clients, such as a load balancer')
     .option('--set <key=value>', 'set any option; repeatable', collectSetting)
     .option('-p, --printConfig', 'print the effective configuration and exit')
     // For compatibility with mqproxy.
     .addOption(new Option('--proxyMode <mode>').hideHelp())
-    .action((flags: ProxyFlags) => run(flags, program.opts()['verbose'] === true))
+    .addOption(new Option('--brokerConfigPath <file>').hideHelp())
+    .allowExcessArguments()
+    .action(async (flags: ProxyFlags, { args }: Command) => {
+      const properties = propertiesOf(flags)
+      const common = { args, printConfig: flags.printConfig === true, verbose: program.opts()['verbose'] === true }
+      if (valueOf(properties, 'proxyMode').toUpperCase() !== 'LOCAL') return run(properties, common)
+      const { runBroker } = await import('../support/run-broker.ts')
+      return runBroker({ ...common, proxy: properties, version: program.version() })
+    })
 }
 
 function collectSetting(text: string, earlier: readonly Setting[] = []): readonly Setting[] {
@@ -59,28 +69,10 @@ function collectSetting(text: string, earlier: readonly Setting[] = []): readonl
   return [...earlier, [text.slice(0, at), text.slice(at + 1)]]
 }
 
-function readConfig(path: string): Properties {
-  let text: string
-  try {
-    text = readFileSync(path, 'utf8')
-  } catch (error) {
-    throw invalidOptions([`the configuration file ${path} cannot be read: ${errorMessage(error)}`], error)
-  }
-  return parseProxyConfig(text, path)
-}
-
 function propertiesOf(flags: ProxyFlags): Properties {
-  const { proxyConfigPath } = flags
-  const file = proxyConfigPath === undefined ? { source: 'defaults', entries: [] } : readConfig(proxyConfigPath)
-  let properties = withEnvironment(file, 'PROXY', proxyKeys.names)
-  const isSet = (name: string): boolean => properties.entries.some(({ key, value }) => key === name && value !== '')
-  // RocketMQ's start script takes the TLS mode from system properties.
-  for (const word of javaTlsArguments(process.env)) {
-    const [key, value] = collectSetting(word.slice('-D'.length))[0] ?? ['', '']
-    if (!isSet(key)) properties = override(properties, key, value)
-  }
   const settings = {
-    namesrvAddr: flags.namesrvAddr ?? (isSet('namesrvAddr') ? undefined : process.env['NAMESRV_ADDR']),
+    namesrvAddr: flags.namesrvAddr,
+    brokerConfigPath: flags.brokerConfigPath,
     proxyMode: flags.proxyMode,
     grpcServerPort: flags.grpcPort,
     remotingListenPort: flags.remotingPort,
@@ -89,26 +81,35 @@ function propertiesOf(flags: ProxyFlags): Properties {
     bindAddress: flags.bindAddress,
     remotingAccessAddr: flags.advertise,
   }
-  for (const [key, value] of [...Object.entries(settings), ...(flags.set ?? [])])
-    if (value !== undefined) properties = override(properties, key, value)
-  return properties
+  return loadProxyProperties(flags.proxyConfigPath, [...Object.entries(settings), ...(flags.set ?? [])])
 }
 
-async function run(flags: ProxyFlags, verbose: boolean): Promise<void> {
-  const properties = propertiesOf(flags)
-  const { options, warnings } = readProxyOptions(properties)
-  if (flags.printConfig === true) {
+async function run(
+  configured: Properties,
+  { args, printConfig, verbose }: Pick<BrokerRun, 'args' | 'printConfig' | 'verbose'>,
+): Promise<void> {
+  const listed = withDefaults(configured, [['namesrvAddr', thisMachine().namesrvAddr]])
+  const hasNamesrvAddr = valueOf(listed, 'namesrvAddr') !== '' && valueOf(listed, 'rmqAddressServerDomain') === ''
+  const properties = hasNamesrvAddr ? listed : withAddressServer(listed)
+  const { options, warnings: fileWarnings } = readProxyOptions(properties)
+  const effective = maskedOptions(proxyOptionTable, options)
+  const stray = args.find((word) => word.endsWith('.json'))
+  if (stray !== undefined) throw invalidOptions([`${stray} would be ignored: pass it as -pc ${stray}`])
+  const warnings = [...fileWarnings, ...reviewArguments(proxyFilePolicy, args, new Map(effective))]
+  if (printConfig) {
     for (const warning of warnings) process.stderr.write(`warning: ${warning}\n`)
-    const effective = maskedOptions(proxyOptionTable, options)
     process.stdout.write(describeOptions({ effective, keys: proxyKeys, configured: properties }))
     return
   }
   tuneGarbageCollector(process.execArgv)
-  const log = await pinoLog({ verbose, isTerminal: process.stderr.isTTY })
+  const log = await pinoLog({ verbose, isTerminal: process.stderr.isTTY, files: ['proxy'] })
   const signal = stopSignal()
   for (const warning of warnings) log.warn({}, warning)
   const clusterSecret = loadClusterSecret(options)
-  const proxy = new ProxyServer(options, { clock: systemClock, log, clusterSecret, openFilesMax: openFilesMax() })
+  const parts = { clock: systemClock, log }
+  const namesrvs = await discoverNamesrvs(options, { ...parts, resolve: (name) => systemAddresses.resolve(name) })
+  const { ProxyServer } = await import('../../server/proxy.ts')
+  const proxy = new ProxyServer(options, { ...parts, namesrvs, clusterSecret, openFilesMax: openFilesMax() })
   await proxy.start()
   const ports = { grpcPort: proxy.grpcPort, remotingPort: proxy.remotingPort }
   log.info(ports, 'started')
@@ -117,7 +118,12 @@ async function run(flags: ProxyFlags, verbose: boolean): Promise<void> {
     readiness.cancel()
     log.info(ports, 'proxy is ready')
   })
+  const booting = whenBooted(
+    () => proxy.notReadyReason === undefined,
+    () => announce(proxyBootLine(), log),
+  )
   await signal.requested
+  booting.cancel()
   await proxy.close()
   log.info({}, 'stopped')
   // Open handles, such as a half-open client socket, must not delay the exit.

@@ -37,12 +37,3 @@ export function parseTime(text: string): Date | undefined {
   const time = new Date(text)
   return /^\d{4}-\d\d-\d\d/.test(text) && !Number.isNaN(time.getTime()) ? time : undefined
 }
-
-/**
- * The `-Dtls.*` system properties in JAVA_OPT and JAVA_OPT_EXT, which RocketMQ's start scripts use to configure TLS.
- */
-export function javaTlsArguments(environment: Readonly<Record<string, string | undefined>>): readonly string[] {
-  return `${environment['JAVA_OPT']} ${environment['JAVA_OPT_EXT']}`
-    .split(/\s+/)
-    .filter((word) => word.startsWith('-Dtls.'))
-}

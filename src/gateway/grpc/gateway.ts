@@ -6,7 +6,7 @@ import type { SignedCredentials } from '../../broker/api/context.ts'
 import { formatErrorForLog, isOperationalError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
-import { nodeSockets, type Sockets } from '../../net/sockets.ts'
+import { nodeSockets, type Sockets, type StreamSocket } from '../../net/sockets.ts'
 import { CONNECTIONS_MAX } from '../../remoting/server.ts'
 import { Clients } from './clients.ts'
 import { consumeHandlers } from './consume.ts'
@@ -89,6 +89,11 @@ export class GrpcGateway {
   /** Rejects with `REMOTING_LISTEN_FAILED`; call `close` in that case too. */
   listen(): Promise<void> {
     return this.#transport.listen()
+  }
+
+  /** Serves a connection that arrived at another port. */
+  accept(socket: StreamSocket): void {
+    this.#transport.accept(socket)
   }
 
   /** Tells clients to reconnect elsewhere, and waits up to `graceMs` for their requests. With 0 it closes at once. */

@@ -352,7 +352,7 @@ export class Transport {
         host,
         port,
         alpnProtocols: ['h2'],
-        accept: (socket) => this.#accept(socket),
+        accept: (socket) => this.accept(socket),
         admits: (socket, pending) => this.#admits(socket, pending),
         failed: (error) => log.error({ port, error: errorMessage(error) }, 'the gRPC listener failed'),
       })
@@ -400,7 +400,8 @@ export class Transport {
     return false
   }
 
-  #accept(socket: StreamSocket): void {
+  /** Serves a connection, which may have arrived at another port. */
+  accept(socket: StreamSocket): void {
     if (!this.#admits(socket)) return
     const connection = new Connection(socket)
     this.#connections.add(connection)

@@ -29,7 +29,7 @@ import { StaleRequestFilter } from './stale-request-filter.ts'
 export interface ProxyGatewayDeps {
   readonly cluster: ClusterApi
   /** The `host:port` in routes. Undefined: the address that the client connected to. */
-  readonly advertised: string | undefined
+  readonly advertised: () => string | undefined
   readonly clock: Clock
   readonly log: Log
 }
@@ -61,7 +61,7 @@ export class ProxyGateway {
     this.#deps = deps
     const routeDeps = {
       broker: (call: Call) => this.#brokerFor(call),
-      identity: { address: deps.advertised ?? '', regionId: 'DefaultRegion', traceOn: true },
+      identity: { address: deps.advertised() ?? '', regionId: 'DefaultRegion', traceOn: true },
       recover: () => false,
       log,
       // Each group applies its own.
@@ -116,7 +116,7 @@ export class ProxyGateway {
           const remark = `No topic route info in name server for the topic: ${topic}`
           return { code: ResponseCode.TOPIC_NOT_EXIST, remark }
         }
-        const brokerAddrs = new Map([[0, advertised ?? connection.localAddress]])
+        const brokerAddrs = new Map([[0, advertised() ?? connection.localAddress]])
         const brokerDatas = found.brokerDatas.map((group) => ({ ...group, brokerAddrs, raftmqStableAddr: undefined }))
         const standard = version >= Version.V4_9_4 || acceptStandardJsonOnly === true
         return withBody(TopicRouteData.encode({ ...found, brokerDatas, filterServerTable: new Map() }, { standard }))

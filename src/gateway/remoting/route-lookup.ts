@@ -28,17 +28,25 @@ export function routeLookup({ client, namesrvs }: RouteLookupDeps): TopicQueuesD
 const hostsOf = (addresses: ReadonlyMap<number, string>): ReadonlyMap<number, string> =>
   new Map(Array.from(addresses, ([id, address]) => [id, address.slice(0, address.lastIndexOf(':'))]))
 
-export function groupHostsLookup({ client, namesrvs }: RouteLookupDeps): LeaderBalancerDeps['groupHosts'] {
-  const request = { code: RequestCode.GET_BROKER_CLUSTER_INFO, header: { raftmqNodeAddrs: true } }
-  return async () => {
-    for (const namesrv of namesrvs()) {
-      const info = await client
-        .invoke(namesrv, request, TIMEOUT_MS)
-        .then(({ code, body }) => (code === ResponseCode.SUCCESS ? ClusterInfo.decode(body) : undefined))
-        .catch(() => undefined)
-      if (info === undefined) continue
-      return new Map(Array.from(info.brokerAddrTable, ([name, { brokerAddrs }]) => [name, hostsOf(brokerAddrs)]))
-    }
-    return undefined
+async function clusterInfo({ client, namesrvs }: RouteLookupDeps, header: { readonly raftmqNodeAddrs?: true }) {
+  for (const namesrv of namesrvs()) {
+    const info = await client
+      .invoke(namesrv, { code: RequestCode.GET_BROKER_CLUSTER_INFO, header }, TIMEOUT_MS)
+      .then(({ code, body }) => (code === ResponseCode.SUCCESS ? ClusterInfo.decode(body) : undefined))
+      .catch(() => undefined)
+    if (info !== undefined) return info
   }
+  return undefined
+}
+
+export function groupHostsLookup(deps: RouteLookupDeps): LeaderBalancerDeps['groupHosts'] {
+  return async () => {
+    const info = await clusterInfo(deps, { raftmqNodeAddrs: true })
+    return info && new Map(Array.from(info.brokerAddrTable, ([name, { brokerAddrs }]) => [name, hostsOf(brokerAddrs)]))
+  }
+}
+
+/** The `host:port` that stock clients see as the master of a group. Undefined if no name server lists one. */
+export async function listedMaster(deps: RouteLookupDeps, brokerName: string): Promise<string | undefined> {
+  return (await clusterInfo(deps, {}))?.brokerAddrTable.get(brokerName)?.brokerAddrs.get(0)
 }

@@ -46,6 +46,8 @@ export interface TlsListenerOptions {
 
 /** The first byte of a TLS record with a handshake. */
 const HANDSHAKE = 0x16
+/** The first byte of HTTP/2's connection preface, `PRI`. As the start of a frame length, it would exceed 1 GiB. */
+const HTTP2_PREFACE = 0x50
 /** Handshake timeout, measured from the first byte. */
 const HANDSHAKE_TIMEOUT_MS = 10_000
 /** Each blocks the event loop for a millisecond or more, and thousands may arrive at once. */
@@ -134,7 +136,7 @@ class TlsAcceptor {
       }
       socket.off('readable', detectProtocol)
       socket.unshift(head)
-      this.#begin(socket, arrival, head[0] === HANDSHAKE)
+      this.#begin(socket, arrival, head[0])
       // The `close` listener keeps this scope alive for as long as the connection.
       head = Buffer.alloc(0)
     }
@@ -179,8 +181,8 @@ class TlsAcceptor {
     socket.destroy()
   }
 
-  #begin(socket: StreamSocket, arrival: Arrival, isTls: boolean): void {
-    if (isTls && this.#options.certificates !== undefined) {
+  #begin(socket: StreamSocket, arrival: Arrival, firstByte: number | undefined): void {
+    if (firstByte === HANDSHAKE && this.#options.certificates !== undefined) {
       arrival.deadline.cancel()
       arrival.deadline = this.#deadline(HANDSHAKE_TIMEOUT_MS, socket)
       this.#handshakes.add(socket)
@@ -188,8 +190,13 @@ class TlsAcceptor {
       return
     }
     this.#removePending(socket)
-    if (this.#options.acceptsPlaintext) this.#deps.accept(socket)
+    if (this.#options.acceptsPlaintext) this.#accept(socket, firstByte === HTTP2_PREFACE)
     else this.#reject(socket, 'the peer does not use TLS')
+  }
+
+  #accept(socket: StreamSocket, isHttp2: boolean): void {
+    if (isHttp2 && this.#deps.acceptHttp2 !== undefined) this.#deps.acceptHttp2(socket)
+    else this.#deps.accept(socket)
   }
 
   #startHandshakes(): void {
@@ -252,7 +259,8 @@ class TlsAcceptor {
     this.#removePending(rawSocket)
     setRemoteAddress(socket, rawSocket.remoteAddress, rawSocket.remotePort)
     if (reason !== undefined) return this.#reject(socket, 'invalid certificate', reason)
-    this.#deps.accept(Object.assign(socket, { hasNodeCertificate: this.#options.check.isNode?.(socket) === true }))
+    const hasNodeCertificate = this.#options.check.isNode?.(socket) === true
+    this.#accept(Object.assign(socket, { hasNodeCertificate }), socket.alpnProtocol === 'h2')
   }
 
   #removePending(socket: StreamSocket): void {

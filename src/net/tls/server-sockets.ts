@@ -50,12 +50,11 @@ export function serverSockets({ options, usesOutboundTls, nodeNames, ...deps }: 
   if (!usesCertificateFiles(options)) {
     const generated = options['tls.server.mode'] === 'disabled' ? undefined : new GeneratedCertificate(deps.log)
     const isPlain = generated === undefined && options.proxyProtocolTrustedSources.length === 0
-    const clientPort: Sockets = isPlain
-      ? sockets
-      : {
-          connect: (endpoint, connected) => sockets.connect(endpoint, connected),
-          listen: forClients(generated, clients),
-        }
+    const detecting = forClients(generated, clients)
+    const clientPort: Sockets = {
+      connect: (endpoint, connected) => sockets.connect(endpoint, connected),
+      listen: (port) => (isPlain && port.acceptHttp2 === undefined ? sockets.listen(port) : detecting(port)),
+    }
     return { clients: clientPort, clientsAndNodes: clientPort, nodes: sockets, inMode: () => sockets }
   }
   const warnings = new RateLimitedLogger(deps)

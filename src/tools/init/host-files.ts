@@ -54,7 +54,9 @@ export async function generateFiles(plan: InitPlan): Promise<ReadonlyMap<string,
       'tls.server.trustCertPath': `${configDir}/ca.pem`,
     }),
   }
-  const proxy = { bindAddress: anyAddress, authenticationEnabled: true, authorizationEnabled: true, ...shared }
+  const access = { authenticationEnabled: true, authorizationEnabled: true }
+  // The first broker node of the host has the default metrics port.
+  const proxy = { bindAddress: anyAddress, metricsPromExporterPort: '5559', ...access, ...shared }
   const tlsFlags = { tlsCert: `${configDir}/node.pem`, tlsKey: `${configDir}/node.key` }
   const client = `NAMESRV_ADDR=${namesrvAddr(hosts)}\n${plan.tls ? `RAFTMQ_TLS_CA=${configDir}/ca.pem\n` : ''}`
   for (const [index, host] of hosts.entries()) {

@@ -19,7 +19,7 @@
 {{- $_ := set $config "authorizationEnabled" true }}
 {{- $_ := set $config "initAuthenticationUser" (dict "username" "admin" "password" "$(ADMIN_PASSWORD)") }}
 {{- end }}
-{{- $ports := dict "remoting" 10911 }}
+{{- $ports := dict "remoting" 10911 "vip" 10909 }}
 {{- if $.Values.amqp.enabled }}
 {{- $_ := set $config "enableAmqp" true }}
 {{- $_ := set $ports "amqp" 5672 }}

@@ -266,6 +266,7 @@ export function createHarness(
     warnings,
   })
   const broker = new LocalBroker({
+    masterHost: () => Promise.resolve(identity.storeHost),
     timerIndex,
     authorizer,
     mqtt: { handlers: noMqtt },

@@ -1,0 +1,33 @@
+#!/bin/sh
+# Starts a server for mqnamesrv, mqbroker and mqproxy. The server replaces this shell, so it receives signals directly.
+set -e
+home=$(CDPATH='' cd -- "$(dirname "$0")/.." && pwd -P)
+
+if ! command -v node >/dev/null; then
+  echo "mq$1: node was not found: install Node.js 20.19 or later" >&2
+  exit 1
+fi
+
+export ROCKETMQ_HOME="${ROCKETMQ_HOME:-$home}"
+# An empty value turns the log files off.
+export RAFTMQ_LOG_DIR="${RAFTMQ_LOG_DIR-$HOME/logs/rocketmqlogs}"
+
+# A tutorial's next command is `tail -f`, which needs the file at once.
+if [ -n "$RAFTMQ_LOG_DIR" ]; then
+  case " $* " in
+    *" --enable-proxy "*) logs='broker proxy' ;;
+    *) logs=$1 ;;
+  esac
+  for log in $logs; do
+    (umask 077 && mkdir -p "$RAFTMQ_LOG_DIR" && : >>"$RAFTMQ_LOG_DIR/$log.log") ||
+      echo "mq$1: cannot write $RAFTMQ_LOG_DIR/$log.log; logging to standard error only" >&2
+  done
+fi
+
+# Only a clone has this script.
+if [ -f "$home/scripts/build-clone.mjs" ]; then
+  node "$home/scripts/build-clone.mjs" >&2
+fi
+
+# mqshutdown recognizes this form of the path.
+exec node "$home/bin/../dist/cli/main.js" "$@"

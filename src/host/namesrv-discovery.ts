@@ -1,0 +1,82 @@
+/** Finds name servers through DNS or an HTTP address server (RocketMQ BrokerOuterAPI, DefaultTopAddressing). */
+import { type Address, formatAddress, parseAddresses } from '../broker/config/options-values.ts'
+import type { discoveryOptions } from '../broker/config/options-discovery.ts'
+import type { Clock } from '../lib/clock.ts'
+import { errorMessage } from '../lib/errors.ts'
+import type { Log } from '../lib/log.ts'
+import type { OptionValues } from '../lib/options.ts'
+import type { AddressDeps } from './broker-addresses.ts'
+
+export type DiscoveryOptions = OptionValues<typeof discoveryOptions> & { readonly namesrvAddr: readonly Address[] }
+
+export interface DiscoveryDeps {
+  readonly resolve: AddressDeps['resolve']
+  readonly clock: Pick<Clock, 'after'>
+  readonly log: Log
+}
+
+const ADDRESS_SERVER_PORT = 8080
+const REQUEST_TIMEOUT_MS = 3_000
+const RESPONSE_BYTES_MAX = 4_096
+
+/**
+ * Resolves after the first query with a function that returns the current name servers, or with undefined if they are
+ * fixed. Queries repeat until the process exits. A failed query is logged and keeps the previous result.
+ */
+export async function discoverNamesrvs(
+  options: DiscoveryOptions,
+  { resolve, clock, log }: DiscoveryDeps,
+): Promise<(() => readonly string[]) | undefined> {
+  const isListed = options.namesrvAddr.length > 0
+  if (!(isListed ? options.fetchNameSrvAddrByDnsLookup : options.fetchNamesrvAddrByAddressServer)) return undefined
+  const resolved = new Map<Address, readonly Address[]>()
+  const lookUp = async (listed: Address): Promise<readonly Address[]> => {
+    const ips = await resolve(listed.host)
+    // A server that has addresses of both families is still one name server.
+    const hosts = ips.filter((ip) => ip.includes(':') === ips[0]?.includes(':'))
+    if (hosts.length > 0)
+      resolved.set(
+        listed,
+        hosts.map((host) => ({ host, port: listed.port })),
+      )
+    return resolved.get(listed) ?? [listed]
+  }
+  let namesrvs: readonly string[] = []
+  let lastFailure = ''
+  const refresh = async (): Promise<void> => {
+    try {
+      const found = isListed
+        ? (await Promise.all(options.namesrvAddr.map(lookUp))).flat()
+        : await fetchNamesrvs(options)
+      const current = [...new Set(found.map(formatAddress))].sort()
+      if (current.join() !== namesrvs.join()) log.info({ namesrvs: current }, 'found name servers')
+      namesrvs = current
+      lastFailure = ''
+    } catch (error) {
+      const reason = errorMessage(error instanceof Error ? (error.cause ?? error) : error)
+      if (reason !== lastFailure) log.warn({ url: urlOf(options), reason }, 'the address server lists no name servers')
+      lastFailure = reason
+    }
+    clock.after(options.fetchNamesrvAddrInterval, () => void refresh())
+  }
+  await refresh()
+  return () => namesrvs
+}
+
+function urlOf({ rmqAddressServerDomain: server, rmqAddressServerSubGroup: subgroup }: DiscoveryOptions): string {
+  return `http://${formatAddress({ host: server.host, port: server.port ?? ADDRESS_SERVER_PORT })}/rocketmq/${subgroup}`
+}
+
+async function fetchNamesrvs(options: DiscoveryOptions): Promise<readonly Address[]> {
+  const { status, body } = await fetch(urlOf(options), { signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS) })
+  let text = ''
+  for await (const chunk of body ?? []) {
+    text += Buffer.from(chunk).toString('latin1')
+    if (text.length > RESPONSE_BYTES_MAX) throw new Error(`the response exceeds ${RESPONSE_BYTES_MAX} bytes`)
+  }
+  if (status !== 200) throw new Error(`the response has status ${status}`)
+  const [firstLine = ''] = text.trim().split(/[\r\n]/)
+  const namesrvs = parseAddresses(firstLine)
+  if (namesrvs === undefined) throw new Error('the response must be semicolon-separated host:port addresses')
+  return namesrvs
+}

@@ -1,0 +1,75 @@
+/** The client ports of RocketMQ's proxy, in a proxy process (cluster mode) or a broker node (local mode). */
+import { formatAddress } from '../broker/config/options-values.ts'
+import type { BrokerOptions } from '../broker/config/options.ts'
+import { GrpcGateway, type GrpcGatewayDeps } from '../gateway/grpc/gateway.ts'
+import { ProxyGateway } from '../gateway/remoting/proxy-gateway.ts'
+import { errorMessage } from '../lib/errors.ts'
+import { remotingErrors } from '../net/errors.ts'
+import type { Sockets } from '../net/sockets.ts'
+import { RemotingServer } from '../remoting/server.ts'
+
+export interface ProxyPortsDeps extends Pick<GrpcGatewayDeps, 'cluster' | 'host' | 'clock' | 'log'> {
+  readonly sockets: Sockets
+  /** The limit of each port. */
+  readonly connectionsMax: number
+  readonly options: GrpcGatewayDeps['options'] &
+    Pick<
+      BrokerOptions,
+      | 'grpcServerPort'
+      | 'remotingListenPort'
+      | 'remotingAccessAddr'
+      | 'enableRemotingLocalProxyGrpc'
+      | 'serverChannelMaxIdleTimeSeconds'
+      | 'maxConnectionBufferBytes'
+      | 'maxUnauthenticatedBufferBytes'
+    >
+}
+
+export class ProxyPorts {
+  readonly grpc: GrpcGateway
+  /** Undefined without `remotingListenPort`. */
+  readonly remoting: RemotingServer | undefined
+  readonly #gateway: ProxyGateway | undefined
+
+  constructor(deps: ProxyPortsDeps) {
+    const { cluster, host, connectionsMax, options, sockets, clock, log } = deps
+    const { remotingListenPort: port, remotingAccessAddr: access } = options
+    this.grpc = new GrpcGateway({ ...deps, port: options.grpcServerPort })
+    if (port === undefined) return
+    const advertised = (): string | undefined =>
+      access && formatAddress({ host: access.host, port: access.port ?? this.remoting?.port ?? port })
+    this.#gateway = new ProxyGateway({ cluster, advertised, clock, log })
+    const withGrpc: Sockets = {
+      connect: (endpoint, connected) => sockets.connect(endpoint, connected),
+      listen: (listener) =>
+        sockets.listen({ ...listener, alpnProtocols: ['h2'], acceptHttp2: (socket) => this.grpc.accept(socket) }),
+    }
+    this.remoting = new RemotingServer({
+      host,
+      port,
+      router: this.#gateway.router,
+      limits: { idleMs: options.serverChannelMaxIdleTimeSeconds * 1_000 },
+      connectionsMax,
+      bufferBytesMax: options.maxConnectionBufferBytes,
+      unauthenticatedBufferBytesMax: options.maxUnauthenticatedBufferBytes,
+      sockets: options.enableRemotingLocalProxyGrpc ? withGrpc : sockets,
+      clock,
+      log,
+    })
+  }
+
+  /** Rejects with `REMOTING_LISTEN_FAILED`; call `close` in that case too. */
+  async listen(): Promise<void> {
+    await this.grpc.listen()
+    await this.remoting?.listen().catch((error: unknown) => {
+      throw remotingErrors.create('REMOTING_LISTEN_FAILED', `remotingListenPort: ${errorMessage(error)}`, error)
+    })
+  }
+
+  /** Stops accepting connections and gives the requests in flight `graceMs` to complete. */
+  async close(graceMs: number): Promise<void> {
+    this.#gateway?.drain()
+    await Promise.all([this.remoting?.close(graceMs), this.grpc.close(graceMs)])
+    this.#gateway?.close()
+  }
+}
