@@ -1,7 +1,16 @@
 /** Runs HAProxy with the configuration that the repository ships. */
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
+import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { checkout } from './paths.ts'
+
+const FILE = join(checkout, 'deploy/haproxy/haproxy.cfg')
+
+/** The ports on which the file listens unless `bind` replaces them. */
+export function shippedPorts(): readonly number[] {
+  const [, bind = ''] = /presetenv RAFTMQ_BIND (\S+)/.exec(readFileSync(FILE, 'utf8')) ?? []
+  return bind.split(',').map((address) => Number(address.split(':')[1]))
+}
 
 export const hasHaproxy = (): boolean => spawnSync('haproxy', ['-v']).status === 0
 
@@ -18,7 +27,7 @@ export function haproxyCommand({ bind, nodes, healthPort }: HaproxyOptions) {
   const addresses = Object.fromEntries(nodes.map((address, at) => [`RAFTMQ_N${at}`, address]))
   return {
     // The connection limit of the file may exceed the descriptors that a test process gets.
-    command: ['haproxy', '-db', '-n', '200', '-f', join(checkout, 'deploy/haproxy/haproxy.cfg')],
+    command: ['haproxy', '-db', '-n', '200', '-f', FILE],
     env: { ...addresses, RAFTMQ_BIND: bind, RAFTMQ_HEALTH_PORT: String(healthPort) },
   }
 }

@@ -18,6 +18,7 @@ import { kill } from './kill/kill.ts'
 import { orderly } from './kill/orderly.ts'
 import { requestsOverTwoNodes } from './kill/requests.ts'
 import { migration } from './migration.ts'
+import { oldClients } from './old-clients.ts'
 import { orderedPop, orderedPopFailover } from './ordered-pop.ts'
 import { packed } from './package.ts'
 import { pop, popFailover } from './pop.ts'
@@ -32,6 +33,7 @@ import { slaves } from './slaves.ts'
 import { smokes } from './smoke.ts'
 import { spring } from './spring.ts'
 import { sql } from './sql.ts'
+import { stableAddress } from './stable-address.ts'
 import { timed, timedFailover } from './timed.ts'
 import { tls } from './tls.ts'
 import { traces } from './traces.ts'
@@ -40,6 +42,7 @@ import type { Scenario } from '../support/scenario.ts'
 /** These run concurrently in one cluster. */
 export const concurrent: readonly Scenario[] = [
   ...smokes,
+  ...oldClients,
   ...consume,
   ...produce,
   ...batchQueues,
@@ -67,6 +70,7 @@ export const concurrent: readonly Scenario[] = [
   ...features,
   ...timed,
   ...tls,
+  ...stableAddress,
 ]
 
 /** These stop nodes or transfer leadership, so each needs a cluster to itself. */

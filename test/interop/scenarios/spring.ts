@@ -1,9 +1,9 @@
-/** A Spring Boot application that uses rocketmq-spring-boot-starter (`java/SpringApp.java`). */
+/** Applications that use rocketmq-spring-boot-starter (`java/SpringApp.java`) and Spring Cloud Stream (`java/StreamApp.java`). */
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
-import { runJava } from '../../../testkit/java/jvm.ts'
 import { programClassPath } from '../../../testkit/java/maven.ts'
 import { javaSources } from '../../../testkit/paths.ts'
+import { runAndRead } from '../support/printed.ts'
 import type { Scenario } from '../support/scenario.ts'
 import { createTopic } from '../support/topics.ts'
 
@@ -26,11 +26,7 @@ export const spring: readonly Scenario[] = [
         'logging.level.root': 'warn',
       }
       const classPath = await programClassPath('spring-2.3', join(javaSources, 'SpringApp.java'))
-      const { code, stdout, stderr } = await runJava({ classPath, main: 'interop.SpringApp', properties }, 240_000)
-      assert.equal(code, 0, stdout.slice(-2_000) + stderr.slice(-4_000))
-
-      const printed = (label: string): string[] =>
-        stdout.split(/\r?\n/).flatMap((line) => (line.startsWith(`${label} `) ? [line.slice(label.length + 1)] : []))
+      const printed = await runAndRead({ classPath, main: 'interop.SpringApp', properties })
       const kinds = ['rollback', 'commit', 'sync', 'other-tag', 'async', 'delay-level', 'timer', 'ordered']
       assert.deepEqual(
         [...new Set(printed('sent'))],
@@ -42,6 +38,32 @@ export const spring: readonly Scenario[] = [
         Array.from({ length: ORDERED_COUNT }, (_, index) => `step-${index}`),
       )
       assert.deepEqual(printed('reply'), ['ping-pong'])
+    },
+  },
+  {
+    name: 'Spring Cloud Stream: the binder sends and receives tagged and delayed messages with their headers',
+    timeoutMs: 300_000,
+    async run(context) {
+      const topic = context.name('stream')
+      await createTopic(context, topic)
+      const stream = {
+        'rocketmq.binder.name-server': context.target.namesrv,
+        'bindings.out.destination': topic,
+        'rocketmq.bindings.out.producer.group': `${topic}-producer`,
+        'rocketmq.bindings.out.producer.send-msg-timeout': '30000',
+        'bindings.events-in-0.destination': topic,
+        'bindings.events-in-0.group': `${topic}-consumer`,
+        'rocketmq.bindings.events-in-0.consumer.subscription': 'A',
+      }
+      const properties = {
+        ...Object.fromEntries(Object.entries(stream).map(([key, value]) => [`spring.cloud.stream.${key}`, value])),
+        'spring.cloud.function.definition': 'events',
+        'logging.level.root': 'warn',
+      }
+      const classPath = await programClassPath('spring-cloud-2023', join(javaSources, 'StreamApp.java'))
+      const printed = await runAndRead({ classPath, main: 'interop.StreamApp', properties })
+      assert.deepEqual(printed('sent'), ['other-tag true', 'plain true', 'delayed true'])
+      assert.deepEqual(printed('received').sort(), ['delayed red', 'plain red'])
     },
   },
 ]
