@@ -6,6 +6,9 @@ import type { NodeState } from '../state/node-state.ts'
 import { tally, type VoteResult } from '../membership/quorum.ts'
 import type { NodeId } from '../protocol/types.ts'
 
+/** The PreVote rounds for which an untrusted candidate leaves the election to a quorum of trusted voters. */
+const DEFERRED_ROUNDS = 3
+
 export class Candidate {
   readonly role: 'preCandidate' | 'candidate'
   readonly #node: NodeState
@@ -19,6 +22,8 @@ export class Candidate {
    * timeout to persist a vote; if such late votes were discarded, no leader could be elected while disks are slow.
    */
   readonly #earlierCandidacy: Candidate | undefined
+  /** The consecutive earlier rounds in which a quorum of trusted voters granted their votes. */
+  readonly #deferredRounds: number
   #deadlineMs: number
 
   /** `previous` is the role that this candidate replaces. */
@@ -27,6 +32,8 @@ export class Candidate {
     this.#node = node
     if (role === 'preCandidate' && previous !== undefined)
       this.#earlierCandidacy = previous.role === 'candidate' ? previous : previous.#earlierCandidacy
+    const hadQuorum = previous !== undefined && previous.#trustedResult === 'won'
+    this.#deferredRounds = hadQuorum ? previous.#deferredRounds + 1 : 0
     this.#deadlineMs = randomElectionDeadline(node)
   }
 
@@ -93,21 +100,19 @@ export class Candidate {
 
   /** The untrusted voters that this election depends on. Empty if the trusted voters form a quorum. */
   get untrustedVoters(): ReadonlyMap<NodeId, number> {
-    return this.#trustedResult === 'won' && !this.#untrustedVoters.has(this.#node.id)
-      ? new Map()
-      : this.#untrustedVoters
+    return this.#isCleanWin ? new Map() : this.#untrustedVoters
   }
 
   /**
    * The election result. A trusted candidate wins with a majority of trusted votes. Otherwise the vote must be
    * unanimous, so that no surviving entry is overlooked: a unanimous election includes every earlier quorum (Raft
-   * §5.4.1). An untrusted candidate defers to the trusted voters if they form a quorum.
+   * §5.4.1). An untrusted candidate first defers to the trusted voters if they form a quorum.
    */
   get result(): VoteResult {
-    const { id, acceptedUntrustedVoters } = this.#node
+    const { acceptedUntrustedVoters } = this.#node
     const trustedResult = this.#trustedResult
     if (trustedResult === 'lost') return 'lost'
-    if (trustedResult === 'won' && !this.#untrustedVoters.has(id)) return 'won'
+    if (this.#isCleanWin) return 'won'
     if (acceptedUntrustedVoters !== undefined) return this.#forcedResult(acceptedUntrustedVoters)
     return this.#everyVote((vote) => vote === true) && trustedResult !== 'won' ? 'won' : 'pending'
   }
@@ -125,6 +130,16 @@ export class Candidate {
     if (this.#moreUpToDate.size > 0) return 'lost'
     if ([...accepted].some((id) => isVoter(membership, id) && !this.#votes.has(id))) return 'pending'
     return this.tick() || this.#everyVote((vote) => vote !== undefined) ? 'won' : 'pending'
+  }
+
+  /**
+   * A quorum of trusted votes proves that this log has every committed entry, even if it is untrusted itself. Such a
+   * candidate cannot defer for ever, because an uncommitted membership can keep the trusted voters from electing one of
+   * their own.
+   */
+  get #isCleanWin(): boolean {
+    if (this.#trustedResult !== 'won') return false
+    return !this.#untrustedVoters.has(this.#node.id) || this.#deferredRounds >= DEFERRED_ROUNDS
   }
 
   #everyVote(predicate: (vote: boolean | undefined) => boolean): boolean {
