@@ -308,9 +308,3 @@ function namesOf(codes: Readonly<Record<string, number>>): ReadonlyMap<number, s
   for (const [name, code] of Object.entries(codes)) names.set(code, name)
   return names
 }
-
-/**
- * QUERY_CONSUMER_OFFSET result for a temporarily unreadable offset (RocketMQ RemoteBrokerOffsetStore.readOffset).
- * Clients would interpret an error response as "no offset stored".
- */
-export const UNREADABLE_OFFSET = -2

@@ -19,6 +19,7 @@ import type { PullRequest, PullResult } from '../api/shapes.ts'
 import { brokerError } from '../common/errors.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
 import type { AutoCreate } from '../metadata/auto-create.ts'
+import type { ConsumerOffsets } from '../metadata/consumer-offsets.ts'
 import type { GroupForbidden } from '../metadata/group-forbidden.ts'
 import { type SubscriptionGroups, type SubscriptionGroup, subscriptionGroup } from '../metadata/subscription-groups.ts'
 import { type Topics, type TopicConfig, isReadable } from '../metadata/topics.ts'
@@ -59,7 +60,8 @@ export interface PullDeps {
   readonly followerResets?: Pick<FollowerResets, 'resetTarget'> | undefined
   readonly missingTopics: MissingTopics
   readonly truncatedQueues: Pick<TruncatedQueues, 'observe'>
-  readonly commits: Pick<OffsetCommits, 'isOpen' | 'offer'>
+  readonly offsets: Pick<ConsumerOffsets, 'get'>
+  readonly commits: Pick<OffsetCommits, 'isOpen' | 'offer' | 'pending'>
   readonly reader: Pick<GroupReader, 'pull' | 'hasFilter'>
   readonly members: { followerFor(brokerId: number): number }
   /** Whether too many response bytes are waiting to be written to clients. */
@@ -190,7 +192,8 @@ export function pullHandlers(deps: PullDeps): Pick<Handlers, 'pull'> {
     const { request, tagsCodes, accept } = pull
     const { topic, queueId } = request
     // Resets compare with the client's offset, not with the position after skipped messages.
-    const resetTo = pendingReset ?? deps.missingTopics.resetTarget(request, pull.context.session)
+    const resetTo =
+      pendingReset ?? deps.missingTopics.resetTarget(request, pull.context.session) ?? resumeTarget(request)
     if (resetTo !== undefined) {
       const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
       return complete(pull, emptyResult('tooSmall', resetTo, min, max), OFFSET_RESET)
@@ -228,6 +231,15 @@ export function pullHandlers(deps: PullDeps): Pick<Handlers, 'pull'> {
         },
         (error: unknown) => fail(pull.done, error),
       )
+  }
+
+  /**
+   * An ordered Java 4 consumer pulls at -1 if its offset query has failed, and commits the offset that it is redirected
+   * to. The start of the queue would rewind its group.
+   */
+  function resumeTarget({ topic, group, queueId, queueOffset }: PullRequest): number | undefined {
+    if (queueOffset !== -1) return undefined
+    return deps.commits.pending(topic, group, queueId) ?? deps.offsets.get(topic, group, queueId)
   }
 
   function finish(pull: Pull, result: StoreResult, mayPark: boolean): void {

@@ -150,10 +150,7 @@ export async function queryOffset(
   }
   const response = await invoke(address, { code: RequestCode.QUERY_CONSUMER_OFFSET, header }, options)
   if (response.code === ResponseCode.QUERY_NOT_FOUND) return undefined
-  const offset = offsetOf(succeeded(response))
-  if (offset >= 0) return offset
-  // The broker signals `UNREADABLE_OFFSET` with a negative value because stock clients treat an error as "no offset".
-  throw rejection({ code: ResponseCode.SERVICE_NOT_AVAILABLE, remark: response.remark })
+  return offsetOf(succeeded(response))
 }
 
 /** RocketMQ's remark for a commit that is ignored because an offset reset is pending. */

@@ -1,66 +1,97 @@
 /**
- * Workarounds for stock clients that misinterpret an error response as a valid result. While the error is transient,
- * they receive a fallback that makes them retry.
+ * Workarounds for stock clients that misinterpret an error response as a valid result. They make the client retry. None
+ * of them carries a value, because clients cache and commit what they receive, and none hides NO_PERMISSION.
  *
- * - QUERY_CONSUMER_OFFSET (Java before 5.0, C++, Go): read as "no committed offset", so the group skips to the end of
- *   the queue. Fallback: offset -2.
- * - CONSUMER_SEND_MSG_BACK (Go): read as success, so the message is never redelivered. Fallback: let the client time
- *   out.
- * - GET_CONSUMER_LIST_BY_GROUP (Go): read as an empty group, so the consumer releases all its queues. Fallback: let the
- *   client time out.
+ * - QUERY_CONSUMER_OFFSET (Java before 5.0, C++, Go before 2.1.1): read as "no committed offset", so the group skips to
+ *   the end of the queue. Java receives a response without an offset, which it treats like a timeout. The other clients
+ *   would read that as 0 or crash, so they receive the error, and their next request for a position in that queue fails
+ *   too.
+ * - CONSUMER_SEND_MSG_BACK (Go): read as success, so the message is never redelivered. The client is left to time out.
+ * - GET_CONSUMER_LIST_BY_GROUP (Go): read as an empty group, so the consumer releases all its queues. The client is left
+ *   to time out.
  * - QUERY_ASSIGNMENT (Java 5.0 to 5.3.1): read as "no server-side assignment", so the consumer uses pull mode until it
- *   restarts, even if its group uses POP. Fallback: a response without a list.
+ *   restarts, even if its group uses POP. It receives a response without a list, and keeps its current assignment.
  */
-import { LanguageCode } from '../../lib/client-versions.ts'
+import { LanguageCode, Version } from '../../lib/client-versions.ts'
 import type { Clock } from '../../lib/clock.ts'
-import { RequestCode, ResponseCode, UNREADABLE_OFFSET } from '../../remoting/codes.ts'
-import { type Call, type Reply, retainedBytes } from '../../remoting/route.ts'
+import { evictOldest } from '../../lib/evict-oldest.ts'
+import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
+import { type Call, type Origin, type Reply, retainedBytes } from '../../remoting/route.ts'
 
-const fallbackReplies: ReadonlyMap<number, Reply> = new Map<number, Reply>([
-  [RequestCode.QUERY_CONSUMER_OFFSET, { code: ResponseCode.SUCCESS, header: { offset: UNREADABLE_OFFSET } }],
-  [RequestCode.QUERY_ASSIGNMENT, { code: ResponseCode.SUCCESS, body: Buffer.from('{}') }],
-])
-
-const maskedErrorCodes: ReadonlySet<number> = new Set([
+const transientCodes: ReadonlySet<number> = new Set([
   ResponseCode.SYSTEM_ERROR,
   ResponseCode.SYSTEM_BUSY,
   ResponseCode.SERVICE_NOT_AVAILABLE,
-  // The permission may be granted while the client is running.
-  ResponseCode.NO_PERMISSION,
 ])
 
-const delayedForGo: ReadonlySet<number> = new Set([
-  RequestCode.CONSUMER_SEND_MSG_BACK,
-  RequestCode.GET_CONSUMER_LIST_BY_GROUP,
-])
-
+const NO_ASSIGNMENT = Buffer.from('{}')
 /** Go clients time out after 3 s and then keep their current state. */
 const GO_TIMEOUT_DELAY_MS = 3_200
 /** Legitimate requests of these types are small. Delaying large ones would let any client exhaust memory. */
 const DELAYED_BYTES_MAX = 16_384
+/** Per connection. Each thread of a client has one query at a time. */
+const FAILED_QUERIES_MAX = 64
+const QUEUE_KEY_LENGTH_MAX = 300
+
+/** By connection and queue, the response code of an offset query that the client may have taken for "no offset". */
+const failedQueries = new WeakMap<Origin, Map<string, number>>()
 
 /** Wraps a call so that error responses its client would misinterpret are replaced or delayed. */
 export function withClientFallbacks(call: Call, clock: Pick<Clock, 'after'>): Call {
-  const fallback = fallbackReplies.get(call.code)
-  const shouldDelay =
-    call.language === LanguageCode.GO && delayedForGo.has(call.code) && retainedBytes(call) <= DELAYED_BYTES_MAX
-  if (fallback === undefined && !shouldDelay) return call
+  const respond = responderOf(call, clock)
+  if (respond === undefined) return call
   const { code, version, language, fields, body, oneway, connection } = call
-  return {
-    code,
-    version,
-    language,
-    fields,
-    body,
-    oneway,
-    connection,
-    hold: () => call.hold(),
-    respond(reply) {
-      if (!maskedErrorCodes.has(reply.code) || isPermanentError(code, reply)) call.respond(reply)
-      else if (fallback !== undefined) call.respond({ ...fallback, remark: reply.remark })
-      else clock.after(GO_TIMEOUT_DELAY_MS, () => call.respond(reply))
-    },
+  return { code, version, language, fields, body, oneway, connection, hold: () => call.hold(), respond }
+}
+
+function responderOf(call: Call, clock: Pick<Clock, 'after'>): Call['respond'] | undefined {
+  switch (call.code) {
+    case RequestCode.QUERY_CONSUMER_OFFSET:
+      return call.version < Version.V5_0_0 ? (reply) => respondToOffsetQuery(call, reply) : undefined
+    case RequestCode.GET_MAX_OFFSET:
+    case RequestCode.SEARCH_OFFSET_BY_TIMESTAMP: {
+      const code = takeFailedQuery(call)
+      const remark = 'the preceding query for the committed offset of this queue failed; repeat that query'
+      return code === undefined ? undefined : () => call.respond({ code, remark })
+    }
+    case RequestCode.QUERY_ASSIGNMENT:
+      return (reply) =>
+        call.respond(
+          isTransient(call, reply) ? { code: ResponseCode.SUCCESS, body: NO_ASSIGNMENT, remark: reply.remark } : reply,
+        )
+    case RequestCode.CONSUMER_SEND_MSG_BACK:
+    case RequestCode.GET_CONSUMER_LIST_BY_GROUP:
+      if (call.language !== LanguageCode.GO || retainedBytes(call) > DELAYED_BYTES_MAX) return undefined
+      return (reply) => {
+        if (isTransient(call, reply)) clock.after(GO_TIMEOUT_DELAY_MS, () => call.respond(reply))
+        else call.respond(reply)
+      }
+    default:
+      return undefined
   }
+}
+
+function respondToOffsetQuery(call: Call, reply: Reply): void {
+  takeFailedQuery(call)
+  if (reply.code === ResponseCode.SUCCESS || reply.code === ResponseCode.QUERY_NOT_FOUND) return call.respond(reply)
+  // Also recorded for Java, because clients in other languages identify themselves as Java.
+  const failed = failedQueries.get(call.connection) ?? new Map<string, number>()
+  failedQueries.set(call.connection, failed.set(queueKeyOf(call), reply.code))
+  evictOldest(failed, FAILED_QUERIES_MAX)
+  // RocketMQ RemoteBrokerOffsetStore.readOffset catches the exception of the missing field and caches nothing.
+  const isOmitted = call.language === LanguageCode.JAVA && isTransient(call, reply)
+  call.respond(isOmitted ? { code: ResponseCode.SUCCESS, remark: reply.remark } : reply)
+}
+
+function takeFailedQuery(call: Call): number | undefined {
+  const failed = failedQueries.get(call.connection)
+  const code = failed?.get(queueKeyOf(call))
+  failed?.delete(queueKeyOf(call))
+  return code
+}
+
+function queueKeyOf({ fields }: Call): string {
+  return `${fields.get('queueId')}@${fields.get('topic')}`.slice(0, QUEUE_KEY_LENGTH_MAX)
 }
 
 /**
@@ -72,10 +103,8 @@ const permanentErrorRequests: ReadonlySet<number> = new Set([
   RequestCode.QUERY_ASSIGNMENT,
 ])
 
-function isPermanentError(code: number, { code: responseCode, remark }: Reply): boolean {
-  return (
-    permanentErrorRequests.has(code) &&
-    responseCode === ResponseCode.SYSTEM_ERROR &&
-    remark?.startsWith('UNKNOWN') !== true
-  )
+function isTransient(call: Call, { code, remark }: Reply): boolean {
+  if (code === ResponseCode.SYSTEM_ERROR && permanentErrorRequests.has(call.code))
+    return remark?.startsWith('UNKNOWN') === true
+  return transientCodes.has(code)
 }

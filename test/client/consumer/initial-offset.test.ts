@@ -3,7 +3,7 @@ import { PullConsumer } from '../../../src/client/consumer/pull-consumer.ts'
 import { PushConsumer } from '../../../src/client/consumer/push-consumer.ts'
 import { systemClock } from '../../../src/lib/clock.ts'
 import { deferred } from '../../../src/lib/deferred.ts'
-import { RequestCode } from '../../../src/remoting/codes.ts'
+import { RequestCode, ResponseCode } from '../../../src/remoting/codes.ts'
 import { FakeCluster } from '../../support/fake-broker.ts'
 import { opened } from '../../support/open.ts'
 import { clusterWithTopic } from '../../support/sending.ts'
@@ -74,7 +74,7 @@ test('retries an unreadable offset instead of starting at the end', async () => 
   fake.fault = ({ code, fields }) => {
     if (code !== RequestCode.QUERY_CONSUMER_OFFSET || fields.get('queueId') !== '0' || isReadable) return undefined
     isReadable = true
-    return { code: 0, header: { offset: -2 } }
+    return { code: ResponseCode.SERVICE_NOT_AVAILABLE }
   }
   const consumer = opened(new PushConsumer({ namesrv: fake.namesrv, group: 'G', closeTimeoutMs: 100 }))
   const bodies: string[] = []

@@ -14,7 +14,7 @@ import { type Call, type Reply, route } from '../../../src/remoting/route.ts'
 import { RemotingServer } from '../../../src/remoting/server.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { FakeOrigin } from './bindings/harness.ts'
-import { LanguageCode } from '../../../src/lib/client-versions.ts'
+import { LanguageCode, Version } from '../../../src/lib/client-versions.ts'
 import { type ForwarderDeps, Forwarder } from '../../../src/broker/forwarding/forwarder.ts'
 
 const TIMEOUT_MS = 2_500
@@ -22,6 +22,7 @@ const TIMEOUT_MS = 2_500
 function callOf({
   code,
   language = LanguageCode.JAVA,
+  version = Version.V5_3_3,
   connection = new FakeOrigin(),
   header = {},
   body = Buffer.alloc(0),
@@ -30,13 +31,13 @@ function callOf({
 }: {
   readonly code: number
   readonly language?: number
+  readonly version?: number
   readonly connection?: FakeOrigin
   readonly header?: Readonly<Record<string, string>>
   readonly body?: Buffer
   readonly oneway?: boolean
   readonly respond?: (reply: Reply) => void
 }): Call {
-  const version = 479
   const fields = Fields.ofRecord(header)
   return { code, version, language, fields, body, oneway, connection, hold() {}, respond }
 }
@@ -96,9 +97,8 @@ describe('a request without a leader', () => {
     expect(responseWithoutLeader({ isDiskFull: true })?.remark).toContain('no leader is known; disk full on n0')
   })
 
-  test('for a consumer offset returns -2, because old clients would skip to the end of the queue on an error', () => {
-    const reply = responseWithoutLeader({ code: RequestCode.QUERY_CONSUMER_OFFSET })
-    expect(reply).toMatchObject({ code: 0, header: { offset: -2 } })
+  test('for a consumer offset is rejected', () => {
+    expect(responseWithoutLeader({ code: RequestCode.QUERY_CONSUMER_OFFSET })?.code).toBe(14)
   })
 
   test.each([
@@ -135,6 +135,49 @@ test.each([
   expect(replies).toHaveLength(immediateResponses)
   clock.advance(4_000)
   expect(replies).toEqual([{ code: 1, remark }])
+})
+
+/** What the client receives at once if the broker responds with `reply`. */
+function received(request: Parameters<typeof callOf>[0], reply: Reply): Reply | undefined {
+  const replies: Reply[] = []
+  withClientFallbacks(callOf({ ...request, respond: (one) => replies.push(one) }), new ManualClock()).respond(reply)
+  return replies[0]
+}
+
+describe('client fallbacks', () => {
+  const { QUERY_CONSUMER_OFFSET, GET_MAX_OFFSET, SEARCH_OFFSET_BY_TIMESTAMP } = RequestCode
+  const clients = [LanguageCode.JAVA, LanguageCode.CPP, LanguageCode.GO].flatMap((language) =>
+    [0, Version.V4_9_4, Version.V5_0_0].map((version) => ({ language, version })),
+  )
+
+  test('never carry a value and never hide NO_PERMISSION', () => {
+    const denied = { code: 16, remark: 'denied' }
+    for (const request of clients.flatMap((one) => Object.values(RequestCode).map((code) => ({ code, ...one })))) {
+      expect(received(request, denied)).toBe(denied)
+      for (const code of [1, 2, 14]) {
+        const { header, body = '{}' } = received(request, { code }) ?? {}
+        expect([header, String(body)]).toEqual([undefined, '{}'])
+      }
+    }
+  })
+
+  test('respond to an offset query without an offset only for Java before 5.0', () => {
+    const masked = clients.filter((one) => received({ code: QUERY_CONSUMER_OFFSET, ...one }, { code: 14 })?.code === 0)
+    expect(masked).toEqual([0, Version.V4_9_4].map((version) => ({ language: LanguageCode.JAVA, version })))
+  })
+
+  test.each([GET_MAX_OFFSET, SEARCH_OFFSET_BY_TIMESTAMP])(
+    'keep an old client from skipping with request %i after a failed offset query',
+    (code) => {
+      const client = { language: LanguageCode.CPP, version: 0, connection: new FakeOrigin() }
+      const ask = (request: number, queueId: string, outcome: number) =>
+        received({ code: request, header: { topic: 'T', queueId }, ...client }, { code: outcome })?.code
+      expect(ask(QUERY_CONSUMER_OFFSET, '1', 14)).toBe(14)
+      expect([ask(code, '0', 0), ask(code, '1', 0), ask(code, '1', 0)]).toEqual([0, 14, 0])
+      expect([ask(QUERY_CONSUMER_OFFSET, '1', 14), ask(QUERY_CONSUMER_OFFSET, '1', 22)]).toEqual([14, 22])
+      expect(ask(code, '1', 0)).toBe(0)
+    },
+  )
 })
 
 /**
@@ -230,7 +273,7 @@ test('a one-way request that waits for recovery counts towards flow control', ()
   expect(replies).toHaveLength(1)
 })
 
-test('an overloaded node returns the fallback offset instead of rejecting QUERY_CONSUMER_OFFSET', async () => {
+test('an overloaded node also uses the fallback for the offset query of a Java 4 client', async () => {
   const deps = { clock: systemClock, log: silentLog }
   const dispatcher = createDispatcher(deps)
   const server = new RemotingServer({
@@ -244,12 +287,13 @@ test('an overloaded node returns the fallback offset instead of rejecting QUERY_
   onTestFinished(() => server.close())
   const client = new RemotingClient(deps)
   onTestFinished(() => client.close())
-  const request = (code: number) => client.invoke(`127.0.0.1:${server.port}`, { code }, 5_000)
+  const java4 = { language: LanguageCode.JAVA, version: Version.V4_9_4 }
+  const request = (code: number) => client.invoke(`127.0.0.1:${server.port}`, { code, ...java4 }, 5_000)
   // Waits for recovery and uses up the in-flight budget until then.
   const waiting = request(RequestCode.HEART_BEAT)
   expect((await request(RequestCode.GET_MAX_OFFSET)).code).toBe(2)
   const offsetResponse = await request(RequestCode.QUERY_CONSUMER_OFFSET)
-  expect([offsetResponse.code, offsetResponse.fields.get('offset')]).toEqual([0, '-2'])
+  expect([offsetResponse.code, offsetResponse.fields.get('offset')]).toEqual([0, undefined])
   dispatcher.close()
   expect((await waiting).code).toBe(14)
 })

@@ -353,3 +353,11 @@ describe('a pull beyond the committed data of a follower', () => {
     expect(replies[0]).toMatchObject({ code: 21, fields: { nextBeginOffset: 2 } })
   })
 })
+
+test('a pull at -1, which follows a failed offset query, is redirected to the committed offset', async () => {
+  const harness = await withMessages(3)
+  harness.groups.apply('create', [subscriptionGroup('CG')], { timestampMs: 0 })
+  harness.offsets.move({ topic: 'T', group: 'CG', queueId: 0 }, 2)
+  const reply = await harness.sendRequest(11, pullHeader('T', { queueOffset: -1 }))
+  expect([reply.code, reply.fields['nextBeginOffset']]).toEqual([21, 2])
+})
