@@ -270,6 +270,7 @@ export class BrokerNode implements RunningBroker {
       autoCreate,
       configuration: this.#configuration,
       gateways: this.#gateways,
+      consumersIn: (brokerName, topic) => this.#clusterAccess.consumersIn(brokerName, topic),
       namesrvRejections: () => this.#registration?.rejections ?? [],
       fatal: (error) => this.#fatal(error),
     })

@@ -1,5 +1,7 @@
 /** A node's two roles in proxying: it reaches other groups for its own gateways, and serves the proxies of others. */
-import type { BrokerApi } from '../broker/api/broker-api.ts'
+import { type BrokerApi, callAsync } from '../broker/api/broker-api.ts'
+import { ForwardedSession } from '../broker/api/context.ts'
+import type { TopicConsumer } from '../broker/api/topic-consumer.ts'
 import { brokerError } from '../broker/common/errors.ts'
 import { controlsAccess } from '../broker/config/options-access.ts'
 import type { BrokerOptions } from '../broker/config/options.ts'
@@ -36,6 +38,8 @@ export function nodeIdentityOf(
 export class ClusterAccess {
   readonly #deps: ClusterAccessDeps
   #cluster: ClusterClient | undefined
+  /** Exists only while `consumersIn` calls are in flight, so that a node without gateways keeps no connections. */
+  #inquiries: { readonly client: ClusterClient; readonly session: ForwardedSession; count: number } | undefined
 
   constructor(deps: ClusterAccessDeps) {
     this.#deps = deps
@@ -43,16 +47,40 @@ export class ClusterAccess {
 
   /** Created on first use, because it polls the name servers. */
   get cluster(): ClusterApi {
+    return (this.#cluster ??= this.#connect())
+  }
+
+  /** See `OffsetInheritanceDeps.consumersIn`. */
+  async consumersIn(brokerName: string, topic: string): Promise<readonly TopicConsumer[] | undefined> {
+    const inquiries = (this.#inquiries ??= { client: this.#connect(), session: new ForwardedSession('', 0), count: 0 })
+    const { client, session } = inquiries
+    inquiries.count++
+    try {
+      const context = { principal: { username: '' }, session }
+      return await callAsync(client.broker(brokerName), 'listTopicConsumers', context, { topic })
+    } catch (error) {
+      const group = client.groups.find((status) => status.brokerName === brokerName)
+      if (group?.refusal !== undefined && !group.isConnected) return undefined
+      throw error
+    } finally {
+      if (--inquiries.count === 0) {
+        this.#inquiries = undefined
+        client.close()
+      }
+    }
+  }
+
+  #connect(): ClusterClient {
     const { options, parts, api } = this.#deps
     const { clock, log, clusterSecret, sockets = nodeSockets } = parts
-    return (this.#cluster ??= new ClusterClient({
+    return new ClusterClient({
       own: { brokerName: options.brokerName, broker: this.#verifying(api) },
       namesrvs: namesrvsOf(options, parts),
       clusterSecret,
       sockets,
       clock,
       log,
-    }))
+    })
   }
 
   /** `local` executes on this node. */
@@ -74,6 +102,7 @@ export class ClusterAccess {
 
   close(): void {
     this.#cluster?.close()
+    this.#inquiries?.client.close()
   }
 
   #verifying(broker: BrokerApi): BrokerApi {

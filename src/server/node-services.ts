@@ -4,6 +4,7 @@ import { Admission } from '../broker/replication/admission.ts'
 import type { AutoCreate } from '../broker/metadata/auto-create.ts'
 import { ClientServices } from '../broker/consume/client-services.ts'
 import { FollowerResets } from '../broker/consume/follower-resets.ts'
+import { OffsetInheritance, type OffsetInheritanceDeps } from '../broker/consume/offset-inheritance.ts'
 import { GroupReader } from '../broker/consume/group-reader.ts'
 import { ThreadSandbox } from '../filter/script/thread-sandbox.ts'
 import { identityOf, masterHostLookup } from './node-identity.ts'
@@ -58,6 +59,7 @@ export interface NodeServicesDeps {
   readonly configuration: LiveConfiguration
   readonly namesrvRejections: () => NamesrvRejections
   readonly gateways: Pick<ProtocolGateways, 'metrics' | 'connections'>
+  readonly consumersIn: OffsetInheritanceDeps['consumersIn']
   readonly fatal: (error: Error) => void
 }
 
@@ -68,6 +70,8 @@ export class NodeServices {
   readonly #stats: BrokerStats
   readonly #corruptMessages: CorruptMessages
   readonly #reader: GroupReader
+  readonly #lookUpRoute: OffsetInheritanceDeps['lookUpRoute']
+  readonly #inheritance: OffsetInheritance
   readonly #clients: ClientServices
   readonly #followerResets: FollowerResets | undefined
   readonly #schedule: ScheduleServices
@@ -130,7 +134,13 @@ export class NodeServices {
       options.stableAddress &&
       new FollowerResets({ offsets: tables.offsets, resets, hold, peers, locator: network.locator, leadership })
     this.#schedule = new ScheduleServices({ ...common, timers: state.timers, network, identity })
-    this.#pop = new PopServices(common)
+    this.#lookUpRoute = routeLookup({ client: network.client, namesrvs: namesrvsOf(options, parts) })
+    this.#inheritance = new OffsetInheritance({
+      ...common,
+      lookUpRoute: this.#lookUpRoute,
+      consumersIn: deps.consumersIn,
+    })
+    this.#pop = new PopServices({ ...common, inheritance: this.#inheritance })
     this.#group = new GroupServices({ ...deps, commits: this.#clients.commits })
     this.#retention = new RetentionService({
       state,
@@ -209,6 +219,7 @@ export class NodeServices {
     const deps: LocalBrokerDeps = {
       ...handlerDeps({ tables, clients: this.#clients, schedule: this.#schedule, pop: this.#pop }),
       followerResets: this.#followerResets,
+      inheritance: this.#inheritance,
       autoCreate,
       proposals: core.proposals,
       admission: this.#admission,
@@ -234,7 +245,7 @@ export class NodeServices {
       store: state.store,
       timerIndex: state.timers,
       topicQueues: new TopicQueues({
-        lookUpRoute: routeLookup(namesrvLookup),
+        lookUpRoute: this.#lookUpRoute,
         topics: tables.topics,
         brokerName: options.brokerName,
         clock,
@@ -292,6 +303,7 @@ export class NodeServices {
     this.#stats.applied(command)
     this.#followerResets?.applied(command)
     if (command.table === 'logStart') this.#retention.apply()
+    if (command.table === 'topics') this.#inheritance.wake()
     const topic = deletedTopic(command)
     if (topic === undefined) return
     this.#deps.core.counters.forgetTopic(topic)
@@ -317,6 +329,7 @@ export class NodeServices {
     if (role === 'leader') this.#deps.tables.locks.elected(term)
     this.#stats.roleChanged(this.#deps.leadership.view)
     this.#clients.roleChanged()
+    this.#inheritance.wake()
     this.#pop.popHold.wakeAll()
     this.#mqtt.roleChanged()
     this.#group.roleChanged()
@@ -342,6 +355,7 @@ export class NodeServices {
     this.#repair.close()
     this.#backups.close()
     this.#schedule.close()
+    this.#inheritance.close()
     this.#pop.close()
     this.#mqtt.close()
     this.#clients.close()

@@ -5,6 +5,7 @@
 import { createTopics, type TopicConfig, type Topics } from '../broker/metadata/topics.ts'
 import { createSubscriptionGroups, type SubscriptionGroups } from '../broker/metadata/subscription-groups.ts'
 import { ConsumerOffsets } from '../broker/metadata/consumer-offsets.ts'
+import { AddedQueues } from '../broker/consume/added-queues.ts'
 import { DelayOffsets } from '../broker/schedule/delay-offsets.ts'
 import { SendsTable } from '../broker/deduplication/sends-table.ts'
 import { DestinationsTable } from '../broker/destinations/destinations-table.ts'
@@ -65,6 +66,7 @@ export class NodeTables {
     commit: (queue, queueOffset) => this.offsets.move(queue, queueOffset),
   })
   readonly destinations: DestinationsTable
+  readonly addedQueues: AddedQueues
   readonly locks: QueueLocks
   readonly timers: TimerRemovals
   readonly byName: ReadonlyMap<string, ReplicatedTable>
@@ -75,9 +77,11 @@ export class NodeTables {
     this.locks = deps.locks
     this.timers = deps.timers
     this.topics = createTopics({
+      changed: (row, previous) => this.addedQueues.topicChanged(row, previous),
       deleted: (topic, row, readers) => {
         if (row !== undefined) deps.beforeTopicDeleted(row)
         this.offsets.forgetTopic(topic, { readers, queues: row?.readQueueNums ?? 0 })
+        this.addedQueues.forgetTopic(topic)
         deps.locks.forgetTopic(topic)
         this.sends.windows.forgetTopic(topic)
         this.checkpoints.forget((queue) => queue.topic === topic)
@@ -102,10 +106,12 @@ export class NodeTables {
       },
     })
     this.destinations = new DestinationsTable(this)
+    this.addedQueues = new AddedQueues(this)
     const all: readonly ReplicatedTable[] = [
       this.topics,
       this.groups,
       this.offsets,
+      this.addedQueues,
       this.delayOffsets,
       this.halfMessages,
       this.sends,

@@ -73,6 +73,7 @@ import {
   AclDetails,
   GatewayConnection,
 } from './shapes.ts'
+import { TopicConsumer } from './topic-consumer.ts'
 
 export interface OperationPolicy {
   /**
@@ -236,6 +237,15 @@ const table = {
     placement: 'leader',
     staleReads: 'isolatedSlave',
     permissions: named('Sub', 'Get'),
+  }),
+  /** The groups that have offsets in a topic, for a broker group that adds queues to it. */
+  listTopicConsumers: operation({
+    request: ofTopic,
+    result: arrayOf(TopicConsumer),
+    placement: 'leader',
+    isInternal: true,
+    staleReads: 'readOnlyLeader',
+    permissions: anyone,
   }),
   /** With `isBestEffort` it completes before the offset is replicated. `wasReset`: ignored because of an offset reset. */
   commitOffset: operation({
@@ -470,7 +480,14 @@ const table = {
   deleteTemporary: operation({ request: ofTemporary, result: none, placement: 'leader', permissions: anyone }),
   /** Adds a consumer to a subscription, which is created or replaced if necessary. Conflicts fail as in `openLease`. */
   openConsumer: operation({
-    request: shape({ lease: secretId, consumer: secretId, definition: SubscriptionDefinition, waitedMs: isInteger }),
+    request: shape({
+      lease: secretId,
+      consumer: secretId,
+      definition: SubscriptionDefinition,
+      waitedMs: isInteger,
+      /** A new subscription starts with the messages stored since then. By default it starts at the end. */
+      sinceMs: maybe(isCount),
+    }),
     result: none,
     placement: 'leader',
     permissions: ({ definition }) => onTopic(definition.topic, 'Sub'),

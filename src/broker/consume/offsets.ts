@@ -2,14 +2,17 @@
  * Consumer offsets and queue positions (RocketMQ ConsumerManageProcessor, AdminBrokerProcessor). Reads are linearizable and
  * cover committed messages only, so a consumer can safely start at any offset that they return.
  */
+import { retryTopic } from '../../message/topic-name.ts'
 import type { MessageStore } from '../../store/index.ts'
 import { fail, DEFERRED, type Handlers } from '../api/broker-api.ts'
+import type { SubscriptionDefinition } from '../api/destination-shapes.ts'
 import { brokerError } from '../common/errors.ts'
 import type { ConsumerOffsets } from '../metadata/consumer-offsets.ts'
 import type { SubscriptionGroups } from '../metadata/subscription-groups.ts'
 import { type Topics, TOPIC_QUEUES_MAX } from '../metadata/topics.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { OffsetCommits } from './offset-commits.ts'
+import type { OffsetInheritance } from './offset-inheritance.ts'
 import type { PullResets } from './pull-resets.ts'
 import type { TruncatedQueues } from './truncated-queues.ts'
 
@@ -18,6 +21,8 @@ export interface OffsetHandlersDeps {
   readonly groups: SubscriptionGroups
   readonly offsets: ConsumerOffsets
   readonly commits: OffsetCommits
+  readonly inheritance: Pick<OffsetInheritance, 'complete'>
+  readonly destinations: { readonly table: { readonly subscriptions: { get(group: string): SubscriptionDefinition | undefined } } }
   readonly resets: Pick<PullResets, 'isStaleCommit' | 'onFreshStart'>
   readonly truncatedQueues: Pick<TruncatedQueues, 'observe'>
   readonly leadership: Pick<Leadership, 'readBarrier'>
@@ -31,7 +36,9 @@ export function offsetHandlers(deps: OffsetHandlersDeps) {
   return {
     async getConsumerOffset({ group, topic, queueId, committedOnly }) {
       await leadership.readBarrier()
-      const committed = commits.pending(topic, group, queueId) ?? offsets.get(topic, group, queueId)
+      const read = () => commits.pending(topic, group, queueId) ?? offsets.get(topic, group, queueId)
+      if (read() === undefined) await deps.inheritance.complete(topic)
+      const committed = read()
       if (committed !== undefined) return committed
       if (committedOnly === true)
         throw brokerError('BROKER_NOT_FOUND', 'Not found, do not set to zero, maybe this group boot first')
@@ -42,6 +49,18 @@ export function offsetHandlers(deps: OffsetHandlersDeps) {
       // A recently created queue is consumed from its start.
       if (await store.isRecentQueue(topic, queueId)) return 0
       throw brokerError('BROKER_NOT_FOUND', 'Not found, V3_0_6_SNAPSHOT maybe this group consumer boot first')
+    },
+
+    async listTopicConsumers({ topic }) {
+      await leadership.readBarrier()
+      return offsets.groupsOfTopic(topic).flatMap((group) => {
+        const subscription = deps.destinations.table.subscriptions.get(group)
+        // It would outlive its consumers in the other broker group. Their gateways extend it instead.
+        if (subscription?.kind === 'volatile') return []
+        const retries = topics.get(retryTopic(group))
+        const retryFlags = retries && { sysFlag: retries.topicSysFlag, order: retries.order }
+        return [{ group, settings: groups.get(group), retryTopic: retryFlags, subscription }]
+      })
     },
 
     commitOffset({ group, topic, queueId, queueOffset, isBestEffort }, _context, done) {

@@ -157,6 +157,19 @@ export class DestinationsTable implements ReplicatedTable {
     return (handlers[op] ?? unknownOperation(TABLE, op))(trusted(change))
   }
 
+  /**
+   * Called while applying the entry that extends a subscription of another broker group to this one. Returns false if
+   * a different subscription has its name.
+   */
+  adopt(definition: SubscriptionDefinition): boolean {
+    const group = groupOf(definition)
+    const existing = this.subscriptions.get(group)
+    if (existing !== undefined) return isSame(existing, definition)
+    this.subscriptions.set(group, definition)
+    this.onUse()
+    return true
+  }
+
   /** Called while applying the entry that deletes the topic. */
   forgetTopic(topic: string): void {
     this.temporaries.delete(topic)

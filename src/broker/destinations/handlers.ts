@@ -12,6 +12,7 @@ import type { Authorizer } from '../auth/authorizer.ts'
 import { brokerError } from '../common/errors.ts'
 import type { Proposals } from '../common/ports.ts'
 import type { AutoCreate } from '../metadata/auto-create.ts'
+import type { OffsetInheritance } from '../consume/offset-inheritance.ts'
 import type { GroupForbidden } from '../metadata/group-forbidden.ts'
 import { MESSAGE_TYPE } from '../metadata/message-types.ts'
 import type { SubscriptionGroups } from '../metadata/subscription-groups.ts'
@@ -46,8 +47,9 @@ export interface DestinationHandlersDeps {
       resume(mayWait: boolean): void
     }): boolean
   }
-  readonly store: Pick<MessageStore, 'queueBounds'>
   readonly stats: Pick<BrokerStats, 'got'>
+  readonly store: Pick<MessageStore, 'queueBounds' | 'queueOffsetByTime'>
+  readonly inheritance: Pick<OffsetInheritance, 'complete'>
   readonly clock: Clock
   readonly options: { readonly brokerPermission: number }
 }
@@ -118,12 +120,21 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
       if (table.temporaries.get(topic) === lease) await destinations.deleteTemporary(topic)
     },
 
-    async openConsumer({ lease, consumer: id, definition, waitedMs }, context) {
+    async openConsumer({ lease, consumer: id, definition, waitedMs, sinceMs }, context) {
       const { topic, kind, selector } = definition
       compileSelector(selector)
       const { readQueueNums } = await existingOrCreated(topic)
+      if (kind === 'durable') await deps.inheritance.complete(topic)
       // The subscription must start after every message that was acknowledged before.
       await leadership.readBarrier()
+      const starts: number[] = []
+      const count = kind === 'queue' ? 0 : readQueueNums
+      for (let queueId = 0; queueId < count; queueId++)
+        starts.push(
+          sinceMs === undefined
+            ? (deps.store.queueBounds(topic, queueId)?.max ?? 0)
+            : await deps.store.queueOffsetByTime(topic, queueId, sinceMs, 'lower'),
+        )
       await leaseOf(lease, context)
       if (table.consumers.has(id)) return
       const group = groupOf(definition)
@@ -134,10 +145,6 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
       else deps.authorizer.check('deleteSubscription', context, { name: definition.name, topic: existing.topic })
       const conflict = table.conflictOf({ lease, definition })
       if (conflict !== undefined) throw conflictError(conflict, topic, waitedMs)
-      const starts = Array.from(
-        { length: kind === 'queue' ? 0 : readQueueNums },
-        (_, queueId) => deps.store.queueBounds(topic, queueId)?.max ?? 0,
-      )
       if (
         (await proposals.command(destinationCommand('openConsumer', { id, lease, definition, starts }))) !== undefined
       )

@@ -18,6 +18,7 @@ import type { AttributeChanges } from './attributes.ts'
  */
 export const firstVersions: Readonly<Record<string, number>> = {
   acls: 2,
+  addedQueues: 4,
   consumerOffsets: 1,
   delayOffsets: 1,
   destinations: 4,

@@ -29,6 +29,8 @@ export interface ConfigTableDeps<Row extends Config> {
   readonly nameOf: (row: Row) => string
   /** Applied to every row from the log or a snapshot, so it must be deterministic. */
   readonly normalize?: (row: Row) => Row
+  /** Updates other tables after a `create` or an `update`. Runs during apply, so it must be deterministic. */
+  readonly changed?: ((row: Row, previous: Row | undefined) => void) | undefined
   /** Removes related rows from other tables after a delete. Runs during apply, so it must be deterministic. */
   readonly deleted: (name: string, detail: unknown, row: Row | undefined) => void
 }
@@ -138,6 +140,7 @@ export class ConfigTable<Row extends Config> implements ReplicatedTable {
         const row = this.#rowOf(args[0])
         if (this.has(this.#deps.nameOf(row))) return false
         this.#rows.set(this.#deps.nameOf(row), row)
+        this.#deps.changed?.(row, undefined)
         return true
       }
       case 'update': {
@@ -145,9 +148,13 @@ export class ConfigTable<Row extends Config> implements ReplicatedTable {
         assert(isList(changes), 'update must have attribute changes')
         this.#rowsOf(args[0]).forEach((row, position) => {
           const name = this.#deps.nameOf(row)
-          const current = this.get(name)?.attributes ?? {}
-          const attributes = alterAttributes(current, changesOf(changes[position]))
-          this.#rows.set(name, { ...row, attributes })
+          const previous = this.get(name)
+          const updated = {
+            ...row,
+            attributes: alterAttributes(previous?.attributes ?? {}, changesOf(changes[position])),
+          }
+          this.#rows.set(name, updated)
+          this.#deps.changed?.(updated, previous)
         })
         return true
       }

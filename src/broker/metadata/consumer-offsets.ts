@@ -146,6 +146,16 @@ export class ConsumerOffsets implements ReplicatedTable {
     this.#commit([topic, group, queueId, queueOffset])
   }
 
+  /** Gives the group an offset of 0 in the queues `[first, end)` in which it has none. The group need not exist here. */
+  startAtBeginning(topic: string, group: string, first: number, end: number): void {
+    if (first >= end) return
+    const key = keyOf(topic, group)
+    const queues: Queues = this.#rows.get(key) ?? new Map<number, number>()
+    for (let queueId = first; queueId < end; queueId++) if (!queues.has(queueId)) queues.set(queueId, 0)
+    this.#rows.set(key, queues)
+    this.#indexTopic(topic, group)
+  }
+
   /** Called while applying a topic deletion. `readers` are the groups pulling from it, even those without commits. */
   forgetTopic(topic: string, { readers, queues }: TopicReaders = NO_READERS): void {
     for (const group of readers) {

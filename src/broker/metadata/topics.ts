@@ -39,6 +39,7 @@ export type Topics = ConfigTable<TopicConfig>
  * deterministic. `row` is the deleted topic, if it existed, and `readers` are the groups that were pulling from it.
  */
 export function createTopics(deps: {
+  readonly changed?: (row: TopicConfig, previous: TopicConfig | undefined) => void
   readonly deleted: (topic: string, row: TopicConfig | undefined, readers: readonly string[]) => void
 }): Topics {
   return new ConfigTable<TopicConfig>({
@@ -50,6 +51,7 @@ export function createTopics(deps: {
       readQueueNums: clampQueueCount(row.readQueueNums),
       writeQueueNums: clampQueueCount(row.writeQueueNums),
     }),
+    changed: deps.changed,
     deleted: (topic, detail, row) => deps.deleted(topic, row, Array.isArray(detail) ? detail.map(String) : []),
   })
 }

@@ -34,6 +34,7 @@ export interface PopServicesDeps {
   }
   readonly store: Pick<MessageStore, 'pull' | 'queueBounds' | 'isRecentQueue'>
   readonly corruptMessages: Pick<CorruptMessages, 'skipLost'>
+  readonly inheritance: PopsDeps['inheritance']
   readonly reader: PopsDeps['reader']
   readonly responses: PopsDeps['responses']
   readonly proposals: Proposals

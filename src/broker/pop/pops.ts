@@ -14,6 +14,7 @@ import { recordQueueOffset, recordSize } from '../../message/record.ts'
 import type { MessageStore, PullRequest } from '../../store/index.ts'
 import type { PoppedQueue } from '../api/shapes.ts'
 import type { GroupReader } from '../consume/group-reader.ts'
+import type { OffsetInheritance } from '../consume/offset-inheritance.ts'
 import { ownRetries } from '../consume/retry-topics.ts'
 import type { ConsumerOffsets } from '../metadata/consumer-offsets.ts'
 import { MESSAGE_TYPE } from '../metadata/message-types.ts'
@@ -31,6 +32,7 @@ export interface PopsDeps {
   readonly topics: Pick<Topics, 'get'>
   readonly groups: Pick<SubscriptionGroups, 'has' | 'get'>
   readonly proposer: PopProposer
+  readonly inheritance: Pick<OffsetInheritance, 'complete'>
   /** Queues that a pop is currently reading, by `queueKey`. */
   readonly claims: Claims<string>
   readonly store: Pick<MessageStore, 'queueBounds' | 'isRecentQueue'>
@@ -125,8 +127,8 @@ export class Pops {
       for (const queue of this.#queues(request, byPriority)) {
         if (endMs !== undefined && clock.monotonicMs() > endMs) capacity = NO_CAPACITY
         if (byPriority && this.#isContended(queue)) capacity = NO_CAPACITY
-        // A queue of low priority may not be read for a long time, so its initial offset is committed now.
-        const shouldTake = hasRoom(capacity) || (byPriority && this.#isNew(queue))
+        // The queue may not be read for a long time, and its end moves, so its initial offset is committed now.
+        const shouldTake = hasRoom(capacity) || ((byPriority || request.initMode === 'max') && this.#isNew(queue))
         const batch = shouldTake ? await this.#take(queue, capacity, request, lease) : 'later'
         if (batch === undefined) continue
         // The first message is returned regardless of its size.
@@ -365,6 +367,8 @@ export class Pops {
     const { store } = this.#deps
     const isFromStart =
       request.initMode === 'min' || topic !== request.topic || (await store.isRecentQueue(topic, queueId))
+    // If the group inherits an offset now, the checkpoint of this read is rejected and the pop reads again.
+    if (!isFromStart) await this.#deps.inheritance.complete(topic)
     const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
     return isFromStart ? min : Math.max(min, max - 1)
   }

@@ -33,7 +33,10 @@ export interface GroupOptions extends NamespacedOptions {
    * `cluster`.
    */
   readonly model?: 'cluster' | 'broadcast' | undefined
-  /** Where to start in a queue that has no committed offset. Default `last`, as in RocketMQ. */
+  /**
+   * Where a new group starts. Default `last`, as in RocketMQ. Queues that are added after the group has consumed a topic
+   * are read from their start.
+   */
   readonly from?: ConsumeFrom | undefined
   /**
    * Queue allocation strategy: a name, or a function such as `machineRoom(…)`, `machineRoomNearby(…)` or

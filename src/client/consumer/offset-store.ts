@@ -63,12 +63,17 @@ const VERSION = 1
 export function localOffsetStore(path: string, owner: { readonly clientId: string } = { clientId: '' }): OffsetStore {
   const temporary = `${path}.${owner.clientId.replaceAll(/[^\w.-]/g, '_')}.tmp`
   let loaded: Promise<Map<string, number>> | undefined
+  /** The topics of earlier runs. Queues that were added to them since are read from their start. */
+  const consumedTopics = new Set<string>()
   /** Serializes writes so that renames cannot race. */
   let writing: Promise<void> = Promise.resolve()
 
   /** Loads the file once, so that concurrent callers share one table. */
   const table = async (): Promise<Map<string, number>> => {
-    loaded ??= load(path)
+    loaded ??= load(path).then((offsets) => {
+      for (const key of offsets.keys()) consumedTopics.add(key.slice(0, key.indexOf('@')))
+      return offsets
+    })
     try {
       return await loaded
     } catch (error) {
@@ -79,7 +84,7 @@ export function localOffsetStore(path: string, owner: { readonly clientId: strin
 
   return {
     async read(queue) {
-      return (await table()).get(queueKey(queue))
+      return (await table()).get(queueKey(queue)) ?? (consumedTopics.has(queue.topic) ? 0 : undefined)
     },
     async commit(changes) {
       const offsets = await table()

@@ -17,7 +17,7 @@ import { defaultMaxReconsumeTimes, handlerFields } from './consumer-options.ts'
 export interface PopConsumerOptions extends NamespacedOptions {
   /** Consumer group name. Members compete for messages. */
   readonly group: string
-  /** Where to start in a queue that has no committed offset. Default `last`. */
+  /** Where a new group starts. Default `last`. Queues that are added later are read from their start. */
   readonly from?: 'first' | 'last' | undefined
   /**
    * Maximum number of concurrent handler calls, which also limits the number of messages held. A message is held until

@@ -14,7 +14,8 @@ export interface Fetched extends History {
 }
 
 export interface Feed {
-  open(): Promise<void>
+  /** A new subscription starts with the messages stored since `sinceMs`, or else at the end. */
+  open(sinceMs?: number): Promise<void>
   /** Does not wait for messages. `hasMore`: it should be called again without `wait`. */
   fetch(maxCount: number): Promise<{ readonly messages: Fetched[]; readonly hasMore: boolean }>
   /** Resolves with true when a fetch is worthwhile, or with false after some time. */
@@ -44,10 +45,10 @@ export class ConsumerFeed implements Feed {
     this.#definition = definition
   }
 
-  async open(): Promise<void> {
+  async open(sinceMs?: number): Promise<void> {
     const { client } = this.#peer
     await client.openLease(this.#broker)
-    const request = { lease: client.lease, consumer: this.#id, definition: this.#definition }
+    const request = { lease: client.lease, consumer: this.#id, definition: this.#definition, sinceMs }
     await client.persist((waitedMs) => client.call(this.#broker, 'openConsumer', { waitedMs, ...request }))
   }
 

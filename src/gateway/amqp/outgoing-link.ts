@@ -30,6 +30,7 @@ export class OutgoingLink implements Link {
   readonly #supplies = new Map<string, Supply>()
   /** Fetched and not sent yet, last first. */
   #fetched: Fetched[] = []
+  #openedMs = 0
   #deliveryCount = 0
   #credit = 0
   #isDraining = false
@@ -55,6 +56,7 @@ export class OutgoingLink implements Link {
   async open(): Promise<void> {
     const { definition } = this.#reader
     compileSelector(definition.selector)
+    this.#openedMs = this.#port.peer.clock.nowMs()
     const brokers = await this.#port.peer.client.brokersOf(definition.topic, Perm.read)
     for (const broker of brokers) await this.#add(broker)
     if (definition.kind === 'durable') this.#deleteReplaced(brokers).catch(() => undefined)
@@ -91,7 +93,7 @@ export class OutgoingLink implements Link {
     const added = route?.queueDatas.find(({ brokerName, perm }) => perm & Perm.read && !this.#supplies.has(brokerName))
     if (route === undefined) this.#port.peer.cluster.route(this.#reader.definition.topic).catch(() => undefined)
     if (added === undefined || this.#extending !== undefined) return
-    this.#extending = this.#add(added.brokerName)
+    this.#extending = this.#add(added.brokerName, this.#openedMs)
       .then(
         () => this.resume(),
         (error: unknown) => this.#port.fail(error),
@@ -111,12 +113,12 @@ export class OutgoingLink implements Link {
     for (const broker of this.#supplies.keys()) await client.request(broker, 'deleteSubscription', { name, topic })
   }
 
-  async #add(broker: string): Promise<void> {
+  async #add(broker: string, sinceMs?: number): Promise<void> {
     const { definition, isBrowser } = this.#reader
-    const feed = new (isBrowser ? BrowserFeed : ConsumerFeed)(this.#port.peer, broker, definition)
+    const feed: Feed = new (isBrowser ? BrowserFeed : ConsumerFeed)(this.#port.peer, broker, definition)
     const supply = { feed, isReady: false, isWaiting: false, misses: 0 }
     this.#supplies.set(broker, supply)
-    await feed.open()
+    await feed.open(sinceMs)
     supply.isReady = true
   }
 

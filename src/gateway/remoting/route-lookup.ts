@@ -21,7 +21,7 @@ export function routeLookup({ client, namesrvs }: RouteLookupDeps): TopicQueuesD
       if (response?.code === ResponseCode.TOPIC_NOT_EXIST) return []
       if (response?.code === ResponseCode.SUCCESS) return TopicRouteData.decode(response.body).queueDatas
     }
-    return undefined
+    return namesrvs().length === 0 ? [] : undefined
   }
 }
 

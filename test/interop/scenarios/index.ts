@@ -28,6 +28,7 @@ import { programs } from './programs.ts'
 import { grpcSdks } from './grpc-sdks.ts'
 import { remotingProxy } from './remoting-proxy.ts'
 import { requests } from './requests.ts'
+import { returningConsumers } from './returning-consumers.ts'
 import { scriptFilters } from './script-filters.ts'
 import { slaves } from './slaves.ts'
 import { smokes } from './smoke.ts'
@@ -84,6 +85,7 @@ export const exclusive: readonly Scenario[] = [
   ...kill,
   ...orderly,
   ...requestsOverTwoNodes,
+  ...returningConsumers,
 ]
 
 /** These measure client stalls under load, so no other scenario may run at the same time. */

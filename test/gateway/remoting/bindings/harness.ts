@@ -212,7 +212,9 @@ export function createHarness(
     hold.arrived(draft.topic, draft.queueId, queueOffset + 1)
     pop.popHold.arrived(draft.topic, draft.queueId)
   }
-  const pop = new PopServices(common)
+  // There are no other broker groups.
+  const inheritance = { complete: () => Promise.resolve() }
+  const pop = new PopServices({ ...common, inheritance })
   let unique = 0
   const configuration = {
     text: 'a=b\n',
@@ -269,6 +271,7 @@ export function createHarness(
     masterHost: () => Promise.resolve(identity.storeHost),
     timerIndex,
     authorizer,
+    inheritance,
     mqtt: { handlers: noMqtt },
     ...handlerDeps({ tables, clients: clientServices, schedule, pop }),
     stats,

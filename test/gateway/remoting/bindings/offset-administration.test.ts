@@ -1,10 +1,12 @@
 import { describe, expect, test } from 'vitest'
 import { QueryConsumeQueueResponseBody } from '../../../../src/remoting/bodies/broker.ts'
 import { QueryConsumeTimeSpanBody, QueryCorrectionOffsetBody } from '../../../../src/remoting/bodies/queue.ts'
+import { decodeRecords } from '../../../../src/message/record.ts'
 import { parseJson } from '../../../../src/net/json-dialect.ts'
 import { subscriptionGroup } from '../../../../src/broker/metadata/subscription-groups.ts'
 import { topicConfig } from '../../../../src/broker/metadata/topics.ts'
 import { createHarness, FakeOrigin, type Harness, pullHeader, sendHeader } from './harness.ts'
+import { withTopic } from './topic-harness.ts'
 
 async function withMessages(count: number, options: Readonly<Record<string, boolean>> = {}): Promise<Harness> {
   const harness = createHarness({ options })
@@ -496,4 +498,55 @@ test('cleanup requests succeed, and DELETE_EXPIRED_COMMITLOG works at any hour',
   expect(harness.dropped).toEqual([])
   expect((await harness.sendRequest(329)).code).toBe(0)
   expect(harness.dropped).toHaveLength(1)
+})
+
+/** `T` has one queue, and none of its queues is recent. */
+function consumed() {
+  const harness = withTopic(1)
+  harness.store.isOld = true
+  harness.groups.apply('create', [subscriptionGroup('CG')], { timestampMs: 0 })
+  harness.offsets.move({ topic: 'T', group: 'CG', queueId: 0 }, 0)
+  const resize = (count: number): void => {
+    const row = topicConfig('T', { readQueueNums: count, writeQueueNums: count })
+    harness.topics.apply('update', [[row], [{}]], { timestampMs: 0 })
+  }
+  const fill = async (queueId: number): Promise<void> => {
+    for (const body of ['a', 'b', 'c']) await harness.sendRequest(10, sendHeader('T', { queueId }), body)
+  }
+  return { harness, resize, fill }
+}
+
+describe('a group that has consumed a topic', () => {
+  const query = { consumerGroup: 'CG', topic: 'T' }
+  const POP = { ...query, queueId: -1, maxMsgNums: 1, invisibleTime: 60_000, pollTime: 0, bornTime: 0, initMode: 1 }
+
+  test('reads an added queue from its oldest retained message, unlike a new group', async () => {
+    const { harness, resize, fill } = consumed()
+    resize(2)
+    await fill(1)
+    harness.log.lowest.set('T@1', 1)
+    expect((await harness.sendRequest(14, { ...query, queueId: 1 })).fields).toEqual({ offset: 0 })
+    expect((await harness.sendRequest(14, { ...query, consumerGroup: 'New', queueId: 1 })).code).toBe(22)
+    expect(decodeRecords((await harness.sendRequest(200_050, POP)).bytes).map(({ body }) => String(body))).toEqual([
+      'b',
+    ])
+  })
+
+  test('keeps its offsets when the topic shrinks and grows', () => {
+    const { harness, resize } = consumed()
+    resize(2)
+    harness.offsets.move({ topic: 'T', group: 'CG', queueId: 1 }, 2)
+    resize(1)
+    resize(3)
+    expect([...harness.offsets.ofTopic('T', 'CG').values()]).toEqual([0, 2, 0])
+  })
+
+  test('has an offset in every queue after its first pop, even if that filled up at one queue', async () => {
+    const { harness, resize, fill } = consumed()
+    resize(2)
+    for (const queueId of [0, 1]) await fill(queueId)
+    harness.groups.apply('create', [subscriptionGroup('New')], { timestampMs: 0 })
+    await harness.sendRequest(200_050, { ...POP, consumerGroup: 'New' })
+    expect(harness.offsets.ofTopic('T', 'New').size).toBe(2)
+  })
 })

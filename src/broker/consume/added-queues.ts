@@ -1,0 +1,108 @@
+/**
+ * A consumer group that has consumed a topic reads the queues that are added later from their start. The broker records
+ * this as a committed offset of 0, so it holds for every protocol, and lag counts those queues.
+ *
+ * Groups with offsets in this broker group get theirs from the entry that adds the queues. The others are known only to
+ * the other broker groups of the topic, so this replicated table lists the topics for which those have yet to be asked
+ * (`offset-inheritance.ts`).
+ *
+ * | op | arguments | effect |
+ * | --- | --- | --- |
+ * | `inherit` | topic, consumers | starts the consumers of other broker groups at 0 in the added queues |
+ * | `complete` | topic | removes the topic from the table |
+ */
+import { assert } from '../../lib/assert.ts'
+import { arrayOf, isCount } from '../../lib/guards.ts'
+import { isRetryTopic, isSystemTopic } from '../../message/topic-name.ts'
+import type { SubscriptionDefinition } from '../api/destination-shapes.ts'
+import { TopicConsumer } from '../api/topic-consumer.ts'
+import type { Command, ReplicatedTable } from '../common/ports.ts'
+import type { ConsumerOffsets } from '../metadata/consumer-offsets.ts'
+import type { SubscriptionGroups } from '../metadata/subscription-groups.ts'
+import { TableRows, unknownOperation } from '../metadata/table-rows.ts'
+import type { TopicConfig, Topics } from '../metadata/topics.ts'
+
+export interface AddedQueuesDeps {
+  readonly topics: Pick<Topics, 'get'>
+  readonly groups: Pick<SubscriptionGroups, 'apply'>
+  readonly offsets: Pick<ConsumerOffsets, 'groupsOfTopic' | 'startAtBeginning'>
+  readonly destinations: { adopt(subscription: SubscriptionDefinition): boolean }
+}
+
+const TABLE = 'addedQueues'
+
+export const addedQueueCommands = {
+  inherit: (topic: string, consumers: readonly TopicConsumer[]): Command => ({
+    table: TABLE,
+    op: 'inherit',
+    args: [topic, consumers],
+  }),
+  complete: (topic: string): Command => ({ table: TABLE, op: 'complete', args: [topic] }),
+}
+
+export class AddedQueues implements ReplicatedTable {
+  readonly name = TABLE
+  /** By topic, the first added queueId. */
+  readonly #rows = new TableRows<number>()
+  readonly #deps: AddedQueuesDeps
+
+  constructor(deps: AddedQueuesDeps) {
+    this.#deps = deps
+  }
+
+  has(topic: string): boolean {
+    return this.#rows.has(topic)
+  }
+
+  topics(): string[] {
+    return [...this.#rows.keys()]
+  }
+
+  /** Called while applying the entry that creates or updates a topic. */
+  topicChanged({ topicName: topic, readQueueNums }: TopicConfig, previous: TopicConfig | undefined): void {
+    const { offsets } = this.#deps
+    const first = previous?.readQueueNums ?? 0
+    if (readQueueNums <= first) return
+    if (previous !== undefined)
+      for (const group of offsets.groupsOfTopic(topic)) offsets.startAtBeginning(topic, group, first, readQueueNums)
+    // Clients read retry topics from their start anyway.
+    if (isRetryTopic(topic) || isSystemTopic(topic)) return
+    this.#rows.set(topic, Math.min(first, this.#rows.get(topic) ?? first))
+  }
+
+  /** Called while applying the entry that deletes the topic. */
+  forgetTopic(topic: string): void {
+    this.#rows.delete(topic)
+  }
+
+  apply(op: string, [topic, consumers]: readonly unknown[], at: { readonly timestampMs: number }): undefined {
+    assert(typeof topic === 'string', '% must have a topic', op)
+    if (op === 'complete') return void this.#rows.delete(topic)
+    if (op !== 'inherit') return unknownOperation(TABLE, op)
+    assert(arrayOf(TopicConsumer)(consumers), 'inherit must have a list of consumers')
+    const { topics, groups, offsets, destinations } = this.#deps
+    const first = this.#rows.get(topic)
+    if (first === undefined) return undefined
+    for (const { group, settings, subscription } of consumers) {
+      if (subscription !== undefined && !destinations.adopt(subscription)) continue
+      if (settings !== undefined) groups.apply('create', [settings], at)
+      offsets.startAtBeginning(topic, group, first, topics.get(topic)?.readQueueNums ?? 0)
+    }
+    return undefined
+  }
+
+  takeChanges(): ReadonlyMap<string, unknown> {
+    return this.#rows.takeChanges((first) => first)
+  }
+
+  rows(): Iterable<readonly [key: string, value: unknown]> {
+    return this.#rows.sorted((first) => first)
+  }
+
+  load(rows: Iterable<readonly [key: string, value: unknown]>): void {
+    this.#rows.load(rows, (first, topic) => {
+      assert(isCount(first), 'invalid first added queue of %', topic)
+      return first
+    })
+  }
+}

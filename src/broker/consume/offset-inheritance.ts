@@ -1,0 +1,134 @@
+/**
+ * Finds the consumer groups that have consumed a topic in other broker groups when this one adds queues to it
+ * (`added-queues.ts`). Until they are recorded, a group without an offset may not start at the end of a queue.
+ */
+import { Alarm } from '../../lib/alarm.ts'
+import type { Clock } from '../../lib/clock.ts'
+import { errorCode, errorMessage } from '../../lib/errors.ts'
+import type { Log } from '../../lib/log.ts'
+import { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
+import type { TopicConsumer } from '../api/topic-consumer.ts'
+import { brokerError } from '../common/errors.ts'
+import type { Proposals } from '../common/ports.ts'
+import { type AddedQueues, addedQueueCommands } from './added-queues.ts'
+import type { AutoCreate } from '../metadata/auto-create.ts'
+import type { Leadership } from '../replication/leadership.ts'
+import type { TopicQueuesDeps } from './topic-queues.ts'
+
+export interface OffsetInheritanceDeps {
+  readonly tables: { readonly addedQueues: Pick<AddedQueues, 'has' | 'topics'> }
+  readonly lookUpRoute: TopicQueuesDeps['lookUpRoute']
+  /** Undefined if that broker group refuses this node, as a stock broker does. Rejects if it has no reachable leader. */
+  readonly consumersIn: (brokerName: string, topic: string) => Promise<readonly TopicConsumer[] | undefined>
+  readonly proposals: Pick<Proposals, 'command'>
+  readonly autoCreate: Pick<AutoCreate, 'retryTopic'>
+  readonly leadership: Pick<Leadership, 'isReady'>
+  readonly clock: Clock
+  readonly log: Log
+  readonly options: { readonly brokerName: string; readonly autoCreateSubscriptionGroup: boolean }
+}
+
+const RETRY_MS = 1_000
+const TOPICS_AT_A_TIME = 64
+const CONSUMERS_PER_ENTRY = 100
+
+export class OffsetInheritance {
+  readonly #deps: OffsetInheritanceDeps
+  readonly #alarm: Alarm
+  readonly #warnings: RateLimitedLogger
+  readonly #attempts = new Map<string, Promise<void>>()
+  #isRunning = false
+  #isClosed = false
+
+  constructor(deps: OffsetInheritanceDeps) {
+    this.#deps = deps
+    this.#alarm = new Alarm(deps.clock, () => void this.#run())
+    this.#warnings = new RateLimitedLogger(deps)
+  }
+
+  /** Called when topics or the role have changed. */
+  wake(): void {
+    if (this.#isActive && !this.#isRunning) this.#alarm.fireBy(this.#deps.clock.monotonicMs())
+  }
+
+  /**
+   * Resolves when every group that has consumed the topic has offsets in its added queues.
+   * @throws `BROKER_BUSY` if that cannot be determined now; the errors of `Proposals.command`.
+   */
+  async complete(topic: string): Promise<void> {
+    if (!this.#deps.tables.addedQueues.has(topic)) return
+    let attempt = this.#attempts.get(topic)
+    if (attempt === undefined)
+      this.#attempts.set(topic, (attempt = this.#inherit(topic).finally(() => this.#attempts.delete(topic))))
+    await attempt
+  }
+
+  close(): void {
+    this.#isClosed = true
+    this.#alarm.cancel()
+  }
+
+  get #isActive(): boolean {
+    return this.#deps.leadership.isReady && !this.#isClosed
+  }
+
+  async #run(): Promise<void> {
+    const { tables, clock } = this.#deps
+    this.#isRunning = true
+    const topics = tables.addedQueues.topics()
+    let hasFailed = false
+    for (let at = 0; at < topics.length && this.#isActive; at += TOPICS_AT_A_TIME) {
+      const attempts = topics.slice(at, at + TOPICS_AT_A_TIME).map((topic) =>
+        this.complete(topic).catch((error: unknown) => {
+          if (errorCode(error) === 'RMQ_ASSERTION') throw error
+          hasFailed = true
+          if (this.#isActive && errorCode(error) === 'BROKER_BUSY')
+            this.#warnings.warn({ topic, error: errorMessage(error) }, 'cannot find the consumers of added queues yet')
+        }),
+      )
+      await Promise.all(attempts)
+    }
+    this.#isRunning = false
+    if (this.#isActive && tables.addedQueues.topics().length > 0)
+      this.#alarm.fireBy(clock.monotonicMs() + (hasFailed ? RETRY_MS : 0))
+  }
+
+  async #inherit(topic: string): Promise<void> {
+    const { lookUpRoute, proposals, autoCreate, options } = this.#deps
+    const route = await lookUpRoute(topic)
+    if (route === undefined) throw unknownConsumers(topic, 'no name server responded')
+    const others = route.filter(({ brokerName }) => brokerName !== options.brokerName)
+    const consumers = (await Promise.all(others.map(({ brokerName }) => this.#ask(brokerName, topic)))).flat()
+    for (let at = 0; at < consumers.length; at += CONSUMERS_PER_ENTRY) {
+      // Without its settings, the group is not created here. Its offsets then wait for an operator to create it.
+      const batch = consumers
+        .slice(at, at + CONSUMERS_PER_ENTRY)
+        .map((one) => (options.autoCreateSubscriptionGroup || one.subscription ? one : { ...one, settings: undefined }))
+      await proposals.command(addedQueueCommands.inherit(topic, batch))
+      // Stock tools look for a group's offsets only in the broker groups that have its retry topic.
+      await Promise.all(
+        batch.map(
+          async ({ settings, retryTopic }) => settings && retryTopic && autoCreate.retryTopic(settings, retryTopic),
+        ),
+      )
+    }
+    await proposals.command(addedQueueCommands.complete(topic))
+  }
+
+  async #ask(brokerName: string, topic: string): Promise<readonly TopicConsumer[]> {
+    const consumers = await this.#deps.consumersIn(brokerName, topic).catch((error: unknown) => {
+      throw unknownConsumers(topic, errorMessage(error))
+    })
+    if (consumers !== undefined) return consumers
+    this.#warnings.warn(
+      { topic, brokerName },
+      'another broker group of the topic refuses this node, so its consumer groups count as new here; ' +
+        'reset their offsets here, and give all groups the same cluster secret',
+    )
+    return []
+  }
+}
+
+function unknownConsumers(topic: string, reason: string): Error {
+  return brokerError('BROKER_BUSY', `the groups that have consumed ${topic} are not known yet (${reason}); retry later`)
+}
