@@ -25,7 +25,7 @@ import { longPoll, tagMatcher } from './polls.ts'
 import { Code, fromMs, type OfMessage, type Requests, type Time, toMs } from './protocol.ts'
 import { changeInvisibility, release, type Renewals } from './renewals.ts'
 import { readCount } from './routes.ts'
-import { OK, StatusError, statusOf, withEntries } from './status.ts'
+import { OK, proxyError, StatusError, statusOf, withEntries } from './status.ts'
 
 interface ConsumeDeps extends HandlerDeps {
   readonly metadata: Metadata
@@ -44,6 +44,7 @@ const INVISIBLE_MAX_MS = 12 * 3_600_000
 const REQUEST_TIMEOUT_MS = 3_000
 const RETRY_MS = 50
 const NO_MESSAGES = { code: Code.MESSAGE_NOT_FOUND, message: 'no new message' }
+const NO_MATCHES = { code: Code.MESSAGE_NOT_FOUND, message: 'no match message' }
 
 export function consumeHandlers(deps: ConsumeDeps) {
   const { metadata, renewals, clock, options } = deps
@@ -62,7 +63,7 @@ export function consumeHandlers(deps: ConsumeDeps) {
       const matches = tagMatcher(filter)
       const brokerName = await selectBroker(topic, request.messageQueue?.broker?.name)
       const settings = await metadata.group({ group, topic }, context, 'cached')
-      if (!settings.consumeEnable) throw new StatusError('FORBIDDEN', `consumption is disabled for the group ${group}`)
+      if (!settings.consumeEnable) throw new StatusError('FORBIDDEN', `subscription group no permission, ${group}`)
       const ordered = settings.consumeMessageOrderly
       // If this gateway fails, nobody knows whether the messages reached the client, and their queue stays blocked.
       const isProvisional = ordered && client !== undefined && options.grpcFifoInitialInvisibleMs < invisibleMs
@@ -82,6 +83,7 @@ export function consumeHandlers(deps: ConsumeDeps) {
         for (const message of popped) release(deps, background(context), message, true)
       }
       const responses: object[] = []
+      let emptyStatus = NO_MESSAGES
       while (responses.length === 0) {
         const poll = (polling: RequestContext) => popUntil(untilMs, brokerName, pop, polling)
         const polled = await longPoll(context, poll, releaseAll)
@@ -104,9 +106,10 @@ export function consumeHandlers(deps: ConsumeDeps) {
             responses.push({ message: toMessage(stored, properties, { topic, receiptHandle, deliveries }) })
           }
         }
+        if (popped.length > 0) emptyStatus = NO_MATCHES
         if (popped.length === 0 || ordered) break
       }
-      const status = responses.length === 0 ? NO_MESSAGES : OK
+      const status = responses.length === 0 ? emptyStatus : OK
       return [{ status }, ...responses, { deliveryTimestamp: fromMs(clock.nowMs()) }]
     },
 
@@ -160,7 +163,7 @@ export function consumeHandlers(deps: ConsumeDeps) {
   async function selectBroker(topic: string, named: string | undefined): Promise<string> {
     const readable = (await metadata.route(topic)).queueDatas.filter((data) => readCount(data) > 0)
     const selected = readable.find(({ brokerName }) => brokerName === named) ?? readable[turn++ % readable.length]
-    if (selected === undefined) throw new StatusError('FORBIDDEN', 'no readable queue')
+    if (selected === undefined) throw proxyError('FORBIDDEN', 'no readable queue')
     return selected.brokerName
   }
 
@@ -195,9 +198,9 @@ export function consumeHandlers(deps: ConsumeDeps) {
     const handle = renewed?.handle ?? decodeReceipt(receiptHandle)
     if (!mayBeExpired && expiryMs(handle) <= clock.nowMs()) {
       renewed?.forget()
-      throw new StatusError('INVALID_RECEIPT_HANDLE', 'receipt handle is expired')
+      throw proxyError('INVALID_RECEIPT_HANDLE', 'receipt handle is expired')
     }
-    await metadata.checkBroker(topic, handle.brokerName)
+    await metadata.checkBroker(topic, handle.brokerName, 'INVALID_RECEIPT_HANDLE')
     const result = await action({ topic, group, handle })
     renewed?.forget()
     return result

@@ -112,7 +112,7 @@ export class GrpcGateway {
         this.#warnings.warn({ method: name, error: formatErrorForLog(error) }, 'a gRPC request failed unexpectedly')
       }
       // SDKs ignore the status of a telemetry command.
-      if (call.method.requestStream) call.end(streamStatusOf(status), status.message)
+      if (call.method.requestStream) call.end(streamStatusOf(status), streamTextOf(status))
       // SDKs adopt the returned receipt before they check the status.
       this.#respond(call, 'receiptHandle' in request ? { status, receiptHandle: request.receiptHandle } : { status })
     }
@@ -160,6 +160,12 @@ function credentialsOf(call: Call): SignedCredentials | undefined {
   const signature = /[ ,]Signature=([\da-f]{40})(?:,|$)/i.exec(authorization)?.[1]
   if (username === undefined || signature === undefined || !/^\d[\dTZ:.+-]{9,34}$/.test(time)) return undefined
   return { username, content: Buffer.from(time), signature: Buffer.from(signature, 'hex').toString('base64') }
+}
+
+/** RocketMQ ClientActivity prefixes the failures of its validators. */
+function streamTextOf({ code, message }: Status): string {
+  const prefixed: readonly number[] = [Code.ILLEGAL_TOPIC, Code.ILLEGAL_CONSUMER_GROUP, Code.ILLEGAL_FILTER_EXPRESSION]
+  return prefixed.includes(code) ? `process client telemetryCommand failed. ${message}` : message
 }
 
 function streamStatusOf({ code }: Status): GrpcStatus {

@@ -114,7 +114,7 @@ export function toOutgoing(message: Message, context: SendContext): Outgoing {
 }
 
 function priorityText({ priority }: Partial<SystemProperties>): string {
-  if ((priority ?? 0) < 0) throw new StatusError('BAD_REQUEST', `priority must be non-negative, got ${priority}`)
+  if ((priority ?? 0) < 0) throw new StatusError('BAD_REQUEST', 'The priority must be greater than or equal to 0')
   return String(priority ?? '')
 }
 

@@ -6,11 +6,13 @@ import type { SubscriptionGroup } from '../../broker/metadata/subscription-group
 import { errorCode } from '../../lib/errors.ts'
 import type { TopicRouteData } from '../../remoting/bodies/route.ts'
 import { callBroker, type HandlerDeps } from './context.ts'
-import { StatusError } from './status.ts'
+import { proxyError, StatusError } from './status.ts'
 
 /** `fresh` asks a broker. `cached` may return an older value, and then refreshes it in the background. */
 export type Freshness = 'fresh' | 'cached'
 
+/** RocketMQ's MQClientException ends with this line. */
+const FAQ = 'For more information, please visit the url, https://rocketmq.apache.org/docs/bestPractice/06FAQ'
 const REFRESH_MS = 1_000
 const STALE_MAX_MS = 5_000
 const ENTRIES_MAX = 20_000
@@ -70,14 +72,21 @@ export class Metadata {
     const { cluster } = this.#deps
     const route = cluster.cachedRoute(topic) ?? (await cluster.route(topic))
     if (route !== undefined) return route
-    throw new StatusError('TOPIC_NOT_FOUND', `No topic route info in name server for the topic: ${topic}`)
+    throw new StatusError(
+      'TOPIC_NOT_FOUND',
+      `CODE: 17  DESC: No topic route info in name server for the topic: ${topic}\n${FAQ}`,
+    )
   }
 
   /** The route, after checking that it includes the broker group that a client named. */
-  async checkBroker(topic: string, brokerName: string): Promise<TopicRouteData['queueDatas'][number]> {
+  async checkBroker(
+    topic: string,
+    brokerName: string,
+    code: 'BAD_REQUEST' | 'INVALID_RECEIPT_HANDLE' = 'BAD_REQUEST',
+  ): Promise<TopicRouteData['queueDatas'][number]> {
     const queues = (await this.route(topic)).queueDatas.find((data) => data.brokerName === brokerName)
     if (queues !== undefined) return queues
-    throw new StatusError('BAD_REQUEST', `topic ${topic} has no queues on the broker ${JSON.stringify(brokerName)}`)
+    throw proxyError(code, `cannot find broker ${brokerName}`)
   }
 
   topicType(request: RequestOf<'getTopicType'>, context: RequestContext, freshness: Freshness): Promise<string> {

@@ -2,9 +2,11 @@
 import type { RequestContext } from '../../broker/api/context.ts'
 import type { MessageFilter } from '../../broker/api/shapes.ts'
 import { compileFilter, isTagExpression, parseSubscription } from '../../broker/sessions/subscription.ts'
+import { errorCode } from '../../lib/errors.ts'
 import { type Properties, PropertyName } from '../../message/properties.ts'
 import type { CallContext } from './context.ts'
 import { Session } from './session.ts'
+import { StatusError } from './status.ts'
 
 /**
  * Runs `poll` with a session that closes when the call is cancelled or the gateway stops. The broker never completes a
@@ -28,9 +30,20 @@ export function longPoll<Result>(
   })
 }
 
-/** The broker compares tags only by their hash codes. Throws `BROKER_SUBSCRIPTION_UNREADABLE`. */
+/** Throws `ILLEGAL_FILTER_EXPRESSION`, with `problem` for invalid tags. RocketMQ's proxy words it differently by method. */
+export function parseFilter(source: Parameters<typeof parseSubscription>[0], problem: string) {
+  try {
+    return parseSubscription(source, compileFilter).data
+  } catch (error) {
+    throw errorCode(error) === 'BROKER_SUBSCRIPTION_UNREADABLE'
+      ? new StatusError('ILLEGAL_FILTER_EXPRESSION', problem)
+      : error
+  }
+}
+
+/** The broker compares tags only by their hash codes. Throws `ILLEGAL_FILTER_EXPRESSION`. */
 export function tagMatcher({ type, expression }: MessageFilter): (properties: Properties) => boolean {
   if (expression === '*' || !isTagExpression(type)) return () => true
-  const { tagsSet } = parseSubscription({ topic: '', type, expression, version: 0 }, compileFilter).data
+  const { tagsSet } = parseFilter({ topic: '', type, expression, version: 0 }, 'subString split error')
   return (properties) => tagsSet.length === 0 || tagsSet.includes(properties.get(PropertyName.TAGS) ?? '')
 }

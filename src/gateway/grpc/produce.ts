@@ -1,7 +1,7 @@
 /** `SendMessage`, `EndTransaction` and `RecallMessage` (RocketMQ ProducerProcessor, TransactionProcessor). */
 import type { SendResult } from '../../broker/api/shapes.ts'
 import { decodeRecallHandle } from '../../broker/schedule/recall-handle.ts'
-import { errorCode } from '../../lib/errors.ts'
+import { errorCode, errorMessage } from '../../lib/errors.ts'
 import { encodeBatch } from '../../message/batch.ts'
 import { decodeOffsetMessageId } from '../../message/message-id.ts'
 import type { MessageTypeName } from '../../message/message-type.ts'
@@ -16,7 +16,7 @@ import { type Outgoing, toOutgoing } from './messages.ts'
 import type { Metadata } from './metadata.ts'
 import { Code, type Message, type Status, TransactionResolution, TransactionSource } from './protocol.ts'
 import { byBrokerName, writeCount } from './routes.ts'
-import { OK, StatusError, statusOf, withEntries } from './status.ts'
+import { OK, proxyError, StatusError, statusOf, withEntries } from './status.ts'
 
 interface Queue {
   readonly brokerName: string
@@ -81,7 +81,7 @@ export function produceHandlers(deps: HandlerDeps & { readonly metadata: Metadat
       const topic = topicOf(request.topic)
       const { recallHandle } = request
       await checkTypes(topic, [{ type: 'DELAY' }], context)
-      const { brokerName } = decodeRecallHandle(recallHandle)
+      const brokerName = brokerOfHandle(recallHandle)
       await metadata.checkBroker(topic, brokerName)
       const { uniqueKey } = await callBroker(deps, [brokerName, 'recall'], context, { topic, recallHandle })
       return { status: OK, messageId: uniqueKey }
@@ -116,7 +116,7 @@ export function produceHandlers(deps: HandlerDeps & { readonly metadata: Metadat
     const expected = await metadata.topicType({ topic, toSend: true }, context, 'fresh')
     const actual = conflict(expected)?.type
     if (actual === undefined) return
-    throw new StatusError(
+    throw proxyError(
       'MESSAGE_PROPERTY_CONFLICT_WITH_TYPE',
       `TopicMessageType validate failed, the expected type is ${expected}, but actual type is ${actual}`,
     )
@@ -188,8 +188,16 @@ export function produceHandlers(deps: HandlerDeps & { readonly metadata: Metadat
         ? fibonacciHash(javaHashCode(identity), queues.length)
         : consistentHash(javaHashCode(messageGroup), queues.length)
     const queue = queues[at]
-    if (queue === undefined) throw new StatusError('FORBIDDEN', 'no writable queue')
+    if (queue === undefined) throw proxyError('FORBIDDEN', 'no writable queue')
     return queue
+  }
+}
+
+function brokerOfHandle(recallHandle: string): string {
+  try {
+    return decodeRecallHandle(recallHandle).brokerName
+  } catch (error) {
+    throw proxyError('INTERNAL_SERVER_ERROR', errorMessage(error))
   }
 }
 

@@ -14,6 +14,10 @@ export class StatusError extends Error {
   }
 }
 
+/** A failure whose text RocketMQ's proxy prefixes with the name of its exception class. Applications match on the text. */
+export const proxyError = (name: keyof typeof Code, message: string): StatusError =>
+  new StatusError(name, `org.apache.rocketmq.proxy.common.ProxyException: ${message}`)
+
 /**
  * `PROXY_TIMEOUT` means that the outcome is unknown. SDKs back off after `TOO_MANY_REQUESTS` and retry other failed
  * sends at once.
@@ -46,9 +50,13 @@ export function statusOf(error: unknown): Status {
   return { code, message: Buffer.from(errorMessage(error).slice(0, MESSAGE_LENGTH_MAX)).toString() }
 }
 
+/** RocketMQ's proxy explains these only in the entries. */
+const SUMMARIES = ['INVALID_RECEIPT_HANDLE', 'HA_NOT_AVAILABLE', 'SLAVE_PERSISTENCE_TIMEOUT'] as const
+
 /** A response with one entry per message. Its status is that of the entries if they agree. */
 export function withEntries(entries: readonly { readonly status: Status }[]): object {
-  const first = entries[0]?.status ?? { code: Code.INTERNAL_SERVER_ERROR, message: 'the request has no entries' }
+  const first = entries[0]?.status ?? { code: Code.INTERNAL_SERVER_ERROR, message: 'ack message result is empty' }
   const isUniform = entries.every(({ status }) => status.code === first.code)
-  return { status: isUniform ? first : { code: Code.MULTIPLE_RESULTS, message: 'MULTIPLE_RESULTS' }, entries }
+  const summary = isUniform ? SUMMARIES.find((name) => Code[name] === first.code) : 'MULTIPLE_RESULTS'
+  return { status: summary === undefined ? first : { code: Code[summary], message: summary }, entries }
 }

@@ -1,6 +1,5 @@
 /** `Telemetry`, `Heartbeat` and `NotifyClientTermination` (RocketMQ ClientActivity, GrpcClientSettingsManager). */
 import type { SubscriptionGroup } from '../../broker/metadata/subscription-groups.ts'
-import { compileFilter, parseSubscription } from '../../broker/sessions/subscription.ts'
 import { sleep } from '../../lib/clock.ts'
 import { isObject } from '../../lib/guards.ts'
 import type { Client, Clients } from './clients.ts'
@@ -15,6 +14,7 @@ import {
   topicOf,
 } from './context.ts'
 import type { Metadata } from './metadata.ts'
+import { parseFilter } from './polls.ts'
 import { ClientType, fromMs, type Settings, toMs } from './protocol.ts'
 import { OK, StatusError } from './status.ts'
 
@@ -90,7 +90,7 @@ export function telemetryHandlers(deps: HandlerDeps & { readonly metadata: Metad
     const group = groupOf(subscription.group)
     const subscriptionDataSet = limited(subscription.subscriptions, 'subscriptions').map(({ topic, expression }) => {
       const source = { topic: topicOf(topic), version: clock.nowMs(), ...filterOf(expression) }
-      return parseSubscription(source, compileFilter).data
+      return parseFilter(source, 'expression format is not correct')
     })
     const config = await metadata.group({ group, topic: subscriptionDataSet[0]?.topic }, context, 'fresh')
     const consumer = {

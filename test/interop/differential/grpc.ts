@@ -1,4 +1,4 @@
-/** A script of raw gRPC requests. Each step records its status and the parts of its result that do not vary by run. */
+/** A script of raw gRPC requests. Each step records its status, its text and the parts of its result that do not vary by run. */
 import assert from 'node:assert/strict'
 import { fromMs, type MessageQueue, toMs, toNumber } from '../../../src/gateway/grpc/protocol.ts'
 import { codeName, type Delivered, GrpcClient, message, type Outcome } from '../../../testkit/grpc-client.ts'
@@ -16,6 +16,16 @@ const precise = (raftmq: string): Difference => ({
 export const grpcDifferences: Readonly<Record<string, Difference>> = {
   'ack: a malformed receipt': precise('INVALID_RECEIPT_HANDLE'),
   'receive: an invalid SQL filter': precise('ILLEGAL_FILTER_EXPRESSION'),
+  'ack: a missing topic': precise('TOPIC_NOT_FOUND'),
+  'receive: a disabled group': precise('FORBIDDEN'),
+  'receive: an empty batch': { ...precise('BAD_REQUEST'), stock: 'MESSAGE_NOT_FOUND' },
+  'receive: before settings': {
+    reason: 'A client that fails over may poll before it has sent its settings',
+    stock: 'INTERNAL_SERVER_ERROR',
+    raftmq: 'MESSAGE_NOT_FOUND',
+  },
+  'send: a negative priority': precise('BAD_REQUEST'),
+  'send: a large batch': precise('MESSAGE_BODY_TOO_LARGE'),
   'end: an unknown id': precise('INVALID_TRANSACTION_ID'),
   'send: a missing topic': { ...precise('TOPIC_NOT_FOUND'), stock: 'MESSAGE_PROPERTY_CONFLICT_WITH_TYPE' },
   'send: a batch': {
@@ -27,7 +37,7 @@ export const grpcDifferences: Readonly<Record<string, Difference>> = {
 }
 
 const TOPICS = { normal: 'NORMAL', plain: '', fifo: 'FIFO', delay: 'DELAY', tx: 'TRANSACTION' }
-const EMPTY_TOPICS = { filtered: '', retried: '', 'read-only': '', 'write-only': '' }
+const EMPTY_TOPICS = { 'delay-2': 'DELAY', filtered: '', retried: '', 'read-only': '', 'write-only': '' }
 const PERMISSIONS: Readonly<Record<string, string>> = { 'read-only': '4', 'write-only': '2' }
 
 /** Creates what the script needs, through the remoting port of the broker. */
@@ -41,6 +51,7 @@ export async function prepareGrpcScript(broker: string): Promise<void> {
   const exponential = { type: 'EXPONENTIAL', exponentialRetryPolicy: { initial: 200, max: 9_000, multiplier: 3 } }
   for (const group of [
     ...['simple', 'tags', 'sql', 'delayed', 'committed', 'dead'].map((groupName) => ({ groupName })),
+    { groupName: 'disabled', consumeEnable: false },
     { groupName: 'ordered', consumeMessageOrderly: true, groupRetryPolicy: exponential },
     {
       groupName: 'once',
@@ -105,7 +116,9 @@ class Script {
   async step(name: string, pending: Promise<Outcome>, describe?: (outcome: Outcome) => unknown): Promise<Outcome> {
     const outcome = await pending
     const details = outcome.code === 'OK' && describe !== undefined ? ` ${JSON.stringify(describe(outcome))}` : ''
-    this.results.set(name, outcome.code + details)
+    // Where the statuses differ, RocketMQ's text is mostly a Java stack frame.
+    const text = outcome.code === 'OK' || name in grpcDifferences ? '' : ` "${outcome.details}"`
+    this.results.set(name, outcome.code + text + details)
     return outcome
   }
 
@@ -142,7 +155,18 @@ export async function runGrpcScript(address: string): Promise<ReadonlyMap<string
 
 async function routes(script: Script, client: GrpcClient): Promise<void> {
   const endpoints = { scheme: 3, addresses: [{ host: 'mq.example', port: 8081 }] }
-  const names = [...Object.keys(TOPICS), 'read-only', 'write-only', 'missing', '', 'a b', 'TBW102', 'x'.repeat(128)]
+  const names = [
+    ...Object.keys(TOPICS),
+    'read-only',
+    'write-only',
+    'missing',
+    '',
+    ' ',
+    'a b',
+    'é',
+    'TBW102',
+    'x'.repeat(128),
+  ]
   for (const topic of [...names.map(resource), { name: 'normal', resourceNamespace: 'ns' }]) {
     await script.step(`route: ${JSON.stringify(topic)}`, client.call('QueryRoute', { topic, endpoints }), ({ reply }) =>
       reply.messageQueues.map(queueText),
@@ -154,6 +178,11 @@ async function routes(script: Script, client: GrpcClient): Promise<void> {
     ['write-only', 'simple'],
     ['missing', 'simple'],
     ['normal', ''],
+    ['normal', ' '],
+    ['normal', 'g'.repeat(121)],
+    ['normal', 'g'.repeat(256)],
+    ['normal', 'a b'],
+    ['a b', ''],
     ['normal', 'CID_RMQ_SYS_x'],
   ]) {
     const request = { topic: resource(topic), group: resource(group), endpoints }
@@ -214,14 +243,21 @@ async function invalidSends(script: Script, client: GrpcClient): Promise<void> {
     'a control character in a key': [message('plain', 'x', { keys: ['a\u0001'] })],
     'a system property': [message('plain', 'x', {}, { DELAY: '3' })],
     'a control character in a property': [message('plain', 'x', {}, { a: 'b\u0002TAGS' })],
+    'a control character in a property name': [message('plain', 'x', {}, { 'a\u0001': 'b' })],
+    'a tag with a bar and a control character': [message('plain', 'x', { tag: '|\u0002' })],
+    'an empty key': [message('plain', 'x', { keys: [''] })],
     'too many properties': [message('plain', 'x', {}, many)],
     'large properties': [message('plain', 'x', {}, { a: 'x'.repeat(16_384) })],
     'a blank message group': [message('fifo', 'x', { messageType: 2, messageGroup: ' ' })],
     'a long message group': [message('fifo', 'x', { messageType: 2, messageGroup: 'g'.repeat(64) })],
+    'a control character in a message group': [message('fifo', 'x', { messageType: 2, messageGroup: '\u0001' })],
     'a long delay': [message('delay', 'x', inHours(25))],
     'a late transaction check': [
       message('tx', 'x', { messageType: 4, orphanedTransactionRecoveryDuration: fromMs(3_601_000) }),
     ],
+    'a negative priority': [message('plain', 'x', { messageType: 6, priority: -1 })],
+    'a priority to normal': [message('normal', 'x', { messageType: 6, priority: 1 })],
+    'a large batch': [1, 2].map(() => message('plain', Buffer.alloc(3 * 1024 * 1024))),
     'normal to FIFO': [message('fifo', 'x')],
     'FIFO to normal': [message('normal', 'x', { messageType: 2, messageGroup: 'g' })],
     'delayed to a topic without a type': [message('plain', 'x', inHours(1))],
@@ -246,6 +282,8 @@ async function consuming(script: Script, client: GrpcClient): Promise<void> {
     'a long invisible time': { invisibleDuration: fromMs(13 * 3_600_000) },
     'an invalid tag filter': { filterExpression: { type: 1, expression: '||' } },
     'an invalid SQL filter': { filterExpression: { type: 2, expression: 'a >' } },
+    'an empty batch': { batchSize: 0 },
+    'a disabled group': { group: resource('disabled') },
     'an invalid group': { group: resource('a b') },
     'a missing topic': { messageQueue: { topic: resource('missing') } },
     'a write-only topic': { messageQueue: { topic: resource('write-only') } },
@@ -253,6 +291,10 @@ async function consuming(script: Script, client: GrpcClient): Promise<void> {
     await script.step(`receive: ${name}`, receive(overrides))
   }
   await script.step('receive: an early deadline', receive({}, 4_900))
+  await script.step(
+    'receive: before settings',
+    script.client().receive('normal', 'simple', { longPollingTimeout: fromMs(5_000) }),
+  )
   await script.step('receive: nothing', receive({ longPollingTimeout: fromMs(5_000) }))
   const system = { tag: 't', keys: ['k1', 'k2'], traceContext: 'trace' }
   await script.step('send: normal', client.send(fixed('normal', 'one', system, { a: 'b' })), sent)
@@ -269,6 +311,9 @@ async function consuming(script: Script, client: GrpcClient): Promise<void> {
   await script.step('ack: again', settle('AckMessage', one))
   await script.step('ack: no entries', settle('AckMessage', one, { entries: [] }))
   await script.step('ack: a malformed receipt', settle('AckMessage', one, { receiptHandle: 'x' }))
+  const elsewhere = one.systemProperties.receiptHandle?.replace('broker-a', 'broker-z')
+  await script.step('ack: an unknown broker', settle('AckMessage', one, { receiptHandle: elsewhere }))
+  await script.step('ack: a missing topic', settle('AckMessage', one, { topic: resource('missing') }))
   const expired = one.systemProperties.receiptHandle?.replace(/ \d+ /, ' 1000 ')
   await script.step('ack: an expired receipt', settle('AckMessage', one, { receiptHandle: expired }))
   const entries = [one.systemProperties.receiptHandle, expired].map((receiptHandle) => ({
@@ -278,6 +323,7 @@ async function consuming(script: Script, client: GrpcClient): Promise<void> {
   await script.step('ack: mixed', settle('AckMessage', one, { entries }))
   const change = (invisibleMs: number, overrides?: object) =>
     settle('ChangeInvisibleDuration', two, { invisibleDuration: fromMs(invisibleMs), ...overrides })
+  await script.step('invisibility: negative', change(-1_000))
   await script.step('invisibility: too long', change(13 * 3_600_000))
   await script.step('invisibility: an expired receipt', change(1_000, { receiptHandle: expired }))
   await script.step('invisibility', change(100), ({ reply }) => reply.receiptHandle.split(' ').length)
@@ -332,6 +378,8 @@ async function delays(script: Script, client: GrpcClient): Promise<void> {
     client.call('RecallMessage', { topic: resource(topic), recallHandle })
   await script.step('recall: a normal topic', recall('normal'))
   await script.step('recall: a malformed handle', recall('delay', 'x'))
+  await script.step('recall: an empty handle', recall('delay', ''))
+  await script.step('recall: another topic', recall('delay-2'))
   await script.step('recall', recall('delay'), (outcome) => outcome.reply.messageId)
   await client.send(delayed('due', 2_000))
   const consumer = await script.consumer('delay', 'delayed')
@@ -362,5 +410,7 @@ async function retries(script: Script, client: GrpcClient): Promise<void> {
     assert.ok(one !== undefined, `attempt ${attempt} is delivered`)
     await consumer.settle('ChangeInvisibleDuration', 'once', one, { invisibleDuration: fromMs(100) })
   }
-  await script.step('retry: exhausted', consumer.receive('retried', 'once', { longPollingTimeout: fromMs(10_000) }))
+  // The text depends on whether the message reappears during the poll.
+  const { code } = await consumer.receive('retried', 'once', { longPollingTimeout: fromMs(10_000) })
+  script.results.set('retry: exhausted', code)
 }
