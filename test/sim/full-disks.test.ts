@@ -78,3 +78,25 @@ test('a leader that is writable again assigns queueOffsets after those of its un
   const header = { ...pull, queueOffset, sysFlag: 4, subscription: '*' }
   expect(bodiesOf(await sendRequest(RequestCode.PULL_MESSAGE, header))).toEqual(['last'])
 })
+
+test.each([1, 3])(
+  'the retry of a send that met %i newly full disks does not report it as not stored',
+  async (nodes) => {
+    const { cluster, sendRequest, send, wait } = await idleGroup({ nodes })
+    await send('Stored', 'kept')
+    await wait(3_000)
+    const leader = present(cluster.leader, 'a leader')
+    for (const { disk } of cluster.machines) disk.faults.capacityBytes = disk.usedBytes
+    const attempt = (id: number) => {
+      const header = { ...sendHeader('Stored'), properties: `UNIQ_KEY\u0001${id}` }
+      return sendRequest(RequestCode.SEND_MESSAGE, header, Buffer.alloc(20_000), leader)
+    }
+    let id = 0
+    let first = await attempt(id)
+    while (first.code === 0) first = await attempt(++id)
+    for (const { code, remark } of [first, await attempt(id), await attempt(id)]) {
+      expect([code, remark]).toEqual([1, expect.stringMatching(/^UNKNOWN/)])
+      expect(remark).not.toContain('not stored')
+    }
+  },
+)

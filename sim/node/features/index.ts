@@ -24,6 +24,7 @@ const BATCHES = 33_094
 const SCRIPT_FILTERS = 502_547
 const MQTT = 7140
 const JMS = 8034
+const RESENDS = 9714
 
 /**
  * Keyed by step number, which `--without` accepts. Low numbers are reserved for run-long steps and are used up. A new
@@ -44,6 +45,7 @@ const features: Readonly<Record<number, FeatureFactory>> = {
   [SCRIPT_FILTERS]: (deps) => new ScriptFilterWorkload(deps),
   [MQTT]: (deps) => new MqttWorkload(deps),
   [JMS]: (deps) => new JmsWorkload(deps),
+  [RESENDS]: (deps) => new RecallWorkload(deps, { resends: true }),
 }
 
 /** Fraction of runs that include a workload. Expensive workloads have a lower override. */
@@ -54,6 +56,7 @@ const probabilities: Readonly<Record<number, number>> = {
   [SCRIPT_FILTERS]: 0.12,
   [MQTT]: 0.04,
   [JMS]: 0.04,
+  [RESENDS]: 0.08,
 }
 
 export function drawFeatures(seed: number, without: ReadonlySet<number>): readonly FeatureFactory[] {

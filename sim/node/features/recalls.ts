@@ -2,10 +2,13 @@
  * Recall workload: sends timer messages and recalls some. Checks that a successfully recalled message is never
  * delivered, and that all others are delivered exactly once across failovers.
  *
+ * With `resends`, the topic has a deduplication window and each recalled message is sent again, so it must arrive once.
+ *
  * A recall is not checked if its response was lost, the send may be duplicated or a clock jumped, because the order of
  * recall and delivery is then unknown.
  */
 import { Producer } from '../../../src/client/producer/producer.ts'
+import { DEDUPLICATION_WINDOW_MAX_MS } from '../../../src/lib/topic-flags.ts'
 import { bodyOf, idFor } from '../bodies.ts'
 import type { Machine } from '../machine.ts'
 import type { Feature, FeatureDeps, AuditContext } from './feature.ts'
@@ -13,7 +16,6 @@ import { expectStoredOnce } from './stored-once.ts'
 import { type SendRecord, SendHistory } from './send-history.ts'
 import { WorkloadFixture } from './workload-fixture.ts'
 
-const TOPIC = 'reminders'
 const QUEUES = 2
 const BODY_BYTES = 100
 const DELAY_MAX_MS = 4000
@@ -26,18 +28,28 @@ type RecallState = 'requested' | 'confirmed'
 export class RecallWorkload implements Feature {
   readonly fixture: WorkloadFixture
   readonly #deps: FeatureDeps
+  readonly #topic: string
+  readonly #resends: boolean
   readonly #producer: Producer
   readonly #sends: SendHistory
   readonly #recalls = new Map<string, RecallState>()
   #count = 0
   #isStopped = false
 
-  constructor(deps: FeatureDeps) {
+  constructor(deps: FeatureDeps, { resends } = { resends: false }) {
     this.#deps = deps
+    this.#resends = resends
+    this.#topic = resends ? 'rescheduled' : 'reminders'
     const { cluster, host } = deps
     this.#sends = new SendHistory(cluster)
     this.#producer = new Producer(host.producerOptions('planners'))
-    this.fixture = new WorkloadFixture({ host, topic: TOPIC, queues: QUEUES, producer: this.#producer })
+    this.fixture = new WorkloadFixture({
+      host,
+      deduplicationWindowMs: resends ? DEDUPLICATION_WINDOW_MAX_MS : undefined,
+      topic: this.#topic,
+      queues: QUEUES,
+      producer: this.#producer,
+    })
   }
 
   start(): void {
@@ -60,7 +72,7 @@ export class RecallWorkload implements Feature {
   async check(machine: Machine, { isSettled }: AuditContext): Promise<void> {
     const { isTimeShifted } = this.#deps.cluster
     await expectStoredOnce(this.#deps.host, machine, {
-      topic: TOPIC,
+      topic: this.#topic,
       queues: QUEUES,
       sends: this.#sends,
       isSettled,
@@ -72,7 +84,7 @@ export class RecallWorkload implements Feature {
   async #produce(): Promise<void> {
     const { host } = this.#deps
     while (!this.#isStopped) {
-      void this.#sendAndMaybeRecall(idFor('r', ++this.#count, BODY_BYTES))
+      void this.#sendAndMaybeRecall(idFor(this.#resends ? 'rr' : 'r', ++this.#count, BODY_BYTES))
       await host.sleep(host.random.next() * 300)
     }
   }
@@ -80,15 +92,20 @@ export class RecallWorkload implements Feature {
   async #sendAndMaybeRecall(id: string): Promise<void> {
     const { host } = this.#deps
     const delayMs = host.random.integer(500, DELAY_MAX_MS)
+    const message = { topic: this.#topic, body: bodyOf(id), delayMs, idempotencyKey: this.#resends ? id : undefined }
     let recallHandle: string | undefined
     const sent = await this.#sends.send(id, async () => {
-      const result = await this.#producer.send({ topic: TOPIC, body: bodyOf(id), delayMs })
+      const result = await this.#producer.send(message)
       ;({ recallHandle } = result)
       return result
     })
     if (recallHandle === undefined || host.random.next() < 0.4) return
     await host.sleep(host.random.next() * delayMs)
     await this.#recall({ id, recallHandle, isKnown: sent.isDurable, epoch: sent.epoch })
+    if (!this.#resends || this.#isStopped || this.#recalls.get(id) !== 'confirmed' || this.#deps.cluster.isTimeShifted)
+      return
+    this.#recalls.delete(id)
+    await this.#sends.send(id, () => this.#producer.send(message))
   }
 
   async #recall(message: {
@@ -101,7 +118,7 @@ export class RecallWorkload implements Feature {
     const { id, recallHandle, isKnown, epoch } = message
     this.#recalls.set(id, 'requested')
     try {
-      await this.#producer.recall({ topic: TOPIC, recallHandle })
+      await this.#producer.recall({ topic: this.#topic, recallHandle })
     } catch {
       return
     }

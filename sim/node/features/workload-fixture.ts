@@ -12,6 +12,7 @@ export interface WorkloadFixtureDeps {
   readonly topic: string
   readonly queues: number
   readonly queueType?: QueueType
+  readonly deduplicationWindowMs?: number | undefined
   /** Groups to create explicitly. Omit those that a consumer creates automatically. */
   readonly groups?: readonly string[]
   readonly producer: Client & { start(): Promise<void> }
@@ -27,8 +28,8 @@ export class WorkloadFixture {
 
   /** Creates the topic and groups, and starts the producer. */
   async prepare(): Promise<void> {
-    const { host, topic, queues, queueType, groups = [], producer } = this.#deps
-    await host.retryForever(() => host.admin.createTopic({ topic, queues, queueType }))
+    const { host, topic, queues, queueType, deduplicationWindowMs, groups = [], producer } = this.#deps
+    await host.retryForever(() => host.admin.createTopic({ topic, queues, queueType, deduplicationWindowMs }))
     for (const group of groups) await host.retryForever(() => host.admin.createGroup(group))
     await producer.start()
   }
