@@ -95,7 +95,11 @@ export class LogBacklog {
    * holds for one large request at a time, and for a window of the small ones that it delays.
    */
   isExempt(bytes: number): boolean {
-    if (bytes > LARGE_BYTES) return this.#largeBytes === 0 && (!this.#isBacklogged || this.#isCausedByLarge)
+    if (bytes > LARGE_BYTES) {
+      // A slow flush marks the log as backlogged even if only a few small requests wait for it.
+      const isOverloaded = this.#isBacklogged && !this.#isCausedByLarge && this.bytes > FLOOR_BYTES / 2
+      return this.#largeBytes === 0 && !isOverloaded
+    }
     const isDelayed = this.#largeBytes > 0 || (this.#isBacklogged && this.#isCausedByLarge)
     return isDelayed && this.bytes - this.#largeBytes + bytes <= INITIAL_WINDOW_BYTES
   }

@@ -319,6 +319,13 @@ describe('LocalProposals', () => {
       expect(counts).toEqual({ '100 stored': 10_000, [`${LARGE} stored`]: 5 })
     })
 
+    test('a large message is admitted behind a small one whose flush is slow', () => {
+      const { send, clock, proposals } = setup({ maxInFlightBytes: 64 << 20 })
+      send('a')
+      clock.advance(400)
+      expect(proposals.admissionError(LARGE)).toBeUndefined()
+    })
+
     test('an overload of large messages is shed, and small sends still succeed', () => {
       const counts = run(LARGE / 400, (ms, send) => {
         if (ms % 50 === 0) send(LARGE)
