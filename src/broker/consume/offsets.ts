@@ -22,7 +22,9 @@ export interface OffsetHandlersDeps {
   readonly offsets: ConsumerOffsets
   readonly commits: OffsetCommits
   readonly inheritance: Pick<OffsetInheritance, 'complete'>
-  readonly destinations: { readonly table: { readonly subscriptions: { get(group: string): SubscriptionDefinition | undefined } } }
+  readonly destinations: {
+    readonly table: { readonly subscriptions: { get(group: string): SubscriptionDefinition | undefined } }
+  }
   readonly resets: Pick<PullResets, 'isStaleCommit' | 'onFreshStart'>
   readonly truncatedQueues: Pick<TruncatedQueues, 'observe'>
   readonly leadership: Pick<Leadership, 'readBarrier'>
