@@ -130,7 +130,7 @@ const inapplicable: readonly (readonly [reason: string, keys: string])[] = [
       remotingPullThreadPoolQueueCapacity remotingUpdateOffsetThreadPoolQueueCapacity
       remotingDefaultThreadPoolQueueCapacity remotingWaitTimeMillsInSendQueue remotingWaitTimeMillsInPullQueue
       remotingWaitTimeMillsInHeartbeatQueue remotingWaitTimeMillsInUpdateOffsetQueue
-      remotingWaitTimeMillsInTopicRouteQueue remotingWaitTimeMillsInDefaultQueue
+      remotingWaitTimeMillsInTopicRouteQueue remotingWaitTimeMillsInDefaultQueue returnHandleGroupThreadPoolNums
     `,
   ],
   [
@@ -186,6 +186,7 @@ const unsupported: readonly (readonly [reason: string, defaults: string])[] = [
       metricLoggingExporterIntervalInMills=10000 metricsInDelta=false
     `,
   ],
+  ['there are no lite topics', 'maxLiteTopicSize=64 maxLiteRenewNumPerChannel=100 maxSyncLiteSubscriptionRate=5000'],
   ['put the TLS keys in the proxy configuration file', 'tls.config.file='],
   ['shutdown waits for requestHoldMs', 'grpcShutdownTimeSeconds=30'],
   [
@@ -199,7 +200,7 @@ const unsupported: readonly (readonly [reason: string, defaults: string])[] = [
       grpcProxyRelayRequestTimeoutInSeconds=5 longPollingReserveTimeInMillis=100
       invisibleTimeMillisWhenClear=1000 enableProxyAutoRenew=true maxRenewRetryTimes=3
       lockTimeoutMsInHandleGroup=3000 renewAheadTimeMillis=10000 renewSchedulePeriodMillis=5000 useDelayLevel=false
-      messageDelayLevel=
+      messageDelayLevel= grpcMaxConcurrentCallsPerConnection=2147483647
     `,
   ],
 ]

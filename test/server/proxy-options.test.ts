@@ -11,6 +11,15 @@ test("reads RocketMQ's keys", () => {
   expect(warnings).toEqual([])
 })
 
+test('accepts the keys that RocketMQ 5.5 added, at their defaults', () => {
+  const added = {
+    grpcMaxConcurrentCallsPerConnection: 2 ** 31 - 1,
+    maxLiteTopicSize: 64,
+    returnHandleGroupThreadPoolNums: 2,
+  }
+  expect(read(added).warnings).toEqual([])
+})
+
 test('reports unsupported and unknown keys', () => {
   const { warnings } = read({ sendLatencyEnable: true, remotingListenPrt: 1 })
   expect(warnings).toEqual([

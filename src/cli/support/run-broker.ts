@@ -54,9 +54,10 @@ export async function runBroker({ args, printConfig, proxy, namesrvAddr, ...run 
 
 /** Appends what it has to report to `warnings`. */
 async function addProxy(broker: Properties, proxy: Properties, warnings: string[]): Promise<Properties> {
-  // The proxy's rules for TLS are met by the broker's certificate too.
+  // If the proxy has TLS settings, the broker's may complete them. Otherwise only the broker's rules apply to those.
+  const hasTls = proxy.entries.some(({ key }) => key.startsWith('tls'))
   const tls = broker.entries.flatMap(({ key, value }) =>
-    key.startsWith('tls.') && key in proxyOptionTable ? [[key, value] as const] : [],
+    hasTls && key.startsWith('tls.') && key in proxyOptionTable ? [[key, value] as const] : [],
   )
   const checked = readProxyOptions(withDefaults(override(proxy, 'proxyMode', 'LOCAL'), tls))
   const { properties, warnings: unused } = withLocalProxy(broker, proxy)
