@@ -29,5 +29,5 @@ if [ -f "$home/scripts/build-clone.mjs" ]; then
   node "$home/scripts/build-clone.mjs" >&2
 fi
 
-# mqshutdown recognizes this form of the path.
-exec node "$home/bin/../dist/cli/main.js" "$@"
+# mqshutdown recognizes a server by this option, which has no effect and survives a broker's restart of Node.js.
+exec node --conditions=mqshutdown "$home/dist/cli/main.js" "$@"

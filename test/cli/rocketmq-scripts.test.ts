@@ -90,14 +90,15 @@ describe.skipIf(process.platform === 'win32')("RocketMQ's scripts", () => {
     const idle = [process.execPath, '-e', 'setInterval(() => {}, 1000)']
     const bystanders = [
       [...idle, 'org.apache.rocketmq.broker.BrokerStartup', 'java'],
-      [...idle, `${root}/bin/../dist/cli/main.js`, 'broker'],
+      [...idle, `${root}/dist/cli/main.js`, 'broker'],
+      [...idle, '--', '--conditions=mqshutdown', `${root}/dist/cli/main.js`, 'broker'],
     ].map(([program = '', ...args]) => spawn(program, args, { stdio: 'ignore' }))
     onTestFinished(() => bystanders.forEach((child) => child.kill()))
     const stopped = await sh(STOP)
     expect(stopped.stdout.match(/Send shutdown request to mq\w+/g)).toHaveLength(2)
     expect(stopped.code).toBe(0)
     for (const name of ['broker', 'namesrv']) expect(read(`logs/rocketmqlogs/${name}.log`)).toContain('"stopped"')
-    expect(bystanders.map(({ signalCode }) => signalCode)).toEqual([null, null])
+    expect(bystanders.map(({ signalCode }) => signalCode)).toEqual([null, null, null])
   })
 
   test('run a proxy in cluster mode, stop it without its broker, and switch to local mode', async () => {
