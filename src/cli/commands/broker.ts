@@ -1,6 +1,18 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
-import { loadProxyProperties } from '../../host/proxy-configuration.ts'
-import { runBroker } from '../support/run-broker.ts'
+import { brokerFilePolicy, brokerKeys } from '../../broker/config/options.ts'
+import { type BrokerSources, loadBrokerConfiguration } from '../../host/broker-configuration.ts'
+import type { BrokerProcessOptions } from '../../host/broker-process.ts'
+import { environmentKeys } from '../../host/environment-settings.ts'
+import { javaTlsArguments } from '../../host/java-properties.ts'
+import { applyMemorySettings } from '../../host/node-environment.ts'
+import { reviewArguments } from '../../lib/file-policy.ts'
+import { describeOptions } from '../support/option-report.ts'
+
+export interface BrokerRun extends Pick<BrokerProcessOptions, 'verbose' | 'version'> {
+  /** Trailing arguments, which RocketMQ ignores. */
+  readonly args: readonly string[]
+  readonly printConfig: boolean
+}
 
 interface BrokerFlags {
   readonly configFile?: string
@@ -32,19 +44,41 @@ export function register(program: Command): void {
     .addOption(new Option('--proxyMode <mode>').argParser(localMode).implies({ enableProxy: true }).hideHelp())
     .allowExcessArguments()
     .action(async (flags: BrokerFlags, { args }: Command) => {
-      await runBroker({
-        configFile: flags.configFile ?? flags.brokerConfigPath,
-        namesrvAddr: flags.namesrvAddr,
-        proxy: flags.enableProxy === true ? loadProxyProperties(flags.proxyConfigPath, []) : undefined,
-        printConfig: flags.printConfig === true,
-        args,
-        verbose: program.opts()['verbose'] === true,
-        version: program.version(),
-      })
+      const { namesrvAddr, proxyConfigPath, configFile = flags.brokerConfigPath } = flags
+      const verbose = program.opts()['verbose'] === true
+      const run = { args, printConfig: flags.printConfig === true, verbose, version: program.version() }
+      if (flags.enableProxy !== true) return runBroker({ configFile, namesrvAddr }, run)
+      // As in RocketMQ, this is the proxy in local mode. Other brokers do not load its code.
+      const { runProxy } = await import('./proxy.ts')
+      return runProxy({ namesrvAddr, proxyConfigPath, proxyMode: 'LOCAL', brokerConfigPath: configFile }, run)
     })
 }
 
 function localMode(mode: string): string {
   if (mode.toLowerCase() === 'local') return mode
   throw new InvalidArgumentError("A broker's proxy runs in local mode. For cluster mode, run raftmq proxy.")
+}
+
+export async function runBroker(
+  sources: BrokerSources & { readonly warnings?: readonly string[] },
+  { args, printConfig, ...processOptions }: BrokerRun,
+): Promise<void> {
+  if (!printConfig) applyMemorySettings()
+  const { properties, ...configuration } = await loadBrokerConfiguration(sources)
+  const { effective } = configuration
+  const warnings = [
+    ...(sources.warnings ?? []),
+    ...configuration.warnings,
+    ...reviewArguments(brokerFilePolicy, [...args, ...javaTlsArguments()], new Map(effective)),
+  ]
+  if (printConfig) {
+    for (const warning of warnings) process.stderr.write(`warning: ${warning}\n`)
+    process.stdout.write(describeOptions({ effective, keys: brokerKeys, configured: properties }))
+    return
+  }
+  const { runBrokerProcess } = await import('../../host/broker-process.ts')
+  await runBrokerProcess(
+    { ...configuration, warnings },
+    { ...processOptions, configFile: sources.configFile, environmentKeys: environmentKeys(properties) },
+  )
 }

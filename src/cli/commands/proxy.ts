@@ -15,14 +15,16 @@ import { reviewArguments } from '../../lib/file-policy.ts'
 import { invalidOptions, maskedOptions } from '../../lib/options.ts'
 import type { Properties } from '../../lib/properties.ts'
 import { proxyFilePolicy, proxyKeys, proxyOptionTable, readProxyOptions } from '../../server/proxy-options.ts'
+import { ProxyServer } from '../../server/proxy.ts'
+import { localModeSources } from '../support/local-proxy.ts'
 import { describeOptions } from '../support/option-report.ts'
-import type { BrokerRun } from '../support/run-broker.ts'
+import type { BrokerRun } from './broker.ts'
 
 interface ProxyFlags {
-  readonly namesrvAddr?: string
-  readonly proxyConfigPath?: string
+  readonly namesrvAddr?: string | undefined
+  readonly proxyConfigPath?: string | undefined
   readonly proxyMode?: string
-  readonly brokerConfigPath?: string
+  readonly brokerConfigPath?: string | undefined
   readonly grpcPort?: string
   readonly remotingPort?: string
   readonly metricsPort?: string
@@ -54,13 +56,17 @@ export function register(program: Command): void {
     .addOption(new Option('--proxyMode <mode>').hideHelp())
     .addOption(new Option('--brokerConfigPath <file>').hideHelp())
     .allowExcessArguments()
-    .action(async (flags: ProxyFlags, { args }: Command) => {
-      const properties = propertiesOf(flags)
-      const common = { args, printConfig: flags.printConfig === true, verbose: program.opts()['verbose'] === true }
-      if (valueOf(properties, 'proxyMode').toUpperCase() !== 'LOCAL') return run(properties, common)
-      const { runBroker } = await import('../support/run-broker.ts')
-      return runBroker({ ...common, proxy: properties, version: program.version() })
+    .action((flags: ProxyFlags, { args }: Command) => {
+      const verbose = program.opts()['verbose'] === true
+      return runProxy(flags, { args, printConfig: flags.printConfig === true, verbose, version: program.version() })
     })
+}
+
+export async function runProxy(flags: ProxyFlags, run: BrokerRun): Promise<void> {
+  const properties = propertiesOf(flags)
+  if (valueOf(properties, 'proxyMode').toUpperCase() !== 'LOCAL') return runClusterMode(properties, run)
+  const { runBroker } = await import('./broker.ts')
+  return runBroker(localModeSources(properties), run)
 }
 
 function collectSetting(text: string, earlier: readonly Setting[] = []): readonly Setting[] {
@@ -84,10 +90,7 @@ function propertiesOf(flags: ProxyFlags): Properties {
   return loadProxyProperties(flags.proxyConfigPath, [...Object.entries(settings), ...(flags.set ?? [])])
 }
 
-async function run(
-  configured: Properties,
-  { args, printConfig, verbose }: Pick<BrokerRun, 'args' | 'printConfig' | 'verbose'>,
-): Promise<void> {
+async function runClusterMode(configured: Properties, { args, printConfig, verbose }: BrokerRun): Promise<void> {
   const listed = withDefaults(configured, [['namesrvAddr', thisMachine().namesrvAddr]])
   const hasNamesrvAddr = valueOf(listed, 'namesrvAddr') !== '' && valueOf(listed, 'rmqAddressServerDomain') === ''
   const properties = hasNamesrvAddr ? listed : withAddressServer(listed)
@@ -108,7 +111,6 @@ async function run(
   const clusterSecret = loadClusterSecret(options)
   const parts = { clock: systemClock, log }
   const namesrvs = await discoverNamesrvs(options, { ...parts, resolve: (name) => systemAddresses.resolve(name) })
-  const { ProxyServer } = await import('../../server/proxy.ts')
   const proxy = new ProxyServer(options, { ...parts, namesrvs, clusterSecret, openFilesMax: openFilesMax() })
   await proxy.start()
   const ports = { grpcPort: proxy.grpcPort, remotingPort: proxy.remotingPort }
