@@ -48,6 +48,7 @@ const ioAdapters: readonly (readonly [RegExp, readonly string[]])[] = [
       'src/client/',
       'src/console/http/',
       'src/gateway/grpc/definitions.ts',
+      'src/lib/directories.ts',
       'src/lib/private-files.ts',
       'src/message/zstd.ts',
       'src/namesrv/text-files.ts',

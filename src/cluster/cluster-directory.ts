@@ -1,12 +1,12 @@
 /** The data directory of a local cluster. `cluster.json` records the topology, and each node uses `<broker>/<id>/`. */
-import { chmodSync, existsSync, readFileSync, writeFileSync, renameSync } from 'node:fs'
+import { chmodSync, existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { randomBytes } from 'node:crypto'
 import { errorCode } from '../lib/errors.ts'
 import { formatProperties, parseProperties, propertiesOf } from '../lib/properties.ts'
 import { PRIVATE_FILE } from '../lib/private-files.ts'
 import { nodeTextFiles } from '../namesrv/text-files.ts'
-import { makeDirectory } from '../host/make-directory.ts'
+import { makeDirectory } from '../lib/directories.ts'
 import { readNamesrvOptions, type NamesrvOptions } from '../namesrv/options.ts'
 import {
   planErrors,
@@ -129,7 +129,6 @@ export const localSecretFile = (dir: string): string => join(dir, 'cluster.secre
 export function ensureLocalSecret(dir: string): void {
   const path = localSecretFile(dir)
   if (existsSync(path)) return
-  // Renamed into place: a crash must not leave an empty file, which would stop every later start.
-  writeFileSync(`${path}.tmp`, `${randomBytes(32).toString('hex')}\n`, { mode: 0o600, flush: true })
-  renameSync(`${path}.tmp`, path)
+  // Atomic: a crash must not leave an empty file, which would stop every later start.
+  nodeTextFiles.write(path, `${randomBytes(32).toString('hex')}\n`)
 }

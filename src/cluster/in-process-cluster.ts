@@ -22,8 +22,9 @@ import type { Namesrv } from '../namesrv/namesrv.ts'
 import { formatNamesrvOptions } from '../namesrv/options.ts'
 import { loadClusterSecret } from '../host/cluster-secret-file.ts'
 import { thisMachine } from '../host/machine.ts'
-import { makeDirectory } from '../host/make-directory.ts'
+import { makeDirectory } from '../lib/directories.ts'
 import { startNamesrv } from '../host/start-namesrv.ts'
+import { nodeFileSystem, rejectRocketMqStore } from '../store/index.ts'
 import { ensureLocalSecret, localSecretFile, localNamesrvOptions } from './cluster-directory.ts'
 import {
   endpointsOf,
@@ -171,6 +172,7 @@ export async function startCluster(options: StartClusterOptions = {}): Promise<C
   if (unknown !== undefined)
     throw planErrors.create('CLUSTER_INVALID', `properties: ${brokerKeys.rejectionMessage(unknown)}`)
   const dir = options.dir === undefined ? mkdtempSync(join(tmpdir(), 'raftmq-')) : resolve(options.dir)
+  await rejectRocketMqStore(nodeFileSystem, dir)
   for (let attempt = 1; ; attempt++) {
     const cluster = new InProcessCluster(dir, options)
     try {

@@ -6,7 +6,7 @@ import type { Clock } from '../lib/clock.ts'
 import { silentLog } from '../lib/log.ts'
 import type { Namesrv } from '../namesrv/namesrv.ts'
 import { formatNamesrvOptions } from '../namesrv/options.ts'
-import { type DirectoryLock, nodeFileSystem } from '../store/index.ts'
+import { type DirectoryLock, nodeFileSystem, rejectRocketMqStore } from '../store/index.ts'
 import type { EnvironmentCredentials } from '../host/environment-credentials.ts'
 import { startNamesrv } from '../host/start-namesrv.ts'
 import {
@@ -83,6 +83,7 @@ export async function startLocalCluster(
   deps: { readonly clock: Clock; readonly print: (line: string) => void },
 ): Promise<LocalCluster> {
   const dir = resolve(request.dir)
+  await rejectRocketMqStore(nodeFileSystem, dir)
   const topology = chooseTopology(request, readTopology(dir), request.dir)
   const plans = planCluster({
     ...topology,

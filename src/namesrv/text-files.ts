@@ -10,7 +10,6 @@ import {
   closeSync,
   fchmodSync,
   fsyncSync,
-  mkdirSync,
   openSync,
   readFileSync,
   realpathSync,
@@ -19,8 +18,9 @@ import {
   writeFileSync,
 } from 'node:fs'
 import { dirname } from 'node:path'
+import { makeDirectory, syncDirectory } from '../lib/directories.ts'
 import { errorCode } from '../lib/errors.ts'
-import { PRIVATE_DIRECTORY, PRIVATE_FILE } from '../lib/private-files.ts'
+import { PRIVATE_FILE } from '../lib/private-files.ts'
 
 export interface TextFiles {
   /** Returns undefined if the file does not exist. */
@@ -56,7 +56,7 @@ export const nodeTextFiles: TextFiles = {
     const file = mode === undefined ? path : realpathSync(path)
     const directory = dirname(file)
     const temporary = `${file}.tmp`
-    mkdirSync(directory, { recursive: true, mode: PRIVATE_DIRECTORY })
+    makeDirectory(directory)
     // A rename would bypass the permissions of a read-only file.
     if (mode !== undefined) accessSync(file, constants.W_OK)
     const isLatin1 = mode !== undefined && !isUtf8(readFileSync(file)) && !/[\u0100-\uffff]/.test(text)
@@ -102,22 +102,5 @@ function syncedWrite(path: string, bytes: Buffer, mode: number): void {
     fsyncSync(file)
   } finally {
     closeSync(file)
-  }
-}
-
-/** Makes the rename durable. Windows cannot open directories and does not need this. */
-function syncDirectory(path: string): void {
-  let directory: number
-  try {
-    directory = openSync(path, 'r')
-  } catch {
-    return
-  }
-  try {
-    fsyncSync(directory)
-  } catch (error) {
-    if (errorCode(error) !== 'EPERM' && errorCode(error) !== 'EISDIR') throw error
-  } finally {
-    closeSync(directory)
   }
 }

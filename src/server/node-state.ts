@@ -21,7 +21,9 @@ import {
   nodeBootId,
   nodeFileSystem,
   corruptTimerIndex,
+  type OpenDatabase,
   openLevelDatabase,
+  repairLevelDatabase,
   timerPartitionOf,
   recoverableDatabase,
   SpaceReserve,
@@ -237,13 +239,13 @@ async function openFiles(
   fatal: (error: Error) => void,
 ): Promise<StateFiles> {
   const { fileSystem, path } = directory
-  const recoverable = (open: typeof openLevelDatabase) =>
-    recoverableDatabase({ open: parts.openDatabase ?? open, fileSystem, log: parts.log })
+  const recoverable = (open: OpenDatabase, repair?: typeof repairLevelDatabase): OpenDatabase =>
+    parts.openDatabase ?? recoverableDatabase({ open, repair, fileSystem, log: parts.log })
   const onFailed = (cause: unknown): void => fatal(corruptTimerIndex(`${path}/timers`, cause))
   const lazy = { aboveRows: TIMER_ROWS_VERIFIED_AT_STARTUP, partitionOf: timerPartitionOf, onFailed }
   const openTimers = recoverable((at) => openLevelDatabase(at, lazy))
   return {
-    tableStore: await TableStore.open(`${path}/tables`, recoverable(openLevelDatabase)),
+    tableStore: await TableStore.open(`${path}/tables`, recoverable(openLevelDatabase, repairLevelDatabase)),
     timers: await TimerIndex.open(`${path}/timers`, openTimers),
     early: await EarlyAckFile.open(fileSystem, `${path}/early`),
     lost: new LostMessages(fileSystem, `${path}/lost`),

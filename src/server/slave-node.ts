@@ -12,7 +12,7 @@ import { errorCode, errorMessage, toError } from '../lib/errors.ts'
 import { RemotingClient } from '../remoting/client.ts'
 import { ProvingClient } from '../remoting/node-proof.ts'
 import { nodeSockets } from '../net/sockets.ts'
-import { DataDirectory, nodeFileSystem } from '../store/index.ts'
+import { DataDirectory, nodeFileSystem, rejectRocketMqStore } from '../store/index.ts'
 import { LiveConfiguration } from '../broker/config/live-configuration.ts'
 import type { BrokerConfiguration, BrokerOptions } from '../broker/config/options.ts'
 import { type BrokerParts, type BrokerStatus, type RunningBroker, namesrvsOf } from './running-broker.ts'
@@ -97,6 +97,8 @@ export class SlaveNode implements RunningBroker {
   async start(): Promise<void> {
     const { fileSystem = nodeFileSystem, clock } = this.#parts
     try {
+      // Without an id the directories are opened only after the master has been found and has added this slave.
+      await rejectRocketMqStore(fileSystem, this.#options.storePathCommitLog)
       const owner = await DataDirectory.ownerOf(fileSystem, this.#options.storePathRootDir)
       if (owner !== undefined) await this.#run(owner.nodeId)
     } catch (error) {

@@ -115,7 +115,9 @@ describe('three-node group', () => {
     if (corrupt === undefined) throw new Error('expected a node')
     await cluster.stop(corrupt)
     for (const name of ['tables', 'timers']) {
-      await writeFile(join(corrupt.dir, 'store', name, 'CURRENT'), 'not a manifest name')
+      const database = new Level(join(corrupt.dir, 'store', name))
+      await database.del('index')
+      await database.close()
     }
     await cluster.restart(corrupt)
     await until('the replicas converge', () => converged(cluster))

@@ -2,7 +2,7 @@ import { chmodSync, lstatSync, readFileSync, statSync, symlinkSync, writeFileSyn
 import { createServer } from 'node:net'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { makeDirectory } from '../../src/host/make-directory.ts'
+import { makeDirectory } from '../../src/lib/directories.ts'
 import { changePropertiesFile, readPropertiesFile } from '../../src/host/properties-file.ts'
 import { describeError } from '../../src/host/user-errors.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'

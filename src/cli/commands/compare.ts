@@ -14,7 +14,6 @@ import { comparisonWriter, readComparison } from '../support/compare-directory.t
 import { ComparedGroups } from '../../tools/launcher/compared-groups.ts'
 import { nodeFileSystem } from '../../store/index.ts'
 import { machineFacts } from '../../tools/launcher/machine-facts.ts'
-import { makeDirectory } from '../../host/make-directory.ts'
 import { printStatus, positiveArgument, print, processIo, formatTable } from '../support/client-io.ts'
 import type { ClientIo } from '../support/client-io.ts'
 
@@ -92,7 +91,6 @@ const profilesText = (): string =>
 async function compare(flags: CompareFlags, io: ClientIo, version: string): Promise<void> {
   const parameters = parametersOf(flags)
   const dir = resolve(flags.out)
-  makeDirectory(dir)
   const lock = await nodeFileSystem.lock(dir)
   try {
     const existing = flags.fresh === true ? undefined : readComparison(dir, { parameters, version })

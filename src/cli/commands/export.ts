@@ -4,7 +4,7 @@ import { PRIVATE_FILE } from '../../lib/private-files.ts'
 import type { Command } from 'commander'
 import { directoryArgument } from '../support/arguments.ts'
 import { exportTables } from '../../client/admin/table-export.ts'
-import { makeDirectory } from '../../host/make-directory.ts'
+import { makeDirectory, syncDirectory } from '../../lib/directories.ts'
 import { namesrvOption, printStatus, processIo, withConnection } from '../support/client-io.ts'
 import type { ClientIo } from '../support/client-io.ts'
 
@@ -28,10 +28,11 @@ export function register(program: Command, io: ClientIo = processIo()): void {
         const files = await exportTables(connection, broker)
         makeDirectory(dir)
         for (const { name, text } of files) {
-          await writeFile(join(dir, name), text, { mode: PRIVATE_FILE })
+          await writeFile(join(dir, name), text, { mode: PRIVATE_FILE, flush: true })
           // `mode` does not apply to a file that already existed.
           await chmod(join(dir, name), PRIVATE_FILE)
         }
+        syncDirectory(dir)
         printStatus(io, `wrote ${files.map(({ name }) => name).join(', ')} to ${dir}`)
       }),
     )

@@ -1,7 +1,7 @@
 import { existsSync, readdirSync, writeFileSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import { type Command, InvalidArgumentError } from 'commander'
-import { makeDirectory } from '../../host/make-directory.ts'
+import { makeDirectory, syncDirectory } from '../../lib/directories.ts'
 import { canonicalIp, isDialable, isLoopback } from '../../lib/hosts.ts'
 import { PRIVATE_FILE } from '../../lib/private-files.ts'
 import {
@@ -77,7 +77,8 @@ async function init({ out, json = false, ...plan }: InitFlags, io: ClientIo): Pr
   files.set('admin/env.sh', exports.join(''))
   for (const [path, text] of files) {
     makeDirectory(dirname(join(out, path)))
-    writeFileSync(join(out, path), text, { flag: 'wx', mode: PRIVATE_FILE })
+    writeFileSync(join(out, path), text, { flag: 'wx', mode: PRIVATE_FILE, flush: true })
+    syncDirectory(dirname(join(out, path)))
   }
   if (hosts.length % 2 === 0 || hosts.length === 1) {
     printStatus(

@@ -1,7 +1,6 @@
 import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Command } from 'commander'
-import { makeDirectory } from '../../host/make-directory.ts'
 import { nodeFileSystem } from '../../store/index.ts'
 import { MAX_MESSAGES, verifyCluster } from '../../tools/verify/run.ts'
 import { checkRows, sendsText, verdictText } from '../../tools/verify/verification.ts'
@@ -58,7 +57,6 @@ async function verify(flags: VerifyFlags, io: ClientIo): Promise<void> {
     join(out, 'verify.json'),
     join(out, 'verify.html'),
   ]
-  makeDirectory(out)
   const lock = await nodeFileSystem.lock(out)
   try {
     for (const path of [historyPath, jsonPath, htmlPath]) rmSync(path, { force: true })

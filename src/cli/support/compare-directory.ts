@@ -47,7 +47,7 @@ export async function comparisonWriter(dir: string): Promise<(comparison: Compar
     }
     for (const [name, text] of Object.entries(files)) {
       const path = join(dir, name)
-      writeFileSync(`${path}.new`, text)
+      writeFileSync(`${path}.new`, text, { flush: true })
       renameSync(`${path}.new`, path)
     }
   }

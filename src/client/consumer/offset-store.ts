@@ -1,8 +1,10 @@
 /** Offset storage: on the broker in cluster mode, in a local file in broadcast mode. */
-import { mkdir, open, readFile, rename, rm } from 'node:fs/promises'
+import { existsSync } from 'node:fs'
+import { open, readFile, rename, rm } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
-import { PRIVATE_DIRECTORY, PRIVATE_FILE } from '../../lib/private-files.ts'
+import { makeDirectory, syncDirectory } from '../../lib/directories.ts'
+import { PRIVATE_FILE } from '../../lib/private-files.ts'
 import { queryOffset, updateOffset } from '../core/broker-client.ts'
 import type { ClientCore } from '../core/client-core.ts'
 import { clientErrors } from '../core/errors.ts'
@@ -138,7 +140,8 @@ async function save(
 ): Promise<void> {
   const text = JSON.stringify({ version: VERSION, offsets: Object.fromEntries(offsets) })
   try {
-    await mkdir(dirname(path), { recursive: true, mode: PRIVATE_DIRECTORY })
+    makeDirectory(dirname(path))
+    const isNew = !existsSync(path)
     const file = await open(temporary, 'w', PRIVATE_FILE)
     try {
       await file.writeFile(text)
@@ -147,6 +150,8 @@ async function save(
       await file.close()
     }
     await rename(temporary, path)
+    // Without the file, a consumer starts from the last message. Later saves only spare it some redeliveries.
+    if (isNew) syncDirectory(dirname(path))
   } catch (error) {
     await rm(temporary, { force: true }).catch(() => undefined)
     throw clientErrors.create('CLIENT_OFFSET_FILE', `${path}: ${errorMessage(error)}`, error)

@@ -18,7 +18,7 @@ import { configuredMembership } from '../../server/core-options.ts'
 import { type NodeState, openDataDirectory, openNodeState } from '../../server/node-state.ts'
 import type { BrokerParts } from '../../server/running-broker.ts'
 import { untouchedTables } from '../../server/single-node-recovery.ts'
-import type { CommitLog, DataDirectory } from '../../store/index.ts'
+import { type CommitLog, type DataDirectory, nodeFileSystem, rejectRocketMqStore } from '../../store/index.ts'
 import { backupErrors, BackupReader, type OnProgress, type VerifiedBackup, verifyBackup } from './backup-file.ts'
 
 export interface RestoreDeps {
@@ -46,6 +46,8 @@ export async function restoreBackup(deps: RestoreDeps): Promise<VerifiedBackup> 
   }
   if (options.role === 'slave')
     throw refused('a slave copies its master: restore the master, and start the slave empty')
+  for (const directory of [options.storePathRootDir, options.storePathCommitLog])
+    await rejectRocketMqStore(nodeFileSystem, directory)
   checkEmpty(options)
   const backup = await verifyBackup(path, progress('verifying'))
   if (backup.broker !== options.brokerName) {

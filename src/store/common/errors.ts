@@ -1,4 +1,4 @@
-import { defineErrors, errorCode, errorMessage } from '../../lib/errors.ts'
+import { defineErrors, errorCode, errorMessage, RaftmqError } from '../../lib/errors.ts'
 
 /** Error codes of the store. */
 export const storeErrors = defineErrors({
@@ -14,8 +14,12 @@ export const storeErrors = defineErrors({
     doc: "The path is not a node's data directory. Use the storePathRootDir of the node's configuration file.",
     retriable: false,
   },
+  STORE_ROCKETMQ: {
+    doc: 'The directory belongs to the store of a RocketMQ broker, whose format differs. Nothing was modified. Use another directory (storePathRootDir, storePathCommitLog).',
+    retriable: false,
+  },
   STORE_IDENTITY_MISSING: {
-    doc: 'The directory contains a CommitLog but no `identity` file: it is a RocketMQ store, or the file was lost. Nothing was modified. Use another directory (storePathRootDir, storePathCommitLog) or restore `identity`.',
+    doc: 'The directory contains data but no `identity` file, so its owner is unknown. Nothing was modified. If the node has peers, move the directory away and it will resync from them. On a single broker, keep it: there is no other copy.',
     retriable: false,
   },
   STORE_NEWER_FORMAT: {
@@ -80,6 +84,35 @@ export const storeErrors = defineErrors({
 export function isCorruption(thrown: unknown): boolean {
   const code = errorCode(thrown)
   return code === 'STORE_CORRUPT' || code === 'STORE_LOST'
+}
+
+const DAMAGE_CODES: ReadonlySet<unknown> = new Set([
+  'STORE_IDENTITY_MISSING',
+  'STORE_SLOTS_CORRUPT',
+  'STORE_FILE_MISSING',
+  'STORE_TABLES_LOST',
+  'STORE_SEGMENT_MISSING',
+  'STORE_SEGMENT_LENGTH',
+  'STORE_UNREADABLE',
+  'STORE_SNAPSHOT_CORRUPT',
+])
+
+/**
+ * Whether opening failed because files are corrupt or missing, so that only another copy of the data helps. An error
+ * that wraps a cause reports a condition of the system instead, such as a full disk or a denied permission.
+ */
+export function isDamage(thrown: unknown): thrown is RaftmqError {
+  return thrown instanceof RaftmqError && DAMAGE_CODES.has(thrown.code) && thrown.cause === undefined
+}
+
+/** Adds what an operator can do to an error that reports damage in `directories`. Returns other errors unchanged. */
+export function withRemedy(thrown: unknown, directories: readonly string[]): unknown {
+  if (!isDamage(thrown)) return thrown
+  const outermost = directories.filter((path) => !directories.some((other) => path.startsWith(`${other}/`)))
+  const remedy =
+    `If other nodes have the data, move the contents of ${outermost.join(' and ')} away and start this node, which ` +
+    'then copies it from them. Otherwise restore the directory from a backup'
+  return new RaftmqError(thrown.code, `${thrown.message}. ${remedy}`, false)
 }
 
 /** Wraps a system error as `STORE_WRITE_FAILED`. Other errors are returned unchanged. */

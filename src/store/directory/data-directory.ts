@@ -10,9 +10,10 @@
 import { crc32 } from 'node:zlib'
 import { assert } from '../../lib/assert.ts'
 import { errorCode } from '../../lib/errors.ts'
-import { storeErrors } from '../common/errors.ts'
+import { storeErrors, withRemedy } from '../common/errors.ts'
 import { type DiskSpace, type FileSystem, type DirectoryLock, readFile } from '../fs/file-system.ts'
 import { isMarkedForArchiving, markForArchiving, archiveIfMarked } from './archived-data.ts'
+import { rejectRocketMqStore } from '../fs/rocketmq-store.ts'
 import { tolerantReader } from '../fs/tolerant-read.ts'
 import { EXHAUSTION_CODES } from '../fs/resource-retry.ts'
 import { type LogPosition, asPosition, positionFields } from '../common/log-position.ts'
@@ -63,16 +64,18 @@ export class DataDirectory {
   }
 
   /**
-   * Locks and opens the directory, creating it if necessary. Throws `STORE_LOCKED`, `STORE_WRONG_OWNER`,
-   * `STORE_IDENTITY_MISSING`, `STORE_NEWER_FORMAT`, `STORE_SLOTS_CORRUPT` or a file system error.
+   * Locks and opens the directory, creating it if necessary. Throws `STORE_ROCKETMQ`, `STORE_LOCKED`,
+   * `STORE_WRONG_OWNER`, `STORE_IDENTITY_MISSING`, `STORE_NEWER_FORMAT`, `STORE_SLOTS_CORRUPT` or a file system error.
    */
   static async open(deps: DataDirectoryDeps): Promise<DataDirectory> {
+    // Locking writes to the directory, so one that is not this node's must be rejected first.
+    await inspect(deps)
     await deps.fileSystem.mkdir(deps.path)
     const lock = await lockAll(deps)
     try {
       await archiveIfMarked(deps.fileSystem, directoriesOf(deps))
-      const hasNoIdentity = (await SlotFile.peek(deps.fileSystem, `${deps.path}/identity`)) === undefined
-      if (hasNoIdentity) await rejectForeignLog(deps)
+      // Another process may have changed the directory before it was locked.
+      await checkIdentity(deps)
       const slots = await SlotFile.open(deps.fileSystem, `${deps.path}/identity`)
       try {
         const identity = slots.value === undefined ? undefined : decodeIdentity(slots.value, deps)
@@ -87,9 +90,13 @@ export class DataDirectory {
     }
   }
 
-  /** Reads the owner without locking; undefined for an uninitialized directory. Throws `STORE_SLOTS_CORRUPT`. */
+  /**
+   * Reads the owner without locking; undefined for an uninitialized directory. Throws `STORE_ROCKETMQ` or
+   * `STORE_SLOTS_CORRUPT`.
+   */
   static async ownerOf(fileSystem: FileSystem, path: string): Promise<DirectoryOwner | undefined> {
-    const value = await SlotFile.peek(fileSystem, `${path}/identity`)
+    await rejectRocketMqStore(fileSystem, path)
+    const value = await peekIdentity(fileSystem, path)
     if (value === undefined || (await isMarkedForArchiving(fileSystem, path))) return undefined
     const fields: unknown = JSON.parse(value.toString())
     return { nodeId: String(field(fields, 'nodeId')), group: String(field(fields, 'group')) }
@@ -244,25 +251,47 @@ function decodeIdentity(value: Buffer, { path, owner }: DataDirectoryDeps): Iden
   return { format, nodeId, group, clusterId: typeof clusterId === 'string' ? clusterId : null }
 }
 
+/** Rejects a directory that this node must not use. Only reads. */
+async function inspect(deps: DataDirectoryDeps): Promise<void> {
+  for (const directory of directoriesOf(deps)) await rejectRocketMqStore(deps.fileSystem, directory)
+  if (!(await isMarkedForArchiving(deps.fileSystem, deps.path))) await checkIdentity(deps)
+}
+
+async function checkIdentity(deps: DataDirectoryDeps): Promise<void> {
+  const { fileSystem, path } = deps
+  const identity = await peekIdentity(fileSystem, path)
+  if (identity !== undefined) return void decodeIdentity(identity, deps)
+  const hardState = await SlotFile.peek(fileSystem, `${path}/hard-state`).catch((error: unknown) => {
+    throw withRemedy(error, directoriesOf(deps))
+  })
+  await rejectOwnerlessData(deps, hardState !== undefined && field(JSON.parse(hardState.toString()), 'term') !== 0)
+}
+
+function peekIdentity(fileSystem: FileSystem, path: string): Promise<Buffer | undefined> {
+  return SlotFile.peek(fileSystem, `${path}/identity`).catch((error: unknown) => {
+    throw withRemedy(error, [path])
+  })
+}
+
 /**
- * Rejects a log without an identity, which initialization would erase: it is a RocketMQ store, or the identity was
- * lost. Our own initialization writes no segment data before the identity.
+ * Rejects a term or a log without an identity, which initialization would erase. Our own initialization writes neither
+ * before the identity.
  */
-async function rejectForeignLog({
-  fileSystem,
-  path,
-  segmentDirectory = `${path}/commitlog`,
-}: DataDirectoryDeps): Promise<void> {
-  if ((await fileSystem.stat(segmentDirectory))?.isDirectory !== true) return
-  for (const name of await fileSystem.readdir(segmentDirectory)) {
-    const file = await fileSystem.stat(`${segmentDirectory}/${name}`)
-    if (segmentOffset(name) === undefined || file === undefined || file.size === 0) continue
-    throw storeErrors.create(
-      'STORE_IDENTITY_MISSING',
-      `${segmentDirectory} contains a CommitLog, but ${path} has no identity file: it is a RocketMQ store, or the ` +
-        'file was lost; nothing was modified',
-    )
+async function rejectOwnerlessData(deps: DataDirectoryDeps, hasTerm: boolean): Promise<void> {
+  const { fileSystem, path, segmentDirectory = `${path}/commitlog` } = deps
+  if (!hasTerm && !(await hasLogData(fileSystem, segmentDirectory))) return
+  const found = hasTerm ? `${path}/hard-state records a term` : `${segmentDirectory} contains a CommitLog`
+  const problem = `${path}/identity is missing or empty, but ${found}; nothing was modified. Check storePathRootDir and storePathCommitLog`
+  throw withRemedy(storeErrors.create('STORE_IDENTITY_MISSING', problem), directoriesOf(deps))
+}
+
+async function hasLogData(fileSystem: FileSystem, directory: string): Promise<boolean> {
+  if ((await fileSystem.stat(directory))?.isDirectory !== true) return false
+  for (const name of await fileSystem.readdir(directory)) {
+    if (segmentOffset(name) !== undefined && ((await fileSystem.stat(`${directory}/${name}`))?.size ?? 0) > 0)
+      return true
   }
+  return false
 }
 
 function field(fields: unknown, name: string): unknown {

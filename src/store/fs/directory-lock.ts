@@ -3,12 +3,15 @@
  * `<directory>/lock`, which takes one (fcntl; a share mode on Windows). The kernel releases it when the process ends,
  * and it holds across PID namespaces, so there are no stale locks to detect.
  */
-import { readdir, readFile, rm, stat, unlink, writeFile } from 'node:fs/promises'
+import { readdir, readFile, realpath, rm, stat, unlink, writeFile } from 'node:fs/promises'
+import { dirname } from 'node:path'
 import { pid } from 'node:process'
 import { Level } from 'level'
+import { CANNOT_SYNC_DIRECTORY } from '../../lib/directories.ts'
 import { errorCode } from '../../lib/errors.ts'
 import { PRIVATE_FILE, restrictFilesIn } from '../../lib/private-files.ts'
 import { withExhaustionCode } from './resource-retry.ts'
+import { rejectRocketMqStore } from './rocketmq-store.ts'
 import { storeErrors } from '../common/errors.ts'
 import type { FileSystem, DirectoryLock } from './file-system.ts'
 
@@ -19,14 +22,11 @@ import type { FileSystem, DirectoryLock } from './file-system.ts'
 const held = new Set<string>()
 
 /** Implements `FileSystem.lock` on the real disk. */
-export async function lockDirectory(
-  fileSystem: Pick<FileSystem, 'mkdir' | 'stat'>,
-  directory: string,
-): Promise<DirectoryLock> {
+export async function lockDirectory(fileSystem: FileSystem, directory: string): Promise<DirectoryLock> {
+  await rejectRocketMqStore(fileSystem, directory)
   const path = `${directory}/lock`
-  // Earlier versions kept a PID file under this name. A concurrent start may have replaced it already.
-  if ((await fileSystem.stat(path))?.isDirectory === false) await unlink(path).catch(() => undefined)
   await fileSystem.mkdir(path)
+  await syncAncestors(fileSystem, directory)
   const { dev, ino } = await stat(path, { bigint: true })
   const id = `${dev}:${ino}`
   if (held.has(id)) throw inUse(directory, String(pid))
@@ -47,6 +47,15 @@ export async function lockDirectory(
     held.delete(id)
     if (!isLocked(error)) throw withExhaustionCode(causeOf(error))
     throw inUse(directory, await readFile(holder, 'utf8').catch(() => ''))
+  }
+}
+
+/** Whoever created the directory, such as `mkdir -p` a moment ago, may not have made its name durable. */
+async function syncAncestors(fileSystem: FileSystem, directory: string): Promise<void> {
+  for (let path = await realpath(directory); path !== dirname(path); path = dirname(path)) {
+    await fileSystem.fsyncDirectory(dirname(path)).catch((error: unknown) => {
+      if (!CANNOT_SYNC_DIRECTORY.has(errorCode(error))) throw error
+    })
   }
 }
 

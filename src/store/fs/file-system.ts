@@ -50,7 +50,7 @@ export interface DirectoryLock {
 export interface FileSystem {
   /**
    * Locks the directory exclusively, creating it if needed, until the lock is released or the process ends. Rejects
-   * with `STORE_LOCKED` while it is held by this or another process.
+   * with `STORE_LOCKED` while it is held by this or another process, and like `rejectRocketMqStore`.
    */
   lock(path: string): Promise<DirectoryLock>
   open(path: string, mode: OpenMode): Promise<OpenFile>

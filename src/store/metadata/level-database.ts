@@ -9,15 +9,18 @@
  * add up to the total, and each range is verified before its first read.
  */
 import { existsSync } from 'node:fs'
-import { rm, writeFile } from 'node:fs/promises'
+import { readdir, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { crc32 } from 'node:zlib'
 import { Level } from 'level'
 import { corruption, type Database, type DatabaseChange } from './database.ts'
+import { assert } from '../../lib/assert.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import { partitionPoint } from '../../lib/partition-point.ts'
 import { PRIVATE_FILE, restrictFilesIn } from '../../lib/private-files.ts'
-import { exhaustionCodeOf } from '../fs/resource-retry.ts'
+import { syncOrFail } from '../common/errors.ts'
+import { nodeFileSystem } from '../fs/node-file-system.ts'
+import { exhaustionCodeOf, withExhaustionCode } from '../fs/resource-retry.ts'
 
 const KEYS_PER_BATCH = 4096
 /** Checksum rows start with `!`. The keys of tables and timers start with a letter. */
@@ -244,7 +247,7 @@ class LevelDatabase implements Database {
       .catch(async (error: unknown) => {
         // Corruption that no read reaches could otherwise stop the node after every start.
         if (this.#unverified.length > 0 && exhaustionCodeOf(error) === undefined) await this.#markSuspect()
-        throw error
+        throw withExhaustionCode(error)
       })
     this.#writing = written.catch(() => undefined)
     return written
@@ -252,6 +255,8 @@ class LevelDatabase implements Database {
 
   /** LevelDB's own `clear` does not sync. */
   async clear(): Promise<void> {
+    // A failed write may have left the database closed.
+    if (this.#mustReopen) await this.write([])
     let last = DATA_ROWS.gte
     for (;;) {
       const keys = await this.#level.keys({ gt: last, limit: KEYS_PER_BATCH }).all()
@@ -275,7 +280,7 @@ class LevelDatabase implements Database {
   async #write(changes: readonly DatabaseChange[]): Promise<void> {
     if (this.#mustReopen) {
       await this.#level.close()
-      await this.#level.open()
+      await openDurably(this.#level)
     }
     this.#mustReopen = true
     const rows = new Map<string, Buffer | undefined>()
@@ -289,14 +294,16 @@ class LevelDatabase implements Database {
   }
 
   /** Every batch is synced: LevelDB syncs only its current log file, so a later sync would not cover an earlier file. */
-  #commit(rows: ReadonlyMap<string, Buffer | undefined>): Promise<void> {
+  async #commit(rows: ReadonlyMap<string, Buffer | undefined>): Promise<void> {
     // A chained batch: the array form copies the options into every change, which dominates a large batch.
     const batch = this.#level.batch()
     for (const [key, value] of rows) {
       if (value === undefined) batch.del(key)
       else batch.put(key, value)
     }
-    return batch.write({ sync: true })
+    await batch.write({ sync: true })
+    // The batch may have started a new log file, whose name LevelDB does not sync.
+    await syncNames(this.#level)
   }
 
   /** The checksums that `rows` change. They start from the stored ones, because a failed batch may have been applied. */
@@ -337,12 +344,56 @@ function checksumValue(key: string, sum: number): Buffer | undefined {
   return sum === 0 && key !== CHECKSUM_KEY ? undefined : Buffer.from(String(sum))
 }
 
+const syncNames = ({ location }: Level<string, Buffer>): Promise<void> =>
+  syncOrFail(location, () => nodeFileSystem.fsyncDirectory(location))
+
+/** Opening points `CURRENT` at a new manifest by a rename that LevelDB does not sync. */
+async function openDurably(level: Level<string, Buffer>): Promise<void> {
+  await level.open().catch((error: unknown) => {
+    const cause = readError(error instanceof Error ? (error.cause ?? error) : error)
+    if (errorMessage(cause).endsWith('No such file or directory')) throw corruption(errorMessage(cause))
+    throw withExhaustionCode(cause)
+  })
+  await syncNames(level)
+}
+
+/** What `level` provides on Node.js in addition to its declarations, which also cover browsers. */
+interface NativeLevel {
+  repair(directory: string): Promise<void>
+  new (directory: string): Level<string, Buffer> & { compactRange(from: string, to: string): Promise<void> }
+}
+
+const isNative = (level: object): level is NativeLevel => 'repair' in level
+
+/**
+ * Rebuilds the manifest of a closed database from its log and table files. LevelDB drops what it cannot read, so the
+ * result is valid only if it passes verification.
+ */
+export async function repairLevelDatabase(directory: string): Promise<void> {
+  const Native: object = Level
+  assert(isNative(Native), 'level must resolve to the LevelDB binding')
+  await Native.repair(directory).catch((error: unknown) => Promise.reject(readError(error)))
+  const level = new Native(directory)
+  try {
+    await openDurably(level)
+    // The repair forgets the age of the table files, so lookups may find old values until the files are merged.
+    await level.compactRange(CHECKSUM_ROWS.gte, DATA_ROWS.lt)
+  } finally {
+    await level.close()
+  }
+  await rm(join(directory, 'lost'), { recursive: true, force: true })
+}
+
 /** Reads every row once, unless `lazy` defers that. Rejects with `LEVEL_CORRUPTION` on a checksum mismatch. */
 export async function openLevelDatabase(directory: string, lazy?: LazyVerification): Promise<Database> {
+  await nodeFileSystem.mkdir(directory)
+  const names = await readdir(directory)
+  // LevelDB would start an empty database and delete the table files.
+  if (!names.includes('CURRENT') && names.some((name) => name.endsWith('.ldb'))) throw corruption('CURRENT is missing')
   const level = new Level<string, Buffer>(directory, { keyEncoding: 'utf8', valueEncoding: 'buffer' })
-  await level.open()
   const database = new LevelDatabase(level, lazy)
   try {
+    await openDurably(level)
     await restrictFilesIn(directory)
     await database.open()
   } catch (error) {

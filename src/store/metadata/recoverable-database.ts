@@ -1,19 +1,31 @@
-/** Opens a database that can be rebuilt from the log. A corrupt one is moved to `<directory>.damaged` and recreated. */
+/**
+ * Opens a database that can be rebuilt from the log. A corrupt one that cannot be repaired is moved to
+ * `<directory>.damaged` and recreated.
+ */
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
-import type { OpenDatabase } from './database.ts'
+import type { Database, OpenDatabase } from './database.ts'
 import { type FileSystem, readFile } from '../fs/file-system.ts'
 
 export interface RecoverableDatabaseDeps {
   readonly open: OpenDatabase
+  /** For a database that the log no longer covers after retention. `open` must verify every row. */
+  readonly repair?: ((directory: string) => Promise<void>) | undefined
   readonly fileSystem: FileSystem
   readonly log: Pick<Log, 'warn'>
 }
 
-export function recoverableDatabase({ open, fileSystem, log }: RecoverableDatabaseDeps): OpenDatabase {
+export function recoverableDatabase({ open, repair, fileSystem, log }: RecoverableDatabaseDeps): OpenDatabase {
+  const openRepaired = async (directory: string, error: unknown): Promise<Database> => {
+    if (repair === undefined || !isCorruptionError(error)) throw error
+    await repair(directory)
+    const database = await open(directory)
+    log.warn({ directory, reason: reasonOf(error) }, 'repaired a corrupt database')
+    return database
+  }
   return async (directory) => {
     try {
-      const database = await open(directory)
+      const database = await open(directory).catch((error: unknown) => openRepaired(directory, error))
       const reason = await droppedRecords(fileSystem, directory)
       if (reason !== undefined)
         log.warn({ directory, reason }, 'LevelDB dropped corrupt changes; some rows may be stale')

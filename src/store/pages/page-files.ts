@@ -29,13 +29,14 @@ export class PageFiles {
   /** Written since their last sync. */
   readonly #unsynced = new Set<number>()
   readonly #known: Set<number>
-  /** A file was created since the directory's last fsync. */
-  #directoryUnsynced = false
+  /** A file may have been created since the directory's last fsync, possibly by a process that was killed. */
+  #directoryUnsynced: boolean
   #isClosed = false
 
   private constructor(options: PageFilesOptions, known: Set<number>) {
     this.#options = options
     this.#known = known
+    this.#directoryUnsynced = known.size > 0
   }
 
   static async open(options: PageFilesOptions): Promise<PageFiles> {

@@ -414,7 +414,7 @@ describe('opening', () => {
     expect(kept()).toEqual(before)
   })
 
-  test('repeatedly rejects a RocketMQ store and leaves it unchanged', async () => {
+  test('repeatedly rejects a log without an identity and leaves it unchanged', async () => {
     const disk = new FaultyFileSystem()
     await disk.mkdir('data')
     await disk.mkdir('data/commitlog')

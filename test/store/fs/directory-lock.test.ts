@@ -45,12 +45,6 @@ test('rejects a second attempt by the same process under any path, and stays hel
   await (await nodeFileSystem.lock(link)).release()
 })
 
-test('replaces the PID file of an earlier version', async () => {
-  const directory = temporaryDirectory()
-  writeFileSync(join(directory, 'lock'), '{"pid":1}')
-  await (await nodeFileSystem.lock(directory)).release()
-})
-
 test.each(['', 'MANIFEST-000009\n'])('is acquired although its own files are torn: CURRENT is %j', async (current) => {
   const directory = temporaryDirectory()
   mkdirSync(join(directory, 'lock'))

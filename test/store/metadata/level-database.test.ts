@@ -1,12 +1,15 @@
 import { cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Level } from 'level'
-import { describe, expect, test } from 'vitest'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { present } from '../../../src/lib/assert.ts'
 import { errorCode } from '../../../src/lib/errors.ts'
+import { silentLog } from '../../../src/lib/log.ts'
+import { nodeFileSystem } from '../../../src/store/fs/node-file-system.ts'
 import { TimerIndex } from '../../../src/store/indexes/timer-index.ts'
 import type { DatabaseChange } from '../../../src/store/metadata/database.ts'
-import { openLevelDatabase } from '../../../src/store/metadata/level-database.ts'
+import { openLevelDatabase, repairLevelDatabase } from '../../../src/store/metadata/level-database.ts'
+import { recoverableDatabase } from '../../../src/store/metadata/recoverable-database.ts'
 import { TableStore } from '../../../src/store/metadata/table-store.ts'
 import {
   hashKey,
@@ -56,6 +59,55 @@ function flip(path: string, position: number): void {
   bytes.writeUInt8(bytes.readUInt8(position) ^ (1 << (position % 8)), position)
   writeFileSync(path, bytes)
 }
+
+/** LevelDB syncs its directory by itself only for table files. */
+const namesIn = (path: string): string[] =>
+  readdirSync(path).flatMap((name) => {
+    if (name === 'CURRENT') return [readFileSync(join(path, name), 'utf8')]
+    return /^tables$|\.log$/.test(name) ? [name] : []
+  })
+
+test('every name that a batch depends on is synced before the batch is reported as durable', async () => {
+  const parent = temporaryDirectory()
+  const directory = join(parent, 'tables')
+  const synced = new Map<string, string[]>()
+  const spy = vi.spyOn(nodeFileSystem, 'fsyncDirectory')
+  onTestFinished(() => spy.mockRestore())
+  spy.mockImplementation((path) => Promise.resolve(void synced.set(path, namesIn(path))))
+  const unsynced = (): string[] =>
+    [parent, directory].flatMap((path) => namesIn(path).filter((name) => synced.get(path)?.includes(name) !== true))
+
+  for (const run of ['creating', 'reopening']) {
+    const database = await openLevelDatabase(directory)
+    expect(unsynced(), run).toEqual([])
+    const firstLog = fileIn(directory, '.log')
+    // The second batch finds the write buffer full and starts a new log file.
+    for (const value of ['x'.repeat(5 << 20), 'y']) {
+      await database.write([put('a', value)])
+      expect(unsynced(), run).toEqual([])
+    }
+    expect(synced.get(directory)?.some((name) => name.endsWith('.log') && !firstLog.endsWith(name))).toBe(true)
+    await database.close()
+  }
+})
+
+test.each([
+  ['points to an empty manifest, as after a power loss', { CURRENT: 'MANIFEST-000001\n', 'MANIFEST-000001': '' }],
+  ['points to a missing manifest', { CURRENT: 'MANIFEST-000001\n' }],
+  ['is empty', { CURRENT: '' }],
+  ['is missing', {}],
+])('a repair keeps every row if CURRENT %s', async (_, files) => {
+  const directory = temporaryDirectory()
+  // Every run leaves a table file, and the last one a log.
+  await write(directory, [put('a', '1'), put('gone', 'x')])
+  for (const value of ['2', '3', '4', '5', '6']) await write(directory, [put('a', value), { type: 'del', key: 'gone' }])
+  await write(directory, [put('b', 'last')])
+  rmSync(join(directory, 'CURRENT'))
+  for (const [name, text] of Object.entries(files)) writeFileSync(join(directory, name), text)
+  const deps = { open: openLevelDatabase, repair: repairLevelDatabase, fileSystem: nodeFileSystem, log: silentLog }
+  await (await recoverableDatabase(deps)(directory)).close()
+  expect(await read(directory)).toBe('a=6,b=last')
+})
 
 test('a flipped bit anywhere in a table file is detected or harmless', { timeout: 120_000 }, async () => {
   const [original, copy] = [temporaryDirectory(), temporaryDirectory()]

@@ -1,0 +1,39 @@
+/** Durable directory operations for files outside the store, which has its own `FileSystem`. */
+import { closeSync, fsyncSync, mkdirSync, openSync, statSync } from 'node:fs'
+import { dirname, resolve } from 'node:path'
+import { errorCode } from './errors.ts'
+import { PRIVATE_DIRECTORY } from './private-files.ts'
+
+/**
+ * Durably creates a directory and its parents if they do not exist. Creates one level at a time, because Node's
+ * recursive mkdir loops forever under a parent that rejects new directories (/proc on Linux).
+ */
+export function makeDirectory(path: string): void {
+  const directory = resolve(path)
+  const stats = statSync(directory, { throwIfNoEntry: false })
+  if (stats?.isDirectory() === true) return
+  if (stats === undefined && directory !== dirname(directory)) makeDirectory(dirname(directory))
+  try {
+    mkdirSync(directory, PRIVATE_DIRECTORY)
+  } catch (error) {
+    // Tolerate concurrent creation, but not a file with the same name.
+    if (statSync(directory, { throwIfNoEntry: false })?.isDirectory() !== true) throw error
+  }
+  syncDirectory(dirname(directory))
+}
+
+/** The directory is unreadable, or its file system does not sync directories, as on Windows. */
+export const CANNOT_SYNC_DIRECTORY: ReadonlySet<unknown> = new Set(['EACCES', 'EPERM', 'EISDIR', 'EINVAL', 'EROFS'])
+
+/** Makes the creations, renames and removals in a directory durable. */
+export function syncDirectory(path: string): void {
+  let directory: number | undefined
+  try {
+    directory = openSync(path, 'r')
+    fsyncSync(directory)
+  } catch (error) {
+    if (!CANNOT_SYNC_DIRECTORY.has(errorCode(error))) throw error
+  } finally {
+    if (directory !== undefined) closeSync(directory)
+  }
+}
