@@ -9,6 +9,7 @@ const tests = [
   { name: 'check', args: [] },
   { name: 'test', args: ['--coverage'], env: { PROPERTY_SEED: 'random' } },
   { name: 'test', args: ['test/sim/ten-minutes'], env: { TEN_MINUTES_SEEDS: '1000' } },
+  { name: 'test', args: ['test/cluster/damaged-files'], env: { DAMAGE_ROUNDS: '16' } },
   { name: 'test-interop', args: [] },
 ]
 

@@ -70,7 +70,10 @@ export const faults = {
   /** Fills one disk or all disks. If all are full, the leader becomes read-only. */
   fillDisk({ cluster }, random) {
     const fill = ({ disk }: Machine): void => {
-      disk.faults.capacityBytes = disk.usedBytes + random.integer(0, 20_000)
+      const freeBytes = random.integer(0, 20_000)
+      // Small overwrites fail only on a copy-on-write disk that has no space at all.
+      disk.isCopyOnWrite = freeBytes % 3 === 0
+      disk.faults.capacityBytes = disk.usedBytes + (disk.isCopyOnWrite ? 0 : freeBytes)
       cluster.scheduler.after(random.next() * 2000, () => {
         disk.faults.capacityBytes = Infinity
       })

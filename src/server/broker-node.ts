@@ -7,7 +7,7 @@
  */
 import { deferred } from '../lib/deferred.ts'
 import { brokerError } from '../broker/common/errors.ts'
-import { errorCode, errorMessage, formatErrorForLog, toError } from '../lib/errors.ts'
+import { errorMessage, formatErrorForLog, toError } from '../lib/errors.ts'
 import type { Command, Proposals } from '../broker/common/ports.ts'
 import { ProvingClient } from '../remoting/node-proof.ts'
 import { AutoCreate } from '../broker/metadata/auto-create.ts'
@@ -21,7 +21,7 @@ import { NamesrvRegistration } from './namesrv-registration.ts'
 import { NodeCore } from './node-core.ts'
 import { NodeNetwork } from './node-network.ts'
 import { NodeServices } from './node-services.ts'
-import { openDataDirectory, openNodeState, type NodeState } from './node-state.ts'
+import { archiveDamaged, openDataDirectory, openNodeState, type NodeState } from './node-state.ts'
 import { selfOf } from './register-request.ts'
 import type { LiveConfiguration } from '../broker/config/live-configuration.ts'
 import { MASTER_NODE_ID, type BrokerOptions } from '../broker/config/options.ts'
@@ -31,7 +31,7 @@ import { QueueLocks } from '../broker/metadata/queue-locks.ts'
 import { type BrokerParts, type BrokerStatus, type RunningBroker, namesrvsOf } from './running-broker.ts'
 import { TimerRemovals } from '../broker/schedule/timer-removals.ts'
 import type { AppliedEntry } from '../broker/replication/state-machine.ts'
-import type { DataDirectory } from '../store/index.ts'
+import { type DataDirectory, isDamage } from '../store/index.ts'
 import { AuthThrottle } from '../net/auth-throttle.ts'
 import { AccessCheck } from '../gateway/remoting/access-check.ts'
 import { NodeTables } from './node-tables.ts'
@@ -177,18 +177,19 @@ export class BrokerNode implements RunningBroker {
       })
       this.#build(this.#directory, this.#state, tables)
     } catch (error) {
-      const leader = errorCode(error) === 'STORE_TABLES_LOST' ? await this.#leaderToResyncFrom() : undefined
+      const leader = isDamage(error) ? await this.#leaderToResyncFrom() : undefined
       await this.#gateways.close()
       this.#clusterAccess.close()
       await this.#network.close(0)
       await this.#state?.abandon()
       try {
-        if (leader !== undefined) await this.#directory.markForArchiving()
+        if (leader !== undefined) await archiveDamaged(this.#directory, this.#options)
       } finally {
         await this.#directory.close()
       }
       if (leader === undefined) throw error
-      const message = 'the metadata tables are lost: moved the data to former/ and resyncing this node from the leader'
+      const message =
+        'the data directory is damaged: moving it to former/, which you can delete later, and resyncing from the leader'
       this.#parts.log.error({ leader: leader.id, reason: errorMessage(error) }, message)
       throw brokerError('BROKER_LOG_DIVERGED', message)
     }
@@ -196,6 +197,7 @@ export class BrokerNode implements RunningBroker {
 
   /**
    * A leader elected without this node has every committed entry. Without such a leader, this log may be the only copy.
+   * Resyncing forgets this node's vote and acknowledgements, which is safe because it cannot vote until it has caught up.
    */
   #leaderToResyncFrom(): Promise<KnownLeader | undefined> {
     const { peers, locator } = this.#network
@@ -339,7 +341,7 @@ export class BrokerNode implements RunningBroker {
     this.#logRole()
     const { clusterId } = this.#openCore().replica
     if (clusterId !== null && directory.clusterId === null) {
-      directory.join(clusterId).catch((error: unknown) => this.#fatal(toError(error)))
+      this.#state?.join(clusterId).catch((error: unknown) => this.#fatal(toError(error)))
     }
     this.#metadataInit?.roleChanged()
     this.#services?.roleChanged()

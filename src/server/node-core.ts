@@ -150,7 +150,7 @@ export class NodeCore {
   async stop(): Promise<void> {
     const stopped = this.replica.stop()
     // A write that waits for disk space could block forever, and it has not been acknowledged.
-    this.#deps.state.log.abortRetries()
+    this.#deps.state.abortRetries()
     await stopped
     this.machine.stop()
     this.#local.close()

@@ -1,11 +1,5 @@
 /** Opens a node's CommitLog and records any data loss that the last shutdown may have caused. */
-import {
-  type CommitLog,
-  type DataDirectory,
-  DEFAULT_COMMIT_LOG_OPTIONS,
-  openCommitLog,
-  storeErrors,
-} from '../store/index.ts'
+import { type CommitLog, type DataDirectory, DEFAULT_COMMIT_LOG_OPTIONS, openCommitLog } from '../store/index.ts'
 import type { SlowDisk } from '../broker/cluster/slow-disk.ts'
 import { LogTrust } from './log-trust.ts'
 import type { NodeStateDeps, StateFiles } from './node-state.ts'
@@ -19,13 +13,15 @@ export interface NodeLogDeps
   readonly installSnapshot: () => Promise<void>
 }
 
-/** Rejects like `openCommitLog`, and with `STORE_TABLES_LOST` if the tables end before the log starts. */
+/** Rejects like `openCommitLog`. */
 export async function openNodeLog(deps: NodeLogDeps): Promise<CommitLog> {
   const { trust, hardState } = deps.files
   const logTrust = new LogTrust({ trust, hardState, log: deps.parts.log })
   const log = await openLog(deps, logTrust)
-  await checkTablesCoverLog(deps, log)
-  await recordLastStop(deps, log, logTrust)
+  await recordLastStop(deps, log, logTrust).catch(async (error: unknown) => {
+    await log.abandon()
+    throw error
+  })
   return log
 }
 
@@ -67,17 +63,6 @@ function openLog(deps: NodeLogDeps, logTrust: LogTrust): Promise<CommitLog> {
       installSnapshot: deps.installSnapshot,
     },
   })
-}
-
-async function checkTablesCoverLog({ directory, files }: NodeLogDeps, log: CommitLog): Promise<void> {
-  const { appliedIndex } = files.tableStore
-  if (appliedIndex >= log.start.index) return
-  await log.abandon()
-  throw storeErrors.create(
-    'STORE_TABLES_LOST',
-    `${directory.path}/tables is corrupt or incomplete: it ends at entry ${appliedIndex}, but the log starts after ${log.start.index}. ` +
-      'Start this node while its group has a leader, or restore the directory from a backup',
-  )
 }
 
 async function recordLastStop(deps: NodeLogDeps, log: CommitLog, logTrust: LogTrust): Promise<void> {

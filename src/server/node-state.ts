@@ -10,6 +10,7 @@ import {
   type CorruptRange,
   type CommitLog,
   DataDirectory,
+  discardCorruptSlots,
   EarlyAckFile,
   type FileSystem,
   type HardStateFields,
@@ -27,11 +28,15 @@ import {
   timerPartitionOf,
   recoverableDatabase,
   SpaceReserve,
+  storeErrors,
   TableStore,
   TimerIndex,
   TrustFile,
   UnrecoverableEntries,
+  withRemedy,
+  type WriteRetry,
 } from '../store/index.ts'
+import { DiskRetry } from './disk-retry.ts'
 import { openNodeLog } from './node-log.ts'
 import { StateSnapshots } from './state-snapshots.ts'
 import { saveDiverged } from './save-uncommitted.ts'
@@ -63,6 +68,10 @@ export interface NodeState {
   readonly lost: LostMessages
   readonly unrecoverable: UnrecoverableEntries
   readonly stableStore: StableStore
+  /** `DataDirectory.join`, waiting for disk space. */
+  join(clusterId: string): Promise<void>
+  /** Stops waiting for disk space: such writes fail with `STORE_CLOSED`, and the state must then be closed. */
+  abortRetries(): void
   readonly store: MessageStore
   readonly timers: TimerIndex
   /** Opens a snapshot for a follower that is behind the start of this node's log. */
@@ -115,38 +124,84 @@ export async function openDataDirectory(options: BrokerOptions, parts: BrokerPar
   return directory
 }
 
+/**
+ * Makes the next start archive a damaged directory and resync. Messages that this node acknowledged early cannot be
+ * compared with the group's log anymore, so their upper bound is reported as lost.
+ */
+export async function archiveDamaged(directory: DataDirectory, options: BrokerOptions): Promise<void> {
+  const early = await EarlyAckFile.open(directory.fileSystem, `${directory.path}/early`)
+  try {
+    const [offset, end] = early.value.rotten ?? [0, 0]
+    if (early.value.term > 0) await early.markCorrupt(offset, Math.max(end, offset + options.maxUnreplicatedBytes))
+  } finally {
+    await early.close()
+  }
+  await directory.markForArchiving()
+}
+
 function reserveOf(options: BrokerOptions, fileSystem: FileSystem): SpaceReserve {
   const bytes = Math.min(RESERVE_BYTES_MAX, options.mappedFileSizeCommitLog)
   return new SpaceReserve({ fileSystem, directory: options.storePathCommitLog, bytes })
 }
 
-export async function openNodeState(directory: DataDirectory, deps: NodeStateDeps): Promise<NodeState> {
-  const { options, parts, fatal, tables } = deps
+/** The log and the files next to it, without the state in memory that is loaded from them. */
+export interface StoredState extends StateFiles {
+  readonly log: CommitLog
+  readonly reserve: SpaceReserve
+  readonly slowDisk: SlowDisk
+  readonly stableStore: StableStore
+  readonly retry: DiskRetry
+  /** Replaces the stored tables and queues with the staged snapshot. */
+  readonly install: () => Promise<void>
+  /** Closes everything except the log, which must be closed first. */
+  readonly closeFiles: () => Promise<void>
+}
+
+export const derivedPathOf = ({ path }: DataDirectory): string => `${path}/derived`
+const stagedPathOf = ({ path }: DataDirectory): string => `${path}/reset-state`
+
+/** Rejects with `STORE_*`. If that reports damage (`isDamage`), it names the file and the remedy. */
+export async function openStoredState(
+  directory: DataDirectory,
+  deps: Omit<NodeStateDeps, 'tables'>,
+): Promise<StoredState> {
+  const { options, parts } = deps
   const { fileSystem } = directory
-  const derived = `${directory.path}/derived`
-  const staged = `${directory.path}/reset-state`
-  const files = await openFiles(directory, parts, fatal)
-  const { tableStore, timers, early, lost, unrecoverable, hardState, trust } = files
-  const install = async (): Promise<void> => {
-    await installSnapshot({ fileSystem, path: staged, directory: derived, tables: tableStore })
+  const reserve = reserveOf(options, fileSystem)
+  const retry = new DiskRetry({ clock: parts.clock, reserve, onDiskFull: deps.onDiskFull, fatal: deps.fatal })
+  const opened: { close(): Promise<void> }[] = []
+  const closeFiles = async (): Promise<void> => {
+    for (const file of opened.splice(0).toReversed()) await file.close()
   }
-  const loadTables = async (): Promise<void> => {
-    await tableStore.load(tables.byName.values())
-    tables.loaded(tableStore.appliedIndex)
+  try {
+    const files = await openFiles(directory, deps, retry.run, (file) => opened.push(file))
+    const install = async (): Promise<void> => {
+      const paths = { path: stagedPathOf(directory), directory: derivedPathOf(directory) }
+      await installSnapshot({ fileSystem, tables: files.tableStore, ...paths })
+    }
+    const slowDisk = new SlowDisk({ limitMs: options.slowDiskLimitMs, windowMs: options.slowDiskWindowMs })
+    const onDiskFull = (full: boolean): void => retry.setLogFull(full)
+    const log = await openNodeLog({ ...deps, onDiskFull, directory, files, slowDisk, installSnapshot: install })
+    const stableStore = stableStoreOf(files.hardState)
+    return { ...files, log, reserve, slowDisk, stableStore, retry, install, closeFiles }
+  } catch (error) {
+    await closeFiles().catch(() => undefined)
+    throw withRemedy(error, [options.storePathRootDir, options.storePathCommitLog])
   }
-  const slowDisk = new SlowDisk({ limitMs: options.slowDiskLimitMs, windowMs: options.slowDiskWindowMs })
-  const log = await openNodeLog({ ...deps, directory, files, slowDisk, installSnapshot: install }).catch(
-    async (error: unknown) => {
-      await Promise.allSettled([trust, early, hardState, tableStore, timers].map((file) => file.close()))
-      throw error
-    },
-  )
-  const flushSwitch = new FlushSwitch({ log, trust, fatal })
-  // Load the tables first: a checkpoint taken during loading would record index 0 for them.
-  await loadTables()
-  const store = await MessageStore.open({
-    fileSystem,
-    directory: derived,
+}
+
+/** Whether the stored tables end before the log starts, so that replaying the log cannot bring them up to date. */
+export const areTablesLost = ({ tableStore, log }: StoredState): boolean => tableStore.appliedIndex < log.start.index
+
+/** Opens the consume queues and indexes. Rejects with `STORE_FILE_MISSING` if the log cannot rebuild them. */
+export function openMessageStore(
+  directory: DataDirectory,
+  { log, timers, unrecoverable, tableStore }: StoredState,
+  { parts, tables, fatal }: Pick<NodeStateDeps, 'parts' | 'tables' | 'fatal'>,
+): Promise<MessageStore> {
+  return MessageStore.open({
+    fileSystem: directory.fileSystem,
+    directory: derivedPathOf(directory),
     log: logSource(log),
     clock: parts.clock,
     logger: parts.log,
@@ -155,29 +210,64 @@ export async function openNodeState(directory: DataDirectory, deps: NodeStateDep
     captureCompanion: () => tableStore.capture(tables.lastAppliedIndex, tables.byName.values()),
     fatal,
   })
+}
+
+/** Rejects like `openStoredState`. */
+export async function openNodeState(directory: DataDirectory, deps: NodeStateDeps): Promise<NodeState> {
+  const stored = await openStoredState(directory, deps)
+  try {
+    return await loadNodeState(directory, stored, deps)
+  } catch (error) {
+    await stored.log.abandon().catch(() => undefined)
+    await stored.closeFiles().catch(() => undefined)
+    throw withRemedy(error, [deps.options.storePathRootDir, deps.options.storePathCommitLog])
+  }
+}
+
+async function loadNodeState(directory: DataDirectory, stored: StoredState, deps: NodeStateDeps): Promise<NodeState> {
+  const { parts, fatal, tables } = deps
+  const { log, tableStore, timers, early, lost, unrecoverable, trust, reserve, slowDisk, retry } = stored
+  if (areTablesLost(stored)) {
+    throw storeErrors.create(
+      'STORE_TABLES_LOST',
+      `${directory.path}/tables is corrupt or incomplete: it ends at entry ${tableStore.appliedIndex}, but the log starts ` +
+        `after ${log.start.index}. If this is the only copy of the data, see raftmq recover --force-single-node`,
+    )
+  }
+  const loadTables = async (): Promise<void> => {
+    await tableStore.load(tables.byName.values())
+    tables.loaded(tableStore.appliedIndex)
+  }
+  const flushSwitch = new FlushSwitch({ log, trust, fatal })
+  // Load the tables first: a checkpoint taken during loading would record index 0 for them.
+  await loadTables()
+  const store = await openMessageStore(directory, stored, deps)
   const snapshots = new StateSnapshots({
-    fileSystem,
-    staged,
+    fileSystem: directory.fileSystem,
+    staged: stagedPathOf(directory),
     log,
     store,
-    files,
+    files: stored,
     tables,
     loadTables,
-    install,
+    install: stored.install,
+    retry: retry.run,
     logger: parts.log,
   })
-  if (directory.isNew) await directory.markInitialized()
-  const reserve = reserveOf(options, fileSystem)
-  await reserve.open()
+  try {
+    if (directory.isNew) await directory.markInitialized()
+    await reserve.open()
+  } catch (error) {
+    await store.abandon()
+    throw error
+  }
+  retry.enable()
   const abandon = async (): Promise<void> => {
+    retry.abort()
     await store.abandon()
     await log.abandon()
     await flushSwitch.settled()
-    await trust.close()
-    await early.close()
-    await hardState.close()
-    await tableStore.close()
-    await timers.close()
+    await stored.closeFiles()
   }
   return {
     directory,
@@ -188,7 +278,12 @@ export async function openNodeState(directory: DataDirectory, deps: NodeStateDep
     early,
     lost,
     unrecoverable,
-    stableStore: stableStoreOf(hardState),
+    stableStore: stored.stableStore,
+    join: (clusterId) => retry.run(() => directory.join(clusterId)),
+    abortRetries() {
+      retry.abort()
+      log.abortRetries()
+    },
     store,
     timers,
     openSnapshot: () => snapshots.open(),
@@ -206,14 +301,11 @@ export async function openNodeState(directory: DataDirectory, deps: NodeStateDep
     async close() {
       // Pending writes cannot complete. The next start recovers from the data on disk, as after a crash.
       if (log.isDiskFull) return abandon()
+      retry.abort()
       await store.close()
-      await tableStore.close()
-      await timers.close()
       await flushSwitch.settled()
       await log.close()
-      await trust.close()
-      await early.close()
-      await hardState.close()
+      await stored.closeFiles()
     },
     abandon,
   }
@@ -235,23 +327,32 @@ const TIMER_ROWS_VERIFIED_AT_STARTUP = 30_000
 
 async function openFiles(
   directory: DataDirectory,
-  parts: BrokerParts,
-  fatal: (error: Error) => void,
+  { parts, fatal }: Pick<NodeStateDeps, 'parts' | 'fatal'>,
+  retry: WriteRetry,
+  onOpened: (file: { close(): Promise<void> }) => void,
 ): Promise<StateFiles> {
   const { fileSystem, path } = directory
+  const opened = <File extends { close(): Promise<void> }>(file: File): File => {
+    onOpened(file)
+    return file
+  }
+  // Without `trust`, a log is untrusted after a crash. Without `early`, a loss stays declared by its upper bound.
+  for (const file of [`${path}/trust`, `${path}/early`]) {
+    if (await discardCorruptSlots(fileSystem, file)) parts.log.warn({ path: file }, 'discarded a corrupt file')
+  }
   const recoverable = (open: OpenDatabase, repair?: typeof repairLevelDatabase): OpenDatabase =>
     parts.openDatabase ?? recoverableDatabase({ open, repair, fileSystem, log: parts.log })
   const onFailed = (cause: unknown): void => fatal(corruptTimerIndex(`${path}/timers`, cause))
   const lazy = { aboveRows: TIMER_ROWS_VERIFIED_AT_STARTUP, partitionOf: timerPartitionOf, onFailed }
   const openTimers = recoverable((at) => openLevelDatabase(at, lazy))
   return {
-    tableStore: await TableStore.open(`${path}/tables`, recoverable(openLevelDatabase, repairLevelDatabase)),
-    timers: await TimerIndex.open(`${path}/timers`, openTimers),
-    early: await EarlyAckFile.open(fileSystem, `${path}/early`),
+    tableStore: opened(await TableStore.open(`${path}/tables`, recoverable(openLevelDatabase, repairLevelDatabase))),
+    timers: opened(await TimerIndex.open(`${path}/timers`, openTimers)),
+    early: opened(await EarlyAckFile.open(fileSystem, `${path}/early`, retry)),
     lost: new LostMessages(fileSystem, `${path}/lost`),
     unrecoverable: await UnrecoverableEntries.open(fileSystem, `${path}/given-up`),
-    hardState: await HardStateFile.open(directory, { ...emptyHardState }),
-    trust: await TrustFile.open(fileSystem, `${path}/trust`, (parts.bootId ?? nodeBootId)()),
+    hardState: opened(await HardStateFile.open(directory, { ...emptyHardState }, retry)),
+    trust: opened(await TrustFile.open(fileSystem, `${path}/trust`, (parts.bootId ?? nodeBootId)(), retry)),
   }
 }
 

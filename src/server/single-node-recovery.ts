@@ -7,7 +7,8 @@
  * 3. On its next start the node becomes leader and reports the possible loss. Only then is its log trusted again.
  *
  * Corrupt entries that are not yet applied are first marked unrecoverable (`unrecoverable-entries.ts`), because they
- * would block the state machine. For a node that is already the only voter, this is the only change.
+ * would block the state machine. Tables and queue starts that are lost start empty at the start of the log. For a node
+ * that is already the only voter, these are the only changes.
  */
 import { present } from '../lib/assert.ts'
 import { errorCode } from '../lib/errors.ts'
@@ -20,6 +21,7 @@ import {
   type EarlyAckState,
   type LogPosition,
   nodeFileSystem,
+  saveQueueStarts,
   storeErrors,
 } from '../store/index.ts'
 import { brokerError } from '../broker/common/errors.ts'
@@ -27,7 +29,15 @@ import { decodeMembership, encodeMembership } from '../broker/replication/raft-l
 import type { BrokerOptions } from '../broker/config/options.ts'
 import { formatAddress } from '../broker/config/options-values.ts'
 import type { BrokerParts } from './running-broker.ts'
-import { openDataDirectory, openNodeState, type NodeState, type NodeStateDeps } from './node-state.ts'
+import {
+  areTablesLost,
+  derivedPathOf,
+  openDataDirectory,
+  openMessageStore,
+  openStoredState,
+  type NodeStateDeps,
+  type StoredState,
+} from './node-state.ts'
 
 /**
  * Exceeds any term the other nodes can have reached. Name servers only accept the leader with the highest term they
@@ -36,11 +46,18 @@ import { openDataDirectory, openNodeState, type NodeState, type NodeStateDeps } 
 const TERMS_AHEAD = 1_000_000
 const READ_BYTES = 4 * 1024 * 1024
 
+/** State from before the start of the log that is corrupt or missing. */
+interface LostState {
+  readonly tables: boolean
+  readonly queueStarts: boolean
+}
+
 interface ReplicaState {
   readonly id: string
   readonly hardState: HardState
   readonly membership: Membership
   readonly hasCorruption: boolean
+  readonly lost: LostState
 }
 
 /** Reasons to prefer another replica, if one survives. */
@@ -52,18 +69,25 @@ const warnings: readonly (readonly [has: (found: ReplicaState) => boolean, text:
   ],
   [({ id, membership }) => isRemoved(membership, id), 'the node had already been removed from the group'],
   [({ hasCorruption }) => hasCorruption, 'its log has corrupt entries and no peer is left to repair them'],
+  [({ lost }) => lost.tables, 'its tables are lost, and retention has deleted entries that built them'],
+  [({ lost }) => lost.queueStarts, 'its queue starts are lost, and retention has deleted entries that built them'],
 ]
 
 export class SingleNodeRecovery {
   readonly #id: string
-  readonly #state: NodeState
+  readonly #directory: DataDirectory
+  readonly #state: StoredState
   readonly membership: Membership
   /** Reasons to prefer another replica, if one survives. */
   readonly warnings: readonly string[]
   /** Corrupt ranges that are not yet applied and will be skipped. */
   readonly corruptRanges: readonly CorruptRange[]
+  readonly lost: LostState
 
-  private constructor(id: string, state: NodeState, { membership, corruptRanges }: Contents) {
+  private constructor(id: string, directory: DataDirectory, state: StoredState, contents: Contents) {
+    const { membership, corruptRanges, lost } = contents
+    this.#directory = directory
+    this.lost = lost
     this.#id = id
     this.#state = state
     this.membership = membership
@@ -71,6 +95,7 @@ export class SingleNodeRecovery {
     const found = {
       id,
       membership,
+      lost,
       hardState: state.stableStore.load(),
       hasCorruption: state.log.corruptRanges().length > 0,
     }
@@ -88,13 +113,16 @@ export class SingleNodeRecovery {
       throw storeErrors.create('STORE_NOT_DATA_DIRECTORY', `${path} is not a data directory of any node`)
     if (options.role === 'slave') throw brokerError('BROKER_REJECTED', slaveRecoveryError(owner.nodeId, options))
     const directory = await openDataDirectory(options, parts)
-    let state: NodeState | undefined
+    let state: StoredState | undefined
     try {
-      const tables = untouchedTables()
-      state = await openNodeState(directory, { options, parts, tables, ...loggingHooks(parts.log) })
-      return new SingleNodeRecovery(id, state, await contentsOf(state, { id, appliedIndex: tables.lastAppliedIndex }))
+      const deps = { options, parts, tables: untouchedTables(), ...loggingHooks(parts.log) }
+      state = await openStoredState(directory, deps)
+      deps.tables.loaded(state.tableStore.appliedIndex)
+      const queuesIndex = await queuesIndexOf(directory, state, deps)
+      return new SingleNodeRecovery(id, directory, state, await contentsOf(state, { id, queuesIndex }))
     } catch (error) {
-      await state?.close()
+      await state?.log.close()
+      await state?.closeFiles()
       await directory.close()
       throw error
     }
@@ -124,13 +152,23 @@ export class SingleNodeRecovery {
   async forceSingleNode(): Promise<void> {
     const { log, stableStore } = this.#state
     if (this.corruptRanges.length > 0) await this.#markUnrecoverable()
-    if (this.isAlone) return
+    if (this.isAlone) return this.#replaceLostState()
     const hardState = stableStore.load()
     await stableStore.save({ ...hardState, filled: true, trusted: false, survivor: true })
     const { index, term } = log.end
     const next = { index: index + 1, term: Math.max(term, hardState.term) + TERMS_AHEAD }
     log.appendMembership(next, encodeMembership(forceSingleVoter(this.membership, this.#id)))
     await log.flush()
+    // Last, because a replica with replaced state must never rejoin its old group.
+    await this.#replaceLostState()
+  }
+
+  async #replaceLostState(): Promise<void> {
+    const { log, tableStore } = this.#state
+    const directory = this.#directory
+    if (this.lost.tables) await tableStore.replace(log.start.index, [])
+    if (this.lost.queueStarts)
+      await saveQueueStarts(directory.fileSystem, derivedPathOf(directory), log.start.offset, [])
   }
 
   /** Records the number of lost bytes first, so that the next leader reports the loss. */
@@ -144,8 +182,9 @@ export class SingleNodeRecovery {
   }
 
   async close(): Promise<void> {
-    await this.#state.close()
-    await this.#state.directory.close()
+    await this.#state.log.close()
+    await this.#state.closeFiles()
+    await this.#directory.close()
   }
 }
 
@@ -174,31 +213,45 @@ function loggingHooks(log: Log): Pick<NodeStateDeps, 'onDiskFull' | 'onCorruptio
   }
 }
 
-type Contents = Pick<SingleNodeRecovery, 'membership' | 'corruptRanges'>
+/** The last entry that the stored queues reflect; undefined if they cannot be rebuilt from the log. */
+async function queuesIndexOf(...args: Parameters<typeof openMessageStore>): Promise<number | undefined> {
+  try {
+    const store = await openMessageStore(...args)
+    await store.abandon()
+    return store.appliedIndex
+  } catch (error) {
+    if (errorCode(error) === 'STORE_FILE_MISSING') return undefined
+    throw error
+  }
+}
+
+type Contents = Pick<SingleNodeRecovery, 'membership' | 'corruptRanges' | 'lost'>
 
 /**
  * Reads the latest membership and the corrupt ranges. Throws `BROKER_REJECTED` if recovery is impossible or
  * unnecessary.
  */
 async function contentsOf(
-  { log, store, unrecoverable }: NodeState,
-  { id, appliedIndex }: { readonly id: string; readonly appliedIndex: number },
+  state: StoredState,
+  { id, queuesIndex }: { readonly id: string; readonly queuesIndex: number | undefined },
 ): Promise<Contents> {
+  const { log, tableStore, unrecoverable } = state
+  const lost = { tables: areTablesLost(state), queueStarts: queuesIndex === undefined }
   const bytes = log.state().memberships.at(-1)?.bytes
   if (bytes === undefined)
     throw brokerError('BROKER_REJECTED', `${id} never received the group's log: there is nothing to recover`)
   const membership = decodeMembership(bytes)
-  const corrupt = await findCorruptRanges(log, Math.min(appliedIndex, store.appliedIndex))
+  const corrupt = await findCorruptRanges(log, Math.min(tableStore.appliedIndex, queuesIndex ?? 0))
   const corruptRanges = corrupt.filter(
     ({ first, last }) => !unrecoverable.ranges.some((one) => one.first <= first && one.last >= last),
   )
-  if (isOnlyVoter(membership, id) && corruptRanges.length === 0)
+  if (isOnlyVoter(membership, id) && corruptRanges.length === 0 && !lost.tables && !lost.queueStarts)
     throw brokerError('BROKER_REJECTED', `${id} is already the only voter of its group: start it normally`)
-  return { membership, corruptRanges }
+  return { membership, corruptRanges, lost }
 }
 
 /** Finds the corrupt ranges after `appliedIndex`, which would block a node without peers. */
-async function findCorruptRanges(log: NodeState['log'], appliedIndex: number): Promise<readonly CorruptRange[]> {
+async function findCorruptRanges(log: StoredState['log'], appliedIndex: number): Promise<readonly CorruptRange[]> {
   const corrupt: CorruptRange[] = []
   for (let next = Math.max(log.start.index, appliedIndex) + 1; next <= log.end.index; ) {
     try {

@@ -12,6 +12,7 @@ import {
   type MessageStore,
   positionAfter,
   type SnapshotHeader,
+  type WriteRetry,
 } from '../store/index.ts'
 import type { BackupSource } from '../broker/admin/backups.ts'
 import { brokerError } from '../broker/common/errors.ts'
@@ -32,6 +33,7 @@ export interface StateSnapshotsDeps {
   readonly loadTables: () => Promise<void>
   /** Replaces the tables, queues and indexes with the staged snapshot. */
   readonly install: () => Promise<void>
+  readonly retry: WriteRetry
   readonly logger: Log
 }
 
@@ -99,7 +101,7 @@ export class StateSnapshots {
    * `stageSnapshot`.
    */
   async replace(meta: SnapshotMeta, chunks: AsyncIterable<Uint8Array>): Promise<void> {
-    const { fileSystem, staged, log, store, loadTables, install } = this.#deps
+    const { fileSystem, staged, log, store, loadTables, install, retry } = this.#deps
     const validateAndSave = async ({ position }: SnapshotHeader): Promise<void> => {
       if (position.index === meta.start.index && position.term === meta.start.term) return this.#saveUncommitted(meta)
       await fileSystem.unlink(staged)
@@ -107,17 +109,20 @@ export class StateSnapshots {
     }
     const start = await stageReceivedSnapshot({ fileSystem, path: staged, saveUncommitted: validateAndSave }, chunks)
     const { index, membership } = meta.membership
-    await log.installSnapshot({
-      start: start.position,
-      membership: { index, bytes: encodeMembership(membership) },
-      install: async () => {
-        await store.suspend()
-        await install()
-      },
-    })
+    // The old state is invalid once the installation has begun, so it must wait for disk space instead of failing.
+    await retry(() =>
+      log.installSnapshot({
+        start: start.position,
+        membership: { index, bytes: encodeMembership(membership) },
+        install: async () => {
+          await store.suspend()
+          await install()
+        },
+      }),
+    )
     await loadTables()
-    await store.reopen()
-    await fileSystem.unlink(staged)
+    await retry(() => store.reopen())
+    await retry(() => fileSystem.unlink(staged))
   }
 
   async #saveUncommitted({ start }: SnapshotMeta): Promise<void> {

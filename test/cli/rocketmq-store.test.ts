@@ -6,9 +6,9 @@ import { register as compare } from '../../src/cli/commands/compare.ts'
 import { register as lost } from '../../src/cli/commands/lost.ts'
 import { register as recover } from '../../src/cli/commands/recover.ts'
 import { register as restore } from '../../src/cli/commands/restore.ts'
-import { register as up } from '../../src/cli/commands/up.ts'
 import { register as verify } from '../../src/cli/commands/verify.ts'
 import { localNamesrvOptions } from '../../src/cluster/cluster-directory.ts'
+import { startLocalCluster } from '../../src/cluster/local-cluster.ts'
 import { loadBrokerConfiguration } from '../../src/host/broker-configuration.ts'
 import { startNamesrv } from '../../src/host/start-namesrv.ts'
 import { startCluster } from '../../src/index.ts'
@@ -61,7 +61,7 @@ function stateOf(top: string): unknown[] {
   })
 }
 
-const run = runWith([compare, lost, recover, restore, up, verify])
+const run = runWith([compare, lost, recover, restore, verify])
 const failureOf = (work: Promise<unknown>): Promise<string> => work.then(() => 'succeeded', errorMessage)
 const cli = async (...args: string[]): Promise<string> => (await run(args)).error ?? 'succeeded'
 
@@ -81,7 +81,11 @@ const SLAVE = ['brokerRole=SLAVE', 'brokerId=1']
 const commands: Readonly<Record<string, (dir: string) => Promise<string>>> = {
   broker: (dir) => broker(`storePathRootDir=${dir}`),
   slave: (dir) => broker(`storePathRootDir=${dir}`, ...SLAVE),
-  up: (dir) => cli('up', '--dir', dir),
+  up(dir) {
+    const group = { nodes: 1, brokers: 1, flush: undefined, replication: undefined, stableAddress: false }
+    const request = { dir, namesrvPort: 9876, port: 10_911, restart: false, verbose: false, ...group }
+    return failureOf(startLocalCluster(request, { clock: systemClock, print() {} }).then((cluster) => cluster.stop()))
+  },
   startCluster: (dir) => failureOf(startCluster({ dir, nodes: 1 }).then(opened)),
   recover: (dir) => cli('recover', '--force-single-node', '--confirm', '-c', configFile(`storePathRootDir=${dir}`)),
   restore: (dir) => cli('restore', 'backup', '-c', configFile(`storePathRootDir=${dir}`)),

@@ -1,6 +1,11 @@
 /** Test helpers that inspect a cluster: its leader, runtime information and convergence. */
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
+import { Admin } from '../../src/client/index.ts'
 import type { Cluster, ClusterNode } from '../../src/index.ts'
 import { present } from '../../src/lib/assert.ts'
+import { RequestCode } from '../../src/remoting/codes.ts'
+import { opened } from '../support/open.ts'
 import { until } from '../support/until.ts'
 import { runtime, tablesState, withRemoting } from './admin-calls.ts'
 
@@ -15,6 +20,18 @@ export function nextLeader(cluster: Cluster, old: ClusterNode): Promise<ClusterN
 
 export function runtimeInfo(node: ClusterNode): Promise<ReadonlyMap<string, string>> {
   return withRemoting((client) => runtime(client, node.address))
+}
+
+/** Resolves when every node has deleted completed segments. Later segments are kept. */
+export async function deleteOldSegments(cluster: Cluster): Promise<void> {
+  const admin = opened(new Admin({ namesrv: cluster.namesrv }))
+  await admin.updateConfig('broker-a', { fileReservedTime: '0' })
+  await until('every node has deleted segments', async () => {
+    const request = { code: RequestCode.DELETE_EXPIRED_COMMITLOG }
+    await withRemoting((client) => client.invoke(leaderOf(cluster).address, request, 30_000))
+    return cluster.nodes.every(({ dir }) => !existsSync(join(dir, 'store', 'commitlog', '0'.repeat(20))))
+  })
+  await admin.updateConfig('broker-a', { fileReservedTime: '72' })
 }
 
 /** Whether all nodes have the same applied index and table digest. */

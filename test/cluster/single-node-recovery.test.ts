@@ -16,6 +16,7 @@ import { startNamesrv } from '../../src/host/start-namesrv.ts'
 import { localNamesrvOptions } from '../../src/cluster/cluster-directory.ts'
 import { Admin, Producer, PushConsumer } from '../../src/client/index.ts'
 import { startCluster, type Cluster, type ClusterNode } from '../../src/index.ts'
+import { present } from '../../src/lib/assert.ts'
 import { systemClock } from '../../src/lib/clock.ts'
 import { silentLog, type Log } from '../../src/lib/log.ts'
 import { systemRandom } from '../../src/lib/prng.ts'
@@ -24,7 +25,7 @@ import { opened } from '../support/open.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { runWith, type Outcome } from '../support/terminal.ts'
 import { until } from '../support/until.ts'
-import { converged, runtimeInfo } from './cluster-state.ts'
+import { converged, deleteOldSegments, runtimeInfo } from './cluster-state.ts'
 
 type Properties = Readonly<Record<string, string>>
 
@@ -79,6 +80,37 @@ async function rolesIn(cluster: Cluster): Promise<Properties> {
   admin.close()
   return Object.fromEntries(members.map(({ id, role }) => [id, role]))
 }
+
+test.each([
+  { removed: ['tables/CURRENT'], loss: undefined },
+  { removed: ['tables'], loss: 'its tables are lost' },
+  { removed: ['derived'], loss: 'its queue starts are lost' },
+])('a survivor without $removed keeps the messages that retention has left', async ({ removed, loss }) => {
+  const cluster = opened(await startCluster({ nodes: 2, properties: { mappedFileSizeCommitLog: '65536' } }))
+  const admin = opened(new Admin({ namesrv: cluster.namesrv }))
+  await send(cluster.namesrv, numbered('x'.repeat(1000), 200))
+  await deleteOldSegments(cluster)
+  await send(cluster.namesrv, numbered('kept', 20))
+  await until('the replicas converge', () => converged(cluster))
+  const queues = await admin.topicStats('traffic')
+  for (const node of cluster.nodes) cluster.kill(node)
+  const survivor = present(cluster.nodes[0], 'a node')
+  await untilUnlocked(join(survivor.dir, 'store'))
+  for (const name of removed) await rm(join(survivor.dir, 'store', name), { recursive: true })
+
+  // A dry run leaves the loss to be found again.
+  for (const run of [[], ['--confirm']].slice(0, loss === undefined ? 1 : 2)) {
+    const { notes } = await recoverSingleNode(survivor.dir, propertiesFor(survivor), ...run)
+    expect(notes).toContain(loss ?? 'add --confirm')
+  }
+  const done = await recoverSingleNode(survivor.dir, propertiesFor(survivor), '--confirm', '--unsafe')
+  expect(done.error).toBeUndefined()
+  await cluster.restart(survivor)
+  await cluster.ready()
+  if (removed.includes('tables')) await admin.createTopic({ topic: 'traffic', queues: queues.length })
+  const count = queues.reduce((sum, { minOffset, maxOffset }) => sum + maxOffset - minOffset, 0)
+  expect(await consume(cluster.namesrv, 'readers', count)).toEqual(expect.arrayContaining(numbered('kept', 20)))
+})
 
 test('one surviving node recovers all acknowledged messages, and the group grows again', {
   timeout: 120_000,

@@ -100,3 +100,48 @@ test.each([1, 3])(
     }
   },
 )
+
+test.each([
+  { modes: { flush: 'sync', replication: 'sync' }, full: 'one disk' },
+  { modes: { flush: 'sync', replication: 'sync' }, full: 'every disk' },
+  { modes: { flush: 'async', replication: 'async' }, full: 'every disk' },
+] as const)(
+  'nodes wait for space if overwrites fail on $full during an election ($modes.flush)',
+  async ({ modes, full }) => {
+    const { cluster, send, wait } = await idleGroup({ nodes: 3, modes })
+    expect((await send('Stored', 'kept')).code).toBe(0)
+    await wait(3_000)
+    const leader = present(cluster.leader, 'a leader')
+    const others = cluster.machines.filter((machine) => machine !== leader)
+    const processes = others.map((machine) => machine.process)
+    const disks = others.slice(full === 'one disk' ? 1 : 0).map(({ disk }) => disk)
+    for (const disk of disks) {
+      disk.isCopyOnWrite = true
+      // Released space does not help either, as when a file system snapshot holds it.
+      disk.faults.capacityBytes = 0
+    }
+    cluster.kill(leader)
+    await wait(5_000)
+    // A vote that cannot be saved is not cast.
+    expect(cluster.leader).toBeUndefined()
+    for (const disk of disks) disk.faults.capacityBytes = Infinity
+    await wait(10_000)
+    expect((await send('Stored', 'next')).code).toBe(0)
+    expect(others.map((machine, at) => machine.process === processes[at])).toEqual([true, true])
+  },
+)
+
+test('reserved space lets full copy-on-write disks elect a leader', async () => {
+  const { cluster, send, wait } = await idleGroup({ nodes: 3 })
+  expect((await send('Stored', 'kept')).code).toBe(0)
+  await wait(15_000)
+  for (const { disk } of cluster.machines) {
+    disk.isCopyOnWrite = true
+    disk.faults.capacityBytes = disk.usedBytes
+  }
+  cluster.kill(present(cluster.leader, 'a leader'))
+  const processes = cluster.machines.map((machine) => machine.process)
+  await wait(10_000)
+  expect(cluster.leader).toBeDefined()
+  expect(cluster.machines.every((machine, at) => machine.process === processes[at])).toBe(true)
+})

@@ -36,7 +36,11 @@ test('a node recovers automatically when its unapplied committed entries are cor
     while (segmentsOf(victim).length < 4) await Promise.all(Array.from({ length: 20 }, () => messages.send()))
   }
   await runWithTimeout(cluster, 60_000, 'four segments are filled', fillSegments())
+  const isLevel = (): boolean => others.every((machine) => segmentsOf(machine).at(-1) === segmentsOf(victim).at(-1))
+  await cluster.run(cluster.scheduler.nowMs + 200)
+  expect(isLevel()).toBe(true)
   cluster.kill(victim)
+  await cluster.run(cluster.scheduler.nowMs + 5_000, () => cluster.leader !== undefined)
 
   // Corrupt the entries that the node would replay at startup.
   const last = present(segmentsOf(victim).at(-1), 'last segment')

@@ -145,8 +145,9 @@ export abstract class MemoryFileSystem implements FileSystem {
   protected applyWrite({ path, inode, buffers, position }: Write): readonly Sync[] {
     const bytes = Buffer.concat(buffers)
     const freeBytes = this.capacityBytes === Infinity ? Infinity : this.capacityBytes - this.volume.usedBytes
-    if (Math.max(0, position + bytes.length - inode.size) <= freeBytes) return [inode.write(position, bytes)]
-    const fitting = Math.max(0, inode.size + Math.max(0, freeBytes) - position)
+    const allocatedBytes = this.volume.isCopyOnWrite ? Math.min(0, inode.size - position) : inode.size - position
+    if (Math.max(0, bytes.length - allocatedBytes) <= freeBytes) return [inode.write(position, bytes)]
+    const fitting = Math.max(0, allocatedBytes + Math.max(0, freeBytes))
     inode.write(position, bytes.subarray(0, fitting))
     throw systemError('ENOSPC', path)
   }

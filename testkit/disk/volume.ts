@@ -17,6 +17,8 @@ export class Volume {
   readonly directories = new Set<string>([''])
   /** Whether a power loss during a rename can leave the file under both names. */
   tearsRenames = false
+  /** Whether an overwrite needs free space like an append, as on Btrfs and ZFS. */
+  isCopyOnWrite = false
   #names = new Map<string, Inode>()
   #stableNames = new Map<string, Inode>()
   #pendingNames: NameChange[] = []
@@ -94,6 +96,7 @@ export class Volume {
     )
     for (const directory of this.directories) other.directories.add(directory)
     other.tearsRenames = this.tearsRenames
+    other.isCopyOnWrite = this.isCopyOnWrite
     return other
   }
 

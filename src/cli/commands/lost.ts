@@ -18,6 +18,7 @@ import {
   findTopic,
 } from '../support/client-io.ts'
 import type { ClientIo } from '../support/client-io.ts'
+import type { LostFile } from '../../store/index.ts'
 import { isInSystemTopic, originalDestination, messageToResend } from './lost-message.ts'
 
 interface LostFlags {
@@ -51,9 +52,17 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .action((flags: ResendFlags) => resend(flags, io))
 }
 
+function warnOfCorruption(files: readonly LostFile[], { dir }: LostFlags, io: ClientIo): readonly LostFile[] {
+  for (const { name, term } of files.filter(({ isCorrupt }) => isCorrupt)) {
+    const remedy = `no other node has them, so their producers must resend what they sent at the end of term ${term}`
+    printStatus(io, `WARNING: ${dir}/lost/${name} is corrupt and some of its messages cannot be read; ${remedy}`)
+  }
+  return files
+}
+
 async function list(flags: LostFlags, io: ClientIo): Promise<void> {
   const lost = await lostMessagesIn(flags.dir)
-  const rows = (await lost.list()).flatMap(({ messages, resent }) =>
+  const rows = warnOfCorruption(await lost.list(), flags, io).flatMap(({ messages, resent }) =>
     messages.map((message) => toRow(message, resent.has(message.offset))),
   )
   if (flags.json === true) return print(io, `${JSON.stringify(rows)}\n`)
@@ -101,7 +110,7 @@ function toRow(message: StoredMessage, isResent: boolean): Row {
 
 async function resend(flags: ResendFlags, io: ClientIo): Promise<void> {
   const lost = await lostMessagesIn(flags.dir)
-  const pending = (await lost.list()).flatMap(({ name, messages, resent }) =>
+  const pending = warnOfCorruption(await lost.list(), flags, io).flatMap(({ name, messages, resent }) =>
     messages.filter(({ offset }) => !resent.has(offset)).map((message) => ({ name, message })),
   )
   const sender = new LostMessageSender({ ...flags, group: await groupOfDirectory(flags.dir) }, io)

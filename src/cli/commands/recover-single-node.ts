@@ -38,7 +38,7 @@ export async function recoverSingleNode(flags: SingleNodeFlags, io: ClientIo): P
     const { others, isAlone } = replica
     await replica.forceSingleNode()
     const line = isAlone
-      ? `discarded the corrupt entries of ${nodeId}; you can now start it`
+      ? `discarded the corrupt data of ${nodeId}; you can now start it`
       : `${nodeId} is now the only voter in ${brokerName}; start it, then add nodes with raftmq member add`
     await reportChange(io, flags, line, { command: 'recover', broker: brokerName, nodes: [nodeId], removed: others })
   } finally {
@@ -46,8 +46,15 @@ export async function recoverSingleNode(flags: SingleNodeFlags, io: ClientIo): P
   }
 }
 
+const LOST_TABLES =
+  'DATA LOSS if you continue: topics, groups, offsets, users, ACLs, sessions and pending transactions from before the start of the ' +
+  'log. Its messages are kept: create the topics again, or run raftmq import, to read them.'
+const LOST_QUEUE_STARTS =
+  'If you continue, queues that have no message left restart at queue offset 0. Reset the offsets of their groups before ' +
+  'producers resume, or those groups will skip messages.'
+
 function describe(id: string, broker: string, replica: SingleNodeRecovery): string {
-  const { end, warnings, membership, others, corruptRanges, corruptBytes, isAlone } = replica
+  const { end, warnings, membership, others, corruptRanges, corruptBytes, isAlone, lost } = replica
   const state = warnings.length === 0 ? 'complete' : 'incomplete'
   const row = [id, state, end.term, end.index, new Date(end.timestampMs).toISOString()]
   const voters = [...new Set([...membership.voters, ...membership.outgoing])].join(', ')
@@ -63,6 +70,8 @@ function describe(id: string, broker: string, replica: SingleNodeRecovery): stri
           `DATA LOSS if you continue: entries ${entries} (${formatBytes(corruptBytes)}), which ${id} has not applied, including their messages and ` +
             'their changes to topics, groups and offsets.',
         ]),
+    ...(lost.tables ? [LOST_TABLES] : []),
+    ...(lost.queueStarts ? [LOST_QUEUE_STARTS] : []),
     ...(isAlone
       ? []
       : [

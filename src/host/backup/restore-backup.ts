@@ -99,7 +99,7 @@ async function fill(
   let failure: Error | undefined
   const fail = (error: Error): void => {
     failure ??= error
-    state?.log.abortRetries()
+    state?.abortRetries()
   }
   state = await openNodeState(directory, {
     options,

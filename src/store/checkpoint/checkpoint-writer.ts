@@ -32,7 +32,7 @@ import type { LogSource } from '../consumequeue/log-source.ts'
 import { PageFiles } from '../pages/page-files.ts'
 import { PAGE_BYTES, pageIndexOf, UNITS_PER_PAGE } from '../pages/page-layout.ts'
 import { PageStore } from '../pages/page-store.ts'
-import { queueStartsOf } from '../snapshot/queue-starts.ts'
+import { type QueueStarts, queueStartsLost, restoreQueueStarts } from '../snapshot/queue-starts.ts'
 import type { QueueStart } from '../snapshot/snapshot-format.ts'
 import { capturePages, pageOf, writePages } from '../consumequeue/page-writer.ts'
 
@@ -128,8 +128,11 @@ export class CheckpointWriter {
     const hasTimers = deps.timers === undefined || (loaded !== undefined && deps.timers.persistedIndex >= loaded.index)
     const isUsable = keyState !== undefined && loaded !== undefined && hasTimers && matchesLog(loaded, log)
     const image = isUsable ? loaded : undefined
-    const starts = image === undefined ? await queueStartsOf(deps) : undefined
+    // Checked at every start, because the file can be restored only while the checkpoint is intact.
+    const stored = await restoreQueueStarts(deps, loaded && matchesLog(loaded, log) ? startsIn(loaded) : undefined)
+    const starts = image === undefined ? stored : undefined
     if (image === undefined) {
+      if (starts === undefined && log.startOffset > 0) throw queueStartsLost(directory)
       await file.discard()
       await deps.timers?.clear()
     }
@@ -359,6 +362,11 @@ export class CheckpointWriter {
     }
     this.#deps.fatal(toError(error))
   }
+}
+
+function startsIn({ logStart, queues }: CheckpointImage): QueueStarts {
+  const shortened = [...queues.values()].filter(({ min }) => min > 0)
+  return { logStart, queues: shortened.map(({ topic, queueId, min }) => [topic, queueId, min]) }
 }
 
 /** Whether the checkpoint's end offset lies within the log. */

@@ -39,6 +39,7 @@ export class SyncMarkFile {
   readonly #slots: SlotFile
   readonly #stat: () => Promise<unknown>
   #content: MarkContent | undefined
+  #isInBothCopies = true
 
   private constructor(slots: SlotFile, stat: () => Promise<unknown>, content: MarkContent | undefined) {
     this.#slots = slots
@@ -62,15 +63,21 @@ export class SyncMarkFile {
     return this.#content
   }
 
-  /** Advances the mark. One copy suffices, because the older copy is still a valid lower bound. */
+  get isInBothCopies(): boolean {
+    return this.#isInBothCopies
+  }
+
+  /** Advances the mark, or repeats it. One copy suffices, because the older copy is still a valid lower bound. */
   async advance(content: MarkContent): Promise<void> {
     await this.#slots.advance(encode(content))
+    this.#isInBothCopies = content.position.offset === this.#content?.position.offset
     this.#content = content
   }
 
   /** Sets a possibly lower mark, in both copies. */
   async set(content: MarkContent): Promise<void> {
     await this.#slots.save(encode(content))
+    this.#isInBothCopies = true
     this.#content = content
   }
 
@@ -129,6 +136,8 @@ export class SyncMark {
 
   async #writeAndCheck(): Promise<void> {
     await this.#write()
+    // Once the log is idle, the mark goes to the other copy too. Losing one copy then cannot hide a shortened segment.
+    if (!this.#file.isInBothCopies) this.advanced()
     if ((await this.#file.exists()) || this.#closed) return
     // Data flushed to unlinked files is lost when the process exits.
     throw storeErrors.create('STORE_FILE_MISSING', 'the data directory was deleted or moved while the node was running')
@@ -136,7 +145,8 @@ export class SyncMark {
 
   async #write(): Promise<void> {
     const content = this.#deps.content()
-    if (content === undefined || this.#writing !== undefined || content.position.offset <= this.offset) return
+    if (content === undefined || this.#writing !== undefined || content.position.offset < this.offset) return
+    if (content.position.offset === this.offset && this.#file.isInBothCopies) return
     await this.#exclusively(async () => {
       try {
         await this.#file.advance(content)

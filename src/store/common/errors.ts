@@ -27,32 +27,40 @@ export const storeErrors = defineErrors({
     retriable: false,
   },
   STORE_SLOTS_CORRUPT: {
-    doc: 'Both copies of a critical metadata file (hard state, log start, sync mark or identity) are corrupt. If the node has peers, move the directory away and it will resync from them. On a single broker, keep it: there is no other copy.',
+    doc: 'Both copies of a critical metadata file (hard state, log start, sync mark or identity) are corrupt. A node that starts while its group has a leader resyncs by itself; for a slave or a corrupt identity, move the directory away first. On a single broker, keep it: there is no other copy.',
     retriable: false,
   },
   STORE_FILE_MISSING: {
-    doc: 'A required file is missing from the data directory. If the node has peers, move the directory away and it will resync from them. On a single broker, keep it: there is no other copy.',
+    doc: 'A required file is missing from the data directory. A node that starts while its group has a leader resyncs by itself; for a slave, move the directory away first. On a single broker, keep it: there is no other copy.',
     retriable: false,
   },
   STORE_TABLES_LOST: {
-    doc: 'Topics, groups and offsets are corrupt or missing, and the log has been compacted too far to rebuild them. Start the node while its group has a leader, and it will resync from that leader. Restore a single broker from a backup.',
+    doc: 'Topics, groups and offsets are corrupt or missing, and the log has been compacted too far to rebuild them. Start the node while its group has a leader, and it will resync from that leader. Restore a single broker from a backup, or keep its messages with `raftmq recover --force-single-node`.',
     retriable: false,
   },
   STORE_SEGMENT_MISSING: {
-    doc: 'A CommitLog segment is missing. If the node has peers, move the directory away and it will resync from them. On a single broker, keep it: there is no other copy.',
+    doc: 'A CommitLog segment is missing. A node that starts while its group has a leader resyncs by itself; for a slave, move the directory away first. On a single broker, keep it: there is no other copy.',
+    retriable: false,
+  },
+  STORE_LOG_MISSING: {
+    doc: 'The CommitLog directory of an initialized node is empty. Check storePathCommitLog and that its disk is mounted. If the log is lost and the node has peers, move the data directory away and it will resync from them.',
     retriable: false,
   },
   STORE_SEGMENT_LENGTH: {
-    doc: 'A CommitLog segment has the wrong length. If the node has peers, move the directory away and it will resync from them. On a single broker, keep it: there is no other copy.',
+    doc: 'A CommitLog segment has the wrong length. A node that starts while its group has a leader resyncs by itself; for a slave, move the directory away first. On a single broker, keep it: there is no other copy.',
     retriable: false,
   },
   STORE_UNREADABLE: {
-    doc: 'Stored data is too corrupt for the node to run safely. If the node has peers, move the directory away and it will resync from them. On a single broker, keep it: there is no other copy.',
+    doc: 'Stored data is too corrupt for the node to run safely. A node that starts while its group has a leader resyncs by itself; for a slave, move the directory away first. On a single broker, keep it: there is no other copy.',
     retriable: false,
   },
   STORE_CORRUPT: {
     doc: 'Log entries are corrupt on disk. They are not served until they are repaired from a peer.',
     retriable: true,
+  },
+  STORE_INDEX_CORRUPT: {
+    doc: 'A file of the key index is corrupt, so a query by key could miss messages. Stop the node, delete `derived/checkpoint` and start it: it rebuilds its indexes from the log.',
+    retriable: false,
   },
   STORE_LOST: {
     doc: 'The message is corrupt and no replica has a valid copy. Consumers skip it.',

@@ -6,6 +6,7 @@
  * restart, it identifies the entries that may have been acknowledged.
  */
 import type { FileSystem } from '../fs/file-system.ts'
+import { withoutRetry, type WriteRetry } from '../fs/resource-retry.ts'
 import { openSlots, type SlotFile } from '../fs/slot-file.ts'
 
 export interface EarlyAckState {
@@ -22,17 +23,19 @@ export type CorruptSpan = readonly [offset: number, end: number]
 
 export class EarlyAckFile {
   readonly #slots: SlotFile
+  readonly #retry: WriteRetry
   #value: EarlyAckState
   #saving: Promise<void> = Promise.resolve()
 
-  private constructor(slots: SlotFile, value: EarlyAckState) {
+  private constructor(slots: SlotFile, value: EarlyAckState, retry: WriteRetry) {
     this.#slots = slots
+    this.#retry = retry
     this.#value = value
   }
 
-  static async open(fileSystem: FileSystem, path: string): Promise<EarlyAckFile> {
+  static async open(fileSystem: FileSystem, path: string, retry = withoutRetry): Promise<EarlyAckFile> {
     const { slots, value } = await openSlots(fileSystem, path, decode)
-    return new EarlyAckFile(slots, value ?? { term: 0, all: false })
+    return new EarlyAckFile(slots, value ?? { term: 0, all: false }, retry)
   }
 
   /** The durable value. */
@@ -43,7 +46,7 @@ export class EarlyAckFile {
   /** Resolves when the value is durable. A rejection stops the node. */
   save(value: EarlyAckState): Promise<void> {
     const done = this.#saving.then(async () => {
-      await this.#slots.save(Buffer.from(JSON.stringify(value)))
+      await this.#retry(() => this.#slots.save(Buffer.from(JSON.stringify(value))))
       this.#value = value
     })
     // A failure is sticky: all later calls reject with it.

@@ -4,6 +4,7 @@
  */
 import { storeErrors } from '../common/errors.ts'
 import type { DataDirectory } from './data-directory.ts'
+import { withoutRetry, type WriteRetry } from '../fs/resource-retry.ts'
 import { SlotFile } from '../fs/slot-file.ts'
 
 /** Values that survive a JSON round trip. */
@@ -11,11 +12,13 @@ export type HardStateFields = Readonly<Record<string, string | number | boolean 
 
 export class HardStateFile {
   readonly #slots: SlotFile
+  readonly #retry: WriteRetry
   #value: HardStateFields
   #saving: Promise<void> = Promise.resolve()
 
-  private constructor(slots: SlotFile, value: HardStateFields) {
+  private constructor(slots: SlotFile, value: HardStateFields, retry: WriteRetry) {
     this.#slots = slots
+    this.#retry = retry
     this.#value = value
   }
 
@@ -23,14 +26,18 @@ export class HardStateFile {
    * Opens the file, or creates it with `initial` in a new directory. Throws `STORE_FILE_MISSING` if an initialized
    * directory lacks it, and `STORE_SLOTS_CORRUPT` if both copies are corrupt.
    */
-  static async open(directory: DataDirectory, initial: HardStateFields): Promise<HardStateFile> {
+  static async open(directory: DataDirectory, initial: HardStateFields, retry = withoutRetry): Promise<HardStateFile> {
     const path = `${directory.path}/hard-state`
     const slots = await SlotFile.open(directory.fileSystem, path)
     try {
-      if (slots.value !== undefined && !directory.isNew) return new HardStateFile(slots, decode(slots.value, path))
+      if (slots.value !== undefined && !directory.isNew)
+        return new HardStateFile(slots, decode(slots.value, path), retry)
       if (!directory.isNew)
-        throw storeErrors.create('STORE_FILE_MISSING', `${path} is missing, so the node's term and vote are unknown`)
-      const file = new HardStateFile(slots, initial)
+        throw storeErrors.create(
+          'STORE_FILE_MISSING',
+          `${path} is missing or empty, so the node's term and vote are unknown`,
+        )
+      const file = new HardStateFile(slots, initial, retry)
       await file.save(initial)
       return file
     } catch (error) {
@@ -47,7 +54,7 @@ export class HardStateFile {
   save(value: HardStateFields): Promise<void> {
     const bytes = Buffer.from(JSON.stringify(value))
     const done = this.#saving.then(async () => {
-      await this.#slots.save(bytes)
+      await this.#retry(() => this.#slots.save(bytes))
       this.#value = value
     })
     // A failure is sticky: all later calls reject with it.

@@ -8,6 +8,7 @@
  * such acknowledgement; `false` is written once everything is durable again.
  */
 import type { FileSystem } from '../fs/file-system.ts'
+import { withoutRetry, type WriteRetry } from '../fs/resource-retry.ts'
 import { openSlots, type SlotFile } from '../fs/slot-file.ts'
 
 interface Trust {
@@ -20,22 +21,30 @@ export type LastStop = 'clean' | 'unclean'
 
 export class TrustFile {
   readonly #slots: SlotFile
+  readonly #retry: WriteRetry
   readonly #bootId: string | null
   readonly #initial: Trust
   #current: Trust
   #saving: Promise<void> = Promise.resolve()
 
-  private constructor(slots: SlotFile, bootId: string | null, found: Trust) {
+  private constructor(slots: SlotFile, bootId: string | null, found: Trust, retry: WriteRetry) {
     this.#slots = slots
+    this.#retry = retry
     this.#bootId = bootId
     this.#initial = found
     this.#current = found
   }
 
   /** `bootId` is the current boot id, or null if the system has none; then only a clean shutdown is trusted. */
-  static async open(fileSystem: FileSystem, path: string, bootId: string | null): Promise<TrustFile> {
+  static async open(
+    fileSystem: FileSystem,
+    path: string,
+    bootId: string | null,
+    retry = withoutRetry,
+  ): Promise<TrustFile> {
     const { slots, value } = await openSlots(fileSystem, path, decode)
-    return new TrustFile(slots, bootId, value ?? { bootId: null, unsynced: false })
+    // A lost file may have recorded unsynced bytes.
+    return new TrustFile(slots, bootId, value ?? { bootId: null, unsynced: true }, retry)
   }
 
   /** Whether the log may lack entries that this node acknowledged. */
@@ -69,7 +78,7 @@ export class TrustFile {
     const done = this.#saving.then(async () => {
       const next = { bootId: this.#bootId, unsynced }
       if (unsynced === this.#current.unsynced && next.bootId === this.#current.bootId) return
-      await this.#slots.save(Buffer.from(JSON.stringify(next)))
+      await this.#retry(() => this.#slots.save(Buffer.from(JSON.stringify(next))))
       this.#current = next
     })
     // A failure is sticky: all later calls reject with it.

@@ -5,7 +5,12 @@ import { errorCode, errorMessage } from '../../lib/errors.ts'
 /** Transient resource exhaustion errors. */
 export const EXHAUSTION_CODES: ReadonlySet<string> = new Set(['ENOSPC', 'EDQUOT', 'EMFILE', 'ENFILE'])
 
-const RETRY_MS = 500
+export const RESOURCE_RETRY_MS = 500
+
+/** Runs an idempotent write, and decides whether to repeat it while resources are exhausted. */
+export type WriteRetry = (write: () => Promise<void>) => Promise<void>
+
+export const withoutRetry: WriteRetry = (write) => write()
 
 /** Runs `step`, retrying while resources are exhausted. Rejects with any other error. */
 export async function retryWhileExhausted(clock: Clock, step: () => Promise<void>): Promise<void> {
@@ -14,7 +19,7 @@ export async function retryWhileExhausted(clock: Clock, step: () => Promise<void
       return await step()
     } catch (error) {
       if (!EXHAUSTION_CODES.has(errorCode(error) ?? '')) throw error
-      await sleep(clock, RETRY_MS)
+      await sleep(clock, RESOURCE_RETRY_MS)
     }
   }
 }

@@ -14,7 +14,8 @@ const DIRECTORIES = /^(?:consumequeue|consumequeue_ext|batchconsumequeue|timerlo
 /** DLedger keeps its segments in `dledger-<id>/data`. */
 const DLEDGER_DIRECTORY = /^dledger-/
 /** Directories that belong to RocketMQ if their parent is its store. */
-const SUBDIRECTORIES = /^(?:commitlog|config|index|compaction|rocksdbstore|timerlog|(?:batch)?consumequeue.*|dledger-.*)$/
+const SUBDIRECTORIES =
+  /^(?:commitlog|config|index|compaction|rocksdbstore|timerlog|(?:batch)?consumequeue.*|dledger-.*)$/
 const SEGMENT = /^\d{20}$/
 
 /** MessageDecoder.MESSAGE_MAGIC_CODE and MESSAGE_MAGIC_CODE_V2, at byte 4 of a record. */

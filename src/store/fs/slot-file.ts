@@ -11,14 +11,14 @@
  *     24     n      the value
  *
  * `save` writes and fsyncs one slot after the other. A crash tears at most one, and later corruption of one leaves the
- * same value in the other, so no single fault restores an older value. Both slots are preallocated, so a full disk does
- * not block saves.
+ * same value in the other, so no single fault restores an older value. Both slots are preallocated, so a full disk
+ * blocks saves only on a copy-on-write file system.
  */
 import { crc32 } from 'node:zlib'
 import { assert } from '../../lib/assert.ts'
 import { readInt64, writeInt32, writeInt64 } from '../../message/int64.ts'
 import { errorCode } from '../../lib/errors.ts'
-import { storeErrors } from '../common/errors.ts'
+import { storeErrors, syncOrFail } from '../common/errors.ts'
 import { type FileSystem, type OpenFile, readFile } from './file-system.ts'
 import { tolerantReader } from './tolerant-read.ts'
 import { EXHAUSTION_CODES } from './resource-retry.ts'
@@ -33,6 +33,7 @@ type Slot = { readonly sequence: number; readonly value: Buffer } | 'blank' | 'b
 
 export class SlotFile {
   readonly #file: OpenFile
+  readonly #path: string
   #value: Buffer | undefined
   #sequence: number
   /** The slot that `advance` writes next; never the only one holding the newest value. */
@@ -41,7 +42,8 @@ export class SlotFile {
   /** Any failure other than resource exhaustion blocks further writes. */
   #failure: { readonly error: unknown } | undefined
 
-  private constructor(file: OpenFile, slots: readonly Slot[]) {
+  private constructor(file: OpenFile, path: string, slots: readonly Slot[]) {
+    this.#path = path
     this.#file = file
     const newest = newestOf(slots)
     this.#value = newest?.value
@@ -60,7 +62,7 @@ export class SlotFile {
         await file.writev([Buffer.alloc(content.length - length)], length)
         await file.fdatasync()
       }
-      const slotFile = new SlotFile(file, slots)
+      const slotFile = new SlotFile(file, path, slots)
       // The value may have been read from unsynced page cache left by a killed process, so make it durable before use.
       // This also repairs a corrupt copy.
       if (slotFile.value !== undefined) await slotFile.save(slotFile.value)
@@ -102,15 +104,12 @@ export class SlotFile {
     writeInt64(slot, 16, this.#sequence + 1)
     slot.set(value, HEADER_BYTES)
     writeInt32(slot, 4, crc32(slot.subarray(8)))
-    let isWritten = false
     try {
       await this.#file.writev([slot], this.#next * SLOT_BYTES)
-      isWritten = true
-      await this.#file.fdatasync()
+      await syncOrFail(this.#path, () => this.#file.fdatasync())
     } catch (error) {
-      // A copy-on-write file system can run out of space even here. The other slot is intact, so the write can be
-      // retried.
-      if (isWritten || !EXHAUSTION_CODES.has(errorCode(error) ?? '')) this.#failure = { error }
+      // The other slot is intact, so a write that found no space can be retried.
+      if (!EXHAUSTION_CODES.has(errorCode(error) ?? '')) this.#failure = { error }
       throw error
     } finally {
       this.#busy = false
@@ -147,6 +146,18 @@ function readSlot(slot: Buffer): Slot {
   if (slot.readUInt32BE(0) !== MAGIC || length > SLOT_VALUE_BYTES_MAX) return 'bad'
   if (crc32(slot.subarray(8, HEADER_BYTES + length)) !== slot.readUInt32BE(4)) return 'bad'
   return { sequence: readInt64(slot, 16), value: Buffer.from(slot.subarray(HEADER_BYTES, HEADER_BYTES + length)) }
+}
+
+/** Deletes a slot file whose copies are both corrupt, for values that a node can do without. Returns whether it did. */
+export async function discardCorruptSlots(fileSystem: FileSystem, path: string): Promise<boolean> {
+  try {
+    await SlotFile.peek(fileSystem, path)
+    return false
+  } catch (error) {
+    if (errorCode(error) !== 'STORE_SLOTS_CORRUPT') throw error
+    await fileSystem.unlink(path)
+    return true
+  }
 }
 
 /** Opens a slot file and decodes its value. Throws `STORE_NEWER_FORMAT` if `decode` returns undefined. */

@@ -5,10 +5,12 @@
  *     at       bytes    field
  *     0        16,388   index of each bucket's first entry, plus the end: 4,097 × 4
  *     16,388   655,360  entries: hash (4), record offset (6); in log order within a bucket
- *     671,748  4,092    0
+ *     671,748  2,048    CRC-32 of each group of 8 buckets: of its 9 bounds and its entries
+ *     673,796  2,044    0
  *
  * The hash is the Java hash code of `topic#key`, mixed because short keys leave its top bits empty.
  */
+import { crc32 } from 'node:zlib'
 import { present } from '../../lib/assert.ts'
 import type { Block } from '../../lib/buffer-pool.ts'
 import { offsetFrom, writeInt32 } from '../../message/int64.ts'
@@ -22,6 +24,9 @@ export const BLOCK_MEMORY_BYTES = BLOCK_ENTRIES * 12
 const BUCKETS = 4096
 const BUCKET_SHIFT = 20
 const ENTRIES_AT = (BUCKETS + 1) * 4
+const CHECKSUMS_AT = ENTRIES_AT + BLOCK_ENTRIES * ENTRY_BYTES
+const BUCKETS_PER_GROUP = 8
+const GROUP_BOUNDS_BYTES = (BUCKETS_PER_GROUP + 1) * 4
 const TWO_32 = 4294967296
 
 /** Block metadata, kept in memory. */
@@ -112,30 +117,47 @@ export function encodeBlock(block: OpenBlock, target: Buffer): Buffer {
     positions[bucket] = position + 1
     writeEntry(bytes, ENTRIES_AT + position * ENTRY_BYTES, hash, offsets[i] ?? 0)
   }
+  for (let group = 0; group < BUCKETS / BUCKETS_PER_GROUP; group++) {
+    const bounds = bytes.subarray(group * BUCKETS_PER_GROUP * 4).subarray(0, GROUP_BOUNDS_BYTES)
+    const { at, length } = present(entriesOfGroup(bounds), 'bounds of a new block')
+    writeInt32(bytes, CHECKSUMS_AT + group * 4, groupChecksum(bounds, bytes.subarray(at, at + length)))
+  }
   return bytes
 }
 
-/** The position in a block of the start and end indexes of the hash's bucket. */
-export function bucketBoundsPosition(hash: number): number {
-  return (hash >>> BUCKET_SHIFT) * 4
-}
-
-/** The byte range of a bucket; undefined if its bounds are invalid. */
-export function bucketRange(bounds: Buffer): { readonly at: number; readonly length: number } | undefined {
+/** The byte range of a group's entries; undefined if its bounds are invalid. */
+function entriesOfGroup(bounds: Buffer): { readonly at: number; readonly length: number } | undefined {
   const from = bounds.readUInt32BE(0)
-  const to = bounds.readUInt32BE(4)
+  const to = bounds.readUInt32BE(BUCKETS_PER_GROUP * 4)
   if (from > to || to > BLOCK_ENTRIES) return undefined
   return { at: ENTRIES_AT + from * ENTRY_BYTES, length: (to - from) * ENTRY_BYTES }
 }
 
-/** Offsets of the entries with this hash in a bucket, newest first. `minOffset` is the block's lowest offset. */
-export function findInBucket(bucket: Buffer, hash: number, minOffset: number): number[] {
+/**
+ * Offsets of the entries with this hash in a stored block, newest first; undefined if the part that was read is corrupt.
+ * `read` takes a position in the block, and `minOffset` is the block's lowest offset.
+ */
+export async function findInBlock(
+  read: (at: number, length: number) => Promise<Buffer>,
+  hash: number,
+  minOffset: number,
+): Promise<number[] | undefined> {
+  const group = Math.floor((hash >>> BUCKET_SHIFT) / BUCKETS_PER_GROUP)
+  const bounds = await read(group * BUCKETS_PER_GROUP * 4, GROUP_BOUNDS_BYTES)
+  const range = entriesOfGroup(bounds)
+  if (range === undefined) return undefined
+  const [entries, checksum] = await Promise.all([read(range.at, range.length), read(CHECKSUMS_AT + group * 4, 4)])
+  if (groupChecksum(bounds, entries) !== checksum.readUInt32BE(0)) return undefined
   const found: number[] = []
-  for (let at = bucket.length - ENTRY_BYTES; at >= 0; at -= ENTRY_BYTES) {
-    if (bucket.readUInt32BE(at) === hash) found.push(offsetFrom(readEntryOffset(bucket, at), minOffset))
+  for (let at = entries.length - ENTRY_BYTES; at >= 0; at -= ENTRY_BYTES) {
+    if (entries.readUInt32BE(at) === hash) found.push(offsetFrom(readEntryOffset(entries, at), minOffset))
   }
   return found
 }
+
+/** zlib restarts the checksum for an empty buffer that has no memory. */
+const groupChecksum = (bounds: Buffer, entries: Buffer): number =>
+  entries.length === 0 ? crc32(bounds) : crc32(entries, crc32(bounds))
 
 export function writeEntry(bytes: Uint8Array, at: number, hash: number, offset: number): void {
   writeInt32(bytes, at, hash)

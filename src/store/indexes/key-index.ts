@@ -9,14 +9,13 @@ import {
   BLOCK_BYTES,
   BLOCK_MEMORY_BYTES,
   OpenBlock,
-  bucketBoundsPosition,
-  bucketRange,
   encodeBlock,
-  findInBucket,
+  findInBlock,
   spreadHash,
   type BlockMeta,
 } from './key-index-block.ts'
 import { encodeKeyPart, type KeyIndexState } from './key-index-state.ts'
+import { storeErrors } from '../common/errors.ts'
 import type { KeySink } from '../consumequeue/dispatcher.ts'
 import type { PageFiles } from '../pages/page-files.ts'
 
@@ -83,7 +82,7 @@ export class KeyIndex implements KeySink {
 
   /**
    * Yields candidate record offsets from the blocks accepted by `mayMatch`, newest first. The caller checks the
-   * records.
+   * records. Throws `STORE_INDEX_CORRUPT`.
    */
   async *find(hash: number, mayMatch: (block: BlockMeta) => boolean): AsyncGenerator<number> {
     const spread = spreadHash(hash)
@@ -150,14 +149,19 @@ export class KeyIndex implements KeySink {
   }
 
   async #findOnDisk({ sequence, minOffset }: BlockMeta, spread: number): Promise<number[]> {
-    const start = positionOf(sequence)
-    const bounds = Buffer.allocUnsafe(8)
-    await this.#files.read(fileOf(sequence), bounds, start + bucketBoundsPosition(spread))
-    const range = bucketRange(bounds)
-    if (range === undefined || range.length === 0) return []
-    const bucket = Buffer.allocUnsafe(range.length)
-    await this.#files.read(fileOf(sequence), bucket, start + range.at)
-    return findInBucket(bucket, spread, minOffset)
+    const read = async (at: number, length: number): Promise<Buffer> => {
+      const bytes = Buffer.allocUnsafe(length)
+      await this.#files.read(fileOf(sequence), bytes, positionOf(sequence) + at)
+      return bytes
+    }
+    const found = await findInBlock(read, spread, minOffset)
+    // Retention may have deleted the file meanwhile.
+    if (found !== undefined || sequence < this.#firstSequence) return found ?? []
+    const path = this.#files.pathOf(fileOf(sequence))
+    throw storeErrors.create(
+      'STORE_INDEX_CORRUPT',
+      `${path} is corrupt or missing. To rebuild it from the log, stop this node, delete derived/checkpoint and start it`,
+    )
   }
 
   async #removeFilesBelow(sequence: number): Promise<void> {

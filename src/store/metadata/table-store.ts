@@ -122,7 +122,7 @@ export class TableStore {
   }
 
   /** Replaces all rows with a snapshot as of entry `index`. Idempotent across crashes. */
-  async replace(index: number, rows: AsyncIterable<TableRow>): Promise<void> {
+  async replace(index: number, rows: TablesSnapshot['rows']): Promise<void> {
     await this.#writing.catch(() => undefined)
     this.#pending.clear()
     await this.#database.clear()

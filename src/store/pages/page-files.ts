@@ -95,13 +95,13 @@ export class PageFiles {
     const handle = this.#handles.get(fileNumber)
     this.#handles.delete(fileNumber)
     if (handle !== undefined) await retire(handle)
-    await this.#options.fileSystem.unlink(this.#path(fileNumber))
+    await this.#options.fileSystem.unlink(this.pathOf(fileNumber))
   }
 
   async bytesOnDisk(): Promise<number> {
     let bytes = 0
     for (const fileNumber of this.#known) {
-      bytes += (await this.#options.fileSystem.stat(this.#path(fileNumber)))?.size ?? 0
+      bytes += (await this.#options.fileSystem.stat(this.pathOf(fileNumber)))?.size ?? 0
     }
     return bytes
   }
@@ -130,7 +130,7 @@ export class PageFiles {
   #handle(fileNumber: number): Handle {
     let handle = this.#handles.get(fileNumber)
     if (handle === undefined) {
-      const opened = this.#options.fileSystem.open(this.#path(fileNumber), 'create')
+      const opened = this.#options.fileSystem.open(this.pathOf(fileNumber), 'create')
       handle = { opened, users: 0, isRetired: false }
       // Do not cache a failed open.
       opened.catch(() => this.#handles.delete(fileNumber))
@@ -151,7 +151,7 @@ export class PageFiles {
     }
   }
 
-  #path(fileNumber: number): string {
+  pathOf(fileNumber: number): string {
     return `${this.#options.directory}/${String(fileNumber).padStart(8, '0')}${this.#options.suffix}`
   }
 }

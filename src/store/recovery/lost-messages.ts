@@ -32,6 +32,8 @@ export interface LostFile {
   readonly name: string
   readonly term: number
   readonly messages: readonly StoredMessage[]
+  /** Whether the file is empty or has bytes that are not valid frames, so that `messages` is incomplete. */
+  readonly isCorrupt: boolean
   /** Offsets of the messages that were resent. */
   readonly resent: ReadonlySet<number>
 }
@@ -150,7 +152,9 @@ export class LostMessages {
       const term = Number(digits)
       if (digits === undefined || state === 'pending' || (ofTerm !== undefined && term !== ofTerm)) continue
       const bytes = (await readFile(this.#fileSystem, `${this.#directory}/${name}`)) ?? Buffer.alloc(0)
-      yield { name, term, messages: validFrames(bytes).flatMap((frame) => messagesOf(frame, scope === 'all')) }
+      const frames = validFrames(bytes)
+      const isCorrupt = frames.length === 0 || frames.reduce((sum, { length }) => sum + length, 0) < bytes.length
+      yield { name, term, isCorrupt, messages: frames.flatMap((frame) => messagesOf(frame, scope === 'all')) }
     }
   }
 

@@ -100,8 +100,13 @@ interface LogDirectory extends LogSetupDeps {
 /** Opens or creates the log. Rejects with a store error (see `recovery-table.ts`) or a file system error. */
 export async function openCommitLog(deps: OpenLogDeps): Promise<CommitLog> {
   const directory = await openLogDirectory(deps)
-  const recovered = await recover(deps, directory)
-  return assemble(deps, directory, recovered)
+  try {
+    return assemble(deps, directory, await recover(deps, directory))
+  } catch (error) {
+    directory.descriptors.close()
+    await Promise.allSettled([directory.startFile.close(), directory.markFile.close()])
+    throw error
+  }
 }
 
 async function openLogDirectory({ directory, clock, options, ...deps }: OpenLogDeps): Promise<LogDirectory> {
@@ -117,7 +122,10 @@ async function openLogDirectory({ directory, clock, options, ...deps }: OpenLogD
     maxLoaded: options.maxOpenSegments,
   })
   const startFile = await LogStartFile.open(fileSystem, `${directory.path}/log-start`)
-  const markFile = await SyncMarkFile.open(fileSystem, `${directory.path}/sync-mark`)
+  const markFile = await SyncMarkFile.open(fileSystem, `${directory.path}/sync-mark`).catch(async (error: unknown) => {
+    await startFile.close()
+    throw error
+  })
   const cleanEnd = await directory.takeCleanMarker()
   // Directory entries created by a killed process may be visible but not yet durable.
   await fileSystem.fsyncDirectory(directory.path)
@@ -299,13 +307,25 @@ async function prepare({ directory, hooks }: OpenLogDeps, setup: LogDirectory): 
     case 'open':
       return offsets
     case 'rejectFileMissing':
-      throw storeErrors.create('STORE_FILE_MISSING', `${directory.path}: log-start or sync-mark is missing`)
-    case 'rejectSegmentMissing':
       throw storeErrors.create(
-        'STORE_SEGMENT_MISSING',
-        `${setup.directory}: a segment is missing; found ${offsets.map(segmentName).join(', ')}`,
+        'STORE_FILE_MISSING',
+        `${directory.path}/${start === undefined ? 'log-start' : 'sync-mark'} is missing or empty`,
       )
+    case 'rejectSegmentMissing':
+      throw await missingSegment(setup, startOffset)
     default:
       return unreachable(action)
   }
+}
+
+/** A directory without any file of the log is not reported as damage, or the node would resync onto the wrong disk. */
+async function missingSegment({ fileSystem, directory }: LogDirectory, offset: number): Promise<Error> {
+  const problem = `${directory}/${segmentName(offset)} is missing`
+  if ((await fileSystem.readdir(directory)).some((name) => /^(?:\d{20}|reserve$)/.test(name)))
+    return storeErrors.create('STORE_SEGMENT_MISSING', problem)
+  return storeErrors.create(
+    'STORE_LOG_MISSING',
+    `${problem}, like every other file of the log. Check storePathCommitLog and that its disk is mounted. If the log is ` +
+      'lost and other nodes have the data, move the contents of storePathRootDir away and start this node',
+  )
 }

@@ -2,6 +2,7 @@
  * Log recovery: checks the segments against `recovery-table.ts`. The recovered log is fully durable, because the part
  * beyond the sync mark is rewritten and fsynced.
  */
+import { dirname } from 'node:path'
 import { assert, present } from '../../lib/assert.ts'
 import {
   FRAME_HEADER_BYTES,
@@ -236,7 +237,7 @@ class Recovery {
         ? await this.#endOfCorruption(before, durableEnd)
         : positionBefore(present(await readExactly(file, nextValid.offset - base, FRAME_HEADER_BYTES), 'head'), before)
     const range: CorruptRange = { offset: before.offset, end: end.offset, first: before.index + 1, last: end.index }
-    if (range.first > range.last) throw unreadable(range, 'the neighbouring frames leave no index for it')
+    if (range.first > range.last) throw this.#unreadable(range, 'the neighbouring frames leave no index for it')
     const runs = this.#runsOf(range, before.term, end.term)
     const memberships = this.#deps.mark.memberships.filter(({ index }) => index >= range.first && index <= range.last)
     segment.skip(end, nextValid === undefined && durableEnd !== this.#deps.mark.position.offset)
@@ -253,7 +254,10 @@ class Recovery {
     const head = Buffer.alloc(FRAME_HEADER_BYTES)
     const bytesRead = fileSystem.readSync(`${directory}/${segmentName(durableEnd)}`, head, 0)
     if (bytesRead === head.length && headError(head, 0, bytesRead) === undefined) return positionBefore(head, before)
-    throw unreadable({ offset: before.offset, end: durableEnd }, 'the index of the last entry cannot be determined')
+    throw this.#unreadable(
+      { offset: before.offset, end: durableEnd },
+      'the index of the last entry cannot be determined',
+    )
   }
 
   /** The terms of corrupt entries, from equal terms on both sides or from the sync mark. */
@@ -268,7 +272,7 @@ class Recovery {
       next = last + 1
     }
     if (runs.at(-1)?.last === range.last) return runs
-    throw unreadable(range, 'the terms of the entries cannot be determined')
+    throw this.#unreadable(range, 'the terms of the entries cannot be determined')
   }
 
   /**
@@ -285,13 +289,23 @@ class Recovery {
     await syncFile(file)
     this.#rewrittenBytes = to - from
   }
+
+  #unreadable({ offset, end }: Pick<CorruptRange, 'offset' | 'end'>, reason: string): Error {
+    const base = this.#offsets.findLast((start) => start <= offset) ?? 0
+    const path = `${this.#deps.directory}/${segmentName(base)}`
+    return storeErrors.create(
+      'STORE_UNREADABLE',
+      `bytes ${offset - base} to ${end - base} of ${path} are corrupt: ${reason}`,
+    )
+  }
 }
 
 function lengthError(path: string, size: number, expected: number, index?: SegmentIndex): Error {
   if (index?.isFull === true && index.end.offset - index.start.offset === size) {
-    return storeErrors.create('STORE_SEGMENT_MISSING', `the segment after ${path} is missing`)
+    return storeErrors.create('STORE_SEGMENT_MISSING', `${dirname(path)}/${segmentName(index.end.offset)} is missing`)
   }
-  return storeErrors.create('STORE_SEGMENT_LENGTH', `${path} has ${size} bytes, expected ${expected}`)
+  const hint = size < expected ? ': it was truncated, or the next segment is missing' : ''
+  return storeErrors.create('STORE_SEGMENT_LENGTH', `${path} has ${size} bytes, expected ${expected}${hint}`)
 }
 
 /**
@@ -305,11 +319,4 @@ function positionBefore(head: Buffer, before: LogPosition): LogPosition {
     crc: framePreviousCrc(head, 0),
     timestampMs: before.timestampMs,
   }
-}
-
-function unreadable(range: Pick<CorruptRange, 'offset' | 'end'>, reason: string): Error {
-  return storeErrors.create(
-    'STORE_UNREADABLE',
-    `bytes ${range.offset} to ${range.end} of the CommitLog are corrupt: ${reason}`,
-  )
 }

@@ -5,13 +5,15 @@
  *
  * The format is that of a snapshot without tables (`snapshot-format.ts`).
  */
+import { errorCode, errorMessage } from '../../lib/errors.ts'
+import type { Log } from '../../lib/log.ts'
 import { storeErrors } from '../common/errors.ts'
 import type { FileSystem } from '../fs/file-system.ts'
 import { LOG_ORIGIN } from '../common/log-position.ts'
 import type { LogSource } from '../consumequeue/log-source.ts'
 import { encodeSnapshot, readSnapshot, stageSnapshot, type QueueStart } from './snapshot-format.ts'
 
-interface QueueStarts {
+export interface QueueStarts {
   readonly logStart: number
   readonly queues: readonly QueueStart[]
 }
@@ -29,31 +31,47 @@ export async function saveQueueStarts(
   await stageSnapshot(fileSystem, `${directory}/${NAME}`, encodeSnapshot(start, [...queues], []))
 }
 
-/**
- * Returns undefined if the log is complete and needs no such file. Throws `STORE_FILE_MISSING` if it is needed but
- * missing.
- */
-export async function queueStartsOf(deps: {
+interface QueueStartsDeps {
   readonly fileSystem: FileSystem
   readonly directory: string
   readonly log: Pick<LogSource, 'startOffset'>
-}): Promise<QueueStarts | undefined> {
-  const starts = await loadQueueStarts(deps.fileSystem, deps.directory)
-  if (starts === undefined && deps.log.startOffset > 0) {
-    throw storeErrors.create(
-      'STORE_FILE_MISSING',
-      `${deps.directory} has neither a usable checkpoint nor a queue-starts file`,
-    )
-  }
-  return starts
+  readonly logger: Log
 }
 
-/** Returns undefined if the file is missing. Throws `STORE_SNAPSHOT_CORRUPT` if it is unreadable. */
-async function loadQueueStarts(fileSystem: FileSystem, directory: string): Promise<QueueStarts | undefined> {
-  if ((await fileSystem.stat(`${directory}/${NAME}`)) === undefined) return undefined
+/**
+ * Reads the file. If it is corrupt or missing, it is replaced with `checkpointed`, the same information from a valid
+ * checkpoint. Returns undefined if neither exists.
+ */
+export async function restoreQueueStarts(
+  { fileSystem, directory, log, logger }: QueueStartsDeps,
+  checkpointed: QueueStarts | undefined,
+): Promise<QueueStarts | undefined> {
+  const path = `${directory}/${NAME}`
+  try {
+    return await loadQueueStarts(fileSystem, path)
+  } catch (error) {
+    if (errorCode(error) !== 'STORE_SNAPSHOT_CORRUPT') throw error
+    // A log that retention has not shortened needs no such file.
+    if (log.startOffset === 0 || checkpointed === undefined || checkpointed.logStart < log.startOffset) return undefined
+    logger.warn({ path, reason: errorMessage(error) }, 'restoring the queue starts from the checkpoint')
+    await saveQueueStarts(fileSystem, directory, checkpointed.logStart, checkpointed.queues)
+    return checkpointed
+  }
+}
+
+/** The error for a shortened log whose queues must be rebuilt without their starts. */
+export function queueStartsLost(directory: string): Error {
+  return storeErrors.create(
+    'STORE_FILE_MISSING',
+    `${directory}/checkpoint and ${directory}/${NAME} are both corrupt or missing, so the offsets of empty queues are ` +
+      'unknown. If this is the only copy of the data, see raftmq recover --force-single-node',
+  )
+}
+
+async function loadQueueStarts(fileSystem: FileSystem, path: string): Promise<QueueStarts> {
   let logStart = 0
   const queues: QueueStart[] = []
-  for await (const part of readSnapshot(fileSystem, `${directory}/${NAME}`)) {
+  for await (const part of readSnapshot(fileSystem, path)) {
     if (part.kind === 'start') logStart = part.start.logStart
     if (part.kind === 'queues') queues.push(...part.queues)
   }

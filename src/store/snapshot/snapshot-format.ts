@@ -16,8 +16,9 @@ import { pack } from 'msgpackr'
 import { unpackBounded } from '../../lib/bounded-msgpack.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import { storeErrors } from '../common/errors.ts'
-import { readExactly, type FileSystem, type OpenFile } from '../fs/file-system.ts'
+import { readExactly, type FileSystem, type OpenFile, type ReadableFile } from '../fs/file-system.ts'
 import { EXHAUSTION_CODES } from '../fs/resource-retry.ts'
+import { tolerantReader } from '../fs/tolerant-read.ts'
 import { asPosition, positionFields, type LogPosition } from '../common/log-position.ts'
 import type { TableRow, TablesSnapshot } from '../metadata/table-store.ts'
 
@@ -63,13 +64,24 @@ export async function* encodeSnapshot(
   yield encodePart(['end', parts])
 }
 
-/** Yields the parts of a snapshot file. Throws `STORE_SNAPSHOT_CORRUPT` if it is incomplete or invalid. */
+/** Yields the parts of a snapshot file. Throws `STORE_SNAPSHOT_CORRUPT` if it is missing, incomplete or invalid. */
 export async function* readSnapshot(fileSystem: FileSystem, path: string): AsyncGenerator<SnapshotPart> {
+  try {
+    yield* readParts(fileSystem, path)
+  } catch (error) {
+    const code = errorCode(error)
+    if (code !== 'STORE_SNAPSHOT_CORRUPT' && code !== 'ENOENT') throw error
+    const problem = code === 'ENOENT' ? 'is missing' : `is corrupt (${errorMessage(error)})`
+    throw storeErrors.create('STORE_SNAPSHOT_CORRUPT', `${path} ${problem}`)
+  }
+}
+
+async function* readParts(fileSystem: FileSystem, path: string): AsyncGenerator<SnapshotPart> {
   const file = await fileSystem.open(path, 'read')
   try {
     let position = 0
     for (let parts = 0; ; parts++) {
-      const payload = await readPart(file, position)
+      const payload = await readPart(tolerantReader(file), position)
       position += PART_HEADER_BYTES + payload.length
       const fields = decodePart(payload)
       if (!Array.isArray(fields)) throw corruptSnapshot('a part is not an array')
@@ -179,7 +191,7 @@ export class SnapshotFile {
   }
 }
 
-async function readPart(file: OpenFile, position: number): Promise<Buffer> {
+async function readPart(file: ReadableFile, position: number): Promise<Buffer> {
   const head = await readExactly(file, position, PART_HEADER_BYTES)
   if (head === undefined) throw corruptSnapshot('unexpected end of file')
   const length = head.readUInt32BE(0)

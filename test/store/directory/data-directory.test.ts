@@ -90,14 +90,14 @@ describe('the data directory identity', () => {
     await directory.close()
   })
 
-  test('is not written again after a disk failure', async () => {
+  test.each(['EIO', 'ENOSPC'])('is not written again after a sync failed with %s', async (code) => {
     const disk = new FaultyFileSystem()
     await disk.mkdir('data')
     const slots = await SlotFile.open(disk, 'data/identity')
     await slots.save(Buffer.from('one'))
-    disk.fail('fdatasync', 'EIO', { path: /identity$/ })
-    await expect(slots.save(Buffer.from('two'))).rejects.toMatchObject({ code: 'EIO' })
-    await expect(slots.save(Buffer.from('three'))).rejects.toMatchObject({ code: 'EIO' })
+    disk.fail('fdatasync', code, { path: /identity$/ })
+    await expect(slots.save(Buffer.from('two'))).rejects.toMatchObject({ code: 'STORE_SYNC_FAILED' })
+    await expect(slots.save(Buffer.from('three'))).rejects.toMatchObject({ code: 'STORE_SYNC_FAILED' })
     expect(slots.value?.toString()).toBe('one')
   })
 

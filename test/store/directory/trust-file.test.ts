@@ -37,9 +37,10 @@ describe('an untrusted log', () => {
     await trust.close()
   })
 
-  test('is never reported for a new directory', async () => {
+  test('is assumed after an unclean shutdown if the file was lost', async () => {
     const trust = await TrustFile.open(await disk(), PATH, 'a')
-    expect(trust.isLogUntrusted('unclean')).toBe(false)
+    expect(trust.isLogUntrusted('unclean')).toBe(true)
+    expect(trust.isLogUntrusted('clean')).toBe(false)
     await trust.close()
   })
 

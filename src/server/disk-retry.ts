@@ -1,0 +1,76 @@
+/**
+ * Makes the writes next to the log wait for disk space, as the log's own writes do. Their files are preallocated, but on
+ * a copy-on-write file system an overwrite needs free space too.
+ */
+import type { Clock } from '../lib/clock.ts'
+import { errorCode, toError } from '../lib/errors.ts'
+import {
+  EXHAUSTION_CODES,
+  RESOURCE_RETRY_MS,
+  ResourceRetry,
+  type SpaceReserve,
+  storeErrors,
+  type WriteRetry,
+} from '../store/index.ts'
+
+export interface DiskRetryDeps {
+  readonly clock: Clock
+  readonly reserve: Pick<SpaceReserve, 'releaseHalf'>
+  /** The log or another file began to wait for space (true), or none waits anymore (false). */
+  readonly onDiskFull: (full: boolean) => void
+  readonly fatal: (error: Error) => void
+}
+
+export class DiskRetry {
+  readonly #deps: DiskRetryDeps
+  readonly #aborted = new AbortController()
+  /** Each write that waits for space, and 'log' for the log. */
+  readonly #waiting = new Set<object | 'log'>()
+  #isEnabled = false
+
+  constructor(deps: DiskRetryDeps) {
+    this.#deps = deps
+  }
+
+  /** Rejects with `STORE_CLOSED` if it is aborted while it waits. */
+  readonly run: WriteRetry = async (write) => {
+    if (!this.#isEnabled) return write()
+    const retry: ResourceRetry = new ResourceRetry({
+      clock: this.#deps.clock,
+      retryMs: RESOURCE_RETRY_MS,
+      signal: this.#aborted.signal,
+      onDiskFull: (full) => {
+        this.#setWaiting(retry, full)
+        if (full && !this.#aborted.signal.aborted) this.#releaseSpace()
+      },
+    })
+    await retry.run(write)
+  }
+
+  /** Until then a write fails at once, because nothing could abort a start that waits. */
+  enable(): void {
+    this.#isEnabled = true
+  }
+
+  setLogFull(full: boolean): void {
+    this.#setWaiting('log', full)
+  }
+
+  abort(): void {
+    this.#aborted.abort(storeErrors.create('STORE_CLOSED', 'the node was stopped while the disk was full'))
+  }
+
+  #setWaiting(writer: object | 'log', isWaiting: boolean): void {
+    const wasFull = this.#waiting.size > 0
+    if (isWaiting) this.#waiting.add(writer)
+    else this.#waiting.delete(writer)
+    if (wasFull !== this.#waiting.size > 0) this.#deps.onDiskFull(!wasFull)
+  }
+
+  /** A group whose nodes cannot save a vote elects no leader, and without a leader retention frees nothing. */
+  #releaseSpace(): void {
+    this.#deps.reserve.releaseHalf().catch((error: unknown) => {
+      if (!EXHAUSTION_CODES.has(errorCode(error) ?? '')) this.#deps.fatal(toError(error))
+    })
+  }
+}
