@@ -223,8 +223,8 @@ test('broker reports a startup failure in one line', async () => {
 
 test('broker starts with an empty lock file left by a power loss', async () => {
   const [port, store] = [await freePorts(1), join(dir, 'store')]
-  mkdirSync(store)
-  writeFileSync(join(store, 'lock'), '')
+  mkdirSync(join(store, 'lock'), { recursive: true })
+  writeFileSync(join(store, 'lock', 'CURRENT'), '')
   const addresses = `brokerIP1=127.0.0.1\nbindAddress=127.0.0.1\nlistenPort=${port}\n`
   writeFileSync(join(dir, 'broker.conf'), `${addresses}storePathRootDir=${store}\n`)
   const broker = raftmq('broker', '-c', join(dir, 'broker.conf'))

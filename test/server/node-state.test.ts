@@ -1,8 +1,9 @@
 import { expect, test } from 'vitest'
 import { encodeMembership } from '../../src/broker/replication/raft-log.ts'
 import type { SnapshotSource } from '../../src/raft/protocol/ports.ts'
-import { openDataDirectory } from '../../src/server/node-state.ts'
-import { draftOf } from '../store/commitlog/log-support.ts'
+import { archiveDamaged, openDataDirectory } from '../../src/server/node-state.ts'
+import { isDamage } from '../../src/store/index.ts'
+import { draftOf, withClockRunning } from '../store/commitlog/log-support.ts'
 import { Machine, options } from './machine.ts'
 
 async function turns(): Promise<void> {
@@ -41,6 +42,69 @@ async function compactedLeader(): ReturnType<Machine['open']> {
 async function* chunksOf(source: SnapshotSource): AsyncGenerator<Uint8Array> {
   for (let position = 0; position < source.meta.byteLength; position += 100) yield await source.read(position, 100)
 }
+
+test.each([/log-start/, /queue-starts/, /sync-mark/])(
+  'a snapshot installation waits for space to write %s',
+  async (path) => {
+    const leader = await compactedLeader()
+    await leader.state.store.checkpoint()
+    const machine = new Machine()
+    const { state } = await machine.open()
+    const source = await leader.state.openSnapshot()
+    machine.disk.fail('writev', 'ENOSPC', { path, times: 3 })
+    await withClockRunning(machine.clock, state.installSnapshot(source.meta, chunksOf(source)))
+    await state.close()
+    const reopened = await machine.open()
+    expect(reopened.state.log.end.index).toBe(source.meta.start.index)
+    await reopened.state.abandon()
+    await leader.state.abandon()
+  },
+)
+
+test('reports the staged snapshot of an interrupted installation as damage if it is missing', async () => {
+  const leader = await compactedLeader()
+  await leader.state.store.checkpoint()
+  const machine = new Machine()
+  const { state } = await machine.open()
+  const source = await leader.state.openSnapshot()
+  machine.disk.fail('writev', 'EIO', { path: /queue-starts/ })
+  await expect(state.installSnapshot(source.meta, chunksOf(source))).rejects.toThrow('EIO')
+  machine.losePower()
+  machine.disk.remove('/store/reset-state')
+  const error = await machine.open().catch((thrown: unknown) => thrown)
+  expect(isDamage(error) && error.message).toMatch(
+    /^\/store\/reset-state is missing.* move the contents of \/store away/,
+  )
+  await leader.state.abandon()
+})
+
+test('does not report a failure of the system as damage, which would archive intact data', async () => {
+  const machine = new Machine()
+  await (await machine.open()).state.close()
+  machine.beforeRead = () => Promise.reject(Object.assign(new Error('too many open files'), { code: 'EMFILE' }))
+  const error = await machine.open().catch((thrown: unknown) => thrown)
+  expect([String(error), isDamage(error)]).toEqual([expect.stringContaining('too many open files'), false])
+})
+
+test('reports early acknowledgements as possibly lost when it archives a damaged directory', async () => {
+  const machine = new Machine()
+  const { state } = await machine.open()
+  await state.early.save({ term: 3, all: true })
+  await state.close()
+  await archiveDamaged(state.directory, options)
+  const resynced = await machine.open()
+  expect(resynced.state.early.value).toEqual({ term: 3, all: true, rotten: [0, options.maxUnreplicatedBytes] })
+  await resynced.state.abandon()
+})
+
+test.each(['trust', 'early'])('starts if both copies in %s are corrupt', async (name) => {
+  const machine = new Machine()
+  await (await machine.open()).state.close()
+  machine.disk.put(`/store/${name}`, Buffer.alloc(8192, 1))
+  const { state } = await machine.open()
+  expect(state.stableStore.load().trusted).toBe(true)
+  await state.abandon()
+})
 
 test('saves messages acknowledged early before installing a snapshot', async () => {
   const leader = await compactedLeader()

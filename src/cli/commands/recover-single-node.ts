@@ -38,7 +38,7 @@ export async function recoverSingleNode(flags: SingleNodeFlags, io: ClientIo): P
     const { others, isAlone } = replica
     await replica.forceSingleNode()
     const line = isAlone
-      ? `discarded the corrupt data of ${nodeId}; you can now start it`
+      ? `discarded the ${replica.corruptRanges.length > 0 ? 'corrupt entries' : 'lost state'} of ${nodeId}; you can now start it`
       : `${nodeId} is now the only voter in ${brokerName}; start it, then add nodes with raftmq member add`
     await reportChange(io, flags, line, { command: 'recover', broker: brokerName, nodes: [nodeId], removed: others })
   } finally {

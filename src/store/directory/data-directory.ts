@@ -254,6 +254,8 @@ function decodeIdentity(value: Buffer, { path, owner }: DataDirectoryDeps): Iden
 /** Rejects a directory that this node must not use. Only reads. */
 async function inspect(deps: DataDirectoryDeps): Promise<void> {
   for (const directory of directoriesOf(deps)) await rejectRocketMqStore(deps.fileSystem, directory)
+  // Creating the directory gives the better error for a path that is a file.
+  if ((await deps.fileSystem.stat(deps.path))?.isDirectory === false) return
   if (!(await isMarkedForArchiving(deps.fileSystem, deps.path))) await checkIdentity(deps)
 }
 

@@ -247,8 +247,8 @@ describe('term and vote', () => {
     const disk = new FaultyFileSystem()
     const file = await openHardState(disk)
     disk.fail('fdatasync', 'EIO')
-    expect(await codeOf(file.save({ term: 1, vote: null }))).toBe('EIO')
-    expect(await codeOf(file.save({ term: 2, vote: null }))).toBe('EIO')
+    expect(await codeOf(file.save({ term: 1, vote: null }))).toBe('STORE_SYNC_FAILED')
+    expect(await codeOf(file.save({ term: 2, vote: null }))).toBe('STORE_SYNC_FAILED')
     expect(file.value).toEqual({ term: 0, vote: null })
   })
 

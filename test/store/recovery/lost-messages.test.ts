@@ -117,3 +117,13 @@ test('counts one term without reading the files of other terms', async () => {
   expect(read.filter((path) => !path.includes('-4-'))).toEqual([])
   expect(await lost.count(5)).toEqual({ messages: 0, bytes: 0 })
 })
+
+test.each([0, 30, -1])('reports a file that was cut at byte %i as corrupt', async (end) => {
+  const disk = new FaultyFileSystem()
+  const lost = new LostMessages(disk, 'data/lost')
+  await lost.archive(0, framesAfter(LOG_ORIGIN, 3, [draft('one'), draft('two')]), { term: 3, all: true })
+  await lost.resolvePending(() => true)
+  expect(await lost.list()).toMatchObject([{ isCorrupt: false }])
+  for (const path of disk.paths()) disk.put(path, disk.content(path).subarray(0, end))
+  expect(await lost.list()).toMatchObject([{ isCorrupt: true }])
+})
