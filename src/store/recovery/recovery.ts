@@ -2,7 +2,7 @@
  * Log recovery: checks the segments against `recovery-table.ts`. The recovered log is fully durable, because the part
  * beyond the sync mark is rewritten and fsynced.
  */
-import { dirname } from 'node:path'
+import { basename, dirname } from 'node:path'
 import { assert, present } from '../../lib/assert.ts'
 import {
   FRAME_HEADER_BYTES,
@@ -301,10 +301,11 @@ class Recovery {
 }
 
 function lengthError(path: string, size: number, expected: number, index?: SegmentIndex): Error {
+  const next = `${dirname(path)}/${segmentName(Number(basename(path)) + size)}`
   if (index?.isFull === true && index.end.offset - index.start.offset === size) {
-    return storeErrors.create('STORE_SEGMENT_MISSING', `${dirname(path)}/${segmentName(index.end.offset)} is missing`)
+    return storeErrors.create('STORE_SEGMENT_MISSING', `${next} is missing`)
   }
-  const hint = size < expected ? ': it was truncated, or the next segment is missing' : ''
+  const hint = size < expected ? `: it was truncated, or ${next} is missing` : ''
   return storeErrors.create('STORE_SEGMENT_LENGTH', `${path} has ${size} bytes, expected ${expected}${hint}`)
 }
 
