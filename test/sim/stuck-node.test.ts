@@ -55,6 +55,7 @@ test('a node recovers automatically when its unapplied committed entries are cor
   // The node must keep the later entries that it acknowledged.
   const kept = victim.disk.names.get(last)
   cluster.boot(victim)
+  messages.start()
   await expectRecovery(harness)
   expect(segmentsOf(victim)[0]).toBe(last)
   expect(victim.disk.names.get(last)).toBe(kept)
