@@ -56,6 +56,7 @@ export class Audit {
     const { clock, liveGroup, workload, history, checker } = this.#deps
     const { signal } = this.#closed
     signal.throwIfAborted()
+    this.#live.stopRebalancing()
     history.append({ type: 'healed', atMs: clock.monotonicMs(), resumeWithinMs: idleTimeoutMs })
     history.append({ type: 'audit', atMs: clock.monotonicMs() })
     /** Messages before this run's first one in a queue are irrelevant. */

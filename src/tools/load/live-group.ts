@@ -42,6 +42,7 @@ export class LiveGroup {
   #second: Member | undefined
   #ticking: Promise<void> | undefined
   #ticks = 0
+  #isRebalancing = true
   #lastError: string | undefined
 
   /** Must be created before the first send. */
@@ -53,7 +54,11 @@ export class LiveGroup {
     this.#first = this.#join()
     this.#timer = clock.every(TICK_MS, () => {
       this.#ticking ??= this.#tick()
-        .catch(this.#noteError)
+        .catch((error: unknown) => {
+          this.#noteError(error)
+          // During an outage, a queue may be revoked without its commit.
+          this.#first.handled.clear()
+        })
         .finally(() => (this.#ticking = undefined))
     })
   }
@@ -61,6 +66,11 @@ export class LiveGroup {
   /** Explains a group that receives nothing, because consumers retry failures without reporting them. */
   get lastError(): string | undefined {
     return this.#lastError
+  }
+
+  /** Keeps the current members, so that rebalances do not delay catching up. */
+  stopRebalancing(): void {
+    this.#isRebalancing = false
   }
 
   /** Appends nothing to the history after it resolves. */
@@ -79,7 +89,8 @@ export class LiveGroup {
     const { clock, access, topic, group, workload } = this.#deps
     const warn = (fields: object, message: string): void => this.#noteError(`${message} ${JSON.stringify(fields)}`)
     const log = { ...silentLog, warn, error: warn }
-    const consumer = new PushConsumer({ ...access, clock, log, group, from: 'first', ordered: true }).subscribe(topic)
+    const options = { ...access, clock, log, group, ordered: true, rebalanceIntervalMs: TICK_MS }
+    const consumer = new PushConsumer({ ...options, from: 'first' }).subscribe(topic)
     const handled = new Map<string, number>()
     consumer
       .run((message) => {
@@ -91,7 +102,7 @@ export class LiveGroup {
   }
 
   async #tick(): Promise<void> {
-    const isDue = ++this.#ticks % TICKS_PER_REBALANCE === 0
+    const isDue = this.#isRebalancing && ++this.#ticks % TICKS_PER_REBALANCE === 0
     const leaving = isDue ? this.#second : undefined
     if (isDue) this.#second ??= this.#join()
     await this.#checkOffsets()
@@ -119,7 +130,8 @@ export class LiveGroup {
     for (const queue of consumer.assigned.map(queueKey)) {
       const queueOffset = before.get(queue)
       // A queue that was lost and assigned again in the meantime restarts at its stored offset.
-      if (queueOffset !== undefined && (handled.get(queue) ?? -1) >= queueOffset) record(queue, queueOffset, false)
+      if (queueOffset !== undefined && (handled.get(queue) ?? Infinity) >= queueOffset)
+        record(queue, queueOffset, false)
     }
   }
 }

@@ -7,11 +7,11 @@ import { Admin } from '../../../src/client/index.ts'
 import { startCluster } from '../../../src/index.ts'
 import { present } from '../../../src/lib/assert.ts'
 import { formatProperties } from '../../../src/lib/properties.ts'
-import { RequestCode } from '../../../src/remoting/codes.ts'
+import { RequestCode, ResponseCode } from '../../../src/remoting/codes.ts'
 import type { Verification } from '../../../src/tools/verify/verification.ts'
 import { parseJson } from '../../../testkit/json.ts'
 import { clientAs, tlsProperties } from '../../support/certificates.ts'
-import type { FakeCluster } from '../../support/fake-broker.ts'
+import { FakeCluster } from '../../support/fake-broker.ts'
 import { opened } from '../../support/open.ts'
 import { clusterWithTopic } from '../../support/sending.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
@@ -112,6 +112,58 @@ test('fails when acknowledged messages are lost', async () => {
 test('fails when the broker stores a message twice', async () => {
   const { error } = await verifyFake((fake) => void fake.put('T', 0, fake.bodies('T')[0] ?? ''))
   expect(error).toMatch(/^FAILED: duplicated: 1\b/)
+})
+
+test('fails when the live consumers are made to skip a message', async () => {
+  const skipOne = (fake: FakeCluster): void => {
+    fake.fault = ({ code, fields }) => {
+      if (code !== RequestCode.PULL_MESSAGE || fields.get('consumerGroup') !== 'raftmq-verify-live') return undefined
+      const next = Number(fields.get('queueOffset')) + 1
+      fake.fault = undefined
+      const header = { nextBeginOffset: next, minOffset: 0, maxOffset: next, suggestWhichBrokerId: 0 }
+      return { code: ResponseCode.PULL_RETRY_IMMEDIATELY, header }
+    }
+  }
+  const fake = await clusterWithTopic()
+  const { error } = await verify(['-n', fake.namesrv, '-t', 'T', '--read-timeout', '10'], async () => {
+    skipOne(fake)
+    await until('a message is skipped', () => fake.fault === undefined)
+    await moreStored(fake)
+  })
+  expect(error).toMatch(/^FAILED: skipped: 1\b/)
+})
+
+test('fails when an acknowledged consumer offset goes back', async () => {
+  const fake = await clusterWithTopic()
+  const queries = (): number => fake.requests.filter((code) => code === RequestCode.QUERY_CONSUMER_OFFSET).length
+  const moreQueries = async (): Promise<void> => {
+    const goal = queries() + 12
+    await until('the offsets are queried', () => queries() >= goal)
+  }
+  const { error } = await verify(['-n', fake.namesrv, '-t', 'T'], async () => {
+    await until('an offset is committed', () => (fake.committed('raftmq-verify-live', 'T', 0) ?? 0) > 0)
+    await moreQueries()
+    fake.fault = ({ code }) =>
+      code === RequestCode.QUERY_CONSUMER_OFFSET ? { code: 0, header: { offset: 0 } } : undefined
+    await moreQueries()
+    fake.fault = undefined
+  })
+  expect(error).toMatch(/^FAILED: offset regressions: /)
+})
+
+test('fails when a follower returns other messages than the leader', async () => {
+  const fake = opened(await FakeCluster.start({ nodes: 2 }))
+  const [queue = []] = fake.createTopic('T', 1).queues
+  fake.fault = ({ code }, node) => {
+    if (code !== RequestCode.PULL_MESSAGE || node === fake.leader) return undefined
+    const other = fake.createTopic('T', 1).queues[0] ?? []
+    while (other.length < queue.length) fake.put('T', 0, 'other')
+    const header = { nextBeginOffset: other.length, minOffset: 0, maxOffset: other.length, suggestWhichBrokerId: 0 }
+    return { code: 0, header, body: Buffer.concat(other) }
+  }
+  const { error, result } = await verify(['-n', fake.namesrv, '-t', 'T'], () => moreStored(fake))
+  expect(error).toMatch(/^FAILED: overwritten: /)
+  expect(result.replicas).toHaveLength(2)
 })
 
 test('ignores the messages of other producers', async () => {
