@@ -8,12 +8,13 @@
  * With `LazyVerification`, the rows `!partition/<first key>` split that sum by key range. Opening then checks only that they
  * add up to the total, and each range is verified before its first read.
  */
-import { existsSync } from 'node:fs'
-import { readdir, rm, writeFile } from 'node:fs/promises'
+import { existsSync, statSync } from 'node:fs'
+import { readdir, readFile, rm, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { crc32 } from 'node:zlib'
 import { Level } from 'level'
 import { corruption, type Database, type DatabaseChange } from './database.ts'
+import { isValidTableFile } from './table-file.ts'
 import { assert } from '../../lib/assert.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import { partitionPoint } from '../../lib/partition-point.ts'
@@ -34,6 +35,9 @@ const MARKER = 'CHECKSUMMED'
 const SUSPECT = 'SUSPECT'
 /** Small, so that verifying does not delay requests. */
 const KEYS_PER_VERIFICATION_BATCH = 1024
+
+/** A generous size of a stored row, to tell a small database by the size of its files. */
+const BYTES_PER_ROW = 64
 
 /** Lets a large database verify each part of its key space on the first read, instead of all rows when it opens. */
 export interface LazyVerification {
@@ -357,6 +361,30 @@ async function openDurably(level: Level<string, Buffer>): Promise<void> {
   await syncNames(level)
 }
 
+interface TableFile {
+  readonly path: string
+  readonly size: number
+  readonly mtimeMs: number
+}
+
+/** The table files of a closed database that fail their checksums. Checks none if they exceed `maxBytes` in total. */
+async function invalidTableFiles(directory: string, maxBytes: number): Promise<TableFile[]> {
+  const files: TableFile[] = []
+  for (const name of (await readdir(directory)).filter((file) => file.endsWith('.ldb'))) {
+    const { size, mtimeMs } = await stat(join(directory, name))
+    files.push({ path: join(directory, name), size, mtimeMs })
+  }
+  const invalid: TableFile[] = []
+  if (files.reduce((sum, { size }) => sum + size, 0) > maxBytes) return invalid
+  for (const file of files) {
+    const bytes = await readFile(file.path).catch((error: unknown) => {
+      if (errorCode(error) !== 'EIO') throw error
+    })
+    if (bytes === undefined || !isValidTableFile(bytes)) invalid.push(file)
+  }
+  return invalid
+}
+
 /** What `level` provides on Node.js in addition to its declarations, which also cover browsers. */
 interface NativeLevel {
   repair(directory: string): Promise<void>
@@ -370,6 +398,9 @@ const isNative = (level: object): level is NativeLevel => 'repair' in level
  * result is valid only if it passes verification.
  */
 export async function repairLevelDatabase(directory: string): Promise<void> {
+  // LevelDB's repair can abort the process if a table file is corrupt, and could not restore its rows anyway.
+  const [invalid] = await invalidTableFiles(directory, Infinity)
+  if (invalid !== undefined) throw corruption(`${invalid.path} is corrupt`)
   const Native: object = Level
   assert(isNative(Native), 'level must resolve to the LevelDB binding')
   await Native.repair(directory).catch((error: unknown) => Promise.reject(readError(error)))
@@ -390,10 +421,16 @@ export async function openLevelDatabase(directory: string, lazy?: LazyVerificati
   const names = await readdir(directory)
   // LevelDB would start an empty database and delete the table files.
   if (!names.includes('CURRENT') && names.some((name) => name.endsWith('.ldb'))) throw corruption('CURRENT is missing')
+  // Reading a corrupt block can fail an assertion in LevelDB, which aborts the process.
+  const invalid = await invalidTableFiles(directory, lazy === undefined ? Infinity : lazy.aboveRows * BYTES_PER_ROW)
   const level = new Level<string, Buffer>(directory, { keyEncoding: 'utf8', valueEncoding: 'buffer' })
   const database = new LevelDatabase(level, lazy)
   try {
     await openDurably(level)
+    for (const { path, mtimeMs } of invalid) {
+      // Opening deletes or replaces the unfinished files of an interrupted compaction.
+      if (statSync(path, { throwIfNoEntry: false })?.mtimeMs === mtimeMs) throw corruption(`${path} is corrupt`)
+    }
     await restrictFilesIn(directory)
     await database.open()
   } catch (error) {

@@ -109,7 +109,19 @@ test.each([
   expect(await read(directory)).toBe('a=6,b=last')
 })
 
-test('a flipped bit anywhere in a table file is detected or harmless', { timeout: 120_000 }, async () => {
+test('a repair is refused if any byte of a table file is corrupt', async () => {
+  const directory = temporaryDirectory()
+  await write(directory, [put('a', '1')])
+  expect(await read(directory)).toBe('a=1')
+  const path = fileIn(directory, '.ldb')
+  for (let position = 0; position < readFileSync(path).length; position++) {
+    flip(path, position)
+    await expect(repairLevelDatabase(directory)).rejects.toMatchObject({ code: 'LEVEL_CORRUPTION' })
+    flip(path, position)
+  }
+})
+
+test('a flipped bit anywhere in a table file is detected', { timeout: 120_000 }, async () => {
   const [original, copy] = [temporaryDirectory(), temporaryDirectory()]
   await write(original, [put('a', '1'), put('gone', 'x')], [put('b', 'two'), { type: 'del', key: 'gone' }])
   // Reopening turns LevelDB's log into a table file.
@@ -121,7 +133,14 @@ test('a flipped bit anywhere in a table file is detected or harmless', { timeout
     flip(fileIn(copy, '.ldb'), position)
     outcomes.add(await read(copy))
   }
-  expect([...outcomes].sort()).toEqual(['a=1,b=two', 'corrupt'])
+  expect([...outcomes].sort()).toEqual(['corrupt'])
+})
+
+test('the unfinished table file of an interrupted compaction is not taken for corruption', async () => {
+  const directory = temporaryDirectory()
+  await write(directory, [put('a', '1')])
+  for (const name of ['000005.ldb', '000099.ldb']) writeFileSync(join(directory, name), 'unfinished')
+  expect(await read(directory)).toBe('a=1')
 })
 
 test('a batch that LevelDB skips in the middle of its log is detected', async () => {
