@@ -43,7 +43,7 @@ import { nodeRuntime } from './node-runtime.ts'
 import type { Authorizer } from '../broker/auth/authorizer.ts'
 import { LocalBroker, type LocalBrokerDeps } from '../broker/local-broker.ts'
 import { handlerDeps } from './handler-deps.ts'
-import { listedMaster, routeLookup } from '../gateway/remoting/route-lookup.ts'
+import { listedMaster, routeLookup, topicBrokersLookup } from '../gateway/remoting/route-lookup.ts'
 
 export interface NodeServicesDeps {
   readonly options: BrokerOptions
@@ -70,7 +70,6 @@ export class NodeServices {
   readonly #stats: BrokerStats
   readonly #corruptMessages: CorruptMessages
   readonly #reader: GroupReader
-  readonly #lookUpRoute: OffsetInheritanceDeps['lookUpRoute']
   readonly #inheritance: OffsetInheritance
   readonly #clients: ClientServices
   readonly #followerResets: FollowerResets | undefined
@@ -134,10 +133,9 @@ export class NodeServices {
       options.stableAddress &&
       new FollowerResets({ offsets: tables.offsets, resets, hold, peers, locator: network.locator, leadership })
     this.#schedule = new ScheduleServices({ ...common, timers: state.timers, network, identity })
-    this.#lookUpRoute = routeLookup({ client: network.client, namesrvs: namesrvsOf(options, parts) })
     this.#inheritance = new OffsetInheritance({
       ...common,
-      lookUpRoute: this.#lookUpRoute,
+      brokersOf: topicBrokersLookup({ client: network.client, namesrvs: namesrvsOf(options, parts) }),
       consumersIn: deps.consumersIn,
     })
     this.#pop = new PopServices({ ...common, inheritance: this.#inheritance })
@@ -245,7 +243,7 @@ export class NodeServices {
       store: state.store,
       timerIndex: state.timers,
       topicQueues: new TopicQueues({
-        lookUpRoute: this.#lookUpRoute,
+        lookUpRoute: routeLookup(namesrvLookup),
         topics: tables.topics,
         brokerName: options.brokerName,
         clock,

@@ -13,11 +13,11 @@ import type { Proposals } from '../common/ports.ts'
 import { type AddedQueues, addedQueueCommands } from './added-queues.ts'
 import type { AutoCreate } from '../metadata/auto-create.ts'
 import type { Leadership } from '../replication/leadership.ts'
-import type { TopicQueuesDeps } from './topic-queues.ts'
 
 export interface OffsetInheritanceDeps {
   readonly tables: { readonly addedQueues: Pick<AddedQueues, 'has' | 'topics'> }
-  readonly lookUpRoute: TopicQueuesDeps['lookUpRoute']
+  /** The names of the broker groups that have the topic; undefined if no name server responds. */
+  readonly brokersOf: (topic: string) => Promise<readonly string[] | undefined>
   /** Undefined if that broker group refuses this node, as a stock broker does. Rejects if it has no reachable leader. */
   readonly consumersIn: (brokerName: string, topic: string) => Promise<readonly TopicConsumer[] | undefined>
   readonly proposals: Pick<Proposals, 'command'>
@@ -94,11 +94,11 @@ export class OffsetInheritance {
   }
 
   async #inherit(topic: string): Promise<void> {
-    const { lookUpRoute, proposals, autoCreate, options } = this.#deps
-    const route = await lookUpRoute(topic)
-    if (route === undefined) throw unknownConsumers(topic, 'no name server responded')
-    const others = route.filter(({ brokerName }) => brokerName !== options.brokerName)
-    const consumers = (await Promise.all(others.map(({ brokerName }) => this.#ask(brokerName, topic)))).flat()
+    const { brokersOf, proposals, autoCreate, options } = this.#deps
+    const brokers = await brokersOf(topic)
+    if (brokers === undefined) throw unknownConsumers(topic, 'no name server responded')
+    const others = brokers.filter((brokerName) => brokerName !== options.brokerName)
+    const consumers = (await Promise.all(others.map((brokerName) => this.#ask(brokerName, topic)))).flat()
     for (let at = 0; at < consumers.length; at += CONSUMERS_PER_ENTRY) {
       // Without its settings, the group is not created here. Its offsets then wait for an operator to create it.
       const batch = consumers

@@ -85,6 +85,8 @@ export function prepareMessage(message: OutgoingMessage, messageId: string, opti
   const properties = propertiesText(message, messageId)
   if (plain.length <= options.compressOverBytes) return { messageId, body: plain, properties, sysFlag: 0, flag }
   const body = compressBody(plain, options.compression, options.compressionLevel)
+  // Incompressible data grows, and the broker limits the size that it receives.
+  if (body.length > options.maxBodyBytes) return { messageId, body: plain, properties, sysFlag: 0, flag }
   return { messageId, body, properties, sysFlag: compressionSysFlag(options.compression), flag }
 }
 

@@ -1,6 +1,7 @@
-/** Name server lookups: a topic's queues for `TopicQueues`, and the hosts of all groups for `LeaderBalancer`. */
+/** Name server lookups: a topic's queues and broker groups, and the hosts of all groups. */
 import type { Request } from '../../remoting/connection.ts'
 import type { LeaderBalancerDeps } from '../../broker/cluster/leader-balancer.ts'
+import type { OffsetInheritanceDeps } from '../../broker/consume/offset-inheritance.ts'
 import type { TopicQueuesDeps } from '../../broker/consume/topic-queues.ts'
 import { ClusterInfo, TopicRouteData } from '../../remoting/bodies/route.ts'
 import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
@@ -22,6 +23,20 @@ export function routeLookup({ client, namesrvs }: RouteLookupDeps): TopicQueuesD
       if (response?.code === ResponseCode.SUCCESS) return TopicRouteData.decode(response.body).queueDatas
     }
     return namesrvs().length === 0 ? [] : undefined
+  }
+}
+
+/**
+ * The broker groups that any name server lists for a topic; undefined if none responds. One response is not enough,
+ * because a restarted name server knows only the groups that have registered since.
+ */
+export function topicBrokersLookup(deps: RouteLookupDeps): OffsetInheritanceDeps['brokersOf'] {
+  return async (topic) => {
+    const routes = await Promise.all(
+      deps.namesrvs().map((namesrv) => routeLookup({ client: deps.client, namesrvs: () => [namesrv] })(topic)),
+    )
+    if (routes.length > 0 && routes.every((route) => route === undefined)) return undefined
+    return [...new Set(routes.flatMap((route) => route ?? []).map(({ brokerName }) => brokerName))]
   }
 }
 

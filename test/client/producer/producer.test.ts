@@ -1,3 +1,4 @@
+import { randomBytes } from 'node:crypto'
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { once } from 'node:events'
 import { createServer } from 'node:net'
@@ -67,6 +68,14 @@ describe('send', () => {
     expect(small?.sysFlag).toBe(0)
     expect(large?.sysFlag).toBe(0x301)
     expect(large?.body.length).toBeLessThan(100)
+  })
+
+  test('sends a body uncompressed if compression would take it over the size limit', async () => {
+    const fake = await clusterWithTopic()
+    const producer = await producerOf(fake, { maxBodyBytes: 8192 })
+    const body = randomBytes(8192)
+    await producer.send({ topic: 'T', body })
+    expect(fake.drafts('T').map((draft) => [draft.sysFlag, draft.body.length])).toEqual([[0, body.length]])
   })
 
   test('auto-creates a missing topic through TBW102', async () => {
