@@ -324,6 +324,8 @@ export interface StateFiles {
 
 /** Verifying all rows of the timer index at startup would take time in proportion to the pending timers. */
 const TIMER_ROWS_VERIFIED_AT_STARTUP = 30_000
+/** Checking this much of its table files takes a fraction of a second. */
+const TIMER_BYTES_CHECKED_AT_STARTUP = 32 * 2 ** 20
 
 async function openFiles(
   directory: DataDirectory,
@@ -343,7 +345,12 @@ async function openFiles(
   const recoverable = (open: OpenDatabase, repair?: typeof repairLevelDatabase): OpenDatabase =>
     parts.openDatabase ?? recoverableDatabase({ open, repair, fileSystem, log: parts.log })
   const onFailed = (cause: unknown): void => fatal(corruptTimerIndex(`${path}/timers`, cause))
-  const lazy = { aboveRows: TIMER_ROWS_VERIFIED_AT_STARTUP, partitionOf: timerPartitionOf, onFailed }
+  const lazy = {
+    aboveRows: TIMER_ROWS_VERIFIED_AT_STARTUP,
+    aboveBytes: TIMER_BYTES_CHECKED_AT_STARTUP,
+    partitionOf: timerPartitionOf,
+    onFailed,
+  }
   const openTimers = recoverable((at) => openLevelDatabase(at, lazy))
   return {
     tableStore: opened(await TableStore.open(`${path}/tables`, recoverable(openLevelDatabase, repairLevelDatabase))),

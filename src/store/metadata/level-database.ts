@@ -33,16 +33,17 @@ const DATA_ROWS: KeyRange = { gte: '"', lt: '\x7f' }
 const MARKER = 'CHECKSUMMED'
 /** An empty file that makes the next open verify every row first, because corruption was found or is suspected. */
 const SUSPECT = 'SUSPECT'
+/** An empty file that exists while LevelDB reads unchecked table files. If that aborts the process, the next open checks them. */
+const UNCHECKED = 'UNCHECKED'
 /** Small, so that verifying does not delay requests. */
 const KEYS_PER_VERIFICATION_BATCH = 1024
-
-/** A generous size of a stored row, to tell a small database by the size of its files. */
-const BYTES_PER_ROW = 64
 
 /** Lets a large database verify each part of its key space on the first read, instead of all rows when it opens. */
 export interface LazyVerification {
   /** A database with up to this many rows is verified in full. */
   readonly aboveRows: number
+  /** Table files of up to this total size are checked before opening; more are checked in the background. */
+  readonly aboveBytes: number
   /** The first key of the partition that contains `key`. It is stored, so it must not change between versions. */
   readonly partitionOf: (key: string) => string
   /** Corruption was found after opening. The next open detects it too, so the caller must restart. */
@@ -83,6 +84,8 @@ class LevelDatabase implements Database {
   #unverified: UnverifiedRange[] = []
   /** Set once a read has found corruption. */
   #reported: Promise<void> | undefined
+  #checkingFiles: Promise<void> | undefined
+  #isClosing = false
 
   constructor(level: Level<string, Buffer>, lazy: LazyVerification | undefined) {
     this.#level = level
@@ -144,6 +147,19 @@ class LevelDatabase implements Database {
     if (starts.length === 1 || difference % 2 ** 32 !== 0) return false
     this.#unverified = starts.map((gte, at) => ({ gte, lt: starts[at + 1] ?? DATA_ROWS.lt }))
     return true
+  }
+
+  /** Checks the table files that existed before opening, and reports a corrupt one as a read would. */
+  checkInBackground(files: readonly TableFile[]): void {
+    const check = async (): Promise<void> => {
+      for (const file of files) {
+        if (this.#isClosing) break
+        if ((await isInvalid(file)) && isUnchanged(file)) throw corruption(`${file.path} is corrupt`)
+      }
+      await rm(join(this.#level.location, UNCHECKED), { force: true })
+    }
+    // After any error the marker remains, so the next open checks the files.
+    this.#checkingFiles = check().catch(async (error: unknown) => void (await this.#onReadError(error)))
   }
 
   async verify(): Promise<void> {
@@ -271,6 +287,8 @@ class LevelDatabase implements Database {
   }
 
   async close(): Promise<void> {
+    this.#isClosing = true
+    await this.#checkingFiles
     await this.#writing
     await this.#level.close()
     await restrictFilesIn(this.#level.location)
@@ -367,22 +385,34 @@ interface TableFile {
   readonly mtimeMs: number
 }
 
-/** The table files of a closed database that fail their checksums. Checks none if they exceed `maxBytes` in total. */
-async function invalidTableFiles(directory: string, maxBytes: number): Promise<TableFile[]> {
+/** The table files of a closed database. */
+async function tableFilesIn(directory: string): Promise<TableFile[]> {
   const files: TableFile[] = []
   for (const name of (await readdir(directory)).filter((file) => file.endsWith('.ldb'))) {
     const { size, mtimeMs } = await stat(join(directory, name))
     files.push({ path: join(directory, name), size, mtimeMs })
   }
-  const invalid: TableFile[] = []
-  if (files.reduce((sum, { size }) => sum + size, 0) > maxBytes) return invalid
-  for (const file of files) {
-    const bytes = await readFile(file.path).catch((error: unknown) => {
-      if (errorCode(error) !== 'EIO') throw error
-    })
-    if (bytes === undefined || !isValidTableFile(bytes)) invalid.push(file)
-  }
-  return invalid
+  return files
+}
+
+async function isInvalid({ path }: TableFile): Promise<boolean> {
+  const bytes = await readFile(path).catch((error: unknown) => {
+    if (errorCode(error) !== 'EIO' && errorCode(error) !== 'ENOENT') throw error
+  })
+  return bytes === undefined || !isValidTableFile(bytes)
+}
+
+/** A compaction deletes its input, and opening deletes or replaces the unfinished files of an interrupted one. */
+const isUnchanged = ({ path, mtimeMs }: TableFile): boolean =>
+  statSync(path, { throwIfNoEntry: false })?.mtimeMs === mtimeMs
+
+/** Returns false if the files must be checked before opening, because corruption is suspected or could not be noted. */
+async function deferFileCheck(directory: string): Promise<boolean> {
+  if (existsSync(join(directory, SUSPECT))) return false
+  return writeFile(join(directory, UNCHECKED), '', { mode: PRIVATE_FILE, flag: 'wx' }).then(
+    () => true,
+    () => false,
+  )
 }
 
 /** What `level` provides on Node.js in addition to its declarations, which also cover browsers. */
@@ -399,8 +429,9 @@ const isNative = (level: object): level is NativeLevel => 'repair' in level
  */
 export async function repairLevelDatabase(directory: string): Promise<void> {
   // LevelDB's repair can abort the process if a table file is corrupt, and could not restore its rows anyway.
-  const [invalid] = await invalidTableFiles(directory, Infinity)
-  if (invalid !== undefined) throw corruption(`${invalid.path} is corrupt`)
+  for (const file of await tableFilesIn(directory)) {
+    if (await isInvalid(file)) throw corruption(`${file.path} is corrupt`)
+  }
   const Native: object = Level
   assert(isNative(Native), 'level must resolve to the LevelDB binding')
   await Native.repair(directory).catch((error: unknown) => Promise.reject(readError(error)))
@@ -422,17 +453,21 @@ export async function openLevelDatabase(directory: string, lazy?: LazyVerificati
   // LevelDB would start an empty database and delete the table files.
   if (!names.includes('CURRENT') && names.some((name) => name.endsWith('.ldb'))) throw corruption('CURRENT is missing')
   // Reading a corrupt block can fail an assertion in LevelDB, which aborts the process.
-  const invalid = await invalidTableFiles(directory, lazy === undefined ? Infinity : lazy.aboveRows * BYTES_PER_ROW)
+  const files = await tableFilesIn(directory)
+  const isLarge = files.reduce((sum, { size }) => sum + size, 0) > (lazy?.aboveBytes ?? Infinity)
+  const isDeferred = isLarge && (await deferFileCheck(directory))
+  const invalid: TableFile[] = []
+  for (const file of isDeferred ? [] : files) if (await isInvalid(file)) invalid.push(file)
   const level = new Level<string, Buffer>(directory, { keyEncoding: 'utf8', valueEncoding: 'buffer' })
   const database = new LevelDatabase(level, lazy)
   try {
     await openDurably(level)
-    for (const { path, mtimeMs } of invalid) {
-      // Opening deletes or replaces the unfinished files of an interrupted compaction.
-      if (statSync(path, { throwIfNoEntry: false })?.mtimeMs === mtimeMs) throw corruption(`${path} is corrupt`)
-    }
+    const corrupt = invalid.find(isUnchanged)
+    if (corrupt !== undefined) throw corruption(`${corrupt.path} is corrupt`)
     await restrictFilesIn(directory)
     await database.open()
+    if (isDeferred) database.checkInBackground(files)
+    else await rm(join(directory, UNCHECKED), { force: true })
   } catch (error) {
     await level.close()
     throw error

@@ -207,6 +207,7 @@ describe('lazy verification of a large timer index', () => {
     const failures: unknown[] = []
     const lazy = {
       aboveRows: 1,
+      aboveBytes: 0,
       partitionOf: timerPartitionOf,
       onFailed: (error: unknown) => void failures.push(errorCode(error)),
     }
@@ -296,6 +297,38 @@ describe('lazy verification of a large timer index', () => {
       outcomes.add(`${failures.join()} ${reopened}`)
     }
     expect([...outcomes]).toEqual(['LEVEL_CORRUPTION rejected'])
+  })
+
+  async function createWithCorruptFile() {
+    const created = await create()
+    // The byte is in the footer's padding, which LevelDB ignores, so only the check of the file can find it.
+    const path = fileIn(created.directory, '.ldb')
+    flip(path, readFileSync(path).length - 9)
+    return created
+  }
+
+  test('finds a corrupt table file in the background, and again at the next open', async () => {
+    const { open, failures } = await createWithCorruptFile()
+    const index = await open()
+    await vi.waitFor(() => expect(failures).toEqual(['LEVEL_CORRUPTION']), { timeout: 20_000 })
+    await index.close()
+    await expect(open()).rejects.toMatchObject({ cause: { code: 'LEVEL_CORRUPTION' } })
+  })
+
+  test('checks the table files before opening if the process died during the background check', async () => {
+    const { directory, open } = await createWithCorruptFile()
+    writeFileSync(join(directory, 'UNCHECKED'), '')
+    await expect(open()).rejects.toMatchObject({ cause: { code: 'LEVEL_CORRUPTION' } })
+  })
+
+  test('leaves no marker after a check of valid table files, before or after opening', async () => {
+    const { directory, open, failures } = await create()
+    writeFileSync(join(directory, 'UNCHECKED'), '')
+    for (let round = 0; round < 2; round++) {
+      await (await open()).close()
+      expect(readdirSync(directory)).not.toContain('UNCHECKED')
+    }
+    expect(failures).toEqual([])
   })
 
   test('accepts changes to ranges that are not verified yet', async () => {
