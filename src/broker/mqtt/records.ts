@@ -12,7 +12,7 @@ import {
   recordSysFlag,
 } from '../../message/record.ts'
 import type { MqttMessage, Qos } from '../api/mqtt-shapes.ts'
-import { isTopicName } from './topics.ts'
+import { isReserved, isTopicName } from './topics.ts'
 
 const Name = {
   topic: 'MQTT_TOPIC',
@@ -93,7 +93,7 @@ export function* recordsIn(slices: readonly Buffer[]): Generator<Buffer, void, v
 /** A stored record as an MQTT message. A RocketMQ producer may have written it, so nothing in it is trusted. */
 export class MqttRecord {
   readonly queueOffset: number
-  /** Undefined if the record names no valid MQTT topic. */
+  /** Undefined if the record names no valid MQTT topic, or a reserved one. */
   readonly topic: string | undefined
   readonly qos: Qos
   readonly clientId: string | undefined
@@ -115,9 +115,9 @@ export class MqttRecord {
     const [topic = fields.get(PropertyName.TAGS) ?? '', qos] = [fields.get(Name.topic), fields.get(Name.qos)]
     const expiry = fields.get(Name.expirySeconds) ?? ''
     this.queueOffset = recordQueueOffset(record, 0)
-    this.topic = isTopicName(topic) ? topic : undefined
     this.qos = qos === '0' ? 0 : qos === '2' ? 2 : 1
     this.clientId = fields.get(Name.clientId)
+    this.topic = isTopicName(topic) && !isReserved(topic, this.clientId ?? '') ? topic : undefined
     this.expiresAtMs = /^\d{1,10}$/.test(expiry) ? recordStoreTimestampMs(record, 0) + 1_000 * Number(expiry) : Infinity
     this.#fields = fields
     this.#body = body
