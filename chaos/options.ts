@@ -9,7 +9,7 @@ export const USAGE = `npm run chaos -- [options]
 
   --scenario NAME           run this scenario; repeatable (default: all)
   --family NAME             run the scenarios of this family; repeatable
-  --smoke                   run one scenario per family, as \`.ci/run\` does
+  --smoke                   run a few scenarios of each family, as \`.ci/run\` does
   --long                    include scenarios that take ten minutes or more
   --list                    list the selected scenarios and their hypotheses
   --rounds N                rounds of each scenario (1)

@@ -10,10 +10,11 @@ import { unusedPorts } from '../src/cluster/free-ports.ts'
 import { seededRandom, systemRandom } from '../src/lib/prng.ts'
 import { ProcessCluster } from '../src/tools/launcher/process-cluster.ts'
 import { distDir } from '../testkit/paths.ts'
+import { Clients } from './consumers/clients.ts'
 import { cpuUtilization } from './cpu-load.ts'
 import { termOf } from './elections.ts'
 import { FeatureLoad } from './feature-load.ts'
-import { features } from './features/index.ts'
+import { type FeatureKind, features } from './features/index.ts'
 import { Proxies } from './proxies.ts'
 import { toxiproxySkipReason } from './toxiproxy-server.ts'
 import { lossBound, type RoundBoundary } from './round-losses.ts'
@@ -90,7 +91,7 @@ export async function runScenario(request: RunRequest): Promise<Result> {
   const why =
     scenario.skipReason?.() ??
     (scenario.usesProxies === true ? toxiproxySkipReason() : undefined) ??
-    (await workloads[request.workload].skipReason())
+    (await workloads[scenario.usesStockConsumers === true ? 'java' : request.workload].skipReason())
   if (why !== undefined) return emptyResult(request, 'skipped', [why])
   const dir = mkdtempSync(join(tmpdir(), `raftmq-chaos-${scenario.name}-`))
   const interrupted = (): void => {
@@ -99,8 +100,9 @@ export async function runScenario(request: RunRequest): Promise<Result> {
   }
   process.once('SIGINT', interrupted)
   const proxies = scenario.usesProxies === true ? await Proxies.start() : undefined
+  const clients = scenario.usesStockConsumers === true ? await Clients.create(dir) : undefined
   try {
-    const result = await runIn(dir, request, proxies)
+    const result = await runIn(dir, request, { proxies, clients })
     if (request.keep || result.outcome === 'failed') console.log(`kept: ${dir}`)
     else rmSync(dir, { recursive: true, force: true })
     return result
@@ -109,18 +111,23 @@ export async function runScenario(request: RunRequest): Promise<Result> {
     return emptyResult(request, 'failed', [`aborted: ${errorMessage(error)}`])
   } finally {
     process.off('SIGINT', interrupted)
+    await clients?.close()
     await proxies?.stop()
   }
 }
 
-async function runIn(dir: string, request: RunRequest, proxies: Proxies | undefined): Promise<Result> {
+async function runIn(
+  dir: string,
+  request: RunRequest,
+  { proxies, clients }: Pick<FaultContext, 'proxies' | 'clients'>,
+): Promise<Result> {
   const { scenario, workload, mode, seed, ratePerSecond } = request
   const busyBefore = await cpuUtilization()
   const beganMs = systemClock.monotonicMs()
   const run = `${seed.toString(36)}${systemClock.nowMs().toString(36)}`
   const historyPath = join(dir, 'history.ndjson')
   const { features: names = [], nodes = 3 } = scenario
-  const gatewayPorts = await unusedPorts(names.some((name) => features[name].gateway) ? nodes : 0, systemRandom)
+  const gatewayPorts = await unusedPorts(gatewayOf(scenario) === undefined ? 0 : nodes, systemRandom)
   const cluster = await startCluster(join(dir, 'cluster'), request, proxies, gatewayPorts)
   const { namesrv } = cluster
   const load = new RunLoad({ namesrv, run, ratePerSecond, workload, historyPath })
@@ -135,6 +142,10 @@ async function runIn(dir: string, request: RunRequest, proxies: Proxies | undefi
   const context: FaultContext = {
     cluster,
     proxies,
+    clients,
+    round: 0,
+    dir,
+    gatewayPorts,
     random: seededRandom(seed),
     mode,
     note: (text) => load.note(text),
@@ -165,6 +176,11 @@ async function runIn(dir: string, request: RunRequest, proxies: Proxies | undefi
   }
 }
 
+function gatewayOf({ features: names = [], usesStockConsumers }: Scenario): FeatureKind['gateway'] {
+  if (usesStockConsumers === true) return { enableOption: 'enableProxy', portOption: 'grpcServerPort' }
+  return names.flatMap((name) => features[name].gateway ?? [])[0]
+}
+
 function startCluster(
   dir: string,
   { scenario, workload, mode }: RunRequest,
@@ -172,7 +188,7 @@ function startCluster(
   gatewayPorts: readonly number[],
 ): Promise<ProcessCluster> {
   const { nodes = 3, discardUnsynced, environment, features: names = [] } = scenario
-  const [gateway] = names.flatMap((name) => features[name].gateway ?? [])
+  const gateway = gatewayOf(scenario)
   return ProcessCluster.start({
     nodes,
     dir,
@@ -237,7 +253,7 @@ async function runRounds(
     await featureLoad.start()
     do {
       const startMs = systemClock.monotonicMs()
-      rounds.push(await round(request, context, { load, featureLoad }))
+      rounds.push(await round(request, { ...context, round: rounds.length }, { load, featureLoad }))
       reasons.push(...(await load.rolledBack()))
       await load.losses()
       seen.push({ startMs, lastTerm: await termOf(cluster) })

@@ -2,12 +2,14 @@
 import type { Random } from '../src/lib/prng.ts'
 import type { NodePlan } from '../src/cluster/cluster-plan.ts'
 import type { ProcessCluster } from '../src/tools/launcher/process-cluster.ts'
+import type { Clients } from './consumers/clients.ts'
 import type { FeatureName } from './features/index.ts'
 import type { Proxies } from './proxies.ts'
 
 export type Family =
   | 'kill'
   | 'features'
+  | 'consumers'
   | 'pause'
   | 'restart'
   | 'power'
@@ -27,6 +29,14 @@ export interface FaultContext {
   readonly cluster: ProcessCluster
   /** Undefined unless the scenario sets `usesProxies`. */
   readonly proxies: Proxies | undefined
+  /** The directory of the run, which is kept after a failure. */
+  readonly dir: string
+  /** Each node's port for the gateway that the scenario or its features need, if any. */
+  readonly gatewayPorts: readonly number[]
+  /** Undefined unless the scenario sets `usesStockConsumers`. */
+  readonly clients: Clients | undefined
+  /** Counts from 0. */
+  readonly round: number
   readonly random: Random
   readonly mode: Mode
   /** Appends a note to the history. */
@@ -74,6 +84,8 @@ export interface Scenario {
   /** Nodes hold unsynced writes in memory, so `kill -9` simulates a power failure. */
   readonly discardUnsynced?: boolean
   readonly usesProxies?: boolean
+  /** Runs stock consumers, so it needs a JDK and Maven, and the nodes serve gRPC. */
+  readonly usesStockConsumers?: boolean
   readonly properties?: (id: string, plans: readonly NodePlan[]) => readonly (readonly [key: string, value: string])[]
   /** Additional environment variables for a node's process. */
   readonly environment?: (plan: NodePlan) => Readonly<Record<string, string>>

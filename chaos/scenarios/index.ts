@@ -1,5 +1,6 @@
 /** All scenarios, in the order of the README. */
 import type { Scenario } from '../scenario.ts'
+import { consumerScenarios } from './consumers.ts'
 import { diskScenarios } from './disk-faults.ts'
 import { corruptionScenarios } from './corruption.ts'
 import { featureScenarios } from './features.ts'
@@ -11,6 +12,7 @@ import { resourceScenarios } from './resources.ts'
 export const scenarios: readonly Scenario[] = [
   ...processScenarios,
   ...featureScenarios,
+  ...consumerScenarios,
   ...diskScenarios,
   ...corruptionScenarios,
   ...memberScenarios,
@@ -18,7 +20,7 @@ export const scenarios: readonly Scenario[] = [
   ...resourceScenarios,
 ]
 
-/** The smoke run of CI: one quick scenario per family. */
+/** The smoke run of CI: one or two quick scenarios per family. */
 export const smoke: readonly string[] = [
   'kill-leader',
   'pause-leader-5s',
@@ -30,4 +32,6 @@ export const smoke: readonly string[] = [
   'partition-leader',
   'full-tmpfs',
   'kill-two-leaders-of-everything',
+  'consumers-without-quorum',
+  'topic-grows',
 ]

@@ -22,6 +22,9 @@ async function kill(context: FaultContext, nodes: readonly NodeProcess[]): Promi
 export const killLeader = async (context: FaultContext): Promise<Heal> =>
   kill(context, [await context.cluster.waitForLeader()])
 
+export const killMajority = async (context: FaultContext): Promise<Heal> =>
+  kill(context, [await context.cluster.waitForLeader(), pick(context, context.cluster.followers)])
+
 /** Kills the leader, then its successor within 300 ms of the election, while the first is restarting. */
 export async function killTwoLeaders(context: FaultContext): Promise<Heal> {
   const first = await context.cluster.waitForLeader()
@@ -84,8 +87,7 @@ export const processScenarios: readonly Scenario[] = [
     family: 'kill',
     number: '5',
     hypothesis: 'Without a majority nothing is acknowledged; when it returns, no acknowledged message is missing.',
-    fault: async (context) =>
-      kill(context, [await context.cluster.waitForLeader(), pick(context, context.cluster.followers)]),
+    fault: killMajority,
     holdMs: 1_500,
     recoverWithinMs: 30_000,
   },

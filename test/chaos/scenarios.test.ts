@@ -22,7 +22,7 @@ test('every scenario has at least five recorded rounds', () => {
   expect(scenarios.filter(({ name }) => rounds(name) < 5).map(({ name }) => name)).toEqual([])
 })
 
-test('the smoke run has one scenario per family', () => {
+test('the smoke run covers every family', () => {
   const families = new Set(scenarios.map(({ family }) => family))
   const run = scenarios.filter(({ name }) => smoke.includes(name)).map(({ family }) => family)
   expect(new Set(run)).toEqual(families)
@@ -37,10 +37,12 @@ test('all features run in every scenario that can satisfy their invariants', () 
   expect(without.map(({ name }) => name).sort()).toEqual([
     'behind-retention',
     'clock-jumps',
+    'consumers-without-quorum',
     'kill-leader-of-amqp',
     'kill-leader-of-mqtt',
     'kill-with-lag',
     'power-in-flush-window',
+    'topic-grows',
   ])
 })
 
