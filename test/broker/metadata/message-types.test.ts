@@ -42,13 +42,16 @@ describe('a topic', () => {
     expect(await acceptedKinds(withType(type))).toEqual(expected)
   })
 
-  test('checks a batch by the type in its header, as the proxy does', async () => {
-    const body = encodeBatch([{ flag: 0, body: Buffer.from('x'), properties: kinds['FIFO'] ?? '' }])
-    const request = async (type: string, properties: string): Promise<number> =>
-      (await withType(type).sendRequest(10, sendHeader('T', { properties, batch: true }), body)).code
-    expect(await request('NORMAL', '')).toBe(0)
-    expect(await request('NORMAL', kinds['FIFO'] ?? '')).toBe(13)
-    expect(await request('DELAY', '')).toBe(13)
+  test('checks the type in the header of a batch, and that of each message in it', async () => {
+    const fifo = kinds['FIFO'] ?? ''
+    const request = async (type: string, properties: string, member: string): Promise<number> => {
+      const body = encodeBatch([{ flag: 0, body: Buffer.from('x'), properties: member }])
+      return (await withType(type).sendRequest(10, sendHeader('T', { properties, batch: true }), body)).code
+    }
+    expect(await request('NORMAL', '', '')).toBe(0)
+    expect(await request('NORMAL', fifo, '')).toBe(13)
+    expect(await request('NORMAL', '', fifo)).toBe(13)
+    expect(await request('DELAY', '', '')).toBe(13)
   })
 
   test('accepts every type when the check is off', async () => {

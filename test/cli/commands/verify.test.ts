@@ -114,16 +114,17 @@ test('fails when the broker stores a message twice', async () => {
   expect(error).toMatch(/^FAILED: duplicated: 1\b/)
 })
 
-test('fails when the live consumers are made to skip a message', async () => {
-  const skipOne = (fake: FakeCluster): void => {
-    fake.fault = ({ code, fields }) => {
-      if (code !== RequestCode.PULL_MESSAGE || fields.get('consumerGroup') !== 'raftmq-verify-live') return undefined
-      const next = Number(fields.get('queueOffset')) + 1
-      fake.fault = undefined
-      const header = { nextBeginOffset: next, minOffset: 0, maxOffset: next, suggestWhichBrokerId: 0 }
-      return { code: ResponseCode.PULL_RETRY_IMMEDIATELY, header }
-    }
+function skipOne(fake: FakeCluster): void {
+  fake.fault = ({ code, fields }) => {
+    if (code !== RequestCode.PULL_MESSAGE || fields.get('consumerGroup') !== 'raftmq-verify-live') return undefined
+    const next = Number(fields.get('queueOffset')) + 1
+    fake.fault = undefined
+    const header = { nextBeginOffset: next, minOffset: 0, maxOffset: next, suggestWhichBrokerId: 0 }
+    return { code: ResponseCode.PULL_RETRY_IMMEDIATELY, header }
   }
+}
+
+test('fails when the live consumers are made to skip a message', async () => {
   const fake = await clusterWithTopic()
   const { error } = await verify(['-n', fake.namesrv, '-t', 'T', '--read-timeout', '10'], async () => {
     skipOne(fake)

@@ -97,7 +97,7 @@ describe('a producer fails over', () => {
     expect(await sending).toMatchObject({
       code: 'CLIENT_OUTCOME_UNKNOWN',
       message: expect.stringMatching(
-        /failed after 1 attempt in \d+ ms: .*it is unresponsive and no longer the leader; broker-a has no leader$/,
+        /failed after 1 attempt in \d+ ms: .*it is unresponsive and no longer the leader; broker-a has no leader; it may or may not be stored$/,
       ),
     })
   })
