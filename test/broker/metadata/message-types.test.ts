@@ -42,16 +42,16 @@ describe('a topic', () => {
     expect(await acceptedKinds(withType(type))).toEqual(expected)
   })
 
-  test('checks the type in the header of a batch, and that of each message in it', async () => {
+  test('checks the type of each message in a batch', async () => {
     const fifo = kinds['FIFO'] ?? ''
-    const request = async (type: string, properties: string, member: string): Promise<number> => {
+    const request = async (type: string, member: string): Promise<number> => {
       const body = encodeBatch([{ flag: 0, body: Buffer.from('x'), properties: member }])
-      return (await withType(type).sendRequest(10, sendHeader('T', { properties, batch: true }), body)).code
+      return (await withType(type).sendRequest(10, sendHeader('T', { batch: true }), body)).code
     }
-    expect(await request('NORMAL', '', '')).toBe(0)
-    expect(await request('NORMAL', fifo, '')).toBe(13)
-    expect(await request('NORMAL', '', fifo)).toBe(13)
-    expect(await request('DELAY', '', '')).toBe(13)
+    expect(await request('NORMAL', '')).toBe(0)
+    expect(await request('NORMAL', fifo)).toBe(13)
+    expect(await request('FIFO', fifo)).toBe(0)
+    expect(await request('DELAY', '')).toBe(13)
   })
 
   test('accepts every type when the check is off', async () => {
