@@ -174,9 +174,18 @@ export class Membership {
     await core.unregisterAll({ consumerGroup: options.group })
   }
 
-  /** Commits the offsets of all queues. Resolves with the error, if any. */
-  commit(): Promise<Error | undefined> {
-    return this.#commits.commit(() => this.#assigned.feeds)
+  /**
+   * Commits the offsets of all queues. Resolves with the error, if any: `CLIENT_QUEUE_LOST` if an offset was withheld
+   * because the lock of its queue has expired and cannot be renewed.
+   */
+  async commit(): Promise<Error | undefined> {
+    const expired = this.#assigned.feeds.filter((feed) => feed.isCommitWithheld)
+    if (expired.length > 0) await this.#locks?.renew()
+    const failure = await this.#commits.commit(() => this.#assigned.feeds)
+    const withheld = [...expired, ...this.#assigned.feeds].find((feed) => feed.isCommitWithheld)
+    if (failure !== undefined || withheld === undefined) return failure
+    const reason = `the offset of ${queueKey(withheld.queue)} was not committed, because its lock has expired`
+    return clientErrors.create('CLIENT_QUEUE_LOST', `${reason}; commit again, or expect its messages to be redelivered`)
   }
 
   /** Skips brokers with a commit in progress. During an outage, queued commits would delay those of revoked queues. */

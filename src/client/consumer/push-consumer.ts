@@ -210,7 +210,7 @@ export class PushConsumer implements AsyncIterable<ReceivedMessage> {
 
   /**
    * Commits consumed offsets immediately. With `autoCommit: false`, first marks all handled messages as consumed.
-   * @throws `CLIENT_OFFSET_FILE` or a request error.
+   * @throws `CLIENT_QUEUE_LOST` if the lock of an ordered queue has expired; `CLIENT_OFFSET_FILE` or a request error.
    */
   async commit(): Promise<void> {
     for (const feed of this.#membership.feeds) feed.settleRetained()

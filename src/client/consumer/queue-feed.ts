@@ -104,6 +104,11 @@ export class QueueFeed implements Feed {
     return commitOffset === this.#committed ? undefined : commitOffset
   }
 
+  /** Whether there is an offset to commit, but the queue's lock is not held. */
+  get isCommitWithheld(): boolean {
+    return !this.#deps.isOwned(this.queue) && this.#messages.commitOffset !== this.#committed
+  }
+
   markCommitted(queueOffset: number): void {
     this.#committed = queueOffset
   }

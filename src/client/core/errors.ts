@@ -61,7 +61,7 @@ export const clientErrors = defineErrors({
   },
   CLIENT_QUEUE_LOST: {
     retriable: true,
-    doc: 'An ordered queue was reassigned while its message was being handled. The new owner receives the message again.',
+    doc: 'An ordered queue was reassigned while its message was being handled, or its lock expired before a commit. The new owner receives the message again.',
   },
   CLIENT_OFFSET_FILE: {
     retriable: false,

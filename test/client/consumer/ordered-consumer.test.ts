@@ -5,7 +5,7 @@ import { LOCK_RENEWAL_MS } from '../../../src/client/consumer/queue-locks.ts'
 import { systemClock, type Clock } from '../../../src/lib/clock.ts'
 import { deferred } from '../../../src/lib/deferred.ts'
 import { silentLog } from '../../../src/lib/log.ts'
-import { RequestCode } from '../../../src/remoting/codes.ts'
+import { RequestCode, ResponseCode } from '../../../src/remoting/codes.ts'
 import { FakeCluster } from '../../support/fake-broker.ts'
 import { until } from '../../support/until.ts'
 import { opened } from '../../support/open.ts'
@@ -351,6 +351,30 @@ describe('queue locks', () => {
     done.resolve()
     await closing
     expect([fake.locks.clientOf.size, fake.committed('G', 'T', 0)]).toEqual([0, 1])
+  })
+
+  test('commit() renews a lock that has expired locally, and fails if that is impossible', async () => {
+    const fake = await clusterWith('a')
+    let skippedMs = 0
+    const clock: Clock = { ...systemClock, monotonicMs: () => systemClock.monotonicMs() + skippedMs }
+    const done = deferred<void>()
+    let calls = 0
+    const consumer = orderedConsumer(fake, { clock, commitIntervalMs: 600_000 })
+    await consumer.run(() => {
+      calls++
+      return done.promise
+    })
+    await until('the message is in flight', () => calls === 1)
+    fake.fault = ({ code }) => (code === RequestCode.LOCK_BATCH_MQ ? { code: ResponseCode.NO_PERMISSION } : undefined)
+    skippedMs = 31_000
+    done.resolve()
+    await new Promise(setImmediate)
+
+    await expect(consumer.commit()).rejects.toMatchObject({ code: 'CLIENT_QUEUE_LOST' })
+    expect(fake.committed('G', 'T', 0)).not.toBe(1)
+    fake.fault = undefined
+    await consumer.commit()
+    expect(fake.committed('G', 'T', 0)).toBe(1)
   })
 
   test('releases locks on close', async () => {
