@@ -57,7 +57,14 @@ export class ClusterAccess {
     inquiries.count++
     try {
       const context = { principal: { username: '' }, session }
-      return await callAsync(client.broker(brokerName), 'listTopicConsumers', context, { topic })
+      const consumers: TopicConsumer[] = []
+      let after: string | undefined
+      do {
+        const page = await callAsync(client.broker(brokerName), 'listTopicConsumers', context, { topic, after })
+        consumers.push(...page.consumers)
+        after = page.next
+      } while (after !== undefined)
+      return consumers
     } catch (error) {
       const group = client.groups.find((status) => status.brokerName === brokerName)
       if (group?.refusal !== undefined && !group.isConnected) return undefined

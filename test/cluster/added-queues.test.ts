@@ -10,6 +10,9 @@ import {
   PullConsumer,
   PushConsumer,
 } from '../../src/client/index.ts'
+import { updateOffset } from '../../src/client/core/broker-client.ts'
+import { leaderAddress } from '../../src/client/admin/connection.ts'
+import { RequestCode } from '../../src/remoting/codes.ts'
 import { type Cluster, startCluster } from '../../src/index.ts'
 import { present } from '../../src/lib/assert.ts'
 import { GrpcClient } from '../../testkit/grpc-client.ts'
@@ -184,4 +187,20 @@ test('a second broker group waits for the first to have a leader, also across it
   cluster.heal()
   await cluster.ready()
   expect(await consume(new PushConsumer(options), atLeast(sent.length))).toEqual(sent)
+})
+
+test('a second broker group learns of more consumer groups than fit in one response', async () => {
+  const cluster = opened(await startCluster({ brokers: 2, nodes: 1, flush: 'async' }))
+  const { topic, connection, offsets, resize } = await fixture(cluster)
+  const groups = Array.from({ length: 2_100 }, (_, at) => `many-${at}`)
+  const address = leaderAddress(await connection.brokerOf('broker-a'))
+  const body = Buffer.from(JSON.stringify({ groupConfigList: groups.map((groupName) => ({ groupName })) }))
+  await connection.invoke(address, { code: RequestCode.UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST, body })
+  const queue = { topic, brokerName: 'broker-a', queueId: 0 }
+  for (let at = 0; at < groups.length; at += 300) {
+    const batch = groups.slice(at, at + 300)
+    await Promise.all(batch.map((group) => updateOffset(connection.invoke, address, { group, queue, queueOffset: 0 })))
+  }
+  await resize('broker-b', 1)
+  await until('every group has an offset', async () => (await offsets.table('broker-b')).size === groups.length)
 })

@@ -238,10 +238,13 @@ const table = {
     staleReads: 'isolatedSlave',
     permissions: named('Sub', 'Get'),
   }),
-  /** The groups that have offsets in a topic, for a broker group that adds queues to it. */
+  /**
+   * A page of the groups that have offsets in a topic, for a broker group that adds queues to it. Pass `next` as `after` to
+   * continue; it is absent on the last page.
+   */
   listTopicConsumers: operation({
-    request: ofTopic,
-    result: arrayOf(TopicConsumer),
+    request: shape({ topic: isString, after: maybe(isString) }),
+    result: shape({ consumers: arrayOf(TopicConsumer), next: maybe(isString) }),
     placement: 'leader',
     isInternal: true,
     staleReads: 'readOnlyLeader',

@@ -16,6 +16,9 @@ import type { OffsetInheritance } from './offset-inheritance.ts'
 import type { PullResets } from './pull-resets.ts'
 import type { TruncatedQueues } from './truncated-queues.ts'
 
+/** Keeps a response well below the frame limit and the timeout of a relayed call. */
+const CONSUMERS_PER_PAGE = 2_000
+
 export interface OffsetHandlersDeps {
   readonly topics: Topics
   readonly groups: SubscriptionGroups
@@ -53,9 +56,11 @@ export function offsetHandlers(deps: OffsetHandlersDeps) {
       throw brokerError('BROKER_NOT_FOUND', 'Not found, V3_0_6_SNAPSHOT maybe this group consumer boot first')
     },
 
-    async listTopicConsumers({ topic }) {
+    async listTopicConsumers({ topic, after = '' }) {
       await leadership.readBarrier()
-      return offsets.groupsOfTopic(topic).flatMap((group) => {
+      const remaining = offsets.groupsOfTopic(topic).filter((group) => group > after)
+      const page = remaining.sort().slice(0, CONSUMERS_PER_PAGE)
+      const consumers = page.flatMap((group) => {
         const subscription = deps.destinations.table.subscriptions.get(group)
         // It would outlive its consumers in the other broker group. Their gateways extend it instead.
         if (subscription?.kind === 'volatile') return []
@@ -63,6 +68,7 @@ export function offsetHandlers(deps: OffsetHandlersDeps) {
         const retryFlags = retries && { sysFlag: retries.topicSysFlag, order: retries.order }
         return [{ group, settings: groups.get(group), retryTopic: retryFlags, subscription }]
       })
+      return { consumers, next: remaining.length > page.length ? page.at(-1) : undefined }
     },
 
     commitOffset({ group, topic, queueId, queueOffset, isBestEffort }, _context, done) {
