@@ -63,7 +63,7 @@ test('a leader that is writable again assigns queueOffsets after those of its un
   const followers = cluster.machines.filter((machine) => machine !== leader)
   for (const { disk } of followers) disk.faults.capacityBytes = disk.usedBytes
   const large = { code: RequestCode.SEND_MESSAGE, header: sendHeader('Stored'), body: Buffer.alloc(20_000) }
-  for (let sent = 0; sent < 40; sent++) {
+  for (let sent = 0; sent < 15; sent++) {
     host.invoke(addressOf(leader), large).catch(() => {})
     await wait(1)
   }

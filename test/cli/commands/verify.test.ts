@@ -101,6 +101,9 @@ test('fails when acknowledged messages are lost', async () => {
         .get('T')
         ?.queues.find(({ length }) => length > 10)
         ?.splice(-10),
+    // The live consumers may be past the new end of the queue, and are then awaited for this long.
+    '--read-timeout',
+    '20',
   )
   expect(result.counts.lost).toBe(10)
   expect(error).toMatch(/^FAILED: lost: 10\b/)
