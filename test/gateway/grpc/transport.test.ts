@@ -34,10 +34,16 @@ async function start(overrides: Partial<TransportDeps> = {}) {
   onTestFinished(() => transport.close(0))
   const dial = (): ClientHttp2Session => {
     const session = connect(`http://127.0.0.1:${transport.port}`, { maxSessionMemory: 1_000 }).on('error', () => {})
-    onTestFinished(() => session.destroy())
+    onTestFinished(() => destroy(session))
     return session
   }
   return { transport, clock, dial, rejected }
+}
+
+/** Node.js 20 can corrupt its heap if a client session is destroyed while one of its streams is emitting an event. */
+async function destroy(session: ClientHttp2Session): Promise<void> {
+  await new Promise(setImmediate)
+  session.destroy()
 }
 
 function open(session: ClientHttp2Session, method: string, headers: OutgoingHttpHeaders = {}): ClientHttp2Stream {
@@ -146,7 +152,7 @@ test('cancelled calls count until they have been executed', async () => {
   }
   const outcomes = Array.from({ length: 100 }, () => call(session, 'Heartbeat', EMPTY))
   expect(await Promise.race(outcomes)).toMatch(/RESOURCE_EXHAUSTED|reset/)
-  session.destroy()
+  await destroy(session)
   await until('the memory is released', () => {
     for (const done of finish) done()
     return transport.bufferBytes === 0
