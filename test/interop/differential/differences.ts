@@ -49,6 +49,11 @@ export const differences: Readonly<Record<string, Difference>> = {
     stock: `code=1 ${noPosition}`,
     raftmq: `code=13 ${noPosition}`,
   },
+  'a batch whose messages have delay and transaction properties': {
+    reason: 'A batch with a delayed or transactional message is rejected with MESSAGE_ILLEGAL',
+    stock: 'code=0',
+    raftmq: 'code=13',
+  },
   'a message without a body': {
     reason: 'An empty body is accepted; RocketMQ accepts it only inside a batch',
     stock: `code=1 ${noPosition}`,

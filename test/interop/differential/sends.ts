@@ -141,12 +141,14 @@ export const sends: readonly Step[] = [
       'a delayed batch': { body: batchOf(['b8']), fields: { i: 'DELAY\u00011\u0002' } },
       'a batch of more than 4 MiB': { body: batchOf(['x'.repeat((4 << 20) - 20)]) },
       'a batch without header properties': { body: batchOf(['b8', 'b9']), fields: { i: '' }, describe: idsIn },
-      'a batch whose messages have delay and transaction properties': {
-        body: batchOf(
-          ['b10', 'b11'],
-          'DELAY\u00013\u0002TIMER_DELAY_SEC\u00019\u0002TRAN_MSG\u0001true\u0002TAGS\u0001B\u0002KEYS\u0001kb\u0002',
-        ),
+      'a batch whose messages have tags and keys': {
+        body: batchOf(['b10', 'b11'], 'TAGS\u0001B\u0002KEYS\u0001kb\u0002'),
         describe: idsIn,
+      },
+      'a batch whose messages have delay and transaction properties': {
+        body: batchOf(['late'], 'DELAY\u00013\u0002TIMER_DELAY_SEC\u00019\u0002TRAN_MSG\u0001true\u0002'),
+        fields: { b: '#any' },
+        show: [],
       },
       'a batch of messages without bodies': { body: batchOf(['', '']), describe: idsIn },
       'a batch without the batch flag': { body: batchOf(['b12', 'b13']), fields: { b: '#unsaid', m: false } },
