@@ -50,6 +50,24 @@ test('counts a message as lost if only a delayed attempt of its send was stored'
   expect(history.checkReplicas(declared(100))).toEqual([m1])
 })
 
+test('allows the consumers to receive the delayed attempt of a lost message late, and no other message', () => {
+  const lossy = historyOf(new ModeTracker(asyncReplication))
+  lossy.acknowledge(m1, 0)
+  lossy.acknowledge(m2, 0)
+  lossy.deliver(m2, 0)
+  lossy.deliver(m1, 1)
+  lossy.read([m2, m1])
+  expect(lossy.history.checkReplicas(declared(100))).toEqual([m1])
+
+  const intact = historyOf(new ModeTracker(asyncReplication))
+  intact.acknowledge(m1, 0)
+  intact.acknowledge(m2, 1)
+  intact.deliver(m2, 1)
+  intact.deliver(m1, 0)
+  intact.read([m1, m2])
+  expect(() => intact.history.checkReplicas(declared(100))).toThrow(`order: G received ${m2} before ${m1}`)
+})
+
 test('allows missing messages only below the minimum queueOffset', () => {
   const { history, acknowledge, read } = historyOf(new ModeTracker(sync))
   acknowledge(m1, 0)

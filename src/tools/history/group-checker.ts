@@ -22,6 +22,7 @@ class Progress {
 
 interface LateDelivery {
   readonly kind: FindingKind
+  readonly message: Message
   readonly queue: Queue
   readonly queueOffset: number
   readonly text: string
@@ -119,7 +120,9 @@ export class GroupChecker {
     const { lost, isDrained, mayRewind } = context
     const { group } = this.#subscription
     const messages = this.#messages
-    for (const { kind, queue, queueOffset, text } of mayRewind ? [] : this.#late) {
+    for (const { kind, message, queue, queueOffset, text } of mayRewind ? [] : this.#late) {
+      // The acknowledged copy is gone, so this one is from another attempt, which may be stored at any time.
+      if (kind === 'reordered' && lost.has(message)) continue
       if (queueOffset >= queue.minOffset) findings.add(kind, text)
     }
     if (!isDrained) return
@@ -178,6 +181,6 @@ export class GroupChecker {
     if (this.#late.length >= MAX_LATE_DELIVERIES) return
     const before = isReordered ? messages.nameOf(later) : `queueOffset ${deliveredTo - 1}`
     const text = `${group} received ${before} before ${messages.nameOf(message)} at ${positionText(queue, queueOffset)}`
-    this.#late.push({ kind: isReordered ? 'reordered' : 'skipped', queue, queueOffset, text })
+    this.#late.push({ kind: isReordered ? 'reordered' : 'skipped', message, queue, queueOffset, text })
   }
 }
