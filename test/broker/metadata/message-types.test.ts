@@ -28,6 +28,11 @@ async function acceptedKinds(harness: Harness): Promise<string[]> {
   return accepted
 }
 
+async function sendBatch(type: string, member: string): Promise<number> {
+  const body = encodeBatch([{ flag: 0, body: Buffer.from('x'), properties: member }])
+  return (await withType(type).sendRequest(10, sendHeader('T', { batch: true }), body)).code
+}
+
 describe('a topic', () => {
   test.each([
     ['NORMAL', ['NORMAL']],
@@ -44,14 +49,10 @@ describe('a topic', () => {
 
   test('checks the type of each message in a batch', async () => {
     const fifo = kinds['FIFO'] ?? ''
-    const request = async (type: string, member: string): Promise<number> => {
-      const body = encodeBatch([{ flag: 0, body: Buffer.from('x'), properties: member }])
-      return (await withType(type).sendRequest(10, sendHeader('T', { batch: true }), body)).code
-    }
-    expect(await request('NORMAL', '')).toBe(0)
-    expect(await request('NORMAL', fifo)).toBe(13)
-    expect(await request('FIFO', fifo)).toBe(0)
-    expect(await request('DELAY', '')).toBe(13)
+    expect(await sendBatch('NORMAL', '')).toBe(0)
+    expect(await sendBatch('NORMAL', fifo)).toBe(13)
+    expect(await sendBatch('FIFO', fifo)).toBe(0)
+    expect(await sendBatch('DELAY', '')).toBe(13)
   })
 
   test('accepts every type when the check is off', async () => {
