@@ -74,7 +74,8 @@ function validateAppend(node: Readonly<NodeState>, message: Append): string | un
   if (prevIndex === 0 && node.clusterId !== null && node.log.start.index === 0 && node.log.lastIndex > 0) {
     if (runs.length > 0 && runs[0]?.term !== node.log.termAt(1)) return 'would overwrite the first entry of the cluster'
   }
-  if (memberships.length === 0) return undefined
+  // An append that starts before the log is only acknowledged, and its memberships may be compacted already.
+  if (memberships.length === 0 || prevIndex < node.log.start.index) return undefined
   // If the append does not match the log, it is rejected later and the preceding membership is unknown.
   const matchesLog = node.log.termAt(prevIndex) === prevTerm
   let previous = node.memberships.at(prevIndex)
