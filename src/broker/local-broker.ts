@@ -1,4 +1,4 @@
-/** Assembles the handlers of all features into a `BrokerApi` that authorizes, executes and audits on this node. */
+/** Assembles the handlers of all features into a `BrokerApi` that checks bounds, authorizes, executes and audits on this node. */
 import type { Log } from '../lib/log.ts'
 import { type AccessAdminDeps, accessAdminHandlers } from './admin/access.ts'
 import type { Backups } from './admin/backups.ts'
@@ -12,7 +12,7 @@ import { type ScriptFilterAdminDeps, scriptFilterAdminHandlers } from './admin/s
 import { type TopicAdminDeps, topicAdminHandlers } from './admin/topics.ts'
 import { type Handlers, type BrokerApi, type Callback, type Handler, fail, DEFERRED } from './api/broker-api.ts'
 import type { RequestContext } from './api/context.ts'
-import { type OperationName, type RequestOf, type ResultOf, operations } from './api/operations.ts'
+import { type OperationName, type RequestOf, type ResultOf, boundsError, operations } from './api/operations.ts'
 import type { Authorizer } from './auth/authorizer.ts'
 import { type AssignmentDeps, assignmentHandlers } from './consume/assignment.ts'
 import { type QueueLockDeps, queueLockHandlers } from './consume/locks.ts'
@@ -116,6 +116,8 @@ export class LocalBroker implements BrokerApi {
     }
     const done =
       operations[operation].audit === undefined ? counted : this.#audited(operation, context, request, counted)
+    const oversized = boundsError(operation, request)
+    if (oversized !== undefined) return done(oversized)
     let result: ReturnType<Handler<Name>>
     try {
       this.#authorizer.check(operation, context, request)

@@ -1,15 +1,6 @@
 /** Data shapes of the operations on JMS destinations (`broker/destinations`). */
-import {
-  arrayOf,
-  between,
-  type Guard,
-  type Guarded,
-  isBoolean,
-  isCount,
-  isString,
-  literal,
-  shape,
-} from '../../lib/guards.ts'
+import { arrayOf, between, type Guarded, isBoolean, isCount, stringOf, literal, shape } from '../../lib/guards.ts'
+import * as field from './fields.ts'
 import { bytes, int32, SendRequest } from './shapes.ts'
 
 /** Limits the sends of a transaction, and separately its acknowledgements. */
@@ -17,18 +8,13 @@ export const TRANSACTION_MESSAGES_MAX = 50_000
 /** A transaction is one log entry. */
 export const TRANSACTION_BYTES_MAX = 16 * 1024 * 1024
 
-const text =
-  (maxLength: number): Guard<string> =>
-  (value): value is string =>
-    isString(value) && value.length <= maxLength
-
 /** Names a lease or a consumer. The gateway chooses it at random and never reveals it. */
-export const secretId: Guard<string> = (value): value is string => isString(value) && /^[\w-]{16,64}$/.test(value)
+export const secretId = stringOf(64, /^[\w-]{16,64}$/)
 
 export const LeaseRequest = shape({
   lease: secretId,
   /** Only one lease may have it at a time. Empty for none. */
-  clientId: text(1_024),
+  clientId: field.clientId,
   /** Ends the same user's lease with this `clientId`, instead of failing because of it. */
   replaces: isBoolean,
   durationMs: between(1_000, 600_000),
@@ -38,22 +24,22 @@ export const LeaseRequest = shape({
 export type LeaseRequest = Guarded<typeof LeaseRequest>
 
 export const SubscriptionDefinition = shape({
-  topic: isString,
+  topic: field.name,
   /** The destination as the client named it. */
-  address: text(1_024),
+  address: field.shortText,
   /** A `volatile` subscription ends with its last consumer. */
   kind: literal('queue', 'durable', 'volatile'),
   /** Unique among the subscriptions of its kind. Ignored for a queue. */
-  name: text(4_096),
+  name: stringOf(4_096),
   isShared: isBoolean,
   /** A JMS selector. On a queue it belongs to the consumer, and other messages remain available. */
-  selector: isString,
+  selector: field.longText,
   /** Messages with this `JMS_ORIGIN` are skipped. Empty for none. */
-  excludedOrigin: text(64),
+  excludedOrigin: stringOf(64),
 })
 export type SubscriptionDefinition = Guarded<typeof SubscriptionDefinition>
 
-export const QueuePosition = shape({ topic: isString, queueId: int32, queueOffset: isCount })
+export const QueuePosition = shape({ topic: field.name, queueId: int32, queueOffset: isCount })
 export type QueuePosition = Guarded<typeof QueuePosition>
 
 /**
@@ -81,7 +67,7 @@ export type Settlement = Guarded<typeof Settlement>
 
 export const TakeRequest = shape({
   consumer: secretId,
-  topic: isString,
+  topic: field.name,
   /** Increases with every request of the consumer. */
   attempt: isCount,
   /** The last attempt whose messages the consumer received, or 0. Those of a later one were lost, and are released. */

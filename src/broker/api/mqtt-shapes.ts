@@ -2,6 +2,7 @@
 import {
   arrayOf,
   between,
+  bytesOf,
   type Guarded,
   isBoolean,
   isCount,
@@ -12,7 +13,7 @@ import {
   shape,
   tupleOf,
 } from '../../lib/guards.ts'
-import { bytes } from './shapes.ts'
+import * as field from './fields.ts'
 
 const qos = literal(0, 1, 2)
 export type Qos = Guarded<typeof qos>
@@ -20,25 +21,31 @@ const packetId = between(0, 65_535)
 export const seconds = between(0, 2 ** 32 - 1)
 
 /** Identifies a connection: one run of a gateway, and a number that this run never uses again. */
-export const mqttConnection = { gateway: isString, token: isCount }
+export const mqttConnection = { gateway: field.name, token: isCount }
 
 /** An Application Message (MQTT 5 §1.2). */
 export const MqttMessage = shape({
-  topic: isString,
-  payload: bytes,
+  topic: field.mqttString,
+  payload: field.payload,
   qos,
   retain: isBoolean,
   expirySeconds: maybe(seconds),
   isUtf8: maybe(isBoolean),
-  contentType: maybe(isString),
-  responseTopic: maybe(isString),
-  correlationData: maybe(bytes),
-  userProperties: maybe(arrayOf(tupleOf(isString, isString))),
+  contentType: maybe(field.mqttString),
+  responseTopic: maybe(field.mqttString),
+  correlationData: maybe(bytesOf(65_535)),
+  userProperties: maybe(arrayOf(tupleOf(field.mqttString, field.mqttString), 4_096)),
 })
 export type MqttMessage = Guarded<typeof MqttMessage>
 
 /** `id` is the Subscription Identifier, or 0. */
-const subscriptionOptions = { filter: isString, qos, noLocal: isBoolean, retainAsPublished: isBoolean, id: isCount }
+const subscriptionOptions = {
+  filter: field.mqttString,
+  qos,
+  noLocal: isBoolean,
+  retainAsPublished: isBoolean,
+  id: isCount,
+}
 
 /** It matches the messages from the queue offset `from` on. */
 export const MqttSubscription = shape({ ...subscriptionOptions, from: isCount })
@@ -50,8 +57,8 @@ export const MqttDelivery = shape({
   queueOffset: isCount,
   qos,
   retain: isBoolean,
-  ids: arrayOf(isCount),
-  share: maybe(isString),
+  ids: arrayOf(isCount, field.LIST_LENGTH_MAX),
+  share: maybe(field.mqttString),
   /** The client has sent PUBREC. */
   isReceived: maybe(isBoolean),
 })
@@ -63,7 +70,7 @@ export type MqttAssignment = Guarded<typeof MqttAssignment>
 
 const Publish = shape({ kind: literal('publish'), packetId, message: MqttMessage })
 const Subscribe = shape({ kind: literal('subscribe'), subscription: shape(subscriptionOptions) })
-const Unsubscribe = shape({ kind: literal('unsubscribe'), filter: isString })
+const Unsubscribe = shape({ kind: literal('unsubscribe'), filter: field.mqttString })
 /** Recorded before the message is sent. It advances the session's cursor, or uses up an assignment. */
 const Deliver = shape({
   kind: literal('deliver'),

@@ -5,6 +5,7 @@
  * Some operations that RocketMQ allows every user, such as listing all topics, require a permission here.
  */
 import { createHash } from 'node:crypto'
+import { boundsCheck } from '../../lib/bounds.ts'
 import {
   type Guard,
   shape,
@@ -16,12 +17,13 @@ import {
   isInteger,
   isBoolean,
   literal,
-  recordOf,
+  describe,
   either,
   isCount,
 } from '../../lib/guards.ts'
 import { decodeSendParts } from '../../message/send-parts.ts'
 import { replyTopic, SystemTopic } from '../../message/topic-name.ts'
+import { brokerError } from '../common/errors.ts'
 import { ClientReply } from './context.ts'
 import {
   Deliveries,
@@ -34,6 +36,7 @@ import {
   TRANSACTION_MESSAGES_MAX,
   TransactionRequest,
 } from './destination-shapes.ts'
+import * as field from './fields.ts'
 import {
   MqttAction,
   mqttConnection,
@@ -61,6 +64,7 @@ import {
   Receipt,
   Heartbeat,
   strings,
+  names,
   ClientInfo,
   SubscriptionInfo,
   pairs,
@@ -95,6 +99,7 @@ export interface OperationPolicy {
 }
 
 export interface OperationSpec<Request, Result> extends OperationPolicy {
+  /** Every string, list, record and byte field needs a bound (`fields.ts`), which `boundsError` enforces. */
   readonly request: Guard<Request>
   readonly result: Guard<Result>
   /** All of them are required. Operations on a stored message also check its topic (`Authorizer.checkMessage`). */
@@ -122,20 +127,24 @@ const tableOrRow =
     name === '' ? cluster('Get')(undefined, clusterName) : onRow(name, 'Get', 'Create')
 
 const empty = shape({})
-const ofTopic = shape({ topic: isString })
-const ofGroup = shape({ group: isString })
+const ofTopic = shape({ topic: field.name })
+const ofGroup = shape({ group: field.name })
 const ofLease = shape({ lease: secretId })
-const ofTemporary = shape({ lease: secretId, topic: isString })
-const queue = { topic: isString, queueId: int32 }
-const groupQueue = { group: isString, topic: isString, queueId: int32 }
-const page = shape({ name: maybe(isString), from: maybe(int32), count: maybe(int32) })
+const ofTemporary = shape({ lease: secretId, topic: field.name })
+const queue = { topic: field.name, queueId: int32 }
+const groupQueue = { group: field.name, topic: field.name, queueId: int32 }
+const page = shape({ name: maybe(field.name), from: maybe(int32), count: maybe(int32) })
 const statistic = shape({ sum: isNumber, tps: isNumber, avgpt: isNumber })
-const lockRequest = shape({ group: isString, clientId: isString, queues: arrayOf(QueueRef) })
+const lockRequest = shape({
+  group: field.name,
+  clientId: field.clientId,
+  queues: arrayOf(QueueRef, field.LIST_LENGTH_MAX),
+})
 const toLock = ({ group, queues }: Guarded<typeof lockRequest>): Permission[] => [
   ...onGroup(group, 'Sub'),
   ...queues.flatMap(({ topic }) => onTopic(topic, 'Sub')),
 ]
-const requestMode = shape({ topic: isString, group: isString, mode: isString, popShareQueueNum: isInteger })
+const requestMode = shape({ topic: field.name, group: field.name, mode: field.keyword, popShareQueueNum: isInteger })
 
 const table = {
   // Producing
@@ -151,10 +160,10 @@ const table = {
   /** Stores batches for many queues (`message/send-parts.ts`), each with its own outcome. */
   sendMany: operation({
     request: shape({
-      parts: bytes,
-      defaultTopic: maybe(isString),
+      parts: field.payload,
+      defaultTopic: maybe(field.name),
       defaultTopicQueueNums: maybe(int32),
-      sendId: maybe(isString),
+      sendId: maybe(field.shortText),
     }),
     result: shape({
       parts: arrayOf(PartResult),
@@ -179,7 +188,7 @@ const table = {
   }),
   /** Cancels a timer message that is not due yet. */
   recall: operation({
-    request: shape({ topic: isString, recallHandle: isString }),
+    request: shape({ topic: field.name, recallHandle: field.shortText }),
     result: shape({ uniqueKey: isString }),
     placement: 'leader',
     settlesMessage: true,
@@ -188,8 +197,8 @@ const table = {
   /** Commits or rolls back the half message at `offset`. The outcome `unknown` leaves it pending. */
   endTransaction: operation({
     request: shape({
-      producerGroup: isString,
-      topic: maybe(isString),
+      producerGroup: field.name,
+      topic: maybe(field.name),
       offset: isInteger,
       queueOffset: isInteger,
       outcome: literal('commit', 'rollback', 'unknown'),
@@ -204,7 +213,7 @@ const table = {
   }),
   /** Resumes the checks of a half message that exceeded `transactionCheckMax`. */
   resumeTransactionCheck: operation({
-    request: shape({ topic: maybe(isString), messageId: isString }),
+    request: shape({ topic: maybe(field.name), messageId: field.shortText }),
     result: none,
     placement: 'leader',
     isUnsafeToRetry: true,
@@ -219,7 +228,7 @@ const table = {
   /** Schedules the message at `offset` for redelivery. `delayLevel` 0 backs off; a negative one dead-letters it. */
   sendBack: operation({
     request: shape({
-      group: isString,
+      group: field.name,
       offset: isInteger,
       delayLevel: int32,
       maxReconsumeTimes: maybe(int32),
@@ -243,7 +252,7 @@ const table = {
    * continue; it is absent on the last page.
    */
   listTopicConsumers: operation({
-    request: shape({ topic: isString, after: maybe(isString) }),
+    request: shape({ topic: field.name, after: maybe(field.name) }),
     result: shape({ consumers: arrayOf(TopicConsumer), next: maybe(isString) }),
     placement: 'leader',
     isInternal: true,
@@ -309,7 +318,7 @@ const table = {
       ...groupQueue,
       waitMs: isInteger,
       ordered: maybe(isBoolean),
-      attemptId: maybe(isString),
+      attemptId: maybe(field.shortText),
       filter: maybe(MessageFilter),
     }),
     result: shape({ hasMessages: isBoolean, tooManyWaiters: isBoolean }),
@@ -330,7 +339,12 @@ const table = {
     permissions: toConsume,
   }),
   ackBatch: operation({
-    request: shape({ acks: arrayOf(shape({ ...groupQueue, queueOffsets: arrayOf(isInteger), receipt: Receipt })) }),
+    request: shape({
+      acks: arrayOf(
+        shape({ ...groupQueue, queueOffsets: arrayOf(isInteger, field.LIST_LENGTH_MAX), receipt: Receipt }),
+        field.LIST_LENGTH_MAX,
+      ),
+    }),
     result: none,
     placement: 'leader',
     permissions: ({ acks }) => acks.flatMap(toConsume),
@@ -352,11 +366,11 @@ const table = {
   /** The queues that a consumer should read. Absent `queues`: it should keep its current ones. */
   getAssignment: operation({
     request: shape({
-      topic: isString,
-      group: isString,
-      clientId: isString,
-      messageModel: isString,
-      strategy: maybe(isString),
+      topic: field.name,
+      group: field.name,
+      clientId: field.clientId,
+      messageModel: field.keyword,
+      strategy: maybe(field.shortText),
     }),
     result: shape({ mode: literal('PULL', 'POP'), queues: maybe(arrayOf(QueueRef)) }),
     placement: 'leader',
@@ -384,7 +398,7 @@ const table = {
   mqttConnect: operation({
     request: shape({
       ...mqttConnection,
-      clientId: isString,
+      clientId: field.clientId,
       isClean: isBoolean,
       /** The client's Maximum Packet Size. */
       packetBytesMax: maybe(isCount),
@@ -407,7 +421,7 @@ const table = {
   }),
   /** Whether the user may still subscribe to all `filters`. */
   mqttAuthorize: operation({
-    request: shape({ filters: strings }),
+    request: shape({ filters: arrayOf(field.mqttString, field.LIST_LENGTH_MAX) }),
     result: isBoolean,
     placement: 'node',
     permissions: anyone,
@@ -427,10 +441,10 @@ const table = {
   /** Renews a gateway's lease and waits for its events. The sessions in `idle` have nothing to receive before `cursor`. */
   mqttPoll: operation({
     request: shape({
-      gateway: isString,
-      receipt: maybe(isString),
+      gateway: field.name,
+      receipt: maybe(field.shortText),
       waitMs: isInteger,
-      idle: maybe(shape({ tokens: arrayOf(isCount), cursor: isCount })),
+      idle: maybe(shape({ tokens: arrayOf(isCount, 1_048_576), cursor: isCount })),
     }),
     result: MqttEvents,
     placement: 'leader',
@@ -455,7 +469,7 @@ const table = {
   }),
   /** The first queue offsets in `[from, to)` of the retained messages that match `filter`. */
   mqttListRetained: operation({
-    request: shape({ filter: isString, from: isCount, to: isCount }),
+    request: shape({ filter: field.mqttString, from: isCount, to: isCount }),
     result: shape({ queueOffsets: arrayOf(isCount), hasMore: isBoolean }),
     placement: 'leader',
     isInternal: true,
@@ -466,7 +480,7 @@ const table = {
 
   /** Creates the topic of a destination if it is missing and auto-creation allows it. */
   openDestination: operation({
-    request: shape({ topic: isString, toSend: isBoolean }),
+    request: shape({ topic: field.name, toSend: isBoolean }),
     result: shape({ writeQueueNums: isInteger, hasPriorities: isBoolean }),
     placement: 'leader',
     permissions: ({ topic, ...request }) => onTopic(topic, request.toSend ? 'Pub' : 'Sub'),
@@ -504,13 +518,13 @@ const table = {
   }),
   /** The durable subscription of this name. It requires the permissions of `deleteSubscription`. */
   findSubscription: operation({
-    request: shape({ name: isString }),
+    request: shape({ name: SubscriptionDefinition.fields.name }),
     result: maybe(SubscriptionDefinition),
     placement: 'leader',
     permissions: anyone,
   }),
   deleteSubscription: operation({
-    request: shape({ name: isString, topic: isString }),
+    request: shape({ name: SubscriptionDefinition.fields.name, topic: field.name }),
     result: none,
     placement: 'leader',
     permissions: named('Sub'),
@@ -518,7 +532,7 @@ const table = {
   }),
   /** Waits up to `waitMs` until a take is worthwhile, and returns whether it is. */
   awaitDeliveries: operation({
-    request: shape({ consumer: secretId, topic: isString, received: isInteger, waitMs: isInteger }),
+    request: shape({ consumer: secretId, topic: field.name, received: isInteger, waitMs: isInteger }),
     result: isBoolean,
     placement: 'leader',
     permissions: named('Sub'),
@@ -541,9 +555,9 @@ const table = {
   /** Reads a queue without consuming. Pass the returned `positions` to continue. */
   browseQueue: operation({
     request: shape({
-      topic: isString,
-      selector: isString,
-      positions: arrayOf(QueuePosition),
+      topic: field.name,
+      selector: field.longText,
+      positions: arrayOf(QueuePosition, field.LIST_LENGTH_MAX),
       maxCount: TakeRequest.fields.maxCount,
     }),
     result: shape({ ...Deliveries.fields, positions: arrayOf(QueuePosition) }),
@@ -583,7 +597,7 @@ const table = {
       ]),
   }),
   unregisterClient: operation({
-    request: shape({ clientId: isString, producerGroup: maybe(isString), consumerGroup: maybe(isString) }),
+    request: shape({ clientId: field.clientId, producerGroup: maybe(field.name), consumerGroup: maybe(field.name) }),
     result: none,
     placement: 'session',
     // C++ producers send an empty consumer group.
@@ -618,7 +632,7 @@ const table = {
     permissions: named('Get'),
   }),
   describeProducers: operation({
-    request: shape({ producerGroup: isString }),
+    request: shape({ producerGroup: field.name }),
     result: arrayOf(ClientInfo),
     placement: 'leader',
     permissions: cluster('Get'),
@@ -631,14 +645,14 @@ const table = {
   }),
   /** The connections to this node's optional protocol listeners whose client id contains `search`; at most 1,000. */
   listConnections: operation({
-    request: shape({ search: maybe(isString) }),
+    request: shape({ search: maybe(field.shortText) }),
     result: shape({ connections: arrayOf(GatewayConnection), total: isInteger }),
     placement: 'node',
     permissions: cluster('Get'),
   }),
   /** Asks a consumer for diagnostics. `fields` and `body` are relayed to it. */
   getConsumerRunningInfo: operation({
-    request: shape({ group: isString, clientId: isString, fields: recordOf(isString), body: bytes }),
+    request: shape({ group: field.name, clientId: field.clientId, fields: field.headerFields, body: field.payload }),
     result: ClientReply,
     placement: 'leader',
     permissions: ({ group }) => onGroup(group, 'Get'),
@@ -646,11 +660,11 @@ const table = {
   /** Makes a consumer process one stored message. `fields` are relayed to it. */
   consumeMessageDirectly: operation({
     request: shape({
-      group: isString,
-      clientId: maybe(isString),
-      topic: maybe(isString),
-      messageId: isString,
-      fields: recordOf(isString),
+      group: field.name,
+      clientId: maybe(field.clientId),
+      topic: maybe(field.name),
+      messageId: field.shortText,
+      fields: field.headerFields,
     }),
     result: ClientReply,
     placement: 'leader',
@@ -658,7 +672,7 @@ const table = {
   }),
   /** Asks consumers for their in-memory offsets; the result is by client id. */
   getClientOffsets: operation({
-    request: shape({ topic: isString, group: isString, clientId: maybe(isString) }),
+    request: shape({ topic: field.name, group: field.name, clientId: maybe(field.clientId) }),
     result: pairs(isString, OffsetTable),
     placement: 'leader',
     permissions: named('Get'),
@@ -668,7 +682,7 @@ const table = {
 
   /** Creates or updates topics. Their `attributes` are changes: `+name` sets an attribute and `-name` removes it. */
   updateTopics: operation({
-    request: shape({ topics: arrayOf(isTopicConfig) }),
+    request: shape({ topics: arrayOf(isTopicConfig, field.LIST_LENGTH_MAX) }),
     result: none,
     placement: 'leader',
     permissions: ({ topics }) => topics.flatMap(({ topicName }) => onTopic(topicName, 'Create')),
@@ -695,7 +709,7 @@ const table = {
   }),
   /** The `message.type` of a topic, for any client that may use the topic or, with `toSend`, send to it. */
   getTopicType: operation({
-    request: shape({ topic: isString, toSend: isBoolean }),
+    request: shape({ topic: field.name, toSend: isBoolean }),
     result: isString,
     placement: 'leader',
     staleReads: 'isolatedSlave',
@@ -735,7 +749,7 @@ const table = {
 
   /** Creates or updates groups. Their `attributes` are changes, as for topics. */
   updateGroups: operation({
-    request: shape({ groups: arrayOf(isSubscriptionGroup) }),
+    request: shape({ groups: arrayOf(isSubscriptionGroup, field.LIST_LENGTH_MAX) }),
     result: none,
     placement: 'leader',
     permissions: ({ groups }) => groups.flatMap(({ groupName }) => onGroup(groupName, 'Create')),
@@ -745,7 +759,7 @@ const table = {
         : ['groups created or updated', { groups: groups.length }],
   }),
   deleteGroup: operation({
-    request: shape({ group: isString, withOffsets: maybe(isBoolean) }),
+    request: shape({ group: field.name, withOffsets: maybe(isBoolean) }),
     result: none,
     placement: 'leader',
     permissions: named('Delete'),
@@ -761,7 +775,7 @@ const table = {
   }),
   /** Like `getGroup`, for a consumer of the group and, if given, of `topic`. */
   getConsumerSettings: operation({
-    request: shape({ group: isString, topic: maybe(isString) }),
+    request: shape({ group: field.name, topic: maybe(field.name) }),
     result: isSubscriptionGroup,
     placement: 'leader',
     staleReads: 'isolatedSlave',
@@ -782,7 +796,7 @@ const table = {
   }),
   /** Sets whether a group may read a topic, if `readable` is given, and returns the current value. */
   setGroupReadable: operation({
-    request: shape({ group: isString, topic: isString, readable: maybe(isBoolean) }),
+    request: shape({ group: field.name, topic: field.name, readable: maybe(isBoolean) }),
     result: isBoolean,
     placement: 'leader',
     permissions: ({ group }) => onGroup(group, 'Update'),
@@ -791,7 +805,7 @@ const table = {
   }),
   /** Sets the JavaScript predicate that applies to every consumer of the group, which is auto-created. */
   setScriptFilter: operation({
-    request: shape({ group: isString, source: isString }),
+    request: shape({ group: field.name, source: field.longText }),
     result: none,
     placement: 'leader',
     permissions: named('Update'),
@@ -810,7 +824,7 @@ const table = {
   }),
   /** The filter of `group`, or all filters, with the leader's statistics. */
   listScriptFilters: operation({
-    request: shape({ group: maybe(isString) }),
+    request: shape({ group: maybe(field.name) }),
     result: shape({
       isEnabled: isBoolean,
       filters: arrayOf(
@@ -832,7 +846,7 @@ const table = {
   }),
   /** Progress in `topics`, else in `topic`, else in every topic for which the group has offsets. */
   getGroupProgress: operation({
-    request: shape({ group: isString, topic: maybe(isString), topics: strings }),
+    request: shape({ group: field.name, topic: maybe(field.name), topics: names }),
     result: GroupProgress,
     placement: 'leader',
     staleReads: 'readOnlyLeader',
@@ -847,7 +861,7 @@ const table = {
   }),
   listTopicsOfGroup: operation({ request: ofGroup, result: strings, placement: 'leader', permissions: named('Get') }),
   getSubscription: operation({
-    request: shape({ group: isString, topic: maybe(isString) }),
+    request: shape({ group: field.name, topic: maybe(field.name) }),
     result: maybe(SubscriptionInfo),
     placement: 'leader',
     permissions: named('Get'),
@@ -858,8 +872,8 @@ const table = {
   /** Moves a group to `timestampMs` (negative: the end), or one queue to `queueOffset`. Returns the new offsets. */
   resetOffsets: operation({
     request: shape({
-      group: isString,
-      topic: isString,
+      group: field.name,
+      topic: field.name,
       timestampMs: isInteger,
       queueId: maybe(int32),
       queueOffset: maybe(isInteger),
@@ -872,7 +886,7 @@ const table = {
   }),
   /** Copies the offsets of `fromGroup` to `group`. Unless `offline`, topics it no longer subscribes to are skipped. */
   cloneOffsets: operation({
-    request: shape({ fromGroup: isString, group: isString, topic: maybe(isString), offline: maybe(isBoolean) }),
+    request: shape({ fromGroup: field.name, group: field.name, topic: maybe(field.name), offline: maybe(isBoolean) }),
     result: none,
     placement: 'leader',
     permissions: named('Update'),
@@ -895,7 +909,7 @@ const table = {
   }),
   /** Store times of the first, last and last consumed message of each queue (RocketMQ QueueTimeSpan). */
   getConsumeTimeSpans: operation({
-    request: shape({ topic: isString, group: isString }),
+    request: shape({ topic: field.name, group: field.name }),
     result: arrayOf(
       shape({
         messageQueue: QueueRef,
@@ -910,7 +924,7 @@ const table = {
   }),
   /** By queue id, the lowest offset among groups other than `excludedGroups`, unless `group` has not reached it. */
   getCorrectionOffsets: operation({
-    request: shape({ topic: isString, group: isString, excludedGroups: strings }),
+    request: shape({ topic: field.name, group: field.name, excludedGroups: names }),
     result: pairs(isInteger, isInteger),
     placement: 'leader',
     permissions: (request) => [
@@ -920,7 +934,7 @@ const table = {
   }),
   /** Reads ConsumeQueue entries, and the subscription of `group` if it is online. */
   readConsumeQueue: operation({
-    request: shape({ ...queue, queueOffset: isInteger, count: int32, group: maybe(isString) }),
+    request: shape({ ...queue, queueOffset: isInteger, count: int32, group: maybe(field.name) }),
     result: shape({
       minQueueOffset: isInteger,
       maxQueueOffset: isInteger,
@@ -933,9 +947,9 @@ const table = {
   /** Finds stored records by message key, unique key or tag. */
   queryMessages: operation({
     request: shape({
-      topic: isString,
+      topic: field.name,
       by: literal('key', 'uniqueKey', 'tag'),
-      key: isString,
+      key: field.propertyValue,
       maxCount: int32,
       beginMs: isInteger,
       endMs: isInteger,
@@ -946,7 +960,7 @@ const table = {
   }),
   /** The stored record at a CommitLog offset. */
   viewMessage: operation({
-    request: shape({ topic: maybe(isString), offset: isInteger }),
+    request: shape({ topic: maybe(field.name), offset: isInteger }),
     result: bytes,
     placement: 'node',
     permissions: named('Get'),
@@ -956,7 +970,7 @@ const table = {
    * are left out. `isTruncated`: more may exist.
    */
   listPendingMessages: operation({
-    request: shape({ kind: literal('scheduled', 'transaction'), topic: maybe(isString), maxCount: int32 }),
+    request: shape({ kind: literal('scheduled', 'transaction'), topic: maybe(field.name), maxCount: int32 }),
     result: shape({
       messages: arrayOf(shape({ record: bytes, atMs: isNumber, checks: isInteger })),
       isTruncated: isBoolean,
@@ -983,20 +997,20 @@ const table = {
     audit: ({ username }) => ['user updated', { username }],
   }),
   deleteUser: operation({
-    request: shape({ username: isString }),
+    request: shape({ username: field.name }),
     result: none,
     placement: 'leader',
     permissions: cluster('Update'),
     audit: ({ username }) => ['user deleted', { username }],
   }),
   getUser: operation({
-    request: shape({ username: isString }),
+    request: shape({ username: field.name }),
     result: maybe(UserDetails),
     placement: 'leader',
     permissions: cluster('Get'),
   }),
   listUsers: operation({
-    request: shape({ filter: maybe(isString) }),
+    request: shape({ filter: maybe(field.shortText) }),
     result: arrayOf(UserDetails),
     placement: 'leader',
     permissions: cluster('Get'),
@@ -1011,20 +1025,24 @@ const table = {
   }),
   /** Deletes the entry for `resource`, or all policies of the subject if there is none. */
   deleteAcl: operation({
-    request: shape({ subject: maybe(isString), policyType: maybe(isString), resource: maybe(isString) }),
+    request: shape({
+      subject: maybe(field.shortText),
+      policyType: maybe(field.keyword),
+      resource: maybe(field.mqttString),
+    }),
     result: none,
     placement: 'leader',
     permissions: cluster('Update'),
     audit: ({ subject, resource }) => ['ACL deleted', { subject, resource }],
   }),
   getAcl: operation({
-    request: shape({ subject: maybe(isString) }),
+    request: shape({ subject: maybe(field.shortText) }),
     result: maybe(AclDetails),
     placement: 'leader',
     permissions: cluster('Get'),
   }),
   listAcls: operation({
-    request: shape({ subjectFilter: maybe(isString), resourceFilter: maybe(isString) }),
+    request: shape({ subjectFilter: maybe(field.shortText), resourceFilter: maybe(field.shortText) }),
     result: arrayOf(AclDetails),
     placement: 'leader',
     permissions: cluster('Get'),
@@ -1041,7 +1059,7 @@ const table = {
   }),
   /** Applies settings in properties format. `saveError`: they are in effect but could not be written to the file. */
   updateConfig: operation({
-    request: shape({ text: isString }),
+    request: shape({ text: field.longText }),
     result: shape({ saveError: maybe(isString) }),
     placement: 'node',
     permissions: cluster('Update'),
@@ -1054,7 +1072,7 @@ const table = {
     permissions: cluster('Get'),
   }),
   getStatistic: operation({
-    request: shape({ name: isString, key: isString }),
+    request: shape({ name: field.name, key: field.shortText }),
     result: shape({ minute: statistic, hour: statistic, day: statistic }),
     placement: 'node',
     permissions: cluster('Get'),
@@ -1093,19 +1111,19 @@ const table = {
     audit: () => ['backup started'],
   }),
   readBackup: operation({
-    request: shape({ id: isString, position: isNumber }),
+    request: shape({ id: field.name, position: isNumber }),
     result: shape({ bytes }),
     placement: 'node',
     permissions: cluster('Update'),
   }),
   closeBackup: operation({
-    request: shape({ id: isString }),
+    request: shape({ id: field.name }),
     result: none,
     placement: 'node',
     permissions: cluster('Update'),
   }),
   transferLeadership: operation({
-    request: shape({ to: isString }),
+    request: shape({ to: field.name }),
     result: none,
     placement: 'leader',
     permissions: cluster('Update'),
@@ -1113,7 +1131,7 @@ const table = {
   }),
   /** Until a leader is elected, accepts the votes of `voters` even if their logs are untrusted. All must vote. */
   acceptDoubt: operation({
-    request: shape({ voters: strings }),
+    request: shape({ voters: names }),
     result: none,
     placement: 'node',
     permissions: cluster('Update'),
@@ -1148,7 +1166,7 @@ const table = {
   }),
   /** `change` is `add` or `move` (with `place`), `promote`, `remove`, or `replace` (with `by`). Fails with `RAFT_*` codes. */
   changeMembers: operation({
-    request: shape({ change: isString, id: isString, place: maybe(isString), by: maybe(isString) }),
+    request: shape({ change: field.keyword, id: field.name, place: maybe(field.shortText), by: maybe(field.name) }),
     result: none,
     placement: 'leader',
     permissions: cluster('Update'),
@@ -1156,7 +1174,7 @@ const table = {
   }),
   /** Adds a slave to its master's group and returns its node id. */
   joinMaster: operation({
-    request: shape({ place: isString, id: maybe(isString), clusterId: maybe(isString) }),
+    request: shape({ place: field.shortText, id: maybe(field.name), clusterId: maybe(field.name) }),
     result: isString,
     placement: 'leader',
     permissions: cluster('Update'),
@@ -1171,6 +1189,16 @@ export const operations: { readonly [Name in OperationName]: OperationSpec<Reque
 
 export function isOperationName(name: unknown): name is OperationName {
   return typeof name === 'string' && Object.hasOwn(operations, name)
+}
+
+const boundsChecks = new Map(Object.entries(table).map(([name, { request }]) => [name, boundsCheck(describe(request))]))
+
+/** `BROKER_INVALID_PARAMETER` if a field of the request is longer than the table allows. */
+export function boundsError(name: OperationName, request: unknown): Error | undefined {
+  const excess = boundsChecks.get(name)?.(request)
+  if (excess === undefined) return undefined
+  const { path, length, unit, max } = excess
+  return brokerError('BROKER_INVALID_PARAMETER', `${path.slice(1)} has ${length} ${unit}; the maximum is ${max}`)
 }
 
 export interface LeadershipState {

@@ -18,21 +18,24 @@ import {
   either,
   isNumber,
   struct,
-  recordOf,
+  bytesOf,
+  jsonOf,
 } from '../../lib/guards.ts'
 import type { SubscriptionGroup, GroupSubscription } from '../metadata/subscription-groups.ts'
 import type { TopicConfig } from '../metadata/topics.ts'
+import * as field from './fields.ts'
 
 export const int32 = between(-(2 ** 31), 2 ** 31 - 1)
-export const bytes: Guard<Buffer> = (value) => Buffer.isBuffer(value)
+export const bytes = bytesOf(Infinity)
 export const none: Guard<void> = (value) => value === undefined
 export const strings = arrayOf(isString)
+export const names = arrayOf(field.name, field.LIST_LENGTH_MAX)
 /** A map, as a list of `[key, value]`. */
 export const pairs = <K, V>(key: Guard<K>, value: Guard<V>): Guard<readonly (readonly [K, V])[]> =>
   arrayOf(tupleOf<[K, V]>(key, value))
 
 /** A queue within the cluster (RocketMQ MessageQueue). */
-export const QueueRef = shape({ brokerName: isString, topic: isString, queueId: isInteger })
+export const QueueRef = shape({ brokerName: field.name, topic: field.name, queueId: isInteger })
 export type QueueRef = Guarded<typeof QueueRef>
 
 /** A queue offset for each queue. */
@@ -40,16 +43,16 @@ export const OffsetTable = pairs(QueueRef, isInteger)
 export type OffsetTable = Guarded<typeof OffsetTable>
 
 export const SendRequest = shape({
-  topic: isString,
+  topic: field.name,
   /** Negative: the broker picks a queue. */
   queueId: int32,
   /** The message body, or an encoded batch (`message/batch.ts`). Must not change until the operation completes. */
-  body: bytes,
+  body: field.payload,
   isBatch: maybe(isBoolean),
   /** Allows storing a batch as one record (`message/batch-record.ts`) on any topic. */
   mayPack: maybe(isBoolean),
   /** Encoded properties: `name 0x01 value 0x02`, repeated. They carry tags, keys, delays and the transaction marker. */
-  properties: maybe(isString),
+  properties: maybe(field.longText),
   /** When the client created the message, by its own clock. */
   bornMs: isInteger,
   flag: maybe(int32),
@@ -58,12 +61,12 @@ export const SendRequest = shape({
   reconsumeTimes: maybe(int32),
   maxReconsumeTimes: maybe(int32),
   unitMode: maybe(isBoolean),
-  producerGroup: maybe(isString),
+  producerGroup: maybe(field.name),
   /** The template from which a missing topic is created, and the number of queues it gets. */
-  defaultTopic: maybe(isString),
+  defaultTopic: maybe(field.name),
   defaultTopicQueueNums: maybe(int32),
   /** Makes the send safe to retry at the same group (`message/send-id.ts`). */
-  sendId: maybe(isString),
+  sendId: maybe(field.shortText),
 })
 export type SendRequest = Guarded<typeof SendRequest>
 
@@ -101,12 +104,12 @@ export const PartResult = either(
 export type PartResult = Guarded<typeof PartResult>
 
 /** `type` is `TAG` (the default; `expression` is `*` or `A || B`) or `SQL92`. */
-export const MessageFilter = shape({ type: maybe(isString), expression: maybe(isString) })
+export const MessageFilter = shape({ type: maybe(field.keyword), expression: maybe(field.longText) })
 export type MessageFilter = Guarded<typeof MessageFilter>
 
 export const PullRequest = shape({
-  group: isString,
-  topic: isString,
+  group: field.name,
+  topic: field.name,
   queueId: int32,
   queueOffset: isInteger,
   maxCount: int32,
@@ -152,8 +155,8 @@ export const PullResult = shape({
 export type PullResult = Guarded<typeof PullResult>
 
 export const PopRequest = shape({
-  group: isString,
-  topic: isString,
+  group: field.name,
+  topic: field.name,
   /** -1: all queues of the topic. */
   queueId: int32,
   /** 1 to 32. */
@@ -168,7 +171,7 @@ export const PopRequest = shape({
   initMode: maybe(literal('min', 'max')),
   ordered: maybe(isBoolean),
   /** Identifies retries of one ordered pop, which return the same messages. */
-  attemptId: maybe(isString),
+  attemptId: maybe(field.shortText),
   filter: maybe(MessageFilter),
 })
 export type PopRequest = Guarded<typeof PopRequest>
@@ -206,39 +209,41 @@ export type Receipt = Guarded<typeof Receipt>
 
 /** RocketMQ SubscriptionData. `codeSet` holds the hash codes of `tagsSet`. */
 export const SubscriptionInfo = shape({
-  topic: isString,
-  expressionType: isString,
-  subString: isString,
+  topic: field.name,
+  expressionType: field.keyword,
+  subString: field.longText,
   subVersion: isInteger,
-  tagsSet: strings,
-  codeSet: arrayOf(isInteger),
+  tagsSet: arrayOf(field.propertyValue, field.LIST_LENGTH_MAX),
+  codeSet: arrayOf(isInteger, field.LIST_LENGTH_MAX),
   classFilterMode: isBoolean,
 })
 export type SubscriptionInfo = Guarded<typeof SubscriptionInfo>
 
 /** RocketMQ ConsumerData. */
 export const ConsumerInfo = shape({
-  groupName: isString,
+  groupName: field.name,
   /** CONSUME_ACTIVELY, CONSUME_PASSIVELY or CONSUME_POP. */
-  consumeType: isString,
+  consumeType: field.keyword,
   /** BROADCASTING or CLUSTERING. */
-  messageModel: isString,
-  consumeFromWhere: maybe(isString),
-  subscriptionDataSet: arrayOf(SubscriptionInfo),
+  messageModel: field.keyword,
+  consumeFromWhere: maybe(field.keyword),
+  subscriptionDataSet: arrayOf(SubscriptionInfo, field.LIST_LENGTH_MAX),
   unitMode: isBoolean,
 })
 export type ConsumerInfo = Guarded<typeof ConsumerInfo>
 
+const CLIENT_GROUPS_MAX = 4_096
+
 /** A client's groups and subscriptions. Pass the same object while nothing changes: followers then report it less often. */
 export const Heartbeat = shape({
-  clientId: isString,
+  clientId: field.clientId,
   /** A LanguageCode. */
   language: isInteger,
   version: isInteger,
   /** `ip:port` of the client. */
-  address: isString,
-  producerGroups: strings,
-  consumers: arrayOf(ConsumerInfo),
+  address: field.shortText,
+  producerGroups: arrayOf(field.name, CLIENT_GROUPS_MAX),
+  consumers: arrayOf(ConsumerInfo, CLIENT_GROUPS_MAX),
   /** The subscriptions are omitted because they have not changed. */
   withoutSubscriptions: isBoolean,
 })
@@ -267,20 +272,20 @@ export type GroupProgress = Guarded<typeof GroupProgress>
 export const MetadataVersion = shape({ stateVersion: isInteger, counter: isInteger, timestamp: isNumber })
 
 export const isTopicConfig = struct<TopicConfig>({
-  topicName: isString,
+  topicName: field.name,
   readQueueNums: isInteger,
   writeQueueNums: isInteger,
   perm: isInteger,
   topicFilterType: literal('SINGLE_TAG', 'MULTI_TAG'),
   topicSysFlag: isInteger,
   order: isBoolean,
-  attributes: recordOf(isString),
+  attributes: field.attributes,
 })
 
-const anything = (_value: unknown): _value is unknown => true
+const retryPolicy = jsonOf(4_096)
 
 export const isSubscriptionGroup = struct<SubscriptionGroup>({
-  groupName: isString,
+  groupName: field.name,
   consumeEnable: isBoolean,
   consumeFromMinEnable: isBoolean,
   consumeBroadcastEnable: isBoolean,
@@ -288,9 +293,9 @@ export const isSubscriptionGroup = struct<SubscriptionGroup>({
   retryQueueNums: isInteger,
   retryMaxTimes: isInteger,
   groupRetryPolicy: struct<SubscriptionGroup['groupRetryPolicy']>({
-    type: isString,
-    customizedRetryPolicy: anything,
-    exponentialRetryPolicy: anything,
+    type: field.keyword,
+    customizedRetryPolicy: retryPolicy,
+    exponentialRetryPolicy: retryPolicy,
   }),
   brokerId: isInteger,
   whichBrokerWhenConsumeSlowly: isInteger,
@@ -301,35 +306,43 @@ export const isSubscriptionGroup = struct<SubscriptionGroup>({
     literal(null),
     arrayOf(
       struct<GroupSubscription>({
-        topic: isString,
-        expressionType: isString,
-        expression: maybe(isString),
+        topic: field.name,
+        expressionType: field.keyword,
+        expression: maybe(field.longText),
         version: isInteger,
       }),
+      field.LIST_LENGTH_MAX,
     ),
   ),
-  attributes: recordOf(isString),
+  attributes: field.attributes,
 })
 
 /** `userType` is `Super` or `Normal` and `userStatus` is `enable` or `disable`, in any case; other values are ignored. */
 export const UserDetails = shape({
-  username: isString,
-  password: maybe(isString),
-  userType: maybe(isString),
-  userStatus: maybe(isString),
+  username: field.name,
+  password: maybe(field.shortText),
+  userType: maybe(field.keyword),
+  userStatus: maybe(field.keyword),
 })
 export type UserDetails = Guarded<typeof UserDetails>
 
 /** The policies of the subject `User:name`, before validation (RocketMQ AclInfo). */
 export const AclDetails = shape({
-  subject: maybe(isString),
+  subject: maybe(field.shortText),
   policies: arrayOf(
     shape({
-      policyType: maybe(isString),
+      policyType: maybe(field.keyword),
       entries: arrayOf(
-        shape({ resource: maybe(isString), actions: strings, sourceIps: strings, decision: maybe(isString) }),
+        shape({
+          resource: maybe(field.mqttString),
+          actions: arrayOf(field.keyword, 64),
+          sourceIps: arrayOf(field.keyword, 4_096),
+          decision: maybe(field.keyword),
+        }),
+        field.LIST_LENGTH_MAX,
       ),
     }),
+    64,
   ),
 })
 export type AclDetails = Guarded<typeof AclDetails>

@@ -8,7 +8,7 @@ import { type StoredMessage, decodeRecord } from '../../message/record.ts'
 import { isSendForbidden, isRetryTopic } from '../../message/topic-name.ts'
 import type { AuthThrottle } from '../../net/auth-throttle.ts'
 import type { Requester } from '../api/context.ts'
-import { type OperationName, type RequestOf, operations } from '../api/operations.ts'
+import { type OperationName, type RequestOf, boundsError, operations } from '../api/operations.ts'
 import type { Permission } from '../api/permissions.ts'
 import { brokerError } from '../common/errors.ts'
 import type { Acls, Policy } from '../metadata/acls.ts'
@@ -48,19 +48,29 @@ export class Authorizer {
       this.#enforce(
         operation,
         requester,
-        this.denial(operation, requester, () => request),
+        this.#denial(operation, requester, () => this.#required(operation, request)),
       )
   }
 
-  /** Why the operation is denied; undefined if it is allowed. `request` is called only if the decision depends on it. */
+  /**
+   * Why the operation is denied; undefined if it is allowed. `request` is called only if the decision depends on it. Throws if
+   * it exceeds its bounds.
+   */
   denial<Name extends OperationName>(
     operation: Name,
     requester: Requester,
     request: () => RequestOf<Name>,
   ): string | undefined {
-    return this.#denial(operation, requester, () =>
-      operations[operation].permissions(request(), this.#deps.options.brokerClusterName),
-    )
+    return this.#denial(operation, requester, () => {
+      const decoded = request()
+      const oversized = boundsError(operation, decoded)
+      if (oversized !== undefined) throw oversized
+      return this.#required(operation, decoded)
+    })
+  }
+
+  #required<Name extends OperationName>(operation: Name, request: RequestOf<Name>): readonly Permission[] {
+    return operations[operation].permissions(request, this.#deps.options.brokerClusterName)
   }
 
   /**

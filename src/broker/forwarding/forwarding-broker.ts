@@ -12,6 +12,7 @@ import type { BrokerApi, Callback } from '../api/broker-api.ts'
 import { Principal, ProtocolRequest, type RequestContext, ForwardedSession } from '../api/context.ts'
 import {
   type LeadershipState,
+  boundsError,
   isOperationName,
   type OperationName,
   type RequestOf,
@@ -102,6 +103,9 @@ export class ForwardingBroker implements BrokerApi {
 
   #forward<Name extends OperationName>(call: PendingCall<Name>, hasFailedHere = false): void {
     const { operation, request, done } = call
+    // The leader would only report that it cannot decode the request.
+    const oversized = boundsError(operation, request)
+    if (oversized !== undefined) return done(oversized)
     const send =
       operation === 'send' && SendRequest(request) ? this.#deps.forwarder.retriableSend(request.sendId) : undefined
     if (send === undefined || !isObject(request)) return this.#forwardAsIs(call, hasFailedHere)

@@ -6,7 +6,7 @@
  */
 import type { BrokerApi } from '../../broker/api/broker-api.ts'
 import { type ClientEvent, type ClientQuery, ClientReply, type ClientSession } from '../../broker/api/context.ts'
-import { dispositionOf, type OperationName, operations } from '../../broker/api/operations.ts'
+import { boundsError, dispositionOf, type OperationName, operations } from '../../broker/api/operations.ts'
 import { brokerError } from '../../broker/common/errors.ts'
 import type { Leadership } from '../../broker/replication/leadership.ts'
 import { diskFull } from '../../broker/replication/proposal-outcomes.ts'
@@ -153,7 +153,10 @@ export class RelayServer {
     const { request, principal, protocolRequest, timeoutMs } = relayed
     const policy = operations[operation]
     if (!policy.request(request))
-      throw brokerError('BROKER_INVALID_PARAMETER', `the relayed ${operation} request is invalid`)
+      throw (
+        boundsError(operation, request) ??
+        brokerError('BROKER_INVALID_PARAMETER', `the relayed ${operation} request is invalid`)
+      )
     const disposition = dispositionOf(policy, leadership)
     if (disposition === 'diskFull') throw diskFull()
     if (disposition === 'forward') throw brokerError('BROKER_NOT_LEADER', 'this node is not the leader')

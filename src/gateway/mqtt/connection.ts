@@ -2,6 +2,7 @@
 import { createHmac, randomUUID } from 'node:crypto'
 import type { IConnectPacket, IPublishPacket, ISubscribePacket, Packet } from 'mqtt-packet'
 import type { Principal, RequestContext } from '../../broker/api/context.ts'
+import { CLIENT_ID_LENGTH_MAX } from '../../broker/api/fields.ts'
 import type { MqttAction, MqttAssignment, MqttMessage, MqttSessionState } from '../../broker/api/mqtt-shapes.ts'
 import type { RequestOf, ResultOf } from '../../broker/api/operations.ts'
 import type { GatewayConnection } from '../../broker/api/shapes.ts'
@@ -310,6 +311,10 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
       throw violation('Authentication Data requires an Authentication Method')
     if (packet.clientId === '' && this.#version < 5 && (!isClean || this.#version === 3))
       throw new ProtocolError('clientIdNotValid', 'an empty client identifier requires a clean session')
+    if (packet.clientId.length > CLIENT_ID_LENGTH_MAX) {
+      const problem = `clientId has ${packet.clientId.length} characters; the maximum is ${CLIENT_ID_LENGTH_MAX}`
+      throw new ProtocolError('clientIdNotValid', problem)
+    }
     const request: RequestOf<'mqttConnect'> = {
       gateway,
       token: this.token,

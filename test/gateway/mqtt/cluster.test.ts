@@ -175,7 +175,9 @@ test('enforces its limits', async () => {
   expect(await client.publish('a', 'x'.repeat(2_000), 2, { retain: true })).toBe(0x97)
   expect(await client.publish('a', 'x', 2, { retain: true })).toBe(0)
   expect(await client.subscribe('/'.repeat(100))).toBe(0x97)
-  expect((await clients.open().connect({ clientId: 'x'.repeat(4_000) })).reasonCode).toBe(0x97)
+  expect(
+    (await clients.open().connect({ clientId: 'b', will: { topic: 'w', payload: Buffer.alloc(4_000) } })).reasonCode,
+  ).toBe(0x97)
 
   expect((await (await clients.connect()).send(announce(1_000_001)).next('disconnect')).reasonCode).toBe(0x95)
   const hoarders = [await clients.connect(), await clients.connect()]

@@ -73,8 +73,14 @@ test('limits the size of the subscriptions of one session', async () => {
   expect([await client.subscribe(second), await client.subscribe('$share/g/'.padEnd(1_025, 'x'))]).toEqual([2, 0x97])
 })
 
+test('refuses a client id of more than 1,024 characters', async () => {
+  const options = { clientId: 'x'.repeat(1_025), ...PERSISTENT }
+  expect(await clients.open(5).connect(options)).toMatchObject({ reasonCode: 0x85 })
+  expect(await clients.open(4).connect({ clientId: options.clientId })).toMatchObject({ returnCode: 2 })
+})
+
 test('serves a backlog to a share member with the longest client id', async () => {
-  const options = { clientId: '\u0001'.repeat(65_535), ...PERSISTENT }
+  const options = { clientId: '\u0001'.repeat(1_024), ...PERSISTENT }
   const before = await clients.connect(options)
   await before.subscribe('$share/g/jobs', { qos: 0 })
   await before.disconnect()

@@ -41,7 +41,7 @@ import { Authorizer } from '../../../../src/broker/auth/authorizer.ts'
 import { handlerDeps } from '../../../../src/server/handler-deps.ts'
 import { errorReplies } from '../../../../src/gateway/remoting/bindings/response-codes.ts'
 import type { BrokerApi } from '../../../../src/broker/api/broker-api.ts'
-import { operations } from '../../../../src/broker/api/operations.ts'
+import { boundsError, operations } from '../../../../src/broker/api/operations.ts'
 import { assert } from '../../../../src/lib/assert.ts'
 
 export { FakeOrigin } from './fakes.ts'
@@ -427,7 +427,11 @@ function checkingShapes(broker: BrokerApi): BrokerApi {
   return {
     call(operation, context, args, done) {
       const spec = operations[operation]
-      assert(spec.request(args), 'the request of % has its declared shape', operation)
+      assert(
+        spec.request(args) || boundsError(operation, args) !== undefined,
+        'the request of % has its declared shape',
+        operation,
+      )
       broker.call(operation, context, args, (...outcome) => {
         assert(outcome[0] !== undefined || spec.result(outcome[1]), 'the result of % has its declared shape', operation)
         done(...outcome)
