@@ -118,6 +118,21 @@ describe.each([
     expect(bodies.sort()).toEqual(sent)
   })
 
+  test('a group whose first commit is not replicated yet starts at the beginning of the added queues', async () => {
+    const { topic, group, connection, offsets, resize } = await fixture(cluster)
+    const address = leaderAddress(await connection.brokerOf('broker-a'))
+    const commit = async (consumerGroup: string): Promise<void> => {
+      const queue = { topic, brokerName: 'broker-a', queueId: 0 }
+      await updateOffset(connection.invoke, address, { group: consumerGroup, queue, queueOffset: 0 })
+    }
+    const body = Buffer.from(JSON.stringify({ groupConfigList: [{ groupName: group }, { groupName: 'earlier' }] }))
+    await connection.invoke(address, { code: RequestCode.UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST, body })
+    // Commits are batched, so the second one waits for the next period.
+    await commit('earlier')
+    await Promise.all([commit(group), resize(broker, count)])
+    expect(await offsets.committed(group, { topic, brokerName: broker, queueId: count - 1 })).toBe(0)
+  })
+
   test('a stopped broadcast consumer receives all messages', async () => {
     const { options, resize, send, consume } = await fixture(cluster)
     const broadcast = { ...options, model: 'broadcast', offsetFile: join(temporaryDirectory(), 'offsets') } as const

@@ -21,7 +21,7 @@ export interface TopicAdminDeps extends DeletionDeps {
   readonly topics: Topics
   readonly groups: SubscriptionGroups
   readonly offsets: ConsumerOffsets
-  readonly commits: Pick<OffsetCommits, 'forget'>
+  readonly commits: Pick<OffsetCommits, 'forget' | 'flushed'>
   readonly proposals: Pick<Proposals, 'command'>
   readonly leadership: Pick<Leadership, 'term' | 'readBarrier'>
   readonly store: Pick<MessageStore, 'queueBounds' | 'timeOfQueueOffset'>
@@ -43,6 +43,8 @@ export function topicAdminHandlers(deps: TopicAdminDeps) {
 
   return {
     async updateTopics({ topics: updates }) {
+      // The entry starts the groups that have offsets at the beginning of the added queues, so it must follow their commits.
+      if (updates.some(addsQueues)) await deps.commits.flushed()
       for (const update of updates) validate(update)
       for (const { topicName, readQueueNums, writeQueueNums } of updates)
         if (readQueueNums !== 1 || writeQueueNums !== 1) protectMqttTopic(topicName, 'must keep its single queue')
@@ -110,6 +112,10 @@ export function topicAdminHandlers(deps: TopicAdminDeps) {
     listGroupsOfTopic: ({ topic }) =>
       [...new Set([...clients.consumerGroups(topic), ...offsets.groupsOfTopic(topic)])].sort(),
   } satisfies Partial<Handlers>
+
+  function addsQueues({ topicName, readQueueNums }: TopicConfig): boolean {
+    return readQueueNums > (topics.get(topicName)?.readQueueNums ?? Infinity)
+  }
 
   function validate({ topicName, readQueueNums, writeQueueNums, attributes: changes }: TopicConfig): void {
     const problem = topicNameError(topicName)

@@ -72,23 +72,14 @@ export class OffsetCommits {
    * outcome. Throws `BROKER_BUSY` if too many are pending, and `BROKER_NOT_LEADER` unless `isOpen`.
    */
   commit({ topic, group, queueId, queueOffset }: GroupOffset, done?: Done): void {
-    if (this.#isClosed) throw brokerError('BROKER_NOT_LEADER', 'this node is stopping')
-    if (this.#isTransferring) throw brokerError('BROKER_NOT_LEADER', 'a leadership transfer is in progress')
+    this.#checkOpen()
     const key = `${topic}@${group}`
     let row = this.#pending.get(key)
     const isNew = row?.offsets.has(queueId) !== true
     if (isNew && this.#pendingCount >= this.#deps.options.maxPending) {
       throw brokerError('BROKER_BUSY', `too many pending offset commits (${this.#pendingCount}); retry later`)
     }
-    if (done !== undefined) {
-      if (this.#waiting.length >= this.#deps.options.maxPending) {
-        throw brokerError(
-          'BROKER_BUSY',
-          `too many requests are waiting for an offset commit (${this.#waiting.length}); retry later`,
-        )
-      }
-      this.#waiting.push(done)
-    }
+    if (done !== undefined) this.#wait(done)
     if (row === undefined) this.#pending.set(key, (row = { topic, group, offsets: new Map() }))
     if (isNew) this.#pendingCount++
     row.offsets.set(queueId, queueOffset)
@@ -102,6 +93,19 @@ export class OffsetCommits {
     if (isKnown && this.pending(topic, group, queueId) === undefined) return
     if (this.#isClosed || this.#pendingCount >= this.#deps.options.maxPending) return
     this.commit(offset)
+  }
+
+  /**
+   * Resolves when the offsets received so far are in the table, for callers that must know every group that has consumed
+   * a topic. Rejects if they could not be committed.
+   */
+  async flushed(): Promise<void> {
+    if (this.#pending.size === 0 && this.#inFlight.size === 0) return
+    await new Promise<void>((resolve, reject) => {
+      this.#checkOpen()
+      this.#wait((error) => (error === undefined ? resolve() : reject(error)))
+      this.#schedule()
+    })
   }
 
   /** An offset that was received but is not applied yet. The queue's next consumer should start there. */
@@ -137,7 +141,7 @@ export class OffsetCommits {
   /** Accepts commits again after a leadership transfer has succeeded or failed. */
   resume(): void {
     this.#isTransferring = false
-    if (this.#pending.size > 0) this.#schedule()
+    if (this.#pending.size > 0 || this.#waiting.length > 0) this.#schedule()
   }
 
   close(): void {
@@ -146,6 +150,21 @@ export class OffsetCommits {
     const waiting = this.#waiting
     this.#waiting = []
     for (const done of waiting) done(brokerError('BROKER_NOT_LEADER', 'this node is stopping'))
+  }
+
+  #checkOpen(): void {
+    if (this.#isClosed) throw brokerError('BROKER_NOT_LEADER', 'this node is stopping')
+    if (this.#isTransferring) throw brokerError('BROKER_NOT_LEADER', 'a leadership transfer is in progress')
+  }
+
+  #wait(done: Done): void {
+    if (this.#waiting.length >= this.#deps.options.maxPending) {
+      throw brokerError(
+        'BROKER_BUSY',
+        `too many requests are waiting for an offset commit (${this.#waiting.length}); retry later`,
+      )
+    }
+    this.#waiting.push(done)
   }
 
   #leaderTerm(): number | undefined {

@@ -58,6 +58,7 @@ export function offsetHandlers(deps: OffsetHandlersDeps) {
 
     async listTopicConsumers({ topic, after = '' }) {
       await leadership.readBarrier()
+      if (after === '') await commits.flushed()
       const remaining = offsets.groupsOfTopic(topic).filter((group) => group > after)
       const page = remaining.sort().slice(0, CONSUMERS_PER_PAGE)
       const consumers = page.flatMap((group) => {

@@ -120,9 +120,13 @@ test('fails when the broker stores a message twice', async () => {
 function skipOne(fake: FakeCluster): void {
   fake.fault = ({ code, fields }) => {
     if (code !== RequestCode.PULL_MESSAGE || fields.get('consumerGroup') !== 'raftmq-verify-live') return undefined
-    const next = Number(fields.get('queueOffset')) + 1
-    fake.fault = undefined
-    const header = { nextBeginOffset: next, minOffset: 0, maxOffset: next, suggestWhichBrokerId: 0 }
+    if (fields.get('topic') !== 'T') return undefined
+    const queueOffset = Number(fields.get('queueOffset'))
+    const end = fake.topics.get('T')?.queues[Number(fields.get('queueId'))]?.length ?? 0
+    // A consumer that is sent past the end of the queue returns to it, so it must ask again once there is a message.
+    const next = Math.min(queueOffset + 1, end)
+    if (next > queueOffset) fake.fault = undefined
+    const header = { nextBeginOffset: next, minOffset: 0, maxOffset: end, suggestWhichBrokerId: 0 }
     return { code: ResponseCode.PULL_RETRY_IMMEDIATELY, header }
   }
 }
