@@ -121,7 +121,7 @@ export class LocalBroker implements BrokerApi {
     let result: ReturnType<Handler<Name>>
     try {
       this.#authorizer.check(operation, context, request)
-      result = this.#handlers[operation](request, context, done)
+      result = this.#handlers[operation](request, this.#authorizer.identify(context), done)
     } catch (error) {
       return fail(done, error)
     }

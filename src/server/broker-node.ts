@@ -223,6 +223,8 @@ export class BrokerNode implements RunningBroker {
     // Entries are applied only once the state is open.
     const timers = new TimerRemovals(() => this.#state?.timers)
     return new NodeTables({
+      options: this.#options,
+      isAdminAccount: (name) => this.#parts.plainAcl?.current.account(name)?.isAdmin === true,
       locks,
       timers,
       beforeTopicDeleted: (topic) => this.#services?.beforeTopicDeleted(topic),

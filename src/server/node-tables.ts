@@ -25,8 +25,12 @@ import { PendingHalfMessages } from '../broker/transaction/pending-half-messages
 import type { QueueLocks } from '../broker/metadata/queue-locks.ts'
 import type { TimerRemovals } from '../broker/schedule/timer-removals.ts'
 import { digestRows } from '../broker/metadata/table-rows.ts'
+import { Ledger, type LedgerDeps } from '../broker/limits/ledger.ts'
 
 export interface NodeTablesDeps {
+  readonly options: LedgerDeps['options']
+  /** Whether an ACL 1.0 account of this name is an administrator. */
+  readonly isAdminAccount?: (name: string) => boolean
   readonly locks: QueueLocks
   readonly timers: TimerRemovals
   /** Called when an existing topic is deleted, before its rows in other tables are removed. */
@@ -69,11 +73,18 @@ export class NodeTables {
   readonly addedQueues: AddedQueues
   readonly locks: QueueLocks
   readonly timers: TimerRemovals
+  /** The budgets of the tables, and of the node's registries in memory. */
+  readonly ledger: Ledger
   readonly byName: ReadonlyMap<string, ReplicatedTable>
   #applying: EntryId = { index: 0, term: 0 }
   #lastAppliedIndex = 0
 
   constructor(deps: NodeTablesDeps) {
+    this.ledger = new Ledger({
+      options: deps.options,
+      isAdministrator: (owner) =>
+        this.access.users.get(owner)?.userType === 'Super' || deps.isAdminAccount?.(owner) === true,
+    })
     this.locks = deps.locks
     this.timers = deps.timers
     this.topics = createTopics({

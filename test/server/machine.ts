@@ -12,6 +12,7 @@ import { withClockRunning } from '../store/commitlog/log-support.ts'
 import { FaultyFileSystem } from '../../testkit/disk/faulty-file-system.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 import { NodeTables } from '../../src/server/node-tables.ts'
+import { defaultLimits } from '../support/limits.ts'
 
 const host = '10.0.0.1'
 /** The node's options. */
@@ -64,6 +65,7 @@ export class Machine {
     this.disk.locks.clear()
     const proposals = { commandWithRecords: () => Promise.reject(new Error('no leader')) }
     const tables = new NodeTables({
+      options: defaultLimits,
       locks: new QueueLocks({ proposals, clock, leaseMs: 60_000 }),
       timers: new TimerRemovals(() => undefined),
       beforeTopicDeleted() {},

@@ -32,6 +32,8 @@ export const Principal = shape({
   username: isString,
   /** The request is on `authorizationWhitelist`: ACL 2.0 policies do not apply to it. */
   isWhitelisted: maybe(isBoolean),
+  /** Nobody checked the name, because authentication does not apply to the request. Set by `Authorizer.identify`. */
+  isUnverified: maybe(isBoolean),
   /** Set by `ClusterApi.authenticate`, for other groups to verify. */
   credentials: maybe(SignedCredentials),
 })

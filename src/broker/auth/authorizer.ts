@@ -7,7 +7,7 @@ import { realDestination } from '../../message/real-destination.ts'
 import { type StoredMessage, decodeRecord } from '../../message/record.ts'
 import { isSendForbidden, isRetryTopic } from '../../message/topic-name.ts'
 import type { AuthThrottle } from '../../net/auth-throttle.ts'
-import type { Requester } from '../api/context.ts'
+import type { RequestContext, Requester } from '../api/context.ts'
 import { type OperationName, type RequestOf, boundsError, operations } from '../api/operations.ts'
 import type { Permission } from '../api/permissions.ts'
 import { brokerError } from '../common/errors.ts'
@@ -23,7 +23,12 @@ export interface AuthorizerDeps {
   /** Present with `aclEnable=true`. */
   readonly plainAcl?: { readonly current: PlainAcl } | undefined
   readonly authThrottle: Pick<AuthThrottle, 'record'>
-  readonly options: { readonly brokerClusterName: string; readonly authorizationEnabled: boolean }
+  readonly options: {
+    readonly brokerClusterName: string
+    readonly authorizationEnabled: boolean
+    readonly authenticationEnabled: boolean
+    readonly authenticationWhitelist: readonly (string | number)[]
+  }
 }
 
 const ANONYMOUS = 'Authorization failed. Please verify your access rights and try again.'
@@ -40,6 +45,18 @@ export class Authorizer {
   /** False if no check can fail. */
   get isEnforced(): boolean {
     return this.#deps.options.authorizationEnabled || this.#deps.plainAcl !== undefined
+  }
+
+  /** Marks a user name that no gateway has verified, so that a client cannot choose who is charged for its request. */
+  identify(context: RequestContext): RequestContext {
+    const { options, plainAcl } = this.#deps
+    const { session, deadlineMs, protocolRequest } = context
+    const isSkipped = (code: string | number): boolean => Number(code) === protocolRequest?.code
+    if (plainAcl !== undefined || (options.authenticationEnabled && !options.authenticationWhitelist.some(isSkipped)))
+      return context
+    const { principal } = context
+    if (principal.username === '') return context
+    return { principal: { isUnverified: true, ...principal }, session, deadlineMs, protocolRequest }
   }
 
   /** Throws `BROKER_NO_PERMISSION`, and counts the denial, unless the operation is allowed. */

@@ -9,6 +9,7 @@ import { defaultRaftConfig } from '../../raft/protocol/config.ts'
 import { amqpOptions } from './options-amqp.ts'
 import { discoveryOptions } from './options-discovery.ts'
 import { grpcOptions, remotingProxyOptions } from './options-grpc.ts'
+import { limitOptions } from './options-limits.ts'
 import { mqttOptions } from './options-mqtt.ts'
 import { messageOptions } from './options-messages.ts'
 import { metricsOptions } from '../../net/metrics/options.ts'
@@ -274,6 +275,7 @@ export const brokerOptionTable = {
   ...store,
   ...messageOptions,
   ...timedOptions,
+  ...limitOptions,
   ...metricsOptions,
   enableProxy: boolean({
     default: false,

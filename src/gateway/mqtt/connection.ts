@@ -61,6 +61,7 @@ const REASON_BY_ERROR: Readonly<Record<string, ReasonName>> = {
   BROKER_NO_PERMISSION: 'notAuthorized',
   BROKER_NOT_FOUND: 'sessionTakenOver',
   BROKER_REJECTED: 'quotaExceeded',
+  BROKER_LIMIT_EXCEEDED: 'quotaExceeded',
   BROKER_DISK_FULL: 'quotaExceeded',
 }
 /** MQTT 3.1.1 §3.2.2.3. Other failures close the connection without a response. */

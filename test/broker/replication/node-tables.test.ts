@@ -11,6 +11,7 @@ import { TimerRemovals } from '../../../src/broker/schedule/timer-removals.ts'
 import type { Command } from '../../../src/broker/common/ports.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { NodeTables } from '../../../src/server/node-tables.ts'
+import { defaultLimits } from '../../support/limits.ts'
 
 function nodeTables(): NodeTables {
   const locks = new QueueLocks({
@@ -19,7 +20,7 @@ function nodeTables(): NodeTables {
     leaseMs: 60_000,
   })
   const timers = new TimerRemovals(() => undefined)
-  return new NodeTables({ locks, timers, beforeTopicDeleted: () => {}, topicDeleted: () => {} })
+  return new NodeTables({ options: defaultLimits, locks, timers, beforeTopicDeleted: () => {}, topicDeleted: () => {} })
 }
 
 test.each([

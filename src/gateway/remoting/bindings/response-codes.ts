@@ -26,6 +26,7 @@ const brokerReplies: Readonly<Record<BrokerErrorCode, ErrorReply>> = {
     code: ResponseCode.SYSTEM_ERROR,
     remark: (message) => `UNKNOWN, may or may not be stored: ${message}`,
   },
+  BROKER_LIMIT_EXCEEDED: { code: ResponseCode.SYSTEM_ERROR },
   BROKER_MESSAGE_ILLEGAL: { code: ResponseCode.MESSAGE_ILLEGAL },
   BROKER_INVALID_PARAMETER: { code: ResponseCode.INVALID_PARAMETER },
   BROKER_UNAUTHENTICATED: { code: ResponseCode.NO_PERMISSION },

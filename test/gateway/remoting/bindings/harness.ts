@@ -43,6 +43,7 @@ import { errorReplies } from '../../../../src/gateway/remoting/bindings/response
 import type { BrokerApi } from '../../../../src/broker/api/broker-api.ts'
 import { boundsError, operations } from '../../../../src/broker/api/operations.ts'
 import { assert } from '../../../../src/lib/assert.ts'
+import { defaultLimits } from '../../../support/limits.ts'
 
 export { FakeOrigin } from './fakes.ts'
 export { pullHeader, sendHeader } from './request-headers.ts'
@@ -108,6 +109,7 @@ export function createHarness(
   }
   const timerIndex = new MemoryTimers()
   const tables = new NodeTables({
+    options: defaultLimits,
     locks: new QueueLocks({ proposals, clock, leaseMs: 60_000 }),
     timers: new TimerRemovals(() => timerIndex),
     beforeTopicDeleted: (topic) => clientServices.beforeTopicDeleted(topic),
@@ -241,7 +243,7 @@ export function createHarness(
   const authorizer = new Authorizer({
     ...access,
     authThrottle,
-    options: { ...options, brokerClusterName: identity.clusterName },
+    options: { authenticationWhitelist: [], ...options, brokerClusterName: identity.clusterName },
   })
   const warnings = new RateLimitedLogger({ clock, log: overrides.log ?? silentLog })
   const deduplicator = new Deduplicator({

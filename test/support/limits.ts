@@ -1,0 +1,10 @@
+import { limitOptions } from '../../src/broker/config/options-limits.ts'
+import { mqttOptions } from '../../src/broker/config/options-mqtt.ts'
+
+/** The default limits, for tests that build tables without a node. */
+export const defaultLimits = {
+  maxStateBytes: limitOptions.maxStateBytes.default,
+  maxOwnerSharePercent: limitOptions.maxOwnerSharePercent.default,
+  mqttMaxSessionBytes: mqttOptions.mqttMaxSessionBytes.default,
+  mqttMaxRetainedBytes: mqttOptions.mqttMaxRetainedBytes.default,
+}
