@@ -195,7 +195,6 @@ export class NodeServices {
       ...common,
       table: tables.mqtt,
       topics: tables.topics,
-      users: tables.access.users,
       authorizer: deps.authorizer,
       writePath: this.#writePath,
       warnings,

@@ -45,9 +45,7 @@ export class NodeTables {
   readonly offsets: ConsumerOffsets = new ConsumerOffsets({
     onReset: (queue) => {
       this.checkpoints.ordered.onOffsetReset(queue)
-      const { backlogs } = this.destinations
-      const reset = backlogs.get(queue)
-      if (reset !== undefined) backlogs.forget((other) => other === reset)
+      this.destinations.backlogs.forgetQueue(queue)
     },
     isKnown: (topic, group) => this.topics.has(topic) && this.groups.has(group),
   })
@@ -95,8 +93,8 @@ export class NodeTables {
         this.addedQueues.forgetTopic(topic)
         deps.locks.forgetTopic(topic)
         this.sends.windows.forgetTopic(topic)
-        this.checkpoints.forget((queue) => queue.topic === topic)
-        this.requestModes.forget((name) => name === topic)
+        this.checkpoints.forget('topic', topic)
+        this.requestModes.forgetTopic(topic)
         this.destinations.forgetTopic(topic)
         deps.topicDeleted(topic, this.#applying.index)
       },
@@ -107,13 +105,13 @@ export class NodeTables {
           this.offsets.forgetGroup(group)
           // Unacknowledged messages lie before the offsets, so keep their checkpoints for redelivery if the offsets are
           // kept.
-          this.checkpoints.forget((queue) => queue.group === group)
+          this.checkpoints.forget('group', group)
         }
         deps.locks.forgetGroup(group)
         this.forbidden.forgetGroup(group)
         this.scriptFilters.forget(group)
         this.destinations.forgetGroup(group)
-        this.requestModes.forget((_topic, name) => name === group)
+        this.requestModes.forgetGroup(group)
       },
     })
     this.destinations = new DestinationsTable(this)

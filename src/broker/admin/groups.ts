@@ -87,11 +87,10 @@ export function groupAdminHandlers(deps: GroupAdminDeps) {
     getConsumerSettings: ({ group }) => existingOrCreated(group),
 
     listGroups(request) {
-      const { name = '' } = request
       const { rows, total } = pageOf(groups, request, ({ groupName }) => groupName)
-      const forbidden = [...deps.forbidden.all()]
-        .filter(([group]) => name === '' || group === name)
-        .map(([group, byTopic]) => [group, [...byTopic]] as const)
+      const forbidden = rows
+        .map(({ groupName }) => [groupName, deps.forbidden.ofGroup(groupName)] as const)
+        .filter(([, byTopic]) => byTopic.length > 0)
       return { groups: rows, total, forbidden, version: dataVersion(groups.version, leadership.term) }
     },
 

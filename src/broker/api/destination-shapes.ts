@@ -13,7 +13,7 @@ export const secretId = stringOf(64, /^[\w-]{16,64}$/)
 
 export const LeaseRequest = shape({
   lease: secretId,
-  /** Only one lease may have it at a time. Empty for none. */
+  /** Only one lease of a user may have it at a time. Empty for none. */
   clientId: field.clientId,
   /** Ends the same user's lease with this `clientId`, instead of failing because of it. */
   replaces: isBoolean,
@@ -29,7 +29,7 @@ export const SubscriptionDefinition = shape({
   address: field.shortText,
   /** A `volatile` subscription ends with its last consumer. */
   kind: literal('queue', 'durable', 'volatile'),
-  /** Unique among the subscriptions of its kind. Ignored for a queue. */
+  /** Unique among a user's subscriptions of its kind. Ignored for a queue. */
   name: stringOf(4_096),
   isShared: isBoolean,
   /** A JMS selector. On a queue it belongs to the consumer, and other messages remain available. */

@@ -90,6 +90,8 @@ export const MqttRejection = literal('notAuthorized', 'quotaExceeded')
 export type MqttRejection = Guarded<typeof MqttRejection>
 
 export const MqttSessionState = shape({
+  /** The user in whose namespace the client id is. Empty without access control. */
+  username: isString,
   isResumed: isBoolean,
   expirySeconds: seconds,
   subscriptions: arrayOf(MqttSubscription),

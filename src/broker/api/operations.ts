@@ -46,7 +46,16 @@ import {
   MqttSessionState,
   seconds,
 } from './mqtt-shapes.ts'
-import { type Permission, type Action, onMqttTopic, onTopic, onGroup, toSend, toConsume } from './permissions.ts'
+import {
+  type Permission,
+  type Action,
+  onMqttTopic,
+  onTopic,
+  onGroup,
+  toSend,
+  toConnectMqtt,
+  toConsume,
+} from './permissions.ts'
 import {
   int32,
   QueueRef,
@@ -394,7 +403,7 @@ const table = {
 
   // MQTT (`broker/mqtt`)
 
-  /** Creates, resumes or takes over the session of `clientId`. `BROKER_REJECTED`: a quota is exceeded. */
+  /** Creates, resumes or takes over the user's session of `clientId`. `BROKER_REJECTED`: a quota is exceeded. */
   mqttConnect: operation({
     request: shape({
       ...mqttConnection,
@@ -407,7 +416,7 @@ const table = {
     }),
     result: MqttSessionState,
     placement: 'leader',
-    permissions: ({ will }) => (will === undefined ? [] : onMqttTopic(will.message.topic, 'Pub')),
+    permissions: ({ will }) => (will === undefined ? [toConnectMqtt] : onMqttTopic(will.message.topic, 'Pub')),
   }),
   /**
    * Applies a connection's actions atomically, once for each `sequence`. Each is authorized on its own: `rejections` are by
@@ -467,10 +476,10 @@ const table = {
     isInternal: true,
     permissions: anyone,
   }),
-  /** The first queue offsets in `[from, to)` of the retained messages that match `filter`. */
+  /** A page of the queue offsets in `[from, to)` of the retained messages that match `filter`. `next` continues it. */
   mqttListRetained: operation({
     request: shape({ filter: field.mqttString, from: isCount, to: isCount }),
-    result: shape({ queueOffsets: arrayOf(isCount), hasMore: isBoolean }),
+    result: shape({ queueOffsets: arrayOf(isCount), next: maybe(isCount) }),
     placement: 'leader',
     isInternal: true,
     permissions: anyone,

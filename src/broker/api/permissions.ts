@@ -9,6 +9,8 @@ export interface Permission {
   readonly name: string
   /** Any one of them is sufficient. */
   readonly actions: readonly Action[]
+  /** Any one resource whose name starts with `name` is sufficient. */
+  readonly isPrefix?: true
 }
 
 /** A retry topic counts as its group. An absent name requires nothing. */
@@ -37,4 +39,12 @@ export function toConsume({ topic, group }: { readonly topic: string; readonly g
 /** The MQTT topic or filter `a/b` is the resource `Topic:MQTT/a/b`. */
 export function onMqttTopic(topic: string, action: Action): Permission[] {
   return onTopic(`${MQTT_TOPIC}/${topic}`, action)
+}
+
+/** A session takes memory on every replica, so connecting requires access to at least one MQTT topic. */
+export const toConnectMqtt: Permission = {
+  type: 'Topic',
+  name: `${MQTT_TOPIC}/`,
+  actions: ['Pub', 'Sub'],
+  isPrefix: true,
 }

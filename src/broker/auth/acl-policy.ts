@@ -37,14 +37,24 @@ export class AclPolicy {
 
   /** Decides whether any action of `permission` is allowed from `address`. */
   decide(permission: Permission, address: string): Decision {
-    const key = `${permission.actions.join()} ${address} ${permission.type}:${permission.name}`
+    const key = `${permission.actions.join()} ${address} ${permission.isPrefix === true} ${permission.type}:${permission.name}`
     const cached = this.#decisions.get(key)
     if (cached !== undefined) return cached
-    const decision = this.#evaluate(permission, address)
+    const decision =
+      permission.isPrefix === true ? this.#evaluateAny(permission, address) : this.#evaluate(permission, address)
     if (key.length > KEY_LENGTH_MAX) return decision
     if (this.#decisions.size >= DECISIONS_MAX) this.#decisions.clear()
     this.#decisions.set(key, decision)
     return decision
+  }
+
+  /** Tries a name that only broader entries cover, and one for each entry under the prefix. */
+  #evaluateAny(permission: Permission, address: string): Decision {
+    const names = [...this.#custom, ...this.#default]
+      .filter(({ resource, decision }) => decision === 'Allow' && resource.name.startsWith(permission.name))
+      .map(({ resource }) => (resource.pattern === 'literal' ? resource.name : `${resource.name}*`))
+    const isAllowed = (name: string): boolean => this.#evaluate({ ...permission, name }, address) === 'Allow'
+    return isAllowed(`${permission.name}*`) || names.some(isAllowed) ? 'Allow' : 'undecided'
   }
 
   #evaluate(permission: Permission, address: string): Decision {

@@ -116,6 +116,11 @@ export class Authorizer {
     )
   }
 
+  /** The user whose namespace applies (`scoped-name.ts`). Empty without access control, where a user name proves nothing. */
+  scopeOf({ principal }: Pick<Requester, 'principal'>): string {
+    return this.isEnforced || this.#deps.options.authenticationEnabled ? principal.username : ''
+  }
+
   /** The topics with a rule that may deny `username` what a broader rule allows. */
   restrictedTopics(username: string): Resource[] {
     const { acls, plainAcl } = this.#deps

@@ -73,6 +73,9 @@ export class PlainAcl {
       const fallback = isGroup ? account.defaultGroupPermission : account.defaultTopicPermission
       const granted =
         account.permissions.get(isGroup ? RETRY_TOPIC_PREFIX + permission.name : permission.name) ?? fallback
+      const isUnderPrefix = ([name, bits]: readonly [string, number]): boolean =>
+        name.startsWith(permission.name) && (bits & needed) !== 0
+      if (permission.isPrefix === true && [...account.permissions].some(isUnderPrefix)) continue
       if ((granted & needed) === 0) return `No default permission for ${isGroup ? 'group' : 'topic'} ${permission.name}`
     }
     return undefined

@@ -73,6 +73,12 @@ const keyOf = ({ topic, group, queueId }: GroupQueue): string => `${topic}@${gro
 
 export class Backlogs {
   readonly rows = new TableRows<Backlog>()
+  readonly #indexes = {
+    topic: this.rows.indexBy(({ topic }) => topic),
+    group: this.rows.indexBy(({ group }) => group),
+  }
+  /** The rows that have dead messages. */
+  readonly withDead = new Set<Backlog>()
   readonly #deps: BacklogsDeps
   #size = 0
   #refusalCount = 0
@@ -157,9 +163,8 @@ export class Backlogs {
 
   /** Settles the messages of one attempt, or all messages of a `holder` that has closed. */
   settleAll(group: string, holder: string, outcome: Outcome, attempt?: number): void {
-    for (const backlog of Array.from(this.rows.values())) {
-      const { group: other, topic, queueId, pending, scanned } = backlog
-      if (other !== group) continue
+    for (const backlog of this.#of('group', group)) {
+      const { topic, queueId, pending, scanned } = backlog
       scanned.delete(holder)
       const held: (QueuePosition & { outcome: Outcome })[] = []
       for (const [queueOffset, message] of pending) {
@@ -185,19 +190,25 @@ export class Backlogs {
     }
   }
 
-  /** Called while applying an entry that deletes a topic or a group, or resets an offset. */
-  forget(matches: (queue: GroupQueue) => boolean): void {
-    for (const [key, backlog] of Array.from(this.rows.entries())) {
-      if (!matches(backlog)) continue
-      this.#size -= backlog.pending.size
-      this.#refusalCount -= backlog.refusalCount
-      this.rows.delete(key)
-    }
+  /** Called while applying the entry that deletes a topic or a group. */
+  forget(kind: 'topic' | 'group', name: string): void {
+    for (const backlog of this.#of(kind, name)) this.forgetQueue(backlog)
+  }
+
+  /** Called while applying an entry that resets an offset. */
+  forgetQueue(queue: GroupQueue): void {
+    const backlog = this.get(queue)
+    if (backlog === undefined) return
+    this.#size -= backlog.pending.size
+    this.#refusalCount -= backlog.refusalCount
+    this.withDead.delete(backlog)
+    this.rows.delete(keyOf(backlog))
   }
 
   load(rows: Iterable<readonly [key: string, value: unknown]>): void {
     this.#size = 0
     this.#refusalCount = 0
+    this.withDead.clear()
     this.rows.load(rows, (value, key) => {
       assert(isEncoded(value), 'invalid backlog of %', key)
       const [topic = '', group = '', queueId] = key.split('@')
@@ -208,6 +219,10 @@ export class Backlogs {
       }
       return backlog
     })
+  }
+
+  #of(kind: 'topic' | 'group', name: string): Backlog[] {
+    return this.#indexes[kind].get(name).flatMap((key) => this.rows.get(key) ?? [])
   }
 
   /** A suspect must have been delivered alone by the time of its last permitted failure. */
@@ -239,7 +254,7 @@ export class Backlogs {
   #add(backlog: Backlog, offset: number, pending: Pending): void {
     this.#countRefusals(backlog, pending.refusers?.size ?? 0)
     backlog.pending.set(offset, pending)
-    count(backlog, pending, 1)
+    this.#count(backlog, pending, 1)
     this.#size++
   }
 
@@ -248,14 +263,21 @@ export class Backlogs {
     if (pending === undefined) return
     backlog.pending.delete(offset)
     this.#countRefusals(backlog, -(pending.refusers?.size ?? 0))
-    count(backlog, pending, -1)
+    this.#count(backlog, pending, -1)
     this.#size--
   }
 
   #hand(backlog: Backlog, pending: Pending, holder: string): void {
-    count(backlog, pending, -1)
+    this.#count(backlog, pending, -1)
     pending.holder = holder
-    count(backlog, pending, 1)
+    this.#count(backlog, pending, 1)
+  }
+
+  #count(backlog: Backlog, { holder }: Pending, change: number): void {
+    if (holder === AVAILABLE) backlog.availableCount += change
+    if (holder !== DEAD) return
+    if ((backlog.deadCount += change) > 0) this.withDead.add(backlog)
+    else this.withDead.delete(backlog)
   }
 
   #save(backlog: Backlog): void {
@@ -280,9 +302,4 @@ export const reportedFailures = ({ failures, interruptions }: Pending): number =
 function emptyBacklog({ topic, group, queueId }: GroupQueue, next: number): Backlog {
   const counts = { availableCount: 0, deadCount: 0, refusalCount: 0 }
   return { topic, group, queueId, next, pending: new Map(), scanned: new Map(), ...counts }
-}
-
-function count(backlog: Backlog, { holder }: Pending, change: number): void {
-  if (holder === AVAILABLE) backlog.availableCount += change
-  else if (holder === DEAD) backlog.deadCount += change
 }

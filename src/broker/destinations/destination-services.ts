@@ -36,6 +36,7 @@ export interface DestinationServicesDeps extends DeliveriesDeps {
 
 const PERIOD_MS = 250
 const TICKS_PER_RESCAN = 60_000 / PERIOD_MS
+const DELETIONS_PER_TICK = 256
 const MESSAGES_PER_ENTRY = 256
 const BYTES_PER_ENTRY = 1 << 20
 
@@ -92,12 +93,12 @@ export class DestinationServices {
   }
 
   async #clean(): Promise<void> {
-    const { temporaries, backlogs } = this.table
-    const orphans = [...temporaries.entries()].filter(([, lease]) => lease === '')
-    const withDead = [...backlogs.rows.values()].filter(({ deadCount }) => deadCount > 0)
+    const { temporariesByLease, backlogs } = this.table
+    const orphans = temporariesByLease.get('').slice(0, DELETIONS_PER_TICK)
+    const withDead = [...backlogs.withDead]
     if (orphans.length + withDead.length === 0) return
     this.#isCleaning = true
-    await Promise.all(orphans.map(([topic]) => this.#attempt(() => this.deleteTemporary(topic))))
+    await Promise.all(orphans.map((topic) => this.#attempt(() => this.deleteTemporary(topic))))
     for (const backlog of withDead) await this.#attempt(() => this.#deadLetter(backlog))
     this.#isCleaning = false
   }

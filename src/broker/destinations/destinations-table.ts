@@ -17,6 +17,7 @@ import { groupOf, isTemporaryTopic } from './names.ts'
 export interface Lease {
   readonly id: string
   readonly username: string
+  /** Scoped by user, as are the names of subscriptions. */
   readonly clientId: string
   readonly durationMs: number
   /** By lane, the sequence of the last committed transaction. */
@@ -108,6 +109,12 @@ export class DestinationsTable implements ReplicatedTable {
   readonly subscriptions = new TableRows<SubscriptionDefinition>()
   /** By topic, the lease that owns it. Empty while the topic awaits deletion. */
   readonly temporaries = new TableRows<string>()
+  /** The temporary topics of each lease. */
+  readonly temporariesByLease = this.temporaries.indexBy((lease) => lease)
+  readonly #leasesByClient = this.leases.indexBy(({ clientId }) => clientId || undefined)
+  readonly #consumersByGroup = this.consumers.indexBy(({ group }) => group)
+  readonly #consumersByLease = this.consumers.indexBy(({ lease }) => lease)
+  readonly #subscriptionsByTopic = this.subscriptions.indexBy(({ topic }) => topic)
   readonly backlogs: Backlogs
   /** Called during apply when consumers of the group may be able to take more. */
   onChange: (group: string) => void = () => {}
@@ -129,14 +136,13 @@ export class DestinationsTable implements ReplicatedTable {
   }
 
   leaseOfClient(clientId: string): Lease | undefined {
-    if (clientId === '') return undefined
-    for (const lease of this.leases.values()) if (lease.clientId === clientId) return lease
-    return undefined
+    const [id] = this.#leasesByClient.values(clientId)
+    return id === undefined ? undefined : this.leases.get(id)
   }
 
   consumerOfGroup(group: string): Consumer | undefined {
-    for (const consumer of this.consumers.values()) if (consumer.group === group) return consumer
-    return undefined
+    const [id] = this.#consumersByGroup.values(group)
+    return id === undefined ? undefined : this.consumers.get(id)
   }
 
   conflictOf({ lease, definition }: Pick<NewConsumer, 'lease' | 'definition'>): Conflict | undefined {
@@ -173,17 +179,15 @@ export class DestinationsTable implements ReplicatedTable {
   /** Called while applying the entry that deletes the topic. */
   forgetTopic(topic: string): void {
     this.temporaries.delete(topic)
-    this.backlogs.forget((queue) => queue.topic === topic)
-    for (const [group, subscription] of Array.from(this.subscriptions.entries()))
-      if (subscription.topic === topic) this.#deleteGroup(group)
+    this.backlogs.forget('topic', topic)
+    for (const group of this.#subscriptionsByTopic.get(topic)) this.#deleteGroup(group)
   }
 
   /** Called while applying the entry that deletes the group. */
   forgetGroup(group: string): void {
     if (!this.subscriptions.delete(group)) return
-    this.backlogs.forget((queue) => queue.group === group)
-    for (const consumer of Array.from(this.consumers.values()))
-      if (consumer.group === group) this.consumers.delete(consumer.id)
+    this.backlogs.forget('group', group)
+    for (const id of this.#consumersByGroup.get(group)) this.consumers.delete(id)
   }
 
   takeChanges(): ReadonlyMap<string, unknown> {
@@ -231,9 +235,9 @@ export class DestinationsTable implements ReplicatedTable {
 
     closeLease: ({ id }) => {
       this.leases.delete(id)
-      for (const consumer of Array.from(this.consumers.values()))
-        if (consumer.lease === id) this.#changes.closeConsumer({ id: consumer.id, outcome: 'interrupt' })
-      for (const [topic, lease] of this.temporaries.entries()) if (lease === id) this.temporaries.set(topic, '')
+      for (const consumer of this.#consumersByLease.get(id))
+        this.#changes.closeConsumer({ id: consumer, outcome: 'interrupt' })
+      for (const topic of this.temporariesByLease.get(id)) this.temporaries.set(topic, '')
     },
 
     setTemporary: ({ topic, lease }) => {

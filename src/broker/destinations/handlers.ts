@@ -7,8 +7,9 @@ import { isRetryTopic, isSystemTopic, retryTopic, SystemTopic, topicNameError } 
 import type { MessageStore } from '../../store/index.ts'
 import { DEFERRED, type Handlers } from '../api/broker-api.ts'
 import { pollDeadline, type RequestContext } from '../api/context.ts'
-import { TRANSACTION_BYTES_MAX, type TransactionRequest } from '../api/destination-shapes.ts'
+import { SubscriptionDefinition, TRANSACTION_BYTES_MAX, type TransactionRequest } from '../api/destination-shapes.ts'
 import type { Authorizer } from '../auth/authorizer.ts'
+import { scopedName } from '../auth/scoped-name.ts'
 import { brokerError } from '../common/errors.ts'
 import type { Proposals } from '../common/ports.ts'
 import type { AutoCreate } from '../metadata/auto-create.ts'
@@ -76,14 +77,16 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
       return { writeQueueNums, hasPriorities: attributes[MESSAGE_TYPE] === 'PRIORITY' }
     },
 
-    async openLease({ lease: id, clientId, replaces, durationMs, waitedMs }, { principal: { username } }) {
+    async openLease({ lease: id, clientId: requested, replaces, durationMs, waitedMs }, context) {
+      const { username } = context.principal
+      const clientId = requested && scoped(requested, context)
       await leadership.readBarrier()
       if (table.leases.has(id)) return
       checkRoom('AMQP connections', table.leases, ROWS_MAX)
       const other = table.leaseOfClient(clientId)
       if (other !== undefined) {
         if (replaces && other.username === username) await leases.closeLease(other.id)
-        else throw inUse(`the client id ${JSON.stringify(clientId)}`, other.id, waitedMs)
+        else throw inUse(`the client id ${JSON.stringify(requested)}`, other.id, waitedMs)
       }
       const lease = { id, username, clientId, durationMs, commits: {} }
       if ((await proposals.command(destinationCommand('openLease', lease))) !== true)
@@ -97,10 +100,10 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
     async closeLease({ lease }) {
       if (!table.leases.has(lease)) await leadership.readBarrier()
       if (!table.leases.has(lease)) return
-      const owned = [...table.temporaries.entries()].filter(([, owner]) => owner === lease)
+      const owned = table.temporariesByLease.get(lease)
       await leases.closeLease(lease)
       // The periodic clean-up deletes those that fail here.
-      await Promise.allSettled(owned.map(([topic]) => destinations.deleteTemporary(topic)))
+      await Promise.allSettled(owned.map((topic) => destinations.deleteTemporary(topic)))
     },
 
     async createTemporary({ lease, topic }, context) {
@@ -120,8 +123,11 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
       if (table.temporaries.get(topic) === lease) await destinations.deleteTemporary(topic)
     },
 
-    async openConsumer({ lease, consumer: id, definition, waitedMs, sinceMs }, context) {
-      const { topic, kind, selector } = definition
+    async openConsumer({ lease, consumer: id, definition: requested, waitedMs, sinceMs }, context) {
+      const { topic, kind, selector, name } = requested
+      const definition = kind === 'queue' ? requested : { ...requested, name: scoped(name, context) }
+      if (!SubscriptionDefinition(definition))
+        throw brokerError('BROKER_INVALID_PARAMETER', 'the subscription name is too long together with the user name')
       compileSelector(selector)
       const { readQueueNums } = await existingOrCreated(topic)
       if (kind === 'durable') await deps.inheritance.complete(topic)
@@ -142,7 +148,7 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
       checkRoom('JMS consumers', table.consumers, ROWS_MAX)
       const existing = table.subscriptions.get(group)
       if (existing === undefined) checkRoom('JMS subscriptions', table.subscriptions, ROWS_MAX)
-      else deps.authorizer.check('deleteSubscription', context, { name: definition.name, topic: existing.topic })
+      else deps.authorizer.check('deleteSubscription', context, { name, topic: existing.topic })
       const conflict = table.conflictOf({ lease, definition })
       if (conflict !== undefined) throw conflictError(conflict, topic, waitedMs)
       if (
@@ -158,14 +164,14 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
 
     async findSubscription({ name }, context) {
       await leadership.readBarrier()
-      const found = table.subscriptions.get(groupOf({ kind: 'durable', topic: '', name }))
+      const found = table.subscriptions.get(durableGroup(name, context))
       if (found !== undefined) deps.authorizer.check('deleteSubscription', context, { name, topic: found.topic })
-      return found
+      return found && { ...found, name }
     },
 
-    async deleteSubscription({ name, topic }) {
+    async deleteSubscription({ name, topic }, context) {
       await leadership.readBarrier()
-      const group = groupOf({ kind: 'durable', topic, name })
+      const group = durableGroup(name, context)
       if (table.subscriptions.get(group)?.topic !== topic) return
       if ((await proposals.command(destinationCommand('deleteSubscription', { group }))) !== true)
         throw brokerError('BROKER_ILLEGAL_OPERATION', 'the subscription cannot be deleted while it has consumers')
@@ -238,6 +244,14 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
       return { status }
     },
   } satisfies Partial<Handlers>
+
+  function scoped(name: string, context: RequestContext): string {
+    return scopedName(deps.authorizer.scopeOf(context), name)
+  }
+
+  function durableGroup(name: string, context: RequestContext): string {
+    return groupOf({ kind: 'durable', topic: '', name: scoped(name, context) })
+  }
 
   async function repeatedCommit({ sends }: TransactionRequest) {
     return { status: sends.length === 0 ? 'stored' : await writePath.confirmApplied() } as const

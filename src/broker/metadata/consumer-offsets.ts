@@ -15,7 +15,7 @@
 import { assert } from '../../lib/assert.ts'
 import { evictOldest } from '../../lib/evict-oldest.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
-import { TableRows, unknownOperation } from './table-rows.ts'
+import { keyPart, TableRows, unknownOperation } from './table-rows.ts'
 
 /** One group's committed offsets for the queues of one topic. */
 export interface OffsetCommit {
@@ -61,8 +61,8 @@ const SEPARATOR = '@'
 export class ConsumerOffsets implements ReplicatedTable {
   readonly name = TABLE
   readonly #rows = new TableRows<Queues>()
-  /** Index of topics by group, because callers iterate over thousands of groups. */
-  readonly #topicsOf = new Map<string, Set<string>>()
+  readonly #byTopic = this.#rows.indexBy(keyPart(0))
+  readonly #byGroup = this.#rows.indexBy(keyPart(1))
   /**
    * By `topic@group`: the queues whose offset was reset or whose topic was deleted, with no commit since. Their
    * consumers may not have noticed yet. The state is short-lived, so snapshots omit it.
@@ -85,12 +85,11 @@ export class ConsumerOffsets implements ReplicatedTable {
   }
 
   groupsOfTopic(topic: string): string[] {
-    const prefix = topic + SEPARATOR
-    return [...this.#rows.keys()].filter((key) => key.startsWith(prefix)).map((key) => key.slice(prefix.length))
+    return this.#byTopic.get(topic).map((key) => key.slice(topic.length + 1))
   }
 
   topicsOfGroup(group: string): string[] {
-    return [...(this.#topicsOf.get(group) ?? [])]
+    return this.#byGroup.get(group).map((key) => key.slice(0, -group.length - 1))
   }
 
   /** The queues whose offset was reset or deleted, with no commit since. */
@@ -153,7 +152,6 @@ export class ConsumerOffsets implements ReplicatedTable {
     const queues: Queues = this.#rows.get(key) ?? new Map<number, number>()
     for (let queueId = first; queueId < end; queueId++) if (!queues.has(queueId)) queues.set(queueId, 0)
     this.#rows.set(key, queues)
-    this.#indexTopic(topic, group)
   }
 
   /** Called while applying a topic deletion. `readers` are the groups pulling from it, even those without commits. */
@@ -163,7 +161,7 @@ export class ConsumerOffsets implements ReplicatedTable {
     }
     for (const group of this.groupsOfTopic(topic)) {
       for (const queueId of this.ofTopic(topic, group).keys()) this.#noteMoved({ topic, group, queueId })
-      this.#forget(topic, group)
+      this.#rows.delete(keyOf(topic, group))
     }
   }
 
@@ -173,7 +171,7 @@ export class ConsumerOffsets implements ReplicatedTable {
   forgetGroup(group: string): void {
     for (const topic of this.topicsOfGroup(group)) {
       this.#forgetMoved(keyOf(topic, group), this.ofTopic(topic, group).keys())
-      this.#forget(topic, group)
+      this.#rows.delete(keyOf(topic, group))
     }
   }
 
@@ -187,25 +185,7 @@ export class ConsumerOffsets implements ReplicatedTable {
 
   load(rows: Iterable<readonly [key: string, value: unknown]>): void {
     this.#rows.load(rows, decodeQueues)
-    this.#topicsOf.clear()
     this.#moved.clear()
-    for (const key of this.#rows.keys()) {
-      const [topic = '', group = ''] = key.split(SEPARATOR)
-      this.#indexTopic(topic, group)
-    }
-  }
-
-  #indexTopic(topic: string, group: string): void {
-    const topics = this.#topicsOf.get(group)
-    if (topics === undefined) this.#topicsOf.set(group, new Set([topic]))
-    else topics.add(topic)
-  }
-
-  #forget(topic: string, group: string): void {
-    this.#rows.delete(keyOf(topic, group))
-    const topics = this.#topicsOf.get(group)
-    topics?.delete(topic)
-    if (topics?.size === 0) this.#topicsOf.delete(group)
   }
 
   #commit(commit: unknown): void {
@@ -217,7 +197,6 @@ export class ConsumerOffsets implements ReplicatedTable {
     if (queues === undefined) {
       if (!this.#deps.isKnown(topic, group)) return
       this.#rows.set(key, (queues = new Map()))
-      this.#indexTopic(topic, group)
     } else this.#rows.touch(key)
     setPairs(queues, commit, 2)
     if (this.#moved.has(key)) this.#forgetMoved(key, queueIdsOf(commit))

@@ -7,7 +7,7 @@
  */
 import { assert } from '../../lib/assert.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
-import { TableRows, unknownOperation } from './table-rows.ts'
+import { keyPart, TableRows, unknownOperation } from './table-rows.ts'
 
 const TABLE = 'groupForbidden'
 /** RocketMQ PermName.INDEX_PERM_READ: the bit of a topic's value in `forbiddenTable`. */
@@ -17,19 +17,15 @@ export class GroupForbidden implements ReplicatedTable {
   readonly name = TABLE
   /** One `group@topic` key per forbidden pair. */
   readonly #rows = new TableRows<true>()
+  readonly #byGroup = this.#rows.indexBy(keyPart(0))
 
   isReadForbidden(group: string, topic: string): boolean {
     return this.#rows.has(keyOf(group, topic))
   }
 
-  /** In RocketMQ's shape: group → topic → permission bits. */
-  all(): Map<string, Map<string, number>> {
-    const table = new Map<string, Map<string, number>>()
-    for (const key of this.#rows.keys()) {
-      const [group = '', topic = ''] = key.split('@')
-      table.set(group, (table.get(group) ?? new Map<string, number>()).set(topic, READ_BIT))
-    }
-    return table
+  /** In RocketMQ's shape: the permission bits of each topic that the group may not read. */
+  ofGroup(group: string): (readonly [topic: string, bits: number])[] {
+    return this.#byGroup.get(group).map((key) => [key.slice(group.length + 1), READ_BIT])
   }
 
   apply(op: string, args: readonly unknown[]): undefined {
@@ -43,7 +39,7 @@ export class GroupForbidden implements ReplicatedTable {
 
   /** Called while applying the entry that deletes the group. */
   forgetGroup(group: string): void {
-    for (const key of Array.from(this.#rows.keys())) if (key.startsWith(`${group}@`)) this.#rows.delete(key)
+    for (const key of this.#byGroup.get(group)) this.#rows.delete(key)
   }
 
   takeChanges(): ReadonlyMap<string, unknown> {

@@ -11,7 +11,7 @@
 import { assert } from '../../lib/assert.ts'
 import type { Clock } from '../../lib/clock.ts'
 import type { Command, Proposals, ReplicatedTable } from '../common/ports.ts'
-import { TableRows, unknownOperation } from './table-rows.ts'
+import { keyPart, TableRows, unknownOperation } from './table-rows.ts'
 
 export interface LockedQueue {
   readonly topic: string
@@ -35,6 +35,8 @@ export class QueueLocks implements ReplicatedTable {
   readonly #deps: QueueLocksDeps
   /** `group@topic@queueId` → clientId. */
   readonly #rows = new TableRows<string>()
+  readonly #byGroup = this.#rows.indexBy(keyPart(0))
+  readonly #byTopic = this.#rows.indexBy(keyPart(1))
   /** Monotonic time of each lock's last renewal in this term. Other leases count from `#electedMs`. */
   readonly #renewed = new Map<string, number>()
   #electedMs = 0
@@ -89,21 +91,20 @@ export class QueueLocks implements ReplicatedTable {
    * Locks inherited at the election do not count, because their holders may be long gone.
    */
   isGroupLocked(group: string): boolean {
-    const prefix = `${group}@`
-    for (const key of this.#renewed.keys()) {
-      if (key.startsWith(prefix) && this.#liveHolder(key) !== undefined) return true
+    for (const key of this.#byGroup.values(group)) {
+      if (this.#renewed.has(key) && this.#liveHolder(key) !== undefined) return true
     }
     return false
   }
 
   /** Called while applying the entry that deletes the group. */
   forgetGroup(group: string): void {
-    this.#forget((name) => name === group)
+    this.#forget(this.#byGroup.get(group))
   }
 
   /** Called while applying the entry that deletes the topic. A recreated topic has different queues. */
   forgetTopic(topic: string): void {
-    this.#forget((_group, name) => name === topic)
+    this.#forget(this.#byTopic.get(topic))
   }
 
   apply(op: string, args: readonly unknown[]): undefined {
@@ -146,10 +147,8 @@ export class QueueLocks implements ReplicatedTable {
     this.#renewed.clear()
   }
 
-  #forget(matches: (group: string, topic: string) => boolean): void {
-    for (const key of this.#rows.keys()) {
-      const [group = '', topic = ''] = key.split('@')
-      if (!matches(group, topic)) continue
+  #forget(keys: readonly string[]): void {
+    for (const key of keys) {
       this.#rows.delete(key)
       this.#renewed.delete(key)
     }

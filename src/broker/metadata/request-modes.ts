@@ -8,7 +8,7 @@
  */
 import { assert } from '../../lib/assert.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
-import { TableRows, unknownOperation } from './table-rows.ts'
+import { keyPart, TableRows, unknownOperation } from './table-rows.ts'
 
 export interface RequestMode {
   readonly mode: 'PULL' | 'POP'
@@ -21,6 +21,8 @@ const TABLE = 'requestModes'
 export class RequestModes implements ReplicatedTable {
   readonly name = TABLE
   readonly #rows = new TableRows<RequestMode>()
+  readonly #byTopic = this.#rows.indexBy(keyPart(0))
+  readonly #byGroup = this.#rows.indexBy(keyPart(1))
 
   get(topic: string, group: string): RequestMode | undefined {
     return this.#rows.get(keyOf(topic, group))
@@ -41,9 +43,14 @@ export class RequestModes implements ReplicatedTable {
     return undefined
   }
 
-  /** Called while applying the entry that deletes a topic or a group. */
-  forget(matches: (topic: string, group: string) => boolean): void {
-    for (const { topic, group } of this.all()) if (matches(topic, group)) this.#rows.delete(keyOf(topic, group))
+  /** Called while applying the entry that deletes the topic. */
+  forgetTopic(topic: string): void {
+    for (const key of this.#byTopic.get(topic)) this.#rows.delete(key)
+  }
+
+  /** Called while applying the entry that deletes the group. */
+  forgetGroup(group: string): void {
+    for (const key of this.#byGroup.get(group)) this.#rows.delete(key)
   }
 
   takeChanges(): ReadonlyMap<string, unknown> {

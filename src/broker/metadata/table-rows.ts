@@ -4,10 +4,25 @@
  */
 import { createHash } from 'node:crypto'
 import { AssertionError } from '../../lib/assert.ts'
+import { SetMap } from '../../lib/set-map.ts'
+
+/** The keys of a table's rows by some other value. Their order differs between replicas. */
+export type RowIndex = Pick<SetMap, 'count' | 'get' | 'values'>
 
 export class TableRows<Row> {
   readonly #rows = new Map<string, Row>()
   readonly #changed = new Set<string>()
+  readonly #indexes: { readonly keys: SetMap; valueOf(row: Row, key: string): string | undefined }[] = []
+
+  /**
+   * Adds a secondary index to an empty table. Rows for which `valueOf` returns undefined are left out. The value of a
+   * row may change only through `set`.
+   */
+  indexBy(valueOf: (row: Row, key: string) => string | undefined): RowIndex {
+    const keys = new SetMap()
+    this.#indexes.push({ keys, valueOf })
+    return keys
+  }
 
   get size(): number {
     return this.#rows.size
@@ -34,6 +49,7 @@ export class TableRows<Row> {
   }
 
   set(key: string, row: Row): void {
+    this.#reindex(key, row)
     this.#rows.set(key, row)
     this.#changed.add(key)
   }
@@ -44,6 +60,7 @@ export class TableRows<Row> {
   }
 
   delete(key: string): boolean {
+    this.#reindex(key, undefined)
     if (!this.#rows.delete(key)) return false
     this.#changed.add(key)
     return true
@@ -73,6 +90,7 @@ export class TableRows<Row> {
     this.#rows.clear()
     this.#changed.clear()
     for (const [key, row] of rows) this.#rows.set(key, row)
+    this.#rebuildIndexes()
   }
 
   /** Replaces all rows with those of a snapshot and clears the change set. */
@@ -80,8 +98,37 @@ export class TableRows<Row> {
     this.#rows.clear()
     this.#changed.clear()
     for (const [key, value] of rows) this.#rows.set(key, decode(value, key))
+    this.#rebuildIndexes()
+  }
+
+  /** Called before the row of `key` is replaced by `row`. */
+  #reindex(key: string, row: Row | undefined): void {
+    for (const index of this.#indexes) {
+      const previous = this.#rows.get(key)
+      const from = previous === undefined ? undefined : index.valueOf(previous, key)
+      const to = row === undefined ? undefined : index.valueOf(row, key)
+      if (from === to) continue
+      if (from !== undefined) index.keys.delete(from, key)
+      if (to !== undefined) index.keys.add(to, key)
+    }
+  }
+
+  #rebuildIndexes(): void {
+    for (const index of this.#indexes) {
+      index.keys.clear()
+      for (const [key, row] of this.#rows) {
+        const value = index.valueOf(row, key)
+        if (value !== undefined) index.keys.add(value, key)
+      }
+    }
   }
 }
+
+/** For `indexBy`: one part of a key such as `topic@group`. */
+export const keyPart =
+  (position: number) =>
+  (_row: unknown, key: string): string | undefined =>
+    key.split('@', position + 1)[position]
 
 /** Commands of newer versions are rejected before apply, so an unknown operation is a bug. */
 export function unknownOperation(table: string, op: string): never {

@@ -1,5 +1,6 @@
 /** The MQTT operations of a node, and the leader's timers for wills, expiry and failed gateways. */
 import { oncePerTurn, type Timer } from '../../lib/clock.ts'
+import { collectPaced, forEachPaced } from '../../lib/pacing.ts'
 import { DEFERRED, type Handlers } from '../api/broker-api.ts'
 import { pollDeadline } from '../api/context.ts'
 import type { MqttAction } from '../api/mqtt-shapes.ts'
@@ -30,6 +31,10 @@ const SWEEP_MS = 250
 const JOBS_PER_SWEEP = 4_000
 /** A record without its body and its MQTT properties. */
 const ACTION_BYTES = 192
+/** The cost of authorizing a filter, in the units of `pace`. */
+const FILTER_UNITS = 5
+/** Makes subscriptions count towards the size of an entry that ends or resumes their session. */
+const SUBSCRIPTION_BYTES = 64
 
 function bytesOf(action: MqttAction): number {
   if (action.kind === 'subscribe') return ACTION_BYTES + action.subscription.filter.length
@@ -90,14 +95,14 @@ export class MqttServices {
     const [queue, rules] = [this.#queue, this.#rules]
     return {
       mqttConnect: async (request, context) => {
-        const { clientId, will } = request
+        const { will } = request
+        const clientId = rules.sessionKey(request.clientId, context)
         const willAction = will && ({ kind: 'publish', packetId: 0, message: will.message } as const)
         if (willAction !== undefined) checkAction(willAction)
-        if (will !== undefined && isReserved(will.message.topic, clientId))
+        if (will !== undefined && isReserved(will.message.topic, request.clientId))
           throw brokerError('BROKER_NO_PERMISSION', 'the topic of a will must not be under $SYS')
         await queue.create()
         const previous = table.sessions.get(clientId)
-        rules.checkTakeover(previous, context)
         if (previous?.owner !== undefined && table.sessionOf(request) === undefined)
           await this.#gateways.evict(previous.owner)
         await this.#submit(
@@ -113,9 +118,9 @@ export class MqttServices {
         this.#updateSweeper()
         const session = table.sessionOf(request)
         if (session === undefined) throw takenOver()
-        const { isResumed, expirySeconds, cursor } = session
+        const { username, isResumed, expirySeconds, cursor } = session
         const [subscriptions, inflight] = [[...session.subscriptions.values()], [...session.inflight.values()]]
-        return { isResumed, expirySeconds, cursor, subscriptions, inflight, end: queue.end }
+        return { username, isResumed, expirySeconds, cursor, subscriptions, inflight, end: queue.end }
       },
 
       mqttUpdate: (request, context, done) => {
@@ -166,7 +171,16 @@ export class MqttServices {
         return undefined
       },
 
-      mqttAuthorize: ({ filters }, context) => filters.every((filter) => rules.maySubscribe(context, filter)),
+      mqttAuthorize: async ({ filters }, context) => {
+        let isAllowed = true
+        await forEachPaced(
+          clock,
+          filters,
+          (filter) => (isAllowed &&= rules.maySubscribe(context, filter)),
+          FILTER_UNITS,
+        )
+        return isAllowed
+      },
 
       mqttPoll: async ({ gateway, receipt, waitMs, idle }, context) => {
         if (receipt === undefined) await queue.create()
@@ -184,16 +198,19 @@ export class MqttServices {
   }
 
   #submit(clientId: string | undefined, bytes: number, plan: (entry: Entry) => unknown): Promise<void> {
-    // Any of these jobs may publish the session's will.
+    // Any of these jobs may publish the session's will, and visit its subscriptions.
     const session = clientId === undefined ? undefined : this.#deps.table.sessions.get(clientId)
-    const willBytes = session === undefined ? 0 : sessionBytes(session.clientId, session)
+    const ownBytes =
+      session === undefined
+        ? 0
+        : sessionBytes(session.clientId, session) + SUBSCRIPTION_BYTES * session.subscriptions.size
     return new Promise((resolve, reject) => {
       const done = (error: Error | undefined): void => {
         if (error !== undefined) return reject(error)
         this.#dispatchShares()
         resolve()
       }
-      this.#sequencer.submit({ clientId, bytes: bytes + willBytes, plan, done })
+      this.#sequencer.submit({ clientId, bytes: bytes + ownBytes, plan, done })
     })
   }
 
@@ -208,13 +225,20 @@ export class MqttServices {
   }
 
   #sweep(): void {
-    const { table, clock } = this.#deps
     const dead = this.#gateways.sweep(SWEEP_MS)
     this.#shares.dispatch()
     if (this.#sweepJobs > 0) return
+    this.#sweepJobs++
+    void this.#submitDue(dead).finally(() => this.#sweepJobs--)
+  }
+
+  /** Each job checks its condition again when it is planned. */
+  async #submitDue(dead: readonly string[]): Promise<void> {
+    const { table, clock } = this.#deps
+    let count = 0
     // A job that fails is repeated by a later sweep.
     const submit = (clientId: string | undefined, plan: (entry: Entry) => unknown): void => {
-      if (this.#sweepJobs >= JOBS_PER_SWEEP) return
+      if (count++ >= JOBS_PER_SWEEP || this.#sweeper === undefined) return
       this.#sweepJobs++
       const ended = (): void => void this.#sweepJobs--
       this.#submit(clientId, 0, plan).then(ended, ended)
@@ -223,12 +247,21 @@ export class MqttServices {
       for (const [token, { clientId }] of table.gateways.get(gateway) ?? [])
         submit(clientId, (entry) => this.#rules.disconnect(entry, { gateway, token }))
     }
-    for (const session of table.timed)
-      if (this.#rules.isDue(session)) submit(session.clientId, (entry) => this.#rules.expire(entry, session.clientId))
+    await forEachPaced(
+      clock,
+      table.timed,
+      (session) => {
+        if (this.#rules.isDue(session)) submit(session.clientId, (entry) => this.#rules.expire(entry, session.clientId))
+      },
+      0.25,
+    )
     const nowMs = clock.nowMs()
-    const expired: number[] = []
-    for (const { expiresAtMs, queueOffset } of table.retained.expiring)
-      if (expiresAtMs <= nowMs) expired.push(queueOffset)
+    const expired = await collectPaced(
+      clock,
+      table.retained.expiring,
+      ({ expiresAtMs, queueOffset }) => (expiresAtMs <= nowMs ? queueOffset : undefined),
+      0.1,
+    )
     if (expired.length > 0)
       submit(undefined, ({ changes }) => changes.push(['expire', expired.slice(0, JOBS_PER_SWEEP)]))
   }

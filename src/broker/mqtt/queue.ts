@@ -1,5 +1,6 @@
 /** The queue that holds all MQTT messages, and the operations that read it. */
 import type { Clock } from '../../lib/clock.ts'
+import { pace } from '../../lib/pacing.ts'
 import { MQTT_TOPIC } from '../../message/topic-name.ts'
 import type { MessageStore, PullResult } from '../../store/index.ts'
 import type { Handlers } from '../api/broker-api.ts'
@@ -20,7 +21,6 @@ export interface MqttQueueDeps {
 
 const READ_COUNT = 512
 const READ_BYTES = 262_144
-const RETAINED_COUNT = 1_000
 
 export class MqttQueue {
   readonly #deps: MqttQueueDeps
@@ -47,9 +47,10 @@ export class MqttQueue {
       return { records }
     },
 
-    mqttListRetained: ({ filter, from, to }) => {
-      const queueOffsets = this.#deps.table.retained.find(filter, from, to, RETAINED_COUNT)
-      return { queueOffsets, hasMore: queueOffsets.length === RETAINED_COUNT }
+    mqttListRetained: async ({ filter, from, to }) => {
+      const { units, ...page } = this.#deps.table.retained.find(filter, from, to)
+      await pace(this.#deps.clock, units)
+      return page
     },
   }
 

@@ -19,6 +19,7 @@ const Name = {
   qos: 'MQTT_QOS',
   retain: 'MQTT_RETAIN',
   clientId: 'MQTT_CLIENT_ID',
+  username: 'MQTT_USER',
   expirySeconds: 'MQTT_EXPIRY_SECONDS',
   isUtf8: 'MQTT_UTF8',
   contentType: 'MQTT_CONTENT_TYPE',
@@ -49,7 +50,17 @@ export interface EncodedMessage {
   readonly body: Buffer
 }
 
-export function encodeMessage(message: MqttMessage, clientId: string, uniqueKey: string): EncodedMessage {
+export interface Publisher {
+  readonly clientId: string
+  /** Empty without access control. */
+  readonly username: string
+}
+
+export function encodeMessage(
+  message: MqttMessage,
+  { clientId, username }: Publisher,
+  uniqueKey: string,
+): EncodedMessage {
   const { topic, payload, userProperties } = message
   const fields: [string, string][] = [
     [Name.topic, topic],
@@ -59,6 +70,7 @@ export function encodeMessage(message: MqttMessage, clientId: string, uniqueKey:
   const add = (name: string, value: string | undefined): void => {
     if (value !== undefined && value !== '') fields.push([name, value])
   }
+  add(Name.username, username)
   add(Name.retain, message.retain ? 'true' : undefined)
   add(Name.expirySeconds, message.expirySeconds?.toString())
   add(Name.isUtf8, message.isUtf8?.toString())
@@ -97,6 +109,7 @@ export class MqttRecord {
   readonly topic: string | undefined
   readonly qos: Qos
   readonly clientId: string | undefined
+  readonly username: string
   /** Infinity if the message never expires. */
   readonly expiresAtMs: number
   readonly #fields: ReadonlyMap<string, string>
@@ -117,6 +130,7 @@ export class MqttRecord {
     this.queueOffset = recordQueueOffset(record, 0)
     this.qos = qos === '0' ? 0 : qos === '2' ? 2 : 1
     this.clientId = fields.get(Name.clientId)
+    this.username = fields.get(Name.username) ?? ''
     this.topic = isTopicName(topic) && !isReserved(topic, this.clientId ?? '') ? topic : undefined
     this.expiresAtMs = /^\d{1,10}$/.test(expiry) ? recordStoreTimestampMs(record, 0) + 1_000 * Number(expiry) : Infinity
     this.#fields = fields

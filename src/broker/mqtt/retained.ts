@@ -1,7 +1,8 @@
 /** The retained message of each topic. The table holds a copy of the record, which therefore outlives log retention. */
 import { TableRows } from '../metadata/table-rows.ts'
 import { MqttRecord } from './records.ts'
-import { matches } from './topics.ts'
+import { TopicIndex } from './topic-index.ts'
+import { matches, matchUnits } from './topics.ts'
 
 interface Retained {
   readonly topic: string
@@ -14,14 +15,17 @@ interface Retained {
 /** The memory that a message costs in addition to its record. */
 const OVERHEAD_BYTES = 256
 
+/** The work for one page of `find`, in the units of `pace`. */
+const PAGE_UNITS = 1_000
+
 const bytesOf = (row: Retained | undefined): number =>
   row === undefined ? 0 : OVERHEAD_BYTES + row.topic.length + row.record.length
 
 export class RetainedMessages {
   readonly rows = new TableRows<Retained>()
   readonly expiring = new Set<Retained>()
-  /** In ascending order. */
   readonly #byQueueOffset = new Map<number, Retained>()
+  readonly #byTopic = new TopicIndex((queueOffset) => this.#byQueueOffset.has(queueOffset))
   #bytes = 0
 
   get bytes(): number {
@@ -38,19 +42,23 @@ export class RetainedMessages {
     return row && Buffer.from(row.record, 'base64')
   }
 
-  /** The lowest `count` queue offsets in `[from, to)` of the messages that match `filter`. */
-  find(filter: string, from: number, to: number, count: number): number[] {
-    const wildcardAt = filter.search(/[+#]/)
-    const exact = this.rows.get(filter)
-    const candidates = wildcardAt >= 0 ? this.#byQueueOffset.values() : exact === undefined ? [] : [exact]
-    const prefix = filter.slice(0, Math.max(0, wildcardAt - 1))
-    const levels = filter.split('/')
-    const found: number[] = []
-    for (const { topic, queueOffset } of candidates) {
-      if (queueOffset >= to || found.length === count) break
-      if (queueOffset >= from && topic.startsWith(prefix) && matches(levels, topic)) found.push(queueOffset)
+  /**
+   * The lowest queue offsets in `[from, to)` of the messages that match `filter`, and the work that it took. If `next` is
+   * set, there may be more from there on, even if none was found.
+   */
+  find(filter: string, from: number, to: number): { queueOffsets: number[]; next: number | undefined; units: number } {
+    const queueOffsets: number[] = []
+    const exact = this.rows.get(filter)?.queueOffset ?? -1
+    const candidates = /[+#]/.test(filter) ? this.#byTopic.candidates(filter, from) : exact >= from ? [exact] : []
+    let units = 0
+    for (const queueOffset of candidates) {
+      if (queueOffset >= to) break
+      if (units >= PAGE_UNITS) return { queueOffsets, next: queueOffset, units }
+      const topic = this.#byQueueOffset.get(queueOffset)?.topic
+      units += 0.5 + matchUnits(filter, topic ?? '')
+      if (topic !== undefined && matches(filter, topic)) queueOffsets.push(queueOffset)
     }
-    return found
+    return { queueOffsets, next: undefined, units }
   }
 
   /** An empty payload only deletes the previous message (MQTT 5 §3.3.1.3). */
@@ -68,6 +76,7 @@ export class RetainedMessages {
     if (row === undefined) return
     this.rows.delete(row.topic)
     this.#byQueueOffset.delete(queueOffset)
+    this.#byTopic.delete(row.topic)
     this.expiring.delete(row)
     this.#bytes -= bytesOf(row)
   }
@@ -79,6 +88,7 @@ export class RetainedMessages {
       return { topic, queueOffset, expiresAtMs, record }
     })
     this.#byQueueOffset.clear()
+    this.#byTopic.clear()
     this.expiring.clear()
     this.#bytes = 0
     for (const row of [...this.rows.values()].sort((a, b) => a.queueOffset - b.queueOffset)) this.#index(row)
@@ -86,6 +96,7 @@ export class RetainedMessages {
 
   #index(row: Retained): void {
     this.#byQueueOffset.set(row.queueOffset, row)
+    this.#byTopic.add(row.topic, row.queueOffset)
     if (row.expiresAtMs < Infinity) this.expiring.add(row)
     this.#bytes += bytesOf(row)
   }

@@ -11,14 +11,14 @@ import type { MqttAction, MqttMessage, MqttRejection } from '../api/mqtt-shapes.
 import type { RequestOf } from '../api/operations.ts'
 import { onMqttTopic, type Permission } from '../api/permissions.ts'
 import type { Authorizer } from '../auth/authorizer.ts'
+import { scopedName, unscopedName } from '../auth/scoped-name.ts'
 import { brokerError } from '../common/errors.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
 import { isWritable, type Topics } from '../metadata/topics.ts'
-import type { Users } from '../metadata/users.ts'
 import { bornHost, lastProperty, type PreparedSend } from '../produce/send-validator.ts'
 import type { WritePath } from '../produce/write-path.ts'
 import type { MqttQueue } from './queue.ts'
-import { type EncodedMessage, encodeMessage } from './records.ts'
+import { type EncodedMessage, encodeMessage, type Publisher } from './records.ts'
 import type { Entry } from './sequencer.ts'
 import {
   type MqttTable,
@@ -27,6 +27,7 @@ import {
   type Session,
   type SessionChange,
   sessionBytes,
+  shareKey,
   subscriptionBytes,
   type Will,
 } from './table.ts'
@@ -36,8 +37,7 @@ export interface SessionRulesDeps {
   readonly table: MqttTable
   readonly queue: Pick<MqttQueue, 'end'>
   readonly topics: Pick<Topics, 'get'>
-  readonly users: Pick<Users, 'has'>
-  readonly authorizer: Pick<Authorizer, 'isEnforced' | 'require' | 'restrictedTopics'>
+  readonly authorizer: Pick<Authorizer, 'isEnforced' | 'require' | 'restrictedTopics' | 'scopeOf'>
   readonly identity: Pick<BrokerIdentity, 'storeHost'>
   readonly writePath: Pick<WritePath, 'validator'>
   readonly warnings: Pick<RateLimitedLogger, 'warn'>
@@ -58,7 +58,8 @@ const SHARED_FILTER_BYTES_MAX = 1_024
 /** A session may hold this many unreleased packet ids even if `mqttMaxSessionBytes` is reached. */
 const UNRELEASED_RESERVE = 1_024
 /** The leader matches every message against each of them. */
-const SHARES_MAX = 1_000
+const SHARES_MAX = 10_000
+const SHARES_PER_USER_MAX = 1_000
 const ACL_PREFIX = `${MQTT_TOPIC}/`
 
 export const takenOver = (): Error => brokerError('BROKER_NOT_FOUND', 'the connection no longer holds its MQTT session')
@@ -78,25 +79,21 @@ export class SessionRules {
     this.#deps = deps
   }
 
-  /** A session can hold messages that only its user may read. Throws `BROKER_NO_PERMISSION`. */
-  checkTakeover(session: Session | undefined, { principal }: RequestContext): void {
-    const { authorizer, users } = this.#deps
-    if (session === undefined || session.username === principal.username) return
-    if (authorizer.isEnforced && users.has(session.username))
-      throw brokerError('BROKER_NO_PERMISSION', 'the session of this client id belongs to another user')
+  /** The key of the session that a client id names for this requester. */
+  sessionKey(clientId: string, context: RequestContext): string {
+    return scopedName(this.#deps.authorizer.scopeOf(context), clientId)
   }
 
   maySubscribe(context: RequestContext, filter: string): boolean {
     const { authorizer } = this.#deps
     if (!authorizer.isEnforced) return true
     const plain = plainFilter(filter)
-    const levels = plain.split('/')
     // A wildcard must not reach around a rule for a more specific topic.
     const overlapping = authorizer
       .restrictedTopics(context.principal.username)
       .filter(({ name }) => name.startsWith(ACL_PREFIX))
       .map(({ name, pattern }) => ({ topic: name.slice(ACL_PREFIX.length), isPrefix: pattern !== 'literal' }))
-      .filter(({ topic, isPrefix }) => /[+#]/.test(plain) && matches(levels, topic, isPrefix))
+      .filter(({ topic, isPrefix }) => /[+#]/.test(plain) && matches(plain, topic, isPrefix))
       .map(({ topic, isPrefix }) => (isPrefix ? `${topic}*` : topic))
     return this.#isAllowed(
       context,
@@ -104,23 +101,25 @@ export class SessionRules {
     )
   }
 
-  /** Throws `BROKER_NO_PERMISSION`, or `BROKER_REJECTED` if a quota is exceeded. */
+  /** Throws `BROKER_REJECTED` if a quota is exceeded. */
   connect(entry: Entry, request: RequestOf<'mqttConnect'>, context: RequestContext): void {
     const { table, authorizer, options } = this.#deps
-    const { clientId, gateway, token, packetBytesMax = 2 ** 32 } = request
+    const { gateway, token, packetBytesMax = 2 ** 32 } = request
     if (table.sessionOf(request) !== undefined) return
-    const { username } = context.principal
+    const username = authorizer.scopeOf(context)
+    const clientId = this.sessionKey(request.clientId, context)
     const previous = table.sessions.get(clientId)
-    this.checkTakeover(previous, context)
-    const will = request.will && this.#willOf(request.will.message, clientId, request.will.delaySeconds)
+    const will =
+      request.will &&
+      this.#willOf(request.will.message, { clientId: request.clientId, username }, request.will.delaySeconds)
     const growth =
       sessionBytes(clientId, { username, will }) - (previous === undefined ? 0 : sessionBytes(clientId, previous))
     if (!this.#reserve(entry, growth))
       throw brokerError('BROKER_REJECTED', `MQTT sessions exceed mqttMaxSessionBytes (${options.mqttMaxSessionBytes})`)
-    const isSameUser = !authorizer.isEnforced || previous?.username === username
     const isResumed =
       previous !== undefined &&
-      isSameUser &&
+      // Before access control was enabled, any client id could be chosen.
+      previous.username === username &&
       !request.isClean &&
       previous.expirySeconds > 0 &&
       !this.#hasExpired(previous)
@@ -152,6 +151,7 @@ export class SessionRules {
     const rejections: [number, MqttRejection][] = []
     /** Whether a packet id is unreleased, where this request has changed that. */
     const unreleased = new Map<number, boolean>()
+    const publisher = { username: session.username, clientId: unscopedName(session.username, session.clientId) }
     const added = { filters: new Set<string>(), bytes: 0 }
     for (const [at, action] of request.actions.entries()) {
       let rejection: MqttRejection | undefined
@@ -160,7 +160,7 @@ export class SessionRules {
         if (message.qos === 2 && (unreleased.get(packetId) ?? session.unreleased.has(packetId))) continue
         const isCharged = message.qos === 2 && session.unreleased.size >= UNRELEASED_RESERVE
         if (isCharged && !this.#reserve(entry, PACKET_ID_BYTES)) rejection = 'quotaExceeded'
-        else rejection = this.#publish(entry, message, session.clientId, context)
+        else rejection = this.#publish(entry, message, publisher, context)
         if (message.qos === 2 && rejection === undefined) {
           unreleased.set(packetId, true)
           changes.push({ kind: 'stored', packetId })
@@ -228,8 +228,10 @@ export class SessionRules {
     if (subscriptions.has(filter) || added.filters.has(filter)) return undefined
     const isShareRefused =
       isShared(filter) &&
-      !table.shares.has(filter) &&
-      (table.shares.size + added.filters.size >= SHARES_MAX || Buffer.byteLength(filter) > SHARED_FILTER_BYTES_MAX)
+      !table.shares.has(shareKey(session, filter)) &&
+      (table.shares.size + added.filters.size >= SHARES_MAX ||
+        table.shareCountOf(session) + added.filters.size >= SHARES_PER_USER_MAX ||
+        Buffer.byteLength(filter) > SHARED_FILTER_BYTES_MAX)
     if (isShareRefused || subscriptions.size + added.filters.size >= SUBSCRIPTIONS_MAX) return 'quotaExceeded'
     const bytes = subscriptionBytes(filter)
     if (table.subscriptionBytesOf(session) + added.bytes + bytes > SUBSCRIPTION_BYTES_MAX) return 'quotaExceeded'
@@ -246,14 +248,19 @@ export class SessionRules {
     return true
   }
 
-  #publish(entry: Entry, message: MqttMessage, clientId: string, context: RequestContext): MqttRejection | undefined {
+  #publish(
+    entry: Entry,
+    message: MqttMessage,
+    publisher: Publisher,
+    context: RequestContext,
+  ): MqttRejection | undefined {
     const { authorizer, topics, uniqueId } = this.#deps
     const topic = topics.get(MQTT_TOPIC)
     // MQTT clients have no routes, through which the permission takes effect for other producers.
     if (topic === undefined || !isWritable(topic)) return 'notAuthorized'
-    if (isReserved(message.topic, clientId)) return 'notAuthorized'
+    if (isReserved(message.topic, publisher.clientId)) return 'notAuthorized'
     if (authorizer.isEnforced && !this.#isAllowed(context, onMqttTopic(message.topic, 'Pub'))) return 'notAuthorized'
-    const send = this.#prepare(encodeMessage(message, clientId, uniqueId()), bornHost(context.session))
+    const send = this.#prepare(encodeMessage(message, publisher, uniqueId()), bornHost(context.session))
     if (send instanceof Error) return errorCode(send) === 'BROKER_MESSAGE_ILLEGAL' ? 'quotaExceeded' : 'notAuthorized'
     const growth = message.retain ? this.#retainedGrowth(entry, message.topic, send, message.payload.length === 0) : 0
     if (growth === undefined) return 'quotaExceeded'
@@ -277,8 +284,8 @@ export class SessionRules {
   }
 
   /** Throws if the will could not be published now, because nobody can be told of that later. */
-  #willOf(message: MqttMessage, clientId: string, delaySeconds: number): Will {
-    const encoded = encodeMessage(message, clientId, this.#deps.uniqueId())
+  #willOf(message: MqttMessage, publisher: Publisher, delaySeconds: number): Will {
+    const encoded = encodeMessage(message, publisher, this.#deps.uniqueId())
     const send = this.#prepare(encoded, this.#deps.identity.storeHost)
     if (send instanceof Error) throw brokerError('BROKER_REJECTED', `the will is invalid: ${send.message}`)
     const { properties, body } = encoded

@@ -1,11 +1,12 @@
 /** On the leader: assigns the messages of each shared subscription to its connected members in turn (MQTT 5 §4.8.2). */
 import { type Clock, nextTurn } from '../../lib/clock.ts'
 import { errorCode, toError } from '../../lib/errors.ts'
+import { forEachPaced, pace } from '../../lib/pacing.ts'
 import type { MqttQueue } from './queue.ts'
 import { MqttRecord, recordsIn } from './records.ts'
 import type { Sequencer } from './sequencer.ts'
 import type { Change, MqttTable, Session, Share } from './table.ts'
-import { matches, plainFilter } from './topics.ts'
+import { filterOfShare, matches, matchUnits, plainFilter } from './topics.ts'
 
 export interface ShareDispatcherDeps {
   readonly table: MqttTable
@@ -35,6 +36,8 @@ const CHANGE_BYTES = 65_536
 const assignmentBytes = ({ clientId }: Session): number => 32 + clientId.length
 /** The cursor of a share without matching messages is stored at this interval, which bounds a new leader's scan. */
 const CURSOR_LAG_MAX = 10_000
+/** The cost of starting a share, in the units of `pace`. */
+const START_UNITS = 5
 const SCAN_COUNT = 512
 const CACHE_BYTES = 1 << 20
 /** The cost of a cache entry in addition to its topic. */
@@ -47,6 +50,7 @@ export class ShareDispatcher {
   /** Recent topics by queue offset, so that a message is decoded once for all shares. */
   readonly #topics = new Map<number, string>()
   #cacheBytes = 0
+  #dispatch: 'idle' | 'running' | 'repeat' = 'idle'
   #lastRead: Promise<unknown> = Promise.resolve()
 
   constructor(deps: ShareDispatcherDeps) {
@@ -60,32 +64,40 @@ export class ShareDispatcher {
 
   /** Starts the shares that have messages and a member with capacity. */
   dispatch(): void {
-    const { table, leadership, fatal } = this.#deps
+    const { table, leadership, clock } = this.#deps
     if (table.members.size === 0) return this.#clearCache()
     if (!leadership.isReady) return
-    for (const [filter, members] of table.members) {
-      const progress = this.#progress.get(members) ?? { scanned: 0, turn: 0, isRunning: false }
-      if (progress.isRunning) continue
-      this.#progress.set(members, progress)
-      // A failed read or proposal is retried by the next periodic call.
-      this.#run(filter, members, progress).catch((error: unknown) => {
-        if (errorCode(error) === 'RMQ_ASSERTION') fatal(toError(error))
-      })
-    }
+    if (this.#dispatch !== 'idle') return void (this.#dispatch = 'repeat')
+    this.#dispatch = 'running'
+    void forEachPaced(clock, table.members, ([key, members]) => this.#start(key, members), START_UNITS).finally(() => {
+      const isRepeated = this.#dispatch === 'repeat'
+      this.#dispatch = 'idle'
+      if (isRepeated) this.dispatch()
+    })
   }
 
-  async #run(filter: string, members: ReadonlySet<Session>, progress: Progress): Promise<void> {
+  #start(key: string, members: ReadonlySet<Session>): void {
+    const progress = this.#progress.get(members) ?? { scanned: 0, turn: 0, isRunning: false }
+    if (progress.isRunning) return
+    this.#progress.set(members, progress)
+    // A failed read or proposal is retried by the next periodic call.
+    this.#run(key, members, progress).catch((error: unknown) => {
+      if (errorCode(error) === 'RMQ_ASSERTION') this.#deps.fatal(toError(error))
+    })
+  }
+
+  async #run(key: string, members: ReadonlySet<Session>, progress: Progress): Promise<void> {
     const { table, queue, sequencer, leadership, clock } = this.#deps
     progress.isRunning = true
     try {
-      while (leadership.isReady && table.members.get(filter) === members) {
-        const share = table.shares.get(filter)
+      while (leadership.isReady && table.members.get(key) === members) {
+        const share = table.shares.get(key)
         progress.scanned = Math.max(progress.scanned, share?.cursor ?? 0)
         if (share === undefined || (share.returned.length === 0 && progress.scanned >= queue.end)) return
         const slots = slotsOf(members, progress.turn)
         if (slots.length === 0) return
         const { scanned } = progress
-        const change = await this.#plan(filter, share, slots, progress)
+        const change = await this.#plan(key, share, slots, progress)
         if (change === undefined && progress.scanned === scanned) return
         if (change === undefined) await nextTurn(clock)
         else {
@@ -93,7 +105,7 @@ export class ShareDispatcher {
             const done = (error: Error | undefined): void => (error === undefined ? resolve() : reject(error))
             sequencer.submit({
               clientId: undefined,
-              bytes: slots.reduce((sum, member) => sum + assignmentBytes(member), filter.length),
+              bytes: slots.reduce((sum, member) => sum + assignmentBytes(member), key.length),
               plan: ({ changes }) => changes.push(change),
               done,
             })
@@ -105,12 +117,7 @@ export class ShareDispatcher {
     }
   }
 
-  async #plan(
-    filter: string,
-    share: Share,
-    slots: readonly Session[],
-    progress: Progress,
-  ): Promise<Change | undefined> {
+  async #plan(key: string, share: Share, slots: readonly Session[], progress: Progress): Promise<Change | undefined> {
     const free = [...slots]
     const messages: (readonly [clientId: string, queueOffset: number])[] = []
     const assign = (queueOffset: number, bytes: number): boolean => {
@@ -118,12 +125,12 @@ export class ShareDispatcher {
       return at >= 0 && messages.push([free.splice(at, 1)[0]?.clientId ?? '', queueOffset]) > 0
     }
     // A message waits for a member that can take it. If the last such member has left, any other discards it.
-    const bytesMax = share.returned.length === 0 ? 0 : this.#deps.table.packetBytesMaxOf(filter)
+    const bytesMax = share.returned.length === 0 ? 0 : this.#deps.table.packetBytesMaxOf(key)
     const isBlocked = !share.returned.every(([queueOffset, bytes]) => assign(queueOffset, Math.min(bytes, bytesMax)))
-    const levels = plainFilter(filter).split('/')
-    let { topics, next } = await this.#topicsFrom(progress.scanned)
+    const filter = plainFilter(filterOfShare(key))
+    let { topics, next } = await this.#topicsFrom(progress.scanned, filter)
     for (const [queueOffset, topic] of topics) {
-      if (topic === '' || !matches(levels, topic)) continue
+      if (topic === '' || !matches(filter, topic)) continue
       if (isBlocked || !assign(queueOffset, 0)) {
         next = queueOffset
         break
@@ -134,12 +141,16 @@ export class ShareDispatcher {
       if (next - share.cursor < CURSOR_LAG_MAX) return undefined
     }
     progress.turn += messages.length
-    return ['assign', filter, share.cursor, next, messages]
+    return ['assign', key, share.cursor, next, messages]
   }
 
   /** One read at a time: the shares that wait for the same messages then find them in the cache. */
-  #topicsFrom(from: number): Promise<Topics> {
-    const topics = this.#lastRead.then(() => this.#readTopics(from))
+  #topicsFrom(from: number, filter: string): Promise<Topics> {
+    const { queue, clock } = this.#deps
+    const topics = this.#lastRead.then(async () => {
+      await pace(clock, START_UNITS + Math.min(SCAN_COUNT, Math.max(0, queue.end - from)) * matchUnits(filter, ''))
+      return this.#readTopics(from)
+    })
     this.#lastRead = topics.catch(() => undefined)
     return topics
   }

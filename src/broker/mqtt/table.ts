@@ -8,11 +8,12 @@
 import { assert, present } from '../../lib/assert.ts'
 import { frameRecordsStart } from '../../message/entry-frame.ts'
 import type { MqttAction, MqttAssignment, MqttDelivery, MqttRejection, MqttSubscription } from '../api/mqtt-shapes.ts'
+import { scopedName } from '../auth/scoped-name.ts'
 import type { AppliedAt, Command, ReplicatedTable } from '../common/ports.ts'
 import { TableRows, unknownOperation } from '../metadata/table-rows.ts'
 import { recordsIn } from './records.ts'
 import { RetainedMessages } from './retained.ts'
-import { isShared } from './topics.ts'
+import { filterOfShare, isShared } from './topics.ts'
 
 export const MQTT_TABLE = 'mqtt'
 /** The Session Expiry Interval of a session that never expires. */
@@ -34,6 +35,7 @@ export interface Will {
 
 interface Attachment {
   owner: Owner | undefined
+  /** Empty without access control. */
   username: string
   expirySeconds: number
   will: Will | undefined
@@ -46,6 +48,7 @@ interface Attachment {
 export type Rejections = readonly (readonly [action: number, reason: MqttRejection])[]
 
 interface SessionFields extends Attachment {
+  /** Scoped by `username` (`scoped-name.ts`), as is every client id in a `Change`. */
   readonly clientId: string
   /** The last request of the current connection, and its outcome. */
   sequence: number
@@ -74,7 +77,7 @@ type SessionRow = Omit<Session, 'subscriptions' | 'unreleased' | 'inflight'> & {
 export interface Share {
   readonly cursor: number
   /** `bytes` is the size of the packet if that was too large for the member, and otherwise 0. */
-  readonly returned: readonly (readonly [queueOffset: number, bytes: number])[]
+  readonly returned: (readonly [queueOffset: number, bytes: number])[]
 }
 
 export type SessionChange =
@@ -94,10 +97,14 @@ export type Change =
   | readonly [op: 'detach', clientId: string, expirySeconds: number, cursor: number]
   | readonly [op: 'dropWill' | 'end', clientId: string]
   | readonly [op: 'advance', gateway: string, tokens: readonly number[], cursor: number]
-  | readonly [op: 'assign', filter: string, from: number, to: number, messages: readonly (readonly [string, number])[]]
+  | readonly [op: 'assign', share: string, from: number, to: number, messages: readonly (readonly [string, number])[]]
   /** `record` counts from the first record of the entry. */
   | readonly [op: 'retain', record: number]
   | readonly [op: 'expire', queueOffsets: readonly number[]]
+
+/** A shared subscription belongs to one user: another could take its messages. */
+export const shareKey = ({ username }: Pick<Session, 'username'>, filter: string): string =>
+  scopedName(username, filter)
 
 export const mqttCommand = (changes: readonly Change[]): Command => ({ table: MQTT_TABLE, op: 'change', args: changes })
 
@@ -116,8 +123,9 @@ const [SESSION, SHARE, RETAINED] = ['s', 'g', 'r']
 export class MqttTable implements ReplicatedTable {
   readonly name = MQTT_TABLE
   readonly sessions = new TableRows<Session>()
-  /** By filter. */
+  /** By `shareKey`. */
   readonly shares = new TableRows<Share>()
+  readonly #sharesByUser = this.shares.indexBy((_, key) => key.slice(0, key.length - filterOfShare(key).length))
   readonly retained = new RetainedMessages()
   /** Connected sessions by gateway, then by token. */
   readonly gateways = new Map<string, Map<number, Session>>()
@@ -128,6 +136,8 @@ export class MqttTable implements ReplicatedTable {
   /** Called during apply when a connection loses its session or gets assignments. */
   onOwnerEvent: (owner: Owner, event: 'detached' | 'assigned') => void = () => {}
   readonly #subscriptionBytes = new WeakMap<Session, number>()
+  /** Results of `packetBytesMaxOf`, until the members change. */
+  readonly #packetBytesMax = new Map<string, number>()
   #sessionBytes = 0
 
   get sessionBytes(): number {
@@ -143,11 +153,18 @@ export class MqttTable implements ReplicatedTable {
     return this.#subscriptionBytes.get(session) ?? 0
   }
 
+  shareCountOf(session: Session): number {
+    return this.#sharesByUser.count(shareKey(session, ''))
+  }
+
   /** The largest packet that a connected member of a shared subscription accepts. */
-  packetBytesMaxOf(filter: string): number {
-    let bytes = 0
-    for (const { owner, packetBytesMax } of this.members.get(filter) ?? [])
+  packetBytesMaxOf(key: string): number {
+    let bytes = this.#packetBytesMax.get(key)
+    if (bytes !== undefined) return bytes
+    bytes = 0
+    for (const { owner, packetBytesMax } of this.members.get(key) ?? [])
       if (owner !== undefined) bytes = Math.max(bytes, packetBytesMax)
+    this.#packetBytesMax.set(key, bytes)
     return bytes
   }
 
@@ -171,10 +188,7 @@ export class MqttTable implements ReplicatedTable {
 
   takeChanges(): ReadonlyMap<string, unknown> {
     return new Map([
-      ...prefixed(
-        SHARE,
-        this.shares.takeChanges((share) => share),
-      ),
+      ...prefixed(SHARE, this.shares.takeChanges(copyOfShare)),
       ...prefixed(
         RETAINED,
         this.retained.rows.takeChanges(({ record }) => record),
@@ -184,10 +198,7 @@ export class MqttTable implements ReplicatedTable {
   }
 
   *rows(): Iterable<readonly [key: string, value: unknown]> {
-    yield* prefixed(
-      SHARE,
-      this.shares.sorted((share) => share),
-    )
+    yield* prefixed(SHARE, this.shares.sorted(copyOfShare))
     yield* prefixed(
       RETAINED,
       this.retained.rows.sorted(({ record }) => record),
@@ -202,10 +213,10 @@ export class MqttTable implements ReplicatedTable {
     this.retained.load(withPrefix(RETAINED))
     this.shares.load(withPrefix(SHARE), (row) => {
       assert(isShare(row), 'a shared subscription row must have a cursor')
-      return row
+      return copyOfShare(row)
     })
     this.sessions.load(withPrefix(SESSION), sessionOfRow)
-    for (const index of [this.gateways, this.members, this.timed]) index.clear()
+    for (const index of [this.gateways, this.members, this.timed, this.#packetBytesMax]) index.clear()
     this.#sessionBytes = 0
     for (const session of this.sessions.values()) {
       this.#index(session)
@@ -268,8 +279,11 @@ export class MqttTable implements ReplicatedTable {
         const { delivery, cursor = 0, serial, oversizeBytes } = change
         const assigned =
           oversizeBytes === undefined ? undefined : session.assignments.find((each) => each.serial === serial)
-        if (assigned !== undefined && (oversizeBytes ?? 0) <= this.packetBytesMaxOf(assigned.subscription.filter))
-          this.#giveBack(assigned.subscription.filter, assigned.queueOffset, oversizeBytes)
+        if (
+          assigned !== undefined &&
+          (oversizeBytes ?? 0) <= this.packetBytesMaxOf(shareKey(session, assigned.subscription.filter))
+        )
+          this.#giveBack(session, assigned.subscription.filter, assigned.queueOffset, oversizeBytes)
         if (delivery.packetId > 0) inflight.set(delivery.packetId, delivery)
         if (serial !== undefined) session.assignments = session.assignments.filter((each) => each.serial !== serial)
         session.cursor = Math.max(session.cursor, cursor)
@@ -288,7 +302,8 @@ export class MqttTable implements ReplicatedTable {
         // Replacing a subscription must not interrupt its flow of messages (MQTT 5 §3.8.4).
         subscriptions.set(filter, { ...change.subscription, from: previous?.from ?? from })
         if (previous === undefined) this.#indexSubscription(session, filter)
-        if (isShared(filter) && !this.shares.has(filter)) this.shares.set(filter, { cursor: from, returned: [] })
+        const key = shareKey(session, filter)
+        if (isShared(filter) && !this.shares.has(key)) this.shares.set(key, { cursor: from, returned: [] })
         return
       }
       case 'unsubscribe':
@@ -299,16 +314,20 @@ export class MqttTable implements ReplicatedTable {
   #unsubscribe(session: Session, filter: string): void {
     if (!session.subscriptions.delete(filter)) return
     this.#countSubscription(session, -subscriptionBytes(filter))
-    const members = this.members.get(filter)
+    if (!isShared(filter)) return
+    const key = shareKey(session, filter)
+    const members = this.members.get(key)
+    this.#packetBytesMax.delete(key)
     members?.delete(session)
     if (members?.size !== 0) return
-    this.members.delete(filter)
-    this.shares.delete(filter)
+    this.members.delete(key)
+    this.shares.delete(key)
   }
 
   /** The leader chose the members before earlier changes were applied, so everything is checked again. */
-  #assign(filter: string, from: number, to: number, messages: readonly (readonly [string, number])[]): void {
-    const share = this.shares.get(filter)
+  #assign(key: string, from: number, to: number, messages: readonly (readonly [string, number])[]): void {
+    const filter = filterOfShare(key)
+    const share = this.shares.get(key)
     if (share?.cursor !== from) return
     const returned = new Map(share.returned)
     for (const [clientId, queueOffset] of messages) {
@@ -322,19 +341,21 @@ export class MqttTable implements ReplicatedTable {
         this.onOwnerEvent(session.owner, 'assigned')
       }
     }
-    this.shares.set(filter, { cursor: to, returned: [...returned] })
+    this.shares.set(key, { cursor: to, returned: [...returned] })
   }
 
-  #giveBack(filter: string, queueOffset: number, bytes = 0): void {
-    const share = this.shares.get(filter)
-    if (share !== undefined && queueOffset < share.cursor)
-      this.shares.set(filter, { cursor: share.cursor, returned: [...share.returned, [queueOffset, bytes]] })
+  #giveBack(session: Session, filter: string, queueOffset: number, bytes = 0): void {
+    const key = shareKey(session, filter)
+    const share = this.shares.get(key)
+    if (share === undefined || queueOffset >= share.cursor) return
+    share.returned.push([queueOffset, bytes])
+    this.shares.touch(key)
   }
 
   #detach(session: Session): void {
     const { owner, assignments } = session
     if (owner === undefined) return
-    for (const { subscription, queueOffset } of assignments) this.#giveBack(subscription.filter, queueOffset)
+    for (const { subscription, queueOffset } of assignments) this.#giveBack(session, subscription.filter, queueOffset)
     session.assignments = []
     this.#set(session, { owner: undefined })
     this.onOwnerEvent(owner, 'detached')
@@ -343,7 +364,7 @@ export class MqttTable implements ReplicatedTable {
   #end(session: Session): void {
     // A QoS 2 message must not go to another member (MQTT 5 §4.8.2).
     for (const { share, qos, queueOffset } of session.inflight.values())
-      if (share !== undefined && qos === 1) this.#giveBack(share, queueOffset)
+      if (share !== undefined && qos === 1) this.#giveBack(session, share, queueOffset)
     this.#detach(session)
     for (const filter of session.subscriptions.keys()) this.#unsubscribe(session, filter)
     this.#unindex(session)
@@ -353,6 +374,7 @@ export class MqttTable implements ReplicatedTable {
   #set(session: Session, fields: Partial<SessionFields>): void {
     this.#unindex(session)
     this.#index(Object.assign(session, fields))
+    this.#packetBytesMax.clear()
   }
 
   #index(session: Session): void {
@@ -383,7 +405,10 @@ export class MqttTable implements ReplicatedTable {
 
   #indexSubscription(session: Session, filter: string): void {
     this.#countSubscription(session, subscriptionBytes(filter))
-    if (isShared(filter)) this.members.set(filter, (this.members.get(filter) ?? new Set<Session>()).add(session))
+    if (!isShared(filter)) return
+    const key = shareKey(session, filter)
+    this.members.set(key, (this.members.get(key) ?? new Set<Session>()).add(session))
+    this.#packetBytesMax.delete(key)
   }
 }
 
@@ -392,6 +417,8 @@ const isChange = (value: unknown): value is Change => Array.isArray(value) && ty
 const hasCursor = (value: unknown): boolean => typeof value === 'object' && value !== null && 'cursor' in value
 const isShare = (value: unknown): value is Share => hasCursor(value)
 const isSessionRow = (value: unknown): value is SessionRow => hasCursor(value)
+
+const copyOfShare = ({ cursor, returned }: Share): Share => ({ cursor, returned: [...returned] })
 
 const rowOf = (session: Session): SessionRow => ({
   ...session,

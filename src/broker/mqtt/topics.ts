@@ -2,6 +2,8 @@
 
 const SHARE_PREFIX = '$share/'
 const TOPIC_BYTES_MAX = 65_535
+/** Deeper levels are compared one candidate at a time. A topic then matches at most 2^12 branches of a `FilterTree`. */
+export const INDEXED_LEVELS = 12
 
 export function isTopicName(topic: string): boolean {
   if (topic === '' || topic.includes('+') || topic.includes('#') || topic.includes('\0')) return false
@@ -18,6 +20,9 @@ export const isShared = (filter: string): boolean => filter.startsWith(SHARE_PRE
 export const plainFilter = (filter: string): string =>
   isShared(filter) ? filter.slice(filter.indexOf('/', SHARE_PREFIX.length) + 1) : filter
 
+/** The filter of a shared subscription whose key is scoped by user. */
+export const filterOfShare = (key: string): string => key.slice(key.indexOf(SHARE_PREFIX))
+
 export function isTopicFilter(filter: string): boolean {
   if (filter === '' || (isShared(filter) && !/^\$share\/[^/+#]+\/./s.test(filter))) return false
   return filter
@@ -25,25 +30,36 @@ export function isTopicFilter(filter: string): boolean {
     .every((level, at, all) => level === '+' || (level === '#' && at === all.length - 1) || !/[+#]/.test(level))
 }
 
-/** Whether a filter, split into levels, matches `topic` or, with `isPrefix`, any topic that starts with it. */
-export function matches(filter: readonly string[], topic: string, isPrefix = false): boolean {
-  if (topic.startsWith('$') && (filter[0] === '+' || filter[0] === '#')) return false
-  const levels = topic.split('/', filter.length + 1)
-  for (const [at, level] of levels.entries()) {
-    const wanted = filter[at]
-    if (wanted === '#') return true
-    if (isPrefix && at === levels.length - 1) return wanted === '+' || wanted?.startsWith(level) === true
-    if (wanted !== '+' && wanted !== level) return false
-  }
-  return filter.length === levels.length || filter[levels.length] === '#'
+const levelEnd = (text: string, from: number): number => {
+  const end = text.indexOf('/', from)
+  return end < 0 ? text.length : end
 }
+
+/** Whether `filter` matches `topic` or, with `isPrefix`, any topic that starts with it. */
+export function matches(filter: string, topic: string, isPrefix = false): boolean {
+  if (topic.startsWith('$') && (filter[0] === '+' || filter[0] === '#')) return false
+  let at = 0
+  for (let position = 0; position < filter.length; position++) {
+    const wanted = filter[position]
+    if (wanted === '#' || (isPrefix && at === topic.length)) return true
+    if (wanted === '+') at = levelEnd(topic, at)
+    else if (wanted === topic[at]) at++
+    // `a/#` also matches `a`.
+    else return at === topic.length && wanted === '/' && filter[position + 1] === '#'
+  }
+  return at === topic.length
+}
+
+/** An upper bound on the cost of `matches`, in the units of `pace`. */
+export const matchUnits = (filter: string, topic: string): number => 0.2 + filter.length / 128 + topic.length / 8_192
 
 interface TreeNode<T> {
   children: Map<string, TreeNode<T>> | undefined
-  values: Set<T> | undefined
+  /** With their filters. */
+  values: Map<T, string> | undefined
 }
 
-/** Finds the values whose filter matches a topic. Iterative, because a topic may have 65,536 levels. */
+/** Finds the values whose filter matches a topic. A value has one filter. */
 export class FilterTree<T> {
   readonly #root: TreeNode<T> = { children: undefined, values: undefined }
 
@@ -53,16 +69,16 @@ export class FilterTree<T> {
 
   add(filter: string, value: T): void {
     let node = this.#root
-    for (const level of filter.split('/')) {
+    for (const level of filter.split('/', INDEXED_LEVELS)) {
       const children = (node.children ??= new Map<string, TreeNode<T>>())
       node = children.get(level) ?? { children: undefined, values: undefined }
       children.set(level, node)
     }
-    node.values = (node.values ?? new Set<T>()).add(value)
+    node.values = (node.values ?? new Map<T, string>()).set(value, filter)
   }
 
   delete(filter: string, value: T): void {
-    const levels = filter.split('/')
+    const levels = filter.split('/', INDEXED_LEVELS)
     const path: (TreeNode<T> | undefined)[] = [this.#root]
     for (const level of levels) path.push(path.at(-1)?.children?.get(level))
     path.at(-1)?.values?.delete(value)
@@ -73,27 +89,37 @@ export class FilterTree<T> {
     }
   }
 
-  match(topic: string): T[] {
+  /** Adds its cost to `work`, which filters that do not match can make much higher than the number of results. */
+  match(topic: string, work: { units: number }): T[] {
     const found: T[] = []
-    const collect = (node: TreeNode<T> | undefined): void => node?.values?.forEach((value) => found.push(value))
+    const collect = (node: TreeNode<T> | undefined): void => node?.values?.forEach((_, value) => found.push(value))
+    const levels = topic.split('/', INDEXED_LEVELS)
     let nodes = [this.#root]
     let allowsWildcards = !topic.startsWith('$')
-    for (const level of topic.split('/')) {
+    for (const level of levels) {
       const next: TreeNode<T>[] = []
+      work.units += nodes.length / 4
       for (const { children } of nodes) {
         const [exact, any] = [children?.get(level), allowsWildcards ? children?.get('+') : undefined]
         if (allowsWildcards) collect(children?.get('#'))
         if (exact !== undefined) next.push(exact)
         if (any !== undefined) next.push(any)
       }
-      if (next.length === 0) return found
       nodes = next
       allowsWildcards = true
     }
     for (const node of nodes) {
-      collect(node)
-      collect(node.children?.get('#'))
+      if (levels.length < INDEXED_LEVELS) {
+        collect(node)
+        collect(node.children?.get('#'))
+        continue
+      }
+      for (const [value, filter] of node.values ?? []) {
+        work.units += matchUnits(filter, topic)
+        if (matches(filter, topic)) found.push(value)
+      }
     }
+    work.units += found.length
     return found
   }
 }

@@ -15,7 +15,7 @@
  * The `apply` operation takes a list of changes and returns their results. `revive` takes a list of
  * `[checkpoint, offsets]`; the same entry carries the redelivered records.
  */
-import { assert } from '../../lib/assert.ts'
+import { assert, present } from '../../lib/assert.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
 import { TableRows, unknownOperation } from '../metadata/table-rows.ts'
 import { listOf, numbersOf } from './lists.ts'
@@ -60,6 +60,10 @@ export class PopCheckpoints implements ReplicatedTable {
   readonly ordered: OrderedPops
   readonly #deps: PopCheckpointsDeps
   readonly #rows = new TableRows<Row>()
+  readonly #indexes = {
+    topic: this.#rows.indexBy(({ topic }) => topic),
+    group: this.#rows.indexBy(({ group }) => group),
+  }
   readonly #queues = new Map<string, InFlight>()
 
   constructor(deps: PopCheckpointsDeps) {
@@ -121,10 +125,10 @@ export class PopCheckpoints implements ReplicatedTable {
     return unknownOperation(TABLE, op)
   }
 
-  /** Removes matching checkpoints, as part of an entry that deletes a topic or group, or resets offsets. */
-  forget(matches: (queue: PopQueue) => boolean): void {
-    for (const row of Array.from(this.#rows.values())) if (matches(row)) this.#delete(row)
-    this.ordered.forget(matches)
+  /** Called while applying the entry that deletes a topic or a group. */
+  forget(kind: 'topic' | 'group', name: string): void {
+    for (const key of this.#indexes[kind].get(name)) this.#delete(present(this.#rows.get(key), 'an indexed checkpoint'))
+    this.ordered.forget(kind, name)
   }
 
   takeChanges(): ReadonlyMap<string, unknown> {

@@ -37,6 +37,10 @@ const PREFIX = '~order@'
 export class OrderedPops {
   readonly #deps: PopCheckpointsDeps
   readonly #rows = new TableRows<Row>()
+  readonly #indexes = {
+    topic: this.#rows.indexBy(({ topic }) => topic),
+    group: this.#rows.indexBy(({ group }) => group),
+  }
 
   constructor(deps: PopCheckpointsDeps) {
     this.#deps = deps
@@ -107,8 +111,8 @@ export class OrderedPops {
     this.#rows.delete(keyOf(queue))
   }
 
-  forget(matches: (queue: PopQueue) => boolean): void {
-    for (const row of Array.from(this.#rows.values())) if (matches(row)) this.#rows.delete(keyOf(row))
+  forget(kind: 'topic' | 'group', name: string): void {
+    for (const key of this.#indexes[kind].get(name)) this.#rows.delete(key)
   }
 
   takeChanges(): Map<string, unknown> {

@@ -7,6 +7,7 @@
  */
 import { hash } from 'node:crypto'
 import type { Principal, SignedCredentials } from '../../broker/api/context.ts'
+import { scopedName } from '../../broker/auth/scoped-name.ts'
 import type { GatewayConnection } from '../../broker/api/shapes.ts'
 import { present } from '../../lib/assert.ts'
 import { type Clock, oncePerTurn, type Timer } from '../../lib/clock.ts'
@@ -382,12 +383,12 @@ export class Connection implements Peer {
     if (containerId === undefined || containerId.length > 1_024 || maxFrameBytes < 512)
       throw new AmqpError('invalid-field', 'the container id or the maximum frame size is invalid')
     this.containerId = containerId
-    this.origin = hash('sha256', containerId, 'base64url').slice(0, 16)
     this.maxFrameBytes = maxFrameBytes
     this.reportsFailures = entriesOf(open.value(9)).get('product')?.value === 'QpidJMS'
     const isSole = open.symbols(8).includes(SOLE_CONNECTION)
     const identity = { clientId: isSole ? containerId : '', replaces: GENERATED_ID.test(containerId) }
     const principal = (this.#principal ??= await cluster.authenticate(undefined, session, AMQP_REQUEST))
+    this.origin = hash('sha256', scopedName(principal.username, containerId), 'base64url').slice(0, 16)
     const leaseMs = this.#deps.options.amqpLeaseMs
     const client = (this.#client = new BrokerClient({ cluster, clock, principal, session, leaseMs, identity, abort }))
     if (isSole && !identity.replaces) {

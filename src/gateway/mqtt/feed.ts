@@ -7,6 +7,7 @@ import { MqttRecord, recordsIn } from '../../broker/mqtt/records.ts'
 import { FilterTree } from '../../broker/mqtt/topics.ts'
 import { type Clock, nextTurn, sleep } from '../../lib/clock.ts'
 import { toError } from '../../lib/errors.ts'
+import { pace } from '../../lib/pacing.ts'
 import type { BrokerLink } from './broker-link.ts'
 import { OutgoingMessage } from './codec.ts'
 
@@ -17,7 +18,7 @@ export interface Subscriber {
   position: number
   /** Whether it takes more messages now. When it does again, it calls `Feed.follow`. */
   readonly hasCapacity: boolean
-  readonly routes: Iterable<Route>
+  readonly routes: readonly Route[]
   offer(record: MqttRecord, message: OutgoingMessage, subscriptions: readonly MqttSubscription[]): void
   /** Sends what was offered. */
   pump(): void
@@ -42,6 +43,8 @@ const READERS_MAX = 8
 const LOADS_MAX = 16
 /** Work between two yields to the event loop, in deliveries. A KiB of payload counts as one. */
 const WORK_PER_TURN = 8_192
+/** The cost of adding a filter to a tree, in the units of `pace`. */
+const ROUTE_UNITS = 2
 
 export class Feed {
   readonly #deps: FeedDeps
@@ -131,17 +134,17 @@ export class Feed {
   /** Returns the queue offset at which it stopped early, if it did. */
   #dispatch(slices: readonly Buffer[]): number | undefined {
     const touched = new Set<Subscriber>()
-    let work = 0
+    const work = { units: 0 }
     let stoppedAt: number | undefined
     for (const bytes of recordsIn(slices)) {
       const record = new MqttRecord(bytes)
       const { queueOffset, topic } = record
       this.#position = queueOffset
-      if (work >= WORK_PER_TURN) {
+      if (work.units >= WORK_PER_TURN) {
         stoppedAt = queueOffset
         break
       }
-      const routes = topic === undefined ? [] : this.#routes.match(topic)
+      const routes = topic === undefined ? [] : this.#routes.match(topic, work)
       const matched = new Map<Subscriber, MqttSubscription[]>()
       for (const { subscriber, subscription } of routes) {
         if (!subscriber.isLive || queueOffset < subscriber.position) continue
@@ -149,7 +152,7 @@ export class Feed {
         else if (matched.get(subscriber)?.push(subscription) === undefined) matched.set(subscriber, [subscription])
       }
       const message = matched.size === 0 ? undefined : this.messageOf(record)
-      work += routes.length + ((message?.bytes ?? 0) >> 10)
+      work.units += (message?.bytes ?? 0) >> 10
       this.#position = queueOffset + 1
       if (message === undefined) continue
       for (const [subscriber, subscriptions] of matched) {
@@ -177,9 +180,12 @@ export class Feed {
     try {
       // A follower may not have applied the message yet.
       const { slices, nextQueueOffset } = await link.call('mqttRead', { queueOffset, waitMs: POLL_MS })
-      if (subscriber.position === queueOffset) subscriber.position = this.#replay(subscriber, slices) ?? nextQueueOffset
+      await pace(clock, subscriber.routes.length * ROUTE_UNITS)
+      const work = { units: 0 }
+      if (subscriber.position === queueOffset)
+        subscriber.position = this.#replay(subscriber, slices, work) ?? nextQueueOffset
       subscriber.pump()
-      await nextTurn(clock)
+      await (pace(clock, work.units) ?? nextTurn(clock))
     } catch (error) {
       subscriber.fail(toError(error))
     }
@@ -189,14 +195,14 @@ export class Feed {
   }
 
   /** Returns the queue offset at which it stopped early, if it did. */
-  #replay(subscriber: Subscriber, slices: readonly Buffer[]): number | undefined {
+  #replay(subscriber: Subscriber, slices: readonly Buffer[], work: { units: number }): number | undefined {
     if (!subscriber.hasCapacity) return subscriber.position
     const own = new FilterTree<MqttSubscription>()
     for (const { subscription } of subscriber.routes) own.add(subscription.filter, subscription)
     for (const bytes of recordsIn(slices)) {
       const record = new MqttRecord(bytes)
-      if (!subscriber.hasCapacity) return record.queueOffset
-      const subscriptions = record.topic === undefined ? [] : own.match(record.topic)
+      if (!subscriber.hasCapacity || work.units >= WORK_PER_TURN) return record.queueOffset
+      const subscriptions = record.topic === undefined ? [] : own.match(record.topic, work)
       const message = subscriptions.length === 0 ? undefined : this.messageOf(record)
       if (message !== undefined) subscriber.offer(record, message, subscriptions)
     }

@@ -74,6 +74,7 @@ export class Outbox implements Subscriber {
   sent = 0
   readonly #deps: OutboxDeps
   readonly #isPersistent: boolean
+  readonly #username: string
   /** QoS 0 messages before this queue offset were published while the client was offline. */
   readonly #connectedAt: number
   readonly #routes = new Map<string, Route>()
@@ -99,6 +100,7 @@ export class Outbox implements Subscriber {
   constructor(deps: OutboxDeps, state: MqttSessionState) {
     this.#deps = deps
     this.#isPersistent = state.expirySeconds > 0
+    this.#username = state.username
     this.#connectedAt = state.end
     const starts = state.subscriptions.filter(({ filter }) => !isShared(filter)).map(({ from }) => from)
     this.position = this.storedCursor = Math.max(state.cursor, Math.min(state.end, ...starts))
@@ -168,16 +170,13 @@ export class Outbox implements Subscriber {
   }
 
   /** Overlapping subscriptions yield one message, with the highest QoS and all identifiers (§3.3.4). */
-  offer(
-    { queueOffset, clientId }: MqttRecord,
-    message: OutgoingMessage,
-    subscriptions: readonly MqttSubscription[],
-  ): void {
+  offer(record: MqttRecord, message: OutgoingMessage, subscriptions: readonly MqttSubscription[]): void {
+    const { queueOffset } = record
     let qos: Qos | undefined
     let retain = false
     const ids: number[] = []
     for (const subscription of subscriptions) {
-      if (queueOffset < subscription.from || (subscription.noLocal && clientId === this.#deps.clientId)) continue
+      if (queueOffset < subscription.from || (subscription.noLocal && this.#isOwn(record))) continue
       if (qos === undefined || subscription.qos > qos) qos = subscription.qos
       retain ||= subscription.retainAsPublished
       if (subscription.id > 0) ids.push(subscription.id)
@@ -250,6 +249,11 @@ export class Outbox implements Subscriber {
     this.#queue = []
     this.#queueBytes = 0
     return first?.delivery.queueOffset ?? this.position
+  }
+
+  /** Another user may have the same client id. */
+  #isOwn({ clientId, username }: MqttRecord): boolean {
+    return clientId === this.#deps.clientId && username === this.#username
   }
 
   #route(subscription: MqttSubscription, end: number): void {
@@ -336,7 +340,7 @@ export class Outbox implements Subscriber {
   async #listRetained(query: RetainedQuery): Promise<void> {
     const { subscription, from, to } = query
     const { filter, qos, noLocal } = subscription
-    const { queueOffsets, hasMore } = await this.#deps.link.call('mqttListRetained', { filter, from, to })
+    const { queueOffsets, next } = await this.#deps.link.call('mqttListRetained', { filter, from, to })
     const ids = idsOf(subscription)
     const items = queueOffsets.map(
       (queueOffset): Item => ({
@@ -346,12 +350,12 @@ export class Outbox implements Subscriber {
         message: undefined,
       }),
     )
-    if (!hasMore) this.#queries--
-    this.#queue.splice(0, 1, ...items, ...(hasMore ? [{ ...query, from: (queueOffsets.at(-1) ?? to) + 1 }] : []))
+    if (next === undefined) this.#queries--
+    this.#queue.splice(0, 1, ...items, ...(next === undefined ? [] : [{ ...query, from: next }]))
   }
 
   async #fetch(): Promise<void> {
-    const { link, feed, clientId } = this.#deps
+    const { link, feed } = this.#deps
     const items = this.#queue
       .slice(0, FETCH_COUNT)
       .filter((item): item is Item => item.source !== 'query' && item.message === undefined)
@@ -363,8 +367,8 @@ export class Outbox implements Subscriber {
       // Compressed records may be much larger now.
       if (bytes >= QUEUE_BYTES_MAX) return
       const record = records[at] ? new MqttRecord(records[at]) : undefined
-      const isEcho = item.noLocal === true && record?.clientId === clientId
-      item.message = record === undefined || isEcho ? null : (feed.messageOf(record) ?? null)
+      item.message =
+        record === undefined || (item.noLocal === true && this.#isOwn(record)) ? null : (feed.messageOf(record) ?? null)
       bytes += item.message?.bytes ?? 0
       this.#loadedBytes += item.message?.bytes ?? 0
     }

@@ -53,12 +53,27 @@ test('Pub and Sub on the topic are enough, and required', async () => {
   expect(await writer.transfer(relay, { to: 'open', body: 1, user_id: 'root' })).toBe('amqp:unauthorized-access')
 })
 
-test('a user cannot replace a subscription to a topic that it may not read', async () => {
+test('each user has its own durable subscriptions', async () => {
+  const durable = (client: Client, topic: string) =>
+    client.receiver({ address: `topic://${topic}`, durable: 2 }, { name: 'name' })
   const root = as('root')
-  await root.receiver({ address: 'topic://closed', durable: 2 }, { name: 'name' })
+  await durable(root, 'open.own')
   await root.close()
-  const replacing = as('reader').receiver({ address: 'topic://open', durable: 2 }, { name: 'name' })
-  await expect(replacing).rejects.toThrow('unauthorized-access')
+  await as('writer').send('topic://open.own', 'kept')
+  await durable(as('reader'), 'open.other')
+  expect(bodies(await (await durable(as('root'), 'open.own')).take(1))).toEqual(['kept'])
+})
+
+test('each user has its own client ids', async () => {
+  const sole = (username: string): Client =>
+    new Client(cluster, 0, {
+      username,
+      password,
+      container_id: 'sole',
+      desired_capabilities: ['sole-connection-for-container'],
+    })
+  const [first, second] = [sole('writer'), sole('root')]
+  for (const client of [first, second, first]) await client.send('open.sole', 'x')
 })
 
 test('serves TLS with the certificate of the client port', async () => {

@@ -213,7 +213,6 @@ test('authenticates users and applies their ACL', async () => {
     (await clients.open().connect({ ...ann, will: { topic: 'office', payload: Buffer.from('x') } })).reasonCode,
   ).toBe(0x87)
   const boss = await clients.connect({ ...superUser, clientId: 'boss' })
-  expect((await clients.open().connect({ ...ann, clientId: 'boss' })).reasonCode).toBe(0x87)
 
   const client = await clients.connect(ann)
   const granted = []

@@ -1,0 +1,93 @@
+/**
+ * Spreads work that is proportional to a table over event loop turns. Everything that shares a clock shares one budget
+ * per turn, so a hundred concurrent scans delay timers no more than one does.
+ *
+ * Work is counted in units of about a microsecond rather than measured, which keeps the simulator deterministic.
+ */
+import { type Clock, oncePerTurn } from './clock.ts'
+
+type TurnClock = Pick<Clock, 'endOfTurn'>
+
+export const UNITS_PER_TURN = 5_000
+/** A scan asks for a turn after this much work, so small tables are scanned synchronously. */
+const UNITS_PER_SLICE = 1_000
+
+class Pacer {
+  readonly #waiting = new Set<{ readonly units: number; readonly resume: () => void }>()
+  readonly #scheduleTurn: () => void
+  #spent = 0
+
+  constructor(clock: TurnClock) {
+    this.#scheduleTurn = oncePerTurn(clock, () => this.#startTurn())
+  }
+
+  take(units: number): Promise<void> | undefined {
+    this.#scheduleTurn()
+    if (this.#waiting.size > 0 || this.#spent >= UNITS_PER_TURN)
+      return new Promise((resume) => this.#waiting.add({ units, resume }))
+    this.#spent += units
+    return undefined
+  }
+
+  #startTurn(): void {
+    this.#spent = 0
+    for (const waiter of this.#waiting) {
+      if (this.#spent >= UNITS_PER_TURN) break
+      this.#waiting.delete(waiter)
+      this.#spent += waiter.units
+      this.#scheduleTurn()
+      waiter.resume()
+    }
+  }
+}
+
+const pacers = new WeakMap<TurnClock, Pacer>()
+
+/** Reserves `units` of work. If this turn has no budget left, the promise resolves in one that has, in order of arrival. */
+export function pace(clock: TurnClock, units: number): Promise<void> | undefined {
+  let pacer = pacers.get(clock)
+  if (pacer === undefined) pacers.set(clock, (pacer = new Pacer(clock)))
+  return pacer.take(units)
+}
+
+/** Counts the work of one loop. After each step, await what the returned function returns. */
+export function workMeter(clock: TurnClock): (units?: number) => Promise<void> | undefined {
+  let spent = 0
+  return (units = 1) => {
+    if ((spent += units) < UNITS_PER_SLICE) return undefined
+    const slice = spent
+    spent = 0
+    return pace(clock, slice)
+  }
+}
+
+/** Visits `items` over as many turns as necessary. The collection may change in between, so check again before acting. */
+export async function forEachPaced<T>(
+  clock: TurnClock,
+  items: Iterable<T>,
+  visit: (item: T) => unknown,
+  unitsPerItem = 1,
+): Promise<void> {
+  const spend = workMeter(clock)
+  for (const item of items) {
+    visit(item)
+    const turn = spend(unitsPerItem)
+    if (turn !== undefined) await turn
+  }
+}
+
+/** Like `forEachPaced`, and returns the results other than `undefined`. */
+export async function collectPaced<T, Result>(
+  clock: TurnClock,
+  items: Iterable<T>,
+  pick: (item: T) => Result | undefined,
+  unitsPerItem = 1,
+): Promise<Result[]> {
+  const results: Result[] = []
+  const collect = (item: T): void => {
+    const result = pick(item)
+    if (result !== undefined) results.push(result)
+  }
+  await forEachPaced(clock, items, collect, unitsPerItem)
+  return results
+}

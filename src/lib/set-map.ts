@@ -1,0 +1,43 @@
+/** A map from each key to a set of strings: the storage of a secondary index. */
+export class SetMap {
+  /** Most keys have one value, and a `Set` costs about 200 bytes. */
+  readonly #values = new Map<string, string | Set<string>>()
+
+  /** The number of keys that have a value. */
+  get size(): number {
+    return this.#values.size
+  }
+
+  count(key: string): number {
+    const values = this.#values.get(key)
+    return typeof values === 'string' ? 1 : (values?.size ?? 0)
+  }
+
+  /** A copy, in the order of insertion. */
+  get(key: string): string[] {
+    return [...this.values(key)]
+  }
+
+  /** Not a copy, for callers that may stop early. */
+  values(key: string): Iterable<string> {
+    const values = this.#values.get(key) ?? []
+    return typeof values === 'string' ? [values] : values
+  }
+
+  add(key: string, value: string): void {
+    const values = this.#values.get(key)
+    if (values === undefined) this.#values.set(key, value)
+    else if (typeof values !== 'string') values.add(value)
+    else if (values !== value) this.#values.set(key, new Set([values, value]))
+  }
+
+  delete(key: string, value: string): void {
+    const values = this.#values.get(key)
+    const isEmpty = typeof values === 'object' ? values.delete(value) && values.size === 0 : values === value
+    if (isEmpty) this.#values.delete(key)
+  }
+
+  clear(): void {
+    this.#values.clear()
+  }
+}
