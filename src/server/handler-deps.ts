@@ -20,6 +20,7 @@ export function handlerDeps({ tables, clients, schedule, pop }: HandlerServices)
     delayOffsets: tables.delayOffsets,
     halfMessages: tables.halfMessages,
     locks: tables.locks,
+    owners: tables.owners,
     mqttTable: tables.mqtt,
     access: tables.access,
     forbidden: tables.forbidden,

@@ -165,6 +165,7 @@ export class NodeCore {
       {
         readEntries: entryReader(skippingUnrecoverable(log, unrecoverable), parts.clock),
         tables: tables.byName,
+        chargeTo: (owner) => tables.owners.chargeTo(owner),
         begin: (entry) => tables.begin(entry.id),
         dispatch: (entry) => store.apply(entry.frame),
         skipped: (entry, command) => {
@@ -249,6 +250,7 @@ export class NodeCore {
       log: this.replica,
       leadership,
       counters: this.counters,
+      owners: tables.owners,
       replication: () => tables.mode.current?.replication ?? 'sync',
       mayBegin: (term, all) => this.#earlyGate.isOpen(term, all),
       proposing: (command) => {

@@ -194,6 +194,7 @@ export class NodeServices {
     this.#mqtt = new MqttServices({
       ...common,
       table: tables.mqtt,
+      owners: tables.owners,
       topics: tables.topics,
       authorizer: deps.authorizer,
       writePath: this.#writePath,

@@ -26,9 +26,10 @@ import type { QueueLocks } from '../broker/metadata/queue-locks.ts'
 import type { TimerRemovals } from '../broker/schedule/timer-removals.ts'
 import { digestRows } from '../broker/metadata/table-rows.ts'
 import { Ledger, type LedgerDeps } from '../broker/limits/ledger.ts'
+import { RowOwners, type RowOwnersDeps } from '../broker/limits/row-owners.ts'
 
 export interface NodeTablesDeps {
-  readonly options: LedgerDeps['options']
+  readonly options: LedgerDeps['options'] & RowOwnersDeps['options']
   /** Whether an ACL 1.0 account of this name is an administrator. */
   readonly isAdminAccount?: (name: string) => boolean
   readonly locks: QueueLocks
@@ -56,7 +57,7 @@ export class NodeTables {
   readonly mode = new GroupMode(() => this.losses.account(this.#applying.term))
   readonly losses = new Losses()
   readonly forbidden = new GroupForbidden()
-  readonly mqtt = new MqttTable()
+  readonly mqtt = new MqttTable((owner) => this.owners.chargeTo(owner))
   readonly requestModes = new RequestModes()
   readonly scriptFilters: ScriptFilters = new ScriptFilters((group) => this.groups.has(group))
   readonly access: { readonly users: Users; readonly acls: Acls } = {
@@ -66,6 +67,7 @@ export class NodeTables {
   readonly checkpoints = new PopCheckpoints({
     offsetOf: ({ topic, group, queueId }) => this.offsets.get(topic, group, queueId),
     commit: (queue, queueOffset) => this.offsets.move(queue, queueOffset),
+    offsetGrowth: ({ topic, group, queueId }) => this.offsets.growth(topic, group, [queueId]),
   })
   readonly destinations: DestinationsTable
   readonly addedQueues: AddedQueues
@@ -73,6 +75,7 @@ export class NodeTables {
   readonly timers: TimerRemovals
   /** The budgets of the tables, and of the node's registries in memory. */
   readonly ledger: Ledger
+  readonly owners: RowOwners
   readonly byName: ReadonlyMap<string, ReplicatedTable>
   #applying: EntryId = { index: 0, term: 0 }
   #lastAppliedIndex = 0
@@ -87,6 +90,7 @@ export class NodeTables {
     this.timers = deps.timers
     this.topics = createTopics({
       changed: (row, previous) => this.addedQueues.topicChanged(row, previous),
+      cascadeGrowth: (row, previous) => this.addedQueues.growthOfTopic(row, previous),
       deleted: (topic, row, readers) => {
         if (row !== undefined) deps.beforeTopicDeleted(row)
         this.offsets.forgetTopic(topic, { readers, queues: row?.readQueueNums ?? 0 })
@@ -138,7 +142,9 @@ export class NodeTables {
       deps.locks,
       deps.timers,
     ]
-    this.byName = new Map(all.map((table) => [table.name, table]))
+    this.owners = new RowOwners({ ledger: this.ledger, tables: all, options: deps.options })
+    // The owners are loaded last.
+    this.byName = new Map([...all, this.owners].map((table) => [table.name, table]))
   }
 
   /** The index of the last entry reflected in the tables. */

@@ -7,10 +7,11 @@ import { actions } from '../api/permissions.ts'
 import type { UserDetails, AclDetails } from '../api/shapes.ts'
 import { parseResource, resourceText } from '../auth/resource.ts'
 import { brokerError } from '../common/errors.ts'
-import type { Proposals } from '../common/ports.ts'
+import { chargedTo, type Proposals } from '../common/ports.ts'
 import { type Acls, aclCommands, type PolicyEntry, type Policy } from '../metadata/acls.ts'
 import { type Users, type UserOutcome, userCommands, type User, type UserChanges } from '../metadata/users.ts'
 import type { Leadership } from '../replication/leadership.ts'
+import { ownerOf } from '../limits/owner.ts'
 
 export interface AccessAdminDeps {
   readonly access: { readonly users: Users; readonly acls: Acls }
@@ -30,23 +31,26 @@ const USER_ERRORS: Readonly<Record<Exclude<UserOutcome, 'done'>, string>> = {
 
 export function accessAdminHandlers({ access: { users, acls }, proposals, leadership, options }: AccessAdminDeps) {
   return {
-    async createUser(request, { principal }) {
+    async createUser(request, context) {
+      const { principal } = context
       const username = checkedName(request.username)
       const { password = '', userType = 'Normal', userStatus = 'enable' } = parseUser(request)
       if (password === '') throw denied(BLANK_PASSWORD)
       const outcome = await proposals.command(
-        userCommands.create({ username, password, userType, userStatus }, isSuper(principal)),
+        chargedTo(
+          ownerOf(context),
+          userCommands.create({ username, password, userType, userStatus }, isSuper(principal)),
+        ),
       )
       if (outcome === 'onlyBySuper')
         throw brokerError('BROKER_REJECTED', 'The super user can only be create by super user')
       checkOutcome(outcome)
     },
 
-    async updateUser(request, { principal }) {
+    async updateUser(request, context) {
       const changes = parseUser(request)
-      checkOutcome(
-        await proposals.command(userCommands.update(checkedName(request.username), changes, isSuper(principal))),
-      )
+      const command = userCommands.update(checkedName(request.username), changes, isSuper(context.principal))
+      checkOutcome(await proposals.command(chargedTo(ownerOf(context), command)))
     },
 
     async deleteUser({ username }, { principal }) {
@@ -69,10 +73,12 @@ export function accessAdminHandlers({ access: { users, acls }, proposals, leader
         .map((user) => visibleTo(principal, user))
     },
 
-    async updateAcl({ subject, policies }) {
+    async updateAcl({ subject, policies }, context) {
       if (policies.length === 0) throw brokerError('BROKER_REJECTED', 'The body of acl is null')
       const username = parseSubject(subject)
-      const outcome = await proposals.command(aclCommands.update(username, policies.map(parsePolicy)))
+      const outcome = await proposals.command(
+        chargedTo(ownerOf(context), aclCommands.update(username, policies.map(parsePolicy))),
+      )
       if (outcome !== 'done') throw denied(`The subject of User:${username} is not exist.`)
     },
 

@@ -6,7 +6,7 @@ import type { Handlers } from '../api/broker-api.ts'
 import type { GroupProgress } from '../api/shapes.ts'
 import { brokerError } from '../common/errors.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
-import type { Proposals } from '../common/ports.ts'
+import { chargedTo, type Proposals } from '../common/ports.ts'
 import { type DeletionDeps, topicDeletionCommand } from '../consume/deleted-topics.ts'
 import type { OffsetCommits } from '../consume/offset-commits.ts'
 import type { PullOffsets } from '../consume/pull-offsets.ts'
@@ -22,6 +22,7 @@ import type { Leadership } from '../replication/leadership.ts'
 import type { Clients } from '../sessions/clients.ts'
 import type { BrokerStats } from '../stats/broker-stats.ts'
 import { pageOf, dataVersion } from './listing.ts'
+import { ownerOf } from '../limits/owner.ts'
 
 export interface GroupAdminDeps extends DeletionDeps {
   readonly topics: Topics
@@ -48,7 +49,7 @@ export function groupAdminHandlers(deps: GroupAdminDeps) {
   const { topics, groups, offsets, clients, proposals, leadership, store, identity } = deps
 
   return {
-    async updateGroups({ groups: updates }) {
+    async updateGroups({ groups: updates }, context) {
       for (const { groupName, retryQueueNums, attributes } of updates) {
         const problem = groupNameError(groupName)
         if (problem !== undefined) throw brokerError('BROKER_INVALID_PARAMETER', problem)
@@ -59,9 +60,12 @@ export function groupAdminHandlers(deps: GroupAdminDeps) {
       if (updates.length === 0) return
       const rows = updates.map((update) => ({ ...update, attributes: {} }))
       await proposals.command(
-        groups.commands.update(
-          rows,
-          updates.map(({ attributes }) => attributes),
+        chargedTo(
+          ownerOf(context),
+          groups.commands.update(
+            rows,
+            updates.map(({ attributes }) => attributes),
+          ),
         ),
       )
     },
@@ -79,12 +83,12 @@ export function groupAdminHandlers(deps: GroupAdminDeps) {
       await Promise.all(retries.map((topic) => proposals.command(topicDeletionCommand(deps, topic))))
     },
 
-    async getGroup({ group }) {
+    async getGroup({ group }, context) {
       await leadership.readBarrier()
-      return existingOrCreated(group)
+      return existingOrCreated(group, ownerOf(context))
     },
 
-    getConsumerSettings: ({ group }) => existingOrCreated(group),
+    getConsumerSettings: ({ group }, context) => existingOrCreated(group, ownerOf(context)),
 
     listGroups(request) {
       const { rows, total } = pageOf(groups, request, ({ groupName }) => groupName)
@@ -94,12 +98,13 @@ export function groupAdminHandlers(deps: GroupAdminDeps) {
       return { groups: rows, total, forbidden, version: dataVersion(groups.version, leadership.term) }
     },
 
-    async setGroupReadable({ group, topic, readable }) {
+    async setGroupReadable({ group, topic, readable }, context) {
       await leadership.readBarrier()
       if (!groups.has(group)) throw noSuchGroup(group)
       const problem = topicNameError(topic)
       if (problem !== undefined) throw brokerError('BROKER_INVALID_PARAMETER', problem)
-      if (readable !== undefined) await proposals.command(forbiddenCommands.set(group, topic, !readable))
+      if (readable !== undefined)
+        await proposals.command(chargedTo(ownerOf(context), forbiddenCommands.set(group, topic, !readable)))
       return !deps.forbidden.isReadForbidden(group, topic)
     },
 
@@ -133,8 +138,8 @@ export function groupAdminHandlers(deps: GroupAdminDeps) {
     getSubscription: ({ group, topic }) => (topic === undefined ? undefined : clients.subscription(group, topic)?.data),
   } satisfies Partial<Handlers>
 
-  async function existingOrCreated(group: string) {
-    const config = await deps.autoCreate.group(group)
+  async function existingOrCreated(group: string, owner: string) {
+    const config = await deps.autoCreate.group(group, owner)
     if (config === undefined) throw noSuchGroup(group)
     return config
   }

@@ -5,7 +5,7 @@ import type { MessageStore } from '../../store/index.ts'
 import type { Handlers } from '../api/broker-api.ts'
 import type { RequestOf } from '../api/operations.ts'
 import { brokerError } from '../common/errors.ts'
-import type { Proposals } from '../common/ports.ts'
+import { chargedTo, type Proposals } from '../common/ports.ts'
 import type { OffsetCommits } from '../consume/offset-commits.ts'
 import {
   type OffsetResetNotifierDeps,
@@ -25,6 +25,7 @@ import type { Topics, TopicConfig } from '../metadata/topics.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { DelayOffsets } from '../schedule/delay-offsets.ts'
 import type { Clients } from '../sessions/clients.ts'
+import { ownerOf } from '../limits/owner.ts'
 
 export interface OffsetAdminDeps extends OffsetResetNotifierDeps {
   readonly topics: Topics
@@ -54,7 +55,7 @@ export function offsetAdminHandlers(deps: OffsetAdminDeps) {
   const { topics, groups, offsets, clients, store, leadership, identity, options } = deps
 
   return {
-    async resetOffsets(request) {
+    async resetOffsets(request, context) {
       await leadership.readBarrier()
       const { topic, group } = request
       const config = topics.get(topic)
@@ -62,10 +63,10 @@ export function offsetAdminHandlers(deps: OffsetAdminDeps) {
       if (!groups.has(group)) throw brokerError('BROKER_GROUP_NOT_EXIST', `Group ${group} does not exist`)
       const targets = await targetOffsets(request, config)
       if (options.useServerSideResetOffset && pullsFromLeader(deps, topic, group)) {
-        await resetOnNextPull(topic, group, targets)
+        await resetOnNextPull(topic, group, targets, ownerOf(context))
       } else if (options.useServerSideResetOffset) {
         deps.resets.forget(matcher(topic, group, targets))
-        await commit(topic, group, targets)
+        await commit(topic, group, targets, ownerOf(context))
         notifyOffsetReset(deps, request, targets)
       } else if (clients.consumers(group).length > 0) {
         notifyOffsetReset(deps, request, targets)
@@ -78,7 +79,7 @@ export function offsetAdminHandlers(deps: OffsetAdminDeps) {
       return offsetTableOf(identity, topic, targets)
     },
 
-    async cloneOffsets({ fromGroup, group, topic: only = '', offline }) {
+    async cloneOffsets({ fromGroup, group, topic: only = '', offline }, context) {
       await leadership.readBarrier()
       const subscribed = clients.consumerGroup(fromGroup)?.subscriptions
       const names = (only.trim() === '' ? offsets.topicsOfGroup(fromGroup) : [only]).filter((topic) => {
@@ -87,14 +88,17 @@ export function offsetAdminHandlers(deps: OffsetAdminDeps) {
         return offline === true || !isUnsubscribed
       })
       if (names.length === 0) return
-      if ((await deps.autoCreate.group(group)) === undefined)
+      if ((await deps.autoCreate.group(group, ownerOf(context))) === undefined)
         throw brokerError('BROKER_GROUP_NOT_EXIST', `Group ${group} does not exist`)
       const isOverwritten = (topic: string, ofGroup: string): boolean => ofGroup === group && names.includes(topic)
       deps.commits.forget(isOverwritten)
       deps.pullOffsets.forget(isOverwritten)
       deps.resets.forget(isOverwritten)
       await deps.proposals.command(
-        offsetCommands.reset(names.map((topic) => ({ topic, group, offsets: offsets.ofTopic(topic, fromGroup) }))),
+        chargedTo(
+          ownerOf(context),
+          offsetCommands.reset(names.map((topic) => ({ topic, group, offsets: offsets.ofTopic(topic, fromGroup) }))),
+        ),
       )
     },
 
@@ -159,17 +163,17 @@ export function offsetAdminHandlers(deps: OffsetAdminDeps) {
   }
 
   /** Drops pending commits first, so that none of them follows the reset in the log. */
-  async function commit(topic: string, group: string, targets: QueueOffsets): Promise<void> {
+  async function commit(topic: string, group: string, targets: QueueOffsets, owner: string): Promise<void> {
     deps.commits.forget(matcher(topic, group, targets))
     deps.pullOffsets.forget(matcher(topic, group, targets))
-    await deps.proposals.command(offsetCommands.reset([{ topic, group, offsets: targets }]))
+    await deps.proposals.command(chargedTo(owner, offsetCommands.reset([{ topic, group, offsets: targets }])))
   }
 
   /** The reset is registered before it is proposed, so that commits of the old position are ignored from then on. */
-  async function resetOnNextPull(topic: string, group: string, targets: QueueOffsets): Promise<void> {
+  async function resetOnNextPull(topic: string, group: string, targets: QueueOffsets, owner: string): Promise<void> {
     deps.resets.set(topic, group, targets)
     try {
-      await commit(topic, group, targets)
+      await commit(topic, group, targets, owner)
     } catch (error) {
       // A reset with an unknown outcome may still commit, and consumers must not undo it.
       if (errorCode(error) !== 'BROKER_OUTCOME_UNKNOWN') deps.resets.forget(matcher(topic, group, targets))

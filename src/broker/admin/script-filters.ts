@@ -2,7 +2,7 @@
 import { groupNameError, isSystemGroup } from '../../message/topic-name.ts'
 import type { Handlers } from '../api/broker-api.ts'
 import { brokerError } from '../common/errors.ts'
-import type { Proposals } from '../common/ports.ts'
+import { chargedTo, type Proposals } from '../common/ports.ts'
 import type { GroupReader } from '../consume/group-reader.ts'
 import type { AutoCreate } from '../metadata/auto-create.ts'
 import {
@@ -13,6 +13,7 @@ import {
 } from '../metadata/script-filters.ts'
 import { groupNotFound } from '../metadata/subscription-groups.ts'
 import type { Leadership } from '../replication/leadership.ts'
+import { ownerOf } from '../limits/owner.ts'
 
 export interface ScriptFilterAdminDeps {
   readonly scriptFilters: Pick<ScriptFilters, 'all'>
@@ -28,7 +29,7 @@ const invalid = (message: string): Error => brokerError('BROKER_INVALID_PARAMETE
 export function scriptFilterAdminHandlers(deps: ScriptFilterAdminDeps) {
   const { scriptFilters, reader, proposals, options } = deps
   return {
-    async setScriptFilter({ group, source }) {
+    async setScriptFilter({ group, source }, context) {
       if (!options.enableScriptFilter) {
         throw brokerError(
           'BROKER_UNSUPPORTED',
@@ -43,8 +44,8 @@ export function scriptFilterAdminHandlers(deps: ScriptFilterAdminDeps) {
       if (/(?![\t\n\r])[\p{Cc}\p{Cs}]/u.test(source))
         throw invalid('a script filter must be JavaScript text without control characters; use escape sequences')
       await reader.check(source)
-      if ((await deps.autoCreate.group(group)) === undefined) throw groupNotFound(group)
-      const result = await proposals.command(scriptFilterCommands.set(group, source))
+      if ((await deps.autoCreate.group(group, ownerOf(context))) === undefined) throw groupNotFound(group)
+      const result = await proposals.command(chargedTo(ownerOf(context), scriptFilterCommands.set(group, source)))
       if (result === 'noGroup') throw groupNotFound(group)
       if (result === 'full')
         throw brokerError('BROKER_REJECTED', `the limit of ${SCRIPT_FILTERS_MAX} script filters is reached; delete one`)

@@ -4,7 +4,7 @@ import type { MessageStore } from '../../store/index.ts'
 import type { Handlers } from '../api/broker-api.ts'
 import { brokerError } from '../common/errors.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
-import type { Proposals } from '../common/ports.ts'
+import { chargedTo, type Proposals } from '../common/ports.ts'
 import { type DeletionDeps, topicDeletionCommand } from '../consume/deleted-topics.ts'
 import type { OffsetCommits } from '../consume/offset-commits.ts'
 import { retriesOfTopic } from '../consume/retry-topics.ts'
@@ -16,6 +16,7 @@ import { type Topics, type TopicConfig, checkQueueCount } from '../metadata/topi
 import type { Leadership } from '../replication/leadership.ts'
 import type { BrokerStats } from '../stats/broker-stats.ts'
 import { pageOf, dataVersion } from './listing.ts'
+import { ownerOf } from '../limits/owner.ts'
 
 export interface TopicAdminDeps extends DeletionDeps {
   readonly topics: Topics
@@ -42,7 +43,7 @@ export function topicAdminHandlers(deps: TopicAdminDeps) {
   }
 
   return {
-    async updateTopics({ topics: updates }) {
+    async updateTopics({ topics: updates }, context) {
       // The entry starts the groups that have offsets at the beginning of the added queues, so it must follow their commits.
       if (updates.some(addsQueues)) await deps.commits.flushed()
       for (const update of updates) validate(update)
@@ -51,9 +52,12 @@ export function topicAdminHandlers(deps: TopicAdminDeps) {
       if (updates.length === 0) return
       const rows = updates.map((update) => ({ ...update, attributes: {} }))
       await proposals.command(
-        topics.commands.update(
-          rows,
-          updates.map(({ attributes }) => attributes),
+        chargedTo(
+          ownerOf(context),
+          topics.commands.update(
+            rows,
+            updates.map(({ attributes }) => attributes),
+          ),
         ),
       )
     },

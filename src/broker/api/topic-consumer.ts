@@ -5,6 +5,8 @@ import { isSubscriptionGroup } from './shapes.ts'
 /** A group that has offsets in a topic, and what another broker group needs to serve it. */
 export const TopicConsumer = shape({
   group: isString,
+  /** Who is charged for its offsets. */
+  owner: maybe(isString),
   settings: maybe(isSubscriptionGroup),
   /** Present if the group has a retry topic. */
   retryTopic: maybe(shape({ sysFlag: isInteger, order: isBoolean })),

@@ -7,6 +7,7 @@ import type { Leadership } from '../replication/leadership.ts'
 import type { Proposals } from '../common/ports.ts'
 import { META_VALUES_MAX } from '../peers/peer-wire.ts'
 import type { PeerServices } from '../peers/peers.ts'
+import { errorCode } from '../../lib/errors.ts'
 
 export interface ForwardedCommandsDeps {
   readonly local: Proposals
@@ -41,6 +42,7 @@ export function forwardCommands(deps: ForwardedCommandsDeps): Proposals {
         const response = await peers.sendRequest(leader.id, { method: METHOD, payload, timeoutMs })
         return response.meta
       } catch (error) {
+        if (errorCode(error) === 'BROKER_LIMIT_EXCEEDED') throw error
         throw brokerError('BROKER_NOT_LEADER', `forwarding the command to the leader failed: ${String(error)}`)
       }
     },

@@ -1,5 +1,6 @@
 /** Interfaces for proposing Raft entries and applying them to replicated tables. */
 import type { MessagesDraft } from '../../message/batch-draft.ts'
+import type { Exemption, TableBudget } from './budgets.ts'
 
 /** The result of a successful send. */
 export interface Stored {
@@ -46,7 +47,7 @@ export interface Proposals {
     when?: AckWhen,
     receipt?: SendReceipt,
   ): void
-  /** Appends a table command and resolves with its result after it is committed and applied, in every mode. */
+  /** Appends a table command and resolves with its result after it is committed and applied, in every mode. Also rejects with `BROKER_LIMIT_EXCEEDED`. */
   command(command: Command): Promise<unknown>
   /** Like `command`, but atomically appends records in the same entry (send-back, delayed delivery and so on). */
   commandWithRecords(
@@ -64,9 +65,13 @@ export interface Command {
   readonly table: string
   readonly op: string
   readonly args: readonly unknown[]
+  /** Who is charged for what the command adds (`ownerOf`). Without one, rows keep their owner and new ones are the broker's. */
+  readonly owner?: string | undefined
   /** In the log only: the arguments of the `stored` operation of the `sends` table, which is applied next. */
   readonly receipts?: readonly unknown[] | undefined
 }
+
+export const chargedTo = (owner: string, command: Command): Command => ({ ...command, owner })
 
 /** The entry whose command is being applied. */
 export interface AppliedAt {
@@ -78,6 +83,7 @@ export interface AppliedAt {
 /** One table of the replicated state machine. */
 export interface ReplicatedTable {
   readonly name: string
+  readonly budget: TableBudget | Exemption
   /** Applies an operation deterministically and returns the result for the proposer. An unknown operation is a bug. */
   apply(op: string, args: readonly unknown[], at: AppliedAt): unknown
   /** The rows changed since the last call, for incremental snapshots. `undefined` marks a deleted row. */

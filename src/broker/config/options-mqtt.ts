@@ -32,13 +32,13 @@ export const mqttOptions = {
     doc: 'Memory for MQTT packets that are not stored yet, and again for topic aliases and the output of clients that have stopped reading. Above it, the connections that hold the most are closed.',
   }),
   mqttMaxSessionBytes: integer({
-    default: 128 * MiB,
+    default: 192 * MiB,
     min: 1_024,
-    doc: 'Memory for all MQTT sessions with their subscriptions and wills, about 1 KiB each. Above it, new ones are refused.',
+    doc: 'Memory for all MQTT sessions with their subscriptions and wills, about 1 KiB each. It is shared between users like maxStateBytes, which also applies.',
   }),
   mqttMaxRetainedBytes: integer({
-    default: 64 * MiB,
-    doc: 'Memory for all retained MQTT messages. Above it, publishes that would increase it are refused.',
+    default: 192 * MiB,
+    doc: 'Memory for all retained MQTT messages. It is shared between users like maxStateBytes, which also applies.',
   }),
   mqttMaxSessionExpirySeconds: integer({
     default: 2 ** 32 - 1,

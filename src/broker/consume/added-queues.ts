@@ -21,18 +21,20 @@ import type { ConsumerOffsets } from '../metadata/consumer-offsets.ts'
 import type { SubscriptionGroups } from '../metadata/subscription-groups.ts'
 import { TableRows, unknownOperation } from '../metadata/table-rows.ts'
 import type { TopicConfig, Topics } from '../metadata/topics.ts'
+import { dataBytes, type Growth, NO_GROWTH, sumOf, type TableBudget, totalGrowth } from '../common/budgets.ts'
 
 export interface AddedQueuesDeps {
   readonly topics: Pick<Topics, 'get'>
-  readonly groups: Pick<SubscriptionGroups, 'apply'>
-  readonly offsets: Pick<ConsumerOffsets, 'groupsOfTopic' | 'startAtBeginning'>
+  readonly groups: Pick<SubscriptionGroups, 'apply' | 'budget'>
+  readonly offsets: Pick<ConsumerOffsets, 'groupsOfTopic' | 'startAtBeginning' | 'growth'>
   readonly destinations: { adopt(subscription: SubscriptionDefinition): boolean }
 }
 
 const TABLE = 'addedQueues'
 
 export const addedQueueCommands = {
-  inherit: (topic: string, consumers: readonly TopicConsumer[]): Command => ({
+  inherit: (topic: string, consumers: readonly TopicConsumer[], owner?: string): Command => ({
+    owner,
     table: TABLE,
     op: 'inherit',
     args: [topic, consumers],
@@ -43,7 +45,21 @@ export const addedQueueCommands = {
 export class AddedQueues implements ReplicatedTable {
   readonly name = TABLE
   /** By topic, the first added queueId. */
-  readonly #rows = new TableRows<number>()
+  readonly #rows = new TableRows<number>({ name: 'addedQueues', bytes: () => 0 })
+  readonly budget: TableBudget = {
+    parts: [this.#rows],
+    growth: (op, [topic, consumers]) => {
+      if (op !== 'inherit' || typeof topic !== 'string' || !arrayOf(TopicConsumer)(consumers)) return NO_GROWTH
+      const { topics, groups, offsets } = this.#deps
+      const added = Math.max(0, (topics.get(topic)?.readQueueNums ?? 0) - (this.#rows.get(topic) ?? 0))
+      return totalGrowth(
+        consumers.flatMap(({ group, settings, subscription }) => [
+          { offsets: offsets.growth(topic, group, added), jmsSubscriptions: dataBytes(subscription) },
+          settings === undefined ? NO_GROWTH : groups.budget.growth('create', [settings]),
+        ]),
+      )
+    },
+  }
   readonly #deps: AddedQueuesDeps
 
   constructor(deps: AddedQueuesDeps) {
@@ -56,6 +72,18 @@ export class AddedQueues implements ReplicatedTable {
 
   topics(): string[] {
     return [...this.#rows.keys()]
+  }
+
+  /** What `topicChanged` would add. */
+  growthOfTopic({ topicName: topic, readQueueNums }: TopicConfig, previous: TopicConfig | undefined): Growth {
+    const { offsets } = this.#deps
+    const added = readQueueNums - (previous?.readQueueNums ?? 0)
+    if (added <= 0) return NO_GROWTH
+    const groups = previous === undefined ? [] : offsets.groupsOfTopic(topic)
+    return {
+      addedQueues: this.#rows.growth(topic, 0),
+      offsets: sumOf(groups, (group) => offsets.growth(topic, group, added)),
+    }
   }
 
   /** Called while applying the entry that creates or updates a topic. */

@@ -4,7 +4,7 @@ import type { Handlers } from '../api/broker-api.ts'
 import type { RequestOf } from '../api/operations.ts'
 import type { QueueRef } from '../api/shapes.ts'
 import { brokerError } from '../common/errors.ts'
-import type { Proposals } from '../common/ports.ts'
+import { chargedTo, type Proposals } from '../common/ports.ts'
 import type { AutoCreate } from '../metadata/auto-create.ts'
 import { type RequestModes, type RequestMode, requestModeCommands } from '../metadata/request-modes.ts'
 import type { Topics } from '../metadata/topics.ts'
@@ -12,6 +12,7 @@ import type { Leadership } from '../replication/leadership.ts'
 import type { Clients } from '../sessions/clients.ts'
 import type { PullResets } from './pull-resets.ts'
 import type { TopicQueues } from './topic-queues.ts'
+import { ownerOf } from '../limits/owner.ts'
 
 export interface AssignmentDeps {
   readonly topics: Topics
@@ -58,14 +59,16 @@ export function assignmentHandlers(deps: AssignmentDeps) {
       return { mode: mode.mode, queues: assign(request, mode, await deps.topicQueues.of(request.topic)) }
     },
 
-    async setRequestMode({ topic, group, mode, popShareQueueNum }) {
+    async setRequestMode({ topic, group, mode, popShareQueueNum }, context) {
       if (isRetryTopic(topic)) throw brokerError('BROKER_NO_PERMISSION', 'retry topic is not allowed to set mode')
       if (!topics.has(topic)) throw brokerError('BROKER_TOPIC_NOT_EXIST', `topic[${topic}] not exist`)
       if (mode !== 'PULL' && mode !== 'POP')
         throw brokerError('BROKER_INVALID_PARAMETER', `mode must be PULL or POP, got ${mode}`)
-      if ((await deps.autoCreate.group(group)) === undefined)
+      if ((await deps.autoCreate.group(group, ownerOf(context))) === undefined)
         throw brokerError('BROKER_GROUP_NOT_EXIST', 'subscription group does not exist')
-      await deps.proposals.command(requestModeCommands.set(topic, group, { mode, popShareQueueNum }))
+      await deps.proposals.command(
+        chargedTo(ownerOf(context), requestModeCommands.set(topic, group, { mode, popShareQueueNum })),
+      )
       // A POP consumer never sees a pending reset, and would apply it much later if it returned to pulling.
       deps.resets.forget((resetTopic, resetGroup) => resetTopic === topic && resetGroup === group)
     },

@@ -6,6 +6,7 @@ import { brokerError } from '../common/errors.ts'
 import type { QueueLocks } from '../metadata/queue-locks.ts'
 import type { Topics } from '../metadata/topics.ts'
 import type { Leadership } from '../replication/leadership.ts'
+import { ownerOf } from '../limits/owner.ts'
 
 export interface QueueLockDeps {
   readonly topics: Pick<Topics, 'get'>
@@ -19,13 +20,13 @@ export function queueLockHandlers({
   leadership,
 }: QueueLockDeps): Pick<Handlers, 'lockQueues' | 'unlockQueues'> {
   return {
-    async lockQueues({ group, clientId, queues }) {
+    async lockQueues({ group, clientId, queues }, context) {
       const problem = groupNameError(group)
       if (problem !== undefined) throw brokerError('BROKER_INVALID_PARAMETER', problem)
       // A renewal writes no log entry, so leadership must be confirmed.
       await leadership.readBarrier()
       // Locks on queues that do not exist would let a client grow the table without bound.
-      return locks.lock(group, clientId, queues.filter(exists))
+      return locks.lock(group, clientId, queues.filter(exists), ownerOf(context))
     },
 
     async unlockQueues({ group, clientId, queues }) {

@@ -5,12 +5,7 @@
  */
 import { type Clock, sleep, type Timer } from '../../lib/clock.ts'
 import { errorCode, toError } from '../../lib/errors.ts'
-import {
-  type ConsumerOffsets,
-  type OffsetCommit,
-  offsetCommands,
-  type GroupQueue,
-} from '../metadata/consumer-offsets.ts'
+import { type ConsumerOffsets, offsetCommands, type GroupQueue } from '../metadata/consumer-offsets.ts'
 import { brokerError } from '../common/errors.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { Proposals } from '../common/ports.ts'
@@ -20,6 +15,11 @@ export interface GroupOffset extends GroupQueue {
   readonly queueOffset: number
 }
 
+/** `owner` is charged if the group has no offset in the queue yet. */
+export interface OwnedOffset extends GroupOffset {
+  readonly owner?: string | undefined
+}
+
 /** Called when the offset is committed, or with an error if the commit failed or its outcome is unknown. */
 type Done = (error: Error | undefined) => void
 
@@ -27,7 +27,24 @@ interface Pending {
   readonly topic: string
   readonly group: string
   readonly offsets: Map<number, number>
+  readonly owner: string | undefined
 }
+
+interface Waiter {
+  readonly done: Done
+  /** Undefined if it waits for all offsets. */
+  readonly queue: GroupQueue | undefined
+}
+
+/** The offsets of one command. Those that add to the table are kept apart by owner, so that a refusal affects no others. */
+interface Batch {
+  readonly owner: string | undefined
+  readonly rows: Pending[]
+  size: number
+}
+
+/** Keeps a command below `COMMAND_BYTES_MAX`, even if each offset is a new row with names of the maximum length. */
+const OFFSETS_PER_COMMAND = 10_000
 
 export interface OffsetCommitsDeps {
   readonly offsets: Pick<ConsumerOffsets, 'get'>
@@ -47,7 +64,7 @@ export class OffsetCommits {
   #pending = new Map<string, Pending>()
   #pendingCount = 0
   #inFlight = new Map<string, Pending>()
-  #waiting: Done[] = []
+  #waiting: Waiter[] = []
   #timer: Timer | undefined
   #nextFlushMs = 0
   #flushing: Promise<void> | undefined
@@ -71,7 +88,7 @@ export class OffsetCommits {
    * Commits an offset with the next command, replacing any pending offset of the same queue. `done` receives the
    * outcome. Throws `BROKER_BUSY` if too many are pending, and `BROKER_NOT_LEADER` unless `isOpen`.
    */
-  commit({ topic, group, queueId, queueOffset }: GroupOffset, done?: Done): void {
+  commit({ topic, group, queueId, queueOffset, owner }: OwnedOffset, done?: Done): void {
     this.#checkOpen()
     const key = `${topic}@${group}`
     let row = this.#pending.get(key)
@@ -79,15 +96,15 @@ export class OffsetCommits {
     if (isNew && this.#pendingCount >= this.#deps.options.maxPending) {
       throw brokerError('BROKER_BUSY', `too many pending offset commits (${this.#pendingCount}); retry later`)
     }
-    if (done !== undefined) this.#wait(done)
-    if (row === undefined) this.#pending.set(key, (row = { topic, group, offsets: new Map() }))
+    if (done !== undefined) this.#wait(done, { topic, group, queueId })
+    if (row === undefined) this.#pending.set(key, (row = { topic, group, offsets: new Map(), owner }))
     if (isNew) this.#pendingCount++
     row.offsets.set(queueId, queueOffset)
     this.#schedule()
   }
 
   /** Like `commit`, for one-way requests. Drops the offset if it is already committed or too many are pending. */
-  offer(offset: GroupOffset): void {
+  offer(offset: OwnedOffset): void {
     const { topic, group, queueId, queueOffset } = offset
     const isKnown = this.#deps.offsets.get(topic, group, queueId) === queueOffset
     if (isKnown && this.pending(topic, group, queueId) === undefined) return
@@ -149,7 +166,7 @@ export class OffsetCommits {
     this.#timer?.cancel()
     const waiting = this.#waiting
     this.#waiting = []
-    for (const done of waiting) done(brokerError('BROKER_NOT_LEADER', 'this node is stopping'))
+    for (const { done } of waiting) done(brokerError('BROKER_NOT_LEADER', 'this node is stopping'))
   }
 
   #checkOpen(): void {
@@ -157,14 +174,14 @@ export class OffsetCommits {
     if (this.#isTransferring) throw brokerError('BROKER_NOT_LEADER', 'a leadership transfer is in progress')
   }
 
-  #wait(done: Done): void {
+  #wait(done: Done, queue?: GroupQueue): void {
     if (this.#waiting.length >= this.#deps.options.maxPending) {
       throw brokerError(
         'BROKER_BUSY',
         `too many requests are waiting for an offset commit (${this.#waiting.length}); retry later`,
       )
     }
-    this.#waiting.push(done)
+    this.#waiting.push({ done, queue })
   }
 
   #leaderTerm(): number | undefined {
@@ -185,7 +202,7 @@ export class OffsetCommits {
     this.#inFlight = new Map()
     const waiting = this.#waiting
     this.#waiting = []
-    for (const done of waiting)
+    for (const { done } of waiting)
       done(brokerError('BROKER_NOT_LEADER', 'leadership changed before the offset was committed'))
   }
 
@@ -210,7 +227,7 @@ export class OffsetCommits {
     const rows = this.#pending
     const waiting = this.#waiting
     if (rows.size === 0) {
-      for (const done of waiting) done(undefined)
+      for (const { done } of waiting) done(undefined)
       this.#waiting = []
       return
     }
@@ -221,16 +238,58 @@ export class OffsetCommits {
     this.#nextFlushMs = this.#deps.clock.monotonicMs() + this.#deps.options.periodMs
     const term = this.#term
     let failure: Error | undefined
-    try {
-      await this.#deps.proposals.command(offsetCommands.commit(rows.values() as Iterable<OffsetCommit>))
-    } catch (error) {
-      if (errorCode(error) === 'RMQ_ASSERTION') throw error
-      failure = toError(error)
+    /** By `topic@group`. */
+    const refusals = new Map<string, Error>()
+    const propose = async ({ owner, rows: commits }: Batch): Promise<void> => {
+      try {
+        await this.#deps.proposals.command({ owner, ...offsetCommands.commit(commits) })
+      } catch (error) {
+        if (errorCode(error) === 'RMQ_ASSERTION') throw error
+        if (errorCode(error) !== 'BROKER_LIMIT_EXCEEDED') failure ??= toError(error)
+        else {
+          for (const { topic, group, offsets } of commits) {
+            const key = `${topic}@${group}`
+            refusals.set(key, toError(error))
+            for (const queueId of offsets.keys()) rows.get(key)?.offsets.delete(queueId)
+          }
+        }
+      }
+    }
+    await Promise.all(this.#batchesOf(rows).map(propose))
+    if (failure !== undefined) {
       // A new leader gets the offsets with the consumers' next commits. If this node is still the leader, it retries.
-      if (errorCode(error) !== 'BROKER_NOT_LEADER' && term === this.#term) this.#restore(rows)
+      if (errorCode(failure) !== 'BROKER_NOT_LEADER' && term === this.#term) this.#restore(rows)
     }
     if (term === this.#term) this.#inFlight = new Map()
-    for (const done of waiting) done(failure)
+    for (const { done, queue } of waiting) {
+      const key = queue === undefined || refusals.size === 0 ? '' : `${queue.topic}@${queue.group}`
+      const isDropped = queue !== undefined && rows.get(key)?.offsets.has(queue.queueId) !== true
+      done((isDropped ? refusals.get(key) : undefined) ?? failure)
+    }
+  }
+
+  #batchesOf(rows: ReadonlyMap<string, Pending>): Batch[] {
+    const batches: Batch[] = []
+    const open = new Map<string | undefined, Batch>()
+    const add = (owner: string | undefined, row: Pending): void => {
+      if (row.offsets.size === 0) return
+      let batch = open.get(owner)
+      if (batch === undefined || batch.size >= OFFSETS_PER_COMMAND) {
+        open.set(owner, (batch = { owner, rows: [], size: 0 }))
+        batches.push(batch)
+      }
+      batch.rows.push(row)
+      batch.size += row.offsets.size
+    }
+    for (const row of rows.values()) {
+      const { topic, group, offsets, owner } = row
+      const [known, added] = [new Map<number, number>(), new Map<number, number>()]
+      for (const [queueId, queueOffset] of offsets)
+        (this.#deps.offsets.get(topic, group, queueId) === undefined ? added : known).set(queueId, queueOffset)
+      add(undefined, { topic, group, offsets: known, owner })
+      add(owner, { topic, group, offsets: added, owner })
+    }
+    return batches
   }
 
   /** Requeues offsets whose command failed, unless newer ones have arrived. Committing an offset is idempotent. */

@@ -13,9 +13,11 @@ import type { Proposals } from '../common/ports.ts'
 import { type AddedQueues, addedQueueCommands } from './added-queues.ts'
 import type { AutoCreate } from '../metadata/auto-create.ts'
 import type { Leadership } from '../replication/leadership.ts'
+import { BROKER_OWNER } from '../limits/owner.ts'
+import type { Topics } from '../metadata/topics.ts'
 
 export interface OffsetInheritanceDeps {
-  readonly tables: { readonly addedQueues: Pick<AddedQueues, 'has' | 'topics'> }
+  readonly tables: { readonly addedQueues: Pick<AddedQueues, 'has' | 'topics'>; readonly topics: Pick<Topics, 'get'> }
   /** The names of the broker groups that have the topic; undefined if no name server responds. */
   readonly brokersOf: (topic: string) => Promise<readonly string[] | undefined>
   /** Undefined if that broker group refuses this node, as a stock broker does. Rejects if it has no reachable leader. */
@@ -31,6 +33,7 @@ export interface OffsetInheritanceDeps {
 const RETRY_MS = 1_000
 const TOPICS_AT_A_TIME = 64
 const CONSUMERS_PER_ENTRY = 100
+const OFFSETS_PER_ENTRY = 100_000
 
 export class OffsetInheritance {
   readonly #deps: OffsetInheritanceDeps
@@ -94,25 +97,50 @@ export class OffsetInheritance {
   }
 
   async #inherit(topic: string): Promise<void> {
-    const { brokersOf, proposals, autoCreate, options } = this.#deps
+    const { brokersOf, proposals, options } = this.#deps
     const brokers = await brokersOf(topic)
     if (brokers === undefined) throw unknownConsumers(topic, 'no name server responded')
     const others = brokers.filter((brokerName) => brokerName !== options.brokerName)
     const consumers = (await Promise.all(others.map((brokerName) => this.#ask(brokerName, topic)))).flat()
-    for (let at = 0; at < consumers.length; at += CONSUMERS_PER_ENTRY) {
+    const byOwner = new Map<string, TopicConsumer[]>()
+    for (const one of consumers) {
+      const owned = byOwner.get(one.owner ?? BROKER_OWNER) ?? []
+      byOwner.set(one.owner ?? BROKER_OWNER, owned)
       // Without its settings, the group is not created here. Its offsets then wait for an operator to create it.
-      const batch = consumers
-        .slice(at, at + CONSUMERS_PER_ENTRY)
-        .map((one) => (options.autoCreateSubscriptionGroup || one.subscription ? one : { ...one, settings: undefined }))
-      await proposals.command(addedQueueCommands.inherit(topic, batch))
-      // Stock tools look for a group's offsets only in the broker groups that have its retry topic.
-      await Promise.all(
-        batch.map(
-          async ({ settings, retryTopic }) => settings && retryTopic && autoCreate.retryTopic(settings, retryTopic),
-        ),
-      )
+      owned.push(options.autoCreateSubscriptionGroup || one.subscription ? one : { ...one, settings: undefined })
+    }
+    // The cost of an entry grows with the number of queues.
+    const queues = Math.max(1, this.#deps.tables.topics.get(topic)?.readQueueNums ?? 0)
+    const count = Math.min(CONSUMERS_PER_ENTRY, Math.ceil(OFFSETS_PER_ENTRY / queues))
+    for (const [owner, owned] of byOwner) {
+      try {
+        for (let at = 0; at < owned.length; at += count) await this.#adopt(topic, owned.slice(at, at + count), owner)
+      } catch (error) {
+        if (errorCode(error) !== 'BROKER_LIMIT_EXCEEDED') throw error
+        // Waiting for room would keep every other owner's new groups from consuming the topic.
+        this.#warnings.warn(
+          { topic, owner, reason: errorMessage(error) },
+          'consumer groups of another broker group count as new here; make room and reset their offsets',
+        )
+      }
     }
     await proposals.command(addedQueueCommands.complete(topic))
+  }
+
+  async #adopt(topic: string, consumers: readonly TopicConsumer[], owner: string): Promise<void> {
+    const { proposals, autoCreate } = this.#deps
+    await proposals.command(addedQueueCommands.inherit(topic, consumers, owner))
+    // Stock tools look for a group's offsets only in the broker groups that have its retry topic.
+    await Promise.all(
+      consumers.map(
+        async ({ settings, retryTopic }) =>
+          settings &&
+          retryTopic &&
+          Promise.resolve(autoCreate.retryTopic(settings, retryTopic, owner)).catch((error: unknown) => {
+            if (errorCode(error) !== 'BROKER_LIMIT_EXCEEDED') throw error
+          }),
+      ),
+    )
   }
 
   async #ask(brokerName: string, topic: string): Promise<readonly TopicConsumer[]> {

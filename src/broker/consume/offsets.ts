@@ -15,6 +15,8 @@ import type { OffsetCommits } from './offset-commits.ts'
 import type { OffsetInheritance } from './offset-inheritance.ts'
 import type { PullResets } from './pull-resets.ts'
 import type { TruncatedQueues } from './truncated-queues.ts'
+import { ownerOf } from '../limits/owner.ts'
+import type { RowOwners } from '../limits/row-owners.ts'
 
 /** Keeps a response well below the frame limit and the timeout of a relayed call. */
 const CONSUMERS_PER_PAGE = 2_000
@@ -24,6 +26,7 @@ export interface OffsetHandlersDeps {
   readonly groups: SubscriptionGroups
   readonly offsets: ConsumerOffsets
   readonly commits: OffsetCommits
+  readonly owners: Pick<RowOwners, 'ownerOf'>
   readonly inheritance: Pick<OffsetInheritance, 'complete'>
   readonly destinations: {
     readonly table: { readonly subscriptions: { get(group: string): SubscriptionDefinition | undefined } }
@@ -67,12 +70,20 @@ export function offsetHandlers(deps: OffsetHandlersDeps) {
         if (subscription?.kind === 'volatile') return []
         const retries = topics.get(retryTopic(group))
         const retryFlags = retries && { sysFlag: retries.topicSysFlag, order: retries.order }
-        return [{ group, settings: groups.get(group), retryTopic: retryFlags, subscription }]
+        return [
+          {
+            group,
+            owner: deps.owners.ownerOf('offsets', `${topic}@${group}`),
+            settings: groups.get(group),
+            retryTopic: retryFlags,
+            subscription,
+          },
+        ]
       })
       return { consumers, next: remaining.length > page.length ? page.at(-1) : undefined }
     },
 
-    commitOffset({ group, topic, queueId, queueOffset, isBestEffort }, _context, done) {
+    commitOffset({ group, topic, queueId, queueOffset, isBestEffort }, context, done) {
       if (!groups.has(group)) throw brokerError('BROKER_GROUP_NOT_EXIST', `Group ${group} not exist!`)
       if (!topics.has(topic)) throw brokerError('BROKER_TOPIC_NOT_EXIST', `Topic ${topic} not exist!`)
       // Bounds the table: every queue id becomes a row on every node.
@@ -82,7 +93,7 @@ export function offsetHandlers(deps: OffsetHandlersDeps) {
           `cannot commit offset ${queueOffset} of queue ${queueId}: out of range`,
         )
       }
-      const offset = { topic, group, queueId, queueOffset }
+      const offset = { topic, group, queueId, queueOffset, owner: ownerOf(context) }
       if (deps.resets.isStaleCommit(offset)) return { wasReset: true }
       deps.truncatedQueues.observe({ topic, queueId, readTo: queueOffset, end: boundsOf(topic, queueId).max })
       if (isBestEffort === true) {

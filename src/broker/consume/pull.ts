@@ -44,6 +44,7 @@ import type { PullOffsets } from './pull-offsets.ts'
 import type { PullResets } from './pull-resets.ts'
 import { ownRetries } from './retry-topics.ts'
 import type { TruncatedQueues } from './truncated-queues.ts'
+import { ownerOf } from '../limits/owner.ts'
 
 export interface PullDeps {
   readonly topics: Topics
@@ -163,7 +164,7 @@ export function pullHandlers(deps: PullDeps): Pick<Handlers, 'pull'> {
     const { topic, group, queueId, commitOffset = -1 } = request
     // Consumers also commit every few seconds, so this offset may be dropped. Relayed by a follower it could arrive out of order.
     if (commitOffset >= 0 && leadership.isReady && deps.commits.isOpen) {
-      const offset = { topic, group, queueId, queueOffset: commitOffset }
+      const offset = { topic, group, queueId, queueOffset: commitOffset, owner: ownerOf(context) }
       if (!deps.resets.isStaleCommit(offset)) deps.commits.offer(offset)
     }
     run(pull, pull.deadlineMs !== undefined)
@@ -316,7 +317,7 @@ export function pullHandlers(deps: PullDeps): Pick<Handlers, 'pull'> {
     if ((options.brokerPermission & Perm.read) === 0) {
       throw brokerError('BROKER_NO_PERMISSION', `the broker[${deps.identity.ip}] pulling message is forbidden`)
     }
-    const group = groupOf(request.group)
+    const group = groupOf(request.group, context)
     if (!group.consumeEnable)
       throw brokerError('BROKER_NO_PERMISSION', `subscription group no permission, ${request.group}`)
     const topic = topics.get(request.topic)
@@ -355,8 +356,8 @@ export function pullHandlers(deps: PullDeps): Pick<Handlers, 'pull'> {
   }
 
   /** A pull does not wait for its group to be created; it uses the default settings meanwhile. */
-  function groupOf(name: string): SubscriptionGroup {
-    const group = groups.get(name) ?? deps.autoCreate.group(name)
+  function groupOf(name: string, context: RequestContext): SubscriptionGroup {
+    const group = groups.get(name) ?? deps.autoCreate.group(name, ownerOf(context))
     if (group === undefined)
       throw brokerError('BROKER_GROUP_NOT_EXIST', `subscription group [${name}] does not exist, `)
     if (!(group instanceof Promise)) return group

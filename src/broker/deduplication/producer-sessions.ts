@@ -53,7 +53,7 @@ const sizeOf = (runs: readonly Run[]): number => runs.reduce((sum, run) => sum +
 
 export class ProducerSessions {
   /** By producer id, least recently used first. */
-  readonly rows = new TableRows<Session>()
+  readonly rows = new TableRows<Session>({ exempt: 'limited by SessionLimits' })
   readonly #limits: SessionLimits
   #size = 0
   #usedAt = 0

@@ -47,6 +47,7 @@ const WINDOW = 'w'
 
 export class SendsTable implements ReplicatedTable {
   readonly name = SENDS_TABLE
+  readonly budget = { exempt: 'it drops old rows at its limits' }
   readonly sessions: ProducerSessions
   readonly windows = new TopicWindows()
   readonly #hasTopic: (topic: string) => boolean

@@ -42,7 +42,7 @@ const CHUNK_ENTRIES = 256
 const keyOf = ({ topic, serial }: Chunk): string => `${topic}/${serial}`
 
 export class TopicWindows {
-  readonly rows = new TableRows<Chunk>()
+  readonly rows = new TableRows<Chunk>({ exempt: 'limited by deduplicationMaxKeys' })
   readonly #windows = new Map<string, TopicWindow>()
   #size = 0
 

@@ -64,6 +64,9 @@ export interface BacklogsDeps {
 /** Unacknowledged messages of one group in one queue, and of all together. Refusals have the same limits. */
 const QUEUE_PENDING_MAX = 100_000
 const PENDING_MAX = 2_000_000
+const BACKLOG_BYTES = 700
+const PENDING_BYTES = 120
+export const REFUSAL_BYTES = 200
 /** A single interruption, such as a node failure, should not cost consumers their prefetch. */
 const SUSPECT_INTERRUPTIONS = 2
 const FAILURES: ReadonlySet<Outcome> = new Set(['fail', 'failAndRefuse', 'abandon'])
@@ -72,7 +75,11 @@ const isEncoded = tupleOf(isCount, arrayOf(tupleOf(isCount, isString, isCount, i
 const keyOf = ({ topic, group, queueId }: GroupQueue): string => `${topic}@${group}@${queueId}`
 
 export class Backlogs {
-  readonly rows = new TableRows<Backlog>()
+  readonly rows = new TableRows<Backlog>({
+    name: 'jmsBacklogs',
+    bytes: ({ pending, refusalCount }, key) =>
+      BACKLOG_BYTES + key.length + PENDING_BYTES * pending.size + REFUSAL_BYTES * refusalCount,
+  })
   readonly #indexes = {
     topic: this.rows.indexBy(({ topic }) => topic),
     group: this.rows.indexBy(({ group }) => group),
@@ -103,6 +110,14 @@ export class Backlogs {
 
   pending(group: string, { topic, queueId, queueOffset }: QueuePosition): Pending | undefined {
     return this.get({ topic, group, queueId })?.pending.get(queueOffset)
+  }
+
+  /** How many bytes `take` would add. */
+  growth(group: string, { topic, queueId, from, taken, passed }: QueueTake): number {
+    const key = keyOf({ topic, group, queueId })
+    const added = passed.length + taken.filter((offset) => offset >= from).length
+    if (added === 0) return 0
+    return PENDING_BYTES * added + (this.rows.has(key) ? 0 : TableRows.bytesOfNew(key, BACKLOG_BYTES + key.length))
   }
 
   /** Whether the queue is as it was when the take was planned. */

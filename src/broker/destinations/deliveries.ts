@@ -105,9 +105,11 @@ export class Deliveries {
   }
 
   /** Rejects like `Proposals.command`. */
-  take(consumer: Consumer, subscription: SubscriptionDefinition, request: TakeRequest): Promise<Result> {
+  take(consumer: Consumer, subscription: SubscriptionDefinition, request: TakeRequest, owner: string): Promise<Result> {
     const { group } = consumer
-    const result = (this.#turns.get(group) ?? Promise.resolve()).then(() => this.#take(consumer, subscription, request))
+    const result = (this.#turns.get(group) ?? Promise.resolve()).then(() =>
+      this.#take(consumer, subscription, request, owner),
+    )
     const endTurn = (): void => {
       if (this.#turns.get(group) === turn) this.#turns.delete(group)
     }
@@ -156,7 +158,12 @@ export class Deliveries {
     return (await read).slices[0]
   }
 
-  async #take(consumer: Consumer, subscription: SubscriptionDefinition, request: TakeRequest): Promise<Result> {
+  async #take(
+    consumer: Consumer,
+    subscription: SubscriptionDefinition,
+    request: TakeRequest,
+    owner: string,
+  ): Promise<Result> {
     const { table, proposals, clock } = this.#deps
     const { id, group, selector } = consumer
     const attempt = { consumer: id, attempt: request.attempt, received: request.received }
@@ -172,7 +179,8 @@ export class Deliveries {
         const take = budget.isSpent ? undefined : await this.#plan(queue, id, judge, budget)
         if (take !== undefined) queues.push(take)
       }
-      taken = queues.length === 0 ? [] : await proposals.command(destinationCommand('take', { queues, ...attempt }))
+      taken =
+        queues.length === 0 ? [] : await proposals.command(destinationCommand('take', { queues, ...attempt }, owner))
     } finally {
       // The matches that were not taken must be found again.
       if (!Array.isArray(taken)) for (const queue of all) table.backlogs.get(queue)?.scanned.delete(id)

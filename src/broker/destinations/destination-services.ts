@@ -22,12 +22,14 @@ import { Deliveries, type DeliveriesDeps } from './deliveries.ts'
 import { destinationCommand, type DestinationsTable } from './destinations-table.ts'
 import { Leases } from './leases.ts'
 import { isTemporaryTopic } from './names.ts'
+import type { RowOwners } from '../limits/row-owners.ts'
 
 export interface DestinationServicesDeps extends DeliveriesDeps {
   readonly topics: Topics
   readonly proposals: Proposals
   readonly leadership: Pick<Leadership, 'isReady' | 'term'>
   readonly autoCreate: AutoCreate
+  readonly owners: Pick<RowOwners, 'ownerOf'>
   /** Resumes the group's long polls. */
   readonly wake: (topic: string, group: string) => void
   readonly stats: Pick<BrokerStats, 'delivered'>
@@ -146,7 +148,7 @@ export class DestinationServices {
     if (record === undefined) return undefined
     const message = decodeRecord(record, 0)
     if (isExpired(decodeProperties(message.properties), this.#deps.clock.nowMs())) return undefined
-    await this.#deps.autoCreate.dlqTopic(group)
+    await this.#deps.autoCreate.dlqTopic(group, this.#deps.owners.ownerOf('jmsSubscriptions', group))
     // A first pop time would make a resend go to the POP retry topic, which JMS consumers do not read.
     const own = [JmsProperty.domain, PropertyName.FIRST_POP_TIME].reduce(removeProperty, message.properties)
     const properties = setPropertyIfFits(own, PropertyName.RETRY_TOPIC, subscription.topic)

@@ -11,8 +11,9 @@ import type { ConsumerOffsets } from '../metadata/consumer-offsets.ts'
 import { subscriptionGroup, type SubscriptionGroups } from '../metadata/subscription-groups.ts'
 import { TableRows, unknownOperation } from '../metadata/table-rows.ts'
 import type { Topics } from '../metadata/topics.ts'
-import { Backlogs, DEAD, encodeBacklog, type QueueTake } from './backlogs.ts'
+import { Backlogs, DEAD, encodeBacklog, type QueueTake, REFUSAL_BYTES } from './backlogs.ts'
 import { groupOf, isTemporaryTopic } from './names.ts'
+import { dataBytes, type Growth, NO_GROWTH, sumOf, type TableBudget, textBytes } from '../common/budgets.ts'
 
 export interface Lease {
   readonly id: string
@@ -84,17 +85,27 @@ interface Changes {
 
 export interface DestinationsTableDeps {
   readonly topics: Pick<Topics, 'has'>
-  readonly groups: Pick<SubscriptionGroups, 'get' | 'apply' | 'version'>
-  readonly offsets: Pick<ConsumerOffsets, 'get' | 'move'>
+  readonly groups: Pick<SubscriptionGroups, 'get' | 'apply' | 'version' | 'budget'>
+  readonly offsets: Pick<ConsumerOffsets, 'get' | 'move' | 'growth'>
 }
 
 const TABLE = 'destinations'
 
-export const destinationCommand = <Op extends keyof Changes>(op: Op, change: Changes[Op]): Command => ({
+export const destinationCommand = <Op extends keyof Changes>(op: Op, change: Changes[Op], owner?: string): Command => ({
+  owner,
   table: TABLE,
   op,
   args: [change],
 })
+
+const INDEX_BYTES = 100
+const LANE_BYTES = 48
+const leaseBytes = ({ username, clientId, commits }: Lease): number =>
+  INDEX_BYTES + 200 + textBytes(username) + textBytes(clientId) + LANE_BYTES * Object.keys(commits).length
+const consumerBytes = ({ lease, group, selector }: Consumer): number =>
+  INDEX_BYTES + 100 + textBytes(lease) + textBytes(group) + textBytes(selector)
+const refusalBytes = (settlements: readonly Settlement[]): number =>
+  sumOf(settlements, ({ outcome }) => (outcome === 'refuse' || outcome === 'failAndRefuse' ? REFUSAL_BYTES : 0))
 
 /** Rows are mutated in place, and a snapshot is written later. */
 const copy = (row: unknown): unknown => structuredClone(row)
@@ -103,12 +114,18 @@ const trusted = (value: unknown): never => value as never
 
 export class DestinationsTable implements ReplicatedTable {
   readonly name = TABLE
-  readonly leases = new TableRows<Lease>()
-  readonly consumers = new TableRows<Consumer>()
+  readonly leases = new TableRows<Lease>({ name: 'jmsLeases', bytes: leaseBytes })
+  readonly consumers = new TableRows<Consumer>({ name: 'jmsConsumers', bytes: consumerBytes })
   /** By consumer group. */
-  readonly subscriptions = new TableRows<SubscriptionDefinition>()
+  readonly subscriptions = new TableRows<SubscriptionDefinition>({
+    name: 'jmsSubscriptions',
+    bytes: (row) => INDEX_BYTES + dataBytes(row),
+  })
   /** By topic, the lease that owns it. Empty while the topic awaits deletion. */
-  readonly temporaries = new TableRows<string>()
+  readonly temporaries = new TableRows<string>({
+    name: 'jmsTemporaries',
+    bytes: (lease) => INDEX_BYTES + textBytes(lease),
+  })
   /** The temporary topics of each lease. */
   readonly temporariesByLease = this.temporaries.indexBy((lease) => lease)
   readonly #leasesByClient = this.leases.indexBy(({ clientId }) => clientId || undefined)
@@ -116,6 +133,7 @@ export class DestinationsTable implements ReplicatedTable {
   readonly #consumersByLease = this.consumers.indexBy(({ lease }) => lease)
   readonly #subscriptionsByTopic = this.subscriptions.indexBy(({ topic }) => topic)
   readonly backlogs: Backlogs
+  readonly budget: TableBudget
   /** Called during apply when consumers of the group may be able to take more. */
   onChange: (group: string) => void = () => {}
   /** Called when the table may have gained its first row. */
@@ -129,6 +147,11 @@ export class DestinationsTable implements ReplicatedTable {
       maxRedeliveries: (group) => deps.groups.get(group)?.retryMaxTimes ?? 0,
       changed: (group) => this.onChange(group),
     })
+    const growths: Readonly<Record<string, ((change: never) => Growth) | undefined>> = this.#growths
+    this.budget = {
+      parts: [this.leases, this.consumers, this.subscriptions, this.temporaries, this.backlogs.rows],
+      growth: (op, [change]) => growths[op]?.(trusted(change)) ?? NO_GROWTH,
+    }
   }
 
   get isEmpty(): boolean {
@@ -222,6 +245,42 @@ export class DestinationsTable implements ReplicatedTable {
       t: read(this.temporaries, copy),
     }
     for (const [prefix, rows] of Object.entries(parts)) for (const [key, value] of rows) yield [prefix + key, value]
+  }
+
+  /** Undefined for an operation that adds nothing. */
+  readonly #growths: { readonly [Op in keyof Changes]: ((change: Changes[Op]) => Growth) | undefined } = {
+    openLease: (lease) => ({ jmsLeases: this.leases.growth(lease.id, lease) }),
+    setTemporary: ({ topic, lease }) => ({ jmsTemporaries: this.temporaries.growth(topic, lease) }),
+    openConsumer: ({ id, lease, definition, starts }) => {
+      const { groups, offsets } = this.#deps
+      const { topic, selector } = definition
+      const group = groupOf(definition)
+      const existing = this.subscriptions.get(group)
+      const isKept = existing !== undefined && (definition.kind === 'queue' || isSame(existing, definition))
+      return {
+        jmsConsumers: this.consumers.growth(id, { id, lease, group, selector, attempt: 0, delivered: 0 }),
+        jmsSubscriptions: isKept ? 0 : this.subscriptions.growth(group, definition),
+        offsets: isKept || starts.length === 0 ? 0 : offsets.growth(topic, group, starts.length),
+        ...groups.budget.growth('create', [subscriptionGroup(group)]),
+      }
+    },
+    take: ({ consumer, queues }) => {
+      const group = this.consumers.get(consumer)?.group ?? ''
+      return {
+        jmsBacklogs: sumOf(queues, (queue) => this.backlogs.growth(group, queue)),
+        offsets: sumOf(queues, ({ topic, queueId }) => this.#deps.offsets.growth(topic, group, [queueId])),
+      }
+    },
+    settle: ({ settlements }) => ({ jmsBacklogs: refusalBytes(settlements) }),
+    commit: ({ lease, lane, settlements }) => ({
+      jmsLeases: this.leases.get(lease)?.commits[lane] === undefined ? LANE_BYTES : 0,
+      jmsBacklogs: refusalBytes(settlements),
+    }),
+    closeLease: undefined,
+    closeConsumer: undefined,
+    deleteSubscription: undefined,
+    undoTake: undefined,
+    deadLetter: undefined,
   }
 
   readonly #changes: { readonly [Op in keyof Changes]: (change: Changes[Op]) => unknown } = {

@@ -26,6 +26,7 @@ import type { BrokerStats } from '../stats/broker-stats.ts'
 import type { DestinationServices } from './destination-services.ts'
 import { type Conflict, destinationCommand, type Lease } from './destinations-table.ts'
 import { groupOf, isTemporaryTopic } from './names.ts'
+import { ownerOf } from '../limits/owner.ts'
 
 export interface DestinationHandlersDeps {
   readonly topics: Topics
@@ -55,16 +56,8 @@ export interface DestinationHandlersDeps {
   readonly options: { readonly brokerPermission: number }
 }
 
-/** For leases, consumers and subscriptions, each. */
-const ROWS_MAX = 100_000
-const TEMPORARIES_MAX = 10_000
-
 const leaseEnded = (): Error => brokerError('BROKER_CONSUMER_OFFLINE', 'the lease of the connection has expired')
 const noTopic = (topic: string): Error => brokerError('BROKER_TOPIC_NOT_EXIST', `topic ${topic} does not exist`)
-
-function checkRoom(what: string, { size }: { readonly size: number }, max: number): void {
-  if (size >= max) throw brokerError('BROKER_REJECTED', `the broker group has reached its limit of ${max} ${what}`)
-}
 
 export function destinationHandlers(deps: DestinationHandlersDeps) {
   const { destinations, topics, proposals, writePath, leadership, clock } = deps
@@ -72,8 +65,8 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
   const { validator } = writePath
 
   return {
-    async openDestination({ topic }) {
-      const { writeQueueNums, attributes } = await existingOrCreated(topic)
+    async openDestination({ topic }, context) {
+      const { writeQueueNums, attributes } = await existingOrCreated(topic, ownerOf(context))
       return { writeQueueNums, hasPriorities: attributes[MESSAGE_TYPE] === 'PRIORITY' }
     },
 
@@ -82,14 +75,13 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
       const clientId = requested && scoped(requested, context)
       await leadership.readBarrier()
       if (table.leases.has(id)) return
-      checkRoom('AMQP connections', table.leases, ROWS_MAX)
       const other = table.leaseOfClient(clientId)
       if (other !== undefined) {
         if (replaces && other.username === username) await leases.closeLease(other.id)
         else throw inUse(`the client id ${JSON.stringify(requested)}`, other.id, waitedMs)
       }
       const lease = { id, username, clientId, durationMs, commits: {} }
-      if ((await proposals.command(destinationCommand('openLease', lease))) !== true)
+      if ((await proposals.command(destinationCommand('openLease', lease, ownerOf(context)))) !== true)
         throw brokerError('BROKER_BUSY', 'another connection has just taken the client id')
     },
 
@@ -110,12 +102,11 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
       if (!isTemporaryTopic(topic) || topicNameError(topic) !== undefined)
         throw brokerError('BROKER_INVALID_PARAMETER', `${topic} is not the name of a temporary topic`)
       await leaseOf(lease, context)
-      checkRoom('temporary destinations', table.temporaries, TEMPORARIES_MAX)
       if (topics.has(topic) && !table.temporaries.has(topic))
         throw brokerError('BROKER_ILLEGAL_OPERATION', `topic ${topic} already exists`)
-      await proposals.command(destinationCommand('setTemporary', { topic, lease }))
+      await proposals.command(destinationCommand('setTemporary', { topic, lease }, ownerOf(context)))
       if (table.temporaries.get(topic) !== lease) throw leaseEnded()
-      await deps.autoCreate.topic(topicConfig(topic, { readQueueNums: 1, writeQueueNums: 1 }))
+      await deps.autoCreate.topic(topicConfig(topic, { readQueueNums: 1, writeQueueNums: 1 }), ownerOf(context))
     },
 
     async deleteTemporary({ lease, topic }, context) {
@@ -129,7 +120,7 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
       if (!SubscriptionDefinition(definition))
         throw brokerError('BROKER_INVALID_PARAMETER', 'the subscription name is too long together with the user name')
       compileSelector(selector)
-      const { readQueueNums } = await existingOrCreated(topic)
+      const { readQueueNums } = await existingOrCreated(topic, ownerOf(context))
       if (kind === 'durable') await deps.inheritance.complete(topic)
       // The subscription must start after every message that was acknowledged before.
       await leadership.readBarrier()
@@ -145,14 +136,14 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
       if (table.consumers.has(id)) return
       const group = groupOf(definition)
       checkReadable(topic, group)
-      checkRoom('JMS consumers', table.consumers, ROWS_MAX)
       const existing = table.subscriptions.get(group)
-      if (existing === undefined) checkRoom('JMS subscriptions', table.subscriptions, ROWS_MAX)
-      else deps.authorizer.check('deleteSubscription', context, { name, topic: existing.topic })
+      if (existing !== undefined) deps.authorizer.check('deleteSubscription', context, { name, topic: existing.topic })
       const conflict = table.conflictOf({ lease, definition })
       if (conflict !== undefined) throw conflictError(conflict, topic, waitedMs)
       if (
-        (await proposals.command(destinationCommand('openConsumer', { id, lease, definition, starts }))) !== undefined
+        (await proposals.command(
+          destinationCommand('openConsumer', { id, lease, definition, starts }, ownerOf(context)),
+        )) !== undefined
       )
         throw brokerError('BROKER_BUSY', 'the subscription changed in the meantime')
     },
@@ -195,7 +186,7 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
       return DEFERRED
     },
 
-    async takeDeliveries(request) {
+    async takeDeliveries(request, context) {
       const { topic } = request
       if (!table.consumers.has(request.consumer)) await leadership.readBarrier()
       const consumer = table.consumers.get(request.consumer)
@@ -203,15 +194,15 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
       if (consumer === undefined || subscription?.topic !== topic)
         throw brokerError('BROKER_NOT_FOUND', `the subscription to ${topic} has been deleted`)
       checkReadable(topic, consumer.group)
-      const result = await deliveries.take(consumer, subscription, request)
+      const result = await deliveries.take(consumer, subscription, request, ownerOf(context))
       const slices = result.messages.map(({ record }) => record)
       const bytes = slices.reduce((sum, { length }) => sum + length, 0)
       if (bytes > 0) deps.stats.got(topic, consumer.group, { count: slices.length, bytes, slices })
       return result
     },
 
-    async settleDeliveries({ settlements }) {
-      await proposals.command(destinationCommand('settle', { settlements }))
+    async settleDeliveries({ settlements }, context) {
+      await proposals.command(destinationCommand('settle', { settlements }, ownerOf(context)))
     },
 
     async browseQueue({ topic, selector, positions, maxCount }) {
@@ -224,7 +215,8 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
       const { lease, lane, sequence, sends, settlements } = request
       await leaseOf(lease, context)
       if (isCommitted(request)) return repeatedCommit(request)
-      for (const send of sends) if (validator.existingTopic(send) === undefined) await validator.resolveTopic(send)
+      for (const send of sends)
+        if (validator.existingTopic(send) === undefined) await validator.resolveTopic(send, ownerOf(context))
       if (!claims.has(claimOf(request)) && !holdsAll(request)) await leadership.readBarrier()
       // Nothing is awaited from here to the proposal: its records are stored whatever the state is when it applies.
       if (isCommitted(request)) return repeatedCommit(request)
@@ -236,7 +228,7 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
       const write = {
         requester: context,
         sends: prepareSends(request, context),
-        command: destinationCommand('commit', { lease, lane, sequence, settlements }),
+        command: destinationCommand('commit', { lease, lane, sequence, settlements }, ownerOf(context)),
         // Like other acknowledgements, those of a transaction do not wait for a slave.
         skipsSlaves: sends.length === 0,
       }
@@ -294,7 +286,7 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
     return lease
   }
 
-  async function existingOrCreated(topic: string): Promise<TopicConfig> {
+  async function existingOrCreated(topic: string, owner: string): Promise<TopicConfig> {
     const problem = topicNameError(topic)
     if (problem !== undefined) throw brokerError('BROKER_INVALID_PARAMETER', problem)
     if (isSystemTopic(topic) || isRetryTopic(topic))
@@ -303,7 +295,7 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
     if (isTemporaryTopic(topic) && (table.temporaries.get(topic) ?? '') === '') throw noTopic(topic)
     // One queue keeps the messages in order.
     const template = { defaultTopic: SystemTopic.autoCreate, queueNums: 1, sysFlag: 0 }
-    const config = await deps.autoCreate.topicOfSend({ topic, ...template })
+    const config = await deps.autoCreate.topicOfSend({ topic, ...template }, owner)
     if (config !== undefined) return config
     throw brokerError('BROKER_TOPIC_NOT_EXIST', `topic ${topic} does not exist, and autoCreateTopicEnable is false`)
   }

@@ -21,6 +21,8 @@ export interface BudgetSpec {
   readonly size: number | { readonly option: string; readonly maxBytes: () => number }
   /** What the owner can do when the limit is reached, such as `close unused consumers`. */
   readonly remedy: string
+  /** It is normal for the budget to be full, because old rows make room for new ones. */
+  readonly isCache?: boolean | undefined
   /** A budget that is charged together with this one. */
   readonly parent?: Budget | undefined
 }
@@ -38,6 +40,7 @@ export interface BudgetUsage {
   readonly bytes: number
   readonly rows: number
   readonly maxBytes: number
+  readonly isCache: boolean
   readonly ownerCount: number
   /** Requests that this node has refused since it started. */
   readonly refusals: number
@@ -60,6 +63,9 @@ const heldBy = (account: Account | undefined): number =>
  * can therefore still consume, which needs a few rows in others.
  */
 const SMALL_FRACTION = 1 / 64
+
+/** An administrator may hold this much of a budget even if clients have used all of it. */
+const RESERVE_FRACTION = 1 / 8
 
 /** All operations except `usage` take constant time. */
 export class Budget {
@@ -85,16 +91,13 @@ export class Budget {
     return this.#accounts.get(owner)?.bytes ?? 0
   }
 
-  /**
-   * Returns `BROKER_LIMIT_EXCEEDED` if `owner` may not hold `bytes` more. `tolerance` multiplies the limits, for short-lived
-   * state that an owner needs in order to drain the rest.
-   */
-  refusal(owner: string, bytes: number, tolerance = 1): Error | undefined {
+  /** Returns `BROKER_LIMIT_EXCEEDED` if `owner` may not hold `bytes` more. */
+  refusal(owner: string, bytes: number): Error | undefined {
     if (bytes <= 0) return undefined
     const isSmall = heldBy(this.#accounts.get(owner)) + bytes <= SMALL_FRACTION * this.maxBytes
     const { parent } = this.#spec
-    const error = this.#refusal(owner, bytes, tolerance, false)
-    return error ?? (parent === undefined ? undefined : parent.#refusal(owner, bytes, tolerance, isSmall))
+    const error = this.#refusal(owner, bytes, false)
+    return error ?? (parent === undefined ? undefined : parent.#refusal(owner, bytes, isSmall))
   }
 
   /** Throws the `refusal`, if there is one. */
@@ -128,22 +131,22 @@ export class Budget {
     }
     const { name, maxBytes } = this
     const { bytes, rows } = this.#total
-    return { name, bytes, rows, maxBytes, ownerCount: this.#accounts.size, refusals: this.#refusals, owners }
+    const isCache = this.#spec.isCache === true
+    return { name, bytes, rows, maxBytes, isCache, ownerCount: this.#accounts.size, refusals: this.#refusals, owners }
   }
 
   #maxBytesOf(owner: string, isSmall: boolean): number {
     const { options, isAdministrator } = this.#deps
     const { maxBytes } = this
-    // What clients hold never keeps an administrator from acting.
-    if (owner === BROKER_OWNER || isAdministrator(owner)) return maxBytes
     const left = Math.max(0, maxBytes - heldBy(this.#total) + heldBy(this.#accounts.get(owner)))
+    if (owner === BROKER_OWNER || isAdministrator(owner)) return Math.max(left, Math.floor(RESERVE_FRACTION * maxBytes))
     return isSmall ? left : Math.floor((left * options.maxOwnerSharePercent) / 100)
   }
 
-  #refusal(owner: string, bytes: number, tolerance: number, isSmall: boolean): Error | undefined {
+  #refusal(owner: string, bytes: number, isSmall: boolean): Error | undefined {
     const held = heldBy(this.#accounts.get(owner))
     const limit = this.#maxBytesOf(owner, isSmall)
-    if (held + bytes <= limit * tolerance) return undefined
+    if (held + bytes <= limit) return undefined
     this.#refusals++
     const { size, remedy } = this.#spec
     return brokerError(

@@ -9,6 +9,7 @@
 import { assert } from '../../lib/assert.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
 import { TableRows, unknownOperation } from './table-rows.ts'
+import { dataBytes, NO_GROWTH, type TableBudget } from '../common/budgets.ts'
 
 /** One ACL rule, with RocketMQ's field names (PolicyEntry). */
 export interface PolicyEntry {
@@ -33,7 +34,15 @@ const TABLE = 'acls'
 
 export class Acls implements ReplicatedTable {
   readonly name = TABLE
-  readonly #rows = new TableRows<readonly Policy[]>()
+  readonly #rows = new TableRows<readonly Policy[]>({ name: 'acls', bytes: dataBytes })
+  readonly budget: TableBudget = {
+    parts: [this.#rows],
+    growth: (op, [username, policies]) => {
+      if (op !== 'update') return NO_GROWTH
+      const key = String(username)
+      return { acls: this.#rows.growth(key, decode(policies).reduce(merged, this.get(key) ?? [])) }
+    },
+  }
   readonly #isUser: (username: string) => boolean
 
   constructor(isUser: (username: string) => boolean) {

@@ -1,11 +1,12 @@
 /**
  * Creates topics and groups on first use, such as a send to an unknown topic or a group's first heartbeat (RocketMQ
  * createTopicInSendMessageMethod, createTopicInSendMessageBackMethod, findSubscriptionGroupConfig). Existing rows are
- * returned synchronously. Concurrent requests for a missing row share one command.
+ * returned synchronously. Concurrent requests for a missing row share one command. Each method takes the
+ * `owner` that is charged for a new row, and rejects with `BROKER_LIMIT_EXCEEDED` if it has no room.
  */
 import { Perm } from '../../lib/topic-flags.ts'
 import { dlqTopic, groupNameError, retryTopic, SystemTopic } from '../../message/topic-name.ts'
-import type { Command, Proposals } from '../common/ports.ts'
+import { chargedTo, type Command, type Proposals } from '../common/ports.ts'
 import { type SubscriptionGroup, type SubscriptionGroups, subscriptionGroup } from './subscription-groups.ts'
 import { clampQueueCount, type TopicConfig, type Topics, topicConfig } from './topics.ts'
 
@@ -28,22 +29,25 @@ export class AutoCreate {
   }
 
   /** Gets or creates the group. Undefined if automatic creation is disabled or the name is invalid. */
-  group(name: string): MaybePromise<SubscriptionGroup | undefined> {
+  group(name: string, owner: string): MaybePromise<SubscriptionGroup | undefined> {
     const { groups, options } = this.#deps
     const existing = groups.get(name)
     if (existing !== undefined) return existing
     if (!options.autoCreateSubscriptionGroup || groupNameError(name) !== undefined) return undefined
     const command = groups.commands.create(subscriptionGroup(name))
-    return this.#create(name, command, () => groups.get(name))
+    return this.#create(name, chargedTo(owner, command), () => groups.get(name))
   }
 
   /** Gets the topic of a send, or creates it from `defaultTopic` if that allows inheritance. Otherwise undefined. */
-  topicOfSend(params: {
-    readonly topic: string
-    readonly defaultTopic: string | undefined
-    readonly queueNums: number | undefined
-    readonly sysFlag: number
-  }): MaybePromise<TopicConfig | undefined> {
+  topicOfSend(
+    params: {
+      readonly topic: string
+      readonly defaultTopic: string | undefined
+      readonly queueNums: number | undefined
+      readonly sysFlag: number
+    },
+    owner: string,
+  ): MaybePromise<TopicConfig | undefined> {
     const { topics, options } = this.#deps
     const { topic, defaultTopic } = params
     const existing = topics.get(topic)
@@ -60,6 +64,7 @@ export class AutoCreate {
         topicSysFlag: params.sysFlag,
         topicFilterType: template.topicFilterType,
       }),
+      owner,
     )
   }
 
@@ -67,6 +72,7 @@ export class AutoCreate {
   retryTopic(
     group: SubscriptionGroup,
     params: { readonly sysFlag: number; readonly order?: boolean },
+    owner: string,
   ): MaybePromise<TopicConfig> {
     const queueNums = clampQueueCount(group.retryQueueNums)
     return this.topic(
@@ -76,30 +82,35 @@ export class AutoCreate {
         topicSysFlag: params.sysFlag,
         order: params.order ?? false,
       }),
+      owner,
     )
   }
 
   /** Gets or creates the group's dead-letter topic. */
-  dlqTopic(group: string): MaybePromise<TopicConfig> {
-    return this.topic(topicConfig(dlqTopic(group), { readQueueNums: 1, writeQueueNums: 1 }))
+  dlqTopic(group: string, owner: string): MaybePromise<TopicConfig> {
+    return this.topic(topicConfig(dlqTopic(group), { readQueueNums: 1, writeQueueNums: 1 }), owner)
   }
 
   /** Gets the topic, or creates it from `row`. */
-  topic(row: TopicConfig): MaybePromise<TopicConfig> {
+  topic(row: TopicConfig, owner: string): MaybePromise<TopicConfig> {
     const { topics } = this.#deps
     const existing = topics.get(row.topicName)
     if (existing !== undefined) return existing
-    return this.#create(row.topicName, topics.commands.create(row), () => topics.get(row.topicName) ?? row)
+    return this.#create(
+      row.topicName,
+      chargedTo(owner, topics.commands.create(row)),
+      () => topics.get(row.topicName) ?? row,
+    )
   }
 
   /** Gets the topic with at least `queueNums` queues, creating or extending it. */
-  async topicWithQueues(name: string, queueNums: number): Promise<TopicConfig> {
+  async topicWithQueues(name: string, queueNums: number, owner: string): Promise<TopicConfig> {
     const { topics } = this.#deps
     const queues = { readQueueNums: queueNums, writeQueueNums: queueNums }
-    const topic = await this.topic(topicConfig(name, queues))
+    const topic = await this.topic(topicConfig(name, queues), owner)
     if (topic.readQueueNums >= queueNums) return topic
     const extended = { ...topic, ...queues }
-    await this.#deps.proposals.command(topics.commands.update([extended], [{}]))
+    await this.#deps.proposals.command(chargedTo(owner, topics.commands.update([extended], [{}])))
     return extended
   }
 

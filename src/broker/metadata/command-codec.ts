@@ -1,11 +1,11 @@
 /**
- * Encodes table commands for an entry's command block as the MessagePack array `[version, table, op, args, receipts?]`.
+ * Encodes table commands for an entry's command block as the MessagePack array `[version, table, op, args, receipts?, owner?]`.
  * A leader does not propose a command unless every voter supports it (`COMMAND_VERSION` in the handshake).
  */
 import { pack, unpack } from 'msgpackr'
 import { assert } from '../../lib/assert.ts'
 import { unpackBounded } from '../../lib/bounded-msgpack.ts'
-import { arrayOf, between, either, isString, tupleOf } from '../../lib/guards.ts'
+import { arrayOf, between, either, isString, literal, tupleOf } from '../../lib/guards.ts'
 import { QUEUE_TYPE } from '../../lib/topic-flags.ts'
 import { SENDS_TABLE } from '../../message/send-id.ts'
 import type { Command } from '../common/ports.ts'
@@ -59,7 +59,8 @@ export const deduplicatesSends = (version: number): boolean => version >= (first
 
 /** Encodes `command` in the format of `version`, the highest version that every voter supports. */
 export function encodeCommand(command: Command, version: number): Buffer {
-  const { table, op, args, receipts } = command
+  const { table, op, args, receipts, owner = '' } = command
+  if (owner !== '') return pack([version, table, op, args, receipts ?? null, owner])
   return pack(receipts === undefined ? [version, table, op, args] : [version, table, op, args, receipts])
 }
 
@@ -68,20 +69,23 @@ const isTable = (table: unknown): table is string => isString(table) && Object.h
 const isList = arrayOf((_arg): _arg is unknown => true)
 const isEncoded = either(
   tupleOf(isVersion, isTable, isString, isList),
-  tupleOf(isVersion, isTable, isString, isList, isList),
+  either(
+    tupleOf(isVersion, isTable, isString, isList, isList),
+    tupleOf(isVersion, isTable, isString, isList, either(isList, literal(null)), isString),
+  ),
 )
 
 /** Decodes a command from a peer. Throws if it is malformed, or if this build does not support its version or table. */
 export function readCommand(bytes: Uint8Array, maxValues?: number): Command {
-  const [, table, op, args] = fromPeer(isEncoded, unpackBounded(bytes, maxValues), 'or unsupported command')
-  return { table, op, args }
+  const [, table, op, args, , owner] = fromPeer(isEncoded, unpackBounded(bytes, maxValues), 'or unsupported command')
+  return { table, op, args, owner }
 }
 
 /** Decodes the command of a committed entry. The bytes passed the frame checksum, so a wrong shape is a bug. */
 export function decodeCommand(bytes: Uint8Array): Command {
   const decoded: unknown = unpack(bytes)
   assert(Array.isArray(decoded), 'command must be an array')
-  const [version, table, op, args, receipts] = decoded as unknown[]
+  const [version, table, op, args, receipts, owner] = decoded as unknown[]
   assert(
     typeof version === 'number' && version <= COMMAND_VERSION,
     'command version % is newer than this build supports',
@@ -91,5 +95,11 @@ export function decodeCommand(bytes: Uint8Array): Command {
     typeof table === 'string' && typeof op === 'string' && Array.isArray(args),
     'command must have a table, op and args',
   )
-  return Array.isArray(receipts) ? { table, op, args, receipts } : { table, op, args }
+  return {
+    table,
+    op,
+    args,
+    receipts: Array.isArray(receipts) ? receipts : undefined,
+    owner: isString(owner) ? owner : undefined,
+  }
 }

@@ -12,6 +12,14 @@ import { assert } from '../../lib/assert.ts'
 import { type AttributeChanges, type Attributes, alterAttributes } from './attributes.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
 import { TableRows, unknownOperation } from './table-rows.ts'
+import {
+  dataBytes,
+  type Growth,
+  NO_GROWTH,
+  type TableBudget,
+  type TableBudgetName,
+  totalGrowth,
+} from '../common/budgets.ts'
 
 export interface Config {
   readonly attributes: Attributes
@@ -25,6 +33,9 @@ export interface TableVersion {
 
 export interface ConfigTableDeps<Row extends Config> {
   readonly name: string
+  readonly budgetName: TableBudgetName
+  /** What `changed` would add to other tables. */
+  readonly cascadeGrowth?: ((row: Row, previous: Row | undefined) => Growth) | undefined
   /** Returns the name of a row from the log or a snapshot. */
   readonly nameOf: (row: Row) => string
   /** Applied to every row from the log or a snapshot, so it must be deterministic. */
@@ -43,14 +54,17 @@ const FIRST_VERSION: TableVersion = { timestampMs: 0, counter: 0 }
 
 export class ConfigTable<Row extends Config> implements ReplicatedTable {
   readonly name: string
+  readonly budget: TableBudget
   readonly #deps: ConfigTableDeps<Row>
-  readonly #rows = new TableRows<Row>()
+  readonly #rows: TableRows<Row>
   #version: TableVersion = FIRST_VERSION
   #isVersionChanged = false
 
   constructor(deps: ConfigTableDeps<Row>) {
     this.name = deps.name
     this.#deps = deps
+    this.#rows = new TableRows<Row>({ name: deps.budgetName, bytes: dataBytes })
+    this.budget = { parts: [this.#rows], growth: (op, args) => this.#growth(op, args) }
   }
 
   get version(): TableVersion {
@@ -128,6 +142,20 @@ export class ConfigTable<Row extends Config> implements ReplicatedTable {
     return this.#rowsOf(rows).map((row) => this.#deps.nameOf(row))
   }
 
+  #growth(op: string, args: readonly unknown[]): Growth {
+    if (op === 'delete') return NO_GROWTH
+    const { nameOf, budgetName, cascadeGrowth } = this.#deps
+    const changes = isList(args[1]) ? args[1] : []
+    return totalGrowth(
+      this.#rowsOf(op === 'create' ? [args[0]] : args[0]).flatMap((row, position) => {
+        const previous = this.get(nameOf(row))
+        if (op !== 'update' && previous !== undefined) return []
+        const next = op === 'update' ? updatedRow(row, previous, changes[position]) : row
+        return [{ [budgetName]: this.#rows.growth(nameOf(row), next) }, cascadeGrowth?.(next, previous) ?? NO_GROWTH]
+      }),
+    )
+  }
+
   /** Returns whether anything changed. */
   #change(op: string, args: readonly unknown[]): boolean {
     switch (op) {
@@ -149,10 +177,7 @@ export class ConfigTable<Row extends Config> implements ReplicatedTable {
         this.#rowsOf(args[0]).forEach((row, position) => {
           const name = this.#deps.nameOf(row)
           const previous = this.get(name)
-          const updated = {
-            ...row,
-            attributes: alterAttributes(previous?.attributes ?? {}, changesOf(changes[position])),
-          }
+          const updated = updatedRow(row, previous, changes[position])
           this.#rows.set(name, updated)
           this.#deps.changed?.(updated, previous)
         })
@@ -188,6 +213,10 @@ export class ConfigTable<Row extends Config> implements ReplicatedTable {
     assert(typeof this.#deps.nameOf(row) === 'string', 'row must have a name')
     return this.#deps.normalize?.(row) ?? row
   }
+}
+
+function updatedRow<Row extends Config>(row: Row, previous: Row | undefined, changes: unknown): Row {
+  return { ...row, attributes: alterAttributes(previous?.attributes ?? {}, changesOf(changes)) }
 }
 
 function versionOf(value: unknown): TableVersion {

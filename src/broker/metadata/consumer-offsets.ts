@@ -6,6 +6,7 @@
  * | --- | --- | --- |
  * | `commit` | list of `[topic, group, queueId, queueOffset, queueId, …]` | sets the offsets, which may decrease |
  * | `reset` | like `commit` | an admin reset; also invalidates the group's in-flight messages of those queues |
+ * | `remove` | topic, group | removes the group's offsets for the topic |
  * | `removeTopic` | topic | removes the topic's offsets for all groups |
  * | `removeGroup` | group | removes the group's offsets |
  *
@@ -15,6 +16,7 @@
 import { assert } from '../../lib/assert.ts'
 import { evictOldest } from '../../lib/evict-oldest.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
+import { NO_GROWTH, sumOf, type TableBudget } from '../common/budgets.ts'
 import { keyPart, TableRows, unknownOperation } from './table-rows.ts'
 
 /** One group's committed offsets for the queues of one topic. */
@@ -57,10 +59,24 @@ const TABLE = 'consumerOffsets'
 /** Maximum size of `#moved`. The oldest keys are evicted first. */
 const MOVED_MAX = 10_000
 const SEPARATOR = '@'
+/** A map and its index entries, and each of its entries. */
+const ROW_BYTES = 360
+const QUEUE_BYTES = 48
 
 export class ConsumerOffsets implements ReplicatedTable {
   readonly name = TABLE
-  readonly #rows = new TableRows<Queues>()
+  readonly #rows = new TableRows<Queues>({ name: 'offsets', bytes: (queues) => ROW_BYTES + QUEUE_BYTES * queues.size })
+  readonly budget: TableBudget = {
+    parts: [this.#rows],
+    growth: (op, [commits]) => {
+      if ((op !== 'commit' && op !== 'reset') || !Array.isArray(commits)) return NO_GROWTH
+      return {
+        offsets: sumOf<readonly unknown[]>(commits, (commit) =>
+          this.growth(String(commit[0]), String(commit[1]), queueIdsOf(commit)),
+        ),
+      }
+    },
+  }
   readonly #byTopic = this.#rows.indexBy(keyPart(0))
   readonly #byGroup = this.#rows.indexBy(keyPart(1))
   /**
@@ -82,6 +98,14 @@ export class ConsumerOffsets implements ReplicatedTable {
   /** The group's committed offsets for the topic, by queueId. */
   ofTopic(topic: string, group: string): ReadonlyMap<number, number> {
     return this.#rows.get(keyOf(topic, group)) ?? new Map()
+  }
+
+  /** How many bytes offsets for these queues would add. A number stands for that many queues that have none. */
+  growth(topic: string, group: string, queueIds: readonly number[] | number): number {
+    const key = keyOf(topic, group)
+    const queues = this.#rows.get(key)
+    const added = typeof queueIds === 'number' ? queueIds : sumOf(queueIds, (id) => (queues?.has(id) === true ? 0 : 1))
+    return QUEUE_BYTES * added + (queues === undefined ? TableRows.bytesOfNew(key, ROW_BYTES) : 0)
   }
 
   groupsOfTopic(topic: string): string[] {
@@ -127,6 +151,9 @@ export class ConsumerOffsets implements ReplicatedTable {
         }
         return undefined
       }
+      case 'remove':
+        this.#rows.delete(keyOf(String(args[0]), String(args[1])))
+        return undefined
       case 'removeTopic':
         assert(typeof args[0] === 'string', 'removeTopic must have a topic')
         this.forgetTopic(args[0])
@@ -221,6 +248,7 @@ export class ConsumerOffsets implements ReplicatedTable {
 export const offsetCommands = {
   commit: (commits: Iterable<OffsetCommit>): Command => ({ table: TABLE, op: 'commit', args: [listOf(commits)] }),
   reset: (commits: Iterable<OffsetCommit>): Command => ({ table: TABLE, op: 'reset', args: [listOf(commits)] }),
+  remove: (topic: string, group: string): Command => ({ table: TABLE, op: 'remove', args: [topic, group] }),
   removeTopic: (topic: string): Command => ({ table: TABLE, op: 'removeTopic', args: [topic] }),
   removeGroup: (group: string): Command => ({ table: TABLE, op: 'removeGroup', args: [group] }),
 }

@@ -7,6 +7,7 @@
  */
 import { assert } from '../../lib/assert.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
+import { NO_GROWTH, type TableBudget } from '../common/budgets.ts'
 import { keyPart, TableRows, unknownOperation } from './table-rows.ts'
 
 const TABLE = 'groupForbidden'
@@ -16,7 +17,14 @@ const READ_BIT = 1 << 2
 export class GroupForbidden implements ReplicatedTable {
   readonly name = TABLE
   /** One `group@topic` key per forbidden pair. */
-  readonly #rows = new TableRows<true>()
+  readonly #rows = new TableRows<true>({ name: 'forbiddenTopics', bytes: () => 80 })
+  readonly budget: TableBudget = {
+    parts: [this.#rows],
+    growth: (_op, [group, topic, isForbidden]) =>
+      isForbidden === true
+        ? { forbiddenTopics: this.#rows.growth(keyOf(String(group), String(topic)), true) }
+        : NO_GROWTH,
+  }
   readonly #byGroup = this.#rows.indexBy(keyPart(0))
 
   isReadForbidden(group: string, topic: string): boolean {

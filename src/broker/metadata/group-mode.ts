@@ -17,6 +17,7 @@ const keys = ['flush', 'replication'] as const satisfies readonly (keyof Mode)[]
  */
 export class GroupMode implements ReplicatedTable {
   readonly name = TABLE
+  readonly budget = { exempt: 'it has one row' }
   readonly #onSyncReplication: () => void
   #mode: Mode | undefined
   #isChanged = false

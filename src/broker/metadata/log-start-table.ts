@@ -10,6 +10,7 @@ const KEY = 'offset'
 
 export class LogStartTable implements ReplicatedTable {
   readonly name = TABLE
+  readonly budget = { exempt: 'it has one row' }
   #offset = 0
   #isChanged = false
 

@@ -60,6 +60,7 @@ interface Report extends Count {
 
 export class Losses implements ReplicatedTable {
   readonly name = TABLE
+  readonly budget = { exempt: 'only leaders report losses, at most one for each term' }
   #rows: Loss[] = []
   #early = NO_EARLY
   #isChanged = false

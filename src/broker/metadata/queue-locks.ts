@@ -11,6 +11,8 @@
 import { assert } from '../../lib/assert.ts'
 import type { Clock } from '../../lib/clock.ts'
 import type { Command, Proposals, ReplicatedTable } from '../common/ports.ts'
+import { NO_GROWTH, sumOf, type TableBudget, textBytes } from '../common/budgets.ts'
+import { errorCode } from '../../lib/errors.ts'
 import { keyPart, TableRows, unknownOperation } from './table-rows.ts'
 
 export interface LockedQueue {
@@ -29,12 +31,23 @@ export interface QueueLocksDeps {
 type LockOp = 'lock' | 'unlock'
 
 const TABLE = 'queueLocks'
+/** The time of its renewal, and its index entries. */
+const LOCK_BYTES = 200
 
 export class QueueLocks implements ReplicatedTable {
   readonly name = TABLE
   readonly #deps: QueueLocksDeps
   /** `group@topic@queueId` → clientId. */
-  readonly #rows = new TableRows<string>()
+  readonly #rows = new TableRows<string>({ name: 'queueLocks', bytes: (clientId) => LOCK_BYTES + textBytes(clientId) })
+  readonly budget: TableBudget = {
+    parts: [this.#rows],
+    growth: (op, [group, clientId, queues]) => {
+      if (op !== 'lock' || !Array.isArray(queues)) return NO_GROWTH
+      return {
+        queueLocks: sumOf(queues, (queue) => this.#rows.growth(`${String(group)}@${String(queue)}`, String(clientId))),
+      }
+    },
+  }
   readonly #byGroup = this.#rows.indexBy(keyPart(0))
   readonly #byTopic = this.#rows.indexBy(keyPart(1))
   /** Monotonic time of each lock's last renewal in this term. Other leases count from `#electedMs`. */
@@ -49,7 +62,12 @@ export class QueueLocks implements ReplicatedTable {
   }
 
   /** Acquires or renews locks and resolves with the queues that the client holds. Rejects like `Proposals.command`. */
-  async lock<Queue extends LockedQueue>(group: string, clientId: string, queues: readonly Queue[]): Promise<Queue[]> {
+  async lock<Queue extends LockedQueue>(
+    group: string,
+    clientId: string,
+    queues: readonly Queue[],
+    owner: string,
+  ): Promise<Queue[]> {
     const held: Queue[] = []
     const wanted: Queue[] = []
     for (const queue of queues) {
@@ -64,7 +82,11 @@ export class QueueLocks implements ReplicatedTable {
     if (wanted.length === 0) return held
     for (const queue of wanted) this.#acquiring.set(keyOf(group, queue), clientId)
     try {
-      await this.#deps.proposals.commandWithRecords(command('lock', group, clientId, wanted), [])
+      await this.#deps.proposals.commandWithRecords({ owner, ...command('lock', group, clientId, wanted) }, [])
+    } catch (error) {
+      // The renewals have succeeded, and a client that gets an error gives up all of its queues.
+      if (errorCode(error) !== 'BROKER_LIMIT_EXCEEDED' || held.length === 0) throw error
+      return held
     } finally {
       for (const queue of wanted) this.#acquiring.delete(keyOf(group, queue))
     }

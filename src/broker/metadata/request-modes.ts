@@ -8,6 +8,7 @@
  */
 import { assert } from '../../lib/assert.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
+import type { TableBudget } from '../common/budgets.ts'
 import { keyPart, TableRows, unknownOperation } from './table-rows.ts'
 
 export interface RequestMode {
@@ -20,7 +21,13 @@ const TABLE = 'requestModes'
 
 export class RequestModes implements ReplicatedTable {
   readonly name = TABLE
-  readonly #rows = new TableRows<RequestMode>()
+  readonly #rows = new TableRows<RequestMode>({ name: 'requestModes', bytes: () => 200 })
+  readonly budget: TableBudget = {
+    parts: [this.#rows],
+    growth: (_op, [topic, group, ...mode]) => ({
+      requestModes: this.#rows.growth(keyOf(String(topic), String(group)), decode(mode)),
+    }),
+  }
   readonly #byTopic = this.#rows.indexBy(keyPart(0))
   readonly #byGroup = this.#rows.indexBy(keyPart(1))
 

@@ -9,6 +9,7 @@
 import { assert } from '../../lib/assert.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
 import { TableRows, unknownOperation } from './table-rows.ts'
+import { NO_GROWTH, type TableBudget } from '../common/budgets.ts'
 
 export interface ScriptFilter {
   readonly source: string
@@ -22,7 +23,13 @@ export const SOURCE_BYTES_MAX = 16_384
 
 export class ScriptFilters implements ReplicatedTable {
   readonly name = TABLE
-  readonly #rows = new TableRows<ScriptFilter>()
+  /** Every filter counts as one of the largest size, so that one owner cannot take all of `SCRIPT_FILTERS_MAX`. */
+  readonly #rows = new TableRows<ScriptFilter>({ name: 'scriptFilters', bytes: () => SOURCE_BYTES_MAX })
+  readonly budget: TableBudget = {
+    parts: [this.#rows],
+    growth: (op, [group, source]) =>
+      op === 'set' ? { scriptFilters: this.#rows.growth(String(group), decode([source, 0])) } : NO_GROWTH,
+  }
   readonly #hasGroup: (group: string) => boolean
 
   constructor(hasGroup: (group: string) => boolean) {

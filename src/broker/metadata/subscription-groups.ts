@@ -47,6 +47,7 @@ export function createSubscriptionGroups(deps: {
 }): SubscriptionGroups {
   return new ConfigTable<SubscriptionGroup>({
     name: 'subscriptionGroups',
+    budgetName: 'groups',
     nameOf: (row) => row.groupName,
     deleted: (group, withOffsets) => deps.deleted(group, withOffsets === true),
   })

@@ -4,12 +4,25 @@
  */
 import { createHash } from 'node:crypto'
 import { AssertionError } from '../../lib/assert.ts'
+import {
+  type BudgetedRows,
+  type Exemption,
+  type RowBudget,
+  type TableBudgetName,
+  textBytes,
+} from '../common/budgets.ts'
 import { SetMap } from '../../lib/set-map.ts'
 
 /** The keys of a table's rows by some other value. Their order differs between replicas. */
 export type RowIndex = Pick<SetMap, 'count' | 'get' | 'values'>
 
-export class TableRows<Row> {
+/** The entries of a row in its table and in `RowOwners`. */
+const ROW_BYTES = 120
+
+export class TableRows<Row> implements BudgetedRows {
+  onChange: BudgetedRows['onChange'] = () => {}
+  readonly #budget: RowBudget<Row> | undefined
+  readonly #parts: BudgetedRows[] = [this]
   readonly #rows = new Map<string, Row>()
   readonly #changed = new Set<string>()
   readonly #indexes: { readonly keys: SetMap; valueOf(row: Row, key: string): string | undefined }[] = []
@@ -22,6 +35,41 @@ export class TableRows<Row> {
     const keys = new SetMap()
     this.#indexes.push({ keys, valueOf })
     return keys
+  }
+
+  /** A table lists rows that have a budget in `TableBudget.parts`. */
+  constructor(budget: RowBudget<Row> | Exemption) {
+    this.#budget = 'exempt' in budget ? undefined : budget
+  }
+
+  /** Charges a part of each row to a budget of its own. `bytes` is 0 for a row without that part. */
+  part({ name, bytes }: RowBudget<Row>): BudgetedRows {
+    const bytesAt = (key: string): number => {
+      const row = this.#rows.get(key)
+      return row === undefined ? 0 : bytes(row, key)
+    }
+    const part = { budgetName: name, keys: () => this.keys(), bytesAt, onChange() {} }
+    this.#parts.push(part)
+    return part
+  }
+
+  get budgetName(): TableBudgetName | undefined {
+    return this.#budget?.name
+  }
+
+  bytesAt(key: string): number {
+    const row = this.#rows.get(key)
+    return row === undefined ? 0 : this.#bytesOf(key, row)
+  }
+
+  /** How much `set(key, row)` would add. */
+  growth(key: string, row: Row): number {
+    return Math.max(0, this.#bytesOf(key, row) - this.bytesAt(key))
+  }
+
+  /** What a new row of `rowBytes` (see `RowBudget.bytes`) would add. */
+  static bytesOfNew(key: string, rowBytes: number): number {
+    return ROW_BYTES + textBytes(key) + rowBytes
   }
 
   get size(): number {
@@ -51,18 +99,20 @@ export class TableRows<Row> {
   set(key: string, row: Row): void {
     this.#reindex(key, row)
     this.#rows.set(key, row)
-    this.#changed.add(key)
+    this.touch(key)
   }
 
-  /** Marks a row as changed after the table has mutated it. */
+  /** Marks a row as changed when the table mutates it. */
   touch(key: string): void {
     this.#changed.add(key)
+    for (const part of this.#parts) part.onChange(key, false)
   }
 
   delete(key: string): boolean {
     this.#reindex(key, undefined)
     if (!this.#rows.delete(key)) return false
     this.#changed.add(key)
+    for (const part of this.#parts) part.onChange(key, true)
     return true
   }
 
@@ -83,6 +133,10 @@ export class TableRows<Row> {
       const row = this.#rows.get(key)
       if (row !== undefined) yield [key, encode(row)]
     }
+  }
+
+  #bytesOf(key: string, row: Row): number {
+    return TableRows.bytesOfNew(key, this.#budget?.bytes(row, key) ?? 0)
   }
 
   /** Like `load`, for rows that are already decoded. */

@@ -7,7 +7,7 @@ import type { RecordDraft } from '../../message/record.ts'
 import { replyTopic, SystemTopic } from '../../message/topic-name.ts'
 import type { Attributes } from './attributes.ts'
 import { brokerError } from '../common/errors.ts'
-import { ConfigTable } from './config-table.ts'
+import { ConfigTable, type ConfigTableDeps } from './config-table.ts'
 
 /** Maximum number of queues per topic. RocketMQ has no limit, but each queue costs memory and disk on every replica. */
 export const TOPIC_QUEUES_MAX = 16_384
@@ -40,10 +40,12 @@ export type Topics = ConfigTable<TopicConfig>
  */
 export function createTopics(deps: {
   readonly changed?: (row: TopicConfig, previous: TopicConfig | undefined) => void
+  readonly cascadeGrowth?: ConfigTableDeps<TopicConfig>['cascadeGrowth']
   readonly deleted: (topic: string, row: TopicConfig | undefined, readers: readonly string[]) => void
 }): Topics {
   return new ConfigTable<TopicConfig>({
     name: 'topics',
+    budgetName: 'topics',
     nameOf: (row) => row.topicName,
     // Older logs can hold retry topics with any number of queues, and the broker iterates over them.
     normalize: (row) => ({
@@ -52,6 +54,7 @@ export function createTopics(deps: {
       writeQueueNums: clampQueueCount(row.writeQueueNums),
     }),
     changed: deps.changed,
+    cascadeGrowth: deps.cascadeGrowth,
     deleted: (topic, detail, row) => deps.deleted(topic, row, Array.isArray(detail) ? detail.map(String) : []),
   })
 }

@@ -13,6 +13,7 @@
 import { assert } from '../../lib/assert.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
 import { TableRows, unknownOperation } from './table-rows.ts'
+import { NO_GROWTH, type TableBudget, textBytes } from '../common/budgets.ts'
 
 /** Uses RocketMQ's values (UserType, UserStatus). */
 export interface User {
@@ -31,7 +32,24 @@ const TABLE = 'users'
 
 export class Users implements ReplicatedTable {
   readonly name = TABLE
-  readonly #rows = new TableRows<User>()
+  readonly #rows = new TableRows<User>({
+    name: 'users',
+    bytes: ({ username, password }) => 64 + textBytes(username) + textBytes(password),
+  })
+  readonly budget: TableBudget = {
+    parts: [this.#rows],
+    growth: (op, [first, changes]) => {
+      if (op === 'delete') return NO_GROWTH
+      const existing = op === 'create' ? decode(first) : this.get(nameOf(first))
+      if (existing === undefined) return NO_GROWTH
+      return {
+        users: this.#rows.growth(
+          existing.username,
+          decode({ ...existing, ...(typeof changes === 'object' && changes) }),
+        ),
+      }
+    },
+  }
   readonly #deleted: (username: string) => void
 
   /** `deleted` removes a user's rows from other tables. It runs during apply and must be deterministic. */

@@ -15,6 +15,8 @@ import { checkAction, SessionRules, type SessionRulesDeps, takenOver } from './s
 import { ShareDispatcher } from './shares.ts'
 import { deliveryBytes, sessionBytes } from './table.ts'
 import { isReserved } from './topics.ts'
+import { ownerOf } from '../limits/owner.ts'
+import type { RowOwners } from '../limits/row-owners.ts'
 
 export type MqttHandlers = Pick<Handlers, Extract<OperationName, `mqtt${string}`>>
 
@@ -24,6 +26,7 @@ export type MqttServicesDeps = MqttQueueDeps &
   Omit<SessionRulesDeps, 'queue'> & {
     readonly leadership: Pick<Leadership, 'isReady'>
     readonly writePath: WritePath
+    readonly owners: Pick<RowOwners, 'ownerOf'>
   }
 
 const SWEEP_MS = 250
@@ -114,6 +117,7 @@ export class MqttServices {
               throw brokerError('BROKER_BUSY', 'the connect timed out')
             rules.connect(entry, request, context)
           },
+          ownerOf(context),
         )
         this.#updateSweeper()
         const session = table.sessionOf(request)
@@ -136,6 +140,7 @@ export class MqttServices {
         if (admitted instanceof Error) throw admitted
         this.#sequencer.submit({
           clientId,
+          owner: ownerOf(context),
           bytes: bytes + (1 + publishes) * (clientId?.length ?? 0),
           plan(entry) {
             if (clientId === undefined) throw takenOver()
@@ -197,7 +202,12 @@ export class MqttServices {
     }
   }
 
-  #submit(clientId: string | undefined, bytes: number, plan: (entry: Entry) => unknown): Promise<void> {
+  #submit(
+    clientId: string | undefined,
+    bytes: number,
+    plan: (entry: Entry) => unknown,
+    owner = this.#deps.owners.ownerOf('mqttSessions', clientId ?? ''),
+  ): Promise<void> {
     // Any of these jobs may publish the session's will, and visit its subscriptions.
     const session = clientId === undefined ? undefined : this.#deps.table.sessions.get(clientId)
     const ownBytes =
@@ -210,7 +220,7 @@ export class MqttServices {
         this.#dispatchShares()
         resolve()
       }
-      this.#sequencer.submit({ clientId, bytes: bytes + ownBytes, plan, done })
+      this.#sequencer.submit({ clientId, owner, bytes: bytes + ownBytes, plan, done })
     })
   }
 

@@ -10,6 +10,7 @@ import type { CorruptMessages } from '../maintenance/corrupt-messages.ts'
 import type { AutoCreate } from '../metadata/auto-create.ts'
 import { topicConfig } from '../metadata/topics.ts'
 import type { MqttTable } from './table.ts'
+import { BROKER_OWNER } from '../limits/owner.ts'
 
 export interface MqttQueueDeps {
   readonly table: MqttTable
@@ -65,7 +66,10 @@ export class MqttQueue {
 
   /** Creates the topic if it is missing. Rejects with `BROKER_ILLEGAL_OPERATION` if it has another number of queues. */
   async create(): Promise<void> {
-    const topic = await this.#deps.autoCreate.topic(topicConfig(MQTT_TOPIC, { readQueueNums: 1, writeQueueNums: 1 }))
+    const topic = await this.#deps.autoCreate.topic(
+      topicConfig(MQTT_TOPIC, { readQueueNums: 1, writeQueueNums: 1 }),
+      BROKER_OWNER,
+    )
     if (topic.writeQueueNums === 1 && topic.readQueueNums === 1) return
     const message = `topic ${MQTT_TOPIC} has ${topic.writeQueueNums} queues, but MQTT needs exactly one; update or delete the topic`
     throw brokerError('BROKER_ILLEGAL_OPERATION', message)

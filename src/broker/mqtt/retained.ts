@@ -12,29 +12,24 @@ interface Retained {
   readonly record: string
 }
 
-/** The memory that a message costs in addition to its record. */
-const OVERHEAD_BYTES = 256
+/** A row, its entries in the indexes, of which `TopicIndex` has one for each level, and its record in base64. */
+const rowBytes = (topic: string, recordLength: number): number => 256 + topic.length + recordLength
 
 /** The work for one page of `find`, in the units of `pace`. */
 const PAGE_UNITS = 1_000
 
-const bytesOf = (row: Retained | undefined): number =>
-  row === undefined ? 0 : OVERHEAD_BYTES + row.topic.length + row.record.length
-
 export class RetainedMessages {
-  readonly rows = new TableRows<Retained>()
+  readonly rows = new TableRows<Retained>({
+    name: 'mqttRetained',
+    bytes: ({ record }, topic) => rowBytes(topic, record.length),
+  })
   readonly expiring = new Set<Retained>()
   readonly #byQueueOffset = new Map<number, Retained>()
   readonly #byTopic = new TopicIndex((queueOffset) => this.#byQueueOffset.has(queueOffset))
-  #bytes = 0
 
-  get bytes(): number {
-    return this.#bytes
-  }
-
-  /** An estimate of how much `bytes` grows if `topic` retains a record of this size. */
+  /** How many bytes are added if `topic` retains a record of this size. */
   growth(topic: string, recordBytes: number): number {
-    return OVERHEAD_BYTES + topic.length + Math.ceil(recordBytes / 3) * 4 - bytesOf(this.rows.get(topic))
+    return TableRows.bytesOfNew(topic, rowBytes(topic, Math.ceil(recordBytes / 3) * 4)) - this.rows.bytesAt(topic)
   }
 
   recordAt(queueOffset: number): Buffer | undefined {
@@ -78,7 +73,6 @@ export class RetainedMessages {
     this.#byQueueOffset.delete(queueOffset)
     this.#byTopic.delete(row.topic)
     this.expiring.delete(row)
-    this.#bytes -= bytesOf(row)
   }
 
   load(rows: Iterable<readonly [topic: string, record: unknown]>): void {
@@ -90,7 +84,6 @@ export class RetainedMessages {
     this.#byQueueOffset.clear()
     this.#byTopic.clear()
     this.expiring.clear()
-    this.#bytes = 0
     for (const row of [...this.rows.values()].sort((a, b) => a.queueOffset - b.queueOffset)) this.#index(row)
   }
 
@@ -98,6 +91,5 @@ export class RetainedMessages {
     this.#byQueueOffset.set(row.queueOffset, row)
     this.#byTopic.add(row.topic, row.queueOffset)
     if (row.expiresAtMs < Infinity) this.expiring.add(row)
-    this.#bytes += bytesOf(row)
   }
 }

@@ -8,18 +8,22 @@ import { errorCode, toError } from '../../lib/errors.ts'
 import { brokerError } from '../common/errors.ts'
 import type { SharedEntry, WritePath } from '../produce/write-path.ts'
 import { type Change, mqttCommand } from './table.ts'
+import type { Growth } from '../common/budgets.ts'
+import { BROKER_OWNER } from '../limits/owner.ts'
+import type { Reservation, RowOwners } from '../limits/row-owners.ts'
 
 export interface Entry {
   readonly changes: Change[]
   readonly records: SharedEntry
-  /** How much the changes so far increase the table's `sessionBytes` and its retained bytes. */
-  sessionBytes: number
-  retainedBytes: number
+  /** Holds room for the current job in its owner's budgets. Returns `BROKER_LIMIT_EXCEEDED` if there is none. */
+  readonly reserve: (growth: Growth) => Error | undefined
 }
 
 export interface Job {
   /** The session that it changes, if any. */
   readonly clientId: string | undefined
+  /** Who is charged for what it adds. */
+  readonly owner?: string | undefined
   readonly bytes: number
   /** Adds to `entry`. It may throw only before it has done so. */
   plan(entry: Entry): void
@@ -29,6 +33,7 @@ export interface Job {
 
 export interface SequencerDeps {
   readonly writePath: Pick<WritePath, 'openEntry'>
+  readonly owners: Pick<RowOwners, 'reserve'>
   readonly clock: Clock
   readonly fatal: (error: Error) => void
   readonly options: { readonly maxInFlightBytes: number }
@@ -78,9 +83,19 @@ export class Sequencer {
   }
 
   async #commit(jobs: readonly Job[]): Promise<void> {
-    const entry: Entry = { changes: [], records: this.#deps.writePath.openEntry(), sessionBytes: 0, retainedBytes: 0 }
+    const reservations: Reservation[] = []
+    let [owner, payer] = [BROKER_OWNER, BROKER_OWNER]
+    const reserve = (growth: Growth): Error | undefined => {
+      const reservation = this.#deps.owners.reserve(owner, growth)
+      if (reservation instanceof Error) return reservation
+      reservations.push(reservation)
+      return undefined
+    }
+    const entry: Entry = { changes: [], records: this.#deps.writePath.openEntry(), reserve }
     const rejections = new Map<Job, Error>()
     for (const job of jobs) {
+      owner = job.owner ?? BROKER_OWNER
+      if (owner !== payer) entry.changes.push(['charge', (payer = owner)])
       try {
         job.plan(entry)
       } catch (error) {
@@ -90,6 +105,8 @@ export class Sequencer {
     }
     // Even an empty entry is proposed: it confirms that the jobs saw the state of the current leader.
     const failure = await this.#propose(entry.changes, entry.records)
+    // If the outcome is unknown, nothing is planned until it is known.
+    for (const reservation of reservations) reservation.release()
     for (const job of jobs) job.done(failure ?? rejections.get(job))
   }
 
@@ -110,12 +127,14 @@ export class Sequencer {
     const clients = new Set<string | undefined>()
     let bytes = 0
     for (const job of this.#jobs) {
-      if (bytes >= ENTRY_BYTES || (job.clientId !== undefined && clients.has(job.clientId))) left.push(job)
+      // A large job gets an entry of its own, so that no other fails with it if it is too large.
+      const fits = taken.length === 0 || bytes + JOB_BYTES + job.bytes <= ENTRY_BYTES
+      if (!fits || (job.clientId !== undefined && clients.has(job.clientId))) left.push(job)
       else {
         taken.push(job)
-        clients.add(job.clientId)
         bytes += JOB_BYTES + job.bytes
       }
+      if (bytes < ENTRY_BYTES) clients.add(job.clientId)
     }
     this.#jobs = left
     this.#bytes -= bytes

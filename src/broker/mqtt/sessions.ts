@@ -21,9 +21,11 @@ import type { MqttQueue } from './queue.ts'
 import { type EncodedMessage, encodeMessage, type Publisher } from './records.ts'
 import type { Entry } from './sequencer.ts'
 import {
+  inflightBytes,
   type MqttTable,
   NEVER,
   PACKET_ID_BYTES,
+  SHARE_BYTES,
   type Session,
   type SessionChange,
   sessionBytes,
@@ -32,6 +34,8 @@ import {
   type Will,
 } from './table.ts'
 import { isReserved, isShared, isTopicFilter, isTopicName, matches, plainFilter } from './topics.ts'
+import { sumOf } from '../common/budgets.ts'
+import { TableRows } from '../metadata/table-rows.ts'
 
 export interface SessionRulesDeps {
   readonly table: MqttTable
@@ -44,19 +48,15 @@ export interface SessionRulesDeps {
   readonly uniqueId: () => string
   readonly clock: Clock
   readonly options: {
-    readonly mqttMaxSessionBytes: number
-    readonly mqttMaxRetainedBytes: number
     readonly mqttMaxSessionExpirySeconds: number
   }
 }
 
 const SUBSCRIPTIONS_MAX = 10_000
-/** Per session, so that one client cannot use up `mqttMaxSessionBytes`. */
+/** Per session, because ending or resuming one takes time in proportion to it. */
 const SUBSCRIPTION_BYTES_MAX = 16 << 20
 /** Every assignment and delivery of a shared subscription repeats its filter. */
 const SHARED_FILTER_BYTES_MAX = 1_024
-/** A session may hold this many unreleased packet ids even if `mqttMaxSessionBytes` is reached. */
-const UNRELEASED_RESERVE = 1_024
 /** The leader matches every message against each of them. */
 const SHARES_MAX = 10_000
 const SHARES_PER_USER_MAX = 1_000
@@ -70,6 +70,12 @@ export function checkAction(action: MqttAction): void {
     throw brokerError('BROKER_INVALID_PARAMETER', 'the MQTT topic name is invalid')
   if (action.kind === 'subscribe' && !isTopicFilter(action.subscription.filter))
     throw brokerError('BROKER_INVALID_PARAMETER', 'the MQTT topic filter is invalid')
+}
+
+function inflightGrowth({ inflight }: Session, action: MqttAction): number {
+  if (action.kind === 'deliver') return action.delivery.packetId > 0 ? inflightBytes(action.delivery) : 0
+  const completed = action.kind === 'complete' ? inflight.get(action.packetId) : undefined
+  return completed === undefined ? 0 : -inflightBytes(completed)
 }
 
 export class SessionRules {
@@ -101,7 +107,7 @@ export class SessionRules {
     )
   }
 
-  /** Throws `BROKER_REJECTED` if a quota is exceeded. */
+  /** Throws `BROKER_LIMIT_EXCEEDED` if the owner has no room for the session. */
   connect(entry: Entry, request: RequestOf<'mqttConnect'>, context: RequestContext): void {
     const { table, authorizer, options } = this.#deps
     const { gateway, token, packetBytesMax = 2 ** 32 } = request
@@ -112,10 +118,12 @@ export class SessionRules {
     const will =
       request.will &&
       this.#willOf(request.will.message, { clientId: request.clientId, username }, request.will.delaySeconds)
-    const growth =
-      sessionBytes(clientId, { username, will }) - (previous === undefined ? 0 : sessionBytes(clientId, previous))
-    if (!this.#reserve(entry, growth))
-      throw brokerError('BROKER_REJECTED', `MQTT sessions exceed mqttMaxSessionBytes (${options.mqttMaxSessionBytes})`)
+    const bytes = sessionBytes(clientId, { username, will })
+    const refusal = entry.reserve({
+      mqttSessions:
+        previous === undefined ? TableRows.bytesOfNew(clientId, bytes) : bytes - sessionBytes(clientId, previous),
+    })
+    if (refusal !== undefined) throw refusal
     const isResumed =
       previous !== undefined &&
       // Before access control was enabled, any client id could be chosen.
@@ -147,6 +155,10 @@ export class SessionRules {
     const session = table.sessionOf(request)
     if (session === undefined) throw takenOver()
     if (request.sequence <= session.sequence) return
+    const refusal = entry.reserve({
+      mqttDeliveries: sumOf(request.actions, (action) => inflightGrowth(session, action)),
+    })
+    if (refusal !== undefined) throw refusal
     const changes: SessionChange[] = []
     const rejections: [number, MqttRejection][] = []
     /** Whether a packet id is unreleased, where this request has changed that. */
@@ -158,8 +170,8 @@ export class SessionRules {
       if (action.kind === 'publish') {
         const { packetId, message } = action
         if (message.qos === 2 && (unreleased.get(packetId) ?? session.unreleased.has(packetId))) continue
-        const isCharged = message.qos === 2 && session.unreleased.size >= UNRELEASED_RESERVE
-        if (isCharged && !this.#reserve(entry, PACKET_ID_BYTES)) rejection = 'quotaExceeded'
+        if (message.qos === 2 && entry.reserve({ mqttDeliveries: PACKET_ID_BYTES }) !== undefined)
+          rejection = 'quotaExceeded'
         else rejection = this.#publish(entry, message, publisher, context)
         if (message.qos === 2 && rejection === undefined) {
           unreleased.set(packetId, true)
@@ -235,17 +247,12 @@ export class SessionRules {
     if (isShareRefused || subscriptions.size + added.filters.size >= SUBSCRIPTIONS_MAX) return 'quotaExceeded'
     const bytes = subscriptionBytes(filter)
     if (table.subscriptionBytesOf(session) + added.bytes + bytes > SUBSCRIPTION_BYTES_MAX) return 'quotaExceeded'
-    if (!this.#reserve(entry, bytes)) return 'quotaExceeded'
+    const key = shareKey(session, filter)
+    const mqttShares = isShared(filter) && !table.shares.has(key) ? TableRows.bytesOfNew(key, SHARE_BYTES) : 0
+    if (entry.reserve({ mqttSessions: bytes, mqttShares }) !== undefined) return 'quotaExceeded'
     added.filters.add(filter)
     added.bytes += bytes
     return undefined
-  }
-
-  #reserve(entry: Entry, bytes: number): boolean {
-    const { table, options } = this.#deps
-    if (bytes > 0 && table.sessionBytes + entry.sessionBytes + bytes > options.mqttMaxSessionBytes) return false
-    entry.sessionBytes += bytes
-    return true
   }
 
   #publish(
@@ -262,25 +269,21 @@ export class SessionRules {
     if (authorizer.isEnforced && !this.#isAllowed(context, onMqttTopic(message.topic, 'Pub'))) return 'notAuthorized'
     const send = this.#prepare(encodeMessage(message, publisher, uniqueId()), bornHost(context.session))
     if (send instanceof Error) return errorCode(send) === 'BROKER_MESSAGE_ILLEGAL' ? 'quotaExceeded' : 'notAuthorized'
-    const growth = message.retain ? this.#retainedGrowth(entry, message.topic, send, message.payload.length === 0) : 0
-    if (growth === undefined) return 'quotaExceeded'
-    this.#add(entry, send, message.retain ? growth : undefined)
+    if (message.retain && !this.#mayRetain(entry, message.topic, send, message.payload.length === 0))
+      return 'quotaExceeded'
+    this.#add(entry, send, message.retain)
     return undefined
   }
 
-  /** What retaining the message adds to the retained bytes. Undefined if that exceeds the quota. */
-  #retainedGrowth(entry: Entry, topic: string, { draft }: PreparedSend, isEmpty: boolean): number | undefined {
-    const { table, options } = this.#deps
-    const growth = isEmpty ? 0 : Math.max(0, table.retained.growth(topic, draftLength(draft)))
-    const isOver = growth > 0 && table.retained.bytes + entry.retainedBytes + growth > options.mqttMaxRetainedBytes
-    return isOver ? undefined : growth
+  /** Whether the owner has room to retain the message. */
+  #mayRetain(entry: Entry, topic: string, { draft }: PreparedSend, isEmpty: boolean): boolean {
+    const { retained } = this.#deps.table
+    return isEmpty || entry.reserve({ mqttRetained: retained.growth(topic, draftLength(draft)) }) === undefined
   }
 
-  /** Retains the message if `retainedGrowth` is given. A duplicate must not replace a later retained message. */
-  #add(entry: Entry, send: PreparedSend, retainedGrowth: number | undefined): void {
-    if (!entry.records.add(send) || retainedGrowth === undefined) return
-    entry.retainedBytes += retainedGrowth
-    entry.changes.push(['retain', entry.records.size() - 1])
+  /** A duplicate must not replace a later retained message. */
+  #add(entry: Entry, send: PreparedSend, isRetained: boolean): void {
+    if (entry.records.add(send) && isRetained) entry.changes.push(['retain', entry.records.size() - 1])
   }
 
   /** Throws if the will could not be published now, because nobody can be told of that later. */
@@ -303,9 +306,9 @@ export class SessionRules {
     if (send instanceof Error)
       return warnings.warn({ clientId, reason: send.message }, 'discarded an MQTT will that is no longer valid')
     // Nobody can be told of a refusal, so a will above the quota is still published.
-    const growth = will.retain ? this.#retainedGrowth(entry, will.topic, send, will.body === '') : undefined
+    const isRetained = will.retain && this.#mayRetain(entry, will.topic, send, will.body === '')
     // A client sets the same will on every connection, and each one reports another event.
-    this.#add(entry, { ...send, window: undefined }, growth)
+    this.#add(entry, { ...send, window: undefined }, isRetained)
   }
 
   /** Returns the error of an invalid message. */

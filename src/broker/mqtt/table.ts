@@ -14,6 +14,7 @@ import { TableRows, unknownOperation } from '../metadata/table-rows.ts'
 import { recordsIn } from './records.ts'
 import { RetainedMessages } from './retained.ts'
 import { filterOfShare, isShared } from './topics.ts'
+import { NO_GROWTH, sumOf, type TableBudget, textBytes } from '../common/budgets.ts'
 
 export const MQTT_TABLE = 'mqtt'
 /** The Session Expiry Interval of a session that never expires. */
@@ -95,6 +96,8 @@ export type Change =
       rejections: Rejections,
     ]
   | readonly [op: 'detach', clientId: string, expirySeconds: number, cursor: number]
+  /** Names the owner that is charged for the following changes. */
+  | readonly [op: 'charge', owner: string]
   | readonly [op: 'dropWill' | 'end', clientId: string]
   | readonly [op: 'advance', gateway: string, tokens: readonly number[], cursor: number]
   | readonly [op: 'assign', share: string, from: number, to: number, messages: readonly (readonly [string, number])[]]
@@ -110,23 +113,48 @@ export const mqttCommand = (changes: readonly Change[]): Command => ({ table: MQ
 
 /** Estimates of memory use. A filter has several copies, and each of its levels is a node in the gateway's `FilterTree`. */
 export const sessionBytes = (clientId: string, { username, will }: Pick<Attachment, 'username' | 'will'>): number =>
-  768 + clientId.length + username.length + willBytes(will)
+  768 + textBytes(username) + textBytes(clientId) + willBytes(will)
 export const subscriptionBytes = (filter: string): number => 8 * filter.length + 128 * filter.split('/').length
 export const PACKET_ID_BYTES = 32
 /** The part of a delivery's encoded size that its client controls. */
 export const deliveryBytes = ({ share = '', ids }: MqttDelivery): number => share.length + 10 * ids.length
 const willBytes = (will: Will | undefined): number =>
-  will === undefined ? 0 : will.topic.length + will.properties.length + will.body.length
+  will === undefined ? 0 : 128 + textBytes(will.topic) + textBytes(will.properties) + will.body.length
+
+export const SHARE_BYTES = 512
+export const inflightBytes = (delivery: MqttDelivery): number => 192 + deliveryBytes(delivery)
+
+/** What a session holds until its client acknowledges. An owner that is at its limit of sessions must still receive messages. */
+function unacknowledgedBytes({ inflight, unreleased, assignments, rejections }: Session): number {
+  const bytes = PACKET_ID_BYTES * unreleased.size + 64 * (assignments.length + rejections.length)
+  return inflight.size === 0 ? bytes : bytes + sumOf(inflight.values(), inflightBytes)
+}
 
 const [SESSION, SHARE, RETAINED] = ['s', 'g', 'r']
 
 export class MqttTable implements ReplicatedTable {
   readonly name = MQTT_TABLE
-  readonly sessions = new TableRows<Session>()
+  readonly sessions = new TableRows<Session>({
+    name: 'mqttSessions',
+    bytes: (session) => sessionBytes(session.clientId, session) + this.subscriptionBytesOf(session),
+  })
   /** By `shareKey`. */
-  readonly shares = new TableRows<Share>()
+  readonly shares = new TableRows<Share>({
+    name: 'mqttShares',
+    bytes: ({ returned }) => SHARE_BYTES + 80 * returned.length,
+  })
   readonly #sharesByUser = this.shares.indexBy((_, key) => key.slice(0, key.length - filterOfShare(key).length))
   readonly retained = new RetainedMessages()
+  /** The leader reserves room for each request as it plans an entry (`sequencer.ts`), because many owners share one command. */
+  readonly budget: TableBudget = {
+    parts: [
+      this.sessions,
+      this.sessions.part({ name: 'mqttDeliveries', bytes: unacknowledgedBytes }),
+      this.shares,
+      this.retained.rows,
+    ],
+    growth: () => NO_GROWTH,
+  }
   /** Connected sessions by gateway, then by token. */
   readonly gateways = new Map<string, Map<number, Session>>()
   /** The sessions of each shared subscription. */
@@ -138,10 +166,11 @@ export class MqttTable implements ReplicatedTable {
   readonly #subscriptionBytes = new WeakMap<Session, number>()
   /** Results of `packetBytesMaxOf`, until the members change. */
   readonly #packetBytesMax = new Map<string, number>()
-  #sessionBytes = 0
+  readonly #chargeTo: (owner: string) => void
 
-  get sessionBytes(): number {
-    return this.#sessionBytes
+  /** See `RowOwners.chargeTo`. */
+  constructor(chargeTo: (owner: string) => void = () => {}) {
+    this.#chargeTo = chargeTo
   }
 
   /** Whether any state refers to queue offsets of the MQTT topic. */
@@ -217,7 +246,6 @@ export class MqttTable implements ReplicatedTable {
     })
     this.sessions.load(withPrefix(SESSION), sessionOfRow)
     for (const index of [this.gateways, this.members, this.timed, this.#packetBytesMax]) index.clear()
-    this.#sessionBytes = 0
     for (const session of this.sessions.values()) {
       this.#index(session)
       for (const filter of session.subscriptions.keys()) this.#indexSubscription(session, filter)
@@ -225,6 +253,7 @@ export class MqttTable implements ReplicatedTable {
   }
 
   #apply(change: Exclude<Change, readonly ['retain', number]>, timestampMs: number): void {
+    if (change[0] === 'charge') return this.#chargeTo(change[1])
     if (change[0] === 'expire') return change[1].forEach((queueOffset) => this.retained.delete(queueOffset))
     if (change[0] === 'assign') return this.#assign(change[1], change[2], change[3], change[4])
     if (change[0] === 'attach') return this.#attach(change[1], change[2], change[3])
@@ -242,13 +271,11 @@ export class MqttTable implements ReplicatedTable {
     if (change[0] === 'update') {
       session.sequence = change[2]
       session.rejections = change[4]
-      const { size } = session.unreleased
       for (const each of change[3]) this.#update(session, each)
-      this.#sessionBytes += PACKET_ID_BYTES * (session.unreleased.size - size)
     } else if (change[0] === 'detach') {
       this.#detach(session)
       const cursor = Math.max(session.cursor, change[3])
-      this.#set(session, { expirySeconds: change[2], detachedAtMs: timestampMs, cursor })
+      this.#set(session, { expirySeconds: change[2], detachedAtMs: timestampMs, cursor, rejections: [] })
     } else if (change[0] === 'dropWill') this.#set(session, { will: undefined })
     else this.#end(session)
   }
@@ -379,7 +406,6 @@ export class MqttTable implements ReplicatedTable {
 
   #index(session: Session): void {
     const { owner, will, expirySeconds } = session
-    this.#sessionBytes += sessionBytes(session.clientId, session) + PACKET_ID_BYTES * session.unreleased.size
     if (owner !== undefined)
       this.gateways.set(
         owner.gateway,
@@ -390,7 +416,6 @@ export class MqttTable implements ReplicatedTable {
 
   #unindex(session: Session): void {
     const { owner } = session
-    this.#sessionBytes -= sessionBytes(session.clientId, session) + PACKET_ID_BYTES * session.unreleased.size
     this.timed.delete(session)
     if (owner === undefined) return
     const owned = this.gateways.get(owner.gateway)
@@ -399,7 +424,6 @@ export class MqttTable implements ReplicatedTable {
   }
 
   #countSubscription(session: Session, bytes: number): void {
-    this.#sessionBytes += bytes
     this.#subscriptionBytes.set(session, this.subscriptionBytesOf(session) + bytes)
   }
 

@@ -19,6 +19,7 @@ import { type PopCheckpoints, checkpointKey, popChanges, type PopChange } from '
 import { orderChanges } from './ordered-pops.ts'
 import type { PopHold } from './pop-hold.ts'
 import { type PopQueue, queueKey } from './pop-queue.ts'
+import { ownerOf } from '../limits/owner.ts'
 
 export interface AckDeps {
   readonly topics: Topics
@@ -70,7 +71,7 @@ export function ackHandlers(deps: AckDeps): Pick<Handlers, 'ack' | 'ackBatch' | 
       )
     },
 
-    async changeInvisibility(request) {
+    async changeInvisibility(request, context) {
       const queue = checkedQueue(request)
       const { queueOffset: offset, invisibleMs, receipt, isUncounted = false } = request
       // `checkedQueue` accepts the end of the queue, as RocketMQ does for an acknowledgement.
@@ -92,7 +93,12 @@ export function ackHandlers(deps: AckDeps): Pick<Handlers, 'ack' | 'ackBatch' | 
       const movedMs = Math.max(nowMs, popTimeMs + 1)
       const isMoved =
         isInFlight() &&
-        (await change(key, [offset], popChanges.move(key, offset, movedMs, invisibleMs, isUncounted))) === true
+        (await change(
+          key,
+          [offset],
+          popChanges.move(key, offset, movedMs, invisibleMs, isUncounted),
+          ownerOf(context),
+        )) === true
       // A repeated request must return the receipt that the first one produced.
       const moved = (isMoved ? undefined : checkpoints.movedTo(queue, offset, popTimeMs)) ?? {
         popTimeMs: movedMs,
@@ -144,8 +150,8 @@ export function ackHandlers(deps: AckDeps): Pick<Handlers, 'ack' | 'ackBatch' | 
     return room > 0 && room <= (acknowledging.get(queueKey(queue)) ?? 0)
   }
 
-  function change(key: string, offsets: readonly number[], popChange: PopChange): Promise<unknown> {
-    return deps.acks.during(key, offsets, () => proposer.propose(popChange))
+  function change(key: string, offsets: readonly number[], popChange: PopChange, owner?: string): Promise<unknown> {
+    return deps.acks.during(key, offsets, () => proposer.propose(popChange, owner))
   }
 
   function boundsOf({ topic, queueId }: PopQueue) {

@@ -1,9 +1,10 @@
-/** Batches the checkpoint changes of one event loop turn into one log entry. */
+/** Batches the checkpoint changes of one event loop turn into one log entry for each owner. */
 import type { Clock } from '../../lib/clock.ts'
 import { brokerError } from '../common/errors.ts'
 import type { Proposals } from '../common/ports.ts'
 import { listOf } from './lists.ts'
 import { type PopChange, popCommands } from './checkpoints.ts'
+import { errorCode } from '../../lib/errors.ts'
 
 interface Pending {
   readonly change: PopChange
@@ -22,15 +23,18 @@ const CHANGES_PER_ENTRY = 1_000
 
 export class PopProposer {
   readonly #deps: PopProposerDeps
-  #batch: Pending[] = []
+  #batches = new Map<string | undefined, Pending[]>()
   #pendingCount = 0
 
   constructor(deps: PopProposerDeps) {
     this.#deps = deps
   }
 
-  /** Resolves with the result of applying the change. Rejects like `Proposals.command`. */
-  propose(change: PopChange): Promise<unknown> {
+  /**
+   * Resolves with the result of applying the change. Rejects like `Proposals.command`. A change that may add a row needs an
+   * `owner`. The others share an entry that is never refused.
+   */
+  propose(change: PopChange, owner?: string): Promise<unknown> {
     const { maxPending, clock } = this.#deps
     if (this.#pendingCount >= maxPending) {
       return Promise.reject(
@@ -39,26 +43,36 @@ export class PopProposer {
     }
     this.#pendingCount++
     return new Promise((resolve, reject) => {
-      if (this.#batch.length === 0) clock.endOfTurn(() => this.#flush())
-      this.#batch.push({ change, resolve, reject })
+      if (this.#batches.size === 0) clock.endOfTurn(() => this.#flush())
+      const batch = this.#batches.get(owner) ?? []
+      this.#batches.set(owner, batch)
+      batch.push({ change, resolve, reject })
     })
   }
 
   #flush(): void {
-    const batch = this.#batch
-    this.#batch = []
-    for (let at = 0; at < batch.length; at += CHANGES_PER_ENTRY) {
-      void this.#send(batch.slice(at, at + CHANGES_PER_ENTRY))
+    const batches = this.#batches
+    this.#batches = new Map()
+    for (const [owner, batch] of batches) {
+      for (let at = 0; at < batch.length; at += CHANGES_PER_ENTRY)
+        void this.#send(batch.slice(at, at + CHANGES_PER_ENTRY), owner)
     }
   }
 
-  async #send(pending: readonly Pending[]): Promise<void> {
+  async #alone(change: PopChange, owner: string | undefined): Promise<unknown> {
+    return listOf(await this.#deps.proposals.command({ owner, ...popCommands.apply([change]) }))[0]
+  }
+
+  async #send(pending: readonly Pending[], owner: string | undefined): Promise<void> {
     try {
-      const command = popCommands.apply(pending.map(({ change }) => change))
+      const command = { owner, ...popCommands.apply(pending.map(({ change }) => change)) }
       const results = listOf(await this.#deps.proposals.command(command))
       pending.forEach(({ resolve }, at) => resolve(results[at]))
     } catch (error) {
-      for (const { reject } of pending) reject(error)
+      if (errorCode(error) === 'BROKER_LIMIT_EXCEEDED' && pending.length > 1) {
+        // Some of the changes may fit, such as a renewal that adds nothing.
+        for (const { change, resolve, reject } of pending) this.#alone(change, owner).then(resolve, reject)
+      } else for (const { reject } of pending) reject(error)
     } finally {
       this.#pendingCount -= pending.length
     }

@@ -21,6 +21,7 @@ import { TableRows, unknownOperation } from '../metadata/table-rows.ts'
 import { listOf, numbersOf } from './lists.ts'
 import { OrderedPops } from './ordered-pops.ts'
 import { type PopQueue, queueKey } from './pop-queue.ts'
+import { type Growth, NO_GROWTH, type TableBudget, totalGrowth } from '../common/budgets.ts'
 
 /** Read-only view of a checkpoint. `pending` holds the unacknowledged queue offsets. */
 export interface Checkpoint extends PopQueue {
@@ -36,11 +37,16 @@ export interface PopCheckpointsDeps {
   /** Reads and writes the group's committed offset as part of the entry being applied. */
   readonly offsetOf: (queue: PopQueue) => number | undefined
   readonly commit: (queue: PopQueue, queueOffset: number) => void
+  /** How many bytes `commit` would add to the offsets. */
+  readonly offsetGrowth: (queue: PopQueue) => number
 }
 
 export type PopChange = readonly unknown[]
 
 const TABLE = 'popCheckpoints'
+
+/** A row has the names in its key once more. */
+const checkpointBytes = (key: string, messages: number): number => 440 + key.length + 32 * messages
 
 interface Row extends Checkpoint {
   /** The first queue offset at creation; part of the key. */
@@ -58,8 +64,12 @@ interface InFlight {
 export class PopCheckpoints implements ReplicatedTable {
   readonly name = TABLE
   readonly ordered: OrderedPops
+  readonly budget: TableBudget
   readonly #deps: PopCheckpointsDeps
-  readonly #rows = new TableRows<Row>()
+  readonly #rows = new TableRows<Row>({
+    name: 'popCheckpoints',
+    bytes: ({ pending }, key) => checkpointBytes(key, pending.size),
+  })
   readonly #indexes = {
     topic: this.#rows.indexBy(({ topic }) => topic),
     group: this.#rows.indexBy(({ group }) => group),
@@ -69,6 +79,11 @@ export class PopCheckpoints implements ReplicatedTable {
   constructor(deps: PopCheckpointsDeps) {
     this.#deps = deps
     this.ordered = new OrderedPops(deps)
+    this.budget = {
+      parts: [this.#rows, this.ordered.part],
+      growth: (op, [changes]) =>
+        op === 'apply' ? totalGrowth(listOf(changes).map((change) => this.#growth(listOf(change)))) : NO_GROWTH,
+    }
   }
 
   get(key: string): Checkpoint | undefined {
@@ -150,6 +165,26 @@ export class PopCheckpoints implements ReplicatedTable {
     )
     this.#queues.clear()
     for (const row of this.#rows.values()) this.#index(row)
+  }
+
+  #growth([kind, ...args]: readonly unknown[]): Growth {
+    if (kind === 'move') {
+      // Moving the last message replaces the checkpoint, so a consumer can always renew a single message.
+      const row = this.#rows.get(String(args[0]))
+      if (row === undefined || row.pending.size === 1) return NO_GROWTH
+      return { popCheckpoints: TableRows.bytesOfNew(row.key, checkpointBytes(row.key, 1)) }
+    }
+    if (kind !== 'pop' && kind !== 'orderPop') return NO_GROWTH
+    const queue = { topic: String(args[0]), group: String(args[1]), queueId: Number(args[2]) }
+    const offsets = this.#deps.offsetGrowth(queue)
+    if (kind === 'orderPop')
+      return { offsets, orderedPops: this.ordered.growth(queue, listOf(args[6]).length, String(args[7])) }
+    const taken = listOf(args[7])
+    const key = checkpointKey(queue, Number(taken[0]), Number(args[3]))
+    return {
+      offsets,
+      popCheckpoints: taken.length === 0 ? 0 : TableRows.bytesOfNew(key, checkpointBytes(key, taken.length)),
+    }
   }
 
   #change(change: unknown): unknown {

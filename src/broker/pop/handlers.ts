@@ -26,6 +26,7 @@ import { checkInvisibleTime } from './ack.ts'
 import type { PopHold } from './pop-hold.ts'
 import type { PopQueue } from './pop-queue.ts'
 import { type PopRequest as Selection, type PopResult as Popped, type Pops, retryTopicsOf } from './pops.ts'
+import { ownerOf, type OwnerSource } from '../limits/owner.ts'
 
 export interface PopHandlersDeps {
   readonly topics: Topics
@@ -73,9 +74,16 @@ export function popHandlers(deps: PopHandlersDeps) {
         )
       }
       checkInvisibleTime(invisibleMs, 1)
-      checkAccess(request)
+      checkAccess(request, context)
       const { tagsCodes, filter } = parseFilter(request)
-      const selection = { ...unfiltered(request), maxCount, invisibleMs, initMode, tagsCodes, accept: filter?.accepts }
+      const selection = {
+        ...unfiltered(request, context),
+        maxCount,
+        invisibleMs,
+        initMode,
+        tagsCodes,
+        accept: filter?.accepts,
+      }
       attempt(
         { selection, session: context.session, deadlineMs: pollDeadline(context, waitMs, clock.monotonicMs()), done },
         waitMs > 0,
@@ -85,9 +93,9 @@ export function popHandlers(deps: PopHandlersDeps) {
     },
 
     waitForMessages(request, context, done) {
-      checkAccess(request)
+      checkAccess(request, context)
       parseFilter(request)
-      const selection = unfiltered(request)
+      const selection = unfiltered(request, context)
       const deadlineMs = pollDeadline(context, request.waitMs, clock.monotonicMs())
       const poll = (mayWait: boolean): void => {
         const hasMessages = pops.hasAvailable(selection)
@@ -109,13 +117,13 @@ export function popHandlers(deps: PopHandlersDeps) {
       return DEFERRED
     },
 
-    countPopWaiters(request) {
-      checkAccess(request)
+    countPopWaiters(request, context) {
+      checkAccess(request, context)
       return popHold.count(request.topic, request.group, request.queueId)
     },
 
-    async peek(request) {
-      checkAccess(request)
+    async peek(request, context) {
+      checkAccess(request, context)
       const { topic, group } = request
       const own = queuesOf(topic).filter(({ queueId }) => request.queueId < 0 || request.queueId === queueId)
       const slices: Buffer[] = []
@@ -210,7 +218,7 @@ export function popHandlers(deps: PopHandlersDeps) {
     return parseSubscription({ topic, expression: filter?.expression, type: filter?.type, version: 0 }, filters.compile)
   }
 
-  function checkAccess({ topic: name, group: groupName, queueId }: PopQueue): void {
+  function checkAccess({ topic: name, group: groupName, queueId }: PopQueue, context: OwnerSource): void {
     if ((options.brokerPermission & Perm.read) === 0) {
       throw brokerError('BROKER_NO_PERMISSION', `the broker[${identity.ip}] pop message is forbidden`)
     }
@@ -224,7 +232,7 @@ export function popHandlers(deps: PopHandlersDeps) {
         `queueId[${queueId}] is illegal, topic:[${name}] topicConfig.readQueueNums:[${topic.readQueueNums}]`,
       )
     }
-    const group = deps.autoCreate.group(groupName)
+    const group = deps.autoCreate.group(groupName, ownerOf(context))
     if (group === undefined)
       throw brokerError('BROKER_GROUP_NOT_EXIST', `subscription group [${groupName}] does not exist, `)
     if (group instanceof Promise) group.catch(() => undefined)
@@ -236,14 +244,12 @@ export function popHandlers(deps: PopHandlersDeps) {
   }
 }
 
-function unfiltered({
-  topic,
-  group,
-  queueId,
-  ordered = false,
-  attemptId,
-}: PopQueue & Pick<PopRequest, 'ordered' | 'attemptId'>): Selection {
+function unfiltered(
+  { topic, group, queueId, ordered = false, attemptId }: PopQueue & Pick<PopRequest, 'ordered' | 'attemptId'>,
+  context: OwnerSource,
+): Selection {
   return {
+    owner: ownerOf(context),
     topic,
     group,
     queueId,

@@ -7,6 +7,7 @@ import { TableRows, unknownOperation } from '../metadata/table-rows.ts'
 import type { PopChange, PopCheckpointsDeps } from './checkpoints.ts'
 import { listOf, numbersOf } from './lists.ts'
 import { type PopQueue, queueKey } from './pop-queue.ts'
+import { type BudgetedRows, textBytes } from '../common/budgets.ts'
 
 interface Row extends PopQueue {
   readonly popTimeMs: number
@@ -34,9 +35,16 @@ export interface UnfinishedPop extends PopQueue {
 
 const PREFIX = '~order@'
 
+const rowBytes = (key: string, messages: number, attemptId: string): number =>
+  560 + key.length + textBytes(attemptId) + 40 * messages
+
 export class OrderedPops {
   readonly #deps: PopCheckpointsDeps
-  readonly #rows = new TableRows<Row>()
+  readonly #rows = new TableRows<Row>({
+    name: 'orderedPops',
+    bytes: ({ offsets, attemptId }, key) => rowBytes(key, offsets.length, attemptId),
+  })
+  readonly part: BudgetedRows = this.#rows
   readonly #indexes = {
     topic: this.#rows.indexBy(({ topic }) => topic),
     group: this.#rows.indexBy(({ group }) => group),
@@ -58,6 +66,12 @@ export class OrderedPops {
     const row = this.#rows.get(keyOf(queue))
     if (row === undefined || (attemptId !== undefined && attemptId !== '' && attemptId === row.attemptId)) return false
     return this.unblocksAtMs(queue) > nowMs
+  }
+
+  /** How many bytes a pop of this many messages would add. */
+  growth(queue: PopQueue, messages: number, attemptId: string): number {
+    const key = keyOf(queue)
+    return Math.max(0, TableRows.bytesOfNew(key, rowBytes(key, messages, attemptId)) - this.#rows.bytesAt(key))
   }
 
   /** The attempt whose messages are unacknowledged, if any. */

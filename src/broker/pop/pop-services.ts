@@ -23,12 +23,14 @@ import { PopHold } from './pop-hold.ts'
 import { PopRetention } from './pop-retention.ts'
 import { Pops, type PopsDeps } from './pops.ts'
 import { PopRevival } from './revival.ts'
+import type { RowOwners } from '../limits/row-owners.ts'
 
 export interface PopServicesDeps {
   readonly tables: {
     readonly checkpoints: PopCheckpoints
     readonly destinations: DestinationsTable
     readonly offsets: ConsumerOffsets
+    readonly owners: Pick<RowOwners, 'ownerOf'>
     readonly topics: Topics
     readonly groups: SubscriptionGroups
   }
@@ -82,7 +84,13 @@ export class PopServices {
     const { popHold, proposer } = this
     this.#blockedQueues = new BlockedQueues({ ...deps, ordered: checkpoints.ordered, proposer, popHold })
     const wake = (topic: string, group: string): void => popHold.wake(topic, group)
-    this.destinations = new DestinationServices({ ...deps, table: deps.tables.destinations, topics, wake })
+    this.destinations = new DestinationServices({
+      ...deps,
+      table: deps.tables.destinations,
+      owners: deps.tables.owners,
+      topics,
+      wake,
+    })
   }
 
   close(): void {

@@ -25,6 +25,7 @@ import type { PopProposer } from './checkpoint-proposer.ts'
 import { type PopCheckpoints, popChanges } from './checkpoints.ts'
 import { orderChanges } from './ordered-pops.ts'
 import { type PopQueue, queueKey } from './pop-queue.ts'
+import { errorCode, toError } from '../../lib/errors.ts'
 
 export interface PopsDeps {
   readonly checkpoints: PopCheckpoints
@@ -51,6 +52,8 @@ export interface PopsDeps {
 }
 
 export interface PopRequest {
+  /** Who is charged for the checkpoints. */
+  readonly owner: string
   readonly topic: string
   readonly group: string
   /** -1 selects all queues of the topic. */
@@ -150,9 +153,11 @@ export class Pops {
       // one.
       for (const batch of taken) rest += this.#remainingAfter(batch)
       const delivered = recorded.flatMap((batch) =>
-        batch === undefined || batch.popped.offsets.length === 0 ? [] : [batch],
+        batch === undefined || batch instanceof Error || batch.popped.offsets.length === 0 ? [] : [batch],
       )
       if (delivered.length > 0) this.#onServed(request)
+      // The batches that fit into the owner's budget are delivered, if there are any.
+      else for (const refusal of recorded) if (refusal instanceof Error) throw refusal
       return {
         popTimeMs,
         queues: delivered.map(({ popped }) => popped),
@@ -376,16 +381,23 @@ export class Pops {
   async #record(
     taken: ClaimedBatch,
     popTimeMs: number,
-    { ordered, invisibleMs, attemptId }: PopRequest,
-  ): Promise<{ popped: PoppedQueue; slices: readonly Buffer[]; bytes: number } | undefined> {
+    { ordered, invisibleMs, attemptId, owner }: PopRequest,
+  ): Promise<{ popped: PoppedQueue; slices: readonly Buffer[]; bytes: number } | Error | undefined> {
     const { queue, from, next, offsets, slices, bytes } = taken
     const { proposer } = this.#deps
     const isOrdered = ordered && offsets.length > 0
-    const result = await proposer.propose(
-      isOrdered
-        ? orderChanges.pop(queue, { popTimeMs, invisibleMs, from, offsets, attemptId })
-        : popChanges.pop(queue, { popTimeMs, invisibleMs, from, next, offsets }),
-    )
+    let result: unknown
+    try {
+      result = await proposer.propose(
+        isOrdered
+          ? orderChanges.pop(queue, { popTimeMs, invisibleMs, from, offsets, attemptId })
+          : popChanges.pop(queue, { popTimeMs, invisibleMs, from, next, offsets }),
+        owner,
+      )
+    } catch (error) {
+      if (errorCode(error) !== 'BROKER_LIMIT_EXCEEDED') throw error
+      return toError(error)
+    }
     if (result === false) return undefined
     const counts = Array.isArray(result) ? result.map(Number) : undefined
     const { topic, queueId } = queue

@@ -22,10 +22,11 @@ import type { BrokerStats } from '../stats/broker-stats.ts'
 import type { AcksInFlight } from './acks-in-flight.ts'
 import { type Checkpoint, type PopCheckpoints, popCommands } from './checkpoints.ts'
 import { PopExpiryTracker } from './pop-expiry-tracker.ts'
+import type { RowOwners } from '../limits/row-owners.ts'
 
 export interface PopRevivalDeps {
   readonly checkpoints: PopCheckpoints
-  readonly tables: RetryTables
+  readonly tables: RetryTables & { readonly owners: Pick<RowOwners, 'ownerOf'> }
   /** Redeliveries that this leader has proposed, by `messageKey`. */
   readonly claims: Claims<string>
   /** Messages with an acknowledgement in flight are not redelivered. */
@@ -157,7 +158,7 @@ export class PopRevival {
     const message = decodeRecord(record, 0)
     const retry = isRetryTopic(topic) ? topic : popRetryDestination(tables, topic, group, options.enableRetryTopicV2)
     const retryQueueId = options.useSeparateRetryQueue ? queueId : 0
-    await autoCreate.topicWithQueues(retry, retryQueueId + 1)
+    await autoCreate.topicWithQueues(retry, retryQueueId + 1, tables.owners.ownerOf('popCheckpoints', checkpoint.key))
     return draftFrom(message, {
       topic: retry,
       queueId: retryQueueId,

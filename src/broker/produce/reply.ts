@@ -16,6 +16,7 @@ import type { ClientRelay } from '../sessions/client-relay.ts'
 import type { Clients } from '../sessions/clients.ts'
 import { bornHost } from './send-validator.ts'
 import type { WritePath } from './write-path.ts'
+import { ownerOf } from '../limits/owner.ts'
 
 export interface ReplyDeps {
   readonly writePath: WritePath
@@ -55,7 +56,7 @@ export function replyHandlers(deps: ReplyDeps): Pick<Handlers, 'sendReply'> {
         sysFlag: (request.sysFlag ?? 0) & ~SysFlag.innerBatch,
         properties: encodeProperties([...properties].filter(([name]) => !IGNORED_PROPERTIES.has(name))).toString(),
       }
-      const topic = await validator.resolveTopic(plain)
+      const topic = await validator.resolveTopic(plain, ownerOf(requester))
       const send = validator.prepare(plain, bornHost(requester.session), topic)
       // Pushed before admission, so that an unresponsive client does not block sends.
       const deliveryError = await push(request, requester.session, properties)

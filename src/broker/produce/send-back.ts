@@ -28,6 +28,7 @@ import { isWritable, type TopicConfig } from '../metadata/topics.ts'
 import { type DelayLevels, delayedDraft } from '../schedule/delay-levels.ts'
 import type { BrokerStats } from '../stats/broker-stats.ts'
 import type { WritePath } from './write-path.ts'
+import { ownerOf } from '../limits/owner.ts'
 
 export interface SendBackDeps {
   readonly authorizer: Authorizer
@@ -51,13 +52,18 @@ export function sendBackHandlers(deps: SendBackDeps): Pick<Handlers, 'sendBack'>
   const { autoCreate, identity, options } = deps
   return {
     async sendBack(request, context) {
-      const group = await autoCreate.group(request.group)
+      const owner = ownerOf(context)
+      const group = await autoCreate.group(request.group, owner)
       if (group === undefined) throw groupNotFound(request.group)
       if ((options.brokerPermission & Perm.write) === 0) {
         throw brokerError('BROKER_NO_PERMISSION', `the broker[${identity.ip}] sending message is forbidden`)
       }
       if (group.retryQueueNums <= 0) return
-      const retries = await autoCreate.retryTopic(group, { sysFlag: request.unitMode === true ? TopicFlag.unitSub : 0 })
+      const retries = await autoCreate.retryTopic(
+        group,
+        { sysFlag: request.unitMode === true ? TopicFlag.unitSub : 0 },
+        owner,
+      )
       if (!isWritable(retries))
         throw brokerError('BROKER_NO_PERMISSION', `the topic[${retries.topicName}] sending message is forbidden`)
       const record = await deps.store.recordAt(request.offset)
@@ -66,7 +72,7 @@ export function sendBackHandlers(deps: SendBackDeps): Pick<Handlers, 'sendBack'>
         toConsume({ topic: consumedTopic(stored), group: request.group }),
       )
       const message = decodeRecord(record, 0)
-      await deps.writePath.writeCopy(context, await retryDraft(request, message, group, retries))
+      await deps.writePath.writeCopy(context, await retryDraft(request, message, group, retries, owner))
       deps.stats.sentBack(findProperty(message.properties, PropertyName.RETRY_TOPIC) ?? message.topic, request.group)
     },
   }
@@ -76,12 +82,13 @@ export function sendBackHandlers(deps: SendBackDeps): Pick<Handlers, 'sendBack'>
     message: StoredMessage,
     group: SubscriptionGroup,
     retries: TopicConfig,
+    owner: string,
   ): Promise<RecordDraft> {
     const isExhausted =
       message.reconsumeTimes >= (request.maxReconsumeTimes ?? group.retryMaxTimes) || request.delayLevel < 0
     const requestedLevel = request.delayLevel === 0 ? FIRST_DELAY_LEVEL + message.reconsumeTimes : request.delayLevel
     const delayLevel = isExhausted ? 0 : Math.min(requestedLevel, deps.delayLevels.max)
-    const topic = isExhausted ? await autoCreate.dlqTopic(request.group) : retries
+    const topic = isExhausted ? await autoCreate.dlqTopic(request.group, owner) : retries
     // A retry topic that a send created may have more queues than the group is configured with.
     const queues = isExhausted ? topic.writeQueueNums : Math.min(topic.writeQueueNums, group.retryQueueNums)
     const source = { topic: message.topic, group: request.group, queueId: message.queueId }

@@ -15,6 +15,7 @@ import type { SendRequest, PartResult } from '../api/shapes.ts'
 import { brokerError } from '../common/errors.ts'
 import { bornHost, type PreparedSend } from './send-validator.ts'
 import { type SendDeps, sendIdOf } from './send.ts'
+import { ownerOf } from '../limits/owner.ts'
 
 /** The client's largest `batch.maxBytes`, which is accepted even where `maxMessageSize` is smaller. */
 const PARTS_BYTES_MAX = 4 * 1024 * 1024
@@ -104,7 +105,7 @@ export function sendManyHandlers(deps: SendDeps): Pick<Handlers, 'sendMany'> {
     results: PartResults,
   ): Promise<void> {
     const topics = await Promise.allSettled(
-      unresolved.map(({ part }) => validator.resolveTopic(select(batchRequest(request), part))),
+      unresolved.map(({ part }) => validator.resolveTopic(select(batchRequest(request), part), ownerOf(requester))),
     )
     const prepared: PreparedSend[] = []
     for (const [n, { at, part }] of unresolved.entries()) {

@@ -133,7 +133,7 @@ export class SendValidator {
   }
 
   /** Creates missing topics and groups. Resolves with the destination, which may be a dead-letter or POP retry topic. */
-  async resolveTopic(request: SendRequest): Promise<TopicConfig> {
+  async resolveTopic(request: SendRequest, owner: string): Promise<TopicConfig> {
     const { topic: name, defaultTopic, defaultTopicQueueNums: queueNums } = request
     const problem = topicNameError(name)
     if (problem !== undefined) throw brokerError('BROKER_INVALID_PARAMETER', problem)
@@ -141,12 +141,12 @@ export class SendValidator {
     if (isRetry) checkRetryTopicGroup(name)
     const sysFlag = request.unitMode === true ? (isRetry ? TopicFlag.unitSub : TopicFlag.unit) : 0
     const topic =
-      (await this.#deps.autoCreate.topicOfSend({ topic: name, defaultTopic, queueNums, sysFlag })) ??
-      (isRetry ? await this.#createRetryTopic(name, sysFlag) : undefined)
+      (await this.#deps.autoCreate.topicOfSend({ topic: name, defaultTopic, queueNums, sysFlag }, owner)) ??
+      (isRetry ? await this.#createRetryTopic(name, sysFlag, owner) : undefined)
     if (topic === undefined)
       throw brokerError('BROKER_TOPIC_NOT_EXIST', `topic[${name}] not exist, apply first please!`)
     this.#check(request, topic)
-    return isRetry && request.isBatch !== true ? this.#retryOrDeadLetter(request, topic) : topic
+    return isRetry && request.isBatch !== true ? this.#retryOrDeadLetter(request, topic, owner) : topic
   }
 
   /** `from` is the sender. `range` and `part` locate a batch that is only a part of the request's body. */
@@ -184,26 +184,26 @@ export class SendValidator {
     return messages > 1 && isSmall && supportsBatchRecords()
   }
 
-  async #createRetryTopic(name: string, sysFlag: number): Promise<TopicConfig | undefined> {
+  async #createRetryTopic(name: string, sysFlag: number, owner: string): Promise<TopicConfig | undefined> {
     const { autoCreate } = this.#deps
-    const group = await autoCreate.group(name.slice(RETRY_TOPIC_PREFIX.length))
-    return group === undefined ? undefined : autoCreate.retryTopic({ ...group, retryQueueNums: 1 }, { sysFlag })
+    const group = await autoCreate.group(name.slice(RETRY_TOPIC_PREFIX.length), owner)
+    return group === undefined ? undefined : autoCreate.retryTopic({ ...group, retryQueueNums: 1 }, { sysFlag }, owner)
   }
 
   /** A message is dead-lettered when it has been retried too often, or its group consumes in order. */
-  async #retryOrDeadLetter(request: SendRequest, topic: TopicConfig): Promise<TopicConfig> {
+  async #retryOrDeadLetter(request: SendRequest, topic: TopicConfig, owner: string): Promise<TopicConfig> {
     const { autoCreate, locks } = this.#deps
     const groupName = request.topic.slice(RETRY_TOPIC_PREFIX.length)
-    const group = await autoCreate.group(groupName)
+    const group = await autoCreate.group(groupName, owner)
     if (group === undefined) throw groupNotFound(groupName)
     const times = request.reconsumeTimes ?? 0
     // A consumer that returns a message sets a limit. Without one, an operator sent it for a consumer to receive.
     const isReturned = times > 0 || request.maxReconsumeTimes !== undefined
     const isExhausted =
       times > (request.maxReconsumeTimes ?? group.retryMaxTimes) || (isReturned && locks.isGroupLocked(groupName))
-    if (isExhausted) return autoCreate.dlqTopic(groupName)
+    if (isExhausted) return autoCreate.dlqTopic(groupName, owner)
     const popRetries = isReturned ? undefined : this.#popRetryTopic(request.properties ?? '', groupName)
-    return popRetries === undefined ? topic : autoCreate.topicWithQueues(popRetries, 1)
+    return popRetries === undefined ? topic : autoCreate.topicWithQueues(popRetries, 1, owner)
   }
 
   /** For a resent dead letter that its group had popped. Most POP consumers do not read `%RETRY%group`. */

@@ -15,6 +15,7 @@ import { encodeRecallHandle } from '../schedule/recall-handle.ts'
 import { bornHost } from './send-validator.ts'
 import { UnknownOutcomes } from './unknown-outcomes.ts'
 import type { WritePath } from './write-path.ts'
+import { ownerOf } from '../limits/owner.ts'
 
 export interface SendDeps {
   readonly writePath: WritePath
@@ -35,7 +36,7 @@ export function sendHandlers(deps: SendDeps): Pick<Handlers, 'send'> {
       const topic = validator.existingTopic(request)
       if (topic !== undefined) store(request, sendId, context, topic, done)
       else {
-        validator.resolveTopic(request).then(
+        validator.resolveTopic(request, ownerOf(context)).then(
           (resolved) => {
             try {
               store(request, sendId, context, resolved, done)

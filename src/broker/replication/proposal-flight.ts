@@ -6,6 +6,7 @@ import { SENDS_TABLE } from '../../message/send-id.ts'
 import type { EntryId } from '../../raft/protocol/types.ts'
 import type { Appended } from '../../store/index.ts'
 import type { AckWhen, Command, SendReceipt, Stored } from '../common/ports.ts'
+import type { Reservation } from '../limits/row-owners.ts'
 
 /** The argument of `Replica.propose`. The log adapter sets `placed` when it encodes the entry. */
 export interface Draft {
@@ -22,6 +23,7 @@ export interface ProposalItem {
   readonly records: number
   readonly command: Command | undefined
   readonly receipt: SendReceipt | undefined
+  readonly reservation: Reservation | undefined
   readonly bytes: number
   readonly queuedMs: number
   /** See `LogBacklog.isExempt`. */

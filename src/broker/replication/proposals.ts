@@ -8,6 +8,7 @@
  * - `BROKER_NOT_LEADER` or `BROKER_BUSY`: not stored. It was never proposed, or a committed entry of another term has
  *   its index.
  * - `BROKER_DISK_FULL`: never proposed, because no quorum has disk space.
+ * - `BROKER_LIMIT_EXCEEDED`: never proposed, because the command is too large or its owner has no room for it.
  * - `BROKER_OUTCOME_UNKNOWN`: proposed, but the outcome was not known before the deadline.
  *
  * Losing leadership does not fail in-flight entries, because the next leader may still commit them.
@@ -38,6 +39,8 @@ import {
 } from './proposal-flight.ts'
 import { busy, diskFull, notLeader, outcomeUnknown } from './proposal-outcomes.ts'
 import type { QueueCounters } from './queue-counters.ts'
+import type { RowOwners } from '../limits/row-owners.ts'
+import { dataBytes } from '../common/budgets.ts'
 
 export interface ProposalOptions {
   /**
@@ -65,6 +68,7 @@ export interface ProposalsDeps {
   }
   readonly leadership: Pick<Leadership, 'isReady' | 'isReadOnly' | 'term'>
   readonly counters: QueueCounters
+  readonly owners: Pick<RowOwners, 'admit'>
   readonly replication: () => 'sync' | 'async'
   readonly mayBegin: EarlyAcksDeps['mayBegin']
   /** Called just before a command is proposed, to start any requirement that applies from its log position on. */
@@ -75,7 +79,7 @@ export interface ProposalsDeps {
   readonly options: ProposalOptions
 }
 
-/** The estimated size of a command, excluding its records. */
+/** The least that a command counts for, excluding its records. */
 const COMMAND_BYTES = 256
 const DISK_FULL = 'disk full after the request entered the log; it may take effect when space is freed'
 
@@ -202,9 +206,11 @@ export class LocalProposals implements Proposals {
     receipt?: SendReceipt,
   ): void {
     const { options, clock, commandVersion } = this.#deps
+    // This is the decoded size. The encoded one is about half of it.
+    const commandBytes = command === undefined ? 0 : dataBytes(command.args)
     const bytes = drafts.reduce(
       (sum, draft) => sum + draftLength(draft),
-      (receipt?.bytes ?? 0) + (command === undefined ? 0 : COMMAND_BYTES),
+      (receipt?.bytes ?? 0) + (command === undefined ? 0 : Math.max(COMMAND_BYTES, commandBytes >>> 1)),
     )
     const records = drafts.reduce((sum, draft) => sum + draftMessages(draft), 0)
     const rejection =
@@ -212,9 +218,10 @@ export class LocalProposals implements Proposals {
       (command !== undefined && versionOf(command) > commandVersion()
         ? busy('not all nodes of the group support this command yet; complete the upgrade first')
         : this.#exclusive.rejection(drafts, command))
-    if (rejection !== undefined) {
+    const reservation = rejection ?? (command && this.#deps.owners.admit(command, commandBytes))
+    if (reservation instanceof Error) {
       receipt?.resolved()
-      return done(rejection, undefined, undefined)
+      return done(reservation, undefined, undefined)
     }
     this.#exclusive.began(command)
     const nowMs = clock.monotonicMs()
@@ -225,6 +232,7 @@ export class LocalProposals implements Proposals {
       records,
       command,
       receipt,
+      reservation,
       bytes,
       queuedMs: nowMs,
       isExempt,
@@ -361,6 +369,7 @@ export class LocalProposals implements Proposals {
     this.#flightBytes -= flight.bytes
     this.#early.resolved(flight)
     this.#exclusive.ended(flight.items[0]?.command)
+    flight.items[0]?.reservation?.release()
     for (const { receipt } of flight.items) receipt?.resolved()
     this.#drain(flight)
     this.#schedule()
@@ -411,6 +420,7 @@ export class LocalProposals implements Proposals {
   #drop(item: ProposalItem, error: Error): void {
     this.#backlog.withdrawn(item.bytes, this.#deps.clock.monotonicMs())
     this.#exclusive.ended(item.command)
+    item.reservation?.release()
     item.receipt?.resolved()
     this.#fail(item, error)
   }

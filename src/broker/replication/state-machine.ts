@@ -22,6 +22,7 @@ import type { EntryBytes, UnrecoverableEntries } from '../../store/index.ts'
 import { brokerError } from '../common/errors.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
 import { decodeCommand } from '../metadata/command-codec.ts'
+import { BROKER_OWNER } from '../limits/owner.ts'
 
 /** A committed entry as read from the log. */
 export interface AppliedEntry {
@@ -46,6 +47,8 @@ export interface StateMachineDeps {
     lease: Lease,
   ) => readonly AppliedEntry[] | Promise<readonly AppliedEntry[]>
   readonly tables: ReadonlyMap<string, ReplicatedTable>
+  /** See `RowOwners.chargeTo`. */
+  readonly chargeTo: (owner: string) => void
   /** Called before an entry is applied. */
   readonly begin: (entry: AppliedEntry) => void
   /**
@@ -195,8 +198,10 @@ export class StateMachine {
       command = decodeCommand(entry.command)
       const table = this.#deps.tables.get(command.table)
       assert(table !== undefined, 'unknown table %', command.table)
+      this.#deps.chargeTo(command.owner ?? BROKER_OWNER)
       result = table.apply(command.op, command.args, entry)
       if (command.receipts !== undefined) this.#deps.tables.get(SENDS_TABLE)?.apply('stored', command.receipts, entry)
+      this.#deps.chargeTo(BROKER_OWNER)
     }
     this.#deps.dispatch(entry)
     this.#appliedIndex = entry.id.index

@@ -8,7 +8,8 @@ import { TableRows } from '../metadata/table-rows.ts'
 
 export class DelayOffsets implements ReplicatedTable {
   readonly name = 'delayOffsets'
-  readonly #rows = new TableRows<number>()
+  readonly budget = { exempt: 'it has one row for each configured delay level' }
+  readonly #rows = new TableRows<number>(this.budget)
 
   /** The next queueOffset to deliver in the level's queue. */
   get(level: number): number {

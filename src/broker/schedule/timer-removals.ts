@@ -14,6 +14,7 @@ const TABLE = 'timers'
 
 export class TimerRemovals implements ReplicatedTable {
   readonly name = TABLE
+  readonly budget = { exempt: 'it has no rows; pending timers are indexed on disk' }
   readonly #index: () => Pick<TimerIndex, 'remove'> | undefined
 
   /** `index` returns the timer index, which exists by the time entries are applied. */

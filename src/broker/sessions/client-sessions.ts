@@ -16,6 +16,7 @@ import type { Topics } from '../metadata/topics.ts'
 import type { ClientRelay } from './client-relay.ts'
 import type { Clients } from './clients.ts'
 import { findMismatchedTopics } from './subscription-mismatch.ts'
+import { BROKER_OWNER } from '../limits/owner.ts'
 
 export interface ClientSessionsDeps {
   readonly clients: Clients
@@ -70,7 +71,7 @@ export class ClientSessions {
     })
     deps.clients.onReported(({ consumers }) => {
       // After a failure, the client's next reported heartbeat retries the creation.
-      this.#ensureGroups(consumers).catch(() => undefined)
+      this.#ensureGroups(consumers, BROKER_OWNER).catch(() => undefined)
     })
   }
 
@@ -78,7 +79,7 @@ export class ClientSessions {
    * Handles a local client's heartbeat. Resolves once its groups and retry topics exist, or with undefined on a
    * follower.
    */
-  async heartbeat(session: ClientSession, heartbeat: Heartbeat): Promise<ResultOf<'heartbeat'>> {
+  async heartbeat(session: ClientSession, heartbeat: Heartbeat, owner: string): Promise<ResultOf<'heartbeat'>> {
     const { clients, relay, leadership } = this.#deps
     if (session.closed) return undefined
     const location = relay.locationOf(session)
@@ -86,7 +87,7 @@ export class ClientSessions {
     clients.heartbeat(heartbeat, location)
     if (this.#shouldReport(session, heartbeat))
       relay.reportToLeader({ kind: 'heartbeat', connectionId: location.connectionId, heartbeat })
-    await this.#ensureGroups(heartbeat.consumers).catch((error: unknown) => {
+    await this.#ensureGroups(heartbeat.consumers, owner).catch((error: unknown) => {
       // The consumer can read without them; a later heartbeat creates them.
       if (!leadership.isReadOnly) throw error
     })
@@ -125,18 +126,18 @@ export class ClientSessions {
   }
 
   /** On the leader, creates any missing subscription groups and retry topics of the consumers. */
-  async #ensureGroups(consumers: readonly ConsumerInfo[]): Promise<void> {
+  async #ensureGroups(consumers: readonly ConsumerInfo[], owner: string): Promise<void> {
     const { autoCreate, topics, proposals, leadership } = this.#deps
     if (!leadership.isReady) return
     const missing = consumers.filter((consumer) => !this.#isProvisioned(consumer))
     if (missing.length === 0) return
     await Promise.all(
       missing.map(async (consumer) => {
-        const group = await autoCreate.group(consumer.groupName)
+        const group = await autoCreate.group(consumer.groupName, owner)
         if (group === undefined || group.retryQueueNums <= 0) return
         const order = this.#isOrdered(consumer)
         const sysFlag = consumer.unitMode ? TopicFlag.unitSub : 0
-        const known = await autoCreate.retryTopic(group, { sysFlag, order })
+        const known = await autoCreate.retryTopic(group, { sysFlag, order }, owner)
         if (known.order !== order) await proposals.command(topics.commands.update([{ ...known, order }], []))
       }),
     )

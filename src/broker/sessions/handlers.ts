@@ -5,6 +5,7 @@ import type { Leadership } from '../replication/leadership.ts'
 import type { ClientSessions } from './client-sessions.ts'
 import type { Clients } from './clients.ts'
 import { isTagExpression, checkExpressionType, classFilterError, compileFilter } from './subscription.ts'
+import { ownerOf } from '../limits/owner.ts'
 
 export interface SessionHandlersDeps {
   readonly sessions: Pick<ClientSessions, 'heartbeat' | 'unregister'>
@@ -15,8 +16,8 @@ export interface SessionHandlersDeps {
 
 export function sessionHandlers({ sessions, clients, leadership, options }: SessionHandlersDeps) {
   return {
-    heartbeat(heartbeat, { session }) {
-      const result = sessions.heartbeat(session, heartbeat)
+    heartbeat(heartbeat, context) {
+      const result = sessions.heartbeat(context.session, heartbeat, ownerOf(context))
       const usesClassFilter = heartbeat.consumers.some(({ subscriptionDataSet }) =>
         subscriptionDataSet.some(({ classFilterMode }) => classFilterMode),
       )

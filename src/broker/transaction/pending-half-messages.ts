@@ -21,7 +21,8 @@ const MESSAGES_PER_ROW = 1024
 
 export class PendingHalfMessages implements ReplicatedTable {
   readonly name = TABLE
-  readonly #rows = new TableRows<Buffer | number>()
+  readonly budget = { exempt: 'a recent half message costs one bit; the message itself is on disk' }
+  readonly #rows = new TableRows<Buffer | number>(this.budget)
   #from = 0
 
   /** The first queueOffset that may be pending; all earlier ones have ended. */

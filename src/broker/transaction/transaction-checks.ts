@@ -39,6 +39,7 @@ import {
   checkRecord,
 } from './half-messages.ts'
 import type { PendingHalfMessages } from './pending-half-messages.ts'
+import { BROKER_OWNER } from '../limits/owner.ts'
 
 export interface TransactionChecksDeps {
   readonly halfMessages: PendingHalfMessages
@@ -205,7 +206,7 @@ export class TransactionChecks {
       halfMessages.isPending(half.queueOffset) && !claims.has(half.queueOffset) ? decide(half) : 'wait'
     if (found.some((half) => actionOf(half) === 'discard')) {
       const queueNums = { readQueueNums: 1, writeQueueNums: 1 }
-      await autoCreate.topic(topicConfig(SystemTopic.transactionCheckMax, queueNums))
+      await autoCreate.topic(topicConfig(SystemTopic.transactionCheckMax, queueNums), BROKER_OWNER)
     }
     const rewrites: Rewrite[] = []
     // There must be no await between here and the claim.

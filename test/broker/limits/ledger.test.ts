@@ -19,7 +19,7 @@ function setUp() {
 
 test('each owner leaves room for the next, and an administrator has room regardless', () => {
   const { fill } = setUp()
-  expect(['a', 'b', 'c', 'root'].map((owner) => fill(owner))).toEqual([3_200, 1_600, 800, 6_400])
+  expect(['a', 'b', 'c', 'd', 'e', 'root'].map((owner) => fill(owner))).toEqual([3_200, 1_600, 800, 400, 200, 800])
 })
 
 test('a refusal names the budget, the owner, the limit and the remedy', () => {

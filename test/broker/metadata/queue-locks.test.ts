@@ -20,14 +20,14 @@ function setup(): { locks: QueueLocks; clock: ManualClock } {
 
 test('an inherited lock expires a minute after the election, regardless of when it is requested', async () => {
   const { locks, clock } = setup()
-  expect(await locks.lock('CG', 'new', [queue])).toEqual([])
+  expect(await locks.lock('CG', 'new', [queue], 'shop')).toEqual([])
   clock.advance(HOUR_MS)
-  expect(await locks.lock('CG', 'new', [queue])).toEqual([queue])
+  expect(await locks.lock('CG', 'new', [queue], 'shop')).toEqual([queue])
 })
 
 test('a group counts as locked only after a member acquires or renews a lock on this leader', async () => {
   const { locks } = setup()
   expect(locks.isGroupLocked('CG')).toBe(false)
-  await locks.lock('CG', 'gone', [queue])
+  await locks.lock('CG', 'gone', [queue], 'shop')
   expect(locks.isGroupLocked('CG')).toBe(true)
 })

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { keyPart, TableRows } from '../../../src/broker/metadata/table-rows.ts'
 
 test('an index follows sets, deletes and loads', () => {
-  const rows = new TableRows<string>()
+  const rows = new TableRows<string>({ exempt: 'a test' })
   const [byTopic, byHolder] = [rows.indexBy(keyPart(0)), rows.indexBy((holder) => holder || undefined)]
   for (const key of ['a@1', 'a@2', 'ab@1']) rows.set(key, 'x')
   rows.set('a@1', 'y')

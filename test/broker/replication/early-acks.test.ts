@@ -42,6 +42,7 @@ class Fixture {
 
   constructor() {
     this.proposals = new LocalProposals({
+      owners: { admit: () => ({ release() {} }) },
       log: {
         propose: (draft: Draft) => {
           this.lastIndex++

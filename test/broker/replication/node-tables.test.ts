@@ -43,8 +43,8 @@ test.each([
   expect(tables.losses.early.term).toBe(earlyTerm)
 })
 
-test('every table has a minimum command version', () => {
-  expect(Object.keys(firstVersions).sort()).toEqual([...nodeTables().byName.keys()].sort())
+test('every table that takes commands has a minimum command version', () => {
+  expect([...Object.keys(firstVersions), 'owners'].sort()).toEqual([...nodeTables().byName.keys()].sort())
 })
 
 test('deleting a topic removes only its own queue locks', () => {

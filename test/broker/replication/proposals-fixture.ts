@@ -55,6 +55,7 @@ export function setup(options: Partial<ConstructorParameters<typeof LocalProposa
     },
   }
   const proposals = new LocalProposals({
+    owners: { admit: () => ({ release() {} }) },
     log: {
       propose(draft) {
         log.entries.push(draft)

@@ -22,6 +22,7 @@ function table(events: string[]): ReplicatedTable {
       events.push(`${op} ${args.join()}`)
       return `did ${op}`
     },
+    budget: { exempt: 'a test' },
     takeChanges: () => new Map(),
     rows: () => [],
     load: () => {},
@@ -37,6 +38,7 @@ function machine(entries: readonly AppliedEntry[], tablesIndex = 0, read?: Read)
     {
       readEntries: read ?? ((first, last) => entries.slice(first - 1, Math.min(last, first + 1))),
       tables: new Map([['t', table(events)]]),
+      chargeTo: () => {},
       begin: () => {},
       dispatch: (one) => one.recordCount > 0 && events.push(`queues ${one.id.index}`),
       skipped: (one, skippedCommand) => events.push(`skipped ${one.id.index} ${skippedCommand.op}`),

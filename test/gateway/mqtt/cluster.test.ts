@@ -162,6 +162,7 @@ test('enforces its limits', async () => {
   const properties = {
     mqttMaxRetainedBytes: '2000',
     mqttMaxSessionBytes: '4000',
+    maxOwnerSharePercent: '100',
     mqttMaxSessionExpirySeconds: '60',
     maxMessageSize: '1000000',
     mqttMaxBufferBytes: '1048576',

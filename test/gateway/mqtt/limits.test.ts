@@ -89,8 +89,8 @@ test('serves a backlog to a share member with the longest client id', async () =
   expect(await (await clients.connect(options)).receiveUntil('end')).toEqual(['1', '2'])
 })
 
-test('counts unreleased QoS 2 packet ids against the session limit', async ({ onTestFinished }) => {
-  const small = await startMqttCluster({ nodes: 1, properties: { mqttMaxSessionBytes: '4000' } })
+test('counts unreleased QoS 2 packet ids against their owner’s budget', async ({ onTestFinished }) => {
+  const small = await startMqttCluster({ nodes: 1, properties: { maxStateBytes: '1048576', maxOwnerSharePercent: '6' } })
   onTestFinished(() => small.close())
   const [address] = addressesOf(small)
   const client = await clients.connect({}, 5, address)

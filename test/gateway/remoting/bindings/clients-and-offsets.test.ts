@@ -271,7 +271,8 @@ describe('a consumer offset', () => {
     harness.clock.advance(198)
     expect(harness.log.commands).toHaveLength(before)
     harness.clock.advance(2)
-    expect(harness.log.commands).toHaveLength(before + 1)
+    // The first offsets of queues have a command of their own, which is charged to the client.
+    expect(harness.log.commands.slice(before).map(({ owner }) => owner)).toEqual([undefined, expect.any(String)])
     expect([...harness.offsets.ofTopic('T', 'CG').values()]).toEqual([7, 7, 7, 7])
   })
 

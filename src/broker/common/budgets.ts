@@ -1,0 +1,107 @@
+/** The budgets of the replicated tables, and how a table declares its use of them (docs/operations/limits.md). */
+
+/** An option that sets the size of a budget in bytes. */
+type SizeOption = 'mqttMaxSessionBytes' | 'mqttMaxRetainedBytes'
+
+export interface TableBudgetSpec {
+  /** A fraction of `maxStateBytes`, or an option. All budgets together are limited to `maxStateBytes`. */
+  readonly size: number | SizeOption
+  readonly remedy: string
+  /** The table makes room by dropping old rows instead of refusing new ones, and is not part of `maxStateBytes`. */
+  readonly isCache?: true
+}
+
+/** One for each `TableRows` that clients can grow. Each kind that users store in bulk has room for 100,000 of one owner. */
+export const tableBudgets = {
+  topics: { size: 1 / 8, remedy: 'delete unused topics' },
+  addedQueues: { size: 1 / 8, remedy: 'wait until the other broker groups of the new topics respond' },
+  groups: { size: 1 / 2, remedy: 'delete unused consumer groups' },
+  offsets: { size: 2 / 3, remedy: 'delete unused consumer groups with their offsets' },
+  queueLocks: { size: 1 / 2, remedy: 'unlock queues' },
+  popCheckpoints: { size: 3 / 4, remedy: 'acknowledge popped messages' },
+  orderedPops: { size: 3 / 4, remedy: 'acknowledge popped messages' },
+  requestModes: { size: 1 / 8, remedy: 'delete unused consumer groups' },
+  forbiddenTopics: { size: 1 / 8, remedy: 'allow groups to read their topics again' },
+  scriptFilters: { size: 1 / 30, remedy: 'delete unused script filters' },
+  users: { size: 1 / 4, remedy: 'delete unused users' },
+  acls: { size: 1 / 2, remedy: 'delete unused policies' },
+  jmsLeases: { size: 1 / 4, remedy: 'close unused AMQP connections' },
+  jmsConsumers: { size: 1 / 2, remedy: 'close unused JMS consumers' },
+  jmsSubscriptions: { size: 1 / 2, remedy: 'unsubscribe from unused durable subscriptions' },
+  jmsTemporaries: { size: 1 / 32, remedy: 'delete unused temporary destinations' },
+  jmsBacklogs: { size: 2 / 3, remedy: 'acknowledge messages, and consume those that selectors pass over' },
+  mqttSessions: { size: 'mqttMaxSessionBytes', remedy: 'end unused MQTT sessions' },
+  mqttDeliveries: { size: 1 / 2, remedy: 'acknowledge MQTT messages' },
+  mqttShares: { size: 1 / 8, remedy: 'unsubscribe from unused shared subscriptions' },
+  mqttRetained: { size: 'mqttMaxRetainedBytes', remedy: 'clear unused retained messages' },
+} as const satisfies Record<string, TableBudgetSpec>
+
+export type TableBudgetName = keyof typeof tableBudgets
+
+/** What a `TableRows` costs. */
+export interface RowBudget<Row> {
+  readonly name: TableBudgetName
+  /**
+   * The heap use of a row and its index entries, without its key. It must be the same on every replica and after a snapshot.
+   * It is called after every change to the row, so it must be cheap for rows that change often.
+   */
+  readonly bytes: (row: Row, key: string) => number
+}
+
+/** Says why clients cannot grow a table. */
+export interface Exemption {
+  readonly exempt: string
+}
+
+/** A `TableRows`, as the accounting sees it. */
+export interface BudgetedRows {
+  readonly budgetName: TableBudgetName | undefined
+  keys(): Iterable<string>
+  /** 0 if there is no such row. */
+  bytesAt(key: string): number
+  /** Called when a row is set or touched, which may precede its mutation, and after it is deleted. */
+  onChange: (key: string, isDeleted: boolean) => void
+}
+
+/** Bytes by budget. */
+export type Growth = { readonly [Name in TableBudgetName]?: number }
+
+export const NO_GROWTH: Growth = {}
+
+export interface TableBudget {
+  /** The table's `TableRows`. */
+  readonly parts: readonly BudgetedRows[]
+  /**
+   * At most how much applying a command now would add, to this table and through cascades to others. The leader calls it before
+   * it proposes. A command that adds nothing is never refused.
+   */
+  growth(op: string, args: readonly unknown[]): Growth
+}
+
+export function totalGrowth(growths: Iterable<Growth>): Growth {
+  const total: Record<string, number> = {}
+  for (const growth of growths)
+    for (const [name, bytes] of Object.entries(growth)) total[name] = (total[name] ?? 0) + bytes
+  return total
+}
+
+/** V8 stores a string with one byte per character only if all of them are small. */
+export const textBytes = (text: string): number => 24 + (Buffer.byteLength(text) === text.length ? 1 : 2) * text.length
+
+/** Estimates the heap use of decoded MessagePack or JSON. */
+export function dataBytes(value: unknown): number {
+  if (typeof value === 'string') return textBytes(value)
+  if (typeof value !== 'object' || value === null) return 0
+  if (ArrayBuffer.isView(value)) return 100 + value.byteLength
+  let bytes = 48
+  if (Array.isArray(value)) for (const item of value) bytes += 8 + dataBytes(item)
+  // Objects of one kind share their property names, but a client may choose the names of a record.
+  else for (const [name, item] of Object.entries(value)) bytes += 8 + name.length + dataBytes(item)
+  return bytes
+}
+
+export function sumOf<Item>(items: Iterable<Item>, bytesOf: (item: Item) => number): number {
+  let bytes = 0
+  for (const item of items) bytes += bytesOf(item)
+  return bytes
+}

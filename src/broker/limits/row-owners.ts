@@ -1,0 +1,243 @@
+/**
+ * Charges every row of the replicated tables to an owner, and admits the commands that would add to them.
+ *
+ * A row belongs to the owner of the last command that created or enlarged it, so nobody can grow a row at another's expense.
+ * This is itself a replicated table, without commands: it has a row `budget/key` for each row that a client owns.
+ */
+import { assert, AssertionError, present } from '../../lib/assert.ts'
+import {
+  type BudgetedRows,
+  dataBytes,
+  type Growth,
+  NO_GROWTH,
+  type TableBudgetName,
+  type TableBudgetSpec,
+  tableBudgets,
+} from '../common/budgets.ts'
+import { brokerError } from '../common/errors.ts'
+import type { Command, ReplicatedTable } from '../common/ports.ts'
+import type { Budget, Ledger } from './ledger.ts'
+import { BROKER_OWNER } from './owner.ts'
+
+export interface RowOwnersDeps {
+  readonly ledger: Ledger
+  readonly tables: readonly ReplicatedTable[]
+  readonly options: Readonly<Record<Extract<TableBudgetSpec['size'], string>, number>>
+}
+
+export interface OwnedRow {
+  readonly key: string
+  readonly owner: string
+  readonly bytes: number
+}
+
+/** Room in the budgets that is held for a proposal until it is applied or can no longer commit. */
+export interface Reservation {
+  /** Call exactly once. */
+  release(): void
+}
+
+/** The sum of all budgets of replicated tables. */
+export const STATE_BUDGET = 'replicatedState'
+/**
+ * Limits for one command: its decoded size, and what it adds to the tables. Applying takes time in proportion to them. A row
+ * costs at least 200 bytes, so this also limits the number of rows.
+ */
+export const COMMAND_BYTES_MAX = 16 << 20
+
+const NOTHING_RESERVED: Reservation = { release() {} }
+
+interface Charge {
+  owner: string
+  bytes: number
+}
+
+interface Meter {
+  readonly name: string
+  readonly rows: BudgetedRows
+  readonly budget: Budget
+  readonly charges: Map<string, Charge>
+  /** Keys that have changed since they were last measured. */
+  readonly unsettled: Set<string>
+  /** Keys whose owner has changed since the last snapshot. */
+  readonly reassigned: Set<string>
+}
+
+export class RowOwners implements ReplicatedTable {
+  readonly name = 'owners'
+  readonly budget = { exempt: 'the size of each row includes its entry here' }
+  readonly #tables: ReadonlyMap<string, ReplicatedTable>
+  /** In the order of their keys in this table. */
+  readonly #meters = new Map<string, Meter>()
+  readonly #unsettled: Meter[] = []
+  #payer = BROKER_OWNER
+
+  constructor({ ledger, tables, options }: RowOwnersDeps) {
+    this.#tables = new Map(tables.map((table) => [table.name, table]))
+    const total = ledger.budget({ name: STATE_BUDGET, size: 1, remedy: 'delete state that is no longer used' })
+    const parts = tables.flatMap(({ budget }) => ('parts' in budget ? budget.parts : []))
+    const specs = Object.entries<TableBudgetSpec>(tableBudgets).sort(([a], [b]) => (a < b ? -1 : 1))
+    for (const [name, { size, remedy, isCache }] of specs) {
+      const [rows, ...others] = parts.filter(({ budgetName }) => budgetName === name)
+      assert(rows !== undefined && others.length === 0, 'exactly one part of a table must have the budget %', name)
+      const budget = ledger.budget({
+        name,
+        size: typeof size === 'number' ? size : { option: size, maxBytes: () => options[size] },
+        remedy,
+        isCache,
+        parent: isCache === true ? undefined : total,
+      })
+      const meter: Meter = { name, rows, budget, charges: new Map(), unsettled: new Set(), reassigned: new Set() }
+      this.#meters.set(name, meter)
+      rows.onChange = (key, isDeleted) => {
+        if (isDeleted) return this.#measure(meter, key)
+        if (meter.unsettled.size === 0) this.#unsettled.push(meter)
+        meter.unsettled.add(key)
+      }
+    }
+  }
+
+  /** Called during apply. Settles the changes so far, and charges the following ones to `owner`. */
+  chargeTo(owner: string): void {
+    for (let meter; (meter = this.#unsettled.pop()) !== undefined; meter.unsettled.clear())
+      for (const key of meter.unsettled) this.#measure(meter, key)
+    this.#payer = owner
+  }
+
+  /** The broker owns a row that does not exist. */
+  ownerOf(budget: TableBudgetName, key: string): string {
+    return this.#meter(budget).charges.get(key)?.owner ?? BROKER_OWNER
+  }
+
+  /** The rows of a budget, in unspecified order. The iterator remains valid while the table changes. */
+  *rowsOf(budget: TableBudgetName): Generator<OwnedRow> {
+    for (const [key, { owner, bytes }] of this.#meter(budget).charges) yield { key, owner, bytes }
+  }
+
+  /** The check that precedes every proposal of a command. Returns `BROKER_LIMIT_EXCEEDED` if it fails. */
+  admit({ table, op, args, owner = BROKER_OWNER }: Command, bytes = dataBytes(args)): Reservation | Error {
+    if (bytes > COMMAND_BYTES_MAX) return tooLarge(owner, bytes)
+    const { budget } = present(this.#tables.get(table), 'the table of a command')
+    return this.reserve(owner, 'growth' in budget ? budget.growth(op, args) : NO_GROWTH)
+  }
+
+  /** Like `admit`, for a part of a command that several owners share. */
+  reserve(owner: string, growth: Growth): Reservation | Error {
+    const amounts = Object.entries(growth).filter(([, bytes]) => bytes > 0)
+    if (amounts.length === 0) return NOTHING_RESERVED
+    const total = amounts.reduce((sum, [, bytes]) => sum + bytes, 0)
+    if (total > COMMAND_BYTES_MAX) return tooLarge(owner, total)
+    const reserved: (readonly [Budget, number])[] = []
+    const release = (): void => {
+      for (const [budget, bytes] of reserved) budget.reserve(owner, -bytes)
+    }
+    for (const [name, bytes] of amounts) {
+      const { budget } = this.#meter(name)
+      const refusal = budget.refusal(owner, bytes)
+      if (refusal !== undefined) {
+        release()
+        return refusal
+      }
+      budget.reserve(owner, bytes)
+      reserved.push([budget, bytes])
+    }
+    return { release }
+  }
+
+  /** Recounts every row, and describes where the ledger differs. For checkers; it takes time in proportion to the tables. */
+  discrepancies(): string[] {
+    const found: string[] = []
+    for (const { name, rows, budget, charges } of this.#meters.values()) {
+      const counted = new Map<string, { bytes: number; rows: number }>()
+      for (const key of rows.keys()) {
+        if (rows.bytesAt(key) === 0) continue
+        const owner = charges.get(key)?.owner ?? BROKER_OWNER
+        const sum = counted.get(owner) ?? { bytes: 0, rows: 0 }
+        counted.set(owner, { bytes: sum.bytes + rows.bytesAt(key), rows: sum.rows + 1 })
+      }
+      const charged = new Map(budget.usage(Infinity).owners.map((usage) => [usage.owner, usage]))
+      for (const owner of new Set([...counted.keys(), ...charged.keys()])) {
+        const [actual, booked] = [counted, charged].map((sums) => {
+          const sum = sums.get(owner)
+          return `${sum?.bytes ?? 0} bytes in ${sum?.rows ?? 0} rows`
+        })
+        if (actual !== booked) found.push(`"${owner}" has ${actual} of ${name}, but is charged ${booked}`)
+      }
+    }
+    return found
+  }
+
+  apply(op: string): never {
+    throw new AssertionError(`unknown operation ${op} for table ${this.name}`)
+  }
+
+  takeChanges(): ReadonlyMap<string, unknown> {
+    const changes = new Map<string, unknown>()
+    for (const { name, charges, reassigned } of this.#meters.values()) {
+      for (const key of reassigned) {
+        const owner = charges.get(key)?.owner
+        changes.set(`${name}/${key}`, owner === BROKER_OWNER ? undefined : owner)
+      }
+      reassigned.clear()
+    }
+    return changes
+  }
+
+  *rows(): Generator<readonly [key: string, value: unknown]> {
+    for (const { name, charges } of this.#meters.values()) {
+      for (const key of [...charges.keys()].sort()) {
+        const owner = charges.get(key)?.owner
+        if (owner !== BROKER_OWNER) yield [`${name}/${key}`, owner]
+      }
+    }
+  }
+
+  /** Must follow the loading of all other tables. */
+  load(rows: Iterable<readonly [key: string, value: unknown]>): void {
+    const owners = new Map(rows)
+    // Rows share the string of their owner.
+    const names = new Map<string, string>()
+    this.#unsettled.length = 0
+    for (const { name, rows: part, budget, charges, unsettled, reassigned } of this.#meters.values()) {
+      for (const { owner, bytes } of charges.values()) budget.release(owner, bytes)
+      for (const keys of [charges, unsettled, reassigned]) keys.clear()
+      for (const key of part.keys()) {
+        const stored = owners.get(`${name}/${key}`) ?? BROKER_OWNER
+        assert(typeof stored === 'string', 'an owner must be a string')
+        const charge = { owner: names.get(stored) ?? stored, bytes: part.bytesAt(key) }
+        if (charge.bytes === 0) continue
+        names.set(stored, charge.owner)
+        charges.set(key, charge)
+        budget.charge(charge.owner, charge.bytes)
+      }
+    }
+  }
+
+  #meter(name: string): Meter {
+    return present(this.#meters.get(name), 'the meter of a budget')
+  }
+
+  #measure({ rows, budget, charges, reassigned }: Meter, key: string): void {
+    const bytes = rows.bytesAt(key)
+    const charge = charges.get(key)
+    if (bytes === (charge?.bytes ?? 0)) return
+    const previous = charge?.owner ?? BROKER_OWNER
+    const isEnlarged = bytes > (charge?.bytes ?? 0) && this.#payer !== BROKER_OWNER
+    const owner = bytes === 0 ? BROKER_OWNER : isEnlarged ? this.#payer : previous
+    if (owner !== previous) reassigned.add(key)
+    if (bytes > 0) budget.charge(owner, bytes)
+    if (charge === undefined) return void charges.set(key, { owner, bytes })
+    budget.release(previous, charge.bytes)
+    if (bytes === 0) return void charges.delete(key)
+    charge.owner = owner
+    charge.bytes = bytes
+  }
+}
+
+function tooLarge(owner: string, bytes: number): Error {
+  return brokerError(
+    'BROKER_LIMIT_EXCEEDED',
+    `one change by ${owner === BROKER_OWNER ? 'the broker' : owner} needs ${bytes} bytes and is limited to ` +
+      `${COMMAND_BYTES_MAX}; split it into smaller requests`,
+  )
+}
