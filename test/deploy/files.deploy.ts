@@ -1,7 +1,7 @@
 /** Validates the files with their own tools. */
 import { readdirSync, readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
-import { parse } from 'yaml'
+import { parse, parseAllDocuments } from 'yaml'
 import { has, run } from './tools.ts'
 
 const CHART = 'deploy/helm/raftmq'
@@ -15,10 +15,43 @@ test.skipIf(!has('systemd-analyze'))('systemd accepts the units', async () => {
 
 test.skipIf(!has('helm'))('the chart passes lint and rejects unsafe values', async () => {
   await run('helm', ['lint', '--strict', CHART])
-  await run('helm', ['lint', '--strict', CHART, '--set=tls.enabled=true,podMonitor.enabled=true,podMonitor.labels.a=b'])
+  await run('helm', [
+    'lint',
+    '--strict',
+    CHART,
+    '--set=tls.enabled=false,podMonitor.enabled=true,podMonitor.labels.a=b',
+  ])
   await expect(run('helm', ['template', CHART, '--set=broker.replicas=2'])).rejects.toThrow('replicas')
   await expect(run('helm', ['template', CHART, '--set=tls.enable=true'])).rejects.toThrow('enable')
   await expect(run('helm', ['template', CHART, '--set=auth.enabled=false'])).rejects.toThrow('console needs auth')
+})
+
+async function rendered(values: string) {
+  const documents = parseAllDocuments(await run('helm', ['template', CHART, `--set-json=${values}`]))
+  const resources = documents.map((document) => document.toJS())
+  const rules: { from?: unknown[]; ports?: { port: number }[] }[] = resources.find(
+    ({ kind }) => kind === 'NetworkPolicy',
+  ).spec.ingress
+  return {
+    containers: resources.flatMap(({ spec }) => spec?.template?.spec.containers ?? []),
+    /** The sources that may reach a port, other than the release itself. */
+    sourcesOf: (port: number) =>
+      rules.filter(({ ports }) => ports?.some((rule) => rule.port === port)).flatMap(({ from }) => from ?? 'all'),
+  }
+}
+
+test.skipIf(!has('helm'))('the chart defaults to TLS, memory limits and a NetworkPolicy', async () => {
+  const { containers, sourcesOf } = await rendered('mqtt.enabled=true,amqp.enabled=true')
+  expect(containers).toHaveLength(4)
+  for (const { name, args, env, ports, resources } of containers) {
+    expect(resources.limits.memory).toMatch(/Gi$/)
+    if (name === 'console') expect(args).toContain('--tls-cert')
+    else expect(env).toContainEqual({ name: `RAFTMQ_${name.toUpperCase()}_TLS_SERVER_MODE`, value: 'enforcing' })
+    for (const port of ports)
+      expect(sourcesOf(port.containerPort)[0]).toEqual(port.name === 'peer' ? undefined : { podSelector: {} })
+  }
+  const exposed = await rendered('networkPolicy.clients=[],proxy.service.type="LoadBalancer"')
+  expect([exposed.sourcesOf(10_911), exposed.sourcesOf(8_081)]).toEqual([[], ['all']])
 })
 
 test('the chart deploys the version of the package', () => {

@@ -56,7 +56,7 @@ interface Pod {
 
 const DOMAIN = 'mq.svc.cluster.local'
 const API = 'https://10.213.0.1:6443'
-const VALUES = 'tls.enabled=true,groups[0].name=broker-a,groups[1].name=broker-b,namesrv.replicas=2,proxy.replicas=1'
+const VALUES = 'groups[0].name=broker-a,groups[1].name=broker-b,namesrv.replicas=2,proxy.replicas=1'
 const NAMESRV_ADDR = [0, 1].map((index) => `raftmq-namesrv-${index}.raftmq-nodes.${DOMAIN}:9876`).join(';')
 const CURL = ['-sSk', '--fail-with-body', '--noproxy', '*', '--max-time', '30']
 const token = randomUUID()
@@ -157,7 +157,10 @@ describe.skipIf(plan.isFull !== true || plan.canRun !== true || !has('helm', 'ku
 
   test('the API server accepts the defaults, an upgrade, and every pod under the restricted security standard', async () => {
     await helm('image.tag=test')
+    const ca = await secret('raftmq-tls', 'ca.crt')
     await helm(VALUES)
+    expect(await secret('raftmq-tls', 'ca.crt')).toBe(ca)
+    expect(await api('/apis/networking.k8s.io/v1/namespaces/mq/networkpolicies/raftmq-ingress')).toContain('10911')
     for (const { metadata, spec } of await workloads()) {
       const volumes = [
         ...(spec.template.spec.volumes ?? []),

@@ -24,6 +24,8 @@ broker:
   # A node uses at most about one core. A CPU limit would add latency.
   resources:
     requests: { cpu: 500m, memory: 512Mi }
+    # Includes the page cache, from which lagging consumers read.
+    limits: { memory: 2Gi }
   extraEnv: []
   nodeSelector: {}
   tolerations: []
@@ -40,6 +42,7 @@ namesrv:
     className: ""
   resources:
     requests: { cpu: 50m, memory: 128Mi }
+    limits: { memory: 1Gi }
   extraEnv: []
   nodeSelector: {}
   tolerations: []
@@ -54,6 +57,7 @@ proxy:
     annotations: {}
   resources:
     requests: { cpu: 250m, memory: 256Mi }
+    limits: { memory: 1Gi }
   extraEnv: []
   nodeSelector: {}
   tolerations: []
@@ -68,6 +72,7 @@ console:
   allowedHosts: []
   resources:
     requests: { cpu: 50m, memory: 128Mi }
+    limits: { memory: 1Gi }
   extraEnv: []
   nodeSelector: {}
   tolerations: []
@@ -80,9 +85,24 @@ auth:
 
 tls:
   # Requires TLS on all ports except those for metrics and probes.
-  enabled: false
+  enabled: true
   # A Secret with the keys tls.crt, tls.key and ca.crt. If empty, a CA is generated and kept.
   existingSecret: ""
+
+# Who may connect, besides the pods of this release. Each list holds NetworkPolicy peers, and an empty one admits nobody.
+networkPolicy:
+  enabled: true
+  # To the name servers, the brokers' client ports and the proxy. By default, the pods of this namespace.
+  clients:
+    - podSelector: {}
+  # To the console. kubectl port-forward needs no rule.
+  console:
+    - podSelector: {}
+  # To the metrics port, which reveals the names of topics and groups.
+  metrics:
+    - podSelector: {}
+    - namespaceSelector:
+        matchLabels: { kubernetes.io/metadata.name: monitoring }
 
 antiAffinity:
   # "required" never puts two members of a group in one failure domain. Use "preferred" on a single-node test cluster.
