@@ -11,6 +11,7 @@ import { Access, Admin, AdminConnection, Producer, PushConsumer, TransactionProd
 import { localNamesrvOptions } from '../../src/cluster/cluster-directory.ts'
 import { unusedPorts } from '../../src/cluster/free-ports.ts'
 import { verifyBackup } from '../../src/host/backup/backup-file.ts'
+import { HEAD_BYTES, SEALED_BYTES } from '../../src/host/backup/encryption.ts'
 import { takeBackup } from '../../src/host/backup/take-backup.ts'
 import { thisMachine } from '../../src/host/machine.ts'
 import { startNamesrv } from '../../src/host/start-namesrv.ts'
@@ -131,7 +132,11 @@ test('a group restored at other addresses has the messages, offsets, timers, tra
   })()
   await vi.waitFor(() => expect(state.sent).toBeGreaterThan(5), PATIENT)
   const acknowledged = state.sent - 1
-  await takeBackup({ connection, group, path, clock: systemClock }).finally(() => (state.isRunning = false))
+  const onPlainPasswords = vi.fn<() => void>()
+  await takeBackup({ connection, group, path, clock: systemClock, onPlainPasswords }).finally(
+    () => (state.isRunning = false),
+  )
+  expect(onPlainPasswords).toHaveBeenCalledOnce()
   await load
   await producer.send({ topic: 'T', body: 'after the backup' })
   expect(statSync(path).mode & 0o777).toBe(0o600)
@@ -208,7 +213,7 @@ test('restores a log that retention has shortened, with its queue offsets', { ti
   expect(outcome.notes).toMatch(
     /^copying: .* \(100%\)\nverifying: .* \(100%\)\nbacked up broker-a at commit index \d+/m,
   )
-  expect((await verifyBackup(path)).startIndex).toBeGreaterThan(1)
+  expect((await verifyBackup({ path })).startIndex).toBeGreaterThan(1)
 
   const { namesrv, nodes } = await newGroup({})
   for (const node of nodes) await restore(path, node)
@@ -273,7 +278,7 @@ test('refuses a damaged backup and overwrites nothing', async () => {
     Buffer.concat([bytes, Buffer.of(0)]),
   ]) {
     writeFileSync(damaged, variant)
-    await expect(verifyBackup(damaged)).rejects.toMatchObject({ code: 'BACKUP_DAMAGED' })
+    await expect(verifyBackup({ path: damaged })).rejects.toMatchObject({ code: 'BACKUP_DAMAGED' })
   }
   expect((await restore(damaged, node)).error).toMatch('is not a valid backup')
   expect((await restore(path, { ...node, brokerName: 'broker-b' })).error).toMatch('is a backup of broker-a')
@@ -288,4 +293,47 @@ test('refuses a damaged backup and overwrites nothing', async () => {
 
   expect((await restore(path, node)).error).toBeUndefined()
   expect((await restore(path, node)).error).toMatch('is not empty')
+})
+
+test('restores an encrypted backup only with its passphrase, and only if it is unmodified', async () => {
+  const cluster = opened(await startCluster({ nodes: 1 }))
+  const producer = opened(new Producer({ namesrv: cluster.namesrv, compressOverBytes: Infinity }))
+  await producer.start()
+  await producer.send({ topic: 'T', body: 'confidential'.padEnd(2_500_000) })
+  const dir = temporaryDirectory()
+  const [path = '', plain = '', damaged = '', secret = ''] = ['backup', 'plain', 'damaged', 'secret'].map((name) =>
+    join(dir, name),
+  )
+  const passphrase = 'correct horse'
+  writeFileSync(secret, `${passphrase}\n`)
+  const withSecret = ['--passphrase-file', secret]
+  expect((await raftmq(['backup', path, '-n', cluster.namesrv, ...withSecret])).notes).toMatch('encrypted')
+  expect((await raftmq(['backup', plain, '-n', cluster.namesrv])).notes).not.toMatch('warning')
+  const bytes = readFileSync(path)
+  expect([bytes, readFileSync(plain)].map((file) => file.includes('confidential'))).toEqual([false, true])
+
+  for (const file of [{ path }, { path, passphrase: 'wrong' }, { path: plain, passphrase }])
+    await expect(verifyBackup(file)).rejects.toMatchObject({ code: 'BACKUP_PASSPHRASE' })
+  const head = bytes.subarray(0, HEAD_BYTES)
+  const chunk = (number: number): Buffer => bytes.subarray(HEAD_BYTES + number * SEALED_BYTES).subarray(0, SEALED_BYTES)
+  const node = { brokerName: 'broker-a', storePathRootDir: join(dir, 'store') }
+  for (const [parts, reason] of [
+    [[head, chunk(1), chunk(0), chunk(2)], 'chunk 1 was'],
+    [[head, chunk(0)], 'chunk 1 was'],
+    [[bytes.subarray(0, -1), Buffer.of((bytes.at(-1) ?? 0) ^ 1)], 'chunk 3 was'],
+    [[bytes, Buffer.of(0)], 'bytes instead of'],
+    [[head], 'truncated'],
+  ] as const) {
+    writeFileSync(damaged, Buffer.concat(parts))
+    expect((await restore(damaged, node, ...withSecret)).error).toMatch(reason)
+    expect(existsSync(node.storePathRootDir)).toBe(false)
+  }
+
+  vi.stubEnv('RAFTMQ_BACKUP_PASSPHRASE', passphrase)
+  const checked = await raftmq(['restore', path, '--check']).finally(() => vi.unstubAllEnvs())
+  expect(checked.notes).toMatch('is a valid backup')
+  const { namesrv, nodes } = await newGroup({})
+  for (const each of nodes.slice(0, 2)) await restore(path, each, ...withSecret)
+  await Promise.all(nodes.slice(0, 2).map(startNode))
+  await consume({ namesrv }, 'readers', (bodies) => bodies.includes('confidential'))
 })

@@ -25,7 +25,7 @@ export interface BackupSource {
 
 export interface BackupDeps {
   readonly openBackup: () => Promise<BackupSource>
-  readonly access: { readonly users: Pick<Users, 'get'> }
+  readonly access: { readonly users: Pick<Users, 'get' | 'size'> }
   readonly leadership: Pick<Leadership, 'isReady' | 'readBarrier'>
   readonly identity: BrokerIdentity
   readonly clock: Clock
@@ -78,7 +78,17 @@ export class Backups {
       this.#restartExpiry(id, backup)
       const { start, index, snapshotBytes, logBytes } = backup.source
       const { brokerName: broker } = identity
-      return { id, broker, startIndex: start.index, startTerm: start.term, index, snapshotBytes, logBytes }
+      const hasPasswords = this.#deps.access.users.size > 0
+      return {
+        id,
+        broker,
+        hasPasswords,
+        startIndex: start.index,
+        startTerm: start.term,
+        index,
+        snapshotBytes,
+        logBytes,
+      }
     },
 
     readBackup: async ({ id, position }, { principal }) => {

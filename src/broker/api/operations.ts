@@ -1114,6 +1114,7 @@ const table = {
       index: isInteger,
       snapshotBytes: isInteger,
       logBytes: isInteger,
+      hasPasswords: isBoolean,
     }),
     placement: 'node',
     permissions: cluster('Update'),

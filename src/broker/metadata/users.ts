@@ -57,6 +57,10 @@ export class Users implements ReplicatedTable {
     this.#deleted = deleted
   }
 
+  get size(): number {
+    return this.#rows.size
+  }
+
   get(username: string): User | undefined {
     return this.#rows.get(username)
   }

@@ -1,5 +1,6 @@
 import type { Command } from 'commander'
 import { takeBackup } from '../../host/backup/take-backup.ts'
+import { type PassphraseFlags, passphraseOf, passphraseOption } from '../support/backup-passphrase.ts'
 import {
   type ClientIo,
   jsonOption,
@@ -10,7 +11,7 @@ import {
 } from '../support/client-io.ts'
 import { byteProgress } from '../support/progress.ts'
 
-interface BackupFlags {
+interface BackupFlags extends PassphraseFlags {
   readonly namesrv: string
   readonly broker?: string
   readonly json?: boolean
@@ -22,9 +23,11 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .description('Back up a running broker group to a new file. It contains all messages and passwords.')
     .addOption(namesrvOption())
     .option('--broker <name>', 'broker group (default: the only one)')
+    .addOption(passphraseOption('encrypt the backup with the passphrase in this file'))
     .addOption(jsonOption())
     .action((path: string, flags: BackupFlags) =>
       withConnection(flags, io, async (connection) => {
+        const passphrase = await passphraseOf(flags, io)
         const [group, ...others] = await connection.brokersOf({ broker: flags.broker })
         if (group === undefined || others.length > 0)
           throw new Error('the cluster has several broker groups; back up each of them with --broker')
@@ -32,11 +35,14 @@ export function register(program: Command, io: ClientIo = processIo()): void {
           connection,
           group,
           path,
+          passphrase,
+          onPlainPasswords: () =>
+            io.stderr.write(`warning: ${path} will contain plaintext passwords; encrypt it with --passphrase-file\n`),
           clock: io.clock,
           signal: io.interrupted(),
           progress: byteProgress(io),
         })
-        const line = `backed up ${backup.broker} at commit index ${backup.index} to ${path}`
+        const line = `backed up ${backup.broker} at commit index ${backup.index} to ${path}${passphrase === undefined ? '' : ', encrypted'}`
         await reportChange(io, flags, line, { command: 'backup', file: path, ...backup })
       }),
     )

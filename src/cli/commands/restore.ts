@@ -1,15 +1,17 @@
 import type { Command } from 'commander'
 import type { BrokerOptions } from '../../broker/config/options.ts'
 import { formatAddress } from '../../broker/config/options-values.ts'
-import { backupErrors, type VerifiedBackup, verifyBackup } from '../../host/backup/backup-file.ts'
+import { type VerifiedBackup, verifyBackup } from '../../host/backup/backup-file.ts'
+import { backupErrors } from '../../host/backup/errors.ts'
 import { restoreBackup } from '../../host/backup/restore-backup.ts'
 import { loadBrokerConfiguration } from '../../host/broker-configuration.ts'
 import { systemRandom } from '../../lib/prng.ts'
 import { acceptsConnections } from '../support/accepts-connections.ts'
+import { type PassphraseFlags, passphraseOf, passphraseOption } from '../support/backup-passphrase.ts'
 import { type ClientIo, jsonOption, processIo, reportChange, stderrLog } from '../support/client-io.ts'
 import { byteProgress } from '../support/progress.ts'
 
-interface RestoreFlags {
+interface RestoreFlags extends PassphraseFlags {
   readonly configFile?: string
   readonly check?: boolean
   readonly json?: boolean
@@ -23,6 +25,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     )
     .option('-c, --config-file <file>', "the node's broker.properties, as for raftmq broker")
     .option('--check', 'only verify the backup')
+    .addOption(passphraseOption('file with the passphrase of an encrypted backup'))
     .addOption(jsonOption())
     .action((path: string, flags: RestoreFlags) => (flags.check === true ? check : restore)(path, flags, io))
 }
@@ -31,16 +34,24 @@ const describe = ({ broker, index, createdMs }: VerifiedBackup): string =>
   `${broker} at commit index ${index}, taken ${new Date(createdMs).toISOString()}`
 
 async function check(path: string, flags: RestoreFlags, io: ClientIo): Promise<void> {
-  const backup = await verifyBackup(path, byteProgress(io)('verifying'))
+  const backup = await verifyBackup({ path, passphrase: await passphraseOf(flags, io) }, byteProgress(io)('verifying'))
   const line = `${path} is a valid backup of ${describe(backup)}`
   await reportChange(io, flags, line, { command: 'restore --check', file: path, ...backup })
 }
 
 async function restore(path: string, flags: RestoreFlags, io: ClientIo): Promise<void> {
   const { options } = await loadBrokerConfiguration({ configFile: flags.configFile })
+  const passphrase = await passphraseOf(flags, io)
   await checkPeersStopped(options, io)
   const parts = { log: stderrLog(io), clock: io.clock, random: systemRandom, pid: process.pid }
-  const backup = await restoreBackup({ path, options, parts, signal: io.interrupted(), progress: byteProgress(io) })
+  const backup = await restoreBackup({
+    path,
+    passphrase,
+    options,
+    parts,
+    signal: io.interrupted(),
+    progress: byteProgress(io),
+  })
   const { nodeId: node, storePathRootDir: dir, peers } = options
   const next =
     peers.length > 1 ? 'restore the other nodes from the same file, then start them all' : 'you can now start it'

@@ -7,11 +7,13 @@
  *     …   a snapshot (`store/snapshot/snapshot-format.ts`)
  *     …   the frames that follow it in the log (`message/entry-frame.ts`)
  *     32  SHA-256 of everything before it
+ *
+ * An encrypted backup wraps these bytes (`encryption.ts`).
  */
 import { createHash } from 'node:crypto'
 import { type FileHandle, open } from 'node:fs/promises'
 import { checkReceived } from '../../broker/replication/received-entries.ts'
-import { defineErrors, errorMessage } from '../../lib/errors.ts'
+import { errorMessage } from '../../lib/errors.ts'
 import { between, type Guarded, isString, shape } from '../../lib/guards.ts'
 import {
   FRAME_HEADER_BYTES,
@@ -22,17 +24,8 @@ import {
   frameLength,
   headError,
 } from '../../message/entry-frame.ts'
-
-export const backupErrors = defineErrors({
-  BACKUP_DAMAGED: {
-    doc: 'The file is not a complete, unmodified backup, or a newer version wrote it. Nothing was restored.',
-    retriable: false,
-  },
-  BACKUP_REFUSED: {
-    doc: 'The backup file already exists, or the destination of a restore is not empty, belongs to another group or has running peers. Nothing was overwritten.',
-    retriable: false,
-  },
-})
+import { type ByteSource, decrypted, ENCRYPTED_MAGIC } from './encryption.ts'
+import { backupErrors, damaged } from './errors.ts'
 
 const count = between(0, Number.MAX_SAFE_INTEGER)
 
@@ -48,6 +41,12 @@ export const BackupHeader = shape({
   logBytes: count,
 })
 export type BackupHeader = Guarded<typeof BackupHeader>
+
+export interface BackupFile {
+  readonly path: string
+  /** Set if and only if the file is encrypted. */
+  readonly passphrase?: string | undefined
+}
 
 export type OnProgress = (doneBytes: number, totalBytes: number) => void
 
@@ -74,29 +73,27 @@ export async function* encodeBackup(header: BackupHeader, contents: AsyncIterabl
 /** Reads a backup once, in order: `snapshot`, then `frames`. Its methods throw `BACKUP_DAMAGED`. */
 export class BackupReader {
   readonly #path: string
-  readonly #file: FileHandle
-  readonly #size: number
+  readonly #source: ByteSource
   readonly #onProgress: OnProgress | undefined
   readonly #hash = createHash('sha256')
   #position = 0
   /** In hex. Set once `frames` has ended, and thereby verified the whole file. */
   checksum = ''
 
-  private constructor(path: string, file: FileHandle, size: number, onProgress: OnProgress | undefined) {
+  private constructor(path: string, source: ByteSource, onProgress: OnProgress | undefined) {
     this.#path = path
-    this.#file = file
-    this.#size = size
+    this.#source = source
     this.#onProgress = onProgress
   }
 
   static async read<T>(
-    path: string,
+    { path, passphrase }: BackupFile,
     onProgress: OnProgress | undefined,
     use: (reader: BackupReader, header: BackupHeader) => Promise<T>,
   ): Promise<T> {
     const file = await open(path, 'r')
     try {
-      const reader = new BackupReader(path, file, (await file.stat()).size, onProgress)
+      const reader = new BackupReader(path, await sourceOf(path, file, passphrase), onProgress)
       return await use(reader, await reader.#header())
     } finally {
       await file.close()
@@ -138,7 +135,7 @@ export class BackupReader {
     const header = parsed((await this.#take(length)).toString())
     if (!BackupHeader(header)) throw this.#damaged('its header is invalid')
     const size = this.#position + header.snapshotBytes + header.logBytes + CHECKSUM_BYTES
-    if (size !== this.#size) throw this.#damaged(`it has ${this.#size} bytes instead of ${size}`)
+    if (size !== this.#source.size) throw this.#damaged(`it has ${this.#source.size} bytes instead of ${size}`)
     return header
   }
 
@@ -147,31 +144,48 @@ export class BackupReader {
   }
 
   async #take(length: number): Promise<Buffer> {
-    const bytes = Buffer.alloc(length)
-    for (let at = 0; at < length; ) {
-      const { bytesRead } = await this.#file.read(bytes, at, length - at, this.#position + at)
-      if (bytesRead === 0) throw this.#damaged('it is truncated')
-      at += bytesRead
-    }
+    const bytes = await this.#source.take(length)
     this.#position += length
     this.#hash.update(bytes)
-    this.#onProgress?.(this.#position, this.#size)
+    this.#onProgress?.(this.#position, this.#source.size)
     return bytes
   }
 
   #damaged(reason: string): Error {
-    return backupErrors.create('BACKUP_DAMAGED', `${this.#path} is not a valid backup: ${reason}`)
+    return damaged(this.#path, reason)
   }
 }
 
+async function sourceOf(path: string, file: FileHandle, passphrase: string | undefined): Promise<ByteSource> {
+  const readAt = async (position: number, length: number): Promise<Buffer> => {
+    const bytes = Buffer.alloc(length)
+    for (let at = 0; at < length; ) {
+      const { bytesRead } = await file.read(bytes, at, length - at, position + at)
+      if (bytesRead === 0) throw damaged(path, 'it is truncated')
+      at += bytesRead
+    }
+    return bytes
+  }
+  let end = 0
+  const stored = { size: (await file.stat()).size, take: (length: number) => readAt((end += length) - length, length) }
+  const isEncrypted = (await readAt(0, ENCRYPTED_MAGIC.length)).equals(ENCRYPTED_MAGIC)
+  if (isEncrypted && passphrase !== undefined) return decrypted(path, stored, passphrase)
+  if (!isEncrypted && passphrase === undefined) return stored
+  // Anyone could have written a plain file in the place of an encrypted one.
+  const problem = isEncrypted
+    ? 'is encrypted: use --passphrase-file or RAFTMQ_BACKUP_PASSPHRASE'
+    : 'is not an encrypted backup: if you trust it, omit --passphrase-file and RAFTMQ_BACKUP_PASSPHRASE'
+  throw backupErrors.create('BACKUP_PASSPHRASE', `${path} ${problem}`)
+}
+
 export interface VerifiedBackup extends BackupHeader {
-  /** SHA-256, in hex. */
+  /** SHA-256 of the unencrypted contents, in hex. */
   readonly checksum: string
 }
 
-/** Reads the whole file. Rejects with `BACKUP_DAMAGED`, or with the file system's error. */
-export function verifyBackup(path: string, onProgress?: OnProgress): Promise<VerifiedBackup> {
-  return BackupReader.read(path, onProgress, async (reader, header) => {
+/** Reads the whole file. Rejects with `BACKUP_DAMAGED`, `BACKUP_PASSPHRASE` or the file system's error. */
+export function verifyBackup(file: BackupFile, onProgress?: OnProgress): Promise<VerifiedBackup> {
+  return BackupReader.read(file, onProgress, async (reader, header) => {
     for (const part of [reader.snapshot(header), reader.frames(header)]) while ((await part.next()).done !== true);
     return { ...header, checksum: reader.checksum }
   })

@@ -19,10 +19,10 @@ import { type NodeState, openDataDirectory, openNodeState } from '../../server/n
 import type { BrokerParts } from '../../server/running-broker.ts'
 import { untouchedTables } from '../../server/single-node-recovery.ts'
 import { type CommitLog, type DataDirectory, nodeFileSystem, rejectRocketMqStore } from '../../store/index.ts'
-import { backupErrors, BackupReader, type OnProgress, type VerifiedBackup, verifyBackup } from './backup-file.ts'
+import { type BackupFile, BackupReader, type OnProgress, type VerifiedBackup, verifyBackup } from './backup-file.ts'
+import { backupErrors } from './errors.ts'
 
-export interface RestoreDeps {
-  readonly path: string
+export interface RestoreDeps extends BackupFile {
   readonly options: BrokerOptions
   readonly parts: BrokerParts
   readonly signal?: AbortSignal | undefined
@@ -49,7 +49,7 @@ export async function restoreBackup(deps: RestoreDeps): Promise<VerifiedBackup> 
   for (const directory of [options.storePathRootDir, options.storePathCommitLog])
     await rejectRocketMqStore(nodeFileSystem, directory)
   checkEmpty(options)
-  const backup = await verifyBackup(path, progress('verifying'))
+  const backup = await verifyBackup(deps, progress('verifying'))
   if (backup.broker !== options.brokerName) {
     throw refused(`${path} is a backup of ${backup.broker}, but this node's brokerName is ${options.brokerName}`)
   }
@@ -90,7 +90,7 @@ function entriesOf({ storePathRootDir, storePathCommitLog }: BrokerOptions): str
 async function fill(
   directory: DataDirectory,
   backup: VerifiedBackup,
-  { path, options, parts }: RestoreDeps,
+  { path, passphrase, options, parts }: RestoreDeps,
   onProgress: OnProgress,
 ): Promise<void> {
   const configured = configuredMembership(options)
@@ -115,7 +115,7 @@ async function fill(
     const hardState = { term: backup.startTerm, vote: null, filled: false, trusted: true, clusterId }
     await stableStore.save(hardState)
     await directory.join(clusterId)
-    await BackupReader.read(path, onProgress, async (reader) => {
+    await BackupReader.read({ path, passphrase }, onProgress, async (reader) => {
       const start = { index: backup.startIndex, term: backup.startTerm }
       const membership = { index: start.index, membership: withoutEmpty({ ...configured, clusterId }) }
       await state.installSnapshot({ start, membership, byteLength: backup.snapshotBytes }, reader.snapshot(backup))

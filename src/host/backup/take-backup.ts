@@ -12,14 +12,17 @@ import { RaftmqCode } from '../../remoting/codes.ts'
 import type { HeaderRecord } from '../../remoting/fields.ts'
 import { OpenBackupResponseHeader } from '../../remoting/headers/backup.ts'
 import { nodeFileSystem } from '../../store/index.ts'
-import { backupErrors, encodeBackup, type OnProgress, type VerifiedBackup, verifyBackup } from './backup-file.ts'
+import { type BackupFile, encodeBackup, type OnProgress, type VerifiedBackup, verifyBackup } from './backup-file.ts'
+import { encrypted } from './encryption.ts'
+import { backupErrors } from './errors.ts'
 
-export interface TakeBackupDeps {
+export interface TakeBackupDeps extends BackupFile {
   readonly connection: AdminConnection
   readonly group: BrokerGroup
-  readonly path: string
   readonly clock: Pick<Clock, 'nowMs'>
   readonly signal?: AbortSignal | undefined
+  /** Called before anything is written, if the backup has passwords and is not encrypted. */
+  readonly onPlainPasswords?: () => void
   readonly progress?: ((phase: 'copying' | 'verifying') => OnProgress) | undefined
 }
 
@@ -29,18 +32,20 @@ const CLOSE_TIMEOUT_MS = 3_000
 
 /** The file appears at `path` only when it is complete, durable and verified. Rejects with `BACKUP_*` or `CLIENT_*`. */
 export async function takeBackup(deps: TakeBackupDeps): Promise<VerifiedBackup> {
-  const { path, progress } = deps
+  const { path, passphrase, progress } = deps
   const partial = `${path}.partial`
   for (const name of [path, partial]) checkAbsent(name)
   const file = await open(partial, 'wx', PRIVATE_FILE)
   try {
     try {
-      await download(deps, (chunks) => writeFile(file, chunks))
+      await download(deps, (chunks) =>
+        writeFile(file, passphrase === undefined ? chunks : encrypted(chunks, passphrase)),
+      )
       await file.sync()
     } finally {
       await file.close()
     }
-    const backup = await verifyBackup(partial, progress?.('verifying'))
+    const backup = await verifyBackup({ path: partial, passphrase }, progress?.('verifying'))
     checkAbsent(path)
     await rename(partial, path)
     await nodeFileSystem.fsyncDirectory(dirname(resolve(path)))
@@ -57,13 +62,16 @@ function checkAbsent(path: string): void {
 
 /** Stays with one node, which can finish the backup even if it loses leadership. */
 async function download(
-  { connection, group, clock, signal, progress }: TakeBackupDeps,
+  { connection, group, clock, signal, progress, passphrase, onPlainPasswords }: TakeBackupDeps,
   write: (chunks: AsyncIterable<Buffer>) => Promise<void>,
 ): Promise<void> {
   const address = leaderAddress(group)
   const request = async (code: number, header: HeaderRecord) =>
     succeeded(await connection.invoke(address, { code, header }, { timeoutMs: REQUEST_TIMEOUT_MS, signal }))
-  const { id, ...header } = OpenBackupResponseHeader.decode((await request(RaftmqCode.OPEN_BACKUP, {})).fields)
+  const { id, hasPasswords, ...header } = OpenBackupResponseHeader.decode(
+    (await request(RaftmqCode.OPEN_BACKUP, {})).fields,
+  )
+  if (hasPasswords && passphrase === undefined) onPlainPasswords?.()
   const total = header.snapshotBytes + header.logBytes
   const onProgress = progress?.('copying')
   async function* contents(): AsyncGenerator<Buffer> {

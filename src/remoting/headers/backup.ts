@@ -1,5 +1,5 @@
 /** Headers of the backup requests, a RaftMQ extension. */
-import { defineHeader, long, string } from '../header.ts'
+import { boolean, defineHeader, long, string } from '../header.ts'
 
 export const OpenBackupResponseHeader = defineHeader({
   id: string.required(),
@@ -9,6 +9,7 @@ export const OpenBackupResponseHeader = defineHeader({
   index: long.required(),
   snapshotBytes: long.required(),
   logBytes: long.required(),
+  hasPasswords: boolean.required(),
 })
 
 export const ReadBackupRequestHeader = defineHeader({ id: string.required(), position: long.required() })

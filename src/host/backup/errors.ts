@@ -1,0 +1,19 @@
+import { defineErrors } from '../../lib/errors.ts'
+
+export const backupErrors = defineErrors({
+  BACKUP_DAMAGED: {
+    doc: 'The file is not a complete, unmodified backup, or a newer version wrote it. Nothing was restored.',
+    retriable: false,
+  },
+  BACKUP_PASSPHRASE: {
+    doc: 'The passphrase of an encrypted backup is missing or wrong, or one was given for a backup that is not encrypted. Nothing was restored.',
+    retriable: false,
+  },
+  BACKUP_REFUSED: {
+    doc: 'The backup file already exists, or the destination of a restore is not empty, belongs to another group or has running peers. Nothing was overwritten.',
+    retriable: false,
+  },
+})
+
+export const damaged = (path: string, reason: string): Error =>
+  backupErrors.create('BACKUP_DAMAGED', `${path} is not a valid backup: ${reason}`)
