@@ -5,6 +5,11 @@
  * Work is counted in units of about a microsecond rather than measured, which keeps the simulator deterministic.
  */
 import { type Clock, oncePerTurn } from './clock.ts'
+import { defineErrors } from './errors.ts'
+
+export const pacingErrors = defineErrors({
+  RMQ_TOO_MANY_LISTINGS: { doc: 'The server is already building several large listings. Try again.', retriable: true },
+})
 
 type TurnClock = Pick<Clock, 'endOfTurn'>
 
@@ -12,7 +17,11 @@ export const UNITS_PER_TURN = 5_000
 /** A scan asks for a turn after this much work, so small tables are scanned synchronously. */
 const UNITS_PER_SLICE = 1_000
 
+/** Each may hold a copy of a table. */
+const LISTINGS_MAX = 8
+
 class Pacer {
+  listings = 0
   readonly #waiting = new Set<{ readonly units: number; readonly resume: () => void }>()
   readonly #scheduleTurn: () => void
   #spent = 0
@@ -43,12 +52,14 @@ class Pacer {
 
 const pacers = new WeakMap<TurnClock, Pacer>()
 
-/** Reserves `units` of work. If this turn has no budget left, the promise resolves in one that has, in order of arrival. */
-export function pace(clock: TurnClock, units: number): Promise<void> | undefined {
+function pacerOf(clock: TurnClock): Pacer {
   let pacer = pacers.get(clock)
   if (pacer === undefined) pacers.set(clock, (pacer = new Pacer(clock)))
-  return pacer.take(units)
+  return pacer
 }
+
+/** Reserves `units` of work. If this turn has no budget left, the promise resolves in one that has, in order of arrival. */
+export const pace = (clock: TurnClock, units: number): Promise<void> | undefined => pacerOf(clock).take(units)
 
 /** Counts the work of one loop. After each step, await what the returned function returns. */
 export function workMeter(clock: TurnClock): (units?: number) => Promise<void> | undefined {
@@ -90,4 +101,14 @@ export async function collectPaced<T, Result>(
   }
   await forEachPaced(clock, items, collect, unitsPerItem)
   return results
+}
+
+/** Runs a client's request for a listing of about `units`. Rejects with `RMQ_TOO_MANY_LISTINGS` if it is large and must wait. */
+export async function admitListing<T>(clock: TurnClock, units: number, list: () => Promise<T>): Promise<T> {
+  if (units < 2 * UNITS_PER_TURN) return list()
+  const pacer = pacerOf(clock)
+  if (pacer.listings >= LISTINGS_MAX)
+    throw pacingErrors.create('RMQ_TOO_MANY_LISTINGS', `${LISTINGS_MAX} large listings are in progress; try again`)
+  pacer.listings++
+  return list().finally(() => pacer.listings--)
 }

@@ -10,7 +10,7 @@ export const RETRY_TOPIC_PREFIX = '%RETRY%'
 export const DLQ_TOPIC_PREFIX = '%DLQ%'
 /** Stores the messages of all MQTT topics, in one queue. */
 export const MQTT_TOPIC = 'MQTT'
-const SYSTEM_TOPIC_PREFIX = 'rmq_sys_'
+export const SYSTEM_TOPIC_PREFIX = 'rmq_sys_'
 const SYSTEM_GROUP_PREFIX = 'CID_RMQ_SYS_'
 
 export const SystemTopic = {
@@ -39,7 +39,7 @@ export const SYSTEM_GROUPS: readonly string[] = [
   'CID_RMQ_SYS_TRANS',
 ]
 
-const systemTopics: ReadonlySet<string> = new Set(Object.values(SystemTopic))
+export const SYSTEM_TOPICS: ReadonlySet<string> = new Set(Object.values(SystemTopic))
 const sendForbiddenTopics: ReadonlySet<string> = new Set([
   SystemTopic.schedule,
   SystemTopic.transactionHalf,
@@ -77,7 +77,7 @@ export function groupNameError(group: string): string | undefined {
 
 /** Administrators cannot create, update or delete system topics. */
 export function isSystemTopic(topic: string): boolean {
-  return systemTopics.has(topic) || topic.startsWith(SYSTEM_TOPIC_PREFIX)
+  return SYSTEM_TOPICS.has(topic) || topic.startsWith(SYSTEM_TOPIC_PREFIX)
 }
 
 /** Whether only the broker itself may write to the topic. */

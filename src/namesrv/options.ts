@@ -92,7 +92,7 @@ export const namesrvOptionTable = {
   maxRouteEntries: integer({
     default: 500_000,
     min: 1,
-    doc: 'Maximum number of (topic, broker group) pairs in the route table. Registrations beyond it are rejected.',
+    doc: 'Maximum number of (topic, broker group) pairs in the route table, or for each group if its brokers prove their node identity. Registrations beyond it are rejected.',
   }),
   authenticationEnabled: boolean({
     default: false,

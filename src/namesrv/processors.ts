@@ -38,6 +38,7 @@ import type { KvConfig } from './kv-config.ts'
 import type { LeaderWatchers } from './leader-watchers.ts'
 import type { LiveOptions } from './live-options.ts'
 import type { AddressView, Registration, RegistrationOutcome, RouteTable } from './route-table.ts'
+import { TopicLists } from './topic-lists.ts'
 import { unitTopics } from './topic-table.ts'
 import { Version } from '../lib/client-versions.ts'
 
@@ -220,6 +221,8 @@ function register(deps: ProcessorDeps, header: RegisterBrokerRequestHeader, call
     channel: connection,
     logId: header.raftmqLogId,
     isComplete: header.raftmqComplete,
+    page: header.raftmqPage,
+    isIdentified,
     stable: raftmqStableAddr === undefined ? undefined : { address: raftmqStableAddr, followerId },
   })
   if (outcome.kind === 'unknown-broker') return { code: ResponseCode.SYSTEM_ERROR, remark: 'register broker failed' }
@@ -275,23 +278,35 @@ function registerBody(header: RegisterBrokerRequestHeader, call: Call): Register
   return RegisterBrokerBody.decode(call.body)
 }
 
-function topicLists({ table, options }: ProcessorDeps): Route<unknown>[] {
+function topicLists({ table, options, clock }: ProcessorDeps): Route<unknown>[] {
+  const lists = new TopicLists(table.topics, clock)
+  const list = async (key: string, isListed: (topic: string) => boolean): Promise<Reply> => ({
+    ...success,
+    body: await lists.body(key, isListed),
+  })
   const unitList = (code: number, matches: (flags: number) => boolean): Route<unknown> =>
     route({
       code,
       request: EmptyHeader,
-      handle: () => (options.current.enableTopicList ? list(table.topics.namesByFlags(matches)) : disabled),
+      handle: () =>
+        options.current.enableTopicList
+          ? list(String(code), (topic) => matches(table.topics.flagsOf(topic)))
+          : disabled,
     })
   return [
     route({
       code: RequestCode.GET_ALL_TOPIC_LIST_FROM_NAMESERVER,
       request: EmptyHeader,
-      handle: () => (options.current.enableAllTopicList ? list(table.topics.names()) : disabled),
+      handle: () => (options.current.enableAllTopicList ? list('all', () => true) : disabled),
     }),
     route({
       code: RequestCode.GET_TOPICS_BY_CLUSTER,
       request: GetTopicsByClusterRequestHeader,
-      handle: ({ cluster }) => (options.current.enableTopicList ? list(table.topicsOfCluster(cluster)) : disabled),
+      handle({ cluster }) {
+        if (!options.current.enableTopicList) return disabled
+        const groups = new Set(table.groupsOf(cluster))
+        return list(JSON.stringify([...groups]), (topic) => table.topics.isOnAny(topic, groups))
+      },
     }),
     route({
       code: RequestCode.GET_SYSTEM_TOPIC_LIST_FROM_NS,
@@ -302,10 +317,6 @@ function topicLists({ table, options }: ProcessorDeps): Route<unknown>[] {
     unitList(RequestCode.GET_HAS_UNIT_SUB_TOPIC_LIST, unitTopics.withUnitSubscription),
     unitList(RequestCode.GET_HAS_UNIT_SUB_UNUNIT_TOPIC_LIST, unitTopics.withUnitSubscriptionOnly),
   ]
-}
-
-function list(topicList: readonly string[]): Reply {
-  return { ...success, body: TopicList.encode({ brokerAddr: undefined, topicList }) }
 }
 
 function topics({ table, log }: ProcessorDeps): Route<unknown>[] {

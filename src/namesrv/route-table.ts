@@ -57,6 +57,10 @@ export interface Registration extends BrokerIdentity {
   readonly logId?: string | undefined
   /** Whether `topics` is the full set rather than a delta. Undefined for stock brokers. */
   readonly isComplete?: boolean | undefined
+  /** `first`, `middle` or `last`, if `topics` is one page of the full set. */
+  readonly page?: string | undefined
+  /** The broker has proved that it is a node of this cluster. */
+  readonly isIdentified?: boolean | undefined
   readonly stable?: StableAddress | undefined
 }
 
@@ -115,6 +119,8 @@ interface Group {
   leaderLastContactMs: number
   /** The channel that last wrote the group's topics. */
   topicsChannel: Channel | undefined
+  /** The topics registered since the start of a full set, if the others are to be deleted at its end. */
+  listed: Set<string> | undefined
 }
 
 interface LiveBroker {
@@ -165,7 +171,12 @@ export class RouteTable {
     const isFirst = known?.addresses.has(brokerId) !== true
     const isLeader = brokerId === LEADER_ID
     if (isFirst && topics.topicConfigTable.size === 1) return { kind: 'unknown-broker' }
-    if (isLeader && registration.isComplete === false && known?.topicsChannel !== channel)
+    if (
+      isLeader &&
+      registration.isComplete === false &&
+      registration.page !== 'first' &&
+      known?.topicsChannel !== channel
+    )
       return { kind: 'unknown-broker' }
     this.#claims.delete(key)
     const group = known ?? this.#addGroup(registration)
@@ -281,10 +292,6 @@ export class RouteTable {
     return this.#clusters().get(clusterName) ?? []
   }
 
-  topicsOfCluster(clusterName: string): string[] {
-    return [...new Set(this.groupsOf(clusterName).flatMap((brokerName) => this.topics.namesOf(brokerName)))]
-  }
-
   /**
    * For GET_SYSTEM_TOPIC_LIST_FROM_NS: the topics named after clusters and groups, and one broker to query for the
    * rest.
@@ -316,7 +323,9 @@ export class RouteTable {
     for (const { bname, scope, topic } of topics.topicQueueMappingInfoMap.values()) {
       for (const name of [bname, scope, topic]) checkLength(name)
     }
-    this.#checkCapacity(this.topics.growth(brokerName, topics))
+    // Other groups must not be able to take the routes of a trusted one, whose own table of topics has a budget.
+    const size = registration.isIdentified === true ? this.topics.sizeOf(brokerName) : this.topics.size
+    this.#checkCapacity(this.topics.growth(brokerName, topics), size)
     if (this.#live.has(keyOf(registration))) return
     if (this.#live.size >= BROKERS_MAX) throw limitError(`${BROKERS_MAX} brokers are registered already`)
     const ofChannel = [...this.#live.values()].filter(({ channel }) => channel === registration.channel).length
@@ -324,9 +333,9 @@ export class RouteTable {
       throw limitError(`this connection has registered ${ofChannel} brokers already`)
   }
 
-  #checkCapacity(growth: number): void {
+  #checkCapacity(growth: number, size = this.topics.size): void {
     const { maxRouteEntries } = this.#options()
-    if (growth === 0 || this.topics.size + growth <= maxRouteEntries) return
+    if (growth === 0 || size + growth <= maxRouteEntries) return
     throw limitError(`the routes would have more than ${maxRouteEntries} entries: raise maxRouteEntries`)
   }
 
@@ -382,6 +391,7 @@ export class RouteTable {
       leaderLogId: undefined,
       leaderLastContactMs: Number.NEGATIVE_INFINITY,
       topicsChannel: undefined,
+      listed: undefined,
     }
     this.#groups.set(brokerName, group)
     return group
@@ -398,14 +408,7 @@ export class RouteTable {
     const isNewWriter = group.topicsChannel !== registration.channel
     group.topicsChannel = registration.channel
     const changed = isFirst || isNewWriter || previous === undefined || !sameDataVersion(previous, topics.dataVersion)
-    // A full registration by the leader replaces all topics that other brokers registered under this name.
-    if (isNewWriter && brokerId === LEADER_ID && registration.isComplete === true) this.topics.deleteBroker(brokerName)
-    const mayDelete = this.#options().deleteTopicWithBrokerRegistration && registration.isComplete !== false
-    if (mayDelete && topics.topicQueueMappingInfoMap.size === 0) {
-      for (const topic of this.topics.namesOf(brokerName)) {
-        if (!topics.topicConfigTable.has(topic)) this.topics.deleteOf(topic, brokerName)
-      }
-    }
+    this.#deleteUnlisted(registration, group, isNewWriter)
     const mask = isPrimeSlave && group.enableActingMaster ? ~Perm.write : -1
     for (const config of topics.topicConfigTable.values()) {
       if (changed || !this.topics.has(config.topicName, brokerName)) {
@@ -414,6 +417,28 @@ export class RouteTable {
     }
     if (!changed) return
     for (const [topic, mapping] of topics.topicQueueMappingInfoMap) this.topics.putMapping(topic, brokerName, mapping)
+  }
+
+  /** Deletes at the end of a full set, so that a new leader's topics keep their routes while its pages arrive. */
+  #deleteUnlisted(registration: Registration, group: Group, isNewWriter: boolean): void {
+    const { brokerName, brokerId, topics, isComplete, page } = registration
+    if (isNewWriter) group.listed = undefined
+    if (isComplete !== false || page === 'first') {
+      // A full registration by the leader replaces all topics that other brokers registered under this name.
+      const replaces = isNewWriter && brokerId === LEADER_ID && isComplete !== undefined
+      const mayDelete =
+        this.#options().deleteTopicWithBrokerRegistration &&
+        (page !== undefined || topics.topicQueueMappingInfoMap.size === 0)
+      group.listed = replaces || mayDelete || group.listed !== undefined ? new Set() : undefined
+    }
+    const { listed } = group
+    if (listed === undefined) return
+    for (const { topicName } of topics.topicConfigTable.values()) listed.add(topicName)
+    // A set that never ends must not grow for ever.
+    if (listed.size > this.#options().maxRouteEntries) group.listed = undefined
+    if (isComplete === false && page !== 'last') return
+    group.listed = undefined
+    for (const topic of this.topics.namesOf(brokerName)) if (!listed.has(topic)) this.topics.deleteOf(topic, brokerName)
   }
 
   #withLeader(group: Group): RegistrationOutcome {

@@ -1,6 +1,7 @@
 /** Topic → broker name → its queues, and the mappings of static topics (RocketMQ RouteInfoManager.topicQueueTable). */
 import type { QueueData, TopicRouteData } from '../remoting/bodies/route.ts'
 import type { TopicConfig, TopicConfigWrapper, TopicQueueMappingInfo } from '../remoting/bodies/topic.ts'
+import { SetMap } from '../lib/set-map.ts'
 import { Perm, TopicFlag } from '../lib/topic-flags.ts'
 
 /** Predicates on topic flags for the three unit topic list requests. */
@@ -13,26 +14,43 @@ export const unitTopics = {
 export class TopicTable {
   readonly #topics = new Map<string, Map<string, QueueData>>()
   readonly #mappings = new Map<string, Map<string, TopicQueueMappingInfo>>()
+  readonly #byBroker = new SetMap()
+  /** By broker group, its part of `size`. */
+  readonly #sizes = new Map<string, number>()
   #size = 0
+  #version = 0
+
+  /** Increases whenever a list of topics may have changed. */
+  get version(): number {
+    return this.#version
+  }
 
   /** Pairs of topic and broker group; a static topic's mapping counts once more, and once for each of its queues. */
   get size(): number {
     return this.#size
   }
 
-  names(): string[] {
-    return [...this.#topics.keys()]
+  sizeOf(brokerName: string): number {
+    return this.#sizes.get(brokerName) ?? 0
+  }
+
+  names(): Iterable<string> {
+    return this.#topics.keys()
   }
 
   namesOf(brokerName: string): string[] {
-    return this.names().filter((topic) => this.has(topic, brokerName))
+    return this.#byBroker.get(brokerName)
   }
 
-  namesByFlags(matches: (flags: number) => boolean): string[] {
-    return this.names().filter((topic) => {
-      const [first] = this.#topics.get(topic)?.values() ?? []
-      return first !== undefined && matches(first.topicSysFlag)
-    })
+  /** The `topicSysFlag` of the topic's first broker group. */
+  flagsOf(topic: string): number {
+    const [first] = this.#topics.get(topic)?.values() ?? []
+    return first?.topicSysFlag ?? 0
+  }
+
+  isOnAny(topic: string, brokerNames: ReadonlySet<string>): boolean {
+    for (const brokerName of this.#topics.get(topic)?.keys() ?? []) if (brokerNames.has(brokerName)) return true
+    return false
   }
 
   has(topic: string, brokerName: string): boolean {
@@ -49,7 +67,8 @@ export class TopicTable {
 
   put(topic: string, queues: QueueData): void {
     const byBroker = this.#topics.get(topic)
-    if (!this.has(topic, queues.brokerName)) this.#size++
+    this.#grow(queues.brokerName, this.has(topic, queues.brokerName) ? 0 : 1)
+    this.#byBroker.add(queues.brokerName, topic)
     if (byBroker === undefined) this.#topics.set(topic, new Map([[queues.brokerName, queues]]))
     else byBroker.set(queues.brokerName, queues)
   }
@@ -63,7 +82,7 @@ export class TopicTable {
   putMapping(topic: string, brokerName: string, mapping: TopicQueueMappingInfo): void {
     if (!this.has(topic, brokerName)) return
     const byBroker = this.#mappings.get(topic) ?? new Map<string, TopicQueueMappingInfo>()
-    this.#size += mappingSize(mapping) - mappingSize(byBroker.get(brokerName))
+    this.#grow(brokerName, mappingSize(mapping) - mappingSize(byBroker.get(brokerName)))
     this.#mappings.set(topic, byBroker.set(brokerName, mapping))
   }
 
@@ -72,6 +91,7 @@ export class TopicTable {
     let growth = 0
     for (const { topicName } of topics.topicConfigTable.values()) if (!this.has(topicName, brokerName)) growth++
     for (const [topic, mapping] of topics.topicQueueMappingInfoMap) {
+      if (!topics.topicConfigTable.has(topic) && !this.has(topic, brokerName)) continue
       growth += Math.max(0, mappingSize(mapping) - mappingSize(this.#mappings.get(topic)?.get(brokerName)))
     }
     return growth
@@ -85,14 +105,15 @@ export class TopicTable {
     const byBroker = this.#topics.get(topic)
     if (byBroker?.delete(brokerName) !== true) return
     const mappings = this.#mappings.get(topic)
-    this.#size -= 1 + mappingSize(mappings?.get(brokerName))
+    this.#grow(brokerName, -1 - mappingSize(mappings?.get(brokerName)))
+    this.#byBroker.delete(brokerName, topic)
     mappings?.delete(brokerName)
     if (mappings?.size === 0) this.#mappings.delete(topic)
     if (byBroker.size === 0) this.#topics.delete(topic)
   }
 
   deleteBroker(brokerName: string): void {
-    for (const topic of this.names()) this.deleteOf(topic, brokerName)
+    for (const topic of this.namesOf(brokerName)) this.deleteOf(topic, brokerName)
   }
 
   /** Removes the write permission from all of a broker's topics and returns their count. */
@@ -105,12 +126,21 @@ export class TopicTable {
     return this.#changePerm(brokerName, () => Perm.read | Perm.write)
   }
 
+  #grow(brokerName: string, entries: number): void {
+    this.#version++
+    this.#size += entries
+    const size = this.sizeOf(brokerName) + entries
+    if (size === 0) this.#sizes.delete(brokerName)
+    else this.#sizes.set(brokerName, size)
+  }
+
   #changePerm(brokerName: string, change: (perm: number) => number): number {
     let count = 0
-    for (const byBroker of this.#topics.values()) {
-      const queues = byBroker.get(brokerName)
+    for (const topic of this.#byBroker.values(brokerName)) {
+      const byBroker = this.#topics.get(topic)
+      const queues = byBroker?.get(brokerName)
       if (queues === undefined) continue
-      byBroker.set(brokerName, { ...queues, perm: change(queues.perm) })
+      byBroker?.set(brokerName, { ...queues, perm: change(queues.perm) })
       count += 1
     }
     return count

@@ -328,6 +328,7 @@ export class BrokerNode implements RunningBroker {
       broker,
       identity: identityOf(options),
       recover: network.dispatcher.recover,
+      clock,
       log,
       options,
     })

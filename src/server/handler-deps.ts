@@ -27,7 +27,6 @@ export function handlerDeps({ tables, clients, schedule, pop }: HandlerServices)
     modes: tables.requestModes,
     scriptFilters: tables.scriptFilters,
     checkpoints: tables.checkpoints,
-    metadataDigest: () => ({ appliedIndex: tables.lastAppliedIndex, digest: tables.digest() }),
     hold: clients.hold,
     subscriptionWaits: clients.subscriptionWaits,
     resets: clients.resets,

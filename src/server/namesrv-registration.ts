@@ -3,6 +3,9 @@
  * under its own id. The Raft term is sent as `DataVersion.stateVersion`, which the stock name server also compares, so
  * a stale leader never overwrites a newer leader's route (RocketMQ RouteInfoManager.registerBroker).
  *
+ * Topics are sent in pages, one request at a time, so their number is not limited by the size of a frame, and neither
+ * side is busy for long. After the first registration in a role, only changes are sent, and a periodic refresh.
+ *
  * Every few seconds the leader also verifies its registration (QUERY_DATA_VERSION) and repeats it if necessary. The
  * check renews the route lease on RaftMQ name servers and detects a stock name server that silently ignored the
  * registration.
@@ -16,7 +19,7 @@ import { RequestCode, ResponseCode } from '../remoting/codes.ts'
 import type { Request } from '../remoting/connection.ts'
 import type { RemotingCommand } from '../remoting/command.ts'
 import type { TopicConfig } from '../broker/metadata/topics.ts'
-import { registerRequest, type RegisteredSelf } from './register-request.ts'
+import { registerRequest, type Registration, type RegisteredSelf } from './register-request.ts'
 import { Perm } from '../lib/topic-flags.ts'
 
 export interface RegistrationDeps {
@@ -51,7 +54,16 @@ export interface RegistrationDeps {
   }
 }
 
+type Page = Pick<Registration, 'isComplete' | 'page'> & {
+  readonly rows: readonly TopicConfig[]
+  readonly hasMore: boolean
+}
+
 interface Target {
+  /** The pages that the periodic refresh has yet to send. */
+  refresh: Iterator<Page, void> | undefined
+  /** The connection was lost since the running registration started, and with it the pages sent so far. */
+  isInterrupted: boolean
   /** The role key that this name server last confirmed. If undefined, the next registration is a full one. */
   confirmed: string | undefined
   /** The last term in which the name server listed this node as the leader. */
@@ -68,7 +80,7 @@ interface Target {
   failedChecks: number
   /** The reason the last request was rejected. */
   rejection: string | undefined
-  /** Backoff after a rejection, because every retry carries all topics. */
+  /** Backoff after a rejection, because every retry starts with the first page. */
   pausedUntilMs: number
   warnedUnsecured: boolean
   warnedUnstable: boolean
@@ -81,6 +93,10 @@ const REJECTION_BACKOFF_MS = 1_000
 const FAILED_CHECKS_MAX = 2
 const NOT_LISTED =
   'the registration is accepted but not listed: another master with this name or a higher term holds the route'
+
+/** Under 1 MiB with the longest names and attributes. */
+export const PAGE_TOPICS = 1_000
+const REFRESH_PAGE_INTERVAL_MS = 1_000
 
 const MASTER_ID = 0
 /** The unrestricted value of `brokerPermission`. */
@@ -96,6 +112,7 @@ export class NamesrvRegistration {
   readonly #timer: Timer
   /** Coalesces all changes in one event loop turn into one run. */
   readonly #schedule: () => void
+  #unfinishedPages = 0
   #closed = false
 
   constructor(deps: RegistrationDeps) {
@@ -123,7 +140,9 @@ export class NamesrvRegistration {
    */
   connectionLost(address: string): void {
     const target = this.#targets.get(address)
-    if (target?.confirmed === undefined) return
+    if (target === undefined) return
+    target.isInterrupted = true
+    if (target.confirmed === undefined) return
     target.confirmed = undefined
     this.#schedule()
   }
@@ -181,6 +200,8 @@ export class NamesrvRegistration {
       let target = this.#targets.get(address)
       if (target === undefined) {
         target = {
+          refresh: undefined,
+          isInterrupted: false,
           confirmed: undefined,
           leaderTerm: 0,
           counter: 0,
@@ -235,13 +256,18 @@ export class NamesrvRegistration {
     target.busy = true
     const role = this.#roleKey()
     const { counter } = topics.version
-    // Periodic registrations are full ones, in case the name server lost state.
-    const isComplete = target.confirmed !== role || target.counter === counter
+    const isFull = target.confirmed !== role
+    const isRefresh = !isFull && target.counter === counter
     const version = this.#version()
-    const request = this.#request(isComplete, target.counter, version)
-    if (isComplete) target.counter = counter
+    const pages = isFull ? this.#allPages() : isRefresh ? this.#refreshPage(target) : this.#changedPages(target.counter)
+    if (isFull) Object.assign(target, { counter, refresh: undefined })
+    target.isInterrupted = false
     try {
-      const response = await client.invoke(address, request, options.timeoutMs)
+      const response = await this.#send(address, target, pages, version)
+      if (response === undefined) {
+        Object.assign(target, { confirmed: undefined, busy: false })
+        return this.#schedule()
+      }
       if (response.code === ResponseCode.SYSTEM_BUSY) throw new Error(response.remark ?? 'the name server is busy')
       if (response.code !== ResponseCode.SUCCESS) return this.#handleRejection(address, target, response)
       this.#warnIfUnsecured(address, target, response)
@@ -252,7 +278,10 @@ export class NamesrvRegistration {
       if (target.checkDueMs === 0) target.checkDueMs = clock.monotonicMs() + CHECK_PERIOD_MS
       target.confirmed = role
       target.counter = counter
-      target.dueMs = clock.monotonicMs() + options.periodMs
+      // Changes must not postpone the refresh indefinitely.
+      const delayMs =
+        target.refresh === undefined ? options.periodMs : Math.min(options.periodMs, REFRESH_PAGE_INTERVAL_MS)
+      if (isFull || isRefresh) target.dueMs = clock.monotonicMs() + delayMs
       if (target.warned) log.info({ namesrv: address }, 'registered again with a name server')
       target.warned = false
     } catch (error) {
@@ -276,6 +305,50 @@ export class NamesrvRegistration {
     this.#pruneChanges()
     // Send the changes that were made while this request was in flight.
     if (!this.#closed && this.#isBehind(target)) void this.#register(address, target)
+  }
+
+  /** Returns the last response, or undefined if the role or the connection has changed between two pages. */
+  async #send(
+    address: string,
+    target: Target,
+    pages: Iterable<Page>,
+    version: DataVersion,
+  ): Promise<RemotingCommand | undefined> {
+    const { client, options } = this.#deps
+    const role = this.#roleKey()
+    for (const page of pages) {
+      // Name servers update known topics only if the version differs from that of the previous request.
+      const own = page.hasMore ? { ...version, counter: -++this.#unfinishedPages } : version
+      const response = await client.invoke(address, this.#request(page, own), options.timeoutMs)
+      if (!page.hasMore || response.code !== ResponseCode.SUCCESS) return response
+      if (this.#closed || target.isInterrupted || role !== this.#roleKey()) break
+    }
+    return undefined
+  }
+
+  /** Each page is read when it is sent. Name servers ignore the topics of a Raft follower. */
+  *#allPages(): Generator<Page, void> {
+    const { topics, leadership, self } = this.#deps
+    let isFirst = true
+    for (const rows of pagesOf(leadership.isReady || self.isSlave ? topics.all() : [])) {
+      const hasMore = rows.length === PAGE_TOPICS
+      if (isFirst && !hasMore) yield { rows, hasMore, isComplete: true }
+      else yield { rows, hasMore, isComplete: false, page: isFirst ? 'first' : hasMore ? 'middle' : 'last' }
+      isFirst = false
+    }
+  }
+
+  /** Restores the routes that a name server has lost. It keeps the version, so that a wiped write permission stays. */
+  *#refreshPage(target: Target): Generator<Page, void> {
+    const page = (target.refresh ??= this.#allPages()).next().value
+    if (page?.hasMore !== true) target.refresh = undefined
+    if (page !== undefined) yield { ...page, hasMore: false }
+  }
+
+  *#changedPages(since: number): Generator<Page, void> {
+    const { topics } = this.#deps
+    const changed = [...this.#changed].flatMap(([name, at]) => (at > since ? (topics.get(name) ?? []) : []))
+    for (const rows of pagesOf(changed)) yield { rows, hasMore: rows.length === PAGE_TOPICS, isComplete: false }
   }
 
   #handleRejection(namesrv: string, target: Target, response: RemotingCommand): void {
@@ -326,14 +399,13 @@ export class NamesrvRegistration {
     return { stateVersion: leadership.term, timestamp: timestampMs + READ_AND_WRITE - self.permission, counter }
   }
 
-  #request(isComplete: boolean, since: number, version: DataVersion): Request {
-    const { self, topics, leadership } = this.#deps
+  #request({ rows: topics, isComplete, page }: Page, version: DataVersion): Request {
+    const { self, leadership } = this.#deps
     const isLeader = leadership.isReady
     const { permission } = self
-    const changed = [...this.#changed].flatMap(([name, at]) => (at > since ? (topics.get(name) ?? []) : []))
     // Producers follow the routes, so apply `brokerPermission` to every topic (BrokerController.registerBrokerAll).
     // Entries are built as pairs because a topic may be named `__proto__`, which cannot be assigned.
-    const rows = Array.from(isComplete ? topics.all() : changed, (topic) => {
+    const rows = topics.map((topic) => {
       const row = permission === READ_AND_WRITE ? topic : { ...topic, perm: topic.perm & permission }
       return [topic.topicName, row] as const
     })
@@ -343,9 +415,21 @@ export class NamesrvRegistration {
       isPrimeSlave: self.isSlave,
       topics: Object.fromEntries(rows),
       isComplete,
+      page,
       logId: this.#deps.logId(),
       controlsAccess: this.#deps.controlsAccess,
       version,
     })
   }
+}
+
+/** The last page is the only one with fewer than `PAGE_TOPICS` rows, and may be empty. */
+function* pagesOf(topics: Iterable<TopicConfig>): Generator<TopicConfig[], void> {
+  let rows: TopicConfig[] = []
+  for (const topic of topics) {
+    if (rows.push(topic) < PAGE_TOPICS) continue
+    yield rows
+    rows = []
+  }
+  yield rows
 }

@@ -248,6 +248,7 @@ export class NodeServices {
         brokerName: options.brokerName,
         clock,
       }),
+      metadataDigest: () => tables.digest(clock),
       deleteExpiredSegments: () => this.#retention.decide(true),
       leadership,
       clock,

@@ -2,6 +2,10 @@
  * A node's replicated tables and the cascades between them. For example, the entry that deletes a topic also removes
  * its queues and offsets on every replica.
  */
+import { createHash } from 'node:crypto'
+import { brokerError } from '../broker/common/errors.ts'
+import type { Clock } from '../lib/clock.ts'
+import { workMeter } from '../lib/pacing.ts'
 import { createTopics, type TopicConfig, type Topics } from '../broker/metadata/topics.ts'
 import { createSubscriptionGroups, type SubscriptionGroups } from '../broker/metadata/subscription-groups.ts'
 import { ConsumerOffsets } from '../broker/metadata/consumer-offsets.ts'
@@ -24,7 +28,7 @@ import type { EntryId } from '../raft/protocol/types.ts'
 import { PendingHalfMessages } from '../broker/transaction/pending-half-messages.ts'
 import type { QueueLocks } from '../broker/metadata/queue-locks.ts'
 import type { TimerRemovals } from '../broker/schedule/timer-removals.ts'
-import { digestRows } from '../broker/metadata/table-rows.ts'
+import { canonicalRow } from '../broker/metadata/table-rows.ts'
 import { Ledger, type LedgerDeps } from '../broker/limits/ledger.ts'
 import { RowOwners, type RowOwnersDeps } from '../broker/limits/row-owners.ts'
 
@@ -39,6 +43,10 @@ export interface NodeTablesDeps {
   /** Called after entry `index` has deleted the topic, to remove its queues. */
   readonly topicDeleted: (topic: string, index: number) => void
 }
+
+/** A digest of up to this many rows takes one turn, and therefore succeeds under load. */
+const UNPACED_DIGEST_ROWS = 4_000
+const DIGEST_ROW_UNITS = 10
 
 export class NodeTables {
   readonly topics: Topics
@@ -163,11 +171,21 @@ export class NodeTables {
     if (id.index > this.#lastAppliedIndex) this.#lastAppliedIndex = id.index
   }
 
-  /** Equal on replicas that applied the same entries. */
-  digest(): string {
-    const digests = [...this.byName]
-      .sort(([a], [b]) => (a < b ? -1 : 1))
-      .map(([name, table]) => `${name}=${digestRows(table.rows())}`)
-    return digestRows(digests.map((digest, at) => [String(at), digest] as const))
+  /** Equal on replicas that applied the same entries. Rejects with `BROKER_BUSY` if large tables change meanwhile. */
+  async digest(clock: Clock): Promise<{ readonly appliedIndex: number; readonly digest: string }> {
+    const appliedIndex = this.#lastAppliedIndex
+    const hash = createHash('sha256')
+    const spend = workMeter(clock)
+    let count = 0
+    for (const [name, table] of [...this.byName].sort(([a], [b]) => (a < b ? -1 : 1))) {
+      hash.update(`${name}=`)
+      for (const row of table.rows()) {
+        hash.update(canonicalRow(row))
+        if (++count > UNPACED_DIGEST_ROWS) await spend(DIGEST_ROW_UNITS)
+        if (this.#lastAppliedIndex !== appliedIndex)
+          throw brokerError('BROKER_BUSY', 'entries were applied during the digest; repeat it when the group is idle')
+      }
+    }
+    return { appliedIndex, digest: hash.digest('hex') }
   }
 }

@@ -29,6 +29,8 @@ export interface Registration {
   readonly topics: Readonly<Record<string, TopicConfig>>
   /** True if `topics` is the full set rather than an incremental update. */
   readonly isComplete: boolean
+  /** Set if `topics` is one page of the full set. */
+  readonly page?: 'first' | 'middle' | 'last' | undefined
   /** Distinguishes two groups with the same name. Null until the group has bootstrapped. */
   readonly logId: string | null
   /**
@@ -39,6 +41,12 @@ export interface Registration {
   /** RocketMQ DataVersion. */
   readonly version: { readonly stateVersion: number; readonly timestamp: number; readonly counter: number }
 }
+
+/**
+ * With deleteTopicWithBrokerRegistration, a stock name server deletes the topics that a registration omits, unless it has a
+ * static topic mapping (RouteInfoManager.registerBroker). This is not a valid topic name, so no route contains it.
+ */
+const PARTIAL = '@partial'
 
 export function selfOf(options: BrokerOptions): RegisteredSelf {
   const { role, brokerIP1, brokerIP2, haListenPort, peerListen } = options
@@ -60,13 +68,14 @@ export function selfOf(options: BrokerOptions): RegisteredSelf {
 
 export function registerRequest(self: RegisteredSelf, registration: Registration): Request {
   const { brokerId, isPrimeSlave, topics, version } = registration
+  const isPartial = !registration.isComplete && (brokerId === 0 || isPrimeSlave)
   const body = Buffer.from(
     JSON.stringify({
       filterServerList: [],
       topicConfigSerializeWrapper: {
         topicConfigTable: topics,
         dataVersion: version,
-        topicQueueMappingInfoMap: {},
+        topicQueueMappingInfoMap: isPartial ? { [PARTIAL]: { bname: self.brokerName } } : {},
         topicQueueMappingDetailMap: {},
         mappingDataVersion: version,
       },
@@ -88,6 +97,7 @@ export function registerRequest(self: RegisteredSelf, registration: Registration
       ? {}
       : { raftmqStableAddr: self.stableAddress, raftmqFollowerId: self.followerId }),
     raftmqComplete: registration.isComplete,
+    raftmqPage: registration.page,
     raftmqControlsAccess: registration.controlsAccess,
   }
   return { code: RequestCode.REGISTER_BROKER, header, body }

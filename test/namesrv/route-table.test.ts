@@ -101,7 +101,7 @@ describe('registration', () => {
   test('ignores the topics of a follower', () => {
     const table = new RouteTable(() => off)
     table.register(registration({ brokerAddr: B, brokerId: 1 }), 0)
-    expect(table.topics.names()).toEqual([])
+    expect([...table.topics.names()]).toEqual([])
   })
 
   test('rejects a single topic without a prior full registration', () => {
@@ -111,7 +111,7 @@ describe('registration', () => {
     expect(table.clusterInfo().brokerAddrTable.size).toBe(0)
     table.register(registration({}), 0)
     expect(table.register(single, 0)).toEqual({ kind: 'registered' })
-    expect(table.topics.names()).toEqual(['T1', 'T2', 'T3'])
+    expect([...table.topics.names()]).toEqual(['T1', 'T2', 'T3'])
   })
 
   test('restores a wiped write permission only with a new data version', () => {
@@ -134,7 +134,7 @@ describe('registration', () => {
       const table = new RouteTable(() => ({ ...off, deleteTopicWithBrokerRegistration: isEnabled }))
       table.register(registration({}), 0)
       table.register(registration({ topics: topicsOf(['T2', 'T3'], 0, 2) }), 0)
-      expect(table.topics.names()).toEqual(isEnabled ? ['T2', 'T3'] : ['T1', 'T2', 'T3'])
+      expect([...table.topics.names()]).toEqual(isEnabled ? ['T2', 'T3'] : ['T1', 'T2', 'T3'])
     }
   })
 
@@ -164,7 +164,7 @@ describe('a stale leader', () => {
     const old = registration({ brokerAddr: A, topics: topicsOf(['T1', 'T4'], 4, 99) })
     expect(table.register(old, 1)).toEqual({ kind: 'fenced', newest: 5 })
     expect(addresses(table)).toEqual({ 0: B, 3: C })
-    expect(table.topics.names()).toEqual(['T1', 'T2', 'T5'])
+    expect([...table.topics.names()]).toEqual(['T1', 'T2', 'T5'])
     expect(table.dataVersion('cluster', A)).toBeUndefined()
   })
 
@@ -240,7 +240,7 @@ describe('broker removal', () => {
         .sort(),
     ).toEqual([A, B])
     expect(table.clusterInfo()).toEqual({ brokerAddrTable: new Map(), clusterAddrTable: new Map() })
-    expect(table.topics.names()).toEqual([])
+    expect([...table.topics.names()]).toEqual([])
   })
 
   test('keeps the topics while other members remain', () => {
@@ -305,8 +305,12 @@ describe('listings', () => {
       registration({ brokerAddr: B, brokerName: 'broker-b', clusterName: 'other', topics: topicsOf(['T2', 'T3']) }),
       0,
     )
-    expect(table.topicsOfCluster('cluster')).toEqual(['T1', 'T2'])
-    expect(table.topicsOfCluster('none')).toEqual([])
+    const topicsWhere = (isListed: (topic: string) => boolean) => [...table.topics.names()].filter(isListed)
+    expect(topicsWhere((topic) => table.topics.isOnAny(topic, new Set(table.groupsOf('cluster'))))).toEqual([
+      'T1',
+      'T2',
+    ])
+    expect(table.groupsOf('none')).toEqual([])
     expect(table.systemTopics()).toEqual({ topicList: ['cluster', 'broker-a', 'other', 'broker-b'], brokerAddr: A })
     for (const [topic, topicSysFlag] of [
       ['U1', 1],
@@ -315,9 +319,9 @@ describe('listings', () => {
     ] as const) {
       table.topics.put(topic, { brokerName: 'broker-a', perm: 6, readQueueNums: 1, topicSysFlag, writeQueueNums: 1 })
     }
-    expect(table.topics.namesByFlags(unitTopics.unit)).toEqual(['U1', 'U3'])
-    expect(table.topics.namesByFlags(unitTopics.withUnitSubscription)).toEqual(['U2', 'U3'])
-    expect(table.topics.namesByFlags(unitTopics.withUnitSubscriptionOnly)).toEqual(['U2'])
+    expect(topicsWhere((topic) => unitTopics.unit(table.topics.flagsOf(topic)))).toEqual(['U1', 'U3'])
+    expect(topicsWhere((topic) => unitTopics.withUnitSubscription(table.topics.flagsOf(topic)))).toEqual(['U2', 'U3'])
+    expect(topicsWhere((topic) => unitTopics.withUnitSubscriptionOnly(table.topics.flagsOf(topic)))).toEqual(['U2'])
   })
 
   test('include the filter servers of a topic’s brokers', () => {
@@ -381,7 +385,11 @@ describe('a fence', () => {
     table.register(registration({ ...change, enableActingMaster: true, topics: topicsOf(['T1', 'Bogus'], 1e9) }), 0)
     expect(table.isCurrent(leader, leader.channel)).toBe(false)
     expect(acceptedAt(table, leader)).toBe(15)
-    expect([addresses(table), table.topics.names(), table.groupsOf('cluster')]).toEqual([{ 0: A }, both, ['broker-a']])
+    expect([addresses(table), [...table.topics.names()], table.groupsOf('cluster')]).toEqual([
+      { 0: A },
+      both,
+      ['broker-a'],
+    ])
     expect(table.isCurrent(leader, leader.channel)).toBe(true)
   })
 
@@ -438,4 +446,25 @@ test('enforces table limits and frees capacity when a broker expires', () => {
   expect(() => {
     for (let id = 1; id < 100; id++) table.register({ ...other, brokerId: id, brokerAddr: `h:${id}` }, 0)
   }).toThrow('64 brokers')
+})
+
+test('a new leader replaces the topics only after its last page', () => {
+  const table = new RouteTable(() => off)
+  table.register(registration({ topics: topicsOf(['T1', 'T2', 'T3', 'stale'], 1), isComplete: true }), 0)
+  const leader = registration({ brokerAddr: B, isComplete: false })
+  table.register({ ...leader, topics: topicsOf(both, 2, -1), page: 'first' }, 0)
+  expect(addresses(table, 'T3')).toEqual({ 0: B })
+  table.register({ ...leader, topics: topicsOf(['T3'], 2), page: 'last' }, 0)
+  expect([...table.topics.names()]).toEqual(['T1', 'T2', 'T3'])
+})
+
+test('other groups cannot use up the route entries of a broker that proves its identity', () => {
+  const table = new RouteTable(() => ({ ...off, maxRouteEntries: 2 }))
+  table.register(registration({}), 0)
+  const other = registration({ brokerName: 'broker-b', brokerAddr: B })
+  expect(() => table.register(other, 0)).toThrow('maxRouteEntries')
+  expect(table.register({ ...other, isIdentified: true }, 0).kind).toBe('registered')
+  expect(() => table.register({ ...other, isIdentified: true, topics: topicsOf(['T3', 'T4']) }, 0)).toThrow(
+    'maxRouteEntries',
+  )
 })

@@ -1,5 +1,6 @@
 /** Subscription group administration and consumer progress (RocketMQ AdminBrokerProcessor). */
 import { type Clock, nextTurn } from '../../lib/clock.ts'
+import { admitListing, collectPaced, workMeter } from '../../lib/pacing.ts'
 import { groupNameError, topicNameError } from '../../message/topic-name.ts'
 import type { MessageStore } from '../../store/index.ts'
 import type { Handlers } from '../api/broker-api.ts'
@@ -21,8 +22,8 @@ import { checkQueueCount, type Topics } from '../metadata/topics.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { Clients } from '../sessions/clients.ts'
 import type { BrokerStats } from '../stats/broker-stats.ts'
-import { pageOf, dataVersion } from './listing.ts'
 import { ownerOf } from '../limits/owner.ts'
+import { pageOf, dataVersion, QUEUE_UNITS } from './listing.ts'
 
 export interface GroupAdminDeps extends DeletionDeps {
   readonly topics: Topics
@@ -44,6 +45,8 @@ export interface GroupAdminDeps extends DeletionDeps {
 
 /** Groups examined per turn of the event loop. There may be thousands. */
 const GROUPS_PER_TURN = 50
+/** More would not fit in a frame. */
+const REPORTED_QUEUES_MAX = 150_000
 
 export function groupAdminHandlers(deps: GroupAdminDeps) {
   const { topics, groups, offsets, clients, proposals, leadership, store, identity } = deps
@@ -90,12 +93,15 @@ export function groupAdminHandlers(deps: GroupAdminDeps) {
 
     getConsumerSettings: ({ group }, context) => existingOrCreated(group, ownerOf(context)),
 
-    listGroups(request) {
-      const { rows, total } = pageOf(groups, request, ({ groupName }) => groupName)
-      const forbidden = rows
-        .map(({ groupName }) => [groupName, deps.forbidden.ofGroup(groupName)] as const)
-        .filter(([, byTopic]) => byTopic.length > 0)
-      return { groups: rows, total, forbidden, version: dataVersion(groups.version, leadership.term) }
+    async listGroups(request) {
+      const version = dataVersion(groups.version, leadership.term)
+      const { rows, total } = await pageOf(groups, request, deps.clock)
+      const forbiddenOf = ({ groupName }: { readonly groupName: string }) => {
+        const byTopic = deps.forbidden.ofGroup(groupName)
+        return byTopic.length === 0 ? undefined : ([groupName, byTopic] as const)
+      }
+      const forbidden = await collectPaced(deps.clock, rows, forbiddenOf, 0.25)
+      return { groups: rows, total, forbidden, version }
     },
 
     async setGroupReadable({ group, topic, readable }, context) {
@@ -110,7 +116,10 @@ export function groupAdminHandlers(deps: GroupAdminDeps) {
 
     async getGroupProgress({ group, topic, topics: listed }) {
       await leadership.readBarrier()
-      return progressOf(group, listed.length > 0 ? listed : consumedTopics(group, topic))
+      const names = listed.length > 0 ? [...new Set(listed)] : consumedTopics(group, topic)
+      const queues = queueCountOf(names)
+      checkQueueCountOfReport(queues)
+      return admitListing(deps.clock, queues * QUEUE_UNITS, () => progressOf(group, names, workMeter(deps.clock)))
     },
 
     async listGroupProgress({ orderedOnly }) {
@@ -118,12 +127,16 @@ export function groupAdminHandlers(deps: GroupAdminDeps) {
       const byGroup: (readonly [string, GroupProgress[]])[] = []
       let lag = 0
       let inFlight = 0
+      let queues = 0
+      const spend = workMeter(deps.clock)
       for (const { groupName } of Array.from(groups.all())) {
         if (byGroup.length % GROUPS_PER_TURN === GROUPS_PER_TURN - 1) await nextTurn(deps.clock)
         const names = consumedTopics(groupName).filter(
           (name) => orderedOnly !== true || topics.get(name)?.order === true,
         )
-        const byTopic = await Promise.all(names.map((name) => progressOf(groupName, [name])))
+        checkQueueCountOfReport((queues += queueCountOf(names)))
+        const byTopic: GroupProgress[] = []
+        for (const name of names) byTopic.push(await progressOf(groupName, [name], spend))
         for (const [, queue] of byTopic.flatMap(({ offsetTable }) => offsetTable)) {
           lag += queue.brokerOffset - queue.consumerOffset
           inFlight += queue.pullOffset - queue.consumerOffset
@@ -153,7 +166,15 @@ export function groupAdminHandlers(deps: GroupAdminDeps) {
       : names.filter((name) => subscriptions.has(name))
   }
 
-  async function progressOf(group: string, names: readonly string[]): Promise<GroupProgress> {
+  function queueCountOf(names: readonly string[]): number {
+    return names.reduce((sum, name) => sum + (topics.get(name)?.readQueueNums ?? 0), 0)
+  }
+
+  async function progressOf(
+    group: string,
+    names: readonly string[],
+    spend: ReturnType<typeof workMeter>,
+  ): Promise<GroupProgress> {
     const offsetTable: GroupProgress['offsetTable'][number][] = []
     let consumeTps = 0
     for (const topic of names) {
@@ -169,11 +190,20 @@ export function groupAdminHandlers(deps: GroupAdminDeps) {
           { brokerName: identity.brokerName, queueId, topic },
           { brokerOffset, consumerOffset, lastTimestamp: lastMs ?? 0, pullOffset },
         ])
+        await spend(QUEUE_UNITS)
       }
       consumeTps += deps.stats.tps('GROUP_GET_NUMS', `${topic}@${group}`)
     }
     return { consumeTps, offsetTable }
   }
+}
+
+function checkQueueCountOfReport(count: number): void {
+  if (count > REPORTED_QUEUES_MAX)
+    throw brokerError(
+      'BROKER_REJECTED',
+      `the report would have more than ${REPORTED_QUEUES_MAX} queues; ask for one topic`,
+    )
 }
 
 const noSuchGroup = (group: string): Error =>

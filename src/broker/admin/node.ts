@@ -20,7 +20,7 @@ export interface NodeAdminDeps extends RuntimeTableDeps {
   /** Changes the group's durability mode; resolves once it is in effect. */
   readonly changeMode: (to: Partial<Mode>) => Promise<void>
   readonly deleteExpiredSegments: () => Promise<void>
-  readonly metadataDigest: () => ResultOf<'getMetadataDigest'>
+  readonly metadataDigest: () => Promise<ResultOf<'getMetadataDigest'>>
   readonly transferLeadership: (to: string) => Promise<void>
   readonly acceptUntrustedVotes: (voters: readonly string[]) => void
   readonly members: { list(): MemberList; change(change: MemberChange): Promise<void> }

@@ -1,4 +1,5 @@
 /** Resets, copies and inspects consumer offsets (RocketMQ AdminBrokerProcessor, Broker2Client.resetOffset). */
+import { admitListing, collectPaced, workMeter } from '../../lib/pacing.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { errorCode } from '../../lib/errors.ts'
 import type { MessageStore } from '../../store/index.ts'
@@ -26,6 +27,7 @@ import type { Leadership } from '../replication/leadership.ts'
 import type { DelayOffsets } from '../schedule/delay-offsets.ts'
 import type { Clients } from '../sessions/clients.ts'
 import { ownerOf } from '../limits/owner.ts'
+import { QUEUE_UNITS } from './listing.ts'
 
 export interface OffsetAdminDeps extends OffsetResetNotifierDeps {
   readonly topics: Topics
@@ -102,7 +104,10 @@ export function offsetAdminHandlers(deps: OffsetAdminDeps) {
       )
     },
 
-    listConsumerOffsets: () => Array.from(offsets.all(), ([key, byQueue]) => [key, [...byQueue]] as const),
+    listConsumerOffsets: () =>
+      admitListing(deps.clock, offsets.size, () =>
+        collectPaced(deps.clock, offsets.all(), ([key, byQueue]) => [key, [...byQueue]] as const, 2),
+      ),
 
     listDelayOffsets: () => [...deps.delayOffsets.all()],
 
@@ -111,15 +116,20 @@ export function offsetAdminHandlers(deps: OffsetAdminDeps) {
       const config = topics.get(topic)
       if (config === undefined) throw brokerError('BROKER_TOPIC_NOT_EXIST', `topic[${topic}] not exist`)
       const spans = []
-      for (let queueId = 0; queueId < config.writeQueueNums; queueId++)
+      const spend = workMeter(deps.clock)
+      for (let queueId = 0; queueId < config.writeQueueNums; queueId++) {
         spans.push(await timeSpan(topic, group, queueId))
+        await spend(QUEUE_UNITS)
+      }
       return spans
     },
 
-    getCorrectionOffsets({ topic, group: compared, excludedGroups }) {
+    async getCorrectionOffsets({ topic, group: compared, excludedGroups }) {
       const excluded = new Set(excludedGroups)
+      const spend = workMeter(deps.clock)
       const lowest = new Map<number, number>()
       for (const group of offsets.groupsOfTopic(topic)) {
+        await spend(1 + offsets.ofTopic(topic, group).size / 4)
         if (excluded.has(group)) continue
         for (const [queueId, queueOffset] of offsets.ofTopic(topic, group)) {
           if (queueOffset < (store.queueBounds(topic, queueId)?.min ?? 0)) continue

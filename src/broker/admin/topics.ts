@@ -1,5 +1,15 @@
 /** Topic administration (RocketMQ AdminBrokerProcessor). */
-import { MQTT_TOPIC, SystemTopic, topicNameError, isSystemTopic, replyTopic } from '../../message/topic-name.ts'
+import type { Clock } from '../../lib/clock.ts'
+import { workMeter } from '../../lib/pacing.ts'
+import {
+  MQTT_TOPIC,
+  SYSTEM_TOPIC_PREFIX,
+  SYSTEM_TOPICS,
+  SystemTopic,
+  topicNameError,
+  isSystemTopic,
+  replyTopic,
+} from '../../message/topic-name.ts'
 import type { MessageStore } from '../../store/index.ts'
 import type { Handlers } from '../api/broker-api.ts'
 import { brokerError } from '../common/errors.ts'
@@ -15,8 +25,8 @@ import type { SubscriptionGroups } from '../metadata/subscription-groups.ts'
 import { type Topics, type TopicConfig, checkQueueCount } from '../metadata/topics.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { BrokerStats } from '../stats/broker-stats.ts'
-import { pageOf, dataVersion } from './listing.ts'
 import { ownerOf } from '../limits/owner.ts'
+import { pageOf, dataVersion, QUEUE_UNITS } from './listing.ts'
 
 export interface TopicAdminDeps extends DeletionDeps {
   readonly topics: Topics
@@ -29,6 +39,7 @@ export interface TopicAdminDeps extends DeletionDeps {
   readonly stats: Pick<BrokerStats, 'tps'>
   readonly identity: BrokerIdentity
   readonly mqttTable: { readonly isInUse: boolean }
+  readonly clock: Clock
   readonly options: DeletionDeps['options'] & { readonly enableMixedMessageType: boolean }
 }
 
@@ -70,7 +81,8 @@ export function topicAdminHandlers(deps: TopicAdminDeps) {
       deps.commits.forget((name) => name === topic)
       await proposals.command(topicDeletionCommand(deps, topic))
       // Retry topics are deleted afterwards, when no message can be revived into them.
-      await Promise.all(retriesOfTopic(deps, topic).map((name) => proposals.command(topicDeletionCommand(deps, name))))
+      const retries = await retriesOfTopic(deps, topic, deps.clock)
+      await Promise.all(retries.map((name) => proposals.command(topicDeletionCommand(deps, name))))
     },
 
     async getTopic({ topic }) {
@@ -86,30 +98,37 @@ export function topicAdminHandlers(deps: TopicAdminDeps) {
       return config.attributes[MESSAGE_TYPE] ?? 'NORMAL'
     },
 
-    listTopics(request) {
-      const { rows, total } = pageOf(topics, request, ({ topicName }) => topicName)
-      return { topics: rows, total, version: dataVersion(topics.version, leadership.term) }
+    async listTopics(request) {
+      const version = dataVersion(topics.version, leadership.term)
+      const { rows, total } = await pageOf(topics, request, deps.clock)
+      return { topics: rows, total, version }
     },
 
     listSystemTopics() {
-      const existing = [...topics.all()].map(({ topicName }) => topicName).filter(isSystem)
-      return [...new Set([...Object.values(SystemTopic), ...existing])].sort()
+      const { clusterName, brokerName } = identity
+      const named = [...SYSTEM_TOPICS, clusterName, brokerName, replyTopic(clusterName)].filter((name) =>
+        topics.has(name),
+      )
+      return [
+        ...new Set([...Object.values(SystemTopic), ...named, ...topics.namesWithPrefix(SYSTEM_TOPIC_PREFIX)]),
+      ].sort()
     },
 
     async getTopicStats({ topic }) {
       await leadership.readBarrier()
       const config = topics.get(topic)
       if (config === undefined) throw brokerError('BROKER_TOPIC_NOT_EXIST', `topic[${topic}] not exist`)
-      const offsetTable = await Promise.all(
-        Array.from({ length: Math.max(config.writeQueueNums, config.readQueueNums) }, async (_, queueId) => {
-          const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
-          const lastMs = max === 0 ? 0 : await store.timeOfQueueOffset(topic, queueId, max - 1)
-          return [
-            { brokerName: identity.brokerName, queueId, topic },
-            { lastUpdateTimestamp: lastMs ?? 0, maxOffset: max, minOffset: min },
-          ] as const
-        }),
-      )
+      const spend = workMeter(deps.clock)
+      const offsetTable = []
+      for (let queueId = 0; queueId < Math.max(config.writeQueueNums, config.readQueueNums); queueId++) {
+        const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+        const lastMs = max === 0 ? 0 : await store.timeOfQueueOffset(topic, queueId, max - 1)
+        offsetTable.push([
+          { brokerName: identity.brokerName, queueId, topic },
+          { lastUpdateTimestamp: lastMs ?? 0, maxOffset: max, minOffset: min },
+        ] as const)
+        await spend(QUEUE_UNITS)
+      }
       return { offsetTable, topicPutTps: stats.tps('TOPIC_PUT_NUMS', topic) }
     },
 

@@ -6,6 +6,8 @@
  * - A retry is written under the unambiguous V2 name, `%RETRY%<group>+<topic>`, if another existing group has the same V1 name.
  * - A group reads only its own records from a V1 topic. That covers older data, and groups created after the retry was written.
  */
+import type { Clock } from '../../lib/clock.ts'
+import { forEachPaced } from '../../lib/pacing.ts'
 import { popRetryTopic, popRetryTopics } from '../../message/pop-retries.ts'
 import { findProperty, PropertyName } from '../../message/properties.ts'
 import { recordProperties } from '../../message/record.ts'
@@ -14,7 +16,7 @@ import type { SubscriptionGroups } from '../metadata/subscription-groups.ts'
 import type { Topics } from '../metadata/topics.ts'
 
 export interface RetryTables {
-  readonly topics: Pick<Topics, 'has' | 'all'>
+  readonly topics: Pick<Topics, 'has' | 'namesWithPrefix'>
   readonly groups: Pick<SubscriptionGroups, 'has' | 'all'>
 }
 
@@ -59,15 +61,23 @@ export function ownRetries(
 }
 
 /** The retry topics to delete with `topic` (RocketMQ clearRetryTopicWhenDeleteTopic). */
-export function retriesOfTopic(tables: RetryTables, topic: string): string[] {
-  return [...tables.groups.all()].flatMap(({ groupName }) =>
-    exclusive(tables, groupName, popRetryTopics(topic, groupName)),
+export async function retriesOfTopic(
+  tables: RetryTables,
+  topic: string,
+  clock: Pick<Clock, 'endOfTurn'>,
+): Promise<string[]> {
+  const retries: string[] = []
+  await forEachPaced(clock, tables.groups.all(), ({ groupName }) =>
+    retries.push(...exclusive(tables, groupName, popRetryTopics(topic, groupName))),
   )
+  return retries
 }
 
 /** The retry topics to delete with `group`. */
 export function retriesOfGroup(tables: RetryTables, group: string): string[] {
-  const popped = [...tables.topics.all()].flatMap(({ topicName }) => popRetryTopics(topicName, group))
+  const popped = popRetryTopics('', group).flatMap((prefix) =>
+    tables.topics.namesWithPrefix(prefix).filter((name) => tables.topics.has(name.slice(prefix.length))),
+  )
   return exclusive(tables, group, [retryTopic(group), ...popped])
 }
 

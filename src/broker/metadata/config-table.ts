@@ -9,6 +9,7 @@
  * | `delete` | name, detail | removes the row and, through `deleted`, related rows in other tables |
  */
 import { assert } from '../../lib/assert.ts'
+import { partitionPoint } from '../../lib/partition-point.ts'
 import { type AttributeChanges, type Attributes, alterAttributes } from './attributes.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
 import { TableRows, unknownOperation } from './table-rows.ts'
@@ -57,6 +58,8 @@ export class ConfigTable<Row extends Config> implements ReplicatedTable {
   readonly budget: TableBudget
   readonly #deps: ConfigTableDeps<Row>
   readonly #rows: TableRows<Row>
+  /** In ascending order. */
+  readonly names: readonly string[]
   #version: TableVersion = FIRST_VERSION
   #isVersionChanged = false
 
@@ -64,6 +67,7 @@ export class ConfigTable<Row extends Config> implements ReplicatedTable {
     this.name = deps.name
     this.#deps = deps
     this.#rows = new TableRows<Row>({ name: deps.budgetName, bytes: dataBytes })
+    this.names = this.#rows.indexKeys()
     this.budget = { parts: [this.#rows], growth: (op, args) => this.#growth(op, args) }
   }
 
@@ -86,6 +90,14 @@ export class ConfigTable<Row extends Config> implements ReplicatedTable {
   /** All rows, in unspecified order. */
   all(): Iterable<Row> {
     return this.#rows.values()
+  }
+
+  namesWithPrefix(prefix: string): string[] {
+    const end = partitionPoint(this.names, (name) => name < prefix || name.startsWith(prefix))
+    return this.names.slice(
+      partitionPoint(this.names, (name) => name < prefix),
+      end,
+    )
   }
 
   apply(op: string, args: readonly unknown[], at: { readonly timestampMs: number }): undefined {

@@ -90,6 +90,10 @@ export class ConsumerOffsets implements ReplicatedTable {
     this.#deps = { onReset: () => {}, isKnown: () => true, ...deps }
   }
 
+  get size(): number {
+    return this.#rows.size
+  }
+
   /** The next queueOffset to consume, or undefined if the group has never committed one for this queue. */
   get(topic: string, group: string, queueId: number): number | undefined {
     return this.#rows.get(keyOf(topic, group))?.get(queueId)

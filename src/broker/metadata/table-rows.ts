@@ -11,6 +11,7 @@ import {
   type TableBudgetName,
   textBytes,
 } from '../common/budgets.ts'
+import { partitionPoint } from '../../lib/partition-point.ts'
 import { SetMap } from '../../lib/set-map.ts'
 
 /** The keys of a table's rows by some other value. Their order differs between replicas. */
@@ -25,6 +26,7 @@ export class TableRows<Row> implements BudgetedRows {
   readonly #parts: BudgetedRows[] = [this]
   readonly #rows = new Map<string, Row>()
   readonly #changed = new Set<string>()
+  #sortedKeys: string[] | undefined
   readonly #indexes: { readonly keys: SetMap; valueOf(row: Row, key: string): string | undefined }[] = []
 
   /**
@@ -70,6 +72,11 @@ export class TableRows<Row> implements BudgetedRows {
   /** What a new row of `rowBytes` (see `RowBudget.bytes`) would add. */
   static bytesOfNew(key: string, rowBytes: number): number {
     return ROW_BYTES + textBytes(key) + rowBytes
+  }
+
+  /** Adds an index of all keys in order to an empty table. The array is kept up to date. */
+  indexKeys(): readonly string[] {
+    return (this.#sortedKeys ??= [])
   }
 
   get size(): number {
@@ -129,7 +136,7 @@ export class TableRows<Row> implements BudgetedRows {
 
   /** All rows in key order (UTF-16 code units), which is the same on every replica. */
   *sorted(encode: (row: Row) => unknown): Generator<readonly [key: string, value: unknown]> {
-    for (const key of [...this.#rows.keys()].sort()) {
+    for (const key of this.#sortedKeys?.slice() ?? [...this.#rows.keys()].sort()) {
       const row = this.#rows.get(key)
       if (row !== undefined) yield [key, encode(row)]
     }
@@ -157,6 +164,11 @@ export class TableRows<Row> implements BudgetedRows {
 
   /** Called before the row of `key` is replaced by `row`. */
   #reindex(key: string, row: Row | undefined): void {
+    if (this.#sortedKeys !== undefined && this.#rows.has(key) === (row === undefined)) {
+      const at = partitionPoint(this.#sortedKeys, (other) => other < key)
+      if (row === undefined) this.#sortedKeys.splice(at, 1)
+      else this.#sortedKeys.splice(at, 0, key)
+    }
     for (const index of this.#indexes) {
       const previous = this.#rows.get(key)
       const from = previous === undefined ? undefined : index.valueOf(previous, key)
@@ -168,6 +180,10 @@ export class TableRows<Row> implements BudgetedRows {
   }
 
   #rebuildIndexes(): void {
+    if (this.#sortedKeys !== undefined) {
+      this.#sortedKeys.length = 0
+      for (const key of [...this.#rows.keys()].sort()) this.#sortedKeys.push(key)
+    }
     for (const index of this.#indexes) {
       index.keys.clear()
       for (const [key, row] of this.#rows) {
@@ -192,12 +208,12 @@ export function unknownOperation(table: string, op: string): never {
 /** A digest of rows in key order, equal on replicas that applied the same entries. Field order is ignored. */
 export function digestRows(rows: Iterable<readonly [key: string, value: unknown]>): string {
   const hash = createHash('sha256')
-  for (const [key, value] of rows) {
-    hash.update(JSON.stringify(key))
-    hash.update(canonical(value))
-  }
+  for (const row of rows) hash.update(canonicalRow(row))
   return hash.digest('hex')
 }
+
+export const canonicalRow = ([key, value]: readonly [key: string, value: unknown]): string =>
+  JSON.stringify(key) + canonical(value)
 
 function canonical(value: unknown): string {
   return JSON.stringify(value, (_key, inner: unknown) =>

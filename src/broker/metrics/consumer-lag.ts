@@ -1,5 +1,6 @@
 /** Consumer lag per group and topic (RocketMQ ConsumerLagCalculator). */
-import { type Clock, nextTurn } from '../../lib/clock.ts'
+import type { Clock } from '../../lib/clock.ts'
+import { workMeter } from '../../lib/pacing.ts'
 import type { MessageStore } from '../../store/index.ts'
 import type { OffsetCommits } from '../consume/offset-commits.ts'
 import type { ConsumerOffsets } from '../metadata/consumer-offsets.ts'
@@ -23,13 +24,11 @@ export interface ConsumerLag {
   readonly sinceMs: number | undefined
 }
 
-/** Limits the work per event loop iteration. */
-const ROWS_PER_TURN = 100
-
 export async function consumerLags(deps: ConsumerLagDeps): Promise<readonly ConsumerLag[]> {
   const { offsets, checkpoints, commits, store, clock } = deps
   const lags: ConsumerLag[] = []
-  for (const [key, queues] of Array.from(offsets.all())) {
+  const spend = workMeter(clock)
+  for (const [key, queues] of offsets.all()) {
     const [topic = '', group = ''] = key.split('@')
     let messages = 0
     let sinceMs: number | undefined
@@ -45,7 +44,7 @@ export async function consumerLags(deps: ConsumerLagDeps): Promise<readonly Cons
       if (timeMs !== undefined) sinceMs = Math.min(sinceMs ?? timeMs, timeMs)
     }
     lags.push({ topic, group, messages, sinceMs })
-    if (lags.length % ROWS_PER_TURN === 0) await nextTurn(clock)
+    await spend(5 + 2 * queues.size)
   }
   return lags
 }

@@ -5,6 +5,7 @@
 import type { Clock, Timer } from '../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
+import { collectPaced } from '../../lib/pacing.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { PopHold } from './pop-hold.ts'
 import { type OrderedPops, orderChanges, type UnfinishedPop } from './ordered-pops.ts'
@@ -31,29 +32,38 @@ export class BlockedQueues {
   constructor(deps: BlockedQueuesDeps) {
     this.#deps = deps
     this.#expiry = new PopExpiryTracker(deps.clock)
-    this.#timer = deps.clock.every(PERIOD_MS, () => this.#check())
+    this.#timer = deps.clock.every(PERIOD_MS, () => void this.#check())
   }
 
   close(): void {
     this.#timer.cancel()
   }
 
-  #check(): void {
+  async #check(): Promise<void> {
     const { ordered, leadership, clock, log } = this.#deps
     if (this.#isUnblocking || !leadership.isReady) return
-    const nowMs = clock.nowMs()
-    // A negative duration means that a corrected clock has already changed the visibility, so the queue unblocks by
-    // itself.
-    const unfinished = [...ordered.unfinished()].filter(({ invisibleMs }) => invisibleMs >= 0)
-    const overdue = this.#expiry.expired(unfinished).filter((pop) => ordered.unblocksAtMs(pop) > nowMs)
-    if (overdue.length === 0) return
     this.#isUnblocking = true
-    Promise.all(overdue.map((pop) => this.#unblock(pop, nowMs)))
-      .catch((error: unknown) => {
-        if (errorCode(error) === 'RMQ_ASSERTION') throw error
-        log.debug({ reason: errorMessage(error) }, 'failed to unblock ordered queues; will retry')
-      })
-      .finally(() => (this.#isUnblocking = false))
+    try {
+      // A negative duration means that a corrected clock has already changed the visibility, so the queue unblocks by
+      // itself.
+      const unfinished = await collectPaced(
+        clock,
+        ordered.unfinished(),
+        (pop) => (pop.invisibleMs >= 0 ? pop : undefined),
+        2,
+      )
+      const expired = await this.#expiry.expired(unfinished)
+      const nowMs = clock.nowMs()
+      // The visibility may have been extended during the scan.
+      const isOverdue = (pop: UnfinishedPop): boolean =>
+        pop.popTimeMs + pop.invisibleMs > nowMs && ordered.unblocksAtMs(pop) === pop.popTimeMs + pop.invisibleMs
+      await Promise.all(expired.filter(isOverdue).map((pop) => this.#unblock(pop, nowMs)))
+    } catch (error) {
+      if (errorCode(error) === 'RMQ_ASSERTION') throw error
+      log.debug({ reason: errorMessage(error) }, 'failed to unblock ordered queues; will retry')
+    } finally {
+      this.#isUnblocking = false
+    }
   }
 
   async #unblock(pop: UnfinishedPop, visibleMs: number): Promise<void> {

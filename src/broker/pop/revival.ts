@@ -70,7 +70,7 @@ export class PopRevival {
     if (this.#isRunning || !leadership.isReady) return
     this.#isRunning = true
     try {
-      const due = this.#expiry.expired(Array.from(checkpoints.all()))
+      const due = await this.#expiry.expired(checkpoints.all())
       // Timers fire before sockets are read. After a process pause, timely acknowledgements may still be in the socket
       // buffers.
       if (due.length > 0) await nextTurn(clock)

@@ -75,6 +75,7 @@ export interface StateMachineDeps {
 
 /** Bytes applied before yielding to the event loop. */
 const BATCH_BYTES = 1 << 20
+const BATCH_MS = 10
 
 interface Waiter {
   readonly index: number
@@ -171,9 +172,14 @@ export class StateMachine {
       const entries = found instanceof Promise ? await found : found
       if (generation !== this.#generation) return
       assert(entries.length > 0, 'committed entries must be readable')
+      let deadlineMs: number | undefined
       for (const entry of entries) {
         this.#apply(entry)
         if (generation !== this.#generation) return
+        // Unlike records, a command can cost much more than its size suggests.
+        if (entry.command === undefined) continue
+        const nowMs = this.#deps.clock.monotonicMs()
+        if (nowMs > (deadlineMs ??= nowMs + BATCH_MS)) break
       }
       lease.end()
       this.#deps.batchApplied(this.#appliedIndex)

@@ -1,5 +1,6 @@
 /** Administration of topics, consumer groups and broker groups. */
 import * as z from 'zod/mini'
+import { allGroupConfigs } from './config-tables.ts'
 import { DEDUPLICATION_WINDOW, DEDUPLICATION_WINDOW_MAX_MS, QUEUE_TYPE, QUEUE_TYPES } from '../../lib/topic-flags.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { RaftmqCode, RequestCode } from '../../remoting/codes.ts'
@@ -208,15 +209,13 @@ export class Admin {
 
   /** Lists the consumer groups of all broker groups, sorted by name. */
   async groups(): Promise<GroupConfig[]> {
-    const tables = await this.#connection.bodies(await this.brokers(), {
-      code: RequestCode.GET_ALL_SUBSCRIPTIONGROUP_CONFIG,
-    })
+    const brokers = await this.brokers()
+    const tables = await Promise.all(brokers.map((broker) => allGroupConfigs(this.#connection, broker)))
     const groups = new Map<string, GroupConfig>()
-    for (const [name, config] of tables.flatMap((table) => rowsOf(field(table, 'subscriptionGroupTable')))) {
-      const group = String(name)
-      const retryMaxTimes = integerOf(field(config, 'retryMaxTimes')) ?? 16
-      groups.set(group, { group, retryMaxTimes, consumeEnable: field(config, 'consumeEnable') !== false })
-    }
+    for (const [group, { retryMaxTimes, consumeEnable }] of tables.flatMap((table) => [
+      ...table.subscriptionGroupTable,
+    ]))
+      groups.set(group, { group, retryMaxTimes, consumeEnable })
     return [...groups.values()].sort((a, b) => compareText(a.group, b.group))
   }
 

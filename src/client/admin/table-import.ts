@@ -2,6 +2,7 @@
  * Imports topics.json, subscriptionGroup.json and consumerOffset.json (or their `.bak` copies) from the `config/`
  * directory of a RocketMQ 4.x or 5.x broker. Importing is idempotent, and every skipped item is reported with a reason.
  */
+import { allGroupConfigs, allTopicConfigs } from './config-tables.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { groupNameError, isDlqTopic, isRetryTopic, isSystemGroup, isSystemTopic } from '../../message/topic-name.ts'
 import { SubscriptionGroupConfig, SubscriptionGroupWrapper } from '../../remoting/bodies/group.ts'
@@ -74,8 +75,7 @@ export class TableImport {
 
   async *#topics(broker: BrokerGroup, text: Buffer): AsyncGenerator<ImportResult, undefined> {
     const source = plainAttributes(TopicConfigWrapper.decode(text).topicConfigTable)
-    const response = await this.#connection.leader(broker, { code: RequestCode.GET_ALL_TOPIC_CONFIG })
-    const existing = TopicConfigWrapper.decode(response.body).topicConfigTable
+    const existing = (await allTopicConfigs(this.#connection, broker)).topicConfigTable
     const kind = 'topic'
     for (const [name, config] of sorted(source)) {
       const reason = topicSkipReason(name, config, broker)
@@ -101,8 +101,7 @@ export class TableImport {
 
   async *#groups(broker: BrokerGroup, text: Buffer): AsyncGenerator<ImportResult, undefined> {
     const source = SubscriptionGroupWrapper.decode(text).subscriptionGroupTable
-    const response = await this.#connection.leader(broker, { code: RequestCode.GET_ALL_SUBSCRIPTIONGROUP_CONFIG })
-    const existing = SubscriptionGroupWrapper.decode(response.body).subscriptionGroupTable
+    const existing = (await allGroupConfigs(this.#connection, broker)).subscriptionGroupTable
     const kind = 'group'
     for (const [name, config] of sorted(source)) {
       const skipReason = isSystemGroup(name) ? 'system group' : groupNameError(name)
@@ -127,8 +126,7 @@ export class TableImport {
    */
   async *#consumerOffsets(broker: BrokerGroup, text: Buffer): AsyncGenerator<ImportResult, undefined> {
     const existing = await this.#offsets.table(broker.brokerName)
-    const response = await this.#connection.leader(broker, { code: RequestCode.GET_ALL_TOPIC_CONFIG })
-    const topics = TopicConfigWrapper.decode(response.body).topicConfigTable
+    const topics = (await allTopicConfigs(this.#connection, broker)).topicConfigTable
     for (const [key, queues] of sorted(ConsumerOffsetSerializeWrapper.decode(text).offsetTable)) {
       const [topic = '', group = ''] = key.split('@')
       for (const [queueId, queueOffset] of [...queues].sort(([a], [b]) => a - b)) {

@@ -63,6 +63,7 @@ export class ProxyGateway {
       broker: (call: Call) => this.#brokerFor(call),
       identity: { address: deps.advertised() ?? '', regionId: 'DefaultRegion', traceOn: true },
       recover: () => false,
+      clock: deps.clock,
       log,
       // Each group applies its own.
       options: { authorizationWhitelist: [] },

@@ -36,6 +36,8 @@ export const RegisterBrokerRequestHeader = defineHeader({
   raftmqLogId: string.optional(),
   /** The body names all topics, not only those that changed. */
   raftmqComplete: boolean.optional(),
+  /** `first`, `middle` or `last`: the body is one page of all topics. */
+  raftmqPage: string.optional(),
   /** The broker authenticates or authorizes clients, and handles VERIFY_ADMIN. */
   raftmqControlsAccess: boolean.optional(),
   /** The address of the group's load balancer. */

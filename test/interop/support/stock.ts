@@ -20,6 +20,8 @@ export interface StockOptions {
   readonly serializer?: 'JSON' | 'ROCKETMQ'
   /** Additional lines for the broker's configuration file. */
   readonly properties?: readonly string[]
+  /** Likewise for the name server. */
+  readonly namesrvProperties?: readonly string[]
 }
 
 async function reachable(host: string, port: number): Promise<boolean> {
@@ -100,7 +102,7 @@ export interface StockNamesrv {
 
 export async function startStockNamesrv(options: StockOptions = {}): Promise<StockNamesrv> {
   const { bindAddress = '127.0.0.1', namesrvPort = await freePorts(1), serializer = 'JSON' } = options
-  const properties = [`listenPort=${namesrvPort}`, `bindAddress=${bindAddress}`]
+  const properties = [`listenPort=${namesrvPort}`, `bindAddress=${bindAddress}`, ...(options.namesrvProperties ?? [])]
   const server = await startServer('org.apache.rocketmq.namesrv.NamesrvStartup', properties, serializer)
   try {
     await started(server, () => reachable(bindAddress, namesrvPort))

@@ -1,4 +1,5 @@
 /** Administration of topics, groups, offsets, messages and clients. */
+import { encodeLarge } from '../../../net/large-body.ts'
 import type { ClientReply } from '../../../broker/api/context.ts'
 import type { ClientInfo } from '../../../broker/api/shapes.ts'
 import { parseAttributeChanges } from '../../../broker/metadata/attributes.ts'
@@ -180,15 +181,15 @@ const topicBindings: readonly Binding[] = [
     code: RequestCode.GET_ALL_TOPIC_CONFIG,
     header: GetAllTopicConfigRequestHeader,
     decode: ({ topic, topicSeq, maxTopicNum }) => ({ name: topic, from: topicSeq, count: maxTopicNum }),
-    encode: ({ topics, total, version }) => ({
+    encode: async ({ topics, total, version }, _header, _identity, clock) => ({
       ...withHeader({ totalTopicNum: total }),
-      body: TopicConfigWrapper.encode({
+      body: await encodeLarge(clock, [TopicConfigWrapper, 'topicConfigTable'], topics, (rows) => ({
         dataVersion: version,
         mappingDataVersion: version,
-        topicConfigTable: new Map(topics.map((topic) => [topic.topicName, topicBody(topic)])),
+        topicConfigTable: new Map(rows.map((topic) => [topic.topicName, topicBody(topic)])),
         topicQueueMappingDetailMap: new Map(),
         topicQueueMappingInfoMap: new Map(),
-      }),
+      })),
     }),
   }),
   bind('listSystemTopics', {
@@ -201,7 +202,13 @@ const topicBindings: readonly Binding[] = [
     code: RequestCode.GET_TOPIC_STATS_INFO,
     header: GetTopicStatsInfoRequestHeader,
     decode: (header) => header,
-    encode: (stats) => withBody(TopicStatsTable.encode(stats)),
+    encode: async (stats, _header, _identity, clock) =>
+      withBody(
+        await encodeLarge(clock, [TopicStatsTable, 'offsetTable'], stats.offsetTable, (offsetTable) => ({
+          ...stats,
+          offsetTable,
+        })),
+      ),
   }),
   bind('listGroupsOfTopic', {
     code: RequestCode.QUERY_TOPIC_CONSUME_BY_WHO,
@@ -237,13 +244,19 @@ const groupBindings: readonly Binding[] = [
     code: RequestCode.GET_ALL_SUBSCRIPTIONGROUP_CONFIG,
     header: GetAllSubscriptionGroupRequestHeader,
     decode: ({ group, groupSeq, maxGroupNum }) => ({ name: group, from: groupSeq, count: maxGroupNum }),
-    encode: ({ groups, total, version, forbidden }) => ({
+    encode: async ({ groups, total, version, forbidden }, _header, _identity, clock) => ({
       ...withHeader({ totalGroupNum: total }),
-      body: SubscriptionGroupWrapper.encode({
-        dataVersion: version,
-        forbiddenTable: nestedMap(forbidden),
-        subscriptionGroupTable: new Map(groups.map((group) => [group.groupName, groupBody(group)])),
-      }),
+      body: await encodeLarge(
+        clock,
+        [SubscriptionGroupWrapper, 'subscriptionGroupTable'],
+        groups,
+        (rows) => ({
+          dataVersion: version,
+          forbiddenTable: nestedMap(rows.length === 0 ? forbidden : []),
+          subscriptionGroupTable: new Map(rows.map((group) => [group.groupName, groupBody(group)])),
+        }),
+        ({ subscriptionDataSet }) => 2 + (subscriptionDataSet?.length ?? 0),
+      ),
     }),
   }),
   bind('setGroupReadable', {
@@ -256,16 +269,28 @@ const groupBindings: readonly Binding[] = [
     code: RequestCode.GET_CONSUME_STATS,
     header: GetConsumeStatsRequestHeader,
     decode: ({ consumerGroup, topic, topicList }) => ({ group: consumerGroup, topic, topics: split(topicList, ';') }),
-    encode: (progress) => withBody(ConsumeStats.encode(progress)),
+    encode: async (progress, _header, _identity, clock) =>
+      withBody(
+        await encodeLarge(clock, [ConsumeStats, 'offsetTable'], progress.offsetTable, (offsetTable) => ({
+          ...progress,
+          offsetTable,
+        })),
+      ),
   }),
   bind('listGroupProgress', {
     code: RequestCode.GET_BROKER_CONSUME_STATS,
     header: GetConsumeStatsInBrokerRequestHeader,
     decode: ({ isOrder }) => ({ orderedOnly: isOrder }),
-    encode({ groups, lag, inFlight }, _header, { address }) {
-      const consumeStatsList = groups.map((group) => new Map([group]))
+    async encode({ groups, lag, inFlight }, _header, { address }, clock) {
+      const totals = { brokerAddr: address, totalDiff: lag, totalInflightDiff: inFlight }
       return withBody(
-        ConsumeStatsList.encode({ brokerAddr: address, consumeStatsList, totalDiff: lag, totalInflightDiff: inFlight }),
+        await encodeLarge(
+          clock,
+          [ConsumeStatsList, 'consumeStatsList'],
+          groups,
+          (rows) => ({ ...totals, consumeStatsList: rows.map((group) => new Map([group])) }),
+          ([, byTopic]) => byTopic.reduce((sum, { offsetTable }) => sum + offsetTable.length, 1),
+        ),
       )
     },
   }),
@@ -307,8 +332,16 @@ const offsetBindings: readonly Binding[] = [
     code: RequestCode.GET_ALL_CONSUMER_OFFSET,
     header: EmptyHeader,
     decode: () => ({}),
-    encode: (offsets) =>
-      withBody(ConsumerOffsetSerializeWrapper.encode({ dataVersion: noDataVersion, offsetTable: nestedMap(offsets) })),
+    encode: async (offsets, _header, _identity, clock) =>
+      withBody(
+        await encodeLarge(
+          clock,
+          [ConsumerOffsetSerializeWrapper, 'offsetTable'],
+          offsets,
+          (rows) => ({ dataVersion: noDataVersion, offsetTable: nestedMap(rows) }),
+          ([, queues]) => 1 + queues.length / 8,
+        ),
+      ),
   }),
   bind('listDelayOffsets', {
     code: RequestCode.GET_ALL_DELAY_OFFSET,

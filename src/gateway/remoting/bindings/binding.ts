@@ -10,6 +10,7 @@ import type {
 import type { OperationName, RequestOf, ResultOf } from '../../../broker/api/operations.ts'
 import type { Authorizer } from '../../../broker/auth/authorizer.ts'
 import type { BrokerIdentity } from '../../../broker/common/identity.ts'
+import type { Clock } from '../../../lib/clock.ts'
 import { errorCode, formatErrorForLog, toError } from '../../../lib/errors.ts'
 import type { Log } from '../../../lib/log.ts'
 import { ResponseCode, requestCodeName } from '../../../remoting/codes.ts'
@@ -36,7 +37,12 @@ export interface BindingSpec<Name extends OperationName, Header> {
   readonly invalidHeaderCode?: number
   readonly decode: (header: Header, frame: RequestFrame) => RequestOf<Name>
   /** Default: SUCCESS without content. */
-  readonly encode?: (result: ResultOf<Name>, header: Header, identity: RouteDeps['identity']) => Reply
+  readonly encode?: (
+    result: ResultOf<Name>,
+    header: Header,
+    identity: RouteDeps['identity'],
+    clock: RouteDeps['clock'],
+  ) => Reply | Promise<Reply>
   /** Overrides the response of `response-codes.ts` unless it returns undefined. */
   readonly encodeError?: (error: Error) => Reply | undefined
   /**
@@ -52,6 +58,7 @@ export interface RouteDeps {
   readonly identity: Pick<BrokerIdentity, 'address' | 'regionId' | 'traceOn'>
   /** Takes over a call that failed, and returns true, if it can be forwarded to a new leader. */
   readonly recover: (error: unknown, call: Call) => boolean
+  readonly clock: Pick<Clock, 'endOfTurn'>
   readonly log: Log
   readonly options: { readonly authorizationWhitelist: readonly string[] }
 }
@@ -75,7 +82,7 @@ export function bind<Name extends OperationName, Header>(operation: Name, spec: 
     operation,
     denial: (authorizer, requester, frame) =>
       authorizer.denial(operation, requester, () => decode(spec.header.decode(frame.fields), frame)),
-    route({ broker, identity, recover, log, options }) {
+    route({ broker, identity, recover, clock, log, options }) {
       const protocolRequest = protocolRequestOf(code)
       const isWhitelisted = options.authorizationWhitelist.map(Number).includes(code)
 
@@ -104,12 +111,17 @@ export function bind<Name extends OperationName, Header>(operation: Name, spec: 
           const api: BrokerApi = typeof broker === 'function' ? broker(call) : broker
           api.call(operation, new CallContext(call, protocolRequest, isWhitelisted), request, (...outcome) => {
             if (outcome[0] !== undefined) return respondWithError(call, outcome[0])
-            let reply: Reply
+            let reply: Reply | Promise<Reply>
             try {
-              reply = encode?.(outcome[1], header, identity) ?? SUCCESS
+              reply = encode?.(outcome[1], header, identity, clock) ?? SUCCESS
             } catch (error) {
               return respondWithError(call, error)
             }
+            if (reply instanceof Promise)
+              return void reply.then(
+                (late) => call.respond(late),
+                (error: unknown) => respondWithError(call, error),
+              )
             call.respond(reply)
             if (releasesFrame?.(outcome[1]) === true) call.release?.()
           })

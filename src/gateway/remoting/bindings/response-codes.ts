@@ -52,6 +52,7 @@ const brokerReplies: Readonly<Record<BrokerErrorCode, ErrorReply>> = {
 export const errorReplies: ErrorReplies = {
   ...brokerReplies,
   // Errors from other modules that a request can raise.
+  RMQ_TOO_MANY_LISTINGS: { code: ResponseCode.SYSTEM_BUSY },
   FILTER_SYNTAX: { code: ResponseCode.SUBSCRIPTION_PARSE_FAILED },
   MESSAGE_BAD_PROPERTIES: { code: ResponseCode.MESSAGE_ILLEGAL },
   MESSAGE_BAD_BATCH: { code: ResponseCode.MESSAGE_ILLEGAL },

@@ -276,6 +276,7 @@ export function createHarness(
     inheritance,
     mqtt: { handlers: noMqtt },
     ...handlerDeps({ tables, clients: clientServices, schedule, pop }),
+    metadataDigest: () => tables.digest(clock),
     stats,
     reader,
     clients,
@@ -324,6 +325,7 @@ export function createHarness(
     broker: checkingShapes(broker),
     identity,
     recover: () => false,
+    clock,
     log: overrides.log ?? silentLog,
     options,
   })
