@@ -1,4 +1,7 @@
 import { expect, test } from 'vitest'
+import { tableBudgets } from '../../src/broker/common/budgets.ts'
+import { limitOptions } from '../../src/broker/config/options-limits.ts'
+import { createTopics, topicConfig } from '../../src/broker/metadata/topics.ts'
 import { Admin } from '../../src/client/index.ts'
 import { localNamesrvOptions } from '../../src/cluster/cluster-directory.ts'
 import { startNamesrv } from '../../src/host/start-namesrv.ts'
@@ -32,3 +35,10 @@ test.each([false, true])(
     expect(await opened(new Admin({ namesrv })).topics()).toHaveLength(count + 1)
   },
 )
+
+test('the budget of topics refuses a creation before a name server would refuse its route', () => {
+  const topics = createTopics({ deleted: () => {} })
+  const { topics: smallestBytes = 0 } = topics.budget.growth('create', [topicConfig('a')])
+  const topicsMax = (tableBudgets.topics.size * limitOptions.maxStateBytes.default) / smallestBytes
+  expect(topicsMax).toBeLessThan(localNamesrvOptions(temporaryDirectory(), 0).maxRouteEntries)
+})

@@ -26,6 +26,7 @@ import { priority } from './priority.ts'
 import { produce } from './produce.ts'
 import { programs } from './programs.ts'
 import { grpcSdks } from './grpc-sdks.ts'
+import { registration } from './registration.ts'
 import { remotingProxy } from './remoting-proxy.ts'
 import { requests } from './requests.ts'
 import { returningConsumers } from './returning-consumers.ts'
@@ -72,6 +73,7 @@ export const concurrent: readonly Scenario[] = [
   ...timed,
   ...tls,
   ...stableAddress,
+  ...registration,
 ]
 
 /** These stop nodes or transfer leadership, so each needs a cluster to itself. */
