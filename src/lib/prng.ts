@@ -1,4 +1,5 @@
 /** Injectable randomness. The simulator injects seeded generators, so that a seed reproduces a run exactly. */
+import { randomFillSync } from 'node:crypto'
 
 export interface Random {
   /** Uniform in [0, 1). */
@@ -7,8 +8,19 @@ export interface Random {
   integer(low: number, high: number): number
 }
 
-/** Backed by `Math.random`; not for cryptographic use. */
-export const systemRandom: Random = fromUniform(() => Math.random())
+const words = new Uint32Array(1_024)
+let usedWords = words.length
+
+function randomWord(): number {
+  if (usedWords === words.length) {
+    randomFillSync(words)
+    usedWords = 0
+  }
+  return words[usedWords++] ?? 0
+}
+
+/** Cryptographically secure, because ids that must not be guessed are made from it. */
+export const systemRandom: Random = fromUniform(() => ((randomWord() >>> 11) * 2 ** 32 + randomWord()) / 2 ** 53)
 
 /** A seeded generator (mulberry32): equal seeds give equal sequences on every platform. */
 export function seededRandom(seed: number): Random {

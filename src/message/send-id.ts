@@ -1,7 +1,7 @@
 /**
  * Send ids make retries idempotent (client sessions, Raft thesis §6.3). An id is the text
  * `producerId:sequence:firstPending`:
- * - `producerId` is unique to one sender and one broker group.
+ * - `producerId` is unique to one sender and one broker group. Each user has its own namespace.
  * - `sequence` numbers the send. The parts of a multi-queue request have consecutive numbers, starting with this one.
  * - `firstPending` is the lowest sequence that the sender may still retry. The group forgets the results of earlier
  *   sends, and never stores a late copy of one.

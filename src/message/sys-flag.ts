@@ -9,6 +9,7 @@
  * | 4, 5 | born host, store host is IPv6 |
  * | 6, 7 | batch record: to be unwrapped, inner batch |
  * | 8–10 | compression: 0 ZLIB (old clients), 1 LZ4, 2 ZSTD, 3 ZLIB |
+ * | 30 | RaftMQ: an MQTT connection published it, so its `MQTT_CLIENT_ID` is genuine |
  */
 export const SysFlag = {
   compressed: 0x1,
@@ -23,6 +24,7 @@ export const SysFlag = {
   compressionLz4: 0x100,
   compressionZstd: 0x200,
   compressionZlib: 0x300,
+  fromMqtt: 0x4000_0000,
 } as const
 
 /** Both transaction bits; equals `transactionRollback`. */

@@ -151,7 +151,7 @@ class DialectParser {
     this.#at = end + 1
     if (end >= this.#text.length) throw this.#invalid('unterminated string')
     const raw = this.#text.slice(start + 1, end)
-    if (!raw.includes('\\')) return raw
+    if (!raw.includes('\\')) return this.#detached(raw)
     let text = ''
     for (this.#at = start + 1; this.#at < end; ) {
       const next = raw.indexOf('\\', this.#at - start - 1)
@@ -164,7 +164,12 @@ class DialectParser {
       text += this.#escape()
     }
     this.#at = end + 1
-    return text
+    return this.#detached(text)
+  }
+
+  /** A V8 substring keeps its whole parent in memory, so a short name that is stored could hold on to a large body. */
+  #detached(part: string): string {
+    return this.#text.length > 1_024 && part.length > 12 ? ` ${part}`.slice(1) : part
   }
 
   #escape(): string {

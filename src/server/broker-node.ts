@@ -15,6 +15,7 @@ import { isModeCommand } from '../broker/metadata/group-mode.ts'
 import { Leadership } from '../broker/replication/leadership.ts'
 import type { KnownLeader } from '../broker/cluster/leader-locator.ts'
 import { isNameMismatch } from '../broker/peers/peer-handshake.ts'
+import { type RegistryBudgets, registryBudgets } from '../broker/limits/registries.ts'
 import { advertisedRole } from './advertised-role.ts'
 import { MetadataInit } from './metadata-init.ts'
 import { NamesrvRegistration } from './namesrv-registration.ts'
@@ -54,6 +55,9 @@ export class BrokerNode implements RunningBroker {
   readonly #options: BrokerOptions
   readonly #parts: BrokerParts
   readonly #leadership: Leadership
+  /** Empty until recovery. They exist from the start because their ledger also covers the listeners' registries. */
+  readonly #initialTables: NodeTables
+  readonly #budgets: RegistryBudgets
   readonly #network: NodeNetwork
   readonly #clusterAccess: ClusterAccess
   readonly #ended = deferred<Error | undefined>()
@@ -83,7 +87,10 @@ export class BrokerNode implements RunningBroker {
       whenApplied: (index) => this.#openCore().machine.whenApplied(index),
       isSlave: options.role === 'slave',
     })
+    this.#initialTables = this.#newTables()
+    const budgets = (this.#budgets = registryBudgets(this.#initialTables.ledger, options))
     this.#network = new NodeNetwork({
+      budgets,
       options,
       parts,
       identity: () => ({
@@ -100,6 +107,7 @@ export class BrokerNode implements RunningBroker {
       accessCheck: () => this.#accessCheck,
     })
     this.#clusterAccess = new ClusterAccess({
+      budgets,
       options,
       parts,
       api: this.#network.api,
@@ -162,10 +170,10 @@ export class BrokerNode implements RunningBroker {
     this.#directory = await openDataDirectory(this.#options, this.#parts)
     try {
       // Loading them blocks the event loop, so that happens before peers expect responses.
-      await this.#gateways.load(this.#options, this.#parts, () => this.cluster)
+      await this.#gateways.load(this.#options, this.#parts, () => this.cluster, this.#budgets)
       await this.#network.start()
       await this.#gateways.listen()
-      const tables = this.#newTables()
+      const tables = this.#initialTables
       this.#state = await openNodeState(this.#directory, {
         options: this.#options,
         parts: this.#parts,
@@ -263,6 +271,7 @@ export class BrokerNode implements RunningBroker {
     const authorizer = new Authorizer(access)
     this.#services = new NodeServices({
       authorizer,
+      budgets: this.#budgets,
       authThrottle,
       options,
       parts: this.#parts,

@@ -14,11 +14,13 @@ import type { AccessCheck } from '../gateway/remoting/access-check.ts'
 import type { AuthThrottle } from '../net/auth-throttle.ts'
 import { nodeSockets } from '../net/sockets.ts'
 import type { Route } from '../remoting/route.ts'
+import type { RegistryBudgets } from '../broker/limits/registries.ts'
 import { type BrokerParts, namesrvsOf } from './running-broker.ts'
 
 export interface ClusterAccessDeps {
   readonly options: BrokerOptions
   readonly parts: BrokerParts
+  readonly budgets: RegistryBudgets
   /** Forwards to the leader. */
   readonly api: BrokerApi
   readonly leadership: Leadership
@@ -81,6 +83,7 @@ export class ClusterAccess {
     const { options, parts, api } = this.#deps
     const { clock, log, clusterSecret, sockets = nodeSockets } = parts
     return new ClusterClient({
+      budgets: this.#deps.budgets,
       own: { brokerName: options.brokerName, broker: this.#verifying(api) },
       namesrvs: namesrvsOf(options, parts),
       clusterSecret,

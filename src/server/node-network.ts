@@ -3,6 +3,7 @@
  * a recovering node can forward requests.
  */
 import type { BrokerOptions } from '../broker/config/options.ts'
+import type { RegistryBudgets } from '../broker/limits/registries.ts'
 import { remotingConnectionsMax } from './protocol-gateways.ts'
 import type { BrokerParts } from './running-broker.ts'
 import { either, isCount, isString, literal, struct } from '../lib/guards.ts'
@@ -35,6 +36,7 @@ import { Forwarder } from '../broker/forwarding/forwarder.ts'
 export interface NodeNetworkDeps {
   readonly options: BrokerOptions
   readonly parts: BrokerParts
+  readonly budgets: RegistryBudgets
   readonly identity: () => Omit<Identity, 'place' | 'maxUnflushedBytes' | 'nowMs'>
   readonly leadership: Leadership
   readonly isDiskFull: () => boolean
@@ -55,7 +57,6 @@ const isLeaderView = struct<LeaderView>({
   leader: either(isString, literal(null)),
 })
 const LINK_OPTIONS = { dialTimeoutMs: 1000, redialMinMs: 20, redialMaxMs: 500 }
-const MAX_MEMBERS = 200_000
 const OTHER_REQUESTS_BYTES = 8 * 1024 * 1024
 /** The memory budget per held pull. Long-polling pulls are numerous and idle most of the time. */
 const HELD_PULL_BYTES = 512
@@ -102,7 +103,11 @@ export class NodeNetwork {
       log,
       link: { ...LINK_OPTIONS, maxInFlight: peerRequestsMax(options) },
     })
-    this.clients = new Clients({ clock, options: { expireMs: options.channelExpiredTimeout, maxMembers: MAX_MEMBERS } })
+    this.clients = new Clients({
+      clock,
+      budget: deps.budgets.clients,
+      options: { expireMs: options.channelExpiredTimeout },
+    })
     const { peers, locator, clients } = this
     this.relay = new ClientRelay({ ownId, clients, locator, leadership, peers })
     const forwarder = new Forwarder({

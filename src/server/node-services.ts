@@ -7,6 +7,7 @@ import { FollowerResets } from '../broker/consume/follower-resets.ts'
 import { OffsetInheritance, type OffsetInheritanceDeps } from '../broker/consume/offset-inheritance.ts'
 import { GroupReader } from '../broker/consume/group-reader.ts'
 import { ThreadSandbox } from '../filter/script/thread-sandbox.ts'
+import type { RegistryBudgets } from '../broker/limits/registries.ts'
 import { identityOf, masterHostLookup } from './node-identity.ts'
 import type { Leadership } from '../broker/replication/leadership.ts'
 import type { Command } from '../broker/common/ports.ts'
@@ -52,6 +53,7 @@ export interface NodeServicesDeps {
   readonly tables: NodeTables
   readonly core: NodeCore
   readonly network: NodeNetwork
+  readonly budgets: RegistryBudgets
   readonly leadership: Leadership
   readonly autoCreate: AutoCreate
   readonly authThrottle: AuthThrottle
@@ -62,8 +64,6 @@ export interface NodeServicesDeps {
   readonly consumersIn: OffsetInheritanceDeps['consumersIn']
   readonly fatal: (error: Error) => void
 }
-
-const MAX_STAT_ITEMS = 50_000
 
 export class NodeServices {
   readonly #deps: NodeServicesDeps
@@ -96,7 +96,7 @@ export class NodeServices {
     this.#stats = new BrokerStats({
       clock,
       clusterName: options.brokerClusterName,
-      maxItems: MAX_STAT_ITEMS,
+      budget: deps.budgets.statistics,
       latencies: { commit: core.pending.commitLatency, fsync: state.slowDisk.latency },
     })
     network.onForwardFailed((error) => this.#stats.rejected(error))
@@ -124,6 +124,7 @@ export class NodeServices {
       corruptMessages: this.#corruptMessages,
       reader: this.#reader,
       responses: network.server,
+      budgets: deps.budgets,
     }
     const isElectedUncleanly = (): boolean => replica.status().electedUncleanly
     const identity = identityOf(options)
@@ -132,7 +133,13 @@ export class NodeServices {
     this.#followerResets =
       options.stableAddress &&
       new FollowerResets({ offsets: tables.offsets, resets, hold, peers, locator: network.locator, leadership })
-    this.#schedule = new ScheduleServices({ ...common, timers: state.timers, network, identity })
+    this.#schedule = new ScheduleServices({
+      ...common,
+      timers: state.timers,
+      network,
+      identity,
+      authorizer: deps.authorizer,
+    })
     this.#inheritance = new OffsetInheritance({
       ...common,
       brokersOf: topicBrokersLookup({ client: network.client, namesrvs: namesrvsOf(options, parts) }),
@@ -217,6 +224,7 @@ export class NodeServices {
     const deps: LocalBrokerDeps = {
       ...handlerDeps({ tables, clients: this.#clients, schedule: this.#schedule, pop: this.#pop }),
       followerResets: this.#followerResets,
+      budgets: this.#deps.budgets,
       inheritance: this.#inheritance,
       autoCreate,
       proposals: core.proposals,

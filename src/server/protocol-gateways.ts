@@ -7,6 +7,7 @@ import { grpcMetrics } from '../gateway/grpc/metrics.ts'
 import type { Metric } from '../net/metrics/exposition.ts'
 import { nodeSockets } from '../net/sockets.ts'
 import { descriptorShare, maxConnectionsFor } from '../remoting/server.ts'
+import type { RegistryBudgets } from '../broker/limits/registries.ts'
 import type { BrokerParts } from './running-broker.ts'
 
 interface Protocol {
@@ -64,7 +65,12 @@ export class ProtocolGateways {
   readonly #gateways: ProtocolGateway[] = []
 
   /** `cluster` is called only if a protocol is enabled. */
-  async load(options: BrokerOptions, parts: BrokerParts, cluster: () => ClusterApi): Promise<void> {
+  async load(
+    options: BrokerOptions,
+    parts: BrokerParts,
+    cluster: () => ClusterApi,
+    budgets: RegistryBudgets,
+  ): Promise<void> {
     const { clock, log, sockets = nodeSockets, openFilesMax = Infinity } = parts
     const enabled = protocols.filter(({ isEnabled }) => isEnabled(options))
     // All ports draw on the same file descriptors.
@@ -75,7 +81,7 @@ export class ProtocolGateways {
     for (const protocol of enabled) {
       const connectionsMax = protocol.connectionsMax?.(options, openFilesMax) ?? share
       this.#gateways.push(
-        await protocol.load({ cluster: cluster(), host, sockets, connectionsMax, options, clock, log }),
+        await protocol.load({ cluster: cluster(), budgets, host, sockets, connectionsMax, options, clock, log }),
       )
     }
   }

@@ -9,6 +9,7 @@ import type { Sockets } from '../net/sockets.ts'
 import { RemotingServer } from '../remoting/server.ts'
 
 export interface ProxyPortsDeps extends Pick<GrpcGatewayDeps, 'cluster' | 'host' | 'clock' | 'log'> {
+  readonly budgets: GrpcGatewayDeps['budgets']
   readonly sockets: Sockets
   /** The limit of each port. */
   readonly connectionsMax: number

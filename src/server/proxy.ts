@@ -10,6 +10,7 @@ import { childLog, type Log } from '../lib/log.ts'
 import { nodeSockets, type Sockets } from '../net/sockets.ts'
 import { serverSockets } from '../net/tls/server-sockets.ts'
 import { maxConnectionsFor } from '../remoting/server.ts'
+import { standaloneBudgets } from '../broker/limits/registries.ts'
 import type { ProxyOptions } from './proxy-options.ts'
 import { ProxyPorts } from './proxy-ports.ts'
 import { type BrokerParts, namesrvsOf } from './running-broker.ts'
@@ -44,7 +45,9 @@ export class ProxyServer {
       clock,
       log,
     })
+    const budgets = standaloneBudgets()
     const cluster = new ClusterClient({
+      budgets,
       namesrvs: namesrvsOf(options, parts),
       holdMs: options.requestHoldMs,
       requires: { authentication: options.authenticationEnabled, authorization: options.authorizationEnabled },
@@ -56,7 +59,7 @@ export class ProxyServer {
     this.#cluster = cluster
     // Both ports draw on the same file descriptors.
     const connectionsMax = maxConnectionsFor((parts.openFilesMax ?? Infinity) / 2)
-    this.#ports = new ProxyPorts({ cluster, host, connectionsMax, options, sockets, clock, log })
+    this.#ports = new ProxyPorts({ cluster, budgets, host, connectionsMax, options, sockets, clock, log })
     if (options.metricsExporterType === 'PROM') {
       this.#metrics = new MetricsServer({
         host: options.metricsPromExporterHost ?? host,

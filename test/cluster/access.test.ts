@@ -7,6 +7,7 @@ import { GroupSettings } from '../../src/client/admin/group-settings.ts'
 import { topicSettings } from '../../src/client/admin/topic-configs.ts'
 import { startCluster, type Cluster } from '../../src/index.ts'
 import { RequestCode, ResponseCode } from '../../src/remoting/codes.ts'
+import { sendHeader } from '../gateway/remoting/bindings/request-headers.ts'
 import { withRemoting } from './admin-calls.ts'
 import { leaderOf, nextLeader } from './cluster-state.ts'
 
@@ -87,6 +88,51 @@ test('enforces user permissions before and after a failover', {
   expect(await send(namesrv, app, 'orders')).toContain('check signature failed.')
   admin.close()
   connection.close()
+})
+
+test('scopes send ids and reply addresses by user, also through a follower and a failover', {
+  timeout: 90_000,
+}, async () => {
+  const { namesrv } = await start(3)
+  const [asRoot, asApp] = [new AdminConnection({ namesrv, ...root }), new AdminConnection({ namesrv, ...app })]
+  const [requester, replier] = [
+    new Producer({ namesrv, group: 'p', ...root }),
+    new Producer({ namesrv, group: 'p', ...app }),
+  ]
+  const consumer = new PushConsumer({ namesrv, group: 'readers', from: 'first', ...app })
+  try {
+    await new Admin(asRoot).createTopic({ topic: 'orders' })
+    const access = new Access(asRoot)
+    await access.createUser('app', { password: app.secretKey })
+    const entry = { actions: ['Pub', 'Sub'], sourceIps: [], decision: 'Allow' } as const
+    await access.setAcl(
+      'app',
+      ['Topic:orders', 'Group:readers'].map((resource) => ({ resource, ...entry })),
+    )
+
+    const header = { ...sendHeader('orders'), sendId: 'shared:0:0' }
+    const first = leaderOf(cluster)
+    const sendAs = async (connection: AdminConnection): Promise<string | undefined> => {
+      const follower = cluster.nodes.find((node) => node !== first && node !== cluster.leader())
+      const request = { code: RequestCode.SEND_MESSAGE, header, body: Buffer.from('x') }
+      return (await connection.invoke(follower?.address ?? '', request)).fields.get('queueOffset')
+    }
+    expect([await sendAs(asApp), await sendAs(asRoot)]).toEqual(['0', '1'])
+
+    await Promise.all([requester.start(), replier.start()])
+    void consumer
+      .subscribe('orders', 'question')
+      .run(async (message) => void (await replier.reply(message, { body: 'answer' })))
+    const reply = await requester.request({ topic: 'orders', tag: 'question', body: '?' }, { timeoutMs: 60_000 })
+    expect(String(reply.body)).toBe('answer')
+
+    cluster.kill(first)
+    await nextLeader(cluster, first)
+    await expect.poll(() => sendAs(asRoot).catch(String), { timeout: 30_000 }).toBe('1')
+  } finally {
+    await Promise.all([consumer.close(), requester.close(), replier.close()])
+    for (const connection of [asRoot, asApp]) connection.close()
+  }
 })
 
 test('no response contains a password, and none can be enabled remotely', { timeout: 60_000 }, async () => {

@@ -14,6 +14,7 @@ import { ProxyServer } from '../../src/server/proxy.ts'
 import { opened } from '../support/open.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
+import { standaloneBudgets } from '../../src/broker/limits/registries.ts'
 
 const SECRET = 'the secret of the test cluster'
 export const clusterSecret = new ClusterSecret(SECRET, 'test')
@@ -49,7 +50,7 @@ export async function startProxy(
 /** Resolves when the client is connected to the leader of every group. */
 export async function clusterClient({ namesrv }: Cluster, log = silentLog): Promise<ClusterClient> {
   const deps = { ...local, log, clusterSecret, sockets: nodeSockets, namesrvs: () => [namesrv], holdMs: PATIENT_MS }
-  const client = opened(new ClusterClient(deps))
+  const client = opened(new ClusterClient({ ...deps, budgets: standaloneBudgets() }))
   void client.brokerNames().catch(() => undefined)
   await until(
     'the leaders are known',

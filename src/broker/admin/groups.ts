@@ -4,7 +4,9 @@ import { admitListing, collectPaced, workMeter } from '../../lib/pacing.ts'
 import { groupNameError, topicNameError } from '../../message/topic-name.ts'
 import type { MessageStore } from '../../store/index.ts'
 import type { Handlers } from '../api/broker-api.ts'
+import { onGroup, onSubscription } from '../api/permissions.ts'
 import type { GroupProgress } from '../api/shapes.ts'
+import type { Authorizer } from '../auth/authorizer.ts'
 import { brokerError } from '../common/errors.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
 import { chargedTo, type Proposals } from '../common/ports.ts'
@@ -26,6 +28,7 @@ import { ownerOf } from '../limits/owner.ts'
 import { pageOf, dataVersion, QUEUE_UNITS } from './listing.ts'
 
 export interface GroupAdminDeps extends DeletionDeps {
+  readonly authorizer: Pick<Authorizer, 'allows' | 'require'>
   readonly topics: Topics
   readonly groups: SubscriptionGroups
   readonly offsets: ConsumerOffsets
@@ -88,7 +91,8 @@ export function groupAdminHandlers(deps: GroupAdminDeps) {
 
     async getGroup({ group }, context) {
       await leadership.readBarrier()
-      return existingOrCreated(group, ownerOf(context))
+      const mayCreate = deps.authorizer.allows('getGroup', context, onGroup(group, 'Sub', 'Create'))
+      return existingOrCreated(group, ownerOf(context), mayCreate ? deps.autoCreate : deps.autoCreate.preview)
     },
 
     getConsumerSettings: ({ group }, context) => existingOrCreated(group, ownerOf(context)),
@@ -114,9 +118,11 @@ export function groupAdminHandlers(deps: GroupAdminDeps) {
       return !deps.forbidden.isReadForbidden(group, topic)
     },
 
-    async getGroupProgress({ group, topic, topics: listed }) {
+    async getGroupProgress({ group, topic, topics: listed }, context) {
       await leadership.readBarrier()
       const names = listed.length > 0 ? [...new Set(listed)] : consumedTopics(group, topic)
+      const required = names.flatMap((name) => onSubscription({ topic: name, group }, 'Get'))
+      deps.authorizer.require('getGroupProgress', context, required)
       const queues = queueCountOf(names)
       checkQueueCountOfReport(queues)
       return admitListing(deps.clock, queues * QUEUE_UNITS, () => progressOf(group, names, workMeter(deps.clock)))
@@ -151,8 +157,8 @@ export function groupAdminHandlers(deps: GroupAdminDeps) {
     getSubscription: ({ group, topic }) => (topic === undefined ? undefined : clients.subscription(group, topic)?.data),
   } satisfies Partial<Handlers>
 
-  async function existingOrCreated(group: string, owner: string) {
-    const config = await deps.autoCreate.group(group, owner)
+  async function existingOrCreated(group: string, owner: string, autoCreate = deps.autoCreate) {
+    const config = await autoCreate.group(group, owner)
     if (config === undefined) throw noSuchGroup(group)
     return config
   }

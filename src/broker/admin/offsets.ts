@@ -2,9 +2,12 @@
 import { admitListing, collectPaced, workMeter } from '../../lib/pacing.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { errorCode } from '../../lib/errors.ts'
+import { isRetryTopic } from '../../message/topic-name.ts'
 import type { MessageStore } from '../../store/index.ts'
 import type { Handlers } from '../api/broker-api.ts'
 import type { RequestOf } from '../api/operations.ts'
+import { onTopic } from '../api/permissions.ts'
+import type { Authorizer } from '../auth/authorizer.ts'
 import { brokerError } from '../common/errors.ts'
 import { chargedTo, type Proposals } from '../common/ports.ts'
 import type { OffsetCommits } from '../consume/offset-commits.ts'
@@ -30,6 +33,7 @@ import { ownerOf } from '../limits/owner.ts'
 import { QUEUE_UNITS } from './listing.ts'
 
 export interface OffsetAdminDeps extends OffsetResetNotifierDeps {
+  readonly authorizer: Pick<Authorizer, 'require'>
   readonly topics: Topics
   readonly groups: SubscriptionGroups
   readonly autoCreate: Pick<AutoCreate, 'group'>
@@ -90,6 +94,8 @@ export function offsetAdminHandlers(deps: OffsetAdminDeps) {
         return offline === true || !isUnsubscribed
       })
       if (names.length === 0) return
+      const required = names.filter((topic) => !isRetryTopic(topic)).flatMap((topic) => onTopic(topic, 'Update'))
+      deps.authorizer.require('cloneOffsets', context, required)
       if ((await deps.autoCreate.group(group, ownerOf(context))) === undefined)
         throw brokerError('BROKER_GROUP_NOT_EXIST', `Group ${group} does not exist`)
       const isOverwritten = (topic: string, ofGroup: string): boolean => ofGroup === group && names.includes(topic)
@@ -181,7 +187,7 @@ export function offsetAdminHandlers(deps: OffsetAdminDeps) {
 
   /** The reset is registered before it is proposed, so that commits of the old position are ignored from then on. */
   async function resetOnNextPull(topic: string, group: string, targets: QueueOffsets, owner: string): Promise<void> {
-    deps.resets.set(topic, group, targets)
+    deps.resets.set(topic, group, targets, owner)
     try {
       await commit(topic, group, targets, owner)
     } catch (error) {

@@ -2,7 +2,7 @@
  * The operation table: every operation of the broker, with its request and result, the node that executes it, the
  * permissions it requires and what it writes to the audit log. Gateways map their requests to these operations.
  *
- * Some operations that RocketMQ allows every user, such as listing all topics, require a permission here.
+ * Access is denied by default. Some operations that RocketMQ allows every user, such as listing all topics, require a permission here.
  */
 import { createHash } from 'node:crypto'
 import { boundsCheck } from '../../lib/bounds.ts'
@@ -50,6 +50,7 @@ import {
   type Permission,
   type Action,
   onMqttTopic,
+  onSomeTopic,
   onTopic,
   onGroup,
   toSend,
@@ -111,8 +112,15 @@ export interface OperationSpec<Request, Result> extends OperationPolicy {
   /** Every string, list, record and byte field needs a bound (`fields.ts`), which `boundsError` enforces. */
   readonly request: Guard<Request>
   readonly result: Guard<Result>
-  /** All of them are required. Operations on a stored message also check its topic (`Authorizer.checkMessage`). */
+  /**
+   * All of them are required. An empty list requires `All` on the cluster, unless `anyUser` or `checkedByHandler` is set.
+   * Operations on a stored message also check its topic (`Authorizer.checkMessage`).
+   */
   readonly permissions: (request: NoInfer<Request>, clusterName: string) => readonly Permission[]
+  /** Why any authenticated user may make a request that lists no permission. Such a request must create no state. */
+  readonly anyUser?: string
+  /** What the handler requires of a request that lists no permission. */
+  readonly checkedByHandler?: string
   /** The audit log entry after a success; undefined if the request changed nothing. Must not include secrets. */
   readonly audit?: (request: NoInfer<Request>) => readonly [message: string, details?: object] | undefined
 }
@@ -121,14 +129,23 @@ const operation = <Request, Result>(spec: OperationSpec<Request, Result>): Opera
 
 type Named = { readonly topic?: string | undefined; readonly group?: string | undefined }
 
-const anyone = (): Permission[] => []
+const unlisted = (): Permission[] => []
+const forAnyUser = (reason: string) => ({ permissions: unlisted, anyUser: reason })
+const byHandler = (check: string) => ({ permissions: unlisted, checkedByHandler: check })
+const byLease = byHandler('a secret id, which only an authorized request obtains')
 const cluster =
   (action: Action) =>
   (_request: unknown, name: string): Permission[] => [{ type: 'Cluster', name, actions: [action] }]
 /** Requires the permission on the topic and the group named in the request. */
 const named =
   (...anyOf: readonly Action[]) =>
-  ({ topic, group }: Named): Permission[] => [...onTopic(topic, ...anyOf), ...onGroup(group, ...anyOf)]
+  ({ topic, group }: Named): Permission[] => [
+    ...(topic === undefined ? [] : onTopic(topic, ...anyOf)),
+    ...(group === undefined ? [] : onGroup(group, ...anyOf)),
+  ]
+/** For a request that locates a stored message and need not name its topic. The handler checks the real one. */
+const onMessage = (topic: string | undefined, action: Action): Permission[] =>
+  topic === undefined || topic === '' ? onSomeTopic(action) : onTopic(topic, action)
 /** Permissions to read a whole metadata table or one row. A user who may write a row may also read it. */
 const tableOrRow =
   (onRow: typeof onTopic) =>
@@ -184,7 +201,11 @@ const table = {
     }),
     placement: 'leader',
     isUnsafeToRetry: true,
-    permissions: ({ parts }) => [...new Set(decodeSendParts(parts).map(({ topic }) => topic))].flatMap(toSend),
+    // Clients probe for support with an empty request.
+    permissions: ({ parts }) =>
+      parts.length === 0
+        ? onSomeTopic('Pub')
+        : [...new Set(decodeSendParts(parts).map(({ topic }) => topic))].flatMap(toSend),
   }),
   /** Delivers a reply to the producer that sent the request message, and stores it if `storeReplyMessageEnable`. */
   sendReply: operation({
@@ -192,8 +213,9 @@ const table = {
     result: shape({ messageId: isString, queueId: isInteger, queueOffset: isInteger, deliveryError: maybe(isString) }),
     placement: 'leader',
     isUnsafeToRetry: true,
-    // Anyone may write to the cluster's reply topic, in any namespace. To any other topic it is a send.
-    permissions: ({ topic }, clusterName) => (`%${topic}`.endsWith(`%${replyTopic(clusterName)}`) ? [] : toSend(topic)),
+    // Any consumer may reply through the cluster's reply topic, in any namespace. Storing the reply needs `Pub` on it.
+    permissions: ({ topic }, clusterName) =>
+      `%${topic}`.endsWith(`%${replyTopic(clusterName)}`) ? onSomeTopic('Pub', 'Sub') : toSend(topic),
   }),
   /** Cancels a timer message that is not due yet. */
   recall: operation({
@@ -217,8 +239,7 @@ const table = {
     placement: 'leader',
     settlesMessage: true,
     // The reply to a transaction check names the half topic instead of the real one.
-    permissions: ({ topic = '' }) =>
-      topic === '' || topic === SystemTopic.transactionHalf ? [] : onTopic(topic, 'Pub'),
+    permissions: ({ topic }) => onMessage(topic === SystemTopic.transactionHalf ? undefined : topic, 'Pub'),
   }),
   /** Resumes the checks of a half message that exceeded `transactionCheckMax`. */
   resumeTransactionCheck: operation({
@@ -226,7 +247,7 @@ const table = {
     result: none,
     placement: 'leader',
     isUnsafeToRetry: true,
-    permissions: named('Update'),
+    permissions: ({ topic }) => onMessage(topic, 'Update'),
     audit: ({ topic, messageId }) => ['transaction check resumed', { topic, messageId }],
   }),
 
@@ -266,7 +287,7 @@ const table = {
     placement: 'leader',
     isInternal: true,
     staleReads: 'readOnlyLeader',
-    permissions: anyone,
+    permissions: unlisted,
   }),
   /** With `isBestEffort` it completes before the offset is replicated. `wasReset`: ignored because of an offset reset. */
   commitOffset: operation({
@@ -384,7 +405,7 @@ const table = {
     result: shape({ mode: literal('PULL', 'POP'), queues: maybe(arrayOf(QueueRef)) }),
     placement: 'leader',
     staleReads: 'readOnlyLeader',
-    permissions: anyone,
+    permissions: toConsume,
   }),
   /** Sets whether a group consumes a topic by `PULL` or `POP`. */
   setRequestMode: operation({
@@ -426,14 +447,14 @@ const table = {
     request: shape({ ...mqttConnection, sequence: isCount, actions: arrayOf(MqttAction, 4_096) }),
     result: shape({ rejections: pairs(isCount, MqttRejection), starts: arrayOf(isCount), end: isCount }),
     placement: 'leader',
-    permissions: anyone,
+    ...byHandler('a session of the connection, and the permission for each action'),
   }),
   /** Whether the user may still subscribe to all `filters`. */
   mqttAuthorize: operation({
     request: shape({ filters: arrayOf(field.mqttString, field.LIST_LENGTH_MAX) }),
     result: isBoolean,
     placement: 'node',
-    permissions: anyone,
+    ...forAnyUser("it only reports the user's own permissions"),
   }),
   mqttDisconnect: operation({
     request: shape({
@@ -445,7 +466,7 @@ const table = {
     result: none,
     placement: 'leader',
     isInternal: true,
-    permissions: anyone,
+    permissions: unlisted,
   }),
   /** Renews a gateway's lease and waits for its events. The sessions in `idle` have nothing to receive before `cursor`. */
   mqttPoll: operation({
@@ -458,7 +479,7 @@ const table = {
     result: MqttEvents,
     placement: 'leader',
     isInternal: true,
-    permissions: anyone,
+    permissions: unlisted,
   }),
   /** Reads the MQTT queue. At its end, waits up to `waitMs`. */
   mqttRead: operation({
@@ -466,7 +487,7 @@ const table = {
     result: shape({ slices: arrayOf(bytes), nextQueueOffset: isCount, end: isCount }),
     placement: 'replica',
     isInternal: true,
-    permissions: anyone,
+    permissions: unlisted,
   }),
   /** The records at the first few `queueOffsets`; undefined for one that no longer exists. */
   mqttFetch: operation({
@@ -474,7 +495,7 @@ const table = {
     result: shape({ records: arrayOf(maybe(bytes)) }),
     placement: 'leader',
     isInternal: true,
-    permissions: anyone,
+    permissions: unlisted,
   }),
   /** A page of the queue offsets in `[from, to)` of the retained messages that match `filter`. `next` continues it. */
   mqttListRetained: operation({
@@ -482,7 +503,7 @@ const table = {
     result: shape({ queueOffsets: arrayOf(isCount), next: maybe(isCount) }),
     placement: 'leader',
     isInternal: true,
-    permissions: anyone,
+    permissions: unlisted,
   }),
 
   // JMS destinations. The broker names their consumer groups, so only the topic needs a permission.
@@ -498,12 +519,17 @@ const table = {
    * Opens the lease that owns a connection's consumers and temporary topics. A client id that is in use fails with
    * `BROKER_BUSY` until its holder proves to be alive, then with `BROKER_ILLEGAL_OPERATION`.
    */
-  openLease: operation({ request: LeaseRequest, result: none, placement: 'leader', permissions: anyone }),
+  openLease: operation({
+    request: LeaseRequest,
+    result: none,
+    placement: 'leader',
+    permissions: () => onSomeTopic('Pub', 'Sub'),
+  }),
   /** Every operation on a lease that has ended fails with `BROKER_CONSUMER_OFFLINE`. */
-  renewLease: operation({ request: ofLease, result: none, placement: 'leader', permissions: anyone }),
-  closeLease: operation({ request: ofLease, result: none, placement: 'leader', permissions: anyone }),
+  renewLease: operation({ request: ofLease, result: none, placement: 'leader', ...byLease }),
+  closeLease: operation({ request: ofLease, result: none, placement: 'leader', ...byLease }),
   createTemporary: operation({ request: ofTemporary, result: none, placement: 'leader', permissions: named('Sub') }),
-  deleteTemporary: operation({ request: ofTemporary, result: none, placement: 'leader', permissions: anyone }),
+  deleteTemporary: operation({ request: ofTemporary, result: none, placement: 'leader', ...byLease }),
   /** Adds a consumer to a subscription, which is created or replaced if necessary. Conflicts fail as in `openLease`. */
   openConsumer: operation({
     request: shape({
@@ -523,14 +549,14 @@ const table = {
     request: shape({ consumer: secretId }),
     result: none,
     placement: 'leader',
-    permissions: anyone,
+    ...byLease,
   }),
   /** The durable subscription of this name. It requires the permissions of `deleteSubscription`. */
   findSubscription: operation({
     request: shape({ name: SubscriptionDefinition.fields.name }),
     result: maybe(SubscriptionDefinition),
     placement: 'leader',
-    permissions: anyone,
+    permissions: () => onSomeTopic('Sub'),
   }),
   deleteSubscription: operation({
     request: shape({ name: SubscriptionDefinition.fields.name, topic: field.name }),
@@ -559,7 +585,7 @@ const table = {
     request: shape({ settlements: arrayOf(Settlement, TRANSACTION_MESSAGES_MAX) }),
     result: none,
     placement: 'leader',
-    permissions: anyone,
+    permissions: () => onSomeTopic('Sub'),
   }),
   /** Reads a queue without consuming. Pass the returned `positions` to continue. */
   browseQueue: operation({
@@ -582,7 +608,8 @@ const table = {
     result: shape({ status: SendStatus }),
     placement: 'leader',
     isUnsafeToRetry: true,
-    permissions: ({ sends }) => [...new Set(sends.map(({ topic }) => topic))].flatMap(toSend),
+    permissions: ({ sends }) =>
+      sends.length === 0 ? onSomeTopic('Pub', 'Sub') : [...new Set(sends.map(({ topic }) => topic))].flatMap(toSend),
   }),
 
   // Sessions
@@ -599,11 +626,15 @@ const table = {
       }),
     ),
     placement: 'session',
-    permissions: ({ consumers }) =>
-      consumers.flatMap(({ groupName, subscriptionDataSet }) => [
-        ...onGroup(groupName, 'Sub'),
-        ...subscriptionDataSet.flatMap(({ topic }) => onTopic(topic, 'Sub')),
-      ]),
+    // Producer groups are not resources, and the Java client lists one for every consumer too.
+    permissions: ({ consumers, producerGroups }) =>
+      consumers.length === 0 && producerGroups.length > 0
+        ? onSomeTopic('Pub', 'Sub')
+        : consumers.flatMap(({ groupName, subscriptionDataSet }) => [
+            ...onGroup(groupName, 'Sub'),
+            ...subscriptionDataSet.flatMap(({ topic }) => onTopic(topic, 'Sub')),
+          ]),
+    anyUser: 'a heartbeat without groups registers nothing',
   }),
   unregisterClient: operation({
     request: shape({ clientId: field.clientId, producerGroup: maybe(field.name), consumerGroup: maybe(field.name) }),
@@ -611,11 +642,17 @@ const table = {
     placement: 'session',
     // C++ producers send an empty consumer group.
     permissions: ({ consumerGroup = '' }) => (consumerGroup === '' ? [] : onGroup(consumerGroup, 'Sub')),
+    anyUser: 'it removes only what the same user has registered',
   }),
   /** Does nothing. A proxy calls it to have a client's credentials verified. */
-  ping: operation({ request: empty, result: none, placement: 'node', permissions: anyone }),
+  ping: operation({ request: empty, result: none, placement: 'node', ...forAnyUser('it does nothing') }),
   /** Fails if the broker cannot evaluate the filter. */
-  checkFilter: operation({ request: MessageFilter, result: none, placement: 'node', permissions: anyone }),
+  checkFilter: operation({
+    request: MessageFilter,
+    result: none,
+    placement: 'node',
+    permissions: () => onSomeTopic('Sub'),
+  }),
   /** The sorted client ids of a group. The same array is returned until the members change. */
   listConsumerIds: operation({
     request: ofGroup,
@@ -732,7 +769,12 @@ const table = {
     staleReads: 'readOnlyLeader',
     permissions: tableOrRow(onTopic),
   }),
-  listSystemTopics: operation({ request: empty, result: strings, placement: 'leader', permissions: anyone }),
+  listSystemTopics: operation({
+    request: empty,
+    result: strings,
+    placement: 'leader',
+    ...forAnyUser('name servers give these names to anyone'),
+  }),
   getTopicStats: operation({
     request: ofTopic,
     result: shape({
@@ -774,7 +816,10 @@ const table = {
     permissions: named('Delete'),
     audit: ({ group, withOffsets }) => ['group deleted', { group, withOffsets }],
   }),
-  /** Auto-creates the group, as RocketMQ does: its proxy asks for a group before the first consumer connects. */
+  /**
+   * Auto-creates the group, as RocketMQ does: its proxy asks for a group before the first consumer connects. A user who
+   * may only read gets the default settings instead.
+   */
   getGroup: operation({
     request: ofGroup,
     result: isSubscriptionGroup,
@@ -898,7 +943,7 @@ const table = {
     request: shape({ fromGroup: field.name, group: field.name, topic: maybe(field.name), offline: maybe(isBoolean) }),
     result: none,
     placement: 'leader',
-    permissions: named('Update'),
+    permissions: (request) => [...named('Update')(request), ...onGroup(request.fromGroup, 'Get', 'Update')],
     audit: ({ fromGroup, group, topic }) => ['consumer offsets cloned', { fromGroup, group, topic }],
   }),
   /** Committed offsets by `topic@group`, then queue id. */
@@ -972,7 +1017,7 @@ const table = {
     request: shape({ topic: maybe(field.name), offset: isInteger }),
     result: bytes,
     placement: 'node',
-    permissions: named('Get'),
+    permissions: ({ topic }) => onMessage(topic, 'Get'),
   }),
   /**
    * Scheduled messages by due time, or open transactions by start time: `atMs`. Messages that the requester may not view

@@ -13,15 +13,18 @@ export interface Permission {
   readonly isPrefix?: true
 }
 
-/** A retry topic counts as its group. An absent name requires nothing. */
-export function onTopic(name: string | undefined, ...anyOf: readonly Action[]): Permission[] {
-  if (name === undefined) return []
+/** A retry topic counts as its group. */
+export function onTopic(name: string, ...anyOf: readonly Action[]): Permission[] {
   return isRetryTopic(name) ? onGroup(name, ...anyOf) : [{ type: 'Topic', name, actions: anyOf }]
 }
 
-export function onGroup(name: string | undefined, ...anyOf: readonly Action[]): Permission[] {
-  if (name === undefined) return []
+export function onGroup(name: string, ...anyOf: readonly Action[]): Permission[] {
   return [{ type: 'Group', name: isRetryTopic(name) ? name.slice(RETRY_TOPIC_PREFIX.length) : name, actions: anyOf }]
+}
+
+/** For a request that names no topic, but is of use only to someone who may use one. */
+export function onSomeTopic(...anyOf: readonly Action[]): Permission[] {
+  return [{ type: 'Topic', name: '', actions: anyOf, isPrefix: true }]
 }
 
 /** Sending to a retry topic is how ordered consumers return a failed message, so it counts as consuming. */
@@ -29,11 +32,18 @@ export function toSend(topic: string): Permission[] {
   return onTopic(topic, isRetryTopic(topic) ? 'Sub' : 'Pub')
 }
 
+interface Subscribed {
+  readonly topic: string
+  readonly group: string
+}
+
+export const toConsume = (request: Subscribed): Permission[] => onSubscription(request, 'Sub')
+
 /** The group's own POP retry topics (`%RETRY%group_topic`, `%RETRY%group+topic`) need no separate permission. */
-export function toConsume({ topic, group }: { readonly topic: string; readonly group: string }): Permission[] {
+export function onSubscription({ topic, group }: Subscribed, action: Action): Permission[] {
   const prefix = RETRY_TOPIC_PREFIX + group
   const isOwn = topic.startsWith(`${prefix}_`) || topic.startsWith(`${prefix}+`)
-  return [...onGroup(group, 'Sub'), ...(isOwn ? [] : onTopic(topic, 'Sub'))]
+  return [...onGroup(group, action), ...(isOwn ? [] : onTopic(topic, action))]
 }
 
 /** The MQTT topic or filter `a/b` is the resource `Topic:MQTT/a/b`. */

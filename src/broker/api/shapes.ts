@@ -56,7 +56,7 @@ export const SendRequest = shape({
   /** When the client created the message, by its own clock. */
   bornMs: isInteger,
   flag: maybe(int32),
-  /** Bits of `SysFlag`. The transaction bits are ignored. */
+  /** Bits of `SysFlag`. The transaction bits and `fromMqtt` are ignored. */
   sysFlag: maybe(int32),
   reconsumeTimes: maybe(int32),
   maxReconsumeTimes: maybe(int32),

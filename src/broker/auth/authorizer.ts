@@ -87,7 +87,17 @@ export class Authorizer {
   }
 
   #required<Name extends OperationName>(operation: Name, request: RequestOf<Name>): readonly Permission[] {
-    return operations[operation].permissions(request, this.#deps.options.brokerClusterName)
+    const { permissions, anyUser, checkedByHandler } = operations[operation]
+    const name = this.#deps.options.brokerClusterName
+    const required = permissions(request, name)
+    if (required.length > 0 || anyUser !== undefined || checkedByHandler !== undefined) return required
+    // Leaving out a field or sending an empty list must not lift a check.
+    return [{ type: 'Cluster', name, actions: ['All'] }]
+  }
+
+  /** Whether the requester has `permissions`. Unlike a check, it neither throws nor counts a denial. */
+  allows(operation: OperationName, requester: Requester, permissions: readonly Permission[]): boolean {
+    return this.#denial(operation, requester, () => permissions) === undefined
   }
 
   /**
@@ -170,7 +180,9 @@ export class Authorizer {
       const decision = policy?.decide(permission, session.remoteHost) ?? 'undecided'
       if (decision === 'Allow') continue
       const why = decision === 'Deny' ? 'the decision is deny.' : 'no matched policies.'
-      return `User:${username} has no permission to access ${permission.type}:${permission.name} from ${session.remoteHost}, ${why}`
+      const { type, name, isPrefix } = permission
+      const resource = isPrefix === true ? `any ${type}:${name}*` : `${type}:${name}`
+      return `User:${username} has no permission to access ${resource} from ${session.remoteHost}, ${why}`
     }
     return undefined
   }

@@ -82,8 +82,6 @@ export class PlainAcl {
   }
 }
 
-const USER_QUERIES: ReadonlySet<OperationName> = new Set(['getUser', 'listUsers', 'getAcl', 'listAcls'])
-
 /** Translates an ACL 2.0 requirement. A number is a set of permissions, one of which is enough. */
 function requiredFor(
   operation: OperationName,
@@ -91,13 +89,12 @@ function requiredFor(
   isAdmin: boolean,
 ): number | 'admin' | 'nothing' {
   const { PUB, SUB } = PlainPermission
-  if (operation === 'getConsumerOffset') return 'nothing'
   if (actions.includes('Pub')) return name === SystemTopic.trace ? 'nothing' : actions.includes('Sub') ? PUB | SUB : PUB
   if (actions.includes('Sub')) return SUB
   if (isAdmin) return 'nothing'
   // SUB is enough for other changes to a group, but must not allow running code on the broker.
   if (operation === 'setScriptFilter' || operation === 'deleteScriptFilter') return 'admin'
-  if (operation === 'viewMessage') return PUB | SUB
-  if (actions.includes('Get')) return USER_QUERIES.has(operation) ? 'admin' : 'nothing'
-  return type !== 'Cluster' && actions.includes('Update') ? SUB : 'admin'
+  if (type === 'Cluster') return 'admin'
+  if (actions.includes('Get')) return PUB | SUB
+  return actions.includes('Update') ? SUB : 'admin'
 }

@@ -12,6 +12,7 @@ import type { ClientRelay } from '../sessions/client-relay.ts'
 import { ClientSessions, type ClientSessionsDeps } from '../sessions/client-sessions.ts'
 import type { Clients } from '../sessions/clients.ts'
 import { SubscriptionWaits } from '../sessions/subscription-waits.ts'
+import type { RegistryBudgets } from '../limits/registries.ts'
 import { resetConsumersOfDeletedTopic } from './deleted-topics.ts'
 import { MissingTopics } from './missing-topics.ts'
 import { OffsetCommits, type OffsetCommitsDeps } from './offset-commits.ts'
@@ -32,6 +33,7 @@ export interface ClientServicesDeps {
   readonly store: RecreatedTopicNotifierDeps['store']
   readonly identity: RecreatedTopicNotifierDeps['identity']
   readonly clients: Clients
+  readonly budgets: Pick<RegistryBudgets, 'offsetResets' | 'pullOffsets'>
   readonly relay: ClientSessionsDeps['relay'] & Pick<ClientRelay, 'reportPullOffsets' | 'onPullOffsets'>
   readonly autoCreate: AutoCreate
   readonly proposals: Pick<Proposals, 'command'>
@@ -70,11 +72,15 @@ export class ClientServices {
     const { maxHeldPulls } = deps.options
     this.hold = new PullHold({ clock: deps.clock, maxParked: maxHeldPulls })
     this.subscriptionWaits = new SubscriptionWaits({ ...deps, maxWaiting: maxHeldPulls, waitMs: HEARTBEAT_WAIT_MS })
-    this.resets = new PullResets((group) => needsResetNotification(deps, group))
-    this.missingTopics = new MissingTopics(this.resets)
+    this.resets = new PullResets((group) => needsResetNotification(deps, group), deps.budgets.offsetResets)
+    this.missingTopics = new MissingTopics(this.resets, deps.budgets.offsetResets)
     this.#recreatedTopics = new RecreatedTopicNotifier({ ...deps, topics, modes })
     this.commits = new OffsetCommits({ ...deps, offsets, options: OFFSET_COMMIT_OPTIONS })
-    this.pullOffsets = new PullOffsets({ ...deps, report: (positions) => deps.relay.reportPullOffsets(positions) })
+    this.pullOffsets = new PullOffsets({
+      ...deps,
+      budget: deps.budgets.pullOffsets,
+      report: (positions) => deps.relay.reportPullOffsets(positions),
+    })
     deps.relay.onPullOffsets((report) => this.pullOffsets.merge(report))
     this.truncatedQueues = new TruncatedQueues(deps)
     this.sessions = new ClientSessions({ ...deps, topics, groups })

@@ -3,9 +3,12 @@
  * recreated topic. Because they retry every few seconds, any leader learns which consumers to reset, even after a
  * failover or a restart of all nodes.
  */
-import { evictOldest } from '../../lib/evict-oldest.ts'
 import { topicNameError } from '../../message/topic-name.ts'
 import { TOPIC_QUEUES_MAX } from '../metadata/topics.ts'
+import type { RequestContext } from '../api/context.ts'
+import { BudgetedMap } from '../limits/budgeted-map.ts'
+import type { Budget } from '../limits/ledger.ts'
+import { ownerOf } from '../limits/owner.ts'
 import type { PullResets } from './pull-resets.ts'
 
 /** The consumer's position, as given in its pull. */
@@ -16,26 +19,33 @@ interface ConsumerPosition {
   readonly queueOffset: number
 }
 
-/** Per connection; the oldest are evicted first. */
-const POSITIONS_MAX = 1_000
+const POSITION_BYTES = 128
 
 export class MissingTopics {
   readonly #resets: Pick<PullResets, 'resetToStart'>
   /** Positions by connection, because each broadcast consumer has its own offsets. */
-  readonly #positions = new WeakMap<object, Map<string, number>>()
+  readonly #positions = new WeakMap<object, BudgetedMap<number>>()
+  readonly #budget: Budget
 
-  constructor(resets: Pick<PullResets, 'resetToStart'>) {
+  constructor(resets: Pick<PullResets, 'resetToStart'>, budget: Budget) {
+    this.#budget = budget
     this.#resets = resets
   }
 
   /** Records a pull that the leader received for a missing topic. */
-  recordPull(pull: ConsumerPosition, connection: object): void {
+  recordPull(pull: ConsumerPosition, context: RequestContext): void {
     const { topic, group, queueId, queueOffset } = pull
     if (queueOffset <= 0 || queueId < 0 || queueId >= TOPIC_QUEUES_MAX || topicNameError(topic) !== undefined) return
-    this.#resets.resetToStart(topic, group, queueId)
-    const positions = this.#positions.get(connection) ?? new Map<string, number>()
-    this.#positions.set(connection, positions.set(keyOf(pull), queueOffset))
-    evictOldest(positions, POSITIONS_MAX)
+    const [{ session }, owner, key] = [context, ownerOf(context), keyOf(pull)]
+    this.#resets.resetToStart(topic, group, queueId, owner)
+    // A forwarded session lasts for one request, and its end is never reported.
+    if (session.closed || session.isForwarded) return
+    const known = this.#positions.get(session)
+    const positions = known ?? new BudgetedMap<number>(this.#budget)
+    positions.set(key, queueOffset, owner, POSITION_BYTES + 2 * key.length)
+    if (known !== undefined) return
+    this.#positions.set(session, positions)
+    session.onClose(() => positions.clear())
   }
 
   /**
@@ -45,11 +55,10 @@ export class MissingTopics {
    */
   resetTarget(pull: ConsumerPosition, connection: object): number | undefined {
     const positions = this.#positions.get(connection)
-    if (positions === undefined) return undefined
+    if (positions === undefined || positions.size === 0) return undefined
     const key = keyOf(pull)
     const from = positions.get(key)
     positions.delete(key)
-    if (positions.size === 0) this.#positions.delete(connection)
     return from === pull.queueOffset ? 0 : undefined
   }
 }

@@ -6,28 +6,35 @@
  * pulls reports its positions to the leader in batches.
  */
 import type { Clock, Timer } from '../../lib/clock.ts'
-import { evictOldest } from '../../lib/evict-oldest.ts'
+import { BudgetedMap } from '../limits/budgeted-map.ts'
+import type { Budget } from '../limits/ledger.ts'
 import type { GroupOffset } from './offset-commits.ts'
 
+interface Position extends GroupOffset {
+  readonly owner: string
+}
+
 export interface PullOffsetsDeps {
+  readonly budget: Budget
   readonly leadership: { readonly isReady: boolean }
   readonly clock: Pick<Clock, 'after'>
   /** Sends positions to the leader. Delivery is best effort. */
   readonly report: (positions: readonly GroupOffset[]) => void
 }
 
-const MAX_ENTRIES = 200_000
+const ENTRY_BYTES = 192
 const MAX_ENTRIES_PER_REPORT = 1_000
 const REPORT_DELAY_MS = 500
 
 export class PullOffsets {
   readonly #deps: PullOffsetsDeps
   /** On the leader, all known positions. On a follower, those not reported yet. */
-  readonly #positions = new Map<string, GroupOffset>()
+  readonly #positions: BudgetedMap<Position>
   #reportTimer: Timer | undefined
 
   constructor(deps: PullOffsetsDeps) {
     this.#deps = deps
+    this.#positions = new BudgetedMap(deps.budget)
   }
 
   get(topic: string, group: string, queueId: number): number | undefined {
@@ -35,9 +42,9 @@ export class PullOffsets {
   }
 
   /** `position.queueOffset` is the first message that the group has not fetched. */
-  record(position: GroupOffset): void {
-    this.#positions.set(keyOf(position.topic, position.group, position.queueId), position)
-    if (this.#positions.size > MAX_ENTRIES) evictOldest(this.#positions, MAX_ENTRIES)
+  record(position: Position): void {
+    const key = keyOf(position.topic, position.group, position.queueId)
+    this.#positions.set(key, position, position.owner, ENTRY_BYTES + 2 * key.length)
     if (!this.#deps.leadership.isReady)
       this.#reportTimer ??= this.#deps.clock.after(REPORT_DELAY_MS, () => this.#report())
   }
@@ -45,8 +52,8 @@ export class PullOffsets {
   /** Merges a follower's report. Malformed entries are ignored. */
   merge(report: unknown): void {
     if (!this.#deps.leadership.isReady || !Array.isArray(report)) return
-    for (const { topic, group, queueId, queueOffset } of report.filter(isPosition)) {
-      this.record({ topic, group, queueId, queueOffset })
+    for (const { topic, group, queueId, queueOffset, owner } of report.filter(isPosition)) {
+      this.record({ topic, group, queueId, queueOffset, owner })
     }
   }
 
@@ -64,7 +71,7 @@ export class PullOffsets {
   #report(): void {
     this.#reportTimer = undefined
     if (this.#deps.leadership.isReady) return
-    const positions = [...this.#positions.values()]
+    const positions = Array.from(this.#positions, ([, position]) => position)
     this.#positions.clear()
     for (let start = 0; start < positions.length; start += MAX_ENTRIES_PER_REPORT) {
       this.#deps.report(positions.slice(start, start + MAX_ENTRIES_PER_REPORT))
@@ -72,9 +79,10 @@ export class PullOffsets {
   }
 }
 
-function isPosition(value: Partial<Record<keyof GroupOffset, unknown>> | null | undefined): value is GroupOffset {
+function isPosition(value: Partial<Record<keyof Position, unknown>> | null | undefined): value is Position {
   return (
     typeof value?.topic === 'string' &&
+    typeof value.owner === 'string' &&
     typeof value.group === 'string' &&
     Number.isSafeInteger(value.queueId) &&
     Number.isSafeInteger(value.queueOffset)

@@ -8,8 +8,10 @@
  * This state is in memory only. The new offset is replicated, and the next leader rebuilds the state from
  * `ConsumerOffsets.moved`.
  */
-import { evictOldest } from '../../lib/evict-oldest.ts'
 import type { MovedQueue } from '../metadata/consumer-offsets.ts'
+import { BudgetedMap } from '../limits/budgeted-map.ts'
+import type { Budget } from '../limits/ledger.ts'
+import { BROKER_OWNER } from '../limits/owner.ts'
 import type { GroupOffset } from './offset-commits.ts'
 
 interface PendingReset {
@@ -23,20 +25,20 @@ interface PendingReset {
   readonly isAnew: boolean
 }
 
-/** Maximum number of pending resets; the oldest are evicted first. */
-const RESETS_MAX = 100_000
+const RESET_BYTES = 192
 
 export class PullResets {
   readonly #needsResetNotification: (group: string) => boolean
-  readonly #resets = new Map<string, PendingReset>()
+  readonly #resets: BudgetedMap<PendingReset>
 
   /** `needsResetNotification`: see `pulling-groups.ts`. Pulls of such a group are never redirected. */
-  constructor(needsResetNotification: (group: string) => boolean) {
+  constructor(needsResetNotification: (group: string) => boolean, budget: Budget) {
+    this.#resets = new BudgetedMap(budget)
     this.#needsResetNotification = needsResetNotification
   }
 
-  set(topic: string, group: string, offsets: ReadonlyMap<number, number>): void {
-    for (const [queueId, to] of offsets) this.#add({ topic, group, queueId, to, from: undefined, isAnew: false })
+  set(topic: string, group: string, offsets: ReadonlyMap<number, number>, owner: string): void {
+    for (const [queueId, to] of offsets) this.#add({ topic, group, queueId, to, from: undefined, isAnew: false }, owner)
   }
 
   /** Records that the topic was deleted while the group was pulling from its first `queues` queues. */
@@ -45,8 +47,8 @@ export class PullResets {
   }
 
   /** Records that the group still holds an offset in a deleted topic. */
-  resetToStart(topic: string, group: string, queueId: number): void {
-    this.#add({ topic, group, queueId, to: 0, from: undefined, isAnew: true })
+  resetToStart(topic: string, group: string, queueId: number, owner = BROKER_OWNER): void {
+    this.#add({ topic, group, queueId, to: 0, from: undefined, isAnew: true }, owner)
   }
 
   /** Drops pending resets that another offset change supersedes. */
@@ -116,11 +118,10 @@ export class PullResets {
     return reset === undefined || this.#needsResetNotification(group) ? undefined : reset
   }
 
-  #add(reset: PendingReset): void {
+  #add(reset: PendingReset, owner = BROKER_OWNER): void {
     const key = keyOf(reset.topic, reset.group, reset.queueId)
     this.#resets.delete(key)
-    this.#resets.set(key, reset)
-    evictOldest(this.#resets, RESETS_MAX)
+    this.#resets.set(key, reset, owner, RESET_BYTES + 2 * key.length)
   }
 }
 

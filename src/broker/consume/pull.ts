@@ -21,7 +21,7 @@ import type { BrokerIdentity } from '../common/identity.ts'
 import type { AutoCreate } from '../metadata/auto-create.ts'
 import type { ConsumerOffsets } from '../metadata/consumer-offsets.ts'
 import type { GroupForbidden } from '../metadata/group-forbidden.ts'
-import { type SubscriptionGroups, type SubscriptionGroup, subscriptionGroup } from '../metadata/subscription-groups.ts'
+import { type SubscriptionGroups, type SubscriptionGroup } from '../metadata/subscription-groups.ts'
 import { type Topics, type TopicConfig, isReadable } from '../metadata/topics.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { Clients } from '../sessions/clients.ts'
@@ -34,6 +34,8 @@ import {
   isTagExpression,
 } from '../sessions/subscription.ts'
 import type { BrokerStats } from '../stats/broker-stats.ts'
+import { ownerOf } from '../limits/owner.ts'
+import type { RegistryBudgets } from '../limits/registries.ts'
 import { FilterCache } from './filter-cache.ts'
 import type { FollowerResets } from './follower-resets.ts'
 import type { GroupReader } from './group-reader.ts'
@@ -44,7 +46,7 @@ import type { PullOffsets } from './pull-offsets.ts'
 import type { PullResets } from './pull-resets.ts'
 import { ownRetries } from './retry-topics.ts'
 import type { TruncatedQueues } from './truncated-queues.ts'
-import { ownerOf } from '../limits/owner.ts'
+import { parkCharged } from './long-polls.ts'
 
 export interface PullDeps {
   readonly topics: Topics
@@ -54,6 +56,7 @@ export interface PullDeps {
   readonly clients: Pick<Clients, 'subscription' | 'consumerGroup'>
   readonly store: Pick<MessageStore, 'endOffset' | 'queueBounds'>
   readonly hold: PullHold
+  readonly budgets: Pick<RegistryBudgets, 'longPolls'>
   readonly subscriptionWaits: Pick<SubscriptionWaits, 'wait'>
   readonly pullOffsets: Pick<PullOffsets, 'record'>
   readonly resets: PullResets
@@ -148,7 +151,15 @@ export function pullHandlers(deps: PullDeps): Pick<Handlers, 'pull'> {
           fail(done, error)
         }
       }
-      if (!needsHeartbeat(request) || !deps.subscriptionWaits.wait(request.group, resume)) start(request, context, done)
+      const isWaiting =
+        needsHeartbeat(request) &&
+        parkCharged(deps.budgets.longPolls, context, undefined, (release) =>
+          deps.subscriptionWaits.wait(request.group, () => {
+            release()
+            resume()
+          }),
+        )
+      if (!isWaiting) start(request, context, done)
       return DEFERRED
     },
   }
@@ -256,7 +267,7 @@ export function pullHandlers(deps: PullDeps): Pick<Handlers, 'pull'> {
     if (status.outcome === 'empty' && mayPark && park(pull)) return
     const skippedAll = result.status === 'noMatched' && result.nextQueueOffset >= result.maxQueueOffset
     if (pull.isResumed && skippedAll && park({ ...pull, queueOffset: result.nextQueueOffset })) return
-    if (status.outcome === 'found') deps.stats.got(topic, group, result)
+    if (status.outcome === 'found') deps.stats.got(topic, group, result, pull.context)
     else deps.stats.getMissed()
     complete(pull, result, status)
   }
@@ -265,7 +276,7 @@ export function pullHandlers(deps: PullDeps): Pick<Handlers, 'pull'> {
     const { topic, group, queueId } = pull.request
     const isLagging = status === LAGGING
     const nextQueueOffset = isLagging ? pull.queueOffset : result.nextQueueOffset
-    deps.pullOffsets.record({ topic, group, queueId, queueOffset: nextQueueOffset })
+    deps.pullOffsets.record({ topic, group, queueId, queueOffset: nextQueueOffset, owner: ownerOf(pull.context) })
     pull.done(undefined, {
       outcome: status.outcome,
       reason: status.reason,
@@ -290,12 +301,17 @@ export function pullHandlers(deps: PullDeps): Pick<Handlers, 'pull'> {
       run(pull, false)
       return true
     }
-    const isParked = hold.park(request.topic, request.queueId, {
-      queueOffset,
-      tagsCodes,
-      deadlineMs,
-      resume: (mayPark) => unpark(pull, mayPark),
-    })
+    const isParked = parkCharged(deps.budgets.longPolls, pull.context, request.filter, (release) =>
+      hold.park(request.topic, request.queueId, {
+        queueOffset,
+        tagsCodes,
+        deadlineMs,
+        resume(mayPark) {
+          release()
+          unpark(pull, mayPark)
+        },
+      }),
+    )
     // BROKER_BUSY makes clients back off; an empty result would cause immediate retries.
     if (!isParked)
       pull.done(
@@ -317,12 +333,12 @@ export function pullHandlers(deps: PullDeps): Pick<Handlers, 'pull'> {
     if ((options.brokerPermission & Perm.read) === 0) {
       throw brokerError('BROKER_NO_PERMISSION', `the broker[${deps.identity.ip}] pulling message is forbidden`)
     }
-    const group = groupOf(request.group, context)
+    const group = groupOf(request.group)
     if (!group.consumeEnable)
       throw brokerError('BROKER_NO_PERMISSION', `subscription group no permission, ${request.group}`)
     const topic = topics.get(request.topic)
     if (topic === undefined) {
-      if (leadership.isReady) deps.missingTopics.recordPull(request, context.session)
+      if (leadership.isReady && groups.has(request.group)) deps.missingTopics.recordPull(request, context)
       throw brokerError('BROKER_TOPIC_NOT_EXIST', `topic[${request.topic}] not exist, apply first please! `)
     }
     if (!isReadable(topic))
@@ -335,6 +351,9 @@ export function pullHandlers(deps: PullDeps): Pick<Handlers, 'pull'> {
       )
     }
     const { tagsCodes, filter } = subscriptionFor(request, group)
+    // Creation fails on a follower. The consumer's heartbeat creates the group on the leader.
+    if (!groups.has(request.group))
+      Promise.resolve(deps.autoCreate.group(request.group, ownerOf(context))).catch(() => undefined)
     const accept = ownRetries(groups, request, filter?.accepts)
     const deadlineMs =
       waitMs === undefined
@@ -356,14 +375,11 @@ export function pullHandlers(deps: PullDeps): Pick<Handlers, 'pull'> {
   }
 
   /** A pull does not wait for its group to be created; it uses the default settings meanwhile. */
-  function groupOf(name: string, context: RequestContext): SubscriptionGroup {
-    const group = groups.get(name) ?? deps.autoCreate.group(name, ownerOf(context))
+  function groupOf(name: string): SubscriptionGroup {
+    const group = deps.autoCreate.groupOrDefault(name)
     if (group === undefined)
       throw brokerError('BROKER_GROUP_NOT_EXIST', `subscription group [${name}] does not exist, `)
-    if (!(group instanceof Promise)) return group
-    // Creation fails on a follower. The consumer's heartbeat creates the group on the leader.
-    group.catch(() => undefined)
-    return subscriptionGroup(name)
+    return group
   }
 
   function subscriptionFor(request: PullRequest, group: SubscriptionGroup): Subscription {

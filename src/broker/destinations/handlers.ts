@@ -8,6 +8,7 @@ import type { MessageStore } from '../../store/index.ts'
 import { DEFERRED, type Handlers } from '../api/broker-api.ts'
 import { pollDeadline, type RequestContext } from '../api/context.ts'
 import { SubscriptionDefinition, TRANSACTION_BYTES_MAX, type TransactionRequest } from '../api/destination-shapes.ts'
+import type { SendRequest } from '../api/shapes.ts'
 import type { Authorizer } from '../auth/authorizer.ts'
 import { scopedName } from '../auth/scoped-name.ts'
 import { brokerError } from '../common/errors.ts'
@@ -40,14 +41,17 @@ export interface DestinationHandlersDeps {
   readonly leadership: Pick<Leadership, 'isReady' | 'readBarrier'>
   /** `PopHold`. */
   readonly popHold: {
-    wait(waiter: {
-      topics: string[]
-      group: string
-      queueId: number
-      deadlineMs: number
-      isNotification: boolean
-      resume(mayWait: boolean): void
-    }): boolean
+    wait(
+      waiter: {
+        topics: string[]
+        group: string
+        queueId: number
+        deadlineMs: number
+        isNotification: boolean
+        resume(mayWait: boolean): void
+      },
+      requester: RequestContext,
+    ): boolean
   }
   readonly stats: Pick<BrokerStats, 'got'>
   readonly store: Pick<MessageStore, 'queueBounds' | 'queueOffsetByTime'>
@@ -56,6 +60,7 @@ export interface DestinationHandlersDeps {
   readonly options: { readonly brokerPermission: number }
 }
 
+const asSingle = (send: SendRequest): SendRequest => ({ ...send, isBatch: false, sysFlag: 0 })
 const leaseEnded = (): Error => brokerError('BROKER_CONSUMER_OFFLINE', 'the lease of the connection has expired')
 const noTopic = (topic: string): Error => brokerError('BROKER_TOPIC_NOT_EXIST', `topic ${topic} does not exist`)
 
@@ -120,6 +125,8 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
       if (!SubscriptionDefinition(definition))
         throw brokerError('BROKER_INVALID_PARAMETER', 'the subscription name is too long together with the user name')
       compileSelector(selector)
+      // A request without a lease must not create the topic.
+      if (!topics.has(topic)) await leaseOf(lease, context)
       const { readQueueNums } = await existingOrCreated(topic, ownerOf(context))
       if (kind === 'durable') await deps.inheritance.complete(topic)
       // The subscription must start after every message that was acknowledged before.
@@ -179,7 +186,7 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
         if (deliveries.hasWork(consumer, topic)) return done(undefined, true)
         const { group } = consumer
         const waiter = { topics: [topic, retryTopic(group)], group, queueId: -1, isNotification: true }
-        if (!mayWait || context.session.closed || !deps.popHold.wait({ deadlineMs, resume, ...waiter }))
+        if (!mayWait || context.session.closed || !deps.popHold.wait({ deadlineMs, resume, ...waiter }, context))
           done(undefined, false)
       }
       resume(true)
@@ -197,7 +204,7 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
       const result = await deliveries.take(consumer, subscription, request, ownerOf(context))
       const slices = result.messages.map(({ record }) => record)
       const bytes = slices.reduce((sum, { length }) => sum + length, 0)
-      if (bytes > 0) deps.stats.got(topic, consumer.group, { count: slices.length, bytes, slices })
+      if (bytes > 0) deps.stats.got(topic, consumer.group, { count: slices.length, bytes, slices }, context)
       return result
     },
 
@@ -215,8 +222,9 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
       const { lease, lane, sequence, sends, settlements } = request
       await leaseOf(lease, context)
       if (isCommitted(request)) return repeatedCommit(request)
-      for (const send of sends)
-        if (validator.existingTopic(send) === undefined) await validator.resolveTopic(send, ownerOf(context))
+      const unresolved = sends.filter((send) => validator.existingTopic(send) === undefined)
+      if (unresolved.length > 0) for (const send of sends) await validator.preview(asSingle(send))
+      for (const send of unresolved) await validator.resolveTopic(asSingle(send), ownerOf(context))
       if (!claims.has(claimOf(request)) && !holdsAll(request)) await leadership.readBarrier()
       // Nothing is awaited from here to the proposal: its records are stored whatever the state is when it applies.
       if (isCommitted(request)) return repeatedCommit(request)
@@ -271,7 +279,7 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
     const prepared = sends.map((send) => {
       const topic = validator.existingTopic(send)
       if (topic === undefined) throw noTopic(send.topic)
-      return validator.prepare({ ...send, isBatch: false, sysFlag: 0 }, bornHost(session), topic)
+      return validator.prepare(asSingle(send), bornHost(session), topic)
     })
     // The margin is for the record headers and the properties that the broker adds.
     if (prepared.reduce((sum, { draft }) => sum + draftLength(draft), 0) <= 2 * TRANSACTION_BYTES_MAX) return prepared

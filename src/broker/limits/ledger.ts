@@ -100,6 +100,11 @@ export class Budget {
     return error ?? (parent === undefined ? undefined : parent.#refusal(owner, bytes, isSmall))
   }
 
+  /** Like `refusal`, for state that is dropped instead of refused. It counts nothing and ignores the parent. */
+  fits(owner: string, bytes: number): boolean {
+    return heldBy(this.#accounts.get(owner)) + bytes <= this.#maxBytesOf(owner, false)
+  }
+
   /** Throws the `refusal`, if there is one. */
   check(owner: string, bytes: number): void {
     const error = this.refusal(owner, bytes)

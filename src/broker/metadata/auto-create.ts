@@ -24,18 +24,30 @@ export class AutoCreate {
   /** Commands in flight, by table and name. */
   readonly #creating = new Map<string, Promise<unknown>>()
 
-  constructor(deps: AutoCreateDeps) {
+  /** Returns the rows that this one would return, and creates nothing. Requests are validated against it first. */
+  readonly preview: AutoCreate
+
+  constructor(deps: AutoCreateDeps, isPreview = false) {
     this.#deps = deps
+    this.preview = isPreview ? this : new AutoCreate(deps, true)
   }
 
-  /** Gets or creates the group. Undefined if automatic creation is disabled or the name is invalid. */
-  group(name: string, owner: string): MaybePromise<SubscriptionGroup | undefined> {
+  /** The group as it is or would be created. Undefined if automatic creation is disabled or the name is invalid. */
+  groupOrDefault(name: string): SubscriptionGroup | undefined {
     const { groups, options } = this.#deps
     const existing = groups.get(name)
     if (existing !== undefined) return existing
-    if (!options.autoCreateSubscriptionGroup || groupNameError(name) !== undefined) return undefined
-    const command = groups.commands.create(subscriptionGroup(name))
-    return this.#create(name, chargedTo(owner, command), () => groups.get(name))
+    return options.autoCreateSubscriptionGroup && groupNameError(name) === undefined
+      ? subscriptionGroup(name)
+      : undefined
+  }
+
+  /** Gets or creates the group. Undefined like `groupOrDefault`. */
+  group(name: string, owner: string): MaybePromise<SubscriptionGroup | undefined> {
+    const { groups } = this.#deps
+    const row = this.groupOrDefault(name)
+    if (row === undefined || groups.has(name) || this.preview === this) return row
+    return this.#create(name, chargedTo(owner, groups.commands.create(row)), () => groups.get(name))
   }
 
   /** Gets the topic of a send, or creates it from `defaultTopic` if that allows inheritance. Otherwise undefined. */
@@ -96,6 +108,7 @@ export class AutoCreate {
     const { topics } = this.#deps
     const existing = topics.get(row.topicName)
     if (existing !== undefined) return existing
+    if (this.preview === this) return row
     return this.#create(
       row.topicName,
       chargedTo(owner, topics.commands.create(row)),
@@ -110,7 +123,8 @@ export class AutoCreate {
     const topic = await this.topic(topicConfig(name, queues), owner)
     if (topic.readQueueNums >= queueNums) return topic
     const extended = { ...topic, ...queues }
-    await this.#deps.proposals.command(chargedTo(owner, topics.commands.update([extended], [{}])))
+    if (this.preview !== this)
+      await this.#deps.proposals.command(chargedTo(owner, topics.commands.update([extended], [{}])))
     return extended
   }
 

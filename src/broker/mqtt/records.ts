@@ -11,6 +11,7 @@ import {
   recordStoreTimestampMs,
   recordSysFlag,
 } from '../../message/record.ts'
+import { SysFlag } from '../../message/sys-flag.ts'
 import type { MqttMessage, Qos } from '../api/mqtt-shapes.ts'
 import { isReserved, isTopicName } from './topics.ts'
 
@@ -129,9 +130,9 @@ export class MqttRecord {
     const expiry = fields.get(Name.expirySeconds) ?? ''
     this.queueOffset = recordQueueOffset(record, 0)
     this.qos = qos === '0' ? 0 : qos === '2' ? 2 : 1
-    this.clientId = fields.get(Name.clientId)
+    this.clientId = (recordSysFlag(record, 0) & SysFlag.fromMqtt) === 0 ? undefined : fields.get(Name.clientId)
     this.username = fields.get(Name.username) ?? ''
-    this.topic = isTopicName(topic) && !isReserved(topic, this.clientId ?? '') ? topic : undefined
+    this.topic = isTopicName(topic) && !isReserved(topic, this.clientId) ? topic : undefined
     this.expiresAtMs = /^\d{1,10}$/.test(expiry) ? recordStoreTimestampMs(record, 0) + 1_000 * Number(expiry) : Infinity
     this.#fields = fields
     this.#body = body

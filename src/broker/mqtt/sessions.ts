@@ -318,7 +318,7 @@ export class SessionRules {
     try {
       const topic = writePath.validator.existingTopic(request)
       if (topic === undefined) return brokerError('BROKER_TOPIC_NOT_EXIST', `topic ${MQTT_TOPIC} does not exist`)
-      const send = writePath.validator.prepare(request, from, topic)
+      const send = writePath.validator.prepareMqtt(request, from, topic)
       // The message id is new in every attempt, so only an idempotency key can identify a duplicate.
       return send.window === undefined || lastProperty(properties, PropertyName.IDEMPOTENCY_KEY) !== undefined
         ? send

@@ -11,8 +11,9 @@ export function isTopicName(topic: string): boolean {
 }
 
 /** `$SYS` belongs to the server. A client may only report its own state there, as a Mosquitto bridge does by default. */
-export const isReserved = (topic: string, clientId: string): boolean =>
-  (topic === '$SYS' || topic.startsWith('$SYS/')) && topic !== `$SYS/broker/connection/${clientId}/state`
+export const isReserved = (topic: string, clientId: string | undefined): boolean =>
+  (topic === '$SYS' || topic.startsWith('$SYS/')) &&
+  (clientId === undefined || topic !== `$SYS/broker/connection/${clientId}/state`)
 
 export const isShared = (filter: string): boolean => filter.startsWith(SHARE_PREFIX)
 

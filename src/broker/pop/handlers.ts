@@ -5,7 +5,7 @@ import { Perm } from '../../lib/topic-flags.ts'
 import { popRetryTopics } from '../../message/pop-retries.ts'
 import type { MessageStore } from '../../store/index.ts'
 import { type Callback, DEFERRED, type Handlers, fail } from '../api/broker-api.ts'
-import { type ClientSession, pollDeadline } from '../api/context.ts'
+import { type RequestContext, pollDeadline } from '../api/context.ts'
 import type { PopResult, PopRequest } from '../api/shapes.ts'
 import { brokerError } from '../common/errors.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
@@ -52,7 +52,8 @@ const ROUNDS_MAX = 8
 
 interface PendingPop {
   readonly selection: Selection
-  readonly session: ClientSession
+  readonly context: RequestContext
+  readonly filter: PopRequest['filter']
   readonly deadlineMs: number
   readonly done: Callback<PopResult>
 }
@@ -74,8 +75,9 @@ export function popHandlers(deps: PopHandlersDeps) {
         )
       }
       checkInvisibleTime(invisibleMs, 1)
-      checkAccess(request, context)
+      checkAccess(request)
       const { tagsCodes, filter } = parseFilter(request)
+      createGroup(request.group, context)
       const selection = {
         ...unfiltered(request, context),
         maxCount,
@@ -85,7 +87,13 @@ export function popHandlers(deps: PopHandlersDeps) {
         accept: filter?.accepts,
       }
       attempt(
-        { selection, session: context.session, deadlineMs: pollDeadline(context, waitMs, clock.monotonicMs()), done },
+        {
+          selection,
+          context,
+          filter: request.filter,
+          deadlineMs: pollDeadline(context, waitMs, clock.monotonicMs()),
+          done,
+        },
         waitMs > 0,
         0,
       )
@@ -93,8 +101,9 @@ export function popHandlers(deps: PopHandlersDeps) {
     },
 
     waitForMessages(request, context, done) {
-      checkAccess(request, context)
+      checkAccess(request)
       parseFilter(request)
+      createGroup(request.group, context)
       const selection = unfiltered(request, context)
       const deadlineMs = pollDeadline(context, request.waitMs, clock.monotonicMs())
       const poll = (mayWait: boolean): void => {
@@ -102,13 +111,17 @@ export function popHandlers(deps: PopHandlersDeps) {
         const shouldWait = !hasMessages && mayWait && deadlineMs > clock.monotonicMs()
         if (
           shouldWait &&
-          popHold.wait({
-            deadlineMs,
-            ...awaitedQueues(selection),
-            retryAtMs: unblockedMs(selection),
-            isNotification: true,
-            resume: poll,
-          })
+          popHold.wait(
+            {
+              deadlineMs,
+              ...awaitedQueues(selection),
+              retryAtMs: unblockedMs(selection),
+              isNotification: true,
+              resume: poll,
+            },
+            context,
+            request.filter,
+          )
         )
           return
         done(undefined, { hasMessages, tooManyWaiters: shouldWait })
@@ -117,13 +130,13 @@ export function popHandlers(deps: PopHandlersDeps) {
       return DEFERRED
     },
 
-    countPopWaiters(request, context) {
-      checkAccess(request, context)
+    countPopWaiters(request) {
+      checkAccess(request)
       return popHold.count(request.topic, request.group, request.queueId)
     },
 
-    async peek(request, context) {
-      checkAccess(request, context)
+    async peek(request) {
+      checkAccess(request)
       const { topic, group } = request
       const own = queuesOf(topic).filter(({ queueId }) => request.queueId < 0 || request.queueId === queueId)
       const slices: Buffer[] = []
@@ -165,12 +178,18 @@ export function popHandlers(deps: PopHandlersDeps) {
     )
   }
 
-  function deliver({ selection: { topic, group }, done }: PendingPop, result: Popped): void {
+  function deliver({ selection: { topic, group }, context, done }: PendingPop, result: Popped): void {
     const { popTimeMs, queues, slices, lease, rest: remaining } = result
-    deps.stats.got(topic, group, result)
+    deps.stats.got(topic, group, result, context)
     for (const { topic: source, queueId, start, offsets: popped } of queues) {
       deps.resets.onPop(source, group, queueId)
-      deps.pullOffsets.record({ topic: source, group, queueId, queueOffset: (popped.at(-1) ?? start) + 1 })
+      deps.pullOffsets.record({
+        topic: source,
+        group,
+        queueId,
+        queueOffset: (popped.at(-1) ?? start) + 1,
+        owner: ownerOf(context),
+      })
     }
     // Other pops could not read these queues in the meantime.
     if (remaining > 0 || pops.hasPriorities(topic)) popHold.wake(topic, group)
@@ -182,17 +201,21 @@ export function popHandlers(deps: PopHandlersDeps) {
     const shouldWait = mayWait && deadlineMs > clock.monotonicMs()
     const isParked =
       shouldWait &&
-      popHold.wait({
-        deadlineMs,
-        ...awaitedQueues(selection),
-        // A match may lie further ahead, so continue after yielding to other requests.
-        retryAtMs: hasMore ? clock.monotonicMs() : unblockedMs(selection),
-        resume: (mayWaitAgain) => {
-          // A disconnected client must not take messages, so the next waiter is woken (PopLongPollingService.wakeUp).
-          if (pop.session.closed) popHold.wake(selection.topic, selection.group)
-          else attempt(pop, mayWaitAgain, 0)
+      popHold.wait(
+        {
+          deadlineMs,
+          ...awaitedQueues(selection),
+          // A match may lie further ahead, so continue after yielding to other requests.
+          retryAtMs: hasMore ? clock.monotonicMs() : unblockedMs(selection),
+          resume: (mayWaitAgain) => {
+            // A disconnected client must not take messages, so the next waiter is woken (PopLongPollingService.wakeUp).
+            if (pop.context.session.closed) popHold.wake(selection.topic, selection.group)
+            else attempt(pop, mayWaitAgain, 0)
+          },
         },
-      })
+        pop.context,
+        pop.filter,
+      )
     if (isParked) return
     deps.stats.getMissed()
     pop.done(undefined, {
@@ -218,7 +241,13 @@ export function popHandlers(deps: PopHandlersDeps) {
     return parseSubscription({ topic, expression: filter?.expression, type: filter?.type, version: 0 }, filters.compile)
   }
 
-  function checkAccess({ topic: name, group: groupName, queueId }: PopQueue, context: OwnerSource): void {
+  /** The request does not wait for it, and uses the default settings meanwhile. */
+  function createGroup(name: string, context: OwnerSource): void {
+    const group = deps.autoCreate.group(name, ownerOf(context))
+    if (group instanceof Promise) group.catch(() => undefined)
+  }
+
+  function checkAccess({ topic: name, group: groupName, queueId }: PopQueue): void {
     if ((options.brokerPermission & Perm.read) === 0) {
       throw brokerError('BROKER_NO_PERMISSION', `the broker[${identity.ip}] pop message is forbidden`)
     }
@@ -232,11 +261,10 @@ export function popHandlers(deps: PopHandlersDeps) {
         `queueId[${queueId}] is illegal, topic:[${name}] topicConfig.readQueueNums:[${topic.readQueueNums}]`,
       )
     }
-    const group = deps.autoCreate.group(groupName, ownerOf(context))
+    const group = deps.autoCreate.groupOrDefault(groupName)
     if (group === undefined)
       throw brokerError('BROKER_GROUP_NOT_EXIST', `subscription group [${groupName}] does not exist, `)
-    if (group instanceof Promise) group.catch(() => undefined)
-    else if (!group.consumeEnable)
+    if (!group.consumeEnable)
       throw brokerError('BROKER_NO_PERMISSION', `subscription group no permission, ${groupName}`)
     if (deps.forbidden.isReadForbidden(groupName, name)) {
       throw brokerError('BROKER_NO_PERMISSION', `the consumer group[${groupName}] is forbidden for topic[${name}]`)

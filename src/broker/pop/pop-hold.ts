@@ -4,6 +4,10 @@
  * in the queue wakes the next.
  */
 import type { Clock, Timer } from '../../lib/clock.ts'
+import type { MessageFilter } from '../api/shapes.ts'
+import { parkCharged } from '../consume/long-polls.ts'
+import type { Budget } from '../limits/ledger.ts'
+import type { OwnerSource } from '../limits/owner.ts'
 
 export interface Waiter {
   readonly topics: readonly string[]
@@ -21,7 +25,8 @@ export interface Waiter {
 
 export interface PopHoldDeps {
   readonly clock: Clock
-  readonly options: { readonly maxWaiting: number; readonly maxWaitingPerGroup: number }
+  readonly budget: Budget
+  readonly options: { readonly maxWaitingPerGroup: number }
 }
 
 const SWEEP_PERIOD_MS = 250
@@ -31,7 +36,6 @@ export class PopHold {
   /** By topic, then group. */
   readonly #byTopic = new Map<string, Map<string, Set<Waiter>>>()
   readonly #sweep: Timer
-  #count = 0
 
   constructor(deps: PopHoldDeps) {
     this.#deps = deps
@@ -39,13 +43,19 @@ export class PopHold {
   }
 
   /** Holds the request. Returns false if a limit on waiters is reached. */
-  wait(waiter: Waiter): boolean {
-    const { maxWaiting, maxWaitingPerGroup } = this.#deps.options
+  wait(waiter: Waiter, requester: OwnerSource, filter?: MessageFilter): boolean {
+    const { budget, options } = this.#deps
     const held = this.#byTopic.get(waiter.topics[0] ?? '')?.get(waiter.group)?.size ?? 0
-    if (this.#count >= maxWaiting || held >= maxWaitingPerGroup) return false
-    for (const topic of waiter.topics) this.#groupOf(topic, waiter.group).add(waiter)
-    this.#count++
-    return true
+    if (held >= options.maxWaitingPerGroup) return false
+    return parkCharged(budget, requester, filter, (release) => {
+      const resume = (mayWait: boolean): void => {
+        release()
+        waiter.resume(mayWait)
+      }
+      const charged = { ...waiter, resume }
+      for (const topic of waiter.topics) this.#groupOf(topic, waiter.group).add(charged)
+      return true
+    })
   }
 
   /** Number of the group's requests that are waiting on the queue. */
@@ -77,7 +87,6 @@ export class PopHold {
   close(): void {
     this.#sweep.cancel()
     this.#byTopic.clear()
-    this.#count = 0
   }
 
   #wakeOne(topic: string, group: string, queueId: number): void {
@@ -113,7 +122,6 @@ export class PopHold {
         ?.has(waiter) !== true
     )
       return
-    this.#count--
     for (const topic of waiter.topics) {
       const groups = this.#byTopic.get(topic)
       const set = groups?.get(waiter.group)

@@ -15,6 +15,7 @@ import type { Topics } from '../metadata/topics.ts'
 import { Claims } from '../replication/claims.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { BrokerStats } from '../stats/broker-stats.ts'
+import type { RegistryBudgets } from '../limits/registries.ts'
 import { AcksInFlight } from './acks-in-flight.ts'
 import { BlockedQueues } from './blocked-queues.ts'
 import { PopProposer } from './checkpoint-proposer.ts'
@@ -42,6 +43,7 @@ export interface PopServicesDeps {
   readonly proposals: Proposals
   readonly leadership: Pick<Leadership, 'isReady' | 'term'>
   readonly autoCreate: AutoCreate
+  readonly budgets: Pick<RegistryBudgets, 'longPolls'>
   readonly stats: Pick<BrokerStats, 'delivered'>
   readonly random: Random
   readonly clock: Clock
@@ -59,8 +61,8 @@ export interface PopServicesDeps {
 }
 
 const MAX_PENDING_CHANGES = 100_000
-/** RocketMQ maxPopPollingSize and popPollingSize. */
-const HOLD_LIMITS = { maxWaiting: 100_000, maxWaitingPerGroup: 1_024 }
+/** RocketMQ popPollingSize. */
+const HOLD_LIMITS = { maxWaitingPerGroup: 1_024 }
 
 export class PopServices {
   readonly popHold: PopHold
@@ -75,7 +77,7 @@ export class PopServices {
   constructor(deps: PopServicesDeps) {
     const { checkpoints, offsets, topics, groups } = deps.tables
     const { acks } = this
-    this.popHold = new PopHold({ clock: deps.clock, options: HOLD_LIMITS })
+    this.popHold = new PopHold({ clock: deps.clock, budget: deps.budgets.longPolls, options: HOLD_LIMITS })
     this.proposer = new PopProposer({ ...deps, maxPending: MAX_PENDING_CHANGES })
     const claims = new Claims<string>(deps.leadership)
     this.pops = new Pops({ ...deps, checkpoints, offsets, topics, groups, proposer: this.proposer, claims })

@@ -110,7 +110,7 @@ const ATTEMPT_ID_LENGTH_MAX = 128
 export class Pops {
   readonly #deps: PopsDeps
   /** Attempt ids of recent ordered pops that returned messages, and their groups. */
-  readonly #servedAttempts = new Map<string, string>()
+  readonly #servedAttempts = new Map<string, true>()
 
   constructor(deps: PopsDeps) {
     this.#deps = deps
@@ -174,7 +174,7 @@ export class Pops {
 
   /** Whether an earlier pop with this attempt id has returned messages. */
   isServed({ ordered, group, attemptId }: PopRequest): boolean {
-    return ordered && attemptId !== undefined && this.#servedAttempts.get(attemptId) === group
+    return ordered && attemptId !== undefined && this.#servedAttempts.has(`${group} ${attemptId}`)
   }
 
   /** Whether a pop would find messages to read now. */
@@ -287,7 +287,7 @@ export class Pops {
   #onServed({ ordered, group, queueId, attemptId = '' }: PopRequest): void {
     // A client that names queues may use one id for several of them.
     if (!ordered || queueId >= 0 || attemptId === '' || attemptId.length > ATTEMPT_ID_LENGTH_MAX) return
-    this.#servedAttempts.set(attemptId, group)
+    this.#servedAttempts.set(`${group} ${attemptId}`, true)
     evictOldest(this.#servedAttempts, SERVED_ATTEMPTS_MAX)
   }
 

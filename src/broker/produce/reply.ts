@@ -8,17 +8,21 @@ import { encodeProperties, parseProperties, type Properties, PropertyName } from
 import { SysFlag } from '../../message/sys-flag.ts'
 import { isRetryTopic } from '../../message/topic-name.ts'
 import type { Handlers } from '../api/broker-api.ts'
-import type { ClientSession } from '../api/context.ts'
+import type { ClientSession, RequestContext } from '../api/context.ts'
+import { toSend } from '../api/permissions.ts'
 import type { SendRequest } from '../api/shapes.ts'
+import type { Authorizer } from '../auth/authorizer.ts'
 import { brokerError } from '../common/errors.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
 import type { ClientRelay } from '../sessions/client-relay.ts'
 import type { Clients } from '../sessions/clients.ts'
+import { parseReplyAddress } from './reply-address.ts'
 import { bornHost } from './send-validator.ts'
 import type { WritePath } from './write-path.ts'
 import { ownerOf } from '../limits/owner.ts'
 
 export interface ReplyDeps {
+  readonly authorizer: Pick<Authorizer, 'allows'>
   readonly writePath: WritePath
   readonly clients: Pick<Clients, 'producer'>
   readonly relay: Pick<ClientRelay, 'query'>
@@ -46,7 +50,7 @@ export function replyHandlers(deps: ReplyDeps): Pick<Handlers, 'sendReply'> {
 
   return {
     async sendReply(request, requester) {
-      // Anyone may reply, and a send to a retry topic would create its consumer group.
+      // Any consumer may reply, and a send to a retry topic would create its consumer group.
       if (isRetryTopic(request.topic))
         throw brokerError('BROKER_NO_PERMISSION', `the topic[${request.topic}] sending message is forbidden`)
       const properties = parseProperties(request.properties ?? '')
@@ -56,22 +60,31 @@ export function replyHandlers(deps: ReplyDeps): Pick<Handlers, 'sendReply'> {
         sysFlag: (request.sysFlag ?? 0) & ~SysFlag.innerBatch,
         properties: encodeProperties([...properties].filter(([name]) => !IGNORED_PROPERTIES.has(name))).toString(),
       }
-      const topic = await validator.resolveTopic(plain, ownerOf(requester))
-      const send = validator.prepare(plain, bornHost(requester.session), topic)
+      const { queueId } = await validator.preview(plain)
       // Pushed before admission, so that an unresponsive client does not block sends.
       const deliveryError = await push(request, requester.session, properties)
       // As in RocketMQ, only the delivery decides the outcome.
-      const written = options.storeReplyMessageEnable
-        ? await writePath.writeAsync({ requester, sends: [send], skipsSlaves: true }).catch(() => undefined)
-        : undefined
-      const stored = written?.outcomes[0]
+      const isStored =
+        options.storeReplyMessageEnable &&
+        deliveryError === undefined &&
+        deps.authorizer.allows('send', requester, toSend(request.topic))
+      const stored = isStored ? await store({ ...plain, queueId }, requester).catch(() => undefined) : undefined
       return {
         messageId: stored === undefined ? '0' : messageId(stored.offsets[0] ?? 0),
-        queueId: send.queueId,
+        queueId,
         queueOffset: stored?.queueOffset ?? 0,
         deliveryError,
       }
     },
+  }
+
+  async function store(request: SendRequest, requester: RequestContext) {
+    const send = validator.prepare(
+      request,
+      bornHost(requester.session),
+      await validator.resolveTopic(request, ownerOf(requester)),
+    )
+    return (await writePath.writeAsync({ requester, sends: [send], skipsSlaves: true })).outcomes[0]
   }
 
   /** Resolves with RocketMQ's error text if the producer did not receive the reply. */
@@ -80,12 +93,15 @@ export function replyHandlers(deps: ReplyDeps): Pick<Handlers, 'sendReply'> {
     session: ClientSession,
     properties: Properties,
   ): Promise<string | undefined> {
-    const clientId = properties.get(PropertyName.REPLY_TO_CLIENT)
-    if (clientId === undefined) return `reply message properties[${PropertyName.REPLY_TO_CLIENT}] is null`
-    const member = deps.clients.producer(clientId)
+    const address = properties.get(PropertyName.REPLY_TO_CLIENT)
+    if (address === undefined) return `reply message properties[${PropertyName.REPLY_TO_CLIENT}] is null`
+    const { clientId, username } = parseReplyAddress(address)
+    const member = deps.clients.producer(clientId, username)
     if (member === undefined) return `push reply message fail, channel of <${clientId}> not found.`
     const storeMs = clock.nowMs()
-    const pushed = new Map(properties).set(PropertyName.PUSH_REPLY_TIME, String(storeMs))
+    const pushed = new Map(properties)
+      .set(PropertyName.PUSH_REPLY_TIME, String(storeMs))
+      .set(PropertyName.REPLY_TO_CLIENT, clientId)
     const message = { ...request, properties: encodeProperties(pushed).toString() }
     const query = {
       kind: 'deliverReply',

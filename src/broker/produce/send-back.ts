@@ -53,27 +53,30 @@ export function sendBackHandlers(deps: SendBackDeps): Pick<Handlers, 'sendBack'>
   return {
     async sendBack(request, context) {
       const owner = ownerOf(context)
-      const group = await autoCreate.group(request.group, owner)
+      const group = autoCreate.groupOrDefault(request.group)
       if (group === undefined) throw groupNotFound(request.group)
       if ((options.brokerPermission & Perm.write) === 0) {
         throw brokerError('BROKER_NO_PERMISSION', `the broker[${identity.ip}] sending message is forbidden`)
       }
       if (group.retryQueueNums <= 0) return
-      const retries = await autoCreate.retryTopic(
-        group,
-        { sysFlag: request.unitMode === true ? TopicFlag.unitSub : 0 },
-        owner,
-      )
-      if (!isWritable(retries))
-        throw brokerError('BROKER_NO_PERMISSION', `the topic[${retries.topicName}] sending message is forbidden`)
+      const flags = { sysFlag: request.unitMode === true ? TopicFlag.unitSub : 0 }
+      const planned = await autoCreate.preview.retryTopic(group, flags, owner)
+      if (!isWritable(planned))
+        throw brokerError('BROKER_NO_PERMISSION', `the topic[${planned.topicName}] sending message is forbidden`)
       const record = await deps.store.recordAt(request.offset)
       if (record === undefined) throw brokerError('BROKER_REJECTED', `look message by offset failed, ${request.offset}`)
       deps.authorizer.checkMessage('sendBack', context, record, (stored) =>
         toConsume({ topic: consumedTopic(stored), group: request.group }),
       )
       const message = decodeRecord(record, 0)
+      await autoCreate.group(request.group, owner)
+      const retries = await autoCreate.retryTopic(group, flags, owner)
       await deps.writePath.writeCopy(context, await retryDraft(request, message, group, retries, owner))
-      deps.stats.sentBack(findProperty(message.properties, PropertyName.RETRY_TOPIC) ?? message.topic, request.group)
+      deps.stats.sentBack(
+        findProperty(message.properties, PropertyName.RETRY_TOPIC) ?? message.topic,
+        request.group,
+        context,
+      )
     },
   }
 

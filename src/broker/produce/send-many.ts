@@ -36,7 +36,7 @@ export function sendManyHandlers(deps: SendDeps): Pick<Handlers, 'sendMany'> {
       const rejection = writePath.rejection(requester, request.parts.length)
       if (rejection !== undefined) throw rejection
       const parts = decodeSendParts(request.parts)
-      const id = sendIdOf(request)
+      const id = sendIdOf(request, requester)
       const prepared: PreparedSend[] = []
       const unresolved: { readonly at: number; readonly part: SendPart }[] = []
       let timeout: Timer | undefined
@@ -105,7 +105,9 @@ export function sendManyHandlers(deps: SendDeps): Pick<Handlers, 'sendMany'> {
     results: PartResults,
   ): Promise<void> {
     const topics = await Promise.allSettled(
-      unresolved.map(({ part }) => validator.resolveTopic(select(batchRequest(request), part), ownerOf(requester))),
+      unresolved.map(({ part }) =>
+        validator.resolveTopic(select(batchRequest(request), part), ownerOf(requester), part),
+      ),
     )
     const prepared: PreparedSend[] = []
     for (const [n, { at, part }] of unresolved.entries()) {
@@ -119,7 +121,7 @@ export function sendManyHandlers(deps: SendDeps): Pick<Handlers, 'sendMany'> {
         results.settle(at, failedPart(error))
       }
     }
-    store(requester, prepared, sendIdOf(request), results)
+    store(requester, prepared, sendIdOf(request, requester), results)
   }
 }
 

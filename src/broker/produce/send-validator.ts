@@ -37,6 +37,7 @@ import type { AckWhen } from '../common/ports.ts'
 import { popRetryDestination } from '../consume/retry-topics.ts'
 import type { CandidateSend, SendWindow } from '../deduplication/deduplicator.ts'
 import { messageKey } from '../deduplication/message-key.ts'
+import { BROKER_OWNER } from '../limits/owner.ts'
 import type { AutoCreate } from '../metadata/auto-create.ts'
 import { MESSAGE_TYPE, checkMessageType } from '../metadata/message-types.ts'
 import type { QueueLocks } from '../metadata/queue-locks.ts'
@@ -132,8 +133,27 @@ export class SendValidator {
     return topic
   }
 
-  /** Creates missing topics and groups. Resolves with the destination, which may be a dead-letter or POP retry topic. */
-  async resolveTopic(request: SendRequest, owner: string): Promise<TopicConfig> {
+  /**
+   * Creates missing topics and groups, once the message is known to be valid. Resolves with the destination, which may be a
+   * dead-letter or POP retry topic.
+   */
+  async resolveTopic(request: SendRequest, owner: string, range?: BatchRange): Promise<TopicConfig> {
+    await this.preview(request, range)
+    return this.#resolve(request, this.#deps.autoCreate, owner)
+  }
+
+  /** Validates a send as if its topics and groups had been created. The result must not be stored. */
+  async preview(request: SendRequest, range?: BatchRange): Promise<PreparedSend> {
+    const { autoCreate, identity } = this.#deps
+    return this.prepare(
+      request,
+      identity.storeHost,
+      await this.#resolve(request, autoCreate.preview, BROKER_OWNER),
+      range,
+    )
+  }
+
+  async #resolve(request: SendRequest, autoCreate: AutoCreate, owner: string): Promise<TopicConfig> {
     const { topic: name, defaultTopic, defaultTopicQueueNums: queueNums } = request
     const problem = topicNameError(name)
     if (problem !== undefined) throw brokerError('BROKER_INVALID_PARAMETER', problem)
@@ -141,12 +161,12 @@ export class SendValidator {
     if (isRetry) checkRetryTopicGroup(name)
     const sysFlag = request.unitMode === true ? (isRetry ? TopicFlag.unitSub : TopicFlag.unit) : 0
     const topic =
-      (await this.#deps.autoCreate.topicOfSend({ topic: name, defaultTopic, queueNums, sysFlag }, owner)) ??
-      (isRetry ? await this.#createRetryTopic(name, sysFlag, owner) : undefined)
+      (await autoCreate.topicOfSend({ topic: name, defaultTopic, queueNums, sysFlag }, owner)) ??
+      (isRetry ? await this.#createRetryTopic(name, sysFlag, autoCreate, owner) : undefined)
     if (topic === undefined)
       throw brokerError('BROKER_TOPIC_NOT_EXIST', `topic[${name}] not exist, apply first please!`)
     this.#check(request, topic)
-    return isRetry && request.isBatch !== true ? this.#retryOrDeadLetter(request, topic, owner) : topic
+    return isRetry && request.isBatch !== true ? this.#retryOrDeadLetter(request, topic, autoCreate, owner) : topic
   }
 
   /** `from` is the sender. `range` and `part` locate a batch that is only a part of the request's body. */
@@ -154,7 +174,7 @@ export class SendValidator {
     const { random, identity } = this.#deps
     const isRedirected = topic.topicName !== request.topic
     // The broker decides the transaction state of a record, not the client.
-    let sysFlag = withTransactionType(request.sysFlag ?? 0, 0)
+    let sysFlag = withTransactionType(request.sysFlag ?? 0, 0) & ~SysFlag.fromMqtt
     if (topic.topicFilterType === 'MULTI_TAG') sysFlag |= SysFlag.multiTags
     const isInnerBatch = (sysFlag & SysFlag.innerBatch) !== 0
     if (isInnerBatch && !isBatchQueue(topic)) throw this.#illegalMessage()
@@ -177,6 +197,14 @@ export class SendValidator {
     return shouldPack ? { ...prepared, draft: asBatchRecord(prepared.draft, NO_PROPERTIES) } : prepared
   }
 
+  /** `prepare` for a message of an MQTT connection, which is marked as such. */
+  prepareMqtt(request: SendRequest, from: Host, topic: TopicConfig): PreparedSend {
+    const send = this.prepare(request, from, topic)
+    // The draft is new and not shared yet. A copy would be slow on this path.
+    if ('sysFlag' in send.draft) Object.assign(send.draft, { sysFlag: send.draft.sysFlag | SysFlag.fromMqtt })
+    return send
+  }
+
   /** Packing saves a fixed cost per message, but most consumers then need a copy of each one (decision 28). */
   #isWorthPacking({ messages, range }: BatchDraft): boolean {
     const { options, supportsBatchRecords } = this.#deps
@@ -184,15 +212,24 @@ export class SendValidator {
     return messages > 1 && isSmall && supportsBatchRecords()
   }
 
-  async #createRetryTopic(name: string, sysFlag: number, owner: string): Promise<TopicConfig | undefined> {
-    const { autoCreate } = this.#deps
+  async #createRetryTopic(
+    name: string,
+    sysFlag: number,
+    autoCreate: AutoCreate,
+    owner: string,
+  ): Promise<TopicConfig | undefined> {
     const group = await autoCreate.group(name.slice(RETRY_TOPIC_PREFIX.length), owner)
     return group === undefined ? undefined : autoCreate.retryTopic({ ...group, retryQueueNums: 1 }, { sysFlag }, owner)
   }
 
   /** A message is dead-lettered when it has been retried too often, or its group consumes in order. */
-  async #retryOrDeadLetter(request: SendRequest, topic: TopicConfig, owner: string): Promise<TopicConfig> {
-    const { autoCreate, locks } = this.#deps
+  async #retryOrDeadLetter(
+    request: SendRequest,
+    topic: TopicConfig,
+    autoCreate: AutoCreate,
+    owner: string,
+  ): Promise<TopicConfig> {
+    const { locks } = this.#deps
     const groupName = request.topic.slice(RETRY_TOPIC_PREFIX.length)
     const group = await autoCreate.group(groupName, owner)
     if (group === undefined) throw groupNotFound(groupName)

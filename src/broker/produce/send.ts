@@ -6,12 +6,13 @@ import { offsetMessageIds } from '../../message/message-id.ts'
 import { parseSendId, type SendId } from '../../message/send-id.ts'
 import { isRetryTopic } from '../../message/topic-name.ts'
 import { type Handlers, fail, DEFERRED, type Callback } from '../api/broker-api.ts'
-import type { RequestContext } from '../api/context.ts'
+import type { RequestContext, Requester } from '../api/context.ts'
 import type { SendRequest, SendResult } from '../api/shapes.ts'
 import { brokerError } from '../common/errors.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
 import { isBatchQueue, type TopicConfig } from '../metadata/topics.ts'
 import { encodeRecallHandle } from '../schedule/recall-handle.ts'
+import { withReplyAddress } from './reply-address.ts'
 import { bornHost } from './send-validator.ts'
 import { UnknownOutcomes } from './unknown-outcomes.ts'
 import type { WritePath } from './write-path.ts'
@@ -31,8 +32,9 @@ export function sendHandlers(deps: SendDeps): Pick<Handlers, 'send'> {
   const messageId = offsetMessageIds(deps.identity.storeHost)
 
   return {
-    send(request, context, done) {
-      const sendId = sendIdOf(request)
+    send(received, context, done) {
+      const request = withReplyAddress(received, context)
+      const sendId = sendIdOf(request, context)
       const topic = validator.existingTopic(request)
       if (topic !== undefined) store(request, sendId, context, topic, done)
       else {
@@ -96,10 +98,15 @@ export function sendHandlers(deps: SendDeps): Pick<Handlers, 'send'> {
   }
 }
 
-/** Throws `BROKER_MESSAGE_ILLEGAL`. */
-export function sendIdOf({ sendId }: Pick<SendRequest, 'sendId'>): SendId | undefined {
+/** Each user has its own producer ids, so nobody can make the send of another look like a retry. Throws `BROKER_MESSAGE_ILLEGAL`. */
+export function sendIdOf({ sendId }: Pick<SendRequest, 'sendId'>, requester: Requester): SendId | undefined {
+  if (sendId === undefined) return undefined
   try {
-    return sendId === undefined ? undefined : parseSendId(sendId)
+    const id = parseSendId(sendId)
+    const { username } = requester.principal
+    return username === ''
+      ? id
+      : { producerId: `${username}:${id.producerId}`, sequence: id.sequence, firstPending: id.firstPending }
   } catch (error) {
     throw brokerError('BROKER_MESSAGE_ILLEGAL', errorMessage(error))
   }

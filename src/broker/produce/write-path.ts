@@ -227,12 +227,19 @@ export class WritePath {
     pending: Pending,
   ): void {
     const { outcomes, isIdempotent } = plan
-    this.#store(plan, command, when, pending.onFailure, (stored) => {
-      const done = (status: SendStatus): void => pending.onStored(outcomes(stored), status, isIdempotent)
-      if (awaitsSlaves) return this.confirm(pending.admitted, done, stored[0]?.index)
-      this.#leave(pending.admitted)
-      done('stored')
-    })
+    this.#store(
+      plan,
+      command,
+      when,
+      pending.onFailure,
+      (stored) => {
+        const done = (status: SendStatus): void => pending.onStored(outcomes(stored), status, isIdempotent)
+        if (awaitsSlaves) return this.confirm(pending.admitted, done, stored[0]?.index)
+        this.#leave(pending.admitted)
+        done('stored')
+      },
+      pending.admitted.requester,
+    )
   }
 
   #store(
@@ -241,12 +248,13 @@ export class WritePath {
     when: AckWhen,
     onFailure: (error: Error) => void,
     onStored: (stored: readonly Stored[]) => void,
+    requester?: Requester,
   ): void {
     const { proposals, leadership, stats } = this.#deps
     const puts = drafts.map((draft) => putCountsOf(draft))
     const onOutcome = (error: Error | undefined, stored: readonly Stored[] | undefined): void => {
       if (stored === undefined) return onFailure(present(error, 'a proposal either stores records or fails'))
-      for (const put of puts) stats.put(put)
+      for (const put of puts) stats.put(put, requester)
       onStored(stored)
     }
     const onError = (error: unknown): void => fail(onFailure, error)

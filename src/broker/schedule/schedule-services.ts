@@ -40,6 +40,7 @@ export interface ScheduleServicesDeps {
   readonly proposals: Proposals
   readonly leadership: Pick<Leadership, 'isReady' | 'term'>
   readonly network: Pick<TransactionChecksDeps, 'clients' | 'relay'>
+  readonly authorizer: TransactionChecksDeps['authorizer']
   readonly corruptMessages: CorruptMessages
   readonly autoCreate: AutoCreate
   readonly stats: BrokerStats

@@ -6,7 +6,7 @@
 import type { Clock } from '../../lib/clock.ts'
 import { TopicFlag } from '../../lib/topic-flags.ts'
 import { retryTopic } from '../../message/topic-name.ts'
-import type { ClientSession } from '../api/context.ts'
+import type { ClientSession, RequestContext } from '../api/context.ts'
 import type { ResultOf } from '../api/operations.ts'
 import type { Heartbeat, ConsumerInfo } from '../api/shapes.ts'
 import type { Proposals } from '../common/ports.ts'
@@ -14,9 +14,10 @@ import type { AutoCreate } from '../metadata/auto-create.ts'
 import type { SubscriptionGroups } from '../metadata/subscription-groups.ts'
 import type { Topics } from '../metadata/topics.ts'
 import type { ClientRelay } from './client-relay.ts'
-import type { Clients } from './clients.ts'
+import { type Clients, registrantOf } from './clients.ts'
+import { usesClassFilter } from './subscription.ts'
 import { findMismatchedTopics } from './subscription-mismatch.ts'
-import { BROKER_OWNER } from '../limits/owner.ts'
+import { ownerOf } from '../limits/owner.ts'
 
 export interface ClientSessionsDeps {
   readonly clients: Clients
@@ -37,6 +38,7 @@ export interface ClientSessionsDeps {
 
 /** A client's explicit request to leave groups. */
 export interface Unregistration {
+  readonly username: string
   readonly clientId: string
   readonly producerGroup: string | undefined
   readonly consumerGroup: string | undefined
@@ -60,8 +62,11 @@ export class ClientSessions {
   readonly #changed = new Set<string>()
   /** Large groups in their cooldown. The value is true if the group has changed since its last notification. */
   readonly #coolingDown = new Map<string, boolean>()
-  /** The last heartbeat reported to the leader, per session. */
-  readonly #lastReported = new WeakMap<ClientSession, { readonly heartbeat: Heartbeat; readonly atMs: number }>()
+  /** The last heartbeat reported to the leader, per session. It is only compared, and no budget covers it. */
+  readonly #lastReported = new WeakMap<
+    ClientSession,
+    { readonly heartbeat: WeakRef<Heartbeat>; readonly atMs: number }
+  >()
 
   constructor(deps: ClientSessionsDeps) {
     this.#deps = deps
@@ -69,9 +74,9 @@ export class ClientSessions {
       // Broadcast consumers do not rebalance.
       if (deps.clients.consumerGroup(group)?.messageModel !== 'BROADCASTING') this.#groupChanged(group)
     })
-    deps.clients.onReported(({ consumers }) => {
+    deps.clients.onReported(({ consumers }, owner) => {
       // After a failure, the client's next reported heartbeat retries the creation.
-      this.#ensureGroups(consumers, BROKER_OWNER).catch(() => undefined)
+      this.#ensureGroups(consumers, owner).catch(() => undefined)
     })
   }
 
@@ -79,15 +84,17 @@ export class ClientSessions {
    * Handles a local client's heartbeat. Resolves once its groups and retry topics exist, or with undefined on a
    * follower.
    */
-  async heartbeat(session: ClientSession, heartbeat: Heartbeat, owner: string): Promise<ResultOf<'heartbeat'>> {
+  async heartbeat(context: RequestContext, heartbeat: Heartbeat): Promise<ResultOf<'heartbeat'>> {
     const { clients, relay, leadership } = this.#deps
+    const { session } = context
     if (session.closed) return undefined
+    const registrant = registrantOf(context)
     const location = relay.locationOf(session)
     const mismatched = leadership.isReady ? findMismatchedTopics(clients, heartbeat) : []
-    clients.heartbeat(heartbeat, location)
+    clients.heartbeat(heartbeat, location, registrant)
     if (this.#shouldReport(session, heartbeat))
-      relay.reportToLeader({ kind: 'heartbeat', connectionId: location.connectionId, heartbeat })
-    await this.#ensureGroups(heartbeat.consumers, owner).catch((error: unknown) => {
+      relay.reportToLeader({ kind: 'heartbeat', connectionId: location.connectionId, heartbeat, registrant })
+    await this.#ensureGroups(heartbeat.consumers, ownerOf(registrant)).catch((error: unknown) => {
       // The consumer can read without them; a later heartbeat creates them.
       if (!leadership.isReadOnly) throw error
     })
@@ -120,8 +127,9 @@ export class ClientSessions {
     const atMs = clock.monotonicMs()
     const last = this.#lastReported.get(session)
     const isKnown =
-      last?.heartbeat === heartbeat && atMs - last.atMs < options.channelExpiredTimeout * REPORT_INTERVAL_FRACTION
-    if (!isKnown) this.#lastReported.set(session, { heartbeat, atMs })
+      last?.heartbeat.deref() === heartbeat &&
+      atMs - last.atMs < options.channelExpiredTimeout * REPORT_INTERVAL_FRACTION
+    if (!isKnown) this.#lastReported.set(session, { heartbeat: new WeakRef(heartbeat), atMs })
     return !isKnown
   }
 
@@ -129,7 +137,7 @@ export class ClientSessions {
   async #ensureGroups(consumers: readonly ConsumerInfo[], owner: string): Promise<void> {
     const { autoCreate, topics, proposals, leadership } = this.#deps
     if (!leadership.isReady) return
-    const missing = consumers.filter((consumer) => !this.#isProvisioned(consumer))
+    const missing = consumers.filter((consumer) => !this.#isProvisioned(consumer) && !usesClassFilter(consumer))
     if (missing.length === 0) return
     await Promise.all(
       missing.map(async (consumer) => {

@@ -5,12 +5,15 @@
  * connections. Lists contain it once.
  */
 import type { Clock, Timer } from '../../lib/clock.ts'
+import { type Guarded, isString, shape } from '../../lib/guards.ts'
+import { Principal, type Requester } from '../api/context.ts'
 import type { Heartbeat, ConsumerInfo } from '../api/shapes.ts'
-import { brokerError } from '../common/errors.ts'
+import type { Budget } from '../limits/ledger.ts'
+import { ownerOf } from '../limits/owner.ts'
 import { GroupMembers } from './group-members.ts'
 import { GroupsByConnection } from './groups-by-connection.ts'
 import { Producers } from './producers.ts'
-import { type Subscription, subscriptionOf } from './subscription.ts'
+import { type Subscription, subscriptionBytes, subscriptionOf } from './subscription.ts'
 
 /** Identifies a client connection by its node and that node's connection id. */
 export interface ClientLocation {
@@ -19,7 +22,19 @@ export interface ClientLocation {
   readonly connectionId: number
 }
 
+/** Who sent a heartbeat. Clients choose their own ids, so only this says what a member may do. */
+export const Registrant = shape({ principal: Principal, session: shape({ remoteHost: isString }) })
+export type Registrant = Guarded<typeof Registrant>
+
+/** Without the credentials, and without the exemption of a whitelist, which applies to the heartbeat only. */
+export function registrantOf({ principal, session }: Requester): Registrant {
+  const { credentials: _credentials, isWhitelisted: _isWhitelisted, ...user } = principal
+  return { principal: user, session: { remoteHost: session.remoteHost } }
+}
+
 export interface Member {
+  readonly registrant: Registrant
+  readonly owner: string
   readonly clientId: string
   readonly language: number
   readonly version: number
@@ -43,10 +58,16 @@ export interface ConsumerGroup {
 
 /** A registry change that a follower forwards to the leader. */
 export type ClientReport =
-  | { readonly kind: 'heartbeat'; readonly connectionId: number; readonly heartbeat: Heartbeat }
+  | {
+      readonly kind: 'heartbeat'
+      readonly connectionId: number
+      readonly heartbeat: Heartbeat
+      readonly registrant: Registrant
+    }
   | {
       readonly kind: 'unregister'
       readonly connectionId: number
+      readonly username: string
       readonly clientId: string
       readonly producerGroup: string | undefined
       readonly consumerGroup: string | undefined
@@ -55,11 +76,10 @@ export type ClientReport =
 
 export interface ClientsDeps {
   readonly clock: Clock
+  readonly budget: Budget
   readonly options: {
     /** RocketMQ channelExpiredTimeout. */
     readonly expireMs: number
-    /** Maximum number of memberships (one client in one group); further joins are rejected with `BROKER_BUSY`. */
-    readonly maxMembers: number
   }
 }
 
@@ -71,19 +91,23 @@ interface Group {
   /** The consumer data as received, kept for reporting to a new leader. */
   data: ConsumerInfo
   readonly members: GroupMembers
+  owner: string
+  /** Without the members. */
+  bytes: number
 }
 
 const SWEEP_PERIOD_MS = 10_000
+const MEMBER_BYTES = 480
+const GROUP_BYTES = 768
 
 export class Clients {
   readonly #deps: ClientsDeps
   readonly #consumers = new Map<string, Group>()
   readonly #groupsByConnection = new GroupsByConnection()
-  readonly #producers = new Producers((member) => keyOf(member.location))
+  readonly #producers = new Producers((member) => keyOf(member.location), this.#account.bind(this))
   readonly #sweep: Timer
   readonly #changeListeners: ((group: string) => void)[] = []
-  readonly #reportListeners: ((heartbeat: Heartbeat) => void)[] = []
-  #memberCount = 0
+  readonly #reportListeners: ((heartbeat: Heartbeat, owner: string) => void)[] = []
 
   constructor(deps: ClientsDeps) {
     this.#deps = deps
@@ -97,7 +121,7 @@ export class Clients {
   }
 
   /** Calls `listener` after registering each heartbeat that another node reported. */
-  onReported(listener: (heartbeat: Heartbeat) => void): void {
+  onReported(listener: (heartbeat: Heartbeat, owner: string) => void): void {
     this.#reportListeners.push(listener)
   }
 
@@ -139,9 +163,9 @@ export class Clients {
     return this.#producers.ofGroup(group)
   }
 
-  /** A live producer by client id, on the connection of its latest heartbeat (RocketMQ ProducerManager.findChannel). */
-  producer(clientId: string): Member | undefined {
-    return this.#producers.byClient(clientId)
+  /** A user's live producer, on the connection of its latest heartbeat (RocketMQ ProducerManager.findChannel). */
+  producer(clientId: string, username: string): Member | undefined {
+    return this.#producers.ofClient(clientId).findLast((member) => member.registrant.principal.username === username)
   }
 
   producerGroups(): string[] {
@@ -153,28 +177,37 @@ export class Clients {
     return [...this.#consumers.keys()].filter((name) => topic === undefined || this.subscription(name, topic))
   }
 
-  /** Registers a heartbeat. Throws `BROKER_BUSY` if the registry is full. */
-  heartbeat(heartbeat: Heartbeat, location: ClientLocation): void {
-    const { clock, options } = this.#deps
-    // Existing members can renew even if the registry is full.
-    const joining = this.#newMemberships(heartbeat, keyOf(location))
-    if (joining > 0 && this.#memberCount + this.#producers.count + joining > options.maxMembers) {
-      throw brokerError('BROKER_BUSY', `the client registry is full: ${this.#memberCount} clients are registered`)
-    }
+  /** Registers a heartbeat. Throws `BROKER_LIMIT_EXCEEDED`, and changes nothing, if its owner has no room for it. */
+  heartbeat(heartbeat: Heartbeat, location: ClientLocation, registrant: Registrant): void {
+    const { clock, budget } = this.#deps
     const { clientId, language, version, address } = heartbeat
     const [lastHeartbeatMs, lastHeartbeatAtMs] = [clock.monotonicMs(), clock.nowMs()]
-    const member = { clientId, language, version, address, location, lastHeartbeatMs, lastHeartbeatAtMs }
+    const owner = ownerOf(registrant)
+    const member = {
+      registrant,
+      owner,
+      clientId,
+      language,
+      version,
+      address,
+      location,
+      lastHeartbeatMs,
+      lastHeartbeatAtMs,
+    }
+    budget.check(owner, this.#growth(heartbeat, member))
     for (const data of heartbeat.consumers) this.#joinConsumer(data, member, heartbeat.withoutSubscriptions)
     for (const group of heartbeat.producerGroups) this.#producers.join(group, member)
   }
 
-  /** Removes a client from the given groups, on all of its connections. */
+  /** Removes a user's client from the given groups, on all of its connections. */
   unregister(request: {
+    readonly username: string
     readonly clientId: string
     readonly producerGroup: string | undefined
     readonly consumerGroup: string | undefined
   }): void {
-    const isLeaving = (member: Member): boolean => member.clientId === request.clientId
+    const isLeaving = (member: Member): boolean =>
+      member.clientId === request.clientId && member.registrant.principal.username === request.username
     if (request.producerGroup !== undefined) this.#producers.remove(request.producerGroup, isLeaving)
     if (request.consumerGroup !== undefined) this.#removeConsumers(request.consumerGroup, isLeaving)
   }
@@ -199,8 +232,8 @@ export class Clients {
   report(node: string, report: ClientReport): void {
     const location: ClientLocation = { node, connectionId: report.connectionId }
     if (report.kind === 'heartbeat') {
-      this.heartbeat(report.heartbeat, location)
-      for (const listener of this.#reportListeners) listener(report.heartbeat)
+      this.heartbeat(report.heartbeat, location, report.registrant)
+      for (const listener of this.#reportListeners) listener(report.heartbeat, ownerOf(report.registrant))
     } else if (report.kind === 'unregister') this.unregister(report)
     else this.connectionClosed(location)
   }
@@ -209,7 +242,7 @@ export class Clients {
   localReports(): ClientReport[] {
     const reports = new Map<string, { member: Member; producerGroups: string[]; consumers: ConsumerInfo[] }>()
     const reportOf = (member: Member): { producerGroups: string[]; consumers: ConsumerInfo[] } => {
-      const key = `${keyOf(member.location)}/${member.clientId}`
+      const key = JSON.stringify([keyOf(member.location), member.clientId, member.registrant.principal.username])
       let report = reports.get(key)
       if (report === undefined) reports.set(key, (report = { member, producerGroups: [], consumers: [] }))
       return report
@@ -224,6 +257,7 @@ export class Clients {
     return [...reports.values()].map(({ member, producerGroups, consumers }) => ({
       kind: 'heartbeat',
       connectionId: member.location.connectionId,
+      registrant: member.registrant,
       heartbeat: {
         clientId: member.clientId,
         language: member.language,
@@ -240,10 +274,33 @@ export class Clients {
     this.#sweep.cancel()
   }
 
-  /** Number of memberships that the heartbeat would add. */
-  #newMemberships({ consumers, producerGroups }: Heartbeat, key: string): number {
-    const joins = consumers.filter(({ groupName }) => this.#consumers.get(groupName)?.members.has(key) !== true)
-    return joins.length + producerGroups.filter((group) => !this.#producers.has(group, key)).length
+  /** What the heartbeat adds to its owner's account. It is 0 for a renewal, which therefore works at the limit too. */
+  #growth({ consumers, producerGroups, withoutSubscriptions }: Heartbeat, member: Member): number {
+    const key = keyOf(member.location)
+    const joining = (group: string, known: Member | undefined): number =>
+      Math.max(0, memberBytes(group, member) - (known?.owner === member.owner ? memberBytes(group, known) : 0))
+    let bytes = 0
+    for (const name of producerGroups) bytes += joining(name, this.#producers.get(name, key))
+    for (const data of consumers) {
+      const group = this.#consumers.get(data.groupName)
+      bytes += joining(data.groupName, group?.members.get(key))
+      if (group !== undefined && withoutSubscriptions) continue
+      const needed = groupBytes(data, group)
+      if (needed > (group?.bytes ?? 0)) bytes += needed - (group?.owner === member.owner ? group.bytes : 0)
+    }
+    return bytes
+  }
+
+  #account(group: string, member: Member | undefined, sign: 1 | -1): void {
+    if (member !== undefined) this.#deps.budget.charge(member.owner, sign * memberBytes(group, member), sign)
+  }
+
+  /** A group is charged to the last owner that made it grow. */
+  #resize(group: Group, owner: string, bytes: number): void {
+    const { budget } = this.#deps
+    budget.release(group.owner, group.bytes, 0)
+    if (bytes > group.bytes) group.owner = owner
+    budget.charge(group.owner, (group.bytes = bytes), 0)
   }
 
   #joinConsumer(data: ConsumerInfo, member: Member, withoutSubscriptions: boolean): void {
@@ -251,18 +308,34 @@ export class Clients {
     let group = this.#consumers.get(data.groupName)
     if (group === undefined) {
       const subscriptions = new Map<string, Subscription>()
-      group = { consumeType, messageModel, consumeFromWhere, subscriptions, data, members: new GroupMembers() }
+      group = {
+        consumeType,
+        messageModel,
+        consumeFromWhere,
+        subscriptions,
+        data,
+        members: new GroupMembers(),
+        owner: member.owner,
+        bytes: 0,
+      }
       this.#consumers.set(data.groupName, group)
+      this.#resize(group, member.owner, groupBytes(data, undefined))
     }
     group.consumeType = consumeType
     group.messageModel = messageModel
     group.consumeFromWhere = consumeFromWhere
     const key = keyOf(member.location)
-    if (!group.members.has(key)) this.#memberCount++
+    this.#account(data.groupName, group.members.get(key), -1)
+    this.#account(data.groupName, member, 1)
     this.#groupsByConnection.add(key, data.groupName)
     let isChanged = group.members.set(key, member)
     if (!withoutSubscriptions) {
-      isChanged = updateSubscriptions(group, data) || isChanged
+      const known = group.subscriptions
+      // Parsed first, so that an invalid subscription leaves the group and its account as they are.
+      const subscriptions = updatedSubscriptions(group, data)
+      this.#resize(group, member.owner, groupBytes(data, group))
+      isChanged ||= subscriptions.size !== known.size || [...subscriptions.keys()].some((topic) => !known.has(topic))
+      group.subscriptions = subscriptions
       group.data = data
     }
     if (isChanged) this.#emitGroupChanged(data.groupName)
@@ -287,10 +360,13 @@ export class Clients {
     let isChanged = false
     for (const key of keys) {
       this.#groupsByConnection.delete(key, name)
+      this.#account(name, group.members.get(key), -1)
       isChanged = group.members.delete(key) || isChanged
-      this.#memberCount--
     }
-    if (group.members.size === 0) this.#consumers.delete(name)
+    if (group.members.size === 0) {
+      this.#consumers.delete(name)
+      this.#resize(group, group.owner, 0)
+    }
     if (isChanged) this.#emitGroupChanged(name)
   }
 
@@ -304,25 +380,29 @@ export class Clients {
   }
 }
 
-/** RocketMQ ConsumerGroupInfo.updateSubscription. Returns true if a topic was added or removed. */
-function updateSubscriptions(group: Group, data: ConsumerInfo): boolean {
-  let isChanged = false
-  const topics = new Set<string>()
-  for (const subscription of data.subscriptionDataSet) {
-    topics.add(subscription.topic)
-    const known = group.subscriptions.get(subscription.topic)
-    if (known === undefined) isChanged = true
-    if (known === undefined || subscription.subVersion > known.data.subVersion) {
-      group.subscriptions.set(subscription.topic, subscriptionOf(subscription))
-    }
+/** RocketMQ ConsumerGroupInfo.updateSubscription. */
+function updatedSubscriptions({ subscriptions }: Group, data: ConsumerInfo): Map<string, Subscription> {
+  const updated = new Map<string, Subscription>()
+  for (const received of data.subscriptionDataSet) {
+    const known = updated.get(received.topic) ?? subscriptions.get(received.topic)
+    const isCurrent = known !== undefined && known.data.subVersion >= received.subVersion
+    updated.set(received.topic, isCurrent ? known : subscriptionOf(received))
   }
-  for (const topic of group.subscriptions.keys()) {
-    if (topics.has(topic)) continue
-    group.subscriptions.delete(topic)
-    isChanged = true
-  }
-  return isChanged
+  return updated
 }
+
+/** A group keeps the data as received, but a known subscription stays in effect unless the received one is newer. */
+function groupBytes(data: ConsumerInfo, group: Group | undefined): number {
+  let bytes = GROUP_BYTES
+  for (const received of data.subscriptionDataSet) {
+    const known = group?.subscriptions.get(received.topic)
+    const kept = known !== undefined && known.data.subVersion >= received.subVersion ? known.data : received
+    bytes += Math.max(subscriptionBytes(received), subscriptionBytes(kept))
+  }
+  return bytes
+}
+
+const memberBytes = (group: string, { clientId }: Member): number => MEMBER_BYTES + 2 * (group.length + clientId.length)
 
 function keyOf(location: ClientLocation): string {
   return `${location.node ?? ''}/${location.connectionId}`

@@ -22,8 +22,8 @@ export class GroupMembers {
     return this.#byConnection.size
   }
 
-  has(connectionKey: string): boolean {
-    return this.#byConnection.has(connectionKey)
+  get(connectionKey: string): Member | undefined {
+    return this.#byConnection.get(connectionKey)
   }
 
   [Symbol.iterator](): IterableIterator<Member> {

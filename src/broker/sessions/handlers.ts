@@ -4,8 +4,13 @@ import { brokerError } from '../common/errors.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { ClientSessions } from './client-sessions.ts'
 import type { Clients } from './clients.ts'
-import { isTagExpression, checkExpressionType, classFilterError, compileFilter } from './subscription.ts'
-import { ownerOf } from '../limits/owner.ts'
+import {
+  isTagExpression,
+  checkExpressionType,
+  classFilterError,
+  compileFilter,
+  usesClassFilter,
+} from './subscription.ts'
 
 export interface SessionHandlersDeps {
   readonly sessions: Pick<ClientSessions, 'heartbeat' | 'unregister'>
@@ -17,17 +22,16 @@ export interface SessionHandlersDeps {
 export function sessionHandlers({ sessions, clients, leadership, options }: SessionHandlersDeps) {
   return {
     heartbeat(heartbeat, context) {
-      const result = sessions.heartbeat(context.session, heartbeat, ownerOf(context))
-      const usesClassFilter = heartbeat.consumers.some(({ subscriptionDataSet }) =>
-        subscriptionDataSet.some(({ classFilterMode }) => classFilterMode),
-      )
+      const result = sessions.heartbeat(context, heartbeat)
       // Without a filter server, this is the only request in which a Java client mentions its class filter. The client
       // is registered first, so that its other groups keep working.
-      return usesClassFilter ? Promise.resolve(result).then(() => Promise.reject(classFilterError())) : result
+      return heartbeat.consumers.some(usesClassFilter)
+        ? Promise.resolve(result).then(() => Promise.reject(classFilterError()))
+        : result
     },
 
-    unregisterClient: ({ clientId, producerGroup, consumerGroup }, { session }) =>
-      sessions.unregister(session, { clientId, producerGroup, consumerGroup }),
+    unregisterClient: ({ clientId, producerGroup, consumerGroup }, { session, principal: { username } }) =>
+      sessions.unregister(session, { username, clientId, producerGroup, consumerGroup }),
 
     ping: () => undefined,
 

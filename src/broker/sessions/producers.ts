@@ -5,6 +5,9 @@
 import type { Member } from './clients.ts'
 import { GroupsByConnection } from './groups-by-connection.ts'
 
+/** Called when a member joins (1) or leaves (-1) a group. */
+type Account = (group: string, member: Member, sign: 1 | -1) => void
+
 export class Producers {
   /** By group, then by connection. */
   readonly #groups = new Map<string, Map<string, Member>>()
@@ -12,16 +15,12 @@ export class Producers {
   readonly #byClient = new Map<string, Map<string, Member>>()
   readonly #groupsByConnection = new GroupsByConnection()
   readonly #keyOf: (member: Member) => string
-  #count = 0
+  readonly #account: Account
 
   /** `keyOf` returns a unique key for the member's connection. */
-  constructor(keyOf: (member: Member) => string) {
+  constructor(keyOf: (member: Member) => string, account: Account) {
+    this.#account = account
     this.#keyOf = keyOf
-  }
-
-  /** Number of memberships (one client in one group). */
-  get count(): number {
-    return this.#count
   }
 
   groups(): string[] {
@@ -33,14 +32,14 @@ export class Producers {
     return members === undefined ? undefined : [...members.values()]
   }
 
-  /** Whether the connection `key` has a member in the group. */
-  has(group: string, key: string): boolean {
-    return this.#groups.get(group)?.has(key) === true
+  /** The group's member on the connection `key`. */
+  get(group: string, key: string): Member | undefined {
+    return this.#groups.get(group)?.get(key)
   }
 
-  /** The client's member with the latest heartbeat, in any group. */
-  byClient(clientId: string): Member | undefined {
-    return [...(this.#byClient.get(clientId)?.values() ?? [])].at(-1)
+  /** The members with this client id in any group, with the latest heartbeat last. */
+  ofClient(clientId: string): Member[] {
+    return [...(this.#byClient.get(clientId)?.values() ?? [])]
   }
 
   join(group: string, member: Member): void {
@@ -53,7 +52,7 @@ export class Producers {
     let memberships = this.#byClient.get(member.clientId)
     if (memberships === undefined) this.#byClient.set(member.clientId, (memberships = new Map()))
     memberships.set(`${key} ${group}`, member)
-    this.#count++
+    this.#account(group, member, 1)
   }
 
   /** Removes all members on the connection `key`. */
@@ -73,7 +72,7 @@ export class Producers {
     members.delete(key)
     this.#groupsByConnection.delete(key, group)
     if (members.size === 0) this.#groups.delete(group)
-    this.#count--
+    this.#account(group, member, -1)
     const memberships = this.#byClient.get(member.clientId)
     memberships?.delete(`${key} ${group}`)
     if (memberships?.size === 0) this.#byClient.delete(member.clientId)

@@ -2,7 +2,7 @@
 import { SqlFilter } from '../../filter/sql-filter.ts'
 import { errorCode } from '../../lib/errors.ts'
 import { javaHashCode } from '../../message/tags-code.ts'
-import type { SubscriptionInfo } from '../api/shapes.ts'
+import type { ConsumerInfo, SubscriptionInfo } from '../api/shapes.ts'
 import { brokerError } from '../common/errors.ts'
 
 export interface Subscription {
@@ -14,6 +14,7 @@ export interface Subscription {
 }
 
 const ALL = '*'
+const TAG_BYTES = 64
 
 export function isTagExpression(type: string | undefined): boolean {
   return type === undefined || type === '' || type === 'TAG'
@@ -25,6 +26,9 @@ export const CLASS_FILTER_REASON =
   'Java class filters cannot run on RaftMQ; register a JavaScript script filter for the consumer group with ' +
   '"raftmq filter set" instead (docs/client/script-filters.md)'
 
+export const usesClassFilter = ({ subscriptionDataSet }: ConsumerInfo): boolean =>
+  subscriptionDataSet.some(({ classFilterMode }) => classFilterMode)
+
 export const classFilterError = (): Error => brokerError('BROKER_UNSUPPORTED', CLASS_FILTER_REASON)
 
 /** Throws RocketMQ's error for a filter type other than TAG while `enablePropertyFilter` is off (the default). */
@@ -35,6 +39,26 @@ export function checkExpressionType(
   if (type === CLASS_FILTER) throw classFilterError()
   if (options.enablePropertyFilter || isTagExpression(type)) return
   throw brokerError('BROKER_UNSUPPORTED', `The broker does not support consumer to filter message by ${type}`)
+}
+
+/** The memory that an expression takes when it is parsed: a tag set, or a compiled filter. */
+export function expressionBytes(type: string | undefined, expression: string): number {
+  if (expression.length <= 1) return 0
+  return isTagExpression(type)
+    ? 2 * expression.length + TAG_BYTES * expression.split('||').length
+    : 32 * expression.length
+}
+
+/** The memory of a subscription's data and of what is built from it. */
+export function subscriptionBytes({ topic, expressionType, subString, tagsSet, codeSet }: SubscriptionInfo): number {
+  let listed = TAG_BYTES * Math.max(tagsSet.length, codeSet.length)
+  for (const tag of tagsSet) listed += 2 * tag.length
+  // The lists normally repeat the expression, and are derived from it if they are missing.
+  return (
+    256 +
+    2 * (topic.length + expressionType.length + subString.length) +
+    Math.max(listed, expressionBytes(expressionType, subString))
+  )
 }
 
 /** Builds a subscription from heartbeat data. */

@@ -11,6 +11,8 @@ import { messagesInRecord } from '../../message/batch-record.ts'
 import { type RecordDraft, recordSize, recordStoreTimestampMs } from '../../message/record.ts'
 import { isSystemGroup } from '../../message/topic-name.ts'
 import type { Command } from '../common/ports.ts'
+import type { Budget } from '../limits/ledger.ts'
+import { BROKER_OWNER, type OwnerSource, ownerOf } from '../limits/owner.ts'
 
 /** The statistic names are RocketMQ's, except for the last. */
 export const StatName = {
@@ -47,6 +49,7 @@ interface Sample {
 }
 
 interface Item {
+  readonly owner: string
   sum: number
   times: number
   readonly minute: Sample[]
@@ -72,6 +75,8 @@ interface CounterSample {
   readonly counters: Counters
 }
 
+/** With all of its samples. */
+const ITEM_BYTES = 2_048
 const SECOND_MS = 1_000
 const MINUTE_SAMPLE_MS = 10_000
 const HOUR_SAMPLE_MS = 600_000
@@ -89,8 +94,8 @@ export interface BrokerStatsDeps {
   readonly clock: Clock
   /** The key of the BROKER_* statistics. */
   readonly clusterName: string
-  /** Maximum number of (name, key) items. Further items count only toward the totals. */
-  readonly maxItems: number
+  /** An item is charged to the first requester that it counts. Those beyond the budget count only toward the totals. */
+  readonly budget: Budget
   /** Recorded by the layers below. */
   readonly latencies?: { readonly commit: Histogram; readonly fsync: Histogram }
 }
@@ -109,7 +114,6 @@ export class BrokerStats {
   readonly #deps: BrokerStatsDeps
   /** By name, then by key. */
   readonly #items = new Map<string, Map<string, Item>>()
-  #itemCount = 0
   /** Caches the items of each topic, so that the send path needs one lookup. */
   readonly #puts = new Map<string, readonly Item[]>()
   readonly #counters: Counters = zeroCounters()
@@ -139,11 +143,11 @@ export class BrokerStats {
   }
 
   /** Counts the stored messages of one send. */
-  put({ topic, messages, bytes }: PutCounts): void {
+  put({ topic, messages, bytes }: PutCounts, requester?: OwnerSource): void {
     this.#counters.putRequests++
     this.#counters.putMessages += messages
     this.#counters.putBytes += bytes
-    const [nums, size, all] = this.#puts.get(topic) ?? this.#itemsOfPuts(topic)
+    const [nums, size, all] = this.#puts.get(topic) ?? this.#itemsOfPuts(topic, requester)
     count(nums, messages)
     count(size, bytes)
     count(all, messages)
@@ -198,7 +202,7 @@ export class BrokerStats {
   }
 
   /** Counts messages delivered to a consumer. `slices` hold their records. */
-  got(topic: string, group: string, { count: messages, bytes, slices }: Delivered): void {
+  got(topic: string, group: string, { count: messages, bytes, slices }: Delivered, requester?: OwnerSource): void {
     // Tools browse old messages, which says nothing about consumers.
     if (!isSystemGroup(group)) {
       const nowMs = this.#deps.clock.nowMs()
@@ -213,8 +217,8 @@ export class BrokerStats {
     this.#counters.getFound++
     this.#counters.getMessages += messages
     const key = `${topic}@${group}`
-    this.add('GROUP_GET_NUMS', key, messages)
-    this.add('GROUP_GET_SIZE', key, bytes)
+    this.add('GROUP_GET_NUMS', key, messages, requester)
+    this.add('GROUP_GET_SIZE', key, bytes, requester)
     this.add('BROKER_GET_NUMS', this.#deps.clusterName, messages)
   }
 
@@ -222,33 +226,34 @@ export class BrokerStats {
     this.#counters.getMissed++
   }
 
-  sentBack(topic: string, group: string): void {
-    this.add('SNDBCK_PUT_NUMS', `${topic}@${group}`, 1)
+  sentBack(topic: string, group: string, requester: OwnerSource): void {
+    this.add('SNDBCK_PUT_NUMS', `${topic}@${group}`, 1, requester)
   }
 
-  add(name: StatName, key: string, value: number): void {
-    count(this.#item(name, key), value)
+  add(name: StatName, key: string, value: number, requester?: OwnerSource): void {
+    count(this.#item(name, key, requester), value)
   }
 
-  #itemsOfPuts(topic: string): readonly (Item | undefined)[] {
-    const own = [this.#item('TOPIC_PUT_NUMS', topic), this.#item('TOPIC_PUT_SIZE', topic)]
+  #itemsOfPuts(topic: string, requester?: OwnerSource): readonly (Item | undefined)[] {
+    const own = [this.#item('TOPIC_PUT_NUMS', topic, requester), this.#item('TOPIC_PUT_SIZE', topic, requester)]
     const items = [...own, this.#item('BROKER_PUT_NUMS', this.#deps.clusterName)]
     if (items.every((item) => item !== undefined)) this.#puts.set(topic, items)
     return items
   }
 
-  /** Returns undefined if `maxItems` is reached. */
-  #item(name: StatName, key: string): Item | undefined {
+  /** Returns undefined if the budget has no room for a new item. */
+  #item(name: StatName, key: string, requester?: OwnerSource): Item | undefined {
     let items = this.#items.get(name)
     if (items === undefined) this.#items.set(name, (items = new Map()))
     let item = items.get(key)
     if (item === undefined) {
-      if (this.#itemCount >= this.#deps.maxItems) return undefined
+      const owner = requester === undefined ? BROKER_OWNER : ownerOf(requester)
+      if (!this.#deps.budget.fits(owner, ITEM_BYTES)) return undefined
       // An initial zero sample lets a new item report values before the first sampling.
       const start = { atMs: this.#deps.clock.monotonicMs(), sum: 0, times: 0 }
-      item = { sum: 0, times: 0, minute: [start], hour: [start], day: [start] }
+      item = { owner, sum: 0, times: 0, minute: [start], hour: [start], day: [start] }
       items.set(key, item)
-      this.#itemCount++
+      this.#deps.budget.charge(owner, ITEM_BYTES)
     }
     return item
   }
@@ -306,7 +311,8 @@ export class BrokerStats {
 
   #forget(matches: (key: string) => boolean): void {
     for (const items of this.#items.values()) {
-      for (const key of items.keys()) if (matches(key) && items.delete(key)) this.#itemCount--
+      for (const [key, { owner }] of items)
+        if (matches(key) && items.delete(key)) this.#deps.budget.release(owner, ITEM_BYTES)
     }
   }
 

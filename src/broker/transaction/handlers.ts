@@ -43,12 +43,15 @@ export function transactionHandlers(
       }
       const message = record === undefined ? undefined : decodeRecord(record, 0)
       // A pending half message is checked anyway, and an ended one must not start again.
-      if (message?.topic !== SystemTopic.transactionCheckMax) {
+      if (record === undefined || message?.topic !== SystemTopic.transactionCheckMax) {
         throw brokerError(
           'BROKER_REJECTED',
           'Exception was thrown when putting message back to RMQ_SYS_TRANS_HALF_TOPIC.',
         )
       }
+      authorizer.checkMessage('resumeTransactionCheck', context, record, (half) =>
+        onTopic(originalTopic(half), 'Update'),
+      )
       const properties = removeProperty(message.properties, PropertyName.TRAN_PREPARED_QUEUE_OFFSET)
       const draft: RecordDraft = {
         ...message,
@@ -67,6 +70,9 @@ export function transactionHandlers(
     // A send is acknowledged when it commits, which can be before it is applied.
     if (offset >= store.endOffset) await deps.leadership.readBarrier()
     const half = authorizer.isEnforced ? await store.recordAt(offset) : undefined
+    // A record that appears later would be ended without a check.
+    if (half === undefined && authorizer.isEnforced)
+      throw brokerError('BROKER_REJECTED', 'Find prepared transaction message failed')
     if (half !== undefined)
       authorizer.checkMessage('endTransaction', context, half, (message) => onTopic(originalTopic(message), 'Pub'))
     try {

@@ -23,6 +23,8 @@ import {
   RetentionClock,
 } from '../../store/index.ts'
 import type { ClientEvent } from '../api/context.ts'
+import { onTopic } from '../api/permissions.ts'
+import { type Authorizer, originalTopic } from '../auth/authorizer.ts'
 import type { Proposals, Stored } from '../common/ports.ts'
 import type { CorruptMessages } from '../maintenance/corrupt-messages.ts'
 import type { AutoCreate } from '../metadata/auto-create.ts'
@@ -48,6 +50,7 @@ export interface TransactionChecksDeps {
   readonly proposals: Pick<Proposals, 'commandWithRecords'>
   readonly leadership: Pick<Leadership, 'isReady' | 'term'>
   readonly clients: { producers(group: string): Member[] | undefined }
+  readonly authorizer: Pick<Authorizer, 'allows'>
   readonly relay: { notify(member: Member, event: ClientEvent): void }
   readonly autoCreate: Pick<AutoCreate, 'topic'>
   readonly brokerName: string
@@ -241,8 +244,12 @@ export class TransactionChecks {
     return Math.max(seenMs, startMs - half.storeTimestampMs) > RENEW_AFTER_MS ? 'renew' : 'wait'
   }
 
+  /** Anyone can join a producer group, and a check contains the message. Only those who may end the transaction get it. */
   #producersOf(half: StoredMessage): readonly Member[] {
-    return this.#deps.clients.producers(findProperty(half.properties, PropertyName.PGROUP) ?? '') ?? []
+    const { clients, authorizer } = this.#deps
+    const required = onTopic(originalTopic(half), 'Pub')
+    const members = clients.producers(findProperty(half.properties, PropertyName.PGROUP) ?? '') ?? []
+    return members.filter(({ registrant }) => authorizer.allows('endTransaction', registrant, required))
   }
 
   async #rewrite(rewrites: readonly Rewrite[]): Promise<void> {

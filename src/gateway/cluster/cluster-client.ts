@@ -6,6 +6,7 @@ import { errorCode, toError } from '../../lib/errors.ts'
 import { evictOldest } from '../../lib/evict-oldest.ts'
 import type { BrokerData, TopicRouteData } from '../../remoting/bodies/route.ts'
 import { RemotingClient } from '../../remoting/client.ts'
+import type { RegistryBudgets } from '../../broker/limits/registries.ts'
 import type { ClusterApi } from './cluster-api.ts'
 import type { LinkDeps } from './member-link.ts'
 import { RemoteBroker } from './remote-broker.ts'
@@ -13,6 +14,7 @@ import { RetryingBroker } from './retrying-broker.ts'
 import { RouteDirectory } from './route-directory.ts'
 
 export interface ClusterClientDeps extends LinkDeps {
+  readonly budgets: Pick<RegistryBudgets, 'relayedHeartbeats'>
   readonly namesrvs: () => readonly string[]
   /** In a broker node: its own group. `broker` must verify credentials. */
   readonly own?: { readonly brokerName: string; readonly broker: BrokerApi }

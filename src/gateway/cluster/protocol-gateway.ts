@@ -5,10 +5,12 @@ import type { Clock } from '../../lib/clock.ts'
 import type { Log } from '../../lib/log.ts'
 import type { Metric } from '../../net/metrics/exposition.ts'
 import type { Sockets } from '../../net/sockets.ts'
+import type { RegistryBudgets } from '../../broker/limits/registries.ts'
 import type { ClusterApi } from './cluster-api.ts'
 
 export interface ProtocolGatewayDeps {
   readonly cluster: ClusterApi
+  readonly budgets: RegistryBudgets
   /** The address to bind. The port is one of the protocol's own options. */
   readonly host: string
   /** Applies the TLS and PROXY protocol settings of the client port. */

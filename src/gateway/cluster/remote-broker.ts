@@ -8,12 +8,14 @@ import type { ClientSession, RequestContext } from '../../broker/api/context.ts'
 import { type OperationName, operations, type RequestOf, type ResultOf } from '../../broker/api/operations.ts'
 import { brokerError } from '../../broker/common/errors.ts'
 import { errorCode, toError } from '../../lib/errors.ts'
-import { evictOldest } from '../../lib/evict-oldest.ts'
 import { RelayCode, ResponseCode } from '../../remoting/codes.ts'
 import type { Connection } from '../../remoting/connection.ts'
 import { EmptyHeader } from '../../remoting/header.ts'
 import { defaultConnectionLimits } from '../../remoting/limits.ts'
 import { type Route, route } from '../../remoting/route.ts'
+import { BudgetedMap } from '../../broker/limits/budgeted-map.ts'
+import { ownerOf } from '../../broker/limits/owner.ts'
+import type { RegistryBudgets } from '../../broker/limits/registries.ts'
 import { type LinkDeps, MemberLink } from './member-link.ts'
 import {
   messageOf,
@@ -27,6 +29,7 @@ import {
 
 export interface RemoteBrokerDeps extends LinkDeps {
   readonly brokerName: string
+  readonly budgets: Pick<RegistryBudgets, 'relayedHeartbeats'>
   /** Calls can be made to a new leader. */
   readonly onLeader: () => void
 }
@@ -35,7 +38,7 @@ interface SessionState {
   readonly id: number
   readonly session: ClientSession
   /** Repeat the client's heartbeats and unregistrations at a new leader, oldest first. */
-  readonly registrations: Map<string, () => void>
+  readonly registrations: BudgetedMap<() => void>
 }
 
 /** A name server that has restarted lists the members again within this time. */
@@ -145,8 +148,9 @@ export class RemoteBroker implements BrokerApi {
       timeoutMs,
     }
     const frame = relayRequest(RelayCode.CALL, call)
-    if (frame.body.length > CALL_BYTES_MAX) {
-      const message = `the request has ${frame.body.length} bytes with its signed content; a proxy relays at most ${CALL_BYTES_MAX}`
+    const frameBytes = frame.body.length
+    if (frameBytes > CALL_BYTES_MAX) {
+      const message = `the request has ${frameBytes} bytes with its signed content; a proxy relays at most ${CALL_BYTES_MAX}`
       return done(brokerError('BROKER_MESSAGE_ILLEGAL', message))
     }
     const { result, placement } = operations[operation]
@@ -156,13 +160,17 @@ export class RemoteBroker implements BrokerApi {
         return done(brokerError(wasSent ? 'BROKER_OUTCOME_UNKNOWN' : 'BROKER_BUSY', toError(error).message))
       }
       const outcome = outcomeOf(result, response)
-      if (placement === 'session' && outcome[0] === undefined) {
+      if (placement === 'session' && outcome[0] === undefined && !session.closed) {
         const key = registrationKey(request)
         state.registrations.delete(key)
-        state.registrations.set(key, () =>
-          this.call(operation, { session, principal, protocolRequest }, request, () => {}),
+        state.registrations.set(
+          key,
+          () => this.call(operation, { session, principal, protocolRequest }, request, () => {}),
+          ownerOf(context),
+          4 * frameBytes,
         )
-        evictOldest(state.registrations, REGISTRATIONS_MAX)
+        const [oldest] = state.registrations
+        if (oldest !== undefined && state.registrations.size > REGISTRATIONS_MAX) state.registrations.delete(oldest[0])
       }
       done(...outcome)
     })
@@ -179,14 +187,19 @@ export class RemoteBroker implements BrokerApi {
   #stateOf(session: ClientSession): SessionState {
     const known = this.#states.get(session)
     if (known !== undefined) return known
-    const state: SessionState = { id: this.#nextSessionId++, session, registrations: new Map() }
+    const state: SessionState = {
+      id: this.#nextSessionId++,
+      session,
+      registrations: new BudgetedMap(this.#deps.budgets.relayedHeartbeats),
+    }
     this.#states.set(session, state)
     this.#open.set(state.id, state)
     session.onClose(() => this.#closeSession(state))
     return state
   }
 
-  #closeSession({ id: sessionId }: SessionState): void {
+  #closeSession({ id: sessionId, registrations }: SessionState): void {
+    registrations.clear()
     this.#open.delete(sessionId)
     const connection = this.#connection
     const send = (): void => {
@@ -209,7 +222,7 @@ export class RemoteBroker implements BrokerApi {
     if (previous !== this.#connection) {
       log.info({ brokerName, address: leader.address, term: leader.status?.term }, 'relaying to a new leader')
       previous?.close('another node is the leader')
-      for (const { registrations } of this.#open.values()) for (const repeat of registrations.values()) repeat()
+      for (const { registrations } of this.#open.values()) for (const [, repeat] of registrations) repeat()
     }
     onLeader()
   }

@@ -10,6 +10,7 @@ import { languageCode, Version } from '../../lib/client-versions.ts'
 import type { Clock, Timer } from '../../lib/clock.ts'
 import { decodeProperties, PropertyName } from '../../message/properties.ts'
 import { decodeRecord } from '../../message/record.ts'
+import { ownerOf } from '../../broker/limits/owner.ts'
 import { type CallContext, callBroker, type HandlerDeps, header } from './context.ts'
 import { encodeTransactionId } from './handles.ts'
 import { toMessage } from './messages.ts'
@@ -31,8 +32,6 @@ const RECONNECT_GRACE_MS = 10_000
 /** For a client without a telemetry stream. */
 const IDLE_MS = 120_000
 const SCAN_MS = 1_000
-/** The memory for all clients, estimated by `Client.bytes`. */
-const BYTES_MAX = 32 * 1024 * 1024
 const CLIENT_BYTES = 1_024
 const LANGUAGES: Readonly<Record<string, string>> = { GOLANG: 'GO', DOT_NET: 'DOTNET' }
 
@@ -54,12 +53,14 @@ export class Client extends Session {
   isAnnouncementQueued = false
   expiresAtMs = 0
   bytes = 0
+  readonly owner: string
   readonly #clock: Clock
   /** By nonce. */
   readonly #queries = new Map<string, (status: Status | null, text: string) => void>()
 
-  constructor({ session }: CallContext, clock: Clock) {
-    super(session)
+  constructor(context: CallContext, clock: Clock) {
+    super(context.session)
+    this.owner = ownerOf(context)
     this.#clock = clock
   }
 
@@ -108,7 +109,6 @@ export class Clients {
   /** A client id is not a secret, so the key includes the user and the address. */
   readonly #clients = new Map<string, Client>()
   readonly #timer: Timer
-  #bytes = 0
 
   constructor(deps: HandlerDeps) {
     this.#deps = deps
@@ -141,7 +141,10 @@ export class Clients {
   register(context: CallContext, registration: Registration): Client {
     const { call } = context
     const client = this.touch(context)
-    this.#resize(client, CLIENT_BYTES + 4 * (keyOf(context).length + JSON.stringify(registration).length))
+    this.#resize(
+      client,
+      CLIENT_BYTES + 4 * (keyOf(context).length + JSON.stringify([registration, ...client.transactionTopics]).length),
+    )
     client.registration = registration
     if (client.telemetry === call) return client
     client.telemetry = call
@@ -156,6 +159,7 @@ export class Clients {
   addProducerTopic(context: CallContext, topic: string): void {
     const client = this.find(context)
     if (client === undefined || client.transactionTopics.has(topic)) return
+    this.#resize(client, client.bytes + 4 * (topic.length + 3))
     client.transactionTopics.add(topic)
     if (client.registration?.producerTopics.includes(topic) !== true) void this.announce(context, client)
   }
@@ -220,20 +224,22 @@ export class Clients {
     this.#clients.set(key, client)
     client.onClose(() => {
       this.#clients.delete(key)
-      this.#bytes -= client.bytes
+      this.#deps.budgets.grpcClients.release(client.owner, client.bytes)
     })
     return client
   }
 
-  /** Makes room by dropping the oldest clients that have no telemetry stream. */
+  /** Makes room by dropping the owner's oldest clients that have no telemetry stream. */
   #resize(client: Client, bytes: number): void {
-    const isFull = (): boolean => this.#bytes + bytes - client.bytes > BYTES_MAX
+    const budget = this.#deps.budgets.grpcClients
+    const growth = bytes - client.bytes
     for (const other of this.#clients.values()) {
-      if (!isFull()) break
-      if (other !== client && other.telemetry === undefined) other.close()
+      if (growth <= 0 || budget.fits(client.owner, growth)) break
+      if (other !== client && other.owner === client.owner && other.telemetry === undefined) other.close()
     }
-    if (isFull()) throw new StatusError('TOO_MANY_REQUESTS', 'too many clients are registered at this gateway')
-    this.#bytes += bytes - client.bytes
+    const refusal = budget.refusal(client.owner, growth)
+    if (refusal !== undefined) throw new StatusError('TOO_MANY_REQUESTS', refusal.message)
+    budget.charge(client.owner, growth, client.bytes === 0 ? 1 : 0)
     client.bytes = bytes
   }
 }

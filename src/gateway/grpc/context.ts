@@ -13,6 +13,7 @@ import {
   topicNameError,
 } from '../../message/topic-name.ts'
 import type { ClusterApi } from '../cluster/cluster-api.ts'
+import type { RegistryBudgets } from '../../broker/limits/registries.ts'
 import { type FilterExpression, FilterType, type MethodName, type Requests, type Resource } from './protocol.ts'
 import { StatusError } from './status.ts'
 import type { Call } from './transport.ts'
@@ -21,6 +22,7 @@ export type GrpcOptions = OptionValues<typeof grpcOptions> & { readonly maxMessa
 
 export interface HandlerDeps {
   readonly cluster: ClusterApi
+  readonly budgets: Pick<RegistryBudgets, 'grpcClients' | 'grpcRenewals'>
   readonly clock: Clock
   readonly options: GrpcOptions
 }

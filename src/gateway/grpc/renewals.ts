@@ -4,7 +4,8 @@
  */
 import type { ClientSession, RequestContext } from '../../broker/api/context.ts'
 import type { Timer } from '../../lib/clock.ts'
-import { evictOldest } from '../../lib/evict-oldest.ts'
+import { BudgetedMap } from '../../broker/limits/budgeted-map.ts'
+import { ownerOf } from '../../broker/limits/owner.ts'
 import { callBroker, type HandlerDeps } from './context.ts'
 import { ackRequest, type InFlight, type ReceiptHandle } from './handles.ts'
 import { isUnavailable } from './metadata.ts'
@@ -21,8 +22,8 @@ interface Renewal {
 const SCAN_MS = 1_000
 /** Long enough to send the response, and for a fast consumer to acknowledge without a renewal. */
 const FIRST_RENEWAL_MS = 100
-/** Beyond this, the oldest messages are no longer renewed. */
-const MESSAGES_MAX = 100_000
+/** Beyond its budget, an owner's oldest messages are no longer renewed. */
+const MESSAGE_BYTES = 512
 /** How soon a message is redelivered when its consumer has gone. */
 const RELEASE_MS = 1_000
 
@@ -46,13 +47,14 @@ export function release(deps: HandlerDeps, context: RequestContext, message: InF
 export class Renewals {
   readonly #deps: HandlerDeps
   /** By user, group, topic and original receipt handle. */
-  readonly #renewals = new Map<string, Renewal>()
+  readonly #renewals: BudgetedMap<Renewal>
   readonly #timer: Timer
   /** The keys of messages that are waiting for their first renewal, and its timer. */
   readonly #provisional = new Map<string, Timer>()
 
   constructor(deps: HandlerDeps) {
     this.#deps = deps
+    this.#renewals = new BudgetedMap(deps.budgets.grpcRenewals)
     this.#timer = deps.clock.every(SCAN_MS, () => this.#scan())
   }
 
@@ -72,8 +74,7 @@ export class Renewals {
     const sinceMs = this.#deps.clock.monotonicMs()
     const renewal = { message, context, sinceMs, dueMs: this.#nextDueMs() }
     const key = keyOf(context, message, receiptHandle)
-    this.#renewals.set(key, renewal)
-    evictOldest(this.#renewals, MESSAGES_MAX)
+    this.#renewals.set(key, renewal, ownerOf(context), MESSAGE_BYTES + key.length)
     if (!isProvisional || this.#provisional.has(key)) return
     this.#provisional.set(
       key,
@@ -89,7 +90,7 @@ export class Renewals {
     // If the request fails, the consumer retries it with the original receipt.
     renewal.dueMs = Infinity
     await renewal.pending
-    return { handle: renewal.message.handle, forget: () => void this.#renewals.delete(key) }
+    return { handle: renewal.message.handle, forget: () => this.#renewals.delete(key) }
   }
 
   /** Messages are not released: their consumers can acknowledge them through another gateway. */

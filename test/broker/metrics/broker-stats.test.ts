@@ -1,9 +1,14 @@
 import { expect, onTestFinished, test } from 'vitest'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { BrokerStats } from '../../../src/broker/stats/broker-stats.ts'
+import { standaloneBudgets } from '../../../src/broker/limits/registries.ts'
 
 test('deleting a topic or group frees its statistics slots', () => {
-  const stats = new BrokerStats({ clock: new ManualClock(), clusterName: 'c', maxItems: 6 })
+  const stats = new BrokerStats({
+    clock: new ManualClock(),
+    clusterName: 'c',
+    budget: standaloneBudgets(2 * 6 * 2_048).statistics,
+  })
   onTestFinished(() => stats.close())
   stats.put({ topic: 'T', messages: 1, bytes: 10 })
   stats.got('T', 'g', { count: 1, bytes: 10, slices: [] })

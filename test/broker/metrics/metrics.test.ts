@@ -2,6 +2,7 @@ import { once } from 'node:events'
 import { get } from 'node:https'
 import { connect, type Socket } from 'node:net'
 import { describe, expect, onTestFinished, test } from 'vitest'
+import { anonymous } from '../../support/registrant.ts'
 import { type BrokerMetricsDeps, metricsText } from '../../../src/broker/metrics/broker-metrics.ts'
 import { consumerLags } from '../../../src/broker/metrics/consumer-lag.ts'
 import { exposition } from '../../../src/net/metrics/exposition.ts'
@@ -269,7 +270,16 @@ describe('Prometheus metrics', () => {
   })
 
   test('report lag on the leader only, and each connection on its own node', async () => {
-    const member = { clientId: 'c', language: 0, version: 0, address: '', lastHeartbeatMs: 0, lastHeartbeatAtMs: 0 }
+    const member = {
+      clientId: 'c',
+      language: 0,
+      version: 0,
+      address: '',
+      lastHeartbeatMs: 0,
+      lastHeartbeatAtMs: 0,
+      registrant: anonymous,
+      owner: '',
+    }
     const locations = [
       { node: undefined, connectionId: 1 },
       { node: 'n1', connectionId: 1 },

@@ -1,9 +1,13 @@
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { Clients, type Member } from '../../../src/broker/sessions/clients.ts'
 import { GroupMembers } from '../../../src/broker/sessions/group-members.ts'
+import { anonymous } from '../../support/registrant.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
+import { standaloneBudgets } from '../../../src/broker/limits/registries.ts'
 
 const member = (clientId: string): Member => ({
+  registrant: anonymous,
+  owner: '',
   clientId,
   language: 0,
   version: 0,
@@ -66,7 +70,7 @@ describe('GroupMembers', () => {
 
 test('a full registry still accepts heartbeats from existing members', () => {
   const clock = new ManualClock()
-  const clients = new Clients({ clock, options: { expireMs: 120_000, maxMembers: 2 } })
+  const clients = new Clients({ clock, budget: standaloneBudgets(8_000).clients, options: { expireMs: 120_000 } })
   const group = { groupName: 'CG', consumeType: 'CONSUME_PASSIVELY', messageModel: 'CLUSTERING', unitMode: false }
   const consumers = [{ ...group, consumeFromWhere: undefined, subscriptionDataSet: [] }]
   const heartbeat = (clientId: string, connectionId: number): void =>
@@ -81,9 +85,10 @@ test('a full registry still accepts heartbeats from existing members', () => {
         withoutSubscriptions: false,
       },
       { node: undefined, connectionId },
+      anonymous,
     )
   heartbeat('a', 1)
-  expect(() => heartbeat('b', 2)).toThrow('clients are registered')
+  expect(() => heartbeat('b', 2)).toThrow('the clients budget is exhausted')
   for (let minute = 0; minute < 5; minute++) {
     clock.advance(60_000)
     heartbeat('a', 1)
@@ -93,7 +98,11 @@ test('a full registry still accepts heartbeats from existing members', () => {
 })
 
 test('removing a producer does not scan the other producers', () => {
-  const clients = new Clients({ clock: new ManualClock(), options: { expireMs: 120_000, maxMembers: 1_000 } })
+  const clients = new Clients({
+    clock: new ManualClock(),
+    budget: standaloneBudgets().clients,
+    options: { expireMs: 120_000 },
+  })
   let lookups = 0
   for (let id = 0; id < 500; id++) {
     const location = {
@@ -104,16 +113,20 @@ test('removing a producer does not scan the other producers', () => {
       },
     }
     const producer = { clientId: `c${id}`, producerGroups: ['PG'], consumers: [], withoutSubscriptions: false }
-    clients.heartbeat({ ...producer, language: 0, version: 0, address: '' }, location)
+    clients.heartbeat({ ...producer, language: 0, version: 0, address: '' }, location, anonymous)
   }
   lookups = 0
   clients.connectionClosed({ node: undefined, connectionId: 7 })
-  expect([clients.producers('PG')?.length, clients.producer('c7'), lookups < 10]).toEqual([499, undefined, true])
+  expect([clients.producers('PG')?.length, clients.producer('c7', ''), lookups < 10]).toEqual([499, undefined, true])
   clients.close()
 })
 
 test('finds a producer by its latest heartbeat, and falls back to another connection after a disconnect', () => {
-  const clients = new Clients({ clock: new ManualClock(), options: { expireMs: 120_000, maxMembers: 1_000 } })
+  const clients = new Clients({
+    clock: new ManualClock(),
+    budget: standaloneBudgets().clients,
+    options: { expireMs: 120_000 },
+  })
   const heartbeat = (producerGroup: string, connectionId: number): void =>
     clients.heartbeat(
       {
@@ -126,8 +139,9 @@ test('finds a producer by its latest heartbeat, and falls back to another connec
         withoutSubscriptions: false,
       },
       { node: undefined, connectionId },
+      anonymous,
     )
-  const found = (): number | undefined => clients.producer('p')?.location.connectionId
+  const found = (): number | undefined => clients.producer('p', '')?.location.connectionId
   heartbeat('A', 1)
   heartbeat('B', 2)
   heartbeat('A', 3)
@@ -136,14 +150,14 @@ test('finds a producer by its latest heartbeat, and falls back to another connec
   expect(found()).toBe(2)
   clients.connectionClosed({ node: undefined, connectionId: 2 })
   expect(found()).toBe(3)
-  clients.unregister({ clientId: 'p', producerGroup: 'A', consumerGroup: undefined })
+  clients.unregister({ username: '', clientId: 'p', producerGroup: 'A', consumerGroup: undefined })
   expect([found(), clients.producers('A')]).toEqual([undefined, undefined])
   clients.close()
 })
 
 test('processes buffered heartbeats after a process pause before expiring clients', () => {
   const clock = new ManualClock()
-  const clients = new Clients({ clock, options: { expireMs: 120_000, maxMembers: 1_000 } })
+  const clients = new Clients({ clock, budget: standaloneBudgets().clients, options: { expireMs: 120_000 } })
   const consumer = {
     groupName: 'CG',
     consumeType: 'CONSUME_PASSIVELY',
@@ -154,7 +168,11 @@ test('processes buffered heartbeats after a process pause before expiring client
   }
   const client = { clientId: 'c', producerGroups: [], consumers: [consumer], withoutSubscriptions: false }
   const heartbeat = (): void =>
-    clients.heartbeat({ ...client, language: 0, version: 0, address: '' }, { node: undefined, connectionId: 1 })
+    clients.heartbeat(
+      { ...client, language: 0, version: 0, address: '' },
+      { node: undefined, connectionId: 1 },
+      anonymous,
+    )
   heartbeat()
   let changes = 0
   clients.onGroupChanged(() => changes++)
@@ -166,12 +184,20 @@ test('processes buffered heartbeats after a process pause before expiring client
 })
 
 test('closing a connection does not scan unrelated groups', () => {
-  const clients = new Clients({ clock: new ManualClock(), options: { expireMs: 120_000, maxMembers: 1_000 } })
+  const clients = new Clients({
+    clock: new ManualClock(),
+    budget: standaloneBudgets().clients,
+    options: { expireMs: 120_000 },
+  })
   const group = { consumeType: 'CONSUME_PASSIVELY', messageModel: 'CLUSTERING', unitMode: false }
   for (let id = 0; id < 200; id++) {
     const consumers = [{ ...group, groupName: `CG${id}`, consumeFromWhere: undefined, subscriptionDataSet: [] }]
     const client = { clientId: `c${id}`, producerGroups: [`PG${id}`], consumers, withoutSubscriptions: false }
-    clients.heartbeat({ ...client, language: 0, version: 0, address: '' }, { node: undefined, connectionId: id })
+    clients.heartbeat(
+      { ...client, language: 0, version: 0, address: '' },
+      { node: undefined, connectionId: id },
+      anonymous,
+    )
   }
   const [has, get] = [vi.spyOn(Map.prototype, 'has'), vi.spyOn(Map.prototype, 'get')]
   onTestFinished(() => void vi.restoreAllMocks())

@@ -1,8 +1,10 @@
 import { expect, onTestFinished, test } from 'vitest'
 import { Clients } from '../../../src/broker/sessions/clients.ts'
 import { findMismatchedTopics } from '../../../src/broker/sessions/subscription-mismatch.ts'
+import { anonymous } from '../../support/registrant.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import type { Heartbeat } from '../../../src/broker/api/shapes.ts'
+import { standaloneBudgets } from '../../../src/broker/limits/registries.ts'
 
 /** The mismatched topics reported to `clientId` for `topics`, after another member has subscribed to `others`. */
 function mismatches(
@@ -10,7 +12,11 @@ function mismatches(
   topics: readonly string[],
   { clientId = 'b', messageModel = 'CLUSTERING' } = {},
 ): readonly string[] {
-  const clients = new Clients({ clock: new ManualClock(), options: { expireMs: 120_000, maxMembers: 10 } })
+  const clients = new Clients({
+    clock: new ManualClock(),
+    budget: standaloneBudgets().clients,
+    options: { expireMs: 120_000 },
+  })
   onTestFinished(() => clients.close())
   const heartbeat = (id: string, subscribed: readonly string[]): Heartbeat => ({
     clientId: id,
@@ -38,7 +44,7 @@ function mismatches(
     ],
     withoutSubscriptions: false,
   })
-  clients.heartbeat(heartbeat('a', others), { node: undefined, connectionId: 1 })
+  clients.heartbeat(heartbeat('a', others), { node: undefined, connectionId: 1 }, anonymous)
   return findMismatchedTopics(clients, heartbeat(clientId, topics))
 }
 

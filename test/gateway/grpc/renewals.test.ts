@@ -8,6 +8,7 @@ import { brokerError } from '../../../src/broker/common/errors.ts'
 import { recordLength, writeRecord } from '../../../src/message/record-writer.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { opened } from '../../support/open.ts'
+import { standaloneBudgets } from '../../../src/broker/limits/registries.ts'
 
 // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- the fakes have only what a receive uses
 const fake = (value: object): never => value as never
@@ -40,7 +41,7 @@ async function received({ ordered = true, autoRenew = true, failedRenewals = 0, 
     done(undefined, name === 'pop' ? { outcome: 'found', popTimeMs: clock.nowMs(), queues, slices: [record()] } : {})
   }
   const options = Object.fromEntries(Object.entries(grpcOptions).map(([name, spec]) => [name, spec.default]))
-  const deps = { clock, options, cluster: { broker: () => ({ call }) } }
+  const deps = { budgets: standaloneBudgets(), clock, options, cluster: { broker: () => ({ call }) } }
   const renewals = opened(new Renewals(fake(deps)))
   const metadata = {
     route: () => ({ queueDatas: [{ brokerName: 'b', perm: 6, readQueueNums: 1 }] }),

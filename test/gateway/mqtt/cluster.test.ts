@@ -143,6 +143,8 @@ test('exchanges messages with RocketMQ clients, from the nodes of any group', as
   const body = 'compressed '.repeat(2_000)
   await inOtherGroup.subscribe('$SYS/#')
   await producer.send({ topic: 'MQTT', body: 'reserved', properties: { MQTT_TOPIC: '$SYS/broker/uptime' } })
+  const forged = { MQTT_TOPIC: '$SYS/broker/connection/sensor/state', MQTT_CLIENT_ID: 'sensor' }
+  await producer.send({ topic: 'MQTT', body: 'forged', properties: forged })
   await producer.send({ topic: 'MQTT', body: 'no topic', properties: { MQTT_TOPIC: 'plant/#' } })
   await producer.send({ topic: 'MQTT', body, properties: { MQTT_TOPIC: 'plant/1/valve', by: 'me' } })
   const { topic, payload, qos, properties } = await inOtherGroup.receive()

@@ -223,9 +223,11 @@ describe('authorization', () => {
     expect(end('U')?.remark).toContain('Topic:U')
   })
 
-  test('allows replies to the reply topic only', () => {
+  test('lets consumers reply through the reply topic only', () => {
     const fixture = createFixture()
     const { SEND_REPLY_MESSAGE, SEND_REPLY_MESSAGE_V2 } = RequestCode
+    expect(fixture.request(SEND_REPLY_MESSAGE, { topic: 'C_REPLY_TOPIC' })?.remark).toContain('any Topic')
+    fixture.allow({ resource: 'Topic:T', actions: ['Sub'] })
     expect(fixture.request(SEND_REPLY_MESSAGE, { topic: 'C_REPLY_TOPIC' })).toBeUndefined()
     expect(fixture.request(SEND_REPLY_MESSAGE_V2, { b: 'C_REPLY_TOPIC' })).toBeUndefined()
     expect(fixture.request(SEND_REPLY_MESSAGE_V2, { b: 'space%C_REPLY_TOPIC' })).toBeUndefined()

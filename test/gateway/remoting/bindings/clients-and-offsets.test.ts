@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest'
+import { anonymous } from '../../../support/registrant.ts'
 import { LockBatchResponseBody } from '../../../../src/remoting/bodies/queue.ts'
 import { brokerError } from '../../../../src/broker/common/errors.ts'
 import { FakeOrigin, type Harness, sendHeader } from './harness.ts'
@@ -88,6 +89,7 @@ describe('the consumers of a group', () => {
     await harness.sendRequest(34, {}, heartbeatBody('c1', 'CG'), { origin: new FakeOrigin('2.2.2.2') })
     harness.clients.report('n1', {
       kind: 'heartbeat',
+      registrant: anonymous,
       connectionId: 5,
       heartbeat: { ...harness.relay.reports[0], ...heartbeatOf(harness, 'c1') },
     })
@@ -199,6 +201,7 @@ describe('the consumers of a group', () => {
     const join = (node: string, connectionId: number): void =>
       harness.clients.report(node, {
         kind: 'heartbeat',
+        registrant: anonymous,
         connectionId,
         heartbeat: { ...JSON.parse(heartbeatText(`${node}-${connectionId}`)), address: '1.1.1.1:1' },
       })

@@ -5,7 +5,7 @@
 import { describe, expect, test } from 'vitest'
 import type { Log } from '../../../../src/lib/log.ts'
 import { silentLog } from '../../../../src/lib/log.ts'
-import { RequestCode, requestCodeName } from '../../../../src/remoting/codes.ts'
+import { requestCodeName } from '../../../../src/remoting/codes.ts'
 import type { FieldTable } from '../../../../src/remoting/header.ts'
 import { SendMessageRequestHeader } from '../../../../src/remoting/headers/send.ts'
 import { subscriptionGroup } from '../../../../src/broker/metadata/subscription-groups.ts'
@@ -103,21 +103,9 @@ async function createFixture(): Promise<Fixture> {
   return { ...harness, errors }
 }
 
-/** As in RocketMQ, these requests auto-create the group and its retry topic even if they are then rejected. */
-const groupCreatingRequests: ReadonlySet<number> = new Set([
-  RequestCode.PULL_MESSAGE,
-  RequestCode.LITE_PULL_MESSAGE,
-  RequestCode.CONSUMER_SEND_MSG_BACK,
-])
-
-/** A digest of the replicated state that a rejected request must not change. */
-function stateOf({ log }: Harness, code: number): string {
-  const isAutoCreated = (table: string, key: string): boolean =>
-    groupCreatingRequests.has(code) &&
-    (table === 'subscriptionGroups' || (table === 'topics' && /^@|^%RETRY%/.test(key)))
-  const rows = [...log.tables.values()].map(
-    (table) => `${table.name} ${digestRows([...table.rows()].filter(([key]) => !isAutoCreated(table.name, key)))}`,
-  )
+/** A digest of the replicated state, which a rejected request must not change. */
+function stateOf({ log }: Harness): string {
+  const rows = [...log.tables.values()].map((table) => `${table.name} ${digestRows([...table.rows()])}`)
   return [...rows, `${log.all().length} records`].join('\n')
 }
 
@@ -149,7 +137,7 @@ function validFields(route: (typeof routes)[number]): Record<string, string> {
 
 /** Describes the fault that the request caused, if any. */
 async function faultOf(fixture: Fixture, code: number, fields: Record<string, string>, body: Buffer | string = '') {
-  const before = stateOf(fixture, code)
+  const before = stateOf(fixture)
   const replies = fixture.send(code, fields, body)
   await fixture.turn(12)
   const [reply] = replies
@@ -157,8 +145,8 @@ async function faultOf(fixture: Fixture, code: number, fields: Record<string, st
   if (unexpected.length > 0) return unexpected.join('\n').slice(0, 400)
   if (fixture.log.encodingError !== undefined)
     return `the record cannot be encoded: ${fixture.log.encodingError.message}`
-  const isRejected = reply !== undefined && reply.code !== 0 && reply.header === undefined
-  if (isRejected && stateOf(fixture, code) !== before)
+  const isRejected = reply !== undefined && reply.code !== 0 && (reply.header === undefined || reply.code === 1)
+  if (isRejected && stateOf(fixture) !== before)
     return `state changed although the request was rejected (${reply.code})`
   return undefined
 }

@@ -22,6 +22,7 @@ import { systemTopics } from '../../../../src/broker/metadata/topics.ts'
 import { ScheduleServices } from '../../../../src/broker/schedule/schedule-services.ts'
 import { TimerRemovals } from '../../../../src/broker/schedule/timer-removals.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
+import { registryBudgets } from '../../../../src/broker/limits/registries.ts'
 import { FakeOrigin, FakeRelay } from './fakes.ts'
 import { MemoryLog } from './memory-log.ts'
 import { MemoryStore } from './memory-store.ts'
@@ -132,8 +133,9 @@ export function createHarness(
   topics.apply('form', [system], { timestampMs: clock.nowMs() })
   groups.apply('form', [systemGroups()], { timestampMs: clock.nowMs() })
   const random = seededRandom(1)
-  const stats = new BrokerStats({ clock, clusterName: identity.clusterName, maxItems: 1_000 })
-  const clients = new Clients({ clock, options: { expireMs: 120_000, maxMembers: 2_000 } })
+  const budgets = registryBudgets(tables.ledger, { maxHeldPulls: 0 })
+  const stats = new BrokerStats({ clock, clusterName: identity.clusterName, budget: budgets.statistics })
+  const clients = new Clients({ clock, budget: budgets.clients, options: { expireMs: 120_000 } })
   const relay = new FakeRelay(clients)
   const autoCreate = new AutoCreate({
     topics,
@@ -196,10 +198,16 @@ export function createHarness(
   const peers: string[] = []
   const corrupt = new CorruptMessages({ isOnlyCopy: () => peers.length === 0, store, stats, clock, log: silentLog })
   const shared = { clock, random, log: silentLog, tables, store, corruptMessages: corrupt, stats }
+  const authThrottle = new AuthThrottle({ clock, log: silentLog })
+  const authorizer = new Authorizer({
+    ...access,
+    authThrottle,
+    options: { authenticationWhitelist: [], ...options, brokerClusterName: identity.clusterName },
+  })
   const responses = { isBackedUp: false }
   const createSandbox = () => new ThreadSandbox(clock)
   const reader = new GroupReader({ ...shared, scriptFilters: tables.scriptFilters, createSandbox, options })
-  const common = { ...shared, reader, proposals, leadership, autoCreate, options, responses }
+  const common = { ...shared, budgets, authorizer, reader, proposals, leadership, autoCreate, options, responses }
   const clientServices = new ClientServices({ ...common, clients, relay, identity, isElectedUncleanly: () => true })
   const { hold, commits, truncatedQueues, sessions } = clientServices
   // Not started: tests start and stop the scheduled jobs individually.
@@ -239,12 +247,6 @@ export function createHarness(
     lossTerm: 0,
     more: { 'raftmq.nodeId': 'n0' },
   }
-  const authThrottle = new AuthThrottle({ clock, log: silentLog })
-  const authorizer = new Authorizer({
-    ...access,
-    authThrottle,
-    options: { authenticationWhitelist: [], ...options, brokerClusterName: identity.clusterName },
-  })
   const warnings = new RateLimitedLogger({ clock, log: overrides.log ?? silentLog })
   const deduplicator = new Deduplicator({
     table: tables.sends,
@@ -272,6 +274,7 @@ export function createHarness(
   const broker = new LocalBroker({
     masterHost: () => Promise.resolve(identity.storeHost),
     timerIndex,
+    budgets,
     authorizer,
     inheritance,
     mqtt: { handlers: noMqtt },
@@ -380,6 +383,8 @@ export function createHarness(
 
   return {
     broker,
+    budgets,
+    authorizer,
     clock,
     log,
     access,

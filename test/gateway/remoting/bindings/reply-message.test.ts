@@ -69,11 +69,11 @@ describe('a reply', () => {
     ['without a recipient', {}, 'reply message properties[REPLY_TO_CLIENT] is null'],
     ['for a disconnected client', { REPLY_TO_CLIENT: 'gone' }, 'channel of <gone> not found'],
     ['that the client rejects', { REPLY_TO_CLIENT: 'rejecter' }, 'push reply message to rejecterfail.'],
-  ])('%s returns SYSTEM_ERROR and is stored', async (_what, properties, remark) => {
+  ])('%s returns SYSTEM_ERROR and is not stored', async (_what, properties, remark) => {
     const harness = createHarness()
     await requester(harness, 'rejecter', 1)
     expect(await reply(harness, properties)).toMatchObject({ code: 1, remark: expect.stringContaining(remark) })
-    expect(harness.log.messages(REPLY_TOPIC, 0)).toHaveLength(1)
+    expect(harness.log.messages(REPLY_TOPIC, 0)).toHaveLength(0)
   })
 
   test.each([4, 8, 12])(

@@ -132,6 +132,7 @@ describe('a send', () => {
     harness.log.isHolding = true
     const first = harness.send(10, sendHeader('New'), 'a')
     const second = harness.send(10, sendHeader('New'), 'b')
+    await harness.turn()
     harness.log.isHolding = false
     harness.log.release()
     await harness.turn(5)

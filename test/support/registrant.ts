@@ -1,0 +1,3 @@
+import type { Registrant } from '../../src/broker/sessions/clients.ts'
+
+export const anonymous: Registrant = { principal: { username: '' }, session: { remoteHost: '10.0.0.7' } }
