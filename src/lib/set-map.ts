@@ -3,11 +3,6 @@ export class SetMap {
   /** Most keys have one value, and a `Set` costs about 200 bytes. */
   readonly #values = new Map<string, string | Set<string>>()
 
-  /** The number of keys that have a value. */
-  get size(): number {
-    return this.#values.size
-  }
-
   count(key: string): number {
     const values = this.#values.get(key)
     return typeof values === 'string' ? 1 : (values?.size ?? 0)

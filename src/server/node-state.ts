@@ -51,7 +51,7 @@ export interface NodeStateDeps {
   readonly options: BrokerOptions
   readonly parts: BrokerParts
   /** Loaded from their snapshot, which is written with every checkpoint of the queues and indexes. */
-  readonly tables: Pick<NodeTables, 'byName' | 'lastAppliedIndex' | 'loaded'>
+  readonly tables: Pick<NodeTables, 'byName' | 'changedRows' | 'lastAppliedIndex' | 'loaded'>
   readonly onDiskFull: (full: boolean) => void
   readonly onCorruption: (range: CorruptRange) => void
   readonly fatal: (error: Error) => void
@@ -207,6 +207,7 @@ export function openMessageStore(
     logger: parts.log,
     timers,
     unrecoverable: unrecoverable.ranges,
+    companionRows: () => tables.changedRows,
     captureCompanion: () => tableStore.capture(tables.lastAppliedIndex, tables.byName.values()),
     fatal,
   })

@@ -3,6 +3,7 @@
  * its queues and offsets on every replica.
  */
 import { createHash } from 'node:crypto'
+import type { BudgetedRows } from '../broker/common/budgets.ts'
 import { brokerError } from '../broker/common/errors.ts'
 import type { Clock } from '../lib/clock.ts'
 import { workMeter } from '../lib/pacing.ts'
@@ -85,6 +86,7 @@ export class NodeTables {
   readonly ledger: Ledger
   readonly owners: RowOwners
   readonly byName: ReadonlyMap<string, ReplicatedTable>
+  readonly #parts: readonly BudgetedRows[]
   #applying: EntryId = { index: 0, term: 0 }
   #lastAppliedIndex = 0
 
@@ -152,12 +154,20 @@ export class NodeTables {
     ]
     this.owners = new RowOwners({ ledger: this.ledger, tables: all, options: deps.options })
     // The owners are loaded last.
+    this.#parts = all.flatMap(({ budget }) => ('parts' in budget ? budget.parts : []))
     this.byName = new Map([...all, this.owners].map((table) => [table.name, table]))
   }
 
   /** The index of the last entry reflected in the tables. */
   get lastAppliedIndex(): number {
     return this.#lastAppliedIndex
+  }
+
+  /** How many rows that clients create have changed since the last snapshot. */
+  get changedRows(): number {
+    let count = 0
+    for (const part of this.#parts) count += part.changedCount ?? 0
+    return count
   }
 
   /** Called after the rows are loaded from a snapshot taken at entry `index`. */

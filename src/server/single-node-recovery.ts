@@ -192,6 +192,7 @@ export class SingleNodeRecovery {
 export function untouchedTables(): NodeStateDeps['tables'] {
   let lastAppliedIndex = 0
   return {
+    changedRows: 0,
     byName: new Map(),
     get lastAppliedIndex() {
       return lastAppliedIndex

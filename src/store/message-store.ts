@@ -62,6 +62,8 @@ export interface MessageStoreDeps {
   readonly options?: Partial<DerivedOptions>
   /** See `CheckpointWriterDeps`. Captures the tables with every checkpoint. */
   readonly captureCompanion?: () => () => Promise<void>
+  /** The number of rows that `captureCompanion` would encode. */
+  readonly companionRows?: () => number
   /** See `CheckpointWriterDeps`. */
   readonly timers?: TimerIndex
   /** Corrupt ranges that no replica can repair and that are skipped when applying (`unrecoverable-entries.ts`). */

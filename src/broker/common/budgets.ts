@@ -56,6 +56,8 @@ export interface Exemption {
 /** A `TableRows`, as the accounting sees it. */
 export interface BudgetedRows {
   readonly budgetName: TableBudgetName | undefined
+  /** The number of rows that the next snapshot must encode. */
+  readonly changedCount?: number
   keys(): Iterable<string>
   /** 0 if there is no such row. */
   bytesAt(key: string): number

@@ -16,12 +16,18 @@ export interface DeletedTopicsDeps extends PullingGroupsDeps {
 }
 
 export interface DeletionDeps extends PullingGroupsDeps {
-  readonly topics: Pick<Topics, 'commands'>
+  readonly topics: Pick<Topics, 'commands' | 'get'>
   readonly clients: Pick<Clients, 'consumerGroups' | 'consumerGroup'>
 }
 
 /** Maximum number of groups listed in one command. */
 const READERS_MAX = 1_000
+
+/** Applying a deletion visits every queue of every group that it resets. */
+const RESETS_MAX = 100_000
+
+const resettable = (groups: readonly string[], queues: number): string[] =>
+  groups.slice(0, RESETS_MAX / Math.max(1, queues))
 
 /**
  * The command that deletes the topic. It lists the groups that pull from it, so that the next leader can reset them,
@@ -29,7 +35,10 @@ const READERS_MAX = 1_000
  */
 export function topicDeletionCommand(deps: DeletionDeps, topic: string): Command {
   const readers = deps.clients.consumerGroups(topic).filter((group) => pullsFromLeader(deps, topic, group))
-  return deps.topics.commands.delete(topic, readers.slice(0, READERS_MAX))
+  return deps.topics.commands.delete(
+    topic,
+    resettable(readers, deps.topics.get(topic)?.readQueueNums ?? 0).slice(0, READERS_MAX),
+  )
 }
 
 /**
@@ -45,8 +54,6 @@ export function resetConsumersOfDeletedTopic(
   // Drops commits that arrived while the deletion was replicated.
   commits.forget((name) => name === topic)
   resets.forgetResets((name) => name === topic)
-  const consuming = clients.consumerGroups(topic)
-  for (const group of consuming) {
-    if (pullsFromLeader(deps, topic, group)) resets.onTopicDeleted(topic, group, readQueueNums)
-  }
+  const pulling = clients.consumerGroups(topic).filter((group) => pullsFromLeader(deps, topic, group))
+  for (const group of resettable(pulling, readQueueNums)) resets.onTopicDeleted(topic, group, readQueueNums)
 }

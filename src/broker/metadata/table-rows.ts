@@ -79,6 +79,10 @@ export class TableRows<Row> implements BudgetedRows {
     return (this.#sortedKeys ??= [])
   }
 
+  get changedCount(): number {
+    return this.#changed.size
+  }
+
   get size(): number {
     return this.#rows.size
   }

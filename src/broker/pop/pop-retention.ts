@@ -4,6 +4,7 @@
  * because an early redelivery would break the invisibility guarantee.
  */
 import type { Clock } from '../../lib/clock.ts'
+import { forEachPaced } from '../../lib/pacing.ts'
 import { recordOffset } from '../../message/record.ts'
 import type { MessageStore, PullRequest } from '../../store/index.ts'
 import type { CorruptMessages } from '../maintenance/corrupt-messages.ts'
@@ -14,16 +15,11 @@ export interface PopRetentionDeps {
   readonly checkpoints: PopCheckpoints
   readonly store: Pick<MessageStore, 'pull' | 'queueBounds'>
   readonly corruptMessages: Pick<CorruptMessages, 'skipLost'>
-  readonly clock: Pick<Clock, 'nowMs'>
+  readonly clock: Pick<Clock, 'nowMs' | 'endOfTurn'>
 }
 
 /** An ordered pop is redelivered from its own queue, so a consumer needs time to pop it again once it is visible. */
 const ORDERED_GRACE_MS = 3_600_000
-
-interface Popped extends PopQueue {
-  /** Ascending queueOffsets. */
-  readonly pending: Iterable<number>
-}
 
 export class PopRetention {
   readonly #deps: PopRetentionDeps
@@ -36,23 +32,25 @@ export class PopRetention {
    * Resolves with the lowest CommitLog offset that must be kept, or Infinity. With `needsSpace`, ordered pops get no grace
    * period after their invisible time.
    */
-  pinnedOffset(needsSpace: boolean): Promise<number> {
-    const { checkpoints, clock } = this.#deps
+  async pinnedOffset(needsSpace: boolean): Promise<number> {
+    const { checkpoints, store, clock } = this.#deps
     const graceMs = needsSpace ? 0 : ORDERED_GRACE_MS
-    const ordered = [...checkpoints.ordered.unfinished()]
-      .filter(({ popTimeMs, invisibleMs }) => popTimeMs + invisibleMs + graceMs > clock.nowMs())
-      .map((pop) => ({ ...pop, pending: pop.offsets }))
-    return this.#lowest([...checkpoints.all(), ...ordered])
-  }
-
-  /** Reads one record per queue. */
-  async #lowest(all: readonly Popped[]): Promise<number> {
     const firsts = new Map<string, readonly [PopQueue, number]>()
-    for (const popped of all) {
-      const min = this.#deps.store.queueBounds(popped.topic, popped.queueId)?.min ?? Infinity
-      const first = [...popped.pending].find((queueOffset) => queueOffset >= min) ?? Infinity
-      if (first < (firsts.get(queueKey(popped))?.[1] ?? Infinity)) firsts.set(queueKey(popped), [popped, first])
+    const visit = (queue: PopQueue, ascendingOffsets: Iterable<number>): void => {
+      const min = store.queueBounds(queue.topic, queue.queueId)?.min ?? Infinity
+      const first = [...ascendingOffsets].find((queueOffset) => queueOffset >= min) ?? Infinity
+      if (first < (firsts.get(queueKey(queue))?.[1] ?? Infinity)) firsts.set(queueKey(queue), [queue, first])
     }
+    await forEachPaced(
+      clock,
+      checkpoints.ordered.unfinished(),
+      (pop) => {
+        if (pop.popTimeMs + pop.invisibleMs + graceMs > clock.nowMs()) visit(pop, pop.offsets)
+      },
+      3,
+    )
+    await forEachPaced(clock, checkpoints.all(), (checkpoint) => visit(checkpoint, checkpoint.pending), 2)
+    // Reads one record per queue.
     let lowest = Infinity
     for (const [queue, first] of firsts.values()) lowest = Math.min(lowest, await this.#offsetOf(queue, first))
     return lowest

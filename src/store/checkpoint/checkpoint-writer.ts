@@ -48,6 +48,8 @@ export interface CheckpointWriterDeps {
    * companion snapshot is therefore never ahead of the queues (`table-store.ts`).
    */
   readonly captureCompanion?: () => () => Promise<void>
+  /** The number of rows that `captureCompanion` would encode. */
+  readonly companionRows?: () => number
   /**
    * The timer index, which is stored separately. It is written before the checkpoint record, so it is never behind it.
    * If it is behind at startup, all derived state is rebuilt.
@@ -72,6 +74,9 @@ interface Parts {
   readonly file: Checkpoint
   readonly position: Position
 }
+
+/** The companion is captured in one turn, so a checkpoint starts before that would take long. */
+export const COMPANION_ROWS_MAX = 5_000
 
 export class CheckpointWriter {
   readonly options: DerivedOptions
@@ -235,7 +240,9 @@ export class CheckpointWriter {
     const { checkpointBytes, checkpointPeriodMs, dirtyBytes } = this.options
     const isDue = byTime
       ? this.#isDirty && this.#deps.clock.monotonicMs() - this.#savedAtMs >= checkpointPeriodMs
-      : this.#position.endOffset - this.#saved.endOffset >= checkpointBytes || this.#waitingBytes >= dirtyBytes / 4
+      : this.#position.endOffset - this.#saved.endOffset >= checkpointBytes ||
+        this.#waitingBytes >= dirtyBytes / 4 ||
+        (this.#deps.companionRows?.() ?? 0) >= COMPANION_ROWS_MAX
     // A failure has already been logged or passed to `fatal`.
     if (isDue) this.checkpoint().catch(() => undefined)
   }

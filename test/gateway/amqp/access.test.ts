@@ -53,9 +53,10 @@ test('Pub and Sub on the topic are enough, and required', async () => {
   expect(await writer.transfer(relay, { to: 'open', body: 1, user_id: 'root' })).toBe('amqp:unauthorized-access')
 })
 
+const durable = (client: Client, topic: string) =>
+  client.receiver({ address: `topic://${topic}`, durable: 2 }, { name: 'name' })
+
 test('each user has its own durable subscriptions', async () => {
-  const durable = (client: Client, topic: string) =>
-    client.receiver({ address: `topic://${topic}`, durable: 2 }, { name: 'name' })
   const root = as('root')
   await durable(root, 'open.own')
   await root.close()
@@ -64,14 +65,15 @@ test('each user has its own durable subscriptions', async () => {
   expect(bodies(await (await durable(as('root'), 'open.own')).take(1))).toEqual(['kept'])
 })
 
+const sole = (username: string): Client =>
+  new Client(cluster, 0, {
+    username,
+    password,
+    container_id: 'sole',
+    desired_capabilities: ['sole-connection-for-container'],
+  })
+
 test('each user has its own client ids', async () => {
-  const sole = (username: string): Client =>
-    new Client(cluster, 0, {
-      username,
-      password,
-      container_id: 'sole',
-      desired_capabilities: ['sole-connection-for-container'],
-    })
   const [first, second] = [sole('writer'), sole('root')]
   for (const client of [first, second, first]) await client.send('open.sole', 'x')
 })

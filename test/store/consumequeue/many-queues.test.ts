@@ -1,5 +1,6 @@
 import { test } from '@fast-check/vitest'
 import { describe, expect } from 'vitest'
+import { COMPANION_ROWS_MAX } from '../../../src/store/checkpoint/checkpoint-writer.ts'
 import { PAGE_BYTES, UNITS_PER_PAGE } from '../../../src/store/pages/page-layout.ts'
 import { expectEqualToModel } from './model-assertions.ts'
 import { StoreHarness } from './store-harness.ts'
@@ -45,6 +46,16 @@ describe('40,000 queues', () => {
 })
 
 describe('a checkpoint', () => {
+  test('starts early when many rows of the tables have changed', async () => {
+    const harness = await StoreHarness.create(1, { checkpointBytes: 1e9, dirtyBytes: 1e9 })
+    const written = new Promise<boolean>((resolve) => {
+      harness.writeCompanion = () => Promise.resolve(resolve(true))
+    })
+    harness.companionRows = COMPANION_ROWS_MAX
+    harness.send({ topic: 'T', queueId: 0, bodyBytes: 0 })
+    expect(await written).toBe(true)
+  })
+
   test('writes only full pages and stores the tails of thousands of queues inline', async () => {
     const harness = await StoreHarness.create(1, { checkpointBytes: 1e9, dirtyBytes: 1e9 })
     const queues = 2_000

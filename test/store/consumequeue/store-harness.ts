@@ -99,6 +99,8 @@ export class StoreHarness {
     return harness
   }
 
+  companionRows = 0
+
   get store(): MessageStore {
     if (this.#store === undefined) throw new Error('the store is not open')
     return this.#store
@@ -113,6 +115,7 @@ export class StoreHarness {
       clock: this.clock,
       logger: this.logger,
       options: this.#options,
+      companionRows: () => this.companionRows,
       captureCompanion: () => () => this.writeCompanion(),
       fatal: (error) => {
         if (isCurrent) this.fatals.push(error)
