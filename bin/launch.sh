@@ -9,6 +9,8 @@ if ! command -v node >/dev/null; then
 fi
 
 export ROCKETMQ_HOME="${ROCKETMQ_HOME:-$home}"
+# The store keeps half of libuv's threads for writes to the log.
+export UV_THREADPOOL_SIZE="${UV_THREADPOOL_SIZE:-8}"
 # An empty value turns the log files off.
 export RAFTMQ_LOG_DIR="${RAFTMQ_LOG_DIR-$HOME/logs/rocketmqlogs}"
 

@@ -19,7 +19,7 @@ COPY --from=build /opt/raftmq/conf /opt/raftmq/conf
 RUN ln -s /opt/raftmq/bin/mq* /usr/local/bin/
 RUN ln -s /opt/raftmq/dist/cli/main.js /usr/local/bin/raftmq && install -d -o 1000 -g 1000 -m 700 /var/lib/raftmq
 # Brokers and name servers keep their data under $HOME. Mount a volume there.
-ENV HOME=/var/lib/raftmq NODE_ENV=production
+ENV HOME=/var/lib/raftmq NODE_ENV=production UV_THREADPOOL_SIZE=8
 WORKDIR /var/lib/raftmq
 # Numeric, so that Kubernetes can verify runAsNonRoot.
 USER 1000:1000

@@ -12,6 +12,9 @@ const ALLOCATOR: Readonly<Record<string, string>> = {
   MALLOC_TRIM_THRESHOLD_: '262144',
 }
 
+/** Twice libuv's default, because the store keeps half of the threads for writes to the log. */
+const THREAD_POOL = { UV_THREADPOOL_SIZE: '8' }
+
 /**
  * The V8 semi-space size in MB. A larger one only holds more garbage, because per-message objects die within one event
  * loop turn.
@@ -33,12 +36,12 @@ export interface ProcessOptions {
   readonly execArgv: string[]
 }
 
-/** Adds the memory settings for a node process without overriding the caller's. */
+/** Adds the memory and thread pool settings for a node process without overriding the caller's. */
 export function nodeProcessOptions({ env, execArgv }: ProcessOptions): ProcessOptions {
   const options = env['NODE_OPTIONS'] ?? ''
   const semiSpaceFlag = options.includes(YOUNG_GENERATION) ? '' : `${YOUNG_GENERATION}=${YOUNG_GENERATION_MB}`
   return {
-    env: { ...ALLOCATOR, ...env, NODE_OPTIONS: `${options} ${semiSpaceFlag}`.trim() },
+    env: { ...ALLOCATOR, ...THREAD_POOL, ...env, NODE_OPTIONS: `${options} ${semiSpaceFlag}`.trim() },
     // V8 uses the last of conflicting flags, so the caller's take precedence.
     execArgv: [NO_MEMORY_REDUCER, ...execArgv],
   }
@@ -51,7 +54,7 @@ export interface ReplaceableProcess extends ProcessOptions, Pick<NodeJS.Process,
 }
 
 /**
- * glibc and V8 read these settings only at startup, so this replaces the process with one that has them, under the same
+ * glibc, libuv and V8 read these settings only at startup, so this replaces the process with one that has them, under the same
  * pid. Returns if they are already applied, or if the process cannot be replaced.
  */
 export function applyMemorySettings(self: ReplaceableProcess = process): void {

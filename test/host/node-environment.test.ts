@@ -18,6 +18,11 @@ describe('node environment', () => {
     expect(Number(environment['MALLOC_MMAP_THRESHOLD_'])).toBeLessThan(1_048_576)
   })
 
+  test('enlarges the thread pool unless the caller has sized it', () => {
+    const sizes = [{}, { UV_THREADPOOL_SIZE: '64' }].map((env) => nodeEnvironment(env)['UV_THREADPOOL_SIZE'])
+    expect(sizes).toEqual(['8', '64'])
+  })
+
   test('limits the young generation and preserves other NODE_OPTIONS', () => {
     expect(nodeEnvironment({})['NODE_OPTIONS']).toBe('--max-semi-space-size=8')
     const { NODE_OPTIONS } = nodeEnvironment({ NODE_OPTIONS: '--enable-source-maps' })

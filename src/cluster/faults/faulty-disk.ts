@@ -55,7 +55,7 @@ export class FaultyDisk implements FileSystem {
   }
 
   async open(path: string, mode: OpenMode): Promise<OpenFile> {
-    if (mode === 'create' || mode === 'createNew') await this.#inject('name', path, 0)
+    if (mode !== 'read' && mode !== 'write') await this.#inject('name', path, 0)
     return this.#wrap(await this.#disk.open(path, mode), path)
   }
 

@@ -14,9 +14,10 @@ export const SECTOR_BYTES = 512
  * - `read`: read-only; must exist
  * - `write`: read-write; must exist
  * - `create`: read-write; created if missing
+ * - `createIndex`: like `create`, for files that are written concurrently and must not delay writes to the log
  * - `createNew`: read-write; fails with `EEXIST` if it exists
  */
-export type OpenMode = 'read' | 'write' | 'create' | 'createNew'
+export type OpenMode = 'read' | 'write' | 'create' | 'createIndex' | 'createNew'
 
 export interface OpenFile {
   /** Fills `target` from `position`. Returns the bytes read, which are fewer only at the end of the file. */

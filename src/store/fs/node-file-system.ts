@@ -5,6 +5,7 @@ import { platform } from 'node:process'
 import { systemClock } from '../../lib/clock.ts'
 import { errorCode, toError } from '../../lib/errors.ts'
 import { PRIVATE_DIRECTORY, PRIVATE_FILE } from '../../lib/private-files.ts'
+import { inBackground } from './background-io.ts'
 import type { FileSystem, OpenFile, OpenMode } from './file-system.ts'
 import { lockDirectory } from './directory-lock.ts'
 import { SmallWrites } from './small-writes.ts'
@@ -13,6 +14,7 @@ const FLAGS: Readonly<Record<OpenMode, number>> = {
   read: fs.constants.O_RDONLY,
   write: fs.constants.O_RDWR,
   create: fs.constants.O_RDWR | fs.constants.O_CREAT,
+  createIndex: fs.constants.O_RDWR | fs.constants.O_CREAT,
   createNew: fs.constants.O_RDWR | fs.constants.O_CREAT | fs.constants.O_EXCL,
 }
 
@@ -30,15 +32,33 @@ class NodeFile implements OpenFile {
   /** A second descriptor with O_DSYNC, opened on the first durable write. */
   #durable: NodeFile | undefined
   #opening: Promise<NodeFile> | undefined
+  readonly #isIndex: boolean
+  /** Background operations, which `close` must not overtake: the descriptor's number would be reused. */
+  readonly #background = new Set<Promise<unknown>>()
   #closed = false
 
-  constructor(fd: number, path: string, inlineWrites: SmallWrites | undefined) {
+  constructor(fd: number, path: string, inlineWrites: SmallWrites | undefined, isIndex: boolean) {
     this.#fd = fd
+    this.#isIndex = isIndex
     this.#path = path
     this.#inlineWrites = inlineWrites
   }
 
-  async pread(target: Uint8Array, position: number): Promise<number> {
+  pread(target: Uint8Array, position: number): Promise<number> {
+    return this.#inBackground(() => this.#read(target, position))
+  }
+
+  async #inBackground<Result>(operation: () => Promise<Result>): Promise<Result> {
+    const result = inBackground(operation)
+    this.#background.add(result)
+    try {
+      return await result
+    } finally {
+      this.#background.delete(result)
+    }
+  }
+
+  async #read(target: Uint8Array, position: number): Promise<number> {
     let done = 0
     while (done < target.length) {
       const bytesRead = await new Promise<number>((resolve, reject) => {
@@ -57,7 +77,9 @@ class NodeFile implements OpenFile {
     for (const buffer of buffers) length += buffer.length
     const inlineWrites = this.#inlineWrites
     if (buffers.length > BUFFERS_PER_CALL || inlineWrites?.shouldWriteInline(length) !== true)
-      return this.#writeAll(buffers, position)
+      return this.#isIndex
+        ? this.#inBackground(() => this.#writeAll(buffers, position))
+        : this.#writeAll(buffers, position)
     try {
       const written = inlineWrites.measured(() => writeSync(this.#fd, buffers, position))
       return written === length ? undefined : this.#finish(buffers, written, position + written)
@@ -130,7 +152,8 @@ class NodeFile implements OpenFile {
 
   fdatasync(): Promise<void> {
     const sync = (): Promise<void> => done((callback) => fs.fdatasync(this.#fd, callback))
-    return this.#inlineWrites === undefined ? sync() : this.#inlineWrites.duringSync(sync)
+    const guarded = (): Promise<void> => this.#inlineWrites?.duringSync(sync) ?? sync()
+    return this.#isIndex ? this.#inBackground(guarded) : guarded()
   }
 
   truncate(length: number): Promise<void> {
@@ -146,6 +169,7 @@ class NodeFile implements OpenFile {
   async close(): Promise<void> {
     if (this.#closed) return
     this.#closed = true
+    while (this.#background.size > 0) await Promise.allSettled(this.#background)
     await done((callback) => fs.close(this.#fd, callback))
     await this.#opening?.then((file) => file.close())
   }
@@ -158,10 +182,15 @@ function writeSync(fd: number, buffers: readonly Uint8Array[], position: number)
     : fs.writevSync(fd, buffers, position)
 }
 
-function openFlags(path: string, flags: number, inlineWrites: SmallWrites | undefined): Promise<NodeFile> {
+function openFlags(
+  path: string,
+  flags: number,
+  inlineWrites: SmallWrites | undefined,
+  isIndex = false,
+): Promise<NodeFile> {
   return new Promise((resolve, reject) => {
     fs.open(path, flags, PRIVATE_FILE, (error, fd) =>
-      error === null ? resolve(new NodeFile(fd, path, inlineWrites)) : reject(error),
+      error === null ? resolve(new NodeFile(fd, path, inlineWrites, isIndex)) : reject(error),
     )
   })
 }
@@ -193,7 +222,11 @@ async function mkdirIfMissing(path: string): Promise<void> {
 
 export const nodeFileSystem: FileSystem = {
   lock: (path) => lockDirectory(nodeFileSystem, path),
-  open: (path, mode) => openFlags(path, FLAGS[mode], new SmallWrites(systemClock)),
+  open(path, mode) {
+    const open = (): Promise<OpenFile> =>
+      openFlags(path, FLAGS[mode], new SmallWrites(systemClock), mode === 'createIndex')
+    return mode === 'read' || mode === 'createIndex' ? inBackground(open) : open()
+  },
   readSync(path, target, position) {
     const fd = fs.openSync(path, FLAGS.read)
     try {
@@ -240,7 +273,7 @@ export const nodeFileSystem: FileSystem = {
   },
   rename: (from, to) => fs.promises.rename(from, to),
   async unlink(path) {
-    await unlessMissing(fs.promises.unlink(path))
+    await unlessMissing(inBackground(() => fs.promises.unlink(path)))
   },
   removeDirectory: (path) => fs.promises.rm(path, { recursive: true, force: true }),
   async fsyncDirectory(path) {

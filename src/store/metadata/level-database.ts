@@ -20,6 +20,7 @@ import { errorCode, errorMessage } from '../../lib/errors.ts'
 import { partitionPoint } from '../../lib/partition-point.ts'
 import { PRIVATE_FILE, restrictFilesIn } from '../../lib/private-files.ts'
 import { syncOrFail } from '../common/errors.ts'
+import { inBackground } from '../fs/background-io.ts'
 import { nodeFileSystem } from '../fs/node-file-system.ts'
 import { exhaustionCodeOf, withExhaustionCode } from '../fs/resource-retry.ts'
 
@@ -94,13 +95,13 @@ class LevelDatabase implements Database {
   }
 
   async get(key: string): Promise<Buffer | undefined> {
-    const value = await this.#level.get(key)
+    const value = await inBackground(() => this.#level.get(key))
     await this.#verifyRanges({ gte: key, lt: `${key}\0` })
     return value
   }
 
   rows(gte: string, lt: string): AsyncIterable<Row> {
-    const rows = this.#level.iterator({ gte, lt })
+    const rows = rowsOf(this.#level.iterator({ gte, lt }))
     return this.#lazy === undefined ? rows : this.#verifiedRows(rows, { gte, lt })
   }
 
@@ -134,7 +135,7 @@ class LevelDatabase implements Database {
   async #openLazily(): Promise<boolean> {
     if (this.#lazy === undefined) return false
     const { aboveRows } = this.#lazy
-    const firstKeys = this.#level.keys({ ...DATA_ROWS, limit: aboveRows + 1 }).all()
+    const firstKeys = inBackground(() => this.#level.keys({ ...DATA_ROWS, limit: aboveRows + 1 }).all())
     if ((await firstKeys.catch(() => [])).length <= aboveRows) return false
     const starts = [DATA_ROWS.gte]
     let difference = 0
@@ -243,12 +244,10 @@ class LevelDatabase implements Database {
   ): Promise<void> {
     const iterator = this.#level.iterator({ ...range, highWaterMarkBytes: 1 << 18 })
     try {
-      for (let rows; (rows = await iterator.nextv(KEYS_PER_VERIFICATION_BATCH)).length > 0; ) {
+      for (let rows; (rows = await inBackground(() => iterator.nextv(KEYS_PER_VERIFICATION_BATCH))).length > 0; ) {
         // A scan does not use the indexes and filters of LevelDB's files; lookups and seeks do.
-        const found = await this.#level.getMany(
-          rows.map(([key]) => key),
-          { snapshot: range.snapshot },
-        )
+        const keys = rows.map(([key]) => key)
+        const found = await inBackground(() => this.#level.getMany(keys, { snapshot: range.snapshot }))
         for (const [at, [key, value]] of rows.entries()) {
           if (found[at]?.equals(value) !== true) throw corruption(`a lookup does not find row ${JSON.stringify(key)}`)
           onRow(key, value)
@@ -279,7 +278,8 @@ class LevelDatabase implements Database {
     if (this.#mustReopen) await this.write([])
     let last = DATA_ROWS.gte
     for (;;) {
-      const keys = await this.#level.keys({ gt: last, limit: KEYS_PER_BATCH }).all()
+      const range = { gt: last, limit: KEYS_PER_BATCH }
+      const keys = await inBackground(() => this.#level.keys(range).all())
       if (keys.length > 0) await this.write(keys.map((key) => ({ type: 'del', key })))
       if (keys.length < KEYS_PER_BATCH) return
       last = keys.at(-1) ?? last
@@ -323,7 +323,7 @@ class LevelDatabase implements Database {
       if (value === undefined) batch.del(key)
       else batch.put(key, value)
     }
-    await batch.write({ sync: true })
+    await inBackground(() => batch.write({ sync: true }))
     // The batch may have started a new log file, whose name LevelDB does not sync.
     await syncNames(this.#level)
   }
@@ -343,7 +343,7 @@ class LevelDatabase implements Database {
   async #forEachStored(all: string[], use: (key: string, value: Buffer | undefined) => void): Promise<void> {
     for (let from = 0; from < all.length; from += KEYS_PER_BATCH) {
       const keys = all.slice(from, from + KEYS_PER_BATCH)
-      const values = await this.#level.getMany(keys)
+      const values = await inBackground(() => this.#level.getMany(keys))
       keys.forEach((key, at) => use(key, values[at]))
     }
   }
@@ -352,6 +352,17 @@ class LevelDatabase implements Database {
   #addToSums(sums: Map<string, number>, key: string, checksum: number): void {
     addTo(sums, CHECKSUM_KEY, checksum)
     if (this.#lazy !== undefined) addTo(sums, PARTITION_PREFIX + this.#lazy.partitionOf(key), checksum)
+  }
+}
+
+async function* rowsOf(iterator: { nextv(size: number): Promise<Row[]>; close(): Promise<void> }): AsyncGenerator<Row> {
+  // The first row is read alone, as the binding's own iteration does, because many callers need no more.
+  let size = 1
+  const next = (): Promise<Row[]> => iterator.nextv(size)
+  try {
+    for (let rows; (rows = await inBackground(next)).length > 0; size = KEYS_PER_VERIFICATION_BATCH) yield* rows
+  } finally {
+    await iterator.close()
   }
 }
 
@@ -367,7 +378,7 @@ function checksumValue(key: string, sum: number): Buffer | undefined {
 }
 
 const syncNames = ({ location }: Level<string, Buffer>): Promise<void> =>
-  syncOrFail(location, () => nodeFileSystem.fsyncDirectory(location))
+  syncOrFail(location, () => inBackground(() => nodeFileSystem.fsyncDirectory(location)))
 
 /** Opening points `CURRENT` at a new manifest by a rename that LevelDB does not sync. */
 async function openDurably(level: Level<string, Buffer>): Promise<void> {
@@ -396,7 +407,7 @@ async function tableFilesIn(directory: string): Promise<TableFile[]> {
 }
 
 async function isInvalid({ path }: TableFile): Promise<boolean> {
-  const bytes = await readFile(path).catch((error: unknown) => {
+  const bytes = await inBackground(() => readFile(path)).catch((error: unknown) => {
     if (errorCode(error) !== 'EIO' && errorCode(error) !== 'ENOENT') throw error
   })
   return bytes === undefined || !isValidTableFile(bytes)

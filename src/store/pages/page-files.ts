@@ -130,7 +130,7 @@ export class PageFiles {
   #handle(fileNumber: number): Handle {
     let handle = this.#handles.get(fileNumber)
     if (handle === undefined) {
-      const opened = this.#options.fileSystem.open(this.pathOf(fileNumber), 'create')
+      const opened = this.#options.fileSystem.open(this.pathOf(fileNumber), 'createIndex')
       handle = { opened, users: 0, isRetired: false }
       // Do not cache a failed open.
       opened.catch(() => this.#handles.delete(fileNumber))
