@@ -72,6 +72,22 @@ const ioAdapters: readonly (readonly [RegExp, readonly string[]])[] = [
   [/^node:(child_process|cluster|worker_threads)/, ['src/filter/script/thread-sandbox.ts']],
 ]
 
+/** A call of `listen` or gRPC's `bindAsync` on a server of Node.js, or of `Sockets.listen`. */
+const opensPort =
+  /(?:[sS]erver|[sS]ockets|createServer\([^\n]*\))\s*\.listen\((?!\))|\.bindAsync\(|\bserve\b.* from '@hono\/node-server'/
+const mayListen = [
+  'src/net/listeners.ts',
+  // Implementations of `Sockets`, which the layer calls.
+  'src/net/sockets.ts',
+  'src/net/tls/listener.ts',
+  'src/net/tls/server-sockets.ts',
+  'src/server/proxy-ports.ts',
+  'src/cluster/faults/faulty-network.ts',
+  // Local clusters: a probe for free ports, and the loopback balancer, which only copies bytes.
+  'src/cluster/free-ports.ts',
+  'src/cluster/balancer.ts',
+]
+
 const root = new URL('../', import.meta.url)
 const read = (path: string): string => readFileSync(new URL(path, root), 'utf8')
 const filesIn = (directory: string): string[] =>
@@ -146,6 +162,10 @@ describe('src', () => {
     expect(violations(({ from, to }) => pattern.test(to) && !mayImport(from))).toEqual([])
   })
 
+  test('opens ports only through the listener layer', () => {
+    expect(sources.filter((path) => !mayListen.includes(path) && opensPort.test(read(path)))).toEqual([])
+  })
+
   test('keeps the client compatible with webpack, which cannot resolve createRequire or a computed import', () => {
     const bundled = sources.filter((path) => [...base, 'remoting', 'client'].includes(moduleOf(path)))
     const unsupported = /import \{[^}]*\bcreateRequire\b|\bimport\((?!'|\/\* webpackIgnore: true \*\/)/
@@ -177,6 +197,13 @@ describe('the import checks', () => {
   ])('detect the layer violation %s', (text) => {
     expect(importsOf('src/broker/b.ts', text).filter(breaksLayers)).toHaveLength(1)
   })
+
+  test.each([
+    'server.listen(80)',
+    'createServer(serve).listen({ port })',
+    'await sockets.listen({',
+    'grpc.bindAsync(a)',
+  ])('detect the port opened by %s', (text) => expect(text).toMatch(opensPort))
 
   test('detect a directory cycle that is not a file cycle', () => {
     const edges = [

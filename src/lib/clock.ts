@@ -13,6 +13,7 @@ import { toError } from './errors.ts'
 import type { Random } from './prng.ts'
 
 const WallTime = Date
+const RESOLVED = Promise.resolve()
 
 export interface Timer {
   cancel(): void
@@ -35,6 +36,11 @@ export interface Clock {
    * same turn up to a fixed depth, so that they cannot starve I/O.
    */
   endOfTurn(run: () => void): void
+  /**
+   * Calls `run` once the pending promise callbacks, and those that they cause, have run, so that their time can be
+   * measured. A clock that stands still while code runs omits it.
+   */
+  afterMicrotasks?(run: () => void): void
   /**
    * Keeps the process alive until cancelled. Timers are unreferenced and no socket may be open while reconnecting, so a
    * process awaiting a send would otherwise exit silently during a failover.
@@ -95,6 +101,10 @@ export const systemClock: Clock = {
     // Another event loop iteration would delay responses until all newly arrived input was processed.
     if (depth > 0 && depth < END_OF_TURN_DEPTH_MAX) nextTick(atDepth, depth + 1, run)
     else setImmediate(atDepth, 1, run)
+  },
+  afterMicrotasks(run) {
+    // Node drains the whole microtask queue before it returns to ticks.
+    void RESOLVED.then(() => nextTick(run))
   },
   keepAlive() {
     const { port1 } = new MessageChannel()

@@ -5,6 +5,7 @@ import type { Log } from '../lib/log.ts'
 import { ResponseCode } from '../remoting/codes.ts'
 import { type ErrorReplies, type Origin, Router } from '../remoting/route.ts'
 import { maxConnectionsFor, RemotingServer } from '../remoting/server.ts'
+import { Listeners } from '../net/listeners.ts'
 import { MetricsServer } from '../net/metrics/metrics-server.ts'
 import { nodeSockets, type Sockets } from '../net/sockets.ts'
 import { invalidOptions } from '../lib/options.ts'
@@ -81,7 +82,9 @@ export class Namesrv {
     const watchers = new LeaderWatchers(clock)
     this.#watchers = watchers
     const routes = namesrvRoutes({ ...parts, watchers, clock, log, registered }).map((route) => access.guard(route))
+    const listeners = new Listeners({ clock, log })
     this.#server = new RemotingServer({
+      listeners,
       host: options.bindAddress,
       port: options.listenPort,
       router: new Router({ routes, errors: errorReplies, log }),
@@ -94,10 +97,10 @@ export class Namesrv {
     })
     if (options.metricsExporterType !== 'PROM') return
     this.#metrics = new MetricsServer({
+      listeners,
       host: options.metricsPromExporterHost ?? options.bindAddress,
       port: options.metricsPromExporterPort,
       sockets: deps.metricsSockets ?? deps.sockets ?? nodeSockets,
-      clock,
       log,
     })
     this.#metrics.serve({

@@ -1,6 +1,6 @@
 /**
- * Counts connections per source address. The per-address limit shrinks as the server fills up, so that one host cannot
- * take every slot.
+ * Counts connections per source address or user. The limit of each shrinks as the server fills up, so that none can take
+ * every slot.
  */
 
 /**
@@ -27,10 +27,15 @@ export class ConnectionLimiter<T extends object = object> {
     return this.countFrom(host) + (pending?.countFrom(host) ?? 0) < left * SHARE
   }
 
-  /** The oldest connection of the address that has the most, and how many that address has. */
-  busiest(): { readonly oldest: T | undefined; readonly count: number } {
-    let most: Set<T> | undefined
-    for (const connections of this.#byHost.values()) if (connections.size > (most?.size ?? 0)) most = connections
+  [Symbol.iterator](): Iterator<T> {
+    return this.#hosts.keys()
+  }
+
+  /** The oldest connection of `host`, by default of the one that has the most, and how many that host has. */
+  oldestOf(host?: string): { readonly oldest: T | undefined; readonly count: number } {
+    let most = host === undefined ? undefined : this.#byHost.get(host)
+    if (host === undefined)
+      for (const connections of this.#byHost.values()) if (connections.size > (most?.size ?? 0)) most = connections
     const [oldest] = most ?? []
     return { oldest, count: most?.size ?? 0 }
   }
@@ -40,13 +45,14 @@ export class ConnectionLimiter<T extends object = object> {
     this.#byHost.set(host, (this.#byHost.get(host) ?? new Set<T>()).add(connection))
   }
 
-  /** Idempotent. */
-  delete(connection: T): void {
+  /** Returns false if it was not counted. */
+  delete(connection: T): boolean {
     const host = this.#hosts.get(connection)
-    if (host === undefined) return
+    if (host === undefined) return false
     this.#hosts.delete(connection)
     const connections = this.#byHost.get(host)
     connections?.delete(connection)
     if (connections?.size === 0) this.#byHost.delete(host)
+    return true
   }
 }

@@ -2,64 +2,37 @@
  * Answers a load balancer's HTTP health checks: one request per connection, in plain text and without authentication,
  * because the answers are single bits. It has its own port, so that a full client port does not fail the checks.
  */
-import type { Clock } from '../lib/clock.ts'
-import { errorMessage } from '../lib/errors.ts'
-import type { Log } from '../lib/log.ts'
-import { ConnectionLimiter } from './connection-limiter.ts'
-import { remotingErrors } from './errors.ts'
-import { type HostPort, type Listener, plainHost, type Sockets, type StreamSocket } from './sockets.ts'
+import type { Inbound } from './inbound.ts'
+import type { Listeners } from './listeners.ts'
+import { MeteredSocket } from './metered-socket.ts'
+import type { HostPort, Listener, Sockets } from './sockets.ts'
 
 export interface HealthServerDeps extends HostPort {
   /** By path, such as `/health`. True is status 200, and false is 503. */
   readonly checks: ReadonlyMap<string, () => boolean>
   readonly sockets: Sockets
-  readonly clock: Pick<Clock, 'after'>
-  readonly log: Log
+  readonly listeners: Listeners
 }
 
-/** Above it, the busiest address loses its oldest connection, so idle connections cannot lock out a balancer. */
-const CONNECTIONS_MAX = 64
+/** No connection authenticates, so idle ones cannot lock out a balancer. */
+const PORT_LIMITS = { connectionsMax: 64, authenticateWithinMs: 5_000, bufferBytesMax: 1_048_576 }
 const REQUEST_BYTES_MAX = 4_096
-const TIMEOUT_MS = 5_000
 
 /** Rejects with `REMOTING_LISTEN_FAILED`. */
 export async function listenForHealthChecks(deps: HealthServerDeps): Promise<Listener> {
-  const { host, port, sockets, clock, log } = deps
-  const connections = new ConnectionLimiter<StreamSocket>()
-  const closeOldest = (): void => {
-    const { oldest } = connections.busiest()
-    if (oldest !== undefined) connections.delete(oldest.destroy())
-  }
-  const accept = (socket: StreamSocket): void => {
-    if (connections.size >= CONNECTIONS_MAX) closeOldest()
-    connections.add(socket, plainHost(socket.remoteAddress))
-    const timer = clock.after(TIMEOUT_MS, () => socket.destroy())
+  const accept = (inbound: Inbound): void => {
+    const socket = new MeteredSocket(inbound)
     let request = ''
-    socket.on('error', () => undefined)
     socket.on('data', (chunk: Buffer) => {
       request += chunk.toString('latin1')
       if (socket.writableEnded || request.length > REQUEST_BYTES_MAX) socket.destroy()
       else if (request.includes('\r\n\r\n'))
         socket.end(`HTTP/1.1 ${statusOf(request, deps.checks)}\r\ncontent-length: 0\r\nconnection: close\r\n\r\n`)
     })
-    socket.once('close', () => {
-      timer.cancel()
-      connections.delete(socket)
-    })
   }
-  const failed = (error: Error): void => log.error({ port, reason: errorMessage(error) }, 'the health listener failed')
-  const listener = await sockets.listen({ host, port, accept, failed }).catch((error: unknown) => {
-    const message = `cannot listen on ${host}:${port} (healthCheckPort): ${errorMessage(error)}`
-    throw remotingErrors.create('REMOTING_LISTEN_FAILED', message, error)
-  })
-  return {
-    port: listener.port,
-    close() {
-      const closed = listener.close()
-      while (connections.size > 0) closeOldest()
-      return closed
-    },
-  }
+  const port = deps.listeners.port({ protocol: 'health', sockets: deps.sockets, accept, ...PORT_LIMITS })
+  await port.listen(deps, 'healthCheckPort')
+  return port
 }
 
 function statusOf(request: string, checks: HealthServerDeps['checks']): string {

@@ -34,6 +34,8 @@ export interface ListenDeps extends HostPort {
    * still in their handshake. It may destroy one of them to make room. Returns false after rejecting the socket.
    */
   readonly admits?: (socket: StreamSocket, pending: ConnectionLimiter<StreamSocket>) => boolean
+  /** Shortens the time for which such a listener waits for the first byte. */
+  readonly firstByteTimeoutMs?: number | undefined
   /** The protocols to offer in a TLS handshake, such as `h2` for gRPC. */
   readonly alpnProtocols?: string[]
   /** Receives the connections that speak HTTP/2, in place of `accept`. Supported by the sockets of `serverSockets`. */
@@ -84,11 +86,14 @@ export const nodeSockets: Sockets = {
   },
 }
 
+/** A client whose handshake is dropped waits seconds to retry, so a burst should queue instead. Node's default is 511. */
+const BACKLOG = 4_096
+
 function listenOn({ host, port, accept, failed }: ListenDeps, ipv6Only: boolean): Promise<Listener> {
   const server = createServer({ noDelay: true, keepAlive: true }, accept)
   return new Promise((resolve, reject) => {
     server.once('error', reject)
-    server.listen({ host, port, ipv6Only }, () => {
+    server.listen({ host, port, ipv6Only, backlog: BACKLOG }, () => {
       server.off('error', reject)
       server.on('error', failed)
       const address = server.address()

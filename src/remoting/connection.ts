@@ -16,7 +16,9 @@ import { decodeCommand, Flag, type RemotingCommand } from './command.ts'
 import { isBadFrame, remotingErrors } from '../net/errors.ts'
 import type { Fields, HeaderRecord } from './fields.ts'
 import type { Body } from './frame-writer.ts'
-import { Intake, type Pool } from './intake.ts'
+import { FrameSplitter } from '../net/frame.ts'
+import type { Inbound } from '../net/inbound.ts'
+import { Intake } from '../net/intake.ts'
 import { Invocations, type OnResponse } from './invocations.ts'
 import type { ConnectionLimits } from './limits.ts'
 import { Outgoing } from './outgoing.ts'
@@ -44,18 +46,14 @@ export interface ConnectionDeps {
   readonly router: Router
   readonly limits: ConnectionLimits
   readonly shared: SharedLoad
-  /**
-   * Set for inbound connections, which are charged to `unauthenticated`, if present, until `authenticated()` is called.
-   */
-  readonly pools?: { readonly regular: Pool; readonly unauthenticated: Pool | undefined }
+  /** Set for accepted connections. */
+  readonly inbound?: Inbound
   readonly clock: Clock
   readonly log: Log
   /** Requests a call to `sweep` by `deadlineMs`. */
   readonly onDeadline: (deadlineMs: number) => void
   /** The owner's logger for warnings that a peer can trigger repeatedly. */
   readonly warnings: RateLimitedLogger
-  /** Called on the first call of `authenticated()`. */
-  readonly onAuthenticated?: () => void
 }
 
 type CloseListener = (connection: Connection) => void
@@ -82,14 +80,12 @@ export class Connection implements Origin {
   readonly #log: Log
   readonly #warnings: RateLimitedLogger
   readonly #intake: Intake
-  readonly #regularPool: Pool | undefined
+  readonly #inbound: Inbound | undefined
   readonly #outgoing: Outgoing
   readonly #invocations: Invocations
   readonly #slowReader: SlowReaderTimeout
   readonly #requests: RequestsInFlight
   readonly #closeListeners = new Set<CloseListener>()
-  #awaitsAuthentication: boolean
-  #onAuthenticated: (() => void) | undefined
   /** The socket closes once all in-flight requests have completed. */
   #draining = false
   #ended = false
@@ -100,9 +96,7 @@ export class Connection implements Origin {
     this.#router = deps.router
     this.#limits = deps.limits
     this.#requests = new RequestsInFlight(deps.limits, deps.shared)
-    this.#regularPool = deps.pools?.regular
-    this.#awaitsAuthentication = deps.pools?.unauthenticated !== undefined
-    this.#onAuthenticated = deps.onAuthenticated
+    this.#inbound = deps.inbound
     this.#clock = deps.clock
     this.#log = deps.log
     this.#warnings = deps.warnings
@@ -115,17 +109,22 @@ export class Connection implements Origin {
     this.remotePort = deps.socket.remotePort ?? 0
     this.remoteAddress = deps.peer ?? `${this.remoteHost}:${this.remotePort}`
     this.localAddress = `${plainHost(deps.socket.localAddress)}:${deps.socket.localPort ?? 0}`
-    this.#intake = new Intake({
-      socket: deps.socket,
-      remoteHost: this.remoteHost,
-      frameBytesMax: deps.limits.frameBytesMax,
-      blocks: deps.shared.blocks,
-      pool: deps.pools?.unauthenticated ?? deps.pools?.regular,
-      clock: deps.clock,
-      onFrame: (frame, block) => this.#receive(frame, block),
+    const reading = {
+      parser: (onFrame: () => void) =>
+        new FrameSplitter({
+          maxBytes: deps.limits.frameBytesMax,
+          blocks: deps.shared.blocks,
+          onFrame: (frame, block) => {
+            onFrame()
+            return this.#receive(frame, block)
+          },
+        }),
       otherBytes: () => this.#heldBytes(),
       evict: () => this.#closeWithWarning('the budget for connection buffers is exhausted', {}, this.#warnings),
-    })
+    }
+    this.#intake =
+      deps.inbound?.openIntake(reading) ??
+      new Intake({ socket: deps.socket, owner: this.remoteHost, pool: undefined, clock: deps.clock, ...reading })
     deps.socket.setNoDelay(true)
     deps.socket.on('data', (chunk: Buffer) => this.#read(chunk))
     deps.socket.on('drain', () => this.#applyBackpressure())
@@ -159,11 +158,12 @@ export class Connection implements Origin {
     return this.#invocations.size < invocationsMax && this.outgoingBytes <= outgoingBytesRequestMax
   }
 
-  authenticated(): void {
-    this.#awaitsAuthentication = false
-    this.#onAuthenticated?.()
-    this.#onAuthenticated = undefined
-    this.#intake.moveTo(this.#regularPool)
+  authenticated(username?: string): void {
+    this.#inbound?.authenticated(username)
+  }
+
+  refusalOf(username: string): string | undefined {
+    return this.#inbound?.refusalOf(username)
   }
 
   /** Calls `listener` once when the connection closes, or immediately if it is already closed. */
@@ -244,7 +244,7 @@ export class Connection implements Origin {
    */
   #heldBytes(): number {
     const unsent = this.#socket.writableLength
-    if (!this.#awaitsAuthentication) return unsent
+    if (this.#inbound?.isRestricted !== true) return unsent
     return unsent + this.#requests.bytes + this.#requests.count * CALL_OVERHEAD_BYTES
   }
 

@@ -38,8 +38,13 @@ export interface Origin {
   /** Monotonic time of the last read from the client's connection. */
   readonly lastReadMs: number
   readonly closed: boolean
-  /** Reports that the client has proved its identity, which lifts the limits for unauthenticated connections. */
-  authenticated?(): void
+  /**
+   * Reports that the client has proved its identity. That lifts the limits for unauthenticated connections and charges the
+   * connection to `username`, unless `refusalOf` gives a reason not to.
+   */
+  authenticated?(username?: string): void
+  /** Set if this connection is not authenticated and `username` has too many others. Respond with SYSTEM_BUSY. */
+  refusalOf?(username: string): string | undefined
   /** Calls `listener` once when the client disconnects, or immediately if it already has. */
   onClose(listener: () => void): void
   invoke(request: Request, timeoutMs: number): Promise<RemotingCommand>

@@ -170,7 +170,7 @@ export class BrokerNode implements RunningBroker {
     this.#directory = await openDataDirectory(this.#options, this.#parts)
     try {
       // Loading them blocks the event loop, so that happens before peers expect responses.
-      await this.#gateways.load(this.#options, this.#parts, () => this.cluster, this.#budgets)
+      await this.#gateways.load(this.#options, this.#parts, () => this.cluster, this.#budgets, this.#network.listeners)
       await this.#network.start()
       await this.#gateways.listen()
       const tables = this.#initialTables

@@ -10,6 +10,7 @@ import { either, isCount, isString, literal, struct } from '../lib/guards.ts'
 import { RemotingClient } from '../remoting/client.ts'
 import { CONNECTIONS_MAX, RemotingServer } from '../remoting/server.ts'
 import { listenForHealthChecks } from '../net/health-server.ts'
+import { Listeners } from '../net/listeners.ts'
 import { type Listener, nodeSockets } from '../net/sockets.ts'
 import { ServingHealth } from '../broker/cluster/serving-health.ts'
 import { Router } from '../remoting/route.ts'
@@ -62,6 +63,8 @@ const OTHER_REQUESTS_BYTES = 8 * 1024 * 1024
 const HELD_PULL_BYTES = 512
 
 export class NodeNetwork {
+  /** For all ports of the node. */
+  readonly listeners: Listeners
   readonly peers: Peers
   readonly locator: LeaderLocator
   readonly clients: Clients
@@ -86,6 +89,13 @@ export class NodeNetwork {
     const { clock, log, sockets = nodeSockets, peerSockets = sockets, metricsSockets = sockets } = deps.parts
     const { clusterSecret: secret } = deps.parts
     const ownId = options.nodeId
+    const listeners = new Listeners({
+      clock,
+      log,
+      unauthenticatedBufferBytesMax:
+        options.authenticationEnabled || options.aclEnable ? options.maxUnauthenticatedBufferBytes : undefined,
+    })
+    this.listeners = listeners
     this.#addresses = new PeerAddresses(options)
     this.locator = new LeaderLocator({ ownId, clock, maxWaiting: options.forwardMaxInFlight + OTHER_WAITERS_MAX })
     this.peers = new Peers({
@@ -98,7 +108,7 @@ export class NodeNetwork {
       addresses: this.#addresses.configured,
       listen: options.peerListen,
       auth: secret === undefined ? undefined : { secret, isRequired: options.raftPeerSecretRequired },
-      network: streamPeerNetwork({ sockets: peerSockets, clock, limits: peerSocketLimits(options) }),
+      network: streamPeerNetwork({ listeners, sockets: peerSockets, clock, limits: peerSocketLimits(options) }),
       clock,
       log,
       link: { ...LINK_OPTIONS, maxInFlight: peerRequestsMax(options) },
@@ -155,8 +165,8 @@ export class NodeNetwork {
       limits: { idleMs: options.serverChannelMaxIdleTimeSeconds * 1000 },
       connectionsMax,
       bufferBytesMax: options.maxConnectionBufferBytes,
-      unauthenticatedBufferBytesMax:
-        options.authenticationEnabled || options.aclEnable ? options.maxUnauthenticatedBufferBytes : undefined,
+      listeners,
+      servesAnonymous: options.authenticationWhitelist.length > 0,
       // In-flight proposals share these buffers. The rest is headroom for other requests.
       requestBytesInFlightMax: options.maxInFlightBytes + OTHER_REQUESTS_BYTES + options.maxHeldPulls * HELD_PULL_BYTES,
     })
@@ -168,8 +178,8 @@ export class NodeNetwork {
         ? new MetricsServer({
             ...metricsBinding,
             port,
+            listeners,
             sockets: metricsSockets,
-            clock,
             log,
           })
         : undefined
@@ -203,7 +213,7 @@ export class NodeNetwork {
     const { options, leadership, parts } = this.#deps
     if (options.healthCheckPort === undefined) return
     this.#healthListener = await listenForHealthChecks({
-      ...parts,
+      listeners: this.listeners,
       host: options.bindAddress,
       port: options.healthCheckPort,
       sockets: parts.healthSockets ?? nodeSockets,

@@ -4,6 +4,7 @@ import type { BrokerOptions } from '../broker/config/options.ts'
 import type { ClusterApi } from '../gateway/cluster/cluster-api.ts'
 import type { ProtocolGateway, ProtocolGatewayDeps } from '../gateway/cluster/protocol-gateway.ts'
 import { grpcMetrics } from '../gateway/grpc/metrics.ts'
+import type { Listeners } from '../net/listeners.ts'
 import type { Metric } from '../net/metrics/exposition.ts'
 import { nodeSockets } from '../net/sockets.ts'
 import { descriptorShare, maxConnectionsFor } from '../remoting/server.ts'
@@ -70,6 +71,7 @@ export class ProtocolGateways {
     parts: BrokerParts,
     cluster: () => ClusterApi,
     budgets: RegistryBudgets,
+    listeners: Listeners,
   ): Promise<void> {
     const { clock, log, sockets = nodeSockets, openFilesMax = Infinity } = parts
     const enabled = protocols.filter(({ isEnabled }) => isEnabled(options))
@@ -81,7 +83,17 @@ export class ProtocolGateways {
     for (const protocol of enabled) {
       const connectionsMax = protocol.connectionsMax?.(options, openFilesMax) ?? share
       this.#gateways.push(
-        await protocol.load({ cluster: cluster(), budgets, host, sockets, connectionsMax, options, clock, log }),
+        await protocol.load({
+          cluster: cluster(),
+          budgets,
+          host,
+          listeners,
+          sockets,
+          connectionsMax,
+          options,
+          clock,
+          log,
+        }),
       )
     }
   }

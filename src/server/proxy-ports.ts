@@ -8,7 +8,7 @@ import { remotingErrors } from '../net/errors.ts'
 import type { Sockets } from '../net/sockets.ts'
 import { RemotingServer } from '../remoting/server.ts'
 
-export interface ProxyPortsDeps extends Pick<GrpcGatewayDeps, 'cluster' | 'host' | 'clock' | 'log'> {
+export interface ProxyPortsDeps extends Pick<GrpcGatewayDeps, 'cluster' | 'host' | 'listeners' | 'clock' | 'log'> {
   readonly budgets: GrpcGatewayDeps['budgets']
   readonly sockets: Sockets
   /** The limit of each port. */
@@ -22,7 +22,6 @@ export interface ProxyPortsDeps extends Pick<GrpcGatewayDeps, 'cluster' | 'host'
       | 'enableRemotingLocalProxyGrpc'
       | 'serverChannelMaxIdleTimeSeconds'
       | 'maxConnectionBufferBytes'
-      | 'maxUnauthenticatedBufferBytes'
     >
 }
 
@@ -52,7 +51,9 @@ export class ProxyPorts {
       limits: { idleMs: options.serverChannelMaxIdleTimeSeconds * 1_000 },
       connectionsMax,
       bufferBytesMax: options.maxConnectionBufferBytes,
-      unauthenticatedBufferBytesMax: options.maxUnauthenticatedBufferBytes,
+      listeners: deps.listeners,
+      // Clients that only query routes.
+      servesAnonymous: true,
       sockets: options.enableRemotingLocalProxyGrpc ? withGrpc : sockets,
       clock,
       log,

@@ -7,6 +7,7 @@ import type { Clock } from '../lib/clock.ts'
 import type { ClusterSecret } from '../lib/cluster-secret.ts'
 import { errorMessage } from '../lib/errors.ts'
 import { childLog, type Log } from '../lib/log.ts'
+import { Listeners } from '../net/listeners.ts'
 import { nodeSockets, type Sockets } from '../net/sockets.ts'
 import { serverSockets } from '../net/tls/server-sockets.ts'
 import { maxConnectionsFor } from '../remoting/server.ts'
@@ -59,16 +60,21 @@ export class ProxyServer {
     this.#cluster = cluster
     // Both ports draw on the same file descriptors.
     const connectionsMax = maxConnectionsFor((parts.openFilesMax ?? Infinity) / 2)
-    this.#ports = new ProxyPorts({ cluster, budgets, host, connectionsMax, options, sockets, clock, log })
+    const listeners = new Listeners({
+      clock,
+      log,
+      unauthenticatedBufferBytesMax: options.maxUnauthenticatedBufferBytes,
+    })
+    this.#ports = new ProxyPorts({ cluster, budgets, host, listeners, connectionsMax, options, sockets, clock, log })
     if (options.metricsExporterType === 'PROM') {
       this.#metrics = new MetricsServer({
         host: options.metricsPromExporterHost ?? host,
         port: options.metricsPromExporterPort,
+        listeners,
         sockets: inMode(
           options.metricsPromExporterTls ?? options['tls.server.mode'],
           childLog({ port: 'metrics' }, log),
         ),
-        clock,
         log,
       })
     }

@@ -6,7 +6,9 @@ import { ConnectionLimiter } from '../../src/net/connection-limiter.ts'
 import { encodeFrame } from '../../src/remoting/frame-writer.ts'
 import { EmptyHeader } from '../../src/remoting/header.ts'
 import { route, Router } from '../../src/remoting/route.ts'
-import { RemotingServer, type ServerDeps, UNAUTHENTICATED_CONNECTIONS_MAX } from '../../src/remoting/server.ts'
+import { RemotingServer, type ServerDeps } from '../../src/remoting/server.ts'
+import { silentLog } from '../../src/lib/log.ts'
+import { Listeners, UNAUTHENTICATED_CONNECTIONS_MAX } from '../../src/net/listeners.ts'
 import { nodeSockets, type ListenDeps, type StreamSocket } from '../../src/net/sockets.ts'
 import { RecordedLog } from '../support/recorded-log.ts'
 
@@ -88,7 +90,10 @@ test('a server accepts other addresses after one reaches its limit, and logs tha
   const accepted = Array.from({ length: 25 }, () => connect('10.0.0.7')).filter(({ destroyed }) => !destroyed)
   expect(accepted).toHaveLength(18)
   expect(log.warnings).toEqual([
-    { message: 'connection rejected: too many connections', fields: { peer: '10.0.0.7', ofPeer: 18, connections: 18 } },
+    {
+      message: 'connection rejected: too many connections',
+      fields: { protocol: 'remoting', peer: '10.0.0.7', ofPeer: 18, connections: 18 },
+    },
   ])
   expect(connect('10.0.0.8').destroyed).toBe(false)
   accepted[0]?.destroy()
@@ -101,7 +106,9 @@ const closedOf = (sockets: StreamSocket[]): number[] => sockets.flatMap(({ destr
 test.each(['connect', 'handshake'] as const)(
   'above the unauthenticated limit, the oldest connection of the busiest address is evicted: %s',
   async (kind) => {
-    const started = await start({ unauthenticatedBufferBytesMax: 1_000_000 })
+    const started = await start({
+      listeners: new Listeners({ clock: systemClock, log: silentLog, unauthenticatedBufferBytesMax: 1_000_000 }),
+    })
     const authenticated = started.connect('10.0.0.7')
     for (const connection of started.server.connections) connection.authenticated()
     const silent = started.connect('10.0.0.8')

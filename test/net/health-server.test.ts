@@ -1,6 +1,7 @@
 import { connect } from 'node:net'
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
+import { Listeners } from '../../src/net/listeners.ts'
 import { ServingHealth } from '../../src/broker/cluster/serving-health.ts'
 import { systemClock } from '../../src/lib/clock.ts'
 import { silentLog } from '../../src/lib/log.ts'
@@ -15,7 +16,13 @@ test('answers health checks despite garbage and idle connections', async () => {
     ['/down', () => false],
   ])
   const { port } = opened(
-    await listenForHealthChecks({ host, port: 0, checks, sockets: nodeSockets, clock: systemClock, log: silentLog }),
+    await listenForHealthChecks({
+      host,
+      port: 0,
+      checks,
+      sockets: nodeSockets,
+      listeners: new Listeners({ clock: systemClock, log: silentLog }),
+    }),
   )
   const statusOf = (request: string | Uint8Array): Promise<string> =>
     new Promise((resolve) => {

@@ -4,7 +4,8 @@ import { connect, type Socket } from 'node:net'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { systemClock } from '../../src/lib/clock.ts'
 import { silentLog } from '../../src/lib/log.ts'
-import { BufferBudget } from '../../src/remoting/buffer-budget.ts'
+import { BufferBudget } from '../../src/net/buffer-budget.ts'
+import { Listeners } from '../../src/net/listeners.ts'
 import { RemotingClient } from '../../src/remoting/client.ts'
 import { EmptyHeader } from '../../src/remoting/header.ts'
 import { route, Router } from '../../src/remoting/route.ts'
@@ -70,7 +71,9 @@ test('a stalled peer is evicted in favour of large requests from others', async 
 })
 
 test('unauthenticated connections use a separate budget until they authenticate', async () => {
-  const { invoke, startStalledPeer } = await start({ unauthenticatedBufferBytesMax: 5 * MiB })
+  const { invoke, startStalledPeer } = await start({
+    listeners: new Listeners({ clock: systemClock, log: silentLog, unauthenticatedBufferBytesMax: 5 * MiB }),
+  })
   const peers = [await startStalledPeer(), await startStalledPeer()]
   await Promise.race(peers.map((peer) => new Promise((closed) => peer.once('close', closed))))
   expect(await invoke(4 * MiB)).toBe(4 * MiB)
@@ -81,8 +84,8 @@ function budgetOf(bytesMax: number) {
   const time = { ms: 0 }
   const budget = new BufferBudget(bytesMax, { monotonicMs: () => time.ms })
   const evicted: string[] = []
-  const hold = (name: string, bufferedBytes: number, pendingFrameBytes = bufferedBytes, remoteHost = 'host') => {
-    const holder = { remoteHost, bufferedBytes, pendingFrameBytes, evict: () => void evicted.push(name) }
+  const hold = (name: string, bufferedBytes: number, pendingFrameBytes = bufferedBytes, owner = 'host') => {
+    const holder = { owner, bufferedBytes, pendingFrameBytes, evict: () => void evicted.push(name) }
     budget.update(holder)
     return holder
   }

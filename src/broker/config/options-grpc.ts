@@ -1,5 +1,5 @@
 /** Options of the gRPC gateway, in a broker node or a proxy. The names are those of RocketMQ's ProxyConfig where it has one. */
-import { boolean, integer, optional } from '../../lib/options.ts'
+import { boolean, integer, option, optional } from '../../lib/options.ts'
 import { accessAddress, address, addresses, port } from './options-values.ts'
 
 const MiB = 1024 * 1024
@@ -29,6 +29,21 @@ export const grpcOptions = {
     default: 128 * MiB,
     min: MiB,
     doc: 'Memory for open gRPC calls, their requests and unsent responses. Above it, calls fail with RESOURCE_EXHAUSTED.',
+  }),
+  grpcSignatureWindowSeconds: integer({
+    default: 300,
+    doc: "How far the signed time of a gRPC call (x-mq-date-time) may be from this server's clock. 0 accepts any time.",
+  }),
+  grpcClientUtcOffsets: option<readonly string[]>({
+    default: [],
+    defaultDoc: 'all time zones',
+    allowed: 'UTC offsets separated by commas, such as +00:00,+08:00',
+    parse(text) {
+      const offsets = text.split(',').flatMap((offset) => offset.trim() || [])
+      return offsets.every((offset) => /^[+-](?:0\d|1[0-4]):[0-5]\d$/.test(offset)) ? offsets : undefined
+    },
+    format: (offsets) => offsets.join(','),
+    doc: "The time zones of gRPC clients. The Java, Go, Python and C# SDKs sign their local time as if it were UTC, so a signature is accepted if it is fresh in any of these. List only your clients' zones to shorten the time in which one can be replayed.",
   }),
   grpcClientConsumerMinLongPollingTimeoutMillis: integer({
     default: 5_000,

@@ -3,9 +3,9 @@ import { nextTick } from 'node:process'
 import { BufferPool, type Lease } from '../../lib/buffer-pool.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { toError } from '../../lib/errors.ts'
+import type { Listeners } from '../../net/listeners.ts'
 import { plainHost, type Sockets, type StreamSocket, writeAll } from '../../net/sockets.ts'
 import { encodePeerFrame, type PeerFrame, PeerFrameKind, PeerFrameSplitter } from './peer-wire.ts'
-import { HandshakeTimeout } from './handshake-timeout.ts'
 
 export interface PeerSocketEvents {
   /** The memory of a `fixedLayout` frame is reused after this call returns. */
@@ -44,6 +44,7 @@ export interface PeerSocketLimits {
 }
 
 export interface PeerNetworkDeps {
+  readonly listeners: Listeners
   readonly sockets: Sockets
   readonly clock: Clock
   readonly limits: PeerSocketLimits
@@ -52,7 +53,13 @@ export interface PeerNetworkDeps {
 /** Size of the buffer pool for received appends, which arrive one at a time and vary in size. */
 const POOL_BYTES = 4 * 1024 * 1024
 
-export function streamPeerNetwork({ sockets, clock, limits }: PeerNetworkDeps): PeerNetwork {
+/**
+ * Each connection uses a file descriptor that the log may need. Input is not scheduled: the handshake allows two small
+ * frames, and what follows has priority over clients.
+ */
+const PORT_LIMITS = { connectionsMax: 512, unauthenticatedMax: 64, authenticateWithinMs: 10_000, bufferBytesMax: 0 }
+
+export function streamPeerNetwork({ listeners, sockets, clock, limits }: PeerNetworkDeps): PeerNetwork {
   const blocks = new BufferPool(POOL_BYTES)
   return {
     dial(host, port, timeoutMs) {
@@ -68,30 +75,14 @@ export function streamPeerNetwork({ sockets, clock, limits }: PeerNetworkDeps): 
       })
     },
     async listen(host, port, accept) {
-      const open = new Set<StreamSocket>()
-      const handshakes = new HandshakeTimeout(clock)
-      const listener = await sockets.listen({
-        host,
-        port,
-        admits(socket) {
-          handshakes.track(socket)
-          return true
-        },
-        accept(socket) {
-          open.add(socket)
-          socket.once('close', () => open.delete(socket))
-          accept(wrap(socket, limits, blocks, handshakes.track(socket)))
-        },
-        failed() {},
+      const listener = listeners.port({
+        protocol: 'peer',
+        sockets,
+        accept: (inbound) => accept(wrap(inbound.socket, limits, blocks, () => inbound.authenticated())),
+        ...PORT_LIMITS,
       })
-      return {
-        port: listener.port,
-        close() {
-          const closed = listener.close()
-          for (const socket of open) socket.destroy()
-          return closed
-        },
-      }
+      await listener.bind({ host, port })
+      return listener
     },
   }
 }

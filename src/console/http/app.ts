@@ -25,6 +25,7 @@ import { userHandlers } from '../handlers/users.ts'
 import { Audit } from './audit.ts'
 import { browserHeaders, hostGuard, originGuard } from './guards.ts'
 import { parseInput, readBody } from './input.ts'
+import { markAuthenticated } from './listener.ts'
 import { openApiDocument } from './openapi.ts'
 
 export interface AppDeps {
@@ -77,7 +78,8 @@ export function consoleApp(deps: AppDeps): Hono<Env> {
     getSession: async (_, { http }) => sessionOf((await loginOf(http))?.user),
     async login({ username, password }, { http }) {
       const token = logins.openSession(await logins.authenticate(username, password, addressOf(http)))
-      const secure = 'encrypted' in http.env.incoming.socket || http.req.header('x-forwarded-proto') === 'https'
+      const secure =
+        Reflect.get(http.env.incoming.socket, 'encrypted') === true || http.req.header('x-forwarded-proto') === 'https'
       setCookie(http, cookieOf(http), token, { httpOnly: true, sameSite: 'Strict', path: API_BASE, secure })
       log.info({ user: username, address: addressOf(http) }, 'user logged in')
       return sessionOf(username)
@@ -113,6 +115,7 @@ export function consoleApp(deps: AppDeps): Hono<Env> {
   async function serve(c: Http, action: string, route: Route, handler: Function): Promise<Response> {
     const client = route.kind === 'public' ? deps.client : await clientOf(c)
     const { incoming } = c.env
+    if (route.kind !== 'public') markAuthenticated(incoming, client.user)
     const isLarge = route === routes.sendMessage && !(Number(incoming.headers['content-length']) <= BODY_BYTES_MAX)
     const run = async (): Promise<Response> => {
       const body = hasBody(route) ? await readBody(incoming, isLarge ? SEND_BODY_BYTES_MAX : BODY_BYTES_MAX) : {}

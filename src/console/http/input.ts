@@ -1,11 +1,15 @@
 /** Assembles and validates the input of a route from the path, the query string and the body. */
 import type { IncomingMessage } from 'node:http'
 import { errorMessage } from '../../lib/errors.ts'
+import { checkJsonLimits } from '../../net/json-limits.ts'
 import { hasBody, type Route } from '../api/routes.ts'
 import { consoleError } from '../core/errors.ts'
+import { chargeBody } from './listener.ts'
 import { jsonSchemaOf } from './openapi.ts'
 
 const ISSUES_MAX = 5
+/** A value takes two bytes in the body and far more in memory. */
+const [VALUES_MAX, VALUE_BYTES] = [10_000, 64]
 const types = new WeakMap<Route, ReadonlyMap<string, unknown>>()
 
 export async function readBody(incoming: IncomingMessage, maxBytes: number): Promise<object> {
@@ -21,9 +25,13 @@ export async function readBody(incoming: IncomingMessage, maxBytes: number): Pro
     for await (const chunk of incoming.iterator({ destroyOnReturn: false }) as AsyncIterable<Buffer>) {
       if ((bytes += chunk.length) > maxBytes) break
       chunks.push(chunk)
+      chargeBody(incoming, bytes)
     }
-    if (bytes <= maxBytes)
-      body = bytes === 0 ? {} : JSON.parse(new TextDecoder('utf8', { fatal: true }).decode(Buffer.concat(chunks)))
+    if (bytes <= maxBytes) {
+      const text = new TextDecoder('utf8', { fatal: true }).decode(Buffer.concat(chunks))
+      chargeBody(incoming, bytes + VALUE_BYTES * checkJsonLimits(text, VALUES_MAX))
+      body = bytes === 0 ? {} : JSON.parse(text)
+    }
   } catch (error) {
     throw consoleError('CONSOLE_BAD_REQUEST', `the request body is not valid JSON: ${errorMessage(error)}`)
   }

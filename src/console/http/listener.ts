@@ -1,16 +1,24 @@
 /** The console's HTTP or HTTPS port, with limits on connections and on slow clients. */
-import { once } from 'node:events'
-import type { RequestListener, Server } from 'node:http'
-import type { Socket } from 'node:net'
+import type { IncomingMessage, RequestListener } from 'node:http'
 import { getBuiltinModule } from 'node:process'
-import { errorMessage } from '../../lib/errors.ts'
+import type { Clock, Timer } from '../../lib/clock.ts'
 import type { Log } from '../../lib/log.ts'
-import { ConnectionLimiter } from '../../net/connection-limiter.ts'
-import { type Listener, plainHost } from '../../net/sockets.ts'
+import type { Inbound } from '../../net/inbound.ts'
+import { Listeners } from '../../net/listeners.ts'
+import { MeteredSocket } from '../../net/metered-socket.ts'
+import { type Listener, nodeSockets, type Sockets } from '../../net/sockets.ts'
 import type { CertificateFiles } from '../../net/tls/certificate-files.ts'
+import { tlsListener } from '../../net/tls/listener.ts'
+import { consoleError } from '../core/errors.ts'
 
-const CONNECTIONS_MAX = 1_024
-const IDLE_TIMEOUT_MS = 120_000
+const MiB = 1024 * 1024
+const PORT_LIMITS = { connectionsMax: 1_024, authenticateWithinMs: 10_000, bufferBytesMax: 128 * MiB }
+const UNAUTHENTICATED_BUFFER_BYTES_MAX = 32 * MiB
+/** Browsers do not pipeline, and one read could hold thousands of requests. */
+const PIPELINED_MAX = 8
+const REQUEST_BYTES = 16_384
+/** The time allowed between requests, and for a request with its response. */
+const [KEEP_ALIVE_MS, RESPONSE_TIMEOUT_MS] = [6_000, 300_000]
 const limits = {
   headersTimeout: 10_000,
   requestTimeout: 60_000,
@@ -23,54 +31,100 @@ export interface ListenOptions {
   readonly host: string
   readonly port: number
   readonly certificates: CertificateFiles | undefined
+  readonly clock: Clock
   readonly log: Log
 }
 
-/** Rejects with the system error if the port cannot be opened. */
-export async function listen(
-  { host, port, certificates, log }: ListenOptions,
-  serve: RequestListener,
-): Promise<Listener> {
-  const server =
-    certificates === undefined ? getBuiltinModule('node:http').createServer(limits) : secureServer(certificates)
-  server.on('request', serve).setTimeout(IDLE_TIMEOUT_MS)
-  const sockets = new Set<Socket>()
-  const limiter = new ConnectionLimiter()
-  server.on('connection', (socket) => {
-    const peer = plainHost(socket.remoteAddress)
-    if (!limiter.hasCapacity(peer, CONNECTIONS_MAX)) {
-      socket.destroy()
-      return
-    }
-    sockets.add(socket)
-    limiter.add(socket, peer)
-    socket.once('close', () => {
-      sockets.delete(socket)
-      limiter.delete(socket)
+class Connection extends MeteredSocket {
+  readonly #requests = new Set<IncomingMessage>()
+  readonly #clock: Clock
+  #idleTimer: Timer | undefined
+
+  constructor(inbound: Inbound, clock: Clock) {
+    super(inbound, {
+      heldBytes: () => this.#heldBytes(),
+      evict: () => inbound.socket.destroy(),
     })
-  })
-  await once(server.listen({ host, port }), 'listening')
-  server.on('error', (error) => log.error({ reason: errorMessage(error) }, 'the console listener failed'))
-  const address = server.address()
-  return {
-    port: typeof address === 'object' && address !== null ? address.port : port,
-    close: () =>
-      new Promise((resolve) => {
-        server.close(() => resolve())
-        for (const socket of sockets) socket.destroy()
-      }),
+    this.#clock = clock
+    // The timeouts of the HTTP server apply to a request.
+    inbound.isBusy = () => this.#requests.size > 0
+    this.once('close', () => this.#idleTimer?.cancel())
+  }
+
+  /** Returns false if the connection has too many requests. */
+  begin(request: IncomingMessage): boolean {
+    this.#closeAfter(RESPONSE_TIMEOUT_MS)
+    return this.#requests.add(request).size <= PIPELINED_MAX
+  }
+
+  finish(request: IncomingMessage): void {
+    this.#requests.delete(request)
+    this.inbound.renew()
+    if (this.#requests.size === 0) this.#closeAfter(KEEP_ALIVE_MS)
+    this.account()
+  }
+
+  #closeAfter(delayMs: number): void {
+    this.#idleTimer?.cancel()
+    if (!this.destroyed) this.#idleTimer = this.#clock.after(delayMs, () => this.destroy())
+  }
+
+  #heldBytes(): number {
+    if (this.destroyed) return 0
+    let bytes = this.writableLength
+    for (const request of this.#requests) bytes += REQUEST_BYTES + (bodyBytes.get(request) ?? 0)
+    return bytes
   }
 }
 
-function secureServer(files: CertificateFiles): Server {
-  let current = files.current
-  const server = getBuiltinModule('node:https').createServer({
-    ...limits,
-    ...current,
-    handshakeTimeout: limits.headersTimeout,
+const bodyBytes = new WeakMap<IncomingMessage, number>()
+
+/** Charges the connection of `request` for its body, until the response ends. */
+export function chargeBody(request: IncomingMessage, bytes: number): void {
+  bodyBytes.set(request, bytes)
+  if (request.socket instanceof Connection) request.socket.account()
+}
+
+/**
+ * Charges the connection of `request` to `username`, or to its address if no login is required.
+ * @throws `CONSOLE_BUSY` if the user has too many connections.
+ */
+export function markAuthenticated({ socket }: IncomingMessage, username: string | undefined): void {
+  const refusal = socket instanceof Connection ? socket.inbound.authenticated(username) : undefined
+  if (refusal !== undefined) throw consoleError('CONSOLE_BUSY', refusal)
+}
+
+/** Rejects with the system error if the port cannot be opened. */
+export async function listen(options: ListenOptions, serve: RequestListener): Promise<Listener> {
+  const { clock, log } = options
+  const server = getBuiltinModule('node:http').createServer(limits, (request, response) => {
+    const { socket } = request
+    if (!(socket instanceof Connection) || !socket.begin(request)) return void socket.destroy()
+    response.once('close', () => socket.finish(request))
+    serve(request, response)
   })
-  // Picks up renewed certificates.
-  return server.prependListener('connection', () => {
-    if (files.current !== current) server.setSecureContext((current = files.current))
+  const listeners = new Listeners({ clock, log, unauthenticatedBufferBytesMax: UNAUTHENTICATED_BUFFER_BYTES_MAX })
+  const port = listeners.port({
+    protocol: 'console',
+    sockets: socketsFor(options),
+    accept: (inbound) => server.emit('connection', new Connection(inbound, clock)),
+    ...PORT_LIMITS,
   })
+  await port.bind(options)
+  // The server is handed its connections, and starts to enforce its timeouts on this event.
+  server.emit('listening')
+  return {
+    port: port.port,
+    close() {
+      server.close()
+      return port.close()
+    },
+  }
+}
+
+function socketsFor({ certificates, clock, log }: ListenOptions): Sockets {
+  if (certificates === undefined) return nodeSockets
+  const check = { requestsCertificate: false, fault: () => undefined }
+  const secure = tlsListener({ sockets: nodeSockets, certificates, acceptsPlaintext: false, check, clock, log })
+  return { ...nodeSockets, listen: secure }
 }

@@ -48,7 +48,9 @@ type Types = Readonly<Record<`wrap_${Wrapped}`, (value: number) => Value>> & {
 export const types = rhea.types as unknown as Types
 
 const DEPTH_MAX = 32
-const VALUES_MAX = 250_000
+
+/** A value may take no space on the wire, and takes about 100 bytes in memory. */
+export const ValuesMax = { handshake: 512, performative: 4_096, message: 50_000 } as const
 const SYMBOL_32 = 0xb3
 const DESCRIBED = { typecode: 0, name: 'described' }
 
@@ -57,7 +59,12 @@ const malformed = (detail: string): AmqpError => new AmqpError('decode-error', d
 class BoundedReader extends types.Reader {
   #depth = 0
   /** The elements of an array may take no space, so their number is limited separately. */
-  #valuesLeft = Math.min(VALUES_MAX, this.remaining() + 1_024)
+  #valuesLeft: number
+
+  constructor(bytes: Buffer, valuesMax: number) {
+    super(bytes)
+    this.#valuesLeft = Math.min(valuesMax, bytes.length + 1_024)
+  }
 
   override read(): Value {
     const start = this.position
@@ -120,9 +127,9 @@ class BoundedReader extends types.Reader {
   }
 }
 
-/** Decodes up to `maxCount` consecutive values. Throws `decode-error`. */
-export function decode(bytes: Buffer, maxCount = Infinity): Value[] {
-  const reader = new BoundedReader(bytes)
+/** Decodes up to `maxCount` consecutive values, with `valuesMax` at any depth. Throws `decode-error`. */
+export function decode(bytes: Buffer, maxCount = Infinity, valuesMax: number = ValuesMax.message): Value[] {
+  const reader = new BoundedReader(bytes, valuesMax)
   const values: Value[] = []
   try {
     while (values.length < maxCount && reader.remaining() > 0) values.push(reader.read())

@@ -13,8 +13,10 @@ import { present } from '../../lib/assert.ts'
 import { type Clock, oncePerTurn, type Timer } from '../../lib/clock.ts'
 import { errorCode, formatErrorForLog } from '../../lib/errors.ts'
 import type { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
+import type { Inbound } from '../../net/inbound.ts'
+import { MeteredSocket } from '../../net/metered-socket.ts'
+import { WORK_OVERHEAD_BYTES } from '../../net/pending-work.ts'
 import { SigningKey } from '../../net/signing-key.ts'
-import { plainHost, type StreamSocket } from '../../net/sockets.ts'
 import type { ClusterApi } from '../cluster/cluster-api.ts'
 import { Session as GatewaySession } from '../grpc/session.ts'
 import { AMQP_REQUEST, BrokerClient } from './broker-client.ts'
@@ -29,6 +31,7 @@ import {
   symbols,
   types,
   type Value,
+  ValuesMax,
 } from './codec.ts'
 import { AmqpError, quoted, toAmqpError } from './errors.ts'
 import { Isolation } from './isolation.ts'
@@ -47,8 +50,6 @@ export interface ConnectionDeps {
     readonly amqpIdleTimeoutMs: number
     readonly amqpLeaseMs: number
   }
-  /** Of all connections together. */
-  readonly memory: { workBytes: number; hold(bytes: number): void }
   /** The connection has released everything. */
   readonly onFinished: (connection: Connection) => void
 }
@@ -74,9 +75,6 @@ const HEARTBEAT_MIN_MS = 50
 const LINGER_MS = 2_000
 /** Unsent output at which transfers stop, and at which reading stops. */
 const [CONGESTED_BYTES, OUTPUT_BYTES_MAX] = [256 * 1024, 1024 * 1024]
-/** Messages on their way to a broker at which reading stops, for one connection and for all. */
-const [WORK_BYTES_MAX, ALL_WORK_BYTES_MAX] = [8 * 1024 * 1024, 64 * 1024 * 1024]
-const WORK_OVERHEAD = 2_048
 const READS_MAX = 16
 /** Headers and properties, on top of `maxMessageSize`. */
 const MESSAGE_OVERHEAD = 65_536
@@ -95,7 +93,7 @@ export class Connection implements Peer {
   reportsFailures = false
   linkCount = 0
   readonly #deps: ConnectionDeps
-  readonly #socket: StreamSocket
+  readonly #socket: MeteredSocket
   readonly #sessions = new Map<number, Session>()
   readonly #work = new Set<Promise<unknown>>()
   readonly #waitingReads: (() => void)[] = []
@@ -108,7 +106,9 @@ export class Connection implements Peer {
   /** The frame that holds back the others. Never rejects. */
   #blocker: Promise<void> | undefined
   #isProcessing = false
+  #isScheduled = false
   #isInputEnded = false
+  #isEvicted = false
   #hasSentOpen = false
   #lastInputMs: number
   #heartbeats: Timer | undefined
@@ -116,9 +116,11 @@ export class Connection implements Peer {
   #workBytes = 0
   #reads = 0
 
-  constructor(socket: StreamSocket, deps: ConnectionDeps) {
+  constructor(inbound: Inbound, deps: ConnectionDeps) {
     const { clock } = deps
     this.#deps = deps
+    const socket = new MeteredSocket(inbound, { heldBytes: () => this.bufferedBytes, evict: () => this.#evict() })
+    inbound.isBusy = () => this.#blocker !== undefined
     this.#socket = socket
     this.cluster = deps.cluster
     this.clock = clock
@@ -126,13 +128,12 @@ export class Connection implements Peer {
     this.isolation = new Isolation(clock)
     this.maxMessageBytes = deps.options.maxMessageSize + MESSAGE_OVERHEAD
     this.session = new GatewaySession({
-      remoteHost: plainHost(socket.remoteAddress),
+      remoteHost: inbound.remoteHost,
       remotePort: socket.remotePort ?? 0,
     })
     this.#connectedAtMs = clock.nowMs()
     this.#lastInputMs = clock.monotonicMs()
     this.#uncorkSoon = oncePerTurn(clock, () => socket.uncork())
-    socket.on('error', () => undefined)
     socket.on('data', (chunk: Buffer) => {
       if (this.#phase === 'closing') return
       if (this.#phase === 'open') this.#lastInputMs = clock.monotonicMs()
@@ -141,11 +142,11 @@ export class Connection implements Peer {
     })
     socket.on('drain', () => {
       for (const session of this.#sessions.values()) session.resume()
-      this.#process()
+      this.#processSoon()
     })
     socket.once('close', () => {
       this.#isInputEnded = true
-      this.#process()
+      this.#processSoon()
     })
   }
 
@@ -157,17 +158,15 @@ export class Connection implements Peer {
     return this.#principal?.username ?? ''
   }
 
-  get isAuthenticated(): boolean {
-    return this.#principal !== undefined
-  }
-
   get isCongested(): boolean {
     return this.#phase !== 'open' || !this.#socket.writable || this.#socket.writableLength > CONGESTED_BYTES
   }
 
   /** The memory that closing the connection would free. */
   get bufferedBytes(): number {
-    return this.#phase === 'closing' ? 0 : this.#heldBytes + this.#input.length + this.#socket.writableLength
+    return this.#phase === 'closing' || this.#isEvicted
+      ? 0
+      : this.#heldBytes + this.#workBytes + this.#input.length + this.#socket.writableLength
   }
 
   describe(): GatewayConnection | undefined {
@@ -185,6 +184,7 @@ export class Connection implements Peer {
     const limitMs = this.#phase === 'open' ? this.#deps.options.amqpIdleTimeoutMs : HANDSHAKE_MS
     // The client is not at fault while this side waits for a broker.
     if (this.#blocker !== undefined || this.#isOverworked) this.#lastInputMs = nowMs
+    this.#socket.account()
     if (nowMs - this.#lastInputMs > limitMs)
       this.abort(new AmqpError('resource-limit-exceeded', `the connection was idle for ${limitMs} ms`))
     if (this.#phase !== 'open') return
@@ -204,23 +204,23 @@ export class Connection implements Peer {
   hold(bytes: number): void {
     if (this.#phase === 'closing') return
     this.#heldBytes += bytes
-    this.#deps.memory.hold(bytes)
+    this.#socket.account()
   }
 
   track(work: Promise<unknown>, bytes = 0): void {
     const account = (change: number): void => {
       this.#workBytes += change
-      this.#deps.memory.workBytes += change
+      this.#socket.inbound.setPendingBytes(this.#workBytes)
     }
     const tracked = work
       .catch((error: unknown) => this.abort(error))
       .then(() => {
         this.#work.delete(tracked)
-        account(-bytes - WORK_OVERHEAD)
-        return this.#process()
+        account(-bytes - WORK_OVERHEAD_BYTES)
+        return this.#processSoon()
       })
     this.#work.add(tracked)
-    account(bytes + WORK_OVERHEAD)
+    account(bytes + WORK_OVERHEAD_BYTES)
   }
 
   async inTurn<T>(read: () => Promise<T>): Promise<T> {
@@ -254,7 +254,23 @@ export class Connection implements Peer {
   }
 
   get #isOverworked(): boolean {
-    return this.#workBytes > (this.#deps.memory.workBytes > ALL_WORK_BYTES_MAX ? 0 : WORK_BYTES_MAX)
+    return this.#socket.inbound.isOverworked || (this.#workBytes > 0 && this.#socket.isMemoryTight)
+  }
+
+  #evict(): void {
+    if (this.#phase === 'closing') return this.#socket.disconnect()
+    const reason = 'the node is out of buffer memory (amqpMaxBufferBytes)'
+    this.#deps.warnings.warn({ client: this.session.remoteAddress }, `closed an AMQP connection: ${reason}`)
+    // Any connection may be in the middle of a frame, including this one.
+    this.#isEvicted = true
+    queueMicrotask(() => this.abort(new AmqpError('resource-limit-exceeded', reason)))
+  }
+
+  /** Throws if the user has too many connections. */
+  #admit(principal: Principal): Principal {
+    const refusal = this.#socket.inbound.authenticated(principal.username)
+    if (refusal !== undefined) throw new AmqpError('resource-limit-exceeded', refusal)
+    return principal
   }
 
   #counted(cause: unknown): AmqpError {
@@ -274,6 +290,15 @@ export class Connection implements Peer {
     this.#uncorkSoon()
   }
 
+  #processSoon(): void {
+    if (this.#isScheduled) return
+    this.#isScheduled = true
+    this.#socket.run(() => {
+      this.#isScheduled = false
+      this.#process()
+    })
+  }
+
   /** Frames that arrived before the socket closed are still processed, so that their acknowledgements count. */
   #process(): void {
     if (this.#isProcessing) return
@@ -284,8 +309,12 @@ export class Connection implements Peer {
       (!this.#isInputEnded && this.#socket.writableLength > OUTPUT_BYTES_MAX)
     try {
       while (this.#phase !== 'closing' && !isHeldBack()) {
-        if (this.#processNext()) continue
-        if (this.#isInputEnded) this.#close('lost', undefined)
+        if (!this.#processNext()) {
+          if (this.#isInputEnded) this.#close('lost', undefined)
+          break
+        }
+        if (this.#socket.hasTime) continue
+        this.#processSoon()
         break
       }
     } catch (error) {
@@ -311,7 +340,7 @@ export class Connection implements Peer {
     if (!(blocker instanceof Promise)) return true
     this.#blocker = blocker.catch(this.abort).then(() => {
       this.#blocker = undefined
-      return this.#process()
+      return this.#processSoon()
     })
     return true
   }
@@ -336,7 +365,7 @@ export class Connection implements Peer {
     if (bodyStart < 8 || bodyStart > bytes.length || bytes[5] !== (isSasl ? SASL_FRAME : AMQP_FRAME))
       throw new AmqpError('connection:framing-error', 'the frame has an invalid data offset or type')
     const body = bytes.subarray(bodyStart)
-    const [performative] = decode(body, 1)
+    const [performative] = decode(body, 1, this.#phase === 'open' ? ValuesMax.performative : ValuesMax.handshake)
     if (performative === undefined) return undefined
     const frame = new Composite(performative)
     if (isSasl) return this.#onSasl(frame)
@@ -365,7 +394,7 @@ export class Connection implements Peer {
     }
     try {
       const credentials = mechanism === 'ANONYMOUS' ? undefined : plainCredentials(mechanism, response)
-      this.#principal = await this.cluster.authenticate(credentials, this.session, AMQP_REQUEST)
+      this.#principal = this.#admit(await this.cluster.authenticate(credentials, this.session, AMQP_REQUEST))
     } catch (error) {
       const isRefused = toAmqpError(error).condition === 'unauthorized-access'
       this.write(0, composite('sasl-outcome', types.wrap_ubyte(isRefused ? SaslCode.auth : SaslCode.temporary)))
@@ -387,7 +416,7 @@ export class Connection implements Peer {
     this.reportsFailures = entriesOf(open.value(9)).get('product')?.value === 'QpidJMS'
     const isSole = open.symbols(8).includes(SOLE_CONNECTION)
     const identity = { clientId: isSole ? containerId : '', replaces: GENERATED_ID.test(containerId) }
-    const principal = (this.#principal ??= await cluster.authenticate(undefined, session, AMQP_REQUEST))
+    const principal = (this.#principal ??= this.#admit(await cluster.authenticate(undefined, session, AMQP_REQUEST)))
     this.origin = hash('sha256', scopedName(principal.username, containerId), 'base64url').slice(0, 16)
     const leaseMs = this.#deps.options.amqpLeaseMs
     const client = (this.#client = new BrokerClient({ cluster, clock, principal, session, leaseMs, identity, abort }))
@@ -422,8 +451,8 @@ export class Connection implements Peer {
   #close(ending: Ending, error: AmqpError | undefined): void {
     if (this.#phase === 'closing') return
     const isAmqp = this.#phase === 'opening' || this.#phase === 'open'
-    this.hold(-this.#heldBytes)
     this.#phase = 'closing'
+    this.#socket.account()
     this.#input = EMPTY
     const hangUp = (): void => {
       this.#heartbeats?.cancel()

@@ -3,6 +3,7 @@ import type { GatewayConnection } from '../../broker/api/shapes.ts'
 import type { BrokerOptions } from '../../broker/config/options.ts'
 import type { Clock } from '../../lib/clock.ts'
 import type { Log } from '../../lib/log.ts'
+import type { Listeners } from '../../net/listeners.ts'
 import type { Metric } from '../../net/metrics/exposition.ts'
 import type { Sockets } from '../../net/sockets.ts'
 import type { RegistryBudgets } from '../../broker/limits/registries.ts'
@@ -13,6 +14,8 @@ export interface ProtocolGatewayDeps {
   readonly budgets: RegistryBudgets
   /** The address to bind. The port is one of the protocol's own options. */
   readonly host: string
+  /** The gateway opens its port here. */
+  readonly listeners: Listeners
   /** Applies the TLS and PROXY protocol settings of the client port. */
   readonly sockets: Sockets
   /** This listener's share of the file descriptors; Infinity if their number is unknown. */

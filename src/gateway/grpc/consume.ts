@@ -2,7 +2,7 @@
 import { randomUUID } from 'node:crypto'
 import type { RequestContext } from '../../broker/api/context.ts'
 import type { PopRequest, PopResult } from '../../broker/api/shapes.ts'
-import { nextTurn, sleep } from '../../lib/clock.ts'
+import { sleep } from '../../lib/clock.ts'
 import { retryFlag } from '../../message/pop-retries.ts'
 import { decodeProperties } from '../../message/properties.ts'
 import { decodeRecords, type StoredMessage } from '../../message/record.ts'
@@ -98,12 +98,14 @@ export function consumeHandlers(deps: ConsumeDeps) {
           if (!matches(properties)) ack(background(context), message).catch(statusOf)
           else if (deliveries > settings.retryMaxTimes) deadLetter(background(context), message).catch(statusOf)
           else {
-            if (isCompressed(stored)) await nextTurn(clock)
             // An ordered receipt stays valid when it is extended, so other gateways must not take it for expired.
             const inFlight = { topic, group, handle: { ...handle, invisibleMs } }
             const receiptHandle = encodeReceipt(inFlight.handle)
             if (client !== undefined) renewals.add(context, client, inFlight, receiptHandle, isProvisional)
-            responses.push({ message: toMessage(stored, properties, { topic, receiptHandle, deliveries }) })
+            const convert = () => toMessage(stored, properties, { topic, receiptHandle, deliveries })
+            responses.push({
+              message: isCompressed(stored) ? await context.call.inTimeSlice(async () => convert()) : convert(),
+            })
           }
         }
         if (popped.length > 0) emptyStatus = NO_MATCHES

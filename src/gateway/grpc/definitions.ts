@@ -10,8 +10,15 @@ import protobuf from 'protobufjs'
 import { present } from '../../lib/assert.ts'
 
 export interface Codec {
-  /** Throws if the message is malformed or has too many fields. Byte fields are views of `bytes`. */
+  /**
+   * Estimates the memory that `decode` would allocate, in one pass that allocates nothing. Call it before decoding a
+   * request. Throws if the message is malformed or has too many fields.
+   */
+  measure(bytes: Buffer): number
+  /** Throws if the message is malformed. Byte fields are views of `bytes`. */
   decode(bytes: Buffer): object
+  /** Reads one string field without decoding the others. Undefined if it is absent or the message is malformed. */
+  peek(bytes: Buffer, name: string): string | undefined
   encode(message: object): Buffer
 }
 
@@ -25,16 +32,94 @@ export interface MethodDefinition {
 }
 
 const SERVICE = 'apache.rocketmq.v2.MessagingService'
-/** A field takes two bytes on the wire and far more in memory. Tags and lengths count as one varint each. */
-const VARINTS_MAX = 262_144
+/** A field takes two bytes on the wire and far more in memory. A batch of 1,024 messages has about 7,000 nested ones. */
+const [FIELDS_MAX, MESSAGES_MAX] = [131_072, 16_384]
+const [FIELD_BYTES, MESSAGE_BYTES] = [32, 192]
+const LENGTH_DELIMITED = 2
+const START_GROUP = 3
+const WIRE_TYPES: Readonly<Record<string, number | undefined>> = protobuf.types.basic
 
-class BoundedReader extends protobuf.BufferReader {
-  #varints = 0
+/** protobufjs ignores the wire type of a known field, so the scan checks it and reads each value as the decoder would. */
+class Scan {
+  readonly #reader: protobuf.Reader
+  #fields = 0
+  #messages = 0
+  #textBytes = 0
 
-  override uint32(): number {
-    if (++this.#varints > VARINTS_MAX) throw new RangeError('the message has too many fields')
-    return super.uint32()
+  constructor(bytes: Buffer) {
+    this.#reader = protobuf.Reader.create(bytes)
   }
+
+  get bytes(): number {
+    return this.#fields * FIELD_BYTES + this.#messages * MESSAGE_BYTES + this.#textBytes
+  }
+
+  /** `type` is undefined for an entry of a map, whose keys and values are strings. */
+  message(type: protobuf.Type | undefined, end: number): void {
+    const reader = this.#reader
+    while (reader.pos < end) {
+      this.#count()
+      const tag = reader.uint32()
+      const [field, wireType] = [type?.fieldsById[tag >>> 3], tag & 7]
+      if (field !== undefined) this.#field(field, wireType)
+      else if (type === undefined ? wireType !== LENGTH_DELIMITED : wireType === START_GROUP)
+        throw new RangeError(`field ${tag >>> 3} has the unexpected wire type ${wireType}`)
+      else if (type === undefined) this.#text()
+      else reader.skipType(wireType)
+    }
+    if (reader.pos > end) throw new RangeError('a field extends beyond its message')
+  }
+
+  #field(field: protobuf.Field, wireType: number): void {
+    const reader = this.#reader
+    const nested = field.resolvedType instanceof protobuf.Type ? field.resolvedType : undefined
+    if (field.repeated && field.resolvedType instanceof protobuf.Enum && wireType === LENGTH_DELIMITED)
+      return this.#packedEnums()
+    const isNested = nested !== undefined || field.map
+    if (wireType !== (isNested ? LENGTH_DELIMITED : (WIRE_TYPES[field.type] ?? 0)))
+      throw new RangeError(`${field.name} has the unexpected wire type ${wireType}`)
+    if (isNested) {
+      if (!field.map && ++this.#messages > MESSAGES_MAX)
+        throw new RangeError(`the message has more than ${MESSAGES_MAX} nested messages`)
+      const length = reader.uint32()
+      this.message(nested, reader.pos + length)
+    } else if (field.type === 'string') this.#text()
+    else if (wireType !== 0) reader.skipType(wireType)
+    else if (field.type.endsWith('64')) reader.int64()
+    else reader.uint32()
+  }
+
+  #count(): void {
+    if (++this.#fields > FIELDS_MAX) throw new RangeError(`the message has more than ${FIELDS_MAX} fields`)
+  }
+
+  #packedEnums(): void {
+    const reader = this.#reader
+    const length = reader.uint32()
+    for (const end = reader.pos + length; reader.pos < end; reader.uint32()) this.#count()
+  }
+
+  #text(): void {
+    const length = this.#reader.uint32()
+    this.#reader.skip(length)
+    this.#textBytes += length
+  }
+}
+
+function peek(type: protobuf.Type, bytes: Buffer, name: string): string | undefined {
+  const id = type.fields[name]?.id
+  const reader = protobuf.Reader.create(bytes)
+  try {
+    for (let count = 0; id !== undefined && count < type.fieldsArray.length; count++) {
+      const tag = reader.uint32()
+      if (tag === ((id << 3) | LENGTH_DELIMITED)) return reader.string()
+      if ((tag & 7) === START_GROUP) break
+      reader.skipType(tag & 7)
+    }
+  } catch {
+    // The message has ended.
+  }
+  return undefined
 }
 
 let definitions: readonly MethodDefinition[] | undefined
@@ -63,7 +148,13 @@ function load(): MethodDefinition[] {
 
 function codecOf(type: protobuf.Type): Codec {
   return {
-    decode: (bytes) => type.decode(bytes.length > VARINTS_MAX ? new BoundedReader(bytes) : bytes),
+    measure(bytes) {
+      const scan = new Scan(bytes)
+      scan.message(type, bytes.length)
+      return scan.bytes
+    },
+    decode: (bytes) => type.decode(bytes),
+    peek: (bytes, name) => peek(type, bytes, name),
     encode(message) {
       const bytes = type.encode(message).finish()
       return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes)

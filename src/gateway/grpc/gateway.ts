@@ -3,9 +3,10 @@
  * Importing this module loads grpc-js, so import it dynamically.
  */
 import type { SignedCredentials } from '../../broker/api/context.ts'
-import { formatErrorForLog, isOperationalError } from '../../lib/errors.ts'
+import { errorCode, formatErrorForLog, isOperationalError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
+import type { Listeners } from '../../net/listeners.ts'
 import { nodeSockets, type Sockets, type StreamSocket } from '../../net/sockets.ts'
 import { CONNECTIONS_MAX } from '../../remoting/server.ts'
 import { Clients } from './clients.ts'
@@ -18,6 +19,7 @@ import { Code, type MethodName, type Requests, type Status } from './protocol.ts
 import { pullHandlers } from './pull.ts'
 import { Renewals } from './renewals.ts'
 import { routeHandlers } from './routes.ts'
+import { stalenessOf } from './signature-time.ts'
 import { StatusError, statusOf } from './status.ts'
 import { telemetryHandlers } from './telemetry.ts'
 import { type Call, type GrpcStatus, Transport } from './transport.ts'
@@ -26,6 +28,7 @@ export interface GrpcGatewayDeps extends HandlerDeps {
   readonly host: string
   /** 0 selects a free port. */
   readonly port: number
+  readonly listeners: Listeners
   /** Defaults to plain TCP. */
   readonly sockets?: Sockets | undefined
   readonly connectionsMax?: number | undefined
@@ -69,8 +72,8 @@ export class GrpcGateway {
       sendBytesMax: options.grpcMaxInboundMessageSize ?? 4 * Math.max(options.maxMessageSize, 1024 * 1024),
       bufferBytesMax: options.grpcMaxBufferBytes,
       methods: Object.keys(this.#handlers),
-      // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- the transport decodes a request with its method's definition
-      handle: (call, request) => this.#handle(call, call.method.name as MethodName, request as Requests[MethodName]),
+      // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- only the methods that have a handler are served
+      handle: (call, request) => this.#handle(call, call.method.name as MethodName, request),
       onRejected: (method, reason) => this.#count(method, reason),
     })
   }
@@ -103,9 +106,14 @@ export class GrpcGateway {
     this.#clients.close()
   }
 
-  async #handle<Name extends MethodName>(call: Call, name: Name, request: Requests[Name]): Promise<void> {
+  // The type parameter ties the handler to its request.
+  // oxlint-disable-next-line typescript/no-unnecessary-type-parameters
+  async #handle<Name extends MethodName>(call: Call, name: Name, bytes: Buffer): Promise<void> {
     try {
-      this.#respond(call, await this.#handlers[name](request, await this.#authenticate(call)))
+      const context = await this.#authenticate(call)
+      // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- a request is decoded with its method's definition
+      const response = await call.decode(bytes, (request) => this.#handlers[name](request as Requests[Name], context))
+      if (response !== undefined) this.#respond(call, response)
     } catch (error) {
       const status = statusOf(error)
       if (!(error instanceof StatusError) && !isOperationalError(error)) {
@@ -114,7 +122,7 @@ export class GrpcGateway {
       // SDKs ignore the status of a telemetry command.
       if (call.method.requestStream) call.end(streamStatusOf(status), streamTextOf(status))
       // SDKs adopt the returned receipt before they check the status.
-      this.#respond(call, 'receiptHandle' in request ? { status, receiptHandle: request.receiptHandle } : { status })
+      this.#respond(call, { status, receiptHandle: call.method.request.peek(bytes, 'receiptHandle') })
     }
   }
 
@@ -131,7 +139,18 @@ export class GrpcGateway {
     const maxMs = TIMEOUT_MAX_MS + (isPoll ? options.grpcClientConsumerMaxLongPollingTimeoutMillis : 0)
     const deadlineMs = clock.monotonicMs() + Math.min(call.remainingMs - RESPONSE_MARGIN_MS, maxMs)
     const protocolRequest = { name: method.name, code: -1 }
-    const principal = await cluster.authenticate(credentialsOf(call), session, protocolRequest)
+    const credentials = credentialsOf(call)
+    // A stream is signed once, when it begins.
+    const stale = credentials && stalenessOf(header(call, 'x-mq-date-time'), call.startedAtMs, options)
+    // A cluster without authentication accepts the call all the same.
+    const principal = await cluster
+      .authenticate(stale === undefined ? credentials : undefined, session, protocolRequest)
+      .catch((error: unknown) => {
+        const isStale = stale !== undefined && errorCode(error) === 'BROKER_UNAUTHENTICATED'
+        throw isStale ? new StatusError('UNAUTHORIZED', stale) : error
+      })
+    const refusal = session.socket.inbound.authenticated(principal.username)
+    if (refusal !== undefined) throw new StatusError('TOO_MANY_REQUESTS', refusal)
     const clientId = header(call, 'x-mq-client-id')
     if (clientId.trim() === '') throw new StatusError('CLIENT_ID_REQUIRED', 'client id cannot be empty')
     if (clientId.length > CLIENT_ID_LENGTH_MAX) {

@@ -44,6 +44,12 @@ export function produceHandlers(deps: HandlerDeps & { readonly metadata: Metadat
   return {
     async SendMessage(request, context) {
       const [topic, messages] = validate(limited(request.messages, 'messages'))
+      const inflatedBytes = messages.reduce(
+        (sum, { body }, at) => sum + (body === request.messages[at]?.body ? 0 : body.length),
+        0,
+      )
+      if (!context.call.chargeDecoded(inflatedBytes))
+        throw new StatusError('TOO_MANY_REQUESTS', 'too many decompressed messages are in flight; retry later')
       const [first] = messages
       const route = await metadata.route(topic)
       await checkTypes(topic, messages, context)

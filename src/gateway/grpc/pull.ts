@@ -1,6 +1,5 @@
 /** `PullMessage` and the offset requests. RocketMQ's proxy does not implement them, so they follow the protocol's comments. */
 import type { RequestContext } from '../../broker/api/context.ts'
-import { nextTurn } from '../../lib/clock.ts'
 import { decodeProperties } from '../../message/properties.ts'
 import { decodeRecords } from '../../message/record.ts'
 import { callBroker, filterOf, groupOf, type HandlerDeps, type MethodHandlers, topicOf } from './context.ts'
@@ -47,8 +46,11 @@ export function pullHandlers(deps: HandlerDeps & { readonly metadata: Metadata }
       const messages: object[] = []
       for (const stored of result?.slices.flatMap(decodeRecords) ?? []) {
         const properties = decodeProperties(stored.properties)
-        if (isCompressed(stored)) await nextTurn(clock)
-        if (matches(properties)) messages.push({ message: toMessage(stored, properties, { topic: queue.topic }) })
+        if (!matches(properties)) continue
+        const convert = () => toMessage(stored, properties, { topic: queue.topic })
+        messages.push({
+          message: isCompressed(stored) ? await context.call.inTimeSlice(async () => convert()) : convert(),
+        })
       }
       return [{ status: OK }, ...messages, next]
     },

@@ -1,5 +1,5 @@
 /**
- * The gRPC server: connections, calls and their limits. Sockets are accepted through `Sockets` and injected into grpc-js.
+ * The gRPC server: connections, calls and their limits. Connections come from the listener layer and are injected into grpc-js.
  *
  * Calls are driven through the interceptor API. Unlike the stream objects of ordinary handlers, it lets a call be
  * charged for its memory from the first byte, and writes a batch of responses with one flush.
@@ -17,9 +17,10 @@ import { type Clock, type Timer, sleep, withKeepAlive } from '../../lib/clock.ts
 import { errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
-import { ConnectionLimiter } from '../../net/connection-limiter.ts'
-import { remotingErrors } from '../../net/errors.ts'
-import { type Listener, type Sockets, type StreamSocket, plainHost } from '../../net/sockets.ts'
+import type { Inbound } from '../../net/inbound.ts'
+import type { Listeners, Port } from '../../net/listeners.ts'
+import { MeteredSocket } from '../../net/metered-socket.ts'
+import type { Sockets, StreamSocket } from '../../net/sockets.ts'
 import { type MethodDefinition, methodDefinitions } from './definitions.ts'
 import { Session } from './session.ts'
 
@@ -28,6 +29,7 @@ export type GrpcStatus = keyof typeof status
 export interface TransportDeps {
   readonly host: string
   readonly port: number
+  readonly listeners: Listeners
   readonly sockets: Sockets
   readonly clock: Clock
   readonly log: Log
@@ -38,8 +40,11 @@ export interface TransportDeps {
   readonly bufferBytesMax: number
   /** The methods that are served. Others fail with `UNIMPLEMENTED`. */
   readonly methods: readonly string[]
-  /** Handles one request message. The messages of a stream are handled one at a time. Must not reject. */
-  readonly handle: (call: Call, request: object) => Promise<void>
+  /**
+   * Handles one encoded request message: authenticates the call, then uses `Call.decode`. The messages of a stream are
+   * handled one at a time. Must not reject.
+   */
+  readonly handle: (call: Call, request: Buffer) => Promise<void>
   /** A call failed before its request was handled, or was aborted by a limit. */
   readonly onRejected: (method: string, reason: GrpcStatus) => void
 }
@@ -59,6 +64,8 @@ const COMMANDS_QUEUED_MAX = 256
 const KEEPALIVE_MS = 15_000
 const IDLE_MS = 120_000
 const DRAIN_POLL_MS = 10
+/** SDKs connect for their first call. */
+const AUTHENTICATE_WITHIN_MS = 30_000
 
 const TIMEOUT_UNITS_MS: Readonly<Record<string, number>> = { H: 3_600_000, M: 60_000, S: 1_000, m: 1, u: 1e-3, n: 1e-6 }
 
@@ -70,13 +77,30 @@ function timeoutMsOf({ 'grpc-timeout': text }: IncomingHttpHeaders): number {
 }
 
 class Connection extends Session {
-  readonly socket: StreamSocket
+  readonly socket: MeteredSocket
   readonly calls = new Set<Call>()
   bytes = 0
+  #isEvicted = false
 
-  constructor(socket: StreamSocket) {
-    super({ remoteHost: plainHost(socket.remoteAddress), remotePort: socket.remotePort ?? 0 })
-    this.socket = socket
+  constructor(inbound: Inbound, warnings: RateLimitedLogger) {
+    super({ remoteHost: inbound.remoteHost, remotePort: inbound.socket.remotePort ?? 0 })
+    this.socket = new MeteredSocket(inbound, {
+      heldBytes: () => (this.#isEvicted ? 0 : this.bytes),
+      evict: () => {
+        warnings.warn({ peer: this.remoteHost, bytes: this.bytes }, 'the memory for gRPC calls is exhausted')
+        this.#evict()
+      },
+    })
+    inbound.isBusy = () => [...this.calls].some(({ isHandling }) => isHandling)
+  }
+
+  /** Ends the stalled calls. If they hold little, the connection closes: idle long polls must not lock out others. */
+  #evict(): void {
+    const before = this.bytes
+    for (const call of this.calls) if (call.isStalled) call.evict()
+    if (this.bytes < before / 2) return this.socket.account()
+    this.#isEvicted = true
+    this.socket.disconnect()
   }
 }
 
@@ -87,8 +111,6 @@ interface CallDeps {
   readonly headers: IncomingHttpHeaders
   readonly connection: Connection
   readonly transport: TransportDeps
-  /** Returns false if the budget is exceeded and no memory can be reclaimed. */
-  readonly charge: (connection: Connection, bytes: number) => boolean
 }
 
 /** Closes when its response has ended, or the client has cancelled it. */
@@ -98,9 +120,13 @@ export class Call extends Session {
   readonly headers: Readonly<IncomingHttpHeaders>
   /** Set during a long poll or a telemetry stream. Completes it early, for a shutdown. */
   interrupt: (() => void) | undefined
+  /** The wall-clock time at which the call began. */
+  readonly startedAtMs: number
   readonly #deps: CallDeps
   readonly #deadlineMs: number
-  readonly #requests: (readonly [request: object, bytes: number])[] = []
+  readonly #requests: Buffer[] = []
+  /** What the request being handled has grown to, besides its encoded size. */
+  #decodedBytes = 0
   /** Everything that this call has charged. */
   #bytes = 0
   /** The message being received: its size so far, and the memory that it pins. */
@@ -120,12 +146,17 @@ export class Call extends Session {
     this.method = deps.method
     this.connection = deps.connection
     this.headers = deps.headers
+    this.startedAtMs = deps.transport.clock.nowMs()
     this.#deadlineMs = deps.transport.clock.monotonicMs() + timeoutMsOf(deps.headers)
   }
 
   /** The time left until the client's deadline; Infinity if it has none. */
   get remainingMs(): number {
     return this.#deadlineMs - this.#deps.transport.clock.monotonicMs()
+  }
+
+  get isHandling(): boolean {
+    return this.#isHandling
   }
 
   get isStalled(): boolean {
@@ -149,6 +180,28 @@ export class Call extends Session {
       onReceiveHalfClose: () => this.#onHalfClose(),
       onCancel: () => this.#finish(),
     })
+  }
+
+  /**
+   * Decodes a request in the owner's time slice, charges for its decoded size, and calls `use` in the same slice.
+   * Resolves with undefined if the call has ended instead.
+   */
+  decode<Result>(bytes: Buffer, use: (request: object) => Promise<Result>): Promise<Result | undefined> {
+    return this.inTimeSlice(async () => {
+      const request = this.#decode(bytes)
+      return request && use(request)
+    })
+  }
+
+  /** Starts expensive work in the time slice of the connection's owner. */
+  inTimeSlice<Result>(work: () => Promise<Result>): Promise<Result> {
+    return new Promise((resolve) => this.connection.socket.run(() => resolve(work())))
+  }
+
+  /** Charges for memory that the request being handled has caused, such as a decompressed body. False: refuse it. */
+  chargeDecoded(bytes: number): boolean {
+    this.#decodedBytes += bytes
+    return this.#charge(bytes)
   }
 
   write(response: object): void {
@@ -181,6 +234,17 @@ export class Call extends Session {
     else this.#reject('DEADLINE_EXCEEDED', `no complete request arrived within ${TRANSFER_TIMEOUT_MS} ms`)
   }
 
+  #decode(bytes: Buffer): object | undefined {
+    const { request } = this.method
+    try {
+      if (!this.closed && this.chargeDecoded(request.measure(bytes))) return request.decode(bytes)
+    } catch (error) {
+      this.#reject('INTERNAL', `cannot decode the request: ${errorMessage(error)}`)
+    }
+    this.#exhausted()
+    return undefined
+  }
+
   #finish(): void {
     if (this.closed) return
     const { stream, transport } = this.#deps
@@ -204,6 +268,7 @@ export class Call extends Session {
     const { headers, inner } = this.#deps
     let bytes = 0
     for (const name in headers) bytes += name.length + (headers[name]?.length ?? 0)
+    if (!this.#charge(CALL_BYTES + bytes)) return this.#exhausted()
     if (bytes > HEADER_BYTES_MAX) {
       return this.#reject('RESOURCE_EXHAUSTED', `metadata of ${bytes} bytes exceeds the limit of ${HEADER_BYTES_MAX}`)
     }
@@ -212,8 +277,7 @@ export class Call extends Session {
       return this.#reject('UNIMPLEMENTED', 'grpc-encoding is not supported; compress the message body instead')
     }
     if (Number.isNaN(this.#deadlineMs)) return this.#reject('INTERNAL', 'grpc-timeout is malformed')
-    if (this.#charge(CALL_BYTES + bytes)) inner.startRead()
-    else this.#exhausted()
+    inner.startRead()
   }
 
   #onData(chunk: Buffer): void {
@@ -244,11 +308,7 @@ export class Call extends Session {
     if (++this.#commands > COMMANDS_PER_SWEEP_MAX || this.#requests.length >= COMMANDS_QUEUED_MAX) {
       return this.#exhausted()
     }
-    try {
-      this.#requests.push([method.request.decode(bytes), bytes.length])
-    } catch (error) {
-      return this.#reject('INTERNAL', `cannot decode the request: ${errorMessage(error)}`)
-    }
+    this.#requests.push(bytes)
     inner.startRead()
     if (method.requestStream) void this.#handle()
   }
@@ -265,18 +325,29 @@ export class Call extends Session {
     this.#isHandling = true
     this.#stalledSinceMs = undefined
     for (let next = this.#requests.shift(); next !== undefined && !this.closed; next = this.#requests.shift()) {
-      await this.#deps.transport.handle(this, next[0])
-      this.#charge(-next[1])
+      await this.#deps.transport.handle(this, next)
+      this.#charge(-next.length - this.#decodedBytes)
+      this.#decodedBytes = 0
     }
     this.#isHandling = false
     if (this.#isHalfClosed) this.end()
     this.#release()
   }
 
+  /** A connection with more than its share of a nearly exhausted budget loses its stalled calls, or else this one. */
   #charge(bytes: number): boolean {
     if (!this.connection.calls.has(this)) return true
     this.#bytes += bytes
-    return this.#deps.charge(this.connection, bytes)
+    const { connection } = this
+    connection.bytes += bytes
+    connection.socket.account()
+    if (bytes <= 0 || !connection.socket.isOverMemoryShare) return true
+    for (const call of connection.calls) {
+      if (call === this || !call.isStalled) continue
+      call.evict()
+      if (!connection.socket.isOverMemoryShare) return true
+    }
+    return false
   }
 
   /** A cancelled call stays charged while its request is being executed. */
@@ -296,17 +367,24 @@ export class Transport {
   readonly #http2: Http2Server
   readonly #sessions = new WeakMap<Http2Session, Connection>()
   readonly #connections = new Set<Connection>()
-  readonly #limiter = new ConnectionLimiter<Connection>()
+  readonly #port: Port
   readonly #warnings: RateLimitedLogger
   #arriving: Pick<CallDeps, 'stream' | 'headers'> | undefined
-  #listener: Listener | undefined
   #sweeper: Timer | undefined
-  #bytes = 0
   #isClosing = false
 
   constructor(deps: TransportDeps) {
     this.#deps = deps
     this.#warnings = new RateLimitedLogger(deps)
+    this.#port = deps.listeners.port({
+      protocol: 'gRPC',
+      sockets: deps.sockets,
+      connectionsMax: deps.connectionsMax,
+      authenticateWithinMs: AUTHENTICATE_WITHIN_MS,
+      bufferBytesMax: deps.bufferBytesMax,
+      alpnProtocols: ['h2'],
+      accept: (inbound) => this.#serve(inbound),
+    })
     const served = methodDefinitions().filter(({ name }) => deps.methods.includes(name))
     const methods = new Map(served.map((method) => [method.path, method]))
     this.#server = new Server({
@@ -333,7 +411,7 @@ export class Transport {
   }
 
   get port(): number {
-    return this.#listener?.port ?? 0
+    return this.#port.port
   }
 
   get connections(): number {
@@ -341,26 +419,16 @@ export class Transport {
   }
 
   get bufferBytes(): number {
-    return this.#bytes
+    let total = 0
+    for (const { bytes } of this.#connections) total += bytes
+    return total
   }
 
   /** Rejects with `REMOTING_LISTEN_FAILED`. */
   async listen(): Promise<void> {
-    const { host, port, sockets, clock, log } = this.#deps
-    try {
-      this.#listener = await sockets.listen({
-        host,
-        port,
-        alpnProtocols: ['h2'],
-        accept: (socket) => this.accept(socket),
-        admits: (socket, pending) => this.#admits(socket, pending),
-        failed: (error) => log.error({ port, error: errorMessage(error) }, 'the gRPC listener failed'),
-      })
-    } catch (error) {
-      const message = `cannot listen on ${host}:${port} (grpcServerPort): ${errorMessage(error)}`
-      throw remotingErrors.create('REMOTING_LISTEN_FAILED', message, error)
-    }
-    if (this.#isClosing) return this.#listener.close()
+    const { clock } = this.#deps
+    await this.#port.listen(this.#deps, 'grpcServerPort')
+    if (this.#isClosing) return
     this.#sweeper = clock.every(SWEEP_MS, () => {
       const nowMs = clock.monotonicMs()
       for (const call of this.#calls()) call.sweep(nowMs)
@@ -372,7 +440,7 @@ export class Transport {
     const { clock } = this.#deps
     this.#isClosing = true
     this.#sweeper?.cancel()
-    const stopped = this.#listener?.close()
+    const stopped = this.#port.stopListening()
     if (graceMs > 0) {
       this.#injector.destroy()
       const deadlineMs = clock.monotonicMs() + graceMs
@@ -392,24 +460,17 @@ export class Transport {
     for (const { calls } of this.#connections) yield* calls
   }
 
-  #admits(socket: StreamSocket, pending?: ConnectionLimiter<StreamSocket>): boolean {
-    const peer = plainHost(socket.remoteAddress)
-    if (!this.#isClosing && this.#limiter.hasCapacity(peer, this.#deps.connectionsMax, pending)) return true
-    if (!this.#isClosing) this.#warnings.warn({ peer }, 'gRPC connection rejected: too many connections')
-    socket.on('error', () => undefined).destroy()
-    return false
+  /** Serves a connection that arrived at another port. */
+  accept(socket: StreamSocket): void {
+    this.#port.accept(socket)
   }
 
-  /** Serves a connection, which may have arrived at another port. */
-  accept(socket: StreamSocket): void {
-    if (!this.#admits(socket)) return
-    const connection = new Connection(socket)
+  #serve(inbound: Inbound): void {
+    const connection = new Connection(inbound, this.#warnings)
+    const { socket } = connection
     this.#connections.add(connection)
-    this.#limiter.add(connection, connection.remoteHost)
-    socket.on('error', () => undefined)
     socket.once('close', () => {
       this.#connections.delete(connection)
-      this.#limiter.delete(connection)
       connection.close()
     })
     // After it has ended its side, Node.js waits for the client without a timeout.
@@ -417,12 +478,14 @@ export class Transport {
       const timer = this.#deps.clock.after(SWEEP_MS, () => socket.destroy())
       connection.onClose(() => timer.cancel())
     })
-    // Node.js refuses TLS connections that did not negotiate HTTP/2, but only gRPC is spoken on this port.
-    if (Reflect.get(socket, 'alpnProtocol') === false) Reflect.set(socket, 'alpnProtocol', 'h2')
-    const onSession = (session: Http2Session): void => void this.#sessions.set(session, connection)
-    this.#http2.once('session', onSession)
-    this.#injector.injectConnection(socket)
-    this.#http2.off('session', onSession)
+    // A session costs far more than a connection, and many connections of a flood are evicted before their turn.
+    socket.run(() => {
+      if (this.#isClosing || inbound.socket.destroyed) return socket.disconnect()
+      const onSession = (session: Http2Session): void => void this.#sessions.set(session, connection)
+      this.#http2.once('session', onSession)
+      this.#injector.injectConnection(socket)
+      this.#http2.off('session', onSession)
+    })
   }
 
   /**
@@ -440,25 +503,6 @@ export class Transport {
     this.#arriving = undefined
     const connection = stream.session && this.#sessions.get(stream.session)
     if (connection === undefined || stream.closed) return void stream.destroy()
-    new Call({ method, inner, stream, headers, connection, transport: this.#deps, charge: this.#charge }).start()
-  }
-
-  /** Over budget, the connection that uses the most memory loses its stalled calls, or else its next call. */
-  readonly #charge = (connection: Connection, bytes: number): boolean => {
-    const { bufferBytesMax } = this.#deps
-    connection.bytes += bytes
-    this.#bytes += bytes
-    if (bytes <= 0 || this.#bytes <= bufferBytesMax) return true
-    let largest = connection
-    for (const other of this.#connections) if (other.bytes > largest.bytes) largest = other
-    this.#warnings.warn({ peer: largest.remoteHost, bytes: largest.bytes }, 'grpcMaxBufferBytes is exhausted')
-    for (const call of largest.calls) {
-      if (call.isStalled) call.evict()
-      if (this.#bytes <= bufferBytesMax) return true
-    }
-    if (largest === connection || largest.bytes < 2 * connection.bytes + bufferBytesMax / 8) return false
-    // One client must not lock out the others with calls that are legitimately idle, such as long polls.
-    largest.socket.destroy()
-    return true
+    new Call({ method, inner, stream, headers, connection, transport: this.#deps }).start()
   }
 }

@@ -82,6 +82,8 @@ const STEP_BYTES = 256
 export class Updates {
   /** The memory held by steps that are not complete. */
   bytes = 0
+  /** The number of steps that are not complete. */
+  count = 0
   readonly #listener: UpdatesListener
   #steps: Step[] = []
   #sequence = 0
@@ -105,6 +107,7 @@ export class Updates {
     if (this.#hasFailed) return
     this.#steps.push({ action, bytes: STEP_BYTES + bytes, done })
     this.bytes += STEP_BYTES + bytes
+    this.count++
     if (!this.#isRunning) void this.#run()
   }
 
@@ -120,7 +123,7 @@ export class Updates {
     } catch (error) {
       this.#hasFailed = true
       this.#steps = []
-      this.bytes = 0
+      this.bytes = this.count = 0
       this.#listener.onError(toError(error))
     }
     this.#isRunning = false
@@ -140,6 +143,7 @@ export class Updates {
     const result = actions.length === 0 ? undefined : await this.#listener.send(++this.#sequence, actions)
     const rejections = new Map(result?.rejections)
     this.bytes -= bytes
+    this.count -= count
     let [at, subscription] = [0, 0]
     for (const { action, done } of steps) {
       const rejection = action === undefined ? undefined : rejections.get(at++)

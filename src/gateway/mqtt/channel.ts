@@ -1,18 +1,16 @@
 /** A client's byte stream: plain MQTT, or MQTT in WebSocket frames. Small writes of one turn are sent together. */
 import type { WebSocket } from 'ws'
-import type { Clock } from '../../lib/clock.ts'
-import type { StreamSocket } from '../../net/sockets.ts'
+import type { MeteredSocket } from '../../net/metered-socket.ts'
 import type { Upgrade } from './websocket.ts'
 
 export interface ChannelListener {
-  /** `chunk` is valid only during the call. It is empty if only a part of a WebSocket message has arrived. */
+  /** `chunk` may be a whole WebSocket message with millions of packets. */
   onData(chunk: Buffer): void
   onWritable(): void
   onClosed(): void
 }
 
 export interface ChannelDeps {
-  readonly clock: Clock
   readonly upgrade: () => Promise<Upgrade>
   /** Calls `channel.flush` soon. */
   readonly schedule: (channel: Channel) => void
@@ -22,12 +20,9 @@ const HTTP_GET = 0x47
 /** Larger buffers are written without a copy. */
 const COPY_BYTES_MAX = 8_192
 const BACKLOG_BYTES_MAX = 65_536
-/** A larger WebSocket message is passed on in parts, one per turn, because it may hold millions of packets. */
-const PART_BYTES = 65_536
-const EMPTY = Buffer.alloc(0)
 
 export class Channel {
-  readonly #socket: StreamSocket
+  readonly #socket: MeteredSocket
   readonly #deps: ChannelDeps
   readonly #listener: ChannelListener
   #webSocket: WebSocket | undefined
@@ -35,26 +30,14 @@ export class Channel {
   #outputBytes = 0
   /** The received part of an incomplete WebSocket message. */
   #messageBytes = 0
-  /** WebSocket input that the listener has not seen yet. */
-  readonly #parts: Buffer[] = []
-  #partBytes = 0
-  #isPartScheduled = false
-  #isPaused = false
-  #isClosed = false
 
-  constructor(socket: StreamSocket, listener: ChannelListener, deps: ChannelDeps) {
+  constructor(socket: MeteredSocket, listener: ChannelListener, deps: ChannelDeps) {
     this.#socket = socket
     this.#deps = deps
     this.#listener = listener
-    socket
-      .on('error', ignore)
-      .on('drain', () => listener.onWritable())
-      .on('close', () => {
-        this.#isClosed = true
-        if (this.#parts.length === 0) listener.onClosed()
-      })
+    socket.on('drain', () => listener.onWritable()).on('close', () => listener.onClosed())
     socket.once('data', (chunk: Buffer) => {
-      if (chunk[0] === HTTP_GET) return this.#upgrade(Buffer.from(chunk))
+      if (chunk[0] === HTTP_GET) return this.#upgrade(chunk)
       socket.on('data', (next: Buffer) => listener.onData(next))
       listener.onData(chunk)
     })
@@ -67,7 +50,7 @@ export class Channel {
 
   /** Bytes that were received and not passed on yet. */
   get inputBytes(): number {
-    return this.#messageBytes + this.#partBytes
+    return this.#messageBytes
   }
 
   /** Bytes that the operating system has not accepted yet. */
@@ -108,8 +91,9 @@ export class Channel {
   }
 
   setPaused(isPaused: boolean): void {
-    this.#isPaused = isPaused
-    this.#updateFlow()
+    const source = this.#webSocket ?? this.#socket
+    if (isPaused) source.pause()
+    else source.resume()
   }
 
   /** Sends what was written, and keeps reading: unread input would turn the close into a reset that may discard it. */
@@ -124,42 +108,16 @@ export class Channel {
     this.#socket.destroy()
   }
 
-  #updateFlow(): void {
-    const source = this.#webSocket ?? this.#socket
-    if (this.#isPaused || this.#parts.length > 0) source.pause()
-    else source.resume()
-    if (this.#isPaused || this.#parts.length === 0 || this.#isPartScheduled) return
-    this.#isPartScheduled = true
-    this.#deps.clock.endOfTurn(() => {
-      const part = this.#parts.shift() ?? EMPTY
-      this.#partBytes -= part.length
-      this.#listener.onData(part)
-      this.#isPartScheduled = false
-      if (this.#isClosed && this.#parts.length === 0) this.#listener.onClosed()
-      else this.#updateFlow()
-    })
-  }
-
-  #onMessage(data: Buffer): void {
-    this.#messageBytes = 0
-    if (this.#parts.length === 0 && data.length <= PART_BYTES) return this.#listener.onData(data)
-    // The listener has seen the close.
-    if (this.#isClosed && this.#parts.length === 0) return
-    for (let at = 0; at < data.length; at += PART_BYTES) this.#parts.push(data.subarray(at, at + PART_BYTES))
-    this.#partBytes += data.length
-    this.#updateFlow()
-  }
-
   #upgrade(head: Buffer): void {
     const socket = this.#socket
     socket.pause().unshift(head)
     const opened = (webSocket: WebSocket): void => {
       this.#webSocket = webSocket
       socket.prependListener('data', (chunk: Buffer) => (this.#messageBytes += chunk.length))
-      socket.on('data', () => this.#listener.onData(EMPTY))
       webSocket.on('error', () => socket.destroy()).on('ping', () => this.isBackedUp && socket.destroy())
       webSocket.on('message', (data, isBinary) => {
-        if (isBinary && Buffer.isBuffer(data)) this.#onMessage(data)
+        this.#messageBytes = 0
+        if (isBinary && Buffer.isBuffer(data)) this.#listener.onData(data)
         else socket.destroy()
       })
     }
@@ -169,5 +127,3 @@ export class Channel {
     )
   }
 }
-
-function ignore(): void {}

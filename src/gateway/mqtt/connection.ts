@@ -8,9 +8,12 @@ import type { RequestOf, ResultOf } from '../../broker/api/operations.ts'
 import type { GatewayConnection } from '../../broker/api/shapes.ts'
 import { NEVER } from '../../broker/mqtt/table.ts'
 import { isShared, isTopicFilter, isTopicName } from '../../broker/mqtt/topics.ts'
+import type { Clock } from '../../lib/clock.ts'
 import { errorCode, errorMessage, formatErrorForLog, isOperationalError } from '../../lib/errors.ts'
 import type { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
-import { plainHost, type StreamSocket } from '../../net/sockets.ts'
+import type { Inbound } from '../../net/inbound.ts'
+import { MeteredSocket } from '../../net/metered-socket.ts'
+import { WORK_OVERHEAD_BYTES } from '../../net/pending-work.ts'
 import { Session } from '../grpc/session.ts'
 import { type BrokerLink, Updates, type UpdatesListener } from './broker-link.ts'
 import { Channel, type ChannelDeps, type ChannelListener } from './channel.ts'
@@ -22,6 +25,7 @@ import { malformed, ProtocolError, Reason, type ReasonName, violation } from './
 import { PacketType, protocolOf, type UserProperties } from './validation.ts'
 
 export interface ConnectionDeps extends ChannelDeps {
+  readonly clock: Clock
   readonly gateway: string
   readonly link: BrokerLink
   readonly feed: Feed
@@ -30,15 +34,11 @@ export interface ConnectionDeps extends ChannelDeps {
   readonly options: {
     readonly maxMessageSize: number
     readonly mqttMaxInflight: number
-    readonly mqttMaxBufferBytes: number
   }
-  /** `stats.inputBytes` exceeds the budget. */
-  readonly onOverload: () => void
   /** The socket is closed and the session is released. */
   readonly onEnded: (connection: Connection) => void
 }
 
-const CONNECT_TIMEOUT_MS = 10_000
 /** Five fields of the maximum length, and properties. */
 const CONNECT_BYTES_MAX = 524_288
 /** How long a client has to read its last packets. */
@@ -82,6 +82,7 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
   /** Monotonic time at which it got its session. */
   establishedAtMs = Infinity
   readonly #deps: ConnectionDeps
+  readonly #socket: MeteredSocket
   readonly #channel: Channel
   readonly #reader = new FrameReader()
   readonly #updates = new Updates(this)
@@ -97,8 +98,20 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
   /** The client's Maximum Packet Size. Until its CONNECT is decoded, the least that it can work with. */
   #packetBytesMax = CONNACK_BYTES_MIN
   #aliases: Map<number, string> | undefined
-  /** What arrived while the state was `connecting`. */
-  #early: (() => void)[] = []
+  /** Input that is not decoded yet: the remaining packets of one chunk, and further chunks. */
+  #frames: Iterator<Buffer, void> | undefined
+  readonly #chunks: Buffer[] = []
+  /** The size of the first chunk and of the further ones. */
+  #framesBytes = 0
+  #chunksBytes = 0
+  /** The size of a CONNECT that awaits its outcome. */
+  #connectBytes = 0
+  #isScheduled = false
+  /** Assignments that arrived while the state was `connecting`. */
+  #early: (readonly MqttAssignment[])[] = []
+  /** The memory held by topic aliases and stalled output at the last sweep. */
+  #sweptBytes = 0
+  #isEvicted = false
   #release: Omit<RequestOf<'mqttDisconnect'>, 'gateway' | 'token'> | undefined
   #chargedBytes = 0
   #unreadResponses = 0
@@ -110,19 +123,36 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
   #isAuthorizing = false
   #sentAtSweep = 0
 
-  constructor(socket: StreamSocket, token: number, deps: ConnectionDeps) {
-    super({ remoteHost: plainHost(socket.remoteAddress), remotePort: socket.remotePort ?? 0 })
+  constructor(inbound: Inbound, token: number, deps: ConnectionDeps) {
+    super({ remoteHost: inbound.remoteHost, remotePort: inbound.socket.remotePort ?? 0 })
     this.token = token
     this.#deps = deps
     this.#context = { principal: { username: '' }, session: this }
     this.#openedAtMs = deps.clock.nowMs()
     this.#activeAtMs = deps.clock.monotonicMs()
-    this.#channel = new Channel(socket, this, deps)
+    this.#socket = new MeteredSocket(inbound, {
+      heldBytes: () => (this.#isEnding || this.#isEvicted ? 0 : this.#inputBytes + this.#sweptBytes),
+      evict: () => this.#evict(),
+    })
+    this.#channel = new Channel(this.#socket, this, deps)
+    inbound.isBusy = () => this.#state === 'connecting'
   }
 
-  /** The memory held by an incomplete packet. */
-  get partialBytes(): number {
-    return this.#isEnding ? 0 : this.#reader.bytes + this.#channel.inputBytes
+  /** The memory held by packets that are not stored yet. */
+  get #inputBytes(): number {
+    const undecoded = this.#reader.bytes + this.#channel.inputBytes + this.#framesBytes + this.#chunksBytes
+    return this.#updates.bytes + (this.#isEnding ? 0 : undecoded + this.#connectBytes)
+  }
+
+  get #hasInput(): boolean {
+    return this.#frames !== undefined || this.#chunks.length > 0
+  }
+
+  /** Packets after CONNECT wait until it is accepted, and others until earlier ones are stored. */
+  get #isHeldBack(): boolean {
+    const socket = this.#socket
+    if (this.#state === 'connecting' || socket.inbound.isOverworked) return true
+    return this.#updates.bytes > (socket.isMemoryTight ? 0 : PENDING_BYTES_MAX)
   }
 
   /** Whether its session has nothing to receive before the position of the feed. */
@@ -145,24 +175,25 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
   }
 
   assign(assignments: readonly MqttAssignment[]): void {
-    this.#inOrder(() => this.outbox?.assign(assignments))
+    if (this.#state === 'connecting') this.#early.push(assignments)
+    else this.outbox?.assign(assignments)
   }
 
-  /** Applies the timeouts. Returns the memory held by topic aliases, and by output if none was taken since the last call. */
-  sweep(nowMs: number): number {
+  /** Applies the timeouts. Charges for topic aliases, and for output if none was taken since the last call. */
+  sweep(nowMs: number): void {
     const { outbox } = this
-    if (this.#isPaused) this.#activeAtMs = nowMs
+    if (this.#isPaused || (this.#socket.inbound.socket.isPaused() && !this.#isEnding)) this.#activeAtMs = nowMs
     const idleMs = nowMs - this.#activeAtMs
-    if (this.#isEnding ? idleMs > LINGER_MS : this.#state === 'new' && idleMs > CONNECT_TIMEOUT_MS)
-      this.#channel.destroy()
-    if (outbox === undefined) return 0
+    if (this.#isEnding && idleMs > LINGER_MS) this.#channel.destroy()
+    if (outbox === undefined) return this.#socket.account()
     if (this.#keepAliveMs > 0 && idleMs > 1.5 * this.#keepAliveMs)
       this.fail(new ProtocolError('keepAliveTimeout', `no packet arrived for ${Math.round(idleMs)} ms`))
     const isStalled = outbox.sent === this.#sentAtSweep
     this.#sentAtSweep = outbox.sent
     let bytes = isStalled ? outbox.queuedBytes + this.#channel.backlogBytes : 0
     for (const topic of this.#aliases?.values() ?? []) bytes += topic.length
-    return bytes
+    this.#sweptBytes = bytes
+    this.#socket.account()
   }
 
   /** Closes the connection. An MQTT 5 client is told why. */
@@ -188,20 +219,10 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
 
   onData(chunk: Buffer): void {
     if (this.#isEnding) return
-    try {
-      for (const frame of this.#reader.read(chunk, (first, size) => this.#checkFrame(first, size))) {
-        this.#activeAtMs = this.#deps.clock.monotonicMs()
-        if (this.#state === 'new') [this.#version, this.#isBridge] = protocolOf(frame)
-        if (this.#state === 'connecting') this.#early.push(() => this.#handle(decode(frame, this.#version)))
-        else this.#handle(decode(frame, this.#version))
-        if (this.#isEnding) break
-      }
-    } catch (error) {
-      this.#inOrder(() => this.fail(error))
-    }
-    this.onProgress()
-    if (this.partialBytes > 0 && this.#deps.stats.inputBytes > this.#deps.options.mqttMaxBufferBytes)
-      this.#deps.onOverload()
+    this.#chunks.push(chunk)
+    this.#chunksBytes += chunk.length
+    if (this.#isScheduled) this.onProgress()
+    else this.#process()
   }
 
   onWritable(): void {
@@ -211,7 +232,7 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
 
   onClosed(): void {
     this.#isSocketClosed = true
-    this.#inOrder(() => this.#end('connectionLost'))
+    this.onProgress()
     if (this.closed) this.#deps.onEnded(this)
   }
 
@@ -226,27 +247,87 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
 
   /** Continues whatever waits for input or for updates. */
   onProgress(): void {
-    const { stats, options } = this.#deps
     this.outbox?.pump()
-    if (this.#isEnding) this.#reader.clear()
-    const { partialBytes } = this
-    const pendingBytes = this.#updates.bytes
-    stats.inputBytes += partialBytes + pendingBytes - this.#chargedBytes
-    this.#chargedBytes = partialBytes + pendingBytes
+    if (this.#isEnding) this.#dropInput()
+    this.#reportWork()
+    const inputBytes = this.#inputBytes
+    this.#deps.stats.inputBytes += inputBytes - this.#chargedBytes
+    this.#chargedBytes = inputBytes
     if (this.#state === 'releasing' && this.#updates.isIdle) void this.#releaseSession()
-    const limitBytes = stats.inputBytes > options.mqttMaxBufferBytes / 2 ? 0 : PENDING_BYTES_MAX
-    const isPaused = !this.#isEnding && (this.#early.length > 0 || pendingBytes > limitBytes)
+    const isPaused = !this.#isEnding && this.#hasInput
     if (isPaused !== this.#isPaused) this.#channel.setPaused((this.#isPaused = isPaused))
+    this.#socket.account()
+    if (this.#hasInput) this.#processSoon()
+    // A client may send packets, and even disconnect, without waiting for CONNACK.
+    else if (this.#isSocketClosed && this.#state !== 'connecting') this.#end('connectionLost')
   }
 
   get #isEnding(): boolean {
     return this.#state === 'releasing' || this.#state === 'released'
   }
 
-  /** A client may send packets, and even disconnect, without waiting for CONNACK. */
-  #inOrder(run: () => void): void {
-    if (this.#state === 'connecting') this.#early.push(run)
-    else run()
+  #processSoon(): void {
+    if (this.#isScheduled || this.#isHeldBack) return
+    this.#isScheduled = true
+    // The caller may be in the middle of an update.
+    queueMicrotask(() =>
+      this.#socket.run(() => {
+        this.#isScheduled = false
+        this.#process()
+      }),
+    )
+  }
+
+  /** Handles packets until the input or the time slice ends, or too much work is pending. */
+  #process(): void {
+    try {
+      while (!this.#isEnding && !this.#isHeldBack) {
+        const frame = this.#nextFrame()
+        if (frame === undefined) break
+        this.#activeAtMs = this.#deps.clock.monotonicMs()
+        if (this.#state === 'new') {
+          this.#connectBytes = frame.length
+          ;[this.#version, this.#isBridge] = protocolOf(frame)
+        }
+        this.#handle(decode(frame, this.#version))
+        this.#reportWork()
+        if (!this.#socket.hasTime) break
+      }
+    } catch (error) {
+      this.fail(error)
+    }
+    this.onProgress()
+  }
+
+  #nextFrame(): Buffer | undefined {
+    for (;;) {
+      const next = this.#frames?.next()
+      if (next?.done === false) return next.value
+      const chunk = this.#chunks.shift()
+      this.#frames = chunk && this.#reader.read(chunk, (first, size) => this.#checkFrame(first, size))
+      this.#framesBytes = chunk?.length ?? 0
+      this.#chunksBytes -= this.#framesBytes
+      if (chunk === undefined) return undefined
+    }
+  }
+
+  #dropInput(): void {
+    this.#reader.clear()
+    this.#frames = undefined
+    this.#chunks.length = 0
+  }
+
+  #reportWork(): void {
+    this.#socket.inbound.setPendingBytes(this.#updates.bytes + this.#updates.count * WORK_OVERHEAD_BYTES)
+  }
+
+  #evict(): void {
+    if (this.#isEnding) return this.#socket.disconnect()
+    // Any connection may be in the middle of a packet, including this one.
+    this.#isEvicted = true
+    queueMicrotask(() =>
+      this.fail(new ProtocolError('quotaExceeded', 'the buffers of this node exceed mqttMaxBufferBytes')),
+    )
   }
 
   #checkFrame(first: number, size: number): void {
@@ -331,6 +412,9 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
     this.#clientId = request.clientId
     this.#keepAliveMs = 1_000 * (packet.keepalive ?? 0)
     this.#context = { principal: principalOf(packet), session: this, protocolRequest: PROTOCOL_REQUEST }
+    // Asked before the broker, because a connect takes over the session.
+    const refusal = this.#socket.inbound.refusalOf(this.#context.principal.username)
+    if (refusal !== undefined) throw new ProtocolError('serverBusy', refusal)
     this.#state = 'connecting'
     void this.#open(
       link.call('mqttConnect', request, this.#context, () => !this.#isSocketClosed),
@@ -347,16 +431,20 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
       const state = await connecting
       if (this.#state === 'connecting') {
         const connack = this.#connack(state, packet.clientId === '', requestedSeconds)
-        // A session that was created for a refused client must not linger.
-        if (connack === undefined && !state.isResumed) this.#release = { discardsWill: true, expirySeconds: 0 }
-        if (connack === undefined) throw this.#tooLarge('CONNACK')
+        const refusal = connack && this.#socket.inbound.authenticated(this.#context.principal.username)
+        if (connack === undefined || refusal !== undefined) {
+          // A session that was created for a refused client must not linger.
+          if (!state.isResumed) this.#release = { discardsWill: true, expirySeconds: 0 }
+          throw refusal === undefined ? this.#tooLarge('CONNACK') : new ProtocolError('serverBusy', refusal)
+        }
+        this.#connectBytes = 0
         this.#state = 'connected'
         this.#release = {}
         this.#isPersistent = state.expirySeconds > 0
         this.establishedAtMs = this.#activeAtMs = this.#authorizedAtMs = clock.monotonicMs()
         this.#channel.write(connack)
         this.outbox = this.#newOutbox(state, packet.properties?.receiveMaximum)
-        for (const run of this.#early.splice(0)) run()
+        for (const assignments of this.#early.splice(0)) this.outbox?.assign(assignments)
       }
     } catch (error) {
       if (this.#state === 'connecting' && (errorCode(error) ?? '') in REASON_BY_ERROR) this.#release = undefined

@@ -9,10 +9,9 @@ import type { GatewayConnection } from '../../broker/api/shapes.ts'
 import { oncePerTurn, sleep, type Timer, withKeepAlive } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
-import { ConnectionLimiter } from '../../net/connection-limiter.ts'
-import { remotingErrors } from '../../net/errors.ts'
+import type { Inbound } from '../../net/inbound.ts'
+import type { Port } from '../../net/listeners.ts'
 import type { Metric } from '../../net/metrics/exposition.ts'
-import { type Listener, plainHost, type StreamSocket } from '../../net/sockets.ts'
 import type { ProtocolGateway, ProtocolGatewayDeps } from '../cluster/protocol-gateway.ts'
 import { Session } from '../grpc/session.ts'
 import { BrokerLink } from './broker-link.ts'
@@ -24,6 +23,7 @@ import { ProtocolError } from './protocol-error.ts'
 import type { Upgrade } from './websocket.ts'
 
 const SWEEP_MS = 500
+const CONNECT_TIMEOUT_MS = 10_000
 const POLL_MS = 1_000
 const RETRY_MS = 200
 const DRAIN_POLL_MS = 10
@@ -42,10 +42,9 @@ export class MqttGateway implements ProtocolGateway {
   readonly #session = new Session({ remoteHost: '127.0.0.1', remotePort: 0 })
   /** By token. */
   readonly #connections = new Map<number, Connection>()
-  readonly #limiter = new ConnectionLimiter<StreamSocket>()
+  readonly #port: Port
   readonly #unflushed: Channel[] = []
   #upgrade: Promise<Upgrade> | undefined
-  #listener: Listener | undefined
   #sweeper: Timer | undefined
   #lastToken = 0
   #cursorsStoredAtMs = 0
@@ -84,32 +83,28 @@ export class MqttGateway implements ProtocolGateway {
         this.#unflushed.push(channel)
         flush()
       },
-      onOverload: () => this.#shed((connection) => connection.partialBytes),
       onEnded: ({ token }) => void this.#connections.delete(token),
     }
+    this.#port = deps.listeners.port({
+      protocol: 'MQTT',
+      sockets: deps.sockets,
+      connectionsMax: deps.connectionsMax,
+      authenticateWithinMs: CONNECT_TIMEOUT_MS,
+      bufferBytesMax: options.mqttMaxBufferBytes,
+      accept: (inbound) => this.#accept(inbound),
+      onRejected: () => count(this.#shared.stats.closed, 'tooManyConnections'),
+    })
   }
 
   async listen(): Promise<void> {
-    const { host, sockets, options, clock, log } = this.#deps
-    const port = options.mqttPort
-    try {
-      this.#listener = await sockets.listen({
-        host,
-        port,
-        accept: (socket) => this.#accept(socket),
-        admits: (socket, pending) => this.#admits(socket, pending),
-        failed: (error) => log.error({ port, error: errorMessage(error) }, 'the MQTT listener failed'),
-      })
-    } catch (error) {
-      const message = `cannot listen on ${host}:${port} (mqttPort): ${errorMessage(error)}`
-      throw remotingErrors.create('REMOTING_LISTEN_FAILED', message, error)
-    }
-    if (this.#isClosing) return this.#listener.close()
+    const { host, options, clock } = this.#deps
+    await this.#port.listen({ host, port: options.mqttPort }, 'mqttPort')
+    if (this.#isClosing) return
     let sweptAtMs = clock.monotonicMs()
     this.#sweeper = clock.every(SWEEP_MS, () => {
       const nowMs = clock.monotonicMs()
       // After a pause of this process, the packets that arrived meanwhile are read first.
-      if (nowMs - sweptAtMs < 3 * SWEEP_MS) this.#shed((connection) => connection.sweep(nowMs))
+      if (nowMs - sweptAtMs < 3 * SWEEP_MS) for (const connection of this.#connections.values()) connection.sweep(nowMs)
       sweptAtMs = nowMs
     })
     void this.#poll()
@@ -119,7 +114,7 @@ export class MqttGateway implements ProtocolGateway {
     const { clock } = this.#deps
     this.#isClosing = true
     this.#sweeper?.cancel()
-    const stopped = this.#listener?.close()
+    const stopped = this.#port.stopListening()
     if (graceMs > 0) {
       this.#failAll(new ProtocolError('serverShuttingDown', 'this node is shutting down'))
       const deadlineMs = clock.monotonicMs() + graceMs
@@ -134,7 +129,7 @@ export class MqttGateway implements ProtocolGateway {
 
   metrics(): readonly Metric[] {
     const { stats } = this.#shared
-    stats.connections = this.#limiter.size
+    stats.connections = this.#port.size
     return mqttFamilies.map((family) => ({ ...family, samples: family.samples(stats) }))
   }
 
@@ -145,46 +140,18 @@ export class MqttGateway implements ProtocolGateway {
     }
   }
 
-  #admits(socket: StreamSocket, pending?: ConnectionLimiter<StreamSocket>): boolean {
-    const peer = plainHost(socket.remoteAddress)
-    const { connectionsMax } = this.#deps
+  #accept(inbound: Inbound): void {
     // Closed connections that wait for the broker use memory too.
-    const hasCapacity =
-      this.#limiter.hasCapacity(peer, connectionsMax, pending) && this.#connections.size < 2 * connectionsMax
-    if (!this.#isClosing && hasCapacity) return true
-    if (!this.#isClosing)
-      this.#shared.warnings.warn({ peer, connectionsMax }, 'MQTT connection rejected: too many connections')
-    count(this.#shared.stats.closed, 'tooManyConnections')
-    socket.on('error', () => undefined).destroy()
-    return false
-  }
-
-  #accept(socket: StreamSocket): void {
-    if (socket.destroyed || !this.#admits(socket)) return
-    this.#limiter.add(socket, plainHost(socket.remoteAddress))
-    socket.on('close', () => this.#limiter.delete(socket))
+    if (this.#connections.size >= 2 * this.#deps.connectionsMax) {
+      count(this.#shared.stats.closed, 'tooManyConnections')
+      return void inbound.socket.destroy()
+    }
     const token = ++this.#lastToken
-    this.#connections.set(token, new Connection(socket, token, this.#shared))
+    this.#connections.set(token, new Connection(inbound, token, this.#shared))
   }
 
   #failAll(error: unknown): void {
     for (const connection of this.#connections.values()) connection.fail(error)
-  }
-
-  /** Closes the connections that hold the most, until the rest fit the budget. */
-  #shed(bytesOf: (connection: Connection) => number): void {
-    const holders: (readonly [Connection, number])[] = []
-    let excess = -this.#deps.options.mqttMaxBufferBytes
-    for (const connection of this.#connections.values()) {
-      const bytes = bytesOf(connection)
-      if (bytes > 0) holders.push([connection, bytes])
-      excess += bytes
-    }
-    if (excess <= 0) return
-    for (const [connection, bytes] of holders.sort((a, b) => b[1] - a[1])) {
-      connection.fail(new ProtocolError('quotaExceeded', 'the buffers of this node exceed mqttMaxBufferBytes'))
-      if ((excess -= bytes) <= 0) return
-    }
   }
 
   /** Keeps the lease on this node's sessions, and receives their events. */

@@ -37,6 +37,8 @@ const SUBSCRIBE: Allowed = { 0x0b: 'positiveVariable' }
 const DISCONNECT: Allowed = { 0x11: 'uint32', 0x1c: 'string', 0x1f: 'string' }
 /** Bounds the time that one packet takes to process. */
 const LIST_LENGTH_MAX = 4_096
+/** A CONNECT is decoded before its sender is authenticated. */
+const CONNECT_PROPERTIES_MAX = 128
 
 export const PacketType = {
   connect: 1,
@@ -92,13 +94,18 @@ class Scanner {
   }
 
   properties(allowed: Allowed): UserProperties | undefined {
+    const pairsMax = allowed === CONNECT || allowed === WILL ? CONNECT_PROPERTIES_MAX : LIST_LENGTH_MAX
     const end = this.variable() + this.#at
     const seen: number[] = []
     let pairs: UserProperties | undefined
     while (this.#at < end) {
       const id = this.uint(1)
       if (id === USER_PROPERTY) {
-        checkCount((pairs ??= []).push([this.string().toString(), this.string().toString()]), 'user properties')
+        checkCount(
+          (pairs ??= []).push([this.string().toString(), this.string().toString()]),
+          'user properties',
+          pairsMax,
+        )
         continue
       }
       const type = allowed[id]
@@ -125,8 +132,8 @@ class Scanner {
   }
 }
 
-function checkCount(count: number, what: string): void {
-  if (count > LIST_LENGTH_MAX) throw new ProtocolError('quotaExceeded', `a packet may have ${LIST_LENGTH_MAX} ${what}`)
+function checkCount(count: number, what: string, max = LIST_LENGTH_MAX): void {
+  if (count > max) throw new ProtocolError('quotaExceeded', `a packet may have ${max} ${what}`)
 }
 
 /**

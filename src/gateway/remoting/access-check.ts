@@ -153,7 +153,7 @@ export class AccessCheck {
   #verify(claim: Claim, key: SigningKey | undefined, isAcl1: boolean): Failure | undefined {
     const isValid = (): boolean => claim.isSignedBy(key ?? this.#decoy, isAcl1) && key !== undefined
     const outcome = this.#deps.authThrottle.verify(claim, claim.username, isValid)
-    if (outcome === 'ok') claim.connection.authenticated?.()
+    if (outcome === 'ok') claim.connection.authenticated?.(claim.username)
     return outcome === 'ok' ? undefined : [outcome, outcome === 'failed' ? WRONG_SIGNATURE : THROTTLED]
   }
 

@@ -18,7 +18,7 @@ import { GetRouteInfoRequestHeader } from '../../remoting/headers/namesrv.ts'
 import { type Call, type Route, Router, route } from '../../remoting/route.ts'
 import { AccessField, Signatures } from '../../remoting/signature.ts'
 import type { ClusterApi } from '../cluster/cluster-api.ts'
-import { usernameOf, withBody } from './bindings/binding.ts'
+import { refuseExcessConnection, usernameOf, withBody } from './bindings/binding.ts'
 import { consumeBindings } from './bindings/consume.ts'
 import { popBindings } from './bindings/pop.ts'
 import { produceBindings } from './bindings/produce.ts'
@@ -72,7 +72,7 @@ export class ProxyGateway {
       routes: [this.#routeQuery(), ...clientBindings.map((binding) => binding.route(routeDeps))],
       errors: errorReplies,
       unsupportedReason: () => 'a proxy serves producers and consumers only; connect tools to the name servers',
-      intercept: (call) => this.#sendAway(call),
+      intercept: (call) => this.#sendAway(call) || refuseExcessConnection(call),
       log,
     })
     const dispatch = (call: Call): void => routes.dispatch(call)
@@ -134,7 +134,7 @@ export class ProxyGateway {
         const context = { session, protocolRequest, principal: this.#principalOf(call) }
         const settle: typeof done = (...outcome) => {
           // The group has accepted the client's credentials, or needs none.
-          if (outcome[0] === undefined) call.connection.authenticated?.()
+          if (outcome[0] === undefined) call.connection.authenticated?.(context.principal.username)
           done(...outcome)
         }
         call.hold()

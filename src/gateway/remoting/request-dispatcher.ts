@@ -14,7 +14,7 @@ import type { Log } from '../../lib/log.ts'
 import { isRelayCode, ResponseCode } from '../../remoting/codes.ts'
 import { type Reply, Router, type Call, type Route, retainedBytes } from '../../remoting/route.ts'
 import type { AccessCheck } from './access-check.ts'
-import { SUCCESS } from './bindings/binding.ts'
+import { refuseExcessConnection, SUCCESS } from './bindings/binding.ts'
 import { errorReplies, errorReply } from './bindings/response-codes.ts'
 import { ForwardedOrigin } from './bindings/session.ts'
 import { withClientFallbacks } from './client-fallbacks.ts'
@@ -149,7 +149,7 @@ export class RequestDispatcher {
     if (isRelayCode(call.code)) return false
     const { isReady } = this.#deps.leadership
     const rejection = isReady ? access.authenticate(call) : access.precheck(call, false)
-    if (rejection === undefined) return false
+    if (rejection === undefined) return refuseExcessConnection(call)
     if (isReady || this.#heldBytes > HELD_BYTES_MAX) call.respond(rejection)
     else this.#recheckLater(call, access)
     return true

@@ -4,11 +4,12 @@
  */
 import type { IncomingMessage, Server } from 'node:http'
 import { getBuiltinModule } from 'node:process'
-import type { Clock, Timer } from '../../lib/clock.ts'
+import type { Timer } from '../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
-import { ConnectionLimiter } from '../connection-limiter.ts'
-import { type Listener, plainHost, type Sockets, type StreamSocket } from '../sockets.ts'
+import type { Listeners, Port } from '../listeners.ts'
+import { MeteredSocket } from '../metered-socket.ts'
+import type { Sockets } from '../sockets.ts'
 import { watchEventLoop } from './event-loop-delay.ts'
 import { CONTENT_TYPE } from './exposition.ts'
 
@@ -18,7 +19,7 @@ export interface MetricsServerDeps {
   readonly fallbackHost?: string | undefined
   readonly port: number
   readonly sockets: Sockets
-  readonly clock: Pick<Clock, 'after'>
+  readonly listeners: Listeners
   readonly log: Log
 }
 
@@ -31,7 +32,9 @@ export interface MetricsSources {
 }
 
 /** Prometheus needs one connection. The limit protects the server's file descriptors. */
-const CONNECTIONS_MAX = 16
+const CONNECTIONS_MAX = 64
+/** Concurrent responses share one scrape, so they are not charged. This is for unread input. */
+const BUFFER_BYTES_MAX = 4_194_304
 /** Idle timeout for sending a request and reading a response. */
 const TIMEOUT_MS = 10_000
 /** The advertised address may belong to a proxy, or be a name that resolves only once the node is up. */
@@ -42,14 +45,13 @@ export class MetricsServer {
   readonly #deps: MetricsServerDeps
   /** Never listens itself; accepted connections are handed to it. */
   readonly #server: Server
-  /** Each connection's idle timer, which is cancelled while a response is being built. */
-  readonly #connections = new Map<StreamSocket, Timer>()
+  readonly #port: Port
   readonly #responding = new WeakSet<object>()
-  readonly #limiter = new ConnectionLimiter()
-  #listener: Listener | undefined
+  /** The connections whose response is being built. */
+  readonly #waiting = new WeakSet<object>()
   #sources: MetricsSources | undefined
   /** The scrape in progress, shared by concurrent requests. */
-  #scrape: Promise<string> | undefined
+  #scrape: Promise<Buffer> | undefined
   #eventLoopWatch: Timer | undefined
   #isClosed = false
 
@@ -61,7 +63,7 @@ export class MetricsServer {
     this.#server = createServer({ keepAliveTimeout: 0 }, (request, response) => {
       const { socket } = request
       // Scrapers do not pipeline. One chunk could hold thousands of requests, each costing a full scrape.
-      if (this.#responding.has(socket) || socket.destroyed) {
+      if (this.#responding.has(socket) || socket.destroyed || !(socket instanceof MeteredSocket)) {
         socket.destroy()
         return
       }
@@ -70,12 +72,26 @@ export class MetricsServer {
       // Close the connection instead of spending time on an unexpected body.
       const { 'content-length': length = '0', 'transfer-encoding': encoding } = request.headers
       if (length !== '0' || encoding !== undefined) response.setHeader('connection', 'close')
-      this.#connections.get(socket)?.cancel()
+      this.#waiting.add(socket)
+      socket.inbound.renew()
       void this.#respond(request).then(({ status, text }) => {
         response.writeHead(status, { 'content-type': CONTENT_TYPE })
         response.end(text)
-        if (this.#connections.has(socket)) this.#startIdleTimer(socket)
+        this.#waiting.delete(socket)
+        socket.inbound.renew()
       })
+    })
+    this.#port = deps.listeners.port({
+      protocol: 'metrics',
+      sockets: deps.sockets,
+      connectionsMax: CONNECTIONS_MAX,
+      authenticateWithinMs: TIMEOUT_MS,
+      bufferBytesMax: BUFFER_BYTES_MAX,
+      accept: (inbound) => {
+        const socket = new MeteredSocket(inbound, { heldBytes: () => 0, evict: () => inbound.socket.destroy() })
+        inbound.isBusy = () => this.#waiting.has(socket)
+        this.#server.emit('connection', socket)
+      },
     })
   }
 
@@ -83,13 +99,11 @@ export class MetricsServer {
   async listen(): Promise<void> {
     const { host, fallbackHost, port, log } = this.#deps
     try {
-      this.#listener = await this.#open(host).catch((error: unknown) => {
+      await this.#port.bind({ host, port }).catch((error: unknown) => {
         if (fallbackHost === undefined || !NOT_LOCAL.has(errorCode(error))) throw error
-        return this.#open(fallbackHost)
+        return this.#port.bind({ host: fallbackHost, port })
       })
-      // `close` was called while the listener was opening.
-      if (this.#isClosed) await this.#listener.close()
-      else this.#eventLoopWatch = watchEventLoop()
+      if (!this.#isClosed) this.#eventLoopWatch = watchEventLoop()
     } catch (error) {
       log.error({ host, port, reason: errorMessage(error) }, 'metrics are disabled: cannot listen on the metrics port')
     }
@@ -104,48 +118,13 @@ export class MetricsServer {
     this.#isClosed = true
     this.#sources = undefined
     this.#eventLoopWatch?.cancel()
-    const closed = this.#listener?.close()
-    for (const socket of this.#connections.keys()) socket.destroy()
-    await closed
+    await this.#port.close()
   }
 
-  #open(host: string): Promise<Listener> {
-    const { port, sockets, log } = this.#deps
-    return sockets.listen({
-      host,
-      port,
-      admits: (socket, arriving) => this.#admits(socket, arriving),
-      accept: (socket) => {
-        if (!this.#admits(socket)) return
-        this.#limiter.add(socket, plainHost(socket.remoteAddress))
-        this.#startIdleTimer(socket)
-        socket.once('close', () => {
-          this.#connections.get(socket)?.cancel()
-          this.#connections.delete(socket)
-          this.#limiter.delete(socket)
-        })
-        this.#server.emit('connection', socket)
-      },
-      failed: (error) => log.error({ port, reason: errorMessage(error) }, 'the metrics listener failed'),
-    })
-  }
-
-  #admits(socket: StreamSocket, arriving?: ConnectionLimiter): boolean {
-    const peer = plainHost(socket.remoteAddress)
-    if (!this.#isClosed && this.#limiter.hasCapacity(peer, CONNECTIONS_MAX, arriving)) return true
-    socket.on('error', () => undefined)
-    socket.destroy()
-    return false
-  }
-
-  #startIdleTimer(socket: StreamSocket): void {
-    this.#connections.set(
-      socket,
-      this.#deps.clock.after(TIMEOUT_MS, () => socket.destroy()),
-    )
-  }
-
-  async #respond({ url = '', method }: IncomingMessage): Promise<{ readonly status: number; readonly text: string }> {
+  async #respond({
+    url = '',
+    method,
+  }: IncomingMessage): Promise<{ readonly status: number; readonly text: string | Buffer }> {
     const [path] = url.split('?')
     const isReadiness = path === '/ready'
     if (!PATHS.has(path)) return { status: 404, text: 'see /metrics, /health and /ready\n' }
@@ -161,7 +140,10 @@ export class MetricsServer {
           ? { status: 200, text: 'ready\n' }
           : { status: 503, text: `${notReadyReason}\n` }
       }
-      this.#scrape ??= sources.metrics().finally(() => (this.#scrape = undefined))
+      this.#scrape ??= sources
+        .metrics()
+        .then((text) => Buffer.from(text))
+        .finally(() => (this.#scrape = undefined))
       return { status: 200, text: await this.#scrape }
     } catch (error) {
       this.#deps.log.warn({ reason: errorMessage(error) }, 'failed to collect metrics')

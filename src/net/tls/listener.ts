@@ -117,7 +117,8 @@ class TlsAcceptor {
     const addressPair = addressPairOf(socket)
     byAddressPair.set(addressPair, socket)
     limiter.add(socket, plainHost(socket.remoteAddress))
-    const arrival: Arrival = { addressPair, deadline: this.#deadline(FIRST_BYTE_TIMEOUT_MS, socket) }
+    const timeoutMs = Math.min(FIRST_BYTE_TIMEOUT_MS, this.#deps.firstByteTimeoutMs ?? Infinity)
+    const arrival: Arrival = { addressPair, deadline: this.#deadline(timeoutMs, socket) }
     this.#arrivals.set(socket, arrival)
     socket.once('close', () => this.#removePending(socket))
     let head: Buffer = Buffer.alloc(0)

@@ -3,6 +3,7 @@ import { get } from 'node:https'
 import { connect, type Socket } from 'node:net'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { anonymous } from '../../support/registrant.ts'
+import { Listeners } from '../../../src/net/listeners.ts'
 import { type BrokerMetricsDeps, metricsText } from '../../../src/broker/metrics/broker-metrics.ts'
 import { consumerLags } from '../../../src/broker/metrics/consumer-lag.ts'
 import { exposition } from '../../../src/net/metrics/exposition.ts'
@@ -77,7 +78,11 @@ async function render(...args: Parameters<typeof exposition>): Promise<string[]>
 
 async function serverOf(deps: Partial<MetricsServerDeps>): Promise<MetricsServer & { readonly port: number }> {
   const [port = 0] = deps.port === undefined ? await unusedPorts(1, systemRandom) : [deps.port]
-  const defaults = { sockets: nodeSockets, clock: systemClock, log: silentLog }
+  const defaults = {
+    sockets: nodeSockets,
+    listeners: new Listeners({ clock: systemClock, log: silentLog }),
+    log: silentLog,
+  }
   const server = new MetricsServer({ host, port, ...defaults, ...deps })
   onTestFinished(() => server.close())
   await server.listen()
@@ -249,15 +254,15 @@ describe('Prometheus metrics', () => {
     expect(await read()).toEqual([200, 'ready\n'])
   })
 
-  test('limit connections and close idle ones', async () => {
+  test('are served despite idle connections, and close those', async () => {
     const clock = new FrozenClock()
-    const { port } = await serverOf({ clock })
+    const { port } = await serverOf({ listeners: new Listeners({ clock, log: silentLog }) })
     const begin = (): Socket => connect(port, host).on('error', () => undefined)
-    const ends = Array.from({ length: 17 }, () => once(begin().resume(), 'close'))
-    // The seventeenth connection exceeds the limit.
+    const ends = Array.from({ length: 70 }, () => once(begin().resume(), 'close'))
+    // The oldest connection makes room for a later one.
     await Promise.race(ends)
     const request = (): Promise<number> => fetch(`http://${host}:${port}/metrics`).then(({ status }) => status)
-    await expect(request()).rejects.toThrow('fetch failed')
+    expect(await request()).toBe(503)
     clock.advance(10_000)
     await Promise.all(ends)
     expect(await request()).toBe(503)

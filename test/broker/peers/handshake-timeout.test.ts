@@ -2,6 +2,8 @@
 import { once } from 'node:events'
 import { connect, type Socket } from 'node:net'
 import { expect, onTestFinished, test, vi } from 'vitest'
+import { Listeners } from '../../../src/net/listeners.ts'
+import { silentLog } from '../../../src/lib/log.ts'
 import { type PeerSocket, streamPeerNetwork } from '../../../src/broker/peers/peer-socket.ts'
 import { encodePeerFrame, PeerFrameKind } from '../../../src/broker/peers/peer-wire.ts'
 import { nodeSockets } from '../../../src/net/sockets.ts'
@@ -12,7 +14,12 @@ test('closes a peer connection after a ten-second handshake timeout, and keeps a
   const limits = { maxFrameBytes: 1_000, maxOutgoingBytes: 1_000 }
   const accepted: PeerSocket[] = []
   const frames: unknown[] = []
-  const network = streamPeerNetwork({ sockets: nodeSockets, clock, limits })
+  const network = streamPeerNetwork({
+    listeners: new Listeners({ clock, log: silentLog }),
+    sockets: nodeSockets,
+    clock,
+    limits,
+  })
   const listener = await network.listen('127.0.0.1', 0, (socket) => {
     accepted.push(socket)
     const frame = ({ meta }: { meta: unknown }): void => {

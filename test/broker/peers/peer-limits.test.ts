@@ -1,5 +1,7 @@
 import { Duplex } from 'node:stream'
 import { expect, test } from 'vitest'
+import { Listeners } from '../../../src/net/listeners.ts'
+import { silentLog } from '../../../src/lib/log.ts'
 import { peerRequestsMax, peerSocketLimits } from '../../../src/broker/peers/peer-limits.ts'
 import { type PeerSocket, streamPeerNetwork } from '../../../src/broker/peers/peer-socket.ts'
 import { PeerFrameKind } from '../../../src/broker/peers/peer-wire.ts'
@@ -23,7 +25,11 @@ const stalled: Sockets = {
 
 function dialStalledPeer(options: Partial<Bounds>): Promise<PeerSocket> {
   const deps = { sockets: stalled, clock: new ManualClock(), limits: peerSocketLimits({ ...bounds, ...options }) }
-  return streamPeerNetwork(deps).dial('b', 2, 1_000)
+  return streamPeerNetwork({ listeners: new Listeners({ clock: deps.clock, log: silentLog }), ...deps }).dial(
+    'b',
+    2,
+    1_000,
+  )
 }
 
 test('buffers raftMaxInflightBytes plus heartbeats for a stalled follower', async () => {

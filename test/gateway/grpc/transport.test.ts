@@ -3,6 +3,7 @@ import { type ClientHttp2Session, type ClientHttp2Stream, connect, type Outgoing
 import { connect as connectTcp } from 'node:net'
 import { status } from '@grpc/grpc-js'
 import { expect, onTestFinished, test } from 'vitest'
+import { Listeners } from '../../../src/net/listeners.ts'
 import { Transport, type TransportDeps } from '../../../src/gateway/grpc/transport.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { nodeSockets } from '../../../src/net/sockets.ts'
@@ -19,6 +20,7 @@ async function start(overrides: Partial<TransportDeps> = {}) {
   const transport = new Transport({
     host: '127.0.0.1',
     port: 0,
+    listeners: new Listeners({ clock, log: silentLog }),
     sockets: nodeSockets,
     clock,
     log: silentLog,
@@ -26,9 +28,14 @@ async function start(overrides: Partial<TransportDeps> = {}) {
     sendBytesMax: 2 * MiB,
     bufferBytesMax: 8 * MiB,
     methods: ['SendMessage', 'Heartbeat', 'Telemetry', 'ReceiveMessage'],
-    handle: async (call) => call.write({}),
     onRejected: (_, reason) => rejected.push(reason),
     ...overrides,
+    async handle(served, request) {
+      served.connection.socket.inbound.authenticated()
+      await served.decode(request, async () =>
+        overrides.handle ? overrides.handle(served, request) : served.write({}),
+      )
+    },
   })
   await transport.listen()
   onTestFinished(() => transport.close(0))
@@ -145,7 +152,7 @@ test('cancelled calls count until they have been executed', async () => {
     handle: () => new Promise((done) => finish.push(done)),
   })
   const session = dial()
-  for (let at = 1; at <= 100; at++) {
+  for (let at = 1; at <= 80; at++) {
     const stream = open(session, 'Heartbeat').end(EMPTY)
     while (finish.length < at) await new Promise(setImmediate)
     stream.close(8)

@@ -1,9 +1,8 @@
 /** Valid packets that make the server hold or write far more than the client has sent. */
 import { once } from 'node:events'
 import mqttPacket, { type Packet } from 'mqtt-packet'
-import { afterAll, afterEach, beforeAll, expect, test, vi } from 'vitest'
+import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
 import { WebSocket } from 'ws'
-import { FrameReader } from '../../../src/gateway/mqtt/codec.ts'
 import type { Cluster } from '../../../src/index.ts'
 import { addressesOf, Clients, eventually, PERSISTENT, startMqttCluster } from './harness.ts'
 
@@ -31,10 +30,11 @@ test('handles all of a large WebSocket message, even if the connection closes af
   expect(await watcher.receiveUntil('end')).toEqual(payloads)
 })
 
-test('parses a large WebSocket message in parts', async () => {
-  const read = vi.spyOn(FrameReader.prototype, 'read')
+test('answers a WebSocket message that holds 50,000 packets', async () => {
   const webSocket = new WebSocket(`ws://${addressesOf(cluster)[0]}`, 'mqtt').on('error', () => undefined)
   await once(webSocket, 'open')
+  let receivedBytes = 0
+  webSocket.on('message', (data: Buffer) => (receivedBytes += data.length))
   const pings = Buffer.alloc(100_000, encode({ cmd: 'pingreq' }))
   webSocket.send(
     Buffer.concat([
@@ -44,9 +44,7 @@ test('parses a large WebSocket message in parts', async () => {
     ]),
   )
   await once(webSocket, 'close')
-  const sizes = read.mock.calls.map(([chunk]) => chunk.length)
-  read.mockRestore()
-  expect(Math.max(...sizes)).toBe(65_536)
+  expect(receivedBytes).toBeGreaterThan(pings.length)
 })
 
 test('counts retained messages that wait for an acknowledgement against the buffer limit', async () => {
@@ -90,7 +88,10 @@ test('serves a backlog to a share member with the longest client id', async () =
 })
 
 test('counts unreleased QoS 2 packet ids against their owner’s budget', async ({ onTestFinished }) => {
-  const small = await startMqttCluster({ nodes: 1, properties: { maxStateBytes: '1048576', maxOwnerSharePercent: '6' } })
+  const small = await startMqttCluster({
+    nodes: 1,
+    properties: { maxStateBytes: '1048576', maxOwnerSharePercent: '6' },
+  })
   onTestFinished(() => small.close())
   const [address] = addressesOf(small)
   const client = await clients.connect({}, 5, address)

@@ -155,3 +155,10 @@ class CallContext implements RequestContext {
     return { username: usernameOf(this.#call), isWhitelisted: this.#isWhitelisted }
   }
 }
+
+/** Responds with SYSTEM_BUSY and returns true if the user of `call` has too many other connections. */
+export function refuseExcessConnection(call: Call): boolean {
+  const remark = call.connection.refusalOf?.(usernameOf(call))
+  if (remark !== undefined) call.respond({ code: ResponseCode.SYSTEM_BUSY, remark })
+  return remark !== undefined
+}

@@ -1,9 +1,10 @@
 /** Fair scheduling of input, and the integrity of input that is deferred. */
 import { Duplex } from 'node:stream'
 import { expect, test } from 'vitest'
-import { BufferBudget } from '../../src/remoting/buffer-budget.ts'
-import { Intake } from '../../src/remoting/intake.ts'
-import { type Reader, ReadScheduler } from '../../src/remoting/read-scheduler.ts'
+import { BufferBudget } from '../../src/net/buffer-budget.ts'
+import { FrameSplitter } from '../../src/net/frame.ts'
+import { Intake } from '../../src/net/intake.ts'
+import { type Reader, ReadScheduler } from '../../src/net/read-scheduler.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 
 /** Queues `count` readers of one address that each use 2 ms and queue again. */
@@ -11,12 +12,12 @@ function flood(count: number) {
   const clock = new ManualClock()
   const scheduler = new ReadScheduler(clock, false)
   const woken: string[] = []
-  const enqueue = (remoteHost: string, wakesMax: number): void => {
+  const enqueue = (owner: string, wakesMax: number): void => {
     const reader: Reader = {
-      remoteHost,
+      owner,
       stillQueued() {},
       wake() {
-        woken.push(remoteHost)
+        woken.push(owner)
         scheduler.charge(reader, 2, clock.monotonicMs())
         if (woken.length < wakesMax) scheduler.enqueue(reader)
       },
@@ -58,18 +59,20 @@ test('input is not parsed after a failed socket has dropped a deferred part of i
   const frames: string[] = []
   const intake = new Intake({
     socket,
-    remoteHost: '10.0.0.7',
-    frameBytesMax: 1_000,
-    blocks: undefined,
+    owner: '10.0.0.7',
     pool: { budget: new BufferBudget(1_000_000, clock), scheduler: new ReadScheduler(clock, false) },
     clock,
-    onFrame(frame) {
-      frames.push(frame.toString())
-      // The response cannot be written, and the time slice ends.
-      socket.write('response')
-      clock.stall(20)
-      return true
-    },
+    parser: () =>
+      new FrameSplitter({
+        maxBytes: 1_000,
+        onFrame(frame) {
+          frames.push(frame.toString())
+          // The response cannot be written, and the time slice ends.
+          socket.write('response')
+          clock.stall(20)
+          return true
+        },
+      }),
     otherBytes: () => 0,
     evict() {},
   })

@@ -9,7 +9,10 @@
 import type { Clock } from '../lib/clock.ts'
 
 export interface BufferHolder {
-  readonly remoteHost: string
+  /** The user or address that is charged. It must not change while the holder is tracked. */
+  readonly owner: string
+  /** It holds memory for as long as it is connected, so its age says nothing about its progress. */
+  readonly isStream?: boolean
   /** Bytes held at this moment. */
   readonly bufferedBytes: number
   /** Declared length of the incomplete frame; 0 between frames. */
@@ -29,19 +32,43 @@ const STALE_MS = 1_000
 const STALLED_MS = 250
 /** Eviction frees an eighth of the budget at once, so that holders are not ranked again on every read. */
 const AFTER_EVICTION = 7 / 8
+const NEARLY_EXHAUSTED = 3 / 4
 
 export class BufferBudget {
-  readonly #bytesMax: number
+  #bytesMax: number
+  /** The budget of which this is a part. */
+  #whole: BufferBudget | undefined
+  readonly #ownerBytes = new Map<string, number>()
   readonly #clock: Pick<Clock, 'monotonicMs'>
   readonly #held = new Map<BufferHolder, Usage & { readonly activeMs: number }>()
   /** Declared lengths of the large frames being received, oldest first. */
   readonly #reserved = new Map<BufferHolder, Usage & { readonly isOverdue: boolean }>()
   #bytes = 0
   #reservedBytes = 0
+  #isEvicting = false
 
   constructor(bytesMax: number, clock: Pick<Clock, 'monotonicMs'>) {
     this.#bytesMax = bytesMax
     this.#clock = clock
+  }
+
+  /** A budget whose holders also count against this one, which grows to the size of its largest part. */
+  part(bytesMax: number): BufferBudget {
+    this.#bytesMax = Math.max(this.#bytesMax, bytesMax)
+    const part = new BufferBudget(bytesMax, this.#clock)
+    part.#whole = this
+    return part
+  }
+
+  /**
+   * Whether memory is nearly exhausted, and both `holder` and its owner use at least an equal share. A protocol that can
+   * refuse single requests does so then, which leaves the rest to others without closing a connection.
+   */
+  isOverShare(holder: BufferHolder): boolean {
+    if (this.#bytes <= this.#bytesMax * NEARLY_EXHAUSTED) return this.#whole?.isOverShare(holder) === true
+    const ownerBytes = this.#ownerBytes.get(holder.owner) ?? 0
+    const bytes = this.#held.get(holder)?.bytes ?? 0
+    return ownerBytes * this.#ownerBytes.size >= this.#bytes && bytes * this.#held.size >= this.#bytes
   }
 
   /** Whether more than half of the budget is in use. */
@@ -68,14 +95,24 @@ export class BufferBudget {
   /** Records what `holder` holds now. May evict any holder, this one included. */
   update(holder: BufferHolder): void {
     this.#measure(holder, true)
-    if (this.#bytes > this.#bytesMax) this.#evict()
+    if (this.#bytes > this.#bytesMax && !this.#isEvicting) this.#evict()
+    this.#whole?.update(holder)
   }
 
   /** Stops tracking `holder` after it closes, moves to another budget or completes a frame. */
   release(holder: BufferHolder): void {
     this.#unreserve(holder)
-    this.#bytes -= this.#held.get(holder)?.bytes ?? 0
+    this.#add(holder, -(this.#held.get(holder)?.bytes ?? 0))
     this.#held.delete(holder)
+    this.#whole?.release(holder)
+  }
+
+  #add({ owner }: BufferHolder, bytes: number): void {
+    if (bytes === 0) return
+    this.#bytes += bytes
+    const ownerBytes = (this.#ownerBytes.get(owner) ?? 0) + bytes
+    if (ownerBytes === 0) this.#ownerBytes.delete(owner)
+    else this.#ownerBytes.set(owner, ownerBytes)
   }
 
   #measure(holder: BufferHolder, isActive: boolean): void {
@@ -83,7 +120,7 @@ export class BufferBudget {
     const before = this.#held.get(holder)
     if (bytes === (before?.bytes ?? 0) && (bytes === 0 || !isActive)) return
     const nowMs = this.#clock.monotonicMs()
-    this.#bytes += bytes - (before?.bytes ?? 0)
+    this.#add(holder, bytes - (before?.bytes ?? 0))
     if (bytes === 0) this.#held.delete(holder)
     else this.#held.set(holder, { bytes, sinceMs: before?.sinceMs ?? nowMs, activeMs: nowMs })
   }
@@ -96,27 +133,30 @@ export class BufferBudget {
   #evict(): void {
     // Sockets write in the background, so the recorded usage may be too high.
     for (const holder of this.#held.keys()) this.#measure(holder, false)
-    for (const holder of this.#victims()) {
-      if (this.#bytes <= this.#bytesMax * AFTER_EVICTION) return
-      this.release(holder)
-      holder.evict()
+    this.#isEvicting = true
+    try {
+      for (const holder of this.#victims()) {
+        if (this.#bytes <= this.#bytesMax * AFTER_EVICTION) return
+        this.release(holder)
+        holder.evict()
+      }
+    } finally {
+      this.#isEvicting = false
     }
   }
 
-  /** Eviction order: the address with the highest usage first; within it, stale holders by age, then by demand. */
+  /** Eviction order: the owner with the highest usage first; within it, stale holders by age, then by demand. */
   #victims(): BufferHolder[] {
     const nowMs = this.#clock.monotonicMs()
-    const byHost = new Map<string, number>()
-    for (const [{ remoteHost }, { bytes }] of this.#held) byHost.set(remoteHost, (byHost.get(remoteHost) ?? 0) + bytes)
     return [...this.#held]
       .map(([holder, { bytes, sinceMs, activeMs }]) => ({
         holder,
-        hostBytes: byHost.get(holder.remoteHost) ?? 0,
-        staleMs: Math.max(0, nowMs - sinceMs - STALE_MS, nowMs - activeMs - STALLED_MS),
+        ownerBytes: this.#ownerBytes.get(holder.owner) ?? 0,
+        staleMs: holder.isStream === true ? 0 : Math.max(0, nowMs - sinceMs - STALE_MS, nowMs - activeMs - STALLED_MS),
         // Frames admitted in their turn take at most half of the budget, so they can go last.
         wantedBytes: this.#reserved.get(holder)?.isOverdue === false ? 0 : Math.max(bytes, holder.pendingFrameBytes),
       }))
-      .sort((a, b) => b.hostBytes - a.hostBytes || b.staleMs - a.staleMs || b.wantedBytes - a.wantedBytes)
+      .sort((a, b) => b.ownerBytes - a.ownerBytes || b.staleMs - a.staleMs || b.wantedBytes - a.wantedBytes)
       .map(({ holder }) => holder)
   }
 }

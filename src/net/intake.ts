@@ -3,12 +3,11 @@
  * Deferred input is pushed back into the paused socket, so that end-of-stream is still seen after the last frame.
  */
 import { Buffer } from 'node:buffer'
-import type { Block, BufferPool } from '../lib/buffer-pool.ts'
 import type { Clock, Timer } from '../lib/clock.ts'
 import type { BufferBudget, BufferHolder } from './buffer-budget.ts'
-import { FrameSplitter, type OnFrame } from '../net/frame.ts'
+import type { FrameSplitter } from './frame.ts'
 import type { Reader, ReadScheduler } from './read-scheduler.ts'
-import type { StreamSocket } from '../net/sockets.ts'
+import type { StreamSocket } from './sockets.ts'
 
 /** The memory and CPU budgets shared by a class of connections. */
 export interface Pool {
@@ -16,15 +15,18 @@ export interface Pool {
   readonly scheduler: ReadScheduler
 }
 
+type Parser = Pick<FrameSplitter, 'pushWhile' | 'assemblyBytes' | 'pendingFrameBytes' | 'missingBytes' | 'stop'>
+
 export interface IntakeDeps {
   readonly socket: StreamSocket
-  readonly remoteHost: string
-  readonly frameBytesMax: number
-  readonly blocks: BufferPool | undefined
+  readonly owner: string
+  /** Creates the consumer of the input, which calls `onFrame` before it handles each frame. */
+  readonly parser: (onFrame: () => void) => Parser
+  /** The parser knows no frames, and pauses often: see `MeteredSocket`. */
+  readonly isStream?: boolean
   /** Undefined for outbound connections, which are few and bounded by per-connection limits. */
   readonly pool: Pool | undefined
   readonly clock: Clock
-  readonly onFrame: OnFrame
   /** Bytes that the connection holds besides its input. */
   readonly otherBytes: () => number
   readonly evict: () => void
@@ -37,10 +39,15 @@ const LARGE_FRAME_BYTES = 262_144
 const ADMISSION_WAIT_MS = 500
 const ADMISSION_RETRY_MS = 10
 
+const always = (): boolean => true
+
 export class Intake implements BufferHolder, Reader {
-  readonly remoteHost: string
+  owner: string
+  readonly isStream: boolean
   readonly #deps: IntakeDeps
-  readonly #splitter: FrameSplitter
+  readonly #splitter: Parser
+  /** They run before further input, and even after a close. */
+  readonly #tasks: (() => void)[] = []
   #pool: Pool | undefined
   /** Reading pauses for any of three reasons: backpressure, the scheduler, or a large frame awaiting admission. */
   #isBlocked = false
@@ -51,18 +58,20 @@ export class Intake implements BufferHolder, Reader {
   #hasCompletedFrame = false
   #isPaused = false
   #isClosed = false
+  #isRunning = false
   #yieldAtMs = 0
 
   constructor(deps: IntakeDeps) {
     this.#deps = deps
     this.#pool = deps.pool
-    this.remoteHost = deps.remoteHost
-    const onFrame: OnFrame = (frame, block) => this.#frame(frame, block)
-    this.#splitter = new FrameSplitter({ maxBytes: deps.frameBytesMax, blocks: deps.blocks, onFrame })
+    this.owner = deps.owner
+    this.isStream = deps.isStream === true
+    this.#splitter = deps.parser(() => this.#frame())
   }
 
   get bufferedBytes(): number {
-    const readAhead = this.#isBlocked ? READ_AHEAD_BYTES : 0
+    if (this.#isClosed) return this.isStream ? this.#deps.otherBytes() : 0
+    const readAhead = this.#isBlocked && !this.isStream ? READ_AHEAD_BYTES : 0
     const unread = this.#isPaused ? Math.max(this.#deps.socket.readableLength, readAhead) : 0
     return this.#splitter.assemblyBytes + unread + this.#deps.otherBytes()
   }
@@ -75,10 +84,22 @@ export class Intake implements BufferHolder, Reader {
     return this.#pool?.budget.isTight === true
   }
 
-  /** Processes a chunk from the socket. Throws the errors of `FrameSplitter.push`. */
+  get isOverMemoryShare(): boolean {
+    return this.#pool?.budget.isOverShare(this) === true
+  }
+
+  get isClosed(): boolean {
+    return this.#isClosed
+  }
+
+  get hasTime(): boolean {
+    return this.#isRunning && this.#deps.clock.monotonicMs() < this.#yieldAtMs
+  }
+
+  /** Processes a chunk from the socket. Throws the errors of the parser. */
   push(chunk: Buffer): void {
     const pool = this.#pool
-    if (pool === undefined) return this.#splitter.push(chunk)
+    if (pool === undefined) return void this.#splitter.pushWhile(chunk, always)
     const { clock, socket } = this.#deps
     // A failed socket still emits buffered chunks but ignores `unshift`, so earlier input may be missing.
     if (socket.destroyed || socket.errored !== null) return
@@ -87,12 +108,12 @@ export class Intake implements BufferHolder, Reader {
     this.#yieldAtMs = startMs + allowanceMs
     this.#hasCompletedFrame = false
     let taken = 0
+    this.#isRunning = true
     try {
       if ((allowanceMs > 0 || this.#isOnlyCopied(chunk)) && !this.#isPaused)
         taken = this.#splitter.pushWhile(chunk, this.#mayContinue)
     } finally {
-      const nowMs = clock.monotonicMs()
-      this.#pool?.scheduler.charge(this, nowMs - startMs, nowMs)
+      this.#charge(startMs)
     }
     if (this.#isClosed) return
     if (!this.#isAdmitted && this.pendingFrameBytes > LARGE_FRAME_BYTES && this.#admissionRetry === undefined) {
@@ -100,6 +121,8 @@ export class Intake implements BufferHolder, Reader {
     }
     if (taken < chunk.length) {
       if (!this.#isPaused) this.#enqueue()
+      // Node resumes a stream by itself when a `readable` listener is removed, and `unshift` would then recurse.
+      socket.pause()
       // A copy: the socket reuses the chunk's memory.
       socket.unshift(Buffer.from(chunk.subarray(taken)))
     }
@@ -116,19 +139,34 @@ export class Intake implements BufferHolder, Reader {
     this.#pool?.budget.update(this)
   }
 
-  moveTo(pool: Pool | undefined): void {
-    if (pool === this.#pool || this.#isClosed) return
-    this.#leave()
+  account(): void {
+    this.#pool?.budget.update(this)
+  }
+
+  /** Runs `task` in the owner's time slice. It is queued if the slice is used up, or if this connection is using it. */
+  run(task: () => void): void {
+    this.#tasks.push(task)
+    if (this.#isQueued) return
+    if (this.#isRunning) this.#enqueue()
+    else this.#runTasks()
+  }
+
+  moveTo(pool: Pool, owner: string): void {
+    this.#pool?.budget.release(this)
+    this.#pool?.scheduler.remove(this)
     this.#pool = pool
-    if (this.#isQueued) pool?.scheduler.enqueue(this)
+    this.owner = owner
+    if (this.#isQueued) pool.scheduler.enqueue(this)
   }
 
   close(): void {
-    this.#leave()
     this.#isClosed = true
-    this.#pool = undefined
+    this.#pool?.budget.release(this)
     this.#admissionRetry?.cancel()
     this.#splitter.stop()
+    if (this.#tasks.length > 0) return
+    this.#isQueued = false
+    this.#pool?.scheduler.remove(this)
   }
 
   evict(): void {
@@ -137,6 +175,7 @@ export class Intake implements BufferHolder, Reader {
 
   wake(): void {
     this.#isQueued = false
+    if (this.#tasks.length > 0) this.#runTasks()
     this.#applyFlow()
     // Read synchronously: a resumed stream would flow only in the next tick, outside the scheduler's time slice.
     const { socket } = this.#deps
@@ -144,7 +183,29 @@ export class Intake implements BufferHolder, Reader {
   }
 
   stillQueued(): void {
-    this.#pool?.budget.update(this)
+    this.account()
+  }
+
+  #runTasks(): void {
+    const allowanceMs = this.#pool?.scheduler.allowanceMs ?? Infinity
+    if (allowanceMs > 0) {
+      const startMs = this.#deps.clock.monotonicMs()
+      this.#yieldAtMs = startMs + allowanceMs
+      this.#isRunning = true
+      try {
+        do this.#tasks.shift()?.()
+        while (this.#tasks.length > 0 && !this.#isQueued && this.hasTime)
+      } finally {
+        this.#charge(startMs)
+      }
+    }
+    if (this.#tasks.length > 0) this.#enqueue()
+  }
+
+  #charge(startMs: number): void {
+    this.#isRunning = false
+    const nowMs = this.#deps.clock.monotonicMs()
+    this.#pool?.scheduler.charge(this, nowMs - startMs, nowMs)
   }
 
   readonly #mayContinue = (): boolean => !this.#isPaused && this.#deps.clock.monotonicMs() < this.#yieldAtMs
@@ -154,11 +215,10 @@ export class Intake implements BufferHolder, Reader {
     return this.#isAdmitted && !this.#wasOverdue && chunk.length < this.#splitter.missingBytes
   }
 
-  #frame(frame: Buffer, block: Block | undefined): boolean {
+  #frame(): void {
     if (this.#isAdmitted) this.#pool?.budget.release(this)
     this.#isAdmitted = false
     this.#hasCompletedFrame = true
-    return this.#deps.onFrame(frame, block)
   }
 
   #seekAdmission(untilMs: number): void {
@@ -183,10 +243,5 @@ export class Intake implements BufferHolder, Reader {
     this.#isPaused = isPaused
     if (isPaused) this.#deps.socket.pause()
     else this.#deps.socket.resume()
-  }
-
-  #leave(): void {
-    this.#pool?.budget.release(this)
-    this.#pool?.scheduler.remove(this)
   }
 }

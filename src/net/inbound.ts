@@ -1,0 +1,91 @@
+/** An accepted connection in the listener layer (`listeners.ts`): who is charged for it, and to which budgets. */
+import type { Clock } from '../lib/clock.ts'
+import { Intake, type IntakeDeps, type Pool } from './intake.ts'
+import type { PendingWork } from './pending-work.ts'
+import { plainHost, type StreamSocket } from './sockets.ts'
+
+export interface InboundDeps {
+  readonly clock: Clock
+  readonly work: PendingWork
+  /** Before and after authentication. */
+  readonly pools: { readonly unauthenticated: Pool; readonly regular: Pool }
+  readonly refusalOf: (username: string) => string | undefined
+  /** Moves the connection to its user, and returns its new owner. */
+  readonly onAuthenticated: (inbound: Inbound, username: string) => string
+  readonly onRenewed: (inbound: Inbound) => void
+}
+
+export class Inbound {
+  readonly socket: StreamSocket
+  readonly remoteHost: string
+  /** Set by the protocol. While it returns true, the deadline to authenticate is extended: the server is the slow side. */
+  isBusy: (() => boolean) | undefined
+  readonly #deps: InboundDeps
+  #owner: string
+  #isAuthenticated = false
+  #intake: Intake | undefined
+  #pendingBytes = 0
+
+  constructor(socket: StreamSocket, deps: InboundDeps) {
+    this.socket = socket
+    this.remoteHost = plainHost(socket.remoteAddress)
+    this.#owner = this.remoteHost
+    this.#deps = deps
+  }
+
+  /** Whether the connection is still charged to the budgets for unauthenticated connections. */
+  get isRestricted(): boolean {
+    return this.#pool !== this.#deps.pools.regular
+  }
+
+  /** Whether the protocol must stop reading until some of its pending work completes. */
+  get isOverworked(): boolean {
+    return this.#deps.work.isFull(this.#owner, this.#pendingBytes)
+  }
+
+  /** Reports the size of the connection's pending work (see `PendingWork`). It must return to 0, even after a close. */
+  setPendingBytes(bytes: number): void {
+    this.#deps.work.change(this.#owner, this.#pendingBytes, bytes)
+    this.#pendingBytes = bytes
+  }
+
+  /** Why `authenticated` would refuse `username`; undefined if it would not. */
+  refusalOf(username: string): string | undefined {
+    return this.#isAuthenticated ? undefined : this.#deps.refusalOf(username)
+  }
+
+  /**
+   * Reports that the client has proved its identity, or needs none. The connection can no longer be evicted for a new
+   * one, and is charged to `username`, or to its address if that is empty. The first user keeps the connection.
+   * @returns Undefined, or the reason if the user has too many connections. The protocol must then refuse the request
+   * with its retriable error, and the connection stays unauthenticated.
+   */
+  authenticated(username = ''): string | undefined {
+    if (this.#isAuthenticated) return undefined
+    const refusal = this.#deps.refusalOf(username)
+    if (refusal !== undefined) return refusal
+    const pendingBytes = this.#pendingBytes
+    this.setPendingBytes(0)
+    this.#isAuthenticated = true
+    this.#owner = this.#deps.onAuthenticated(this, username)
+    this.setPendingBytes(pendingBytes)
+    this.#intake?.moveTo(this.#pool, this.#owner)
+    return undefined
+  }
+
+  /** For ports that serve anonymous clients: restarts the deadline, and makes this the last connection to be evicted. */
+  renew(): void {
+    this.#deps.onRenewed(this)
+  }
+
+  /** Called once, by the reader of the socket. Most protocols use a `MeteredSocket`, which calls it. */
+  openIntake(deps: Omit<IntakeDeps, 'socket' | 'owner' | 'pool' | 'clock'>): Intake {
+    const { clock } = this.#deps
+    return (this.#intake = new Intake({ socket: this.socket, owner: this.#owner, pool: this.#pool, clock, ...deps }))
+  }
+
+  get #pool(): Pool {
+    const { regular, unauthenticated } = this.#deps.pools
+    return this.#isAuthenticated ? regular : unauthenticated
+  }
+}

@@ -1,0 +1,313 @@
+/**
+ * The listener layer. Every port of a server is opened here, and so has connection limits, a deadline and eviction for
+ * unauthenticated connections, a memory budget and a share of one time slice per event loop turn. Timers and
+ * authenticated peer connections are not scheduled, which gives Raft priority over clients.
+ *
+ * A connection is charged to its *owner*: its user once it has authenticated, and otherwise its source address.
+ */
+import type { Clock, Timer } from '../lib/clock.ts'
+import { errorMessage } from '../lib/errors.ts'
+import type { Log } from '../lib/log.ts'
+import { RateLimitedLogger } from '../lib/rate-limited-logger.ts'
+import { BufferBudget } from './buffer-budget.ts'
+import { ConnectionLimiter } from './connection-limiter.ts'
+import { remotingErrors } from './errors.ts'
+import { Inbound, type InboundDeps } from './inbound.ts'
+import type { Pool } from './intake.ts'
+import { PendingWork } from './pending-work.ts'
+import { ReadScheduler } from './read-scheduler.ts'
+import { type HostPort, type Listener, plainHost, type Sockets, type StreamSocket } from './sockets.ts'
+
+export interface ListenersDeps {
+  readonly clock: Clock
+  readonly log: Log
+  /**
+   * The memory for the unauthenticated connections of all ports. Undefined if the server does not authenticate: user
+   * names are then ignored, because nothing has verified them.
+   */
+  readonly unauthenticatedBufferBytesMax?: number | undefined
+  /** How many connections a user may have over all ports of this server, or Infinity. Called for each new one. */
+  readonly connectionLimitOf?: ((username: string) => number) | undefined
+}
+
+export interface PortDeps {
+  /** For logs, such as `MQTT`. */
+  readonly protocol: string
+  readonly sockets: Sockets
+  /** A single owner gets fewer: see `ConnectionLimiter`. */
+  readonly connectionsMax: number
+  /**
+   * The time until `Inbound.authenticated` must be called. Undefined if clients stay anonymous for as long as they are
+   * connected. Those are evicted only for an address that has fewer connections.
+   */
+  readonly authenticateWithinMs: number | undefined
+  /** Applies with `authenticateWithinMs`. Includes connections in a TLS handshake. */
+  readonly unauthenticatedMax?: number
+  /** Memory for input and output: see `BufferBudget`. All ports together get as much as the largest. */
+  readonly bufferBytesMax: number
+  /** The protocols to offer in a TLS handshake. */
+  readonly alpnProtocols?: string[]
+  readonly accept: (inbound: Inbound) => void
+  /** A connection was rejected, or closed to make room for another. */
+  readonly onRejected?: () => void
+}
+
+/**
+ * Node handles simultaneous closes before it runs any timer, so this also bounds how long anonymous peers can delay Raft
+ * heartbeats by disconnecting at once.
+ */
+export const UNAUTHENTICATED_CONNECTIONS_MAX = 2_048
+const BUSY_RECHECK_MS = 1_000
+
+/** What the ports of a server share. */
+interface Shared extends ListenersDeps {
+  readonly scheduler: ReadScheduler
+  readonly budget: BufferBudget
+  readonly unauthenticated: Pool | undefined
+  readonly work: PendingWork
+  /** By user name. */
+  readonly users: ConnectionLimiter<Inbound>
+}
+
+/** The ports of one server. */
+export class Listeners {
+  readonly #shared: Shared
+
+  constructor(deps: ListenersDeps) {
+    const { clock, log, connectionLimitOf, unauthenticatedBufferBytesMax: bytesMax } = deps
+    this.#shared = {
+      clock,
+      log,
+      connectionLimitOf,
+      scheduler: new ReadScheduler(clock, false),
+      budget: new BufferBudget(0, clock),
+      unauthenticated:
+        bytesMax === undefined
+          ? undefined
+          : { budget: new BufferBudget(bytesMax, clock), scheduler: new ReadScheduler(clock, true) },
+      work: new PendingWork(),
+      users: new ConnectionLimiter(),
+    }
+  }
+
+  get authenticates(): boolean {
+    return this.#shared.unauthenticated !== undefined
+  }
+
+  /** The authenticated connections of a user over all ports. */
+  connectionsOf(username: string): number {
+    return this.#shared.users.countFrom(username)
+  }
+
+  /** Creates a port. It accepts connections after `listen`. */
+  port(deps: PortDeps): Port {
+    return new Port(deps, this.#shared)
+  }
+}
+
+type Pending = ConnectionLimiter<StreamSocket> | undefined
+
+/** An address never contains a space. */
+const ownerOfUser = (username: string): string => `user ${username}`
+
+export class Port {
+  readonly #deps: PortDeps
+  readonly #shared: Shared
+  readonly #inboundDeps: InboundDeps
+  /** By owner. */
+  readonly #connections = new ConnectionLimiter<Inbound>()
+  /** By address. They may be evicted. */
+  readonly #unauthenticated = new ConnectionLimiter<Inbound>()
+  readonly #deadlines = new Map<Inbound, Timer>()
+  readonly #listeners: Listener[] = []
+  /** Rate-limited, because rejected clients reconnect immediately. */
+  readonly #warnings: RateLimitedLogger
+  #closing: Promise<unknown> | undefined
+
+  constructor(deps: PortDeps, shared: Shared) {
+    this.#deps = deps
+    this.#shared = shared
+    this.#warnings = new RateLimitedLogger(shared)
+    const { clock, work, scheduler, unauthenticated } = shared
+    const regular = { budget: shared.budget.part(deps.bufferBytesMax), scheduler }
+    this.#inboundDeps = {
+      clock,
+      work,
+      pools: { regular, unauthenticated: unauthenticated ?? regular },
+      refusalOf: (username) => this.#refusalOf(username),
+      onAuthenticated: (inbound, username) => this.#authenticated(inbound, username),
+      onRenewed: (inbound) => {
+        if (this.#stopWaiting(inbound)) this.#awaitAuthentication(inbound)
+      },
+    }
+  }
+
+  /** The first bound port; 0 before `listen`. */
+  get port(): number {
+    return this.#listeners[0]?.port ?? 0
+  }
+
+  /** Open connections, without those in a TLS handshake. */
+  get size(): number {
+    return this.#connections.size
+  }
+
+  /** Whether more than half of the memory budget is in use. */
+  get isMemoryTight(): boolean {
+    return this.#inboundDeps.pools.regular.budget.isTight
+  }
+
+  /** Binds an address; all addresses of a port share its limits. Rejects with the system error. */
+  async bind({ host, port }: HostPort): Promise<void> {
+    const { sockets, protocol, alpnProtocols, authenticateWithinMs } = this.#deps
+    const listener = await sockets.listen({
+      host,
+      port,
+      ...(alpnProtocols && { alpnProtocols }),
+      firstByteTimeoutMs: authenticateWithinMs,
+      accept: (socket) => this.accept(socket),
+      admits: (socket, pending) => this.#admits(socket, pending),
+      failed: (error) => this.#shared.log.error({ protocol, port, error: errorMessage(error) }, 'the listener failed'),
+    })
+    // The port was closed while binding.
+    if (this.#closing === undefined) this.#listeners.push(listener)
+    else await listener.close()
+  }
+
+  /** Like `bind`, but rejects with `REMOTING_LISTEN_FAILED`, which names the `option` that sets the port. */
+  async listen(address: HostPort, option?: string): Promise<void> {
+    try {
+      await this.bind(address)
+    } catch (error) {
+      const where = `${address.host}:${address.port}${option === undefined ? '' : ` (${option})`}`
+      throw remotingErrors.create('REMOTING_LISTEN_FAILED', `cannot listen on ${where}: ${errorMessage(error)}`, error)
+    }
+  }
+
+  /** Serves a connection, which may have arrived at another port. */
+  accept(socket: StreamSocket): void {
+    if (socket.destroyed || !this.#admits(socket, undefined)) return
+    const inbound = new Inbound(socket, this.#inboundDeps)
+    this.#connections.add(inbound, inbound.remoteHost)
+    this.#awaitAuthentication(inbound)
+    this.#inboundDeps.pools.unauthenticated.scheduler.accepted()
+    socket.on('error', ignore).once('close', () => this.#forget(inbound))
+    this.#deps.accept(inbound)
+  }
+
+  /** Stops listening, and resolves when all connections have closed. Idempotent. */
+  async stopListening(): Promise<void> {
+    await (this.#closing ??= Promise.all(this.#listeners.map((listener) => listener.close())))
+  }
+
+  /** Stops listening and closes all connections. */
+  close(): Promise<void> {
+    const stopped = this.stopListening()
+    for (const inbound of this.#connections) this.#disconnect(inbound)
+    return stopped
+  }
+
+  /** Connections in a TLS handshake count towards the limits. */
+  #admits(socket: StreamSocket, pending: Pending): boolean {
+    const peer = plainHost(socket.remoteAddress)
+    if (this.#closing === undefined && this.#makeRoom(peer, pending)) return true
+    const [connections, ofPeer] = [this.#connections.size, this.#connections.countFrom(peer)]
+    if (this.#closing === undefined)
+      this.#warn({ peer, ofPeer, connections }, 'connection rejected: too many connections')
+    socket.on('error', ignore).destroy()
+    return false
+  }
+
+  /** Whether a connection from `peer` fits, if necessary after evicting one that has not authenticated. */
+  #makeRoom(peer: string, pending: Pending): boolean {
+    const { connectionsMax, authenticateWithinMs, unauthenticatedMax = UNAUTHENTICATED_CONNECTIONS_MAX } = this.#deps
+    const isFull = !this.#connections.hasCapacity(peer, connectionsMax, pending)
+    const ofPeer = this.#connections.countFrom(peer) + (pending?.countFrom(peer) ?? 0)
+    // Only an address with more connections gives one up, so that evicted clients do not evict others in turn.
+    if (authenticateWithinMs === undefined) return !isFull || this.#evict(ofPeer + 1, pending)
+    // Honest clients authenticate at once, so an address may also displace its own oldest connection.
+    if (isFull) return this.#evict(ofPeer, pending) || this.#evict(0, pending, peer)
+    return this.#unauthenticated.size + (pending?.size ?? 0) < unauthenticatedMax || this.#evict(0, pending)
+  }
+
+  /** Closes the oldest unauthenticated connection of `peer` or the busiest address, if it has more than `countMin`. */
+  #evict(countMin: number, pending: Pending, peer?: string): boolean {
+    const established = this.#unauthenticated.oldestOf(peer)
+    const handshaking = pending?.oldestOf(peer)
+    if (Math.max(established.count, handshaking?.count ?? 0) <= countMin) return false
+    const message = 'connection closed: too many unauthenticated connections'
+    if (handshaking?.oldest !== undefined && handshaking.count >= established.count) {
+      this.#warn({ peer: plainHost(handshaking.oldest.remoteAddress), ofPeer: handshaking.count }, message)
+      pending?.delete(handshaking.oldest)
+      handshaking.oldest.destroy()
+    } else if (established.oldest !== undefined) {
+      this.#warn({ peer: established.oldest.remoteHost, ofPeer: established.count }, message)
+      this.#disconnect(established.oldest)
+    }
+    return true
+  }
+
+  #warn(fields: object, message: string): void {
+    this.#warnings.warn({ protocol: this.#deps.protocol, ...fields }, message)
+    this.#deps.onRejected?.()
+  }
+
+  #awaitAuthentication(inbound: Inbound): void {
+    this.#unauthenticated.add(inbound, inbound.remoteHost)
+    this.#expireAfter(this.#deps.authenticateWithinMs ?? Infinity, inbound)
+  }
+
+  #expireAfter(delayMs: number, inbound: Inbound): void {
+    if (delayMs === Infinity) return
+    const expire = (): void =>
+      inbound.isBusy?.() === true ? this.#expireAfter(BUSY_RECHECK_MS, inbound) : this.#disconnect(inbound)
+    this.#deadlines.set(inbound, this.#shared.clock.after(delayMs, expire))
+  }
+
+  /** Returns false if the connection has already authenticated or closed. */
+  #stopWaiting(inbound: Inbound): boolean {
+    this.#deadlines.get(inbound)?.cancel()
+    this.#deadlines.delete(inbound)
+    return this.#unauthenticated.delete(inbound)
+  }
+
+  #isUser(username: string): boolean {
+    return username !== '' && this.#shared.unauthenticated !== undefined
+  }
+
+  #refusalOf(username: string): string | undefined {
+    if (!this.#isUser(username)) return undefined
+    const { users, connectionLimitOf } = this.#shared
+    const limit = connectionLimitOf?.(username) ?? Infinity
+    if (users.countFrom(username) >= limit)
+      return `user ${username} has reached its limit of ${limit} connections to this server; close one or raise its quota`
+    // The connection in question already has a slot.
+    if (this.#connections.hasCapacity(ownerOfUser(username), this.#deps.connectionsMax + 1)) return undefined
+    return `user ${username} has too many of the ${this.#deps.connectionsMax} connections of this port; close one`
+  }
+
+  #authenticated(inbound: Inbound, username: string): string {
+    const isOpen = this.#stopWaiting(inbound)
+    if (!this.#isUser(username)) return inbound.remoteHost
+    const owner = ownerOfUser(username)
+    if (isOpen) {
+      this.#connections.delete(inbound)
+      this.#connections.add(inbound, owner)
+      this.#shared.users.add(inbound, username)
+    }
+    return owner
+  }
+
+  #disconnect(inbound: Inbound): void {
+    this.#forget(inbound)
+    inbound.socket.destroy()
+  }
+
+  #forget(inbound: Inbound): void {
+    this.#stopWaiting(inbound)
+    this.#connections.delete(inbound)
+    this.#shared.users.delete(inbound)
+  }
+}
+
+function ignore(): void {}

@@ -1,0 +1,191 @@
+/**
+ * Bounds the time that one event loop turn spends on client input. Node reads up to 2 MB from every ready socket before
+ * it runs a timer, so a few flooding connections could delay Raft heartbeats for seconds. Once a turn's time slice is
+ * used up, readers queue, and the owner with the lowest recent cost goes next, with its cheapest reader. More
+ * connections therefore do not give an owner more time.
+ */
+import type { Clock } from '../lib/clock.ts'
+
+export interface Reader {
+  /** The user or address that is charged. It must not change while the reader is queued. */
+  readonly owner: string
+  /** It has only its state left to release. */
+  readonly isClosed?: boolean
+  /** Continues reading, synchronously. */
+  wake(): void
+  /** Called once per turn while it stays queued. */
+  stillQueued(): void
+}
+
+const SLICE_MS = 20
+/** While others are queued, a reader yields after this long. */
+const QUANTUM_MS = 2
+const COST_HALF_LIFE_MS = 1_000
+const NEGLIGIBLE_MS = 0.01
+/** More than an honest client needs to authenticate. */
+const HANDSHAKE_COST_MS = 10
+
+interface Cost {
+  readonly ms: number
+  readonly atMs: number
+}
+
+function decayed(cost: Cost | undefined, nowMs: number): number {
+  return cost === undefined ? 0 : cost.ms * 0.5 ** ((nowMs - cost.atMs) / COST_HALF_LIFE_MS)
+}
+
+export class ReadScheduler {
+  readonly #clock: Clock
+  readonly #isBackground: boolean
+  readonly #sliceMs: number
+  /** By owner. No set is empty. */
+  readonly #queued = new Map<string, Set<Reader>>()
+  readonly #costs = new WeakMap<Reader, Cost>()
+  /** Recorded only while readers compete. */
+  readonly #ownerCostsMs = new Map<string, number>()
+  #decayedAtMs = 0
+  /** The order of arrival in a background queue. */
+  readonly #arrivals = new WeakMap<Reader, number>()
+  #lastArrival = 0
+  /** The last reader, until the promise callbacks that it caused have run. */
+  #lastReader: Reader | undefined
+  #lastReadAtMs = 0
+  #hasAccepted = false
+  #spentMs = 0
+  #isArmed = false
+  #isServing = false
+
+  /** A background scheduler has half a slice, followed by an equal pause, which caps it at half of the CPU. */
+  constructor(clock: Clock, isBackground: boolean) {
+    this.#clock = clock
+    this.#isBackground = isBackground
+    this.#sliceMs = isBackground ? SLICE_MS / 2 : SLICE_MS
+  }
+
+  /** The time that a reader may use now. At 0 or less it must queue. */
+  get allowanceMs(): number {
+    const leftMs = this.#sliceMs - this.#spentMs
+    return this.#queued.size > 0 ? Math.min(leftMs, QUANTUM_MS) : leftMs
+  }
+
+  /** Charges `ms`, and later the time of the promise callbacks that follow. */
+  charge(reader: Reader, ms: number, nowMs: number): void {
+    if (ms <= 0) return
+    this.#add(reader, ms, nowMs)
+    if (this.#clock.afterMicrotasks === undefined) return
+    if (this.#lastReader === undefined) this.#clock.afterMicrotasks(this.#chargeMicrotasks)
+    else this.#add(this.#lastReader, Math.max(0, nowMs - ms - this.#lastReadAtMs), nowMs)
+    this.#lastReader = reader
+    this.#lastReadAtMs = nowMs
+  }
+
+  /**
+   * Reports a new connection. Node accepts only one per event loop iteration, so the next full slice is followed by a
+   * pause in which the listen backlog can drain.
+   */
+  accepted(): void {
+    this.#hasAccepted = true
+  }
+
+  enqueue(reader: Reader): void {
+    if (this.#isBackground) this.#arrivals.set(reader, ++this.#lastArrival)
+    this.#queued.set(reader.owner, (this.#queued.get(reader.owner) ?? new Set<Reader>()).add(reader))
+    this.#arm()
+  }
+
+  remove(reader: Reader): void {
+    const readers = this.#queued.get(reader.owner)
+    if (readers?.delete(reader) === true && readers.size === 0) this.#queued.delete(reader.owner)
+  }
+
+  #add(reader: Reader, ms: number, nowMs: number): void {
+    this.#spentMs += ms
+    if (this.#queued.size > 0) this.#ownerCostsMs.set(reader.owner, (this.#ownerCostsMs.get(reader.owner) ?? 0) + ms)
+    // Ordinary requests cost less than this, and are not worth the bookkeeping.
+    if (ms >= QUANTUM_MS / 2) this.#costs.set(reader, { ms: decayed(this.#costs.get(reader), nowMs) + ms, atMs: nowMs })
+    this.#arm()
+  }
+
+  readonly #chargeMicrotasks = (): void => {
+    const nowMs = this.#clock.monotonicMs()
+    if (this.#lastReader !== undefined) this.#add(this.#lastReader, nowMs - this.#lastReadAtMs, nowMs)
+    this.#lastReader = undefined
+    if (this.#isServing) this.#serve()
+  }
+
+  #arm(): void {
+    if (this.#isArmed || this.#isServing) return
+    this.#isArmed = true
+    this.#clock.endOfTurn(this.#turnEnded)
+  }
+
+  readonly #turnEnded = (): void => {
+    if (this.#spentMs < this.#sliceMs) return this.#nextSlice()
+    const idles = this.#isBackground || this.#hasAccepted
+    this.#hasAccepted = false
+    // Use a timer: a nested `endOfTurn` callback may run before sockets and timers are served.
+    this.#clock.after(idles ? Math.min(this.#spentMs, SLICE_MS) : 0, () => this.#nextSlice())
+  }
+
+  #nextSlice(): void {
+    this.#isArmed = false
+    this.#spentMs = 0
+    if (this.#queued.size === 0) {
+      this.#hasAccepted = false
+      if (this.#ownerCostsMs.size > 0) this.#ownerCostsMs.clear()
+      return
+    }
+    const nowMs = this.#clock.monotonicMs()
+    const decay = decayed({ ms: 1, atMs: this.#decayedAtMs }, nowMs)
+    this.#decayedAtMs = nowMs
+    for (const [owner, ms] of this.#ownerCostsMs) {
+      if (ms * decay < NEGLIGIBLE_MS) this.#ownerCostsMs.delete(owner)
+      else this.#ownerCostsMs.set(owner, ms * decay)
+    }
+    for (const [owner, readers] of this.#queued) {
+      if (readers.size > 1) this.#queued.set(owner, this.#ranked(readers, nowMs))
+    }
+    this.#isServing = true
+    this.#serve()
+  }
+
+  /**
+   * Cheapest first. Unauthenticated connections are evicted oldest first, so in a long queue all would be evicted before
+   * their turn. A background queue therefore serves the newest first, after those that only free memory.
+   */
+  #ranked(readers: ReadonlySet<Reader>, nowMs: number): Set<Reader> {
+    const ranked = [...readers].map((reader) => {
+      const ms = decayed(this.#costs.get(reader), nowMs)
+      if (!this.#isBackground) return { reader, cost: Math.floor(ms), arrival: 0 }
+      const cost = reader.isClosed === true ? -1 : Math.floor(ms / HANDSHAKE_COST_MS)
+      return { reader, cost, arrival: this.#arrivals.get(reader) ?? 0 }
+    })
+    return new Set(ranked.sort((a, b) => a.cost - b.cost || b.arrival - a.arrival).map(({ reader }) => reader))
+  }
+
+  /** Wakes readers until the slice is used up. The promise callbacks of each run before the next is chosen. */
+  #serve(): void {
+    while (this.#spentMs < this.#sliceMs) {
+      const reader = this.#cheapest()
+      if (reader === undefined) break
+      this.remove(reader)
+      reader.wake()
+      if (this.#lastReader !== undefined) return
+    }
+    this.#isServing = false
+    for (const readers of this.#queued.values()) for (const reader of readers) reader.stillQueued()
+    if (this.#spentMs > 0) this.#arm()
+  }
+
+  #cheapest(): Reader | undefined {
+    let cheapest: Set<Reader> | undefined
+    let cheapestMs = Infinity
+    for (const [owner, readers] of this.#queued) {
+      const ms = this.#ownerCostsMs.get(owner) ?? 0
+      if (ms < cheapestMs) [cheapest, cheapestMs] = [readers, ms]
+      if (ms === 0) break
+    }
+    const [reader] = cheapest ?? []
+    return reader
+  }
+}
