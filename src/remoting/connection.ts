@@ -158,6 +158,10 @@ export class Connection implements Origin {
     return this.#invocations.size < invocationsMax && this.outgoingBytes <= outgoingBytesRequestMax
   }
 
+  get isRestricted(): boolean {
+    return this.#inbound?.isRestricted === true
+  }
+
   authenticated(username?: string): void {
     this.#inbound?.authenticated(username)
   }
@@ -244,7 +248,7 @@ export class Connection implements Origin {
    */
   #heldBytes(): number {
     const unsent = this.#socket.writableLength
-    if (this.#inbound?.isRestricted !== true) return unsent
+    if (!this.isRestricted) return unsent
     return unsent + this.#requests.bytes + this.#requests.count * CALL_OVERHEAD_BYTES
   }
 

@@ -43,6 +43,8 @@ export interface Origin {
    * connection to `username`, unless `refusalOf` gives a reason not to.
    */
   authenticated?(username?: string): void
+  /** Whether the server authenticates its clients, and this one has not authenticated yet. */
+  readonly isRestricted?: boolean
   /** Set if this connection is not authenticated and `username` has too many others. Respond with SYSTEM_BUSY. */
   refusalOf?(username: string): string | undefined
   /** Calls `listener` once when the client disconnects, or immediately if it already has. */

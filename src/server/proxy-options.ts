@@ -74,7 +74,7 @@ export const proxyOptionTable = {
   },
   maxUnauthenticatedBufferBytes: {
     ...messageOptions.maxUnauthenticatedBufferBytes,
-    doc: 'A separate budget for remoting connections from which no broker has accepted a request yet.',
+    doc: 'A separate budget for the connections of all ports from which no broker has accepted a request yet.',
   },
   authenticationEnabled: boolean({
     default: false,

@@ -69,6 +69,18 @@ test('a node refuses a proxy without the cluster secret, and one that expects ac
   expect(response.remark).toContain('has not identified itself')
 })
 
+test('a proxy does not decode the body of a client without credentials', async () => {
+  const cluster = await securedCluster({ nodes: 1, properties: accessControl })
+  const { proxy } = await startProxy(cluster.namesrv)
+  await until('the proxy is ready', () => proxy.notReadyReason === undefined)
+  const request = { code: RequestCode.HEART_BEAT, body: Buffer.from('not JSON') }
+  const codeFor = async (credentials?: Credentials): Promise<number> => {
+    const client = opened(new RemotingClient({ credentials, ...local }))
+    return (await client.invoke(`127.0.0.1:${proxy.remotingPort}`, request, PATIENT_MS)).code
+  }
+  expect([await codeFor(), await codeFor(root)]).toEqual([ResponseCode.NO_PERMISSION, ResponseCode.SYSTEM_ERROR])
+})
+
 test('without a cluster secret, only a node certificate identifies a proxy', async () => {
   const dir = temporaryDirectory()
   const tls = { ...tlsProperties, 'tls.server.mode': 'enforcing' }

@@ -27,7 +27,7 @@ export const messageOptions = {
   maxUnauthenticatedBufferBytes: integer({
     default: 32 * MiB,
     min: MiB,
-    doc: 'With authentication enabled: a separate budget for connections that have not yet sent a correctly signed request. It must exceed the largest first request of a client.',
+    doc: 'With authentication enabled: a separate budget for the connections of all ports that have not authenticated yet. It must exceed the largest first request of a client.',
   }),
   maxWaitingSends: integer({
     default: 200_000,

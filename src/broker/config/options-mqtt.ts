@@ -29,7 +29,7 @@ export const mqttOptions = {
   mqttMaxBufferBytes: integer({
     default: 128 * MiB,
     min: MiB,
-    doc: 'Memory for MQTT packets that are not stored yet, and again for topic aliases and the output of clients that have stopped reading. Above it, the connections that hold the most are closed.',
+    doc: 'Memory for MQTT packets that are not stored yet, topic aliases and the output of clients that have stopped reading. Above it, the connections that hold the most are closed.',
   }),
   mqttMaxSessionBytes: integer({
     default: 192 * MiB,

@@ -18,11 +18,12 @@ import { GetRouteInfoRequestHeader } from '../../remoting/headers/namesrv.ts'
 import { type Call, type Route, Router, route } from '../../remoting/route.ts'
 import { AccessField, Signatures } from '../../remoting/signature.ts'
 import type { ClusterApi } from '../cluster/cluster-api.ts'
-import { refuseExcessConnection, usernameOf, withBody } from './bindings/binding.ts'
+import { Session } from '../grpc/session.ts'
+import { protocolRequestOf, refuseExcessConnection, usernameOf, withBody } from './bindings/binding.ts'
 import { consumeBindings } from './bindings/consume.ts'
 import { popBindings } from './bindings/pop.ts'
 import { produceBindings } from './bindings/produce.ts'
-import { errorReplies } from './bindings/response-codes.ts'
+import { errorReplies, errorReply } from './bindings/response-codes.ts'
 import { withClientFallbacks } from './client-fallbacks.ts'
 import { StaleRequestFilter } from './stale-request-filter.ts'
 
@@ -37,6 +38,11 @@ export interface ProxyGatewayDeps {
 /** The requests of producers and consumers. Our producer sends single messages where `sendMany` is not supported. */
 const clientBindings = [...produceBindings, ...consumeBindings, ...popBindings].filter(
   ({ operation }) => operations[operation].audit === undefined && operation !== 'sendMany',
+)
+
+/** A send's body is relayed as it is. Others are decoded here. */
+const DECODED_CODES: ReadonlySet<number> = new Set(
+  clientBindings.filter(({ operation }) => operation !== 'send').map(({ code }) => code),
 )
 
 /** These go to every group, so every group knows every client and the first result is as good as any. */
@@ -68,11 +74,12 @@ export class ProxyGateway {
       // Each group applies its own.
       options: { authorizationWhitelist: [] },
     }
-    const routes = new Router({
+    const routes: Router = new Router({
       routes: [this.#routeQuery(), ...clientBindings.map((binding) => binding.route(routeDeps))],
       errors: errorReplies,
       unsupportedReason: () => 'a proxy serves producers and consumers only; connect tools to the name servers',
-      intercept: (call) => this.#sendAway(call) || refuseExcessConnection(call),
+      intercept: (call) =>
+        this.#sendAway(call) || refuseExcessConnection(call) || this.#authenticateFirst(call, dispatch),
       log,
     })
     const dispatch = (call: Call): void => routes.dispatch(call)
@@ -102,6 +109,26 @@ export class ProxyGateway {
     if (!this.#isDraining || call.oneway || call.language !== LanguageCode.JAVA || call.version <= Version.V5_3_1)
       return false
     call.respond({ code: ResponseCode.GO_AWAY, remark: 'this proxy is stopping' })
+    return true
+  }
+
+  /** Holds a request whose body would be decoded for an unauthenticated connection, until a group has verified it. */
+  #authenticateFirst(call: Call, dispatch: (call: Call) => void): boolean {
+    const { code, body, connection } = call
+    if (connection.isRestricted !== true || body.length === 0 || !DECODED_CODES.has(code)) return false
+    call.hold()
+    // The verification is cached for as long as its session lives, and includes the body.
+    const session = new Session(connection)
+    this.#deps.cluster
+      .authenticate(this.#principalOf(call).credentials, session, protocolRequestOf(code))
+      .finally(() => session.close())
+      .then(
+        ({ username }) => {
+          connection.authenticated?.(username)
+          return dispatch(call)
+        },
+        (error: unknown) => call.respond(errorReply(error)),
+      )
     return true
   }
 
