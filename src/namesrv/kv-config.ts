@@ -13,6 +13,7 @@ const KvConfigFile = defineBody({ configTable: withDefault(mapOf(mapOf(text)), n
 
 /** Every change rewrites the file synchronously. */
 const FILE_BYTES_MAX = 4_194_304
+const LENGTHS_MAX = { namespace: 512, key: 512, value: 65_536 } as const
 
 export class KvConfig {
   readonly #files: TextFiles
@@ -48,6 +49,15 @@ export class KvConfig {
 
   /** Throws NAMESRV_LIMIT or NAMESRV_NOT_WRITTEN without changing anything. */
   put(namespace: string, key: string, value: string): void {
+    for (const [field, { length }] of [
+      ['namespace', namespace],
+      ['key', key],
+      ['value', value],
+    ] as const) {
+      const max = LENGTHS_MAX[field]
+      if (length > max)
+        throw namesrvErrors.create('NAMESRV_LIMIT', `${field} has ${length} characters; the maximum is ${max}`)
+    }
     this.#replace(namespace, new Map(this.#table.get(namespace)).set(key, value), FILE_BYTES_MAX)
   }
 

@@ -120,9 +120,7 @@ test('scopes send ids and reply addresses by user, also through a follower and a
     expect([await sendAs(asApp), await sendAs(asRoot)]).toEqual(['0', '1'])
 
     await Promise.all([requester.start(), replier.start()])
-    void consumer
-      .subscribe('orders', 'question')
-      .run(async (message) => void (await replier.reply(message, { body: 'answer' })))
+    void consumer.subscribe('orders', 'question').run((message) => replier.reply(message, { body: 'answer' }))
     const reply = await requester.request({ topic: 'orders', tag: 'question', body: '?' }, { timeoutMs: 60_000 })
     expect(String(reply.body)).toBe('answer')
 

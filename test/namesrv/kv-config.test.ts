@@ -82,3 +82,10 @@ test('completes a file despite short writes', () => {
   nodeTextFiles.write(join(directory, 'a'), 'brokerName=a')
   expect(readFileSync(join(directory, 'a'), 'utf8')).toBe('brokerName=a')
 })
+
+test('rejects an entry with an oversized field, and stores nothing', () => {
+  const kv = new KvConfig({ files: { read: () => undefined, write: () => undefined }, path: 'kv.json' })
+  expect(() => kv.put('n', 'k'.repeat(513), 'v')).toThrow('key has 513 characters; the maximum is 512')
+  expect(() => kv.put('n', 'k', 'v'.repeat(65_537))).toThrow('value has 65537 characters')
+  expect(kv.list('n')).toBeUndefined()
+})
