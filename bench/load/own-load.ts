@@ -3,6 +3,7 @@
  * topic `NAME*N` stands for `NAME-0` to `NAME-(N-1)`, used round-robin.
  */
 import { Producer } from '../../src/client/index.ts'
+import { environmentCredentials } from '../../src/host/environment-credentials.ts'
 import { sleep, systemClock as clock } from '../../src/lib/clock.ts'
 import { SendLoad } from '../../src/tools/load/send-load.ts'
 import { topicNames } from './topic-names.ts'
@@ -64,6 +65,7 @@ async function ensureProducers(clients: number, inFlight: number): Promise<void>
     () =>
       new Producer({
         namesrv,
+        ...environmentCredentials(process.env),
         group: 'own_load',
         maxInFlight: inFlight,
         maxTopics: messages.length + 1,

@@ -13,6 +13,7 @@ import { packing } from './packing.ts'
 import { send } from './send.ts'
 import { soak } from './soak.ts'
 import { restart, start } from './start.ts'
+import { tenants } from './tenants.ts'
 import { connections, curve, sizes, topics } from './sweeps.ts'
 
 /** The scenarios of `npm run bench`, in execution order. */
@@ -34,6 +35,7 @@ export const scenarios: readonly Scenario[] = [
   failover,
   hop,
   overload,
+  tenants,
   soak,
   micro,
 ]

@@ -5,6 +5,7 @@ import { Delayed } from './delayed.ts'
 import type { Feature, FeatureDeps } from './feature.ts'
 import { Mqtt } from './mqtt.ts'
 import { Pops } from './pops.ts'
+import { Throttled } from './quotas.ts'
 import { Retries } from './retries.ts'
 import { FilteredMessages } from './script-filters.ts'
 import { Ordered } from './ordered.ts'
@@ -17,6 +18,7 @@ export type FeatureName =
   | 'retries'
   | 'ordered'
   | 'filters'
+  | 'quotas'
   | 'mqttQos1'
   | 'mqttQos2'
   | 'amqp'
@@ -53,6 +55,7 @@ export const features: Readonly<Record<FeatureName, FeatureKind>> = {
       ['scriptFilterTimeoutMs', '5000'],
     ],
   },
+  quotas: { create: (deps) => new Throttled(deps) },
   mqttQos1: { create: (deps) => new Mqtt(deps, 1), gateway: MQTT },
   mqttQos2: { create: (deps) => new Mqtt(deps, 2), gateway: MQTT },
   amqp: { create: (deps) => new Amqp(deps), gateway: { enableOption: 'enableAmqp', portOption: 'amqpPort' } },

@@ -12,6 +12,7 @@ import { GroupPage } from './pages/group.tsx'
 import { GroupsPage } from './pages/groups.tsx'
 import { LoginPage } from './pages/login.tsx'
 import { MessagesPage } from './pages/messages.tsx'
+import { QuotasPage } from './pages/quotas.tsx'
 import { TopicPage } from './pages/topic.tsx'
 import { TopicsPage } from './pages/topics.tsx'
 import { UsersPage } from './pages/users.tsx'
@@ -35,6 +36,7 @@ export function App() {
         <Route path="groups/:group/:tab?" element={<GroupPage />} />
         <Route path="messages/:tab?" element={<MessagesPage />} />
         <Route path="users" element={<UsersPage />} />
+        <Route path="quotas" element={<QuotasPage />} />
         <Route path="chaos" element={<ChaosPage isAvailable={session.chaos} />} />
         <Route path="*" element={<NotFound />} />
       </Routes>

@@ -188,6 +188,16 @@ test('users and their rules are managed', async ({ page }) => {
   await expect(row(page, 'reports')).toBeHidden()
 })
 
+test('quotas are managed', async ({ page }) => {
+  await page.goto('/quotas')
+  await act(page, 'Set quota', { Name: 'reports', 'Messages per second': '2500', 'Bytes per second': 'unlimited' })
+  await expect(row(page, 'reports')).toContainText('Unlimited')
+  await act(page, 'Edit User reports', { 'Bytes per second': '', Connections: '7' })
+  await expect(row(page, 'reports')).toContainText('2,500–7')
+  await act(page, 'Delete User reports')
+  await expect(page.getByText('No quotas yet')).toBeVisible()
+})
+
 test('the language and theme follow the browser, and a choice survives a reload', async ({ page, browser, shared }) => {
   const chinese = await browser.newPage({ locale: 'zh-CN', colorScheme: 'dark' })
   await chinese.goto(`${shared.url}/topics`)

@@ -42,6 +42,7 @@ const guides = [
     'Name server security': '/docs/operations/name-servers',
     'Membership and recovery': '/docs/operations/membership',
     'Backup and restore': '/docs/operations/backup',
+    Quotas: '/docs/operations/quotas',
     'Resource limits': '/docs/operations/limits',
     'Fault testing': '/docs/operations/fault-testing',
   }),

@@ -169,7 +169,7 @@ export const nodeMutants: readonly Mutant[] = [
   {
     name: 'in-flight proposal bytes are unbounded',
     file: 'broker/replication/proposals',
-    find: 'this.inFlightBytes + bytes > options.maxInFlightBytes',
+    find: '!shares.fits(owner, bytes, options.maxInFlightBytes)',
     replace: 'bytes < 0',
     scope: 'node',
     reference: 'RocketMQ, Kafka: producers faster than the disk exhaust broker memory',

@@ -22,10 +22,10 @@ export class ClientHost {
   readonly #endpoint: Endpoint
   readonly #remoting: RemotingClient
 
-  constructor(cluster: Cluster) {
+  constructor(cluster: Cluster, address = CLIENT_HOST) {
     this.#cluster = cluster
     this.random = seededRandom(cluster.random.integer(0, 0xffffffff))
-    this.#endpoint = cluster.endpoint(CLIENT_HOST)
+    this.#endpoint = cluster.endpoint(address)
     this.admin = new Admin(this.options())
     const { clock } = this.#endpoint
     this.#remoting = new RemotingClient({ clock, log: silentLog, sockets: cluster.network.socketsOf(this.#endpoint) })

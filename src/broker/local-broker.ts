@@ -27,6 +27,7 @@ import { type ReplyDeps, replyHandlers } from './produce/reply.ts'
 import { type SendBackDeps, sendBackHandlers } from './produce/send-back.ts'
 import { sendManyHandlers } from './produce/send-many.ts'
 import { type SendDeps, sendHandlers } from './produce/send.ts'
+import { type QuotaHandlersDeps, quotaHandlers } from './quotas/handlers.ts'
 import { type SessionHandlersDeps, sessionHandlers } from './sessions/handlers.ts'
 import type { BrokerStats } from './stats/broker-stats.ts'
 import { type TransactionHandlersDeps, transactionHandlers } from './transaction/handlers.ts'
@@ -55,6 +56,7 @@ function handlersOf(
     TopicAdminDeps &
     GroupAdminDeps &
     ScriptFilterAdminDeps &
+    QuotaHandlersDeps &
     OffsetAdminDeps &
     MessageAdminDeps &
     PendingMessagesDeps &
@@ -80,6 +82,7 @@ function handlersOf(
     ...topicAdminHandlers(deps),
     ...groupAdminHandlers(deps),
     ...scriptFilterAdminHandlers(deps),
+    ...quotaHandlers(deps),
     ...offsetAdminHandlers(deps),
     ...messageAdminHandlers(deps),
     ...pendingMessageHandlers(deps),

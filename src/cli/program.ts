@@ -31,6 +31,10 @@ const entries: Readonly<Record<string, Entry>> = {
     load: () => import('./commands/group.ts'),
   },
   filter: { summary: 'manage the script filters of consumer groups', load: () => import('./commands/filter.ts') },
+  quota: {
+    summary: 'manage the quotas of users, topics and consumer groups',
+    load: () => import('./commands/quota.ts'),
+  },
   message: {
     summary: 'look up messages by ID, key, tag or offset',
     load: () => import('./commands/message.ts'),

@@ -192,6 +192,9 @@ export const RaftmqCode = {
   SET_SCRIPT_FILTER: 700_061,
   DELETE_SCRIPT_FILTER: 700_062,
   GET_SCRIPT_FILTERS: 700_063,
+  SET_QUOTA: 700_141,
+  DELETE_QUOTA: 700_142,
+  LIST_QUOTAS: 700_143,
 } as const
 
 /** A RaftMQ extension, sent by a name server to a broker over the broker's connection. */

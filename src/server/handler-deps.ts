@@ -26,6 +26,7 @@ export function handlerDeps({ tables, clients, schedule, pop }: HandlerServices)
     forbidden: tables.forbidden,
     modes: tables.requestModes,
     scriptFilters: tables.scriptFilters,
+    quotas: tables.quotas,
     checkpoints: tables.checkpoints,
     hold: clients.hold,
     subscriptionWaits: clients.subscriptionWaits,

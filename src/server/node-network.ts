@@ -33,6 +33,7 @@ import { ForwardingBroker } from '../broker/forwarding/forwarding-broker.ts'
 import { deduplicatesSends } from '../broker/metadata/command-codec.ts'
 import { COMMAND_VERSION } from '../broker/peers/peer-wire.ts'
 import { Forwarder } from '../broker/forwarding/forwarder.ts'
+import { WAITING_BYTES_MAX } from '../broker/quotas/write-throttle.ts'
 
 export interface NodeNetworkDeps {
   readonly options: BrokerOptions
@@ -168,7 +169,8 @@ export class NodeNetwork {
       listeners,
       servesAnonymous: options.authenticationWhitelist.length > 0,
       // In-flight proposals share these buffers. The rest is headroom for other requests.
-      requestBytesInFlightMax: options.maxInFlightBytes + OTHER_REQUESTS_BYTES + options.maxHeldPulls * HELD_PULL_BYTES,
+      requestBytesInFlightMax:
+        options.maxInFlightBytes + WAITING_BYTES_MAX + OTHER_REQUESTS_BYTES + options.maxHeldPulls * HELD_PULL_BYTES,
     })
     const { metricsExporterType, metricsPromExporterHost: metricsHost, metricsPromExporterPort: port } = options
     const metricsBinding =

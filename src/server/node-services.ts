@@ -45,6 +45,9 @@ import type { Authorizer } from '../broker/auth/authorizer.ts'
 import { LocalBroker, type LocalBrokerDeps } from '../broker/local-broker.ts'
 import { handlerDeps } from './handler-deps.ts'
 import { listedMaster, routeLookup, topicBrokersLookup } from '../gateway/remoting/route-lookup.ts'
+import { DeliveryThrottle } from '../broker/quotas/delivery-throttle.ts'
+import { Meters } from '../broker/quotas/meters.ts'
+import { WriteThrottle } from '../broker/quotas/write-throttle.ts'
 
 export interface NodeServicesDeps {
   readonly options: BrokerOptions
@@ -81,6 +84,9 @@ export class NodeServices {
   readonly #backups: Backups
   readonly #mqtt: MqttServices
   readonly #admission: Admission
+  readonly #meters: Meters
+  readonly #throttle: WriteThrottle
+  readonly #deliveryThrottle: DeliveryThrottle
   readonly #writePath: WritePath
   readonly #bootMs: number
   /** Set by `openBroker`, before any request. */
@@ -183,8 +189,12 @@ export class NodeServices {
       isClosed: () => this.#retention.rejectsSends,
     })
     const warnings = new RateLimitedLogger(parts)
+    const meters = (this.#meters = new Meters(tables.quotas))
+    this.#throttle = new WriteThrottle({ quotas: tables.quotas, meters, clock })
+    this.#deliveryThrottle = new DeliveryThrottle({ meters, peers, clock })
     this.#writePath = new WritePath({
       ...common,
+      throttle: this.#throttle,
       topics: tables.topics,
       groups: tables.groups,
       locks: tables.locks,
@@ -232,6 +242,7 @@ export class NodeServices {
       mqtt: this.#mqtt,
       authorizer: this.#deps.authorizer,
       writePath: this.#writePath,
+      deliveryThrottle: this.#deliveryThrottle,
       deduplicator: core.deduplicator,
       backups: this.#backups,
       stats: this.#stats,
@@ -280,7 +291,13 @@ export class NodeServices {
     network.metrics?.serve({
       metrics: () =>
         metricsText(
-          { ...deps, reader: this.#reader, authFailures: this.#deps.authThrottle.counts, options },
+          {
+            ...deps,
+            reader: this.#reader,
+            meters: this.#meters,
+            authFailures: this.#deps.authThrottle.counts,
+            options,
+          },
           this.#deps.gateways.metrics(),
         ),
       notReadyReason: async () => this.#rejection() ?? (await this.#group.readiness.notReadyReason()),
@@ -308,6 +325,7 @@ export class NodeServices {
     this.#group.applied(term, command)
     if (command === undefined) return
     this.#stats.applied(command)
+    this.#meters.applied(command)
     this.#followerResets?.applied(command)
     if (command.table === 'logStart') this.#retention.apply()
     if (command.table === 'topics') this.#inheritance.wake()
@@ -335,6 +353,7 @@ export class NodeServices {
     const { role, term } = this.#deps.leadership.view
     if (role === 'leader') this.#deps.tables.locks.elected(term)
     this.#stats.roleChanged(this.#deps.leadership.view)
+    if (!this.#deps.leadership.isReady) this.#throttle.releaseAll()
     this.#clients.roleChanged()
     this.#inheritance.wake()
     this.#pop.popHold.wakeAll()
@@ -358,6 +377,8 @@ export class NodeServices {
   }
 
   async close(): Promise<void> {
+    this.#throttle.releaseAll()
+    this.#deliveryThrottle.close()
     this.#group.close()
     this.#repair.close()
     this.#backups.close()

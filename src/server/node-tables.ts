@@ -32,6 +32,7 @@ import type { TimerRemovals } from '../broker/schedule/timer-removals.ts'
 import { canonicalRow } from '../broker/metadata/table-rows.ts'
 import { Ledger, type LedgerDeps } from '../broker/limits/ledger.ts'
 import { RowOwners, type RowOwnersDeps } from '../broker/limits/row-owners.ts'
+import { QuotaTable } from '../broker/quotas/quota-table.ts'
 
 export interface NodeTablesDeps {
   readonly options: LedgerDeps['options'] & RowOwnersDeps['options']
@@ -67,6 +68,7 @@ export class NodeTables {
   readonly losses = new Losses()
   readonly forbidden = new GroupForbidden()
   readonly mqtt = new MqttTable((owner) => this.owners.chargeTo(owner))
+  readonly quotas = new QuotaTable()
   readonly requestModes = new RequestModes()
   readonly scriptFilters: ScriptFilters = new ScriptFilters((group) => this.groups.has(group))
   readonly access: { readonly users: Users; readonly acls: Acls } = {
@@ -144,6 +146,7 @@ export class NodeTables {
       this.forbidden,
       this.requestModes,
       this.scriptFilters,
+      this.quotas,
       this.checkpoints,
       this.mqtt,
       this.destinations,

@@ -19,6 +19,7 @@ const names = [
   'topic',
   'group',
   'filter',
+  'quota',
   'message',
   'queue',
   'dlq',

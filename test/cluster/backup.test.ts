@@ -110,6 +110,7 @@ test('a group restored at other addresses has the messages, offsets, timers, tra
   await access.createUser(app.accessKey, { password: app.secretKey })
   await access.setAcl(app.accessKey, [{ resource: '*', actions: ['All'], sourceIps: [], decision: 'Allow' }])
   await new ScriptFilters(connection).set('filtered', '() => false')
+  await new Admin(connection).setQuota({ type: 'topic', name: 'limited', messagesPerSecond: 5 })
   // Leaves more membership entries in the log.
   await cluster.addNode()
   const producer = opened(new Producer(old))
@@ -153,6 +154,7 @@ test('a group restored at other addresses has the messages, offsets, timers, tra
   const restored = { namesrv, ...app }
   const { filters } = await new ScriptFilters(opened(new AdminConnection(restored))).list()
   expect(filters).toMatchObject([{ group: 'filtered', source: '() => false' }])
+  expect(await opened(new Admin(restored)).quotas()).toMatchObject([{ name: 'limited', messagesPerSecond: 5 }])
   const checker = opened(
     new TransactionProducer({
       ...restored,

@@ -3,6 +3,7 @@ import { useDebouncedValue } from '@mantine/hooks'
 import { Spotlight, spotlight } from '@mantine/spotlight'
 import {
   Braces,
+  Gauge,
   Languages,
   Layers,
   LogOut,
@@ -30,6 +31,7 @@ const sectionsOf = ({ chaos }: Session) => [
   { to: '/groups', label: t('Consumer groups'), icon: Users },
   { to: '/messages', label: t('Messages'), icon: Mail },
   { to: '/users', label: t('Users and ACLs'), icon: ShieldCheck },
+  { to: '/quotas', label: t('Quotas'), icon: Gauge },
   ...(chaos ? [{ to: '/chaos', label: t('Chaos'), icon: Zap }] : []),
 ]
 

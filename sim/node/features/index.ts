@@ -10,6 +10,7 @@ import { JmsWorkload } from './jms.ts'
 import { MqttWorkload } from './mqtt.ts'
 import { OrderedPopWorkload } from './ordered-pops.ts'
 import { PopWorkload } from './pops.ts'
+import { QuotaWorkload } from './quotas.ts'
 import { RecallWorkload } from './recalls.ts'
 import { ScriptFilterWorkload } from './script-filters.ts'
 import { TopicRecreationWorkload } from './topic-recreation.ts'
@@ -25,6 +26,7 @@ const SCRIPT_FILTERS = 502_547
 const MQTT = 7140
 const JMS = 8034
 const RESENDS = 9714
+const QUOTAS = 11_822
 
 /**
  * Keyed by step number, which `--without` accepts. Low numbers are reserved for run-long steps and are used up. A new
@@ -46,6 +48,7 @@ const features: Readonly<Record<number, FeatureFactory>> = {
   [MQTT]: (deps) => new MqttWorkload(deps),
   [JMS]: (deps) => new JmsWorkload(deps),
   [RESENDS]: (deps) => new RecallWorkload(deps, { resends: true }),
+  [QUOTAS]: (deps) => new QuotaWorkload(deps),
 }
 
 /** Fraction of runs that include a workload. Expensive workloads have a lower override. */
@@ -57,6 +60,7 @@ const probabilities: Readonly<Record<number, number>> = {
   [MQTT]: 0.04,
   [JMS]: 0.04,
   [RESENDS]: 0.08,
+  [QUOTAS]: 0.08,
 }
 
 export function drawFeatures(seed: number, without: ReadonlySet<number>): readonly FeatureFactory[] {

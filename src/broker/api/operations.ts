@@ -87,6 +87,7 @@ import {
   AclDetails,
   GatewayConnection,
 } from './shapes.ts'
+import { QuotaChange, QuotaEntity, QuotaRow } from './quota-shapes.ts'
 import { TopicConsumer } from './topic-consumer.ts'
 
 export interface OperationPolicy {
@@ -445,7 +446,13 @@ const table = {
    */
   mqttUpdate: operation({
     request: shape({ ...mqttConnection, sequence: isCount, actions: arrayOf(MqttAction, 4_096) }),
-    result: shape({ rejections: pairs(isCount, MqttRejection), starts: arrayOf(isCount), end: isCount }),
+    result: shape({
+      rejections: pairs(isCount, MqttRejection),
+      starts: arrayOf(isCount),
+      end: isCount,
+      /** Under a quota: how much the next request should publish at most. */
+      batchLimit: maybe(shape({ messages: isCount, bytes: isCount })),
+    }),
     placement: 'leader',
     ...byHandler('a session of the connection, and the permission for each action'),
   }),
@@ -1036,6 +1043,33 @@ const table = {
 
   // Administration: users and ACLs
 
+  /** Changes the limits that the request names, and keeps the others. */
+  setQuota: operation({
+    request: QuotaChange,
+    result: none,
+    placement: 'leader',
+    permissions: cluster('Update'),
+    audit: ({ type, name, messagesPerSecond, bytesPerSecond, connections }) => [
+      'quota set',
+      { type, entity: name, messagesPerSecond, bytesPerSecond, connections },
+    ],
+  }),
+  /** Returns whether there was a quota. */
+  deleteQuota: operation({
+    request: QuotaEntity,
+    result: isBoolean,
+    placement: 'leader',
+    permissions: cluster('Update'),
+    audit: ({ type, name }) => ['quota deleted', { type, entity: name }],
+  }),
+  /** A page of quotas. Pass `next` as `after` to continue; it is absent on the last page. */
+  listQuotas: operation({
+    request: shape({ after: maybe(field.shortText) }),
+    result: shape({ quotas: arrayOf(QuotaRow), next: maybe(isString) }),
+    placement: 'leader',
+    staleReads: 'readOnlyLeader',
+    permissions: cluster('Get'),
+  }),
   createUser: operation({
     request: UserDetails,
     result: none,

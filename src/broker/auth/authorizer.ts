@@ -50,13 +50,13 @@ export class Authorizer {
   /** Marks a user name that no gateway has verified, so that a client cannot choose who is charged for its request. */
   identify(context: RequestContext): RequestContext {
     const { options, plainAcl } = this.#deps
-    const { session, deadlineMs, protocolRequest } = context
+    const { session, deadlineMs, protocolRequest, isOneway } = context
     const isSkipped = (code: string | number): boolean => Number(code) === protocolRequest?.code
     if (plainAcl !== undefined || (options.authenticationEnabled && !options.authenticationWhitelist.some(isSkipped)))
       return context
     const { principal } = context
     if (principal.username === '') return context
-    return { principal: { isUnverified: true, ...principal }, session, deadlineMs, protocolRequest }
+    return { principal: { isUnverified: true, ...principal }, session, deadlineMs, protocolRequest, isOneway }
   }
 
   /** Throws `BROKER_NO_PERMISSION`, and counts the denial, unless the operation is allowed. */

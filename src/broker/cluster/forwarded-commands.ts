@@ -29,9 +29,9 @@ export function forwardCommands(deps: ForwardedCommandsDeps): Proposals {
     return { meta: await local.command(command) }
   })
   return {
-    admissionError: (bytes) => local.admissionError(bytes),
-    records: (drafts, done, when, receipt) => local.records(drafts, done, when, receipt),
-    commandWithRecords: (command, drafts, receipt) => local.commandWithRecords(command, drafts, receipt),
+    admissionError: (bytes, owner) => local.admissionError(bytes, owner),
+    records: (drafts, done, when, receipt, owner) => local.records(drafts, done, when, receipt, owner),
+    commandWithRecords: (command, drafts, receipt, owner) => local.commandWithRecords(command, drafts, receipt, owner),
     async command(command) {
       const leader = locator.current()
       const isLocal = leadership.isReady || leader === undefined || leader.id === ownId

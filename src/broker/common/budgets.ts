@@ -23,6 +23,7 @@ export const tableBudgets = {
   requestModes: { size: 1 / 8, remedy: 'delete unused consumer groups' },
   forbiddenTopics: { size: 1 / 8, remedy: 'allow groups to read their topics again' },
   scriptFilters: { size: 1 / 30, remedy: 'delete unused script filters' },
+  quotas: { size: 1 / 3, remedy: 'delete unused quotas, and use defaults' },
   users: { size: 1 / 4, remedy: 'delete unused users' },
   acls: { size: 1 / 2, remedy: 'delete unused policies' },
   jmsLeases: { size: 1 / 4, remedy: 'close unused AMQP connections' },

@@ -33,9 +33,10 @@ export interface SendReceipt {
 export interface Proposals {
   /**
    * The error that `records` would return now for a proposal of at least `bytes`, such as `BROKER_NOT_LEADER` or
-   * `BROKER_BUSY`. Call it before decoding a request, so that an overloaded node sheds load cheaply.
+   * `BROKER_BUSY`. Call it before decoding a request, so that an overloaded node sheds load cheaply. Capacity is shared
+   * between owners (`ownerOf`); the default is the broker itself.
    */
-  admissionError(bytes: number): Error | undefined
+  admissionError(bytes: number, owner?: string): Error | undefined
   /**
    * Appends the records of `drafts` (one or more, consecutive in their queue) as one entry. Calls `done` with either an
    * error or the results, at the point selected by `when` (by default, per the group's durability mode).
@@ -46,6 +47,7 @@ export interface Proposals {
     done: (error: Error | undefined, stored: readonly Stored[] | undefined) => void,
     when?: AckWhen,
     receipt?: SendReceipt,
+    owner?: string,
   ): void
   /** Appends a table command and resolves with its result after it is committed and applied, in every mode. Also rejects with `BROKER_LIMIT_EXCEEDED`. */
   command(command: Command): Promise<unknown>
@@ -54,6 +56,7 @@ export interface Proposals {
     command: Command,
     drafts: readonly MessagesDraft[],
     receipt?: SendReceipt,
+    owner?: string,
   ): Promise<readonly Stored[]>
 }
 

@@ -17,7 +17,7 @@ export const messageOptions = {
   maxInFlightBytes: integer({
     default: 32 * MiB,
     min: 64 * KiB,
-    doc: 'Maximum bytes of accepted requests awaiting their outcome. Above it, sends are rejected with SYSTEM_BUSY.',
+    doc: 'Maximum bytes of accepted requests awaiting their outcome. Above it, sends are rejected with SYSTEM_BUSY. One user gets 80%.',
   }),
   maxConnectionBufferBytes: integer({
     default: 96 * MiB,
@@ -32,7 +32,7 @@ export const messageOptions = {
   maxWaitingSends: integer({
     default: 200_000,
     min: 1,
-    doc: 'Maximum number of sends queued for the log. Further sends are rejected with SYSTEM_BUSY.',
+    doc: 'Maximum number of sends queued for the log. Further sends are rejected with SYSTEM_BUSY. One user gets 80%.',
   }),
   packBatchMessageBytesMax: integer({
     default: 512,
@@ -72,12 +72,12 @@ export const messageOptions = {
   forwardMaxInFlight: integer({
     default: 10_000,
     min: 1,
-    doc: 'Maximum number of forwarded requests in flight. Further requests are rejected as busy.',
+    doc: 'Maximum number of forwarded requests in flight. Further requests are rejected as busy. One user gets 80%.',
   }),
   forwardMaxInFlightBytes: integer({
     default: 16 * MiB,
     min: 64 * KiB,
-    doc: 'Maximum bytes of forwarded requests in flight. A single request is always allowed.',
+    doc: 'Maximum bytes of forwarded requests in flight. One user gets 80%. A single request is always allowed.',
   }),
   autoCreateTopicEnable: boolean({
     default: true,

@@ -23,6 +23,7 @@ import type { ConsumerOffsets } from '../metadata/consumer-offsets.ts'
 import type { GroupForbidden } from '../metadata/group-forbidden.ts'
 import { type SubscriptionGroups, type SubscriptionGroup } from '../metadata/subscription-groups.ts'
 import { type Topics, type TopicConfig, isReadable } from '../metadata/topics.ts'
+import type { DeliveryThrottle } from '../quotas/delivery-throttle.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { Clients } from '../sessions/clients.ts'
 import type { SubscriptionWaits } from '../sessions/subscription-waits.ts'
@@ -41,7 +42,7 @@ import type { FollowerResets } from './follower-resets.ts'
 import type { GroupReader } from './group-reader.ts'
 import type { MissingTopics } from './missing-topics.ts'
 import type { OffsetCommits } from './offset-commits.ts'
-import type { PullHold } from './pull-hold.ts'
+import type { ParkedPull, PullHold } from './pull-hold.ts'
 import type { PullOffsets } from './pull-offsets.ts'
 import type { PullResets } from './pull-resets.ts'
 import { ownRetries } from './retry-topics.ts'
@@ -67,6 +68,7 @@ export interface PullDeps {
   readonly offsets: Pick<ConsumerOffsets, 'get'>
   readonly commits: Pick<OffsetCommits, 'isOpen' | 'offer' | 'pending'>
   readonly reader: Pick<GroupReader, 'pull' | 'hasFilter'>
+  readonly deliveryThrottle: DeliveryThrottle
   readonly members: { followerFor(brokerId: number): number }
   /** Whether too many response bytes are waiting to be written to clients. */
   readonly responses: { readonly isBackedUp: boolean }
@@ -103,6 +105,8 @@ interface Pull {
   readonly isResumed: boolean
   /** Undefined: it may not wait. */
   readonly deadlineMs: number | undefined
+  /** Until when a pull that may not wait for messages waits for its group's quota. Set when it first has to. */
+  readonly throttledUntilMs?: number | undefined
   readonly lease: Lease
 }
 
@@ -136,6 +140,8 @@ const MASTER_ID = 0
 /** Beyond this many pulls that wait for the disk, further ones are small, because `responses` does not count them yet. */
 const LARGE_READS_MAX = 16
 const SMALL_READ_BYTES = 256 * 1024
+/** Well below the timeouts of pulls without long polling. */
+const THROTTLED_MS = 1_000
 
 export function pullHandlers(deps: PullDeps): Pick<Handlers, 'pull'> {
   const { topics, groups, clients, store, hold, leadership, clock, options } = deps
@@ -182,7 +188,8 @@ export function pullHandlers(deps: PullDeps): Pick<Handlers, 'pull'> {
   }
 
   /** A parked pull is validated again: its topic may have been deleted or its subscription changed. */
-  function unpark({ request, context, done, deadlineMs, queueOffset }: Pull, mayPark: boolean): void {
+  function unpark(parked: Pull, mayPark: boolean): void {
+    const { request, context, done, deadlineMs, throttledUntilMs, queueOffset } = parked
     // Messages read for a disconnected client would count as pulled.
     if (context.session.closed) return
     let pull: Pull
@@ -191,7 +198,7 @@ export function pullHandlers(deps: PullDeps): Pick<Handlers, 'pull'> {
     } catch (error) {
       return fail(done, error)
     }
-    run({ ...pull, deadlineMs, queueOffset, isResumed: true }, mayPark)
+    run({ ...pull, deadlineMs, throttledUntilMs, queueOffset, isResumed: true }, mayPark)
   }
 
   function run(pull: Pull, mayPark: boolean): void {
@@ -210,27 +217,31 @@ export function pullHandlers(deps: PullDeps): Pick<Handlers, 'pull'> {
       const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
       return complete(pull, emptyResult('tooSmall', resetTo, min, max), OFFSET_RESET)
     }
+    const maxCount = Math.max(1, Math.min(request.maxCount, options.maxTransferCountOnMessageInMemory))
+    const grant = deps.deliveryThrottle.grant(request.group, maxCount)
+    if (grant?.messages === 0 && (store.queueBounds(topic, queueId)?.max ?? 0) > pull.queueOffset) return throttle(pull)
     // Reads that wait for a script filter stay small, and do not use up the large reads of other groups.
     const isFiltered = deps.reader.hasFilter(request.group)
     const mayBeLarge = !isFiltered && diskReads < LARGE_READS_MAX
     // The store always returns at least one message.
     const spareBytes = deps.responses.isBackedUp ? 1 : mayBeLarge ? Infinity : SMALL_READ_BYTES
-    const maxBytes = Math.min(spareBytes, options.maxTransferBytesOnMessageInMemory)
+    const maxBytes = Math.min(spareBytes, options.maxTransferBytesOnMessageInMemory, grant?.bytes ?? Infinity)
     const read: StorePull = {
       topic,
       queueId,
       queueOffset: pull.queueOffset,
-      maxCount: Math.max(1, Math.min(request.maxCount, options.maxTransferCountOnMessageInMemory)),
+      maxCount: Math.max(1, grant?.messages ?? maxCount),
       maxBytes: Math.min(request.maxBytes ?? maxBytes, maxBytes),
       tagsCodes,
       accept,
-      keepsBatches: request.acceptsBatches === true && !isFiltered,
+      keepsBatches: request.acceptsBatches === true && !isFiltered && grant === undefined,
       lease: pull.lease,
     }
     const startedMs = deps.stats.started()
     const result = deps.reader.pull(request.group, read)
     if (!(result instanceof Promise)) {
       deps.stats.finished('read', startedMs)
+      grant?.settle(result)
       return finish(pull, result, mayPark)
     }
     if (!isFiltered) diskReads++
@@ -239,10 +250,38 @@ export function pullHandlers(deps: PullDeps): Pick<Handlers, 'pull'> {
       .then(
         (value) => {
           deps.stats.finished('read', startedMs)
+          grant?.settle(value)
           finish(pull, value, mayPark)
         },
-        (error: unknown) => fail(pull.done, error),
+        (error: unknown) => {
+          grant?.settle()
+          fail(pull.done, error)
+        },
       )
+  }
+
+  /** Holds a pull that has messages to read until its group's quota allows some. */
+  function throttle(pull: Pull): void {
+    const { request, queueOffset, deadlineMs } = pull
+    const { topic, queueId, group } = request
+    const nowMs = clock.monotonicMs()
+    const untilMs = deadlineMs ?? pull.throttledUntilMs ?? nowMs + THROTTLED_MS
+    const dueMs = Math.min(untilMs, nowMs + deps.deliveryThrottle.delay(group))
+    const giveUp = (): void => {
+      // To a client that does not poll, an empty result means that the queue has ended.
+      if (deadlineMs === undefined) return pull.done(deps.deliveryThrottle.rejection(group))
+      const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+      complete(pull, emptyResult('overflowOne', queueOffset, min, max), STATUSES.overflowOne)
+    }
+    const resume = (mayPark: boolean): void => {
+      if (mayPark || clock.monotonicMs() >= dueMs)
+        unpark({ ...pull, throttledUntilMs: untilMs }, deadlineMs !== undefined)
+      else giveUp()
+    }
+    if (nowMs >= untilMs) return giveUp()
+    // New messages must not wake it.
+    if (!holdCharged(pull, { queueOffset: Infinity, tagsCodes: undefined, deadlineMs: dueMs, resume }))
+      pull.done(deps.deliveryThrottle.rejection(group))
   }
 
   /**
@@ -301,23 +340,32 @@ export function pullHandlers(deps: PullDeps): Pick<Handlers, 'pull'> {
       run(pull, false)
       return true
     }
-    const isParked = parkCharged(deps.budgets.longPolls, pull.context, request.filter, (release) =>
-      hold.park(request.topic, request.queueId, {
-        queueOffset,
-        tagsCodes,
-        deadlineMs,
-        resume(mayPark) {
-          release()
-          unpark(pull, mayPark)
-        },
-      }),
-    )
+    const isParked = holdCharged(pull, {
+      queueOffset,
+      tagsCodes,
+      deadlineMs,
+      resume: (mayPark) => unpark(pull, mayPark),
+    })
     // BROKER_BUSY makes clients back off; an empty result would cause immediate retries.
     if (!isParked)
       pull.done(
         brokerError('BROKER_BUSY', `too many held pulls (${hold.parkedCount}); retry later or raise maxHeldPulls`),
       )
     return true
+  }
+
+  function holdCharged({ request, context }: Pull, parked: ParkedPull): boolean {
+    return parkCharged(deps.budgets.longPolls, context, request.filter, (release) =>
+      hold.park(request.topic, request.queueId, {
+        queueOffset: parked.queueOffset,
+        tagsCodes: parked.tagsCodes,
+        deadlineMs: parked.deadlineMs,
+        resume(mayPark) {
+          release()
+          parked.resume(mayPark)
+        },
+      }),
+    )
   }
 
   /** Consumers that are far behind are sent to a follower, which keeps the leader's page cache for those that keep up. */

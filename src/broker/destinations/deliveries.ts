@@ -51,13 +51,15 @@ class Budget {
   readonly records: Buffer[] = []
   readonly #clock: Clock
   readonly #maxCount: number
+  readonly #maxBytes: number
   readonly #isSelective: boolean
   #bytes = 0
   #examined = 0
   #sliceStartMs: number
   #slices = 0
 
-  constructor(clock: Clock, maxCount: number, selector: string) {
+  constructor(clock: Clock, maxCount: number, selector: string, maxBytes = Infinity) {
+    this.#maxBytes = Math.min(maxBytes, RESPONSE_BYTES)
     this.#clock = clock
     this.#maxCount = maxCount
     this.#isSelective = selector !== ''
@@ -65,7 +67,7 @@ class Budget {
   }
 
   get isSpent(): boolean {
-    const isFull = this.records.length >= this.#maxCount || this.#bytes >= RESPONSE_BYTES
+    const isFull = this.records.length >= this.#maxCount || this.#bytes >= this.#maxBytes
     return isFull || this.#examined >= EXAMINED_MAX || this.#slices >= 10
   }
 
@@ -105,10 +107,16 @@ export class Deliveries {
   }
 
   /** Rejects like `Proposals.command`. */
-  take(consumer: Consumer, subscription: SubscriptionDefinition, request: TakeRequest, owner: string): Promise<Result> {
+  take(
+    consumer: Consumer,
+    subscription: SubscriptionDefinition,
+    request: TakeRequest,
+    owner: string,
+    maxBytes?: number,
+  ): Promise<Result> {
     const { group } = consumer
     const result = (this.#turns.get(group) ?? Promise.resolve()).then(() =>
-      this.#take(consumer, subscription, request, owner),
+      this.#take(consumer, subscription, request, owner, maxBytes),
     )
     const endTurn = (): void => {
       if (this.#turns.get(group) === turn) this.#turns.delete(group)
@@ -163,6 +171,7 @@ export class Deliveries {
     subscription: SubscriptionDefinition,
     request: TakeRequest,
     owner: string,
+    maxBytes?: number,
   ): Promise<Result> {
     const { table, proposals, clock } = this.#deps
     const { id, group, selector } = consumer
@@ -170,7 +179,7 @@ export class Deliveries {
     if (consumer.delivered !== request.received) await proposals.command(destinationCommand('undoTake', attempt))
     if (!this.#selectors.has(consumer)) this.#selectors.set(consumer, compileSelector(selector))
     const judge = this.#judge(subscription, this.#selectors.get(consumer))
-    const budget = new Budget(clock, request.maxCount, selector)
+    const budget = new Budget(clock, request.maxCount, selector, maxBytes)
     const all = this.#queues(subscription.topic, group)
     let taken: unknown
     try {

@@ -21,6 +21,7 @@ import type { SubscriptionGroups } from '../metadata/subscription-groups.ts'
 import { isReadable, type TopicConfig, topicConfig, type Topics } from '../metadata/topics.ts'
 import { bornHost, type PreparedSend } from '../produce/send-validator.ts'
 import type { WritePath } from '../produce/write-path.ts'
+import type { DeliveryThrottle } from '../quotas/delivery-throttle.ts'
 import { whileClaimed } from '../replication/claims.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { BrokerStats } from '../stats/broker-stats.ts'
@@ -37,6 +38,7 @@ export interface DestinationHandlersDeps {
   readonly forbidden: Pick<GroupForbidden, 'isReadForbidden'>
   readonly authorizer: Authorizer
   readonly writePath: WritePath
+  readonly deliveryThrottle: DeliveryThrottle
   readonly proposals: Pick<Proposals, 'command'>
   readonly leadership: Pick<Leadership, 'isReady' | 'readBarrier'>
   /** `PopHold`. */
@@ -47,6 +49,7 @@ export interface DestinationHandlersDeps {
         group: string
         queueId: number
         deadlineMs: number
+        retryAtMs: number | undefined
         isNotification: boolean
         resume(mayWait: boolean): void
       },
@@ -183,9 +186,11 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
         // The take that follows reports what is wrong.
         if (consumer?.delivered !== received || table.subscriptions.get(consumer.group)?.topic !== topic)
           return done(undefined, true)
-        if (deliveries.hasWork(consumer, topic)) return done(undefined, true)
         const { group } = consumer
-        const waiter = { topics: [topic, retryTopic(group)], group, queueId: -1, isNotification: true }
+        const delayMs = deliveries.hasWork(consumer, topic) ? deps.deliveryThrottle.delay(group) : undefined
+        if (delayMs === 0) return done(undefined, true)
+        const retryAtMs = delayMs && clock.monotonicMs() + delayMs
+        const waiter = { topics: [topic, retryTopic(group)], group, queueId: -1, retryAtMs, isNotification: true }
         if (!mayWait || context.session.closed || !deps.popHold.wait({ deadlineMs, resume, ...waiter }, context))
           done(undefined, false)
       }
@@ -201,11 +206,20 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
       if (consumer === undefined || subscription?.topic !== topic)
         throw brokerError('BROKER_NOT_FOUND', `the subscription to ${topic} has been deleted`)
       checkReadable(topic, consumer.group)
-      const result = await deliveries.take(consumer, subscription, request, ownerOf(context))
+      const grant = deps.deliveryThrottle.grant(consumer.group, request.maxCount)
+      const limited = { ...request, maxCount: grant?.messages ?? request.maxCount }
+      const result = await deliveries
+        .take(consumer, subscription, limited, ownerOf(context), grant?.bytes)
+        .catch((error: unknown) => {
+          grant?.settle()
+          throw error
+        })
       const slices = result.messages.map(({ record }) => record)
       const bytes = slices.reduce((sum, { length }) => sum + length, 0)
       if (bytes > 0) deps.stats.got(topic, consumer.group, { count: slices.length, bytes, slices }, context)
-      return result
+      grant?.settle({ count: slices.length, bytes })
+      // The consumer then waits in `awaitDeliveries`.
+      return grant?.messages === 0 ? { ...result, hasMore: false } : result
     },
 
     async settleDeliveries({ settlements }, context) {
@@ -225,6 +239,11 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
       const unresolved = sends.filter((send) => validator.existingTopic(send) === undefined)
       if (unresolved.length > 0) for (const send of sends) await validator.preview(asSingle(send))
       for (const send of unresolved) await validator.resolveTopic(asSingle(send), ownerOf(context))
+      if (sends.length > 0 && writePath.throttle.isActive)
+        await writePath.throttle.awaitCredit(
+          context,
+          sends.map(({ topic }) => topic),
+        )
       if (!claims.has(claimOf(request)) && !holdsAll(request)) await leadership.readBarrier()
       // Nothing is awaited from here to the proposal: its records are stored whatever the state is when it applies.
       if (isCommitted(request)) return repeatedCommit(request)

@@ -9,6 +9,7 @@
  */
 import type { Clock } from '../../lib/clock.ts'
 import { errorCode } from '../../lib/errors.ts'
+import { FairShares } from '../../lib/fair-shares.ts'
 import type { Random } from '../../lib/prng.ts'
 import { newProducerId, SendSequence } from '../../message/send-id.ts'
 import type { OperationPolicy } from '../api/operations.ts'
@@ -31,7 +32,7 @@ export interface ForwarderDeps {
   readonly options: {
     /** Total time to find a leader and get its response. Below the 3 s timeout of stock clients. */
     readonly withinMs: number
-    /** Further requests fail with `BROKER_BUSY`. */
+    /** Further requests fail with `BROKER_BUSY`, except those of owners that have few in flight (`FairShares`). */
     readonly maxInFlight: number
     /** Likewise in bytes. A larger request is accepted when nothing else is in flight. */
     readonly maxInFlightBytes: number
@@ -51,6 +52,7 @@ export interface RetriableSend {
 export interface Forwardable<Response> {
   readonly policy: OperationPolicy
   readonly send?: RetriableSend | undefined
+  readonly owner: string
   readonly bytes: number
   /** Monotonic; can only shorten `withinMs`. */
   readonly deadlineMs?: number | undefined
@@ -86,8 +88,8 @@ const RETRY_MS = 50
 
 export class Forwarder {
   readonly #deps: ForwarderDeps
-  #inFlight = 0
-  #bytes = 0
+  readonly #inFlight = new FairShares()
+  readonly #bytes = new FairShares()
   readonly #attempts = new Set<Attempt>()
   #sequences: SendSequence | undefined
   #knownTerm = 0
@@ -110,12 +112,13 @@ export class Forwarder {
   /** `hasFailedHere`: it failed here with `BROKER_NOT_LEADER`, so this node is skipped in its current term. */
   forward<Response>(request: Forwardable<Response>, hasFailedHere = false): void {
     const { options, clock, locator, ownId } = this.#deps
-    const isFull = this.#bytes > 0 && this.#bytes + request.bytes > options.maxInFlightBytes
-    if (this.#inFlight >= options.maxInFlight || isFull) {
+    const { owner, bytes } = request
+    const isFull = this.#bytes.total > 0 && !this.#bytes.fits(owner, bytes, options.maxInFlightBytes)
+    if (isFull || !this.#inFlight.fits(owner, 1, options.maxInFlight)) {
       return this.#fail(request, brokerError('BROKER_BUSY', 'too many requests are waiting for the leader'))
     }
-    this.#inFlight++
-    this.#bytes += request.bytes
+    this.#inFlight.add(owner, 1)
+    this.#bytes.add(owner, bytes)
     const deadlineMs = Math.min(clock.monotonicMs() + options.withinMs, request.deadlineMs ?? Infinity)
     const leader = locator.current()
     this.#locate(
@@ -207,8 +210,8 @@ export class Forwarder {
   }
 
   #release({ request }: Pending): Forwardable<unknown> {
-    this.#inFlight--
-    this.#bytes -= request.bytes
+    this.#inFlight.add(request.owner, -1)
+    this.#bytes.add(request.owner, -request.bytes)
     return request
   }
 }

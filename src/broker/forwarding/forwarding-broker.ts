@@ -23,6 +23,7 @@ import {
 } from '../api/operations.ts'
 import { SendRequest } from '../api/shapes.ts'
 import { brokerError, type BrokerErrorCode, brokerErrors } from '../common/errors.ts'
+import { ownerOf } from '../limits/owner.ts'
 import { fromPeer } from '../peers/peer-wire.ts'
 import type { Peers } from '../peers/peers.ts'
 import type { ServiceHandler } from '../peers/service-handlers.ts'
@@ -132,6 +133,7 @@ export class ForwardingBroker implements BrokerApi {
         policy,
         send,
         deadlineMs,
+        owner: ownerOf(context),
         bytes: payload.length,
         isAbandoned: () => session.closed,
         encode() {

@@ -31,6 +31,7 @@ export const firstVersions: Readonly<Record<string, number>> = {
   mqtt: 4,
   popCheckpoints: 2,
   queueLocks: 1,
+  quotas: 4,
   requestModes: 2,
   scriptFilters: 4,
   sends: 3,

@@ -13,6 +13,7 @@ import type { BrokerOptions } from '../config/options.ts'
 import type { GroupReader } from '../consume/group-reader.ts'
 import type { SubscriptionGroups } from '../metadata/subscription-groups.ts'
 import type { Topics } from '../metadata/topics.ts'
+import type { Meters } from '../quotas/meters.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { Clients, Member } from '../sessions/clients.ts'
 import type { BrokerStats, StatName } from '../stats/broker-stats.ts'
@@ -26,6 +27,7 @@ export interface BrokerMetricsDeps extends ConsumerLagDeps {
   readonly groups: Pick<SubscriptionGroups, 'all'>
   readonly leadership: Pick<Leadership, 'isReady'>
   readonly reader: Pick<GroupReader, 'allStats'>
+  readonly meters: Pick<Meters, 'throttled'>
   readonly authFailures: Readonly<Record<AuthRejection, number>>
   readonly nodeRuntime: () => Promise<NodeRuntime>
   readonly options: Pick<
@@ -126,6 +128,21 @@ export const families: readonly Family[] = [
     deps.reader
       .allStats()
       .map(([group, stats]) => ({ labels: { consumer_group: group }, value: stats.elapsedMs / 1_000 })),
+  ),
+  counter(
+    'raftmq_quota_delays_total',
+    'Times that the quota of a user, topic or group (`type`, `name`) made a request wait on this node',
+    ({ deps }) => deps.meters.throttled().map(({ type, name, delays }) => ({ labels: { type, name }, value: delays })),
+  ),
+  counter('raftmq_quota_delay_seconds_total', 'Time for which a quota delayed sends', ({ deps }) =>
+    deps.meters
+      .throttled()
+      .flatMap(({ type, name, delayMs }) =>
+        type === 'group' ? [] : { labels: { type, name }, value: delayMs / 1_000 },
+      ),
+  ),
+  counter('raftmq_quota_rejections_total', 'Requests rejected because they could not wait for a quota', ({ deps }) =>
+    deps.meters.throttled().map(({ type, name, rejections }) => ({ labels: { type, name }, value: rejections })),
   ),
   counter(
     'raftmq_elections_total',

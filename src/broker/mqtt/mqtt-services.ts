@@ -1,12 +1,13 @@
 /** The MQTT operations of a node, and the leader's timers for wills, expiry and failed gateways. */
 import { oncePerTurn, type Timer } from '../../lib/clock.ts'
 import { collectPaced, forEachPaced } from '../../lib/pacing.ts'
+import { MQTT_TOPIC } from '../../message/topic-name.ts'
 import { DEFERRED, type Handlers } from '../api/broker-api.ts'
 import { pollDeadline } from '../api/context.ts'
 import type { MqttAction } from '../api/mqtt-shapes.ts'
 import type { OperationName } from '../api/operations.ts'
 import { brokerError } from '../common/errors.ts'
-import type { WritePath } from '../produce/write-path.ts'
+import type { Admitted, WritePath } from '../produce/write-path.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import { GatewayRegistry, type GatewayRegistryDeps } from './gateways.ts'
 import { MqttQueue, type MqttQueueDeps } from './queue.ts'
@@ -95,6 +96,7 @@ export class MqttServices {
 
   #sessionHandlers(): Omit<MqttHandlers, keyof MqttQueue['handlers']> {
     const { table, writePath, leadership, clock } = this.#deps
+    const { throttle } = writePath
     const [queue, rules] = [this.#queue, this.#rules]
     return {
       mqttConnect: async (request, context) => {
@@ -104,6 +106,8 @@ export class MqttServices {
         if (willAction !== undefined) checkAction(willAction)
         if (will !== undefined && isReserved(will.message.topic, request.clientId))
           throw brokerError('BROKER_NO_PERMISSION', 'the topic of a will must not be under $SYS')
+        // A will cannot be refused when it is due, so a user who is over its quota has to wait before it sets another.
+        if (will !== undefined && throttle.isActive) await throttle.awaitCredit(context, [MQTT_TOPIC])
         await queue.create()
         const previous = table.sessions.get(clientId)
         if (previous?.owner !== undefined && table.sessionOf(request) === undefined)
@@ -130,42 +134,55 @@ export class MqttServices {
       mqttUpdate: (request, context, done) => {
         const { actions } = request
         const clientId = table.sessionOf(request)?.clientId
-        let [bytes, publishes] = [0, 0]
+        let [bytes, publishes, publishedBytes] = [0, 0, 0]
         for (const action of actions) {
           checkAction(action)
           bytes += bytesOf(action)
-          if (action.kind === 'publish') publishes++
+          if (action.kind !== 'publish') continue
+          publishes++
+          publishedBytes += bytesOf(action)
         }
-        const admitted = publishes > 0 ? writePath.admit(context, bytes) : undefined
-        if (admitted instanceof Error) throw admitted
-        this.#sequencer.submit({
-          clientId,
-          owner: ownerOf(context),
-          bytes: bytes + (1 + publishes) * (clientId?.length ?? 0),
-          plan(entry) {
-            if (clientId === undefined) throw takenOver()
-            rules.update(entry, request, context)
-          },
-          done: (error) => {
-            const session = table.sessionOf(request)
-            if (error !== undefined || session === undefined) {
-              const failure = error ?? takenOver()
-              return done(admitted === undefined ? failure : writePath.abandon(admitted, failure))
-            }
-            const { end } = queue
-            const starts = actions.flatMap((action) =>
-              action.kind === 'subscribe' ? (session.subscriptions.get(action.subscription.filter)?.from ?? end) : [],
-            )
-            const result = { rejections: session.rejections, starts, end }
-            if (publishes < actions.length) this.#dispatchShares()
-            if (admitted === undefined) return done(undefined, result)
-            writePath.confirm(admitted, (status) => {
-              // MQTT has no such acknowledgement, so the gateway repeats the request until a slave has the messages.
-              if (status === 'stored') done(undefined, result)
-              else done(brokerError('BROKER_OUTCOME_UNKNOWN', 'the messages are stored, but no slave confirmed them'))
-            })
-          },
-        })
+        const submit = (admitted: Admitted | undefined): void =>
+          this.#sequencer.submit({
+            clientId,
+            owner: ownerOf(context),
+            bytes: bytes + (1 + publishes) * (clientId?.length ?? 0),
+            plan(entry) {
+              if (clientId === undefined) throw takenOver()
+              rules.update(entry, request, context)
+            },
+            done: (error) => {
+              const session = table.sessionOf(request)
+              if (error !== undefined || session === undefined) {
+                const failure = error ?? takenOver()
+                return done(admitted === undefined ? failure : writePath.abandon(admitted, failure))
+              }
+              const { end } = queue
+              const starts = actions.flatMap((action) =>
+                action.kind === 'subscribe' ? (session.subscriptions.get(action.subscription.filter)?.from ?? end) : [],
+              )
+              const result = {
+                rejections: session.rejections,
+                starts,
+                end,
+                batchLimit: throttle.batchLimit(context, MQTT_TOPIC),
+              }
+              if (publishes < actions.length) this.#dispatchShares()
+              if (admitted === undefined) return done(undefined, result)
+              writePath.confirm(admitted, (status) => {
+                // MQTT has no such acknowledgement, so the gateway repeats the request until a slave has the messages.
+                if (status === 'stored') done(undefined, result)
+                else done(brokerError('BROKER_OUTCOME_UNKNOWN', 'the messages are stored, but no slave confirmed them'))
+              })
+            },
+          })
+        if (publishes === 0) submit(undefined)
+        else {
+          const usage = { topic: MQTT_TOPIC, messages: publishes, bytes: publishedBytes }
+          writePath.admit(context, [usage], (admitted) =>
+            admitted instanceof Error ? done(admitted) : submit(admitted),
+          )
+        }
         return DEFERRED
       },
 

@@ -5,6 +5,7 @@
  */
 import { type Clock, oncePerTurn } from '../../lib/clock.ts'
 import { errorCode, toError } from '../../lib/errors.ts'
+import { FairShares } from '../../lib/fair-shares.ts'
 import { brokerError } from '../common/errors.ts'
 import type { SharedEntry, WritePath } from '../produce/write-path.ts'
 import { type Change, mqttCommand } from './table.ts'
@@ -22,7 +23,7 @@ export interface Entry {
 export interface Job {
   /** The session that it changes, if any. */
   readonly clientId: string | undefined
-  /** Who is charged for what it adds. */
+  /** Who is charged for what it adds. Owners share the queue and each entry equally. */
   readonly owner?: string | undefined
   readonly bytes: number
   /** Adds to `entry`. It may throw only before it has done so. */
@@ -47,7 +48,7 @@ export class Sequencer {
   readonly #deps: SequencerDeps
   readonly #schedule: () => void
   #jobs: Job[] = []
-  #bytes = 0
+  #bytes = new FairShares()
   #isBusy = false
   /** An entry has timed out and may still commit. */
   #isUncertain = false
@@ -60,10 +61,11 @@ export class Sequencer {
   }
 
   submit(job: Job): void {
-    if (this.#bytes > this.#deps.options.maxInFlightBytes)
-      return job.done(brokerError('BROKER_BUSY', `${this.#bytes} bytes of MQTT requests are waiting for the log`))
+    const { owner = BROKER_OWNER } = job
+    if (!this.#bytes.fits(owner, 0, this.#deps.options.maxInFlightBytes))
+      return job.done(brokerError('BROKER_BUSY', `${this.#bytes.total} bytes of MQTT requests are waiting for the log`))
     this.#jobs.push(job)
-    this.#bytes += JOB_BYTES + job.bytes
+    this.#bytes.add(owner, JOB_BYTES + job.bytes)
     this.#schedule()
   }
 
@@ -75,7 +77,7 @@ export class Sequencer {
       this.#isUncertain = false
       await this.#commit(this.#take())
     } else {
-      this.#bytes = 0
+      this.#bytes = new FairShares()
       for (const job of this.#jobs.splice(0)) job.done(failure)
     }
     this.#isBusy = false
@@ -125,19 +127,21 @@ export class Sequencer {
     const taken: Job[] = []
     const left: Job[] = []
     const clients = new Set<string | undefined>()
-    let bytes = 0
+    const bytes = new FairShares()
+    const shareBytes = ENTRY_BYTES / this.#bytes.owners
     for (const job of this.#jobs) {
+      const { clientId, owner = BROKER_OWNER } = job
       // A large job gets an entry of its own, so that no other fails with it if it is too large.
-      const fits = taken.length === 0 || bytes + JOB_BYTES + job.bytes <= ENTRY_BYTES
-      if (!fits || (job.clientId !== undefined && clients.has(job.clientId))) left.push(job)
+      const fits = taken.length === 0 || bytes.total + JOB_BYTES + job.bytes <= ENTRY_BYTES
+      if (!fits || bytes.of(owner) >= shareBytes || (clientId !== undefined && clients.has(clientId))) left.push(job)
       else {
         taken.push(job)
-        bytes += JOB_BYTES + job.bytes
+        bytes.add(owner, JOB_BYTES + job.bytes)
+        this.#bytes.add(owner, -JOB_BYTES - job.bytes)
       }
-      if (bytes < ENTRY_BYTES) clients.add(job.clientId)
+      if (bytes.total < ENTRY_BYTES) clients.add(clientId)
     }
     this.#jobs = left
-    this.#bytes -= bytes
     return taken
   }
 }

@@ -14,6 +14,7 @@ import type { Authorizer } from '../auth/authorizer.ts'
 import { scopedName, unscopedName } from '../auth/scoped-name.ts'
 import { brokerError } from '../common/errors.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
+import { ownerOf } from '../limits/owner.ts'
 import { isWritable, type Topics } from '../metadata/topics.ts'
 import { bornHost, lastProperty, type PreparedSend } from '../produce/send-validator.ts'
 import type { WritePath } from '../produce/write-path.ts'
@@ -43,7 +44,7 @@ export interface SessionRulesDeps {
   readonly topics: Pick<Topics, 'get'>
   readonly authorizer: Pick<Authorizer, 'isEnforced' | 'require' | 'restrictedTopics' | 'scopeOf'>
   readonly identity: Pick<BrokerIdentity, 'storeHost'>
-  readonly writePath: Pick<WritePath, 'validator'>
+  readonly writePath: Pick<WritePath, 'validator' | 'throttle'>
   readonly warnings: Pick<RateLimitedLogger, 'warn'>
   readonly uniqueId: () => string
   readonly clock: Clock
@@ -115,9 +116,10 @@ export class SessionRules {
     const username = authorizer.scopeOf(context)
     const clientId = this.sessionKey(request.clientId, context)
     const previous = table.sessions.get(clientId)
-    const will =
-      request.will &&
-      this.#willOf(request.will.message, { clientId: request.clientId, username }, request.will.delaySeconds)
+    const will = request.will && {
+      owner: ownerOf(context),
+      ...this.#willOf(request.will.message, { clientId: request.clientId, username }, request.will.delaySeconds),
+    }
     const bytes = sessionBytes(clientId, { username, will })
     const refusal = entry.reserve({
       mqttSessions:
@@ -287,7 +289,7 @@ export class SessionRules {
   }
 
   /** Throws if the will could not be published now, because nobody can be told of that later. */
-  #willOf(message: MqttMessage, publisher: Publisher, delaySeconds: number): Will {
+  #willOf(message: MqttMessage, publisher: Publisher, delaySeconds: number): Omit<Will, 'owner'> {
     const encoded = encodeMessage(message, publisher, this.#deps.uniqueId())
     const send = this.#prepare(encoded, this.#deps.identity.storeHost)
     if (send instanceof Error) throw brokerError('BROKER_REJECTED', `the will is invalid: ${send.message}`)
@@ -297,7 +299,7 @@ export class SessionRules {
 
   #publishWill(entry: Entry, { clientId, will }: Session): void {
     if (will === undefined) return
-    const { identity, warnings } = this.#deps
+    const { identity, writePath, warnings } = this.#deps
     const send = this.#prepare(
       { properties: will.properties, body: Buffer.from(will.body, 'base64') },
       identity.storeHost,
@@ -307,6 +309,7 @@ export class SessionRules {
       return warnings.warn({ clientId, reason: send.message }, 'discarded an MQTT will that is no longer valid')
     // Nobody can be told of a refusal, so a will above the quota is still published.
     const isRetained = will.retain && this.#mayRetain(entry, will.topic, send, will.body === '')
+    writePath.throttle.charge(will.owner, { topic: MQTT_TOPIC, messages: 1, bytes: draftLength(send.draft) })
     // A client sets the same will on every connection, and each one reports another event.
     this.#add(entry, { ...send, window: undefined }, isRetained)
   }

@@ -27,6 +27,8 @@ export interface Owner {
 
 /** An encoded message; `body` is in base64. */
 export interface Will {
+  /** Whose quota it counts against. */
+  readonly owner: string
   readonly topic: string
   readonly properties: string
   readonly body: string

@@ -19,6 +19,7 @@ import type { ConsumerOffsets } from '../metadata/consumer-offsets.ts'
 import type { GroupForbidden } from '../metadata/group-forbidden.ts'
 import type { SubscriptionGroups } from '../metadata/subscription-groups.ts'
 import { type Topics, isReadable } from '../metadata/topics.ts'
+import type { DeliveryThrottle } from '../quotas/delivery-throttle.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import { type Subscription, parseSubscription } from '../sessions/subscription.ts'
 import type { BrokerStats } from '../stats/broker-stats.ts'
@@ -36,6 +37,7 @@ export interface PopHandlersDeps {
   readonly forbidden: Pick<GroupForbidden, 'isReadForbidden'>
   readonly pops: Pops
   readonly popHold: PopHold
+  readonly deliveryThrottle: DeliveryThrottle
   readonly pullOffsets: Pick<PullOffsets, 'record'>
   readonly resets: Pick<PullResets, 'onPop'>
   readonly store: Pick<MessageStore, 'queueBounds'>
@@ -59,7 +61,7 @@ interface PendingPop {
 }
 
 export function popHandlers(deps: PopHandlersDeps) {
-  const { topics, offsets, pops, popHold, store, identity, clock, options } = deps
+  const { topics, offsets, pops, popHold, deliveryThrottle, store, identity, clock, options } = deps
   const filters = new FilterCache()
 
   return {
@@ -107,7 +109,9 @@ export function popHandlers(deps: PopHandlersDeps) {
       const selection = unfiltered(request, context)
       const deadlineMs = pollDeadline(context, request.waitMs, clock.monotonicMs())
       const poll = (mayWait: boolean): void => {
-        const hasMessages = pops.hasAvailable(selection)
+        const isAvailable = pops.hasAvailable(selection)
+        const delayMs = isAvailable ? deliveryThrottle.delay(selection.group) : 0
+        const hasMessages = isAvailable && delayMs === 0
         const shouldWait = !hasMessages && mayWait && deadlineMs > clock.monotonicMs()
         if (
           shouldWait &&
@@ -115,7 +119,7 @@ export function popHandlers(deps: PopHandlersDeps) {
             {
               deadlineMs,
               ...awaitedQueues(selection),
-              retryAtMs: unblockedMs(selection),
+              retryAtMs: delayMs > 0 ? clock.monotonicMs() + delayMs : unblockedMs(selection),
               isNotification: true,
               resume: poll,
             },
@@ -162,19 +166,26 @@ export function popHandlers(deps: PopHandlersDeps) {
 
   function attempt(pop: PendingPop, mayWait: boolean, round: number): void {
     if (!deps.leadership.isReady) return pop.done(brokerError('BROKER_NOT_LEADER', 'this node stepped down'))
-    pops.pop(pop.selection).then(
+    const { selection } = pop
+    const grant = deliveryThrottle.grant(selection.group, selection.maxCount)
+    // Even a pop that may take nothing fixes where a new group starts.
+    pops.pop(grant === undefined ? selection : { ...selection, maxCount: grant.messages, maxBytes: grant.bytes }).then(
       (result) => {
+        grant?.settle(result)
         if (result.count > 0) return deliver(pop, result)
         result.lease.end()
         // There is no await between this check and parking, so a new message cannot be missed.
         const hasMore = pops.hasAvailable(pop.selection)
-        if (hasMore && round < ROUNDS_MAX) return attempt(pop, mayWait, round + 1)
+        if (hasMore && grant?.messages !== 0 && round < ROUNDS_MAX) return attempt(pop, mayWait, round + 1)
         // A served attempt gets no new messages, so it does not wait, and passes its wake-up on.
         const isServed = pops.isServed(pop.selection)
         if (isServed) popHold.wake(pop.selection.topic, pop.selection.group)
         parkOrComplete(pop, mayWait && !isServed, hasMore)
       },
-      (error: unknown) => fail(pop.done, error),
+      (error: unknown) => {
+        grant?.settle()
+        fail(pop.done, error)
+      },
     )
   }
 
@@ -206,7 +217,7 @@ export function popHandlers(deps: PopHandlersDeps) {
           deadlineMs,
           ...awaitedQueues(selection),
           // A match may lie further ahead, so continue after yielding to other requests.
-          retryAtMs: hasMore ? clock.monotonicMs() : unblockedMs(selection),
+          retryAtMs: hasMore ? clock.monotonicMs() + deliveryThrottle.delay(selection.group) : unblockedMs(selection),
           resume: (mayWaitAgain) => {
             // A disconnected client must not take messages, so the next waiter is woken (PopLongPollingService.wakeUp).
             if (pop.context.session.closed) popHold.wake(selection.topic, selection.group)

@@ -59,6 +59,8 @@ export interface PopRequest {
   /** -1 selects all queues of the topic. */
   readonly queueId: number
   readonly maxCount: number
+  /** Lowers the size limit of the response. The first message is returned regardless of its size. */
+  readonly maxBytes?: number
   readonly invisibleMs: number
   /** Where a group without an offset starts (RocketMQ ConsumeInitMode). */
   readonly initMode: 'min' | 'max'
@@ -119,7 +121,8 @@ export class Pops {
   /** Rejects like `Proposals.command`. */
   async pop(request: PopRequest): Promise<PopResult> {
     const { clock, options } = this.#deps
-    const maxBytes = Math.max(RESPONSE_BYTES_MAX, options.maxTransferBytesOnMessageInMemory)
+    const responseBytes = Math.max(RESPONSE_BYTES_MAX, options.maxTransferBytesOnMessageInMemory)
+    const maxBytes = Math.min(responseBytes, request.maxBytes ?? Infinity)
     const taken: ClaimedBatch[] = []
     const lease = new Lease()
     let rest = 0

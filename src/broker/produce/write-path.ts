@@ -2,7 +2,7 @@
  * The only way in which a client's message reaches the log, whatever its protocol:
  *
  * 1. `validator` checks it against its topic and turns it into a draft.
- * 2. `admit` decides whether the requester may write now.
+ * 2. It waits for the quotas of its user and topic, and admission control decides whether the log can take it.
  * 3. The deduplicator drops the messages that are already stored.
  * 4. The rest is proposed in one entry, together with a table command if the protocol has one.
  * 5. On a SYNC_MASTER, the result waits for a slave. Only the status `stored` is success.
@@ -18,11 +18,13 @@ import { FRAME_RECORDS_MAX } from '../../message/entry-frame.ts'
 import type { RecordDraft } from '../../message/record.ts'
 import type { SendId } from '../../message/send-id.ts'
 import { fail } from '../api/broker-api.ts'
-import type { Requester } from '../api/context.ts'
+import type { RequestContext } from '../api/context.ts'
 import type { SendStatus } from '../api/shapes.ts'
 import { brokerError } from '../common/errors.ts'
 import type { AckWhen, Command, Proposals, Stored } from '../common/ports.ts'
 import type { Claim, Deduplicator, SendOutcome, SendPlan } from '../deduplication/deduplicator.ts'
+import { ownerOf } from '../limits/owner.ts'
+import type { TopicUsage, WriteThrottle } from '../quotas/write-throttle.ts'
 import type { Admission } from '../replication/admission.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import { busy, outcomeUnknown } from '../replication/proposal-outcomes.ts'
@@ -33,6 +35,7 @@ import { type PreparedSend, SendValidator, type SendValidatorDeps } from './send
 export type WritePathDeps = SendValidatorDeps & {
   readonly proposals: Pick<Proposals, 'records' | 'commandWithRecords' | 'admissionError'>
   readonly admission: Admission
+  readonly throttle: WriteThrottle
   readonly deduplicator: Pick<Deduplicator, 'begin'>
   readonly leadership: Pick<Leadership, 'readBarrier'>
   /** Present on a SYNC_MASTER. */
@@ -46,10 +49,10 @@ export type WritePathDeps = SendValidatorDeps & {
 }
 
 export interface Write {
-  readonly requester: Requester
+  readonly requester: RequestContext
   readonly sends: readonly PreparedSend[]
   readonly id?: SendId | undefined
-  /** Applied atomically with the sends. It is proposed before `write` returns, or not at all. */
+  /** Applied atomically with the sends. It is proposed before `write` returns, or not at all, so a quota cannot delay it. */
   readonly command?: Command
   /** Skips step 5. */
   readonly skipsSlaves?: boolean
@@ -65,7 +68,8 @@ type OnStored = (outcomes: readonly SendOutcome[], status: SendStatus, isIdempot
 
 /** A write that counts against the admission limit until it is passed to `confirm` or `abandon`. */
 export interface Admitted {
-  readonly requester: Requester
+  readonly requester: RequestContext
+  readonly owner: string
   readonly startedMs: number
 }
 
@@ -102,29 +106,46 @@ const WARNINGS: ReadonlyMap<string | undefined, string> = new Map([
 
 export class WritePath {
   readonly validator: SendValidator
+  readonly throttle: WriteThrottle
   readonly #deps: WritePathDeps
 
   constructor(deps: WritePathDeps) {
     this.#deps = deps
+    this.throttle = deps.throttle
     this.validator = new SendValidator(deps)
   }
 
   /** The error that the log has for `bytes` now, counted as a failure. Lets overload skip the validation. */
-  rejection(requester: Requester, bytes: number): Error | undefined {
-    const error = this.#deps.proposals.admissionError(bytes)
+  rejection(requester: RequestContext, bytes: number, owner = ownerOf(requester)): Error | undefined {
+    const error = this.#deps.proposals.admissionError(bytes, owner)
     return error && this.#countFailure(requester, error)
   }
 
-  /** Every write passes here exactly once. Returns `BROKER_BUSY`, `BROKER_DISK_FULL` or `BROKER_NOT_LEADER` if it may not. */
-  admit(requester: Requester, bytes: number): Admitted | Error {
+  /**
+   * Step 2. Calls `done` once the quotas allow the write, which is before it returns unless the write has to and `mayWait`.
+   * Errors: `BROKER_BUSY`, `BROKER_DISK_FULL` and `BROKER_NOT_LEADER`.
+   */
+  admit(
+    requester: RequestContext,
+    usage: readonly TopicUsage[],
+    done: (admitted: Admitted | Error) => void,
+    mayWait = true,
+  ): void {
+    const { throttle, stats } = this.#deps
+    const bytes = usage.reduce((sum, one) => sum + one.bytes, 0)
+    if (!throttle.isActive) return done(this.#enter(requester, bytes))
+    // A write that the log rejects anyway must not use up a quota.
     const rejection = this.rejection(requester, bytes)
-    if (rejection !== undefined) return rejection
-    try {
-      this.#deps.admission.enter()
-    } catch (error) {
-      return this.#countFailure(requester, toError(error))
-    }
-    return { requester, startedMs: this.#deps.stats.started() }
+    if (rejection !== undefined) return done(rejection)
+    throttle.pace({
+      requester,
+      usage,
+      mayWait,
+      done: (error) => {
+        if (error !== undefined) stats.putFailed()
+        done(error ?? this.#enter(requester, bytes))
+      },
+    })
   }
 
   /** Stores the new messages of the sends in one log entry. Calls exactly one of the callbacks, possibly before it returns. */
@@ -138,10 +159,14 @@ export class WritePath {
       const reason = `the request has ${messages} messages; the maximum is ${FRAME_RECORDS_MAX}`
       return onError(brokerError('BROKER_MESSAGE_ILLEGAL', reason))
     }
-    const admitted = this.admit(write.requester, bytes)
-    if (admitted instanceof Error) return onError(admitted)
-    const onFailure = (error: Error): void => onError(this.abandon(admitted, error))
-    this.#submit(write, { admitted, onFailure, onStored, deadlineMs: undefined })
+    const { requester, sends, command } = write
+    if (!this.#deps.throttle.isActive) return this.#start(write, this.#enter(requester, bytes), onError, onStored)
+    const start = (admitted: Admitted | Error): void => {
+      const changed = admitted instanceof Error ? undefined : this.#changedTopic(write)
+      if (admitted instanceof Error || changed === undefined) this.#start(write, admitted, onError, onStored)
+      else onError(this.abandon(admitted, busy(`topic ${changed} changed while the send waited for a quota`)))
+    }
+    this.admit(requester, usageOf(sends), start, command === undefined)
   }
 
   /** `write` as a promise, for code that is not on a hot path. */
@@ -155,7 +180,7 @@ export class WritePath {
    * Stores a copy of a message that is already in the log, such as one that a consumer returns. It is never a duplicate.
    * It does not wait for a slave: one that lacks the copy also lacks every later entry that retires the original.
    */
-  async writeCopy(requester: Requester, draft: RecordDraft): Promise<void> {
+  async writeCopy(requester: RequestContext, draft: RecordDraft): Promise<void> {
     const unchecked = { topic: undefined, window: undefined, uniqueKey: undefined }
     const send: PreparedSend = { draft, queueId: draft.queueId, timerMs: 0, part: 0, ackWhen: 'byMode', ...unchecked }
     await this.writeAsync({ requester, sends: [send], skipsSlaves: true })
@@ -202,6 +227,30 @@ export class WritePath {
     return this.#countFailure(admitted.requester, error)
   }
 
+  #enter(requester: RequestContext, bytes: number): Admitted | Error {
+    const owner = ownerOf(requester)
+    const rejection = this.rejection(requester, bytes, owner)
+    if (rejection !== undefined) return rejection
+    try {
+      this.#deps.admission.enter(owner)
+    } catch (error) {
+      return this.#countFailure(requester, toError(error))
+    }
+    return { requester, owner, startedMs: this.#deps.stats.started() }
+  }
+
+  #start(write: Write, admitted: Admitted | Error, onError: (error: Error) => void, onStored: OnStored): void {
+    if (admitted instanceof Error) return onError(admitted)
+    const onFailure = (error: Error): void => onError(this.abandon(admitted, error))
+    this.#submit(write, { admitted, onFailure, onStored, deadlineMs: undefined })
+  }
+
+  /** A topic of the write that has been changed or deleted since its validation. */
+  #changedTopic({ sends }: Write): string | undefined {
+    const { topics } = this.#deps
+    return sends.find(({ topic }) => topic !== undefined && topics.get(topic.topicName) !== topic)?.topic?.topicName
+  }
+
   #submit(write: Write, pending: Pending): void {
     const { sends, command, skipsSlaves } = write
     const planner = this.#deps.deduplicator.begin(write.id)
@@ -238,7 +287,7 @@ export class WritePath {
         this.#leave(pending.admitted)
         done('stored')
       },
-      pending.admitted.requester,
+      pending.admitted,
     )
   }
 
@@ -248,7 +297,7 @@ export class WritePath {
     when: AckWhen,
     onFailure: (error: Error) => void,
     onStored: (stored: readonly Stored[]) => void,
-    requester?: Requester,
+    { requester, owner }: Partial<Admitted> = {},
   ): void {
     const { proposals, leadership, stats } = this.#deps
     const puts = drafts.map((draft) => putCountsOf(draft))
@@ -259,8 +308,10 @@ export class WritePath {
     }
     const onError = (error: unknown): void => fail(onFailure, error)
     if (command !== undefined)
-      proposals.commandWithRecords(command, drafts, receipt).then((stored) => onOutcome(undefined, stored), onError)
-    else if (drafts.length > 0) proposals.records(drafts, onOutcome, when, receipt)
+      proposals
+        .commandWithRecords(command, drafts, receipt, owner)
+        .then((stored) => onOutcome(undefined, stored), onError)
+    else if (drafts.length > 0) proposals.records(drafts, onOutcome, when, receipt, owner)
     // A deposed leader does not know that its successor has recalled the original or deleted its topic.
     else if (usesWindow) leadership.readBarrier().then(() => onStored([]), onError)
     else onStored([])
@@ -268,7 +319,7 @@ export class WritePath {
 
   /** Waits for the proposal of an earlier copy. */
   #submitAfter(claim: Claim, write: Write, pending: Pending): void {
-    const { clock, options, topics } = this.#deps
+    const { clock, options } = this.#deps
     const nowMs = clock.monotonicMs()
     pending.deadlineMs ??= nowMs + options.proposalTimeoutMs
     const waiters = (claim.waiters ??= new Set())
@@ -280,25 +331,38 @@ export class WritePath {
       timeout.cancel()
       // The claim is released from within the proposal pipeline, which is not reentrant.
       clock.endOfTurn(() => {
-        const changed = write.sends.find(({ topic }) => topic !== undefined && topics.get(topic.topicName) !== topic)
-        if (changed?.topic === undefined) this.#submit(write, pending)
-        else pending.onFailure(outcomeUnknown(`topic ${changed.topic.topicName} changed during the send`))
+        const changed = this.#changedTopic(write)
+        if (changed === undefined) this.#submit(write, pending)
+        else pending.onFailure(outcomeUnknown(`topic ${changed} changed during the send`))
       })
     }
     waiters.add(wake)
   }
 
-  #leave({ startedMs }: Admitted): void {
-    this.#deps.admission.leave()
+  #leave({ owner, startedMs }: Admitted): void {
+    this.#deps.admission.leave(owner)
     this.#deps.stats.finished('send', startedMs)
   }
 
-  #countFailure({ session }: Requester, error: Error): Error {
+  #countFailure({ session }: RequestContext, error: Error): Error {
     this.#deps.stats.putFailed()
     const warning = WARNINGS.get(errorCode(error))
     if (warning !== undefined) this.#deps.warnings.warn({ reason: error.message, client: session.remoteHost }, warning)
     return error
   }
+}
+
+/** Delayed and half messages count against the topic that they were sent to, and copies against none. */
+function usageOf(sends: readonly PreparedSend[]): TopicUsage[] {
+  const byTopic = new Map<string | undefined, { topic: string | undefined; messages: number; bytes: number }>()
+  for (const { topic: config, draft } of sends) {
+    const topic = config?.topicName
+    let usage = byTopic.get(topic)
+    if (usage === undefined) byTopic.set(topic, (usage = { topic, messages: 0, bytes: 0 }))
+    usage.messages += draftMessages(draft)
+    usage.bytes += draftLength(draft)
+  }
+  return [...byTopic.values()]
 }
 
 /** Sends that share an entry are acknowledged together. */

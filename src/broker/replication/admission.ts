@@ -1,13 +1,13 @@
-/** Limits the number of requests waiting for the log, and rejects the excess. */
+/** Limits the number of requests waiting for the log, and rejects the excess of the owners that have most. */
 import { assert } from '../../lib/assert.ts'
-import { brokerError } from '../common/errors.ts'
-import { diskFull } from './proposal-outcomes.ts'
+import { FairShares } from '../../lib/fair-shares.ts'
+import { busy, diskFull } from './proposal-outcomes.ts'
 
 export class Admission {
   readonly #max: number
   readonly #label: string
   readonly #isClosed: () => boolean
-  #count = 0
+  readonly #shares = new FairShares()
 
   /** `label` names the counted requests in errors, such as `sends`. `isClosed` returns true while the disk is full. */
   constructor(options: { readonly max: number; readonly label: string; readonly isClosed?: () => boolean }) {
@@ -17,7 +17,7 @@ export class Admission {
   }
 
   get count(): number {
-    return this.#count
+    return this.#shares.total
   }
 
   get max(): number {
@@ -25,15 +25,14 @@ export class Admission {
   }
 
   /** Throws `BROKER_BUSY` at the limit and `BROKER_DISK_FULL` when closed. On success, call `leave` exactly once. */
-  enter(): void {
+  enter(owner: string): void {
     if (this.#isClosed()) throw diskFull()
-    if (this.#count >= this.#max)
-      throw brokerError('BROKER_BUSY', `${this.#count} ${this.#label} are waiting for the log`)
-    this.#count++
+    if (!this.#shares.fits(owner, 1, this.#max)) throw busy(`${this.count} ${this.#label} are waiting for the log`)
+    this.#shares.add(owner, 1)
   }
 
-  leave(): void {
-    assert(this.#count > 0, 'leave called without enter')
-    this.#count--
+  leave(owner: string): void {
+    assert(this.#shares.of(owner) > 0, 'leave called without enter')
+    this.#shares.add(owner, -1)
   }
 }

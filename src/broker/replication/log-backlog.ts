@@ -85,6 +85,11 @@ export class LogBacklog {
     return this.#isBacklogged
   }
 
+  /** The time that a request may spend in the queue instead of the log, if the log is kept short. */
+  get spareMs(): number {
+    return this.#isBacklogged ? 0 : LOG_MS
+  }
+
   /** The current queue timeout. */
   get queueTimeoutMs(): number {
     return this.#isBacklogged ? this.#waitMs * BACKLOGGED_FRACTION : this.#waitMs
@@ -107,7 +112,12 @@ export class LogBacklog {
   /** Whether `bytes` arriving now are expected to be stored in time. */
   admits(bytes: number, nowMs: number): boolean {
     if (!this.#isBacklogged || this.bytes === 0 || this.#waitMs === Infinity || this.isExempt(bytes)) return true
-    return this.bytes + bytes <= this.#drainableIn(LOG_MS + this.queueTimeoutMs, nowMs)
+    return this.bytes + bytes <= this.limitBytes(nowMs)
+  }
+
+  /** The unresolved bytes that a backlogged log can store in time. */
+  limitBytes(nowMs: number): number {
+    return this.#drainableIn(LOG_MS + this.queueTimeoutMs, nowMs)
   }
 
   /**

@@ -17,6 +17,9 @@ export interface Draft {
 export type Done = (error: Error | undefined, stored: readonly Stored[] | undefined, result: unknown) => void
 
 export interface ProposalItem {
+  readonly owner: string
+  /** Increases with each arrival. */
+  readonly order: number
   /** Cleared once encoded, so that the drafts are not retained while the entry is in flight. */
   drafts: readonly MessagesDraft[]
   /** The number of records. */
@@ -43,6 +46,8 @@ export interface InFlightEntry {
   readonly queueOffsets: readonly number[]
   readonly placed: Appended
   readonly bytes: number
+  /** The unacknowledged bytes in the log when it was appended, including its own. */
+  readonly depthBytes: number
   readonly proposedMs: number
   /** Whether the entry has been removed from the backlog. */
   isDrained: boolean
@@ -78,8 +83,9 @@ export function inFlightEntry(
     queueOffsets,
     placed,
     bytes,
+    depthBytes,
     proposedMs,
-  }: Pick<InFlightEntry, 'items' | 'queueOffsets' | 'placed' | 'bytes' | 'proposedMs'>,
+  }: Pick<InFlightEntry, 'items' | 'queueOffsets' | 'placed' | 'bytes' | 'depthBytes' | 'proposedMs'>,
 ): InFlightEntry {
   // Avoid spread syntax: each property after a spread is a slow call into the V8 runtime.
   return {
@@ -89,6 +95,7 @@ export function inFlightEntry(
     queueOffsets,
     placed,
     bytes,
+    depthBytes,
     proposedMs,
     isDrained: false,
     isCommitted: false,

@@ -11,22 +11,27 @@
  * - `BROKER_LIMIT_EXCEEDED`: never proposed, because the command is too large or its owner has no room for it.
  * - `BROKER_OUTCOME_UNKNOWN`: proposed, but the outcome was not known before the deadline.
  *
+ * Every limit is shared between owners (`FairShares`, `LogSharing`): under overload, those that hold most wait or are rejected.
+ *
  * Losing leadership does not fail in-flight entries, because the next leader may still commit them.
  */
 import { assert, present } from '../../lib/assert.ts'
 import { type Clock, type Timer, oncePerTurn } from '../../lib/clock.ts'
+import { FairShares, SOLE_SHARE } from '../../lib/fair-shares.ts'
 import { Histogram } from '../../lib/histogram.ts'
 import { TransitMap } from '../../lib/transit-map.ts'
 import { draftLength, draftMessages, type MessagesDraft } from '../../message/batch-draft.ts'
 import type { ProposalRejection } from '../../raft/core/core.ts'
 import type { EntryId } from '../../raft/protocol/types.ts'
 import type { Command, AckWhen, Proposals, SendReceipt, Stored } from '../common/ports.ts'
+import { BROKER_OWNER } from '../limits/owner.ts'
 import { encodeCommand, versionOf } from '../metadata/command-codec.ts'
 import { deletedTopic } from './deleted-topic.ts'
 import { EarlyAcks, type EarlyAcksDeps } from './early-acks.ts'
 import { changesFlush } from './flush-changes.ts'
 import type { Leadership } from './leadership.ts'
 import { largeBytesOf, LogBacklog, SWEEP_PERIOD_MS } from './log-backlog.ts'
+import { LogSharing, SHORT_LOG_BYTES } from './log-sharing.ts'
 import {
   type InFlightEntry,
   type ProposalItem,
@@ -38,6 +43,7 @@ import {
   type Draft,
 } from './proposal-flight.ts'
 import { busy, diskFull, notLeader, outcomeUnknown } from './proposal-outcomes.ts'
+import { type Capacity, ProposalQueue } from './proposal-queue.ts'
 import type { QueueCounters } from './queue-counters.ts'
 import type { RowOwners } from '../limits/row-owners.ts'
 import { dataBytes } from '../common/budgets.ts'
@@ -91,7 +97,11 @@ export class LocalProposals implements Proposals {
   readonly #flights = new TransitMap<number, InFlightEntry>()
   readonly #exclusive = new ExclusiveChanges()
   readonly #backlog: LogBacklog
+  readonly #sharing = new LogSharing()
+  /** The bytes in the queue and in flight. */
+  readonly #shares = new FairShares()
   readonly #proposeAtEndOfTurn: () => void
+  #nextOrder = 0
   #flightBytes = 0
   /** The timeout check, which runs only while proposals are pending. */
   #sweep: Timer | undefined
@@ -117,8 +127,8 @@ export class LocalProposals implements Proposals {
     return this.#queue.bytes + this.#flightBytes
   }
 
-  admissionError(bytes: number): Error | undefined {
-    return this.#rejection(bytes, false)
+  admissionError(bytes: number, owner = BROKER_OWNER): Error | undefined {
+    return this.#rejection(bytes, false, owner, this.#deps.clock.monotonicMs())
   }
 
   records(
@@ -126,9 +136,10 @@ export class LocalProposals implements Proposals {
     done: (error: Error | undefined, stored: readonly Stored[] | undefined) => void,
     when: AckWhen = 'byMode',
     receipt?: SendReceipt,
+    owner?: string,
   ): void {
     assert(drafts.length > 0, 'records need at least one draft')
-    this.#admit(drafts, undefined, done, when, receipt)
+    this.#admit(drafts, undefined, done, when, receipt, owner)
   }
 
   command(command: Command): Promise<unknown> {
@@ -141,10 +152,11 @@ export class LocalProposals implements Proposals {
     command: Command,
     drafts: readonly MessagesDraft[],
     receipt?: SendReceipt,
+    owner?: string,
   ): Promise<readonly Stored[]> {
     return new Promise((resolve, reject) => {
       const done: Done = (error, stored) => (error === undefined ? resolve(stored ?? []) : reject(error))
-      this.#admit(drafts, command, done, 'applied', receipt)
+      this.#admit(drafts, command, done, 'applied', receipt, owner)
     })
   }
 
@@ -204,17 +216,19 @@ export class LocalProposals implements Proposals {
     done: Done,
     when: AckWhen = 'applied',
     receipt?: SendReceipt,
+    owner = BROKER_OWNER,
   ): void {
     const { options, clock, commandVersion } = this.#deps
     // This is the decoded size. The encoded one is about half of it.
     const commandBytes = command === undefined ? 0 : dataBytes(command.args)
+    const nowMs = clock.monotonicMs()
     const bytes = drafts.reduce(
       (sum, draft) => sum + draftLength(draft),
       (receipt?.bytes ?? 0) + (command === undefined ? 0 : Math.max(COMMAND_BYTES, commandBytes >>> 1)),
     )
     const records = drafts.reduce((sum, draft) => sum + draftMessages(draft), 0)
     const rejection =
-      this.#rejection(bytes, command !== undefined) ??
+      this.#rejection(bytes, command !== undefined, owner, nowMs) ??
       (command !== undefined && versionOf(command) > commandVersion()
         ? busy('not all nodes of the group support this command yet; complete the upgrade first')
         : this.#exclusive.rejection(drafts, command))
@@ -224,10 +238,11 @@ export class LocalProposals implements Proposals {
       return done(reservation, undefined, undefined)
     }
     this.#exclusive.began(command)
-    const nowMs = clock.monotonicMs()
     const deadlineMs = nowMs + options.proposalTimeoutMs
-    const isExempt = this.#backlog.isExempt(bytes)
+    const isExempt = this.#backlog.isExempt(bytes) || this.#isLight(owner, bytes, nowMs)
     const item: ProposalItem = {
+      owner,
+      order: this.#nextOrder++,
       drafts,
       records,
       command,
@@ -241,23 +256,54 @@ export class LocalProposals implements Proposals {
       done,
     }
     this.#queue.push(item)
+    this.#shares.add(owner, bytes)
     this.#backlog.queued(bytes, nowMs)
     this.#sweep ??= everyUnlessStalled(clock, SWEEP_PERIOD_MS, () => this.#expire())
     this.#schedule()
   }
 
   /** The error with which `bytes` of records, or a command, would be rejected now. */
-  #rejection(bytes: number, isCommand: boolean): Error | undefined {
-    const { leadership, log, options, clock } = this.#deps
+  #rejection(bytes: number, isCommand: boolean, owner: string, nowMs: number): Error | undefined {
+    const { leadership, log, options } = this.#deps
+    const shares = this.#shares
     if (leadership.isReadOnly) return diskFull()
     if (!leadership.isReady) return notLeader('this node is not the leader')
+    this.#sharing.saw(owner, nowMs)
     // Always admit one request, since a message with its properties may exceed the limit.
-    if (this.inFlightBytes > 0 && this.inFlightBytes + bytes > options.maxInFlightBytes)
+    if (this.inFlightBytes > 0 && !shares.fits(owner, bytes, options.maxInFlightBytes))
       return busy(`${this.inFlightBytes} bytes are in flight`)
+    // Commands cannot overtake each other, so an owner's records that come with one must fit its window on arrival.
+    if (
+      isCommand &&
+      owner !== BROKER_OWNER &&
+      this.#sharing.isShared(nowMs) &&
+      shares.of(owner) > this.#sharing.windowBytes(1)
+    )
+      return busy(`${shares.of(owner)} bytes of ${owner} are waiting for the log`)
     // Commands are rare and other requests depend on them, so they bypass the backlog limit.
-    if (isCommand || this.#backlog.admits(bytes, clock.monotonicMs())) return undefined
+    if (isCommand || this.#backlog.admits(bytes, nowMs) || this.#isLight(owner, bytes, nowMs)) return undefined
+    if (shares.owners > 1 && shares.fits(owner, bytes, this.#backlog.limitBytes(nowMs) / SOLE_SHARE)) return undefined
     if (log.proposalRejection() === 'transferring') return undefined
     return busy(`the log is backlogged with ${this.#backlog.bytes} bytes`)
+  }
+
+  #isLight(owner: string, bytes: number, nowMs: number): boolean {
+    return this.#sharing.isShared(nowMs) && this.#shares.isLight(owner, bytes)
+  }
+
+  #capacity(nowMs: number): Capacity {
+    const sharing = this.#sharing
+    const bytes = this.#backlog.capacity(nowMs)
+    if (!sharing.isShared(nowMs)) return { bytes, atLeastOne: this.#backlog.isLogEmpty }
+    return {
+      bytes,
+      // Light owners may keep the log from ever being empty.
+      atLeastOne: this.#backlog.isLogEmpty || (bytes > 0 && sharing.logged.total <= SHORT_LOG_BYTES),
+      shares: {
+        windowBytes: (owners) => sharing.windowBytes(owners),
+        loggedBytes: (owner) => sharing.logged.of(owner),
+      },
+    }
   }
 
   #schedule(): void {
@@ -282,7 +328,7 @@ export class LocalProposals implements Proposals {
           this.#drop(item, notLeader('leadership changed before the request was proposed'))
         return
       }
-      const items = this.#queue.take(this.#backlog.capacity(nowMs), this.#backlog.isLogEmpty)
+      const items = this.#queue.take(this.#capacity(nowMs))
       if (items.length === 0) break
       this.#append(items)
       isProposed = true
@@ -308,13 +354,21 @@ export class LocalProposals implements Proposals {
     // `proposalRejection` was checked synchronously above, so nothing can have changed.
     assert(id !== undefined && draft.placed !== undefined, 'the log must accept a proposal that it did not reject')
     for (const item of items) item.drafts = []
+    charge(this.#sharing.logged, items, 1)
     this.#flightBytes += bytes
     this.#backlog.logged(bytes, clock.monotonicMs())
     assert(!this.#flights.has(id.index), 'index is already in flight')
     const { placed } = draft
     this.#flights.set(
       id.index,
-      inFlightEntry(id, { items, queueOffsets, placed, bytes, proposedMs: clock.monotonicMs() }),
+      inFlightEntry(id, {
+        items,
+        queueOffsets,
+        placed,
+        bytes,
+        depthBytes: this.#sharing.logged.total,
+        proposedMs: clock.monotonicMs(),
+      }),
     )
   }
 
@@ -367,6 +421,7 @@ export class LocalProposals implements Proposals {
   #resolve(index: number, flight: InFlightEntry): void {
     this.#flights.take(index)
     this.#flightBytes -= flight.bytes
+    charge(this.#shares, flight.items, -1)
     this.#early.resolved(flight)
     this.#exclusive.ended(flight.items[0]?.command)
     flight.items[0]?.reservation?.release()
@@ -381,7 +436,10 @@ export class LocalProposals implements Proposals {
     flight.isDrained = true
     let largeBytes = 0
     for (const { bytes } of flight.items) largeBytes += largeBytesOf(bytes)
-    this.#backlog.drained(flight.bytes, flight.proposedMs, this.#deps.clock.monotonicMs(), largeBytes)
+    const nowMs = this.#deps.clock.monotonicMs()
+    this.#backlog.drained(flight.bytes, flight.proposedMs, nowMs, largeBytes)
+    charge(this.#sharing.logged, flight.items, -1)
+    this.#sharing.drained(flight.bytes, flight.depthBytes, nowMs - flight.proposedMs)
     // The log has capacity again.
     this.#schedule()
   }
@@ -394,7 +452,8 @@ export class LocalProposals implements Proposals {
     const isTransferring = log.proposalRejection() === 'transferring'
     if (isTransferring) this.#backlog.restart(nowMs)
     else this.#backlog.check(nowMs)
-    for (const item of this.#queue.takeExpired(nowMs, this.#backlog.queueTimeoutMs, isTransferring)) {
+    const timeoutMs = this.#backlog.queueTimeoutMs + (this.#sharing.isShared(nowMs) ? this.#backlog.spareMs : 0)
+    for (const item of this.#queue.takeExpired(nowMs, timeoutMs, isTransferring)) {
       this.#drop(item, busy('timed out waiting for the log'))
     }
     const reason = this.#deps.leadership.isReadOnly ? DISK_FULL : 'timed out waiting for a quorum'
@@ -419,6 +478,7 @@ export class LocalProposals implements Proposals {
   /** Fails an item that was dequeued without being proposed. */
   #drop(item: ProposalItem, error: Error): void {
     this.#backlog.withdrawn(item.bytes, this.#deps.clock.monotonicMs())
+    this.#shares.add(item.owner, -item.bytes)
     this.#exclusive.ended(item.command)
     item.reservation?.release()
     item.receipt?.resolved()
@@ -433,94 +493,14 @@ export class LocalProposals implements Proposals {
   }
 }
 
-export interface ProposalQueueOptions {
-  readonly maxEntryBytes: number
-}
-
-const MAX_ENTRY_RECORDS = 4096
-/** The array is compacted once this many items have been dequeued. */
-const MAX_TAKEN = 1024
-
-/** The FIFO queue of admitted items that are not yet proposed. Batches them into entries. */
-export class ProposalQueue {
-  readonly #options: ProposalQueueOptions
-  #items: ProposalItem[] = []
-  /** Items before this position have been dequeued. */
-  #head = 0
-  #bytes = 0
-  #heldUntilMs = -Infinity
-
-  constructor(options: ProposalQueueOptions) {
-    this.#options = options
-  }
-
-  get bytes(): number {
-    return this.#bytes
-  }
-
-  get isEmpty(): boolean {
-    return this.#head === this.#items.length
-  }
-
-  push(item: ProposalItem): void {
-    this.#items.push(item)
-    this.#bytes += item.bytes
-  }
-
-  /**
-   * Dequeues the items of the next entry, up to `room` bytes in total unless they are exempt. With `atLeastOne`, the
-   * first item is taken regardless of its size. A command and its records always form an entry by themselves.
-   */
-  take(room: number, atLeastOne: boolean): readonly ProposalItem[] {
-    const first = this.#items[this.#head]
-    if (first === undefined || (first.bytes > room && !atLeastOne && !first.isExempt)) return []
-    const { maxEntryBytes } = this.#options
-    let bytes = first.bytes
-    let { records } = first
-    let end = this.#head + 1
-    for (; first.command === undefined && end < this.#items.length; end++) {
-      const item = this.#items[end]
-      if (item === undefined || item.command !== undefined) break
-      const maxBytes = item.isExempt ? maxEntryBytes : Math.min(maxEntryBytes, room)
-      if (bytes + item.bytes > maxBytes || records + item.records > MAX_ENTRY_RECORDS) break
-      bytes += item.bytes
-      records += item.records
-    }
-    const taken = this.#items.slice(this.#head, end)
-    this.#head = end
-    this.#bytes -= bytes
-    if (this.isEmpty || this.#head > MAX_TAKEN) this.#compact()
-    return taken
-  }
-
-  takeAll(): readonly ProposalItem[] {
-    this.#compact()
-    const items = this.#items
-    this.#items = []
-    this.#bytes = 0
-    return items
-  }
-
-  /**
-   * Dequeues expired items: records after `queueTimeoutMs`, and commands and exempt records at their deadline. During
-   * a leadership transfer (`isHeld`), records also wait until their deadline.
-   */
-  takeExpired(nowMs: number, queueTimeoutMs: number, isHeld: boolean): readonly ProposalItem[] {
-    if (isHeld) this.#heldUntilMs = nowMs
-    const isExpired = ({ command, isExempt, deadlineMs, queuedMs }: ProposalItem): boolean =>
-      nowMs >= deadlineMs ||
-      (command === undefined && !isExempt && nowMs - Math.max(queuedMs, this.#heldUntilMs) >= queueTimeoutMs)
-    this.#compact()
-    if (!this.#items.some(isExpired)) return []
-    const expired = this.#items.filter(isExpired)
-    this.#items = this.#items.filter((item) => !isExpired(item))
-    for (const { bytes } of expired) this.#bytes -= bytes
-    return expired
-  }
-
-  #compact(): void {
-    if (this.#head > 0) this.#items = this.#items.slice(this.#head)
-    this.#head = 0
+/** Adds the bytes of `items` to their owners' shares, or subtracts them. The items of an owner are adjacent. */
+function charge(shares: FairShares, items: readonly ProposalItem[], sign: 1 | -1): void {
+  let bytes = 0
+  for (const [at, item] of items.entries()) {
+    bytes += item.bytes
+    if (items[at + 1]?.owner === item.owner) continue
+    shares.add(item.owner, sign * bytes)
+    bytes = 0
   }
 }
 

@@ -25,7 +25,7 @@ import {
   withDefault,
   type Fields,
 } from '../core/validation.ts'
-import { AdminConnection, selectorFields } from './connection.ts'
+import { AdminConnection, type BrokerSelector, selectorFields } from './connection.ts'
 import {
   changeMembers,
   checkChange,
@@ -38,6 +38,8 @@ import { changeSettings } from './node-settings.ts'
 import { topicSettings } from './topic-configs.ts'
 import { OrderedTopics } from './ordered-topics.ts'
 import { Perm } from '../../lib/topic-flags.ts'
+import type { QuotaLimitChanges } from '../../lib/quota.ts'
+import { deleteQuota, listQuotas, type Quota, type QuotaTarget, setQuota } from './quotas.ts'
 
 const permissions = { r: Perm.read, w: Perm.write, rw: Perm.read | Perm.write } as const
 const queueCount = integer(0, INT32_MAX)
@@ -83,6 +85,24 @@ export class Admin {
   /** Returns the topic's route, or undefined if the topic does not exist. */
   route(topic: string): Promise<TopicRoute | undefined> {
     return this.#connection.route(topic)
+  }
+
+  /** Lists the quotas, sorted by type and name. One that differs between broker groups appears once for each version. */
+  quotas(selector: BrokerSelector = {}): Promise<Quota[]> {
+    return listQuotas(this.#connection, selector)
+  }
+
+  /**
+   * Changes the given limits of a quota on every selected broker group, and returns their names. If only some groups
+   * fail, the message of the error names them and those that have changed. The call is safe to repeat.
+   */
+  setQuota(change: QuotaTarget & QuotaLimitChanges): Promise<string[]> {
+    return setQuota(this.#connection, change)
+  }
+
+  /** Removes a quota, and returns the names of the broker groups that had it. Fails like {@link setQuota}. */
+  deleteQuota(target: QuotaTarget): Promise<string[]> {
+    return deleteQuota(this.#connection, target)
   }
 
   /** Lists the broker groups, sorted by name. */

@@ -3,6 +3,7 @@
  * the latter may create a duplicate, and failing it does not prove that the message was lost.
  */
 import type { ClientErrorCode } from '../core/errors.ts'
+import { QUOTA_EXCEEDED } from '../../lib/quota.ts'
 
 /** The outcome of a failed attempt. */
 export type Outcome = 'notStored' | 'unknown' | 'rejected'
@@ -22,6 +23,8 @@ export interface Verdict {
   readonly suspectMs: number
   /** The error code to report if this is the last attempt. */
   readonly error: ClientErrorCode
+  /** Replaces `BUSY_ATTEMPT_MIN_MS`. */
+  readonly attemptMinMs?: number
 }
 
 /**
@@ -69,6 +72,8 @@ const busy: Verdict = {
   suspectMs: 0,
   error: 'CLIENT_BUSY',
 }
+/** A quota may delay the next attempt by a second before it is stored. */
+const overQuota: Verdict = { ...busy, attemptMinMs: 1_400 }
 const notLeader: Verdict = {
   outcome: 'notStored',
   retriable: true,
@@ -107,8 +112,9 @@ const byResponseCode: ReadonlyMap<number, Verdict> = new Map([
 ])
 
 /** Classifies a response code that has no `SendStatus`. */
-export function verdictOfResponse(responseCode: number): Verdict {
-  return byResponseCode.get(responseCode) ?? rejected
+export function verdictOfResponse(responseCode: number, remark = ''): Verdict {
+  const verdict = byResponseCode.get(responseCode) ?? rejected
+  return verdict === busy && remark.includes(QUOTA_EXCEEDED) ? overQuota : verdict
 }
 
 /** Failures of attempts that received no response. */
@@ -202,7 +208,9 @@ export function decideSend(verdict: Verdict, state: SendState, policy: RetryPoli
   if (!verdict.retriable) return { action: 'fail', error }
   if (verdict.outcome === 'unknown' && !policy.retryUnknownOutcome) return { action: 'fail', error }
   if (state.counted > policy.retries) return { action: 'fail', error }
-  const neededMs = verdict.refreshRoute ? policy.minAttemptMs : Math.max(policy.minAttemptMs, BUSY_ATTEMPT_MIN_MS)
+  const neededMs = verdict.refreshRoute
+    ? policy.minAttemptMs
+    : Math.max(policy.minAttemptMs, verdict.attemptMinMs ?? BUSY_ATTEMPT_MIN_MS)
   if (state.remainingMs < neededMs) return { action: 'fail', error }
   return verdict.refreshRoute ? retryNewRoute : retrySameRoute
 }
@@ -213,9 +221,14 @@ export class BackOff {
   untilMs = 0
 
   /** Updates the backoff after an attempt. See `busyPauseMs` for `jitter`. */
-  update(decision: Decision, at: { readonly nowMs: number; readonly deadlineMs: number }, jitter: number): void {
+  update(
+    decision: Decision,
+    at: { readonly nowMs: number; readonly deadlineMs: number },
+    jitter: number,
+    attemptMinMs = BUSY_ATTEMPT_MIN_MS,
+  ): void {
     this.#times = decision.action === 'retry' && !decision.refreshRoute ? this.#times + 1 : 0
     const pausedMs = at.nowMs + busyPauseMs(this.#times, jitter)
-    this.untilMs = this.#times === 0 ? 0 : Math.min(pausedMs, at.deadlineMs - BUSY_ATTEMPT_MIN_MS)
+    this.untilMs = this.#times === 0 ? 0 : Math.min(pausedMs, at.deadlineMs - attemptMinMs)
   }
 }

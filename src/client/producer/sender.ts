@@ -222,7 +222,7 @@ export class Sender {
     }
     this.#retryOrFail(
       send,
-      verdictOfResponse(response.code),
+      verdictOfResponse(response.code, response.remark),
       this.#lastRejection.error,
       this.#lastRejection.backOffStart,
     )
@@ -265,7 +265,7 @@ export class Sender {
     this.#attemptEnded(send)
     if (decision.action === 'fail') return this.#end(send, this.#failure(send, decision.error), undefined)
     send.backOff ??= new BackOff()
-    send.backOff.update(decision, at, jitter)
+    send.backOff.update(decision, at, jitter, verdict.attemptMinMs)
     if (verdict.suspectMs > 0 && send.address !== '') this.#core.routes.suspect(send.address, verdict.suspectMs)
     this.#park(send, verdict.refreshRoute)
   }

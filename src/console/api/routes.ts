@@ -312,6 +312,28 @@ const users = {
   ),
 }
 
+const quota = { type: s.Quota.shape.type, name: name.describe('`*` for the default of its type.') }
+const quotaChange = z
+  .union([s.QuotaLimit, z.literal('default')])
+  .optional()
+  .describe('`default` removes the limit. An omitted limit is kept.')
+
+const quotas = {
+  listQuotas: route(
+    ['GET', '/quotas'],
+    'List quotas',
+    { search: paging.search, offset: paging.offset, limit },
+    page(s.Quota),
+  ),
+  setQuota: route(
+    ['PATCH', '/quotas/:type/:name', 'audited'],
+    'Set limits of a quota on every broker group',
+    { ...quota, messagesPerSecond: quotaChange, bytesPerSecond: quotaChange, connections: quotaChange },
+    done,
+  ),
+  deleteQuota: route(['DELETE', '/quotas/:type/:name', 'destructive'], 'Delete a quota', quota, done),
+}
+
 const chaos = {
   getChaos: route(['GET', '/chaos'], 'Get the load, the faults and the verified counts', {}, ChaosState),
   startChaosLoad: route(['POST', '/chaos/load', 'audited'], 'Start a recorded load', ChaosLoad.shape, ChaosState),
@@ -321,9 +343,19 @@ const chaos = {
 }
 
 /** The routes by OpenAPI tag. */
-export const sections = { session, cluster, brokers, topics, groups, messages, users, chaos }
+export const sections = { session, cluster, brokers, topics, groups, messages, users, quotas, chaos }
 
-export const routes = { ...session, ...cluster, ...brokers, ...topics, ...groups, ...messages, ...users, ...chaos }
+export const routes = {
+  ...session,
+  ...cluster,
+  ...brokers,
+  ...topics,
+  ...groups,
+  ...messages,
+  ...users,
+  ...quotas,
+  ...chaos,
+}
 
 export type RouteName = keyof typeof routes
 /** What a caller sends. */

@@ -3,6 +3,7 @@
  * imports this directory too, so it must not depend on Node.js.
  */
 import * as z from 'zod'
+import { QUOTA_LIMIT_MAX, QUOTA_TYPES } from '../../lib/quota.ts'
 
 const text = z.string()
 const number = z.number()
@@ -206,6 +207,19 @@ export const ScriptFilter = z.object({
   ),
 })
 export type ScriptFilter = z.infer<typeof ScriptFilter>
+
+export const QuotaLimit = z.union([z.int().min(1).max(QUOTA_LIMIT_MAX), z.literal('unlimited')])
+const quotaLimit = QuotaLimit.nullable().describe('null if the default applies.')
+
+export const Quota = z.object({
+  type: z.enum(QUOTA_TYPES),
+  name: text.describe('`*` for the default of its type.'),
+  messagesPerSecond: quotaLimit,
+  bytesPerSecond: quotaLimit,
+  connections: quotaLimit,
+  missingOn: z.array(text).describe('The broker groups on which it is missing or has other limits.'),
+})
+export type Quota = z.infer<typeof Quota>
 
 export const GroupClients = z.object({
   clients: z.array(

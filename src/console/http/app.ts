@@ -21,6 +21,7 @@ import type { Context, Handlers } from '../handlers/context.ts'
 import { groupHandlers } from '../handlers/groups.ts'
 import { messageHandlers } from '../handlers/messages.ts'
 import { topicHandlers } from '../handlers/topics.ts'
+import { quotaHandlers } from '../handlers/quotas.ts'
 import { userHandlers } from '../handlers/users.ts'
 import { Audit } from './audit.ts'
 import { browserHeaders, hostGuard, originGuard } from './guards.ts'
@@ -74,6 +75,7 @@ export function consoleApp(deps: AppDeps): Hono<Env> {
     ...groupHandlers,
     ...messageHandlers,
     ...userHandlers,
+    ...quotaHandlers,
     ...chaosHandlers(deps.chaos),
     getSession: async (_, { http }) => sessionOf((await loginOf(http))?.user),
     async login({ username, password }, { http }) {

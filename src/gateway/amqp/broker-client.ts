@@ -9,6 +9,7 @@ import type { SendRequest } from '../../broker/api/shapes.ts'
 import { brokerError } from '../../broker/common/errors.ts'
 import { isTemporaryTopic } from '../../broker/destinations/names.ts'
 import { type Clock, nextTurn, sleep } from '../../lib/clock.ts'
+import { type Deferred, deferred } from '../../lib/deferred.ts'
 import { errorCode } from '../../lib/errors.ts'
 import { Perm } from '../../lib/topic-flags.ts'
 import type { ClusterApi } from '../cluster/cluster-api.ts'
@@ -59,6 +60,10 @@ export class BrokerClient {
   readonly #placements = new LRUCache<string, Placement>({ maxSize: 256, sizeCalculation: () => 1 })
   readonly #batches = new Map<string, SettlementBatch>()
   #isRenewing = true
+  /** Resolves when every send so far has ended. */
+  #sends: Promise<unknown> = Promise.resolve()
+  /** Present while sends that were rejected are being repeated. */
+  #repeating: { count: number; readonly ended: Deferred<void> } | undefined
 
   constructor(deps: BrokerClientDeps) {
     this.#deps = deps
@@ -133,10 +138,40 @@ export class BrokerClient {
   }
 
   /** Resolves when the message is as durable as after `SEND_OK`. The cluster repeats it through an election. */
-  async send(broker: string, request: SendRequest): Promise<void> {
-    const deadlineMs = this.#deps.clock.monotonicMs() + PATIENCE_MS
+  send(broker: string, request: SendRequest): Promise<void> {
+    const earlier = this.#sends
+    const sent = this.#send(broker, request, earlier)
+    this.#sends = sent.then(
+      () => earlier,
+      () => earlier,
+    )
+    return sent
+  }
+
+  /** Sends that a quota or an overload has rejected are repeated in their order, and later ones wait for them. */
+  async #send(broker: string, request: SendRequest, earlier: Promise<unknown>): Promise<void> {
+    const attempt = (deadlineMs: number) => this.call(broker, 'send', request, deadlineMs)
+    const nextDeadlineMs = (): number => this.#deps.clock.monotonicMs() + PATIENCE_MS
+    if (this.#repeating !== undefined) await this.#repeating.ended.promise
+    const firstDeadlineMs = nextDeadlineMs()
     try {
-      const { status } = await this.persist(() => this.call(broker, 'send', request, deadlineMs), isNotStored)
+      const { status } = await attempt(firstDeadlineMs).catch(async (error: unknown) => {
+        if (!isNotStored(error)) throw error
+        const repeating = (this.#repeating ??= { count: 0, ended: deferred() })
+        repeating.count++
+        try {
+          await earlier
+          // The wait for earlier sends counts only while no leader accepts any.
+          const deadlineMs = errorCode(error) === 'BROKER_BUSY' ? nextDeadlineMs() : firstDeadlineMs
+          if (this.#deps.clock.monotonicMs() >= deadlineMs || this.#deps.session.closed) throw error
+          return await this.persist(() => attempt(deadlineMs), isNotStored)
+        } finally {
+          if (--repeating.count === 0) {
+            this.#repeating = undefined
+            repeating.ended.resolve()
+          }
+        }
+      })
       if (status !== 'stored') throw new AmqpError('internal-error', 'the message is stored, but no slave confirmed it')
     } catch (error) {
       this.#placements.delete(request.topic)

@@ -77,6 +77,8 @@ export interface UpdatesListener {
 const REQUEST_ACTIONS_MAX = 1_024
 const REQUEST_BYTES = 262_144
 const STEP_BYTES = 256
+/** Until the broker has reported the quotas of the connection. */
+const FIRST_BATCH = { messages: 16, bytes: REQUEST_BYTES }
 
 /** The changes of one connection to its session, in order. One request is in flight, and later steps form the next. */
 export class Updates {
@@ -87,6 +89,8 @@ export class Updates {
   readonly #listener: UpdatesListener
   #steps: Step[] = []
   #sequence = 0
+  /** Under a quota, a large request would pass as a whole and then block the connection for longer than it waits. */
+  #batchLimit: ResultOf<'mqttUpdate'>['batchLimit'] = FIRST_BATCH
   #isRunning = false
   #hasFailed = false
 
@@ -132,15 +136,18 @@ export class Updates {
 
   async #send(): Promise<void> {
     const actions: MqttAction[] = []
-    let [count, bytes] = [0, 0]
+    const { messages: publishesMax = Infinity, bytes: bytesMax = Infinity } = this.#batchLimit ?? {}
+    let [count, bytes, publishes] = [0, 0, 0]
     for (const step of this.#steps) {
       if (actions.length === REQUEST_ACTIONS_MAX || bytes >= REQUEST_BYTES) break
+      if (step.action?.kind === 'publish' && ++publishes > 1 && (publishes > publishesMax || bytes >= bytesMax)) break
       if (step.action !== undefined) actions.push(step.action)
       bytes += step.bytes
       count++
     }
     const steps = this.#steps.splice(0, count)
     const result = actions.length === 0 ? undefined : await this.#listener.send(++this.#sequence, actions)
+    if (result !== undefined) this.#batchLimit = result.batchLimit
     const rejections = new Map(result?.rejections)
     this.bytes -= bytes
     this.count -= count

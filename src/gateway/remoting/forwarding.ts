@@ -3,6 +3,7 @@
  * does not copy bodies, and a node that is still recovering its user table can leave the signature check to the leader.
  */
 import type { Forwardable, Forwarder, RetriableSend } from '../../broker/forwarding/forwarder.ts'
+import { ownerOf } from '../../broker/limits/owner.ts'
 import { fromPeer } from '../../broker/peers/peer-wire.ts'
 import { outcomeUnknown } from '../../broker/replication/proposal-outcomes.ts'
 import { present } from '../../lib/assert.ts'
@@ -22,7 +23,7 @@ import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
 import { Fields } from '../../remoting/fields.ts'
 import { partsOf } from '../../remoting/frame-writer.ts'
 import type { Call, Reply } from '../../remoting/route.ts'
-import type { RequestFrame } from './bindings/binding.ts'
+import { type RequestFrame, usernameOf } from './bindings/binding.ts'
 import { errorReply } from './bindings/response-codes.ts'
 import { ForwardedOrigin } from './bindings/session.ts'
 import { policyOf } from './routes.ts'
@@ -108,6 +109,7 @@ function adapt(
   return {
     policy,
     send,
+    owner: ownerOf({ principal: { username: isChecked ? usernameOf(call) : '' }, session: call.connection }),
     bytes: call.body.length,
     isAbandoned: () => !call.oneway && call.connection.closed,
     encode() {

@@ -6,6 +6,7 @@ import type { Binding, RouteDeps } from './bindings/binding.ts'
 import { consumeBindings } from './bindings/consume.ts'
 import { nodeBindings } from './bindings/node.ts'
 import { popBindings } from './bindings/pop.ts'
+import { quotaBindings } from './bindings/quotas.ts'
 import { scriptFilterBindings } from './bindings/script-filters.ts'
 import { produceBindings } from './bindings/produce.ts'
 
@@ -14,6 +15,7 @@ export const bindings: readonly Binding[] = [
   ...consumeBindings,
   ...popBindings,
   ...scriptFilterBindings,
+  ...quotaBindings,
   ...adminBindings,
   ...nodeBindings,
 ]

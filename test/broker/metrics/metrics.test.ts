@@ -44,6 +44,7 @@ const empty = new Histogram()
 
 /** An idle node. */
 const idle: BrokerMetricsDeps = {
+  meters: { throttled: () => [] },
   reader: { allStats: () => [] },
   authFailures: { failed: 0, throttled: 0, denied: 0 },
   stats: {

@@ -167,6 +167,23 @@ describe.each(
     expect(await client.send(queue.topic, 'a')).toMatchObject({ queueOffset: 0 })
   })
 
+  test('delivers no more than the quota of a group allows', async () => {
+    const { client, queue } = await setUp()
+    for (const body of ['a', 'b', 'c']) await client.send(queue.topic, body.repeat(1_000))
+    await pullAll(client, queue, 3)
+    const popping = { ...queue, group: `${queue.group}-pop` }
+    await client.createGroup(popping.group)
+    for (const { group: name } of [queue, popping])
+      await call('leader', 'setQuota', { type: 'group', name, bytesPerSecond: 1 })
+    await replicated()
+    expect(await client.pull(queue, 0)).toHaveLength(1)
+    await expect(client.pull(queue, 1)).rejects.toMatchObject({ code: 'BROKER_BUSY' })
+    expect((await client.pop(popping, 600_000)).bodies).toHaveLength(1)
+    expect((await client.pop(popping, 600_000)).bodies).toEqual([])
+    await call('leader', 'deleteQuota', { type: 'group', name: queue.group })
+    expect(await client.pull(queue, 1, { waitMs: 50_000 })).toHaveLength(2)
+  })
+
   test('returns the committed offset', async () => {
     const { client, queue } = await setUp()
     await client.send(queue.topic, 'a')

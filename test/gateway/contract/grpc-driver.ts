@@ -25,6 +25,7 @@ const ERROR_CODES: Readonly<Record<string, BrokerErrorCode>> = {
   TOPIC_NOT_FOUND: 'BROKER_TOPIC_NOT_EXIST',
   OFFSET_NOT_FOUND: 'BROKER_NOT_FOUND',
   MESSAGE_BODY_TOO_LARGE: 'BROKER_MESSAGE_ILLEGAL',
+  TOO_MANY_REQUESTS: 'BROKER_BUSY',
 }
 
 async function checked(pending: Promise<Outcome>): Promise<Outcome> {
@@ -50,7 +51,7 @@ export function grpcDriver(node: RunningBroker, username: string): Driver {
   const [admin, root] = [apiDriver(node, username), apiDriver(node, 'root')]
   const members: { readonly member: GrpcClient; readonly queue: Queue }[] = []
   const storedAt = (queue: Queue, queueOffset: number) =>
-    until('the message is readable', async () => (await root.pull(queue, queueOffset))[0])
+    until('the message is readable', async () => (await root.pull({ ...queue, group: 'lookups' }, queueOffset))[0])
   let lastTopic = ''
   return {
     ...admin,

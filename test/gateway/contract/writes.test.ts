@@ -10,7 +10,7 @@ import { localNamesrvOptions } from '../../../src/cluster/cluster-directory.ts'
 import type { RunningConsole } from '../../../src/console/index.ts'
 import { thisMachine } from '../../../src/host/machine.ts'
 import { startNamesrv } from '../../../src/host/start-namesrv.ts'
-import { systemClock } from '../../../src/lib/clock.ts'
+import { sleep, systemClock } from '../../../src/lib/clock.ts'
 import { ClusterSecret } from '../../../src/lib/cluster-secret.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { systemRandom } from '../../../src/lib/prng.ts'
@@ -146,6 +146,28 @@ describe('with a slave', () => {
   test.each(cases)('$name rejects a message above maxMessageSize', async ({ topic, send }) => {
     const body = randomUUID().padEnd(MAX_MESSAGE_BYTES + 1, 'x')
     expect([await send(endpoints, body, 'a'), await copies(topic, body)]).toEqual([false, 0])
+  })
+
+  test.each(cases)('$name is delayed by a quota', async ({ topic, send }) => {
+    const quota = { type: 'topic', name: topic } as const
+    await admin.setQuota({ ...quota, messagesPerSecond: 8 })
+    const startMs = performance.now()
+    for (let count = 0; count < 12; count++) expect(await send(endpoints, randomUUID(), randomUUID())).toBe(true)
+    expect(performance.now() - startMs).toBeGreaterThan(350)
+    await admin.deleteQuota(quota)
+  })
+
+  test.each(cases)('$name stores nothing while a large message is paid off', async ({ topic, send }) => {
+    const quota = { type: 'user', name: '*' } as const
+    await admin.setQuota({ ...quota, bytesPerSecond: 1 })
+    const [large, body] = [randomUUID().padEnd(1_000, 'x'), randomUUID()]
+    expect(await send(endpoints, large, randomUUID())).toBe(true)
+    const sent = send(endpoints, body, body)
+    // Some gateways repeat the send instead of reporting the rejection.
+    await Promise.race([sent, sleep(systemClock, 200)])
+    expect([await writeDrivers.remoting.send(endpoints, 'probe', body), await copies(topic, body)]).toEqual([false, 0])
+    await admin.deleteQuota(quota)
+    expect(Number(await sent)).toBe(await copies(topic, body))
   })
 
   test('a duplicate does not replace a later retained message', async () => {

@@ -150,7 +150,11 @@ class CallContext implements RequestContext {
     this.#isWhitelisted = isWhitelisted
   }
 
-  /** Computed on demand, because sends and pulls need it only under access control. */
+  get isOneway(): boolean {
+    return this.#call.oneway
+  }
+
+  /** Computed on demand, because pulls need it only under access control. */
   get principal(): Principal {
     return { username: usernameOf(this.#call), isWhitelisted: this.#isWhitelisted }
   }

@@ -45,6 +45,9 @@ import type { BrokerApi } from '../../../../src/broker/api/broker-api.ts'
 import { boundsError, operations } from '../../../../src/broker/api/operations.ts'
 import { assert } from '../../../../src/lib/assert.ts'
 import { defaultLimits } from '../../../support/limits.ts'
+import { DeliveryThrottle } from '../../../../src/broker/quotas/delivery-throttle.ts'
+import { Meters } from '../../../../src/broker/quotas/meters.ts'
+import { WriteThrottle } from '../../../../src/broker/quotas/write-throttle.ts'
 
 export { FakeOrigin } from './fakes.ts'
 export { pullHeader, sendHeader } from './request-headers.ts'
@@ -256,7 +259,11 @@ export function createHarness(
     clock,
     options: { deduplicationMaxKeys: 1_000 },
   })
+  const meters = new Meters(tables.quotas)
+  const throttle = new WriteThrottle({ quotas: tables.quotas, meters, clock })
+  const noPeers = { ids: [], handle: () => undefined, sendRequest: unsupported }
   const writePath = new WritePath({
+    throttle,
     ...common,
     topics,
     groups,
@@ -275,6 +282,7 @@ export function createHarness(
     masterHost: () => Promise.resolve(identity.storeHost),
     timerIndex,
     budgets,
+    deliveryThrottle: new DeliveryThrottle({ meters, peers: noPeers, clock }),
     authorizer,
     inheritance,
     mqtt: { handlers: noMqtt },
@@ -411,6 +419,8 @@ export function createHarness(
     relay,
     sessions,
     admission,
+    meters,
+    throttle,
     autoCreate,
     delayLevels: schedule.levels,
     delayOffsets,

@@ -1,0 +1,130 @@
+/** Manages quotas (SET_QUOTA, DELETE_QUOTA and LIST_QUOTAS, RaftMQ extensions). */
+import * as z from 'zod/mini'
+import { errorMessage } from '../../lib/errors.ts'
+import {
+  parseQuotaLimit,
+  QUOTA_LIMIT_MAX,
+  QUOTA_LIMITS,
+  QUOTA_TYPES,
+  type QuotaLimitChanges,
+  type QuotaLimits,
+  type QuotaType,
+} from '../../lib/quota.ts'
+import { QuotaList } from '../../remoting/bodies/quota.ts'
+import { RaftmqCode } from '../../remoting/codes.ts'
+import type { Request } from '../core/broker-client.ts'
+import { clientErrors, isClientError } from '../core/errors.ts'
+import { compareText } from '../core/message-queue.ts'
+import type { BrokerGroup } from '../core/topic-route.ts'
+import { oneOf, parseOptions, string } from '../core/validation.ts'
+import { type AdminConnection, type BrokerSelector, checkSelector, selectorFields } from './connection.ts'
+
+/** Identifies a quota. */
+export interface QuotaTarget extends BrokerSelector {
+  /** What the quota applies to. */
+  readonly type: QuotaType
+  /** The user (without authentication, the client's IP address), topic or consumer group, or `*` for the default. */
+  readonly name: string
+}
+
+/** A quota, and the broker groups on which it has these limits. */
+export interface Quota extends QuotaLimits {
+  /** What the quota applies to. */
+  readonly type: QuotaType
+  /** `*` for the default. */
+  readonly name: string
+  /** Each of them enforces the limits separately. */
+  readonly brokers: readonly string[]
+  /** The broker groups on which it is missing or has other limits. */
+  readonly missingOn: readonly string[]
+}
+
+const targetFields = { ...selectorFields, type: oneOf(QUOTA_TYPES), name: string }
+const limit = z.optional(
+  z.custom<number | 'unlimited' | 'default'>(
+    (value) => (typeof value === 'number' || typeof value === 'string') && parseQuotaLimit(String(value)) === value,
+    `an integer from 1 to ${QUOTA_LIMIT_MAX}, "unlimited" or "default"`,
+  ),
+)
+const targetSchema = z.strictObject(targetFields)
+const changeSchema = z.strictObject({
+  ...targetFields,
+  messagesPerSecond: limit,
+  bytesPerSecond: limit,
+  connections: limit,
+})
+
+export async function setQuota(
+  connection: AdminConnection,
+  change: QuotaTarget & QuotaLimitChanges,
+): Promise<string[]> {
+  const { type, name, messagesPerSecond, bytesPerSecond, connections } = parseOptions(changeSchema, change, 'setQuota')
+  const header = { type, name, messagesPerSecond, bytesPerSecond, connections }
+  return (await changeAll(connection, change, { code: RaftmqCode.SET_QUOTA, header })).map(({ broker }) => broker)
+}
+
+export async function deleteQuota(connection: AdminConnection, target: QuotaTarget): Promise<string[]> {
+  const { type, name } = parseOptions(targetSchema, target, 'deleteQuota')
+  const changed = await changeAll(connection, target, { code: RaftmqCode.DELETE_QUOTA, header: { type, name } })
+  return changed.filter(({ response }) => response.fields.get('existed') === 'true').map(({ broker }) => broker)
+}
+
+export async function listQuotas(connection: AdminConnection, selector: BrokerSelector): Promise<Quota[]> {
+  checkSelector('quotas', selector)
+  const groups = await connection.brokersOf(selector)
+  const lists = await Promise.all(groups.map((group) => readAll(connection, group)))
+  const names = groups.map(({ brokerName }) => brokerName)
+  const merged = new Map<string, Omit<Quota, 'missingOn'>>()
+  for (const quota of lists.flat()) {
+    const key = JSON.stringify([quota.type, quota.name, ...QUOTA_LIMITS.map((name) => quota[name])])
+    merged.set(key, { ...quota, brokers: [...(merged.get(key)?.brokers ?? []), ...quota.brokers] })
+  }
+  return [...merged.values()]
+    .map((quota) => ({ ...quota, missingOn: names.filter((name) => !quota.brokers.includes(name)) }))
+    .sort((a, b) => QUOTA_TYPES.indexOf(a.type) - QUOTA_TYPES.indexOf(b.type) || compareText(a.name, b.name))
+}
+
+async function readAll(connection: AdminConnection, group: BrokerGroup): Promise<Omit<Quota, 'missingOn'>[]> {
+  const all: Omit<Quota, 'missingOn'>[] = []
+  let after: string | undefined
+  do {
+    const page = QuotaList.decode(
+      (await connection.leader(group, { code: RaftmqCode.LIST_QUOTAS, header: { after } })).body,
+    )
+    for (const row of page.quotas) {
+      const type = QUOTA_TYPES.find((one) => one === row.type)
+      if (type === undefined) throw clientErrors.create('CLIENT_PROTOCOL', `unknown quota type ${row.type}`)
+      const limits: { -readonly [Name in keyof QuotaLimits]: QuotaLimits[Name] } = {}
+      for (const name of QUOTA_LIMITS) {
+        const text = row[name]
+        if (text !== undefined) limits[name] = text === 'unlimited' ? text : Number(text)
+      }
+      all.push({ type, name: row.name, ...limits, brokers: [group.brokerName] })
+    }
+    after = page.next
+  } while (after !== undefined)
+  return all
+}
+
+/** Tries every group, whatever the others do. If only some fail, the error says which ones have changed. */
+async function changeAll(connection: AdminConnection, selector: BrokerSelector, request: Request) {
+  const outcomes = await Promise.all(
+    (await connection.brokersOf(selector)).map((group) =>
+      connection.leader(group, request).then(
+        (response) => ({ broker: group.brokerName, response }),
+        (error: unknown) => ({ broker: group.brokerName, error }),
+      ),
+    ),
+  )
+  const changed = outcomes.filter((outcome) => 'response' in outcome)
+  const failed = outcomes.filter((outcome) => 'error' in outcome)
+  const [first] = failed
+  if (first === undefined) return changed
+  if (changed.length === 0) throw first.error
+  const failures = failed.map(({ broker, error }) => `${broker} (${errorMessage(error)})`).join(', ')
+  throw clientErrors.create(
+    isClientError(first.error) ? first.error.code : 'CLIENT_OUTCOME_UNKNOWN',
+    `the quota was changed on ${changed.map(({ broker }) => broker).join(', ')}, but the change failed on ${failures}; repeat it`,
+    { cause: first.error },
+  )
+}

@@ -1,0 +1,31 @@
+import { Admin } from '../../client/admin/admin.ts'
+import type { Quota } from '../api/schemas.ts'
+import type { Handlers } from './context.ts'
+
+export const quotaHandlers = {
+  async listQuotas({ search, offset, limit }, { client }) {
+    const all = await new Admin(client.connection).quotas()
+    const found = all.filter(({ name }) => name.toLowerCase().includes(search.toLowerCase()))
+    const items = found.slice(offset, offset + limit).map(
+      ({ type, name, messagesPerSecond = null, bytesPerSecond = null, connections = null, missingOn }): Quota => ({
+        type,
+        name,
+        messagesPerSecond,
+        bytesPerSecond,
+        connections,
+        missingOn: [...missingOn],
+      }),
+    )
+    return { items, total: found.length }
+  },
+
+  async setQuota(change, { client }) {
+    await new Admin(client.connection).setQuota(change)
+    return {}
+  },
+
+  async deleteQuota(target, { client }) {
+    await new Admin(client.connection).deleteQuota(target)
+    return {}
+  },
+} satisfies Partial<Handlers>

@@ -1,0 +1,47 @@
+/**
+ * Shares a limit on work in progress between owners, by dynamic thresholds (Choudhury and Hahne, 1998). Anybody may use most of
+ * the limit. The rest is open only to owners that hold little, and each of them leaves room for another one.
+ */
+
+/** The fraction of a limit that a sole owner gets. */
+export const SOLE_SHARE = 0.8
+/** Beyond that fraction, an owner may hold this multiple of what is free. */
+const FREE_FACTOR = 4
+
+export class FairShares {
+  readonly #held = new Map<string, number>()
+  #total = 0
+
+  get total(): number {
+    return this.#total
+  }
+
+  /** The number of owners that hold something. */
+  get owners(): number {
+    return this.#held.size
+  }
+
+  of(owner: string): number {
+    return this.#held.get(owner) ?? 0
+  }
+
+  /** Whether `owner` may take `amount` more. */
+  fits(owner: string, amount: number, limit: number): boolean {
+    const total = this.#total + amount
+    return total <= Math.ceil(limit * SOLE_SHARE) || this.of(owner) + amount <= (limit - total) * FREE_FACTOR
+  }
+
+  /** Whether `owner` would still hold less than half of the average. Such owners cannot cause an overload. */
+  isLight(owner: string, amount: number): boolean {
+    const held = this.of(owner)
+    return 2 * (held + amount) * (this.#held.size + (held === 0 ? 1 : 0)) <= this.#total + amount
+  }
+
+  /** A negative amount is given back. Amounts must be integers. */
+  add(owner: string, amount: number): void {
+    const held = this.of(owner) + amount
+    this.#total += amount
+    if (held === 0) this.#held.delete(owner)
+    else this.#held.set(owner, held)
+  }
+}
