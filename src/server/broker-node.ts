@@ -89,7 +89,10 @@ export class BrokerNode implements RunningBroker {
     })
     this.#initialTables = this.#newTables()
     const budgets = (this.#budgets = registryBudgets(this.#initialTables.ledger, options))
+    const connectionLimitOf = (username: string): number =>
+      this.#tables?.quotas.limitOf('user', username, 'connections') ?? Infinity
     this.#network = new NodeNetwork({
+      connectionLimitOf,
       budgets,
       options,
       parts,
@@ -107,6 +110,7 @@ export class BrokerNode implements RunningBroker {
       accessCheck: () => this.#accessCheck,
     })
     this.#clusterAccess = new ClusterAccess({
+      connectionLimitOf,
       budgets,
       options,
       parts,

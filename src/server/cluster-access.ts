@@ -24,6 +24,7 @@ export interface ClusterAccessDeps {
   /** Forwards to the leader. */
   readonly api: BrokerApi
   readonly leadership: Leadership
+  readonly connectionLimitOf: (username: string) => number
   /** Undefined until the node is open, or if access control is disabled. */
   readonly accessCheck: () => Pick<AccessCheck, 'verify'> | undefined
 }
@@ -98,6 +99,7 @@ export class ClusterAccess {
     const { options, parts, leadership } = this.#deps
     return new RelayServer({
       broker: this.#verifying(local),
+      connectionLimitOf: this.#deps.connectionLimitOf,
       brokerName: options.brokerName,
       nodeIdentity: nodeIdentityOf(options, parts),
       enforces: {

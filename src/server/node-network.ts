@@ -42,6 +42,7 @@ export interface NodeNetworkDeps {
   readonly identity: () => Omit<Identity, 'place' | 'maxUnflushedBytes' | 'nowMs'>
   readonly leadership: Leadership
   readonly isDiskFull: () => boolean
+  readonly connectionLimitOf: (username: string) => number
   /** See `ServingHealthDeps`. */
   readonly hasData: () => boolean
   /** Undefined until the node is open, or if access control is disabled. */
@@ -93,6 +94,7 @@ export class NodeNetwork {
     const listeners = new Listeners({
       clock,
       log,
+      connectionLimitOf: deps.connectionLimitOf,
       unauthenticatedBufferBytesMax:
         options.authenticationEnabled || options.aclEnable ? options.maxUnauthenticatedBufferBytes : undefined,
     })

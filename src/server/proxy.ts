@@ -63,6 +63,7 @@ export class ProxyServer {
     const listeners = new Listeners({
       clock,
       log,
+      connectionLimitOf: (username) => cluster.connectionLimitOf(username),
       unauthenticatedBufferBytesMax: options.maxUnauthenticatedBufferBytes,
     })
     this.#ports = new ProxyPorts({ cluster, budgets, host, listeners, connectionsMax, options, sockets, clock, log })

@@ -44,6 +44,7 @@ export const HOLD_MS = 2_800
 /** Matters only for requests that reach no broker, such as route queries: groups verify every call. */
 const VERIFICATION_MS = 5_000
 const VERIFICATIONS_PER_SESSION = 16
+const CONNECTION_LIMITS_MAX = 100_000
 
 export class ClusterClient implements ClusterApi {
   readonly #deps: ClusterClientDeps
@@ -54,6 +55,7 @@ export class ClusterClient implements ClusterApi {
   /** Every group that a name server has listed. */
   readonly #listed = new Map<string, BrokerData>()
   readonly #verifications = new WeakMap<ClientSession, Map<string, Verification>>()
+  readonly #connectionLimits = new Map<string, number>()
   #isClosed = false
 
   constructor(deps: ClusterClientDeps) {
@@ -129,6 +131,11 @@ export class ClusterClient implements ClusterApi {
     return principal
   }
 
+  /** The user's connection quota as of its last successful call to another process, or Infinity. */
+  connectionLimitOf(username: string): number {
+    return this.#connectionLimits.get(username) ?? Infinity
+  }
+
   close(): void {
     this.#isClosed = true
     this.#directory.close()
@@ -160,7 +167,16 @@ export class ClusterClient implements ClusterApi {
     const group = this.#listed.get(brokerName)
     if (group === undefined || this.#isClosed) return undefined
     const { clock, holdMs = HOLD_MS } = this.#deps
-    const remote = new RemoteBroker({ ...this.#deps, brokerName, onLeader: () => broker.retry() })
+    const remote = new RemoteBroker({
+      ...this.#deps,
+      brokerName,
+      onLeader: () => broker.retry(),
+      onConnectionLimit: (username, limit) => {
+        if (limit === this.connectionLimitOf(username)) return
+        if (limit === Infinity) this.#connectionLimits.delete(username)
+        else evictOldest(this.#connectionLimits.set(username, limit), CONNECTION_LIMITS_MAX)
+      },
+    })
     const broker: RetryingBroker = new RetryingBroker({ broker: remote, holdMs, clock })
     this.#remotes.set(brokerName, remote)
     this.#brokers.set(brokerName, broker)

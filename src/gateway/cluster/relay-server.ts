@@ -36,6 +36,8 @@ export interface RelayServerDeps {
   readonly broker: BrokerApi
   readonly leadership: Pick<Leadership, 'isReady' | 'isAlone' | 'isReadOnly' | 'isServing' | 'term' | 'onChange'>
   readonly brokerName: string
+  /** A user's connection quota, or Infinity. Proxies learn it from the response to each successful call. */
+  readonly connectionLimitOf: (username: string) => number
   /** What a proxy must present. */
   readonly nodeIdentity: ClusterSecret | 'certificate' | 'none'
   readonly enforces: AccessControl
@@ -167,7 +169,10 @@ export class RelayServer {
       if (isHeld && !session.polls.delete(call)) return
       const { connection } = call
       const isBackedUp = connection instanceof Connection && connection.outgoingBytes > BACKLOG_BYTES_MAX
-      call.respond(isBackedUp && policy.placement === 'replica' ? BACKED_UP : relayReply(error, result))
+      if (isBackedUp && policy.placement === 'replica') return call.respond(BACKED_UP)
+      const connectionLimit = error === undefined ? this.#deps.connectionLimitOf(principal.username) : Infinity
+      const reply = relayReply(error, result)
+      call.respond(connectionLimit === Infinity ? reply : { header: { connectionLimit }, ...reply })
     })
   }
 

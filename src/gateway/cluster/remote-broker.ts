@@ -32,6 +32,8 @@ export interface RemoteBrokerDeps extends LinkDeps {
   readonly budgets: Pick<RegistryBudgets, 'relayedHeartbeats'>
   /** Calls can be made to a new leader. */
   readonly onLeader: () => void
+  /** Reports a user's connection quota, or Infinity, after each of its successful calls. */
+  readonly onConnectionLimit: (username: string, limit: number) => void
 }
 
 interface SessionState {
@@ -160,6 +162,8 @@ export class RemoteBroker implements BrokerApi {
         return done(brokerError(wasSent ? 'BROKER_OUTCOME_UNKNOWN' : 'BROKER_BUSY', toError(error).message))
       }
       const outcome = outcomeOf(result, response)
+      if (outcome[0] === undefined)
+        this.#deps.onConnectionLimit(principal.username, Number(response.fields.get('connectionLimit') ?? Infinity))
       if (placement === 'session' && outcome[0] === undefined && !session.closed) {
         const key = registrationKey(request)
         state.registrations.delete(key)

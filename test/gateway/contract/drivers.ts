@@ -172,6 +172,7 @@ export function apiDriver({ api }: RunningBroker, username: string): Driver {
 const ERROR_CODES: ReadonlyMap<number, BrokerErrorCode> = new Map([
   [ResponseCode.NO_PERMISSION, 'BROKER_NO_PERMISSION'],
   [ResponseCode.TOPIC_NOT_EXIST, 'BROKER_TOPIC_NOT_EXIST'],
+  [ResponseCode.SYSTEM_BUSY, 'BROKER_BUSY'],
   [ResponseCode.QUERY_NOT_FOUND, 'BROKER_NOT_FOUND'],
   [ResponseCode.MESSAGE_ILLEGAL, 'BROKER_MESSAGE_ILLEGAL'],
 ])
