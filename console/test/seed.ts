@@ -9,6 +9,7 @@ export const PAGES = {
   '/cluster': 'Commit index',
   '/cluster/members': 'Entries behind',
   '/cluster/config': 'Value',
+  '/cluster/usage': 'replicatedState',
   '/cluster/producers': 'checkout',
   '/cluster/audit': 'createTopic',
   '/topics': 'payments',

@@ -40,6 +40,17 @@ groups:
         annotations:
           summary: The disk of {{ $labels.node_id }} {{ $labels.node }} is {{ $value | humanizePercentage }} full
           description: Add space or lower fileReservedTime. Above diskSpaceCleanForciblyRatio, unconsumed messages are deleted.
+      - alert: RaftmqBudgetNearlyFull
+        expr: max by (cluster, node_id, budget, owner) (raftmq_budget_owner_used_ratio) > 0.8
+        for: 5m
+        annotations:
+          summary: "{{ $labels.owner }} holds {{ $value | humanizePercentage }} of its share of {{ $labels.budget }} in {{ $labels.node_id }}"
+          description: At 100%, its requests that add state are refused. Run "raftmq usage", then delete what is unused or raise maxStateBytes (docs/operations/limits.md).
+      - alert: RaftmqBudgetExhausted
+        expr: sum by (cluster, node_id, budget) (increase(raftmq_budget_refusals_total[10m])) > 0
+        annotations:
+          summary: "{{ $labels.node_id }} refuses requests because the {{ $labels.budget }} budget has no room for their owner"
+          description: Run "raftmq usage", then delete what is unused or raise maxStateBytes (docs/operations/limits.md).
       - alert: RaftmqDiskFull
         expr: raftmq_disk_full == 1
         annotations:

@@ -51,6 +51,7 @@ export interface ClusterDeps {
 
 /** Disk errors that justify a node exiting. */
 const DISK_ERRORS = /EIO|ENOSPC|EROFS/
+const STEPS_PER_RECOUNT = 500
 const REBOOT_MS = 300
 const DRAIN_MS = 60_000
 
@@ -73,6 +74,7 @@ export class Cluster {
   readonly #settings: NodeSettings
   #machines: readonly Machine[]
   #nextPid = 100
+  #steps = 0
   #violation: unknown
 
   constructor(deps: ClusterDeps) {
@@ -188,6 +190,7 @@ export class Cluster {
         openDatabase: view.openDatabase,
         createSandbox: () => simulatedSandbox(clock),
         sockets: this.network.socketsOf(running),
+        onOwners: (owners) => (running.owners = owners),
         onStatus: ({ role, term, leader, isReady }) => {
           this.log(`${id} is ${role}${isReady ? ' (ready)' : ''} in term ${term}, leader ${leader ?? 'unknown'}`)
           if (role === 'leader') this.guard(() => this.elections.recordLeader(id, term))
@@ -241,6 +244,7 @@ export class Cluster {
   async run(untilMs: number, isDone?: () => boolean): Promise<boolean> {
     while (this.scheduler.step(untilMs)) {
       await settle()
+      if (++this.#steps % STEPS_PER_RECOUNT === 0) this.#recount()
       if (this.#violation !== undefined) throw this.#violation
       if (isDone?.() === true) return true
     }
@@ -267,6 +271,14 @@ export class Cluster {
 
   log(line: string): void {
     this.trace.write(this.scheduler.nowMs, line)
+  }
+
+  /** Checks that the ledger of every replica equals a recount of its tables. The digest compares the owners across replicas. */
+  #recount(): void {
+    for (const { id, process: running } of this.machines) {
+      const [first] = running?.owners?.discrepancies() ?? []
+      if (first !== undefined) this.fail(new Violation('ledger', `on ${id}, ${first}`))
+    }
   }
 
   #terminate(machine: Machine, running: NodeProcess): void {

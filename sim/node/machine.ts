@@ -9,6 +9,7 @@ export interface NodeProcess {
   readonly host: string
   readonly clock: ProcessClock
   broker: RunningBroker | undefined
+  owners?: { discrepancies(): string[] }
 }
 
 export interface NodeAddress {

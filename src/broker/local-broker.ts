@@ -10,6 +10,7 @@ import { type OffsetAdminDeps, offsetAdminHandlers } from './admin/offsets.ts'
 import { type PendingMessagesDeps, pendingMessageHandlers } from './admin/pending-messages.ts'
 import { type ScriptFilterAdminDeps, scriptFilterAdminHandlers } from './admin/script-filters.ts'
 import { type TopicAdminDeps, topicAdminHandlers } from './admin/topics.ts'
+import { type UsageAdminDeps, usageAdminHandlers } from './admin/usage.ts'
 import { type Handlers, type BrokerApi, type Callback, type Handler, fail, DEFERRED } from './api/broker-api.ts'
 import type { RequestContext } from './api/context.ts'
 import { type OperationName, type RequestOf, type ResultOf, boundsError, operations } from './api/operations.ts'
@@ -61,7 +62,9 @@ function handlersOf(
     MessageAdminDeps &
     PendingMessagesDeps &
     AccessAdminDeps &
+    UsageAdminDeps &
     NodeAdminDeps & { readonly backups: Pick<Backups, 'handlers'>; readonly mqtt: { readonly handlers: MqttHandlers } },
+  broker: BrokerApi,
 ): Handlers {
   return {
     ...sendHandlers(deps),
@@ -88,6 +91,7 @@ function handlersOf(
     ...pendingMessageHandlers(deps),
     ...accessAdminHandlers(deps),
     ...nodeAdminHandlers(deps),
+    ...usageAdminHandlers(deps, broker),
     ...deps.backups.handlers,
     ...deps.mqtt.handlers,
   }
@@ -101,7 +105,7 @@ export class LocalBroker implements BrokerApi {
   readonly #stats: Pick<BrokerStats, 'rejected'>
 
   constructor(deps: LocalBrokerDeps) {
-    this.#handlers = handlersOf(deps)
+    this.#handlers = handlersOf(deps, this)
     this.#authorizer = deps.authorizer
     this.#log = deps.log
     this.#stats = deps.stats

@@ -39,6 +39,10 @@ const entries: Readonly<Record<string, Entry>> = {
     summary: 'look up messages by ID, key, tag or offset',
     load: () => import('./commands/message.ts'),
   },
+  usage: {
+    summary: 'show memory budgets, and list or delete what clients have created',
+    load: () => import('./commands/usage.ts'),
+  },
   queue: { summary: 'inspect consume queue entries', load: () => import('./commands/queue.ts') },
   dlq: {
     summary: 'list or resend dead-letter messages',

@@ -11,7 +11,7 @@ import { announce, brokerBootLine, proxyBootLine, whenBooted } from './boot-line
 import { checkAddresses, systemAddresses } from './broker-addresses.ts'
 import { supervisorChannel, type SupervisorChannel } from './child-channel.ts'
 import { loadClusterSecret } from './cluster-secret-file.ts'
-import { tuneGarbageCollector } from './garbage-collection.ts'
+import { heapGrowthAdjuster, tuneGarbageCollector } from './garbage-collection.ts'
 import { machineOverrides } from './machine-overrides.ts'
 import { discoverNamesrvs } from './namesrv-discovery.ts'
 import { openFilesMax } from './open-files.ts'
@@ -44,6 +44,7 @@ export async function runBrokerProcess(
   processOptions: BrokerProcessOptions,
 ): Promise<void> {
   tuneGarbageCollector(process.execArgv)
+  setInterval(heapGrowthAdjuster(process.execArgv), 500).unref()
   // Clock timers are unref'd, so the process would otherwise exit silently while it waits for the directory lock.
   const keepAlive = setInterval(() => {}, MAX_TIMER_MS)
   try {

@@ -3,12 +3,13 @@
  *
  * Fewer full collections: a broker allocates many short-lived buffers outside the heap. V8 counts them towards its
  * growth limit, which is reached quickly at 100 MB/s. The heap is small, so letting it double costs little memory.
+ * Once large tables make it big, it grows in smaller steps.
  *
  * No pretenuring: if objects from one allocation site survive a few scavenges (at startup or during a disk stall), V8
  * allocates all later ones in the old generation. Short-lived send records would then accumulate until the next full
  * collection.
  */
-import { setFlagsFromString } from 'node:v8'
+import { getHeapStatistics, setFlagsFromString } from 'node:v8'
 
 /** A V8 flag, and a pattern for the user-supplied flags that take precedence over it. */
 interface V8Flag {
@@ -16,9 +17,13 @@ interface V8Flag {
   readonly overriddenBy: RegExp
 }
 
+const GROWTH_OVERRIDES = /^--(?:heap-growing-percent|initial-(?:old-space|heap)-size)\b/
+const growthFlag = (percent: number): string => `--heap-growing-percent=${percent}`
+const LARGE_HEAP_BYTES = 96 * 1024 * 1024
+
 const v8Flags: readonly V8Flag[] = [
   // How much the old generation may grow, relative to live data, before the next full collection.
-  { flag: '--heap-growing-percent=100', overriddenBy: /^--(?:heap-growing-percent|initial-(?:old-space|heap)-size)\b/ },
+  { flag: growthFlag(100), overriddenBy: GROWTH_OVERRIDES },
   { flag: '--no-allocation-site-pretenuring', overriddenBy: /^--(?:no-)?allocation-site-pretenuring$/ },
 ]
 
@@ -26,5 +31,20 @@ const v8Flags: readonly V8Flag[] = [
 export function tuneGarbageCollector(execArgv: readonly string[], setFlag = setFlagsFromString): void {
   for (const { flag, overriddenBy } of v8Flags) {
     if (!execArgv.some((argument) => overriddenBy.test(argument.replaceAll('_', '-')))) setFlag(flag)
+  }
+}
+
+/** Returns a function to call periodically. It keeps a heap with full budgets from doubling before it is collected. */
+export function heapGrowthAdjuster(
+  execArgv: readonly string[],
+  usedBytes = (): number => getHeapStatistics().used_heap_size,
+  setFlag = setFlagsFromString,
+): () => void {
+  if (execArgv.some((argument) => GROWTH_OVERRIDES.test(argument.replaceAll('_', '-')))) return () => {}
+  let wasLarge = false
+  return () => {
+    const isLarge = usedBytes() > LARGE_HEAP_BYTES
+    if (isLarge !== wasLarge) setFlag(growthFlag(isLarge ? 25 : 100))
+    wasLarge = isLarge
   }
 }

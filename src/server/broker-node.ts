@@ -246,6 +246,7 @@ export class BrokerNode implements RunningBroker {
 
   #build(directory: DataDirectory, state: NodeState, tables: NodeTables): void {
     this.#tables = tables
+    this.#parts.onOwners?.(tables.owners)
     const { clock, log } = this.#parts
     const leadership = this.#leadership
     const options = this.#options

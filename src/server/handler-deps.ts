@@ -21,6 +21,7 @@ export function handlerDeps({ tables, clients, schedule, pop }: HandlerServices)
     halfMessages: tables.halfMessages,
     locks: tables.locks,
     owners: tables.owners,
+    ledger: tables.ledger,
     mqttTable: tables.mqtt,
     access: tables.access,
     forbidden: tables.forbidden,

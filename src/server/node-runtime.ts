@@ -11,6 +11,7 @@ import type { FollowerRuntime, NodeRuntime } from '../broker/metrics/runtime-tab
 import type { NodeTables } from './node-tables.ts'
 import type { BrokerStats } from '../broker/stats/broker-stats.ts'
 import type { NodeState } from './node-state.ts'
+import { pressureOf } from '../broker/limits/ledger.ts'
 
 export interface NodeRuntimeDeps {
   readonly options: BrokerOptions
@@ -25,6 +26,9 @@ export interface NodeRuntimeDeps {
   readonly truncatedQueues: Pick<TruncatedQueues, 'all'>
   readonly stats: Pick<BrokerStats, 'sums'>
 }
+
+/** A budget is reported to `raftmq doctor` when it, or the share of one of its owners, is this full. */
+const FULL_RATIO = 0.8
 
 export async function nodeRuntime(deps: NodeRuntimeDeps): Promise<NodeRuntime> {
   const { state, parts, bootTimestampMs } = deps
@@ -104,6 +108,7 @@ function raftRows(
     badRanges: log.corruptRanges().length,
     namesrvsRejecting: deps.namesrvRejections().length,
     namesrvRejections: JSON.stringify(deps.namesrvRejections()),
+    fullBudgets: JSON.stringify({ budgets: tables.ledger.usage(3).filter((usage) => pressureOf(usage) >= FULL_RATIO) }),
     peerRefusals: JSON.stringify(deps.peerRejections),
     diskFull: String(log.isDiskFull || state.reserve.isReleased),
     followers: JSON.stringify(followers),

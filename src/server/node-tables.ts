@@ -62,7 +62,10 @@ export class NodeTables {
   })
   readonly delayOffsets = new DelayOffsets()
   readonly halfMessages = new PendingHalfMessages()
-  readonly sends = new SendsTable((topic) => this.topics.has(topic))
+  readonly sends: SendsTable = new SendsTable((topic) => this.topics.has(topic), undefined, {
+    chargeTo: (owner) => this.owners.chargeTo(owner),
+    isAboveAverage: (producerId, unit) => this.owners.isAboveAverage('producerSessions', producerId, unit),
+  })
   readonly logStart = new LogStartTable()
   readonly mode = new GroupMode(() => this.losses.account(this.#applying.term))
   readonly losses = new Losses()

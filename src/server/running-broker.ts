@@ -53,6 +53,8 @@ export interface BrokerParts {
   readonly healthSockets?: Sockets
   /** Persists run-time changes to the configuration file. Throws on I/O errors. */
   readonly saveSettings?: (changes: ReadonlyMap<string, string>) => void
+  /** Gives a checker access to the accounting of the node's tables. */
+  readonly onOwners?: (owners: { discrepancies(): string[] }) => void
   /** Called asynchronously whenever the status changes. */
   readonly onStatus?: (status: BrokerStatus) => void
 }

@@ -21,6 +21,7 @@ const names = [
   'filter',
   'quota',
   'message',
+  'usage',
   'queue',
   'dlq',
   'stats',

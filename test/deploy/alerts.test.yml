@@ -15,6 +15,10 @@ tests:
         values: 1000x20 300000000x30
       - series: 'raftmq_disk_used_ratio{cluster="c",node_id="a",node="n0"}'
         values: 0.5x20 0.82x30
+      - series: 'raftmq_budget_owner_used_ratio{cluster="c",node_id="a",node="n0",budget="topics",owner="shop"}'
+        values: 0.5x20 0.9x30
+      - series: 'raftmq_budget_refusals_total{cluster="c",node_id="a",node="n0",budget="topics"}'
+        values: 0x20 1+1x30
       - series: 'raftmq_disk_full{cluster="c",node_id="a",node="n0"}'
         values: 0x20 1x30
       - series: 'raftmq_loss_term{cluster="c",node_id="a",node="n0"}'
@@ -57,6 +61,12 @@ tests:
         eval_time: 35m
         exp_samples: [{ labels: "{}", value: 1 }]
       - expr: count(ALERTS{alertstate="firing",alertname="RaftmqDiskSpaceLow"})
+        eval_time: 35m
+        exp_samples: [{ labels: "{}", value: 1 }]
+      - expr: count(ALERTS{alertstate="firing",alertname="RaftmqBudgetNearlyFull"})
+        eval_time: 35m
+        exp_samples: [{ labels: "{}", value: 1 }]
+      - expr: count(ALERTS{alertstate="firing",alertname="RaftmqBudgetExhausted"})
         eval_time: 35m
         exp_samples: [{ labels: "{}", value: 1 }]
       - expr: count(ALERTS{alertstate="firing",alertname="RaftmqDiskFull"})

@@ -1,6 +1,6 @@
 import { execFileSync } from 'node:child_process'
 import { describe, expect, test } from 'vitest'
-import { tuneGarbageCollector } from '../../src/host/garbage-collection.ts'
+import { heapGrowthAdjuster, tuneGarbageCollector } from '../../src/host/garbage-collection.ts'
 
 const flagsSetFor = (nodeArguments: readonly string[]): string[] => {
   const set: string[] = []
@@ -26,4 +26,16 @@ describe('garbage collector tuning', () => {
     const v8Options = execFileSync(process.execPath, ['--v8-options'], { encoding: 'utf8' })
     for (const flag of flagsSetFor([])) expect(v8Options).toContain(flag.replace(/^--no-/, '--').split('=')[0])
   })
+})
+
+test('a large heap grows in smaller steps until it is small again', () => {
+  const set: string[] = []
+  const megabytes = [40, 200, 210, 40]
+  const adjust = heapGrowthAdjuster(
+    [],
+    () => (megabytes.shift() ?? 0) * 2 ** 20,
+    (flag) => set.push(flag),
+  )
+  while (megabytes.length > 0) adjust()
+  expect(set).toEqual(['--heap-growing-percent=25', '--heap-growing-percent=100'])
 })

@@ -5,6 +5,7 @@ import { mqttOptions } from '../../src/broker/config/options-mqtt.ts'
 export const defaultLimits = {
   maxStateBytes: limitOptions.maxStateBytes.default,
   maxOwnerSharePercent: limitOptions.maxOwnerSharePercent.default,
+  deduplicationMaxKeys: 1_000,
   mqttMaxSessionBytes: mqttOptions.mqttMaxSessionBytes.default,
   mqttMaxRetainedBytes: mqttOptions.mqttMaxRetainedBytes.default,
 }

@@ -1,5 +1,6 @@
 /** Simplified Chinese, in RocketMQ's terminology. */
 export const zh = {
+  '(broker)': '（Broker）',
   '1. Run a load': '1. 运行负载',
   '2. Break something': '2. 注入故障',
   'A JavaScript function can decide on the broker which messages this group receives.':
@@ -38,6 +39,7 @@ export const zh = {
   Body: '消息体',
   'Body bytes': '消息体字节数',
   'Broker group': 'Broker 组',
+  Budget: '预算',
   'Bytes in per second': '每秒写入字节数',
   Cancel: '取消',
   Candidate: 'Candidate',
@@ -164,6 +166,7 @@ export const zh = {
   Lag: '堆积',
   'Lag appears once a consumer of this group has subscribed to a topic.': '该组的消费者订阅主题后会显示堆积。',
   Language: '语言',
+  'Largest owners and their limits': '用量最大的所有者及其上限',
   'Last contact': '最近通信',
   'Last error': '最近错误',
   'Last message': '最新消息',
@@ -190,12 +193,15 @@ export const zh = {
   'Members of {broker}': '{broker} 的成员',
   Membership: '成员',
   'Membership changed': '成员已变更',
+  Memory: '内存',
   Message: '消息',
   'Message ID': '消息 ID',
   'Message type': '消息类型',
   Messages: '消息',
   'No filter': '没有过滤器',
+  Refusals: '拒绝次数',
   'Remove filter': '移除过滤器',
+  Rows: '行数',
   'Save it again to apply it to every broker group.': '请重新保存，以应用到所有 Broker 组。',
   'Script filter': '脚本过滤器',
   'Script filters are disabled on {brokers}': '{brokers} 未启用脚本过滤器',
@@ -206,6 +212,7 @@ export const zh = {
     '此后该组将收到所有已订阅的消息。已跳过的消息不会重新投递。',
   'The message has topic, tag, keys, properties, body and bytes.':
     '消息包含 topic、tag、keys、properties、body 和 bytes。',
+  Usage: '用量',
   messages: '条消息',
   'Messages in': '写入消息',
   'Messages out': '读取消息',

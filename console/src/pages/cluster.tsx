@@ -12,6 +12,7 @@ import { useUrlState } from '../url-state.ts'
 import { Configuration } from './cluster-config.tsx'
 import { Membership } from './cluster-members.tsx'
 import { Overview } from './cluster-overview.tsx'
+import { Usage } from './cluster-usage.tsx'
 
 export function ClusterPage() {
   const cluster = useCluster()
@@ -52,6 +53,7 @@ export function ClusterPage() {
             label: t('Configuration'),
             content: forBroker((one) => <Configuration broker={one.broker} />),
           },
+          { path: 'usage', label: t('Usage'), content: forBroker((one) => <Usage broker={one.broker} />) },
           { path: 'producers', label: t('Producers'), content: <Producers /> },
           { path: 'connections', label: t('MQTT and AMQP'), content: <Connections /> },
           { path: 'audit', label: t('Audit log'), content: <AuditLog /> },

@@ -26,3 +26,5 @@ export const attributes = recordOf(shortText, 64, name)
 export const headerFields = recordOf(shortText, 64, name)
 /** MQTT 5 §1.5.4. */
 export const mqttString = stringOf(65_535)
+/** The key of a row in a replicated table. The longest are MQTT topics. */
+export const rowKey = stringOf(70_000)

@@ -8,6 +8,7 @@ import { createHash } from 'node:crypto'
 import { boundsCheck } from '../../lib/bounds.ts'
 import {
   type Guard,
+  between,
   shape,
   isString,
   maybe,
@@ -134,6 +135,7 @@ const unlisted = (): Permission[] => []
 const forAnyUser = (reason: string) => ({ permissions: unlisted, anyUser: reason })
 const byHandler = (check: string) => ({ permissions: unlisted, checkedByHandler: check })
 const byLease = byHandler('a secret id, which only an authorized request obtains')
+const budgetAmounts = { bytes: isCount, rows: isCount, maxBytes: isCount }
 const cluster =
   (action: Action) =>
   (_request: unknown, name: string): Permission[] => [{ type: 'Cluster', name, actions: [action] }]
@@ -1039,6 +1041,43 @@ const table = {
     placement: 'leader',
     permissions: ({ topic }, clusterName) =>
       topic === undefined ? cluster('Get')(undefined, clusterName) : onTopic(topic, 'Get'),
+  }),
+
+  // Administration: budgets
+
+  /** The leader's budgets with their largest owners (`limits/ledger.ts`). */
+  getUsage: operation({
+    request: shape({ maxOwners: between(0, 100) }),
+    result: arrayOf(
+      shape({
+        name: isString,
+        ...budgetAmounts,
+        isCache: isBoolean,
+        ownerCount: isCount,
+        refusals: isCount,
+        owners: arrayOf(shape({ owner: isString, ...budgetAmounts })),
+      }),
+    ),
+    placement: 'leader',
+    staleReads: 'readOnlyLeader',
+    permissions: cluster('Get'),
+  }),
+  /** A page of the rows that are charged to a budget, in key order. Needs `Update`, because the id of a lease is a secret. */
+  listRows: operation({
+    request: shape({ budget: field.keyword, owner: maybe(field.name), after: maybe(field.rowKey) }),
+    result: shape({ rows: arrayOf(shape({ key: isString, owner: isString, bytes: isCount })), hasMore: isBoolean }),
+    placement: 'leader',
+    staleReads: 'readOnlyLeader',
+    permissions: cluster('Update'),
+    audit: ({ budget, owner }) => ['rows listed', { budget, owner }],
+  }),
+  /** Keys that do not exist are ignored. */
+  deleteRows: operation({
+    request: shape({ budget: field.keyword, keys: arrayOf(field.rowKey, 1_000) }),
+    result: shape({ deleted: isCount, failures: arrayOf(shape({ key: isString, reason: isString })) }),
+    placement: 'leader',
+    permissions: cluster('Update'),
+    audit: ({ budget, keys }) => ['rows deleted', { budget, count: keys.length, first: keys[0]?.slice(0, 255) }],
   }),
 
   // Administration: users and ACLs

@@ -1,11 +1,13 @@
 /** The budgets of the replicated tables, and how a table declares its use of them (docs/operations/limits.md). */
 
-/** An option that sets the size of a budget in bytes. */
-type SizeOption = 'mqttMaxSessionBytes' | 'mqttMaxRetainedBytes'
+/** An option that sets the size of a budget. */
+export type SizeOption = 'mqttMaxSessionBytes' | 'mqttMaxRetainedBytes' | 'deduplicationMaxKeys'
 
 export interface TableBudgetSpec {
   /** A fraction of `maxStateBytes`, or an option. All budgets together are limited to `maxStateBytes`. */
   readonly size: number | SizeOption
+  /** The size of what the option counts, if that is not bytes. */
+  readonly unitBytes?: number
   readonly remedy: string
   /** The table makes room by dropping old rows instead of refusing new ones, and is not part of `maxStateBytes`. */
   readonly isCache?: true
@@ -13,9 +15,9 @@ export interface TableBudgetSpec {
 
 /** One for each `TableRows` that clients can grow. Each kind that users store in bulk has room for 100,000 of one owner. */
 export const tableBudgets = {
-  topics: { size: 1 / 8, remedy: 'delete unused topics' },
+  topics: { size: 1 / 4, remedy: 'delete unused topics' },
   addedQueues: { size: 1 / 8, remedy: 'wait until the other broker groups of the new topics respond' },
-  groups: { size: 1 / 2, remedy: 'delete unused consumer groups' },
+  groups: { size: 3 / 4, remedy: 'delete unused consumer groups' },
   offsets: { size: 2 / 3, remedy: 'delete unused consumer groups with their offsets' },
   queueLocks: { size: 1 / 2, remedy: 'unlock queues' },
   popCheckpoints: { size: 3 / 4, remedy: 'acknowledge popped messages' },
@@ -35,6 +37,9 @@ export const tableBudgets = {
   mqttDeliveries: { size: 1 / 2, remedy: 'acknowledge MQTT messages' },
   mqttShares: { size: 1 / 8, remedy: 'unsubscribe from unused shared subscriptions' },
   mqttRetained: { size: 'mqttMaxRetainedBytes', remedy: 'clear unused retained messages' },
+  // Its actual limits are constants (`producer-sessions.ts`), which amount to this fraction of the default.
+  producerSessions: { size: 1 / 3, isCache: true, remedy: 'reuse producers' },
+  deduplicationKeys: { size: 'deduplicationMaxKeys', unitBytes: 250, isCache: true, remedy: 'shorten the windows' },
 } as const satisfies Record<string, TableBudgetSpec>
 
 export type TableBudgetName = keyof typeof tableBudgets

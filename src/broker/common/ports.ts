@@ -23,6 +23,8 @@ export type AckWhen = 'written' | 'byMode' | 'applied'
 /** What the `sends` table records about a request, in the entry that holds its records (`deduplication`). */
 export interface SendReceipt {
   readonly value: unknown
+  /** Who is charged for it. */
+  readonly owner?: string | undefined
   /** Its estimated size in the log. */
   readonly bytes: number
   /** Called once: after the entry is applied, or when this leader can no longer commit it. */

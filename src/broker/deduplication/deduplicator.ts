@@ -126,13 +126,13 @@ export class Deduplicator {
   }
 
   /** Plans one log entry. The planner must be finished in the same turn, or dropped. */
-  begin(sendId: SendId | undefined): Planner {
+  begin(sendId: SendId | undefined, owner?: string): Planner {
     const id = sendId !== undefined && this.#deps.isSupported() ? sendId : undefined
     const builder = new PlanBuilder(id)
     return {
       records: () => builder.records,
       add: (send) => this.#add(builder, send),
-      finish: () => this.#finish(builder),
+      finish: () => this.#finish(builder, owner),
     }
   }
 
@@ -168,10 +168,10 @@ export class Deduplicator {
     return undefined
   }
 
-  #finish(builder: PlanBuilder): SendPlan {
+  #finish(builder: PlanBuilder, owner: string | undefined): SendPlan {
     return {
       drafts: builder.drafts,
-      receipt: this.#claim(builder),
+      receipt: this.#claim(builder, owner),
       isIdempotent: builder.id !== undefined,
       usesWindow: builder.usesWindow,
       outcomes: outcomesOf.bind(undefined, builder.sources),
@@ -217,7 +217,7 @@ export class Deduplicator {
     return matches
   }
 
-  #claim({ runs, keys, bytes }: Pick<PlanBuilder, 'runs' | 'keys' | 'bytes'>): SendReceipt | undefined {
+  #claim({ runs, keys, bytes }: Pick<PlanBuilder, 'runs' | 'keys' | 'bytes'>, owner?: string): SendReceipt | undefined {
     if (runs.length === 0 && keys.length === 0) return undefined
     const claim = new Claim(runs, keys)
     for (const run of runs) {
@@ -228,7 +228,7 @@ export class Deduplicator {
     }
     for (const key of keys) this.#byKey.set(key[1] + key[3], claim)
     const value: Receipt = keys.length === 0 ? [runs] : [runs, keys, this.#deps.options.deduplicationMaxKeys]
-    return { value, bytes, resolved: () => this.#release(claim) }
+    return { value, owner, bytes, resolved: () => this.#release(claim) }
   }
 
   #release(claim: Claim): void {

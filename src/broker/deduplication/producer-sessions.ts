@@ -1,7 +1,7 @@
 /**
  * The results of the sends that each producer may still retry (client sessions, Raft thesis §6.3). Producers report the
  * first sequence that is still pending, so a session normally holds only what is in flight. Nothing depends on a clock:
- * at the limits, the least recently active producers give way.
+ * at the limits, the least recently active producers of the owners that hold the most give way.
  */
 import { assert } from '../../lib/assert.ts'
 import { arrayOf, type Guarded, isNumber, shape } from '../../lib/guards.ts'
@@ -35,6 +35,8 @@ interface Session {
   usedAt: number
   /** Sends below this sequence are forgotten. */
   floor: number
+  /** `sizeOf(runs)`. */
+  size: number
   /** In sequence order. */
   readonly runs: Run[]
 }
@@ -48,17 +50,25 @@ export interface SessionLimits {
 /** Every replica must evict the same sessions, so changing these requires a new `COMMAND_VERSION`. */
 const LIMITS: SessionLimits = { maxProducers: 50_000, maxSize: 4_000_000 }
 const RUN_OVERHEAD = 16
+const SESSION_BYTES = 256
+/** Finding the sessions to evict may skip many others, so this fraction is evicted at a time. */
+const EVICTED_FRACTION = 1 / 256
+
+/** See `RowOwners.isAboveAverage`. */
+export type IsAboveAverage = (producerId: string, unit: 'bytes' | 'rows') => boolean
 
 const sizeOf = (runs: readonly Run[]): number => runs.reduce((sum, run) => sum + run.results.length + RUN_OVERHEAD, 0)
 
 export class ProducerSessions {
   /** By producer id, least recently used first. */
-  readonly rows = new TableRows<Session>({ exempt: 'limited by SessionLimits' })
+  readonly rows = new TableRows<Session>({ name: 'producerSessions', bytes: ({ size }) => SESSION_BYTES + 8 * size })
   readonly #limits: SessionLimits
+  readonly #isAboveAverage: IsAboveAverage
   #size = 0
   #usedAt = 0
 
-  constructor(limits = LIMITS) {
+  constructor(limits = LIMITS, isAboveAverage: IsAboveAverage = () => true) {
+    this.#isAboveAverage = isAboveAverage
     this.#limits = limits
   }
 
@@ -78,26 +88,43 @@ export class ProducerSessions {
 
   /** Records `count` consecutive sends, starting with `id`. See `Run` for `results`. */
   add({ producerId, sequence, firstPending }: SendId, count: number, results: readonly number[]): void {
-    const session = this.rows.get(producerId) ?? { usedAt: 0, floor: 0, runs: [] }
+    const session = this.rows.get(producerId) ?? { usedAt: 0, floor: 0, size: 0, runs: [] }
     session.usedAt = ++this.#usedAt
-    this.rows.delete(producerId)
-    this.rows.set(producerId, session)
+    this.rows.setLast(producerId, session)
     const { runs } = session
     runs.splice(runsUpTo(runs, sequence), 0, { first: sequence, end: sequence + count, results })
+    session.size += results.length + RUN_OVERHEAD
     this.#size += results.length + RUN_OVERHEAD
     this.#forget(session, firstPending)
     if (this.rows.size > this.#limits.maxProducers) this.#evictOldest()
-    if (this.#size > this.#limits.maxSize) this.#shrink()
+    if (this.#size <= this.#limits.maxSize) return
+    this.#shrink((id) => this.#isAboveAverage(id, 'bytes'))
+    // Owners of about the same size must all give way.
+    if (this.#size > this.#limits.maxSize * 0.9) this.#shrink(() => true)
+  }
+
+  delete(producerId: string): void {
+    const session = this.rows.get(producerId)
+    if (session === undefined) return
+    this.#size -= session.size
+    this.rows.delete(producerId)
+    if (session.usedAt !== this.#usedAt) return
+    // A replica that loads a snapshot continues from the last remaining session.
+    this.#usedAt = 0
+    for (const { usedAt } of this.rows.values()) this.#usedAt = usedAt
   }
 
   load(rows: readonly (readonly [key: string, value: unknown])[]): void {
     const sessions = rows.map(([producerId, row]) => {
       assert(SessionRow(row), 'invalid session of producer %', producerId)
-      return { producerId, session: { usedAt: row.usedAt, floor: row.floor, runs: [...row.runs] } }
+      return {
+        producerId,
+        session: { usedAt: row.usedAt, floor: row.floor, size: sizeOf(row.runs), runs: [...row.runs] },
+      }
     })
     sessions.sort((a, b) => a.session.usedAt - b.session.usedAt)
     this.rows.restore(sessions.map(({ producerId, session }) => [producerId, session]))
-    this.#size = sessions.reduce((sum, { session }) => sum + sizeOf(session.runs), 0)
+    this.#size = sessions.reduce((sum, { session }) => sum + session.size, 0)
     this.#usedAt = sessions.at(-1)?.session.usedAt ?? 0
   }
 
@@ -107,22 +134,26 @@ export class ProducerSessions {
     const { runs } = session
     let count = 0
     while ((runs[count]?.end ?? Infinity) <= floor) count++
-    this.#size -= sizeOf(runs.splice(0, count))
+    const size = sizeOf(runs.splice(0, count))
+    session.size -= size
+    this.#size -= size
   }
 
   #evictOldest(): void {
-    const [oldest] = this.rows.entries()
-    if (oldest === undefined) return
-    this.#size -= sizeOf(oldest[1].runs)
-    this.rows.delete(oldest[0])
+    const { maxProducers } = this.#limits
+    const kept = maxProducers - Math.floor(maxProducers * EVICTED_FRACTION)
+    for (const producerId of this.rows.keys()) {
+      if (this.rows.size <= kept) return
+      if (this.#isAboveAverage(producerId, 'rows')) this.delete(producerId)
+    }
   }
 
   /** Keeps the sessions, so that a retry of a forgotten send fails instead of being stored again. */
-  #shrink(): void {
+  #shrink(mustYield: (producerId: string) => boolean): void {
     for (const [producerId, session] of this.rows.entries()) {
       if (this.#size <= this.#limits.maxSize * 0.75) return
       const last = session.runs.at(-1)
-      if (last === undefined) continue
+      if (last === undefined || !mustYield(producerId)) continue
       this.#forget(session, last.end)
       this.rows.touch(producerId)
     }

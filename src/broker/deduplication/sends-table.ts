@@ -1,17 +1,19 @@
 /**
- * Replicated table of recently stored sends. Its only command, `stored`, is part of the entry that holds the sends (see
+ * Replicated table of recently stored sends. Its main command, `stored`, is part of the entry that holds the sends (see
  * also `Command.receipts`), so a message and the knowledge that it is stored commit, or are lost, together. Each argument is
- * `[position of a request's first message in the entry, Receipt]`.
+ * `[position of a request's first message in the entry, Receipt, owner?]`.
  */
 import { assert, present } from '../../lib/assert.ts'
 import { BatchCursor, isBatchRecord } from '../../message/batch-record.ts'
 import { frameOffset, frameRecordsStart } from '../../message/entry-frame.ts'
 import { recordQueueOffset, recordSize } from '../../message/record.ts'
 import { SENDS_TABLE } from '../../message/send-id.ts'
-import type { AppliedAt, ReplicatedTable } from '../common/ports.ts'
+import type { AppliedAt, Command, ReplicatedTable } from '../common/ports.ts'
 import { unknownOperation } from '../metadata/table-rows.ts'
-import { ProducerSessions, type SessionLimits } from './producer-sessions.ts'
+import { type IsAboveAverage, ProducerSessions, type SessionLimits } from './producer-sessions.ts'
 import { TopicWindows } from './topic-windows.ts'
+import { NO_GROWTH, type TableBudget } from '../common/budgets.ts'
+import { BROKER_OWNER } from '../limits/owner.ts'
 
 /** Consecutive sends of a producer. `sends` has the number of messages, the queue id and the timer of each. */
 export type ReceiptRun = readonly [
@@ -42,23 +44,46 @@ export type ReceiptKey = readonly [
 /** What to remember about one request. `record` counts from its first record, and `maxKeys` is the leader's limit. */
 export type Receipt = readonly [runs: readonly ReceiptRun[], keys?: readonly ReceiptKey[], maxKeys?: number]
 
+/** See `RowOwners`. */
+export interface SendOwners {
+  readonly chargeTo: (owner: string) => void
+  readonly isAboveAverage: IsAboveAverage
+}
+
+/** An administrator's deletions. Afterwards, a retry of a forgotten send is stored again. */
+export const sendsCommands = {
+  forgetProducer: (producerId: string): Command => ({ table: SENDS_TABLE, op: 'forgetProducer', args: [producerId] }),
+  forgetKeys: (rowKey: string): Command => ({ table: SENDS_TABLE, op: 'forgetKeys', args: [rowKey] }),
+}
+
 const SESSION = 'p'
 const WINDOW = 'w'
 
 export class SendsTable implements ReplicatedTable {
   readonly name = SENDS_TABLE
-  readonly budget = { exempt: 'it drops old rows at its limits' }
+  readonly budget: TableBudget
   readonly sessions: ProducerSessions
   readonly windows = new TopicWindows()
   readonly #hasTopic: (topic: string) => boolean
+  readonly #owners: SendOwners | undefined
 
-  constructor(hasTopic: (topic: string) => boolean, limits?: SessionLimits) {
+  constructor(hasTopic: (topic: string) => boolean, limits?: SessionLimits, owners?: SendOwners) {
     this.#hasTopic = hasTopic
-    this.sessions = new ProducerSessions(limits)
+    this.sessions = new ProducerSessions(limits, owners?.isAboveAverage)
+    this.#owners = owners
+    // Both are caches, which make room for what is added.
+    this.budget = { parts: [this.sessions.rows, this.windows.rows], growth: () => NO_GROWTH }
   }
 
   apply(op: string, args: readonly unknown[], at: AppliedAt): undefined {
-    if (op !== 'stored') return unknownOperation(this.name, op)
+    if (op === 'stored') this.#stored(args, at)
+    else if (op === 'forgetProducer') this.sessions.delete(String(args[0]))
+    else if (op === 'forgetKeys') this.windows.forgetThrough(String(args[0]))
+    else unknownOperation(this.name, op)
+    return undefined
+  }
+
+  #stored(args: readonly unknown[], at: AppliedAt): void {
     const frame = present(at.frame, 'sends are applied with their entry')
     const base = frameOffset(frame, 0)
     const starts: number[] = []
@@ -73,9 +98,11 @@ export class SendsTable implements ReplicatedTable {
       }
     }
     const startOf = (record: number): number => present(starts[record], 'a receipt refers to a record of its entry')
+    let payer: string | undefined
     for (const arg of args) {
       assert(isPlacedReceipt(arg), 'the arguments of stored must be receipts')
-      const [first, [runs, keys = [], maxKeys = Infinity]] = arg
+      const [first, [runs, keys = [], maxKeys = Infinity], owner = BROKER_OWNER] = arg
+      if (owner !== payer) this.#owners?.chargeTo((payer = owner))
       for (const [from, producerId, sequence, firstPending, sends] of runs) {
         const results: number[] = []
         for (let send = 0, record = first + from; send < sends.length; send += 3) {
@@ -102,7 +129,6 @@ export class SendsTable implements ReplicatedTable {
       }
       this.windows.limitTo(maxKeys, at.timestampMs)
     }
-    return undefined
   }
 
   takeChanges(): ReadonlyMap<string, unknown> {
@@ -127,7 +153,8 @@ export class SendsTable implements ReplicatedTable {
 }
 
 /** A shallow check: this runs for every send, on bytes that the leader encoded and that passed the frame checksum. */
-const isPlacedReceipt = (arg: unknown): arg is readonly [number, Receipt] => Array.isArray(arg) && Array.isArray(arg[1])
+const isPlacedReceipt = (arg: unknown): arg is readonly [number, Receipt, string?] =>
+  Array.isArray(arg) && Array.isArray(arg[1])
 
 const unchanged = (row: unknown): unknown => row
 

@@ -5,6 +5,7 @@
 import { assert } from '../../lib/assert.ts'
 import { arrayOf, type Guarded, isNumber, isString, shape, tupleOf } from '../../lib/guards.ts'
 import { TableRows } from '../metadata/table-rows.ts'
+import { sumOf } from '../common/budgets.ts'
 
 /** `uniqueKey` is empty if a duplicate has the same one and it has no timer. See `StoredSend` for the other fields. */
 export type WindowEntry = readonly [
@@ -38,11 +39,15 @@ interface TopicWindow {
 }
 
 const CHUNK_ENTRIES = 256
+const ENTRY_BYTES = 240
 
 const keyOf = ({ topic, serial }: Chunk): string => `${topic}/${serial}`
 
 export class TopicWindows {
-  readonly rows = new TableRows<Chunk>({ exempt: 'limited by deduplicationMaxKeys' })
+  readonly rows = new TableRows<Chunk>({
+    name: 'deduplicationKeys',
+    bytes: ({ entries }) => sumOf(entries, (entry) => ENTRY_BYTES + entry[6].length),
+  })
   readonly #windows = new Map<string, TopicWindow>()
   #size = 0
 
@@ -82,6 +87,12 @@ export class TopicWindows {
       )
       this.#dropOldest(largest)
     }
+  }
+
+  /** Forgets the chunk with this row key, and the older ones of its topic. */
+  forgetThrough(key: string): void {
+    const window = this.#windows.get(this.rows.get(key)?.topic ?? '')
+    if (window !== undefined) while (this.rows.has(key)) this.#dropOldest(window)
   }
 
   forgetTopic(topic: string): void {

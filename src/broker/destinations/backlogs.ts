@@ -65,7 +65,7 @@ export interface BacklogsDeps {
 const QUEUE_PENDING_MAX = 100_000
 const PENDING_MAX = 2_000_000
 const BACKLOG_BYTES = 700
-const PENDING_BYTES = 120
+const PENDING_BYTES = 144
 export const REFUSAL_BYTES = 200
 /** A single interruption, such as a node failure, should not cost consumers their prefetch. */
 const SUSPECT_INTERRUPTIONS = 2

@@ -91,6 +91,10 @@ export class Budget {
     return this.#accounts.get(owner)?.bytes ?? 0
   }
 
+  isAboveAverage(owner: string, unit: 'bytes' | 'rows'): boolean {
+    return (this.#accounts.get(owner)?.[unit] ?? 0) * this.#accounts.size >= this.#total[unit]
+  }
+
   /** Returns `BROKER_LIMIT_EXCEEDED` if `owner` may not hold `bytes` more. */
   refusal(owner: string, bytes: number): Error | undefined {
     if (bytes <= 0) return undefined
@@ -175,6 +179,11 @@ export class Budget {
     const { parent } = this.#spec
     if (parent !== undefined) parent.#add(owner, bytes, rows, reservedBytes)
   }
+}
+
+/** How close the fullest of a budget and its listed owners is to its limit; 1 at the limit. Caches have no such limit. */
+export function pressureOf({ isCache, owners, ...total }: BudgetUsage): number {
+  return isCache ? 0 : Math.max(...[total, ...owners].map(({ bytes, maxBytes }) => bytes / Math.max(1, maxBytes)))
 }
 
 /** The budgets of one node, for replicated tables and for registries in its memory. Amounts are whole bytes. */

@@ -10,6 +10,7 @@ import {
   dataBytes,
   type Growth,
   NO_GROWTH,
+  type SizeOption,
   type TableBudgetName,
   type TableBudgetSpec,
   tableBudgets,
@@ -22,7 +23,7 @@ import { BROKER_OWNER } from './owner.ts'
 export interface RowOwnersDeps {
   readonly ledger: Ledger
   readonly tables: readonly ReplicatedTable[]
-  readonly options: Readonly<Record<Extract<TableBudgetSpec['size'], string>, number>>
+  readonly options: Readonly<Record<SizeOption, number>>
 }
 
 export interface OwnedRow {
@@ -77,12 +78,12 @@ export class RowOwners implements ReplicatedTable {
     const total = ledger.budget({ name: STATE_BUDGET, size: 1, remedy: 'delete state that is no longer used' })
     const parts = tables.flatMap(({ budget }) => ('parts' in budget ? budget.parts : []))
     const specs = Object.entries<TableBudgetSpec>(tableBudgets).sort(([a], [b]) => (a < b ? -1 : 1))
-    for (const [name, { size, remedy, isCache }] of specs) {
+    for (const [name, { size, unitBytes = 1, remedy, isCache }] of specs) {
       const [rows, ...others] = parts.filter(({ budgetName }) => budgetName === name)
       assert(rows !== undefined && others.length === 0, 'exactly one part of a table must have the budget %', name)
       const budget = ledger.budget({
         name,
-        size: typeof size === 'number' ? size : { option: size, maxBytes: () => options[size] },
+        size: typeof size === 'number' ? size : { option: size, maxBytes: () => options[size] * unitBytes },
         remedy,
         isCache,
         parent: isCache === true ? undefined : total,
@@ -107,6 +108,15 @@ export class RowOwners implements ReplicatedTable {
   /** The broker owns a row that does not exist. */
   ownerOf(budget: TableBudgetName, key: string): string {
     return this.#meter(budget).charges.get(key)?.owner ?? BROKER_OWNER
+  }
+
+  has(budget: TableBudgetName, key: string): boolean {
+    return this.#meter(budget).charges.has(key)
+  }
+
+  /** Whether the owner of a row holds at least as much of its budget as the average owner. Equal on all replicas for a cache. */
+  isAboveAverage(budget: TableBudgetName, key: string, unit: 'bytes' | 'rows'): boolean {
+    return this.#meter(budget).budget.isAboveAverage(this.ownerOf(budget, key), unit)
   }
 
   /** The rows of a budget, in unspecified order. The iterator remains valid while the table changes. */

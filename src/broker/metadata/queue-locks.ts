@@ -108,6 +108,12 @@ export class QueueLocks implements ReplicatedTable {
     await this.#deps.proposals.commandWithRecords(command('unlock', group, clientId, held), [])
   }
 
+  /** Releases the lock with this row key, whoever holds it. */
+  async revoke(key: string): Promise<void> {
+    const [group = '', topic = '', queueId] = key.split('@')
+    await this.unlock(group, this.#rows.get(key) ?? '', [{ topic, queueId: Number(queueId) }])
+  }
+
   /**
    * Whether the group consumes in order, meaning that a member holds a live lock acquired or renewed on this leader.
    * Locks inherited at the election do not count, because their holders may be long gone.

@@ -5,10 +5,11 @@
  * | op | arguments | effect |
  * | --- | --- | --- |
  * | `set` | topic, group, mode, popShareQueueNum | sets the mode |
+ * | `delete` | key | restores the default mode |
  */
 import { assert } from '../../lib/assert.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
-import type { TableBudget } from '../common/budgets.ts'
+import { NO_GROWTH, type TableBudget } from '../common/budgets.ts'
 import { keyPart, TableRows, unknownOperation } from './table-rows.ts'
 
 export interface RequestMode {
@@ -24,9 +25,12 @@ export class RequestModes implements ReplicatedTable {
   readonly #rows = new TableRows<RequestMode>({ name: 'requestModes', bytes: () => 200 })
   readonly budget: TableBudget = {
     parts: [this.#rows],
-    growth: (_op, [topic, group, ...mode]) => ({
-      requestModes: this.#rows.growth(keyOf(String(topic), String(group)), decode(mode)),
-    }),
+    growth: (op, [topic, group, ...mode]) =>
+      op !== 'set'
+        ? NO_GROWTH
+        : {
+            requestModes: this.#rows.growth(keyOf(String(topic), String(group)), decode(mode)),
+          },
   }
   readonly #byTopic = this.#rows.indexBy(keyPart(0))
   readonly #byGroup = this.#rows.indexBy(keyPart(1))
@@ -43,6 +47,7 @@ export class RequestModes implements ReplicatedTable {
   }
 
   apply(op: string, args: readonly unknown[]): undefined {
+    if (op === 'delete') return void this.#rows.delete(String(args[0]))
     if (op !== 'set') return unknownOperation(TABLE, op)
     const [topic, group, ...mode] = args
     assert(typeof topic === 'string' && typeof group === 'string', 'set must have a topic and a group')
@@ -74,6 +79,7 @@ export class RequestModes implements ReplicatedTable {
 }
 
 export const requestModeCommands = {
+  delete: (key: string): Command => ({ table: TABLE, op: 'delete', args: [key] }),
   set: (topic: string, group: string, { mode, popShareQueueNum }: RequestMode): Command => ({
     table: TABLE,
     op: 'set',

@@ -113,6 +113,14 @@ export class TableRows<Row> implements BudgetedRows {
     this.touch(key)
   }
 
+  /** Sets a row and makes it the last in the order of iteration. */
+  setLast(key: string, row: Row): void {
+    this.#reindex(key, row)
+    this.#rows.delete(key)
+    this.#rows.set(key, row)
+    this.touch(key)
+  }
+
   /** Marks a row as changed when the table mutates it. */
   touch(key: string): void {
     this.#changed.add(key)

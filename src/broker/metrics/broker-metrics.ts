@@ -19,6 +19,7 @@ import type { Clients, Member } from '../sessions/clients.ts'
 import type { BrokerStats, StatName } from '../stats/broker-stats.ts'
 import { type ConsumerLag, type ConsumerLagDeps, consumerLags } from './consumer-lag.ts'
 import type { NodeRuntime } from './runtime-table.ts'
+import type { BudgetUsage, Ledger } from '../limits/ledger.ts'
 
 export interface BrokerMetricsDeps extends ConsumerLagDeps {
   readonly stats: Pick<BrokerStats, 'sums' | 'latencies' | 'rejections' | 'elections'>
@@ -28,6 +29,7 @@ export interface BrokerMetricsDeps extends ConsumerLagDeps {
   readonly leadership: Pick<Leadership, 'isReady'>
   readonly reader: Pick<GroupReader, 'allStats'>
   readonly meters: Pick<Meters, 'throttled'>
+  readonly ledger: Pick<Ledger, 'usage'>
   readonly authFailures: Readonly<Record<AuthRejection, number>>
   readonly nodeRuntime: () => Promise<NodeRuntime>
   readonly options: Pick<
@@ -39,6 +41,7 @@ export interface BrokerMetricsDeps extends ConsumerLagDeps {
 interface Scrape {
   readonly deps: BrokerMetricsDeps
   readonly runtime: NodeRuntime
+  readonly budgets: readonly BudgetUsage[]
   /** Empty on followers. */
   readonly lags: readonly ConsumerLag[]
 }
@@ -47,6 +50,8 @@ interface Family extends Omit<Metric, 'samples'> {
   readonly samples: (scrape: Scrape) => readonly Sample[]
 }
 
+/** Bounds the number of series, whatever the number of users. */
+const OWNERS_PER_BUDGET = 3
 const STORAGE = { storage_type: 'local', storage_medium: 'disk' }
 
 /** All metric families, in the order of docs/reference/metrics.md. */
@@ -170,6 +175,25 @@ export const families: readonly Family[] = [
   counter('raftmq_authorization_denials_total', 'Requests rejected for lack of a permission', ({ deps }) =>
     one(deps.authFailures.denied),
   ),
+  gauge('raftmq_budget_used_bytes', 'Memory that is charged to a `budget`', ofBudgets('bytes')),
+  gauge('raftmq_budget_max_bytes', 'Size of a `budget`', ofBudgets('maxBytes')),
+  gauge('raftmq_budget_rows', 'Rows that are charged to a `budget`', ofBudgets('rows')),
+  gauge(
+    'raftmq_budget_owner_used_ratio',
+    'What each of the three largest owners (`owner`) of a `budget` holds, as a fraction of its limit. Caches are left out',
+    ({ budgets }) =>
+      budgets.flatMap(({ name: budget, owners, isCache }) =>
+        (isCache ? [] : owners).map(({ owner, bytes, maxBytes }) => ({
+          labels: { budget, owner },
+          value: bytes / Math.max(1, maxBytes),
+        })),
+      ),
+  ),
+  counter(
+    'raftmq_budget_refusals_total',
+    'Changes refused because their owner had no room in a `budget`',
+    ofBudgets('refusals'),
+  ),
   gauge('raftmq_disk_used_ratio', 'Used fraction of the disk, from 0 to 1', ({ runtime: { disks } }) =>
     Object.entries(disks).map(([disk, space]) => ({ labels: { disk }, value: usedRatio(space) })),
   ),
@@ -220,7 +244,7 @@ const consumeModes: ReadonlyMap<string, string> = new Map([
 export async function metricsText(deps: BrokerMetricsDeps, gatewayMetrics: readonly Metric[] = []): Promise<string> {
   const runtime = await deps.nodeRuntime()
   const lags = deps.leadership.isReady ? await consumerLags(deps) : []
-  const scrape = { deps, runtime, lags }
+  const scrape = { deps, runtime, lags, budgets: deps.ledger.usage(OWNERS_PER_BUDGET) }
   const { brokerClusterName, brokerName, nodeId, metricsLabel } = deps.options
   const chunks = exposition(metricsOf(scrape, gatewayMetrics), {
     ...Object.fromEntries(metricsLabel),
@@ -267,6 +291,10 @@ function raft(
     const text = runtime.more[`raftmq.${key}`]
     return text === undefined ? [] : one(text === 'true' ? 1 : text === 'false' ? 0 : Number(text))
   })
+}
+
+function ofBudgets(field: 'bytes' | 'maxBytes' | 'rows' | 'refusals'): Family['samples'] {
+  return ({ budgets }) => budgets.map((usage) => ({ labels: { budget: usage.name }, value: usage[field] }))
 }
 
 function ofTopics({ deps }: Scrape, name: StatName): readonly Sample[] {

@@ -88,6 +88,21 @@ export class MqttServices {
     this.#updateSweeper()
   }
 
+  /** Ends a session on an administrator's request, and closes its connection. Its will is discarded. */
+  endSession(clientId: string): Promise<void> {
+    return this.#submit(clientId, 0, ({ changes }) => changes.push(['end', clientId]))
+  }
+
+  /** A shared subscription ends with the sessions of its members. */
+  async endShare(key: string): Promise<void> {
+    await Promise.all(Array.from(this.#deps.table.members.get(key) ?? [], ({ clientId }) => this.endSession(clientId)))
+  }
+
+  deleteRetained(topic: string): Promise<void> {
+    const { rows } = this.#deps.table.retained
+    return this.#submit(undefined, 0, ({ changes }) => changes.push(['expire', [rows.get(topic)?.queueOffset ?? -1]]))
+  }
+
   close(): void {
     this.#isClosed = true
     this.roleChanged()

@@ -123,6 +123,8 @@ export const deliveryBytes = ({ share = '', ids }: MqttDelivery): number => shar
 const willBytes = (will: Will | undefined): number =>
   will === undefined ? 0 : 128 + textBytes(will.topic) + textBytes(will.properties) + will.body.length
 
+/** Most of the estimate for a subscription is its part of the `FilterTree`, which only connected sessions have. */
+const FREE_SUBSCRIPTION_BYTES = 320
 export const SHARE_BYTES = 512
 export const inflightBytes = (delivery: MqttDelivery): number => 192 + deliveryBytes(delivery)
 
@@ -138,7 +140,9 @@ export class MqttTable implements ReplicatedTable {
   readonly name = MQTT_TABLE
   readonly sessions = new TableRows<Session>({
     name: 'mqttSessions',
-    bytes: (session) => sessionBytes(session.clientId, session) + this.subscriptionBytesOf(session),
+    bytes: (session) =>
+      sessionBytes(session.clientId, session) +
+      Math.max(0, this.subscriptionBytesOf(session) - FREE_SUBSCRIPTION_BYTES),
   })
   /** By `shareKey`. */
   readonly shares = new TableRows<Share>({

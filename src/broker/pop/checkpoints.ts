@@ -11,6 +11,7 @@
  * | `orderPop` | queue, popTime, invisible, from, offsets, attempt | sets the ordered checkpoint; earlier delivery counts |
  * | `orderAck` | queue, popTime, offset | acknowledges, and commits the first unacknowledged offset |
  * | `orderMove` | queue, popTime, offset, visible at, uncounted | changes when the message becomes visible |
+ * | `orderDrop` | key | unblocks the queue; its unacknowledged messages are delivered again |
  *
  * The `apply` operation takes a list of changes and returns their results. `revive` takes a list of
  * `[checkpoint, offsets]`; the same entry carries the redelivered records.
@@ -46,7 +47,7 @@ export type PopChange = readonly unknown[]
 const TABLE = 'popCheckpoints'
 
 /** A row has the names in its key once more. */
-const checkpointBytes = (key: string, messages: number): number => 440 + key.length + 32 * messages
+const checkpointBytes = (key: string, messages: number): number => 480 + key.length + 32 * messages
 
 interface Row extends Checkpoint {
   /** The first queue offset at creation; part of the key. */
@@ -211,8 +212,18 @@ export class PopCheckpoints implements ReplicatedTable {
     if (start !== undefined) {
       const key = checkpointKey(queue, start, popTimeMs ?? 0)
       if (this.#rows.has(key)) return false
-      const times = { popTimeMs: popTimeMs ?? 0, invisibleMs: invisibleMs ?? 0 }
-      this.#add({ ...queue, ...times, key, start, isUncounted: false, pending: new Set(offsets) })
+      // A spread would give every row a hidden class of its own.
+      this.#add({
+        topic: queue.topic,
+        group: queue.group,
+        queueId: queue.queueId,
+        key,
+        start,
+        popTimeMs: popTimeMs ?? 0,
+        invisibleMs: invisibleMs ?? 0,
+        isUncounted: false,
+        pending: new Set(offsets),
+      })
     }
     this.#deps.commit(queue, next ?? 0)
     return true

@@ -36,7 +36,7 @@ export interface UnfinishedPop extends PopQueue {
 const PREFIX = '~order@'
 
 const rowBytes = (key: string, messages: number, attemptId: string): number =>
-  560 + key.length + textBytes(attemptId) + 40 * messages
+  640 + key.length + textBytes(attemptId) + 40 * messages
 
 export class OrderedPops {
   readonly #deps: PopCheckpointsDeps
@@ -105,6 +105,7 @@ export class OrderedPops {
   }
 
   change(kind: string, [topic, group, queueId, ...rest]: readonly unknown[]): unknown {
+    if (kind === 'orderDrop') return this.#rows.delete(String(topic))
     const queue = { topic: String(topic), group: String(group), queueId: Number(queueId) }
     if (kind === 'orderPop') return this.#pop(queue, rest)
     const [popTimeMs, offset = -1, visibleMs = 0, uncounted] = numbersOf(rest)
@@ -160,7 +161,9 @@ export class OrderedPops {
       uncounted: offsets.map(() => false),
     }
     this.#rows.set(keyOf(queue), {
-      ...queue,
+      topic: queue.topic,
+      group: queue.group,
+      queueId: queue.queueId,
       popTimeMs,
       invisibleMs,
       attemptId: String(attempt),
@@ -183,6 +186,7 @@ export class OrderedPops {
 }
 
 export const orderChanges = {
+  drop: (key: string): PopChange => ['orderDrop', key],
   pop: (
     { topic, group, queueId }: PopQueue,
     taken: {

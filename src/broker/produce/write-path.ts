@@ -253,7 +253,7 @@ export class WritePath {
 
   #submit(write: Write, pending: Pending): void {
     const { sends, command, skipsSlaves } = write
-    const planner = this.#deps.deduplicator.begin(write.id)
+    const planner = this.#deps.deduplicator.begin(write.id, pending.admitted.owner)
     let claim: Claim | undefined
     try {
       for (const send of sends) if ((claim = planner.add(send)) !== undefined) break

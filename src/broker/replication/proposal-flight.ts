@@ -70,7 +70,8 @@ export function receiptsCommand(items: readonly ProposalItem[]): Command | undef
   const args: unknown[] = []
   let record = 0
   for (const { receipt, records } of items) {
-    if (receipt !== undefined) args.push([record, receipt.value])
+    if (receipt !== undefined)
+      args.push(receipt.owner === undefined ? [record, receipt.value] : [record, receipt.value, receipt.owner])
     record += records
   }
   return args.length === 0 ? undefined : { table: SENDS_TABLE, op: 'stored', args }

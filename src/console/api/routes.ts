@@ -125,6 +125,7 @@ const brokers = {
     },
     done,
   ),
+  getUsage: route(['GET', '/brokers/:broker/usage'], "Get the leader's memory budgets", { broker }, list(s.Budget)),
   getConfig: route(['GET', '/brokers/:broker/config'], "Get the leader's settings", { broker }, list(s.ConfigEntry)),
   updateConfig: route(
     ['PATCH', '/brokers/:broker/config', 'destructive'],

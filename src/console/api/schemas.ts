@@ -122,6 +122,16 @@ export const Members = z.object({
 })
 export type Members = z.infer<typeof Members>
 
+const amounts = { bytes: z.number(), rows: z.number(), maxBytes: z.number() }
+
+export const Budget = z.object({
+  name: text,
+  ...amounts,
+  isCache: z.boolean().describe('Old rows make room for new ones, so nothing is refused.'),
+  refusals: z.number().describe('Since the leader started.'),
+  owners: z.array(z.object({ owner: text.describe('Empty for the broker.'), ...amounts })).describe('The largest.'),
+})
+
 export const ConfigEntry = z.object({
   key: text,
   value: text,

@@ -3,6 +3,7 @@ import { brokerOptionTable } from '../../broker/config/options-table.ts'
 import { BrokerStats } from '../../client/admin/broker-stats.ts'
 import { setGroupMode } from '../../client/admin/group-modes.ts'
 import type { GroupChange } from '../../client/admin/member-admin.ts'
+import { Usage } from '../../client/admin/usage.ts'
 import { succeeded } from '../../client/core/broker-client.ts'
 import type { Option } from '../../lib/options.ts'
 import { RaftmqCode } from '../../remoting/codes.ts'
@@ -70,6 +71,21 @@ export const clusterHandlers = {
   async changeMembers(input, { client }) {
     await client.admin.changeMembers(input.broker, changeOf(input), CATCH_UP_TIMEOUT_MS)
     return {}
+  },
+
+  async getUsage({ broker }, { client }) {
+    const budgets = await new Usage(client.connection).budgets(3, { broker })
+    return {
+      items: budgets.map(({ name, bytes, rows, maxBytes, isCache, refusals, owners }) => ({
+        name,
+        bytes,
+        rows,
+        maxBytes,
+        isCache,
+        refusals,
+        owners: [...owners],
+      })),
+    }
   },
 
   async getConfig({ broker }, { client }) {

@@ -9,6 +9,7 @@ import { popBindings } from './bindings/pop.ts'
 import { quotaBindings } from './bindings/quotas.ts'
 import { scriptFilterBindings } from './bindings/script-filters.ts'
 import { produceBindings } from './bindings/produce.ts'
+import { usageBindings } from './bindings/usage.ts'
 
 export const bindings: readonly Binding[] = [
   ...produceBindings,
@@ -18,6 +19,7 @@ export const bindings: readonly Binding[] = [
   ...quotaBindings,
   ...adminBindings,
   ...nodeBindings,
+  ...usageBindings,
 ]
 
 const byCode: ReadonlyMap<number, Binding> = new Map(bindings.map((binding) => [binding.code, binding]))

@@ -5,6 +5,7 @@ import { isLoopback } from '../../lib/hosts.ts'
 import type { OptionTable } from '../../lib/options.ts'
 import { PeerRejections } from '../../remoting/bodies/namesrv.ts'
 import type { Observation, ObservedNode } from './observe.ts'
+import { UsageReport } from '../../remoting/bodies/usage.ts'
 
 export interface Finding {
   /** `skipped`: the check lacked the data to reach a verdict. */
@@ -27,6 +28,9 @@ const FSYNC_P99_WARNING_MS = 200
 /** At this median, a few consecutive flushes exceed the 3 s send timeout of stock clients. */
 const FSYNC_MEDIAN_ERROR_MS = 500
 
+/** Above this, there is hardly room for any owner. */
+const BUDGET_ERROR_PERCENT = 95
+
 const finding =
   (severity: Finding['severity']) =>
   (problem: string, fix: string): Finding => ({ severity, problem, fix })
@@ -41,6 +45,7 @@ const checks: Readonly<Record<string, Check>> = {
   'clock skew': needsNodes(clockSkew),
   'fsync latency': needsNodes(fsyncLatency),
   'disk space': needsNodes(diskSpace),
+  'memory budgets': needsNodes(memoryBudgets),
   'configuration drift': needsNodes(configurationDrift),
   'unauthenticated ports': unauthenticatedPorts,
 }
@@ -237,6 +242,28 @@ function* diskSpace(observation: Observation): Iterable<Finding> {
       yield warning(
         `the disk of ${nameOf(node)} is ${percent}% full; above ${limit}%, unconsumed messages can be deleted`,
         fix,
+      )
+    }
+  }
+}
+
+const percentOf = ({ bytes, maxBytes }: { bytes: number; maxBytes: number }): number =>
+  Math.floor((100 * bytes) / Math.max(1, maxBytes))
+
+/** Nodes report the budgets that are nearly full. Replicas agree on most of them, so each group reports a budget once. */
+function* memoryBudgets(observation: Observation): Iterable<Finding> {
+  const reported = new Set<string>()
+  for (const node of responding(observation)) {
+    const text = row(node, 'fullBudgets')
+    for (const budget of text === '' ? [] : UsageReport.decode(Buffer.from(text)).budgets) {
+      const subject = `the ${budget.name} budget of ${node.brokerName}`
+      if (reported.has(subject)) continue
+      reported.add(subject)
+      const [largest] = budget.owners.toSorted((a, b) => percentOf(b) - percentOf(a))
+      const owner = largest && `, and ${largest.owner || 'the broker'} holds ${percentOf(largest)}% of its share`
+      yield (percentOf(budget) >= BUDGET_ERROR_PERCENT ? error : warning)(
+        `${subject} is ${percentOf(budget)}% full${owner ?? ''}`,
+        'Find what is unused with "raftmq usage" and delete it, or raise maxStateBytes (docs/operations/limits.md).',
       )
     }
   }

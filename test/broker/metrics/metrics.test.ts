@@ -45,6 +45,7 @@ const empty = new Histogram()
 /** An idle node. */
 const idle: BrokerMetricsDeps = {
   meters: { throttled: () => [] },
+  ledger: { usage: () => [] },
   reader: { allStats: () => [] },
   authFailures: { failed: 0, throttled: 0, denied: 0 },
   stats: {

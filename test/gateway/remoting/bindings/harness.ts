@@ -285,7 +285,7 @@ export function createHarness(
     deliveryThrottle: new DeliveryThrottle({ meters, peers: noPeers, clock }),
     authorizer,
     inheritance,
-    mqtt: { handlers: noMqtt },
+    mqtt: { handlers: noMqtt, endSession: noMqttState, endShare: noMqttState, deleteRetained: noMqttState },
     ...handlerDeps({ tables, clients: clientServices, schedule, pop }),
     metadataDigest: () => tables.digest(clock),
     stats,
@@ -463,6 +463,7 @@ function unsupported(): never {
   throw brokerError('BROKER_UNSUPPORTED', 'no remoting request maps to an MQTT operation')
 }
 
+const noMqttState = (): Promise<void> => Promise.resolve()
 const noMqtt: MqttHandlers = {
   mqttConnect: unsupported,
   mqttUpdate: unsupported,

@@ -1,0 +1,64 @@
+/** Reads budgets, and lists and deletes what clients have created (GET_USAGE, LIST_ROWS and DELETE_ROWS, RaftMQ extensions). */
+import { DeletedRows, RowKeys, RowPage, RowQuery, UsageQuery, UsageReport } from '../../remoting/bodies/usage.ts'
+import { RaftmqCode } from '../../remoting/codes.ts'
+import type { AdminConnection, BrokerSelector } from './connection.ts'
+
+export type BudgetReport = ReturnType<typeof UsageReport.decode>['budgets'][number] & { readonly broker: string }
+export type TableRow = ReturnType<typeof RowPage.decode>['rows'][number]
+export type Deletions = ReturnType<typeof DeletedRows.decode>
+
+/** A request must end within the time for which a follower forwards it, and may have few long strings (`json-limits.ts`). */
+const KEYS_PER_DELETION = 50
+
+/** Methods throw the errors of {@link AdminConnection}. */
+export class Usage {
+  readonly #connection: AdminConnection
+
+  /** Uses the given connection, which the caller remains responsible for closing. */
+  constructor(connection: AdminConnection) {
+    this.#connection = connection
+  }
+
+  /** The budgets of each broker group's leader, with their `maxOwners` largest owners. */
+  async budgets(maxOwners: number, selector: BrokerSelector = {}): Promise<BudgetReport[]> {
+    const request = { code: RaftmqCode.GET_USAGE, body: UsageQuery.encode({ maxOwners }) }
+    const reports = (await this.#connection.brokersOf(selector)).map(async (group) => {
+      const { budgets } = UsageReport.decode((await this.#connection.leader(group, request)).body)
+      return budgets.map((budget) => ({ broker: group.brokerName, ...budget }))
+    })
+    return (await Promise.all(reports)).flat()
+  }
+
+  /** The rows of a table in key order, page by page and one broker group after the other. */
+  async *rows(
+    query: { readonly budget: string; readonly owner?: string | undefined; readonly after?: string | undefined },
+    selector: BrokerSelector = {},
+  ): AsyncGenerator<{ readonly broker: string; readonly rows: readonly TableRow[] }> {
+    const { budget, owner } = query
+    for (const group of await this.#connection.brokersOf(selector)) {
+      for (let { after } = query, hasMore = true; hasMore; ) {
+        const request = { code: RaftmqCode.LIST_ROWS, body: RowQuery.encode({ budget, owner, after }) }
+        const page = RowPage.decode((await this.#connection.leader(group, request)).body)
+        yield { broker: group.brokerName, rows: page.rows }
+        hasMore = page.hasMore
+        after = page.rows.at(-1)?.key
+      }
+    }
+  }
+
+  /** Deletes rows by key. A key that does not exist is neither counted nor a failure. */
+  async delete(budget: string, keys: readonly string[], selector: BrokerSelector = {}): Promise<Deletions> {
+    const results: Deletions[] = []
+    for (const group of await this.#connection.brokersOf(selector)) {
+      for (let at = 0; at < keys.length; at += KEYS_PER_DELETION) {
+        const body = RowKeys.encode({ budget, keys: keys.slice(at, at + KEYS_PER_DELETION) })
+        const response = await this.#connection.leader(group, { code: RaftmqCode.DELETE_ROWS, body })
+        results.push(DeletedRows.decode(response.body))
+      }
+    }
+    return {
+      deleted: results.reduce((sum, { deleted }) => sum + deleted, 0),
+      failures: results.flatMap(({ failures }) => failures),
+    }
+  }
+}
