@@ -158,16 +158,14 @@ function grpcHeaders({ credentials }: Attack, method: string): Record<string, st
   }
 }
 
+const hpackString = (value: string): Buffer =>
+  Buffer.concat([value.length < 127 ? Buffer.of(value.length) : Buffer.of(127, value.length - 127), Buffer.from(value)])
+
 /** The first block adds the headers to HPACK's table, so that later ones need one byte for each (RFC 7541 §6). */
 function headerBlocks(attack: Attack, method: string): [first: Buffer, later: Buffer] {
   const headers = Object.entries({ ':scheme': 'http', ':authority': 'flood', ...grpcHeaders(attack, method) })
-  const text = (value: string): Buffer =>
-    Buffer.concat([
-      value.length < 127 ? Buffer.of(value.length) : Buffer.of(127, value.length - 127),
-      Buffer.from(value),
-    ])
   return [
-    Buffer.concat(headers.flatMap(([name, value]) => [Buffer.of(0x40), text(name), text(value)])),
+    Buffer.concat(headers.flatMap(([name, value]) => [Buffer.of(0x40), hpackString(name), hpackString(value)])),
     Buffer.from(headers.map((_, at) => 0x80 + 61 + headers.length - at)),
   ]
 }

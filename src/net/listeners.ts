@@ -15,7 +15,7 @@ import { remotingErrors } from './errors.ts'
 import { Inbound, type InboundDeps } from './inbound.ts'
 import type { Pool } from './intake.ts'
 import { PendingWork } from './pending-work.ts'
-import { ReadScheduler } from './read-scheduler.ts'
+import { type Reader, ReadScheduler } from './read-scheduler.ts'
 import { type HostPort, type Listener, plainHost, type Sockets, type StreamSocket } from './sockets.ts'
 
 export interface ListenersDeps {
@@ -165,6 +165,7 @@ export class Port {
       port,
       ...(alpnProtocols && { alpnProtocols }),
       firstByteTimeoutMs: authenticateWithinMs,
+      scheduleHandshake: (socket, start) => this.#scheduleHandshake(socket, start),
       accept: (socket) => this.accept(socket),
       admits: (socket, pending) => this.#admits(socket, pending),
       failed: (error) => this.#shared.log.error({ protocol, port, error: errorMessage(error) }, 'the listener failed'),
@@ -190,7 +191,6 @@ export class Port {
     const inbound = new Inbound(socket, this.#inboundDeps)
     this.#connections.add(inbound, inbound.remoteHost)
     this.#awaitAuthentication(inbound)
-    this.#inboundDeps.pools.unauthenticated.scheduler.accepted()
     socket.on('error', ignore).once('close', () => this.#forget(inbound))
     this.#deps.accept(inbound)
   }
@@ -207,9 +207,31 @@ export class Port {
     return stopped
   }
 
+  /** Each blocks the event loop for a millisecond or more, and thousands may arrive at once. */
+  #scheduleHandshake(socket: StreamSocket, start: () => void): void {
+    const { clock } = this.#shared
+    const { scheduler } = this.#inboundDeps.pools.unauthenticated
+    const reader: Reader = {
+      owner: plainHost(socket.remoteAddress),
+      get isClosed() {
+        return socket.destroyed
+      },
+      wake() {
+        const startMs = clock.monotonicMs()
+        start()
+        const nowMs = clock.monotonicMs()
+        scheduler.charge(reader, nowMs - startMs, nowMs)
+      },
+      stillQueued: ignore,
+    }
+    scheduler.enqueue(reader)
+  }
+
   /** Connections in a TLS handshake count towards the limits. */
   #admits(socket: StreamSocket, pending: Pending): boolean {
     const peer = plainHost(socket.remoteAddress)
+    this.#shared.scheduler.accepted()
+    this.#shared.unauthenticated?.scheduler.accepted()
     if (this.#closing === undefined && this.#makeRoom(peer, pending)) return true
     const [connections, ofPeer] = [this.#connections.size, this.#connections.countFrom(peer)]
     if (this.#closing === undefined)

@@ -52,6 +52,7 @@ export class ReadScheduler {
   #lastReadAtMs = 0
   #hasAccepted = false
   #spentMs = 0
+  #sliceStartMs = 0
   #isArmed = false
   #isServing = false
 
@@ -99,6 +100,7 @@ export class ReadScheduler {
   }
 
   #add(reader: Reader, ms: number, nowMs: number): void {
+    if (this.#spentMs === 0) this.#sliceStartMs = nowMs - ms
     this.#spentMs += ms
     if (this.#queued.size > 0) this.#ownerCostsMs.set(reader.owner, (this.#ownerCostsMs.get(reader.owner) ?? 0) + ms)
     // Ordinary requests cost less than this, and are not worth the bookkeeping.
@@ -120,16 +122,21 @@ export class ReadScheduler {
   }
 
   readonly #turnEnded = (): void => {
-    if (this.#spentMs < this.#sliceMs) return this.#nextSlice()
+    if (this.#spentMs < this.#sliceMs) {
+      // A burst of connections arrives one per turn. Unless their time adds up, the listen backlog drains no faster than
+      // they are served.
+      const isBusy = this.#isBackground && this.#clock.monotonicMs() - this.#sliceStartMs < 2 * this.#spentMs
+      return this.#nextSlice(isBusy ? this.#spentMs : 0)
+    }
     const idles = this.#isBackground || this.#hasAccepted
     this.#hasAccepted = false
     // Use a timer: a nested `endOfTurn` callback may run before sockets and timers are served.
-    this.#clock.after(idles ? Math.min(this.#spentMs, SLICE_MS) : 0, () => this.#nextSlice())
+    this.#clock.after(idles ? Math.min(this.#spentMs, SLICE_MS) : 0, () => this.#nextSlice(0))
   }
 
-  #nextSlice(): void {
+  #nextSlice(spentMs: number): void {
     this.#isArmed = false
-    this.#spentMs = 0
+    this.#spentMs = spentMs
     if (this.#queued.size === 0) {
       this.#hasAccepted = false
       if (this.#ownerCostsMs.size > 0) this.#ownerCostsMs.clear()

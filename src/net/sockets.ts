@@ -34,6 +34,8 @@ export interface ListenDeps extends HostPort {
    * still in their handshake. It may destroy one of them to make room. Returns false after rejecting the socket.
    */
   readonly admits?: (socket: StreamSocket, pending: ConnectionLimiter<StreamSocket>) => boolean
+  /** Calls `start` when there is CPU time for the TLS handshake of `socket`. By default it starts at once. */
+  readonly scheduleHandshake?: (socket: StreamSocket, start: () => void) => void
   /** Shortens the time for which such a listener waits for the first byte. */
   readonly firstByteTimeoutMs?: number | undefined
   /** The protocols to offer in a TLS handshake, such as `h2` for gRPC. */

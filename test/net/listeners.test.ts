@@ -37,7 +37,10 @@ function server(overrides: Partial<ListenersDeps> = {}, clock = new ManualClock(
       const socket = accepted.pop()
       if (socket === undefined) throw new Error('the connection was rejected')
       const refusal = username === undefined ? undefined : socket.inbound.authenticated(username)
-      const hold = (bytes: number): void => void (held.set(raw, bytes) && socket.account())
+      const hold = (bytes: number): void => {
+        held.set(raw, bytes)
+        socket.account()
+      }
       return { raw, socket, inbound: socket.inbound, refusal, hold }
     }
   }
@@ -119,7 +122,7 @@ test('all ports share one time slice, and users get equal parts of it whatever t
   expect(spentMs).toEqual({ ann: 0, bob: 20 })
   for (let turn = 0; turn < 4; turn++) {
     clock.turn()
-    clock.stall(0)
+    clock.stall(20)
   }
   expect(spentMs.ann + spentMs.bob).toBe(100)
   expect(spentMs.ann).toBeGreaterThan(35)
@@ -132,6 +135,17 @@ test('serves the newest unauthenticated connection first, because the oldest are
   for (let at = 0; at < 4; at++) connect().socket.run(() => void (served.push(at) && clock.stall(at === 0 ? 10 : 0)))
   clock.advance(10)
   expect(served).toEqual([0, 3, 2, 1])
+})
+
+test('the time of unauthenticated connections adds up over consecutive turns', () => {
+  const { clock, open } = server()
+  const connect = open()
+  let served = 0
+  for (let turn = 0; turn < 8; turn++) {
+    connect().socket.run(() => clock.stall(Math.sign(++served) * 2))
+    clock.turn()
+  }
+  expect(served).toBe(5)
 })
 
 test('charges a connection for the promise callbacks that its input causes', async () => {
@@ -147,17 +161,18 @@ test('charges a connection for the promise callbacks that its input causes', asy
   let hasRun = false
   socket.run(() => (hasRun = true))
   expect(hasRun).toBe(false)
-  clock.advance(1)
+  clock.advance(20)
   expect(hasRun).toBe(true)
 })
 
+const fill = ({ inbound }: Client): number => {
+  let bytes = 0
+  while (!inbound.isOverworked) inbound.setPendingBytes((bytes += 2_048))
+  return bytes
+}
+
 test('bounds pending work, and leaves a share for every user and some for every connection', () => {
   const connect = server().open()
-  const fill = ({ inbound }: Client): number => {
-    let bytes = 0
-    while (!inbound.isOverworked) inbound.setPendingBytes((bytes += 2_048))
-    return bytes
-  }
   const flood = Array.from({ length: 50 }, () => fill(connect('bob')))
   expect(flood.reduce((sum, bytes) => sum + bytes)).toBeLessThan(9 * MiB)
   expect(Math.min(...flood)).toBeGreaterThan(0)

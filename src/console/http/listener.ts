@@ -99,9 +99,10 @@ export async function listen(options: ListenOptions, serve: RequestListener): Pr
   const { clock, log } = options
   const server = getBuiltinModule('node:http').createServer(limits, (request, response) => {
     const { socket } = request
-    if (!(socket instanceof Connection) || !socket.begin(request)) return void socket.destroy()
-    response.once('close', () => socket.finish(request))
-    serve(request, response)
+    if (socket instanceof Connection && socket.begin(request)) {
+      response.once('close', () => socket.finish(request))
+      serve(request, response)
+    } else socket.destroy()
   })
   const listeners = new Listeners({ clock, log, unauthenticatedBufferBytesMax: UNAUTHENTICATED_BUFFER_BYTES_MAX })
   const port = listeners.port({

@@ -108,9 +108,10 @@ class Scan {
 
 function peek(type: protobuf.Type, bytes: Buffer, name: string): string | undefined {
   const id = type.fields[name]?.id
+  if (id === undefined) return undefined
   const reader = protobuf.Reader.create(bytes)
   try {
-    for (let count = 0; id !== undefined && count < type.fieldsArray.length; count++) {
+    for (let count = 0; count < type.fieldsArray.length; count++) {
       const tag = reader.uint32()
       if (tag === ((id << 3) | LENGTH_DELIMITED)) return reader.string()
       if ((tag & 7) === START_GROUP) break

@@ -50,8 +50,6 @@ const HANDSHAKE = 0x16
 const HTTP2_PREFACE = 0x50
 /** Handshake timeout, measured from the first byte. */
 const HANDSHAKE_TIMEOUT_MS = 10_000
-/** Each blocks the event loop for a millisecond or more, and thousands may arrive at once. */
-const HANDSHAKES_PER_TURN = 16
 /** Timeout for the first byte. Equals the idle timeout, because some clients connect long before they send. */
 const FIRST_BYTE_TIMEOUT_MS = 120_000
 
@@ -94,9 +92,8 @@ class TlsAcceptor {
   /** This port's pending connections. */
   readonly #arrivals = new Map<StreamSocket, Arrival>()
   readonly #warnings: RateLimitedLogger
-  /** Connections whose handshake has not been started yet. */
+  /** Connections that wait for the certificate. */
   readonly #handshakes = new Set<StreamSocket>()
-  #handshakesInTurn = 0
   #server: Server | undefined
   #certificate: ServerCertificate | undefined
   #isLoading = false
@@ -187,8 +184,7 @@ class TlsAcceptor {
       arrival.deadline.cancel()
       arrival.deadline = this.#deadline(HANDSHAKE_TIMEOUT_MS, socket)
       this.#handshakes.add(socket)
-      if (this.#handshakesInTurn < HANDSHAKES_PER_TURN) this.#startHandshakes()
-      return
+      return this.#startHandshakes()
     }
     this.#removePending(socket)
     if (this.#options.acceptsPlaintext) this.#accept(socket, firstByte === HTTP2_PREFACE)
@@ -205,19 +201,11 @@ class TlsAcceptor {
     const certificate = this.#options.certificates?.current
     if (certificate === undefined) return void this.#loadCertificate()
     const server = this.#serverWith(certificate)
-    const isFirst = this.#handshakesInTurn === 0
+    const { scheduleHandshake = (_, start) => start() } = this.#deps
     for (const socket of this.#handshakes) {
-      if (this.#handshakesInTurn === HANDSHAKES_PER_TURN) break
       this.#handshakes.delete(socket)
-      if (socket.destroyed) continue
-      this.#handshakesInTurn++
-      server.emit('connection', socket)
+      scheduleHandshake(socket, () => socket.destroyed || server.emit('connection', socket))
     }
-    if (!isFirst || this.#handshakesInTurn === 0) return
-    this.#options.clock.after(1, () => {
-      this.#handshakesInTurn = 0
-      this.#startHandshakes()
-    })
   }
 
   async #loadCertificate(): Promise<void> {
