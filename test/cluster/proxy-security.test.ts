@@ -223,3 +223,22 @@ test("a node's own proxy port applies its users and ACLs", async () => {
   for (const stranger of [undefined, app, { ...root, secretKey: 'wrong' }])
     expect(await send(stranger)).toBe(ResponseCode.NO_PERMISSION)
 })
+
+test('a node and a proxy each enforce the connection quota of a user', async () => {
+  const cluster = await securedCluster({ nodes: 1, properties: accessControl })
+  const connection = opened(new AdminConnection({ namesrv: cluster.namesrv, ...root }))
+  const access = new Access(connection)
+  await until('the root user exists', () => access.users().catch(() => undefined))
+  await access.createUser(app.accessKey, { password: app.secretKey })
+  await new Admin(connection).setQuota({ type: 'user', name: app.accessKey, connections: 2 })
+  const { address: proxy } = await startProxy(cluster.namesrv, { authenticationEnabled: true })
+  const heartbeat = { code: RequestCode.HEART_BEAT, body: Buffer.from('{"clientID":"c"}') }
+  for (const address of [leaderOf(cluster).address, proxy]) {
+    const codes: number[] = []
+    for (let count = 0; count < 3; count++) {
+      const client = opened(new RemotingClient({ ...local, credentials: app }))
+      codes.push((await client.invoke(address, heartbeat, PATIENT_MS)).code)
+    }
+    expect(codes).toEqual([ResponseCode.SUCCESS, ResponseCode.SUCCESS, ResponseCode.SYSTEM_BUSY])
+  }
+})

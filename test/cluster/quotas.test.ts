@@ -26,6 +26,12 @@ async function elapsedMs(run: () => Promise<unknown>): Promise<number> {
   return performance.now() - startMs
 }
 
+const pull = (address: string) =>
+  withRemoting((client) => {
+    const header = pullHeader('read', { consumerGroup: 'readers', sysFlag: 4 })
+    return client.invoke(address, { code: RequestCode.PULL_MESSAGE, header }, 60_000)
+  })
+
 describe('with three nodes', { timeout: 120_000 }, () => {
   let cluster: Cluster
   let admin: Admin
@@ -90,11 +96,6 @@ describe('with three nodes', { timeout: 120_000 }, () => {
     await producer.start()
     await producer.send({ topic: 'read', body: 'a'.repeat(2_000) })
     await until('the nodes have converged', () => converged(cluster))
-    const pull = (address: string) =>
-      withRemoting((client) => {
-        const header = pullHeader('read', { consumerGroup: 'readers', sysFlag: 4 })
-        return client.invoke(address, { code: RequestCode.PULL_MESSAGE, header }, 60_000)
-      })
     const [first, second, third] = cluster.nodes.map(({ address }) => address)
     await until('a node serves the message', async () => decodeRecords((await pull(first ?? '')).body).length > 0)
     // Each of these waits for a second, which gives the report time to reach the node that has not served the group.

@@ -91,7 +91,10 @@ export class Meters {
   /** The entity's meter as of `nowMs`; undefined if it has no rate limit. It is valid only until the caller returns. */
   get(type: QuotaType, name: string, nowMs: number): Meter | undefined {
     const meters = this.#meters[type]
-    if (!this.#quotas.hasAny(type)) return meters.size === 0 ? undefined : void meters.clear()
+    if (!this.#quotas.hasAny(type)) {
+      if (meters.size > 0) meters.clear()
+      return undefined
+    }
     const messages = this.#quotas.limitOf(type, name, 'messagesPerSecond')
     const bytes = this.#quotas.limitOf(type, name, 'bytesPerSecond')
     if (messages === Infinity && bytes === Infinity) return void meters.delete(name)

@@ -33,13 +33,13 @@ async function setUp(...quotas: readonly QuotaChange[]) {
   for (const quota of quotas) expect((await setQuota(quota)).code).toBe(ResponseCode.SUCCESS)
   /** The queue offset or the error code of each send, in the order of the calls. */
   const outcomes: (number | string | undefined)[] = []
-  const first = clientAt('10.0.0.1')
+  const first: RequestContext = clientAt('10.0.0.1')
   return {
     harness,
     outcomes,
     setQuota,
     stored: () => outcomes.filter((outcome) => typeof outcome === 'number'),
-    send(count: number, { topic = 'T', bytes = 1, queueId = 0, context = first as RequestContext } = {}): void {
+    send(this: void, count: number, { topic = 'T', bytes = 1, queueId = 0, context = first } = {}): void {
       for (let left = count; left > 0; left--) {
         const at = outcomes.push(undefined) - 1
         harness.broker.call('send', context, { topic, queueId, body: Buffer.alloc(bytes), bornMs: 1 }, (...outcome) => {
@@ -47,7 +47,7 @@ async function setUp(...quotas: readonly QuotaChange[]) {
         })
       }
     },
-    async pass(ms: number, each = (): void => {}): Promise<void> {
+    async pass(this: void, ms: number, each = (): void => {}): Promise<void> {
       await harness.turn()
       for (let passed = 0; passed < ms; passed += 50) {
         each()
