@@ -42,6 +42,13 @@ describe('producer sessions', () => {
     expect(sessions.find('p', 996)).toBe('forgotten')
   })
 
+  test('keep the idle producer of a small owner while a large one adds producers', () => {
+    const sessions = new ProducerSessions({ maxProducers: 2, maxSize: 1_000 }, (producerId) => producerId !== 'idle')
+    for (const producerId of ['idle', 'a', 'b', 'c'])
+      sessions.add({ producerId, sequence: 0, firstPending: 0 }, 1, [0, 0, 0, 1, 0])
+    expect([...sessions.rows.keys()]).toEqual(['idle', 'c'])
+  })
+
   test('evict the least recently active producer', () => {
     const sessions = new ProducerSessions({ maxProducers: 2, maxSize: 1_000 })
     for (const [sequence, producerId] of ['a', 'b', 'a', 'c'].entries()) add(sessions, producerId, sequence)
