@@ -177,7 +177,7 @@ export const nodeMutants: readonly Mutant[] = [
   {
     name: 'the send queue is unbounded',
     file: 'broker/replication/admission',
-    find: 'this.#count >= this.#max',
+    find: '!this.#shares.fits(owner, 1, this.#max)',
     replace: 'this.#max < 0',
     scope: 'node',
     reference: 'RocketMQ sendThreadPoolQueueCapacity',
