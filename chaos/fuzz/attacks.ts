@@ -4,6 +4,7 @@ import { connect as connectTls } from 'node:tls'
 import { HOST } from '../../src/cluster/cluster-plan.ts'
 import { sleep, systemClock } from '../../src/lib/clock.ts'
 import { type Random, seededRandom } from '../../src/lib/prng.ts'
+import type { Credentials } from '../../src/net/signing-key.ts'
 import { RequestCode } from '../../src/remoting/codes.ts'
 import { encodeFrame } from '../../src/remoting/frame-writer.ts'
 import { requestSigner } from '../../src/remoting/signature.ts'
@@ -168,14 +169,17 @@ export const attacks: readonly Attack[] = [
     name: 'authenticated-fuzz',
     weight: 5,
     isAuthenticated: true,
-    run(context) {
-      const sign = requestSigner(admin)
-      const frames = (random: Random): Buffer =>
-        repeated(FRAMES_PER_CONNECTION, () => frameOf(random, sign(context.fuzzer.request(random, harmlessCodes))))
-      return fuzz(
-        context,
-        clientPorts(context.target).map((port) => [port, frames] as const),
-      )
-    },
+    run: (context) => signedFuzz(context, admin, harmlessCodes),
   },
 ]
+
+/** Sends well-formed requests with hostile values and a valid signature to every node. */
+export function signedFuzz(context: AttackContext, user: Credentials, codes: readonly number[]): Promise<number> {
+  const sign = requestSigner(user)
+  const frames = (random: Random): Buffer =>
+    repeated(FRAMES_PER_CONNECTION, () => frameOf(random, sign(context.fuzzer.request(random, codes))))
+  return fuzz(
+    context,
+    clientPorts(context.target).map((port) => [port, frames] as const),
+  )
+}

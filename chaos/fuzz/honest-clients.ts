@@ -6,6 +6,7 @@ import { Admin, Producer, PushConsumer } from '../../src/client/index.ts'
 import { sleep, systemClock } from '../../src/lib/clock.ts'
 import { errorMessage } from '../../src/lib/errors.ts'
 import { silentLog } from '../../src/lib/log.ts'
+import type { Credentials } from '../../src/net/signing-key.ts'
 import { RemotingClient } from '../../src/remoting/client.ts'
 import { RequestCode, ResponseCode } from '../../src/remoting/codes.ts'
 import { SendMessageRequestHeader } from '../../src/remoting/headers/send.ts'
@@ -13,7 +14,11 @@ import { requestSigner } from '../../src/remoting/signature.ts'
 import { FUZZ_NAME } from './requests.ts'
 import { admin } from './target.ts'
 
-const TOPIC = 'checked'
+/** The name of their topic and their groups. */
+export const HONEST_NAME = 'checked'
+/** Begins the body of each of their messages. */
+export const HONEST_MARK = 'an honest message'
+const TOPIC = HONEST_NAME
 /** Long enough that only a hang exceeds it. */
 const TIMEOUT_MS = 90_000
 
@@ -25,8 +30,8 @@ export class HonestClients {
   #isStopped = false
   failedSends = 0
 
-  constructor(namesrv: string) {
-    this.#options = { namesrv, log: silentLog, ...admin }
+  constructor(namesrv: string, credentials: Credentials = admin) {
+    this.#options = { namesrv, log: silentLog, ...credentials }
     this.#producer = new Producer({ ...this.#options, group: TOPIC })
   }
 
@@ -35,7 +40,7 @@ export class HonestClients {
   }
 
   async start(): Promise<void> {
-    const tools = new Admin(this.#options)
+    const tools = new Admin({ ...this.#options, ...admin })
     try {
       for (const topic of [TOPIC, FUZZ_NAME, 'large']) await retrying(() => tools.createTopic({ topic, queues: 4 }))
     } finally {
@@ -67,7 +72,7 @@ export class HonestClients {
       bornTimestamp: 0,
       flag: 0,
     })
-    const request = requestSigner(admin)({ code: RequestCode.SEND_MESSAGE, header, body: Buffer.alloc(4_000_000) })
+    const request = requestSigner(this.#options)({ code: RequestCode.SEND_MESSAGE, header, body: Buffer.alloc(4_000_000) })
     let attempts = 0
     await retrying(async () => {
       attempts++
@@ -82,13 +87,23 @@ export class HonestClients {
     return attempts
   }
 
-  /** Stops sending. Rejects unless a new consumer receives every acknowledged message. */
-  async verify(): Promise<void> {
+  /** Stops sending. Rejects unless a new consumer receives every acknowledged message, and no other. */
+  async verify(): Promise<string> {
     await this.close()
+    return this.consumeAll(TOPIC)
+  }
+
+  /** Rejects unless `group`, which must be new, receives every message that has been acknowledged so far, and no other. */
+  async consumeAll(group: string): Promise<string> {
     const missing = new Set(this.#acknowledged)
-    const consumer = new PushConsumer({ ...this.#options, group: TOPIC, from: 'first' }).subscribe(TOPIC)
+    const expected = missing.size
+    let foreign = 0
+    const consumer = new PushConsumer({ ...this.#options, group, from: 'first' }).subscribe(TOPIC)
     try {
-      await consumer.run(({ body }) => void missing.delete(body.toString()))
+      await consumer.run(({ body }) => {
+        if (body.toString().startsWith(HONEST_MARK)) missing.delete(body.toString())
+        else foreign++
+      })
       await until(
         () => missing.size === 0,
         () => `${missing.size} acknowledged messages are lost`,
@@ -96,6 +111,8 @@ export class HonestClients {
     } finally {
       await consumer.close()
     }
+    if (foreign > 0) throw new Error(`${foreign} messages in ${TOPIC} are from another sender`)
+    return `all ${expected} acknowledged messages consumed`
   }
 
   async close(): Promise<void> {
@@ -106,7 +123,7 @@ export class HonestClients {
 
   async #send(): Promise<void> {
     for (let count = 0; !this.#isStopped; count++) {
-      const body = `message ${count}`
+      const body = `${HONEST_MARK} ${count}`
       await this.#producer.send({ topic: TOPIC, body }).then(
         () => this.#acknowledged.add(body),
         () => this.failedSends++,
@@ -120,7 +137,7 @@ async function until(isDone: () => boolean, failure: () => string): Promise<void
   await retrying(() => (isDone() ? Promise.resolve() : Promise.reject(new Error(failure()))))
 }
 
-async function retrying(attempt: () => Promise<unknown>): Promise<void> {
+export async function retrying(attempt: () => Promise<unknown>): Promise<void> {
   const endMs = systemClock.monotonicMs() + TIMEOUT_MS
   for (;;) {
     try {

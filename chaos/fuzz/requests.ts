@@ -15,7 +15,7 @@ import { chance, costlyJson, edgeNumbers, edgeTexts, mutateBytes, mutateValue, p
 export const FUZZ_NAME = 'fuzz'
 
 const codesByName = Object.entries({ ...RequestCode, ...RaftmqCode })
-const allCodes: readonly number[] = codesByName.map(([, code]) => code)
+export const allCodes: readonly number[] = codesByName.map(([, code]) => code)
 /**
  * Requests with which an administrator may legitimately change leadership, members, users or settings, or delete
  * messages.
@@ -252,7 +252,7 @@ function bodyFor(random: Random, code: number): Buffer {
       properties: propertiesText(random).slice(0, 10_000),
     })
     const batch = encodeBatch(Array.from({ length: random.integer(1, 4) }, member))
-    const body = code === RequestCode.SEND_BATCH_MESSAGE ? batch : sendPart(batch)
+    const body = code === RequestCode.SEND_BATCH_MESSAGE ? batch : sendPart(FUZZ_NAME, batch)
     return chance(random, 0.5) ? mutateBytes(random, body) : body
   }
   const json = Buffer.from(JSON.stringify(mutateValue(random, universalBody, pick(random, [0, 0.03, 0.1]))))
@@ -261,10 +261,10 @@ function bodyFor(random: Random, code: number): Buffer {
 }
 
 /** `[4 size][4 queueId][8 born][2 topic length][topic][batch]`: see `send-parts.ts`. */
-function sendPart(batch: Buffer): Buffer {
-  const part = Buffer.concat([Buffer.alloc(18), Buffer.from(FUZZ_NAME), batch])
+export function sendPart(topic: string, batch: Buffer): Buffer {
+  const part = Buffer.concat([Buffer.alloc(18), Buffer.from(topic), batch])
   part.writeInt32BE(part.length)
-  part.writeUInt16BE(FUZZ_NAME.length, 16)
+  part.writeUInt16BE(topic.length, 16)
   return part
 }
 

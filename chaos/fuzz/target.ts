@@ -13,16 +13,22 @@ export interface TargetOptions {
   readonly isSecured: boolean
   /** Servers also accept TLS, with a certificate made by `openssl`. */
   readonly hasTls: boolean
-  readonly electionTimeoutMs: number
+  /** Undefined for the default. */
+  readonly electionTimeoutMs: number | undefined
+  /** Further settings of one node. */
+  readonly properties?: (id: string) => Readonly<Record<string, string>>
 }
 
-export function startTarget({ dir, isSecured, hasTls, electionTimeoutMs }: TargetOptions): Promise<ProcessCluster> {
+export function startTarget(options: TargetOptions): Promise<ProcessCluster> {
+  const { dir, isSecured, hasTls, electionTimeoutMs, properties } = options
   const common = { ...(isSecured ? security(dir) : {}), ...(hasTls ? tls(dir) : {}) }
   const broker = {
     ...common,
     authorizationEnabled: `${isSecured}`,
-    raftElectionTimeoutMinMs: `${electionTimeoutMs}`,
-    raftElectionTimeoutMaxMs: `${2 * electionTimeoutMs}`,
+    ...(electionTimeoutMs !== undefined && {
+      raftElectionTimeoutMinMs: `${electionTimeoutMs}`,
+      raftElectionTimeoutMaxMs: `${2 * electionTimeoutMs}`,
+    }),
   }
   return ProcessCluster.start({
     nodes: 3,
@@ -31,11 +37,13 @@ export function startTarget({ dir, isSecured, hasTls, electionTimeoutMs }: Targe
     disk: 'plain',
     flush: 'sync',
     replication: 'sync',
-    properties: () => Object.entries(broker),
+    properties: (id) => Object.entries({ ...broker, ...properties?.(id) }),
     namesrvProperties: Object.entries(common),
     startTimeoutMs: 120_000,
   })
 }
+
+export const secretFileIn = (dir: string): string => join(dir, 'cluster.secret')
 
 export const termOf = ({ nodes }: ProcessCluster): number => Math.max(...nodes.map(({ status }) => status?.term ?? 0))
 
@@ -54,7 +62,7 @@ export function peakRssMb({ processes }: ProcessCluster): readonly (readonly [id
 }
 
 function security(dir: string): Record<string, string> {
-  const clusterSecretFile = join(dir, 'cluster.secret')
+  const clusterSecretFile = secretFileIn(dir)
   writeFileSync(clusterSecretFile, randomBytes(32).toString('hex'), { mode: 0o600 })
   const initAuthenticationUser = JSON.stringify({ username: admin.accessKey, password: admin.secretKey })
   return { clusterSecretFile, authenticationEnabled: 'true', initAuthenticationUser }

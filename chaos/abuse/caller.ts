@@ -1,0 +1,79 @@
+/**
+ * Calls any operation as any user. It connects as a proxy does, because no client protocol reaches every operation. The
+ * node verifies the user's credentials as it does for a proxy's clients.
+ */
+import { readFileSync } from 'node:fs'
+import { type ClientSession, ForwardedSession, type Principal } from '../../src/broker/api/context.ts'
+import type { OperationName, RequestOf, ResultOf } from '../../src/broker/api/operations.ts'
+import { HOST } from '../../src/cluster/cluster-plan.ts'
+import { RemoteBroker } from '../../src/gateway/cluster/remote-broker.ts'
+import { systemClock } from '../../src/lib/clock.ts'
+import { ClusterSecret } from '../../src/lib/cluster-secret.ts'
+import { silentLog } from '../../src/lib/log.ts'
+import { type Credentials, SigningKey } from '../../src/net/signing-key.ts'
+import { nodeSockets } from '../../src/net/sockets.ts'
+import type { ProcessCluster } from '../../src/tools/launcher/process-cluster.ts'
+import { retrying } from '../fuzz/honest-clients.ts'
+import { secretFileIn } from '../fuzz/target.ts'
+
+const CONTENT = Buffer.from('abuse')
+/** Long enough that only a hang exceeds it. */
+const TIMEOUT_MS = 60_000
+
+function principalOf(user: Credentials | undefined): Principal {
+  if (user === undefined) return { username: '' }
+  const signature = new SigningKey(user.secretKey).sign('', [CONTENT])
+  return { username: user.accessKey, credentials: { username: user.accessKey, content: CONTENT, signature } }
+}
+
+/** One client connection. */
+export class Caller {
+  readonly #broker: RemoteBroker
+  readonly #principal: Principal
+  readonly #session: ClientSession = new ForwardedSession(HOST, 1)
+
+  private constructor(broker: RemoteBroker, user: Credentials | undefined) {
+    this.#broker = broker
+    this.#principal = principalOf(user)
+  }
+
+  /** Runs `use` with a new connection of `user`, who is anonymous if undefined, and then closes the connection. */
+  static async with<T>(
+    { target, dir }: { readonly target: ProcessCluster; readonly dir: string },
+    user: Credentials | undefined,
+    use: (caller: Caller) => Promise<T>,
+  ): Promise<T> {
+    const broker = new RemoteBroker({
+      brokerName: 'broker-a',
+      clusterSecret: new ClusterSecret(readFileSync(secretFileIn(dir), 'utf8'), 'the cluster secret'),
+      sockets: nodeSockets,
+      clock: systemClock,
+      log: silentLog,
+      onLeader: () => {},
+    })
+    try {
+      broker.setMembers(target.nodes.map(({ plan }) => `${HOST}:${plan.ports.client}`))
+      await retrying(async () => {
+        if (!broker.hasLeader) throw new Error('no leader accepts a relay connection')
+      })
+      return await use(new Caller(broker, user))
+    } finally {
+      broker.close()
+    }
+  }
+
+  call<Name extends OperationName>(operation: Name, request: RequestOf<Name>, timeoutMs = TIMEOUT_MS): Promise<ResultOf<Name>> {
+    const context = { principal: this.#principal, session: this.#session, deadlineMs: systemClock.monotonicMs() + timeoutMs }
+    return new Promise((resolve, reject) =>
+      this.#broker.call(operation, context, request, (...outcome) =>
+        outcome[0] === undefined ? resolve(outcome[1]) : reject(outcome[0]),
+      ),
+    )
+  }
+
+  /** Sends a request that may not fit the operation, and resolves with its result or its error. */
+  attempt(operation: OperationName, request: unknown, timeoutMs?: number): Promise<unknown> {
+    // oxlint-disable-next-line typescript/no-unsafe-type-assertion
+    return this.call(operation, request as RequestOf<OperationName>, timeoutMs).catch((error: unknown) => error)
+  }
+}

@@ -1,0 +1,61 @@
+/** Calls every operation with each field omitted, at its bound and above it, and checks what each user achieves. */
+import { pack } from 'msgpackr'
+import { isOperationName, type OperationName, operations } from '../../src/broker/api/operations.ts'
+import { errorCode } from '../../src/lib/errors.ts'
+import { describe } from '../../src/lib/guards.ts'
+import { HONEST_MARK } from '../fuzz/honest-clients.ts'
+import type { Caller } from './caller.ts'
+import { type Subject, validValue, variantsOf } from './requests.ts'
+
+/** Gateways call the internal operations for themselves, and no client request maps to them. */
+export const clientOperations: readonly OperationName[] = Object.keys(operations)
+  .filter(isOperationName)
+  .filter((name) => operations[name].isInternal !== true)
+
+/**
+ * The operations that may succeed without a permission on what they name. The list is kept apart from the operation
+ * table, so that a mistake there is not repeated here.
+ */
+const OPEN_OPERATIONS: ReadonlySet<OperationName> = new Set<OperationName>([])
+
+export interface Expectation {
+  /** What the requests refer to. */
+  readonly subject: Subject
+  /** `nothing`: every request must fail. `open`: all but those of `OPEN_OPERATIONS`. */
+  readonly maySucceed: 'nothing' | 'open' | 'everything'
+}
+
+/** Ends long polls whose wait is at its maximum. */
+const POLL_MS = 200
+const VIOLATIONS_SHOWN = 40
+
+export async function tryEveryField(caller: Caller, { subject, maySucceed }: Expectation): Promise<string> {
+  const violations: string[] = []
+  let [requests, successes] = [0, 0]
+  for (const operation of clientOperations) {
+    const description = describe(operations[operation].request)
+    const isAllowed = maySucceed === 'everything' || (maySucceed === 'open' && OPEN_OPERATIONS.has(operation))
+    const valid = { label: 'unchanged', isAboveBound: false, value: validValue(description, subject) }
+    for (const variants of [[valid], variantsOf(description, subject)]) {
+      for (const { label, isAboveBound, value } of variants) {
+        const outcome = await caller.attempt(operation, value, label.startsWith('waitMs') ? POLL_MS : undefined)
+        requests++
+        if (!(outcome instanceof Error)) successes++
+        const violation = violationIn(outcome, isAllowed && !isAboveBound)
+        if (violation !== undefined) violations.push(`${operation} with ${label} ${violation}`)
+      }
+    }
+  }
+  if (violations.length > 0)
+    throw new Error([`${violations.length} violations`, ...violations.slice(0, VIOLATIONS_SHOWN)].join('\n  '))
+  return `${requests} requests of ${clientOperations.length} operations, ${successes} successful`
+}
+
+function violationIn(outcome: unknown, maySucceed: boolean): string | undefined {
+  if (outcome instanceof Error) {
+    if (outcome.message.length > 4_096) return `failed with a text of ${outcome.message.length} characters`
+    return errorCode(outcome) === undefined ? `failed without an error code: ${outcome.message}` : undefined
+  }
+  if (pack(outcome).includes(HONEST_MARK)) return "returned another user's message"
+  return maySucceed ? undefined : 'succeeded'
+}
