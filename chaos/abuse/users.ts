@@ -17,7 +17,7 @@ export const honest = userNamed('honest')
 
 const resources = new Map([
   [nobody, []],
-  [shop, ['Topic:shop*', 'Group:shop*', 'Topic:MQTT/shop*', `Topic:${FUZZ_NAME}`, `Group:${FUZZ_NAME}`]],
+  [shop, ['Topic:shop*', 'Group:shop*', 'Topic:MQTT/shop*', 'Topic:JMS_TEMP_shop*', `Topic:${FUZZ_NAME}`, `Group:${FUZZ_NAME}`]],
   [honest, [`Topic:${HONEST_NAME}*`, `Group:${HONEST_NAME}*`, `Topic:MQTT/${HONEST_NAME}*`, 'Topic:large']],
 ])
 

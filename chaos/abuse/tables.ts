@@ -1,0 +1,164 @@
+/** Fills each replicated table as a hostile user would. The type requires an entry for every budget of a table. */
+import { CLIENT_ID_LENGTH_MAX } from '../../src/broker/api/fields.ts'
+import type { MqttAction } from '../../src/broker/api/mqtt-shapes.ts'
+import type { RequestOf } from '../../src/broker/api/operations.ts'
+import type { Exemption, TableBudgetName } from '../../src/broker/common/budgets.ts'
+import { brokerError } from '../../src/broker/common/errors.ts'
+import { TEMPORARY_PREFIX } from '../../src/broker/destinations/names.ts'
+import { subscriptionGroup } from '../../src/broker/metadata/subscription-groups.ts'
+import { topicConfig } from '../../src/broker/metadata/topics.ts'
+import { encodeBatch } from '../../src/message/batch.ts'
+import type { Caller } from './caller.ts'
+
+/** Adds rows whose keys contain `key`. Rejects with `BROKER_LIMIT_EXCEEDED` once there is no room. */
+type Step = (key: string) => Promise<unknown>
+/** `name` is new in each call, and is a topic or group name that the caller may use. */
+type Filler = (caller: Caller, name: string) => Promise<Step>
+
+const HOUR_MS = 3_600_000
+const QUEUES = 256
+
+const times = <T>(count: number, item: (at: number) => T): T[] => Array.from({ length: count }, (_, at) => item(at))
+const padded = (text: string, length: number): string => `${text}-`.padEnd(length, 'x')
+const secret = (text: string): string => padded(text, 64)
+
+async function createTopic(caller: Caller, topic: string, queues: number): Promise<void> {
+  await caller.call('updateTopics', { topics: [topicConfig(topic, { readQueueNums: queues, writeQueueNums: queues })] })
+}
+
+async function createGroup(caller: Caller, group: string): Promise<string> {
+  await caller.call('updateGroups', { groups: [subscriptionGroup(group)] })
+  return group
+}
+
+async function createBacklog(caller: Caller, topic: string, queues: number, messages: number): Promise<void> {
+  await createTopic(caller, topic, queues)
+  const body = encodeBatch(times(messages, () => ({ flag: 0, body: Buffer.from('x'), properties: '' })))
+  await Promise.all(times(queues, (queueId) => caller.call('send', { topic, queueId, body, isBatch: true, bornMs: 0 })))
+}
+
+const popsOf =
+  (ordered: boolean): Filler =>
+  async (caller, topic) => {
+    await createBacklog(caller, topic, 16, 32)
+    return async (key) => {
+      const group = await createGroup(caller, padded(`${topic}-${key}`, 120))
+      const pop = { topic, group, ordered, maxCount: ordered ? 32 : 1, invisibleMs: HOUR_MS, initMode: 'min' } as const
+      const attemptId = ordered ? padded(key, 1_024) : undefined
+      for (let round = 0; round < (ordered ? 1 : 4); round++)
+        await Promise.all(times(16, (queueId) => caller.call('pop', { queueId, attemptId, ...pop })))
+    }
+  }
+
+async function openLease(caller: Caller, key: string, clientId = ''): Promise<string> {
+  const lease = secret(key)
+  await caller.call('openLease', { lease, clientId, replaces: false, durationMs: 600_000, waitedMs: 0 })
+  return lease
+}
+
+/** Opens a consumer in each step, and then calls `use`. */
+const consumersOf =
+  (
+    definition: (key: string) => Pick<RequestOf<'openConsumer'>['definition'], 'kind' | 'name' | 'selector'>,
+    use: (caller: Caller, consumer: string, topic: string) => Promise<unknown> = async () => {},
+  ): Filler =>
+  async (caller, topic) => {
+    await createBacklog(caller, topic, 1, 256)
+    const lease = await openLease(caller, topic)
+    return async (key) => {
+      const consumer = secret(`${topic}-${key}`)
+      const subscription = { topic, address: topic, isShared: false, excludedOrigin: '', ...definition(`${topic}-${key}`) }
+      await caller.call('openConsumer', { lease, consumer, definition: subscription, waitedMs: 0, sinceMs: 0 })
+      await use(caller, consumer, topic)
+    }
+  }
+
+/** Opens a persistent session in each step, and applies `actions` to it. */
+const sessionsOf =
+  (actions: (name: string) => readonly MqttAction[]): Filler =>
+  async (caller, gateway) => {
+    let tokens = 0
+    return async (key) => {
+      const connection = { gateway, token: ++tokens }
+      const clientId = padded(`${gateway}-${key}`, 900)
+      await caller.call('mqttConnect', { clientId, isClean: false, expirySeconds: 86_400, ...connection })
+      const { rejections } = await caller.call('mqttUpdate', { sequence: 1, actions: actions(`${gateway}/${key}`), ...connection })
+      if (rejections.some(([, reason]) => reason === 'quotaExceeded'))
+        throw brokerError('BROKER_LIMIT_EXCEEDED', 'an MQTT packet was refused with quotaExceeded')
+    }
+  }
+
+const subscribe = (filter: string): MqttAction => ({
+  kind: 'subscribe',
+  subscription: { filter, qos: 1, noLocal: false, retainAsPublished: false, id: 0 },
+})
+
+export const fillers: Readonly<Record<TableBudgetName, Filler | Exemption>> = {
+  topics: async (caller, name) => (key) =>
+    caller.call('updateTopics', { topics: times(8, (at) => topicConfig(padded(`${name}-${key}-${at}`, 127))) }),
+  addedQueues: { exempt: 'it has a row for each new topic until the broker removes it, so filling topics fills it' },
+  groups: async (caller, name) => (key) =>
+    caller.call('updateGroups', { groups: times(8, (at) => subscriptionGroup(padded(`${name}-${key}-${at}`, 120))) }),
+  async offsets(caller, topic) {
+    await createTopic(caller, topic, QUEUES)
+    return async (key) => {
+      const group = await createGroup(caller, `${topic}-${key}`)
+      await caller.call('resetOffsets', { topic, group, timestampMs: 0, force: true })
+      await Promise.all(times(16, (queueId) => caller.call('commitOffset', { topic, group, queueId, queueOffset: 0 })))
+    }
+  },
+  async queueLocks(caller, topic) {
+    await createTopic(caller, topic, QUEUES)
+    const queues = times(QUEUES, (queueId) => ({ brokerName: 'broker-a', topic, queueId }))
+    return async (key) => {
+      const group = await createGroup(caller, `${topic}-${key}`)
+      await caller.call('lockQueues', { group, clientId: padded(key, CLIENT_ID_LENGTH_MAX), queues })
+    }
+  },
+  popCheckpoints: popsOf(false),
+  orderedPops: popsOf(true),
+  async requestModes(caller, name) {
+    const topics = times(16, (at) => padded(`${name}-${at}`, 127))
+    for (const topic of topics) await createTopic(caller, topic, 1)
+    return async (key) => {
+      const group = await createGroup(caller, padded(`${name}-${key}`, 120))
+      await Promise.all(topics.map((topic) => caller.call('setRequestMode', { topic, group, mode: 'POP', popShareQueueNum: 1 })))
+    }
+  },
+  async forbiddenTopics(caller, name) {
+    const group = await createGroup(caller, name)
+    return (key) => caller.call('setGroupReadable', { group, topic: padded(`${name}-${key}`, 127), readable: false })
+  },
+  scriptFilters: async (caller, name) => async (key) => {
+    const group = await createGroup(caller, `${name}-${key}`)
+    await caller.call('setScriptFilter', { group, source: `(message) => message.tag !== '${padded(key, 16_000)}'` })
+  },
+  users: { exempt: 'only administrators create users' },
+  acls: { exempt: 'only administrators create policies' },
+  jmsLeases: async (caller, name) => (key) => openLease(caller, `${name}-${key}`, padded(`${name}-${key}`, 900)),
+  jmsConsumers: consumersOf((key) => ({ kind: 'queue', name: '', selector: `a = '${padded(key, 4_000)}'` })),
+  jmsSubscriptions: consumersOf(
+    (key) => ({ kind: 'durable', name: padded(key, 4_000), selector: '' }),
+    (caller, consumer) => caller.call('closeConsumer', { consumer }),
+  ),
+  async jmsTemporaries(caller, name) {
+    const lease = await openLease(caller, name)
+    return (key) => caller.call('createTemporary', { lease, topic: padded(`${TEMPORARY_PREFIX}${name}-${key}`, 127) })
+  },
+  jmsBacklogs: consumersOf(
+    (name) => ({ kind: 'durable', name, selector: '' }),
+    (caller, consumer, topic) => caller.call('takeDeliveries', { consumer, topic, attempt: 1, received: 0, maxCount: 256 }),
+  ),
+  mqttSessions: sessionsOf((name) => times(16, (at) => subscribe(padded(`${name}/${at}`, 1_000)))),
+  mqttDeliveries: sessionsOf(() =>
+    times(1_000, (at) => ({ kind: 'deliver', delivery: { packetId: at + 1, queueOffset: at, qos: 1, retain: false, ids: [] } })),
+  ),
+  mqttShares: sessionsOf((name) => times(16, (at) => subscribe(`$share/group/${padded(`${name}/${at}`, 900)}`))),
+  mqttRetained: sessionsOf((name) =>
+    times(64, (at) => ({
+      kind: 'publish',
+      packetId: 0,
+      message: { topic: padded(`${name}/${at}`, 1_000), payload: Buffer.from('x'), qos: 0, retain: true },
+    })),
+  ),
+}
