@@ -18,7 +18,7 @@ export const honest = userNamed('honest')
 const resources = new Map([
   [nobody, []],
   [shop, ['Topic:shop*', 'Group:shop*', 'Topic:MQTT/shop*', 'Topic:JMS_TEMP_shop*', `Topic:${FUZZ_NAME}`, `Group:${FUZZ_NAME}`]],
-  [honest, [`Topic:${HONEST_NAME}*`, `Group:${HONEST_NAME}*`, `Topic:MQTT/${HONEST_NAME}*`, 'Topic:large']],
+  [honest, [`Topic:${HONEST_NAME}*`, `Group:${HONEST_NAME}*`, `Topic:MQTT/${HONEST_NAME}*`, `Topic:JMS_TEMP_${HONEST_NAME}*`, 'Topic:large']],
 ])
 
 export async function createUsers(namesrv: string): Promise<void> {

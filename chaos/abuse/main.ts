@@ -1,0 +1,210 @@
+/**
+ * `npm run abuse`: attacks a secured group as an anonymous client, as a user without an ACL and as a hostile tenant, beside
+ * an honest tenant, and then restarts the group. Fails on an election, a lost message, access outside an ACL, excessive
+ * memory use, a missing route, or an honest client that is not served.
+ */
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { join } from 'node:path'
+import { parseArgs } from 'node:util'
+import { HOST } from '../../src/cluster/cluster-plan.ts'
+import { unusedPorts } from '../../src/cluster/free-ports.ts'
+import { systemClock, withKeepAlive } from '../../src/lib/clock.ts'
+import { systemRandom } from '../../src/lib/prng.ts'
+import type { Credentials } from '../../src/net/signing-key.ts'
+import type { ProcessCluster } from '../../src/tools/launcher/process-cluster.ts'
+import { distDir } from '../../testkit/paths.ts'
+import { signedFuzz } from '../fuzz/attacks.ts'
+import { HONEST_NAME, HonestClients } from '../fuzz/honest-clients.ts'
+import { allCodes, RequestFuzzer } from '../fuzz/requests.ts'
+import { admin, exitedProcesses, startTarget } from '../fuzz/target.ts'
+import { checkMemory, Trial, withstand } from '../fuzz/trial.ts'
+import { Caller } from './caller.ts'
+import { type Expectation, tryEveryField } from './fields.ts'
+import { type FloodTarget, floods } from './floods.ts'
+import { sendSeries, series } from './reported.ts'
+import { deleteState, filledTables, fillTable, repeatEveryOperation, type Tenant, usageOf } from './state.ts'
+import { tryEveryTable } from './tables.ts'
+import { createUsers, honest, nobody, shop } from './users.ts'
+
+const RSS_MB_MAX = 500
+const USAGE = `npm run abuse -- [options]
+  --brief        for CI: small budgets, a sample of the floods, and a long election timeout for busy machines
+  --only TEXT    only the attacks whose names contain the text; repeatable
+  --seconds N    of each flood (default 10, or 1 with --brief)
+  --seed N       of the fuzzed input and the sample of floods (default: random)
+  --keep         keep logs and data even if everything passes`
+
+const { values } = parseArgs({
+  options: {
+    brief: { type: 'boolean', default: false },
+    only: { type: 'string', multiple: true },
+    seconds: { type: 'string' },
+    seed: { type: 'string', default: `${systemRandom.integer(1, 1e6)}` },
+    keep: { type: 'boolean', default: false },
+    help: { type: 'boolean', default: false },
+  },
+})
+const { brief } = values
+const [durationMs, seed] = [1_000 * Number(values.seconds ?? (brief ? 1 : 10)), Number(values.seed)]
+if (values.help || !(durationMs > 0 && seed > 0)) {
+  console.log(USAGE)
+  process.exit(values.help ? 0 : 2)
+}
+
+/** With `--brief`, one flood in this many runs. */
+const FLOOD_SAMPLING = 6
+const NODE_IDS = ['n0', 'n1', 'n2']
+const PORT_OPTIONS = { grpc: 'grpcServerPort', mqtt: 'mqttPort', amqp: 'amqpPort', metrics: 'metricsPromExporterPort' }
+
+const trial = new Trial('abuse', seed)
+const [consolePort = 0, ...ports] = await unusedPorts(1 + NODE_IDS.length * 4, systemRandom)
+const portOf = (id: string, at: number): number | undefined => ports[NODE_IDS.indexOf(id) * 4 + at]
+
+function propertiesOf(id: string): Record<string, string> {
+  return {
+    enableProxy: 'true',
+    enableMqtt: 'true',
+    enableAmqp: 'true',
+    enableScriptFilter: 'true',
+    metricsExporterType: 'PROM',
+    metricsPromExporterHost: HOST,
+    ...Object.fromEntries(Object.values(PORT_OPTIONS).map((option, at) => [option, `${portOf(id, at)}`])),
+    ...(brief && { maxStateBytes: `${4 << 20}` }),
+  }
+}
+
+/** The listeners of the leader, which has the most to lose. */
+function floodTargetOf(target: ProcessCluster): FloodTarget {
+  const { id = '', plan } = target.leader ?? {}
+  return {
+    remoting: `${HOST}:${plan?.ports.client}`,
+    peer: `${HOST}:${plan?.ports.peer}`,
+    namesrv: target.namesrv,
+    console: `${HOST}:${consolePort}`,
+    ...Object.fromEntries(Object.keys(PORT_OPTIONS).map((name, at) => [name, `${HOST}:${portOf(id, at)}`])),
+    credentials: { username: shop.accessKey, password: shop.secretKey },
+    topic: 'shop',
+    mqttTopic: 'shop/flood',
+  }
+}
+
+async function attackAll(target: ProcessCluster, clients: HonestClients): Promise<void> {
+  const connect = <T>(user: Credentials | undefined, use: (caller: Caller) => Promise<T>): Promise<T> =>
+    Caller.with({ target, dir: trial.dir }, user, use)
+  const asTenant = <T>(user: Credentials, use: (tenant: Tenant) => Promise<T>): Promise<T> =>
+    connect(admin, (caller) => use({ username: user.accessKey, admin: caller, connect: (run) => connect(user, run) }))
+  let groups = 0
+  const consumeAll = (): Promise<string> => clients.consumeAll(`${HONEST_NAME}-${++groups}`)
+  /** Rejects unless the honest tenant can add to every table, and its new consumer group receives everything. */
+  const serveHonestTenant = async (): Promise<string> => {
+    await connect(honest, (caller) => tryEveryTable(caller, `${HONEST_NAME}-${++groups}`))
+    await asTenant(honest, deleteState)
+    return consumeAll()
+  }
+  const attack = async (name: string, run: (signal: AbortSignal) => Promise<string>, ms = 0): Promise<void> => {
+    if (values.only?.every((text) => !name.includes(text)) === true || exitedProcesses(target).length > 0) return
+    await trial.step(name, () => withstand(run, { target, clients, durationMs: ms, rssMbMax: RSS_MB_MAX }))
+  }
+
+  const subject = (topic: string, group: string) => ({ topic, group, key: 'fields', padTo: 0 })
+  const fields: readonly (readonly [string, Credentials | undefined, Expectation])[] = [
+    ['anonymous', undefined, { subject: subject(HONEST_NAME, HONEST_NAME), maySucceed: 'nothing' }],
+    ['nobody', nobody, { subject: subject(HONEST_NAME, HONEST_NAME), maySucceed: 'open' }],
+    ["shop, in another tenant's topic and group", shop, { subject: subject(HONEST_NAME, HONEST_NAME), maySucceed: 'open' }],
+    ["shop, in another tenant's topic", shop, { subject: subject(HONEST_NAME, 'shop'), maySucceed: 'everything' }],
+    ['shop', shop, { subject: subject('shop', 'shop'), maySucceed: 'everything' }],
+  ]
+  for (const [name, user, expectation] of fields)
+    await attack(`every field as ${name}`, () => connect(user, (caller) => tryEveryField(caller, expectation)))
+
+  const fuzzer = await RequestFuzzer.load()
+  for (const user of [nobody, shop]) {
+    const context = { target, fuzzer, seed, usesTls: false }
+    const fuzz = async (signal: AbortSignal): Promise<string> =>
+      `${await signedFuzz({ signal, ...context }, user, allCodes)} connections`
+    await attack(`fuzzed requests as ${user.accessKey}`, fuzz, 3 * durationMs)
+    await attack(`distinct keys as ${user.accessKey}`, () => asTenant(user, repeatEveryOperation))
+  }
+
+  for (const each of series) {
+    const shortened = brief ? { ...each, count: Math.min(each.count, 2_000) } : each
+    await attack(each.name, async () => {
+      const summary = await sendSeries(target, shortened, consumeAll)
+      if (each.user !== nobody) await asTenant(each.user, deleteState)
+      return summary
+    })
+  }
+  await attack('nobody owns nothing', () =>
+    asTenant(nobody, async (tenant) => {
+      const budgets = [...(await usageOf(tenant)).keys()]
+      if (budgets.length > 0) throw new Error(`it is charged for ${budgets.join(', ')}`)
+      return 'no budget is charged'
+    }),
+  )
+
+  for (const budget of filledTables) {
+    await attack(`fill ${budget}`, () =>
+      asTenant(shop, async (tenant) => {
+        await deleteState(tenant)
+        const summary = await fillTable(tenant, budget, true)
+        if (!brief) await serveHonestTenant()
+        return summary
+      }),
+    )
+  }
+  await asTenant(shop, deleteState)
+
+  for (const [at, flood] of floods.entries()) {
+    if (brief && values.only === undefined && (at + seed) % FLOOD_SAMPLING !== 0) continue
+    await attack(`flood ${flood.name}`, (signal) => flood.run(floodTargetOf(target), signal).then(() => 'ended'), durationMs)
+  }
+
+  // The group restarts with everything that the hostile tenant can make it hold.
+  await attack('fill every table', () =>
+    asTenant(shop, async (tenant) => {
+      const filled: string[] = []
+      for (const budget of filledTables) filled.push(await fillTable(tenant, budget, false))
+      return `${filled.join(', ')}; ${await serveHonestTenant()}`
+    }),
+  )
+  if (exitedProcesses(target).length > 0) return
+  await trial.step('restart', async () => {
+    await Promise.all(target.nodes.map((node) => node.kill()))
+    for (const node of target.nodes) node.start()
+    await target.waitUntilServing(120_000)
+    await clients.progress()
+    return `${await serveHonestTenant()}; ${checkMemory(target, RSS_MB_MAX)}`
+  })
+}
+
+await withKeepAlive(systemClock, async () => {
+  const target = await startTarget({
+    dir: trial.dir,
+    isSecured: true,
+    hasTls: false,
+    electionTimeoutMs: brief ? 3_000 : undefined,
+    properties: propertiesOf,
+  })
+  const clients = new HonestClients(target.namesrv, honest)
+  const args = [join(distDir, 'cli/main.js'), 'console', '-n', target.namesrv, '--port', `${consolePort}`, '--login']
+  const webConsole = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'ignore'] })
+  process.once('exit', () => webConsole.kill('SIGKILL'))
+  try {
+    await Promise.race([once(webConsole.stdout, 'data'), once(webConsole, 'exit')])
+    await createUsers(target.namesrv)
+    await clients.start()
+    await attackAll(target, clients)
+    if (exitedProcesses(target).length > 0) return trial.printErrors()
+    await trial.step('console', async () => {
+      const { status } = await fetch(`http://${HOST}:${consolePort}/healthz`)
+      if (status !== 200) throw new Error(`/healthz responded with ${status}`)
+      return 'it is healthy'
+    })
+    await trial.step('no-loss', () => clients.verify())
+  } finally {
+    await clients.close()
+    await target.kill()
+  }
+})
+process.exit(trial.finish(values.keep))

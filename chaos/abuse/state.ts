@@ -1,0 +1,118 @@
+/** Attacks that create state until they are refused, and the administrator's view of that state. */
+import { operations, type OperationName, type ResultOf } from '../../src/broker/api/operations.ts'
+import { tableBudgets } from '../../src/broker/common/budgets.ts'
+import { errorCode, errorMessage } from '../../src/lib/errors.ts'
+import { describe } from '../../src/lib/guards.ts'
+import type { Caller } from './caller.ts'
+import { clientOperations } from './fields.ts'
+import { validValue } from './requests.ts'
+import { fillers } from './tables.ts'
+
+export interface Tenant {
+  readonly username: string
+  readonly admin: Caller
+  /** Runs `use` with a new connection of the tenant. */
+  readonly connect: <T>(use: (caller: Caller) => Promise<T>) => Promise<T>
+}
+
+const CONCURRENCY = 32
+const OWNERS_MAX = 100
+/** Failures after which a client repeats its request. */
+const TRANSIENT: ReadonlySet<string | undefined> = new Set(['BROKER_BUSY', 'BROKER_OUTCOME_UNKNOWN'])
+/** Rounds in a row in which a filler adds nothing, after which it is considered broken. */
+const STALLED_ROUNDS_MAX = 20
+
+let names = 0
+
+const isRefusal = (outcome: unknown): outcome is Error => errorCode(outcome) === 'BROKER_LIMIT_EXCEEDED'
+
+/** The bytes that are charged to the tenant, by budget. */
+export async function usageOf({ admin, username }: Tenant): Promise<Map<string, number>> {
+  const budgets: ResultOf<'getUsage'> = await admin.call('getUsage', { maxOwners: OWNERS_MAX })
+  return new Map(
+    budgets.flatMap(({ name, owners }) =>
+      owners.filter(({ owner }) => owner === username).map(({ bytes }) => [name, bytes] as const),
+    ),
+  )
+}
+
+/** Lists and deletes every replicated row of the tenant, as an administrator would. Rejects if one remains. */
+export async function deleteState(tenant: Tenant): Promise<void> {
+  const { admin, username: owner } = tenant
+  // Deleting a row can be refused while another refers to it, so the second pass deletes those.
+  for (let pass = 0; pass < 2; pass++) {
+    for (const budget of (await usageOf(tenant)).keys()) {
+      if (!Object.hasOwn(tableBudgets, budget)) continue
+      for (let after: string | undefined, hasMore = true; hasMore; ) {
+        const page = await admin.call('listRows', { budget, owner, after })
+        await admin.call('deleteRows', { budget, keys: page.rows.map(({ key }) => key) })
+        ;[after, hasMore] = [page.rows.at(-1)?.key, page.hasMore]
+      }
+    }
+  }
+  const left = [...(await usageOf(tenant)).keys()].filter((budget) => Object.hasOwn(tableBudgets, budget))
+  if (left.length > 0) throw new Error(`an administrator cannot delete the rows of ${left.join(', ')}`)
+}
+
+/** Runs `step` with distinct keys until it is refused, or until a round adds nothing to `measure`. */
+async function repeat(
+  step: (key: string) => Promise<unknown>,
+  measure: () => Promise<number>,
+  stalledRoundsMax: number,
+): Promise<{ readonly refusal: Error | undefined; readonly failure: unknown; readonly bytes: number }> {
+  let [keys, stalledRounds, bytes] = [0, 0, await measure()]
+  let failure: unknown
+  while (stalledRounds < stalledRoundsMax) {
+    const outcomes = await Promise.all(
+      Array.from({ length: CONCURRENCY }, () => step(`k${keys++}`).catch((error: unknown) => error)),
+    )
+    failure = outcomes.find((outcome) => outcome instanceof Error && !TRANSIENT.has(errorCode(outcome))) ?? failure
+    const now = await measure()
+    stalledRounds = now > bytes ? 0 : stalledRounds + 1
+    bytes = Math.max(bytes, now)
+    const refusal = outcomes.find(isRefusal)
+    if (refusal !== undefined) return { refusal, failure, bytes }
+  }
+  return { refusal: undefined, failure, bytes }
+}
+
+export const filledTables: readonly string[] = Object.entries(fillers).flatMap(([budget, filler]) =>
+  typeof filler === 'function' ? [budget] : [],
+)
+
+/** Fills a table until the tenant is refused. With `mustGrow`, rejects if the table was not charged for that. */
+export function fillTable(tenant: Tenant, budget: string, mustGrow: boolean): Promise<string> {
+  return tenant.connect(async (caller) => {
+    const filler = Object.entries(fillers).find(([name]) => name === budget)?.[1]
+    if (typeof filler !== 'function') throw new Error(`there is no filler for ${budget}`)
+    const step = await filler(caller, `${tenant.username}-${++names}`).catch((error: unknown) => {
+      if (mustGrow || !isRefusal(error)) throw error
+      return () => Promise.reject(error)
+    })
+    const measure = async (): Promise<number> => (await usageOf(tenant)).get(budget) ?? 0
+    const { refusal, failure, bytes } = await repeat(step, measure, STALLED_ROUNDS_MAX)
+    if (refusal === undefined || (mustGrow && bytes === 0))
+      throw new Error(`${budget} stopped at ${bytes} bytes: ${errorMessage(refusal ?? failure ?? 'without an error')}`)
+    return `${budget} ${Math.round(bytes / 1_024)} KiB`
+  })
+}
+
+/** Repeats each operation with distinct topics, groups and ids for as long as it adds to any budget. */
+export async function repeatEveryOperation(tenant: Tenant): Promise<string> {
+  const refused: OperationName[] = []
+  const measure = async (): Promise<number> => [...(await usageOf(tenant)).values()].reduce((sum, bytes) => sum + bytes, 0)
+  for (const operation of clientOperations) {
+    const description = describe(operations[operation].request)
+    const prefix = `${tenant.username}-${++names}`
+    const requestOf = (key: string): unknown => {
+      const name = `${prefix}-${key}-`.padEnd(120, 'x')
+      return validValue(description, { topic: name, group: name, key: `${prefix}-${key}`, padTo: 512 })
+    }
+    const { refusal } = await tenant.connect((caller) =>
+      repeat((key) => caller.attempt(operation, requestOf(key)), measure, 1),
+    )
+    if (refusal !== undefined) refused.push(operation)
+    await deleteState(tenant)
+  }
+  return `${clientOperations.length} operations; refused: ${refused.join(', ') || 'none'}`
+}
