@@ -65,7 +65,10 @@ export class Operator {
   recover(): void {
     this.#cluster.counts.add('recover')
     this.#cluster.log('operator starts an unsafe recovery')
-    const available = this.#cluster.machines.filter(({ isRemoved }) => !isRemoved)
+    // The command names only the nodes that respond. One with a damaged directory waits for a leader before it starts.
+    const available = this.#cluster.machines.filter(
+      ({ isRemoved, process: running }) => !isRemoved && running?.broker !== undefined,
+    )
     const voters = available.map(({ id }) => id)
     // Retry unresponsive nodes, as a real operator would.
     for (const machine of available)
