@@ -5,6 +5,7 @@
 import { readFileSync } from 'node:fs'
 import { type ClientSession, ForwardedSession, type Principal } from '../../src/broker/api/context.ts'
 import type { OperationName, RequestOf, ResultOf } from '../../src/broker/api/operations.ts'
+import { standaloneBudgets } from '../../src/broker/limits/registries.ts'
 import { HOST } from '../../src/cluster/cluster-plan.ts'
 import { RemoteBroker } from '../../src/gateway/cluster/remote-broker.ts'
 import { systemClock } from '../../src/lib/clock.ts'
@@ -49,7 +50,9 @@ export class Caller {
       sockets: nodeSockets,
       clock: systemClock,
       log: silentLog,
+      budgets: standaloneBudgets(),
       onLeader: () => {},
+      onConnectionLimit: () => {},
     })
     try {
       broker.setMembers(target.nodes.map(({ plan }) => `${HOST}:${plan.ports.client}`))
@@ -62,8 +65,16 @@ export class Caller {
     }
   }
 
-  call<Name extends OperationName>(operation: Name, request: RequestOf<Name>, timeoutMs = TIMEOUT_MS): Promise<ResultOf<Name>> {
-    const context = { principal: this.#principal, session: this.#session, deadlineMs: systemClock.monotonicMs() + timeoutMs }
+  call<Name extends OperationName>(
+    operation: Name,
+    request: RequestOf<Name>,
+    timeoutMs = TIMEOUT_MS,
+  ): Promise<ResultOf<Name>> {
+    const context = {
+      principal: this.#principal,
+      session: this.#session,
+      deadlineMs: systemClock.monotonicMs() + timeoutMs,
+    }
     return new Promise((resolve, reject) =>
       this.#broker.call(operation, context, request, (...outcome) =>
         outcome[0] === undefined ? resolve(outcome[1]) : reject(outcome[0]),

@@ -16,7 +16,7 @@ export const clientOperations: readonly OperationName[] = Object.keys(operations
  * The operations that may succeed without a permission on what they name. The list is kept apart from the operation
  * table, so that a mistake there is not repeated here.
  */
-const OPEN_OPERATIONS: ReadonlySet<OperationName> = new Set<OperationName>([])
+const OPEN_OPERATIONS: ReadonlySet<OperationName> = new Set<OperationName>(['ping', 'listSystemTopics'])
 
 export interface Expectation {
   /** What the requests refer to. */

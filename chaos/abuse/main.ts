@@ -70,7 +70,7 @@ function propertiesOf(id: string): Record<string, string> {
     metricsExporterType: 'PROM',
     metricsPromExporterHost: HOST,
     ...Object.fromEntries(Object.values(PORT_OPTIONS).map((option, at) => [option, `${portOf(id, at)}`])),
-    ...(brief && { maxStateBytes: `${4 << 20}` }),
+    ...(brief && { maxStateBytes: `${4 << 20}`, deduplicationMaxKeys: '20000' }),
   }
 }
 
@@ -111,7 +111,11 @@ async function attackAll(target: ProcessCluster, clients: HonestClients): Promis
   const fields: readonly (readonly [string, Credentials | undefined, Expectation])[] = [
     ['anonymous', undefined, { subject: subject(HONEST_NAME, HONEST_NAME), maySucceed: 'nothing' }],
     ['nobody', nobody, { subject: subject(HONEST_NAME, HONEST_NAME), maySucceed: 'open' }],
-    ["shop, in another tenant's topic and group", shop, { subject: subject(HONEST_NAME, HONEST_NAME), maySucceed: 'open' }],
+    [
+      "shop, in another tenant's topic and group",
+      shop,
+      { subject: subject(HONEST_NAME, HONEST_NAME), maySucceed: 'open' },
+    ],
     ["shop, in another tenant's topic", shop, { subject: subject(HONEST_NAME, 'shop'), maySucceed: 'everything' }],
     ['shop', shop, { subject: subject('shop', 'shop'), maySucceed: 'everything' }],
   ]
@@ -157,7 +161,11 @@ async function attackAll(target: ProcessCluster, clients: HonestClients): Promis
 
   for (const [at, flood] of floods.entries()) {
     if (brief && values.only === undefined && (at + seed) % FLOOD_SAMPLING !== 0) continue
-    await attack(`flood ${flood.name}`, (signal) => flood.run(floodTargetOf(target), signal).then(() => 'ended'), durationMs)
+    await attack(
+      `flood ${flood.name}`,
+      (signal) => flood.run(floodTargetOf(target), signal).then(() => 'ended'),
+      durationMs,
+    )
   }
 
   // The group restarts with everything that the hostile tenant can make it hold.

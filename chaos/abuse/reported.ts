@@ -79,7 +79,10 @@ export const series: readonly Series[] = [
     count: 200_000 / groups,
     request: (at: number) => ({
       code: RequestCode.HEART_BEAT,
-      body: json({ clientID: `producer-${at}`, producerDataSet: times(groups, (group) => ({ groupName: `p-${at}-${group}` })) }),
+      body: json({
+        clientID: `producer-${at}`,
+        producerDataSet: times(groups, (group) => ({ groupName: `p-${at}-${group}` })),
+      }),
     }),
   })),
 ]

@@ -99,7 +99,11 @@ export function validValue(description: Description, subject: Subject, field = '
 }
 
 /** Each differs from `validValue` in one field, at any depth: omitted, empty, at its bound or above it. */
-export function* variantsOf(description: Description, subject: Subject, path: readonly string[] = []): Generator<Variant> {
+export function* variantsOf(
+  description: Description,
+  subject: Subject,
+  path: readonly string[] = [],
+): Generator<Variant> {
   const field = path.findLast((name) => !/^\d+$/.test(name)) ?? ''
   const variant = (change: string, value: unknown): Variant => ({
     label: `${path.join('.')} ${change}`,
@@ -117,7 +121,9 @@ export function* variantsOf(description: Description, subject: Subject, path: re
   const valid = (item: Description, name = field): unknown => validValue(item, subject, name)
   switch (description.kind) {
     case 'string':
-      return yield* lengths(description.max, (length) => textOf(field, length, subject).padEnd(length, 'x').slice(0, length))
+      return yield* lengths(description.max, (length) =>
+        textOf(field, length, subject).padEnd(length, 'x').slice(0, length),
+      )
     case 'bytes':
       return yield* lengths(description.max, (length) => Buffer.alloc(length, 'x'))
     case 'json':
@@ -142,19 +148,26 @@ export function* variantsOf(description: Description, subject: Subject, path: re
     }
     case 'tuple': {
       const items = description.items.map((item) => valid(item))
-      for (const [at, item] of description.items.entries()) yield* within(item, `${at}`, (value) => items.with(at, value))
+      for (const [at, item] of description.items.entries())
+        yield* within(item, `${at}`, (value) => items.with(at, value))
       return
     }
     case 'record': {
       const item = valid(description.item)
-      yield* lengths(description.max, (length) => Object.fromEntries(Array.from({ length }, (_, at) => [`+k${at}`, item])))
+      yield* lengths(description.max, (length) =>
+        Object.fromEntries(Array.from({ length }, (_, at) => [`+k${at}`, item])),
+      )
       return yield* within(description.item, '0', (value) => ({ '+k': value }))
     }
     case 'struct': {
       const fields = Object.entries(description.fields)
       const all = Object.fromEntries(fields.map(([name, item]) => [name, valid(item, name)]))
       for (const [name, item] of fields) {
-        yield { label: `${[...path, name].join('.')} omitted`, isAboveBound: false, value: { ...all, [name]: undefined } }
+        yield {
+          label: `${[...path, name].join('.')} omitted`,
+          isAboveBound: false,
+          value: { ...all, [name]: undefined },
+        }
         yield* within(item, name, (value) => ({ ...all, [name]: value }))
       }
       return

@@ -1,6 +1,6 @@
 /** Attacks that create state until they are refused, and the administrator's view of that state. */
 import { operations, type OperationName, type ResultOf } from '../../src/broker/api/operations.ts'
-import { tableBudgets } from '../../src/broker/common/budgets.ts'
+import { type TableBudgetSpec, tableBudgets } from '../../src/broker/common/budgets.ts'
 import { errorCode, errorMessage } from '../../src/lib/errors.ts'
 import { describe } from '../../src/lib/guards.ts'
 import type { Caller } from './caller.ts'
@@ -80,7 +80,7 @@ export const filledTables: readonly string[] = Object.entries(fillers).flatMap((
   typeof filler === 'function' ? [budget] : [],
 )
 
-/** Fills a table until the tenant is refused. With `mustGrow`, rejects if the table was not charged for that. */
+/** Fills a table until the tenant is refused, or a cache until it stops growing. With `mustGrow`, rejects if the table was not charged for that. */
 export function fillTable(tenant: Tenant, budget: string, mustGrow: boolean): Promise<string> {
   return tenant.connect(async (caller) => {
     const filler = Object.entries(fillers).find(([name]) => name === budget)?.[1]
@@ -91,7 +91,10 @@ export function fillTable(tenant: Tenant, budget: string, mustGrow: boolean): Pr
     })
     const measure = async (): Promise<number> => (await usageOf(tenant)).get(budget) ?? 0
     const { refusal, failure, bytes } = await repeat(step, measure, STALLED_ROUNDS_MAX)
-    if (refusal === undefined || (mustGrow && bytes === 0))
+    const isCache = Object.entries<TableBudgetSpec>(tableBudgets).some(
+      ([name, spec]) => name === budget && spec.isCache,
+    )
+    if ((refusal === undefined && !isCache) || (mustGrow && bytes === 0))
       throw new Error(`${budget} stopped at ${bytes} bytes: ${errorMessage(refusal ?? failure ?? 'without an error')}`)
     return `${budget} ${Math.round(bytes / 1_024)} KiB`
   })
@@ -100,7 +103,8 @@ export function fillTable(tenant: Tenant, budget: string, mustGrow: boolean): Pr
 /** Repeats each operation with distinct topics, groups and ids for as long as it adds to any budget. */
 export async function repeatEveryOperation(tenant: Tenant): Promise<string> {
   const refused: OperationName[] = []
-  const measure = async (): Promise<number> => [...(await usageOf(tenant)).values()].reduce((sum, bytes) => sum + bytes, 0)
+  const measure = async (): Promise<number> =>
+    [...(await usageOf(tenant)).values()].reduce((sum, bytes) => sum + bytes, 0)
   for (const operation of clientOperations) {
     const description = describe(operations[operation].request)
     const prefix = `${tenant.username}-${++names}`

@@ -7,10 +7,12 @@ import { brokerError } from '../../src/broker/common/errors.ts'
 import { TEMPORARY_PREFIX } from '../../src/broker/destinations/names.ts'
 import { subscriptionGroup } from '../../src/broker/metadata/subscription-groups.ts'
 import { topicConfig } from '../../src/broker/metadata/topics.ts'
+import { DEDUPLICATION_WINDOW } from '../../src/lib/topic-flags.ts'
 import { encodeBatch } from '../../src/message/batch.ts'
+import { PropertyName } from '../../src/message/properties.ts'
 import type { Caller } from './caller.ts'
 
-/** Adds rows whose keys contain `key`. Rejects with `BROKER_LIMIT_EXCEEDED` once there is no room. */
+/** Adds rows whose keys contain `key`. Rejects with `BROKER_LIMIT_EXCEEDED` once there is no room, except in a cache. */
 type Step = (key: string) => Promise<unknown>
 /** `name` is new in each call, and is a topic or group name that the caller may use. */
 type Filler = (caller: Caller, name: string) => Promise<Step>
@@ -22,8 +24,10 @@ const times = <T>(count: number, item: (at: number) => T): T[] => Array.from({ l
 const padded = (text: string, length: number): string => `${text}-`.padEnd(length, 'x')
 const secret = (text: string): string => padded(text, 64)
 
-async function createTopic(caller: Caller, topic: string, queues: number): Promise<void> {
-  await caller.call('updateTopics', { topics: [topicConfig(topic, { readQueueNums: queues, writeQueueNums: queues })] })
+async function createTopic(caller: Caller, topic: string, queues: number, attributes = {}): Promise<void> {
+  await caller.call('updateTopics', {
+    topics: [topicConfig(topic, { readQueueNums: queues, writeQueueNums: queues, attributes })],
+  })
 }
 
 async function createGroup(caller: Caller, group: string): Promise<string> {
@@ -67,7 +71,13 @@ const consumersOf =
     const lease = await openLease(caller, topic)
     return async (key) => {
       const consumer = secret(`${topic}-${key}`)
-      const subscription = { topic, address: topic, isShared: false, excludedOrigin: '', ...definition(`${topic}-${key}`) }
+      const subscription = {
+        topic,
+        address: topic,
+        isShared: false,
+        excludedOrigin: '',
+        ...definition(`${topic}-${key}`),
+      }
       await caller.call('openConsumer', { lease, consumer, definition: subscription, waitedMs: 0, sinceMs: 0 })
       await use(caller, consumer, topic)
     }
@@ -82,7 +92,11 @@ const sessionsOf =
       const connection = { gateway, token: ++tokens }
       const clientId = padded(`${gateway}-${key}`, 900)
       await caller.call('mqttConnect', { clientId, isClean: false, expirySeconds: 86_400, ...connection })
-      const { rejections } = await caller.call('mqttUpdate', { sequence: 1, actions: actions(`${gateway}/${key}`), ...connection })
+      const { rejections } = await caller.call('mqttUpdate', {
+        sequence: 1,
+        actions: actions(`${gateway}/${key}`),
+        ...connection,
+      })
       if (rejections.some(([, reason]) => reason === 'quotaExceeded'))
         throw brokerError('BROKER_LIMIT_EXCEEDED', 'an MQTT packet was refused with quotaExceeded')
     }
@@ -122,7 +136,9 @@ export const fillers: Readonly<Record<TableBudgetName, Filler | Exemption>> = {
     for (const topic of topics) await createTopic(caller, topic, 1)
     return async (key) => {
       const group = await createGroup(caller, padded(`${name}-${key}`, 120))
-      await Promise.all(topics.map((topic) => caller.call('setRequestMode', { topic, group, mode: 'POP', popShareQueueNum: 1 })))
+      await Promise.all(
+        topics.map((topic) => caller.call('setRequestMode', { topic, group, mode: 'POP', popShareQueueNum: 1 })),
+      )
     }
   },
   async forbiddenTopics(caller, name) {
@@ -135,6 +151,21 @@ export const fillers: Readonly<Record<TableBudgetName, Filler | Exemption>> = {
   },
   users: { exempt: 'only administrators create users' },
   acls: { exempt: 'only administrators create policies' },
+  quotas: { exempt: 'only administrators set quotas' },
+  async producerSessions(caller, topic) {
+    await createTopic(caller, topic, 1)
+    const send = { topic, queueId: 0, body: Buffer.from('x'), bornMs: 0 }
+    return (key) =>
+      Promise.all(times(16, (at) => caller.call('send', { sendId: `${secret(`${topic}-${key}-${at}`)}:0:0`, ...send })))
+  },
+  async deduplicationKeys(caller, topic) {
+    await createTopic(caller, topic, 1, { [`+${DEDUPLICATION_WINDOW}`]: `${HOUR_MS}` })
+    return (key) => {
+      const propertiesOf = (at: number): string => `${PropertyName.IDEMPOTENCY_KEY}\u0001${key}-${at}\u0002`
+      const body = encodeBatch(times(256, (at) => ({ flag: 0, body: Buffer.from('x'), properties: propertiesOf(at) })))
+      return caller.call('send', { topic, queueId: 0, body, isBatch: true, bornMs: 0 })
+    }
+  },
   jmsLeases: async (caller, name) => (key) => openLease(caller, `${name}-${key}`, padded(`${name}-${key}`, 900)),
   jmsConsumers: consumersOf((key) => ({ kind: 'queue', name: '', selector: `a = '${padded(key, 4_000)}'` })),
   jmsSubscriptions: consumersOf(
@@ -147,11 +178,15 @@ export const fillers: Readonly<Record<TableBudgetName, Filler | Exemption>> = {
   },
   jmsBacklogs: consumersOf(
     (name) => ({ kind: 'durable', name, selector: '' }),
-    (caller, consumer, topic) => caller.call('takeDeliveries', { consumer, topic, attempt: 1, received: 0, maxCount: 256 }),
+    (caller, consumer, topic) =>
+      caller.call('takeDeliveries', { consumer, topic, attempt: 1, received: 0, maxCount: 256 }),
   ),
   mqttSessions: sessionsOf((name) => times(16, (at) => subscribe(padded(`${name}/${at}`, 1_000)))),
   mqttDeliveries: sessionsOf(() =>
-    times(1_000, (at) => ({ kind: 'deliver', delivery: { packetId: at + 1, queueOffset: at, qos: 1, retain: false, ids: [] } })),
+    times(1_000, (at) => ({
+      kind: 'deliver',
+      delivery: { packetId: at + 1, queueOffset: at, qos: 1, retain: false, ids: [] },
+    })),
   ),
   mqttShares: sessionsOf((name) => times(16, (at) => subscribe(`$share/group/${padded(`${name}/${at}`, 900)}`))),
   mqttRetained: sessionsOf((name) =>

@@ -17,8 +17,27 @@ export const honest = userNamed('honest')
 
 const resources = new Map([
   [nobody, []],
-  [shop, ['Topic:shop*', 'Group:shop*', 'Topic:MQTT/shop*', 'Topic:JMS_TEMP_shop*', `Topic:${FUZZ_NAME}`, `Group:${FUZZ_NAME}`]],
-  [honest, [`Topic:${HONEST_NAME}*`, `Group:${HONEST_NAME}*`, `Topic:MQTT/${HONEST_NAME}*`, `Topic:JMS_TEMP_${HONEST_NAME}*`, 'Topic:large']],
+  [
+    shop,
+    [
+      'Topic:shop*',
+      'Group:shop*',
+      'Topic:MQTT/shop*',
+      'Topic:JMS_TEMP_shop*',
+      `Topic:${FUZZ_NAME}`,
+      `Group:${FUZZ_NAME}`,
+    ],
+  ],
+  [
+    honest,
+    [
+      `Topic:${HONEST_NAME}*`,
+      `Group:${HONEST_NAME}*`,
+      `Topic:MQTT/${HONEST_NAME}*`,
+      `Topic:JMS_TEMP_${HONEST_NAME}*`,
+      'Topic:large',
+    ],
+  ],
 ])
 
 export async function createUsers(namesrv: string): Promise<void> {
@@ -28,7 +47,12 @@ export async function createUsers(namesrv: string): Promise<void> {
     await retrying(() => access.users())
     for (const [{ accessKey, secretKey }, allowed] of resources) {
       await access.createUser(accessKey, { password: secretKey, userType: 'Normal' })
-      const rules = allowed.map((resource) => ({ resource, actions: ['All'], sourceIps: [], decision: 'Allow' as const }))
+      const rules = allowed.map((resource) => ({
+        resource,
+        actions: ['All'],
+        sourceIps: [],
+        decision: 'Allow' as const,
+      }))
       if (rules.length > 0) await access.setAcl(accessKey, rules)
     }
   } finally {

@@ -72,7 +72,11 @@ export class HonestClients {
       bornTimestamp: 0,
       flag: 0,
     })
-    const request = requestSigner(this.#options)({ code: RequestCode.SEND_MESSAGE, header, body: Buffer.alloc(4_000_000) })
+    const request = requestSigner(this.#options)({
+      code: RequestCode.SEND_MESSAGE,
+      header,
+      body: Buffer.alloc(4_000_000),
+    })
     let attempts = 0
     await retrying(async () => {
       attempts++
