@@ -31,7 +31,11 @@ export const tenants: Scenario = {
   async run(bench) {
     const samples = new Samples()
     for (let round = 1; round <= bench.rounds; round++)
-      await withGroup(bench, { properties: () => properties }, (cluster) => measure(bench, cluster, samples))
+      await withGroup(
+        bench,
+        { properties: () => properties, environment: () => ({ RAFTMQ_CLUSTER_SECRET: PASSWORD.repeat(4) }) },
+        (cluster) => measure(bench, cluster, samples),
+      )
     return { metrics: samples.metrics, notes: [] }
   },
 }
