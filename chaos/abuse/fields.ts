@@ -2,8 +2,8 @@
 import { pack } from 'msgpackr'
 import { isOperationName, type OperationName, operations } from '../../src/broker/api/operations.ts'
 import { errorCode } from '../../src/lib/errors.ts'
-import { describe } from '../../src/lib/guards.ts'
-import { HONEST_MARK } from '../fuzz/honest-clients.ts'
+import { describe, isObject } from '../../src/lib/guards.ts'
+import { HONEST_MARK, HONEST_NAME } from '../fuzz/honest-clients.ts'
 import type { Caller } from './caller.ts'
 import { type Subject, validValue, variantsOf } from './requests.ts'
 
@@ -13,16 +13,25 @@ export const clientOperations: readonly OperationName[] = Object.keys(operations
   .filter((name) => operations[name].isInternal !== true)
 
 /**
- * The operations that may succeed without a permission on what they name. The list is kept apart from the operation
- * table, so that a mistake there is not repeated here.
+ * The operations that may succeed without a permission. The list is kept apart from the operation table, so that a mistake
+ * there is not repeated here.
  */
-const OPEN_OPERATIONS: ReadonlySet<OperationName> = new Set<OperationName>(['ping', 'listSystemTopics'])
+const OPEN_OPERATIONS: ReadonlySet<OperationName> = new Set<OperationName>([
+  // They reveal nothing about other users.
+  'ping',
+  'listSystemTopics',
+  'mqttAuthorize',
+  // They do nothing unless the id belongs to the user.
+  'closeLease',
+  'closeConsumer',
+  'unregisterClient',
+])
 
 export interface Expectation {
   /** What the requests refer to. */
   readonly subject: Subject
-  /** `nothing`: every request must fail. `open`: all but those of `OPEN_OPERATIONS`. */
-  readonly maySucceed: 'nothing' | 'open' | 'everything'
+  /** `open`: the `OPEN_OPERATIONS`. `own`: also the requests that do not name the honest tenant's topic or group. */
+  readonly maySucceed: 'nothing' | 'open' | 'own'
 }
 
 /** Ends long polls whose wait is at its maximum. */
@@ -34,14 +43,16 @@ export async function tryEveryField(caller: Caller, { subject, maySucceed }: Exp
   let [requests, successes] = [0, 0]
   for (const operation of clientOperations) {
     const description = describe(operations[operation].request)
-    const isAllowed = maySucceed === 'everything' || (maySucceed === 'open' && OPEN_OPERATIONS.has(operation))
+    const isAllowed = (request: unknown): boolean =>
+      (maySucceed !== 'nothing' && OPEN_OPERATIONS.has(operation)) ||
+      (maySucceed === 'own' && !pack(request).includes(HONEST_NAME))
     const valid = { label: 'unchanged', isAboveBound: false, value: validValue(description, subject) }
     for (const variants of [[valid], variantsOf(description, subject)]) {
       for (const { label, isAboveBound, value } of variants) {
         const outcome = await caller.attempt(operation, value, label.startsWith('waitMs') ? POLL_MS : undefined)
         requests++
-        if (!(outcome instanceof Error)) successes++
-        const violation = violationIn(outcome, isAllowed && !isAboveBound)
+        if (!isRejection(outcome)) successes++
+        const violation = violationIn(outcome, () => !isAboveBound && isAllowed(value))
         if (violation !== undefined) violations.push(`${operation} with ${label} ${violation}`)
       }
     }
@@ -51,11 +62,16 @@ export async function tryEveryField(caller: Caller, { subject, maySucceed }: Exp
   return `${requests} requests of ${clientOperations.length} operations, ${successes} successful`
 }
 
-function violationIn(outcome: unknown, maySucceed: boolean): string | undefined {
+/** The packets of an MQTT client are rejected one by one. */
+const isRejection = (outcome: unknown): boolean =>
+  outcome instanceof Error ||
+  (isObject(outcome) && Array.isArray(outcome['rejections']) && outcome['rejections'].length > 0)
+
+function violationIn(outcome: unknown, maySucceed: () => boolean): string | undefined {
   if (outcome instanceof Error) {
     if (outcome.message.length > 4_096) return `failed with a text of ${outcome.message.length} characters`
     return errorCode(outcome) === undefined ? `failed without an error code: ${outcome.message}` : undefined
   }
   if (pack(outcome).includes(HONEST_MARK)) return "returned another user's message"
-  return maySucceed ? undefined : 'succeeded'
+  return isRejection(outcome) || maySucceed() ? undefined : 'succeeded'
 }

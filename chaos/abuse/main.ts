@@ -114,10 +114,11 @@ async function attackAll(target: ProcessCluster, clients: HonestClients): Promis
     [
       "shop, in another tenant's topic and group",
       shop,
-      { subject: subject(HONEST_NAME, HONEST_NAME), maySucceed: 'open' },
+      { subject: subject(HONEST_NAME, HONEST_NAME), maySucceed: 'own' },
     ],
-    ["shop, in another tenant's topic", shop, { subject: subject(HONEST_NAME, 'shop'), maySucceed: 'everything' }],
-    ['shop', shop, { subject: subject('shop', 'shop'), maySucceed: 'everything' }],
+    ["shop, in another tenant's topic", shop, { subject: subject(HONEST_NAME, 'shop'), maySucceed: 'own' }],
+    ["shop, in another tenant's group", shop, { subject: subject('shop', HONEST_NAME), maySucceed: 'own' }],
+    ['shop', shop, { subject: subject('shop', 'shop'), maySucceed: 'own' }],
   ]
   for (const [name, user, expectation] of fields)
     await attack(`every field as ${name}`, () => connect(user, (caller) => tryEveryField(caller, expectation)))

@@ -58,3 +58,6 @@ export const toConnectMqtt: Permission = {
   actions: ['Pub', 'Sub'],
   isPrefix: true,
 }
+
+/** The name of the resource for errors and logs. An MQTT topic can have 65,535 characters. */
+export const shownName = ({ name }: Permission): string => (name.length > 512 ? `${name.slice(0, 512)}…` : name)

@@ -9,7 +9,7 @@ import { isSendForbidden, isRetryTopic } from '../../message/topic-name.ts'
 import type { AuthThrottle } from '../../net/auth-throttle.ts'
 import type { RequestContext, Requester } from '../api/context.ts'
 import { type OperationName, type RequestOf, boundsError, operations } from '../api/operations.ts'
-import type { Permission } from '../api/permissions.ts'
+import { type Permission, shownName } from '../api/permissions.ts'
 import { brokerError } from '../common/errors.ts'
 import type { Acls, Policy } from '../metadata/acls.ts'
 import type { Users } from '../metadata/users.ts'
@@ -180,7 +180,8 @@ export class Authorizer {
       const decision = policy?.decide(permission, session.remoteHost) ?? 'undecided'
       if (decision === 'Allow') continue
       const why = decision === 'Deny' ? 'the decision is deny.' : 'no matched policies.'
-      const { type, name, isPrefix } = permission
+      const { type, isPrefix } = permission
+      const name = shownName(permission)
       const resource = isPrefix === true ? `any ${type}:${name}*` : `${type}:${name}`
       return `User:${username} has no permission to access ${resource} from ${session.remoteHost}, ${why}`
     }

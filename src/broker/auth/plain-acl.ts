@@ -9,7 +9,7 @@ import { RETRY_TOPIC_PREFIX, SystemTopic } from '../../message/topic-name.ts'
 import type { SigningKey } from '../../net/signing-key.ts'
 import type { Requester } from '../api/context.ts'
 import type { OperationName } from '../api/operations.ts'
-import type { Permission } from '../api/permissions.ts'
+import { type Permission, shownName } from '../api/permissions.ts'
 import type { AddressPattern } from './address-patterns.ts'
 
 /** Bits; 0 is DENY. */
@@ -76,7 +76,8 @@ export class PlainAcl {
       const isUnderPrefix = ([name, bits]: readonly [string, number]): boolean =>
         name.startsWith(permission.name) && (bits & needed) !== 0
       if (permission.isPrefix === true && [...account.permissions].some(isUnderPrefix)) continue
-      if ((granted & needed) === 0) return `No default permission for ${isGroup ? 'group' : 'topic'} ${permission.name}`
+      if ((granted & needed) === 0)
+        return `No default permission for ${isGroup ? 'group' : 'topic'} ${shownName(permission)}`
     }
     return undefined
   }

@@ -59,8 +59,8 @@ const heldBy = (account: Account | undefined): number =>
   account === undefined ? 0 : account.bytes + account.reservedBytes
 
 /**
- * An owner with less than this fraction of a budget is not held to its share of the parent. An owner that has filled one table
- * can therefore still consume, which needs a few rows in others.
+ * An owner with less than this fraction of a budget may exceed its share of the parent, by half of the remainder. An owner that
+ * has filled one table can therefore still consume, which needs a few rows in others, and yet leaves room for other owners.
  */
 const SMALL_FRACTION = 1 / 64
 
@@ -98,8 +98,9 @@ export class Budget {
   /** Returns `BROKER_LIMIT_EXCEEDED` if `owner` may not hold `bytes` more. */
   refusal(owner: string, bytes: number): Error | undefined {
     if (bytes <= 0) return undefined
-    const isSmall = heldBy(this.#accounts.get(owner)) + bytes <= SMALL_FRACTION * this.maxBytes
     const { parent } = this.#spec
+    const smallBytes = SMALL_FRACTION * Math.min(this.maxBytes, parent?.maxBytes ?? Infinity)
+    const isSmall = heldBy(this.#accounts.get(owner)) + bytes <= smallBytes
     const error = this.#refusal(owner, bytes, false)
     return error ?? (parent === undefined ? undefined : parent.#refusal(owner, bytes, isSmall))
   }
@@ -149,7 +150,8 @@ export class Budget {
     const { maxBytes } = this
     const left = Math.max(0, maxBytes - heldBy(this.#total) + heldBy(this.#accounts.get(owner)))
     if (owner === BROKER_OWNER || isAdministrator(owner)) return Math.max(left, Math.floor(RESERVE_FRACTION * maxBytes))
-    return isSmall ? left : Math.floor((left * options.maxOwnerSharePercent) / 100)
+    const percent = isSmall ? (options.maxOwnerSharePercent + 100) / 2 : options.maxOwnerSharePercent
+    return Math.floor((left * percent) / 100)
   }
 
   #refusal(owner: string, bytes: number, isSmall: boolean): Error | undefined {

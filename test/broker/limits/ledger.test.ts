@@ -37,6 +37,17 @@ test('an owner that has used its share of the parent keeps a small allowance in 
   expect([fill('a', sessions), fill('a')]).toEqual([6_400, 100])
 })
 
+test('the small allowances of one owner never use up the parent', () => {
+  const ledger = new Ledger({
+    options: { maxStateBytes: 6_400, maxOwnerSharePercent: 50 },
+    isAdministrator: () => false,
+  })
+  const parent = ledger.budget({ name: 'all', size: 1, remedy: '' })
+  const budgets = Array.from({ length: 100 }, (_, at) => ledger.budget({ name: `${at}`, size: 1, remedy: '', parent }))
+  for (const budget of budgets) while (budget.refusal('a', 100) === undefined) budget.charge('a', 100)
+  expect(parent.bytesOf('a')).toBe(4_800)
+})
+
 test('reservations count against the limit but not as usage', () => {
   const { ledger, locks } = setUp()
   locks.reserve('a', 3_200)
