@@ -48,6 +48,7 @@ export async function expectRecovery(harness: Harness): Promise<void> {
   // After an election with untrusted logs truncates a queue, consumer offsets may be past its end.
   const isSettled = !mayHaveLostCommitted(cluster)
   if (isSettled) await expectDelivered(harness)
+  else await runWithTimeout(cluster, SETTLE_MS, 'no topic deletion is in flight', waitForDeletions(harness))
   const converged = await runWithTimeout(cluster, CONVERGE_MS, 'replicas converge', waitForConvergence(harness))
   cluster.log(`recovered after ${Math.round(cluster.scheduler.nowMs - startMs)} ms`)
   compareLogs(converged.members)
@@ -109,6 +110,10 @@ async function expectDelivered({ cluster, features }: Harness): Promise<void> {
     if (nowMs >= endMs) throw new Violation('liveness', `not delivered within ${SETTLE_MS} ms: ${waiting.join(', ')}`)
     await cluster.run(nowMs + RETRY_MS)
   }
+}
+
+async function waitForDeletions({ host, features }: Harness): Promise<void> {
+  while (features.some(({ mayDeleteTopics }) => mayDeleteTopics === true)) await host.sleep(RETRY_MS)
 }
 
 /** Checks that an idle log is still flushed within `maxUnflushedMs`. */

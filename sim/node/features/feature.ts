@@ -22,6 +22,8 @@ export interface Feature {
   stop(): void
   /** Messages that are still to be delivered. The recovery phase polls this until it is empty. */
   undelivered(): readonly string[]
+  /** A topic may still be deleted after `stop`, which would invalidate the audit. */
+  readonly mayDeleteTopics?: boolean
   /** Audits the final state of `machine`. Throws on a violation. */
   check(machine: Machine, context: AuditContext): Promise<void>
 }

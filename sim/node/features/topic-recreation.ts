@@ -87,6 +87,10 @@ export class TopicRecreationWorkload implements Feature {
     this.#isStopped = true
   }
 
+  get mayDeleteTopics(): boolean {
+    return !this.#isSettled
+  }
+
   undelivered(): readonly string[] {
     if (!this.#isSettled) return ['the final topic creation']
     const isPending = (id: string): boolean => this.#generations.isInCurrentGeneration(id) && !this.#seen.has(id)
