@@ -31,9 +31,9 @@ const GO_TIMEOUT_DELAY_MS = 3_200
 const DELAYED_BYTES_MAX = 16_384
 /** Per connection. Each thread of a client has one query at a time. */
 const FAILED_QUERIES_MAX = 64
-const QUEUE_KEY_LENGTH_MAX = 300
+const KEY_PART_LENGTH_MAX = 300
 
-/** By connection and queue, the response code of an offset query that the client may have taken for "no offset". */
+/** By connection and `queryKeyOf`, the response code of an offset query that the client may have taken for "no offset". */
 const failedQueries = new WeakMap<Origin, Map<string, number>>()
 
 /** Wraps a call so that error responses its client would misinterpret are replaced or delayed. */
@@ -72,26 +72,35 @@ function responderOf(call: Call, clock: Pick<Clock, 'after'>): Call['respond'] |
 }
 
 function respondToOffsetQuery(call: Call, reply: Reply): void {
-  takeFailedQuery(call)
+  failedQueries.get(call.connection)?.delete(queryKeyOf(call))
   if (reply.code === ResponseCode.SUCCESS || reply.code === ResponseCode.QUERY_NOT_FOUND) return call.respond(reply)
   // Also recorded for Java, because clients in other languages identify themselves as Java.
   const failed = failedQueries.get(call.connection) ?? new Map<string, number>()
-  failedQueries.set(call.connection, failed.set(queueKeyOf(call), reply.code))
+  failedQueries.set(call.connection, failed.set(queryKeyOf(call), reply.code))
   evictOldest(failed, FAILED_QUERIES_MAX)
   // RocketMQ RemoteBrokerOffsetStore.readOffset catches the exception of the missing field and caches nothing.
   const isOmitted = call.language === LanguageCode.JAVA && isTransient(call, reply)
   call.respond(isOmitted ? { code: ResponseCode.SUCCESS, remark: reply.remark } : reply)
 }
 
+/** A request for a position names no group, so one such request fails for each group whose query has failed. */
 function takeFailedQuery(call: Call): number | undefined {
   const failed = failedQueries.get(call.connection)
-  const code = failed?.get(queueKeyOf(call))
-  failed?.delete(queueKeyOf(call))
-  return code
+  const queueKey = queueKeyOf(call)
+  for (const [key, code] of failed ?? []) {
+    if (!key.startsWith(queueKey)) continue
+    failed?.delete(key)
+    return code
+  }
+  return undefined
 }
 
 function queueKeyOf({ fields }: Call): string {
-  return `${fields.get('queueId')}@${fields.get('topic')}`.slice(0, QUEUE_KEY_LENGTH_MAX)
+  return `${`${fields.get('queueId')}@${fields.get('topic')}`.slice(0, KEY_PART_LENGTH_MAX)}@`
+}
+
+function queryKeyOf(call: Call): string {
+  return queueKeyOf(call) + (call.fields.get('consumerGroup') ?? '').slice(0, KEY_PART_LENGTH_MAX)
 }
 
 /**

@@ -178,6 +178,15 @@ describe('client fallbacks', () => {
       expect(ask(code, '1', 0)).toBe(0)
     },
   )
+
+  test('remember the failed offset query of each group on a connection', () => {
+    const client = { language: LanguageCode.GO, version: 0, connection: new FakeOrigin() }
+    const ask = (code: number, outcome: number, group?: object) =>
+      received({ code, header: { topic: 'T', queueId: '1', ...group }, ...client }, { code: outcome })?.code
+    for (const consumerGroup of ['a', 'b']) ask(QUERY_CONSUMER_OFFSET, 14, { consumerGroup })
+    ask(QUERY_CONSUMER_OFFSET, 0, { consumerGroup: 'c' })
+    expect([0, 1, 2].map(() => ask(GET_MAX_OFFSET, 0))).toEqual([14, 14, 0])
+  })
 })
 
 /**
