@@ -3,8 +3,9 @@
  * always by its content too, because stock clients occasionally give different messages the same id.
  */
 import { createHash } from 'node:crypto'
-import { JmsProperty } from '../../message/jms-properties.ts'
-import { parseProperties, PropertyName } from '../../message/properties.ts'
+import { JmsProperty, typedProperties } from '../../message/jms-properties.ts'
+import { parseProperties, type Properties, PropertyName } from '../../message/properties.ts'
+import { COMPRESSION_MASK, SysFlag } from '../../message/sys-flag.ts'
 
 export interface MessageKey {
   /** 120 bits of SHA-256. */
@@ -40,7 +41,7 @@ const UNIQUE_KEY_LENGTH_MAX = 64
  * rollback of one would discard the message of the other. `stored` has the id that the record gets.
  */
 export function messageKey(
-  message: { readonly flag: number; readonly body: Uint8Array; readonly properties: string },
+  message: { readonly flag: number; readonly sysFlag?: number; readonly body: Uint8Array; readonly properties: string },
   stored?: { readonly uniqueKey: string; readonly isHalf: boolean; readonly isTimer: boolean },
 ): MessageKey | undefined {
   const properties = parseProperties(message.properties)
@@ -48,16 +49,27 @@ export function messageKey(
   const { uniqueKey = ownId, isHalf = false, isTimer = false } = stored ?? {}
   const hasKey = !isHalf && properties.has(PropertyName.IDEMPOTENCY_KEY)
   if (!hasKey && ownId === '') return undefined
-  if (properties.has(PropertyName.ORIGIN_MESSAGE_ID) || properties.has(PropertyName.RETRY_TOPIC)) return undefined
+  if (isRepeatedOnPurpose(properties)) return undefined
   const isKept = uniqueKey.length <= UNIQUE_KEY_LENGTH_MAX
   // The window could not tell that it has been recalled.
   if (isTimer && !isKept) return undefined
   if (hasKey) properties.delete(AMQP_SECTIONS)
-  let head = `${message.body.length} ${message.flag} ${hasKey ? '' : ownId}\u0002`
+  // The same bytes mean something else to a consumer if they are marked as compressed.
+  const { sysFlag = 0 } = message
+  const compression = (sysFlag & SysFlag.compressed) === 0 ? 0 : sysFlag & (SysFlag.compressed | COMPRESSION_MASK)
+  let head = `${message.body.length} ${message.flag} ${compression} ${hasKey ? '' : ownId}\u0002`
   for (const name of [...properties.keys()].sort()) {
     if (!NOT_CONTENT.has(name)) head += `${name}\u0001${properties.get(name)}\u0002`
   }
   return { digest: digestOf(head, message.body), uniqueKey: (hasKey || isTimer) && isKept ? uniqueKey : '' }
+}
+
+function isRepeatedOnPurpose(properties: Properties): boolean {
+  const { ORIGIN_MESSAGE_ID, RETRY_TOPIC } = PropertyName
+  if (properties.has(ORIGIN_MESSAGE_ID) || properties.has(RETRY_TOPIC)) return true
+  // A JMS application property with a reserved name is stored only in the list of types.
+  const mayBeListed = properties.get(JmsProperty.types)?.includes(RETRY_TOPIC) === true
+  return mayBeListed && typedProperties(properties).some(({ name }) => name === RETRY_TOPIC)
 }
 
 /** Marks in a window that the timer message with this due time and id has been recalled. No message has this digest. */

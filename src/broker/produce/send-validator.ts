@@ -288,7 +288,7 @@ export class SendValidator {
       draft.topic === SystemTopic.timer ? Number(findProperty(draft.properties, PropertyName.TIMER_OUT_MS)) || 0 : 0
     const window = windowOf(request, topic, () => [
       messageKey(
-        { flag: request.flag ?? 0, body: request.body, properties: request.properties ?? '' },
+        { flag: request.flag ?? 0, sysFlag: head.sysFlag, body: request.body, properties: request.properties ?? '' },
         { uniqueKey, isHalf, isTimer: timerMs > 0 },
       ),
     ])

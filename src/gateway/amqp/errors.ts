@@ -57,7 +57,9 @@ const CONDITIONS: Readonly<Record<string, Condition>> = {
 export function toAmqpError(error: unknown): AmqpError {
   if (error instanceof AmqpError) return error
   const condition = CONDITIONS[errorCode(error) ?? ''] ?? 'internal-error'
-  return new AmqpError(condition, isOperationalError(error) ? errorMessage(error) : 'the request failed unexpectedly')
+  const reason = isOperationalError(error) ? errorMessage(error) : 'the request failed unexpectedly'
+  const isUnknown = errorCode(error) === 'BROKER_OUTCOME_UNKNOWN'
+  return new AmqpError(condition, isUnknown ? `the request may or may not have taken effect: ${reason}` : reason)
 }
 
 /** Whether repeating the request may succeed. */

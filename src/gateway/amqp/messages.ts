@@ -19,6 +19,7 @@ import {
 import { decodeProperties, type Properties, PropertyName } from '../../message/properties.ts'
 import type { StoredMessage } from '../../message/record.ts'
 import { SysFlag } from '../../message/sys-flag.ts'
+import { isDlqTopic } from '../../message/topic-name.ts'
 import {
   Composite,
   composite,
@@ -214,7 +215,9 @@ export function toAmqp(stored: StoredMessage, failures: number, nowMs: number): 
   const kept = properties.has(JmsProperty.types)
     ? attempt(() => new Sections(Buffer.from(properties.get(SECTIONS) ?? '', 'base64')))
     : undefined
-  const entries = typedProperties(properties).map((property) => [types.wrap(property.name), valueOf(property)] as const)
+  const entries = applicationProperties(stored, properties).map(
+    (property) => [types.wrap(property.name), valueOf(property)] as const,
+  )
   return Buffer.concat([
     encode(header),
     ...(kept === undefined
@@ -224,6 +227,13 @@ export function toAmqp(stored: StoredMessage, failures: number, nowMs: number): 
     body,
     ...(kept === undefined ? [] : [kept.raw('footer')]),
   ])
+}
+
+/** A dead letter names its original topic, which also exempts it from deduplication if the client sends it again. */
+function applicationProperties({ topic }: StoredMessage, properties: Properties): TypedProperty[] {
+  const [name, typed] = [PropertyName.RETRY_TOPIC, typedProperties(properties)]
+  const text = isDlqTopic(topic) ? properties.get(name) : undefined
+  return text === undefined ? typed : [...typed.filter((other) => other.name !== name), { name, type: 'string', text }]
 }
 
 const timestamp = (ms: number) => (ms > 0 && Number.isSafeInteger(ms) ? types.wrap_timestamp(ms) : undefined)

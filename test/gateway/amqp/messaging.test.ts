@@ -2,7 +2,7 @@ import { once } from 'node:events'
 import rhea from 'rhea'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { Admin } from '../../../src/client/admin/admin.ts'
-import { AdminConnection } from '../../../src/client/admin/connection.ts'
+import { AdminConnection, leaderAddress } from '../../../src/client/admin/connection.ts'
 import { Producer } from '../../../src/client/index.ts'
 import type { Cluster } from '../../../src/cluster/in-process-cluster.ts'
 import { composite, symbols } from '../../../src/gateway/amqp/codec.ts'
@@ -56,6 +56,42 @@ test('redelivers in order, counts only failed deliveries, and dead-letters rejec
     'new 0',
   ])
   expect(bodies(await (await other.receiver(`%DLQ%JMS_Q_${queue}`)).take(1))).toEqual(['rejected'])
+})
+
+test('a dead letter that a client sends again is delivered despite a deduplication window, each time', async () => {
+  const [queue, client] = ['replayed', new Client(cluster)]
+  await admin().createTopic({ topic: queue, broker: 'broker-a', queues: 1, deduplicationWindowMs: 3_600_000 })
+  await routed(queue)
+  const [sender, inbox] = [await client.sender(queue), await client.receiver(queue)]
+  await client.transfer(sender, { body: 'job', application_properties: { IDEMPOTENCY_KEY: 'job-1' } })
+  ;(await inbox.one()).delivery.reject()
+  await routed(`%DLQ%JMS_Q_${queue}`)
+  const deadLetters = await client.receiver(`%DLQ%JMS_Q_${queue}`)
+  for (let round = 0; round < 2; round++) {
+    const { message, delivery } = await deadLetters.one()
+    expect(message.application_properties).toEqual({ IDEMPOTENCY_KEY: 'job-1', RETRY_TOPIC: queue })
+    await client.transfer(sender, { body: message.body, application_properties: { ...message.application_properties } })
+    delivery.accept()
+    ;(await inbox.one()).delivery.reject()
+  }
+})
+
+test('a message is not a duplicate of one with the same bytes that claims to be compressed', async () => {
+  const topic = 'claims-compression'
+  await admin().createTopic({ topic, broker: 'broker-a', queues: 1, deduplicationWindowMs: 3_600_000 })
+  const connection = opened(new AdminConnection({ namesrv: cluster.namesrv }))
+  const address = leaderAddress(await connection.brokerOf('broker-a'))
+  const fixed = { producerGroup: 'g', topic, defaultTopic: 'TBW102', defaultTopicQueueNums: 1, queueId: 0, flag: 0 }
+  const send = async (sysFlag: number): Promise<unknown> => {
+    const header = { sysFlag, bornTimestamp: 0, properties: 'IDEMPOTENCY_KEY\u0001order-42\u0002', ...fixed }
+    const response = await connection.invoke(address, {
+      code: RequestCode.SEND_MESSAGE,
+      header,
+      body: Buffer.from('paid'),
+    })
+    return response.fields.get('queueOffset')
+  }
+  expect([await send(1), await send(0), await send(0)]).toEqual(['0', '1', '1'])
 })
 
 test('a selector leaves other messages for other consumers, and sees those that they return', async () => {
