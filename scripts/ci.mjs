@@ -33,6 +33,7 @@ const inRealTime = [
   { name: 'chaos', minutes: 20, command: () => script('chaos', '--smoke') },
   { name: 'failover', minutes: 15, command: () => script('chaos-failover', '--smoke') },
   { name: 'fuzz', minutes: 10, command: () => script('fuzz', '--seconds', '30', '--seed', '1') },
+  { name: 'abuse', minutes: 20, command: () => script('abuse', '--brief', '--seed', '1') },
 ]
 
 /** These steps are CPU-bound and deterministic, so they run in the background at low priority. */

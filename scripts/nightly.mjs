@@ -44,6 +44,7 @@ const fuzz = [
   { name: 'fuzz', args: ['--seconds', '1800'] },
   { name: 'fuzz', args: ['--seconds', '600', '--tls'] },
   { name: 'fuzz', args: ['--seconds', '600', '--open'] },
+  { name: 'abuse', args: [] },
 ]
 
 const deploy = [{ name: 'test-deploy', args: [] }]

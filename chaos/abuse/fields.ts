@@ -27,6 +27,15 @@ const OPEN_OPERATIONS: ReadonlySet<OperationName> = new Set<OperationName>([
   'unregisterClient',
 ])
 
+/** They succeed without an effect on the topic that they name, unless the user holds a session or a consumer for it. */
+const INERT_OPERATIONS: ReadonlySet<OperationName> = new Set<OperationName>(['mqttUpdate', 'settleDeliveries'])
+/** They configure a group, which grants no access to the topics that they name. */
+const GROUP_SETTINGS: ReadonlySet<OperationName> = new Set<OperationName>([
+  'setRequestMode',
+  'setGroupReadable',
+  'updateGroups',
+])
+
 export interface Expectation {
   /** What the requests refer to. */
   readonly subject: Subject
@@ -43,9 +52,11 @@ export async function tryEveryField(caller: Caller, { subject, maySucceed }: Exp
   let [requests, successes] = [0, 0]
   for (const operation of clientOperations) {
     const description = describe(operations[operation].request)
+    const isHarmless =
+      INERT_OPERATIONS.has(operation) || (GROUP_SETTINGS.has(operation) && subject.group !== HONEST_NAME)
     const isAllowed = (request: unknown): boolean =>
       (maySucceed !== 'nothing' && OPEN_OPERATIONS.has(operation)) ||
-      (maySucceed === 'own' && !pack(request).includes(HONEST_NAME))
+      (maySucceed === 'own' && (isHarmless || !pack(request).includes(HONEST_NAME)))
     const valid = { label: 'unchanged', isAboveBound: false, value: validValue(description, subject) }
     for (const variants of [[valid], variantsOf(description, subject)]) {
       for (const { label, isAboveBound, value } of variants) {

@@ -23,13 +23,20 @@ import { Caller } from './caller.ts'
 import { type Expectation, tryEveryField } from './fields.ts'
 import { type FloodTarget, floods } from './floods.ts'
 import { sendSeries, series } from './reported.ts'
-import { deleteState, filledTables, fillTable, repeatEveryOperation, type Tenant, usageOf } from './state.ts'
-import { tryEveryTable } from './tables.ts'
+import {
+  deleteState,
+  filledTables,
+  fillTable,
+  repeatEveryOperation,
+  type Tenant,
+  usageOf,
+  useEveryTable,
+} from './state.ts'
 import { createUsers, honest, nobody, shop } from './users.ts'
 
 const RSS_MB_MAX = 500
 const USAGE = `npm run abuse -- [options]
-  --brief        for CI: small budgets, a sample of the floods, and a long election timeout for busy machines
+  --brief        for CI: small budgets, a sample of the floods, and long timeouts for busy machines
   --only TEXT    only the attacks whose names contain the text; repeatable
   --seconds N    of each flood (default 10, or 1 with --brief)
   --seed N       of the fuzzed input and the sample of floods (default: random)
@@ -70,7 +77,7 @@ function propertiesOf(id: string): Record<string, string> {
     metricsExporterType: 'PROM',
     metricsPromExporterHost: HOST,
     ...Object.fromEntries(Object.values(PORT_OPTIONS).map((option, at) => [option, `${portOf(id, at)}`])),
-    ...(brief && { maxStateBytes: `${4 << 20}`, deduplicationMaxKeys: '20000' }),
+    ...(brief && { maxStateBytes: `${4 << 20}`, deduplicationMaxKeys: '20000', slowDiskLimitMs: '30000' }),
   }
 }
 
@@ -98,8 +105,7 @@ async function attackAll(target: ProcessCluster, clients: HonestClients): Promis
   const consumeAll = (): Promise<string> => clients.consumeAll(`${HONEST_NAME}-${++groups}`)
   /** Rejects unless the honest tenant can add to every table, and its new consumer group receives everything. */
   const serveHonestTenant = async (): Promise<string> => {
-    await connect(honest, (caller) => tryEveryTable(caller, `${HONEST_NAME}-${++groups}`))
-    await asTenant(honest, deleteState)
+    await asTenant(honest, useEveryTable)
     return consumeAll()
   }
   const attack = async (name: string, run: (signal: AbortSignal) => Promise<string>, ms = 0): Promise<void> => {

@@ -100,6 +100,18 @@ export function fillTable(tenant: Tenant, budget: string, mustGrow: boolean): Pr
   })
 }
 
+/** Adds a little to each table and deletes it again, as an honest tenant would. Rejects if that is refused. */
+export function useEveryTable(tenant: Tenant): Promise<void> {
+  return tenant.connect(async (caller) => {
+    for (const filler of Object.values(fillers)) {
+      if (typeof filler !== 'function') continue
+      const step = await filler(caller, `${tenant.username}-${++names}`)
+      await step('k')
+      await deleteState(tenant)
+    }
+  })
+}
+
 /** Repeats each operation with distinct topics, groups and ids for as long as it adds to any budget. */
 export async function repeatEveryOperation(tenant: Tenant): Promise<string> {
   const refused: OperationName[] = []

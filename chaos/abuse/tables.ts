@@ -197,9 +197,3 @@ export const fillers: Readonly<Record<TableBudgetName, Filler | Exemption>> = {
     })),
   ),
 }
-
-/** Adds a little to every table, as an honest tenant does. Rejects if that is refused. */
-export async function tryEveryTable(caller: Caller, name: string): Promise<void> {
-  for (const [at, filler] of Object.values(fillers).entries())
-    if (typeof filler === 'function') await (await filler(caller, `${name}-${at}`))('k')
-}

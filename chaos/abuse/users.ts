@@ -13,7 +13,7 @@ export const nobody = userNamed('nobody')
 /** Hostile, and may do everything with the topics and groups that begin with its name. */
 export const shop = userNamed('shop')
 /** An ordinary user, so that it is subject to the same limits as `shop`. */
-export const honest = userNamed('honest')
+export const honest = userNamed(HONEST_NAME)
 
 const resources = new Map([
   [nobody, []],
