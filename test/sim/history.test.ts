@@ -68,6 +68,17 @@ test('allows the consumers to receive the delayed attempt of a lost message late
   expect(() => intact.history.checkReplicas(declared(100))).toThrow(`order: G received ${m2} before ${m1}`)
 })
 
+test('allows another attempt of a lost message at its old position, behind a later message, only after a declared loss', () => {
+  const { history, acknowledge, deliver, read } = historyOf(new ModeTracker(asyncReplication))
+  acknowledge(m1, 1)
+  acknowledge(m2, 0)
+  deliver(m2, 0)
+  deliver(m1, 1)
+  read([m2, m1])
+  expect(() => history.checkReplicas(noLoss)).toThrow('order: ')
+  expect(history.checkReplicas(declared(100))).toEqual([])
+})
+
 test('allows missing messages only below the minimum queueOffset', () => {
   const { history, acknowledge, read } = historyOf(new ModeTracker(sync))
   acknowledge(m1, 0)

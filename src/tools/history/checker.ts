@@ -193,7 +193,8 @@ export class HistoryChecker {
     findings.addAll(this.#definite)
     if (!mayRewind) findings.addAll(this.#revocable)
     const allowedDuplicates = this.#checkQueues(options, findings, lost)
-    for (const group of this.#groups.values()) group.report(findings, { lost, isDrained, mayRewind })
+    const isLossAllowed = allowedLoss !== undefined
+    for (const group of this.#groups.values()) group.report(findings, { lost, isLossAllowed, isDrained, mayRewind })
     return {
       findings: findings.list,
       counts: findings.counts,
@@ -350,8 +351,7 @@ export class HistoryChecker {
         }
         // The positions of lost messages are reused, and a copy from another attempt may be stored at any time.
         if ((flags & MessageFlag.acknowledged) === 0 || !isFinal || lost.has(message)) return
-        const mayBeReplacement = (flags & (MessageFlag.mayBeTwice | MessageFlag.durable)) === MessageFlag.mayBeTwice
-        if (mayBeReplacement && allowedLoss !== undefined) return
+        if (messages.mayBeReplacement(message) && allowedLoss !== undefined) return
         const ack = messages.ackOf(message)
         if (ack.queue !== queue || ack.queueOffset !== queueOffset) return
         if (messages.precedes(message, latest)) {

@@ -25,6 +25,8 @@ interface LateDelivery {
   readonly message: Message
   readonly queue: Queue
   readonly queueOffset: number
+  /** The group followed the queue, so the message is stored behind the later one. */
+  readonly isInQueueOrder: boolean
   readonly text: string
 }
 
@@ -115,14 +117,20 @@ export class GroupChecker {
   /** Adds the findings that depend on the rest of the history. `lost` is reported by the rules for the store. */
   report(
     findings: Findings,
-    context: { readonly lost: ReadonlySet<Message>; readonly isDrained: boolean; readonly mayRewind: boolean },
+    context: {
+      readonly lost: ReadonlySet<Message>
+      readonly isLossAllowed: boolean
+      readonly isDrained: boolean
+      readonly mayRewind: boolean
+    },
   ): void {
-    const { lost, isDrained, mayRewind } = context
+    const { lost, isLossAllowed, isDrained, mayRewind } = context
     const { group } = this.#subscription
     const messages = this.#messages
-    for (const { kind, message, queue, queueOffset, text } of mayRewind ? [] : this.#late) {
+    for (const { kind, message, queue, queueOffset, isInQueueOrder, text } of mayRewind ? [] : this.#late) {
       // The acknowledged copy is gone, so this one is from another attempt, which may be stored at any time.
       if (kind === 'reordered' && lost.has(message)) continue
+      if (isInQueueOrder && isLossAllowed && messages.mayBeReplacement(message)) continue
       if (queueOffset >= queue.minOffset) findings.add(kind, text)
     }
     if (!isDrained) return
@@ -177,10 +185,11 @@ export class GroupChecker {
     const later = latest.get(producer) ?? 0
     if (message > later) latest.set(producer, message)
     const isReordered = messages.precedes(message, later)
-    if (!isReordered && (order === 'key' || queueOffset >= deliveredTo)) return
+    const isInQueueOrder = queueOffset >= deliveredTo
+    if (!isReordered && (order === 'key' || isInQueueOrder)) return
     if (this.#late.length >= MAX_LATE_DELIVERIES) return
     const before = isReordered ? messages.nameOf(later) : `queueOffset ${deliveredTo - 1}`
     const text = `${group} received ${before} before ${messages.nameOf(message)} at ${positionText(queue, queueOffset)}`
-    this.#late.push({ kind: isReordered ? 'reordered' : 'skipped', message, queue, queueOffset, text })
+    this.#late.push({ kind: isReordered ? 'reordered' : 'skipped', message, queue, queueOffset, isInQueueOrder, text })
   }
 }

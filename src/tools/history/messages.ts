@@ -113,6 +113,11 @@ export class Messages {
     return this.flags.has(earlier, MessageFlag.acknowledged) && this.#sentBeforeAck.get(earlier) < later
   }
 
+  /** Whether the acknowledged copy may have been lost, and another attempt stored later at the same position. */
+  mayBeReplacement(message: Message): boolean {
+    return (this.flags.get(message) & (MessageFlag.mayBeTwice | MessageFlag.durable)) === MessageFlag.mayBeTwice
+  }
+
   /** Whether another message has been seen at the position of this acknowledged one. */
   isReplaced(message: Message): boolean {
     const { queue, queueOffset } = this.ackOf(message)
