@@ -96,6 +96,8 @@ function floodTargetOf(target: ProcessCluster): FloodTarget {
   }
 }
 
+const subject = (topic: string, group: string) => ({ topic, group, key: 'fields', padTo: 0 })
+
 async function attackAll(target: ProcessCluster, clients: HonestClients): Promise<void> {
   const connect = <T>(user: Credentials | undefined, use: (caller: Caller) => Promise<T>): Promise<T> =>
     Caller.with({ target, dir: trial.dir }, user, use)
@@ -113,7 +115,6 @@ async function attackAll(target: ProcessCluster, clients: HonestClients): Promis
     await trial.step(name, () => withstand(run, { target, clients, durationMs: ms, rssMbMax: RSS_MB_MAX }))
   }
 
-  const subject = (topic: string, group: string) => ({ topic, group, key: 'fields', padTo: 0 })
   const fields: readonly (readonly [string, Credentials | undefined, Expectation])[] = [
     ['anonymous', undefined, { subject: subject(HONEST_NAME, HONEST_NAME), maySucceed: 'nothing' }],
     ['nobody', nobody, { subject: subject(HONEST_NAME, HONEST_NAME), maySucceed: 'open' }],

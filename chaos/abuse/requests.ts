@@ -93,7 +93,7 @@ export function validValue(description: Description, subject: Subject, field = '
       return {}
     case 'struct':
       return Object.fromEntries(Object.entries(description.fields).map(([name, item]) => [name, inner(item, name)]))
-    case 'unknown':
+    default:
       throw new Error(`the guard of ${field} has no description; build it from src/lib/guards.ts`)
   }
 }
@@ -121,30 +121,35 @@ export function* variantsOf(
   const valid = (item: Description, name = field): unknown => validValue(item, subject, name)
   switch (description.kind) {
     case 'string':
-      return yield* lengths(description.max, (length) =>
-        textOf(field, length, subject).padEnd(length, 'x').slice(0, length),
-      )
+      yield* lengths(description.max, (length) => textOf(field, length, subject).padEnd(length, 'x').slice(0, length))
+      return
     case 'bytes':
-      return yield* lengths(description.max, (length) => Buffer.alloc(length, 'x'))
+      yield* lengths(description.max, (length) => Buffer.alloc(length, 'x'))
+      return
     case 'json':
-      return yield* lengths(description.max, (length) => 'x'.repeat(Math.max(0, length - 2)))
+      yield* lengths(description.max, (length) => 'x'.repeat(Math.max(0, length - 2)))
+      return
     case 'boolean':
-      return yield variant('true', true)
+      yield variant('true', true)
+      return
     case 'number':
       yield variant('at its minimum', Math.max(description.min, Number.MIN_SAFE_INTEGER))
-      return yield variant('at its maximum', Math.min(description.max, Number.MAX_SAFE_INTEGER))
+      yield variant('at its maximum', Math.min(description.max, Number.MAX_SAFE_INTEGER))
+      return
     case 'literal':
       for (const choice of description.choices.slice(1)) yield variant(JSON.stringify(choice), choice)
       return
     case 'optional':
-      return yield* variantsOf(description.value, subject, path)
+      yield* variantsOf(description.value, subject, path)
+      return
     case 'either':
       for (const choice of description.choices) yield* variantsOf(choice, subject, path)
       return
     case 'list': {
       const item = valid(description.item)
       yield* lengths(description.max, (length) => Array.from({ length }, () => item))
-      return yield* within(description.item, '0', (value) => [value])
+      yield* within(description.item, '0', (value) => [value])
+      return
     }
     case 'tuple': {
       const items = description.items.map((item) => valid(item))
@@ -157,7 +162,8 @@ export function* variantsOf(
       yield* lengths(description.max, (length) =>
         Object.fromEntries(Array.from({ length }, (_, at) => [`+k${at}`, item])),
       )
-      return yield* within(description.item, '0', (value) => ({ '+k': value }))
+      yield* within(description.item, '0', (value) => ({ '+k': value }))
+      return
     }
     case 'struct': {
       const fields = Object.entries(description.fields)
