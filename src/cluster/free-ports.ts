@@ -105,7 +105,10 @@ const allocated = new Set<number>()
 export async function unusedPorts(count: number, random: Random): Promise<readonly number[]> {
   const ports: number[] = []
   const from = FIRST_PORT + (process.pid % PARTITIONS) * PORTS_PER_PARTITION
-  if (allocated.size + count > PORTS_PER_PARTITION / 2) allocated.clear()
+  for (const oldest of allocated) {
+    if (allocated.size + count <= PORTS_PER_PARTITION / 2) break
+    allocated.delete(oldest)
+  }
   for (let attempt = 0; ports.length < count; attempt++) {
     assert(attempt < MAX_ATTEMPTS, 'found % free ports starting at %', count, from)
     const port = random.integer(from, from + PORTS_PER_PARTITION - 1)
