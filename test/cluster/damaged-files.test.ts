@@ -219,7 +219,8 @@ test.each([
       'a follower',
     )
     const [store, intact] = [join(victim.dir, 'store'), temporaryDirectory()]
-    // A restart turns LevelDB's logs into table files.
+    // A restart turns LevelDB's logs into table files, provided that the node has applied something to write to them.
+    await until('the replicas converge', () => converged(cluster))
     await cluster.stop(victim)
     await cluster.restart(victim)
     await cluster.ready()
