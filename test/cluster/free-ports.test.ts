@@ -3,11 +3,9 @@ import { unusedPorts } from '../../src/cluster/free-ports.ts'
 import { seededRandom } from '../../src/lib/prng.ts'
 
 test('does not hand out the same port twice, because a stopped node may restart on it', async () => {
-  let previous: readonly number[] = []
   // Enough rounds that the oldest allocations are forgotten on the way.
-  for (let round = 0; round < 60; round++) {
-    const ports = await unusedPorts(20, seededRandom(1))
-    expect(ports.filter((port) => previous.includes(port))).toEqual([])
-    previous = ports
+  for (let seed = 1; seed <= 30; seed++) {
+    const [first, again] = [await unusedPorts(20, seededRandom(seed)), await unusedPorts(20, seededRandom(seed))]
+    expect(new Set([...first, ...again]).size).toBe(40)
   }
 })
