@@ -52,11 +52,13 @@ export function exitedProcesses({ processes }: ProcessCluster): readonly string[
   return processes.filter(({ pid }) => pid === undefined).map(({ id }) => id)
 }
 
-/** The peak resident set size of each process, in MB. Empty without /proc. */
+/** The peak resident set size of each process since the previous call, in MB. Empty without /proc. */
 export function peakRssMb({ processes }: ProcessCluster): readonly (readonly [id: string, mb: number])[] {
   if (process.platform !== 'linux') return []
   return processes.map(({ id, pid }) => {
     const status = pid === undefined ? '' : readFileSync(`/proc/${pid}/status`, 'utf8')
+    // This value resets the peak (proc(5)).
+    if (pid !== undefined) writeFileSync(`/proc/${pid}/clear_refs`, '5')
     return [id, Math.round((Number(/VmHWM:\s*(\d+)/.exec(status)?.[1] ?? 0) * 1024) / 1e6)]
   })
 }

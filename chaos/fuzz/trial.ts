@@ -24,11 +24,13 @@ export class Trial {
 
   /** Prints the summary that `run` resolves with, or its error. */
   async step(name: string, run: () => Promise<string>): Promise<void> {
+    const startMs = systemClock.monotonicMs()
+    const took = (): string => `${Math.round((systemClock.monotonicMs() - startMs) / 1_000)} s`
     try {
-      console.log(`ok   ${name}: ${await run()}`)
+      console.log(`ok   ${name}: ${await run()} (${took()})`)
       this.#passed++
     } catch (error) {
-      console.log(`FAILED ${name} (--seed ${this.#seed}): ${errorMessage(error)}`)
+      console.log(`FAILED ${name} (--seed ${this.#seed}): ${errorMessage(error)} (${took()})`)
       this.#failed++
     }
   }
