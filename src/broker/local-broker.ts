@@ -1,4 +1,5 @@
 /** Assembles the handlers of all features into a `BrokerApi` that checks bounds, authorizes, executes and audits on this node. */
+import { assert } from '../lib/assert.ts'
 import type { Log } from '../lib/log.ts'
 import { type AccessAdminDeps, accessAdminHandlers } from './admin/access.ts'
 import type { Backups } from './admin/backups.ts'
@@ -19,6 +20,8 @@ import { type AssignmentDeps, assignmentHandlers } from './consume/assignment.ts
 import { type QueueLockDeps, queueLockHandlers } from './consume/locks.ts'
 import { type OffsetHandlersDeps, offsetHandlers } from './consume/offsets.ts'
 import { type PullDeps, pullHandlers } from './consume/pull.ts'
+import { AdminTurns } from './limits/admin-turns.ts'
+import { ownerOf } from './limits/owner.ts'
 import type { MqttHandlers } from './mqtt/mqtt-services.ts'
 import { type DestinationHandlersDeps, destinationHandlers } from './destinations/handlers.ts'
 import { type AckDeps, ackHandlers } from './pop/ack.ts'
@@ -97,11 +100,15 @@ function handlersOf(
   }
 }
 
+/** `deleteRows` calls other operations, which would wait for the turn that it holds. */
+const takesTurns = (name: OperationName): boolean => operations[name].audit !== undefined && name !== 'deleteRows'
+
 /** Does not forward: the caller checks `dispositionOf` first, as `ForwardingBroker` does. */
 export class LocalBroker implements BrokerApi {
   readonly #handlers: Handlers
   readonly #authorizer: Authorizer
   readonly #log: Log
+  readonly #adminTurns = new AdminTurns()
   readonly #stats: Pick<BrokerStats, 'rejected'>
 
   constructor(deps: LocalBrokerDeps) {
@@ -128,7 +135,10 @@ export class LocalBroker implements BrokerApi {
     let result: ReturnType<Handler<Name>>
     try {
       this.#authorizer.check(operation, context, request)
-      result = this.#handlers[operation](request, this.#authorizer.identify(context), done)
+      const identified = this.#authorizer.identify(context)
+      result = takesTurns(operation)
+        ? this.#inTurn(operation, identified, request)
+        : this.#handlers[operation](request, identified, done)
     } catch (error) {
       return fail(done, error)
     }
@@ -139,6 +149,18 @@ export class LocalBroker implements BrokerApi {
         (error: unknown) => fail(done, error),
       )
     else done(undefined, result)
+  }
+
+  #inTurn<Name extends OperationName>(
+    operation: Name,
+    context: RequestContext,
+    request: RequestOf<Name>,
+  ): Promise<ResultOf<Name>> {
+    return this.#adminTurns.run(ownerOf(context), () => {
+      const result = this.#handlers[operation](request, context, () => {})
+      assert(result !== DEFERRED, 'the handler of % must return its result', operation)
+      return result
+    })
   }
 
   #audited<Name extends OperationName>(

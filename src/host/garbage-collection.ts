@@ -19,7 +19,11 @@ interface V8Flag {
 
 const GROWTH_OVERRIDES = /^--(?:heap-growing-percent|initial-(?:old-space|heap)-size)\b/
 const growthFlag = (percent: number): string => `--heap-growing-percent=${percent}`
-const LARGE_HEAP_BYTES = 96 * 1024 * 1024
+/** By heap size in MiB, largest first. */
+const GROWTH_PERCENTS = [
+  [160, 10],
+  [96, 25],
+] as const
 
 const v8Flags: readonly V8Flag[] = [
   // How much the old generation may grow, relative to live data, before the next full collection.
@@ -41,10 +45,10 @@ export function heapGrowthAdjuster(
   setFlag = setFlagsFromString,
 ): () => void {
   if (execArgv.some((argument) => GROWTH_OVERRIDES.test(argument.replaceAll('_', '-')))) return () => {}
-  let wasLarge = false
+  let current = 100
   return () => {
-    const isLarge = usedBytes() > LARGE_HEAP_BYTES
-    if (isLarge !== wasLarge) setFlag(growthFlag(isLarge ? 25 : 100))
-    wasLarge = isLarge
+    const mebibytes = usedBytes() / 2 ** 20
+    const percent = GROWTH_PERCENTS.find(([from]) => mebibytes > from)?.[1] ?? 100
+    if (percent !== current) setFlag(growthFlag((current = percent)))
   }
 }

@@ -10,6 +10,8 @@
 const ALLOCATOR: Readonly<Record<string, string>> = {
   MALLOC_MMAP_THRESHOLD_: '16384',
   MALLOC_TRIM_THRESHOLD_: '262144',
+  // By default each thread keeps what it has freed, which is up to 30 MB for those that write to LevelDB.
+  MALLOC_ARENA_MAX: '2',
 }
 
 /** Twice libuv's default, because the store keeps half of the threads for writes to the log. */

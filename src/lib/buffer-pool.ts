@@ -84,6 +84,12 @@ export class Lease {
     if (this.#blocks.length < LEASE_BLOCKS_MAX) this.#blocks.push(block)
   }
 
+  /** Hands all blocks over to `other`. */
+  moveTo(other: Lease): void {
+    for (const block of this.#blocks) other.add(block)
+    this.end()
+  }
+
   /** Releases all blocks. The caller must no longer use any view of them. */
   end(): void {
     for (const block of this.#blocks) block.release()

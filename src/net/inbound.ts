@@ -12,6 +12,7 @@ export interface InboundDeps {
   readonly refusalOf: (username: string) => string | undefined
   /** Moves the connection to its user, and returns its new owner. */
   readonly onAuthenticated: (inbound: Inbound, username: string) => string
+  readonly onReplaced: (inbound: Inbound) => void
   readonly onRenewed: (inbound: Inbound) => void
 }
 
@@ -71,6 +72,11 @@ export class Inbound {
     this.setPendingBytes(pendingBytes)
     this.#intake?.moveTo(this.#pool, this.#owner)
     return undefined
+  }
+
+  /** Reports that a new connection takes over from this one, which is about to close and no longer counts towards its user's quota. */
+  replaced(): void {
+    this.#deps.onReplaced(this)
   }
 
   /** For ports that serve anonymous clients: restarts the deadline, and makes this the last connection to be evicted. */

@@ -136,6 +136,7 @@ export class Port {
       pools: { regular, unauthenticated: unauthenticated ?? regular },
       refusalOf: (username) => this.#refusalOf(username),
       onAuthenticated: (inbound, username) => this.#authenticated(inbound, username),
+      onReplaced: (inbound) => void shared.users.delete(inbound),
       onRenewed: (inbound) => {
         if (this.#stopWaiting(inbound)) this.#awaitAuthentication(inbound)
       },

@@ -95,7 +95,6 @@ export class Connection implements Origin {
     this.#socket = deps.socket
     this.#router = deps.router
     this.#limits = deps.limits
-    this.#requests = new RequestsInFlight(deps.limits, deps.shared)
     this.#inbound = deps.inbound
     this.#clock = deps.clock
     this.#log = deps.log
@@ -105,6 +104,7 @@ export class Connection implements Origin {
     this.#activity = new Activity(deps.clock)
     this.#outgoing = new Outgoing({ ...deps, activity: this.#activity, flushed: () => this.#flushed() })
     this.remoteHost = plainHost(deps.socket.remoteAddress)
+    this.#requests = new RequestsInFlight(deps.limits, deps.shared, this.remoteHost)
     this.hasNodeCertificate = deps.socket.hasNodeCertificate === true
     this.remotePort = deps.socket.remotePort ?? 0
     this.remoteAddress = deps.peer ?? `${this.remoteHost}:${this.remotePort}`
@@ -164,6 +164,7 @@ export class Connection implements Origin {
 
   authenticated(username?: string): void {
     this.#inbound?.authenticated(username)
+    this.#requests.moveTo(this.#intake.owner)
   }
 
   refusalOf(username: string): string | undefined {

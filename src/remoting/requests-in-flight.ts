@@ -1,35 +1,39 @@
 /** Accounts for incoming requests in flight, per connection and across connections. */
 import type { BufferPool } from '../lib/buffer-pool.ts'
+import { FairShares, SOLE_SHARE } from '../lib/fair-shares.ts'
 import type { ConnectionLimits } from './limits.ts'
 
 export interface SharedLimits {
-  /** Total size of in-flight requests across connections. Above it, requests receive SYSTEM_BUSY. */
+  /** Total size of the requests that one owner may have in flight. Above it, requests receive SYSTEM_BUSY. */
   readonly requestBytesInFlightMax?: number | undefined
 }
 
 /** Accounting shared by all connections of a server or client. */
 export class SharedLoad {
+  /** For all owners together. */
   readonly bytesMax: number
   /** Pool for large frames; undefined if they would never be released. */
   readonly blocks: BufferPool | undefined
-  /** Total size of in-flight requests. */
-  bytes = 0
+  /** The size of the in-flight requests, by owner. */
+  readonly shares = new FairShares()
 
   constructor({ requestBytesInFlightMax = 67_108_864 }: SharedLimits, blocks?: BufferPool) {
     this.blocks = blocks
-    this.bytesMax = requestBytesInFlightMax
+    this.bytesMax = requestBytesInFlightMax / SOLE_SHARE
   }
 }
 
 export class RequestsInFlight {
   readonly #limits: ConnectionLimits
   readonly #shared: SharedLoad
+  #owner: string
   #count = 0
   #bytes = 0
   /** Size of the one-way requests that are still being processed. */
   #heldBytes = 0
 
-  constructor(limits: ConnectionLimits, shared: SharedLoad) {
+  constructor(limits: ConnectionLimits, shared: SharedLoad, owner: string) {
+    this.#owner = owner
     this.#limits = limits
     this.#shared = shared
   }
@@ -58,25 +62,35 @@ export class RequestsInFlight {
   add(frameBytes: number): boolean {
     this.#count += 1
     this.#bytes += frameBytes
-    this.#shared.bytes += frameBytes
-    return this.#shared.bytes <= this.#shared.bytesMax || this.#shared.bytes <= frameBytes
+    const { shares, bytesMax } = this.#shared
+    const isAdmitted = shares.total === 0 || shares.fits(this.#owner, frameBytes, bytesMax)
+    shares.add(this.#owner, frameBytes)
+    return isAdmitted
   }
 
   remove(frameBytes: number): void {
     this.#count -= 1
     this.#bytes -= frameBytes
-    this.#shared.bytes -= frameBytes
+    this.#shared.shares.add(this.#owner, -frameBytes)
   }
 
   /** Adjusts the bytes held by one-way requests. Negative values release them. */
   hold(bytes: number): void {
     this.#heldBytes += bytes
-    this.#shared.bytes += bytes
+    this.#shared.shares.add(this.#owner, bytes)
+  }
+
+  /** Charges the connection's requests to `owner` from now on. */
+  moveTo(owner: string): void {
+    if (owner === this.#owner) return
+    this.#shared.shares.add(this.#owner, -this.bytes)
+    this.#shared.shares.add(owner, this.bytes)
+    this.#owner = owner
   }
 
   /** Releases everything when the connection closes. */
   clear(): void {
-    this.#shared.bytes -= this.#bytes + this.#heldBytes
+    this.#shared.shares.add(this.#owner, -this.bytes)
     this.#heldBytes = 0
     this.#bytes = 0
     this.#count = 0

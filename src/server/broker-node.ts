@@ -89,8 +89,11 @@ export class BrokerNode implements RunningBroker {
     })
     this.#initialTables = this.#newTables()
     const budgets = (this.#budgets = registryBudgets(this.#initialTables.ledger, options))
+    // An administrator must be able to connect in order to lift a quota.
     const connectionLimitOf = (username: string): number =>
-      this.#tables?.quotas.limitOf('user', username, 'connections') ?? Infinity
+      this.#tables?.isAdministrator(username) === false
+        ? this.#tables.quotas.limitOf('user', username, 'connections')
+        : Infinity
     this.#network = new NodeNetwork({
       connectionLimitOf,
       budgets,
@@ -269,6 +272,7 @@ export class BrokerNode implements RunningBroker {
       topics: tables.topics,
       groups: tables.groups,
       proposals: core.proposals,
+      checkRoom: (commands) => tables.owners.checkRoom(commands),
       options,
     })
     const authThrottle = new AuthThrottle({ clock, log })

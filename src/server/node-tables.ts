@@ -50,6 +50,9 @@ export interface NodeTablesDeps {
 const UNPACED_DIGEST_ROWS = 4_000
 const DIGEST_ROW_UNITS = 10
 
+/** A larger row takes as long to encode as several of this size. */
+const TYPICAL_ROW_BYTES = 1_024
+
 export class NodeTables {
   readonly topics: Topics
   readonly groups: SubscriptionGroups
@@ -64,6 +67,7 @@ export class NodeTables {
   readonly halfMessages = new PendingHalfMessages()
   readonly sends: SendsTable = new SendsTable((topic) => this.topics.has(topic), undefined, {
     chargeTo: (owner) => this.owners.chargeTo(owner),
+    ownerOfTopic: (topic) => this.owners.ownerOf('topics', topic),
     isAboveAverage: (producerId, unit) => this.owners.isAboveAverage('producerSessions', producerId, unit),
   })
   readonly logStart = new LogStartTable()
@@ -90,16 +94,18 @@ export class NodeTables {
   /** The budgets of the tables, and of the node's registries in memory. */
   readonly ledger: Ledger
   readonly owners: RowOwners
+  readonly isAdministrator: (owner: string) => boolean
   readonly byName: ReadonlyMap<string, ReplicatedTable>
   readonly #parts: readonly BudgetedRows[]
   #applying: EntryId = { index: 0, term: 0 }
   #lastAppliedIndex = 0
 
   constructor(deps: NodeTablesDeps) {
+    this.isAdministrator = (owner) =>
+      this.access.users.get(owner)?.userType === 'Super' || deps.isAdminAccount?.(owner) === true
     this.ledger = new Ledger({
       options: deps.options,
-      isAdministrator: (owner) =>
-        this.access.users.get(owner)?.userType === 'Super' || deps.isAdminAccount?.(owner) === true,
+      isAdministrator: this.isAdministrator,
     })
     this.locks = deps.locks
     this.timers = deps.timers
@@ -171,7 +177,7 @@ export class NodeTables {
 
   /** How many rows that clients create have changed since the last snapshot. */
   get changedRows(): number {
-    let count = 0
+    let count = this.owners.changedBytes / TYPICAL_ROW_BYTES
     for (const part of this.#parts) count += part.changedCount ?? 0
     return count
   }

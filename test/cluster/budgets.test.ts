@@ -2,7 +2,7 @@
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import { callAsync } from '../../src/broker/api/broker-api.ts'
 import { ForwardedSession } from '../../src/broker/api/context.ts'
 import type { OperationName, RequestOf } from '../../src/broker/api/operations.ts'
@@ -15,6 +15,7 @@ import { Producer } from '../../src/client/index.ts'
 import { localNamesrvOptions } from '../../src/cluster/cluster-directory.ts'
 import { thisMachine } from '../../src/host/machine.ts'
 import { startNamesrv } from '../../src/host/start-namesrv.ts'
+import { present } from '../../src/lib/assert.ts'
 import { systemClock } from '../../src/lib/clock.ts'
 import { ClusterSecret } from '../../src/lib/cluster-secret.ts'
 import { errorCode } from '../../src/lib/errors.ts'
@@ -32,7 +33,7 @@ import { until } from '../support/until.ts'
 
 const eventually = { timeout: 60_000 }
 const root = { accessKey: 'root', secretKey: 'root-secret' }
-const ledgers: { discrepancies(): string[] }[] = []
+const ledgers: { discrepancies(): string[]; apply?(...args: never[]): unknown }[] = []
 let nodes: RunningBroker[] = []
 let directory: string
 let port: number
@@ -289,4 +290,53 @@ test('the groups of a heartbeat that a follower reports are charged to its user'
   await expect
     .poll(async () => [await keys('groups'), await keys('topics')], eventually)
     .toEqual([['fresh'], ['%RETRY%fresh']])
+})
+
+test('a heartbeat that is refused for its retry topics creates no group either', async () => {
+  const createOwn = (at: number) =>
+    honest('updateTopics', { topics: [topicConfig(`own-${at}`, { readQueueNums: 64 })] })
+  for (
+    let at = 0;
+    await createOwn(at).then(
+      () => true,
+      () => false,
+    );
+  )
+    at++
+  const topics = await keys('topics')
+  const consumers = Array.from({ length: 40 }, (_, at) => ({
+    groupName: `many-${at}`,
+    consumeType: 'CONSUME_PASSIVELY',
+    messageModel: 'CLUSTERING',
+    subscriptionDataSet: [],
+    unitMode: false,
+  }))
+  const client = { clientId: 'c', language: 0, version: 0, address: '127.0.0.1:1', withoutSubscriptions: false }
+  const { api } = present(
+    nodes.find(({ status }) => status.role === 'leader'),
+    'a leader',
+  )
+  const session = Object.assign(new ForwardedSession('127.0.0.1', 2), { isForwarded: false })
+  const context = { principal: { username: 'honest' }, session }
+  await expect(callAsync(api, 'heartbeat', context, { ...client, producerGroups: [], consumers })).rejects.toThrow(
+    /budget is exhausted for honest/,
+  )
+  // This follows anything that the heartbeat has proposed.
+  await honest('updateGroups', { groups: [subscriptionGroup('later')] })
+  expect([await keys('groups'), await keys('topics')]).toEqual([['fresh', 'later'], topics])
+})
+
+test('a topic with many dependent rows is deleted in several entries', async () => {
+  const context = { principal: { username: 'root' }, session: new ForwardedSession('127.0.0.1', 1) }
+  await Promise.all(nodes.map(({ api }) => callAsync(api, 'updateConfig', context, { text: 'maxStateBytes=67108864' })))
+  await createTopic('locked', {}, 1_000)
+  const queues = Array.from({ length: 1_000 }, (_, queueId) => ({ brokerName: '', topic: 'locked', queueId }))
+  const locks = async () => (await admin('getUsage', { maxOwners: 0 })).find(({ name }) => name === 'queueLocks')?.rows
+  const before = await locks()
+  for (let at = 0; at < 12; at++) await shop('lockQueues', { group: `g${at}`, clientId: 'c', queues })
+  const drops = vi.spyOn(present(ledgers[0], 'a ledger'), 'apply')
+  await shop('deleteTopic', { topic: 'locked' })
+  await expect.poll(() => drops.mock.calls.length, eventually).toBe(4)
+  await expect.poll(locks, eventually).toBe(before)
+  expect(ledgers.flatMap((ledger) => ledger.discrepancies())).toEqual([])
 })

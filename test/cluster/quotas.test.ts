@@ -1,7 +1,10 @@
 /** Quotas in a cluster: administration, failover, and the gateways that batch or repeat sends. Times are lower bounds. */
+import { randomBytes } from 'node:crypto'
+import { connectAsync } from 'mqtt'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { register as quotaCommand } from '../../src/cli/commands/quota.ts'
 import { Access, Admin, AdminConnection, Producer } from '../../src/client/index.ts'
+import { Usage } from '../../src/client/admin/usage.ts'
 import { type Cluster, startCluster } from '../../src/index.ts'
 import { present } from '../../src/lib/assert.ts'
 import { decodeRecords } from '../../src/message/record.ts'
@@ -179,4 +182,89 @@ test('only administrators change quotas, and a user’s quota spares other users
   await send('shop', 60_000)
   await expect(send('shop', 3_000)).rejects.toMatchObject({ code: 'CLIENT_BUSY' })
   await send('root', 60_000)
+})
+
+describe('with tenants', { timeout: 120_000 }, () => {
+  let cluster: Cluster
+  let connection: AdminConnection
+  let root: Admin
+  const as = (accessKey: string) => ({ namesrv: cluster.namesrv, accessKey, secretKey: 'secret' })
+  async function producerOf(user: string, sendTimeoutMs = 60_000): Promise<Producer> {
+    const producer = opened(new Producer({ ...as(user), sendTimeoutMs }))
+    await producer.start()
+    return producer
+  }
+
+  beforeAll(async () => {
+    const initAuthenticationUser = '{"username":"root","password":"secret"}'
+    const properties = { authenticationEnabled: 'true', initAuthenticationUser, recallMessageEnable: 'true' }
+    cluster = await startCluster({ nodes: 1, mqtt: true, properties })
+    connection = new AdminConnection(as('root'))
+    root = new Admin(connection)
+    const access = new Access(connection)
+    await until('the root user exists', () => access.users().catch(() => undefined))
+    for (const user of ['shop', 'honest', 'recaller', 'device']) await access.createUser(user, { password: 'secret' })
+    for (const topic of ['shared', 'slow', 'fast', 'unused']) await root.createTopic({ topic })
+  })
+  afterAll(async () => {
+    connection.close()
+    await cluster.close()
+  })
+
+  test('only its sender pays off a message that is far above the quota of its topic', async () => {
+    await root.setQuota({ type: 'topic', name: 'shared', bytesPerSecond: 1_000 })
+    await (await producerOf('shop')).send({ topic: 'shared', body: randomBytes(1_000_000) })
+    await (await producerOf('honest')).send({ topic: 'shared', body: 'x' })
+    await expect((await producerOf('shop', 2_000)).send({ topic: 'shared', body: 'x' })).rejects.toThrow()
+  })
+
+  test('a throttled topic does not hold up the sends to another topic', async () => {
+    await root.setQuota({ type: 'topic', name: 'slow', bytesPerSecond: 1 })
+    const producer = await producerOf('honest')
+    for (const topic of ['fast', 'slow']) await producer.send({ topic, body: 'x'.repeat(1_000) })
+    let expired = 0
+    const both = () => {
+      producer.send({ topic: 'slow', body: 'x' }).catch(() => expired++)
+      return producer.send({ topic: 'fast', body: 'x' })
+    }
+    // The first of them finds out that the broker combines sends.
+    for (let round = 0; round < 3; round++) await both()
+    expect(expired).toBe(0)
+    await root.deleteQuota({ type: 'topic', name: 'slow' })
+  })
+
+  test('a recall counts as a message of its user', async () => {
+    const producer = await producerOf('recaller')
+    const { recallHandle = '' } = await producer.send({ topic: 'fast', body: 'x', delayMs: 3_600_000 })
+    await root.setQuota({ type: 'user', name: 'recaller', messagesPerSecond: 2 })
+    const recallAll = async () => {
+      for (let count = 0; count < 5; count++) await producer.recall({ topic: 'fast', recallHandle })
+    }
+    expect(await elapsedMs(recallAll)).toBeGreaterThan(1_000)
+  })
+
+  test('deleting a topic by its row also deletes its route', async () => {
+    await new Usage(connection).delete('topics', ['unused'])
+    expect(await connection.route('unused')).toBeUndefined()
+  })
+
+  test('a connection quota spares administrators, and an MQTT client that replaces itself', async () => {
+    await root.setQuota({ type: 'user', name: '*', connections: 1 })
+    await opened(new Admin(as('root'))).quotas()
+    const device = async (clientId: string): Promise<void> => {
+      const options = {
+        clientId,
+        username: 'device',
+        password: 'secret',
+        reconnectPeriod: 0,
+        protocolVersion: 5,
+      } as const
+      const client = await connectAsync(`mqtt://${cluster.mqtt}`, options)
+      client.on('error', () => undefined)
+      opened({ close: () => client.endAsync(true) })
+    }
+    await device('first')
+    await expect(device('second')).rejects.toThrow('Server busy')
+    await device('first')
+  })
 })

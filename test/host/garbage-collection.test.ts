@@ -30,12 +30,12 @@ describe('garbage collector tuning', () => {
 
 test('a large heap grows in smaller steps until it is small again', () => {
   const set: string[] = []
-  const megabytes = [40, 200, 210, 40]
+  const megabytes = [40, 100, 200, 210, 40]
   const adjust = heapGrowthAdjuster(
     [],
     () => (megabytes.shift() ?? 0) * 2 ** 20,
     (flag) => set.push(flag),
   )
   while (megabytes.length > 0) adjust()
-  expect(set).toEqual(['--heap-growing-percent=25', '--heap-growing-percent=100'])
+  expect(set).toEqual([25, 10, 100].map((percent) => `--heap-growing-percent=${percent}`))
 })

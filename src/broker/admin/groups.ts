@@ -24,10 +24,11 @@ import { checkQueueCount, type Topics } from '../metadata/topics.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { Clients } from '../sessions/clients.ts'
 import type { BrokerStats } from '../stats/broker-stats.ts'
+import { type DependentsDeps, dropExcessDependents } from '../limits/dependents.ts'
 import { ownerOf } from '../limits/owner.ts'
 import { pageOf, dataVersion, QUEUE_UNITS } from './listing.ts'
 
-export interface GroupAdminDeps extends DeletionDeps {
+export interface GroupAdminDeps extends DeletionDeps, DependentsDeps {
   readonly authorizer: Pick<Authorizer, 'allows' | 'require'>
   readonly topics: Topics
   readonly groups: SubscriptionGroups
@@ -45,6 +46,9 @@ export interface GroupAdminDeps extends DeletionDeps {
   readonly identity: BrokerIdentity
   readonly clock: Pick<Clock, 'endOfTurn'>
 }
+
+/** What remains of a group that is deleted without its offsets. */
+const PROGRESS = ['offsets', 'popCheckpoints', 'orderedPops'] as const
 
 /** Groups examined per turn of the event loop. There may be thousands. */
 const GROUPS_PER_TURN = 50
@@ -76,16 +80,17 @@ export function groupAdminHandlers(deps: GroupAdminDeps) {
       )
     },
 
-    async deleteGroup({ group: name, withOffsets = false }) {
+    async deleteGroup({ group: name, withOffsets = false }, context) {
+      await dropExcessDependents(deps, ['group', name], ownerOf(context), withOffsets ? [] : PROGRESS)
       const isOfGroup = (_topic: string, group: string): boolean => group === name
       if (withOffsets) deps.commits.forget(isOfGroup)
       // Without their offsets, a new group of this name would consume the retry topics from the start.
       const retries = withOffsets ? retriesOfGroup(deps, name) : []
-      await proposals.command(groups.commands.delete(name, withOffsets))
+      await proposals.command(chargedTo(ownerOf(context), groups.commands.delete(name, withOffsets)))
       // Commits that arrived while the deletion was replicated.
       if (withOffsets) deps.commits.forget(isOfGroup)
-      deps.pullOffsets.forget(isOfGroup)
-      deps.resets.forgetResets(isOfGroup)
+      deps.pullOffsets.forget({ group: name })
+      deps.resets.forgetResets({ group: name })
       await Promise.all(retries.map((topic) => proposals.command(topicDeletionCommand(deps, topic))))
     },
 

@@ -14,7 +14,7 @@ export const QUEUE_UNITS = 5
  * page: tools of RocketMQ 5.4 and later stop one row early (MQClientAPIImpl.getAllTopicConfig).
  */
 export async function pageOf<Row>(
-  table: { readonly names: readonly string[]; get(name: string): Row | undefined },
+  table: { readonly names: Pick<readonly string[], 'length' | 'slice'>; get(name: string): Row | undefined },
   { name = '', from = 0, count }: RequestOf<'listTopics'>,
   clock: Pick<Clock, 'endOfTurn'>,
 ): Promise<{ readonly rows: readonly Row[]; readonly total: number }> {

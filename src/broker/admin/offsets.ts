@@ -9,7 +9,7 @@ import type { RequestOf } from '../api/operations.ts'
 import { onTopic } from '../api/permissions.ts'
 import type { Authorizer } from '../auth/authorizer.ts'
 import { brokerError } from '../common/errors.ts'
-import { chargedTo, type Proposals } from '../common/ports.ts'
+import { chargedTo, type Command, type Proposals } from '../common/ports.ts'
 import type { OffsetCommits } from '../consume/offset-commits.ts'
 import {
   type OffsetResetNotifierDeps,
@@ -36,7 +36,7 @@ export interface OffsetAdminDeps extends OffsetResetNotifierDeps {
   readonly authorizer: Pick<Authorizer, 'require'>
   readonly topics: Topics
   readonly groups: SubscriptionGroups
-  readonly autoCreate: Pick<AutoCreate, 'group'>
+  readonly autoCreate: Pick<AutoCreate, 'all' | 'groupOrDefault'>
   readonly offsets: ConsumerOffsets
   readonly delayOffsets: DelayOffsets
   readonly commits: Pick<OffsetCommits, 'pending' | 'forget'>
@@ -57,6 +57,22 @@ type Reset = RequestOf<'resetOffsets'>
 /** Represents Java's Long.MAX_VALUE. */
 const NOTHING_TO_CORRECT = Number.MAX_SAFE_INTEGER
 
+/** Applying takes time in proportion to the offsets, so a large clone is divided between entries. */
+const OFFSETS_PER_ENTRY = 8_192
+
+function partsOf(topics: readonly string[], offsetsOf: (topic: string) => number): Set<string>[] {
+  const parts: Set<string>[] = []
+  let count = Infinity
+  for (const topic of topics) {
+    if ((count += offsetsOf(topic)) > OFFSETS_PER_ENTRY) {
+      parts.push(new Set())
+      count = offsetsOf(topic)
+    }
+    parts.at(-1)?.add(topic)
+  }
+  return parts
+}
+
 export function offsetAdminHandlers(deps: OffsetAdminDeps) {
   const { topics, groups, offsets, clients, store, leadership, identity, options } = deps
 
@@ -71,7 +87,7 @@ export function offsetAdminHandlers(deps: OffsetAdminDeps) {
       if (options.useServerSideResetOffset && pullsFromLeader(deps, topic, group)) {
         await resetOnNextPull(topic, group, targets, ownerOf(context))
       } else if (options.useServerSideResetOffset) {
-        deps.resets.forget(matcher(topic, group, targets))
+        deps.resets.forget({ topic, group }, ({ queueId }) => targets.has(queueId))
         await commit(topic, group, targets, ownerOf(context))
         notifyOffsetReset(deps, request, targets)
       } else if (clients.consumers(group).length > 0) {
@@ -96,18 +112,23 @@ export function offsetAdminHandlers(deps: OffsetAdminDeps) {
       if (names.length === 0) return
       const required = names.filter((topic) => !isRetryTopic(topic)).flatMap((topic) => onTopic(topic, 'Update'))
       deps.authorizer.require('cloneOffsets', context, required)
-      if ((await deps.autoCreate.group(group, ownerOf(context))) === undefined)
-        throw brokerError('BROKER_GROUP_NOT_EXIST', `Group ${group} does not exist`)
-      const isOverwritten = (topic: string, ofGroup: string): boolean => ofGroup === group && names.includes(topic)
-      deps.commits.forget(isOverwritten)
-      deps.pullOffsets.forget(isOverwritten)
-      deps.resets.forget(isOverwritten)
-      await deps.proposals.command(
-        chargedTo(
-          ownerOf(context),
-          offsetCommands.reset(names.map((topic) => ({ topic, group, offsets: offsets.ofTopic(topic, fromGroup) }))),
-        ),
-      )
+      const [owner, row] = [ownerOf(context), deps.autoCreate.groupOrDefault(group)]
+      if (row === undefined) throw brokerError('BROKER_GROUP_NOT_EXIST', `Group ${group} does not exist`)
+      const copyOf = (part: Iterable<string>): Command =>
+        offsetCommands.reset(
+          Array.from(part, (topic) => ({ topic, group, offsets: offsets.ofTopic(topic, fromGroup) })).filter(
+            (copy) => copy.offsets.size > 0,
+          ),
+        )
+      await deps.autoCreate.all({ groups: [row], topics: [] }, owner, [copyOf(names)])
+      for (const part of partsOf(names, (topic) => offsets.ofTopic(topic, fromGroup).size)) {
+        deps.commits.forget((topic, ofGroup) => ofGroup === group && part.has(topic))
+        for (const topic of part) {
+          deps.pullOffsets.forget({ topic, group })
+          deps.resets.forget({ topic, group })
+        }
+        await deps.proposals.command(chargedTo(owner, copyOf(part)))
+      }
     },
 
     listConsumerOffsets: () =>
@@ -181,7 +202,7 @@ export function offsetAdminHandlers(deps: OffsetAdminDeps) {
   /** Drops pending commits first, so that none of them follows the reset in the log. */
   async function commit(topic: string, group: string, targets: QueueOffsets, owner: string): Promise<void> {
     deps.commits.forget(matcher(topic, group, targets))
-    deps.pullOffsets.forget(matcher(topic, group, targets))
+    deps.pullOffsets.forget({ topic, group }, ({ queueId }) => targets.has(queueId))
     await deps.proposals.command(chargedTo(owner, offsetCommands.reset([{ topic, group, offsets: targets }])))
   }
 
@@ -192,7 +213,8 @@ export function offsetAdminHandlers(deps: OffsetAdminDeps) {
       await commit(topic, group, targets, owner)
     } catch (error) {
       // A reset with an unknown outcome may still commit, and consumers must not undo it.
-      if (errorCode(error) !== 'BROKER_OUTCOME_UNKNOWN') deps.resets.forget(matcher(topic, group, targets))
+      if (errorCode(error) !== 'BROKER_OUTCOME_UNKNOWN')
+        deps.resets.forget({ topic, group }, ({ queueId }) => targets.has(queueId))
       throw error
     }
     deps.hold.wakeAll(topic)

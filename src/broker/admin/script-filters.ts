@@ -18,7 +18,7 @@ import { ownerOf } from '../limits/owner.ts'
 export interface ScriptFilterAdminDeps {
   readonly scriptFilters: Pick<ScriptFilters, 'all'>
   readonly reader: Pick<GroupReader, 'check' | 'statsOf'>
-  readonly autoCreate: Pick<AutoCreate, 'group'>
+  readonly autoCreate: Pick<AutoCreate, 'all' | 'groupOrDefault'>
   readonly proposals: Pick<Proposals, 'command'>
   readonly leadership: Pick<Leadership, 'readBarrier'>
   readonly options: { readonly enableScriptFilter: boolean }
@@ -27,7 +27,7 @@ export interface ScriptFilterAdminDeps {
 const invalid = (message: string): Error => brokerError('BROKER_INVALID_PARAMETER', message)
 
 export function scriptFilterAdminHandlers(deps: ScriptFilterAdminDeps) {
-  const { scriptFilters, reader, proposals, options } = deps
+  const { scriptFilters, reader, autoCreate, proposals, options } = deps
   return {
     async setScriptFilter({ group, source }, context) {
       if (!options.enableScriptFilter) {
@@ -44,14 +44,18 @@ export function scriptFilterAdminHandlers(deps: ScriptFilterAdminDeps) {
       if (/(?![\t\n\r])[\p{Cc}\p{Cs}]/u.test(source))
         throw invalid('a script filter must be JavaScript text without control characters; use escape sequences')
       await reader.check(source)
-      if ((await deps.autoCreate.group(group, ownerOf(context))) === undefined) throw groupNotFound(group)
-      const result = await proposals.command(chargedTo(ownerOf(context), scriptFilterCommands.set(group, source)))
+      const [owner, row] = [ownerOf(context), autoCreate.groupOrDefault(group)]
+      if (row === undefined) throw groupNotFound(group)
+      const command = scriptFilterCommands.set(group, source)
+      await autoCreate.all({ groups: [row], topics: [] }, owner, [command])
+      const result = await proposals.command(chargedTo(owner, command))
       if (result === 'noGroup') throw groupNotFound(group)
       if (result === 'full')
         throw brokerError('BROKER_REJECTED', `the limit of ${SCRIPT_FILTERS_MAX} script filters is reached; delete one`)
     },
 
-    deleteScriptFilter: async ({ group }) => (await proposals.command(scriptFilterCommands.delete(group))) === true,
+    deleteScriptFilter: async ({ group }, context) =>
+      (await proposals.command(chargedTo(ownerOf(context), scriptFilterCommands.delete(group)))) === true,
 
     async listScriptFilters({ group: only }) {
       await deps.leadership.readBarrier()

@@ -25,10 +25,11 @@ import type { SubscriptionGroups } from '../metadata/subscription-groups.ts'
 import { type Topics, type TopicConfig, checkQueueCount } from '../metadata/topics.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { BrokerStats } from '../stats/broker-stats.ts'
+import { type DependentsDeps, dropExcessDependents } from '../limits/dependents.ts'
 import { ownerOf } from '../limits/owner.ts'
 import { pageOf, dataVersion, QUEUE_UNITS } from './listing.ts'
 
-export interface TopicAdminDeps extends DeletionDeps {
+export interface TopicAdminDeps extends DeletionDeps, DependentsDeps {
   readonly topics: Topics
   readonly groups: SubscriptionGroups
   readonly offsets: ConsumerOffsets
@@ -73,13 +74,14 @@ export function topicAdminHandlers(deps: TopicAdminDeps) {
       )
     },
 
-    async deleteTopic({ topic }) {
+    async deleteTopic({ topic }, context) {
       if (topic.trim() === '') throw brokerError('BROKER_INVALID_PARAMETER', 'The specified topic is blank.')
       rejectSystemTopic(topic)
+      await dropExcessDependents(deps, ['topic', topic], ownerOf(context))
       protectMqttTopic(topic, 'cannot be deleted')
       // Pending offset commits must not follow the deletion.
       deps.commits.forget((name) => name === topic)
-      await proposals.command(topicDeletionCommand(deps, topic))
+      await proposals.command(chargedTo(ownerOf(context), topicDeletionCommand(deps, topic)))
       // Retry topics are deleted afterwards, when no message can be revived into them.
       const retries = await retriesOfTopic(deps, topic, deps.clock)
       await Promise.all(retries.map((name) => proposals.command(topicDeletionCommand(deps, name))))

@@ -4,7 +4,7 @@ import * as field from './fields.ts'
 import { bytes, int32, SendRequest } from './shapes.ts'
 
 /** Limits the sends of a transaction, and separately its acknowledgements. */
-export const TRANSACTION_MESSAGES_MAX = 50_000
+export const TRANSACTION_MESSAGES_MAX = 20_000
 /** A transaction is one log entry. */
 export const TRANSACTION_BYTES_MAX = 16 * 1024 * 1024
 

@@ -5,8 +5,10 @@
 import { bytesOf, recordOf, stringOf } from '../../lib/guards.ts'
 
 export const CLIENT_ID_LENGTH_MAX = 1_024
-/** The queues, topics or groups of one request. */
+/** The names, tags or acknowledgements of one request. */
 export const LIST_LENGTH_MAX = 65_536
+/** The queues, subscriptions, topics or groups of one request. Each is decoded, authorized and checked in the same turn. */
+export const ROWS_MAX = 16_384
 
 /** Of a topic, group, broker, user or node. Valid topic names have up to 255 characters. */
 export const name = stringOf(512)

@@ -167,7 +167,7 @@ const statistic = shape({ sum: isNumber, tps: isNumber, avgpt: isNumber })
 const lockRequest = shape({
   group: field.name,
   clientId: field.clientId,
-  queues: arrayOf(QueueRef, field.LIST_LENGTH_MAX),
+  queues: arrayOf(QueueRef, field.ROWS_MAX),
 })
 const toLock = ({ group, queues }: Guarded<typeof lockRequest>): Permission[] => [
   ...onGroup(group, 'Sub'),
@@ -375,7 +375,7 @@ const table = {
     request: shape({
       acks: arrayOf(
         shape({ ...groupQueue, queueOffsets: arrayOf(isInteger, field.LIST_LENGTH_MAX), receipt: Receipt }),
-        field.LIST_LENGTH_MAX,
+        field.ROWS_MAX,
       ),
     }),
     result: none,
@@ -601,7 +601,7 @@ const table = {
     request: shape({
       topic: field.name,
       selector: field.longText,
-      positions: arrayOf(QueuePosition, field.LIST_LENGTH_MAX),
+      positions: arrayOf(QueuePosition, field.ROWS_MAX),
       maxCount: TakeRequest.fields.maxCount,
     }),
     result: shape({ ...Deliveries.fields, positions: arrayOf(QueuePosition) }),
@@ -737,7 +737,7 @@ const table = {
 
   /** Creates or updates topics. Their `attributes` are changes: `+name` sets an attribute and `-name` removes it. */
   updateTopics: operation({
-    request: shape({ topics: arrayOf(isTopicConfig, field.LIST_LENGTH_MAX) }),
+    request: shape({ topics: arrayOf(isTopicConfig, field.ROWS_MAX) }),
     result: none,
     placement: 'leader',
     permissions: ({ topics }) => topics.flatMap(({ topicName }) => onTopic(topicName, 'Create')),
@@ -809,7 +809,7 @@ const table = {
 
   /** Creates or updates groups. Their `attributes` are changes, as for topics. */
   updateGroups: operation({
-    request: shape({ groups: arrayOf(isSubscriptionGroup, field.LIST_LENGTH_MAX) }),
+    request: shape({ groups: arrayOf(isSubscriptionGroup, field.ROWS_MAX) }),
     result: none,
     placement: 'leader',
     permissions: ({ groups }) => groups.flatMap(({ groupName }) => onGroup(groupName, 'Create')),

@@ -227,7 +227,7 @@ export const ConsumerInfo = shape({
   /** BROADCASTING or CLUSTERING. */
   messageModel: field.keyword,
   consumeFromWhere: maybe(field.keyword),
-  subscriptionDataSet: arrayOf(SubscriptionInfo, field.LIST_LENGTH_MAX),
+  subscriptionDataSet: arrayOf(SubscriptionInfo, field.ROWS_MAX),
   unitMode: isBoolean,
 })
 export type ConsumerInfo = Guarded<typeof ConsumerInfo>
@@ -271,7 +271,7 @@ export type GroupProgress = Guarded<typeof GroupProgress>
 /** The version of a metadata table (RocketMQ DataVersion). `stateVersion` is the leader's term. */
 export const MetadataVersion = shape({ stateVersion: isInteger, counter: isInteger, timestamp: isNumber })
 
-export const isTopicConfig = struct<TopicConfig>({
+export const isTopicConfig = struct<Omit<TopicConfig, 'peakQueueNums'>>({
   topicName: field.name,
   readQueueNums: isInteger,
   writeQueueNums: isInteger,

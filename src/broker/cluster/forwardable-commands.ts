@@ -13,6 +13,7 @@ import {
   isObject,
   isString,
   literal,
+  maybe,
   recordOf,
   struct,
   tupleOf,
@@ -37,6 +38,7 @@ const isTopic = struct<TopicConfig>({
   topicSysFlag: isInteger,
   order: isBoolean,
   attributes: recordOf(isString),
+  peakQueueNums: maybe(isQueueCount),
 })
 
 /** Followers create groups with default settings only. */
@@ -61,9 +63,9 @@ const isLossReport = either(
 )
 
 const argumentsOf: ReadonlyMap<string, Guard<unknown>> = new Map<string, Guard<unknown>>([
-  ['topics create', tupleOf(isTopic)],
+  ['topics create', arrayOf(isTopic)],
   ['topics update', tupleOf(arrayOf(isTopic), tupleOf())],
-  ['subscriptionGroups create', tupleOf(isDefaultGroup)],
+  ['subscriptionGroups create', arrayOf(isDefaultGroup)],
   ['consumerOffsets commit', tupleOf(arrayOf(isOffsetCommit))],
   ['mode set', tupleOf(isModeChange, isModeChange)],
   ['losses seen', isLossReport],

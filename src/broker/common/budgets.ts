@@ -15,7 +15,7 @@ export interface TableBudgetSpec {
 
 /** One for each `TableRows` that clients can grow. Each kind that users store in bulk has room for 100,000 of one owner. */
 export const tableBudgets = {
-  topics: { size: 1 / 4, remedy: 'delete unused topics' },
+  topics: { size: 1, remedy: 'delete unused topics, and create topics with fewer queues' },
   addedQueues: { size: 1 / 8, remedy: 'wait until the other broker groups of the new topics respond' },
   groups: { size: 3 / 4, remedy: 'delete unused consumer groups' },
   offsets: { size: 2 / 3, remedy: 'delete unused consumer groups with their offsets' },
@@ -59,11 +59,23 @@ export interface Exemption {
   readonly exempt: string
 }
 
+/** What a row cannot outlive. */
+export type Parent = 'topic' | 'group'
+
+/** The rows of a table that are deleted with their parent. */
+export interface Dependents {
+  count(parent: string): number
+  values(parent: string): Iterable<string>
+}
+
 /** A `TableRows`, as the accounting sees it. */
 export interface BudgetedRows {
   readonly budgetName: TableBudgetName | undefined
   /** The number of rows that the next snapshot must encode. */
   readonly changedCount?: number
+  readonly dependents?: Readonly<Partial<Record<Parent, Dependents>>>
+  /** Deletes a dependent row ahead of its parent, if it exists. */
+  readonly drop?: (key: string) => void
   keys(): Iterable<string>
   /** 0 if there is no such row. */
   bytesAt(key: string): number

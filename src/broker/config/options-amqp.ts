@@ -9,7 +9,7 @@ export const amqpOptions = {
   amqpPort: port({ default: 5_672, doc: 'Port for AMQP 1.0 clients. It has the TLS settings of listenPort.' }),
   amqpMaxConnections: integer({ default: 10_000, min: 1, doc: 'Maximum number of AMQP connections to this node.' }),
   amqpMaxBufferBytes: integer({
-    default: 128 * MiB,
+    default: 64 * MiB,
     min: MiB,
     doc: 'Memory for messages that are not stored yet, open transactions and unsent deliveries. Above it, the AMQP connections that hold the most are closed.',
   }),

@@ -26,7 +26,7 @@ export const grpcOptions = {
     '4 × maxMessageSize, at least 4 MiB',
   ),
   grpcMaxBufferBytes: integer({
-    default: 128 * MiB,
+    default: 64 * MiB,
     min: MiB,
     doc: 'Memory for open gRPC calls, their requests and unsent responses. Above it, calls fail with RESOURCE_EXHAUSTED.',
   }),

@@ -40,7 +40,7 @@ export const messageOptions = {
     doc: 'A batch from the Node.js producer is stored as one record if its messages, with their properties, average at most this size. 0 stores every message separately, except in batch queues.',
   }),
   deduplicationMaxKeys: integer({
-    default: 500_000,
+    default: 250_000,
     min: 1_000,
     max: 10_000_000,
     scope: 'group',

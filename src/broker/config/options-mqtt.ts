@@ -27,7 +27,7 @@ export const mqttOptions = {
     doc: 'Unacknowledged QoS 1 and 2 messages per subscriber. A lower Receive Maximum of the client takes precedence.',
   }),
   mqttMaxBufferBytes: integer({
-    default: 128 * MiB,
+    default: 64 * MiB,
     min: MiB,
     doc: 'Memory for MQTT packets that are not stored yet, topic aliases and the output of clients that have stopped reading. Above it, the connections that hold the most are closed.',
   }),

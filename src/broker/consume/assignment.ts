@@ -16,7 +16,7 @@ import { ownerOf } from '../limits/owner.ts'
 
 export interface AssignmentDeps {
   readonly topics: Topics
-  readonly autoCreate: Pick<AutoCreate, 'group'>
+  readonly autoCreate: Pick<AutoCreate, 'all' | 'groupOrDefault'>
   readonly modes: RequestModes
   readonly resets: Pick<PullResets, 'forget'>
   readonly topicQueues: Pick<TopicQueues, 'of'>
@@ -64,13 +64,13 @@ export function assignmentHandlers(deps: AssignmentDeps) {
       if (!topics.has(topic)) throw brokerError('BROKER_TOPIC_NOT_EXIST', `topic[${topic}] not exist`)
       if (mode !== 'PULL' && mode !== 'POP')
         throw brokerError('BROKER_INVALID_PARAMETER', `mode must be PULL or POP, got ${mode}`)
-      if ((await deps.autoCreate.group(group, ownerOf(context))) === undefined)
-        throw brokerError('BROKER_GROUP_NOT_EXIST', 'subscription group does not exist')
-      await deps.proposals.command(
-        chargedTo(ownerOf(context), requestModeCommands.set(topic, group, { mode, popShareQueueNum })),
-      )
+      const [owner, row] = [ownerOf(context), deps.autoCreate.groupOrDefault(group)]
+      if (row === undefined) throw brokerError('BROKER_GROUP_NOT_EXIST', 'subscription group does not exist')
+      const command = requestModeCommands.set(topic, group, { mode, popShareQueueNum })
+      await deps.autoCreate.all({ groups: [row], topics: [] }, owner, [command])
+      await deps.proposals.command(chargedTo(owner, command))
       // A POP consumer never sees a pending reset, and would apply it much later if it returned to pulling.
-      deps.resets.forget((resetTopic, resetGroup) => resetTopic === topic && resetGroup === group)
+      deps.resets.forget({ topic, group })
     },
 
     listRequestModes: () => modes.all().map(({ topic, group, mode }) => ({ topic, group, ...mode })),

@@ -89,7 +89,7 @@ export class ClientServices {
   /** Called while the entry that deletes the topic is applied. */
   beforeTopicDeleted(topic: TopicConfig): void {
     this.#recreatedTopics.beforeTopicDeleted(topic)
-    this.pullOffsets.forget((name) => name === topic.topicName)
+    this.pullOffsets.forget({ topic: topic.topicName })
     const { resets, commits } = this
     const { requestModes: modes } = this.#deps.tables
     if (this.#deps.leadership.isReady) resetConsumersOfDeletedTopic({ ...this.#deps, modes, resets, commits }, topic)
@@ -100,7 +100,7 @@ export class ClientServices {
     const { leadership, tables } = this.#deps
     this.resets.restart(leadership.isReady ? tables.offsets.moved() : [])
     this.#recreatedTopics.roleChanged()
-    if (!leadership.isReady) this.pullOffsets.forget(() => true)
+    if (!leadership.isReady) this.pullOffsets.clear()
     this.hold.wakeAll()
   }
 

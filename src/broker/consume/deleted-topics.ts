@@ -24,7 +24,7 @@ export interface DeletionDeps extends PullingGroupsDeps {
 const READERS_MAX = 1_000
 
 /** Applying a deletion visits every queue of every group that it resets. */
-const RESETS_MAX = 100_000
+const RESETS_MAX = 16_384
 
 const resettable = (groups: readonly string[], queues: number): string[] =>
   groups.slice(0, RESETS_MAX / Math.max(1, queues))
@@ -53,7 +53,7 @@ export function resetConsumersOfDeletedTopic(
   const { clients, resets, commits } = deps
   // Drops commits that arrived while the deletion was replicated.
   commits.forget((name) => name === topic)
-  resets.forgetResets((name) => name === topic)
+  resets.forgetResets({ topic })
   const pulling = clients.consumerGroups(topic).filter((group) => pullsFromLeader(deps, topic, group))
   for (const group of resettable(pulling, readQueueNums)) resets.onTopicDeleted(topic, group, readQueueNums)
 }

@@ -29,8 +29,8 @@ export function queueLockHandlers({
       return locks.lock(group, clientId, queues.filter(exists), ownerOf(context))
     },
 
-    async unlockQueues({ group, clientId, queues }) {
-      await locks.unlock(group, clientId, queues)
+    async unlockQueues({ group, clientId, queues }, context) {
+      await locks.unlock(group, clientId, queues, ownerOf(context))
     },
   }
 

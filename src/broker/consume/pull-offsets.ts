@@ -6,8 +6,9 @@
  * pulls reports its positions to the leader in batches.
  */
 import type { Clock, Timer } from '../../lib/clock.ts'
-import { BudgetedMap } from '../limits/budgeted-map.ts'
 import type { Budget } from '../limits/ledger.ts'
+import type { GroupQueue } from '../metadata/consumer-offsets.ts'
+import { GroupQueueMap, type QueueScope } from './group-queue-map.ts'
 import type { GroupOffset } from './offset-commits.ts'
 
 interface Position extends GroupOffset {
@@ -22,29 +23,27 @@ export interface PullOffsetsDeps {
   readonly report: (positions: readonly GroupOffset[]) => void
 }
 
-const ENTRY_BYTES = 192
 const MAX_ENTRIES_PER_REPORT = 1_000
 const REPORT_DELAY_MS = 500
 
 export class PullOffsets {
   readonly #deps: PullOffsetsDeps
   /** On the leader, all known positions. On a follower, those not reported yet. */
-  readonly #positions: BudgetedMap<Position>
+  readonly #positions: GroupQueueMap<Position>
   #reportTimer: Timer | undefined
 
   constructor(deps: PullOffsetsDeps) {
     this.#deps = deps
-    this.#positions = new BudgetedMap(deps.budget)
+    this.#positions = new GroupQueueMap(deps.budget)
   }
 
   get(topic: string, group: string, queueId: number): number | undefined {
-    return this.#positions.get(keyOf(topic, group, queueId))?.queueOffset
+    return this.#positions.get(topic, group, queueId)?.queueOffset
   }
 
   /** `position.queueOffset` is the first message that the group has not fetched. */
   record(position: Position): void {
-    const key = keyOf(position.topic, position.group, position.queueId)
-    this.#positions.set(key, position, position.owner, ENTRY_BYTES + 2 * key.length)
+    this.#positions.set(position, position.owner)
     if (!this.#deps.leadership.isReady)
       this.#reportTimer ??= this.#deps.clock.after(REPORT_DELAY_MS, () => this.#report())
   }
@@ -57,11 +56,13 @@ export class PullOffsets {
     }
   }
 
-  /** Drops positions that an offset reset, a deletion or a change of leader has made obsolete. */
-  forget(matches: (topic: string, group: string, queueId: number) => boolean): void {
-    for (const [key, { topic, group, queueId }] of this.#positions) {
-      if (matches(topic, group, queueId)) this.#positions.delete(key)
-    }
+  /** Drops positions that an offset reset or a deletion has made obsolete. */
+  forget(scope: QueueScope, matches?: (queue: GroupQueue) => boolean): void {
+    this.#positions.deleteIn(scope, matches)
+  }
+
+  clear(): void {
+    this.#positions.takeAll()
   }
 
   close(): void {
@@ -71,8 +72,7 @@ export class PullOffsets {
   #report(): void {
     this.#reportTimer = undefined
     if (this.#deps.leadership.isReady) return
-    const positions = Array.from(this.#positions, ([, position]) => position)
-    this.#positions.clear()
+    const positions = this.#positions.takeAll()
     for (let start = 0; start < positions.length; start += MAX_ENTRIES_PER_REPORT) {
       this.#deps.report(positions.slice(start, start + MAX_ENTRIES_PER_REPORT))
     }
@@ -87,8 +87,4 @@ function isPosition(value: Partial<Record<keyof Position, unknown>> | null | und
     Number.isSafeInteger(value.queueId) &&
     Number.isSafeInteger(value.queueOffset)
   )
-}
-
-function keyOf(topic: string, group: string, queueId: number): string {
-  return `${topic}@${group}@${queueId}`
 }

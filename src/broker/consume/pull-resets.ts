@@ -8,10 +8,10 @@
  * This state is in memory only. The new offset is replicated, and the next leader rebuilds the state from
  * `ConsumerOffsets.moved`.
  */
-import type { MovedQueue } from '../metadata/consumer-offsets.ts'
-import { BudgetedMap } from '../limits/budgeted-map.ts'
+import type { GroupQueue, MovedQueue } from '../metadata/consumer-offsets.ts'
 import type { Budget } from '../limits/ledger.ts'
 import { BROKER_OWNER } from '../limits/owner.ts'
+import { GroupQueueMap, type QueueScope } from './group-queue-map.ts'
 import type { GroupOffset } from './offset-commits.ts'
 
 interface PendingReset {
@@ -25,15 +25,13 @@ interface PendingReset {
   readonly isAnew: boolean
 }
 
-const RESET_BYTES = 192
-
 export class PullResets {
   readonly #needsResetNotification: (group: string) => boolean
-  readonly #resets: BudgetedMap<PendingReset>
+  readonly #resets: GroupQueueMap<PendingReset>
 
   /** `needsResetNotification`: see `pulling-groups.ts`. Pulls of such a group are never redirected. */
   constructor(needsResetNotification: (group: string) => boolean, budget: Budget) {
-    this.#resets = new BudgetedMap(budget)
+    this.#resets = new GroupQueueMap(budget)
     this.#needsResetNotification = needsResetNotification
   }
 
@@ -52,25 +50,21 @@ export class PullResets {
   }
 
   /** Drops pending resets that another offset change supersedes. */
-  forget(matches: (topic: string, group: string, queueId: number) => boolean): void {
-    for (const [key, { topic, group, queueId }] of this.#resets)
-      if (matches(topic, group, queueId)) this.#resets.delete(key)
+  forget(scope: QueueScope, matches?: (queue: GroupQueue) => boolean): void {
+    this.#resets.deleteIn(scope, matches)
   }
 
   /**
    * Drops administrative resets when a topic or group is deleted. Resets caused by topic deletions remain, because
    * running consumers still hold those offsets, even for queues that the latest topic of that name did not have.
    */
-  forgetResets(matches: (topic: string, group: string) => boolean): void {
-    for (const [key, { topic, group, isAnew: isTopicDeleted }] of this.#resets) {
-      if (!isTopicDeleted && matches(topic, group)) this.#resets.delete(key)
-    }
+  forgetResets(scope: QueueScope): void {
+    this.#resets.deleteIn(scope, ({ isAnew }) => !isAnew)
   }
 
   /** A consumer queried its start offset and the group has none, so it holds no offset from a deleted topic. */
   onFreshStart(topic: string, group: string, queueId: number): void {
-    const key = keyOf(topic, group, queueId)
-    if (this.#resets.get(key)?.isAnew === true) this.#resets.delete(key)
+    if (this.#resets.get(topic, group, queueId)?.isAnew === true) this.#resets.delete(topic, group, queueId)
   }
 
   /**
@@ -78,7 +72,7 @@ export class PullResets {
    * it.
    */
   onPop(topic: string, group: string, queueId: number): void {
-    if (this.#resets.size > 0) this.#resets.delete(keyOf(topic, group, queueId))
+    if (this.#resets.size > 0) this.#resets.delete(topic, group, queueId)
   }
 
   /**
@@ -86,9 +80,9 @@ export class PullResets {
    * delivered.
    */
   restart(moved: Iterable<MovedQueue>): void {
-    this.#resets.clear()
-    for (const { to, ...queue } of moved) {
-      this.#add({ ...queue, to: to ?? 0, from: undefined, isAnew: to === undefined })
+    this.#resets.takeAll()
+    for (const { topic, group, queueId, to } of moved) {
+      this.#add({ topic, group, queueId, to: to ?? 0, from: undefined, isAnew: to === undefined })
     }
   }
 
@@ -102,7 +96,7 @@ export class PullResets {
       reset.from = queueOffset
       return reset.to
     }
-    this.#resets.delete(keyOf(topic, group, queueId))
+    this.#resets.delete(topic, group, queueId)
     return undefined
   }
 
@@ -114,17 +108,12 @@ export class PullResets {
 
   #find(topic: string, group: string, queueId: number): PendingReset | undefined {
     if (this.#resets.size === 0) return undefined
-    const reset = this.#resets.get(keyOf(topic, group, queueId))
+    const reset = this.#resets.get(topic, group, queueId)
     return reset === undefined || this.#needsResetNotification(group) ? undefined : reset
   }
 
   #add(reset: PendingReset, owner = BROKER_OWNER): void {
-    const key = keyOf(reset.topic, reset.group, reset.queueId)
-    this.#resets.delete(key)
-    this.#resets.set(key, reset, owner, RESET_BYTES + 2 * key.length)
+    this.#resets.delete(reset.topic, reset.group, reset.queueId)
+    this.#resets.set(reset, owner)
   }
-}
-
-function keyOf(topic: string, group: string, queueId: number): string {
-  return `${topic}@${group}@${queueId}`
 }

@@ -17,7 +17,7 @@ import type { Topics } from '../metadata/topics.ts'
 
 export interface RetryTables {
   readonly topics: Pick<Topics, 'has' | 'namesWithPrefix'>
-  readonly groups: Pick<SubscriptionGroups, 'has' | 'all'>
+  readonly groups: Pick<SubscriptionGroups, 'has'>
 }
 
 type RecordFilter = (record: Buffer) => boolean
@@ -67,9 +67,13 @@ export async function retriesOfTopic(
   clock: Pick<Clock, 'endOfTurn'>,
 ): Promise<string[]> {
   const retries: string[] = []
-  await forEachPaced(clock, tables.groups.all(), ({ groupName }) =>
-    retries.push(...exclusive(tables, groupName, popRetryTopics(topic, groupName))),
-  )
+  const visit = (name: string): void => {
+    if (!name.endsWith(topic)) return
+    const group = name.slice(RETRY_TOPIC_PREFIX.length, -topic.length - 1)
+    if (tables.groups.has(group) && popRetryTopics(topic, group).includes(name))
+      retries.push(...exclusive(tables, group, [name]))
+  }
+  await forEachPaced(clock, tables.topics.namesWithPrefix(RETRY_TOPIC_PREFIX), visit, 0.1)
   return retries
 }
 

@@ -48,6 +48,7 @@ export type Receipt = readonly [runs: readonly ReceiptRun[], keys?: readonly Rec
 export interface SendOwners {
   readonly chargeTo: (owner: string) => void
   readonly isAboveAverage: IsAboveAverage
+  readonly ownerOfTopic: (topic: string) => string
 }
 
 /** An administrator's deletions. Afterwards, a retry of a forgotten send is stored again. */
@@ -127,7 +128,7 @@ export class SendsTable implements ReplicatedTable {
           uniqueKey,
         ])
       }
-      this.windows.limitTo(maxKeys, at.timestampMs)
+      this.windows.limitTo(maxKeys, at.timestampMs, this.#owners?.ownerOfTopic)
     }
   }
 

@@ -2,7 +2,7 @@
  * The messages stored recently in topics that have a deduplication window, by digest (`message-key.ts`). Entries are
  * persisted and dropped in chunks, because a row per message would dominate every checkpoint.
  */
-import { assert } from '../../lib/assert.ts'
+import { assert, present } from '../../lib/assert.ts'
 import { arrayOf, type Guarded, isNumber, isString, shape, tupleOf } from '../../lib/guards.ts'
 import { TableRows } from '../metadata/table-rows.ts'
 import { sumOf } from '../common/budgets.ts'
@@ -40,6 +40,7 @@ interface TopicWindow {
 
 const CHUNK_ENTRIES = 256
 const ENTRY_BYTES = 240
+const EVICTED_FRACTION = 1 / 64
 
 const keyOf = ({ topic, serial }: Chunk): string => `${topic}/${serial}`
 
@@ -76,17 +77,38 @@ export class TopicWindows {
     while (hasExpired(window, storedMs)) this.#dropOldest(window)
   }
 
-  /** Drops expired entries first, and then those of the largest topic, so that a busy topic cannot displace the others. */
-  limitTo(maxEntries: number, nowMs: number): void {
+  /**
+   * Drops expired entries first, and then those of the largest topics of the owner with the most entries. A busy topic therefore
+   * cannot displace the others, and neither can many small ones.
+   */
+  limitTo(maxEntries: number, nowMs: number, ownerOf: (topic: string) => string = () => ''): void {
     if (this.#size <= maxEntries) return
     for (const window of this.#windows.values()) while (hasExpired(window, nowMs)) this.#dropOldest(window)
-    while (this.#size > maxEntries) {
-      // The name breaks ties, because the order of the map differs between replicas.
-      const largest = [...this.#windows.values()].reduce((a, b) =>
-        (a.byDigest.size - b.byDigest.size || (a.topic < b.topic ? 1 : -1)) > 0 ? a : b,
-      )
-      this.#dropOldest(largest)
+    // Ranking visits every topic, so it makes room for more than one message.
+    const targetEntries = maxEntries - Math.floor(maxEntries * EVICTED_FRACTION)
+    while (this.#size > targetEntries) {
+      const [largest, ...rest] = this.#ranked(ownerOf)
+      const { windows, size } = present(largest, 'an owner of entries')
+      const end = Math.max(targetEntries, this.#size - Math.max(CHUNK_ENTRIES, size - (rest[0]?.size ?? 0)))
+      // Each topic that is nearly as large as the largest gives up one chunk.
+      const smallest = (windows[0]?.byDigest.size ?? 0) / 2
+      for (const window of windows) if (this.#size > end && window.byDigest.size >= smallest) this.#dropOldest(window)
     }
+  }
+
+  /** Owners and their windows, largest first. Names break ties, because the order of a map differs between replicas. */
+  #ranked(ownerOf: (topic: string) => string): { readonly size: number; readonly windows: TopicWindow[] }[] {
+    const owners = new Map<string, { owner: string; size: number; windows: TopicWindow[] }>()
+    for (const window of this.#windows.values()) {
+      const owner = ownerOf(window.topic)
+      const share = owners.get(owner) ?? { owner, size: 0, windows: [] }
+      owners.set(owner, share)
+      share.size += window.byDigest.size
+      share.windows.push(window)
+    }
+    const ranked = [...owners.values()].sort((a, b) => b.size - a.size || (a.owner < b.owner ? -1 : 1))
+    ranked[0]?.windows.sort((a, b) => b.byDigest.size - a.byDigest.size || (a.topic < b.topic ? -1 : 1))
+    return ranked
   }
 
   /** Forgets the chunk with this row key, and the older ones of its topic. */

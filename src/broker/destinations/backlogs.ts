@@ -81,8 +81,8 @@ export class Backlogs {
       BACKLOG_BYTES + key.length + PENDING_BYTES * pending.size + REFUSAL_BYTES * refusalCount,
   })
   readonly #indexes = {
-    topic: this.rows.indexBy(({ topic }) => topic),
-    group: this.rows.indexBy(({ group }) => group),
+    topic: this.rows.indexBy(({ topic }) => topic, 'topic'),
+    group: this.rows.indexBy(({ group }) => group, 'group'),
   }
   /** The rows that have dead messages. */
   readonly withDead = new Set<Backlog>()
@@ -92,6 +92,10 @@ export class Backlogs {
 
   constructor(deps: BacklogsDeps) {
     this.#deps = deps
+    this.rows.drop = (key) => {
+      const backlog = this.rows.get(key)
+      if (backlog !== undefined) this.forgetQueue(backlog)
+    }
   }
 
   get(queue: GroupQueue): Backlog | undefined {

@@ -22,6 +22,8 @@ import { Deliveries, type DeliveriesDeps } from './deliveries.ts'
 import { destinationCommand, type DestinationsTable } from './destinations-table.ts'
 import { Leases } from './leases.ts'
 import { isTemporaryTopic } from './names.ts'
+import { dropExcessDependents } from '../limits/dependents.ts'
+import { BROKER_OWNER } from '../limits/owner.ts'
 import type { RowOwners } from '../limits/row-owners.ts'
 
 export interface DestinationServicesDeps extends DeliveriesDeps {
@@ -29,7 +31,7 @@ export interface DestinationServicesDeps extends DeliveriesDeps {
   readonly proposals: Proposals
   readonly leadership: Pick<Leadership, 'isReady' | 'term'>
   readonly autoCreate: AutoCreate
-  readonly owners: Pick<RowOwners, 'ownerOf'>
+  readonly owners: Pick<RowOwners, 'ownerOf' | 'excessOf'>
   /** Resumes the group's long polls. */
   readonly wake: (topic: string, group: string) => void
   readonly stats: Pick<BrokerStats, 'delivered'>
@@ -78,6 +80,7 @@ export class DestinationServices {
   }
 
   async deleteTemporary(topic: string): Promise<void> {
+    await dropExcessDependents(this.#deps, ['topic', topic], BROKER_OWNER)
     await this.#deps.proposals.command(this.#deps.topics.commands.delete(topic, []))
   }
 

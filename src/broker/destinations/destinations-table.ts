@@ -129,9 +129,9 @@ export class DestinationsTable implements ReplicatedTable {
   /** The temporary topics of each lease. */
   readonly temporariesByLease = this.temporaries.indexBy((lease) => lease)
   readonly #leasesByClient = this.leases.indexBy(({ clientId }) => clientId || undefined)
-  readonly #consumersByGroup = this.consumers.indexBy(({ group }) => group)
-  readonly #consumersByLease = this.consumers.indexBy(({ lease }) => lease)
-  readonly #subscriptionsByTopic = this.subscriptions.indexBy(({ topic }) => topic)
+  readonly #consumersByGroup = this.consumers.indexBy(({ group }) => group, 'group')
+  readonly consumersByLease = this.consumers.indexBy(({ lease }) => lease)
+  readonly #subscriptionsByTopic = this.subscriptions.indexBy(({ topic }) => topic, 'topic')
   readonly backlogs: Backlogs
   readonly budget: TableBudget
   /** Called during apply when consumers of the group may be able to take more. */
@@ -142,6 +142,9 @@ export class DestinationsTable implements ReplicatedTable {
 
   constructor(deps: DestinationsTableDeps) {
     this.#deps = deps
+    this.subscriptions.drop = (group) => {
+      if (this.subscriptions.has(group)) this.#deleteGroup(group)
+    }
     this.backlogs = new Backlogs({
       offsets: deps.offsets,
       maxRedeliveries: (group) => deps.groups.get(group)?.retryMaxTimes ?? 0,
@@ -294,7 +297,7 @@ export class DestinationsTable implements ReplicatedTable {
 
     closeLease: ({ id }) => {
       this.leases.delete(id)
-      for (const consumer of this.#consumersByLease.get(id))
+      for (const consumer of this.consumersByLease.get(id))
         this.#changes.closeConsumer({ id: consumer, outcome: 'interrupt' })
       for (const topic of this.temporariesByLease.get(id)) this.temporaries.set(topic, '')
     },

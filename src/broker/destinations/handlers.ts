@@ -67,6 +67,9 @@ const asSingle = (send: SendRequest): SendRequest => ({ ...send, isBatch: false,
 const leaseEnded = (): Error => brokerError('BROKER_CONSUMER_OFFLINE', 'the lease of the connection has expired')
 const noTopic = (topic: string): Error => brokerError('BROKER_TOPIC_NOT_EXIST', `topic ${topic} does not exist`)
 
+/** One entry closes a connection with all of its consumers. */
+const LEASE_CONSUMERS_MAX = 8_192
+
 export function destinationHandlers(deps: DestinationHandlersDeps) {
   const { destinations, topics, proposals, writePath, leadership, clock } = deps
   const { table, leases, deliveries, claims } = destinations
@@ -144,6 +147,11 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
         )
       await leaseOf(lease, context)
       if (table.consumers.has(id)) return
+      if (table.consumersByLease.count(lease) >= LEASE_CONSUMERS_MAX)
+        throw brokerError(
+          'BROKER_LIMIT_EXCEEDED',
+          `a connection may have ${LEASE_CONSUMERS_MAX} consumers; close one or use another`,
+        )
       const group = groupOf(definition)
       checkReadable(topic, group)
       const existing = table.subscriptions.get(group)
@@ -174,7 +182,7 @@ export function destinationHandlers(deps: DestinationHandlersDeps) {
       await leadership.readBarrier()
       const group = durableGroup(name, context)
       if (table.subscriptions.get(group)?.topic !== topic) return
-      if ((await proposals.command(destinationCommand('deleteSubscription', { group }))) !== true)
+      if ((await proposals.command(destinationCommand('deleteSubscription', { group }, ownerOf(context)))) !== true)
         throw brokerError('BROKER_ILLEGAL_OPERATION', 'the subscription cannot be deleted while it has consumers')
     },
 

@@ -7,14 +7,21 @@ interface Row<Value> {
   readonly bytes: number
 }
 
+/** Called when a single row is added or removed. */
+type OnChange<Value> = (key: string, value: Value, isAdded: boolean) => void
+
+const KEPT_FRACTION = 63 / 64
+
 export class BudgetedMap<Value> {
   readonly #budget: Budget
+  readonly #onChange: OnChange<Value> | undefined
   readonly #rows = new Map<string, Row<Value>>()
   /** Oldest first. */
   readonly #keysByOwner = new Map<string, Set<string>>()
 
   /** Several maps may share a budget. Call `clear` before dropping one. */
-  constructor(budget: Budget) {
+  constructor(budget: Budget, onChange?: OnChange<Value>) {
+    this.#onChange = onChange
     this.#budget = budget
   }
 
@@ -31,14 +38,11 @@ export class BudgetedMap<Value> {
     const known = this.#rows.get(key)
     if (known?.bytes === bytes) return void (known.value = value)
     this.delete(key)
-    while (!this.#budget.fits(owner, bytes)) {
-      const [oldest] = this.#keysByOwner.get(owner) ?? []
-      if (oldest === undefined) return
-      this.delete(oldest)
-    }
+    if (!this.#budget.fits(owner, bytes) && !this.#makeRoom(owner, bytes)) return
     this.#rows.set(key, { value, owner, bytes })
     this.#keysByOwner.set(owner, (this.#keysByOwner.get(owner) ?? new Set<string>()).add(key))
     this.#budget.charge(owner, bytes)
+    this.#onChange?.(key, value, true)
   }
 
   delete(key: string): void {
@@ -49,10 +53,30 @@ export class BudgetedMap<Value> {
     keys?.delete(key)
     if (keys?.size === 0) this.#keysByOwner.delete(row.owner)
     this.#budget.release(row.owner, row.bytes)
+    this.#onChange?.(key, row.value, false)
+  }
+
+  #makeRoom(owner: string, bytes: number): boolean {
+    const keys = this.#keysByOwner.get(owner) ?? new Set()
+    // V8 finds the oldest key by skipping the deleted ones before it, so evicting one at a time would be quadratic.
+    const keptMax = keys.size * KEPT_FRACTION
+    for (const oldest of keys) {
+      this.delete(oldest)
+      if (keys.size <= keptMax && this.#budget.fits(owner, bytes)) return true
+    }
+    return false
   }
 
   clear(): void {
-    for (const key of this.#rows.keys()) this.delete(key)
+    for (const { owner, bytes } of this.#rows.values()) this.#budget.release(owner, bytes)
+    this.#rows.clear()
+    this.#keysByOwner.clear()
+  }
+
+  takeAll(): Value[] {
+    const values = Array.from(this.#rows.values(), ({ value }) => value)
+    this.clear()
+    return values
   }
 
   *[Symbol.iterator](): IterableIterator<readonly [key: string, value: Value]> {

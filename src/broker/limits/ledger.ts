@@ -63,6 +63,8 @@ const heldBy = (account: Account | undefined): number =>
  * has filled one table can therefore still consume, which needs a few rows in others, and yet leaves room for other owners.
  */
 const SMALL_FRACTION = 1 / 64
+/** There are many budgets, so these allowances add up. */
+const SMALL_BYTES_MAX = 512 * 1024
 
 /** An administrator may hold this much of a budget even if clients have used all of it. */
 const RESERVE_FRACTION = 1 / 8
@@ -99,7 +101,7 @@ export class Budget {
   refusal(owner: string, bytes: number): Error | undefined {
     if (bytes <= 0) return undefined
     const { parent } = this.#spec
-    const smallBytes = SMALL_FRACTION * Math.min(this.maxBytes, parent?.maxBytes ?? Infinity)
+    const smallBytes = Math.min(SMALL_BYTES_MAX, SMALL_FRACTION * Math.min(this.maxBytes, parent?.maxBytes ?? Infinity))
     const isSmall = heldBy(this.#accounts.get(owner)) + bytes <= smallBytes
     const error = this.#refusal(owner, bytes, false)
     return error ?? (parent === undefined ? undefined : parent.#refusal(owner, bytes, isSmall))

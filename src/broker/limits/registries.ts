@@ -11,15 +11,15 @@ export type RegistryBudgets = ReturnType<typeof registryBudgets>
 export function registryBudgets(ledger: Ledger, options: { readonly maxHeldPulls: number }) {
   const budget = (name: string, size: number, remedy: string): Budget => ledger.budget({ name, size, remedy })
   return {
-    clients: budget('clients', 1 / 2, 'close unused producers and consumers, or shorten their subscriptions'),
+    clients: budget('clients', 1 / 3, 'close unused producers and consumers, or shorten their subscriptions'),
     longPolls: ledger.budget({
       name: 'longPolls',
       size: { option: 'maxHeldPulls', maxBytes: () => Math.max(POLLS_BYTES_MIN, options.maxHeldPulls * POLL_BYTES) },
       remedy: 'close unused consumers',
     }),
-    statistics: budget('statistics', 1 / 2, 'delete unused topics and groups'),
-    pullOffsets: budget('pullOffsets', 1 / 6, 'delete unused topics and groups'),
-    offsetResets: budget('offsetResets', 1 / 6, 'stop the consumers of deleted topics'),
+    statistics: budget('statistics', 1 / 6, 'delete unused topics and groups'),
+    pullOffsets: budget('pullOffsets', 1 / 12, 'delete unused topics and groups'),
+    offsetResets: budget('offsetResets', 1 / 12, 'stop the consumers of deleted topics'),
     grpcClients: budget('grpcClients', 1 / 4, 'close unused gRPC clients'),
     grpcRenewals: budget('grpcRenewals', 1 / 2, 'acknowledge messages sooner'),
     relayedHeartbeats: budget('relayedHeartbeats', 1 / 4, 'close unused producers and consumers'),

@@ -2,15 +2,19 @@
  * Charges every row of the replicated tables to an owner, and admits the commands that would add to them.
  *
  * A row belongs to the owner of the last command that created or enlarged it, so nobody can grow a row at another's expense.
- * This is itself a replicated table, without commands: it has a row `budget/key` for each row that a client owns.
+ * This is itself a replicated table: it has a row `budget/key` for each row that a client owns. Its only command, `drop`, deletes
+ * the listed rows of a budget ahead of their topic or group.
  */
-import { assert, AssertionError, present } from '../../lib/assert.ts'
+import { assert, present } from '../../lib/assert.ts'
+import { arrayOf, isString } from '../../lib/guards.ts'
 import {
   type BudgetedRows,
   dataBytes,
   type Growth,
   NO_GROWTH,
+  type Parent,
   type SizeOption,
+  sumOf,
   type TableBudgetName,
   type TableBudgetSpec,
   tableBudgets,
@@ -46,11 +50,17 @@ export const STATE_BUDGET = 'replicatedState'
  */
 export const COMMAND_BYTES_MAX = 16 << 20
 
+/** Deleting a row takes about 5 µs. */
+const CASCADE_ROWS_MAX = 5_000
+const DROPPED_ROWS_MAX = 2_000
+
 const NOTHING_RESERVED: Reservation = { release() {} }
 
 interface Charge {
   owner: string
   bytes: number
+  /** The number of snapshots before its last change. */
+  changedAfter: number
 }
 
 interface Meter {
@@ -72,6 +82,8 @@ export class RowOwners implements ReplicatedTable {
   readonly #meters = new Map<string, Meter>()
   readonly #unsettled: Meter[] = []
   #payer = BROKER_OWNER
+  #snapshots = 0
+  #changedBytes = 0
 
   constructor({ ledger, tables, options }: RowOwnersDeps) {
     this.#tables = new Map(tables.map((table) => [table.name, table]))
@@ -96,6 +108,11 @@ export class RowOwners implements ReplicatedTable {
         meter.unsettled.add(key)
       }
     }
+  }
+
+  /** About the size of the rows that the next snapshot must encode. */
+  get changedBytes(): number {
+    return this.#changedBytes
   }
 
   /** Called during apply. Settles the changes so far, and charges the following ones to `owner`. */
@@ -127,8 +144,23 @@ export class RowOwners implements ReplicatedTable {
   /** The check that precedes every proposal of a command. Returns `BROKER_LIMIT_EXCEEDED` if it fails. */
   admit({ table, op, args, owner = BROKER_OWNER }: Command, bytes = dataBytes(args)): Reservation | Error {
     if (bytes > COMMAND_BYTES_MAX) return tooLarge(owner, bytes)
+    if (table === this.name) return NOTHING_RESERVED
     const { budget } = present(this.#tables.get(table), 'the table of a command')
     return this.reserve(owner, 'growth' in budget ? budget.growth(op, args) : NO_GROWTH)
+  }
+
+  /** Throws the error of `admit` unless all `commands` fit together. */
+  checkRoom(commands: readonly Command[]): void {
+    const reservations: Reservation[] = []
+    try {
+      for (const command of commands) {
+        const reservation = this.admit(command)
+        if (reservation instanceof Error) throw reservation
+        reservations.push(reservation)
+      }
+    } finally {
+      for (const reservation of reservations) reservation.release()
+    }
   }
 
   /** Like `admit`, for a part of a command that several owners share. */
@@ -177,12 +209,31 @@ export class RowOwners implements ReplicatedTable {
     return found
   }
 
-  apply(op: string): never {
-    throw new AssertionError(`unknown operation ${op} for table ${this.name}`)
+  /**
+   * A command that deletes some of the rows that depend on a topic or group, if there are too many to delete with it in one entry.
+   * Budgets in `kept` are left alone.
+   */
+  excessOf(parent: Parent, name: string, kept: readonly TableBudgetName[] = []): Command | undefined {
+    const parts = [...this.#meters.values()]
+      .filter((meter) => !kept.some((other) => other === meter.name))
+      .map((meter) => ({ meter, count: meter.rows.dependents?.[parent]?.count(name) ?? 0 }))
+    if (sumOf(parts, ({ count }) => count) <= CASCADE_ROWS_MAX) return undefined
+    const { meter } = parts.reduce((a, b) => (b.count > a.count ? b : a))
+    const keys: string[] = []
+    for (const key of meter.rows.dependents?.[parent]?.values(name) ?? []) if (keys.push(key) >= DROPPED_ROWS_MAX) break
+    return { table: this.name, op: 'drop', args: [meter.name, keys] }
+  }
+
+  apply(op: string, [budget, keys]: readonly unknown[]): undefined {
+    assert(op === 'drop' && arrayOf(isString)(keys), 'invalid operation % for table %', op, this.name)
+    const { rows } = this.#meter(String(budget))
+    for (const key of keys) rows.drop?.(key)
   }
 
   takeChanges(): ReadonlyMap<string, unknown> {
     const changes = new Map<string, unknown>()
+    this.#snapshots++
+    this.#changedBytes = 0
     for (const { name, charges, reassigned } of this.#meters.values()) {
       for (const key of reassigned) {
         const owner = charges.get(key)?.owner
@@ -214,7 +265,7 @@ export class RowOwners implements ReplicatedTable {
       for (const key of part.keys()) {
         const stored = owners.get(`${name}/${key}`) ?? BROKER_OWNER
         assert(typeof stored === 'string', 'an owner must be a string')
-        const charge = { owner: names.get(stored) ?? stored, bytes: part.bytesAt(key) }
+        const charge = { owner: names.get(stored) ?? stored, bytes: part.bytesAt(key), changedAfter: -1 }
         if (charge.bytes === 0) continue
         names.set(stored, charge.owner)
         charges.set(key, charge)
@@ -230,13 +281,15 @@ export class RowOwners implements ReplicatedTable {
   #measure({ rows, budget, charges, reassigned }: Meter, key: string): void {
     const bytes = rows.bytesAt(key)
     const charge = charges.get(key)
+    this.#changedBytes += bytes - (charge?.changedAfter === this.#snapshots ? charge.bytes : 0)
+    if (charge !== undefined) charge.changedAfter = this.#snapshots
     if (bytes === (charge?.bytes ?? 0)) return
     const previous = charge?.owner ?? BROKER_OWNER
     const isEnlarged = bytes > (charge?.bytes ?? 0) && this.#payer !== BROKER_OWNER
     const owner = bytes === 0 ? BROKER_OWNER : isEnlarged ? this.#payer : previous
     if (owner !== previous) reassigned.add(key)
     if (bytes > 0) budget.charge(owner, bytes)
-    if (charge === undefined) return void charges.set(key, { owner, bytes })
+    if (charge === undefined) return void charges.set(key, { owner, bytes, changedAfter: this.#snapshots })
     budget.release(previous, charge.bytes)
     if (bytes === 0) return void charges.delete(key)
     charge.owner = owner

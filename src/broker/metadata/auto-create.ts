@@ -14,10 +14,24 @@ export interface AutoCreateDeps {
   readonly topics: Topics
   readonly groups: SubscriptionGroups
   readonly proposals: Pick<Proposals, 'command'>
+  /** See `RowOwners.checkRoom`. */
+  readonly checkRoom: (commands: readonly Command[]) => void
   readonly options: { readonly autoCreateTopicEnable: boolean; readonly autoCreateSubscriptionGroup: boolean }
 }
 
 type MaybePromise<T> = T | Promise<T>
+
+interface RetryTopicParams {
+  readonly sysFlag: number
+  /** Follows the group's subscriptions. */
+  readonly order?: boolean
+}
+
+export function retryTopicConfig(group: SubscriptionGroup, { sysFlag, order = false }: RetryTopicParams): TopicConfig {
+  const queueNums = clampQueueCount(group.retryQueueNums)
+  const queues = { readQueueNums: queueNums, writeQueueNums: queueNums }
+  return topicConfig(retryTopic(group.groupName), { ...queues, topicSysFlag: sysFlag, order })
+}
 
 export class AutoCreate {
   readonly #deps: AutoCreateDeps
@@ -42,12 +56,47 @@ export class AutoCreate {
       : undefined
   }
 
+  /**
+   * Creates the missing rows, or none of them unless `owner` has room for all and for the commands that will `follow`. A request
+   * that needs several rows uses this, so that it is not refused after the first of them.
+   */
+  async all(
+    rows: { readonly groups: readonly SubscriptionGroup[]; readonly topics: readonly TopicConfig[] },
+    owner: string,
+    follow: readonly Command[] = [],
+  ): Promise<void> {
+    if (this.preview === this) return
+    const { groups, topics, checkRoom } = this.#deps
+    const waits = new Set<Promise<unknown>>()
+    const isNew = (table: SubscriptionGroups | Topics, name: string): boolean => {
+      const creating = this.#creating.get(`${table.name}/${name}`)
+      if (creating !== undefined) waits.add(creating)
+      return creating === undefined && !table.has(name)
+    }
+    const newGroups = rows.groups.filter(({ groupName }) => isNew(groups, groupName))
+    const newTopics = rows.topics.filter(({ topicName }) => isNew(topics, topicName))
+    const creations = [
+      { command: groups.commands.create(...newGroups), names: newGroups.map(({ groupName }) => groupName) },
+      { command: topics.commands.create(...newTopics), names: newTopics.map(({ topicName }) => topicName) },
+    ].filter(({ names }) => names.length > 0)
+    checkRoom([...creations.map(({ command }) => command), ...follow].map((command) => chargedTo(owner, command)))
+    for (const { command, names } of creations) {
+      const keys = names.map((name) => `${command.table}/${name}`)
+      const creating = this.#deps.proposals.command(chargedTo(owner, command)).finally(() => {
+        for (const key of keys) this.#creating.delete(key)
+      })
+      for (const key of keys) this.#creating.set(key, creating)
+      waits.add(creating)
+    }
+    await Promise.all(waits)
+  }
+
   /** Gets or creates the group. Undefined like `groupOrDefault`. */
   group(name: string, owner: string): MaybePromise<SubscriptionGroup | undefined> {
     const { groups } = this.#deps
     const row = this.groupOrDefault(name)
     if (row === undefined || groups.has(name) || this.preview === this) return row
-    return this.#create(name, chargedTo(owner, groups.commands.create(row)), () => groups.get(name))
+    return this.all({ groups: [row], topics: [] }, owner).then(() => groups.get(name))
   }
 
   /** Gets the topic of a send, or creates it from `defaultTopic` if that allows inheritance. Otherwise undefined. */
@@ -80,22 +129,9 @@ export class AutoCreate {
     )
   }
 
-  /** Gets or creates the group's retry topic. Its order flag follows the group's subscriptions. */
-  retryTopic(
-    group: SubscriptionGroup,
-    params: { readonly sysFlag: number; readonly order?: boolean },
-    owner: string,
-  ): MaybePromise<TopicConfig> {
-    const queueNums = clampQueueCount(group.retryQueueNums)
-    return this.topic(
-      topicConfig(retryTopic(group.groupName), {
-        readQueueNums: queueNums,
-        writeQueueNums: queueNums,
-        topicSysFlag: params.sysFlag,
-        order: params.order ?? false,
-      }),
-      owner,
-    )
+  /** Gets or creates the group's retry topic. */
+  retryTopic(group: SubscriptionGroup, params: RetryTopicParams, owner: string): MaybePromise<TopicConfig> {
+    return this.topic(retryTopicConfig(group, params), owner)
   }
 
   /** Gets or creates the group's dead-letter topic. */
@@ -109,11 +145,7 @@ export class AutoCreate {
     const existing = topics.get(row.topicName)
     if (existing !== undefined) return existing
     if (this.preview === this) return row
-    return this.#create(
-      row.topicName,
-      chargedTo(owner, topics.commands.create(row)),
-      () => topics.get(row.topicName) ?? row,
-    )
+    return this.all({ groups: [], topics: [row] }, owner).then(() => topics.get(row.topicName) ?? row)
   }
 
   /** Gets the topic with at least `queueNums` queues, creating or extending it. */
@@ -126,16 +158,5 @@ export class AutoCreate {
     if (this.preview !== this)
       await this.#deps.proposals.command(chargedTo(owner, topics.commands.update([extended], [{}])))
     return extended
-  }
-
-  async #create<T>(name: string, command: Command, read: () => T): Promise<T> {
-    const key = `${command.table}/${name}`
-    let creating = this.#creating.get(key)
-    if (creating === undefined) {
-      creating = this.#deps.proposals.command(command).finally(() => this.#creating.delete(key))
-      this.#creating.set(key, creating)
-    }
-    await creating
-    return read()
   }
 }

@@ -29,6 +29,7 @@ export const firstVersions: Readonly<Record<string, number>> = {
   losses: 2,
   mode: 2,
   mqtt: 4,
+  owners: 4,
   popCheckpoints: 2,
   queueLocks: 1,
   quotas: 4,

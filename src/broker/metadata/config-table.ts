@@ -4,12 +4,11 @@
  * | op | arguments | effect |
  * | --- | --- | --- |
  * | `form` | rows | adds the missing rows; initializes a new group |
- * | `create` | row | adds the row unless its name exists |
+ * | `create` | one row each | adds the rows whose names do not exist |
  * | `update` | rows, attribute changes per row | replaces the rows and merges their attributes |
  * | `delete` | name, detail | removes the row and, through `deleted`, related rows in other tables |
  */
 import { assert } from '../../lib/assert.ts'
-import { partitionPoint } from '../../lib/partition-point.ts'
 import { type AttributeChanges, type Attributes, alterAttributes } from './attributes.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
 import { TableRows, unknownOperation } from './table-rows.ts'
@@ -35,6 +34,10 @@ export interface TableVersion {
 export interface ConfigTableDeps<Row extends Config> {
   readonly name: string
   readonly budgetName: TableBudgetName
+  /** Memory that a row causes outside the table. */
+  readonly extraBytes?: (row: Row) => number
+  /** Carries something over from the row that an `update` replaces. It must be deterministic. */
+  readonly replaced?: (row: Row, previous: Row | undefined) => Row
   /** What `changed` would add to other tables. */
   readonly cascadeGrowth?: ((row: Row, previous: Row | undefined) => Growth) | undefined
   /** Returns the name of a row from the log or a snapshot. */
@@ -59,14 +62,17 @@ export class ConfigTable<Row extends Config> implements ReplicatedTable {
   readonly #deps: ConfigTableDeps<Row>
   readonly #rows: TableRows<Row>
   /** In ascending order. */
-  readonly names: readonly string[]
+  readonly names: ReturnType<TableRows<Row>['indexKeys']>
   #version: TableVersion = FIRST_VERSION
   #isVersionChanged = false
 
   constructor(deps: ConfigTableDeps<Row>) {
     this.name = deps.name
     this.#deps = deps
-    this.#rows = new TableRows<Row>({ name: deps.budgetName, bytes: dataBytes })
+    this.#rows = new TableRows<Row>({
+      name: deps.budgetName,
+      bytes: (row) => dataBytes(row) + (deps.extraBytes?.(row) ?? 0),
+    })
     this.names = this.#rows.indexKeys()
     this.budget = { parts: [this.#rows], growth: (op, args) => this.#growth(op, args) }
   }
@@ -93,11 +99,7 @@ export class ConfigTable<Row extends Config> implements ReplicatedTable {
   }
 
   namesWithPrefix(prefix: string): string[] {
-    const end = partitionPoint(this.names, (name) => name < prefix || name.startsWith(prefix))
-    return this.names.slice(
-      partitionPoint(this.names, (name) => name < prefix),
-      end,
-    )
+    return this.names.withPrefix(prefix)
   }
 
   apply(op: string, args: readonly unknown[], at: { readonly timestampMs: number }): undefined {
@@ -141,7 +143,7 @@ export class ConfigTable<Row extends Config> implements ReplicatedTable {
 
   readonly commands = {
     form: (rows: readonly Row[]): Command => this.#command('form', [rows]),
-    create: (row: Row): Command => this.#command('create', [row]),
+    create: (...rows: readonly Row[]): Command => this.#command('create', rows),
     update: (rows: readonly Row[], changes: readonly AttributeChanges[]): Command =>
       this.#command('update', [rows, changes]),
     delete: (name: string, detail?: unknown): Command => this.#command('delete', [name, detail]),
@@ -150,7 +152,7 @@ export class ConfigTable<Row extends Config> implements ReplicatedTable {
   /** The names of the rows that a command of this table affects. */
   namesIn({ op, args }: Command): string[] {
     if (op === 'delete') return typeof args[0] === 'string' ? [args[0]] : []
-    const rows: unknown = op === 'create' ? [args[0]] : args[0]
+    const rows: unknown = op === 'create' ? args : args[0]
     return this.#rowsOf(rows).map((row) => this.#deps.nameOf(row))
   }
 
@@ -159,10 +161,10 @@ export class ConfigTable<Row extends Config> implements ReplicatedTable {
     const { nameOf, budgetName, cascadeGrowth } = this.#deps
     const changes = isList(args[1]) ? args[1] : []
     return totalGrowth(
-      this.#rowsOf(op === 'create' ? [args[0]] : args[0]).flatMap((row, position) => {
+      this.#rowsOf(op === 'create' ? args : args[0]).flatMap((row, position) => {
         const previous = this.get(nameOf(row))
         if (op !== 'update' && previous !== undefined) return []
-        const next = op === 'update' ? updatedRow(row, previous, changes[position]) : row
+        const next = op === 'update' ? this.#updated(row, previous, changes[position]) : row
         return [{ [budgetName]: this.#rows.growth(nameOf(row), next) }, cascadeGrowth?.(next, previous) ?? NO_GROWTH]
       }),
     )
@@ -177,11 +179,13 @@ export class ConfigTable<Row extends Config> implements ReplicatedTable {
         return added.length > 0
       }
       case 'create': {
-        const row = this.#rowOf(args[0])
-        if (this.has(this.#deps.nameOf(row))) return false
-        this.#rows.set(this.#deps.nameOf(row), row)
-        this.#deps.changed?.(row, undefined)
-        return true
+        const { size } = this
+        for (const row of this.#rowsOf(args)) {
+          if (this.has(this.#deps.nameOf(row))) continue
+          this.#rows.set(this.#deps.nameOf(row), row)
+          this.#deps.changed?.(row, undefined)
+        }
+        return this.size > size
       }
       case 'update': {
         const changes = args[1]
@@ -189,7 +193,7 @@ export class ConfigTable<Row extends Config> implements ReplicatedTable {
         this.#rowsOf(args[0]).forEach((row, position) => {
           const name = this.#deps.nameOf(row)
           const previous = this.get(name)
-          const updated = updatedRow(row, previous, changes[position])
+          const updated = this.#updated(row, previous, changes[position])
           this.#rows.set(name, updated)
           this.#deps.changed?.(updated, previous)
         })
@@ -206,6 +210,11 @@ export class ConfigTable<Row extends Config> implements ReplicatedTable {
       default:
         return unknownOperation(this.name, op)
     }
+  }
+
+  #updated(row: Row, previous: Row | undefined, changes: unknown): Row {
+    const updated = { ...row, attributes: alterAttributes(previous?.attributes ?? {}, changesOf(changes)) }
+    return this.#deps.replaced?.(updated, previous) ?? updated
   }
 
   #command(op: ConfigOp, args: readonly unknown[]): Command {
@@ -225,10 +234,6 @@ export class ConfigTable<Row extends Config> implements ReplicatedTable {
     assert(typeof this.#deps.nameOf(row) === 'string', 'row must have a name')
     return this.#deps.normalize?.(row) ?? row
   }
-}
-
-function updatedRow<Row extends Config>(row: Row, previous: Row | undefined, changes: unknown): Row {
-  return { ...row, attributes: alterAttributes(previous?.attributes ?? {}, changesOf(changes)) }
 }
 
 function versionOf(value: unknown): TableVersion {

@@ -14,7 +14,6 @@
  * recreated topic or group would otherwise inherit its offset.
  */
 import { assert } from '../../lib/assert.ts'
-import { evictOldest } from '../../lib/evict-oldest.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
 import { NO_GROWTH, sumOf, type TableBudget } from '../common/budgets.ts'
 import { keyPart, TableRows, unknownOperation } from './table-rows.ts'
@@ -56,8 +55,10 @@ const NO_READERS: TopicReaders = { readers: [], queues: 0 }
 type Queues = Map<number, number>
 
 const TABLE = 'consumerOffsets'
-/** Maximum size of `#moved`. The oldest keys are evicted first. */
-const MOVED_MAX = 10_000
+/** The queues in `#moved`, all of which a new leader visits. The oldest keys are evicted first. */
+const MOVED_MAX = 20_000
+/** Finding the oldest key is slow after many deletions, so each search makes room for this many queues. */
+const MOVED_EVICTED = 1_024
 const SEPARATOR = '@'
 /** A map and its index entries, and each of its entries. */
 const ROW_BYTES = 360
@@ -77,13 +78,14 @@ export class ConsumerOffsets implements ReplicatedTable {
       }
     },
   }
-  readonly #byTopic = this.#rows.indexBy(keyPart(0))
-  readonly #byGroup = this.#rows.indexBy(keyPart(1))
+  readonly #byTopic = this.#rows.indexBy(keyPart(0), 'topic')
+  readonly #byGroup = this.#rows.indexBy(keyPart(1), 'group')
   /**
    * By `topic@group`: the queues whose offset was reset or whose topic was deleted, with no commit since. Their
    * consumers may not have noticed yet. The state is short-lived, so snapshots omit it.
    */
   readonly #moved = new Map<string, Set<number>>()
+  #movedCount = 0
   readonly #deps: ConsumerOffsetsDeps
 
   constructor(deps: Partial<ConsumerOffsetsDeps> = {}) {
@@ -187,11 +189,14 @@ export class ConsumerOffsets implements ReplicatedTable {
 
   /** Called while applying a topic deletion. `readers` are the groups pulling from it, even those without commits. */
   forgetTopic(topic: string, { readers, queues }: TopicReaders = NO_READERS): void {
+    // Any more would only evict the first ones.
+    let room = MOVED_MAX - MOVED_EVICTED
     for (const group of readers) {
-      for (let queueId = 0; queueId < queues; queueId++) this.#noteMoved({ topic, group, queueId })
+      for (let queueId = 0; queueId < queues && room-- > 0; queueId++) this.#noteMoved({ topic, group, queueId })
     }
     for (const group of this.groupsOfTopic(topic)) {
-      for (const queueId of this.ofTopic(topic, group).keys()) this.#noteMoved({ topic, group, queueId })
+      const queueIds = room > 0 ? this.ofTopic(topic, group).keys() : []
+      for (const queueId of queueIds) if (room-- > 0) this.#noteMoved({ topic, group, queueId })
       this.#rows.delete(keyOf(topic, group))
     }
   }
@@ -217,6 +222,7 @@ export class ConsumerOffsets implements ReplicatedTable {
   load(rows: Iterable<readonly [key: string, value: unknown]>): void {
     this.#rows.load(rows, decodeQueues)
     this.#moved.clear()
+    this.#movedCount = 0
   }
 
   #commit(commit: unknown): void {
@@ -236,15 +242,20 @@ export class ConsumerOffsets implements ReplicatedTable {
   #noteMoved({ topic, group, queueId }: GroupQueue): void {
     const key = keyOf(topic, group)
     const queueIds = this.#moved.get(key) ?? new Set()
+    if (queueIds.has(queueId)) return
     this.#moved.set(key, queueIds.add(queueId))
-    evictOldest(this.#moved, MOVED_MAX)
+    if (++this.#movedCount <= MOVED_MAX) return
+    for (const [oldest, { size }] of this.#moved) {
+      this.#moved.delete(oldest)
+      if ((this.#movedCount -= size) <= MOVED_MAX - MOVED_EVICTED) return
+    }
   }
 
   /** Called when the group commits to these queues, or its offsets for them are removed. */
   #forgetMoved(key: string, queueIds: Iterable<number>): void {
     const moved = this.#moved.get(key)
     if (moved === undefined) return
-    for (const queueId of queueIds) moved.delete(queueId)
+    for (const queueId of queueIds) if (moved.delete(queueId)) this.#movedCount--
     if (moved.size === 0) this.#moved.delete(key)
   }
 }

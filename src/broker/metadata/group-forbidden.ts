@@ -25,7 +25,7 @@ export class GroupForbidden implements ReplicatedTable {
         ? { forbiddenTopics: this.#rows.growth(keyOf(String(group), String(topic)), true) }
         : NO_GROWTH,
   }
-  readonly #byGroup = this.#rows.indexBy(keyPart(0))
+  readonly #byGroup = this.#rows.indexBy(keyPart(0), 'group')
 
   isReadForbidden(group: string, topic: string): boolean {
     return this.#rows.has(keyOf(group, topic))

@@ -48,8 +48,8 @@ export class QueueLocks implements ReplicatedTable {
       }
     },
   }
-  readonly #byGroup = this.#rows.indexBy(keyPart(0))
-  readonly #byTopic = this.#rows.indexBy(keyPart(1))
+  readonly #byGroup = this.#rows.indexBy(keyPart(0), 'group')
+  readonly #byTopic = this.#rows.indexBy(keyPart(1), 'topic')
   /** Monotonic time of each lock's last renewal in this term. Other leases count from `#electedMs`. */
   readonly #renewed = new Map<string, number>()
   #electedMs = 0
@@ -59,6 +59,7 @@ export class QueueLocks implements ReplicatedTable {
 
   constructor(deps: QueueLocksDeps) {
     this.#deps = deps
+    this.#rows.drop = (key) => this.#forget([key])
   }
 
   /** Acquires or renews locks and resolves with the queues that the client holds. Rejects like `Proposals.command`. */
@@ -102,10 +103,10 @@ export class QueueLocks implements ReplicatedTable {
     this.#renewed.clear()
   }
 
-  async unlock(group: string, clientId: string, queues: readonly LockedQueue[]): Promise<void> {
+  async unlock(group: string, clientId: string, queues: readonly LockedQueue[], owner?: string): Promise<void> {
     const held = queues.filter((queue) => this.#rows.get(keyOf(group, queue)) === clientId)
     if (held.length === 0) return
-    await this.#deps.proposals.commandWithRecords(command('unlock', group, clientId, held), [])
+    await this.#deps.proposals.commandWithRecords({ owner, ...command('unlock', group, clientId, held) }, [])
   }
 
   /** Releases the lock with this row key, whoever holds it. */

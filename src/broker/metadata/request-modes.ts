@@ -32,8 +32,8 @@ export class RequestModes implements ReplicatedTable {
             requestModes: this.#rows.growth(keyOf(String(topic), String(group)), decode(mode)),
           },
   }
-  readonly #byTopic = this.#rows.indexBy(keyPart(0))
-  readonly #byGroup = this.#rows.indexBy(keyPart(1))
+  readonly #byTopic = this.#rows.indexBy(keyPart(0), 'topic')
+  readonly #byGroup = this.#rows.indexBy(keyPart(1), 'group')
 
   get(topic: string, group: string): RequestMode | undefined {
     return this.#rows.get(keyOf(topic, group))

@@ -6,13 +6,15 @@ import { createHash } from 'node:crypto'
 import { AssertionError } from '../../lib/assert.ts'
 import {
   type BudgetedRows,
+  type Dependents,
   type Exemption,
+  type Parent,
   type RowBudget,
   type TableBudgetName,
   textBytes,
 } from '../common/budgets.ts'
-import { partitionPoint } from '../../lib/partition-point.ts'
 import { SetMap } from '../../lib/set-map.ts'
+import { SortedKeys } from '../../lib/sorted-keys.ts'
 
 /** The keys of a table's rows by some other value. Their order differs between replicas. */
 export type RowIndex = Pick<SetMap, 'count' | 'get' | 'values'>
@@ -22,19 +24,23 @@ const ROW_BYTES = 120
 
 export class TableRows<Row> implements BudgetedRows {
   onChange: BudgetedRows['onChange'] = () => {}
+  readonly dependents: Partial<Record<Parent, Dependents>> = {}
+  /** A table that keeps more than the row replaces this. */
+  drop = (key: string): void => void this.delete(key)
   readonly #budget: RowBudget<Row> | undefined
   readonly #parts: BudgetedRows[] = [this]
   readonly #rows = new Map<string, Row>()
   readonly #changed = new Set<string>()
-  #sortedKeys: string[] | undefined
+  #sortedKeys: SortedKeys | undefined
   readonly #indexes: { readonly keys: SetMap; valueOf(row: Row, key: string): string | undefined }[] = []
 
   /**
    * Adds a secondary index to an empty table. Rows for which `valueOf` returns undefined are left out. The value of a
-   * row may change only through `set`.
+   * row may change only through `set`. With `parent`, the value is the name of a topic or group whose deletion deletes the row.
    */
-  indexBy(valueOf: (row: Row, key: string) => string | undefined): RowIndex {
+  indexBy(valueOf: (row: Row, key: string) => string | undefined, parent?: Parent): RowIndex {
     const keys = new SetMap()
+    if (parent !== undefined) this.dependents[parent] = keys
     this.#indexes.push({ keys, valueOf })
     return keys
   }
@@ -74,9 +80,9 @@ export class TableRows<Row> implements BudgetedRows {
     return ROW_BYTES + textBytes(key) + rowBytes
   }
 
-  /** Adds an index of all keys in order to an empty table. The array is kept up to date. */
-  indexKeys(): readonly string[] {
-    return (this.#sortedKeys ??= [])
+  /** Adds an index of all keys in order to an empty table. */
+  indexKeys(): Pick<SortedKeys, 'length' | 'slice' | 'withPrefix'> {
+    return (this.#sortedKeys ??= new SortedKeys())
   }
 
   get changedCount(): number {
@@ -177,9 +183,8 @@ export class TableRows<Row> implements BudgetedRows {
   /** Called before the row of `key` is replaced by `row`. */
   #reindex(key: string, row: Row | undefined): void {
     if (this.#sortedKeys !== undefined && this.#rows.has(key) === (row === undefined)) {
-      const at = partitionPoint(this.#sortedKeys, (other) => other < key)
-      if (row === undefined) this.#sortedKeys.splice(at, 1)
-      else this.#sortedKeys.splice(at, 0, key)
+      if (row === undefined) this.#sortedKeys.delete(key)
+      else this.#sortedKeys.add(key)
     }
     for (const index of this.#indexes) {
       const previous = this.#rows.get(key)
@@ -192,10 +197,7 @@ export class TableRows<Row> implements BudgetedRows {
   }
 
   #rebuildIndexes(): void {
-    if (this.#sortedKeys !== undefined) {
-      this.#sortedKeys.length = 0
-      for (const key of [...this.#rows.keys()].sort()) this.#sortedKeys.push(key)
-    }
+    this.#sortedKeys?.replaceAll(this.#rows.keys())
     for (const index of this.#indexes) {
       index.keys.clear()
       for (const [key, row] of this.#rows) {

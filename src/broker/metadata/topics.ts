@@ -22,7 +22,15 @@ export interface TopicConfig {
   readonly topicSysFlag: number
   readonly order: boolean
   readonly attributes: Attributes
+  /** Not RocketMQ's. Set if the topic once had more queues, which the store keeps until the topic is deleted. */
+  readonly peakQueueNums?: number | undefined
 }
+
+/** What the store holds for a queue that has been written to, without its newest units. */
+const QUEUE_BYTES = 256
+
+const queuesOf = ({ readQueueNums, writeQueueNums, peakQueueNums = 0 }: TopicConfig): number =>
+  Math.max(readQueueNums, writeQueueNums, peakQueueNums)
 
 /** @throws `BROKER_INVALID_PARAMETER` unless `count` is a valid number of queues. */
 export function checkQueueCount(name: string, count: number): void {
@@ -53,6 +61,11 @@ export function createTopics(deps: {
       readQueueNums: clampQueueCount(row.readQueueNums),
       writeQueueNums: clampQueueCount(row.writeQueueNums),
     }),
+    extraBytes: (row) => QUEUE_BYTES * queuesOf(row),
+    replaced({ peakQueueNums: _, ...row }, previous) {
+      const peakQueueNums = previous === undefined ? 0 : queuesOf(previous)
+      return peakQueueNums > queuesOf(row) ? { ...row, peakQueueNums } : row
+    },
     changed: deps.changed,
     cascadeGrowth: deps.cascadeGrowth,
     deleted: (topic, detail, row) => deps.deleted(topic, row, Array.isArray(detail) ? detail.map(String) : []),

@@ -17,11 +17,13 @@ import type { Meters } from '../quotas/meters.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { Clients, Member } from '../sessions/clients.ts'
 import type { BrokerStats, StatName } from '../stats/broker-stats.ts'
+import type { RowOwners } from '../limits/row-owners.ts'
 import { type ConsumerLag, type ConsumerLagDeps, consumerLags } from './consumer-lag.ts'
 import type { NodeRuntime } from './runtime-table.ts'
 import type { BudgetUsage, Ledger } from '../limits/ledger.ts'
 
 export interface BrokerMetricsDeps extends ConsumerLagDeps {
+  readonly owners: Pick<RowOwners, 'ownerOf'>
   readonly stats: Pick<BrokerStats, 'sums' | 'latencies' | 'rejections' | 'elections'>
   readonly clients: Pick<Clients, 'producerGroups' | 'producers' | 'consumerGroups' | 'consumerGroup'>
   readonly topics: Pick<Topics, 'all'>
@@ -72,7 +74,7 @@ export const families: readonly Family[] = [
   ),
   gauge(
     'rocketmq_consumer_lag_messages',
-    'Messages not yet consumed: uncommitted, or popped and unacknowledged',
+    'Messages not yet consumed: uncommitted, or popped and unacknowledged. Limited to the 10,000 largest, shared equally between users',
     ({ lags }) => lags.map((lag) => ({ labels: groupLabels(lag), value: lag.messages })),
   ),
   gauge('rocketmq_consumer_lag_latency', 'Age of the oldest unconsumed message in milliseconds', ({ lags, runtime }) =>
@@ -243,7 +245,7 @@ const consumeModes: ReadonlyMap<string, string> = new Map([
 /** Renders all metrics in the Prometheus text format, yielding to the event loop between chunks. */
 export async function metricsText(deps: BrokerMetricsDeps, gatewayMetrics: readonly Metric[] = []): Promise<string> {
   const runtime = await deps.nodeRuntime()
-  const lags = deps.leadership.isReady ? await consumerLags(deps) : []
+  const lags = deps.leadership.isReady ? await consumerLags(deps, (key) => deps.owners.ownerOf('offsets', key)) : []
   const scrape = { deps, runtime, lags, budgets: deps.ledger.usage(OWNERS_PER_BUDGET) }
   const { brokerClusterName, brokerName, nodeId, metricsLabel } = deps.options
   const chunks = exposition(metricsOf(scrape, gatewayMetrics), {

@@ -24,9 +24,34 @@ export interface ConsumerLag {
   readonly sinceMs: number | undefined
 }
 
-export async function consumerLags(deps: ConsumerLagDeps): Promise<readonly ConsumerLag[]> {
+/** Each is two series, which every scrape holds in memory. */
+const LAGS_MAX = 10_000
+
+/** The owners take turns, each with its largest lags first. */
+function largest(lags: readonly ConsumerLag[], ownerOf: (lag: ConsumerLag) => string): ConsumerLag[] {
+  const counts = new Map<string, number>()
+  const ranked = lags
+    .toSorted((a, b) => b.messages - a.messages)
+    .map((lag) => {
+      const owner = ownerOf(lag)
+      const rank = counts.get(owner) ?? 0
+      counts.set(owner, rank + 1)
+      return { lag, rank }
+    })
+  return ranked
+    .sort((a, b) => a.rank - b.rank)
+    .slice(0, LAGS_MAX)
+    .map(({ lag }) => lag)
+}
+
+/** Returns at most 10,000. `ownerOf` gets the key of a row of offsets. */
+export async function consumerLags(
+  deps: ConsumerLagDeps,
+  ownerOf: (key: string) => string = () => '',
+): Promise<readonly ConsumerLag[]> {
   const { offsets, checkpoints, commits, store, clock } = deps
-  const lags: ConsumerLag[] = []
+  let lags: ConsumerLag[] = []
+  const ownerOfLag = ({ topic, group }: ConsumerLag): string => ownerOf(`${topic}@${group}`)
   const spend = workMeter(clock)
   for (const [key, queues] of offsets.all()) {
     const [topic = '', group = ''] = key.split('@')
@@ -43,8 +68,8 @@ export async function consumerLags(deps: ConsumerLagDeps): Promise<readonly Cons
       const timeMs = await store.timeOfQueueOffset(topic, queueId, oldest)
       if (timeMs !== undefined) sinceMs = Math.min(sinceMs ?? timeMs, timeMs)
     }
-    lags.push({ topic, group, messages, sinceMs })
+    if (lags.push({ topic, group, messages, sinceMs }) >= 2 * LAGS_MAX) lags = largest(lags, ownerOfLag)
     await spend(5 + 2 * queues.size)
   }
-  return lags
+  return lags.length > LAGS_MAX ? largest(lags, ownerOfLag) : lags
 }

@@ -149,7 +149,7 @@ export class IncomingPeers {
     this.#closePrevious(from, lane)
     this.#connections.set(socket, { from, lane, isRemoved: false })
     this.#handshakes.delete(socket)
-    socket.admit()
+    socket.admit(lane === 'service')
     this.#deps.onHello(hello)
     send(PeerFrameKind.welcome, helloOf(own, from, lane))
   }

@@ -1,7 +1,7 @@
 /** A framed socket between two nodes. */
 import { nextTick } from 'node:process'
 import { BufferPool, type Lease } from '../../lib/buffer-pool.ts'
-import type { Clock } from '../../lib/clock.ts'
+import { type Clock, oncePerTurn } from '../../lib/clock.ts'
 import { toError } from '../../lib/errors.ts'
 import type { Listeners } from '../../net/listeners.ts'
 import { plainHost, type Sockets, type StreamSocket, writeAll } from '../../net/sockets.ts'
@@ -18,8 +18,11 @@ export interface PeerSocket {
   /** Sends a frame, or returns false if the socket is closed or its send buffer is full. `lease` covers the payload. */
   send(kind: PeerFrameKind, meta: unknown, payload: readonly Uint8Array[], lease?: Lease): boolean
   listen(events: PeerSocketEvents): void
-  /** Marks the handshake as complete, which lifts its deadline and frame size limit. */
-  admit(): void
+  /**
+   * Marks the handshake as complete, which lifts its deadline and frame size limit. With `yields`, reading pauses
+   * whenever its frames have used up a time slice: they carry the work of clients, which must not delay Raft.
+   */
+  admit(yields?: boolean): void
   /** The remote address, for logging. */
   readonly remoteHost: string
   readonly isClosed: boolean
@@ -54,8 +57,8 @@ export interface PeerNetworkDeps {
 const POOL_BYTES = 4 * 1024 * 1024
 
 /**
- * Each connection uses a file descriptor that the log may need. Input is not scheduled: the handshake allows two small
- * frames, and what follows has priority over clients.
+ * Each connection uses a file descriptor that the log may need. Input is not scheduled with that of clients: the
+ * handshake allows two small frames, and Raft's messages have priority.
  */
 const PORT_LIMITS = { connectionsMax: 512, unauthenticatedMax: 64, authenticateWithinMs: 10_000, bufferBytesMax: 0 }
 
@@ -67,7 +70,7 @@ export function streamPeerNetwork({ listeners, sockets, clock, limits }: PeerNet
         const socket = sockets.connect({ host, port }, () => {
           timeout.cancel()
           socket.off('error', reject)
-          resolve(wrap(socket, limits, blocks))
+          resolve(wrap(socket, { limits, blocks, clock }))
         })
         const timeout = clock.after(timeoutMs, () => socket.destroy(new Error(`no connection to ${host}:${port}`)))
         socket.once('error', reject)
@@ -78,7 +81,7 @@ export function streamPeerNetwork({ listeners, sockets, clock, limits }: PeerNet
       const listener = listeners.port({
         protocol: 'peer',
         sockets,
-        accept: (inbound) => accept(wrap(inbound.socket, limits, blocks, () => inbound.authenticated())),
+        accept: (inbound) => accept(wrap(inbound.socket, { limits, blocks, clock }, () => inbound.authenticated())),
         ...PORT_LIMITS,
       })
       await listener.bind({ host, port })
@@ -93,7 +96,25 @@ const CONCAT_MAX_BYTES = 4_096
 /** Handshake frames are a few hundred bytes. */
 const HANDSHAKE_FRAME_BYTES = 4_096
 
-function wrap(socket: StreamSocket, limits: PeerSocketLimits, blocks: BufferPool, admitted?: () => void): PeerSocket {
+const SLICE_MS = 10
+
+type WrapDeps = Pick<PeerNetworkDeps, 'limits' | 'clock'> & { readonly blocks: BufferPool }
+
+/** Returns a function that reports the time spent on input, and pauses the socket until timers have run if that is too much. */
+function timeSlice(socket: StreamSocket, clock: Clock): (ms: number) => void {
+  let spentMs = 0
+  const turnEnded = oncePerTurn(clock, () => (spentMs = 0))
+  return (ms) => {
+    if (ms === 0) return
+    turnEnded()
+    if ((spentMs += ms) < SLICE_MS || socket.isPaused()) return
+    socket.pause()
+    clock.after(0, () => socket.resume())
+  }
+}
+
+function wrap(socket: StreamSocket, { limits, blocks, clock }: WrapDeps, admitted?: () => void): PeerSocket {
+  let spend: ((ms: number) => void) | undefined
   const splitter = new PeerFrameSplitter(HANDSHAKE_FRAME_BYTES, blocks)
   /** The frames queued in this tick, written with one system call. */
   let queued: Uint8Array[] = []
@@ -116,7 +137,8 @@ function wrap(socket: StreamSocket, limits: PeerSocketLimits, blocks: BufferPool
     get isClosed() {
       return socket.destroyed
     },
-    admit() {
+    admit(yields) {
+      if (yields === true) spend = timeSlice(socket, clock)
       splitter.maxFrameBytes = limits.maxFrameBytes
       admitted?.()
     },
@@ -132,6 +154,7 @@ function wrap(socket: StreamSocket, limits: PeerSocketLimits, blocks: BufferPool
     },
     listen(events) {
       socket.on('data', (chunk) => {
+        const startMs = clock.monotonicMs()
         try {
           for (const frame of splitter.push(chunk)) {
             if (!socket.destroyed) events.frame(frame)
@@ -140,6 +163,7 @@ function wrap(socket: StreamSocket, limits: PeerSocketLimits, blocks: BufferPool
         } catch (error) {
           socket.destroy(toError(error))
         }
+        spend?.(clock.monotonicMs() - startMs)
       })
       socket.once('close', () => events.closed(failure))
     },

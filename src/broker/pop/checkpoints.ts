@@ -72,14 +72,18 @@ export class PopCheckpoints implements ReplicatedTable {
     bytes: ({ pending }, key) => checkpointBytes(key, pending.size),
   })
   readonly #indexes = {
-    topic: this.#rows.indexBy(({ topic }) => topic),
-    group: this.#rows.indexBy(({ group }) => group),
+    topic: this.#rows.indexBy(({ topic }) => topic, 'topic'),
+    group: this.#rows.indexBy(({ group }) => group, 'group'),
   }
   readonly #queues = new Map<string, InFlight>()
 
   constructor(deps: PopCheckpointsDeps) {
     this.#deps = deps
     this.ordered = new OrderedPops(deps)
+    this.#rows.drop = (key) => {
+      const row = this.#rows.get(key)
+      if (row !== undefined) this.#delete(row)
+    }
     this.budget = {
       parts: [this.#rows, this.ordered.part],
       growth: (op, [changes]) =>

@@ -46,8 +46,8 @@ export class OrderedPops {
   })
   readonly part: BudgetedRows = this.#rows
   readonly #indexes = {
-    topic: this.#rows.indexBy(({ topic }) => topic),
-    group: this.#rows.indexBy(({ group }) => group),
+    topic: this.#rows.indexBy(({ topic }) => topic, 'topic'),
+    group: this.#rows.indexBy(({ group }) => group, 'group'),
   }
 
   constructor(deps: PopCheckpointsDeps) {

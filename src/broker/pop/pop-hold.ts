@@ -78,9 +78,9 @@ export class PopHold {
 
   /** Wakes all waiters after a leadership change or a topic deletion. */
   wakeAll(topic?: string): void {
-    for (const [name, groups] of Array.from(this.#byTopic)) {
-      if (topic !== undefined && name !== topic) continue
-      for (const waiter of [...groups.values()].flatMap((set) => [...set])) this.#run(waiter, true)
+    for (const name of topic === undefined ? Array.from(this.#byTopic.keys()) : [topic]) {
+      for (const waiter of [...(this.#byTopic.get(name)?.values() ?? [])].flatMap((set) => [...set]))
+        this.#run(waiter, true)
     }
   }
 

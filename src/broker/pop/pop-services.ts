@@ -31,7 +31,7 @@ export interface PopServicesDeps {
     readonly checkpoints: PopCheckpoints
     readonly destinations: DestinationsTable
     readonly offsets: ConsumerOffsets
-    readonly owners: Pick<RowOwners, 'ownerOf'>
+    readonly owners: Pick<RowOwners, 'ownerOf' | 'excessOf'>
     readonly topics: Topics
     readonly groups: SubscriptionGroups
   }

@@ -4,12 +4,15 @@ import type { Handlers } from '../api/broker-api.ts'
 import { brokerError } from '../common/errors.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
 import type { Deduplicator } from '../deduplication/deduplicator.ts'
+import { ownerOf } from '../limits/owner.ts'
 import type { Topics } from '../metadata/topics.ts'
 import { decodeRecallHandle } from '../schedule/recall-handle.ts'
 import type { TimerSchedule } from '../schedule/timer-schedule.ts'
+import type { WritePath } from './write-path.ts'
 
 export interface RecallDeps {
   readonly topics: Topics
+  readonly writePath: Pick<WritePath, 'throttle'>
   readonly timers: Pick<TimerSchedule, 'recall'>
   readonly deduplicator: Pick<Deduplicator, 'recallReceipt'>
   readonly identity: BrokerIdentity
@@ -17,14 +20,18 @@ export interface RecallDeps {
   readonly options: { readonly recallMessageEnable: boolean; readonly timerMaxDelaySec: number }
 }
 
+const RECALL_USAGE = { topic: undefined, messages: 1, bytes: 0 }
+
 export function recallHandlers(deps: RecallDeps): Pick<Handlers, 'recall'> {
   const { topics, timers, deduplicator, identity, clock, options } = deps
   return {
-    async recall(request) {
+    async recall(request, requester) {
       if (!options.recallMessageEnable)
         throw brokerError('BROKER_NO_PERMISSION', 'recall failed, operation is forbidden')
       if (!topics.has(request.topic))
         throw brokerError('BROKER_TOPIC_NOT_EXIST', `recall failed, the topic[${request.topic}] not exist`)
+      // It writes to the log even if the message does not exist, so it counts as a message of its user.
+      if (deps.writePath.throttle.isActive) await deps.writePath.throttle.awaitTurn(requester, [RECALL_USAGE])
       const { topic, brokerName, timestampMs, uniqueKey } = decodeRecallHandle(request.recallHandle)
       if (topic !== request.topic) throw recallFailed('topic not match')
       if (brokerName !== identity.brokerName) throw recallFailed('broker service not available')
@@ -32,7 +39,7 @@ export function recallHandlers(deps: RecallDeps): Pick<Handlers, 'recall'> {
       if (leftMs <= 0) throw recallFailed('timestamp invalid')
       const dueMs = timestampMs - 1
       const target = { topic, uniqueKey, dueMs }
-      const isRecalled = await timers.recall(target, () => deduplicator.recallReceipt(target))
+      const isRecalled = await timers.recall(target, () => deduplicator.recallReceipt(target), ownerOf(requester))
       // A message that is not found but could still be pending counts as recalled earlier; RocketMQ does not check at all.
       const couldBePending = dueMs > clock.nowMs() && leftMs <= options.timerMaxDelaySec * 1_000 + 1
       if (!isRecalled && !couldBePending) throw recallFailed('timestamp invalid')

@@ -69,7 +69,7 @@ export function sendBackHandlers(deps: SendBackDeps): Pick<Handlers, 'sendBack'>
         toConsume({ topic: consumedTopic(stored), group: request.group }),
       )
       const message = decodeRecord(record, 0)
-      await autoCreate.group(request.group, owner)
+      await autoCreate.all({ groups: [group], topics: [planned] }, owner)
       const retries = await autoCreate.retryTopic(group, flags, owner)
       await deps.writePath.writeCopy(context, await retryDraft(request, message, group, retries, owner))
       deps.stats.sentBack(

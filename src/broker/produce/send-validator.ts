@@ -38,7 +38,7 @@ import { popRetryDestination } from '../consume/retry-topics.ts'
 import type { CandidateSend, SendWindow } from '../deduplication/deduplicator.ts'
 import { messageKey } from '../deduplication/message-key.ts'
 import { BROKER_OWNER } from '../limits/owner.ts'
-import type { AutoCreate } from '../metadata/auto-create.ts'
+import { type AutoCreate, retryTopicConfig } from '../metadata/auto-create.ts'
 import { MESSAGE_TYPE, checkMessageType } from '../metadata/message-types.ts'
 import type { QueueLocks } from '../metadata/queue-locks.ts'
 import { checkRetryTopicGroup, groupNotFound, type SubscriptionGroups } from '../metadata/subscription-groups.ts'
@@ -218,8 +218,11 @@ export class SendValidator {
     autoCreate: AutoCreate,
     owner: string,
   ): Promise<TopicConfig | undefined> {
-    const group = await autoCreate.group(name.slice(RETRY_TOPIC_PREFIX.length), owner)
-    return group === undefined ? undefined : autoCreate.retryTopic({ ...group, retryQueueNums: 1 }, { sysFlag }, owner)
+    const group = autoCreate.groupOrDefault(name.slice(RETRY_TOPIC_PREFIX.length))
+    if (group === undefined) return undefined
+    const topic = retryTopicConfig({ ...group, retryQueueNums: 1 }, { sysFlag })
+    await autoCreate.all({ groups: [group], topics: [topic] }, owner)
+    return autoCreate.topic(topic, owner)
   }
 
   /** A message is dead-lettered when it has been retried too often, or its group consumes in order. */

@@ -82,6 +82,8 @@ const THROTTLED_MAX = 1_000
 export class Meters {
   readonly #quotas: QuotaTable
   readonly #meters: Record<QuotaType, Map<string, Meter>> = { user: new Map(), topic: new Map(), group: new Map() }
+  /** By topic and owner: see `debtOf`. */
+  readonly #debts = new Map<string, Meter>()
   readonly #throttled = new Map<string, Throttled>()
 
   constructor(quotas: QuotaTable) {
@@ -109,12 +111,33 @@ export class Meters {
     return meter
   }
 
+  /**
+   * What `owner` alone owes for writes that exceeded a whole second of a topic's quota. The topic's meter is shared, so one such
+   * write would otherwise keep all other users waiting until it is paid off. Undefined if there is none and `isNeeded` is false.
+   */
+  debtOf({ name, messages, bytes, usedMs }: Meter, owner: string, isNeeded: boolean): Meter | undefined {
+    if (!isNeeded && this.#debts.size === 0) return undefined
+    const key = `${name} ${owner}`
+    let debt = this.#debts.get(key)
+    if (debt === undefined) {
+      if (!isNeeded) return undefined
+      dropIdle(this.#debts, usedMs)
+      this.#debts.set(key, (debt = new Meter('topic', name)))
+    }
+    debt.usedMs = usedMs
+    debt.messages.refill(messages.perSecond, usedMs)
+    debt.bytes.refill(bytes.perSecond, usedMs)
+    return debt
+  }
+
   /** Deleting a quota forgives what is owed under it. */
   applied({ table, op, args: [entity] }: Command): void {
     if (table !== this.#quotas.name || op !== 'delete' || !QuotaEntity(entity)) return
     const meters = this.#meters[entity.type]
     if (entity.name === DEFAULT_QUOTA) meters.clear()
     else meters.delete(entity.name)
+    if (entity.type !== 'topic') return
+    for (const [key, { name }] of this.#debts) if ([name, DEFAULT_QUOTA].includes(entity.name)) this.#debts.delete(key)
   }
 
   /** The statistics of an entity, for the caller to update. */
@@ -135,11 +158,12 @@ export class Meters {
 
 /** A full meter equals a new one. Checking two for each one that is added keeps their number near that of the active ones. */
 function dropIdle(meters: Map<string, Meter>, nowMs: number): void {
-  const [first, second] = meters.values()
-  for (const meter of [first, second]) {
-    if (meter === undefined) return
-    const { name, messages, bytes, usedMs } = meter
-    meters.delete(name)
-    if (nowMs - usedMs <= meter.msUntil(messages.perSecond, bytes.perSecond)) meters.set(name, meter)
+  const [first, second] = meters
+  for (const entry of [first, second]) {
+    if (entry === undefined) return
+    const [key, meter] = entry
+    const { messages, bytes, usedMs } = meter
+    meters.delete(key)
+    if (nowMs - usedMs <= meter.msUntil(messages.perSecond, bytes.perSecond)) meters.set(key, meter)
   }
 }

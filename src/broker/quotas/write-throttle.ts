@@ -122,7 +122,14 @@ export class WriteThrottle {
 
   /** Resolves when the requester's earlier writes are paid off. Rejects with `BROKER_BUSY` if that takes too long. */
   awaitCredit(requester: RequestContext, topics: readonly string[]): Promise<void> {
-    const usage = [...new Set(topics)].map((topic) => ({ topic, messages: 0, bytes: 0 }))
+    return this.awaitTurn(
+      requester,
+      [...new Set(topics)].map((topic) => ({ topic, messages: 0, bytes: 0 })),
+    )
+  }
+
+  /** `pace` as a promise. */
+  awaitTurn(requester: RequestContext, usage: readonly TopicUsage[]): Promise<void> {
     return new Promise((resolve, reject) => {
       const done = (error: Error | undefined): void => (error === undefined ? resolve() : reject(error))
       this.pace({ requester, usage, mayWait: true, done })
@@ -245,7 +252,15 @@ export class WriteThrottle {
     let [allMessages, allBytes] = [0, 0]
     for (const { topic, messages, bytes } of usage) {
       const meter = topic === undefined ? undefined : meters.get('topic', topic, nowMs)
-      if (meter !== undefined) charges.push({ meter, messages, bytes })
+      if (meter !== undefined) {
+        const shared = {
+          messages: Math.min(messages, meter.messages.perSecond),
+          bytes: Math.min(bytes, meter.bytes.perSecond),
+        }
+        const debt = meters.debtOf(meter, owner, shared.messages < messages || shared.bytes < bytes)
+        charges.push({ meter, ...shared })
+        if (debt !== undefined) charges.push({ meter: debt, messages, bytes })
+      }
       allMessages += messages
       allBytes += bytes
     }

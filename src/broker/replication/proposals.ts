@@ -87,6 +87,8 @@ export interface ProposalsDeps {
 
 /** The least that a command counts for, excluding its records. */
 const COMMAND_BYTES = 256
+/** Commands cannot overtake each other, so this bounds how long those of one owner delay the others. */
+const OWNER_COMMANDS_MAX = 2_048
 const DISK_FULL = 'disk full after the request entered the log; it may take effect when space is freed'
 
 export class LocalProposals implements Proposals {
@@ -100,6 +102,8 @@ export class LocalProposals implements Proposals {
   readonly #sharing = new LogSharing()
   /** The bytes in the queue and in flight. */
   readonly #shares = new FairShares()
+  /** The commands in the queue and in flight. */
+  readonly #commands = new FairShares()
   readonly #proposeAtEndOfTurn: () => void
   #nextOrder = 0
   #flightBytes = 0
@@ -229,6 +233,9 @@ export class LocalProposals implements Proposals {
     const records = drafts.reduce((sum, draft) => sum + draftMessages(draft), 0)
     const rejection =
       this.#rejection(bytes, command !== undefined, owner, nowMs) ??
+      (command?.owner && this.#commands.of(command.owner) >= OWNER_COMMANDS_MAX
+        ? busy(`${OWNER_COMMANDS_MAX} changes of ${command.owner} are waiting for the log`)
+        : undefined) ??
       (command !== undefined && versionOf(command) > commandVersion()
         ? busy('not all nodes of the group support this command yet; complete the upgrade first')
         : this.#exclusive.rejection(drafts, command))
@@ -238,6 +245,7 @@ export class LocalProposals implements Proposals {
       return done(reservation, undefined, undefined)
     }
     this.#exclusive.began(command)
+    if (command?.owner) this.#commands.add(command.owner, 1)
     const deadlineMs = nowMs + options.proposalTimeoutMs
     const isExempt = this.#backlog.isExempt(bytes) || this.#isLight(owner, bytes, nowMs)
     const item: ProposalItem = {
@@ -423,11 +431,16 @@ export class LocalProposals implements Proposals {
     this.#flightBytes -= flight.bytes
     charge(this.#shares, flight.items, -1)
     this.#early.resolved(flight)
-    this.#exclusive.ended(flight.items[0]?.command)
-    flight.items[0]?.reservation?.release()
+    this.#commandEnded(present(flight.items[0], 'entry must have an item'))
     for (const { receipt } of flight.items) receipt?.resolved()
     this.#drain(flight)
     this.#schedule()
+  }
+
+  #commandEnded({ command, reservation }: ProposalItem): void {
+    this.#exclusive.ended(command)
+    reservation?.release()
+    if (command?.owner) this.#commands.add(command.owner, -1)
   }
 
   /** Removes an entry from the backlog once it is acknowledged or resolved. */
@@ -479,8 +492,7 @@ export class LocalProposals implements Proposals {
   #drop(item: ProposalItem, error: Error): void {
     this.#backlog.withdrawn(item.bytes, this.#deps.clock.monotonicMs())
     this.#shares.add(item.owner, -item.bytes)
-    this.#exclusive.ended(item.command)
-    item.reservation?.release()
+    this.#commandEnded(item)
     item.receipt?.resolved()
     this.#fail(item, error)
   }

@@ -107,7 +107,7 @@ export class TimerSchedule {
    *
    * `receipt` is called for each entry that removes a copy, and its result is proposed with it.
    */
-  async recall(target: RecallTarget, receipt?: () => SendReceipt | undefined): Promise<boolean> {
+  async recall(target: RecallTarget, receipt?: () => SendReceipt | undefined, owner?: string): Promise<boolean> {
     const { timers, clock } = this.#deps
     let isAfterBarrier = false
     let isRecalled = false
@@ -119,7 +119,7 @@ export class TimerSchedule {
         // A timer that is not free was removed in the meantime, and may have been rewritten.
         if (copies.every(({ timer, message }) => message !== undefined && this.#isFree(timer, watch))) {
           const found = copies.map(({ timer }) => timer)
-          await this.#propose(found, [], found.length > 0 ? receipt?.() : undefined)
+          await this.#propose(found, [], found.length > 0 ? receipt?.() : undefined, owner)
           isAfterBarrier = true
           isRecalled ||= found.length > 0
           continue
@@ -272,10 +272,11 @@ export class TimerSchedule {
     timers: readonly PendingTimer[],
     drafts: readonly RecordDraft[],
     receipt?: SendReceipt,
+    owner?: string,
   ): Promise<void> {
     const release = this.#claims.take(timers.map(({ offset }) => offset))
     try {
-      await this.#deps.proposals.commandWithRecords(removeTimers(timers), drafts, receipt)
+      await this.#deps.proposals.commandWithRecords({ owner, ...removeTimers(timers) }, drafts, receipt)
     } catch (error) {
       // Keep the claim while the outcome is unknown, so that the removal is not proposed twice.
       if (errorCode(error) !== 'BROKER_OUTCOME_UNKNOWN') release()

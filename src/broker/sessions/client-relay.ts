@@ -2,10 +2,13 @@
  * Reaches clients on whichever node they are connected to, and keeps the leader's client registry complete. Each node
  * reports its clients to the leader, and the leader sends events and queries through the node that holds the session.
  */
+import { FairShares } from '../../lib/fair-shares.ts'
 import { isCount, isNumber, shape } from '../../lib/guards.ts'
 import { type ClientSession, ClientEvent, ClientQuery, ClientReply } from '../api/context.ts'
+import type { Heartbeat } from '../api/shapes.ts'
 import type { LeaderLocator } from '../cluster/leader-locator.ts'
 import { brokerError } from '../common/errors.ts'
+import { ownerOf } from '../limits/owner.ts'
 import { fromPeer } from '../peers/peer-wire.ts'
 import type { Peers, PeerServices } from '../peers/peers.ts'
 import { isClientReport } from './client-reports.ts'
@@ -25,14 +28,25 @@ const RelayedQuery = shape({ connectionId: isCount, query: ClientQuery, timeoutM
 const METHOD = {
   pullOffsets: 'clients.pullOffsets',
   report: 'clients.report',
+  /** Its response shows that the leader has handled the earlier reports. */
+  barrier: 'clients.barrier',
   notify: 'clients.notify',
   query: 'clients.query',
 } as const
+
+/** A heartbeat with fewer groups costs the leader no more than it costs the follower. */
+const LARGE_HEARTBEAT_GROUPS = 16
+/** The groups in the large heartbeats of one owner that may wait for the leader, ahead of other owners' requests. */
+const UNHANDLED_GROUPS_MAX = 2_048
+const BARRIER_TIMEOUT_MS = 10_000
+
+const groupsIn = ({ consumers, producerGroups }: Heartbeat): number => consumers.length + producerGroups.length
 
 export class ClientRelay {
   readonly #deps: ClientRelayDeps
   readonly #byId = new Map<number, ClientSession>()
   readonly #ids = new WeakMap<ClientSession, number>()
+  readonly #unhandled = new FairShares()
   #nextId = 1
 
   constructor(deps: ClientRelayDeps) {
@@ -42,6 +56,7 @@ export class ClientRelay {
       if (leadership.isServing) clients.report(from, fromPeer(isClientReport, meta, 'client report'))
       return Promise.resolve({ meta: null })
     })
+    peers.handle(METHOD.barrier, () => Promise.resolve({ meta: null }))
     peers.handle(METHOD.notify, (_from, meta) => {
       const { connectionId, event } = fromPeer(RelayedEvent, meta, 'relayed event')
       this.#byId.get(connectionId)?.notify(event)
@@ -73,7 +88,22 @@ export class ClientRelay {
   /** Forwards a change in this node's registry to the leader. */
   reportToLeader(report: ClientReport): void {
     const leader = this.#remoteLeader()
-    if (leader !== undefined) this.#deps.peers.notify(leader, METHOD.report, report)
+    if (leader === undefined) return
+    const { peers } = this.#deps
+    peers.notify(leader, METHOD.report, report)
+    if (report.kind !== 'heartbeat' || groupsIn(report.heartbeat) < LARGE_HEARTBEAT_GROUPS) return
+    const [owner, groups] = [ownerOf(report.registrant), groupsIn(report.heartbeat)]
+    const release = (): void => this.#unhandled.add(owner, -groups)
+    this.#unhandled.add(owner, groups)
+    peers
+      .sendRequest(leader, { method: METHOD.barrier, meta: null, payload: [], timeoutMs: BARRIER_TIMEOUT_MS })
+      .then(release, release)
+  }
+
+  /** @throws `BROKER_BUSY` if `heartbeat` is large and the leader has yet to handle many others of `owner`. */
+  checkBacklog(heartbeat: Heartbeat, owner: string): void {
+    if (groupsIn(heartbeat) >= LARGE_HEARTBEAT_GROUPS && this.#unhandled.of(owner) >= UNHANDLED_GROUPS_MAX)
+      throw brokerError('BROKER_BUSY', `the leader has not handled the earlier heartbeats of ${owner} yet; retry later`)
   }
 
   /** Reports to the leader how far groups have pulled from this node. */

@@ -9,10 +9,10 @@ import { retryTopic } from '../../message/topic-name.ts'
 import type { ClientSession, RequestContext } from '../api/context.ts'
 import type { ResultOf } from '../api/operations.ts'
 import type { Heartbeat, ConsumerInfo } from '../api/shapes.ts'
-import type { Proposals } from '../common/ports.ts'
-import type { AutoCreate } from '../metadata/auto-create.ts'
+import { chargedTo, type Proposals } from '../common/ports.ts'
+import { type AutoCreate, retryTopicConfig } from '../metadata/auto-create.ts'
 import type { SubscriptionGroups } from '../metadata/subscription-groups.ts'
-import type { Topics } from '../metadata/topics.ts'
+import type { TopicConfig, Topics } from '../metadata/topics.ts'
 import type { ClientRelay } from './client-relay.ts'
 import { type Clients, registrantOf } from './clients.ts'
 import { usesClassFilter } from './subscription.ts'
@@ -21,7 +21,7 @@ import { ownerOf } from '../limits/owner.ts'
 
 export interface ClientSessionsDeps {
   readonly clients: Clients
-  readonly relay: Pick<ClientRelay, 'locationOf' | 'reportToLeader' | 'notify'>
+  readonly relay: Pick<ClientRelay, 'checkBacklog' | 'locationOf' | 'reportToLeader' | 'notify'>
   readonly autoCreate: AutoCreate
   readonly topics: Topics
   readonly groups: SubscriptionGroups
@@ -89,6 +89,7 @@ export class ClientSessions {
     const { session } = context
     if (session.closed) return undefined
     const registrant = registrantOf(context)
+    relay.checkBacklog(heartbeat, ownerOf(registrant))
     const location = relay.locationOf(session)
     const mismatched = leadership.isReady ? findMismatchedTopics(clients, heartbeat) : []
     clients.heartbeat(heartbeat, location, registrant)
@@ -139,16 +140,21 @@ export class ClientSessions {
     if (!leadership.isReady) return
     const missing = consumers.filter((consumer) => !this.#isProvisioned(consumer) && !usesClassFilter(consumer))
     if (missing.length === 0) return
-    await Promise.all(
-      missing.map(async (consumer) => {
-        const group = await autoCreate.group(consumer.groupName, owner)
-        if (group === undefined || group.retryQueueNums <= 0) return
-        const order = this.#isOrdered(consumer)
-        const sysFlag = consumer.unitMode ? TopicFlag.unitSub : 0
-        const known = await autoCreate.retryTopic(group, { sysFlag, order }, owner)
-        if (known.order !== order) await proposals.command(topics.commands.update([{ ...known, order }], []))
-      }),
-    )
+    const retryTopics: TopicConfig[] = []
+    const groups = missing.flatMap((consumer) => {
+      const group = autoCreate.groupOrDefault(consumer.groupName)
+      if (group === undefined) return []
+      const sysFlag = consumer.unitMode ? TopicFlag.unitSub : 0
+      if (group.retryQueueNums > 0)
+        retryTopics.push(retryTopicConfig(group, { sysFlag, order: this.#isOrdered(consumer) }))
+      return [group]
+    })
+    await autoCreate.all({ groups, topics: retryTopics }, owner)
+    const reordered = retryTopics.flatMap(({ topicName, order }) => {
+      const known = topics.get(topicName)
+      return known === undefined || known.order === order ? [] : [{ ...known, order }]
+    })
+    if (reordered.length > 0) await proposals.command(chargedTo(owner, topics.commands.update(reordered, [])))
   }
 
   #isProvisioned(consumer: ConsumerInfo): boolean {

@@ -11,7 +11,7 @@ import type { Heartbeat, ConsumerInfo } from '../api/shapes.ts'
 import type { Budget } from '../limits/ledger.ts'
 import { ownerOf } from '../limits/owner.ts'
 import { GroupMembers } from './group-members.ts'
-import { GroupsByConnection } from './groups-by-connection.ts'
+import { SetMap } from '../../lib/set-map.ts'
 import { Producers } from './producers.ts'
 import { type Subscription, subscriptionBytes, subscriptionOf } from './subscription.ts'
 
@@ -103,7 +103,7 @@ const GROUP_BYTES = 768
 export class Clients {
   readonly #deps: ClientsDeps
   readonly #consumers = new Map<string, Group>()
-  readonly #groupsByConnection = new GroupsByConnection()
+  readonly #groupsByConnection = new SetMap()
   readonly #producers = new Producers((member) => keyOf(member.location), this.#account.bind(this))
   readonly #sweep: Timer
   readonly #changeListeners: ((group: string) => void)[] = []
@@ -215,7 +215,7 @@ export class Clients {
   connectionClosed(location: ClientLocation): void {
     const key = keyOf(location)
     this.#producers.connectionClosed(key)
-    for (const name of this.#groupsByConnection.of(key)) this.#drop(name, [key])
+    for (const name of this.#groupsByConnection.get(key)) this.#drop(name, [key])
   }
 
   /** Drops the clients of a node that has disconnected or restarted. */

@@ -3,7 +3,7 @@
  * Thousands may disconnect together, so the cost of a removal does not depend on the number of producers.
  */
 import type { Member } from './clients.ts'
-import { GroupsByConnection } from './groups-by-connection.ts'
+import { SetMap } from '../../lib/set-map.ts'
 
 /** Called when a member joins (1) or leaves (-1) a group. */
 type Account = (group: string, member: Member, sign: 1 | -1) => void
@@ -13,7 +13,7 @@ export class Producers {
   readonly #groups = new Map<string, Map<string, Member>>()
   /** By client, then by connection and group, with the latest heartbeat last. */
   readonly #byClient = new Map<string, Map<string, Member>>()
-  readonly #groupsByConnection = new GroupsByConnection()
+  readonly #groupsByConnection = new SetMap()
   readonly #keyOf: (member: Member) => string
   readonly #account: Account
 
@@ -57,7 +57,7 @@ export class Producers {
 
   /** Removes all members on the connection `key`. */
   connectionClosed(key: string): void {
-    for (const group of this.#groupsByConnection.of(key)) this.#drop(group, key)
+    for (const group of this.#groupsByConnection.get(key)) this.#drop(group, key)
   }
 
   remove(group: string, shouldRemove: (member: Member) => boolean): void {

@@ -6,6 +6,7 @@
 import type { Clock, Timer } from '../../lib/clock.ts'
 import { errorCode } from '../../lib/errors.ts'
 import { countsSince, Histogram } from '../../lib/histogram.ts'
+import { SetMap } from '../../lib/set-map.ts'
 import { type MessagesDraft, draftMessages, draftLength } from '../../message/batch-draft.ts'
 import { messagesInRecord } from '../../message/batch-record.ts'
 import { type RecordDraft, recordSize, recordStoreTimestampMs } from '../../message/record.ts'
@@ -42,19 +43,17 @@ export interface StatReport {
   readonly day: StatSnapshot
 }
 
-interface Sample {
-  readonly atMs: number
-  readonly sum: number
-  readonly times: number
-}
+/** The time, the sum and the number of events of each sample, oldest first. Objects would take three times the memory. */
+type Samples = number[]
+const SAMPLE_LENGTH = 3
 
 interface Item {
   readonly owner: string
   sum: number
   times: number
-  readonly minute: Sample[]
-  readonly hour: Sample[]
-  readonly day: Sample[]
+  minute: Samples
+  hour: Samples
+  day: Samples
 }
 
 /** Counters since startup; `rates` derives rates from them. */
@@ -76,7 +75,7 @@ interface CounterSample {
 }
 
 /** With all of its samples. */
-const ITEM_BYTES = 2_048
+const ITEM_BYTES = 1_280
 const SECOND_MS = 1_000
 const MINUTE_SAMPLE_MS = 10_000
 const HOUR_SAMPLE_MS = 600_000
@@ -114,6 +113,9 @@ export class BrokerStats {
   readonly #deps: BrokerStatsDeps
   /** By name, then by key. */
   readonly #items = new Map<string, Map<string, Item>>()
+  /** The keys of the form `topic@group`. */
+  readonly #keysByTopic = new SetMap()
+  readonly #keysByGroup = new SetMap()
   /** Caches the items of each topic, so that the send path needs one lookup. */
   readonly #puts = new Map<string, readonly Item[]>()
   readonly #counters: Counters = zeroCounters()
@@ -250,9 +252,10 @@ export class BrokerStats {
       const owner = requester === undefined ? BROKER_OWNER : ownerOf(requester)
       if (!this.#deps.budget.fits(owner, ITEM_BYTES)) return undefined
       // An initial zero sample lets a new item report values before the first sampling.
-      const start = { atMs: this.#deps.clock.monotonicMs(), sum: 0, times: 0 }
-      item = { owner, sum: 0, times: 0, minute: [start], hour: [start], day: [start] }
+      const start = [this.#deps.clock.monotonicMs(), 0, 0]
+      item = { owner, sum: 0, times: 0, minute: start, hour: start, day: start }
       items.set(key, item)
+      this.#index('add', key)
       this.#deps.budget.charge(owner, ITEM_BYTES)
     }
     return item
@@ -285,8 +288,8 @@ export class BrokerStats {
     if (op !== 'delete' || typeof name !== 'string') return
     if (table === 'topics') {
       this.#puts.delete(name)
-      this.#forget((key) => key === name || key.startsWith(`${name}@`))
-    } else if (table === 'subscriptionGroups') this.#forget((key) => key.endsWith(`@${name}`))
+      this.#forget([name, ...this.#keysByTopic.get(name)])
+    } else if (table === 'subscriptionGroups') this.#forget(this.#keysByGroup.get(name))
   }
 
   /** A counter's rate per second over the last 10, 60 and 600 seconds. */
@@ -309,11 +312,21 @@ export class BrokerStats {
     for (const timer of this.#timers) timer.cancel()
   }
 
-  #forget(matches: (key: string) => boolean): void {
-    for (const items of this.#items.values()) {
-      for (const [key, { owner }] of items)
-        if (matches(key) && items.delete(key)) this.#deps.budget.release(owner, ITEM_BYTES)
+  #forget(keys: readonly string[]): void {
+    for (const key of keys) {
+      this.#index('delete', key)
+      for (const items of this.#items.values()) {
+        const item = items.get(key)
+        if (item !== undefined && items.delete(key)) this.#deps.budget.release(item.owner, ITEM_BYTES)
+      }
     }
+  }
+
+  #index(change: 'add' | 'delete', key: string): void {
+    const [topic = '', group] = key.split('@')
+    if (group === undefined) return
+    this.#keysByTopic[change](topic, key)
+    this.#keysByGroup[change](group, key)
   }
 
   #totals(): Totals {
@@ -337,26 +350,17 @@ export class BrokerStats {
   #sample(window: 'minute' | 'hour' | 'day', keep: number): void {
     if (window === 'minute' && this.#sendCounts.push(this.latencies.send.counts.slice()) > keep)
       this.#sendCounts.shift()
+    const nowMs = this.#deps.clock.monotonicMs()
     for (const items of this.#items.values()) {
-      for (const item of items.values()) {
-        const samples = item[window]
-        samples.push(this.#itemSample(item))
-        if (samples.length > keep) samples.shift()
-      }
+      for (const item of items.values())
+        item[window] = item[window].slice((1 - keep) * SAMPLE_LENGTH).concat(nowMs, item.sum, item.times)
     }
   }
 
-  #itemSample(item: Pick<Item, 'sum' | 'times'>): Sample {
-    return { atMs: this.#deps.clock.monotonicMs(), sum: item.sum, times: item.times }
-  }
-
   #snapshot(item: Item, window: 'minute' | 'hour' | 'day'): StatSnapshot {
-    const first = item[window][0]
-    const last = this.#itemSample(item)
-    if (first === undefined) return { sum: 0, tps: 0, avgpt: 0 }
-    const sum = last.sum - first.sum
-    const times = last.times - first.times
-    const elapsedMs = last.atMs - first.atMs
+    const [firstMs = 0, firstSum = 0, firstTimes = 0] = item[window]
+    const [sum, times] = [item.sum - firstSum, item.times - firstTimes]
+    const elapsedMs = this.#deps.clock.monotonicMs() - firstMs
     return { sum, tps: elapsedMs <= 0 ? 0 : (sum * 1_000) / elapsedMs, avgpt: times === 0 ? 0 : sum / times }
   }
 }

@@ -1,6 +1,7 @@
 /** Reads budgets, and lists and deletes what clients have created (GET_USAGE, LIST_ROWS and DELETE_ROWS, RaftMQ extensions). */
+import { topicNameError } from '../../message/topic-name.ts'
 import { DeletedRows, RowKeys, RowPage, RowQuery, UsageQuery, UsageReport } from '../../remoting/bodies/usage.ts'
-import { RaftmqCode } from '../../remoting/codes.ts'
+import { RaftmqCode, RequestCode } from '../../remoting/codes.ts'
 import type { AdminConnection, BrokerSelector } from './connection.ts'
 
 export type BudgetReport = ReturnType<typeof UsageReport.decode>['budgets'][number] & { readonly broker: string }
@@ -56,9 +57,21 @@ export class Usage {
         results.push(DeletedRows.decode(response.body))
       }
     }
+    if (budget === 'topics') for (const topic of keys) await this.#deleteStaleRoute(topic)
     return {
       deleted: results.reduce((sum, { deleted }) => sum + deleted, 0),
       failures: results.flatMap(({ failures }) => failures),
     }
+  }
+
+  /** Name servers keep the route of a deleted topic until they are told to drop it. */
+  async #deleteStaleRoute(topic: string): Promise<void> {
+    const route = topicNameError(topic) === undefined ? await this.#connection.route(topic) : undefined
+    if (route === undefined) return
+    const groups = [...route.brokers.values()]
+    const remaining = await this.#connection.bodies(groups, { code: RequestCode.GET_TOPIC_CONFIG, header: { topic } })
+    if (remaining.length > 0) return
+    for (const clusterName of new Set(groups.map(({ cluster }) => cluster)))
+      await this.#connection.allNamesrvs({ code: RequestCode.DELETE_TOPIC_IN_NAMESRV, header: { topic, clusterName } })
   }
 }

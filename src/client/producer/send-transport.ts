@@ -9,6 +9,7 @@ import { Lease } from '../../lib/buffer-pool.ts'
 import { LanguageCode } from '../../lib/client-versions.ts'
 import { oncePerTurn } from '../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
+import { evictOldest } from '../../lib/evict-oldest.ts'
 import { decodeOffsetMessageId, offsetMessageIds } from '../../message/message-id.ts'
 import { decodePartResults, encodeSendParts, sendPartLength, type PartResponse } from '../../message/send-parts.ts'
 import { SystemTopic } from '../../message/topic-name.ts'
@@ -53,12 +54,17 @@ interface PendingParts {
  */
 const PART_BYTES_MAX = 16_384
 
+const THROTTLED_MS = 60_000
+const THROTTLED_TOPICS_MAX = 1_000
+
 export class SendTransport {
   readonly #deps: SendTransportDeps
   readonly #probe: CapabilityProbe
   readonly #ids: SendIds
   /** By address. */
   readonly #pending = new Map<string, PendingParts>()
+  /** Until when each topic that exceeded its quota is sent separately, so that it does not hold up the others. */
+  readonly #throttledUntilMs = new Map<string, number>()
   readonly #flushAtEndOfTurn: () => void
 
   constructor(deps: SendTransportDeps) {
@@ -90,6 +96,12 @@ export class SendTransport {
     }
   }
 
+  /** Records that a request was rejected for the quota of `topic`. */
+  throttled(topic: string): void {
+    this.#throttledUntilMs.set(topic, this.#deps.options.clock.monotonicMs() + THROTTLED_MS)
+    evictOldest(this.#throttledUntilMs, THROTTLED_TOPICS_MAX)
+  }
+
   /** Sends all pending attempts. */
   flush(): void {
     for (const address of this.#pending.keys()) this.#flushAddress(address)
@@ -105,6 +117,8 @@ export class SendTransport {
   #canCombine({ request, attempts, deadlineMs }: Send): boolean {
     const { options } = this.#deps
     if (!request.isCombinable || options.batch === undefined || request.body.length > PART_BYTES_MAX) return false
+    const untilMs = this.#throttledUntilMs.size > 0 ? this.#throttledUntilMs.get(request.topic) : undefined
+    if (untilMs !== undefined && untilMs > options.clock.monotonicMs()) return false
     // A retry that is close to its deadline would shorten the timeout of the whole request.
     return attempts <= 1 || deadlineMs - options.clock.monotonicMs() >= options.attemptTimeoutMs
   }

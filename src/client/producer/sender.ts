@@ -17,6 +17,7 @@ import { Idle } from '../core/idle.ts'
 import { noWriteQueueError, type TopicRoute } from '../core/topic-route.ts'
 import { BackpressureQueue } from './backpressure-queue.ts'
 import { callSafely, failLater } from './callbacks.ts'
+import { QUOTA_EXCEEDED } from '../../lib/quota.ts'
 import { Destinations } from './destinations.ts'
 import { FailureDetector } from './failure-detector.ts'
 import type { ResolvedProducerOptions } from './producer-options.ts'
@@ -213,6 +214,8 @@ export class Sender {
   }
 
   #onRejection(send: Send, response: SendResponse): void {
+    const { topic } = send.request
+    if (response.remark?.includes(`topic ${topic} ${QUOTA_EXCEEDED}`) === true) this.#transport.throttled(topic)
     if (this.#lastRejection?.response !== response) {
       this.#lastRejection = {
         response,

@@ -6,6 +6,7 @@ import { Hono, type Context as HonoContext } from 'hono'
 import { deleteCookie, getCookie, setCookie } from 'hono/cookie'
 import type { Clock } from '../../lib/clock.ts'
 import { errorCode, errorMessage, formatErrorForLog } from '../../lib/errors.ts'
+import { FairShares } from '../../lib/fair-shares.ts'
 import type { Log } from '../../lib/log.ts'
 import { plainHost } from '../../net/sockets.ts'
 import type { ChaosController } from '../api/chaos.ts'
@@ -49,8 +50,9 @@ type Http = HonoContext<Env>
 const BODY_BYTES_MAX = 64 * 1024
 /** Holds the largest message, 4 MiB, in base64. */
 const SEND_BODY_BYTES_MAX = 6 * 1024 * 1024
-const REQUESTS_MAX = 512
-const LARGE_REQUESTS_MAX = 16
+/** One user or address gets four fifths of each. */
+const REQUESTS_MAX = 640
+const LARGE_REQUESTS_MAX = 20
 
 const addressOf = (c: Http): string => plainHost(c.env.incoming.socket.remoteAddress)
 /** Browsers share cookies between the ports of a host. */
@@ -118,6 +120,7 @@ export function consoleApp(deps: AppDeps): Hono<Env> {
     const client = route.kind === 'public' ? deps.client : await clientOf(c)
     const { incoming } = c.env
     if (route.kind !== 'public') markAuthenticated(incoming, client.user)
+    const owner = (route.kind === 'public' ? undefined : client.user) ?? addressOf(c)
     const isLarge = route === routes.sendMessage && !(Number(incoming.headers['content-length']) <= BODY_BYTES_MAX)
     const run = async (): Promise<Response> => {
       const body = hasBody(route) ? await readBody(incoming, isLarge ? SEND_BODY_BYTES_MAX : BODY_BYTES_MAX) : {}
@@ -129,7 +132,7 @@ export function consoleApp(deps: AppDeps): Hono<Env> {
       }
       try {
         const context = { client, monitor, clock, signal: c.req.raw.signal, http: c }
-        const output = await limited<object>(async () => Reflect.apply(handler, undefined, [input, context]))
+        const output = await limited<object>(owner, async () => Reflect.apply(handler, undefined, [input, context]))
         record(null)
         return c.json(output)
       } catch (error) {
@@ -137,7 +140,7 @@ export function consoleApp(deps: AppDeps): Hono<Env> {
         throw error
       }
     }
-    return isLarge ? limitedLarge(run) : run()
+    return isLarge ? limitedLarge(owner, run) : run()
   }
 
   const app = new Hono<Env>()
@@ -188,15 +191,16 @@ function serveFrontEnd(app: Hono<Env>, root: string): void {
   app.get('*', serveStatic({ root, path: 'index.html' }))
 }
 
-function concurrencyLimit(max: number): <T>(work: () => Promise<T>) => Promise<T> {
-  let running = 0
-  return async (work) => {
-    if (running >= max) throw consoleError('CONSOLE_BUSY', `more than ${max} requests are in flight; retry later`)
-    running++
+function concurrencyLimit(max: number): <T>(owner: string, work: () => Promise<T>) => Promise<T> {
+  const running = new FairShares()
+  return async (owner, work) => {
+    if (!running.fits(owner, 1, max))
+      throw consoleError('CONSOLE_BUSY', `${running.total} requests are in flight; retry later`)
+    running.add(owner, 1)
     try {
       return await work()
     } finally {
-      running--
+      running.add(owner, -1)
     }
   }
 }

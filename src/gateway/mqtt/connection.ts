@@ -35,6 +35,8 @@ export interface ConnectionDeps extends ChannelDeps {
     readonly maxMessageSize: number
     readonly mqttMaxInflight: number
   }
+  /** All connections of this node. */
+  readonly connections: () => Iterable<Connection>
   /** The socket is closed and the session is released. */
   readonly onEnded: (connection: Connection) => void
 }
@@ -107,6 +109,8 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
   /** The size of a CONNECT that awaits its outcome. */
   #connectBytes = 0
   #isScheduled = false
+  /** The connection whose place in the user's quota this one takes if it is accepted. */
+  #replaces: Inbound | undefined
   /** Assignments that arrived while the state was `connecting`. */
   #early: (readonly MqttAssignment[])[] = []
   /** The memory held by topic aliases and stalled output at the last sweep. */
@@ -414,7 +418,11 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
     this.#context = { principal: principalOf(packet), session: this, protocolRequest: PROTOCOL_REQUEST }
     // Asked before the broker, because a connect takes over the session.
     const refusal = this.#socket.inbound.refusalOf(this.#context.principal.username)
-    if (refusal !== undefined) throw new ProtocolError('serverBusy', refusal)
+    if (refusal !== undefined) {
+      // A device that has lost its network must be able to replace its own connection.
+      this.#replaces = this.#findPredecessor()
+      if (this.#replaces === undefined) throw new ProtocolError('serverBusy', refusal)
+    }
     this.#state = 'connecting'
     void this.#open(
       link.call('mqttConnect', request, this.#context, () => !this.#isSocketClosed),
@@ -423,12 +431,23 @@ export class Connection extends Session implements ChannelListener, UpdatesListe
     )
   }
 
+  #findPredecessor(): Inbound | undefined {
+    const { username } = this.#context.principal
+    for (const other of this.#deps.connections()) {
+      const isSame = other.#clientId === this.#clientId && other.#context.principal.username === username
+      if (isSame && other.#state === 'connected') return other.#socket.inbound
+    }
+    return undefined
+  }
+
   async #open(connecting: Promise<MqttSessionState>, packet: IConnectPacket, requestedSeconds: number): Promise<void> {
     const { clock } = this.#deps
     // Unless it is refused, the connect may have taken effect.
     this.#release = { discardsWill: true }
     try {
       const state = await connecting
+      this.#replaces?.replaced()
+      this.#replaces = undefined
       if (this.#state === 'connecting') {
         const connack = this.#connack(state, packet.clientId === '', requestedSeconds)
         const refusal = connack && this.#socket.inbound.authenticated(this.#context.principal.username)

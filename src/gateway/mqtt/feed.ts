@@ -7,7 +7,8 @@ import { MqttRecord, recordsIn } from '../../broker/mqtt/records.ts'
 import { FilterTree } from '../../broker/mqtt/topics.ts'
 import { type Clock, nextTurn, sleep } from '../../lib/clock.ts'
 import { toError } from '../../lib/errors.ts'
-import { pace } from '../../lib/pacing.ts'
+import { pace, UNITS_PER_TURN } from '../../lib/pacing.ts'
+import { Semaphore } from '../../lib/semaphore.ts'
 import type { BrokerLink } from './broker-link.ts'
 import { OutgoingMessage } from './codec.ts'
 
@@ -43,8 +44,8 @@ const READERS_MAX = 8
 const LOADS_MAX = 16
 /** Work between two yields to the event loop, in deliveries. A KiB of payload counts as one. */
 const WORK_PER_TURN = 8_192
-/** The cost of adding a filter to a tree, in the units of `pace`. */
-const ROUTE_UNITS = 2
+/** Some messages cost far more than their size suggests, such as those with thousands of properties. */
+const SLICE_MS = 5
 
 export class Feed {
   readonly #deps: FeedDeps
@@ -52,8 +53,7 @@ export class Feed {
   /** Subscribers that wait for a reader, and those that have one. */
   readonly #waiting = new Set<Subscriber>()
   readonly #reading = new Set<Subscriber>()
-  readonly #waitingLoads: (() => void)[] = []
-  #loads = 0
+  readonly #loads = new Semaphore(LOADS_MAX)
   #position = 0
   #isTailing = false
 
@@ -103,15 +103,11 @@ export class Feed {
   }
 
   /** Runs a subscriber's read of retained, shared or resent messages. Only a few run at once, and in one turn. */
-  async throttle(load: () => Promise<void>): Promise<void> {
-    if (++this.#loads > LOADS_MAX) await new Promise<void>((resolve) => this.#waitingLoads.push(resolve))
-    try {
+  throttle(load: () => Promise<void>): Promise<void> {
+    return this.#loads.run(async () => {
       await load()
       await nextTurn(this.#deps.clock)
-    } finally {
-      this.#loads--
-      this.#waitingLoads.shift()?.()
-    }
+    })
   }
 
   async #tail(): Promise<void> {
@@ -135,6 +131,7 @@ export class Feed {
   #dispatch(slices: readonly Buffer[]): number | undefined {
     const touched = new Set<Subscriber>()
     const work = { units: 0 }
+    const endMs = this.#deps.clock.monotonicMs() + SLICE_MS
     let stoppedAt: number | undefined
     for (const bytes of recordsIn(slices)) {
       const record = new MqttRecord(bytes)
@@ -159,6 +156,7 @@ export class Feed {
         subscriber.offer(record, message, subscriptions)
         touched.add(subscriber)
       }
+      if (this.#deps.clock.monotonicMs() > endMs) work.units = WORK_PER_TURN
     }
     for (const subscriber of touched) subscriber.pump()
     return stoppedAt
@@ -180,12 +178,11 @@ export class Feed {
     try {
       // A follower may not have applied the message yet.
       const { slices, nextQueueOffset } = await link.call('mqttRead', { queueOffset, waitMs: POLL_MS })
-      await pace(clock, subscriber.routes.length * ROUTE_UNITS)
-      const work = { units: 0 }
-      if (subscriber.position === queueOffset)
-        subscriber.position = this.#replay(subscriber, slices, work) ?? nextQueueOffset
+      // A replay may use up a turn, so it reserves one.
+      await pace(clock, UNITS_PER_TURN)
+      if (subscriber.position === queueOffset) subscriber.position = this.#replay(subscriber, slices) ?? nextQueueOffset
       subscriber.pump()
-      await (pace(clock, work.units) ?? nextTurn(clock))
+      await nextTurn(clock)
     } catch (error) {
       subscriber.fail(toError(error))
     }
@@ -195,8 +192,10 @@ export class Feed {
   }
 
   /** Returns the queue offset at which it stopped early, if it did. */
-  #replay(subscriber: Subscriber, slices: readonly Buffer[], work: { units: number }): number | undefined {
+  #replay(subscriber: Subscriber, slices: readonly Buffer[]): number | undefined {
     if (!subscriber.hasCapacity) return subscriber.position
+    const work = { units: 0 }
+    const endMs = this.#deps.clock.monotonicMs() + SLICE_MS
     const own = new FilterTree<MqttSubscription>()
     for (const { subscription } of subscriber.routes) own.add(subscription.filter, subscription)
     for (const bytes of recordsIn(slices)) {
@@ -204,7 +203,9 @@ export class Feed {
       if (!subscriber.hasCapacity || work.units >= WORK_PER_TURN) return record.queueOffset
       const subscriptions = record.topic === undefined ? [] : own.match(record.topic, work)
       const message = subscriptions.length === 0 ? undefined : this.messageOf(record)
-      if (message !== undefined) subscriber.offer(record, message, subscriptions)
+      if (message === undefined) continue
+      subscriber.offer(record, message, subscriptions)
+      if (this.#deps.clock.monotonicMs() > endMs) work.units = WORK_PER_TURN
     }
     return undefined
   }

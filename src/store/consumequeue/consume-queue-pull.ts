@@ -2,7 +2,7 @@
  * Reads messages through a consume queue (RocketMQ DefaultMessageStore.getMessage): first the units, then their
  * records. Synchronous while the data is in memory; the queue is revalidated after each disk read.
  */
-import type { Lease } from '../../lib/buffer-pool.ts'
+import { Lease } from '../../lib/buffer-pool.ts'
 import { BatchCursor, isBatchRecord, messagesInRecord } from '../../message/batch-record.ts'
 import { frameOffset, recordContaining } from '../../message/entry-frame.ts'
 import { readInt32 } from '../../message/int64.ts'
@@ -77,7 +77,7 @@ export interface UnitReader {
 const SCAN_UNITS = 800
 /** Maximum page repairs per pull before the queue is reported as unreadable. */
 const REPAIRS_MAX = 2
-/** A pull that has messages ends after this many disk reads, because each can keep a chunk of the log in memory. */
+/** A pull that has messages ends after this many disk reads, so that it does not take long. */
 const READS_MAX = 64
 /**
  * Disk reads that a pull runs at a time, and the distance at which records count as separate reads. Each read waits for
@@ -85,6 +85,9 @@ const READS_MAX = 64
  */
 const CONCURRENT_READS = 4
 const READ_DISTANCE_BYTES = 256 * 1024
+
+/** Records are copied if the chunks of the log that they keep in memory are this many times larger. */
+const SPARSE_FACTOR = 4
 
 export class QueuePull {
   readonly #queue: ConsumeQueue
@@ -102,6 +105,10 @@ export class QueuePull {
   #repairs = 0
   #reads = 0
   #isDone = false
+  /** The request's until the first disk read. From then on, one that this pull can end early. */
+  #lease: Lease | undefined
+  /** About the size of the chunks that were read since the last copy, and the slices and bytes before them. */
+  #pinned: { bytes: number; readonly slices: number; readonly resultBytes: number } | undefined
   /** The current frame, shared by all records of an entry. */
   #frame: Buffer = EMPTY
   #frameOffset = 0
@@ -125,6 +132,7 @@ export class QueuePull {
     this.#log = deps.log
     this.#units = deps.units
     this.#request = deps.request
+    this.#lease = deps.request.lease
     this.#next = deps.request.queueOffset
     this.#scanEnd = deps.request.queueOffset + Math.max(SCAN_UNITS, deps.request.maxCount)
   }
@@ -269,7 +277,7 @@ export class QueuePull {
   #hasFrame(offset: number): boolean {
     const at = offset - this.#frameOffset
     if (at >= 0 && at < this.#frame.length) return true
-    const frame = this.#log.frameInMemory(offset, this.#request.lease)
+    const frame = this.#log.frameInMemory(offset, this.#lease)
     // The disk read path reports the reason.
     if (frame === undefined || isLost(frame)) return false
     this.#useFrame(frame)
@@ -298,18 +306,37 @@ export class QueuePull {
       this.#isDone = true
       return
     }
-    const { lease } = this.#request
+    this.#copyIfSparse()
+    if (this.#pinned === undefined) {
+      this.#pinned = { bytes: 0, slices: this.#slices.length, resultBytes: this.#bytes }
+      this.#lease &&= new Lease()
+    }
+    const [lease, pinned] = [this.#lease, this.#pinned]
     const found = this.#log.frameAt(offset, lease).then((frame) => unlessLost(frame, offset))
     const ahead = this.#readsAhead(offset, unitAt)
     this.#reads += ahead.length
     // A failed read is repeated, and reported, when the pull reaches its message.
     if (ahead.length > 0) await Promise.allSettled([found, ...ahead.map((next) => this.#log.frameAt(next, lease))])
     const frame = await found.catch((error: unknown) => this.#handleReadError(error))
+    pinned.bytes += (1 + ahead.length) * Math.max(READ_DISTANCE_BYTES, frame?.length ?? 0)
     if (this.#isDone) return
     if (frame !== undefined) return this.#useFrame(frame)
     // Retention deleted the record. Skip it, as RocketMQ does with MESSAGE_WAS_REMOVING.
     if (this.#count === 0) this.#status = 'removing'
     this.#next++
+  }
+
+  /** A queue's records may lie far apart, between those of a busy topic. Many such pulls would otherwise exhaust the memory. */
+  #copyIfSparse(): void {
+    const pinned = this.#pinned
+    if (pinned === undefined || pinned.bytes <= SPARSE_FACTOR * (this.#bytes - pinned.resultBytes)) return
+    this.#beginSlice(0)
+    this.#frame = EMPTY
+    this.#batch = undefined
+    const slices = this.#slices.splice(pinned.slices)
+    if (slices.length > 0) this.#slices.push(Buffer.concat(slices))
+    this.#lease?.end()
+    this.#pinned = { bytes: 0, slices: this.#slices.length, resultBytes: this.#bytes }
   }
 
   /** Returns the messages before a corrupt one instead of failing the whole pull. */
@@ -355,7 +382,10 @@ export class QueuePull {
   }
 
   #result(): PullResult {
+    this.#copyIfSparse()
     this.#beginSlice(0)
+    const { lease } = this.#request
+    if (lease !== undefined && lease !== this.#lease) this.#lease?.moveTo(lease)
     return {
       status: this.#status,
       slices: this.#slices,

@@ -39,7 +39,7 @@ export class ConsumeQueues {
     return this.#topics.get(topic)
   }
 
-  /** Looks up a topic by its UTF-8 name in `bytes[start, start + length)`. */
+  /** Looks up a topic by its UTF-8 name in `bytes[start, start + length)`. It may miss one that `topic` finds. */
   topicOf(bytes: Buffer, start: number, length: number): TopicQueues | undefined {
     return this.#byBytes.find(bytes, start, length, topicHash(bytes, start, length))
   }

@@ -204,7 +204,7 @@ export class Dispatcher {
     this.#queue = undefined
   }
 
-  /** Fallback for a topic without queues, or with a name that is not valid UTF-8. */
+  /** Fallback for a topic without queues, one that is not cached, or one with a name that is not valid UTF-8. */
   #topicByName(bytes: Buffer, start: number, length: number): TopicQueues {
     const name = bytes.toString('utf8', start, start + length)
     return this.#deps.queues.topic(name) ?? newTopic(name)

@@ -2,6 +2,8 @@
  * A hash table of topics keyed by their UTF-8 bytes. With many topics, decoding a string per record would dominate the
  * queue lookup. Uses open addressing with linear probing and a load factor of at most 0.5.
  *
+ * It is a cache. Clients can choose names with equal hashes, so it omits a topic that would need a long search.
+ *
  * Hashes and copies of the names are stored contiguously, for CPU cache locality.
  */
 import { javaHashCodeOfBytes } from '../../message/tags-code.ts'
@@ -16,45 +18,58 @@ export interface TopicRow {
 const SLOTS_MIN = 64
 /** Integers per slot: the hash, the name's offset in `#names`, and its length. */
 const INTS_PER_SLOT = 3
+const PROBES_MAX = 128
+/** The length in a slot whose topic was removed. Searches continue past it. */
+const REMOVED = -1
 
 export class TopicTable<Row extends TopicRow> {
   #keys = new Int32Array(SLOTS_MIN * INTS_PER_SLOT)
   #rows: (Row | undefined)[] = emptySlots(SLOTS_MIN)
   #names = new Uint8Array(0)
   #namesEnd = 0
+  /** Names in `#names`, including those of removed topics. */
   #count = 0
+  #removedCount = 0
 
   /** Finds the topic named `bytes[start, start + length)`, whose `topicHash` is `hash`. */
   find(bytes: Buffer, start: number, length: number, hash: number): Row | undefined {
-    const mask = this.#rows.length - 1
-    for (let slot = spread(hash) & mask; ; slot = (slot + 1) & mask) {
-      const row = this.#rows[slot]
-      if (row === undefined) return undefined
-      const key = slot * INTS_PER_SLOT
-      if (this.#keys[key] !== hash || this.#keys[key + 2] !== length) continue
-      if (bytesEqual(this.#names, this.#keys[key + 1] ?? 0, bytes, start, length)) return row
-    }
+    const slot = this.#slotOf(bytes, start, length, hash)
+    return slot < 0 ? undefined : this.#rows[slot]
   }
 
   /** The topic must not be present yet. */
   add(row: Row): void {
-    if (this.#count * 2 >= this.#rows.length) this.#rebuild(this.#rows.length * 2)
+    if (this.#count * 2 >= this.#rows.length) this.#rebuild()
     this.#insert(row)
   }
 
-  remove(row: Row): void {
-    this.#rebuild(this.#rows.length, row)
+  remove({ bytes, hash }: Row): void {
+    const slot = this.#slotOf(bytes, 0, bytes.length, hash)
+    if (slot < 0) return
+    this.#keys[slot * INTS_PER_SLOT + 2] = REMOVED
+    if (++this.#removedCount * 2 > this.#count) this.#rebuild()
   }
 
   clear(): void {
     this.#reset(SLOTS_MIN)
-    this.#names = new Uint8Array(0)
+  }
+
+  /** -1 if there is none. */
+  #slotOf(bytes: Buffer, start: number, length: number, hash: number): number {
+    const mask = this.#rows.length - 1
+    let slot = spread(hash) & mask
+    for (let probes = 0; probes < PROBES_MAX && this.#rows[slot] !== undefined; probes++, slot = (slot + 1) & mask) {
+      const key = slot * INTS_PER_SLOT
+      if (this.#keys[key] !== hash || this.#keys[key + 2] !== length) continue
+      if (bytesEqual(this.#names, this.#keys[key + 1] ?? 0, bytes, start, length)) return slot
+    }
+    return -1
   }
 
   #insert(row: Row): void {
     const mask = this.#rows.length - 1
     let slot = spread(row.hash) & mask
-    while (this.#rows[slot] !== undefined) slot = (slot + 1) & mask
+    for (let probes = 1; this.#rows[slot] !== undefined; slot = (slot + 1) & mask) if (++probes > PROBES_MAX) return
     this.#rows[slot] = row
     const key = slot * INTS_PER_SLOT
     this.#keys[key] = row.hash
@@ -76,17 +91,20 @@ export class TopicTable<Row extends TopicRow> {
     return at
   }
 
-  #rebuild(slots: number, without?: Row): void {
-    const rows = this.#rows
-    this.#reset(slots)
-    for (const row of rows) if (row !== undefined && row !== without) this.#insert(row)
+  /** Drops the removed topics, and leaves room for at least half as many again as remain. */
+  #rebuild(): void {
+    const rows = this.#rows.filter((_, slot) => this.#keys[slot * INTS_PER_SLOT + 2] !== REMOVED)
+    this.#reset(Math.max(SLOTS_MIN, 2 ** Math.ceil(Math.log2(3 * (this.#count - this.#removedCount)))))
+    for (const row of rows) if (row !== undefined) this.#insert(row)
   }
 
   #reset(slots: number): void {
     this.#keys = new Int32Array(slots * INTS_PER_SLOT)
     this.#rows = emptySlots(slots)
+    this.#names = new Uint8Array(0)
     this.#namesEnd = 0
     this.#count = 0
+    this.#removedCount = 0
   }
 }
 

@@ -4,6 +4,7 @@
  * process, and so does this limit.
  */
 import { env } from 'node:process'
+import { Semaphore } from '../../lib/semaphore.ts'
 
 const DEFAULT_POOL_THREADS = 4
 const POOL_THREADS_MAX = 1_024
@@ -12,19 +13,7 @@ function poolThreads(text = String(DEFAULT_POOL_THREADS)): number {
   return Math.min(Number.parseInt(text, 10) || 1, POOL_THREADS_MAX)
 }
 
-let freeThreads = Math.max(1, Math.floor(poolThreads(env['UV_THREADPOOL_SIZE']) / 2))
-/** Oldest first. */
-const waiting = new Set<() => void>()
+const threads = new Semaphore(Math.max(1, Math.floor(poolThreads(env['UV_THREADPOOL_SIZE']) / 2)))
 
 /** Starts `operation`, which must use one pool thread at a time, when a background thread is free. */
-export async function inBackground<Result>(operation: () => Promise<Result>): Promise<Result> {
-  if (freeThreads > 0) freeThreads--
-  else await new Promise<void>((resolve) => waiting.add(resolve))
-  try {
-    return await operation()
-  } finally {
-    const [next] = waiting
-    if (next === undefined) freeThreads++
-    else if (waiting.delete(next)) next()
-  }
-}
+export const inBackground = <Result>(operation: () => Promise<Result>): Promise<Result> => threads.run(operation)

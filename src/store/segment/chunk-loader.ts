@@ -8,6 +8,7 @@
  *     cells       |................|..............|..   each starts at the first point in its 256 KiB
  */
 import type { Block, BufferPool, Lease } from '../../lib/buffer-pool.ts'
+import { Semaphore } from '../../lib/semaphore.ts'
 import type { CorruptRange, CorruptRanges } from './corrupt-ranges.ts'
 import type { DescriptorPool } from '../fs/descriptor-pool.ts'
 import type { IndexPoint, SparseIndex } from './sparse-index.ts'
@@ -49,7 +50,11 @@ interface PendingLoad {
   readonly leases: (Lease | undefined)[]
 }
 
+/** A read allocates its buffer before it waits for a disk thread. */
+const READS_MAX = 16
+
 export class ChunkLoader {
+  readonly #reads = new Semaphore(READS_MAX)
   readonly #deps: ChunkLoaderDeps
   /** Reads in flight, by start offset. */
   #loading = new Map<number, PendingLoad>()
@@ -84,7 +89,7 @@ export class ChunkLoader {
     const leases = [lease]
     const found = descriptors
       .use(segment.start.offset, (file) =>
-        this.#read(file, segment, { from, targetEnd, isPooled: lease !== undefined }),
+        this.#reads.run(() => this.#read(file, segment, { from, targetEnd, isPooled: lease !== undefined })),
       )
       .finally(() => loading.delete(from.offset))
       .then((read) => ('frames' in read ? leaseToAll(leases, read) : read))

@@ -71,6 +71,16 @@ describe('topic windows', () => {
     expect([windows.find('t', '0'), windows.find('t', '9700')]).toEqual([undefined, entry('9700', 9700)])
   })
 
+  test('do not let many small topics of one owner displace the keys of another', () => {
+    const windows = new TopicWindows()
+    for (let n = 0; n < 300; n++) windows.add('honest', 1e6, entry(`${n}`, 0))
+    for (let n = 0; n < 5_000; n++) {
+      windows.add(`shop-${n % 500}`, 1e6, entry(`${n}`, 1))
+      windows.limitTo(1_000, 1, (topic) => topic.slice(0, 4))
+    }
+    expect(windows.find('honest', '0')).toBeDefined()
+  })
+
   test('take the excess from the largest topic', () => {
     const windows = new TopicWindows()
     windows.add('quiet', 1e6, entry('q', 0))

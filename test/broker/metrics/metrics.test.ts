@@ -45,6 +45,7 @@ const empty = new Histogram()
 /** An idle node. */
 const idle: BrokerMetricsDeps = {
   meters: { throttled: () => [] },
+  owners: { ownerOf: () => '' },
   ledger: { usage: () => [] },
   reader: { allStats: () => [] },
   authFailures: { failed: 0, throttled: 0, denied: 0 },
@@ -172,6 +173,19 @@ describe('Prometheus metrics', () => {
       { topic: 't', group: 'g', messages: 3 + 0 + 2, sinceMs: 7 },
       { topic: 'gone', group: 'g', messages: 0, sinceMs: undefined },
     ])
+  })
+
+  test('keep the lag of a small tenant when another has too many to report', async () => {
+    const rows = Array.from({ length: 25_000 }, (_, at) => [`t@shop-${at}`, new Map([[0, 0]])] as const)
+    const deps = {
+      offsets: { all: () => [['t@honest', new Map([[0, 9]])] as const, ...rows] },
+      checkpoints: { inFlight: () => 0, firstInFlight: () => undefined },
+      commits: { pending: () => undefined },
+      store: { queueBounds: () => ({ min: 0, max: 10 }), timeOfQueueOffset: () => Promise.resolve(1) },
+      clock: systemClock,
+    }
+    const lags = await consumerLags(deps, (key) => key.slice(2, 6))
+    expect([lags.length, lags.some(({ group }) => group === 'honest')]).toEqual([10_000, true])
   })
 
   test('count popped but unacknowledged messages as lag', async () => {

@@ -130,6 +130,23 @@ describe('LocalProposals', () => {
     await expect(created).resolves.toBe('result')
   })
 
+  test('limits the waiting commands of each owner', async () => {
+    const { clock, proposals } = setup({ maxInFlightBytes: 2 ** 30 })
+    const command = (owner: string) => proposals.command({ table: 't', op: 'o', args: [], owner })
+    for (let count = 0; count < 2_048; count++) void command('shop')
+    await expect(command('shop')).rejects.toMatchObject({ code: 'BROKER_BUSY' })
+    const other = command('honest')
+    for (let index = 1; index <= 2_049; index++) {
+      clock.turn()
+      proposals.applied({ index, term: 3 }, index)
+    }
+    await expect(other).resolves.toBe(2_049)
+    const again = command('shop')
+    clock.turn()
+    proposals.applied({ index: 2_050, term: 3 }, 'again')
+    await expect(again).resolves.toBe('again')
+  })
+
   test('rejects a second mode change until the first is resolved', async () => {
     const { proposals, clock, log, outcomes } = setup()
     const first = proposals.command(modeCommands.set({ flush: 'sync' }))

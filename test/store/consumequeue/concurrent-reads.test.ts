@@ -1,5 +1,7 @@
 /** A pull that is behind the cache reads several parts of the log at a time. */
 import { expect, test } from 'vitest'
+import { present } from '../../../src/lib/assert.ts'
+import { addToLease, Block, Lease } from '../../../src/lib/buffer-pool.ts'
 import { StoreHarness } from './store-harness.ts'
 
 const BODY_BYTES = 300_000
@@ -37,4 +39,27 @@ test('reads nothing beyond its limits', async () => {
 
 test('repeats a read ahead that failed', async () => {
   expect(await pull({ maxCount: 4, maxBytes: 1e9 }, 3)).toEqual({ count: 4, groups: [4, 1] })
+})
+
+test.each([
+  { bodyBytes: 10, isCopied: true },
+  { bodyBytes: BODY_BYTES, isCopied: false },
+])('copies cold records of $bodyBytes bytes: $isCopied', async ({ bodyBytes, isCopied }) => {
+  const harness = await StoreHarness.create()
+  for (let n = 0; n < 10; n++) harness.send({ topic: 'a', queueId: 0, bodyBytes })
+  const request = { topic: 'a', queueId: 0, queueOffset: 0, maxCount: 100, maxBytes: 1e9 }
+  const expected = Buffer.concat((await harness.store.pull(request)).slices)
+  const { log } = harness
+  const frameAt = log.frameAt.bind(log)
+  log.coldBelow = Infinity
+  log.frameAt = async (offset: number, lease?: Lease) => {
+    const bytes = Buffer.from(present(await frameAt(offset), 'a frame'))
+    const block = new Block(bytes, () => bytes.fill(0))
+    addToLease(block, lease)
+    block.release()
+    return bytes
+  }
+  const lease = new Lease()
+  const { slices } = await harness.store.pull({ lease, ...request })
+  expect([Buffer.concat(slices).equals(expected), lease.isEmpty]).toEqual([true, isCopied])
 })

@@ -43,3 +43,16 @@ it('detects a difference in any byte and ignores the surrounding bytes', () => {
   const others = ['[[abc]]', '[[Xbc]]', '[[aXc]]', '[[abX]]'].map((other) => Buffer.from(other))
   expect(others.map((other) => bytesEqual(name, 1, other, 2, 3))).toEqual([true, false, false, false])
 })
+
+it('omits topics instead of searching a long run of equal hashes', () => {
+  const table = new TopicTable<TopicRow>()
+  const rows = Array.from({ length: 1_024 }, (_, at) => {
+    const topic = at.toString(2).padStart(10, '0').replaceAll('0', 'Aa').replaceAll('1', 'BB')
+    return { bytes: Buffer.from(topic), hash: javaHashCode(topic) }
+  })
+  const found = () => rows.filter((row) => table.find(row.bytes, 0, row.bytes.length, row.hash) === row)
+  for (const row of rows) table.add(row)
+  expect(found()).toHaveLength(128)
+  for (const row of rows) table.remove(row)
+  expect(found()).toEqual([])
+})

@@ -69,6 +69,8 @@ export class FakeRelay {
     return { node: undefined, connectionId: at }
   }
 
+  checkBacklog(): void {}
+
   reportToLeader(report: ClientReport): void {
     this.reports.push(report)
   }

@@ -141,6 +141,7 @@ export function createHarness(
   const clients = new Clients({ clock, budget: budgets.clients, options: { expireMs: 120_000 } })
   const relay = new FakeRelay(clients)
   const autoCreate = new AutoCreate({
+    checkRoom: () => {},
     topics,
     groups,
     proposals,
