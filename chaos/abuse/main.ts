@@ -9,6 +9,7 @@ import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { HOST } from '../../src/cluster/cluster-plan.ts'
 import { unusedPorts } from '../../src/cluster/free-ports.ts'
+import { present } from '../../src/lib/assert.ts'
 import { systemClock, withKeepAlive } from '../../src/lib/clock.ts'
 import { systemRandom } from '../../src/lib/prng.ts'
 import type { Credentials } from '../../src/net/signing-key.ts'
@@ -24,6 +25,7 @@ import { type Expectation, tryEveryField } from './fields.ts'
 import { type FloodTarget, floods } from './floods.ts'
 import { sendSeries, series } from './reported.ts'
 import {
+  deleteOwnTopics,
   deleteState,
   filledTables,
   fillTable,
@@ -32,9 +34,11 @@ import {
   usageOf,
   useEveryTable,
 } from './state.ts'
-import { createUsers, honest, nobody, shop } from './users.ts'
+import { createUsers, honest, nobody, shop, visitor } from './users.ts'
 
 const RSS_MB_MAX = 500
+/** With every table and cache full at once, while the input of earlier floods is still being stored. */
+const FULL_RSS_MB_MAX = 650
 const USAGE = `npm run abuse -- [options]
   --brief        for CI: small budgets, a sample of the floods, and long timeouts for busy machines
   --only TEXT    only the attacks whose names contain the text; repeatable
@@ -61,6 +65,7 @@ if (values.help || !(durationMs > 0 && seed > 0)) {
 
 /** With `--brief`, one flood in this many runs. */
 const FLOOD_SAMPLING = 6
+const cacheBytesMax = brief ? 4 << 20 : Infinity
 const NODE_IDS = ['n0', 'n1', 'n2']
 const PORT_OPTIONS = { grpc: 'grpcServerPort', mqtt: 'mqttPort', amqp: 'amqpPort', metrics: 'metricsPromExporterPort' }
 
@@ -104,15 +109,16 @@ async function attackAll(target: ProcessCluster, clients: HonestClients): Promis
   const asTenant = <T>(user: Credentials, use: (tenant: Tenant) => Promise<T>): Promise<T> =>
     connect(admin, (caller) => use({ username: user.accessKey, admin: caller, connect: (run) => connect(user, run) }))
   let groups = 0
+  let rssMbMax = RSS_MB_MAX
   const consumeAll = (): Promise<string> => clients.consumeAll(`${HONEST_NAME}-${++groups}`)
-  /** Rejects unless the honest tenant can add to every table, and its new consumer group receives everything. */
+  /** Rejects unless an honest tenant can add to every table, and a new consumer group receives everything. */
   const serveHonestTenant = async (): Promise<string> => {
-    await asTenant(honest, useEveryTable)
+    await asTenant(visitor, useEveryTable)
     return consumeAll()
   }
   const attack = async (name: string, run: (signal: AbortSignal) => Promise<string>, ms = 0): Promise<void> => {
     if (values.only?.every((text) => !name.includes(text)) === true || exitedProcesses(target).length > 0) return
-    await trial.step(name, () => withstand(run, { target, clients, durationMs: ms, rssMbMax: RSS_MB_MAX }))
+    await trial.step(name, () => withstand(run, { target, clients, durationMs: ms, rssMbMax }))
   }
 
   const fields: readonly (readonly [string, Credentials | undefined, Expectation])[] = [
@@ -159,8 +165,9 @@ async function attackAll(target: ProcessCluster, clients: HonestClients): Promis
     await attack(`fill ${budget}`, () =>
       asTenant(shop, async (tenant) => {
         await deleteState(tenant)
-        const summary = await fillTable(tenant, budget, true)
+        const summary = await fillTable(tenant, budget, true, cacheBytesMax)
         if (!brief) await serveHonestTenant()
+        await deleteOwnTopics(tenant)
         return summary
       }),
     )
@@ -176,13 +183,30 @@ async function attackAll(target: ProcessCluster, clients: HonestClients): Promis
     )
   }
 
+  rssMbMax = FULL_RSS_MB_MAX
   // The group restarts with everything that the hostile tenant can make it hold.
   await attack('fill every table', () =>
     asTenant(shop, async (tenant) => {
       const filled: string[] = []
-      for (const budget of filledTables) filled.push(await fillTable(tenant, budget, false))
+      // Filling one table uses up the share of the total, so the order decides what the others get.
+      const first = seed % filledTables.length
+      for (const budget of [...filledTables.slice(first), ...filledTables.slice(0, first)])
+        filled.push(await fillTable(tenant, budget, false, cacheBytesMax))
       return `${filled.join(', ')}; ${await serveHonestTenant()}`
     }),
+  )
+  // What a request or a scrape costs may depend on the size of the tables.
+  const scrapes = present(
+    floods.find(({ name }) => name.startsWith('metrics: every route (')),
+    'a flood of scrapes',
+  )
+  await attack(
+    'full tables: scrapes',
+    (signal) => scrapes.run(floodTargetOf(target), signal).then(() => 'ended'),
+    durationMs,
+  )
+  await attack('full tables: every field as shop', () =>
+    connect(shop, (caller) => tryEveryField(caller, { subject: subject('shop', 'shop'), maySucceed: 'own' })),
   )
   if (exitedProcesses(target).length > 0) return
   await trial.step('restart', async () => {
@@ -190,7 +214,7 @@ async function attackAll(target: ProcessCluster, clients: HonestClients): Promis
     for (const node of target.nodes) node.start()
     await target.waitUntilServing(120_000)
     await clients.progress()
-    return `${await serveHonestTenant()}; ${checkMemory(target, RSS_MB_MAX)}`
+    return `${await serveHonestTenant()}; ${checkMemory(target, rssMbMax)}`
   })
 }
 

@@ -15,12 +15,15 @@ export interface Tenant {
   readonly connect: <T>(use: (caller: Caller) => Promise<T>) => Promise<T>
 }
 
-const CONCURRENCY = 32
+/** The first round has the fewest requests, because most operations add nothing. */
+const CONCURRENCY = { first: 32, max: 256 }
+const LARGE_BYTES = 4 << 20
 const OWNERS_MAX = 100
 /** Failures after which a client repeats its request. */
 const TRANSIENT: ReadonlySet<string | undefined> = new Set(['BROKER_BUSY', 'BROKER_OUTCOME_UNKNOWN'])
 /** Rounds in a row in which a filler adds nothing, after which it is considered broken. */
 const STALLED_ROUNDS_MAX = 20
+const CACHE_STALLED_ROUNDS_MAX = 3
 
 let names = 0
 
@@ -54,20 +57,30 @@ export async function deleteState(tenant: Tenant): Promise<void> {
   if (left.length > 0) throw new Error(`an administrator cannot delete the rows of ${left.join(', ')}`)
 }
 
+/** The tenant deletes some of its topics, and with each of them every row that depends on it. */
+export async function deleteOwnTopics({ admin, username: owner, connect }: Tenant): Promise<void> {
+  const { rows } = await admin.call('listRows', { budget: 'topics', owner })
+  const own = rows.filter(({ key }) => key.startsWith(owner))
+  await connect((caller) => Promise.all(own.map(({ key: topic }) => caller.call('deleteTopic', { topic }))))
+}
+
 /** Runs `step` with distinct keys until it is refused, or until a round adds nothing to `measure`. */
 async function repeat(
   step: (key: string) => Promise<unknown>,
   measure: () => Promise<number>,
   stalledRoundsMax: number,
+  bytesMax = Infinity,
 ): Promise<{ readonly refusal: Error | undefined; readonly failure: unknown; readonly bytes: number }> {
   let [keys, stalledRounds, bytes] = [0, 0, await measure()]
   let failure: unknown
-  while (stalledRounds < stalledRoundsMax) {
+  let length = CONCURRENCY.first
+  while (stalledRounds < stalledRoundsMax && bytes < bytesMax) {
     const outcomes = await Promise.all(
-      Array.from({ length: CONCURRENCY }, () => step(`k${keys++}`).catch((error: unknown) => error)),
+      Array.from({ length }, () => step(`k${keys++}`).catch((error: unknown) => error)),
     )
     failure = outcomes.find((outcome) => outcome instanceof Error && !TRANSIENT.has(errorCode(outcome))) ?? failure
     const now = await measure()
+    if (now > bytes && now > LARGE_BYTES) length = Math.min(2 * length, CONCURRENCY.max)
     stalledRounds = now > bytes ? 0 : stalledRounds + 1
     bytes = Math.max(bytes, now)
     const refusal = outcomes.find(isRefusal)
@@ -80,8 +93,8 @@ export const filledTables: readonly string[] = Object.entries(fillers).flatMap((
   typeof filler === 'function' ? [budget] : [],
 )
 
-/** Fills a table until the tenant is refused, or a cache until it stops growing. With `mustGrow`, rejects if the table was not charged for that. */
-export function fillTable(tenant: Tenant, budget: string, mustGrow: boolean): Promise<string> {
+/** Fills a table until the tenant is refused, or a cache until it stops growing or reaches `cacheBytesMax`. With `mustGrow`, rejects if the table was not charged for that. */
+export function fillTable(tenant: Tenant, budget: string, mustGrow: boolean, cacheBytesMax: number): Promise<string> {
   return tenant.connect(async (caller) => {
     const filler = Object.entries(fillers).find(([name]) => name === budget)?.[1]
     if (typeof filler !== 'function') throw new Error(`there is no filler for ${budget}`)
@@ -90,10 +103,12 @@ export function fillTable(tenant: Tenant, budget: string, mustGrow: boolean): Pr
       return () => Promise.reject(error)
     })
     const measure = async (): Promise<number> => (await usageOf(tenant)).get(budget) ?? 0
-    const { refusal, failure, bytes } = await repeat(step, measure, STALLED_ROUNDS_MAX)
     const isCache = Object.entries<TableBudgetSpec>(tableBudgets).some(
       ([name, spec]) => name === budget && spec.isCache,
     )
+    const { refusal, failure, bytes } = await (isCache
+      ? repeat(step, measure, CACHE_STALLED_ROUNDS_MAX, cacheBytesMax)
+      : repeat(step, measure, STALLED_ROUNDS_MAX))
     if ((refusal === undefined && !isCache) || (mustGrow && bytes === 0))
       throw new Error(`${budget} stopped at ${bytes} bytes: ${errorMessage(refusal ?? failure ?? 'without an error')}`)
     return `${budget} ${Math.round(bytes / 1_024)} KiB`

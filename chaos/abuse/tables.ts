@@ -68,8 +68,11 @@ const consumersOf =
   ): Filler =>
   async (caller, topic) => {
     await createBacklog(caller, topic, 1, 256)
-    const lease = await openLease(caller, topic)
+    let [lease, opened] = [openLease(caller, topic), 0]
+    await lease
     return async (key) => {
+      // A connection is limited in its consumers.
+      if (++opened % 4_096 === 0) lease = openLease(caller, `${topic}-${key}`)
       const consumer = secret(`${topic}-${key}`)
       const subscription = {
         topic,
@@ -78,7 +81,13 @@ const consumersOf =
         excludedOrigin: '',
         ...definition(`${topic}-${key}`),
       }
-      await caller.call('openConsumer', { lease, consumer, definition: subscription, waitedMs: 0, sinceMs: 0 })
+      await caller.call('openConsumer', {
+        lease: await lease,
+        consumer,
+        definition: subscription,
+        waitedMs: 0,
+        sinceMs: 0,
+      })
       await use(caller, consumer, topic)
     }
   }

@@ -15,29 +15,17 @@ export const shop = userNamed('shop')
 /** An ordinary user, so that it is subject to the same limits as `shop`. */
 export const honest = userNamed(HONEST_NAME)
 
+/** Another honest user, who creates and deletes a little of everything. */
+export const visitor = userNamed('visitor')
+
+const allOf = ({ accessKey }: Credentials): string[] =>
+  ['Topic:', 'Group:', 'Topic:MQTT/', 'Topic:JMS_TEMP_'].map((prefix) => `${prefix}${accessKey}*`)
+
 const resources = new Map([
   [nobody, []],
-  [
-    shop,
-    [
-      'Topic:shop*',
-      'Group:shop*',
-      'Topic:MQTT/shop*',
-      'Topic:JMS_TEMP_shop*',
-      `Topic:${FUZZ_NAME}`,
-      `Group:${FUZZ_NAME}`,
-    ],
-  ],
-  [
-    honest,
-    [
-      `Topic:${HONEST_NAME}*`,
-      `Group:${HONEST_NAME}*`,
-      `Topic:MQTT/${HONEST_NAME}*`,
-      `Topic:JMS_TEMP_${HONEST_NAME}*`,
-      'Topic:large',
-    ],
-  ],
+  [shop, [...allOf(shop), `Topic:${FUZZ_NAME}`, `Group:${FUZZ_NAME}`]],
+  [honest, [...allOf(honest), 'Topic:large']],
+  [visitor, allOf(visitor)],
 ])
 
 export async function createUsers(namesrv: string): Promise<void> {
