@@ -93,9 +93,9 @@ export function validValue(description: Description, subject: Subject, field = '
       return {}
     case 'struct':
       return Object.fromEntries(Object.entries(description.fields).map(([name, item]) => [name, inner(item, name)]))
-    default:
-      throw new Error(`the guard of ${field} has no description; build it from src/lib/guards.ts`)
+    case 'unknown':
   }
+  throw new Error(`the guard of ${field} has no description; build it from src/lib/guards.ts`)
 }
 
 /** Each differs from `validValue` in one field, at any depth: omitted, empty, at its bound or above it. */

@@ -326,12 +326,13 @@ test('a heartbeat that is refused for its retry topics creates no group either',
   expect([await keys('groups'), await keys('topics')]).toEqual([['fresh', 'later'], topics])
 })
 
+const locks = async () => (await admin('getUsage', { maxOwners: 0 })).find(({ name }) => name === 'queueLocks')?.rows
+
 test('a topic with many dependent rows is deleted in several entries', async () => {
   const context = { principal: { username: 'root' }, session: new ForwardedSession('127.0.0.1', 1) }
   await Promise.all(nodes.map(({ api }) => callAsync(api, 'updateConfig', context, { text: 'maxStateBytes=67108864' })))
   await createTopic('locked', {}, 1_000)
   const queues = Array.from({ length: 1_000 }, (_, queueId) => ({ brokerName: '', topic: 'locked', queueId }))
-  const locks = async () => (await admin('getUsage', { maxOwners: 0 })).find(({ name }) => name === 'queueLocks')?.rows
   const before = await locks()
   for (let at = 0; at < 12; at++) await shop('lockQueues', { group: `g${at}`, clientId: 'c', queues })
   const drops = vi.spyOn(present(ledgers[0], 'a ledger'), 'apply')

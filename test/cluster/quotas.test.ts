@@ -248,21 +248,22 @@ describe('with tenants', { timeout: 120_000 }, () => {
     expect(await connection.route('unused')).toBeUndefined()
   })
 
+  const device = async (clientId: string): Promise<void> => {
+    const options = {
+      clientId,
+      username: 'device',
+      password: 'secret',
+      reconnectPeriod: 0,
+      protocolVersion: 5,
+    } as const
+    const client = await connectAsync(`mqtt://${cluster.mqtt}`, options)
+    client.on('error', () => undefined)
+    opened({ close: () => client.endAsync(true) })
+  }
+
   test('a connection quota spares administrators, and an MQTT client that replaces itself', async () => {
     await root.setQuota({ type: 'user', name: '*', connections: 1 })
     await opened(new Admin(as('root'))).quotas()
-    const device = async (clientId: string): Promise<void> => {
-      const options = {
-        clientId,
-        username: 'device',
-        password: 'secret',
-        reconnectPeriod: 0,
-        protocolVersion: 5,
-      } as const
-      const client = await connectAsync(`mqtt://${cluster.mqtt}`, options)
-      client.on('error', () => undefined)
-      opened({ close: () => client.endAsync(true) })
-    }
     await device('first')
     await expect(device('second')).rejects.toThrow('Server busy')
     await device('first')

@@ -62,7 +62,10 @@ export function createTopics(deps: {
       writeQueueNums: clampQueueCount(row.writeQueueNums),
     }),
     extraBytes: (row) => QUEUE_BYTES * queuesOf(row),
-    replaced({ peakQueueNums: _, ...row }, previous) {
+    replaced(requested, previous) {
+      // Only the table sets the peak.
+      const row = { ...requested }
+      delete row.peakQueueNums
       const peakQueueNums = previous === undefined ? 0 : queuesOf(previous)
       return peakQueueNums > queuesOf(row) ? { ...row, peakQueueNums } : row
     },

@@ -17,14 +17,14 @@ test("a connection that carries clients' work lets timers run between its expens
     limits: { maxFrameBytes: 1 << 20, maxOutgoingBytes: 1 << 24 },
   })
   let [frames, inTurn, longestTurn] = [0, 0, 0]
+  const frame = (): void => {
+    nowMs += 20
+    frames++
+    if (inTurn++ === 0) systemClock.after(0, () => (inTurn = 0))
+    longestTurn = Math.max(longestTurn, inTurn)
+  }
   const listener = await network.listen('127.0.0.1', 0, (socket) => {
     socket.admit(true)
-    const frame = (): void => {
-      nowMs += 20
-      frames++
-      if (inTurn++ === 0) systemClock.after(0, () => (inTurn = 0))
-      longestTurn = Math.max(longestTurn, inTurn)
-    }
     socket.listen({ frame, closed: () => undefined })
   })
   onTestFinished(() => listener.close())
