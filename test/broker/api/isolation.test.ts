@@ -184,7 +184,7 @@ describe('one owner cannot use up', () => {
   })
 
   test('a map of state that may be lost', () => {
-    const budget = standaloneBudgets(6_000).offsetResets
+    const budget = standaloneBudgets(12_000).offsetResets
     const map = new BudgetedMap<number>(budget)
     map.set('honest', 0, 'bank', 100)
     for (let at = 0; at < 100; at++) map.set(String(at), at, 'shop', 100)

@@ -5,7 +5,7 @@ import { deferred } from '../../../src/lib/deferred.ts'
 test("runs a few of an owner's changes at a time, in order, without delaying another owner", async () => {
   const turns = new AdminTurns()
   const started: number[] = []
-  const released = deferred()
+  const released = deferred<void>()
   const all = Array.from({ length: RUNNING_MAX + WAITING_MAX }, (_, at) => at)
   const changes = all.map((at) =>
     turns.run('shop', async () => {

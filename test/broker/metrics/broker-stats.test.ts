@@ -7,7 +7,7 @@ test('deleting a topic or group frees its statistics slots', () => {
   const stats = new BrokerStats({
     clock: new ManualClock(),
     clusterName: 'c',
-    budget: standaloneBudgets(2 * 6 * 2_048).statistics,
+    budget: standaloneBudgets(6 * 6 * 1_280).statistics,
   })
   onTestFinished(() => stats.close())
   stats.put({ topic: 'T', messages: 1, bytes: 10 })

@@ -44,7 +44,7 @@ test.each([
 })
 
 test('every table that takes commands has a minimum command version', () => {
-  expect([...Object.keys(firstVersions), 'owners'].sort()).toEqual([...nodeTables().byName.keys()].sort())
+  expect(Object.keys(firstVersions).sort()).toEqual([...nodeTables().byName.keys()].sort())
 })
 
 test('deleting a topic removes only its own queue locks', () => {
