@@ -3,7 +3,7 @@
  * `raftPeerAddresses` and `raftAdvertisedPort`.
  */
 import toxiproxyClient from 'toxiproxy-node-client'
-import { HOST, type NodePlan } from '../src/cluster/cluster-plan.ts'
+import { HOST, type NodePlan } from '../src/local-cluster/cluster-plan.ts'
 import { present } from '../src/lib/assert.ts'
 import { freePort, startToxiproxy, type ToxiproxyServer } from './toxiproxy-server.ts'
 

@@ -4,7 +4,7 @@
  */
 import { existsSync, readdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import type { NodePlan } from '../src/cluster/cluster-plan.ts'
+import type { NodePlan } from '../src/local-cluster/cluster-plan.ts'
 
 const DIRECTORIES = ['/usr/lib', '/usr/lib64']
 

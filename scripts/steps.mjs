@@ -156,7 +156,7 @@ const CONSOLE_SOURCES = [
   'console/public',
   'console/index.html',
   'console/vite.config.ts',
-  'src/console/api',
+  'src/http-api/api',
 ]
 
 /** Builds `dist/` from `src/` and `console/` unless it is up to date. */

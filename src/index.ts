@@ -2,7 +2,7 @@
  * Runs a RaftMQ cluster in the current process, for tests and tools. Producers and consumers are exported by
  * `raftmq/client`, and the Raft core by `raftmq/raft`.
  */
-export { startCluster } from './cluster/in-process-cluster.ts'
-export type { Cluster, ClusterNode, StartClusterOptions } from './cluster/in-process-cluster.ts'
+export { startCluster } from './local-cluster/in-process-cluster.ts'
+export type { Cluster, ClusterNode, StartClusterOptions } from './local-cluster/in-process-cluster.ts'
 export type { BrokerStatus } from './server/running-broker.ts'
 export type { Log } from './lib/log.ts'

@@ -38,7 +38,7 @@ const layers: Readonly<Record<string, readonly string[]>> = {
 }
 
 /** Modules that run as, or start, real processes. Everything else receives its I/O through injected interfaces. */
-const processModules = ['src/cli/', 'src/cluster/', 'src/host/', 'src/tools/launcher/']
+const processModules = ['src/cli/', 'src/local-cluster/', 'src/process/', 'src/tools/launcher/']
 
 /** Path prefixes outside `processModules` that may import an I/O module. */
 const ioAdapters: readonly (readonly [RegExp, readonly string[]])[] = [
@@ -46,7 +46,7 @@ const ioAdapters: readonly (readonly [RegExp, readonly string[]])[] = [
     /^node:fs/,
     [
       'src/client/',
-      'src/console/http/',
+      'src/http-api/http/',
       'src/gateway/grpc/definitions.ts',
       'src/lib/directories.ts',
       'src/lib/private-files.ts',
@@ -62,7 +62,7 @@ const ioAdapters: readonly (readonly [RegExp, readonly string[]])[] = [
     /^node:(net|tls|dns|dgram|http)/,
     [
       'src/net/',
-      'src/console/http/',
+      'src/http-api/http/',
       'src/broker/auth/',
       'src/gateway/grpc/transport.ts',
       'src/gateway/mqtt/websocket.ts',
@@ -82,10 +82,10 @@ const mayListen = [
   'src/net/tls/listener.ts',
   'src/net/tls/server-sockets.ts',
   'src/server/proxy-ports.ts',
-  'src/cluster/faults/faulty-network.ts',
+  'src/local-cluster/faults/faulty-network.ts',
   // Local clusters: a probe for free ports, and the loopback balancer, which only copies bytes.
-  'src/cluster/free-ports.ts',
-  'src/cluster/balancer.ts',
+  'src/local-cluster/free-ports.ts',
+  'src/local-cluster/balancer.ts',
 ]
 
 const root = new URL('../', import.meta.url)

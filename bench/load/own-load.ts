@@ -3,7 +3,7 @@
  * topic `NAME*N` stands for `NAME-0` to `NAME-(N-1)`, used round-robin.
  */
 import { Producer } from '../../src/client/index.ts'
-import { environmentCredentials } from '../../src/host/environment-credentials.ts'
+import { environmentCredentials } from '../../src/process/environment-credentials.ts'
 import { sleep, systemClock as clock } from '../../src/lib/clock.ts'
 import { SendLoad } from '../../src/tools/load/send-load.ts'
 import { topicNames } from './topic-names.ts'

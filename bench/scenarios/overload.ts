@@ -4,7 +4,7 @@
  */
 import { join } from 'node:path'
 import { ProcessCluster } from '../../src/tools/launcher/process-cluster.ts'
-import { HOST } from '../../src/cluster/cluster-plan.ts'
+import { HOST } from '../../src/local-cluster/cluster-plan.ts'
 import { Producer } from '../../src/client/index.ts'
 import { sleep, systemClock } from '../../src/lib/clock.ts'
 import { SendLoad } from '../../src/tools/load/send-load.ts'

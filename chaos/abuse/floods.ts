@@ -12,7 +12,7 @@ import { setImmediate as nextTurn, setTimeout as delay } from 'node:timers/promi
 import { connect as connectTls } from 'node:tls'
 import { gzipSync } from 'node:zlib'
 import mqttPacket, { type Packet } from 'mqtt-packet'
-import { API_BASE, hasBody, type Route, routes } from '../../src/console/api/routes.ts'
+import { API_BASE, hasBody, type Route, routes } from '../../src/http-api/api/routes.ts'
 import { composite, described, encode, symbol, type Value } from '../../src/gateway/amqp/codec.ts'
 import { methodDefinitions } from '../../src/gateway/grpc/definitions.ts'
 import { Encoding } from '../../src/gateway/grpc/protocol.ts'

@@ -1,5 +1,5 @@
 /** Remoting requests that once took a group down. They are sent as a stock client would, and to a follower as well. */
-import { HOST } from '../../src/cluster/cluster-plan.ts'
+import { HOST } from '../../src/local-cluster/cluster-plan.ts'
 import { systemClock } from '../../src/lib/clock.ts'
 import { silentLog } from '../../src/lib/log.ts'
 import type { Credentials } from '../../src/net/signing-key.ts'

@@ -1,7 +1,7 @@
 /** The attacks. Each runs until its signal aborts, and leaves no connection open. */
 import { connect, type Socket } from 'node:net'
 import { connect as connectTls } from 'node:tls'
-import { HOST } from '../../src/cluster/cluster-plan.ts'
+import { HOST } from '../../src/local-cluster/cluster-plan.ts'
 import { sleep, systemClock } from '../../src/lib/clock.ts'
 import { type Random, seededRandom } from '../../src/lib/prng.ts'
 import type { Credentials } from '../../src/net/signing-key.ts'

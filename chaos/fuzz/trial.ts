@@ -2,7 +2,7 @@
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { HOST } from '../../src/cluster/cluster-plan.ts'
+import { HOST } from '../../src/local-cluster/cluster-plan.ts'
 import { sleep, systemClock } from '../../src/lib/clock.ts'
 import { errorMessage } from '../../src/lib/errors.ts'
 import type { ProcessCluster } from '../../src/tools/launcher/process-cluster.ts'

@@ -1,11 +1,11 @@
 /** The typed client of the HTTP API. */
 import { keepPreviousData, QueryClient, useQuery, type UseQueryResult } from '@tanstack/react-query'
-import { requestOf, type Input, type Output, type RouteName } from '../../src/console/api/routes.ts'
-import { ApiError } from '../../src/console/api/schemas.ts'
+import { requestOf, type Input, type Output, type RouteName } from '../../src/http-api/api/routes.ts'
+import { ApiError } from '../../src/http-api/api/schemas.ts'
 
 export type { Input, Output }
-export type * from '../../src/console/api/chaos.ts'
-export type * from '../../src/console/api/schemas.ts'
+export type * from '../../src/http-api/api/chaos.ts'
+export type * from '../../src/http-api/api/schemas.ts'
 
 const REQUEST_TIMEOUT_MS = 60_000
 const DEFAULT_POLL_MS = 3_000

@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect } from '@playwright/test'
-import { requestOf, type Input, type Output, type RouteName } from '../../src/console/api/routes.ts'
+import { requestOf, type Input, type Output, type RouteName } from '../../src/http-api/api/routes.ts'
 import { PackageProcesses, type Run } from '../../test/support/package-processes.ts'
 import { freePorts } from '../../testkit/ports.ts'
 

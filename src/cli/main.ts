@@ -4,8 +4,8 @@ import { isOperationalError } from '../lib/errors.ts'
 import { GROUP_AND_OTHERS } from '../lib/private-files.ts'
 import { nodeVersionError } from './node-version.ts'
 import { buildProgram, verboseFirst, withLongFlags } from './program.ts'
-import { notifySupervisor } from '../host/notify-supervisor.ts'
-import { describeError } from '../host/user-errors.ts'
+import { notifySupervisor } from '../process/notify-supervisor.ts'
+import { describeError } from '../process/user-errors.ts'
 
 // Also covers files that native code (LevelDB) and child processes create.
 process.umask(process.umask(GROUP_AND_OTHERS) | GROUP_AND_OTHERS)

@@ -1,8 +1,8 @@
 /** The listeners of a broker node besides its remoting port. Each is loaded only if it is enabled. */
 import type { GatewayConnection } from '../broker/api/shapes.ts'
 import type { BrokerOptions } from '../broker/config/options.ts'
-import type { ClusterApi } from '../gateway/cluster/cluster-api.ts'
-import type { ProtocolGateway, ProtocolGatewayDeps } from '../gateway/cluster/protocol-gateway.ts'
+import type { ClusterApi } from '../gateway/routing/cluster-api.ts'
+import type { ProtocolGateway, ProtocolGatewayDeps } from '../gateway/routing/protocol-gateway.ts'
 import { grpcMetrics } from '../gateway/grpc/metrics.ts'
 import type { Listeners } from '../net/listeners.ts'
 import type { Metric } from '../net/metrics/exposition.ts'

@@ -4,7 +4,7 @@ import { grpcOptions, remotingProxyOptions } from '../broker/config/options-grpc
 import { messageOptions } from '../broker/config/options-messages.ts'
 import { metricsOptions } from '../net/metrics/options.ts'
 import { addresses, host, port } from '../broker/config/options-values.ts'
-import { HOLD_MS } from '../gateway/cluster/cluster-client.ts'
+import { HOLD_MS } from '../gateway/routing/cluster-client.ts'
 import { clusterSecretOptions } from '../lib/cluster-secret.ts'
 import { type FilePolicy, isRequested, reviewFile } from '../lib/file-policy.ts'
 import { isObject } from '../lib/guards.ts'

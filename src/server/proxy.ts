@@ -1,7 +1,7 @@
 /** A stateless proxy (RocketMQ's cluster mode): client gateways on top of a `ClusterClient`. */
 import { exposition, type Metric } from '../net/metrics/exposition.ts'
 import { MetricsServer } from '../net/metrics/metrics-server.ts'
-import { ClusterClient, type GroupStatus } from '../gateway/cluster/cluster-client.ts'
+import { ClusterClient, type GroupStatus } from '../gateway/routing/cluster-client.ts'
 import { grpcMetrics } from '../gateway/grpc/metrics.ts'
 import type { Clock } from '../lib/clock.ts'
 import type { ClusterSecret } from '../lib/cluster-secret.ts'

@@ -3,7 +3,7 @@ import { register as acl } from '../../src/cli/commands/acl.ts'
 import { register as produce } from '../../src/cli/commands/produce.ts'
 import { register as statusCommand } from '../../src/cli/commands/status.ts'
 import { register as user } from '../../src/cli/commands/user.ts'
-import { environmentCredentials } from '../../src/host/environment-credentials.ts'
+import { environmentCredentials } from '../../src/process/environment-credentials.ts'
 import { startCluster, type Cluster } from '../../src/index.ts'
 import { runWith, terminal, type Outcome } from '../support/terminal.ts'
 

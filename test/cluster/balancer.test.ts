@@ -2,7 +2,7 @@
 import { once } from 'node:events'
 import { connect, type Socket } from 'node:net'
 import { expect, onTestFinished, test } from 'vitest'
-import { type Backend, Balancer, FAILED_CHECKS_MAX } from '../../src/cluster/balancer.ts'
+import { type Backend, Balancer, FAILED_CHECKS_MAX } from '../../src/local-cluster/balancer.ts'
 import { systemClock } from '../../src/lib/clock.ts'
 import { nodeSockets } from '../../src/net/sockets.ts'
 import { freePorts } from '../../testkit/ports.ts'

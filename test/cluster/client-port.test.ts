@@ -1,7 +1,7 @@
 import { expect, onTestFinished, test } from 'vitest'
 import { startBroker } from '../../src/server/main.ts'
 import { readBrokerOptions } from '../../src/broker/config/options.ts'
-import { thisMachine } from '../../src/host/machine.ts'
+import { thisMachine } from '../../src/process/machine.ts'
 import { systemClock } from '../../src/lib/clock.ts'
 import { silentLog } from '../../src/lib/log.ts'
 import { systemRandom } from '../../src/lib/prng.ts'

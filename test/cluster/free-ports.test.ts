@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { unusedPorts } from '../../src/cluster/free-ports.ts'
+import { unusedPorts } from '../../src/local-cluster/free-ports.ts'
 import { seededRandom } from '../../src/lib/prng.ts'
 
 test('does not hand out the same port twice, because a stopped node may restart on it', async () => {

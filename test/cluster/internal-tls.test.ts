@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { localClusterTls } from '../../src/cluster/admin-access.ts'
+import { localClusterTls } from '../../src/local-cluster/admin-access.ts'
 import { pem, tlsProperties } from '../support/certificates.ts'
 
 const server = (mode: string): ReadonlyMap<string, string> =>

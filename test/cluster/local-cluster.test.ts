@@ -8,7 +8,7 @@ import {
   withUserSettings,
   writeNodeProperties,
   localNamesrvOptions,
-} from '../../src/cluster/cluster-directory.ts'
+} from '../../src/local-cluster/cluster-directory.ts'
 import { present } from '../../src/lib/assert.ts'
 import { describeCluster, describeClusterJson, modeMismatchWarnings } from '../../src/cli/support/cluster-report.ts'
 import {
@@ -20,9 +20,9 @@ import {
   portsFrom,
   type ClusterRequest,
   type NodePlan,
-} from '../../src/cluster/cluster-plan.ts'
-import { statusEvents, restartDelayMs } from '../../src/cluster/supervisor.ts'
-import { isServing } from '../../src/cluster/readiness.ts'
+} from '../../src/local-cluster/cluster-plan.ts'
+import { statusEvents, restartDelayMs } from '../../src/local-cluster/supervisor.ts'
+import { isServing } from '../../src/local-cluster/readiness.ts'
 import { formatProperties, parseProperties } from '../../src/lib/properties.ts'
 import { LiveOptions } from '../../src/namesrv/live-options.ts'
 import { nodeTextFiles } from '../../src/namesrv/text-files.ts'

@@ -2,7 +2,7 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { ClientEvent, ClientSession } from '../../src/broker/api/context.ts'
-import { ClusterClient } from '../../src/gateway/cluster/cluster-client.ts'
+import { ClusterClient } from '../../src/gateway/routing/cluster-client.ts'
 import { type Cluster, type StartClusterOptions, startCluster } from '../../src/index.ts'
 import { systemClock } from '../../src/lib/clock.ts'
 import { ClusterSecret } from '../../src/lib/cluster-secret.ts'

@@ -19,7 +19,7 @@ import { runWith } from '../support/terminal.ts'
 import { until } from '../support/until.ts'
 import { withRemoting } from './admin-calls.ts'
 import { converged, leaderOf, nextLeader } from './cluster-state.ts'
-import { Api, consoleOf } from './console/harness.ts'
+import { Api, consoleOf } from './http-api/harness.ts'
 
 const upTo = (count: number): string[] => Array.from({ length: count }, (_, at) => String(at))
 

@@ -10,7 +10,7 @@ import {
   PushConsumer,
   ScriptFilters,
 } from '../../src/client/index.ts'
-import { unusedPorts } from '../../src/cluster/free-ports.ts'
+import { unusedPorts } from '../../src/local-cluster/free-ports.ts'
 import { type Cluster, startCluster } from '../../src/index.ts'
 import { silentLog } from '../../src/lib/log.ts'
 import { systemRandom } from '../../src/lib/prng.ts'
@@ -23,7 +23,7 @@ import { runWith } from '../support/terminal.ts'
 import { until } from '../support/until.ts'
 import { withRemoting } from './admin-calls.ts'
 import { converged, leaderOf, nextLeader } from './cluster-state.ts'
-import { Api, consoleOf } from './console/harness.ts'
+import { Api, consoleOf } from './http-api/harness.ts'
 
 const PATIENT = { timeout: 80_000, interval: 50 }
 const LARGE = "(m) => m.topic === 'orders' && JSON.parse(m.body).amount >= 100"

@@ -1,6 +1,6 @@
 /** The layout without a load balancer: several groups on the same three hosts. */
 import { expect, test } from 'vitest'
-import { betterPlacements, type GroupHosts } from '../../src/broker/cluster/leader-balancer.ts'
+import { betterPlacements, type GroupHosts } from '../../src/broker/group/leader-balancer.ts'
 import { Admin, Producer } from '../../src/client/index.ts'
 import { silentLog } from '../../src/lib/log.ts'
 import { opened } from '../support/open.ts'

@@ -2,7 +2,7 @@
 import { connect } from 'node:net'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { Admin, Producer, PushConsumer } from '../../src/client/index.ts'
-import { unusedPorts } from '../../src/cluster/free-ports.ts'
+import { unusedPorts } from '../../src/local-cluster/free-ports.ts'
 import { silentLog } from '../../src/lib/log.ts'
 import { systemRandom } from '../../src/lib/prng.ts'
 import { decodeRecord } from '../../src/message/record.ts'

@@ -1,9 +1,9 @@
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { expect, onTestFinished, test } from 'vitest'
-import { planCluster, portsFrom } from '../../src/cluster/cluster-plan.ts'
-import { isServing, describeUnreadyNodes } from '../../src/cluster/readiness.ts'
-import { supervise } from '../../src/cluster/supervisor.ts'
+import { planCluster, portsFrom } from '../../src/local-cluster/cluster-plan.ts'
+import { isServing, describeUnreadyNodes } from '../../src/local-cluster/readiness.ts'
+import { supervise } from '../../src/local-cluster/supervisor.ts'
 import { FrozenClock } from '../support/frozen-clock.ts'
 
 const at = { flush: undefined, replication: undefined, clusterName: 'C', ports: portsFrom(10_911) } as const

@@ -1,7 +1,7 @@
 /** The secondary port, used by clients with the VIP channel enabled. */
 import { createServer } from 'node:net'
 import { expect, onTestFinished, test } from 'vitest'
-import { unusedPorts } from '../../src/cluster/free-ports.ts'
+import { unusedPorts } from '../../src/local-cluster/free-ports.ts'
 import { systemClock } from '../../src/lib/clock.ts'
 import { type Log, silentLog } from '../../src/lib/log.ts'
 import { systemRandom } from '../../src/lib/prng.ts'

@@ -4,7 +4,7 @@
  * moved, until the group commits again.
  */
 import { isCount, isNumber, isString, shape } from '../../lib/guards.ts'
-import type { LeaderLocator } from '../cluster/leader-locator.ts'
+import type { LeaderLocator } from '../group/leader-locator.ts'
 import type { Command } from '../common/ports.ts'
 import type { ConsumerOffsets } from '../metadata/consumer-offsets.ts'
 import { fromPeer } from '../peers/peer-wire.ts'

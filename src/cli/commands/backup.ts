@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import { takeBackup } from '../../host/backup/take-backup.ts'
+import { takeBackup } from '../../tools/backup/take-backup.ts'
 import { type PassphraseFlags, passphraseOf, passphraseOption } from '../support/backup-passphrase.ts'
 import {
   type ClientIo,

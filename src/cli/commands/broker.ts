@@ -1,10 +1,10 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import { brokerFilePolicy, brokerKeys } from '../../broker/config/options.ts'
-import { type BrokerSources, loadBrokerConfiguration } from '../../host/broker-configuration.ts'
-import type { BrokerProcessOptions } from '../../host/broker-process.ts'
-import { environmentKeys } from '../../host/environment-settings.ts'
-import { javaTlsArguments } from '../../host/java-properties.ts'
-import { applyMemorySettings } from '../../host/node-environment.ts'
+import { type BrokerSources, loadBrokerConfiguration } from '../../process/broker-configuration.ts'
+import type { BrokerProcessOptions } from '../../process/broker-process.ts'
+import { environmentKeys } from '../../process/environment-settings.ts'
+import { javaTlsArguments } from '../../process/java-properties.ts'
+import { applyMemorySettings } from '../../process/node-environment.ts'
 import { reviewArguments } from '../../lib/file-policy.ts'
 import { describeOptions } from '../support/option-report.ts'
 
@@ -76,7 +76,7 @@ export async function runBroker(
     process.stdout.write(describeOptions({ effective, keys: brokerKeys, configured: properties }))
     return
   }
-  const { runBrokerProcess } = await import('../../host/broker-process.ts')
+  const { runBrokerProcess } = await import('../../process/broker-process.ts')
   await runBrokerProcess(
     { ...configuration, warnings },
     { ...processOptions, configFile: sources.configFile, environmentKeys: environmentKeys(properties) },

@@ -1,6 +1,6 @@
 import { type Command, Option } from 'commander'
-import { pinoLog } from '../../host/pino-log.ts'
-import { stopSignal } from '../../host/stop-signal.ts'
+import { pinoLog } from '../../process/pino-log.ts'
+import { stopSignal } from '../../process/stop-signal.ts'
 import { systemClock } from '../../lib/clock.ts'
 import { integerArgument } from '../support/arguments.ts'
 import { namesrvOption } from '../support/client-io.ts'
@@ -53,7 +53,7 @@ async function run(flags: ConsoleFlags, program: Command): Promise<void> {
     throw new Error('--tls-cert and --tls-key must be set together')
   const log = await pinoLog({ verbose: program.opts()['verbose'] === true, isTerminal: process.stderr.isTTY })
   const signal = stopSignal()
-  const { startConsole } = await import('../../console/index.ts')
+  const { startConsole } = await import('../../http-api/index.ts')
   const running = await startConsole({
     client: { namesrv: flags.namesrv, ...connectionOptionsFromEnv(process.env) },
     host: flags.host,

@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
 import { directoryArgument } from '../support/arguments.ts'
-import { groupOfDirectory, lostMessagesIn } from '../../broker/cluster/lost-directory.ts'
+import { groupOfDirectory, lostMessagesIn } from '../../broker/group/lost-directory.ts'
 import { decodeProperties, PropertyName } from '../../message/properties.ts'
 import type { StoredMessage } from '../../message/record.ts'
 import { confirmed } from '../../client/core/errors.ts'

@@ -1,14 +1,14 @@
 import { Option, type Command } from 'commander'
 import { systemClock } from '../../lib/clock.ts'
 import { describeCluster, describeClusterJson, modeMismatchWarnings } from '../support/cluster-report.ts'
-import { startLocalCluster, type LocalCluster } from '../../cluster/local-cluster.ts'
+import { startLocalCluster, type LocalCluster } from '../../local-cluster/local-cluster.ts'
 import { directoryArgument, integerArgument } from '../support/arguments.ts'
-import { MAX_BROKERS, MAX_NODES } from '../../cluster/cluster-plan.ts'
-import type { RunningConsole } from '../../console/index.ts'
+import { MAX_BROKERS, MAX_NODES } from '../../local-cluster/cluster-plan.ts'
+import type { RunningConsole } from '../../http-api/index.ts'
 import { CONSOLE_PORT, startLocalConsole } from '../support/local-console.ts'
-import { defaultGrpcPort } from '../../cluster/free-ports.ts'
-import { stopSignal } from '../../host/stop-signal.ts'
-import { STANDARD_ERROR, STANDARD_OUTPUT, writeOut } from '../../host/safe-output.ts'
+import { defaultGrpcPort } from '../../local-cluster/free-ports.ts'
+import { stopSignal } from '../../process/stop-signal.ts'
+import { STANDARD_ERROR, STANDARD_OUTPUT, writeOut } from '../../process/safe-output.ts'
 
 interface UpFlags {
   readonly nodes?: number

@@ -1,8 +1,8 @@
 /** Formats the output of `raftmq up` for a cluster that is ready. */
-import { endpointsOf, HOST, type NodePlan } from '../../cluster/cluster-plan.ts'
-import { withUserSettings } from '../../cluster/cluster-directory.ts'
-import type { LocalCluster } from '../../cluster/local-cluster.ts'
-import { optionalProtocols, protocolNames, type ProtocolName } from '../../cluster/optional-protocols.ts'
+import { endpointsOf, HOST, type NodePlan } from '../../local-cluster/cluster-plan.ts'
+import { withUserSettings } from '../../local-cluster/cluster-directory.ts'
+import type { LocalCluster } from '../../local-cluster/local-cluster.ts'
+import { optionalProtocols, protocolNames, type ProtocolName } from '../../local-cluster/optional-protocols.ts'
 import type { Mode } from '../../broker/config/mode.ts'
 
 type ClusterSummary = Pick<LocalCluster, 'namesrv' | 'nodes' | 'dir' | 'topology' | 'namesrvMetricsPort'>

@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import { environmentSettings, type Server } from '../../host/environment-settings.ts'
+import { environmentSettings, type Server } from '../../process/environment-settings.ts'
 import { unknownKeyMessage } from '../../lib/known-keys.ts'
 import { invalidOptions } from '../../lib/options.ts'
 

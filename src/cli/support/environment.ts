@@ -1,7 +1,7 @@
 /** The TLS settings and credentials that all client commands read from the environment. */
 import { readFileSync } from 'node:fs'
 import type { ClientOptions } from '../../client/core/options.ts'
-import { environmentCredentials } from '../../host/environment-credentials.ts'
+import { environmentCredentials } from '../../process/environment-credentials.ts'
 import type { ClientTls } from '../../client/core/client-tls.ts'
 
 export type ConnectionOptions = Pick<ClientOptions, 'tls' | 'accessKey' | 'secretKey' | 'securityToken'>

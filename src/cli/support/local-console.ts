@@ -1,9 +1,9 @@
 /** The console of `raftmq up`. */
 import { appendFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { HOST } from '../../cluster/cluster-plan.ts'
-import type { LocalCluster } from '../../cluster/local-cluster.ts'
-import type { ConsoleOptions, RunningConsole } from '../../console/index.ts'
+import { HOST } from '../../local-cluster/cluster-plan.ts'
+import type { LocalCluster } from '../../local-cluster/local-cluster.ts'
+import type { ConsoleOptions, RunningConsole } from '../../http-api/index.ts'
 import { systemClock } from '../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
@@ -15,7 +15,7 @@ export async function startLocalConsole(
   cluster: LocalCluster,
   { port, ...options }: Pick<ConsoleOptions, 'version'> & { readonly port: number | undefined },
 ): Promise<RunningConsole> {
-  const { startConsole } = await import('../../console/index.ts')
+  const { startConsole } = await import('../../http-api/index.ts')
   const { ChaosEngine } = await import('../../tools/chaos-panel/chaos-engine.ts')
   const { namesrv, tls, credentials, dir } = cluster
   const chaos = new ChaosEngine({ clock: systemClock, cluster, access: { namesrv, tls, ...credentials } })

@@ -1,6 +1,6 @@
 /** RocketMQ's local mode: a broker node with the proxy inside it. */
-import type { BrokerSources } from '../../host/broker-configuration.ts'
-import { proxyHomeFile, valueOf, withDefaults, withLocalProxy } from '../../host/proxy-configuration.ts'
+import type { BrokerSources } from '../../process/broker-configuration.ts'
+import { proxyHomeFile, valueOf, withDefaults, withLocalProxy } from '../../process/proxy-configuration.ts'
 import { systemClock } from '../../lib/clock.ts'
 import { override, type Properties } from '../../lib/properties.ts'
 import { proxyOptionTable, readProxyOptions } from '../../server/proxy-options.ts'

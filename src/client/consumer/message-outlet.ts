@@ -2,7 +2,7 @@
 import { clientErrors } from '../core/errors.ts'
 import type { Delivery } from '../core/feed.ts'
 import type { ReceivedMessage } from '../core/received-message.ts'
-import type { ObservedHandling } from '../producer/observed-handling.ts'
+import type { ObservedHandling } from './observed-handling.ts'
 import type { Dispatcher } from './dispatcher.ts'
 import type { MessageHandler } from './message-context.ts'
 

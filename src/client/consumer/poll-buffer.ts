@@ -2,7 +2,7 @@
 import type { Clock } from '../../lib/clock.ts'
 import { queueKey, type MessageQueue } from '../core/message-queue.ts'
 import type { ReceivedMessage } from '../core/received-message.ts'
-import type { ObservedHandling } from '../producer/observed-handling.ts'
+import type { ObservedHandling } from './observed-handling.ts'
 import type { QueueDelivery, QueueFeed } from './queue-feed.ts'
 
 export interface PollBufferDeps {

@@ -17,7 +17,7 @@ import type { Inbound } from '../../net/inbound.ts'
 import { MeteredSocket } from '../../net/metered-socket.ts'
 import { WORK_OVERHEAD_BYTES } from '../../net/pending-work.ts'
 import { SigningKey } from '../../net/signing-key.ts'
-import type { ClusterApi } from '../cluster/cluster-api.ts'
+import type { ClusterApi } from '../routing/cluster-api.ts'
 import { Session as GatewaySession } from '../grpc/session.ts'
 import { AMQP_REQUEST, BrokerClient } from './broker-client.ts'
 import {

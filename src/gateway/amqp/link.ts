@@ -1,7 +1,7 @@
 /** What links, their session and their connection need from one another. */
 import type { Outcome } from '../../broker/api/destination-shapes.ts'
 import type { Clock } from '../../lib/clock.ts'
-import type { ClusterApi } from '../cluster/cluster-api.ts'
+import type { ClusterApi } from '../routing/cluster-api.ts'
 import type { BrokerClient } from './broker-client.ts'
 import type { Composite, Value } from './codec.ts'
 import type { AmqpError } from './errors.ts'

@@ -12,7 +12,7 @@ import {
   TOPIC_LENGTH_MAX,
   topicNameError,
 } from '../../message/topic-name.ts'
-import type { ClusterApi } from '../cluster/cluster-api.ts'
+import type { ClusterApi } from '../routing/cluster-api.ts'
 import type { RegistryBudgets } from '../../broker/limits/registries.ts'
 import { type FilterExpression, FilterType, type MethodName, type Requests, type Resource } from './protocol.ts'
 import { StatusError } from './status.ts'

@@ -1,6 +1,6 @@
 /** Name server lookups: a topic's queues and broker groups, and the hosts of all groups. */
 import type { Request } from '../../remoting/connection.ts'
-import type { LeaderBalancerDeps } from '../../broker/cluster/leader-balancer.ts'
+import type { LeaderBalancerDeps } from '../../broker/group/leader-balancer.ts'
 import type { OffsetInheritanceDeps } from '../../broker/consume/offset-inheritance.ts'
 import type { TopicQueuesDeps } from '../../broker/consume/topic-queues.ts'
 import { ClusterInfo, TopicRouteData } from '../../remoting/bodies/route.ts'

@@ -1,8 +1,8 @@
 /** The engine behind the console's chaos panel: injects faults into the nodes of `raftmq up` and measures the effect. */
-import { planErrors } from '../../cluster/cluster-plan.ts'
-import type { LocalCluster } from '../../cluster/local-cluster.ts'
-import type { SupervisedNode } from '../../cluster/supervisor.ts'
-import type { ChaosController, ChaosEvent, ChaosFault, ChaosLoad, ChaosState } from '../../console/api/chaos.ts'
+import { planErrors } from '../../local-cluster/cluster-plan.ts'
+import type { LocalCluster } from '../../local-cluster/local-cluster.ts'
+import type { SupervisedNode } from '../../local-cluster/supervisor.ts'
+import type { ChaosController, ChaosEvent, ChaosFault, ChaosLoad, ChaosState } from '../../http-api/api/chaos.ts'
 import type { Clock, Timer } from '../../lib/clock.ts'
 import { GapMeter } from '../load/gap.ts'
 import type { ClusterAccess } from '../load/topic-follower.ts'

@@ -1,6 +1,6 @@
 /** One run of the chaos panel: a steady load on a new topic, with live consumers and a final audit. */
 import { Admin, type MessageQueue, Producer } from '../../client/index.ts'
-import type { ChaosLoad, ChaosState } from '../../console/api/chaos.ts'
+import type { ChaosLoad, ChaosState } from '../../http-api/api/chaos.ts'
 import type { Clock, Timer } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { silentLog } from '../../lib/log.ts'

@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto'
 import { generate } from 'selfsigned'
 import { formatAddress } from '../../broker/config/options-values.ts'
-import type { Server } from '../../host/environment-settings.ts'
+import type { Server } from '../../process/environment-settings.ts'
 import { canonicalIp } from '../../lib/hosts.ts'
 import { formatProperties } from '../../lib/properties.ts'
 

@@ -3,18 +3,18 @@ import { type ChildProcess, fork } from 'node:child_process'
 import { closeSync, openSync } from 'node:fs'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
-import { writeNodeProperties } from '../../cluster/cluster-directory.ts'
-import type { NodePlan } from '../../cluster/cluster-plan.ts'
-import type { DiskFault } from '../../cluster/faults/faulty-disk.ts'
+import { writeNodeProperties } from '../../local-cluster/cluster-directory.ts'
+import type { NodePlan } from '../../local-cluster/cluster-plan.ts'
+import type { DiskFault } from '../../local-cluster/faults/faulty-disk.ts'
 import {
   type FaultsMessage,
   isFaultsMessage,
   type NodeDisk,
   type NodeFaults,
   withFaultAgent,
-} from '../../cluster/faults/node-faults.ts'
-import { nodeProcessOptions } from '../../host/node-environment.ts'
-import { readFromChild, type ToChild } from '../../host/child-channel.ts'
+} from '../../local-cluster/faults/node-faults.ts'
+import { nodeProcessOptions } from '../../process/node-environment.ts'
+import { readFromChild, type ToChild } from '../../process/child-channel.ts'
 import { assert, present } from '../../lib/assert.ts'
 import type { BrokerStatus } from '../../server/running-broker.ts'
 

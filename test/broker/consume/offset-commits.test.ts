@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, test } from 'vitest'
 import { brokerError } from '../../../src/broker/common/errors.ts'
-import { withOffsetFlush } from '../../../src/broker/cluster/leadership-transfer.ts'
+import { withOffsetFlush } from '../../../src/broker/group/leadership-transfer.ts'
 import { OffsetCommits } from '../../../src/broker/consume/offset-commits.ts'
 import { deferred, type Deferred } from '../../../src/lib/deferred.ts'
 import { ManualClock } from '../../support/manual-clock.ts'

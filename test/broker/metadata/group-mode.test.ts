@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { requiresSyncFlush, changesFlush } from '../../../src/broker/replication/flush-changes.ts'
 import { GroupMode, modeCommands } from '../../../src/broker/metadata/group-mode.ts'
-import { ModeSwitch } from '../../../src/broker/cluster/mode-switch.ts'
+import { ModeSwitch } from '../../../src/broker/group/mode-switch.ts'
 import type { Command } from '../../../src/broker/common/ports.ts'
 import { lossCommands } from '../../../src/broker/metadata/losses.ts'
 import { ManualClock } from '../../support/manual-clock.ts'

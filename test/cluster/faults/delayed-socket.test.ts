@@ -1,7 +1,7 @@
 import { Duplex } from 'node:stream'
 import { setImmediate as turn } from 'node:timers/promises'
 import { expect, test } from 'vitest'
-import { DelayedSocket } from '../../../src/cluster/faults/delayed-socket.ts'
+import { DelayedSocket } from '../../../src/local-cluster/faults/delayed-socket.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 
 function setup() {

@@ -1,5 +1,5 @@
 import { beforeEach, describe, expect, test } from 'vitest'
-import { type DiskFault, FaultyDisk } from '../../../src/cluster/faults/faulty-disk.ts'
+import { type DiskFault, FaultyDisk } from '../../../src/local-cluster/faults/faulty-disk.ts'
 import type { OpenFile } from '../../../src/store/fs/file-system.ts'
 import { nodeFileSystem } from '../../../src/store/fs/node-file-system.ts'
 import { fileSystemSuite } from '../../suites/file-system.ts'

@@ -1,6 +1,6 @@
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
-import { WriteBackDisk } from '../../../src/cluster/faults/write-back-disk.ts'
+import { WriteBackDisk } from '../../../src/local-cluster/faults/write-back-disk.ts'
 import { readFile } from '../../../src/store/fs/file-system.ts'
 import { nodeFileSystem } from '../../../src/store/fs/node-file-system.ts'
 import { fileSystemSuite } from '../../suites/file-system.ts'

@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { Access } from '../../../src/client/admin/access.ts'
 import { AdminConnection } from '../../../src/client/admin/connection.ts'
-import type { Cluster } from '../../../src/cluster/in-process-cluster.ts'
+import type { Cluster } from '../../../src/local-cluster/in-process-cluster.ts'
 import { certificatePath } from '../../interop/support/tls-servers.ts'
 import { amqpCluster, bodies, Client } from './harness.ts'
 

@@ -1,6 +1,6 @@
 import { once } from 'node:events'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import type { Cluster } from '../../../src/cluster/in-process-cluster.ts'
+import type { Cluster } from '../../../src/local-cluster/in-process-cluster.ts'
 import { composite, described, encode, symbol, symbolMap, symbols, types } from '../../../src/gateway/amqp/codec.ts'
 import { seededRandom } from '../../../src/lib/prng.ts'
 import { RaftmqCode } from '../../../src/remoting/codes.ts'

@@ -11,7 +11,7 @@ import rhea, {
   type Sender,
   type SenderOptions,
 } from 'rhea'
-import { type Cluster, startCluster, type StartClusterOptions } from '../../../src/cluster/in-process-cluster.ts'
+import { type Cluster, startCluster, type StartClusterOptions } from '../../../src/local-cluster/in-process-cluster.ts'
 import { present } from '../../../src/lib/assert.ts'
 import { opened } from '../../support/open.ts'
 import { until } from '../../support/until.ts'

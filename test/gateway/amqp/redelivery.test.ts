@@ -1,6 +1,6 @@
 /** Which of a consumer's unsettled messages count as failed when it goes away. */
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import type { Cluster } from '../../../src/cluster/in-process-cluster.ts'
+import type { Cluster } from '../../../src/local-cluster/in-process-cluster.ts'
 import { composite } from '../../../src/gateway/amqp/codec.ts'
 import { Isolation } from '../../../src/gateway/amqp/isolation.ts'
 import { Sections } from '../../../src/gateway/amqp/messages.ts'

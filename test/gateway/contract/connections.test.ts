@@ -1,6 +1,6 @@
 /** What every protocol does before and at authentication. */
 import { afterAll, afterEach, beforeAll, expect, test, vi } from 'vitest'
-import { type Cluster, startCluster } from '../../../src/cluster/in-process-cluster.ts'
+import { type Cluster, startCluster } from '../../../src/local-cluster/in-process-cluster.ts'
 import { Inbound } from '../../../src/net/inbound.ts'
 import { systemClock } from '../../../src/lib/clock.ts'
 import { silentLog } from '../../../src/lib/log.ts'

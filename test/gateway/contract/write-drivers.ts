@@ -10,7 +10,7 @@ import { RaftmqCode, RequestCode } from '../../../src/remoting/codes.ts'
 import { GrpcClient, message } from '../../../testkit/grpc-client.ts'
 import { RawMqttClient } from '../../../testkit/mqtt-client.ts'
 import { sendRaw } from '../../../testkit/raw-request.ts'
-import { Api } from '../../cluster/console/harness.ts'
+import { Api } from '../../cluster/http-api/harness.ts'
 import { opened } from '../../support/open.ts'
 import { outcomeOf, RawClient } from '../amqp/raw-client.ts'
 

@@ -1,7 +1,7 @@
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { encodeForwardedReply, forwardableCall } from '../../../src/gateway/remoting/forwarding.ts'
 import { RequestDispatcher, type RequestDispatcherDeps } from '../../../src/gateway/remoting/request-dispatcher.ts'
-import { LeaderLocator } from '../../../src/broker/cluster/leader-locator.ts'
+import { LeaderLocator } from '../../../src/broker/group/leader-locator.ts'
 import { withClientFallbacks } from '../../../src/gateway/remoting/client-fallbacks.ts'
 import { systemClock } from '../../../src/lib/clock.ts'
 import { silentLog } from '../../../src/lib/log.ts'

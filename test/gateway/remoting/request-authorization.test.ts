@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { FORWARD_METHOD } from '../../../src/gateway/remoting/forwarding.ts'
 import { RequestDispatcher } from '../../../src/gateway/remoting/request-dispatcher.ts'
-import { LeaderLocator } from '../../../src/broker/cluster/leader-locator.ts'
+import { LeaderLocator } from '../../../src/broker/group/leader-locator.ts'
 import type { ServiceHandler } from '../../../src/broker/peers/service-handlers.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { RequestCode } from '../../../src/remoting/codes.ts'

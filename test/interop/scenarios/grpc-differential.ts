@@ -1,6 +1,6 @@
 /** Runs one gRPC script against RocketMQ's proxy with a stock broker, and against a RaftMQ node. */
 import assert from 'node:assert/strict'
-import { startCluster } from '../../../src/cluster/in-process-cluster.ts'
+import { startCluster } from '../../../src/local-cluster/in-process-cluster.ts'
 import { grpcDifferences, prepareGrpcScript, runGrpcScript } from '../differential/grpc.ts'
 import { startProxy } from '../support/proxy.ts'
 import { leaderAddress } from '../support/raftmq.ts'

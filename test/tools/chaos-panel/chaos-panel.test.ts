@@ -1,6 +1,6 @@
 /** Drives the chaos endpoints of a real `raftmq up`. */
 import { beforeAll, expect, onTestFinished, test, vi } from 'vitest'
-import { ChaosState } from '../../../src/console/api/chaos.ts'
+import { ChaosState } from '../../../src/http-api/api/chaos.ts'
 import { raftmqUp } from '../../../testkit/raftmq-up.ts'
 import { buildPackage } from '../../support/package-processes.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'

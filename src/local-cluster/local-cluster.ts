@@ -1,0 +1,197 @@
+/** The local cluster of `raftmq up`: a name server in this process and each node in a child process. */
+import { existsSync } from 'node:fs'
+import { resolve } from 'node:path'
+import type { ClientTls } from '../client/core/client-tls.ts'
+import type { Clock } from '../lib/clock.ts'
+import { silentLog } from '../lib/log.ts'
+import type { Namesrv } from '../namesrv/namesrv.ts'
+import { formatNamesrvOptions } from '../namesrv/options.ts'
+import { type DirectoryLock, nodeFileSystem, rejectRocketMqStore } from '../store/index.ts'
+import type { EnvironmentCredentials } from '../process/environment-credentials.ts'
+import { startNamesrv } from '../process/start-namesrv.ts'
+import {
+  ensureLocalSecret,
+  localSecretFile,
+  makeClusterDirectory,
+  readTopology,
+  withUserSettings,
+  writeNodeProperties,
+  writeTopology,
+  localNamesrvOptions,
+} from './cluster-directory.ts'
+import { Balancer } from './balancer.ts'
+import { MemberJoiner } from './join-members.ts'
+import {
+  checkNamesrvPort,
+  chooseTopology,
+  HOST,
+  NAMESRV_METRICS_PORT_OFFSET,
+  nodeKey,
+  planCluster,
+  portsFrom,
+  STABLE_GRPC_PORT_OFFSET,
+  stablePortFrom,
+  type ClusterTopology,
+  type NodePlan,
+} from './cluster-plan.ts'
+import { checkPortsAreFree, firstProtocolPorts, type ProtocolRequests } from './free-ports.ts'
+import { localClusterTls, nodeCredentials } from './admin-access.ts'
+import { supervise, type SupervisedNode, type Supervisor, type SupervisorFaults } from './supervisor.ts'
+
+export interface LocalClusterRequest {
+  /** Defaults to the stored topology, or to three nodes in one group. */
+  readonly nodes: number | undefined
+  readonly brokers: number | undefined
+  readonly dir: string
+  readonly namesrvPort: number
+  readonly port: number
+  /** The first gRPC port. Undefined disables gRPC. */
+  readonly grpcPort?: number | undefined
+  readonly protocols?: ProtocolRequests
+  /** Applies only to new groups. Default `sync`. */
+  readonly flush: 'sync' | 'async' | undefined
+  readonly replication: 'sync' | 'async' | undefined
+  readonly restart: boolean
+  /** Whether each group gets a balancer as its stable address. */
+  readonly stableAddress: boolean
+  /** Turns `enableScriptFilter` on. Otherwise each node keeps the value in its file. */
+  readonly scriptFilters?: boolean | undefined
+  readonly verbose: boolean
+}
+
+export interface LocalCluster {
+  readonly dir: string
+  readonly topology: ClusterTopology
+  readonly namesrv: string
+  /** The port of the name server's metrics, if they are enabled. */
+  readonly namesrvMetricsPort?: number | undefined
+  /** The settings that clients need, if a server enforces TLS. */
+  readonly tls: ClientTls | undefined
+  /** A super user from the nodes' configuration; empty if there is none. */
+  readonly credentials: EnvironmentCredentials
+  readonly nodes: readonly SupervisedNode[]
+  readonly faults: SupervisorFaults
+  /** See `Supervisor.ready`. */
+  readonly ready: Promise<void>
+  stop(): Promise<void>
+  kill(): void
+}
+
+/** @throws `CLUSTER_INVALID`, `STORE_LOCKED`, or a system error such as a port in use or an unwritable directory. */
+export async function startLocalCluster(
+  request: LocalClusterRequest,
+  deps: { readonly clock: Clock; readonly print: (line: string) => void },
+): Promise<LocalCluster> {
+  const dir = resolve(request.dir)
+  await rejectRocketMqStore(nodeFileSystem, dir)
+  const topology = chooseTopology(request, readTopology(dir), request.dir)
+  const plans = planCluster({
+    ...topology,
+    dir,
+    flush: request.flush,
+    replication: request.replication,
+    clusterName: 'DefaultCluster',
+    clusterSecretFile: localSecretFile(dir),
+    ports: portsFrom(
+      request.port,
+      request.grpcPort,
+      await firstProtocolPorts(request.protocols ?? {}, request.port, topology),
+    ),
+    stablePort: request.stableAddress ? stablePortFrom(request.port) : undefined,
+    stableGrpcPort: request.grpcPort === undefined ? undefined : request.grpcPort + STABLE_GRPC_PORT_OFFSET,
+  })
+  checkNamesrvPort(plans, request.namesrvPort)
+  // For a new directory, check ports first so that a failed start creates nothing. For an existing one, take the lock
+  // first, because its error is more helpful.
+  const isNew = !existsSync(dir)
+  if (isNew) await checkPortsAreFree(plans, request.namesrvPort)
+  makeClusterDirectory(dir)
+  const namesrvOptions = localNamesrvOptions(
+    dir,
+    request.namesrvPort,
+    localSecretFile(dir),
+    request.port + NAMESRV_METRICS_PORT_OFFSET,
+  )
+  const lock = await nodeFileSystem.lock(dir)
+  let namesrv: Namesrv | undefined
+  let supervisor: Supervisor | undefined
+  const balancers: Balancer[] = []
+  let tls: ClientTls | undefined
+  let credentials: EnvironmentCredentials
+  const address = `${HOST}:${request.namesrvPort}`
+  try {
+    if (!isNew) await checkPortsAreFree(plans, request.namesrvPort)
+    const nodeProperties = plans.map((plan) => withUserSettings(plan).properties)
+    // Read the certificates before starting anything, so that a failure leaves no processes running.
+    tls = localClusterTls([new Map(formatNamesrvOptions(namesrvOptions)), ...nodeProperties])
+    credentials = nodeCredentials(nodeProperties[0] ?? new Map())
+    ensureLocalSecret(dir)
+    namesrv = await startNamesrv(namesrvOptions, silentLog)
+    writeTopology(dir, topology)
+    const writeConfig = (plan: NodePlan): string => {
+      const properties = new Map(withUserSettings(plan).properties)
+      if (request.scriptFilters === true) properties.set('enableScriptFilter', 'true')
+      return writeNodeProperties({ ...plan, properties }, address)
+    }
+    const { restart, verbose } = request
+    const removedNodes = [...topology.removed]
+    const onRemoved = (plan: NodePlan): void => {
+      removedNodes.push(nodeKey(plan))
+      writeTopology(dir, { ...topology, removed: removedNodes })
+    }
+    supervisor = supervise({ nodes: plans, writeConfig, restart, verbose, onRemoved, ...deps })
+    for (const [broker, { stablePort: port, stableGrpcPort }] of new Map(plans.map((plan) => [plan.broker, plan]))) {
+      if (port === undefined) continue
+      const balancer = new Balancer({
+        port,
+        sidePort: port - 2,
+        grpcPort: stableGrpcPort,
+        backends: supervisor.backendsOf(broker),
+        clock: deps.clock,
+      })
+      balancers.push(balancer)
+      await balancer.listen()
+    }
+  } catch (error) {
+    supervisor?.kill()
+    await release(namesrv, balancers, lock)
+    throw error
+  }
+  // The plan may contain nodes that are not members yet: requested in this run, or in one that crashed.
+  const joiner = isNew
+    ? undefined
+    : new MemberJoiner({ plans: plans.map(withUserSettings), namesrv: address, tls, ...deps })
+  return {
+    dir,
+    topology,
+    namesrv: address,
+    namesrvMetricsPort:
+      namesrvOptions.metricsExporterType === 'PROM' ? namesrvOptions.metricsPromExporterPort : undefined,
+    tls,
+    credentials,
+    get nodes() {
+      return supervisor.nodes
+    },
+    faults: supervisor.faults,
+    ready: supervisor.ready.then(() => joiner?.done),
+    async stop() {
+      joiner?.stop()
+      await supervisor.stop()
+      await release(namesrv, balancers, lock)
+    },
+    kill() {
+      joiner?.stop()
+      supervisor.kill()
+    },
+  }
+}
+
+async function release(
+  namesrv: Namesrv | undefined,
+  balancers: readonly Balancer[],
+  lock: DirectoryLock,
+): Promise<void> {
+  for (const balancer of balancers) await balancer.close()
+  await namesrv?.close()
+  await lock.release()
+}

@@ -1,0 +1,284 @@
+import { afterAll, beforeAll, expect, test } from 'vitest'
+import { Producer, PushConsumer, TransactionProducer } from '../../../src/client/index.ts'
+import type { ClusterEvent } from '../../../src/http-api/api/schemas.ts'
+import type { RunningConsole } from '../../../src/http-api/index.ts'
+import { type Cluster, startCluster } from '../../../src/index.ts'
+import { until } from '../../support/until.ts'
+import { leaderOf } from '../cluster-state.ts'
+import { Api, consoleOf } from './harness.ts'
+
+const broker = 'broker-a'
+let cluster: Cluster
+let web: RunningConsole
+let api: Api
+
+beforeAll(async () => {
+  cluster = await startCluster({ nodes: 3 })
+  web = await consoleOf(cluster.namesrv)
+  api = new Api(web)
+})
+
+afterAll(async () => {
+  await web.close()
+  await cluster.close()
+})
+
+/** Creates a topic with the messages `0`, `1`, …, each stored in a later millisecond than the one before. */
+async function fill(topic: string, count: number): Promise<string[]> {
+  await api.call('createTopic', { topic, queues: 3 })
+  const ids: string[] = []
+  for (let at = 0; at < count; at++) {
+    const message = { topic, body: String(at), keys: [`k${at}`], tag: at % 2 === 0 ? 'even' : 'odd' }
+    ids.push((await api.call('sendMessage', message)).messageId)
+    const sentMs = Date.now()
+    await until('the clock advances', () => Date.now() > sentMs)
+  }
+  await applied(topic, count)
+  return ids
+}
+
+const applied = (topic: string, count: number): Promise<unknown> =>
+  until('the messages are applied', async () => {
+    const { queues } = await api.call('getTopic', { topic })
+    return queues.reduce((sum, { maxOffset }) => sum + maxOffset, 0) === count
+  })
+
+const bodies = ({ items }: { items: readonly { body: string }[] }): string => items.map(({ body }) => body).join('')
+
+test('creates, pages, changes and deletes topics', async () => {
+  for (const topic of ['page-a', 'page-b', 'page-c'])
+    await api.call('createTopic', { topic, queues: 2, permission: 'r' })
+  expect(await api.status('createTopic', { topic: 'page-a' })).toBe(409)
+  expect(await api.status('createTopic', { topic: 'bad name' })).toBe(400)
+  expect(await api.call('listTopics', { search: 'PAGE-', offset: 1, limit: 1 })).toMatchObject({
+    total: 3,
+    items: [{ topic: 'page-b', kind: 'user' }],
+  })
+  expect((await api.call('listTopics', { search: 'TBW' })).total).toBe(0)
+  expect((await api.call('listTopics', { search: 'TBW', system: true })).items).toMatchObject([{ kind: 'system' }])
+  await api.call('updateTopic', { topic: 'page-a', readQueues: 5, messageType: 'FIFO' })
+  expect((await api.call('getTopic', { topic: 'page-a' })).settings).toMatchObject([
+    { broker, readQueues: 5, writeQueues: 2, permission: 'r', messageType: 'FIFO' },
+  ])
+  await api.call('deleteTopic', { topic: 'page-a' })
+  await until('the route is gone', async () => (await api.status('getTopic', { topic: 'page-a' })) === 404)
+  expect((await api.call('listAudit', {})).items[0]).toMatchObject({ action: 'deleteTopic', error: null })
+})
+
+test('searches, pages, tails and traces messages', async () => {
+  const topic = 'search'
+  const [, id = ''] = await fill(topic, 7)
+  expect(bodies(await api.call('searchMessages', { topic, id }))).toBe('1')
+  expect(bodies(await api.call('searchMessages', { topic, key: 'k3' }))).toBe('3')
+  expect(bodies(await api.call('searchMessages', { topic, tag: 'odd' }))).toBe('135')
+  const first = await api.call('searchMessages', { topic, limit: 4 })
+  const second = await api.call('searchMessages', { topic, limit: 4, cursor: first.cursor ?? '' })
+  expect([bodies(first), bodies(second), second.cursor]).toEqual(['0123', '456', null])
+  const [fromMs, toMs] = [first.items[2]?.storedAtMs, second.items[0]?.storedAtMs]
+  expect(bodies(await api.call('searchMessages', { topic, fromMs, toMs }))).toBe('234')
+  expect(await api.call('getTrace', { topic, id })).toEqual({ events: [], groups: [] })
+
+  const tail = await api.call('tailMessages', { topic, limit: 2 })
+  expect(bodies(tail)).toBe('56')
+  expect((await api.call('tailMessages', { topic, cursor: tail.cursor })).items).toEqual([])
+  for (const body of ['a', 'b', 'c']) await api.call('sendMessage', { topic, body, shardingKey: 'same' })
+  await applied(topic, 10)
+  const next = await api.call('tailMessages', { topic, cursor: tail.cursor, limit: 2 })
+  expect([bodies(next), next.skipped]).toEqual(['bc', 1])
+})
+
+test('returns binary bodies in base64, and cuts large ones in lists between characters', async () => {
+  const topic = 'bodies'
+  const large = '€'.repeat(100_000)
+  await api.call('createTopic', { topic, queues: 1 })
+  await api.call('sendMessage', { topic, body: '/wD+', bodyEncoding: 'base64' })
+  await api.call('sendMessage', { topic, body: large })
+  expect(await api.status('sendMessage', { topic, body: '?', bodyEncoding: 'base64' })).toBe(400)
+  await applied(topic, 2)
+  expect((await api.call('tailMessages', { topic })).items).toMatchObject([
+    { body: '/wD+', bodyEncoding: 'base64', bodyBytes: 3 },
+    { body: '€'.repeat(5_461), bodyTruncated: true, bodyBytes: 300_000 },
+  ])
+  expect((await api.call('getMessage', { topic, broker, queueId: 0, queueOffset: 1 })).body).toBe(large)
+  expect(await api.status('getMessage', { topic, broker, queueId: 0, queueOffset: 2 })).toBe(404)
+})
+
+test('delivers a received message again unless it is acknowledged', async () => {
+  const [topic, group] = ['work', 'workers']
+  await fill(topic, 1)
+  const receive = (invisibleMs: number) =>
+    until('a message arrives', async () => {
+      const { items } = await api.call('receiveMessages', { topic, group, invisibleMs, waitMs: 5_000 })
+      return items[0]
+    })
+  expect(await receive(1_000)).toMatchObject({ body: '0', deliveries: 0 })
+  const again = await receive(600_000)
+  expect(again).toMatchObject({ topic, body: '0', deliveries: 1 })
+  expect(await api.status('ackMessage', { topic, group, receipt: 'forged' })).toBe(400)
+  for (const wrong of [{ group: 'others' }, { topic: 'other' }])
+    expect(await api.status('ackMessage', { topic, group, receipt: again.receipt, ...wrong })).toBe(400)
+  await api.call('ackMessage', { topic, group, receipt: again.receipt })
+  expect((await api.call('receiveMessages', { topic, group })).items).toEqual([])
+})
+
+test('receives the messages of a PRIORITY topic by priority', async () => {
+  const topic = 'urgent'
+  await api.call('createTopic', { topic, messageType: 'PRIORITY' })
+  for (const priority of [0, 3, 1]) await api.call('sendMessage', { topic, body: 'x', priority })
+  await applied(topic, 3)
+  const { items } = await api.call('receiveMessages', { topic, group: 'triage', max: 3 })
+  expect(items.map(({ priority }) => priority)).toEqual([3, 1, 0])
+})
+
+test('moves a received message to the dead letters after retryMaxTimes redeliveries', async () => {
+  const [topic, group] = ['unacknowledged', 'forgetful']
+  const [messageId] = await fill(topic, 1)
+  await api.call('createGroup', { group, retryMaxTimes: 1 })
+  const deliveries: number[] = []
+  const dead = await until('the message is a dead letter', async () => {
+    const { items } = await api.call('receiveMessages', { topic, group, invisibleMs: 1_000, waitMs: 500 })
+    deliveries.push(...items.map((item) => item.deliveries))
+    return (await api.call('listDeadLetters', { group })).items[0]
+  })
+  expect(deliveries).toEqual([0, 1])
+  expect(dead).toMatchObject({ message: { messageId, body: '0' } })
+  expect(await api.call('resendDeadLetters', { group })).toEqual({ resent: 1 })
+  const resent = await until('the resent message arrives', async () => {
+    return (await api.call('receiveMessages', { topic, group, waitMs: 500 })).items[0]
+  })
+  expect(resent).toMatchObject({ messageId, topic, deliveries: 0 })
+})
+
+test('rejects system properties and keys that would be split', async () => {
+  const message = { topic: 'reserved', body: 'x' }
+  await api.call('createTopic', { topic: message.topic })
+  for (const name of ['TRAN_MSG', 'UNIQ_KEY', 'DELAY'])
+    expect(await api.status('sendMessage', { ...message, properties: { [name]: 'true' } })).toBe(400)
+  expect(await api.status('sendMessage', { ...message, keys: ['a b'] })).toBe(400)
+  await api.call('sendMessage', { ...message, properties: { IDEMPOTENCY_KEY: 'a', TRACE_CONTEXT: 'b', color: 'c' } })
+})
+
+test('previews an offset reset without applying it', async () => {
+  const [topic, group] = ['reset', 'resetters']
+  await fill(topic, 4)
+  await api.call('createGroup', { group, retryMaxTimes: 3 })
+  expect(await api.status('createGroup', { group })).toBe(409)
+  expect(await api.call('resetOffsets', { group, topic, to: 'last' })).toMatchObject({ skipped: 4, replayed: 0 })
+  const timeMs = (await api.call('searchMessages', { topic })).items[1]?.storedAtMs
+  const preview = await api.call('previewReset', { group, topic, to: 'time', timeMs })
+  expect(preview).toMatchObject({ replayed: 3, skipped: 0 })
+  expect(await api.call('getGroup', { group })).toMatchObject({ lag: 0, settings: { retryMaxTimes: 3 } })
+  expect(await api.call('resetOffsets', { group, topic, to: 'time', timeMs })).toEqual(preview)
+  expect((await api.call('getGroup', { group })).lag).toBe(3)
+  expect((await api.call('listGroups', { search: group })).total).toBe(1)
+  expect(await api.status('previewReset', { group, topic, to: 'offset', broker, queueId: 0, queueOffset: 99 })).toBe(
+    400,
+  )
+  await api.call('deleteGroup', { group })
+  expect(await api.status('getGroup', { group })).toBe(404)
+})
+
+test('reports clients that subscribe differently', async () => {
+  const [topic, group, { namesrv }] = ['mixed', 'mixers', cluster]
+  await fill(topic, 0)
+  await using even = new PushConsumer({ namesrv, group }).subscribe(topic, 'even')
+  await using odd = new PushConsumer({ namesrv, group }).subscribe(topic, 'odd')
+  await Promise.all([even.start(), odd.start()])
+  const mismatch = await until('both report', async () => (await api.call('getGroupClients', { group })).mismatches[0])
+  expect(mismatch.topic).toBe(topic)
+  expect(mismatch.variants).toContainEqual({ expression: 'odd', clientIds: [odd.clientId] })
+})
+
+const scheduled = async (input: { topic?: string; limit?: number }) => {
+  const { items, truncated } = await api.call('listScheduled', input)
+  return [items.map(({ message }) => `${message.topic}:${message.body}`).join(), truncated]
+}
+
+test('lists scheduled messages and open transactions', async () => {
+  const [topic, { namesrv }] = ['pending', cluster]
+  await fill(topic, 0)
+  await using producer = new Producer({ namesrv })
+  await producer.start()
+  await producer.send({ topic, body: 'c', delayMs: 3 * 3_600_000 })
+  await producer.send({ topic, body: 'b', delayLevel: 18 })
+  await producer.send({ topic, body: 'a', delayMs: 3_600_000 })
+  expect(await scheduled({})).toEqual(['pending:a,pending:b,pending:c', false])
+  expect(await scheduled({ topic, limit: 2 })).toEqual(['pending:a,pending:b', true])
+  expect(await scheduled({ topic: 'other' })).toEqual(['', false])
+
+  await using transactions = new TransactionProducer({ namesrv, group: 'payments', check: () => 'unknown' })
+  await transactions.start()
+  await transactions.send({ topic, body: 'ended' }, () => 'rollback')
+  await transactions.send({ topic, body: 'open' }, () => 'unknown')
+  await expect
+    .poll(async () => (await api.call('listTransactions', {})).items, { timeout: 30_000 })
+    .toMatchObject([{ producerGroup: 'payments', message: { topic, body: 'open' } }])
+  await expect
+    .poll(async () => (await api.call('listProducers', {})).items.map(({ group }) => group), { timeout: 30_000 })
+    .toContain('payments')
+})
+
+test('lists and resends dead letters', async () => {
+  const [topic, group, { namesrv }] = ['poison', 'victims', cluster]
+  await fill(topic, 1)
+  expect((await api.call('listDeadLetters', { group })).items).toEqual([])
+  let deliveries = 0
+  await using consumer = new PushConsumer({ namesrv, group, from: 'first', maxReconsumeTimes: 0 }).subscribe(topic)
+  void consumer.run(() => {
+    if (++deliveries === 1) throw new Error('failed')
+  })
+  const letter = await until('it is dead', async () => (await api.call('listDeadLetters', { group })).items[0])
+  expect(letter).toMatchObject({ isResent: false, message: { topic, storedTopic: '%DLQ%victims', body: '0' } })
+  const { storedTopic, queueId, queueOffset } = letter.message
+  await api.call('getMessage', { topic: storedTopic, broker, queueId, queueOffset })
+  expect(await api.call('resendDeadLetters', { group })).toEqual({ resent: 1 })
+  await until('it is delivered again', () => deliveries >= 2, 60_000)
+  await until('it is marked', async () => (await api.call('listDeadLetters', { group })).items[0]?.isResent)
+})
+
+test('changes the configuration, mode and leader', async () => {
+  await api.call('updateConfig', { broker, settings: { fileReservedTime: '5' } })
+  const { items } = await api.call('getConfig', { broker })
+  expect(items.find(({ key }) => key === 'fileReservedTime')).toMatchObject({ value: '5', editable: true })
+  expect(await api.status('updateConfig', { broker, settings: { fileReservedTime: '5\nlistenPort=1' } })).toBe(400)
+  const event = (type: ClusterEvent['type'], node: string | null) =>
+    until(type, async () =>
+      (await api.call('listEvents', {})).items.find((row) => row.type === type && row.node === node),
+    )
+  await event('leaderElected', leaderOf(cluster).id)
+  await api.call('setMode', { broker, flush: 'async', replication: 'sync' })
+  expect((await event('modeChanged', null)).mode).toEqual({ flush: 'async', replication: 'sync' })
+  const to = (await api.call('getMembers', { broker })).members.find(({ isLeader }) => !isLeader)?.id ?? ''
+  await api.call('transferLeader', { broker, to })
+  await event('leaderElected', to)
+  expect(await api.status('changeMembers', { broker, change: 'add', id: 'n3' })).toBe(400)
+  expect(await api.status('getChaos', {})).toBe(404)
+})
+
+test('charts throughput and latency', async () => {
+  await until('a point has traffic', async () => {
+    await api.status('sendMessage', { topic: 'search', body: 'x' })
+    const points = (await api.call('getSeries', {})).items[0]?.points ?? []
+    return points.some((point) => point.messagesInPerSecond && point.sendP99Ms && point.commitP99Ms && point.fsyncP99Ms)
+  })
+})
+
+test('keeps serving while a node hangs, and records its outage', async () => {
+  await api.call('sendMessage', { topic: 'search', body: 'x' })
+  const old = leaderOf(cluster)
+  cluster.pause(old)
+  await until('another node leads', async () => {
+    const [group] = (await api.call('getCluster', {})).brokers
+    return (
+      group?.health === 'degraded' &&
+      group.leader !== old.id &&
+      group.nodes.find(({ id }) => id === old.id)?.up === false
+    )
+  })
+  await until('topics are readable', async () => (await api.status('getTopic', { topic: 'search' })) === 200)
+  cluster.heal()
+  await until('the timeline is complete', async () => {
+    const types = (await api.call('listEvents', {})).items.map(({ type }) => type)
+    return (['nodeDown', 'nodeUp'] as const).every((type) => types.includes(type))
+  })
+})
